@@ -145,6 +145,12 @@ const (
 	WaitCause_WAIT_CAUSE_PAUSED WaitCause = 15
 	// A worker holds it, and its handler has given up its slot to wait for sub-tasks.
 	WaitCause_WAIT_CAUSE_SUBTASKS WaitCause = 16
+	// Its handler sleeps until `until_ms`.
+	WaitCause_WAIT_CAUSE_SLEEP WaitCause = 17
+	// It has steps, and all workers that accept its type have an SDK that is too old for steps.
+	WaitCause_WAIT_CAUSE_OLD_WORKERS WaitCause = 18
+	// A worker holds it, and a step waits for a throttle that counts cost.
+	WaitCause_WAIT_CAUSE_STEP_COST WaitCause = 19
 )
 
 // Enum value maps for WaitCause.
@@ -167,6 +173,9 @@ var (
 		14: "WAIT_CAUSE_SERIAL_KEY",
 		15: "WAIT_CAUSE_PAUSED",
 		16: "WAIT_CAUSE_SUBTASKS",
+		17: "WAIT_CAUSE_SLEEP",
+		18: "WAIT_CAUSE_OLD_WORKERS",
+		19: "WAIT_CAUSE_STEP_COST",
 	}
 	WaitCause_value = map[string]int32{
 		"WAIT_CAUSE_UNSPECIFIED": 0,
@@ -186,6 +195,9 @@ var (
 		"WAIT_CAUSE_SERIAL_KEY":  14,
 		"WAIT_CAUSE_PAUSED":      15,
 		"WAIT_CAUSE_SUBTASKS":    16,
+		"WAIT_CAUSE_SLEEP":       17,
+		"WAIT_CAUSE_OLD_WORKERS": 18,
+		"WAIT_CAUSE_STEP_COST":   19,
 	}
 )
 
@@ -365,10 +377,15 @@ type TaskView struct {
 	Question       *Question `protobuf:"bytes,25,opt,name=question,proto3" json:"question,omitempty"`
 	QuestionNumber uint32    `protobuf:"varint,26,opt,name=question_number,json=questionNumber,proto3" json:"question_number,omitempty"`
 	// The keys of the task, if it has any.
-	SerialKey     string `protobuf:"bytes,27,opt,name=serial_key,json=serialKey,proto3" json:"serial_key,omitempty"`
-	FairnessKey   string `protobuf:"bytes,28,opt,name=fairness_key,json=fairnessKey,proto3" json:"fairness_key,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	SerialKey   string `protobuf:"bytes,27,opt,name=serial_key,json=serialKey,proto3" json:"serial_key,omitempty"`
+	FairnessKey string `protobuf:"bytes,28,opt,name=fairness_key,json=fairnessKey,proto3" json:"fairness_key,omitempty"`
+	// The task is unfinished or a dead letter, and has steps.
+	HasSteps bool `protobuf:"varint,29,opt,name=has_steps,json=hasSteps,proto3" json:"has_steps,omitempty"`
+	// If the task is the root of a tree: the open questions of its descendants, oldest first. Set only by `GetTask`, and
+	// only if the caller may read the task's events.
+	SubtaskQuestions []*OpenSubtaskQuestion `protobuf:"bytes,30,rep,name=subtask_questions,json=subtaskQuestions,proto3" json:"subtask_questions,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *TaskView) Reset() {
@@ -597,6 +614,73 @@ func (x *TaskView) GetFairnessKey() string {
 	return ""
 }
 
+func (x *TaskView) GetHasSteps() bool {
+	if x != nil {
+		return x.HasSteps
+	}
+	return false
+}
+
+func (x *TaskView) GetSubtaskQuestions() []*OpenSubtaskQuestion {
+	if x != nil {
+		return x.SubtaskQuestions
+	}
+	return nil
+}
+
+// A `SubtaskQuestion` event of a root, with its number.
+type OpenSubtaskQuestion struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Number        uint32                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
+	Question      *SubtaskQuestion       `protobuf:"bytes,2,opt,name=question,proto3" json:"question,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OpenSubtaskQuestion) Reset() {
+	*x = OpenSubtaskQuestion{}
+	mi := &file_agenthub_v1_broker_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OpenSubtaskQuestion) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OpenSubtaskQuestion) ProtoMessage() {}
+
+func (x *OpenSubtaskQuestion) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_broker_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OpenSubtaskQuestion.ProtoReflect.Descriptor instead.
+func (*OpenSubtaskQuestion) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *OpenSubtaskQuestion) GetNumber() uint32 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *OpenSubtaskQuestion) GetQuestion() *SubtaskQuestion {
+	if x != nil {
+		return x.Question
+	}
+	return nil
+}
+
 type GetTaskRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	TaskId string                 `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
@@ -618,7 +702,7 @@ type GetTaskRequest struct {
 
 func (x *GetTaskRequest) Reset() {
 	*x = GetTaskRequest{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[3]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -630,7 +714,7 @@ func (x *GetTaskRequest) String() string {
 func (*GetTaskRequest) ProtoMessage() {}
 
 func (x *GetTaskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[3]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -643,7 +727,7 @@ func (x *GetTaskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTaskRequest.ProtoReflect.Descriptor instead.
 func (*GetTaskRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{3}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *GetTaskRequest) GetTaskId() string {
@@ -714,7 +798,7 @@ type GetTaskResponse struct {
 
 func (x *GetTaskResponse) Reset() {
 	*x = GetTaskResponse{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[4]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -726,7 +810,7 @@ func (x *GetTaskResponse) String() string {
 func (*GetTaskResponse) ProtoMessage() {}
 
 func (x *GetTaskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[4]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -739,7 +823,7 @@ func (x *GetTaskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTaskResponse.ProtoReflect.Descriptor instead.
 func (*GetTaskResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{4}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *GetTaskResponse) GetTask() *TaskView {
@@ -788,7 +872,7 @@ type GetTaskTreeRequest struct {
 
 func (x *GetTaskTreeRequest) Reset() {
 	*x = GetTaskTreeRequest{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[5]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -800,7 +884,7 @@ func (x *GetTaskTreeRequest) String() string {
 func (*GetTaskTreeRequest) ProtoMessage() {}
 
 func (x *GetTaskTreeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[5]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -813,7 +897,7 @@ func (x *GetTaskTreeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTaskTreeRequest.ProtoReflect.Descriptor instead.
 func (*GetTaskTreeRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{5}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *GetTaskTreeRequest) GetTaskId() string {
@@ -842,7 +926,7 @@ type GetTaskTreeResponse struct {
 
 func (x *GetTaskTreeResponse) Reset() {
 	*x = GetTaskTreeResponse{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[6]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -854,7 +938,7 @@ func (x *GetTaskTreeResponse) String() string {
 func (*GetTaskTreeResponse) ProtoMessage() {}
 
 func (x *GetTaskTreeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[6]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -867,7 +951,7 @@ func (x *GetTaskTreeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTaskTreeResponse.ProtoReflect.Descriptor instead.
 func (*GetTaskTreeResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{6}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *GetTaskTreeResponse) GetTasks() []*TreeTask {
@@ -912,7 +996,7 @@ type TreeTask struct {
 
 func (x *TreeTask) Reset() {
 	*x = TreeTask{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[7]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -924,7 +1008,7 @@ func (x *TreeTask) String() string {
 func (*TreeTask) ProtoMessage() {}
 
 func (x *TreeTask) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[7]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -937,7 +1021,7 @@ func (x *TreeTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeTask.ProtoReflect.Descriptor instead.
 func (*TreeTask) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{7}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *TreeTask) GetDepth() uint32 {
@@ -1067,7 +1151,7 @@ type TaskWait struct {
 
 func (x *TaskWait) Reset() {
 	*x = TaskWait{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[8]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1079,7 +1163,7 @@ func (x *TaskWait) String() string {
 func (*TaskWait) ProtoMessage() {}
 
 func (x *TaskWait) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[8]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1092,7 +1176,7 @@ func (x *TaskWait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskWait.ProtoReflect.Descriptor instead.
 func (*TaskWait) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{8}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *TaskWait) GetCause() WaitCause {
@@ -1205,7 +1289,7 @@ type WaitStep struct {
 
 func (x *WaitStep) Reset() {
 	*x = WaitStep{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[9]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1217,7 +1301,7 @@ func (x *WaitStep) String() string {
 func (*WaitStep) ProtoMessage() {}
 
 func (x *WaitStep) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[9]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1230,7 +1314,7 @@ func (x *WaitStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitStep.ProtoReflect.Descriptor instead.
 func (*WaitStep) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{9}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *WaitStep) GetMailbox() string {
@@ -1266,7 +1350,7 @@ type CancelTaskRequest struct {
 
 func (x *CancelTaskRequest) Reset() {
 	*x = CancelTaskRequest{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[10]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1278,7 +1362,7 @@ func (x *CancelTaskRequest) String() string {
 func (*CancelTaskRequest) ProtoMessage() {}
 
 func (x *CancelTaskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[10]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1291,7 +1375,7 @@ func (x *CancelTaskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelTaskRequest.ProtoReflect.Descriptor instead.
 func (*CancelTaskRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{10}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *CancelTaskRequest) GetTaskId() string {
@@ -1324,7 +1408,7 @@ type CancelTaskResponse struct {
 
 func (x *CancelTaskResponse) Reset() {
 	*x = CancelTaskResponse{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[11]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1336,7 +1420,7 @@ func (x *CancelTaskResponse) String() string {
 func (*CancelTaskResponse) ProtoMessage() {}
 
 func (x *CancelTaskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[11]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1349,7 +1433,7 @@ func (x *CancelTaskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelTaskResponse.ProtoReflect.Descriptor instead.
 func (*CancelTaskResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{11}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *CancelTaskResponse) GetOutcome() CancelOutcome {
@@ -1383,7 +1467,7 @@ type ListTasksRequest struct {
 
 func (x *ListTasksRequest) Reset() {
 	*x = ListTasksRequest{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[12]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1395,7 +1479,7 @@ func (x *ListTasksRequest) String() string {
 func (*ListTasksRequest) ProtoMessage() {}
 
 func (x *ListTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[12]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1408,7 +1492,7 @@ func (x *ListTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTasksRequest.ProtoReflect.Descriptor instead.
 func (*ListTasksRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{12}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ListTasksRequest) GetMailbox() string {
@@ -1487,7 +1571,7 @@ type ListTasksResponse struct {
 
 func (x *ListTasksResponse) Reset() {
 	*x = ListTasksResponse{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[13]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1499,7 +1583,7 @@ func (x *ListTasksResponse) String() string {
 func (*ListTasksResponse) ProtoMessage() {}
 
 func (x *ListTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[13]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1512,7 +1596,7 @@ func (x *ListTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTasksResponse.ProtoReflect.Descriptor instead.
 func (*ListTasksResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{13}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ListTasksResponse) GetTasks() []*TaskView {
@@ -1550,7 +1634,7 @@ type WatchTasksRequest struct {
 
 func (x *WatchTasksRequest) Reset() {
 	*x = WatchTasksRequest{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[14]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1562,7 +1646,7 @@ func (x *WatchTasksRequest) String() string {
 func (*WatchTasksRequest) ProtoMessage() {}
 
 func (x *WatchTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[14]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1575,7 +1659,7 @@ func (x *WatchTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchTasksRequest.ProtoReflect.Descriptor instead.
 func (*WatchTasksRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{14}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *WatchTasksRequest) GetMailbox() string {
@@ -1613,7 +1697,7 @@ type WatchTasksResponse struct {
 
 func (x *WatchTasksResponse) Reset() {
 	*x = WatchTasksResponse{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[15]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1625,7 +1709,7 @@ func (x *WatchTasksResponse) String() string {
 func (*WatchTasksResponse) ProtoMessage() {}
 
 func (x *WatchTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[15]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1638,7 +1722,7 @@ func (x *WatchTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchTasksResponse.ProtoReflect.Descriptor instead.
 func (*WatchTasksResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{15}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *WatchTasksResponse) GetEvents() []*TaskEvent {
@@ -1688,7 +1772,7 @@ type TaskEvent struct {
 
 func (x *TaskEvent) Reset() {
 	*x = TaskEvent{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[16]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1700,7 +1784,7 @@ func (x *TaskEvent) String() string {
 func (*TaskEvent) ProtoMessage() {}
 
 func (x *TaskEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[16]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1713,7 +1797,7 @@ func (x *TaskEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskEvent.ProtoReflect.Descriptor instead.
 func (*TaskEvent) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{16}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *TaskEvent) GetAtMs() int64 {
@@ -1801,7 +1885,7 @@ type ReadEventsRequest struct {
 
 func (x *ReadEventsRequest) Reset() {
 	*x = ReadEventsRequest{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[17]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1813,7 +1897,7 @@ func (x *ReadEventsRequest) String() string {
 func (*ReadEventsRequest) ProtoMessage() {}
 
 func (x *ReadEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[17]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1826,7 +1910,7 @@ func (x *ReadEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadEventsRequest.ProtoReflect.Descriptor instead.
 func (*ReadEventsRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{17}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ReadEventsRequest) GetMailbox() string {
@@ -1873,7 +1957,7 @@ type ReadEventsResponse struct {
 
 func (x *ReadEventsResponse) Reset() {
 	*x = ReadEventsResponse{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[18]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1885,7 +1969,7 @@ func (x *ReadEventsResponse) String() string {
 func (*ReadEventsResponse) ProtoMessage() {}
 
 func (x *ReadEventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[18]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1898,7 +1982,7 @@ func (x *ReadEventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadEventsResponse.ProtoReflect.Descriptor instead.
 func (*ReadEventsResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{18}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ReadEventsResponse) GetEvents() []*StreamEvent {
@@ -1932,15 +2016,18 @@ type SendInputRequest struct {
 	// Required.
 	Content *Content `protobuf:"bytes,4,opt,name=content,proto3" json:"content,omitempty"`
 	// The event number of the question that this answers. If set, the input is refused while the task waits for the
-	// answer to another question.
+	// answer to another question. Default: the task's own question, or else the only open question of its descendants.
 	QuestionNumber uint32 `protobuf:"varint,5,opt,name=question_number,json=questionNumber,proto3" json:"question_number,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Answers only a question with this `input_name`. If the task does not wait for one, it keeps the input until it does.
+	// At most 256 bytes. Not possible with `question_number`. Needs feature level 4.
+	Name          string `protobuf:"bytes,6,opt,name=name,proto3" json:"name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SendInputRequest) Reset() {
 	*x = SendInputRequest{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[19]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1952,7 +2039,7 @@ func (x *SendInputRequest) String() string {
 func (*SendInputRequest) ProtoMessage() {}
 
 func (x *SendInputRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[19]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1965,7 +2052,7 @@ func (x *SendInputRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendInputRequest.ProtoReflect.Descriptor instead.
 func (*SendInputRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{19}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *SendInputRequest) GetMailbox() string {
@@ -2003,6 +2090,13 @@ func (x *SendInputRequest) GetQuestionNumber() uint32 {
 	return 0
 }
 
+func (x *SendInputRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
 type SendInputResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The event number of the input.
@@ -2015,7 +2109,7 @@ type SendInputResponse struct {
 
 func (x *SendInputResponse) Reset() {
 	*x = SendInputResponse{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[20]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2027,7 +2121,7 @@ func (x *SendInputResponse) String() string {
 func (*SendInputResponse) ProtoMessage() {}
 
 func (x *SendInputResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[20]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2040,7 +2134,7 @@ func (x *SendInputResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendInputResponse.ProtoReflect.Descriptor instead.
 func (*SendInputResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{20}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *SendInputResponse) GetNumber() uint32 {
@@ -2055,6 +2149,390 @@ func (x *SendInputResponse) GetDuplicate() bool {
 		return x.Duplicate
 	}
 	return false
+}
+
+// Proves outside a session that the caller holds a task. A call with a lease fails with ABORTED unless the task's owner
+// knows the lease. The session may still have to report it, so repeat the call until the session gets an `Abort`.
+type HeldLease struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// From `Welcome`.
+	SessionId string `protobuf:"bytes,1,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
+	// From `Delivery`.
+	Lease         []byte `protobuf:"bytes,2,opt,name=lease,proto3" json:"lease,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HeldLease) Reset() {
+	*x = HeldLease{}
+	mi := &file_agenthub_v1_broker_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HeldLease) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HeldLease) ProtoMessage() {}
+
+func (x *HeldLease) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_broker_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HeldLease.ProtoReflect.Descriptor instead.
+func (*HeldLease) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *HeldLease) GetSessionId() string {
+	if x != nil {
+		return x.SessionId
+	}
+	return ""
+}
+
+func (x *HeldLease) GetLease() []byte {
+	if x != nil {
+		return x.Lease
+	}
+	return nil
+}
+
+type ReadJournalRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// With a lease: the mailbox that the worker is attached to.
+	Mailbox string `protobuf:"bytes,1,opt,name=mailbox,proto3" json:"mailbox,omitempty"`
+	TaskId  string `protobuf:"bytes,2,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
+	// The number of the last event that the caller has.
+	After         uint32     `protobuf:"varint,3,opt,name=after,proto3" json:"after,omitempty"`
+	Lease         *HeldLease `protobuf:"bytes,4,opt,name=lease,proto3" json:"lease,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadJournalRequest) Reset() {
+	*x = ReadJournalRequest{}
+	mi := &file_agenthub_v1_broker_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadJournalRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadJournalRequest) ProtoMessage() {}
+
+func (x *ReadJournalRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_broker_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadJournalRequest.ProtoReflect.Descriptor instead.
+func (*ReadJournalRequest) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *ReadJournalRequest) GetMailbox() string {
+	if x != nil {
+		return x.Mailbox
+	}
+	return ""
+}
+
+func (x *ReadJournalRequest) GetTaskId() string {
+	if x != nil {
+		return x.TaskId
+	}
+	return ""
+}
+
+func (x *ReadJournalRequest) GetAfter() uint32 {
+	if x != nil {
+		return x.After
+	}
+	return 0
+}
+
+func (x *ReadJournalRequest) GetLease() *HeldLease {
+	if x != nil {
+		return x.Lease
+	}
+	return nil
+}
+
+type ReadJournalResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Consecutive events; none if no further event exists now. The last event of an ended task is its end.
+	Events []*StreamEvent `protobuf:"bytes,1,rep,name=events,proto3" json:"events,omitempty"`
+	// The number of the first one.
+	FirstNumber   uint32 `protobuf:"varint,2,opt,name=first_number,json=firstNumber,proto3" json:"first_number,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadJournalResponse) Reset() {
+	*x = ReadJournalResponse{}
+	mi := &file_agenthub_v1_broker_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadJournalResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadJournalResponse) ProtoMessage() {}
+
+func (x *ReadJournalResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_broker_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadJournalResponse.ProtoReflect.Descriptor instead.
+func (*ReadJournalResponse) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *ReadJournalResponse) GetEvents() []*StreamEvent {
+	if x != nil {
+		return x.Events
+	}
+	return nil
+}
+
+func (x *ReadJournalResponse) GetFirstNumber() uint32 {
+	if x != nil {
+		return x.FirstNumber
+	}
+	return 0
+}
+
+type ReserveCostRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The mailbox that the worker is attached to.
+	Mailbox string     `protobuf:"bytes,1,opt,name=mailbox,proto3" json:"mailbox,omitempty"`
+	Lease   *HeldLease `protobuf:"bytes,2,opt,name=lease,proto3" json:"lease,omitempty"`
+	// The `Step.id`. Repeating a call reserves nothing twice.
+	Step string `protobuf:"bytes,3,opt,name=step,proto3" json:"step,omitempty"`
+	// The estimate.
+	Cost          uint32 `protobuf:"varint,4,opt,name=cost,proto3" json:"cost,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReserveCostRequest) Reset() {
+	*x = ReserveCostRequest{}
+	mi := &file_agenthub_v1_broker_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReserveCostRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReserveCostRequest) ProtoMessage() {}
+
+func (x *ReserveCostRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_broker_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReserveCostRequest.ProtoReflect.Descriptor instead.
+func (*ReserveCostRequest) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *ReserveCostRequest) GetMailbox() string {
+	if x != nil {
+		return x.Mailbox
+	}
+	return ""
+}
+
+func (x *ReserveCostRequest) GetLease() *HeldLease {
+	if x != nil {
+		return x.Lease
+	}
+	return nil
+}
+
+func (x *ReserveCostRequest) GetStep() string {
+	if x != nil {
+		return x.Step
+	}
+	return ""
+}
+
+func (x *ReserveCostRequest) GetCost() uint32 {
+	if x != nil {
+		return x.Cost
+	}
+	return 0
+}
+
+type ReserveCostResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// False if the step has waited a few seconds for a throttle. Call again at once, to keep the step's position.
+	Reserved      bool `protobuf:"varint,1,opt,name=reserved,proto3" json:"reserved,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReserveCostResponse) Reset() {
+	*x = ReserveCostResponse{}
+	mi := &file_agenthub_v1_broker_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReserveCostResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReserveCostResponse) ProtoMessage() {}
+
+func (x *ReserveCostResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_broker_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReserveCostResponse.ProtoReflect.Descriptor instead.
+func (*ReserveCostResponse) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *ReserveCostResponse) GetReserved() bool {
+	if x != nil {
+		return x.Reserved
+	}
+	return false
+}
+
+type WakeTaskRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Mailbox       string                 `protobuf:"bytes,1,opt,name=mailbox,proto3" json:"mailbox,omitempty"`
+	TaskId        string                 `protobuf:"bytes,2,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WakeTaskRequest) Reset() {
+	*x = WakeTaskRequest{}
+	mi := &file_agenthub_v1_broker_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WakeTaskRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WakeTaskRequest) ProtoMessage() {}
+
+func (x *WakeTaskRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_broker_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WakeTaskRequest.ProtoReflect.Descriptor instead.
+func (*WakeTaskRequest) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *WakeTaskRequest) GetMailbox() string {
+	if x != nil {
+		return x.Mailbox
+	}
+	return ""
+}
+
+func (x *WakeTaskRequest) GetTaskId() string {
+	if x != nil {
+		return x.TaskId
+	}
+	return ""
+}
+
+type WakeTaskResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WakeTaskResponse) Reset() {
+	*x = WakeTaskResponse{}
+	mi := &file_agenthub_v1_broker_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WakeTaskResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WakeTaskResponse) ProtoMessage() {}
+
+func (x *WakeTaskResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_broker_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WakeTaskResponse.ProtoReflect.Descriptor instead.
+func (*WakeTaskResponse) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{28}
 }
 
 // A task must match all filters that are set.
@@ -2089,7 +2567,7 @@ type SearchTasksRequest struct {
 
 func (x *SearchTasksRequest) Reset() {
 	*x = SearchTasksRequest{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[21]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2101,7 +2579,7 @@ func (x *SearchTasksRequest) String() string {
 func (*SearchTasksRequest) ProtoMessage() {}
 
 func (x *SearchTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[21]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2114,7 +2592,7 @@ func (x *SearchTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchTasksRequest.ProtoReflect.Descriptor instead.
 func (*SearchTasksRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{21}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *SearchTasksRequest) GetMailbox() string {
@@ -2232,7 +2710,7 @@ type SearchTasksResponse struct {
 
 func (x *SearchTasksResponse) Reset() {
 	*x = SearchTasksResponse{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[22]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2244,7 +2722,7 @@ func (x *SearchTasksResponse) String() string {
 func (*SearchTasksResponse) ProtoMessage() {}
 
 func (x *SearchTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[22]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2257,7 +2735,7 @@ func (x *SearchTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchTasksResponse.ProtoReflect.Descriptor instead.
 func (*SearchTasksResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{22}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *SearchTasksResponse) GetRecords() []*TaskRecord {
@@ -2299,7 +2777,7 @@ type HistoryGap struct {
 
 func (x *HistoryGap) Reset() {
 	*x = HistoryGap{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[23]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2311,7 +2789,7 @@ func (x *HistoryGap) String() string {
 func (*HistoryGap) ProtoMessage() {}
 
 func (x *HistoryGap) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[23]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2324,7 +2802,7 @@ func (x *HistoryGap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryGap.ProtoReflect.Descriptor instead.
 func (*HistoryGap) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{23}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *HistoryGap) GetSinceMs() int64 {
@@ -2350,7 +2828,7 @@ type LocateRequest struct {
 
 func (x *LocateRequest) Reset() {
 	*x = LocateRequest{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[24]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2362,7 +2840,7 @@ func (x *LocateRequest) String() string {
 func (*LocateRequest) ProtoMessage() {}
 
 func (x *LocateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[24]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2375,7 +2853,7 @@ func (x *LocateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateRequest.ProtoReflect.Descriptor instead.
 func (*LocateRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{24}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *LocateRequest) GetMailbox() string {
@@ -2400,7 +2878,7 @@ type LocateResponse struct {
 
 func (x *LocateResponse) Reset() {
 	*x = LocateResponse{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[25]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2412,7 +2890,7 @@ func (x *LocateResponse) String() string {
 func (*LocateResponse) ProtoMessage() {}
 
 func (x *LocateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[25]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2425,7 +2903,7 @@ func (x *LocateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateResponse.ProtoReflect.Descriptor instead.
 func (*LocateResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{25}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *LocateResponse) GetPool() string {
@@ -2475,7 +2953,7 @@ type MailboxPart struct {
 
 func (x *MailboxPart) Reset() {
 	*x = MailboxPart{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[26]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2487,7 +2965,7 @@ func (x *MailboxPart) String() string {
 func (*MailboxPart) ProtoMessage() {}
 
 func (x *MailboxPart) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[26]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2500,7 +2978,7 @@ func (x *MailboxPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MailboxPart.ProtoReflect.Descriptor instead.
 func (*MailboxPart) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{26}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *MailboxPart) GetMailbox() string {
@@ -2539,7 +3017,7 @@ type DescribeClusterRequest struct {
 
 func (x *DescribeClusterRequest) Reset() {
 	*x = DescribeClusterRequest{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[27]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2551,7 +3029,7 @@ func (x *DescribeClusterRequest) String() string {
 func (*DescribeClusterRequest) ProtoMessage() {}
 
 func (x *DescribeClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[27]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2564,7 +3042,7 @@ func (x *DescribeClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeClusterRequest.ProtoReflect.Descriptor instead.
 func (*DescribeClusterRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{27}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{35}
 }
 
 type DescribeClusterResponse struct {
@@ -2582,7 +3060,7 @@ type DescribeClusterResponse struct {
 
 func (x *DescribeClusterResponse) Reset() {
 	*x = DescribeClusterResponse{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[28]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2594,7 +3072,7 @@ func (x *DescribeClusterResponse) String() string {
 func (*DescribeClusterResponse) ProtoMessage() {}
 
 func (x *DescribeClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[28]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2607,7 +3085,7 @@ func (x *DescribeClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeClusterResponse.ProtoReflect.Descriptor instead.
 func (*DescribeClusterResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{28}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *DescribeClusterResponse) GetLog() string {
@@ -2674,7 +3152,7 @@ type BrokerView struct {
 
 func (x *BrokerView) Reset() {
 	*x = BrokerView{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[29]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2686,7 +3164,7 @@ func (x *BrokerView) String() string {
 func (*BrokerView) ProtoMessage() {}
 
 func (x *BrokerView) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[29]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2699,7 +3177,7 @@ func (x *BrokerView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BrokerView.ProtoReflect.Descriptor instead.
 func (*BrokerView) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{29}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *BrokerView) GetId() string {
@@ -2812,7 +3290,7 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"durability\x12)\n" +
 	"\x10check_duplicates\x18\x03 \x03(\rR\x0fcheckDuplicates\"<\n" +
 	"\x0fPublishResponse\x12)\n" +
-	"\x03ack\x18\x01 \x01(\v2\x17.agenthub.v1.PublishAckR\x03ack\"\xe2\a\n" +
+	"\x03ack\x18\x01 \x01(\v2\x17.agenthub.v1.PublishAckR\x03ack\"\xce\b\n" +
 	"\bTaskView\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\amailbox\x18\x02 \x01(\tR\amailbox\x12,\n" +
@@ -2849,7 +3327,12 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\x0fquestion_number\x18\x1a \x01(\rR\x0equestionNumber\x12\x1d\n" +
 	"\n" +
 	"serial_key\x18\x1b \x01(\tR\tserialKey\x12!\n" +
-	"\ffairness_key\x18\x1c \x01(\tR\vfairnessKey\"\xfb\x01\n" +
+	"\ffairness_key\x18\x1c \x01(\tR\vfairnessKey\x12\x1b\n" +
+	"\thas_steps\x18\x1d \x01(\bR\bhasSteps\x12M\n" +
+	"\x11subtask_questions\x18\x1e \x03(\v2 .agenthub.v1.OpenSubtaskQuestionR\x10subtaskQuestions\"g\n" +
+	"\x13OpenSubtaskQuestion\x12\x16\n" +
+	"\x06number\x18\x01 \x01(\rR\x06number\x128\n" +
+	"\bquestion\x18\x02 \x01(\v2\x1c.agenthub.v1.SubtaskQuestionR\bquestion\"\xfb\x01\n" +
 	"\x0eGetTaskRequest\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x18\n" +
 	"\amailbox\x18\x02 \x01(\tR\amailbox\x12!\n" +
@@ -2960,16 +3443,40 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\x12ReadEventsResponse\x120\n" +
 	"\x06events\x18\x01 \x03(\v2\x18.agenthub.v1.StreamEventR\x06events\x12!\n" +
 	"\ffirst_number\x18\x02 \x01(\rR\vfirstNumber\x121\n" +
-	"\bprogress\x18\x03 \x01(\v2\x15.agenthub.v1.ProgressR\bprogress\"\xb9\x01\n" +
+	"\bprogress\x18\x03 \x01(\v2\x15.agenthub.v1.ProgressR\bprogress\"\xcd\x01\n" +
 	"\x10SendInputRequest\x12\x18\n" +
 	"\amailbox\x18\x01 \x01(\tR\amailbox\x12\x17\n" +
 	"\atask_id\x18\x02 \x01(\tR\x06taskId\x12\x19\n" +
 	"\binput_id\x18\x03 \x01(\tR\ainputId\x12.\n" +
 	"\acontent\x18\x04 \x01(\v2\x14.agenthub.v1.ContentR\acontent\x12'\n" +
-	"\x0fquestion_number\x18\x05 \x01(\rR\x0equestionNumber\"I\n" +
+	"\x0fquestion_number\x18\x05 \x01(\rR\x0equestionNumber\x12\x12\n" +
+	"\x04name\x18\x06 \x01(\tR\x04name\"I\n" +
 	"\x11SendInputResponse\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x12\x1c\n" +
-	"\tduplicate\x18\x02 \x01(\bR\tduplicate\"\x93\x04\n" +
+	"\tduplicate\x18\x02 \x01(\bR\tduplicate\"@\n" +
+	"\tHeldLease\x12\x1d\n" +
+	"\n" +
+	"session_id\x18\x01 \x01(\tR\tsessionId\x12\x14\n" +
+	"\x05lease\x18\x02 \x01(\fR\x05lease\"\x8b\x01\n" +
+	"\x12ReadJournalRequest\x12\x18\n" +
+	"\amailbox\x18\x01 \x01(\tR\amailbox\x12\x17\n" +
+	"\atask_id\x18\x02 \x01(\tR\x06taskId\x12\x14\n" +
+	"\x05after\x18\x03 \x01(\rR\x05after\x12,\n" +
+	"\x05lease\x18\x04 \x01(\v2\x16.agenthub.v1.HeldLeaseR\x05lease\"j\n" +
+	"\x13ReadJournalResponse\x120\n" +
+	"\x06events\x18\x01 \x03(\v2\x18.agenthub.v1.StreamEventR\x06events\x12!\n" +
+	"\ffirst_number\x18\x02 \x01(\rR\vfirstNumber\"\x84\x01\n" +
+	"\x12ReserveCostRequest\x12\x18\n" +
+	"\amailbox\x18\x01 \x01(\tR\amailbox\x12,\n" +
+	"\x05lease\x18\x02 \x01(\v2\x16.agenthub.v1.HeldLeaseR\x05lease\x12\x12\n" +
+	"\x04step\x18\x03 \x01(\tR\x04step\x12\x12\n" +
+	"\x04cost\x18\x04 \x01(\rR\x04cost\"1\n" +
+	"\x13ReserveCostResponse\x12\x1a\n" +
+	"\breserved\x18\x01 \x01(\bR\breserved\"D\n" +
+	"\x0fWakeTaskRequest\x12\x18\n" +
+	"\amailbox\x18\x01 \x01(\tR\amailbox\x12\x17\n" +
+	"\atask_id\x18\x02 \x01(\tR\x06taskId\"\x12\n" +
+	"\x10WakeTaskResponse\"\x93\x04\n" +
 	"\x12SearchTasksRequest\x12\x18\n" +
 	"\amailbox\x18\x01 \x01(\tR\amailbox\x12\x12\n" +
 	"\x04type\x18\x02 \x01(\tR\x04type\x12.\n" +
@@ -3054,7 +3561,7 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\x14TASK_STATE_DELIVERED\x10\t\x12\x17\n" +
 	"\x13TASK_STATE_FINISHED\x10\n" +
 	"\x12\x18\n" +
-	"\x14TASK_STATE_SUSPENDED\x10\v*\x98\x03\n" +
+	"\x14TASK_STATE_SUSPENDED\x10\v*\xe4\x03\n" +
 	"\tWaitCause\x12\x1a\n" +
 	"\x16WAIT_CAUSE_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fWAIT_CAUSE_TURN\x10\x01\x12\x14\n" +
@@ -3073,7 +3580,10 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\x10WAIT_CAUSE_INPUT\x10\r\x12\x19\n" +
 	"\x15WAIT_CAUSE_SERIAL_KEY\x10\x0e\x12\x15\n" +
 	"\x11WAIT_CAUSE_PAUSED\x10\x0f\x12\x17\n" +
-	"\x13WAIT_CAUSE_SUBTASKS\x10\x102\xa3\a\n" +
+	"\x13WAIT_CAUSE_SUBTASKS\x10\x10\x12\x14\n" +
+	"\x10WAIT_CAUSE_SLEEP\x10\x11\x12\x1a\n" +
+	"\x16WAIT_CAUSE_OLD_WORKERS\x10\x12\x12\x18\n" +
+	"\x14WAIT_CAUSE_STEP_COST\x10\x132\x90\t\n" +
 	"\x06Broker\x12A\n" +
 	"\aConnect\x12\x18.agenthub.v1.ClientFrame\x1a\x18.agenthub.v1.ServerFrame(\x010\x01\x12D\n" +
 	"\aPublish\x12\x1b.agenthub.v1.PublishRequest\x1a\x1c.agenthub.v1.PublishResponse\x12D\n" +
@@ -3085,7 +3595,10 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\n" +
 	"WatchTasks\x12\x1e.agenthub.v1.WatchTasksRequest\x1a\x1f.agenthub.v1.WatchTasksResponse\x12O\n" +
 	"\n" +
-	"ReadEvents\x12\x1e.agenthub.v1.ReadEventsRequest\x1a\x1f.agenthub.v1.ReadEventsResponse0\x01\x12J\n" +
+	"ReadEvents\x12\x1e.agenthub.v1.ReadEventsRequest\x1a\x1f.agenthub.v1.ReadEventsResponse0\x01\x12P\n" +
+	"\vReadJournal\x12\x1f.agenthub.v1.ReadJournalRequest\x1a .agenthub.v1.ReadJournalResponse\x12P\n" +
+	"\vReserveCost\x12\x1f.agenthub.v1.ReserveCostRequest\x1a .agenthub.v1.ReserveCostResponse\x12G\n" +
+	"\bWakeTask\x12\x1c.agenthub.v1.WakeTaskRequest\x1a\x1d.agenthub.v1.WakeTaskResponse\x12J\n" +
 	"\tSendInput\x12\x1d.agenthub.v1.SendInputRequest\x1a\x1e.agenthub.v1.SendInputResponse\x12P\n" +
 	"\vSearchTasks\x12\x1f.agenthub.v1.SearchTasksRequest\x1a .agenthub.v1.SearchTasksResponse\x12A\n" +
 	"\x06Locate\x12\x1a.agenthub.v1.LocateRequest\x1a\x1b.agenthub.v1.LocateResponse\x12\\\n" +
@@ -3105,124 +3618,144 @@ func file_agenthub_v1_broker_proto_rawDescGZIP() []byte {
 }
 
 var file_agenthub_v1_broker_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_agenthub_v1_broker_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
+var file_agenthub_v1_broker_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
 var file_agenthub_v1_broker_proto_goTypes = []any{
 	(TaskState)(0),                  // 0: agenthub.v1.TaskState
 	(WaitCause)(0),                  // 1: agenthub.v1.WaitCause
 	(*PublishRequest)(nil),          // 2: agenthub.v1.PublishRequest
 	(*PublishResponse)(nil),         // 3: agenthub.v1.PublishResponse
 	(*TaskView)(nil),                // 4: agenthub.v1.TaskView
-	(*GetTaskRequest)(nil),          // 5: agenthub.v1.GetTaskRequest
-	(*GetTaskResponse)(nil),         // 6: agenthub.v1.GetTaskResponse
-	(*GetTaskTreeRequest)(nil),      // 7: agenthub.v1.GetTaskTreeRequest
-	(*GetTaskTreeResponse)(nil),     // 8: agenthub.v1.GetTaskTreeResponse
-	(*TreeTask)(nil),                // 9: agenthub.v1.TreeTask
-	(*TaskWait)(nil),                // 10: agenthub.v1.TaskWait
-	(*WaitStep)(nil),                // 11: agenthub.v1.WaitStep
-	(*CancelTaskRequest)(nil),       // 12: agenthub.v1.CancelTaskRequest
-	(*CancelTaskResponse)(nil),      // 13: agenthub.v1.CancelTaskResponse
-	(*ListTasksRequest)(nil),        // 14: agenthub.v1.ListTasksRequest
-	(*ListTasksResponse)(nil),       // 15: agenthub.v1.ListTasksResponse
-	(*WatchTasksRequest)(nil),       // 16: agenthub.v1.WatchTasksRequest
-	(*WatchTasksResponse)(nil),      // 17: agenthub.v1.WatchTasksResponse
-	(*TaskEvent)(nil),               // 18: agenthub.v1.TaskEvent
-	(*ReadEventsRequest)(nil),       // 19: agenthub.v1.ReadEventsRequest
-	(*ReadEventsResponse)(nil),      // 20: agenthub.v1.ReadEventsResponse
-	(*SendInputRequest)(nil),        // 21: agenthub.v1.SendInputRequest
-	(*SendInputResponse)(nil),       // 22: agenthub.v1.SendInputResponse
-	(*SearchTasksRequest)(nil),      // 23: agenthub.v1.SearchTasksRequest
-	(*SearchTasksResponse)(nil),     // 24: agenthub.v1.SearchTasksResponse
-	(*HistoryGap)(nil),              // 25: agenthub.v1.HistoryGap
-	(*LocateRequest)(nil),           // 26: agenthub.v1.LocateRequest
-	(*LocateResponse)(nil),          // 27: agenthub.v1.LocateResponse
-	(*MailboxPart)(nil),             // 28: agenthub.v1.MailboxPart
-	(*DescribeClusterRequest)(nil),  // 29: agenthub.v1.DescribeClusterRequest
-	(*DescribeClusterResponse)(nil), // 30: agenthub.v1.DescribeClusterResponse
-	(*BrokerView)(nil),              // 31: agenthub.v1.BrokerView
-	nil,                             // 32: agenthub.v1.SearchTasksRequest.HeadersEntry
-	(*Task)(nil),                    // 33: agenthub.v1.Task
-	(Durability)(0),                 // 34: agenthub.v1.Durability
-	(*PublishAck)(nil),              // 35: agenthub.v1.PublishAck
-	(Priority)(0),                   // 36: agenthub.v1.Priority
-	(*Progress)(nil),                // 37: agenthub.v1.Progress
-	(*Repeat)(nil),                  // 38: agenthub.v1.Repeat
-	(*Question)(nil),                // 39: agenthub.v1.Question
-	(*Result)(nil),                  // 40: agenthub.v1.Result
-	(*TaskRecord)(nil),              // 41: agenthub.v1.TaskRecord
-	(*AttemptFailure)(nil),          // 42: agenthub.v1.AttemptFailure
-	(CancelOutcome)(0),              // 43: agenthub.v1.CancelOutcome
-	(*StreamEvent)(nil),             // 44: agenthub.v1.StreamEvent
-	(*Content)(nil),                 // 45: agenthub.v1.Content
-	(*ClientFrame)(nil),             // 46: agenthub.v1.ClientFrame
-	(*ServerFrame)(nil),             // 47: agenthub.v1.ServerFrame
+	(*OpenSubtaskQuestion)(nil),     // 5: agenthub.v1.OpenSubtaskQuestion
+	(*GetTaskRequest)(nil),          // 6: agenthub.v1.GetTaskRequest
+	(*GetTaskResponse)(nil),         // 7: agenthub.v1.GetTaskResponse
+	(*GetTaskTreeRequest)(nil),      // 8: agenthub.v1.GetTaskTreeRequest
+	(*GetTaskTreeResponse)(nil),     // 9: agenthub.v1.GetTaskTreeResponse
+	(*TreeTask)(nil),                // 10: agenthub.v1.TreeTask
+	(*TaskWait)(nil),                // 11: agenthub.v1.TaskWait
+	(*WaitStep)(nil),                // 12: agenthub.v1.WaitStep
+	(*CancelTaskRequest)(nil),       // 13: agenthub.v1.CancelTaskRequest
+	(*CancelTaskResponse)(nil),      // 14: agenthub.v1.CancelTaskResponse
+	(*ListTasksRequest)(nil),        // 15: agenthub.v1.ListTasksRequest
+	(*ListTasksResponse)(nil),       // 16: agenthub.v1.ListTasksResponse
+	(*WatchTasksRequest)(nil),       // 17: agenthub.v1.WatchTasksRequest
+	(*WatchTasksResponse)(nil),      // 18: agenthub.v1.WatchTasksResponse
+	(*TaskEvent)(nil),               // 19: agenthub.v1.TaskEvent
+	(*ReadEventsRequest)(nil),       // 20: agenthub.v1.ReadEventsRequest
+	(*ReadEventsResponse)(nil),      // 21: agenthub.v1.ReadEventsResponse
+	(*SendInputRequest)(nil),        // 22: agenthub.v1.SendInputRequest
+	(*SendInputResponse)(nil),       // 23: agenthub.v1.SendInputResponse
+	(*HeldLease)(nil),               // 24: agenthub.v1.HeldLease
+	(*ReadJournalRequest)(nil),      // 25: agenthub.v1.ReadJournalRequest
+	(*ReadJournalResponse)(nil),     // 26: agenthub.v1.ReadJournalResponse
+	(*ReserveCostRequest)(nil),      // 27: agenthub.v1.ReserveCostRequest
+	(*ReserveCostResponse)(nil),     // 28: agenthub.v1.ReserveCostResponse
+	(*WakeTaskRequest)(nil),         // 29: agenthub.v1.WakeTaskRequest
+	(*WakeTaskResponse)(nil),        // 30: agenthub.v1.WakeTaskResponse
+	(*SearchTasksRequest)(nil),      // 31: agenthub.v1.SearchTasksRequest
+	(*SearchTasksResponse)(nil),     // 32: agenthub.v1.SearchTasksResponse
+	(*HistoryGap)(nil),              // 33: agenthub.v1.HistoryGap
+	(*LocateRequest)(nil),           // 34: agenthub.v1.LocateRequest
+	(*LocateResponse)(nil),          // 35: agenthub.v1.LocateResponse
+	(*MailboxPart)(nil),             // 36: agenthub.v1.MailboxPart
+	(*DescribeClusterRequest)(nil),  // 37: agenthub.v1.DescribeClusterRequest
+	(*DescribeClusterResponse)(nil), // 38: agenthub.v1.DescribeClusterResponse
+	(*BrokerView)(nil),              // 39: agenthub.v1.BrokerView
+	nil,                             // 40: agenthub.v1.SearchTasksRequest.HeadersEntry
+	(*Task)(nil),                    // 41: agenthub.v1.Task
+	(Durability)(0),                 // 42: agenthub.v1.Durability
+	(*PublishAck)(nil),              // 43: agenthub.v1.PublishAck
+	(Priority)(0),                   // 44: agenthub.v1.Priority
+	(*Progress)(nil),                // 45: agenthub.v1.Progress
+	(*Repeat)(nil),                  // 46: agenthub.v1.Repeat
+	(*Question)(nil),                // 47: agenthub.v1.Question
+	(*SubtaskQuestion)(nil),         // 48: agenthub.v1.SubtaskQuestion
+	(*Result)(nil),                  // 49: agenthub.v1.Result
+	(*TaskRecord)(nil),              // 50: agenthub.v1.TaskRecord
+	(*AttemptFailure)(nil),          // 51: agenthub.v1.AttemptFailure
+	(CancelOutcome)(0),              // 52: agenthub.v1.CancelOutcome
+	(*StreamEvent)(nil),             // 53: agenthub.v1.StreamEvent
+	(*Content)(nil),                 // 54: agenthub.v1.Content
+	(*ClientFrame)(nil),             // 55: agenthub.v1.ClientFrame
+	(*ServerFrame)(nil),             // 56: agenthub.v1.ServerFrame
 }
 var file_agenthub_v1_broker_proto_depIdxs = []int32{
-	33, // 0: agenthub.v1.PublishRequest.tasks:type_name -> agenthub.v1.Task
-	34, // 1: agenthub.v1.PublishRequest.durability:type_name -> agenthub.v1.Durability
-	35, // 2: agenthub.v1.PublishResponse.ack:type_name -> agenthub.v1.PublishAck
+	41, // 0: agenthub.v1.PublishRequest.tasks:type_name -> agenthub.v1.Task
+	42, // 1: agenthub.v1.PublishRequest.durability:type_name -> agenthub.v1.Durability
+	43, // 2: agenthub.v1.PublishResponse.ack:type_name -> agenthub.v1.PublishAck
 	0,  // 3: agenthub.v1.TaskView.state:type_name -> agenthub.v1.TaskState
-	36, // 4: agenthub.v1.TaskView.priority:type_name -> agenthub.v1.Priority
-	37, // 5: agenthub.v1.TaskView.progress:type_name -> agenthub.v1.Progress
-	33, // 6: agenthub.v1.TaskView.task:type_name -> agenthub.v1.Task
+	44, // 4: agenthub.v1.TaskView.priority:type_name -> agenthub.v1.Priority
+	45, // 5: agenthub.v1.TaskView.progress:type_name -> agenthub.v1.Progress
+	41, // 6: agenthub.v1.TaskView.task:type_name -> agenthub.v1.Task
 	1,  // 7: agenthub.v1.TaskView.waits_for:type_name -> agenthub.v1.WaitCause
-	38, // 8: agenthub.v1.TaskView.repeat:type_name -> agenthub.v1.Repeat
-	39, // 9: agenthub.v1.TaskView.question:type_name -> agenthub.v1.Question
-	4,  // 10: agenthub.v1.GetTaskResponse.task:type_name -> agenthub.v1.TaskView
-	10, // 11: agenthub.v1.GetTaskResponse.wait:type_name -> agenthub.v1.TaskWait
-	40, // 12: agenthub.v1.GetTaskResponse.result:type_name -> agenthub.v1.Result
-	41, // 13: agenthub.v1.GetTaskResponse.record:type_name -> agenthub.v1.TaskRecord
-	42, // 14: agenthub.v1.GetTaskResponse.failures:type_name -> agenthub.v1.AttemptFailure
-	9,  // 15: agenthub.v1.GetTaskTreeResponse.tasks:type_name -> agenthub.v1.TreeTask
-	0,  // 16: agenthub.v1.TreeTask.state:type_name -> agenthub.v1.TaskState
-	1,  // 17: agenthub.v1.TreeTask.waits_for:type_name -> agenthub.v1.WaitCause
-	1,  // 18: agenthub.v1.TaskWait.cause:type_name -> agenthub.v1.WaitCause
-	11, // 19: agenthub.v1.TaskWait.chain:type_name -> agenthub.v1.WaitStep
-	1,  // 20: agenthub.v1.WaitStep.cause:type_name -> agenthub.v1.WaitCause
-	43, // 21: agenthub.v1.CancelTaskResponse.outcome:type_name -> agenthub.v1.CancelOutcome
-	0,  // 22: agenthub.v1.ListTasksRequest.states:type_name -> agenthub.v1.TaskState
-	4,  // 23: agenthub.v1.ListTasksResponse.tasks:type_name -> agenthub.v1.TaskView
-	18, // 24: agenthub.v1.WatchTasksResponse.events:type_name -> agenthub.v1.TaskEvent
-	0,  // 25: agenthub.v1.TaskEvent.state:type_name -> agenthub.v1.TaskState
-	33, // 26: agenthub.v1.TaskEvent.task:type_name -> agenthub.v1.Task
-	44, // 27: agenthub.v1.ReadEventsResponse.events:type_name -> agenthub.v1.StreamEvent
-	37, // 28: agenthub.v1.ReadEventsResponse.progress:type_name -> agenthub.v1.Progress
-	45, // 29: agenthub.v1.SendInputRequest.content:type_name -> agenthub.v1.Content
-	0,  // 30: agenthub.v1.SearchTasksRequest.states:type_name -> agenthub.v1.TaskState
-	32, // 31: agenthub.v1.SearchTasksRequest.headers:type_name -> agenthub.v1.SearchTasksRequest.HeadersEntry
-	41, // 32: agenthub.v1.SearchTasksResponse.records:type_name -> agenthub.v1.TaskRecord
-	25, // 33: agenthub.v1.SearchTasksResponse.gaps:type_name -> agenthub.v1.HistoryGap
-	28, // 34: agenthub.v1.LocateResponse.parts:type_name -> agenthub.v1.MailboxPart
-	34, // 35: agenthub.v1.DescribeClusterResponse.durability:type_name -> agenthub.v1.Durability
-	31, // 36: agenthub.v1.DescribeClusterResponse.brokers:type_name -> agenthub.v1.BrokerView
-	46, // 37: agenthub.v1.Broker.Connect:input_type -> agenthub.v1.ClientFrame
-	2,  // 38: agenthub.v1.Broker.Publish:input_type -> agenthub.v1.PublishRequest
-	5,  // 39: agenthub.v1.Broker.GetTask:input_type -> agenthub.v1.GetTaskRequest
-	7,  // 40: agenthub.v1.Broker.GetTaskTree:input_type -> agenthub.v1.GetTaskTreeRequest
-	12, // 41: agenthub.v1.Broker.CancelTask:input_type -> agenthub.v1.CancelTaskRequest
-	14, // 42: agenthub.v1.Broker.ListTasks:input_type -> agenthub.v1.ListTasksRequest
-	16, // 43: agenthub.v1.Broker.WatchTasks:input_type -> agenthub.v1.WatchTasksRequest
-	19, // 44: agenthub.v1.Broker.ReadEvents:input_type -> agenthub.v1.ReadEventsRequest
-	21, // 45: agenthub.v1.Broker.SendInput:input_type -> agenthub.v1.SendInputRequest
-	23, // 46: agenthub.v1.Broker.SearchTasks:input_type -> agenthub.v1.SearchTasksRequest
-	26, // 47: agenthub.v1.Broker.Locate:input_type -> agenthub.v1.LocateRequest
-	29, // 48: agenthub.v1.Broker.DescribeCluster:input_type -> agenthub.v1.DescribeClusterRequest
-	47, // 49: agenthub.v1.Broker.Connect:output_type -> agenthub.v1.ServerFrame
-	3,  // 50: agenthub.v1.Broker.Publish:output_type -> agenthub.v1.PublishResponse
-	6,  // 51: agenthub.v1.Broker.GetTask:output_type -> agenthub.v1.GetTaskResponse
-	8,  // 52: agenthub.v1.Broker.GetTaskTree:output_type -> agenthub.v1.GetTaskTreeResponse
-	13, // 53: agenthub.v1.Broker.CancelTask:output_type -> agenthub.v1.CancelTaskResponse
-	15, // 54: agenthub.v1.Broker.ListTasks:output_type -> agenthub.v1.ListTasksResponse
-	17, // 55: agenthub.v1.Broker.WatchTasks:output_type -> agenthub.v1.WatchTasksResponse
-	20, // 56: agenthub.v1.Broker.ReadEvents:output_type -> agenthub.v1.ReadEventsResponse
-	22, // 57: agenthub.v1.Broker.SendInput:output_type -> agenthub.v1.SendInputResponse
-	24, // 58: agenthub.v1.Broker.SearchTasks:output_type -> agenthub.v1.SearchTasksResponse
-	27, // 59: agenthub.v1.Broker.Locate:output_type -> agenthub.v1.LocateResponse
-	30, // 60: agenthub.v1.Broker.DescribeCluster:output_type -> agenthub.v1.DescribeClusterResponse
-	49, // [49:61] is the sub-list for method output_type
-	37, // [37:49] is the sub-list for method input_type
-	37, // [37:37] is the sub-list for extension type_name
-	37, // [37:37] is the sub-list for extension extendee
-	0,  // [0:37] is the sub-list for field type_name
+	46, // 8: agenthub.v1.TaskView.repeat:type_name -> agenthub.v1.Repeat
+	47, // 9: agenthub.v1.TaskView.question:type_name -> agenthub.v1.Question
+	5,  // 10: agenthub.v1.TaskView.subtask_questions:type_name -> agenthub.v1.OpenSubtaskQuestion
+	48, // 11: agenthub.v1.OpenSubtaskQuestion.question:type_name -> agenthub.v1.SubtaskQuestion
+	4,  // 12: agenthub.v1.GetTaskResponse.task:type_name -> agenthub.v1.TaskView
+	11, // 13: agenthub.v1.GetTaskResponse.wait:type_name -> agenthub.v1.TaskWait
+	49, // 14: agenthub.v1.GetTaskResponse.result:type_name -> agenthub.v1.Result
+	50, // 15: agenthub.v1.GetTaskResponse.record:type_name -> agenthub.v1.TaskRecord
+	51, // 16: agenthub.v1.GetTaskResponse.failures:type_name -> agenthub.v1.AttemptFailure
+	10, // 17: agenthub.v1.GetTaskTreeResponse.tasks:type_name -> agenthub.v1.TreeTask
+	0,  // 18: agenthub.v1.TreeTask.state:type_name -> agenthub.v1.TaskState
+	1,  // 19: agenthub.v1.TreeTask.waits_for:type_name -> agenthub.v1.WaitCause
+	1,  // 20: agenthub.v1.TaskWait.cause:type_name -> agenthub.v1.WaitCause
+	12, // 21: agenthub.v1.TaskWait.chain:type_name -> agenthub.v1.WaitStep
+	1,  // 22: agenthub.v1.WaitStep.cause:type_name -> agenthub.v1.WaitCause
+	52, // 23: agenthub.v1.CancelTaskResponse.outcome:type_name -> agenthub.v1.CancelOutcome
+	0,  // 24: agenthub.v1.ListTasksRequest.states:type_name -> agenthub.v1.TaskState
+	4,  // 25: agenthub.v1.ListTasksResponse.tasks:type_name -> agenthub.v1.TaskView
+	19, // 26: agenthub.v1.WatchTasksResponse.events:type_name -> agenthub.v1.TaskEvent
+	0,  // 27: agenthub.v1.TaskEvent.state:type_name -> agenthub.v1.TaskState
+	41, // 28: agenthub.v1.TaskEvent.task:type_name -> agenthub.v1.Task
+	53, // 29: agenthub.v1.ReadEventsResponse.events:type_name -> agenthub.v1.StreamEvent
+	45, // 30: agenthub.v1.ReadEventsResponse.progress:type_name -> agenthub.v1.Progress
+	54, // 31: agenthub.v1.SendInputRequest.content:type_name -> agenthub.v1.Content
+	24, // 32: agenthub.v1.ReadJournalRequest.lease:type_name -> agenthub.v1.HeldLease
+	53, // 33: agenthub.v1.ReadJournalResponse.events:type_name -> agenthub.v1.StreamEvent
+	24, // 34: agenthub.v1.ReserveCostRequest.lease:type_name -> agenthub.v1.HeldLease
+	0,  // 35: agenthub.v1.SearchTasksRequest.states:type_name -> agenthub.v1.TaskState
+	40, // 36: agenthub.v1.SearchTasksRequest.headers:type_name -> agenthub.v1.SearchTasksRequest.HeadersEntry
+	50, // 37: agenthub.v1.SearchTasksResponse.records:type_name -> agenthub.v1.TaskRecord
+	33, // 38: agenthub.v1.SearchTasksResponse.gaps:type_name -> agenthub.v1.HistoryGap
+	36, // 39: agenthub.v1.LocateResponse.parts:type_name -> agenthub.v1.MailboxPart
+	42, // 40: agenthub.v1.DescribeClusterResponse.durability:type_name -> agenthub.v1.Durability
+	39, // 41: agenthub.v1.DescribeClusterResponse.brokers:type_name -> agenthub.v1.BrokerView
+	55, // 42: agenthub.v1.Broker.Connect:input_type -> agenthub.v1.ClientFrame
+	2,  // 43: agenthub.v1.Broker.Publish:input_type -> agenthub.v1.PublishRequest
+	6,  // 44: agenthub.v1.Broker.GetTask:input_type -> agenthub.v1.GetTaskRequest
+	8,  // 45: agenthub.v1.Broker.GetTaskTree:input_type -> agenthub.v1.GetTaskTreeRequest
+	13, // 46: agenthub.v1.Broker.CancelTask:input_type -> agenthub.v1.CancelTaskRequest
+	15, // 47: agenthub.v1.Broker.ListTasks:input_type -> agenthub.v1.ListTasksRequest
+	17, // 48: agenthub.v1.Broker.WatchTasks:input_type -> agenthub.v1.WatchTasksRequest
+	20, // 49: agenthub.v1.Broker.ReadEvents:input_type -> agenthub.v1.ReadEventsRequest
+	25, // 50: agenthub.v1.Broker.ReadJournal:input_type -> agenthub.v1.ReadJournalRequest
+	27, // 51: agenthub.v1.Broker.ReserveCost:input_type -> agenthub.v1.ReserveCostRequest
+	29, // 52: agenthub.v1.Broker.WakeTask:input_type -> agenthub.v1.WakeTaskRequest
+	22, // 53: agenthub.v1.Broker.SendInput:input_type -> agenthub.v1.SendInputRequest
+	31, // 54: agenthub.v1.Broker.SearchTasks:input_type -> agenthub.v1.SearchTasksRequest
+	34, // 55: agenthub.v1.Broker.Locate:input_type -> agenthub.v1.LocateRequest
+	37, // 56: agenthub.v1.Broker.DescribeCluster:input_type -> agenthub.v1.DescribeClusterRequest
+	56, // 57: agenthub.v1.Broker.Connect:output_type -> agenthub.v1.ServerFrame
+	3,  // 58: agenthub.v1.Broker.Publish:output_type -> agenthub.v1.PublishResponse
+	7,  // 59: agenthub.v1.Broker.GetTask:output_type -> agenthub.v1.GetTaskResponse
+	9,  // 60: agenthub.v1.Broker.GetTaskTree:output_type -> agenthub.v1.GetTaskTreeResponse
+	14, // 61: agenthub.v1.Broker.CancelTask:output_type -> agenthub.v1.CancelTaskResponse
+	16, // 62: agenthub.v1.Broker.ListTasks:output_type -> agenthub.v1.ListTasksResponse
+	18, // 63: agenthub.v1.Broker.WatchTasks:output_type -> agenthub.v1.WatchTasksResponse
+	21, // 64: agenthub.v1.Broker.ReadEvents:output_type -> agenthub.v1.ReadEventsResponse
+	26, // 65: agenthub.v1.Broker.ReadJournal:output_type -> agenthub.v1.ReadJournalResponse
+	28, // 66: agenthub.v1.Broker.ReserveCost:output_type -> agenthub.v1.ReserveCostResponse
+	30, // 67: agenthub.v1.Broker.WakeTask:output_type -> agenthub.v1.WakeTaskResponse
+	23, // 68: agenthub.v1.Broker.SendInput:output_type -> agenthub.v1.SendInputResponse
+	32, // 69: agenthub.v1.Broker.SearchTasks:output_type -> agenthub.v1.SearchTasksResponse
+	35, // 70: agenthub.v1.Broker.Locate:output_type -> agenthub.v1.LocateResponse
+	38, // 71: agenthub.v1.Broker.DescribeCluster:output_type -> agenthub.v1.DescribeClusterResponse
+	57, // [57:72] is the sub-list for method output_type
+	42, // [42:57] is the sub-list for method input_type
+	42, // [42:42] is the sub-list for extension type_name
+	42, // [42:42] is the sub-list for extension extendee
+	0,  // [0:42] is the sub-list for field type_name
 }
 
 func init() { file_agenthub_v1_broker_proto_init() }
@@ -3233,14 +3766,14 @@ func file_agenthub_v1_broker_proto_init() {
 	file_agenthub_v1_session_proto_init()
 	file_agenthub_v1_stream_proto_init()
 	file_agenthub_v1_task_proto_init()
-	file_agenthub_v1_broker_proto_msgTypes[22].OneofWrappers = []any{}
+	file_agenthub_v1_broker_proto_msgTypes[30].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_agenthub_v1_broker_proto_rawDesc), len(file_agenthub_v1_broker_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   31,
+			NumMessages:   39,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

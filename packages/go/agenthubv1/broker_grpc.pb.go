@@ -29,6 +29,9 @@ const (
 	Broker_ListTasks_FullMethodName       = "/agenthub.v1.Broker/ListTasks"
 	Broker_WatchTasks_FullMethodName      = "/agenthub.v1.Broker/WatchTasks"
 	Broker_ReadEvents_FullMethodName      = "/agenthub.v1.Broker/ReadEvents"
+	Broker_ReadJournal_FullMethodName     = "/agenthub.v1.Broker/ReadJournal"
+	Broker_ReserveCost_FullMethodName     = "/agenthub.v1.Broker/ReserveCost"
+	Broker_WakeTask_FullMethodName        = "/agenthub.v1.Broker/WakeTask"
 	Broker_SendInput_FullMethodName       = "/agenthub.v1.Broker/SendInput"
 	Broker_SearchTasks_FullMethodName     = "/agenthub.v1.Broker/SearchTasks"
 	Broker_Locate_FullMethodName          = "/agenthub.v1.Broker/Locate"
@@ -60,8 +63,16 @@ type BrokerClient interface {
 	// once, and an empty one at least every few seconds. The call ends with OK after the last event. After UNAVAILABLE,
 	// call any broker again with the number of the last event received.
 	ReadEvents(ctx context.Context, in *ReadEventsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ReadEventsResponse], error)
-	// Answers the question of a suspended task, which is then delivered again. FAILED_PRECONDITION if the task does not
-	// wait for input.
+	// Returns a page of the events of a task, with the results of its steps. Needs the task's lease, or the permissions
+	// for both its payload and its events. Needs `Welcome.level` 4, like the next two calls.
+	ReadJournal(ctx context.Context, in *ReadJournalRequest, opts ...grpc.CallOption) (*ReadJournalResponse, error)
+	// Reserves the estimated cost of a step, in the budget of the task's tree and in the throttles of its mailbox, until
+	// the step or the lease ends. RESOURCE_EXHAUSTED with the limit `task.budget` if the budget has no room.
+	ReserveCost(ctx context.Context, in *ReserveCostRequest, opts ...grpc.CallOption) (*ReserveCostResponse, error)
+	// Ends the sleep of a task. FAILED_PRECONDITION if the task does not sleep.
+	WakeTask(ctx context.Context, in *WakeTaskRequest, opts ...grpc.CallOption) (*WakeTaskResponse, error)
+	// Answers the question of a suspended task, which is then delivered again, or that of a descendant. FAILED_PRECONDITION
+	// if there is no such question, and the input has no name.
 	SendInput(ctx context.Context, in *SendInputRequest, opts ...grpc.CallOption) (*SendInputResponse, error)
 	// Searches the history of ended tasks, newest first.
 	SearchTasks(ctx context.Context, in *SearchTasksRequest, opts ...grpc.CallOption) (*SearchTasksResponse, error)
@@ -171,6 +182,36 @@ func (c *brokerClient) ReadEvents(ctx context.Context, in *ReadEventsRequest, op
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Broker_ReadEventsClient = grpc.ServerStreamingClient[ReadEventsResponse]
 
+func (c *brokerClient) ReadJournal(ctx context.Context, in *ReadJournalRequest, opts ...grpc.CallOption) (*ReadJournalResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReadJournalResponse)
+	err := c.cc.Invoke(ctx, Broker_ReadJournal_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *brokerClient) ReserveCost(ctx context.Context, in *ReserveCostRequest, opts ...grpc.CallOption) (*ReserveCostResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReserveCostResponse)
+	err := c.cc.Invoke(ctx, Broker_ReserveCost_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *brokerClient) WakeTask(ctx context.Context, in *WakeTaskRequest, opts ...grpc.CallOption) (*WakeTaskResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(WakeTaskResponse)
+	err := c.cc.Invoke(ctx, Broker_WakeTask_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *brokerClient) SendInput(ctx context.Context, in *SendInputRequest, opts ...grpc.CallOption) (*SendInputResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(SendInputResponse)
@@ -236,8 +277,16 @@ type BrokerServer interface {
 	// once, and an empty one at least every few seconds. The call ends with OK after the last event. After UNAVAILABLE,
 	// call any broker again with the number of the last event received.
 	ReadEvents(*ReadEventsRequest, grpc.ServerStreamingServer[ReadEventsResponse]) error
-	// Answers the question of a suspended task, which is then delivered again. FAILED_PRECONDITION if the task does not
-	// wait for input.
+	// Returns a page of the events of a task, with the results of its steps. Needs the task's lease, or the permissions
+	// for both its payload and its events. Needs `Welcome.level` 4, like the next two calls.
+	ReadJournal(context.Context, *ReadJournalRequest) (*ReadJournalResponse, error)
+	// Reserves the estimated cost of a step, in the budget of the task's tree and in the throttles of its mailbox, until
+	// the step or the lease ends. RESOURCE_EXHAUSTED with the limit `task.budget` if the budget has no room.
+	ReserveCost(context.Context, *ReserveCostRequest) (*ReserveCostResponse, error)
+	// Ends the sleep of a task. FAILED_PRECONDITION if the task does not sleep.
+	WakeTask(context.Context, *WakeTaskRequest) (*WakeTaskResponse, error)
+	// Answers the question of a suspended task, which is then delivered again, or that of a descendant. FAILED_PRECONDITION
+	// if there is no such question, and the input has no name.
 	SendInput(context.Context, *SendInputRequest) (*SendInputResponse, error)
 	// Searches the history of ended tasks, newest first.
 	SearchTasks(context.Context, *SearchTasksRequest) (*SearchTasksResponse, error)
@@ -278,6 +327,15 @@ func (UnimplementedBrokerServer) WatchTasks(context.Context, *WatchTasksRequest)
 }
 func (UnimplementedBrokerServer) ReadEvents(*ReadEventsRequest, grpc.ServerStreamingServer[ReadEventsResponse]) error {
 	return status.Error(codes.Unimplemented, "method ReadEvents not implemented")
+}
+func (UnimplementedBrokerServer) ReadJournal(context.Context, *ReadJournalRequest) (*ReadJournalResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReadJournal not implemented")
+}
+func (UnimplementedBrokerServer) ReserveCost(context.Context, *ReserveCostRequest) (*ReserveCostResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReserveCost not implemented")
+}
+func (UnimplementedBrokerServer) WakeTask(context.Context, *WakeTaskRequest) (*WakeTaskResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method WakeTask not implemented")
 }
 func (UnimplementedBrokerServer) SendInput(context.Context, *SendInputRequest) (*SendInputResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SendInput not implemented")
@@ -438,6 +496,60 @@ func _Broker_ReadEvents_Handler(srv interface{}, stream grpc.ServerStream) error
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Broker_ReadEventsServer = grpc.ServerStreamingServer[ReadEventsResponse]
 
+func _Broker_ReadJournal_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReadJournalRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(BrokerServer).ReadJournal(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Broker_ReadJournal_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(BrokerServer).ReadJournal(ctx, req.(*ReadJournalRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Broker_ReserveCost_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReserveCostRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(BrokerServer).ReserveCost(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Broker_ReserveCost_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(BrokerServer).ReserveCost(ctx, req.(*ReserveCostRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Broker_WakeTask_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(WakeTaskRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(BrokerServer).WakeTask(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Broker_WakeTask_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(BrokerServer).WakeTask(ctx, req.(*WakeTaskRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Broker_SendInput_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(SendInputRequest)
 	if err := dec(in); err != nil {
@@ -540,6 +652,18 @@ var Broker_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "WatchTasks",
 			Handler:    _Broker_WatchTasks_Handler,
+		},
+		{
+			MethodName: "ReadJournal",
+			Handler:    _Broker_ReadJournal_Handler,
+		},
+		{
+			MethodName: "ReserveCost",
+			Handler:    _Broker_ReserveCost_Handler,
+		},
+		{
+			MethodName: "WakeTask",
+			Handler:    _Broker_WakeTask_Handler,
 		},
 		{
 			MethodName: "SendInput",

@@ -300,8 +300,10 @@ type Hello struct {
 	AttachmentsComplete bool `protobuf:"varint,5,opt,name=attachments_complete,json=attachmentsComplete,proto3" json:"attachments_complete,omitempty"`
 	// The client can download a `PayloadRef`. Other clients never get one: the task or the result fails instead.
 	ReadsPayloadRefs bool `protobuf:"varint,6,opt,name=reads_payload_refs,json=readsPayloadRefs,proto3" json:"reads_payload_refs,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// The client's workers understand `Continuation.journal`. Other workers never get a task that has steps.
+	ReadsJournals bool `protobuf:"varint,7,opt,name=reads_journals,json=readsJournals,proto3" json:"reads_journals,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Hello) Reset() {
@@ -372,6 +374,13 @@ func (x *Hello) GetAttachmentsComplete() bool {
 func (x *Hello) GetReadsPayloadRefs() bool {
 	if x != nil {
 		return x.ReadsPayloadRefs
+	}
+	return false
+}
+
+func (x *Hello) GetReadsJournals() bool {
+	if x != nil {
+		return x.ReadsJournals
 	}
 	return false
 }
@@ -897,7 +906,7 @@ type Settlement struct {
 	//	*Settlement_Failed
 	//	*Settlement_Released
 	Verdict isSettlement_Verdict `protobuf_oneof:"verdict"`
-	// What this delivery has really cost. If unset, the estimate in `Task.cost` counts.
+	// What this delivery has really cost, including `Write.cost`. If neither is set, the estimate in `Task.cost` counts.
 	Cost          *uint32 `protobuf:"varint,5,opt,name=cost,proto3,oneof" json:"cost,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1228,12 +1237,24 @@ func (x *Released) GetHoldMailbox() bool {
 	return false
 }
 
+// A question or a sleep. The fields after `state` need `Welcome.level` 4.
 type Suspension struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Required.
+	// Required, except for a sleep.
 	Question *Content `protobuf:"bytes,1,opt,name=question,proto3" json:"question,omitempty"`
 	// Replaces the saved state. If unset, the saved state stays.
-	State         *Content `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"`
+	State *Content `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"`
+	// Makes the suspension a step with this id. The other fields require it.
+	Step string `protobuf:"bytes,3,opt,name=step,proto3" json:"step,omitempty"`
+	// A JSON Schema for the answer, of at most 32 KiB. The broker refuses other answers.
+	Schema string `protobuf:"bytes,4,opt,name=schema,proto3" json:"schema,omitempty"`
+	// An input with this name answers the question. If one has arrived early, the task gets a `Wait` event instead of the
+	// question, and is delivered again at once. At most 256 bytes.
+	InputName string `protobuf:"bytes,5,opt,name=input_name,json=inputName,proto3" json:"input_name,omitempty"`
+	// Milliseconds until the question times out, at most ten years; 0 means never.
+	TimeoutMs uint64 `protobuf:"varint,6,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
+	// Instead of a question: milliseconds until the task is delivered again, at most ten years.
+	SleepMs       *uint64 `protobuf:"varint,7,opt,name=sleep_ms,json=sleepMs,proto3,oneof" json:"sleep_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1282,20 +1303,61 @@ func (x *Suspension) GetState() *Content {
 	return nil
 }
 
-// Appends output to a leased task, saves its state, changes its slot, or several of these. Needs `Welcome.level` 3.
+func (x *Suspension) GetStep() string {
+	if x != nil {
+		return x.Step
+	}
+	return ""
+}
+
+func (x *Suspension) GetSchema() string {
+	if x != nil {
+		return x.Schema
+	}
+	return ""
+}
+
+func (x *Suspension) GetInputName() string {
+	if x != nil {
+		return x.InputName
+	}
+	return ""
+}
+
+func (x *Suspension) GetTimeoutMs() uint64 {
+	if x != nil {
+		return x.TimeoutMs
+	}
+	return 0
+}
+
+func (x *Suspension) GetSleepMs() uint64 {
+	if x != nil && x.SleepMs != nil {
+		return *x.SleepMs
+	}
+	return 0
+}
+
+// Appends output and steps to a leased task, saves its state, changes its slot, reports its cost, or several of these.
+// Needs `Welcome.level` 3, and 4 for the fields after `slot`. The chunks are stored first, then the parts, then the steps.
 //
 // A lease has one write in flight at a time, and is settled only after its last write was acknowledged. After a
 // reconnect, the client sends an unacknowledged write again, unchanged. The broker stores it once.
 type Write struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Lease []byte                 `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
-	// 1 for the first write of the lease, and incremented after each acknowledged one.
+	// 1 for the first write of the lease, and incremented after each acknowledged one. 0 for a write that has only a
+	// `cost`, which is not counted.
 	Number uint32     `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`
 	Chunks []*Content `protobuf:"bytes,3,rep,name=chunks,proto3" json:"chunks,omitempty"`
 	// Replaces the saved state, which later deliveries get in `Task.continuation`.
 	State *Content `protobuf:"bytes,4,opt,name=state,proto3" json:"state,omitempty"`
 	// Gives up or takes the lease's slot.
-	Slot          SlotChange `protobuf:"varint,5,opt,name=slot,proto3,enum=agenthub.v1.SlotChange" json:"slot,omitempty"`
+	Slot  SlotChange  `protobuf:"varint,5,opt,name=slot,proto3,enum=agenthub.v1.SlotChange" json:"slot,omitempty"`
+	Parts []*StepPart `protobuf:"bytes,6,rep,name=parts,proto3" json:"parts,omitempty"`
+	Steps []*Step     `protobuf:"bytes,7,rep,name=steps,proto3" json:"steps,omitempty"`
+	// The sum of what this delivery has reported so far. It still counts if the lease is aborted or lost.
+	Cost          *uint32 `protobuf:"varint,8,opt,name=cost,proto3,oneof" json:"cost,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1363,6 +1425,27 @@ func (x *Write) GetSlot() SlotChange {
 		return x.Slot
 	}
 	return SlotChange_SLOT_CHANGE_UNSPECIFIED
+}
+
+func (x *Write) GetParts() []*StepPart {
+	if x != nil {
+		return x.Parts
+	}
+	return nil
+}
+
+func (x *Write) GetSteps() []*Step {
+	if x != nil {
+		return x.Steps
+	}
+	return nil
+}
+
+func (x *Write) GetCost() uint32 {
+	if x != nil && x.Cost != nil {
+		return *x.Cost
+	}
+	return 0
 }
 
 // Writes to different leases. They are acknowledged when they are as durable as the log.
@@ -2263,7 +2346,7 @@ type Limits struct {
 	Attachments uint32                 `protobuf:"varint,5,opt,name=attachments,proto3" json:"attachments,omitempty"`
 	// The largest encoded `Content`: a chunk, a question, an input or a state.
 	ChunkBytes uint32 `protobuf:"varint,6,opt,name=chunk_bytes,json=chunkBytes,proto3" json:"chunk_bytes,omitempty"`
-	// The size of all events of a task, including those of earlier attempts.
+	// The largest write.
 	StreamBytes uint32 `protobuf:"varint,7,opt,name=stream_bytes,json=streamBytes,proto3" json:"stream_bytes,omitempty"`
 	// The largest payload that can be uploaded. 0 if the broker accepts no uploads.
 	PayloadBytes  uint64 `protobuf:"varint,8,opt,name=payload_bytes,json=payloadBytes,proto3" json:"payload_bytes,omitempty"`
@@ -2675,14 +2758,14 @@ var File_agenthub_v1_session_proto protoreflect.FileDescriptor
 
 const file_agenthub_v1_session_proto_rawDesc = "" +
 	"\n" +
-	"\x19agenthub/v1/session.proto\x12\vagenthub.v1\x1a\x16agenthub/v1/task.proto\"\x9f\x01\n" +
+	"\x19agenthub/v1/session.proto\x12\vagenthub.v1\x1a\x18agenthub/v1/stream.proto\x1a\x16agenthub/v1/task.proto\"\x9f\x01\n" +
 	"\aRefusal\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12\x12\n" +
 	"\x04code\x18\x02 \x01(\rR\x04code\x12\x18\n" +
 	"\amessage\x18\x03 \x01(\tR\amessage\x12\x14\n" +
 	"\x05field\x18\x04 \x01(\tR\x05field\x12\x14\n" +
 	"\x05limit\x18\x05 \x01(\tR\x05limit\x12$\n" +
-	"\x0eretry_after_ms\x18\x06 \x01(\rR\fretryAfterMs\"\xde\x01\n" +
+	"\x0eretry_after_ms\x18\x06 \x01(\rR\fretryAfterMs\"\x85\x02\n" +
 	"\x05Hello\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\x12 \n" +
@@ -2690,7 +2773,8 @@ const file_agenthub_v1_session_proto_rawDesc = "" +
 	"\x06client\x18\x03 \x01(\tR\x06client\x12\x1b\n" +
 	"\tin_flight\x18\x04 \x03(\fR\binFlight\x121\n" +
 	"\x14attachments_complete\x18\x05 \x01(\bR\x13attachmentsComplete\x12,\n" +
-	"\x12reads_payload_refs\x18\x06 \x01(\bR\x10readsPayloadRefs\"\xa2\x01\n" +
+	"\x12reads_payload_refs\x18\x06 \x01(\bR\x10readsPayloadRefs\x12%\n" +
+	"\x0ereads_journals\x18\a \x01(\bR\rreadsJournals\"\xa2\x01\n" +
 	"\x06Attach\x12\x1e\n" +
 	"\n" +
 	"attachment\x18\x01 \x01(\rR\n" +
@@ -2773,17 +2857,29 @@ const file_agenthub_v1_session_proto_rawDesc = "" +
 	"\n" +
 	"suspension\x18\x02 \x01(\v2\x17.agenthub.v1.SuspensionR\n" +
 	"suspension\x12!\n" +
-	"\fhold_mailbox\x18\x03 \x01(\bR\vholdMailbox\"j\n" +
+	"\fhold_mailbox\x18\x03 \x01(\bR\vholdMailbox\"\x81\x02\n" +
 	"\n" +
 	"Suspension\x120\n" +
 	"\bquestion\x18\x01 \x01(\v2\x14.agenthub.v1.ContentR\bquestion\x12*\n" +
-	"\x05state\x18\x02 \x01(\v2\x14.agenthub.v1.ContentR\x05state\"\xbc\x01\n" +
+	"\x05state\x18\x02 \x01(\v2\x14.agenthub.v1.ContentR\x05state\x12\x12\n" +
+	"\x04step\x18\x03 \x01(\tR\x04step\x12\x16\n" +
+	"\x06schema\x18\x04 \x01(\tR\x06schema\x12\x1d\n" +
+	"\n" +
+	"input_name\x18\x05 \x01(\tR\tinputName\x12\x1d\n" +
+	"\n" +
+	"timeout_ms\x18\x06 \x01(\x04R\ttimeoutMs\x12\x1e\n" +
+	"\bsleep_ms\x18\a \x01(\x04H\x00R\asleepMs\x88\x01\x01B\v\n" +
+	"\t_sleep_ms\"\xb4\x02\n" +
 	"\x05Write\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\fR\x05lease\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\rR\x06number\x12,\n" +
 	"\x06chunks\x18\x03 \x03(\v2\x14.agenthub.v1.ContentR\x06chunks\x12*\n" +
 	"\x05state\x18\x04 \x01(\v2\x14.agenthub.v1.ContentR\x05state\x12+\n" +
-	"\x04slot\x18\x05 \x01(\x0e2\x17.agenthub.v1.SlotChangeR\x04slot\"N\n" +
+	"\x04slot\x18\x05 \x01(\x0e2\x17.agenthub.v1.SlotChangeR\x04slot\x12+\n" +
+	"\x05parts\x18\x06 \x03(\v2\x15.agenthub.v1.StepPartR\x05parts\x12'\n" +
+	"\x05steps\x18\a \x03(\v2\x11.agenthub.v1.StepR\x05steps\x12\x17\n" +
+	"\x04cost\x18\b \x01(\rH\x00R\x04cost\x88\x01\x01B\a\n" +
+	"\x05_cost\"N\n" +
 	"\n" +
 	"WriteBatch\x12\x14\n" +
 	"\x05batch\x18\x01 \x01(\x04R\x05batch\x12*\n" +
@@ -2972,7 +3068,9 @@ var file_agenthub_v1_session_proto_goTypes = []any{
 	(*Result)(nil),         // 38: agenthub.v1.Result
 	(*PayloadRef)(nil),     // 39: agenthub.v1.PayloadRef
 	(*Content)(nil),        // 40: agenthub.v1.Content
-	(*Progress)(nil),       // 41: agenthub.v1.Progress
+	(*StepPart)(nil),       // 41: agenthub.v1.StepPart
+	(*Step)(nil),           // 42: agenthub.v1.Step
+	(*Progress)(nil),       // 43: agenthub.v1.Progress
 }
 var file_agenthub_v1_session_proto_depIdxs = []int32{
 	37, // 0: agenthub.v1.Publish.tasks:type_name -> agenthub.v1.Task
@@ -2994,43 +3092,45 @@ var file_agenthub_v1_session_proto_depIdxs = []int32{
 	40, // 16: agenthub.v1.Write.chunks:type_name -> agenthub.v1.Content
 	40, // 17: agenthub.v1.Write.state:type_name -> agenthub.v1.Content
 	1,  // 18: agenthub.v1.Write.slot:type_name -> agenthub.v1.SlotChange
-	17, // 19: agenthub.v1.WriteBatch.writes:type_name -> agenthub.v1.Write
-	3,  // 20: agenthub.v1.WriteAck.refused:type_name -> agenthub.v1.Refusal
-	12, // 21: agenthub.v1.Settle.settlements:type_name -> agenthub.v1.Settlement
-	3,  // 22: agenthub.v1.SettleAck.refused:type_name -> agenthub.v1.Refusal
-	2,  // 23: agenthub.v1.CancelAnswer.outcome:type_name -> agenthub.v1.CancelOutcome
-	3,  // 24: agenthub.v1.CancelAnswer.refusal:type_name -> agenthub.v1.Refusal
-	4,  // 25: agenthub.v1.ClientFrame.hello:type_name -> agenthub.v1.Hello
-	5,  // 26: agenthub.v1.ClientFrame.attach:type_name -> agenthub.v1.Attach
-	6,  // 27: agenthub.v1.ClientFrame.detach:type_name -> agenthub.v1.Detach
-	7,  // 28: agenthub.v1.ClientFrame.publish:type_name -> agenthub.v1.Publish
-	20, // 29: agenthub.v1.ClientFrame.settle:type_name -> agenthub.v1.Settle
-	22, // 30: agenthub.v1.ClientFrame.extend:type_name -> agenthub.v1.Extend
-	23, // 31: agenthub.v1.ClientFrame.progress:type_name -> agenthub.v1.ProgressUpdate
-	24, // 32: agenthub.v1.ClientFrame.cancel:type_name -> agenthub.v1.CancelCall
-	26, // 33: agenthub.v1.ClientFrame.window:type_name -> agenthub.v1.Window
-	27, // 34: agenthub.v1.ClientFrame.heartbeat:type_name -> agenthub.v1.Heartbeat
-	28, // 35: agenthub.v1.ClientFrame.in_flight:type_name -> agenthub.v1.InFlight
-	18, // 36: agenthub.v1.ClientFrame.write:type_name -> agenthub.v1.WriteBatch
-	0,  // 37: agenthub.v1.Welcome.durability:type_name -> agenthub.v1.Durability
-	31, // 38: agenthub.v1.Welcome.limits:type_name -> agenthub.v1.Limits
-	3,  // 39: agenthub.v1.Attached.refusal:type_name -> agenthub.v1.Refusal
-	30, // 40: agenthub.v1.ServerFrame.welcome:type_name -> agenthub.v1.Welcome
-	32, // 41: agenthub.v1.ServerFrame.attached:type_name -> agenthub.v1.Attached
-	8,  // 42: agenthub.v1.ServerFrame.publish_ack:type_name -> agenthub.v1.PublishAck
-	21, // 43: agenthub.v1.ServerFrame.settle_ack:type_name -> agenthub.v1.SettleAck
-	33, // 44: agenthub.v1.ServerFrame.abort:type_name -> agenthub.v1.Abort
-	11, // 45: agenthub.v1.ServerFrame.delivery:type_name -> agenthub.v1.Delivery
-	41, // 46: agenthub.v1.ServerFrame.progress:type_name -> agenthub.v1.Progress
-	25, // 47: agenthub.v1.ServerFrame.cancel:type_name -> agenthub.v1.CancelAnswer
-	27, // 48: agenthub.v1.ServerFrame.heartbeat:type_name -> agenthub.v1.Heartbeat
-	34, // 49: agenthub.v1.ServerFrame.go_away:type_name -> agenthub.v1.GoAway
-	19, // 50: agenthub.v1.ServerFrame.write_ack:type_name -> agenthub.v1.WriteAck
-	51, // [51:51] is the sub-list for method output_type
-	51, // [51:51] is the sub-list for method input_type
-	51, // [51:51] is the sub-list for extension type_name
-	51, // [51:51] is the sub-list for extension extendee
-	0,  // [0:51] is the sub-list for field type_name
+	41, // 19: agenthub.v1.Write.parts:type_name -> agenthub.v1.StepPart
+	42, // 20: agenthub.v1.Write.steps:type_name -> agenthub.v1.Step
+	17, // 21: agenthub.v1.WriteBatch.writes:type_name -> agenthub.v1.Write
+	3,  // 22: agenthub.v1.WriteAck.refused:type_name -> agenthub.v1.Refusal
+	12, // 23: agenthub.v1.Settle.settlements:type_name -> agenthub.v1.Settlement
+	3,  // 24: agenthub.v1.SettleAck.refused:type_name -> agenthub.v1.Refusal
+	2,  // 25: agenthub.v1.CancelAnswer.outcome:type_name -> agenthub.v1.CancelOutcome
+	3,  // 26: agenthub.v1.CancelAnswer.refusal:type_name -> agenthub.v1.Refusal
+	4,  // 27: agenthub.v1.ClientFrame.hello:type_name -> agenthub.v1.Hello
+	5,  // 28: agenthub.v1.ClientFrame.attach:type_name -> agenthub.v1.Attach
+	6,  // 29: agenthub.v1.ClientFrame.detach:type_name -> agenthub.v1.Detach
+	7,  // 30: agenthub.v1.ClientFrame.publish:type_name -> agenthub.v1.Publish
+	20, // 31: agenthub.v1.ClientFrame.settle:type_name -> agenthub.v1.Settle
+	22, // 32: agenthub.v1.ClientFrame.extend:type_name -> agenthub.v1.Extend
+	23, // 33: agenthub.v1.ClientFrame.progress:type_name -> agenthub.v1.ProgressUpdate
+	24, // 34: agenthub.v1.ClientFrame.cancel:type_name -> agenthub.v1.CancelCall
+	26, // 35: agenthub.v1.ClientFrame.window:type_name -> agenthub.v1.Window
+	27, // 36: agenthub.v1.ClientFrame.heartbeat:type_name -> agenthub.v1.Heartbeat
+	28, // 37: agenthub.v1.ClientFrame.in_flight:type_name -> agenthub.v1.InFlight
+	18, // 38: agenthub.v1.ClientFrame.write:type_name -> agenthub.v1.WriteBatch
+	0,  // 39: agenthub.v1.Welcome.durability:type_name -> agenthub.v1.Durability
+	31, // 40: agenthub.v1.Welcome.limits:type_name -> agenthub.v1.Limits
+	3,  // 41: agenthub.v1.Attached.refusal:type_name -> agenthub.v1.Refusal
+	30, // 42: agenthub.v1.ServerFrame.welcome:type_name -> agenthub.v1.Welcome
+	32, // 43: agenthub.v1.ServerFrame.attached:type_name -> agenthub.v1.Attached
+	8,  // 44: agenthub.v1.ServerFrame.publish_ack:type_name -> agenthub.v1.PublishAck
+	21, // 45: agenthub.v1.ServerFrame.settle_ack:type_name -> agenthub.v1.SettleAck
+	33, // 46: agenthub.v1.ServerFrame.abort:type_name -> agenthub.v1.Abort
+	11, // 47: agenthub.v1.ServerFrame.delivery:type_name -> agenthub.v1.Delivery
+	43, // 48: agenthub.v1.ServerFrame.progress:type_name -> agenthub.v1.Progress
+	25, // 49: agenthub.v1.ServerFrame.cancel:type_name -> agenthub.v1.CancelAnswer
+	27, // 50: agenthub.v1.ServerFrame.heartbeat:type_name -> agenthub.v1.Heartbeat
+	34, // 51: agenthub.v1.ServerFrame.go_away:type_name -> agenthub.v1.GoAway
+	19, // 52: agenthub.v1.ServerFrame.write_ack:type_name -> agenthub.v1.WriteAck
+	53, // [53:53] is the sub-list for method output_type
+	53, // [53:53] is the sub-list for method input_type
+	53, // [53:53] is the sub-list for extension type_name
+	53, // [53:53] is the sub-list for extension extendee
+	0,  // [0:53] is the sub-list for field type_name
 }
 
 func init() { file_agenthub_v1_session_proto_init() }
@@ -3038,12 +3138,15 @@ func file_agenthub_v1_session_proto_init() {
 	if File_agenthub_v1_session_proto != nil {
 		return
 	}
+	file_agenthub_v1_stream_proto_init()
 	file_agenthub_v1_task_proto_init()
 	file_agenthub_v1_session_proto_msgTypes[9].OneofWrappers = []any{
 		(*Settlement_Completed)(nil),
 		(*Settlement_Failed)(nil),
 		(*Settlement_Released)(nil),
 	}
+	file_agenthub_v1_session_proto_msgTypes[13].OneofWrappers = []any{}
+	file_agenthub_v1_session_proto_msgTypes[14].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

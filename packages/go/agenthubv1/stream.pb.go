@@ -23,8 +23,64 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+type StepState int32
+
+const (
+	StepState_STEP_STATE_UNSPECIFIED StepState = 0
+	// Later runs of the handler get its result.
+	StepState_STEP_STATE_SUCCEEDED StepState = 1
+	// Later runs of the handler get its error.
+	StepState_STEP_STATE_FAILED StepState = 2
+	// The error of the step has ended an attempt, so the step runs again. Only `id` is required.
+	StepState_STEP_STATE_DISCARDED StepState = 3
+)
+
+// Enum value maps for StepState.
+var (
+	StepState_name = map[int32]string{
+		0: "STEP_STATE_UNSPECIFIED",
+		1: "STEP_STATE_SUCCEEDED",
+		2: "STEP_STATE_FAILED",
+		3: "STEP_STATE_DISCARDED",
+	}
+	StepState_value = map[string]int32{
+		"STEP_STATE_UNSPECIFIED": 0,
+		"STEP_STATE_SUCCEEDED":   1,
+		"STEP_STATE_FAILED":      2,
+		"STEP_STATE_DISCARDED":   3,
+	}
+)
+
+func (x StepState) Enum() *StepState {
+	p := new(StepState)
+	*p = x
+	return p
+}
+
+func (x StepState) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (StepState) Descriptor() protoreflect.EnumDescriptor {
+	return file_agenthub_v1_stream_proto_enumTypes[0].Descriptor()
+}
+
+func (StepState) Type() protoreflect.EnumType {
+	return &file_agenthub_v1_stream_proto_enumTypes[0]
+}
+
+func (x StepState) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use StepState.Descriptor instead.
+func (StepState) EnumDescriptor() ([]byte, []int) {
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{0}
+}
+
 // One event of a task. The events of a task are numbered from 1, without gaps, and have the same numbers for every
-// reader on every broker. Clients ignore kinds of events that they don't know.
+// reader on every broker. Clients ignore kinds of events that they don't know. The kinds after `end` need
+// `Welcome.level` 4.
 type StreamEvent struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Event:
@@ -34,6 +90,12 @@ type StreamEvent struct {
 	//	*StreamEvent_Question
 	//	*StreamEvent_Input
 	//	*StreamEvent_End
+	//	*StreamEvent_Step
+	//	*StreamEvent_StepPart
+	//	*StreamEvent_Wait
+	//	*StreamEvent_EarlyInput
+	//	*StreamEvent_SubtaskQuestion
+	//	*StreamEvent_SubtaskQuestionClosed
 	Event         isStreamEvent_Event `protobuf_oneof:"event"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -121,6 +183,60 @@ func (x *StreamEvent) GetEnd() *Ended {
 	return nil
 }
 
+func (x *StreamEvent) GetStep() *Step {
+	if x != nil {
+		if x, ok := x.Event.(*StreamEvent_Step); ok {
+			return x.Step
+		}
+	}
+	return nil
+}
+
+func (x *StreamEvent) GetStepPart() *StepPart {
+	if x != nil {
+		if x, ok := x.Event.(*StreamEvent_StepPart); ok {
+			return x.StepPart
+		}
+	}
+	return nil
+}
+
+func (x *StreamEvent) GetWait() *Wait {
+	if x != nil {
+		if x, ok := x.Event.(*StreamEvent_Wait); ok {
+			return x.Wait
+		}
+	}
+	return nil
+}
+
+func (x *StreamEvent) GetEarlyInput() *Input {
+	if x != nil {
+		if x, ok := x.Event.(*StreamEvent_EarlyInput); ok {
+			return x.EarlyInput
+		}
+	}
+	return nil
+}
+
+func (x *StreamEvent) GetSubtaskQuestion() *SubtaskQuestion {
+	if x != nil {
+		if x, ok := x.Event.(*StreamEvent_SubtaskQuestion); ok {
+			return x.SubtaskQuestion
+		}
+	}
+	return nil
+}
+
+func (x *StreamEvent) GetSubtaskQuestionClosed() *SubtaskQuestionClosed {
+	if x != nil {
+		if x, ok := x.Event.(*StreamEvent_SubtaskQuestionClosed); ok {
+			return x.SubtaskQuestionClosed
+		}
+	}
+	return nil
+}
+
 type isStreamEvent_Event interface {
 	isStreamEvent_Event()
 }
@@ -147,6 +263,31 @@ type StreamEvent_End struct {
 	End *Ended `protobuf:"bytes,5,opt,name=end,proto3,oneof"`
 }
 
+type StreamEvent_Step struct {
+	Step *Step `protobuf:"bytes,6,opt,name=step,proto3,oneof"`
+}
+
+type StreamEvent_StepPart struct {
+	StepPart *StepPart `protobuf:"bytes,7,opt,name=step_part,json=stepPart,proto3,oneof"`
+}
+
+type StreamEvent_Wait struct {
+	Wait *Wait `protobuf:"bytes,8,opt,name=wait,proto3,oneof"`
+}
+
+type StreamEvent_EarlyInput struct {
+	// An input with a name, for which the task does not wait yet.
+	EarlyInput *Input `protobuf:"bytes,9,opt,name=early_input,json=earlyInput,proto3,oneof"`
+}
+
+type StreamEvent_SubtaskQuestion struct {
+	SubtaskQuestion *SubtaskQuestion `protobuf:"bytes,10,opt,name=subtask_question,json=subtaskQuestion,proto3,oneof"`
+}
+
+type StreamEvent_SubtaskQuestionClosed struct {
+	SubtaskQuestionClosed *SubtaskQuestionClosed `protobuf:"bytes,11,opt,name=subtask_question_closed,json=subtaskQuestionClosed,proto3,oneof"`
+}
+
 func (*StreamEvent_Output) isStreamEvent_Event() {}
 
 func (*StreamEvent_Attempt) isStreamEvent_Event() {}
@@ -157,8 +298,20 @@ func (*StreamEvent_Input) isStreamEvent_Event() {}
 
 func (*StreamEvent_End) isStreamEvent_Event() {}
 
+func (*StreamEvent_Step) isStreamEvent_Event() {}
+
+func (*StreamEvent_StepPart) isStreamEvent_Event() {}
+
+func (*StreamEvent_Wait) isStreamEvent_Event() {}
+
+func (*StreamEvent_EarlyInput) isStreamEvent_Event() {}
+
+func (*StreamEvent_SubtaskQuestion) isStreamEvent_Event() {}
+
+func (*StreamEvent_SubtaskQuestionClosed) isStreamEvent_Event() {}
+
 // Precedes the first output or question of an attempt. Readers discard the output since the last question or, if there
-// was no question, all output. A task that continues after an input is still in the same attempt.
+// was no question, all output. A task that continues after an input or a wait is still in the same attempt.
 type AttemptStarted struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// From 1.
@@ -227,7 +380,13 @@ type Question struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Content *Content               `protobuf:"bytes,1,opt,name=content,proto3" json:"content,omitempty"`
 	// Unix milliseconds.
-	AtMs          int64 `protobuf:"varint,2,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
+	AtMs int64 `protobuf:"varint,2,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
+	// These four are from `Suspension`.
+	Step      string `protobuf:"bytes,3,opt,name=step,proto3" json:"step,omitempty"`
+	Schema    string `protobuf:"bytes,4,opt,name=schema,proto3" json:"schema,omitempty"`
+	InputName string `protobuf:"bytes,5,opt,name=input_name,json=inputName,proto3" json:"input_name,omitempty"`
+	// Unix milliseconds at which the question times out; 0 means never.
+	TimeoutAtMs   int64 `protobuf:"varint,6,opt,name=timeout_at_ms,json=timeoutAtMs,proto3" json:"timeout_at_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -276,6 +435,510 @@ func (x *Question) GetAtMs() int64 {
 	return 0
 }
 
+func (x *Question) GetStep() string {
+	if x != nil {
+		return x.Step
+	}
+	return ""
+}
+
+func (x *Question) GetSchema() string {
+	if x != nil {
+		return x.Schema
+	}
+	return ""
+}
+
+func (x *Question) GetInputName() string {
+	if x != nil {
+		return x.InputName
+	}
+	return ""
+}
+
+func (x *Question) GetTimeoutAtMs() int64 {
+	if x != nil {
+		return x.TimeoutAtMs
+	}
+	return 0
+}
+
+// A step of the handler has ended. A later event with the same id replaces this one.
+type Step struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The same in every run of the handler. The id of a step inside another one is the outer id, `/`, and its own part.
+	// At most 512 bytes.
+	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// As the handler has given them, each with at most 256 bytes. The key is optional.
+	Name  string    `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Key   string    `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
+	State StepState `protobuf:"varint,4,opt,name=state,proto3,enum=agenthub.v1.StepState" json:"state,omitempty"`
+	// Set if the step has failed.
+	Error *StepError `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`
+	// How many chunks the step and the steps inside it have emitted. They are the last ones with these ids.
+	ChunkCount uint32 `protobuf:"varint,6,opt,name=chunk_count,json=chunkCount,proto3" json:"chunk_count,omitempty"`
+	// What the step and the steps inside it have reported, or else its estimate. Unset if it has neither.
+	Cost       *uint32 `protobuf:"varint,7,opt,name=cost,proto3,oneof" json:"cost,omitempty"`
+	DurationMs uint32  `protobuf:"varint,8,opt,name=duration_ms,json=durationMs,proto3" json:"duration_ms,omitempty"`
+	// Unix milliseconds at which the step has ended. Set by the broker.
+	AtMs int64 `protobuf:"varint,9,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
+	// The size of the result, which is a serialized `Content`; 0 if the step has returned no value.
+	ResultBytes uint32 `protobuf:"varint,10,opt,name=result_bytes,json=resultBytes,proto3" json:"result_bytes,omitempty"`
+	// The result, or its end if `StepPart`s have the rest. At most `Limits.chunk_bytes`. `ReadEvents` omits it.
+	Result        []byte `protobuf:"bytes,15,opt,name=result,proto3" json:"result,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Step) Reset() {
+	*x = Step{}
+	mi := &file_agenthub_v1_stream_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Step) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Step) ProtoMessage() {}
+
+func (x *Step) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_stream_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Step.ProtoReflect.Descriptor instead.
+func (*Step) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *Step) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *Step) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Step) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *Step) GetState() StepState {
+	if x != nil {
+		return x.State
+	}
+	return StepState_STEP_STATE_UNSPECIFIED
+}
+
+func (x *Step) GetError() *StepError {
+	if x != nil {
+		return x.Error
+	}
+	return nil
+}
+
+func (x *Step) GetChunkCount() uint32 {
+	if x != nil {
+		return x.ChunkCount
+	}
+	return 0
+}
+
+func (x *Step) GetCost() uint32 {
+	if x != nil && x.Cost != nil {
+		return *x.Cost
+	}
+	return 0
+}
+
+func (x *Step) GetDurationMs() uint32 {
+	if x != nil {
+		return x.DurationMs
+	}
+	return 0
+}
+
+func (x *Step) GetAtMs() int64 {
+	if x != nil {
+		return x.AtMs
+	}
+	return 0
+}
+
+func (x *Step) GetResultBytes() uint32 {
+	if x != nil {
+		return x.ResultBytes
+	}
+	return 0
+}
+
+func (x *Step) GetResult() []byte {
+	if x != nil {
+		return x.Result
+	}
+	return nil
+}
+
+// The error of a step. Both texts together have at most 8 KiB.
+type StepError struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name of the error's class or type.
+	Type    string `protobuf:"bytes,1,opt,name=type,proto3" json:"type,omitempty"`
+	Message string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
+	// The error prevents retries.
+	Permanent     bool `protobuf:"varint,3,opt,name=permanent,proto3" json:"permanent,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StepError) Reset() {
+	*x = StepError{}
+	mi := &file_agenthub_v1_stream_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StepError) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StepError) ProtoMessage() {}
+
+func (x *StepError) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_stream_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StepError.ProtoReflect.Descriptor instead.
+func (*StepError) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *StepError) GetType() string {
+	if x != nil {
+		return x.Type
+	}
+	return ""
+}
+
+func (x *StepError) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+func (x *StepError) GetPermanent() bool {
+	if x != nil {
+		return x.Permanent
+	}
+	return false
+}
+
+// A part of a step's result that exceeds `Limits.chunk_bytes`. The parts precede the `Step`, in order.
+type StepPart struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Step  string                 `protobuf:"bytes,1,opt,name=step,proto3" json:"step,omitempty"`
+	// The position of the part in the result. 0 discards the parts of an earlier run.
+	Offset uint32 `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"`
+	// At most `Limits.chunk_bytes`. `ReadEvents` omits it.
+	Result        []byte `protobuf:"bytes,15,opt,name=result,proto3" json:"result,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StepPart) Reset() {
+	*x = StepPart{}
+	mi := &file_agenthub_v1_stream_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StepPart) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StepPart) ProtoMessage() {}
+
+func (x *StepPart) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_stream_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StepPart.ProtoReflect.Descriptor instead.
+func (*StepPart) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *StepPart) GetStep() string {
+	if x != nil {
+		return x.Step
+	}
+	return ""
+}
+
+func (x *StepPart) GetOffset() uint32 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *StepPart) GetResult() []byte {
+	if x != nil {
+		return x.Result
+	}
+	return nil
+}
+
+// The handler has given up its worker without a question: it sleeps, or takes an early input. A later event with the same
+// step replaces this one.
+type Wait struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Step  string                 `protobuf:"bytes,1,opt,name=step,proto3" json:"step,omitempty"`
+	// Unix milliseconds.
+	AtMs int64 `protobuf:"varint,2,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
+	// Unix milliseconds before which the task is not delivered again.
+	UntilMs int64 `protobuf:"varint,3,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"`
+	// The event number and the name of the early input; 0 for a sleep.
+	InputNumber uint32 `protobuf:"varint,4,opt,name=input_number,json=inputNumber,proto3" json:"input_number,omitempty"`
+	InputName   string `protobuf:"bytes,5,opt,name=input_name,json=inputName,proto3" json:"input_name,omitempty"`
+	// `WakeTask` has ended the sleep.
+	Woken         bool `protobuf:"varint,6,opt,name=woken,proto3" json:"woken,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Wait) Reset() {
+	*x = Wait{}
+	mi := &file_agenthub_v1_stream_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Wait) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Wait) ProtoMessage() {}
+
+func (x *Wait) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_stream_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Wait.ProtoReflect.Descriptor instead.
+func (*Wait) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *Wait) GetStep() string {
+	if x != nil {
+		return x.Step
+	}
+	return ""
+}
+
+func (x *Wait) GetAtMs() int64 {
+	if x != nil {
+		return x.AtMs
+	}
+	return 0
+}
+
+func (x *Wait) GetUntilMs() int64 {
+	if x != nil {
+		return x.UntilMs
+	}
+	return 0
+}
+
+func (x *Wait) GetInputNumber() uint32 {
+	if x != nil {
+		return x.InputNumber
+	}
+	return 0
+}
+
+func (x *Wait) GetInputName() string {
+	if x != nil {
+		return x.InputName
+	}
+	return ""
+}
+
+func (x *Wait) GetWoken() bool {
+	if x != nil {
+		return x.Woken
+	}
+	return false
+}
+
+// A descendant of this root is suspended. This task is not. To answer, send the root an input with the number of this event.
+type SubtaskQuestion struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The descendant. The mailbox has no namespace.
+	Mailbox  string    `protobuf:"bytes,1,opt,name=mailbox,proto3" json:"mailbox,omitempty"`
+	TaskId   string    `protobuf:"bytes,2,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
+	Question *Question `protobuf:"bytes,3,opt,name=question,proto3" json:"question,omitempty"`
+	// The event number of the question in the descendant.
+	QuestionNumber uint32 `protobuf:"varint,4,opt,name=question_number,json=questionNumber,proto3" json:"question_number,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *SubtaskQuestion) Reset() {
+	*x = SubtaskQuestion{}
+	mi := &file_agenthub_v1_stream_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SubtaskQuestion) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SubtaskQuestion) ProtoMessage() {}
+
+func (x *SubtaskQuestion) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_stream_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SubtaskQuestion.ProtoReflect.Descriptor instead.
+func (*SubtaskQuestion) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *SubtaskQuestion) GetMailbox() string {
+	if x != nil {
+		return x.Mailbox
+	}
+	return ""
+}
+
+func (x *SubtaskQuestion) GetTaskId() string {
+	if x != nil {
+		return x.TaskId
+	}
+	return ""
+}
+
+func (x *SubtaskQuestion) GetQuestion() *Question {
+	if x != nil {
+		return x.Question
+	}
+	return nil
+}
+
+func (x *SubtaskQuestion) GetQuestionNumber() uint32 {
+	if x != nil {
+		return x.QuestionNumber
+	}
+	return 0
+}
+
+// The question of a descendant was answered or has timed out, or the descendant has ended.
+type SubtaskQuestionClosed struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The event number of the `SubtaskQuestion`.
+	Number uint32 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
+	// Unix milliseconds.
+	AtMs          int64 `protobuf:"varint,2,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SubtaskQuestionClosed) Reset() {
+	*x = SubtaskQuestionClosed{}
+	mi := &file_agenthub_v1_stream_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SubtaskQuestionClosed) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SubtaskQuestionClosed) ProtoMessage() {}
+
+func (x *SubtaskQuestionClosed) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_stream_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SubtaskQuestionClosed.ProtoReflect.Descriptor instead.
+func (*SubtaskQuestionClosed) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *SubtaskQuestionClosed) GetNumber() uint32 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *SubtaskQuestionClosed) GetAtMs() int64 {
+	if x != nil {
+		return x.AtMs
+	}
+	return 0
+}
+
 type Ended struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Result *Result                `protobuf:"bytes,1,opt,name=result,proto3" json:"result,omitempty"`
@@ -287,7 +950,7 @@ type Ended struct {
 
 func (x *Ended) Reset() {
 	*x = Ended{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[3]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -299,7 +962,7 @@ func (x *Ended) String() string {
 func (*Ended) ProtoMessage() {}
 
 func (x *Ended) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[3]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -312,7 +975,7 @@ func (x *Ended) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ended.ProtoReflect.Descriptor instead.
 func (*Ended) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{3}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Ended) GetResult() *Result {
@@ -359,7 +1022,7 @@ type TaskRecord struct {
 
 func (x *TaskRecord) Reset() {
 	*x = TaskRecord{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[4]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -371,7 +1034,7 @@ func (x *TaskRecord) String() string {
 func (*TaskRecord) ProtoMessage() {}
 
 func (x *TaskRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[4]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -384,7 +1047,7 @@ func (x *TaskRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskRecord.ProtoReflect.Descriptor instead.
 func (*TaskRecord) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{4}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *TaskRecord) GetEvents() []*StreamEvent {
@@ -483,7 +1146,7 @@ type AttemptFailure struct {
 
 func (x *AttemptFailure) Reset() {
 	*x = AttemptFailure{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[5]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -495,7 +1158,7 @@ func (x *AttemptFailure) String() string {
 func (*AttemptFailure) ProtoMessage() {}
 
 func (x *AttemptFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[5]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -508,7 +1171,7 @@ func (x *AttemptFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttemptFailure.ProtoReflect.Descriptor instead.
 func (*AttemptFailure) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{5}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *AttemptFailure) GetAttempt() uint32 {
@@ -554,14 +1217,16 @@ type TreeLedger struct {
 	// In order of creation.
 	Nodes []*TreeNode `protobuf:"bytes,2,rep,name=nodes,proto3" json:"nodes,omitempty"`
 	// The descendants that the task had before its dead letter was replayed. Their ids may be used again.
-	Earlier       []*EarlierNode `protobuf:"bytes,3,rep,name=earlier,proto3" json:"earlier,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Earlier []*EarlierNode `protobuf:"bytes,3,rep,name=earlier,proto3" json:"earlier,omitempty"`
+	// See `Continuation.first_accepted_at_ms`.
+	FirstAcceptedAtMs int64 `protobuf:"varint,4,opt,name=first_accepted_at_ms,json=firstAcceptedAtMs,proto3" json:"first_accepted_at_ms,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *TreeLedger) Reset() {
 	*x = TreeLedger{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[6]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -573,7 +1238,7 @@ func (x *TreeLedger) String() string {
 func (*TreeLedger) ProtoMessage() {}
 
 func (x *TreeLedger) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[6]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -586,7 +1251,7 @@ func (x *TreeLedger) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeLedger.ProtoReflect.Descriptor instead.
 func (*TreeLedger) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{6}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *TreeLedger) GetReportedCost() uint64 {
@@ -610,6 +1275,155 @@ func (x *TreeLedger) GetEarlier() []*EarlierNode {
 	return nil
 }
 
+func (x *TreeLedger) GetFirstAcceptedAtMs() int64 {
+	if x != nil {
+		return x.FirstAcceptedAtMs
+	}
+	return 0
+}
+
+// What the broker stores about a task's events, so that it need not read them again.
+type JournalSummary struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The task has a step, a wait, or a question with a step.
+	HasSteps bool `protobuf:"varint,1,opt,name=has_steps,json=hasSteps,proto3" json:"has_steps,omitempty"`
+	// The number of failed attempts when a step was last finished.
+	AttemptsAtProgress uint32 `protobuf:"varint,2,opt,name=attempts_at_progress,json=attemptsAtProgress,proto3" json:"attempts_at_progress,omitempty"`
+	// The sizes of the events of steps, and of repeated chunks.
+	StepBytes     uint64 `protobuf:"varint,3,opt,name=step_bytes,json=stepBytes,proto3" json:"step_bytes,omitempty"`
+	RepeatedBytes uint64 `protobuf:"varint,4,opt,name=repeated_bytes,json=repeatedBytes,proto3" json:"repeated_bytes,omitempty"`
+	// The early inputs that no wait has taken, oldest first.
+	EarlyInputs   []*EarlyInput `protobuf:"bytes,5,rep,name=early_inputs,json=earlyInputs,proto3" json:"early_inputs,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JournalSummary) Reset() {
+	*x = JournalSummary{}
+	mi := &file_agenthub_v1_stream_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JournalSummary) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JournalSummary) ProtoMessage() {}
+
+func (x *JournalSummary) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_stream_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JournalSummary.ProtoReflect.Descriptor instead.
+func (*JournalSummary) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *JournalSummary) GetHasSteps() bool {
+	if x != nil {
+		return x.HasSteps
+	}
+	return false
+}
+
+func (x *JournalSummary) GetAttemptsAtProgress() uint32 {
+	if x != nil {
+		return x.AttemptsAtProgress
+	}
+	return 0
+}
+
+func (x *JournalSummary) GetStepBytes() uint64 {
+	if x != nil {
+		return x.StepBytes
+	}
+	return 0
+}
+
+func (x *JournalSummary) GetRepeatedBytes() uint64 {
+	if x != nil {
+		return x.RepeatedBytes
+	}
+	return 0
+}
+
+func (x *JournalSummary) GetEarlyInputs() []*EarlyInput {
+	if x != nil {
+		return x.EarlyInputs
+	}
+	return nil
+}
+
+type EarlyInput struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// Its event number and its idempotency key.
+	Number        uint32 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`
+	Id            string `protobuf:"bytes,3,opt,name=id,proto3" json:"id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EarlyInput) Reset() {
+	*x = EarlyInput{}
+	mi := &file_agenthub_v1_stream_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EarlyInput) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EarlyInput) ProtoMessage() {}
+
+func (x *EarlyInput) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_stream_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EarlyInput.ProtoReflect.Descriptor instead.
+func (*EarlyInput) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *EarlyInput) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *EarlyInput) GetNumber() uint32 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *EarlyInput) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
 // A descendant in an earlier run of a replayed root.
 type EarlierNode struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -623,7 +1437,7 @@ type EarlierNode struct {
 
 func (x *EarlierNode) Reset() {
 	*x = EarlierNode{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[7]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -635,7 +1449,7 @@ func (x *EarlierNode) String() string {
 func (*EarlierNode) ProtoMessage() {}
 
 func (x *EarlierNode) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[7]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -648,7 +1462,7 @@ func (x *EarlierNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EarlierNode.ProtoReflect.Descriptor instead.
 func (*EarlierNode) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{7}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *EarlierNode) GetNameHash() uint64 {
@@ -694,7 +1508,7 @@ type TreeNode struct {
 
 func (x *TreeNode) Reset() {
 	*x = TreeNode{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[8]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -706,7 +1520,7 @@ func (x *TreeNode) String() string {
 func (*TreeNode) ProtoMessage() {}
 
 func (x *TreeNode) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[8]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -719,7 +1533,7 @@ func (x *TreeNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeNode.ProtoReflect.Descriptor instead.
 func (*TreeNode) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{8}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *TreeNode) GetNumber() uint32 {
@@ -823,7 +1637,7 @@ type TaskRecords struct {
 
 func (x *TaskRecords) Reset() {
 	*x = TaskRecords{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[9]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -835,7 +1649,7 @@ func (x *TaskRecords) String() string {
 func (*TaskRecords) ProtoMessage() {}
 
 func (x *TaskRecords) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[9]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -848,7 +1662,7 @@ func (x *TaskRecords) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskRecords.ProtoReflect.Descriptor instead.
 func (*TaskRecords) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{9}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *TaskRecords) GetRecords() []*TaskRecord {
@@ -862,20 +1676,73 @@ var File_agenthub_v1_stream_proto protoreflect.FileDescriptor
 
 const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\n" +
-	"\x18agenthub/v1/stream.proto\x12\vagenthub.v1\x1a\x16agenthub/v1/task.proto\"\x88\x02\n" +
+	"\x18agenthub/v1/stream.proto\x12\vagenthub.v1\x1a\x16agenthub/v1/task.proto\"\xf0\x04\n" +
 	"\vStreamEvent\x12.\n" +
 	"\x06output\x18\x01 \x01(\v2\x14.agenthub.v1.ContentH\x00R\x06output\x127\n" +
 	"\aattempt\x18\x02 \x01(\v2\x1b.agenthub.v1.AttemptStartedH\x00R\aattempt\x123\n" +
 	"\bquestion\x18\x03 \x01(\v2\x15.agenthub.v1.QuestionH\x00R\bquestion\x12*\n" +
 	"\x05input\x18\x04 \x01(\v2\x12.agenthub.v1.InputH\x00R\x05input\x12&\n" +
-	"\x03end\x18\x05 \x01(\v2\x12.agenthub.v1.EndedH\x00R\x03endB\a\n" +
+	"\x03end\x18\x05 \x01(\v2\x12.agenthub.v1.EndedH\x00R\x03end\x12'\n" +
+	"\x04step\x18\x06 \x01(\v2\x11.agenthub.v1.StepH\x00R\x04step\x124\n" +
+	"\tstep_part\x18\a \x01(\v2\x15.agenthub.v1.StepPartH\x00R\bstepPart\x12'\n" +
+	"\x04wait\x18\b \x01(\v2\x11.agenthub.v1.WaitH\x00R\x04wait\x125\n" +
+	"\vearly_input\x18\t \x01(\v2\x12.agenthub.v1.InputH\x00R\n" +
+	"earlyInput\x12I\n" +
+	"\x10subtask_question\x18\n" +
+	" \x01(\v2\x1c.agenthub.v1.SubtaskQuestionH\x00R\x0fsubtaskQuestion\x12\\\n" +
+	"\x17subtask_question_closed\x18\v \x01(\v2\".agenthub.v1.SubtaskQuestionClosedH\x00R\x15subtaskQuestionClosedB\a\n" +
 	"\x05event\"[\n" +
 	"\x0eAttemptStarted\x12\x18\n" +
 	"\aattempt\x18\x01 \x01(\rR\aattempt\x12\x1a\n" +
 	"\bexecutor\x18\x02 \x01(\tR\bexecutor\x12\x13\n" +
-	"\x05at_ms\x18\x03 \x01(\x03R\x04atMs\"O\n" +
+	"\x05at_ms\x18\x03 \x01(\x03R\x04atMs\"\xbe\x01\n" +
 	"\bQuestion\x12.\n" +
 	"\acontent\x18\x01 \x01(\v2\x14.agenthub.v1.ContentR\acontent\x12\x13\n" +
+	"\x05at_ms\x18\x02 \x01(\x03R\x04atMs\x12\x12\n" +
+	"\x04step\x18\x03 \x01(\tR\x04step\x12\x16\n" +
+	"\x06schema\x18\x04 \x01(\tR\x06schema\x12\x1d\n" +
+	"\n" +
+	"input_name\x18\x05 \x01(\tR\tinputName\x12\"\n" +
+	"\rtimeout_at_ms\x18\x06 \x01(\x03R\vtimeoutAtMs\"\xcc\x02\n" +
+	"\x04Step\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x10\n" +
+	"\x03key\x18\x03 \x01(\tR\x03key\x12,\n" +
+	"\x05state\x18\x04 \x01(\x0e2\x16.agenthub.v1.StepStateR\x05state\x12,\n" +
+	"\x05error\x18\x05 \x01(\v2\x16.agenthub.v1.StepErrorR\x05error\x12\x1f\n" +
+	"\vchunk_count\x18\x06 \x01(\rR\n" +
+	"chunkCount\x12\x17\n" +
+	"\x04cost\x18\a \x01(\rH\x00R\x04cost\x88\x01\x01\x12\x1f\n" +
+	"\vduration_ms\x18\b \x01(\rR\n" +
+	"durationMs\x12\x13\n" +
+	"\x05at_ms\x18\t \x01(\x03R\x04atMs\x12!\n" +
+	"\fresult_bytes\x18\n" +
+	" \x01(\rR\vresultBytes\x12\x16\n" +
+	"\x06result\x18\x0f \x01(\fR\x06resultB\a\n" +
+	"\x05_cost\"W\n" +
+	"\tStepError\x12\x12\n" +
+	"\x04type\x18\x01 \x01(\tR\x04type\x12\x18\n" +
+	"\amessage\x18\x02 \x01(\tR\amessage\x12\x1c\n" +
+	"\tpermanent\x18\x03 \x01(\bR\tpermanent\"N\n" +
+	"\bStepPart\x12\x12\n" +
+	"\x04step\x18\x01 \x01(\tR\x04step\x12\x16\n" +
+	"\x06offset\x18\x02 \x01(\rR\x06offset\x12\x16\n" +
+	"\x06result\x18\x0f \x01(\fR\x06result\"\xa2\x01\n" +
+	"\x04Wait\x12\x12\n" +
+	"\x04step\x18\x01 \x01(\tR\x04step\x12\x13\n" +
+	"\x05at_ms\x18\x02 \x01(\x03R\x04atMs\x12\x19\n" +
+	"\buntil_ms\x18\x03 \x01(\x03R\auntilMs\x12!\n" +
+	"\finput_number\x18\x04 \x01(\rR\vinputNumber\x12\x1d\n" +
+	"\n" +
+	"input_name\x18\x05 \x01(\tR\tinputName\x12\x14\n" +
+	"\x05woken\x18\x06 \x01(\bR\x05woken\"\xa0\x01\n" +
+	"\x0fSubtaskQuestion\x12\x18\n" +
+	"\amailbox\x18\x01 \x01(\tR\amailbox\x12\x17\n" +
+	"\atask_id\x18\x02 \x01(\tR\x06taskId\x121\n" +
+	"\bquestion\x18\x03 \x01(\v2\x15.agenthub.v1.QuestionR\bquestion\x12'\n" +
+	"\x0fquestion_number\x18\x04 \x01(\rR\x0equestionNumber\"D\n" +
+	"\x15SubtaskQuestionClosed\x12\x16\n" +
+	"\x06number\x18\x01 \x01(\rR\x06number\x12\x13\n" +
 	"\x05at_ms\x18\x02 \x01(\x03R\x04atMs\"T\n" +
 	"\x05Ended\x12+\n" +
 	"\x06result\x18\x01 \x01(\v2\x13.agenthub.v1.ResultR\x06result\x12\x1e\n" +
@@ -902,13 +1769,26 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\bexecutor\x18\x02 \x01(\tR\bexecutor\x12\x13\n" +
 	"\x05at_ms\x18\x03 \x01(\x03R\x04atMs\x12\x14\n" +
 	"\x05error\x18\x04 \x01(\tR\x05error\x12\x14\n" +
-	"\x05stack\x18\x05 \x01(\tR\x05stack\"\xa9\x01\n" +
+	"\x05stack\x18\x05 \x01(\tR\x05stack\"\xda\x01\n" +
 	"\n" +
 	"TreeLedger\x12(\n" +
 	"\rreported_cost\x18\x01 \x01(\x04H\x00R\freportedCost\x88\x01\x01\x12+\n" +
 	"\x05nodes\x18\x02 \x03(\v2\x15.agenthub.v1.TreeNodeR\x05nodes\x122\n" +
-	"\aearlier\x18\x03 \x03(\v2\x18.agenthub.v1.EarlierNodeR\aearlierB\x10\n" +
-	"\x0e_reported_cost\"Z\n" +
+	"\aearlier\x18\x03 \x03(\v2\x18.agenthub.v1.EarlierNodeR\aearlier\x12/\n" +
+	"\x14first_accepted_at_ms\x18\x04 \x01(\x03R\x11firstAcceptedAtMsB\x10\n" +
+	"\x0e_reported_cost\"\xe1\x01\n" +
+	"\x0eJournalSummary\x12\x1b\n" +
+	"\thas_steps\x18\x01 \x01(\bR\bhasSteps\x120\n" +
+	"\x14attempts_at_progress\x18\x02 \x01(\rR\x12attemptsAtProgress\x12\x1d\n" +
+	"\n" +
+	"step_bytes\x18\x03 \x01(\x04R\tstepBytes\x12%\n" +
+	"\x0erepeated_bytes\x18\x04 \x01(\x04R\rrepeatedBytes\x12:\n" +
+	"\fearly_inputs\x18\x05 \x03(\v2\x17.agenthub.v1.EarlyInputR\vearlyInputs\"H\n" +
+	"\n" +
+	"EarlyInput\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
+	"\x06number\x18\x02 \x01(\rR\x06number\x12\x0e\n" +
+	"\x02id\x18\x03 \x01(\tR\x02id\"Z\n" +
 	"\vEarlierNode\x12\x1b\n" +
 	"\tname_hash\x18\x01 \x01(\x06R\bnameHash\x12.\n" +
 	"\aoutcome\x18\x02 \x01(\x0e2\x14.agenthub.v1.OutcomeR\aoutcome\"\x83\x03\n" +
@@ -928,7 +1808,12 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\rstarted_at_ms\x18\f \x01(\x03R\vstartedAtMs\x12$\n" +
 	"\x0efinished_at_ms\x18\r \x01(\x03R\ffinishedAtMs\"@\n" +
 	"\vTaskRecords\x121\n" +
-	"\arecords\x18\x01 \x03(\v2\x17.agenthub.v1.TaskRecordR\arecordsB\x80\x01\n" +
+	"\arecords\x18\x01 \x03(\v2\x17.agenthub.v1.TaskRecordR\arecords*r\n" +
+	"\tStepState\x12\x1a\n" +
+	"\x16STEP_STATE_UNSPECIFIED\x10\x00\x12\x18\n" +
+	"\x14STEP_STATE_SUCCEEDED\x10\x01\x12\x15\n" +
+	"\x11STEP_STATE_FAILED\x10\x02\x12\x18\n" +
+	"\x14STEP_STATE_DISCARDED\x10\x03B\x80\x01\n" +
 	"\x0fcom.agenthub.v1B\vStreamProtoP\x01Z\x13agenthub/agenthubv1\xa2\x02\x03AXX\xaa\x02\vAgenthub.V1\xca\x02\vAgenthub\\V1\xe2\x02\x17Agenthub\\V1\\GPBMetadata\xea\x02\fAgenthub::V1b\x06proto3"
 
 var (
@@ -943,47 +1828,67 @@ func file_agenthub_v1_stream_proto_rawDescGZIP() []byte {
 	return file_agenthub_v1_stream_proto_rawDescData
 }
 
-var file_agenthub_v1_stream_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+var file_agenthub_v1_stream_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_agenthub_v1_stream_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
 var file_agenthub_v1_stream_proto_goTypes = []any{
-	(*StreamEvent)(nil),    // 0: agenthub.v1.StreamEvent
-	(*AttemptStarted)(nil), // 1: agenthub.v1.AttemptStarted
-	(*Question)(nil),       // 2: agenthub.v1.Question
-	(*Ended)(nil),          // 3: agenthub.v1.Ended
-	(*TaskRecord)(nil),     // 4: agenthub.v1.TaskRecord
-	(*AttemptFailure)(nil), // 5: agenthub.v1.AttemptFailure
-	(*TreeLedger)(nil),     // 6: agenthub.v1.TreeLedger
-	(*EarlierNode)(nil),    // 7: agenthub.v1.EarlierNode
-	(*TreeNode)(nil),       // 8: agenthub.v1.TreeNode
-	(*TaskRecords)(nil),    // 9: agenthub.v1.TaskRecords
-	(*Content)(nil),        // 10: agenthub.v1.Content
-	(*Input)(nil),          // 11: agenthub.v1.Input
-	(*Result)(nil),         // 12: agenthub.v1.Result
-	(*Task)(nil),           // 13: agenthub.v1.Task
-	(Outcome)(0),           // 14: agenthub.v1.Outcome
+	(StepState)(0),                // 0: agenthub.v1.StepState
+	(*StreamEvent)(nil),           // 1: agenthub.v1.StreamEvent
+	(*AttemptStarted)(nil),        // 2: agenthub.v1.AttemptStarted
+	(*Question)(nil),              // 3: agenthub.v1.Question
+	(*Step)(nil),                  // 4: agenthub.v1.Step
+	(*StepError)(nil),             // 5: agenthub.v1.StepError
+	(*StepPart)(nil),              // 6: agenthub.v1.StepPart
+	(*Wait)(nil),                  // 7: agenthub.v1.Wait
+	(*SubtaskQuestion)(nil),       // 8: agenthub.v1.SubtaskQuestion
+	(*SubtaskQuestionClosed)(nil), // 9: agenthub.v1.SubtaskQuestionClosed
+	(*Ended)(nil),                 // 10: agenthub.v1.Ended
+	(*TaskRecord)(nil),            // 11: agenthub.v1.TaskRecord
+	(*AttemptFailure)(nil),        // 12: agenthub.v1.AttemptFailure
+	(*TreeLedger)(nil),            // 13: agenthub.v1.TreeLedger
+	(*JournalSummary)(nil),        // 14: agenthub.v1.JournalSummary
+	(*EarlyInput)(nil),            // 15: agenthub.v1.EarlyInput
+	(*EarlierNode)(nil),           // 16: agenthub.v1.EarlierNode
+	(*TreeNode)(nil),              // 17: agenthub.v1.TreeNode
+	(*TaskRecords)(nil),           // 18: agenthub.v1.TaskRecords
+	(*Content)(nil),               // 19: agenthub.v1.Content
+	(*Input)(nil),                 // 20: agenthub.v1.Input
+	(*Result)(nil),                // 21: agenthub.v1.Result
+	(*Task)(nil),                  // 22: agenthub.v1.Task
+	(Outcome)(0),                  // 23: agenthub.v1.Outcome
 }
 var file_agenthub_v1_stream_proto_depIdxs = []int32{
-	10, // 0: agenthub.v1.StreamEvent.output:type_name -> agenthub.v1.Content
-	1,  // 1: agenthub.v1.StreamEvent.attempt:type_name -> agenthub.v1.AttemptStarted
-	2,  // 2: agenthub.v1.StreamEvent.question:type_name -> agenthub.v1.Question
-	11, // 3: agenthub.v1.StreamEvent.input:type_name -> agenthub.v1.Input
-	3,  // 4: agenthub.v1.StreamEvent.end:type_name -> agenthub.v1.Ended
-	10, // 5: agenthub.v1.Question.content:type_name -> agenthub.v1.Content
-	12, // 6: agenthub.v1.Ended.result:type_name -> agenthub.v1.Result
-	0,  // 7: agenthub.v1.TaskRecord.events:type_name -> agenthub.v1.StreamEvent
-	13, // 8: agenthub.v1.TaskRecord.task:type_name -> agenthub.v1.Task
-	12, // 9: agenthub.v1.TaskRecord.result:type_name -> agenthub.v1.Result
-	6,  // 10: agenthub.v1.TaskRecord.ledger:type_name -> agenthub.v1.TreeLedger
-	5,  // 11: agenthub.v1.TaskRecord.failures:type_name -> agenthub.v1.AttemptFailure
-	8,  // 12: agenthub.v1.TreeLedger.nodes:type_name -> agenthub.v1.TreeNode
-	7,  // 13: agenthub.v1.TreeLedger.earlier:type_name -> agenthub.v1.EarlierNode
-	14, // 14: agenthub.v1.EarlierNode.outcome:type_name -> agenthub.v1.Outcome
-	14, // 15: agenthub.v1.TreeNode.outcome:type_name -> agenthub.v1.Outcome
-	4,  // 16: agenthub.v1.TaskRecords.records:type_name -> agenthub.v1.TaskRecord
-	17, // [17:17] is the sub-list for method output_type
-	17, // [17:17] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	19, // 0: agenthub.v1.StreamEvent.output:type_name -> agenthub.v1.Content
+	2,  // 1: agenthub.v1.StreamEvent.attempt:type_name -> agenthub.v1.AttemptStarted
+	3,  // 2: agenthub.v1.StreamEvent.question:type_name -> agenthub.v1.Question
+	20, // 3: agenthub.v1.StreamEvent.input:type_name -> agenthub.v1.Input
+	10, // 4: agenthub.v1.StreamEvent.end:type_name -> agenthub.v1.Ended
+	4,  // 5: agenthub.v1.StreamEvent.step:type_name -> agenthub.v1.Step
+	6,  // 6: agenthub.v1.StreamEvent.step_part:type_name -> agenthub.v1.StepPart
+	7,  // 7: agenthub.v1.StreamEvent.wait:type_name -> agenthub.v1.Wait
+	20, // 8: agenthub.v1.StreamEvent.early_input:type_name -> agenthub.v1.Input
+	8,  // 9: agenthub.v1.StreamEvent.subtask_question:type_name -> agenthub.v1.SubtaskQuestion
+	9,  // 10: agenthub.v1.StreamEvent.subtask_question_closed:type_name -> agenthub.v1.SubtaskQuestionClosed
+	19, // 11: agenthub.v1.Question.content:type_name -> agenthub.v1.Content
+	0,  // 12: agenthub.v1.Step.state:type_name -> agenthub.v1.StepState
+	5,  // 13: agenthub.v1.Step.error:type_name -> agenthub.v1.StepError
+	3,  // 14: agenthub.v1.SubtaskQuestion.question:type_name -> agenthub.v1.Question
+	21, // 15: agenthub.v1.Ended.result:type_name -> agenthub.v1.Result
+	1,  // 16: agenthub.v1.TaskRecord.events:type_name -> agenthub.v1.StreamEvent
+	22, // 17: agenthub.v1.TaskRecord.task:type_name -> agenthub.v1.Task
+	21, // 18: agenthub.v1.TaskRecord.result:type_name -> agenthub.v1.Result
+	13, // 19: agenthub.v1.TaskRecord.ledger:type_name -> agenthub.v1.TreeLedger
+	12, // 20: agenthub.v1.TaskRecord.failures:type_name -> agenthub.v1.AttemptFailure
+	17, // 21: agenthub.v1.TreeLedger.nodes:type_name -> agenthub.v1.TreeNode
+	16, // 22: agenthub.v1.TreeLedger.earlier:type_name -> agenthub.v1.EarlierNode
+	15, // 23: agenthub.v1.JournalSummary.early_inputs:type_name -> agenthub.v1.EarlyInput
+	23, // 24: agenthub.v1.EarlierNode.outcome:type_name -> agenthub.v1.Outcome
+	23, // 25: agenthub.v1.TreeNode.outcome:type_name -> agenthub.v1.Outcome
+	11, // 26: agenthub.v1.TaskRecords.records:type_name -> agenthub.v1.TaskRecord
+	27, // [27:27] is the sub-list for method output_type
+	27, // [27:27] is the sub-list for method input_type
+	27, // [27:27] is the sub-list for extension type_name
+	27, // [27:27] is the sub-list for extension extendee
+	0,  // [0:27] is the sub-list for field type_name
 }
 
 func init() { file_agenthub_v1_stream_proto_init() }
@@ -998,20 +1903,28 @@ func file_agenthub_v1_stream_proto_init() {
 		(*StreamEvent_Question)(nil),
 		(*StreamEvent_Input)(nil),
 		(*StreamEvent_End)(nil),
+		(*StreamEvent_Step)(nil),
+		(*StreamEvent_StepPart)(nil),
+		(*StreamEvent_Wait)(nil),
+		(*StreamEvent_EarlyInput)(nil),
+		(*StreamEvent_SubtaskQuestion)(nil),
+		(*StreamEvent_SubtaskQuestionClosed)(nil),
 	}
-	file_agenthub_v1_stream_proto_msgTypes[6].OneofWrappers = []any{}
+	file_agenthub_v1_stream_proto_msgTypes[3].OneofWrappers = []any{}
+	file_agenthub_v1_stream_proto_msgTypes[12].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_agenthub_v1_stream_proto_rawDesc), len(file_agenthub_v1_stream_proto_rawDesc)),
-			NumEnums:      0,
-			NumMessages:   10,
+			NumEnums:      1,
+			NumMessages:   18,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
 		GoTypes:           file_agenthub_v1_stream_proto_goTypes,
 		DependencyIndexes: file_agenthub_v1_stream_proto_depIdxs,
+		EnumInfos:         file_agenthub_v1_stream_proto_enumTypes,
 		MessageInfos:      file_agenthub_v1_stream_proto_msgTypes,
 	}.Build()
 	File_agenthub_v1_stream_proto = out.File

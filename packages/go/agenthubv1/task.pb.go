@@ -267,7 +267,7 @@ type Task struct {
 	// Sends no result to `reply:<requester>`, because the publisher reads the result with `ReadEvents` or `GetTask`. The
 	// requester then only determines who may do so, and `keep_result` has no effect.
 	NoReply bool `protobuf:"varint,20,opt,name=no_reply,json=noReply,proto3" json:"no_reply,omitempty"`
-	// Added by the broker when it delivers a task that has a saved state or inputs. Publishers must not set it.
+	// Added by the broker when it delivers a task that has a saved state, inputs or steps. Publishers must not set it.
 	Continuation *Continuation `protobuf:"bytes,21,opt,name=continuation,proto3" json:"continuation,omitempty"`
 	// The task's dead letter is never replayed, because its publisher's protocol promises that an end is final.
 	NoReplay bool `protobuf:"varint,22,opt,name=no_replay,json=noReplay,proto3" json:"no_replay,omitempty"`
@@ -631,11 +631,13 @@ type TaskParent struct {
 	// The sub-task is not cancelled when its parent ends, does not get its deadline, and is the root of its own sub-tasks.
 	Detached bool `protobuf:"varint,3,opt,name=detached,proto3" json:"detached,omitempty"`
 	// Set by the broker: the root of the parent's tree, and the number of the sub-task's ancestors.
-	RootMailbox   string `protobuf:"bytes,4,opt,name=root_mailbox,json=rootMailbox,proto3" json:"root_mailbox,omitempty"`
-	RootId        string `protobuf:"bytes,5,opt,name=root_id,json=rootId,proto3" json:"root_id,omitempty"`
-	Depth         uint32 `protobuf:"varint,6,opt,name=depth,proto3" json:"depth,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	RootMailbox string `protobuf:"bytes,4,opt,name=root_mailbox,json=rootMailbox,proto3" json:"root_mailbox,omitempty"`
+	RootId      string `protobuf:"bytes,5,opt,name=root_id,json=rootId,proto3" json:"root_id,omitempty"`
+	Depth       uint32 `protobuf:"varint,6,opt,name=depth,proto3" json:"depth,omitempty"`
+	// The parent's handler answers the sub-task's questions, so the readers of the root don't get them.
+	AnswersQuestions bool `protobuf:"varint,7,opt,name=answers_questions,json=answersQuestions,proto3" json:"answers_questions,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *TaskParent) Reset() {
@@ -710,6 +712,13 @@ func (x *TaskParent) GetDepth() uint32 {
 	return 0
 }
 
+func (x *TaskParent) GetAnswersQuestions() bool {
+	if x != nil {
+		return x.AnswersQuestions
+	}
+	return false
+}
+
 // A chunk of output, a question, an input or a saved state.
 type Content struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -720,7 +729,11 @@ type Content struct {
 	//	*Content_Data
 	Value isContent_Value `protobuf_oneof:"value"`
 	// Media type of `data`, at most 256 bytes. Optional.
-	ContentType   string `protobuf:"bytes,4,opt,name=content_type,json=contentType,proto3" json:"content_type,omitempty"`
+	ContentType string `protobuf:"bytes,4,opt,name=content_type,json=contentType,proto3" json:"content_type,omitempty"`
+	// Only for a chunk that was emitted inside a step: the `Step.id` of the innermost one.
+	Step string `protobuf:"bytes,5,opt,name=step,proto3" json:"step,omitempty"`
+	// Only with `step`: an earlier attempt has emitted the chunk and finished the step.
+	Repeated      bool `protobuf:"varint,6,opt,name=repeated,proto3" json:"repeated,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -796,6 +809,20 @@ func (x *Content) GetContentType() string {
 	return ""
 }
 
+func (x *Content) GetStep() string {
+	if x != nil {
+		return x.Step
+	}
+	return ""
+}
+
+func (x *Content) GetRepeated() bool {
+	if x != nil {
+		return x.Repeated
+	}
+	return false
+}
+
 type isContent_Value interface {
 	isContent_Value()
 }
@@ -826,7 +853,11 @@ type Input struct {
 	Id      string   `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	Content *Content `protobuf:"bytes,2,opt,name=content,proto3" json:"content,omitempty"`
 	// Unix milliseconds.
-	AtMs          int64 `protobuf:"varint,3,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
+	AtMs int64 `protobuf:"varint,3,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
+	// The broker has written this input, because the question's timeout has passed. Its content is the JSON value `null`.
+	TimedOut bool `protobuf:"varint,4,opt,name=timed_out,json=timedOut,proto3" json:"timed_out,omitempty"`
+	// `SendInputRequest.name`.
+	Name          string `protobuf:"bytes,5,opt,name=name,proto3" json:"name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -882,15 +913,33 @@ func (x *Input) GetAtMs() int64 {
 	return 0
 }
 
+func (x *Input) GetTimedOut() bool {
+	if x != nil {
+		return x.TimedOut
+	}
+	return false
+}
+
+func (x *Input) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
 // What earlier deliveries of a task left for the next one.
 type Continuation struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The state that was saved last, if any.
 	State *Content `protobuf:"bytes,1,opt,name=state,proto3" json:"state,omitempty"`
-	// All inputs so far, oldest first.
-	Inputs        []*Input `protobuf:"bytes,2,rep,name=inputs,proto3" json:"inputs,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// All inputs so far, oldest first. Empty if there is a `journal`, which has them.
+	Inputs []*Input `protobuf:"bytes,2,rep,name=inputs,proto3" json:"inputs,omitempty"`
+	// Set if the task has steps.
+	Journal *JournalStart `protobuf:"bytes,3,opt,name=journal,proto3" json:"journal,omitempty"`
+	// Unix milliseconds at which the task was first accepted. Set if a replay has changed `Delivery.accepted_at_ms`.
+	FirstAcceptedAtMs int64 `protobuf:"varint,4,opt,name=first_accepted_at_ms,json=firstAcceptedAtMs,proto3" json:"first_accepted_at_ms,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *Continuation) Reset() {
@@ -937,6 +986,85 @@ func (x *Continuation) GetInputs() []*Input {
 	return nil
 }
 
+func (x *Continuation) GetJournal() *JournalStart {
+	if x != nil {
+		return x.Journal
+	}
+	return nil
+}
+
+func (x *Continuation) GetFirstAcceptedAtMs() int64 {
+	if x != nil {
+		return x.FirstAcceptedAtMs
+	}
+	return 0
+}
+
+// The beginning of the journal of a delivered task: its events, with the results of its steps.
+type JournalStart struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The first events, each a serialized `StreamEvent`. There may be none. `ReadJournal` returns the others.
+	Events [][]byte `protobuf:"bytes,1,rep,name=events,proto3" json:"events,omitempty"`
+	// The number of all events so far.
+	EventCount uint32 `protobuf:"varint,2,opt,name=event_count,json=eventCount,proto3" json:"event_count,omitempty"`
+	// This delivery continues the attempt after a question or a wait, so readers keep all output. Otherwise its first
+	// write causes an `AttemptStarted` event.
+	ContinuesAttempt bool `protobuf:"varint,3,opt,name=continues_attempt,json=continuesAttempt,proto3" json:"continues_attempt,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *JournalStart) Reset() {
+	*x = JournalStart{}
+	mi := &file_agenthub_v1_task_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JournalStart) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JournalStart) ProtoMessage() {}
+
+func (x *JournalStart) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_task_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JournalStart.ProtoReflect.Descriptor instead.
+func (*JournalStart) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_task_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *JournalStart) GetEvents() [][]byte {
+	if x != nil {
+		return x.Events
+	}
+	return nil
+}
+
+func (x *JournalStart) GetEventCount() uint32 {
+	if x != nil {
+		return x.EventCount
+	}
+	return 0
+}
+
+func (x *JournalStart) GetContinuesAttempt() bool {
+	if x != nil {
+		return x.ContinuesAttempt
+	}
+	return false
+}
+
 // When a schedule runs.
 type Repeat struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -951,7 +1079,7 @@ type Repeat struct {
 
 func (x *Repeat) Reset() {
 	*x = Repeat{}
-	mi := &file_agenthub_v1_task_proto_msgTypes[6]
+	mi := &file_agenthub_v1_task_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -963,7 +1091,7 @@ func (x *Repeat) String() string {
 func (*Repeat) ProtoMessage() {}
 
 func (x *Repeat) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_task_proto_msgTypes[6]
+	mi := &file_agenthub_v1_task_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -976,7 +1104,7 @@ func (x *Repeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Repeat.ProtoReflect.Descriptor instead.
 func (*Repeat) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_task_proto_rawDescGZIP(), []int{6}
+	return file_agenthub_v1_task_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Repeat) GetCron() string {
@@ -1025,7 +1153,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_agenthub_v1_task_proto_msgTypes[7]
+	mi := &file_agenthub_v1_task_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1037,7 +1165,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_task_proto_msgTypes[7]
+	mi := &file_agenthub_v1_task_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1050,7 +1178,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_task_proto_rawDescGZIP(), []int{7}
+	return file_agenthub_v1_task_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Result) GetTaskId() string {
@@ -1172,7 +1300,7 @@ type Progress struct {
 
 func (x *Progress) Reset() {
 	*x = Progress{}
-	mi := &file_agenthub_v1_task_proto_msgTypes[8]
+	mi := &file_agenthub_v1_task_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1184,7 +1312,7 @@ func (x *Progress) String() string {
 func (*Progress) ProtoMessage() {}
 
 func (x *Progress) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_task_proto_msgTypes[8]
+	mi := &file_agenthub_v1_task_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1197,7 +1325,7 @@ func (x *Progress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Progress.ProtoReflect.Descriptor instead.
 func (*Progress) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_task_proto_rawDescGZIP(), []int{8}
+	return file_agenthub_v1_task_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Progress) GetTaskId() string {
@@ -1316,7 +1444,7 @@ const file_agenthub_v1_task_proto_rawDesc = "" +
 	"PayloadRef\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\x12\x16\n" +
-	"\x06sha256\x18\x03 \x01(\fR\x06sha256\"\xa4\x01\n" +
+	"\x06sha256\x18\x03 \x01(\fR\x06sha256\"\xd1\x01\n" +
 	"\n" +
 	"TaskParent\x12\x18\n" +
 	"\amailbox\x18\x01 \x01(\tR\amailbox\x12\x0e\n" +
@@ -1324,20 +1452,32 @@ const file_agenthub_v1_task_proto_rawDesc = "" +
 	"\bdetached\x18\x03 \x01(\bR\bdetached\x12!\n" +
 	"\froot_mailbox\x18\x04 \x01(\tR\vrootMailbox\x12\x17\n" +
 	"\aroot_id\x18\x05 \x01(\tR\x06rootId\x12\x14\n" +
-	"\x05depth\x18\x06 \x01(\rR\x05depth\"w\n" +
+	"\x05depth\x18\x06 \x01(\rR\x05depth\x12+\n" +
+	"\x11answers_questions\x18\a \x01(\bR\x10answersQuestions\"\xa7\x01\n" +
 	"\aContent\x12\x14\n" +
 	"\x04text\x18\x01 \x01(\tH\x00R\x04text\x12\x14\n" +
 	"\x04json\x18\x02 \x01(\tH\x00R\x04json\x12\x14\n" +
 	"\x04data\x18\x03 \x01(\fH\x00R\x04data\x12!\n" +
-	"\fcontent_type\x18\x04 \x01(\tR\vcontentTypeB\a\n" +
-	"\x05value\"\\\n" +
+	"\fcontent_type\x18\x04 \x01(\tR\vcontentType\x12\x12\n" +
+	"\x04step\x18\x05 \x01(\tR\x04step\x12\x1a\n" +
+	"\brepeated\x18\x06 \x01(\bR\brepeatedB\a\n" +
+	"\x05value\"\x8d\x01\n" +
 	"\x05Input\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12.\n" +
 	"\acontent\x18\x02 \x01(\v2\x14.agenthub.v1.ContentR\acontent\x12\x13\n" +
-	"\x05at_ms\x18\x03 \x01(\x03R\x04atMs\"f\n" +
+	"\x05at_ms\x18\x03 \x01(\x03R\x04atMs\x12\x1b\n" +
+	"\ttimed_out\x18\x04 \x01(\bR\btimedOut\x12\x12\n" +
+	"\x04name\x18\x05 \x01(\tR\x04name\"\xcc\x01\n" +
 	"\fContinuation\x12*\n" +
 	"\x05state\x18\x01 \x01(\v2\x14.agenthub.v1.ContentR\x05state\x12*\n" +
-	"\x06inputs\x18\x02 \x03(\v2\x12.agenthub.v1.InputR\x06inputs\"9\n" +
+	"\x06inputs\x18\x02 \x03(\v2\x12.agenthub.v1.InputR\x06inputs\x123\n" +
+	"\ajournal\x18\x03 \x01(\v2\x19.agenthub.v1.JournalStartR\ajournal\x12/\n" +
+	"\x14first_accepted_at_ms\x18\x04 \x01(\x03R\x11firstAcceptedAtMs\"t\n" +
+	"\fJournalStart\x12\x16\n" +
+	"\x06events\x18\x01 \x03(\fR\x06events\x12\x1f\n" +
+	"\vevent_count\x18\x02 \x01(\rR\n" +
+	"eventCount\x12+\n" +
+	"\x11continues_attempt\x18\x03 \x01(\bR\x10continuesAttempt\"9\n" +
 	"\x06Repeat\x12\x12\n" +
 	"\x04cron\x18\x01 \x01(\tR\x04cron\x12\x1b\n" +
 	"\ttime_zone\x18\x02 \x01(\tR\btimeZone\"\x9b\x04\n" +
@@ -1408,7 +1548,7 @@ func file_agenthub_v1_task_proto_rawDescGZIP() []byte {
 }
 
 var file_agenthub_v1_task_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_agenthub_v1_task_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_agenthub_v1_task_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_agenthub_v1_task_proto_goTypes = []any{
 	(Priority)(0),        // 0: agenthub.v1.Priority
 	(BusyPolicy)(0),      // 1: agenthub.v1.BusyPolicy
@@ -1419,16 +1559,17 @@ var file_agenthub_v1_task_proto_goTypes = []any{
 	(*Content)(nil),      // 6: agenthub.v1.Content
 	(*Input)(nil),        // 7: agenthub.v1.Input
 	(*Continuation)(nil), // 8: agenthub.v1.Continuation
-	(*Repeat)(nil),       // 9: agenthub.v1.Repeat
-	(*Result)(nil),       // 10: agenthub.v1.Result
-	(*Progress)(nil),     // 11: agenthub.v1.Progress
-	nil,                  // 12: agenthub.v1.Task.HeadersEntry
-	nil,                  // 13: agenthub.v1.Result.HeadersEntry
+	(*JournalStart)(nil), // 9: agenthub.v1.JournalStart
+	(*Repeat)(nil),       // 10: agenthub.v1.Repeat
+	(*Result)(nil),       // 11: agenthub.v1.Result
+	(*Progress)(nil),     // 12: agenthub.v1.Progress
+	nil,                  // 13: agenthub.v1.Task.HeadersEntry
+	nil,                  // 14: agenthub.v1.Result.HeadersEntry
 }
 var file_agenthub_v1_task_proto_depIdxs = []int32{
 	0,  // 0: agenthub.v1.Task.priority:type_name -> agenthub.v1.Priority
-	12, // 1: agenthub.v1.Task.headers:type_name -> agenthub.v1.Task.HeadersEntry
-	9,  // 2: agenthub.v1.Task.repeat:type_name -> agenthub.v1.Repeat
+	13, // 1: agenthub.v1.Task.headers:type_name -> agenthub.v1.Task.HeadersEntry
+	10, // 2: agenthub.v1.Task.repeat:type_name -> agenthub.v1.Repeat
 	8,  // 3: agenthub.v1.Task.continuation:type_name -> agenthub.v1.Continuation
 	1,  // 4: agenthub.v1.Task.if_busy:type_name -> agenthub.v1.BusyPolicy
 	5,  // 5: agenthub.v1.Task.parent:type_name -> agenthub.v1.TaskParent
@@ -1436,14 +1577,15 @@ var file_agenthub_v1_task_proto_depIdxs = []int32{
 	6,  // 7: agenthub.v1.Input.content:type_name -> agenthub.v1.Content
 	6,  // 8: agenthub.v1.Continuation.state:type_name -> agenthub.v1.Content
 	7,  // 9: agenthub.v1.Continuation.inputs:type_name -> agenthub.v1.Input
-	2,  // 10: agenthub.v1.Result.outcome:type_name -> agenthub.v1.Outcome
-	13, // 11: agenthub.v1.Result.headers:type_name -> agenthub.v1.Result.HeadersEntry
-	4,  // 12: agenthub.v1.Result.payload_ref:type_name -> agenthub.v1.PayloadRef
-	13, // [13:13] is the sub-list for method output_type
-	13, // [13:13] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	9,  // 10: agenthub.v1.Continuation.journal:type_name -> agenthub.v1.JournalStart
+	2,  // 11: agenthub.v1.Result.outcome:type_name -> agenthub.v1.Outcome
+	14, // 12: agenthub.v1.Result.headers:type_name -> agenthub.v1.Result.HeadersEntry
+	4,  // 13: agenthub.v1.Result.payload_ref:type_name -> agenthub.v1.PayloadRef
+	14, // [14:14] is the sub-list for method output_type
+	14, // [14:14] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_agenthub_v1_task_proto_init() }
@@ -1462,7 +1604,7 @@ func file_agenthub_v1_task_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_agenthub_v1_task_proto_rawDesc), len(file_agenthub_v1_task_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   11,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -37,6 +37,9 @@ export const MAPPED_FIELDS: Readonly<Record<string, Readonly<Record<string, 'nam
   'agenthub.v1.WatchTasksRequest': { mailbox: 'name' },
   'agenthub.v1.TaskEvent': { mailbox: 'name', requester: 'name', executor: 'name', error: 'words' },
   'agenthub.v1.ReadEventsRequest': { mailbox: 'name' },
+  'agenthub.v1.ReadJournalRequest': { mailbox: 'name' },
+  'agenthub.v1.ReserveCostRequest': { mailbox: 'name' },
+  'agenthub.v1.WakeTaskRequest': { mailbox: 'name' },
   'agenthub.v1.SendInputRequest': { mailbox: 'name' },
   'agenthub.v1.SearchTasksRequest': { mailbox: 'name', requester: 'name', executor: 'name' },
   'agenthub.v1.LocateRequest': { mailbox: 'name' },
@@ -76,6 +79,8 @@ const WITHOUT_NAMES: ReadonlySet<string> = new Set(
   BackupItem ExportBackupRequest ExportBackupResponse RestoreBackupRequest RestoreBackupResponse PayloadPart
   ExportPayloadRequest ExportPayloadResponse ImportPayloadRequest ImportPayloadResponse
   LimitUsage GetTaskTreeResponse TaskParent TreeLedger TreeNode EarlierNode PayloadRef
+  Step StepError StepPart Wait SubtaskQuestion SubtaskQuestionClosed OpenSubtaskQuestion JournalStart JournalSummary
+  EarlyInput HeldLease ReadJournalResponse ReserveCostResponse WakeTaskResponse
   ResumeMailboxResponse SetThrottleRequest SetThrottleResponse Throttle
   Card DeleteCardResponse GetCardResponse ListCardsRequest ListCardsResponse PutCardResponse`.split(/\s+/),
 );

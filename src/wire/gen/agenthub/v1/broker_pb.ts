@@ -8,7 +8,7 @@ import type { GenEnum, GenFile, GenMessage, GenService } from "@bufbuild/protobu
 import { enumDesc, fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
 import type { CancelOutcome, ClientFrameSchema, Durability, PublishAck, ServerFrameSchema } from "./session_pb.ts";
 import { file_agenthub_v1_session } from "./session_pb.ts";
-import type { AttemptFailure, Question, StreamEvent, TaskRecord } from "./stream_pb.ts";
+import type { AttemptFailure, Question, StreamEvent, SubtaskQuestion, TaskRecord } from "./stream_pb.ts";
 import { file_agenthub_v1_stream } from "./stream_pb.ts";
 import type { Content, Priority, Progress, Repeat, Result, Task } from "./task_pb.ts";
 import { file_agenthub_v1_task } from "./task_pb.ts";
@@ -18,7 +18,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file agenthub/v1/broker.proto.
  */
 export const file_agenthub_v1_broker: GenFile = /*@__PURE__*/
-  fileDesc("ChhhZ2VudGh1Yi92MS9icm9rZXIucHJvdG8SC2FnZW50aHViLnYxInkKDlB1Ymxpc2hSZXF1ZXN0EiAKBXRhc2tzGAEgAygLMhEuYWdlbnRodWIudjEuVGFzaxIrCgpkdXJhYmlsaXR5GAIgASgOMhcuYWdlbnRodWIudjEuRHVyYWJpbGl0eRIYChBjaGVja19kdXBsaWNhdGVzGAMgAygNIjcKD1B1Ymxpc2hSZXNwb25zZRIkCgNhY2sYASABKAsyFy5hZ2VudGh1Yi52MS5QdWJsaXNoQWNrIr4FCghUYXNrVmlldxIKCgJpZBgBIAEoCRIPCgdtYWlsYm94GAIgASgJEiUKBXN0YXRlGAMgASgOMhYuYWdlbnRodWIudjEuVGFza1N0YXRlEgwKBHR5cGUYBCABKAkSEQoJcmVxdWVzdGVyGAUgASgJEicKCHByaW9yaXR5GAYgASgOMhUuYWdlbnRodWIudjEuUHJpb3JpdHkSEAoIYXR0ZW1wdHMYByABKA0SFAoMbWF4X2F0dGVtcHRzGAggASgNEhYKDmFjY2VwdGVkX2F0X21zGAkgASgDEhUKDW5vdF9iZWZvcmVfbXMYCiABKAMSEwoLZGVhZGxpbmVfbXMYCyABKAMSEgoKc2Vzc2lvbl9pZBgMIAEoCRIQCghleGVjdXRvchgNIAEoCRITCgtkZWFkX3JlYXNvbhgOIAEoCRISCgpkZWFkX2Vycm9yGA8gASgJEhIKCmRlYWRfYXRfbXMYECABKAMSFQoNcGF5bG9hZF9ieXRlcxgRIAEoDRINCgVzaGFyZBgSIAEoDRInCghwcm9ncmVzcxgTIAEoCzIVLmFnZW50aHViLnYxLlByb2dyZXNzEh8KBHRhc2sYFCABKAsyES5hZ2VudGh1Yi52MS5UYXNrEhUKDWhlbGRfc2luY2VfbXMYFSABKAMSKQoJd2FpdHNfZm9yGBYgASgOMhYuYWdlbnRodWIudjEuV2FpdENhdXNlEiMKBnJlcGVhdBgXIAEoCzITLmFnZW50aHViLnYxLlJlcGVhdBISCgpkZWFkX3N0YWNrGBggASgJEicKCHF1ZXN0aW9uGBkgASgLMhUuYWdlbnRodWIudjEuUXVlc3Rpb24SFwoPcXVlc3Rpb25fbnVtYmVyGBogASgNEhIKCnNlcmlhbF9rZXkYGyABKAkSFAoMZmFpcm5lc3Nfa2V5GBwgASgJIqQBCg5HZXRUYXNrUmVxdWVzdBIPCgd0YXNrX2lkGAEgASgJEg8KB21haWxib3gYAiABKAkSFAoMaW5jbHVkZV90YXNrGAMgASgIEg8KB2V4cGxhaW4YBCABKAgSFgoOaW5jbHVkZV9yZXN1bHQYBSABKAgSFwoPaW5jbHVkZV9oaXN0b3J5GAYgASgIEhgKEGluY2x1ZGVfZmFpbHVyZXMYByABKAgi2AEKD0dldFRhc2tSZXNwb25zZRIjCgR0YXNrGAEgASgLMhUuYWdlbnRodWIudjEuVGFza1ZpZXcSIwoEd2FpdBgCIAEoCzIVLmFnZW50aHViLnYxLlRhc2tXYWl0EiMKBnJlc3VsdBgDIAEoCzITLmFnZW50aHViLnYxLlJlc3VsdBInCgZyZWNvcmQYBCABKAsyFy5hZ2VudGh1Yi52MS5UYXNrUmVjb3JkEi0KCGZhaWx1cmVzGAUgAygLMhsuYWdlbnRodWIudjEuQXR0ZW1wdEZhaWx1cmUiNgoSR2V0VGFza1RyZWVSZXF1ZXN0Eg8KB3Rhc2tfaWQYASABKAkSDwoHbWFpbGJveBgCIAEoCSJLChNHZXRUYXNrVHJlZVJlc3BvbnNlEiQKBXRhc2tzGAEgAygLMhUuYWdlbnRodWIudjEuVHJlZVRhc2sSDgoGYnVkZ2V0GAIgASgEIqgCCghUcmVlVGFzaxINCgVkZXB0aBgBIAEoDRIPCgdtYWlsYm94GAIgASgJEgoKAmlkGAMgASgJEgwKBHR5cGUYBCABKAkSJQoFc3RhdGUYBSABKA4yFi5hZ2VudGh1Yi52MS5UYXNrU3RhdGUSKQoJd2FpdHNfZm9yGAYgASgOMhYuYWdlbnRodWIudjEuV2FpdENhdXNlEhAKCGRldGFjaGVkGAcgASgIEhYKDmFjY2VwdGVkX2F0X21zGAggASgDEhUKDXN0YXJ0ZWRfYXRfbXMYCSABKAMSFgoOZmluaXNoZWRfYXRfbXMYCiABKAMSDAoEY29zdBgLIAEoBBIVCg1jb3N0X3JlcG9ydGVkGAwgASgIEhIKCnRvdGFsX2Nvc3QYDSABKAQiqQIKCFRhc2tXYWl0EiUKBWNhdXNlGAEgASgOMhYuYWdlbnRodWIudjEuV2FpdENhdXNlEg4KBmJyb2tlchgCIAEoCRINCgVhaGVhZBgDIAEoDRIPCgd3b3JrZXJzGAQgASgNEg8KB3dpbGxpbmcYBSABKA0SDgoGY3JlZGl0GAYgASgNEhAKCHVudGlsX21zGAcgASgDEhUKDWhlbGRfc2luY2VfbXMYCCABKAMSEwoLaG9sZGVyX2dvbmUYCSABKAgSDwoHbWFpbGJveBgKIAEoCRINCgVlcnJvchgLIAEoCRISCgpibG9ja2VkX2J5GAwgASgJEiQKBWNoYWluGA0gAygLMhUuYWdlbnRodWIudjEuV2FpdFN0ZXASDQoFY3ljbGUYDiABKAgiUwoIV2FpdFN0ZXASDwoHbWFpbGJveBgBIAEoCRIPCgd0YXNrX2lkGAIgASgJEiUKBWNhdXNlGAMgASgOMhYuYWdlbnRodWIudjEuV2FpdENhdXNlIkUKEUNhbmNlbFRhc2tSZXF1ZXN0Eg8KB3Rhc2tfaWQYASABKAkSDwoHbWFpbGJveBgCIAEoCRIOCgZyZWFzb24YAyABKAkiQQoSQ2FuY2VsVGFza1Jlc3BvbnNlEisKB291dGNvbWUYASABKA4yGi5hZ2VudGh1Yi52MS5DYW5jZWxPdXRjb21lItgBChBMaXN0VGFza3NSZXF1ZXN0Eg8KB21haWxib3gYASABKAkSJgoGc3RhdGVzGAIgAygOMhYuYWdlbnRodWIudjEuVGFza1N0YXRlEgwKBHR5cGUYAyABKAkSEQoJcmVxdWVzdGVyGAQgASgJEhEKCXBhZ2Vfc2l6ZRgFIAEoDRISCgpwYWdlX3Rva2VuGAYgASgJEhQKDGluY2x1ZGVfdGFzaxgHIAEoCBISCgpjb250ZXh0X2lkGAggASgJEhkKEWRlYWRfbGV0dGVyX2dyb3VwGAkgASgJIm8KEUxpc3RUYXNrc1Jlc3BvbnNlEiQKBXRhc2tzGAEgAygLMhUuYWdlbnRodWIudjEuVGFza1ZpZXcSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJEhUKDW1pc3NpbmdfcG9vbHMYAyADKAlKBAgPEBAiQgoRV2F0Y2hUYXNrc1JlcXVlc3QSDwoHbWFpbGJveBgBIAEoCRINCgV0eXBlcxgCIAMoCRINCgVhZnRlchgDIAEoCSJeChJXYXRjaFRhc2tzUmVzcG9uc2USJgoGZXZlbnRzGAEgAygLMhYuYWdlbnRodWIudjEuVGFza0V2ZW50EgwKBG5leHQYAiABKAkSEgoKaW5jb21wbGV0ZRgDIAEoCCLSAQoJVGFza0V2ZW50Eg0KBWF0X21zGAEgASgDEiUKBXN0YXRlGAIgASgOMhYuYWdlbnRodWIudjEuVGFza1N0YXRlEgoKAmlkGAMgASgJEg8KB21haWxib3gYBCABKAkSDAoEdHlwZRgFIAEoCRIRCglyZXF1ZXN0ZXIYBiABKAkSEAoIZXhlY3V0b3IYByABKAkSDwoHYXR0ZW1wdBgIIAEoDRINCgVlcnJvchgJIAEoCRIfCgR0YXNrGAogASgLMhEuYWdlbnRodWIudjEuVGFzayJbChFSZWFkRXZlbnRzUmVxdWVzdBIPCgdtYWlsYm94GAEgASgJEg8KB3Rhc2tfaWQYAiABKAkSDQoFYWZ0ZXIYAyABKA0SFQoNcHJvZ3Jlc3Nfb25seRgEIAEoCCJ9ChJSZWFkRXZlbnRzUmVzcG9uc2USKAoGZXZlbnRzGAEgAygLMhguYWdlbnRodWIudjEuU3RyZWFtRXZlbnQSFAoMZmlyc3RfbnVtYmVyGAIgASgNEicKCHByb2dyZXNzGAMgASgLMhUuYWdlbnRodWIudjEuUHJvZ3Jlc3MihgEKEFNlbmRJbnB1dFJlcXVlc3QSDwoHbWFpbGJveBgBIAEoCRIPCgd0YXNrX2lkGAIgASgJEhAKCGlucHV0X2lkGAMgASgJEiUKB2NvbnRlbnQYBCABKAsyFC5hZ2VudGh1Yi52MS5Db250ZW50EhcKD3F1ZXN0aW9uX251bWJlchgFIAEoDSI2ChFTZW5kSW5wdXRSZXNwb25zZRIOCgZudW1iZXIYASABKA0SEQoJZHVwbGljYXRlGAIgASgIIoQDChJTZWFyY2hUYXNrc1JlcXVlc3QSDwoHbWFpbGJveBgBIAEoCRIMCgR0eXBlGAIgASgJEiYKBnN0YXRlcxgDIAMoDjIWLmFnZW50aHViLnYxLlRhc2tTdGF0ZRIQCghzaW5jZV9tcxgEIAEoAxIQCgh1bnRpbF9tcxgFIAEoAxIRCglyZXF1ZXN0ZXIYBiABKAkSEAoIZXhlY3V0b3IYByABKAkSEgoKY29udGV4dF9pZBgIIAEoCRI9CgdoZWFkZXJzGAkgAygLMiwuYWdlbnRodWIudjEuU2VhcmNoVGFza3NSZXF1ZXN0LkhlYWRlcnNFbnRyeRIRCglpZF9wcmVmaXgYCiABKAkSDAoEdGV4dBgLIAEoCRIRCglwYWdlX3NpemUYDCABKA0SEgoKcGFnZV90b2tlbhgNIAEoCRITCgtpZ25vcmVfY2FzZRgOIAEoCBouCgxIZWFkZXJzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASKxAQoTU2VhcmNoVGFza3NSZXNwb25zZRIoCgdyZWNvcmRzGAEgAygLMhcuYWdlbnRodWIudjEuVGFza1JlY29yZBIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkSJQoEZ2FwcxgDIAMoCzIXLmFnZW50aHViLnYxLkhpc3RvcnlHYXASHAoPcGFydGx5X3NlYXJjaGVkGAQgASgNSACIAQFCEgoQX3BhcnRseV9zZWFyY2hlZCIwCgpIaXN0b3J5R2FwEhAKCHNpbmNlX21zGAEgASgDEhAKCHVudGlsX21zGAIgASgDIiAKDUxvY2F0ZVJlcXVlc3QSDwoHbWFpbGJveBgBIAEoCSJ3Cg5Mb2NhdGVSZXNwb25zZRIMCgRwb29sGAEgASgJEg0KBXNoYXJkGAIgASgNEg4KBmJyb2tlchgDIAEoCRIPCgdhZGRyZXNzGAQgASgJEicKBXBhcnRzGAUgAygLMhguYWdlbnRodWIudjEuTWFpbGJveFBhcnQiTgoLTWFpbGJveFBhcnQSDwoHbWFpbGJveBgBIAEoCRINCgVzaGFyZBgCIAEoDRIOCgZicm9rZXIYAyABKAkSDwoHYWRkcmVzcxgEIAEoCSIYChZEZXNjcmliZUNsdXN0ZXJSZXF1ZXN0Ip0BChdEZXNjcmliZUNsdXN0ZXJSZXNwb25zZRILCgNsb2cYASABKAkSKwoKZHVyYWJpbGl0eRgCIAEoDjIXLmFnZW50aHViLnYxLkR1cmFiaWxpdHkSDgoGc2hhcmRzGAMgASgNEigKB2Jyb2tlcnMYBCADKAsyFy5hZ2VudGh1Yi52MS5Ccm9rZXJWaWV3Eg4KBmJyb2tlchgFIAEoCSKDAgoKQnJva2VyVmlldxIKCgJpZBgBIAEoCRIPCgdhZGRyZXNzGAIgASgJEg8KB3ZlcnNpb24YAyABKAkSDQoFbGV2ZWwYBCABKA0SDgoGc2hhcmRzGAUgASgNEhAKCHNlc3Npb25zGAYgASgNEg4KBmFnZW50cxgHIAEoDRIYChB0YXNrc19wZXJfc2Vjb25kGAggASgBEgwKBGxvYWQYCSABKAESEAoIZHJhaW5pbmcYCiABKAgSFQoNc3RhcnRlZF9hdF9tcxgLIAEoAxIMCgRwb29sGAwgASgJEg8KB2N1dF9vZmYYDSABKAgSFgoOc3RhbGxlZF9zaGFyZHMYDiABKA0qswIKCVRhc2tTdGF0ZRIaChZUQVNLX1NUQVRFX1VOU1BFQ0lGSUVEEAASFQoRVEFTS19TVEFURV9RVUVVRUQQARIWChJUQVNLX1NUQVRFX0RFTEFZRUQQAhIWChJUQVNLX1NUQVRFX1JVTk5JTkcQAxIYChRUQVNLX1NUQVRFX1NVQ0NFRURFRBAEEhUKEVRBU0tfU1RBVEVfRkFJTEVEEAUSGAoUVEFTS19TVEFURV9DQU5DRUxMRUQQBhIWChJUQVNLX1NUQVRFX0VYUElSRUQQBxITCg9UQVNLX1NUQVRFX0RFQUQQCBIYChRUQVNLX1NUQVRFX0RFTElWRVJFRBAJEhcKE1RBU0tfU1RBVEVfRklOSVNIRUQQChIYChRUQVNLX1NUQVRFX1NVU1BFTkRFRBALKpgDCglXYWl0Q2F1c2USGgoWV0FJVF9DQVVTRV9VTlNQRUNJRklFRBAAEhMKD1dBSVRfQ0FVU0VfVFVSThABEhQKEFdBSVRfQ0FVU0VfREVMQVkQAhIWChJXQUlUX0NBVVNFX0JBQ0tPRkYQAxIYChRXQUlUX0NBVVNFX05PX1dPUktFUhAEEhMKD1dBSVRfQ0FVU0VfVFlQRRAFEhUKEVdBSVRfQ0FVU0VfQ1JFRElUEAYSEwoPV0FJVF9DQVVTRV9XT1JLEAcSEgoOV0FJVF9DQVVTRV9MT0cQCBIUChBXQUlUX0NBVVNFX09XTkVSEAkSFQoRV0FJVF9DQVVTRV9FTkRJTkcQChIXChNXQUlUX0NBVVNFX1RIUk9UVExFEAsSFgoSV0FJVF9DQVVTRV9TVVNQRUNUEAwSFAoQV0FJVF9DQVVTRV9JTlBVVBANEhkKFVdBSVRfQ0FVU0VfU0VSSUFMX0tFWRAOEhUKEVdBSVRfQ0FVU0VfUEFVU0VEEA8SFwoTV0FJVF9DQVVTRV9TVUJUQVNLUxAQMqMHCgZCcm9rZXISQQoHQ29ubmVjdBIYLmFnZW50aHViLnYxLkNsaWVudEZyYW1lGhguYWdlbnRodWIudjEuU2VydmVyRnJhbWUoATABEkQKB1B1Ymxpc2gSGy5hZ2VudGh1Yi52MS5QdWJsaXNoUmVxdWVzdBocLmFnZW50aHViLnYxLlB1Ymxpc2hSZXNwb25zZRJECgdHZXRUYXNrEhsuYWdlbnRodWIudjEuR2V0VGFza1JlcXVlc3QaHC5hZ2VudGh1Yi52MS5HZXRUYXNrUmVzcG9uc2USUAoLR2V0VGFza1RyZWUSHy5hZ2VudGh1Yi52MS5HZXRUYXNrVHJlZVJlcXVlc3QaIC5hZ2VudGh1Yi52MS5HZXRUYXNrVHJlZVJlc3BvbnNlEk0KCkNhbmNlbFRhc2sSHi5hZ2VudGh1Yi52MS5DYW5jZWxUYXNrUmVxdWVzdBofLmFnZW50aHViLnYxLkNhbmNlbFRhc2tSZXNwb25zZRJKCglMaXN0VGFza3MSHS5hZ2VudGh1Yi52MS5MaXN0VGFza3NSZXF1ZXN0Gh4uYWdlbnRodWIudjEuTGlzdFRhc2tzUmVzcG9uc2USTQoKV2F0Y2hUYXNrcxIeLmFnZW50aHViLnYxLldhdGNoVGFza3NSZXF1ZXN0Gh8uYWdlbnRodWIudjEuV2F0Y2hUYXNrc1Jlc3BvbnNlEk8KClJlYWRFdmVudHMSHi5hZ2VudGh1Yi52MS5SZWFkRXZlbnRzUmVxdWVzdBofLmFnZW50aHViLnYxLlJlYWRFdmVudHNSZXNwb25zZTABEkoKCVNlbmRJbnB1dBIdLmFnZW50aHViLnYxLlNlbmRJbnB1dFJlcXVlc3QaHi5hZ2VudGh1Yi52MS5TZW5kSW5wdXRSZXNwb25zZRJQCgtTZWFyY2hUYXNrcxIfLmFnZW50aHViLnYxLlNlYXJjaFRhc2tzUmVxdWVzdBogLmFnZW50aHViLnYxLlNlYXJjaFRhc2tzUmVzcG9uc2USQQoGTG9jYXRlEhouYWdlbnRodWIudjEuTG9jYXRlUmVxdWVzdBobLmFnZW50aHViLnYxLkxvY2F0ZVJlc3BvbnNlElwKD0Rlc2NyaWJlQ2x1c3RlchIjLmFnZW50aHViLnYxLkRlc2NyaWJlQ2x1c3RlclJlcXVlc3QaJC5hZ2VudGh1Yi52MS5EZXNjcmliZUNsdXN0ZXJSZXNwb25zZWIGcHJvdG8z", [file_agenthub_v1_session, file_agenthub_v1_stream, file_agenthub_v1_task]);
+  fileDesc("ChhhZ2VudGh1Yi92MS9icm9rZXIucHJvdG8SC2FnZW50aHViLnYxInkKDlB1Ymxpc2hSZXF1ZXN0EiAKBXRhc2tzGAEgAygLMhEuYWdlbnRodWIudjEuVGFzaxIrCgpkdXJhYmlsaXR5GAIgASgOMhcuYWdlbnRodWIudjEuRHVyYWJpbGl0eRIYChBjaGVja19kdXBsaWNhdGVzGAMgAygNIjcKD1B1Ymxpc2hSZXNwb25zZRIkCgNhY2sYASABKAsyFy5hZ2VudGh1Yi52MS5QdWJsaXNoQWNrIo4GCghUYXNrVmlldxIKCgJpZBgBIAEoCRIPCgdtYWlsYm94GAIgASgJEiUKBXN0YXRlGAMgASgOMhYuYWdlbnRodWIudjEuVGFza1N0YXRlEgwKBHR5cGUYBCABKAkSEQoJcmVxdWVzdGVyGAUgASgJEicKCHByaW9yaXR5GAYgASgOMhUuYWdlbnRodWIudjEuUHJpb3JpdHkSEAoIYXR0ZW1wdHMYByABKA0SFAoMbWF4X2F0dGVtcHRzGAggASgNEhYKDmFjY2VwdGVkX2F0X21zGAkgASgDEhUKDW5vdF9iZWZvcmVfbXMYCiABKAMSEwoLZGVhZGxpbmVfbXMYCyABKAMSEgoKc2Vzc2lvbl9pZBgMIAEoCRIQCghleGVjdXRvchgNIAEoCRITCgtkZWFkX3JlYXNvbhgOIAEoCRISCgpkZWFkX2Vycm9yGA8gASgJEhIKCmRlYWRfYXRfbXMYECABKAMSFQoNcGF5bG9hZF9ieXRlcxgRIAEoDRINCgVzaGFyZBgSIAEoDRInCghwcm9ncmVzcxgTIAEoCzIVLmFnZW50aHViLnYxLlByb2dyZXNzEh8KBHRhc2sYFCABKAsyES5hZ2VudGh1Yi52MS5UYXNrEhUKDWhlbGRfc2luY2VfbXMYFSABKAMSKQoJd2FpdHNfZm9yGBYgASgOMhYuYWdlbnRodWIudjEuV2FpdENhdXNlEiMKBnJlcGVhdBgXIAEoCzITLmFnZW50aHViLnYxLlJlcGVhdBISCgpkZWFkX3N0YWNrGBggASgJEicKCHF1ZXN0aW9uGBkgASgLMhUuYWdlbnRodWIudjEuUXVlc3Rpb24SFwoPcXVlc3Rpb25fbnVtYmVyGBogASgNEhIKCnNlcmlhbF9rZXkYGyABKAkSFAoMZmFpcm5lc3Nfa2V5GBwgASgJEhEKCWhhc19zdGVwcxgdIAEoCBI7ChFzdWJ0YXNrX3F1ZXN0aW9ucxgeIAMoCzIgLmFnZW50aHViLnYxLk9wZW5TdWJ0YXNrUXVlc3Rpb24iVQoTT3BlblN1YnRhc2tRdWVzdGlvbhIOCgZudW1iZXIYASABKA0SLgoIcXVlc3Rpb24YAiABKAsyHC5hZ2VudGh1Yi52MS5TdWJ0YXNrUXVlc3Rpb24ipAEKDkdldFRhc2tSZXF1ZXN0Eg8KB3Rhc2tfaWQYASABKAkSDwoHbWFpbGJveBgCIAEoCRIUCgxpbmNsdWRlX3Rhc2sYAyABKAgSDwoHZXhwbGFpbhgEIAEoCBIWCg5pbmNsdWRlX3Jlc3VsdBgFIAEoCBIXCg9pbmNsdWRlX2hpc3RvcnkYBiABKAgSGAoQaW5jbHVkZV9mYWlsdXJlcxgHIAEoCCLYAQoPR2V0VGFza1Jlc3BvbnNlEiMKBHRhc2sYASABKAsyFS5hZ2VudGh1Yi52MS5UYXNrVmlldxIjCgR3YWl0GAIgASgLMhUuYWdlbnRodWIudjEuVGFza1dhaXQSIwoGcmVzdWx0GAMgASgLMhMuYWdlbnRodWIudjEuUmVzdWx0EicKBnJlY29yZBgEIAEoCzIXLmFnZW50aHViLnYxLlRhc2tSZWNvcmQSLQoIZmFpbHVyZXMYBSADKAsyGy5hZ2VudGh1Yi52MS5BdHRlbXB0RmFpbHVyZSI2ChJHZXRUYXNrVHJlZVJlcXVlc3QSDwoHdGFza19pZBgBIAEoCRIPCgdtYWlsYm94GAIgASgJIksKE0dldFRhc2tUcmVlUmVzcG9uc2USJAoFdGFza3MYASADKAsyFS5hZ2VudGh1Yi52MS5UcmVlVGFzaxIOCgZidWRnZXQYAiABKAQiqAIKCFRyZWVUYXNrEg0KBWRlcHRoGAEgASgNEg8KB21haWxib3gYAiABKAkSCgoCaWQYAyABKAkSDAoEdHlwZRgEIAEoCRIlCgVzdGF0ZRgFIAEoDjIWLmFnZW50aHViLnYxLlRhc2tTdGF0ZRIpCgl3YWl0c19mb3IYBiABKA4yFi5hZ2VudGh1Yi52MS5XYWl0Q2F1c2USEAoIZGV0YWNoZWQYByABKAgSFgoOYWNjZXB0ZWRfYXRfbXMYCCABKAMSFQoNc3RhcnRlZF9hdF9tcxgJIAEoAxIWCg5maW5pc2hlZF9hdF9tcxgKIAEoAxIMCgRjb3N0GAsgASgEEhUKDWNvc3RfcmVwb3J0ZWQYDCABKAgSEgoKdG90YWxfY29zdBgNIAEoBCKpAgoIVGFza1dhaXQSJQoFY2F1c2UYASABKA4yFi5hZ2VudGh1Yi52MS5XYWl0Q2F1c2USDgoGYnJva2VyGAIgASgJEg0KBWFoZWFkGAMgASgNEg8KB3dvcmtlcnMYBCABKA0SDwoHd2lsbGluZxgFIAEoDRIOCgZjcmVkaXQYBiABKA0SEAoIdW50aWxfbXMYByABKAMSFQoNaGVsZF9zaW5jZV9tcxgIIAEoAxITCgtob2xkZXJfZ29uZRgJIAEoCBIPCgdtYWlsYm94GAogASgJEg0KBWVycm9yGAsgASgJEhIKCmJsb2NrZWRfYnkYDCABKAkSJAoFY2hhaW4YDSADKAsyFS5hZ2VudGh1Yi52MS5XYWl0U3RlcBINCgVjeWNsZRgOIAEoCCJTCghXYWl0U3RlcBIPCgdtYWlsYm94GAEgASgJEg8KB3Rhc2tfaWQYAiABKAkSJQoFY2F1c2UYAyABKA4yFi5hZ2VudGh1Yi52MS5XYWl0Q2F1c2UiRQoRQ2FuY2VsVGFza1JlcXVlc3QSDwoHdGFza19pZBgBIAEoCRIPCgdtYWlsYm94GAIgASgJEg4KBnJlYXNvbhgDIAEoCSJBChJDYW5jZWxUYXNrUmVzcG9uc2USKwoHb3V0Y29tZRgBIAEoDjIaLmFnZW50aHViLnYxLkNhbmNlbE91dGNvbWUi2AEKEExpc3RUYXNrc1JlcXVlc3QSDwoHbWFpbGJveBgBIAEoCRImCgZzdGF0ZXMYAiADKA4yFi5hZ2VudGh1Yi52MS5UYXNrU3RhdGUSDAoEdHlwZRgDIAEoCRIRCglyZXF1ZXN0ZXIYBCABKAkSEQoJcGFnZV9zaXplGAUgASgNEhIKCnBhZ2VfdG9rZW4YBiABKAkSFAoMaW5jbHVkZV90YXNrGAcgASgIEhIKCmNvbnRleHRfaWQYCCABKAkSGQoRZGVhZF9sZXR0ZXJfZ3JvdXAYCSABKAkibwoRTGlzdFRhc2tzUmVzcG9uc2USJAoFdGFza3MYASADKAsyFS5hZ2VudGh1Yi52MS5UYXNrVmlldxIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkSFQoNbWlzc2luZ19wb29scxgDIAMoCUoECA8QECJCChFXYXRjaFRhc2tzUmVxdWVzdBIPCgdtYWlsYm94GAEgASgJEg0KBXR5cGVzGAIgAygJEg0KBWFmdGVyGAMgASgJIl4KEldhdGNoVGFza3NSZXNwb25zZRImCgZldmVudHMYASADKAsyFi5hZ2VudGh1Yi52MS5UYXNrRXZlbnQSDAoEbmV4dBgCIAEoCRISCgppbmNvbXBsZXRlGAMgASgIItIBCglUYXNrRXZlbnQSDQoFYXRfbXMYASABKAMSJQoFc3RhdGUYAiABKA4yFi5hZ2VudGh1Yi52MS5UYXNrU3RhdGUSCgoCaWQYAyABKAkSDwoHbWFpbGJveBgEIAEoCRIMCgR0eXBlGAUgASgJEhEKCXJlcXVlc3RlchgGIAEoCRIQCghleGVjdXRvchgHIAEoCRIPCgdhdHRlbXB0GAggASgNEg0KBWVycm9yGAkgASgJEh8KBHRhc2sYCiABKAsyES5hZ2VudGh1Yi52MS5UYXNrIlsKEVJlYWRFdmVudHNSZXF1ZXN0Eg8KB21haWxib3gYASABKAkSDwoHdGFza19pZBgCIAEoCRINCgVhZnRlchgDIAEoDRIVCg1wcm9ncmVzc19vbmx5GAQgASgIIn0KElJlYWRFdmVudHNSZXNwb25zZRIoCgZldmVudHMYASADKAsyGC5hZ2VudGh1Yi52MS5TdHJlYW1FdmVudBIUCgxmaXJzdF9udW1iZXIYAiABKA0SJwoIcHJvZ3Jlc3MYAyABKAsyFS5hZ2VudGh1Yi52MS5Qcm9ncmVzcyKUAQoQU2VuZElucHV0UmVxdWVzdBIPCgdtYWlsYm94GAEgASgJEg8KB3Rhc2tfaWQYAiABKAkSEAoIaW5wdXRfaWQYAyABKAkSJQoHY29udGVudBgEIAEoCzIULmFnZW50aHViLnYxLkNvbnRlbnQSFwoPcXVlc3Rpb25fbnVtYmVyGAUgASgNEgwKBG5hbWUYBiABKAkiNgoRU2VuZElucHV0UmVzcG9uc2USDgoGbnVtYmVyGAEgASgNEhEKCWR1cGxpY2F0ZRgCIAEoCCIuCglIZWxkTGVhc2USEgoKc2Vzc2lvbl9pZBgBIAEoCRINCgVsZWFzZRgCIAEoDCJsChJSZWFkSm91cm5hbFJlcXVlc3QSDwoHbWFpbGJveBgBIAEoCRIPCgd0YXNrX2lkGAIgASgJEg0KBWFmdGVyGAMgASgNEiUKBWxlYXNlGAQgASgLMhYuYWdlbnRodWIudjEuSGVsZExlYXNlIlUKE1JlYWRKb3VybmFsUmVzcG9uc2USKAoGZXZlbnRzGAEgAygLMhguYWdlbnRodWIudjEuU3RyZWFtRXZlbnQSFAoMZmlyc3RfbnVtYmVyGAIgASgNImgKElJlc2VydmVDb3N0UmVxdWVzdBIPCgdtYWlsYm94GAEgASgJEiUKBWxlYXNlGAIgASgLMhYuYWdlbnRodWIudjEuSGVsZExlYXNlEgwKBHN0ZXAYAyABKAkSDAoEY29zdBgEIAEoDSInChNSZXNlcnZlQ29zdFJlc3BvbnNlEhAKCHJlc2VydmVkGAEgASgIIjMKD1dha2VUYXNrUmVxdWVzdBIPCgdtYWlsYm94GAEgASgJEg8KB3Rhc2tfaWQYAiABKAkiEgoQV2FrZVRhc2tSZXNwb25zZSKEAwoSU2VhcmNoVGFza3NSZXF1ZXN0Eg8KB21haWxib3gYASABKAkSDAoEdHlwZRgCIAEoCRImCgZzdGF0ZXMYAyADKA4yFi5hZ2VudGh1Yi52MS5UYXNrU3RhdGUSEAoIc2luY2VfbXMYBCABKAMSEAoIdW50aWxfbXMYBSABKAMSEQoJcmVxdWVzdGVyGAYgASgJEhAKCGV4ZWN1dG9yGAcgASgJEhIKCmNvbnRleHRfaWQYCCABKAkSPQoHaGVhZGVycxgJIAMoCzIsLmFnZW50aHViLnYxLlNlYXJjaFRhc2tzUmVxdWVzdC5IZWFkZXJzRW50cnkSEQoJaWRfcHJlZml4GAogASgJEgwKBHRleHQYCyABKAkSEQoJcGFnZV9zaXplGAwgASgNEhIKCnBhZ2VfdG9rZW4YDSABKAkSEwoLaWdub3JlX2Nhc2UYDiABKAgaLgoMSGVhZGVyc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEisQEKE1NlYXJjaFRhc2tzUmVzcG9uc2USKAoHcmVjb3JkcxgBIAMoCzIXLmFnZW50aHViLnYxLlRhc2tSZWNvcmQSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJEiUKBGdhcHMYAyADKAsyFy5hZ2VudGh1Yi52MS5IaXN0b3J5R2FwEhwKD3BhcnRseV9zZWFyY2hlZBgEIAEoDUgAiAEBQhIKEF9wYXJ0bHlfc2VhcmNoZWQiMAoKSGlzdG9yeUdhcBIQCghzaW5jZV9tcxgBIAEoAxIQCgh1bnRpbF9tcxgCIAEoAyIgCg1Mb2NhdGVSZXF1ZXN0Eg8KB21haWxib3gYASABKAkidwoOTG9jYXRlUmVzcG9uc2USDAoEcG9vbBgBIAEoCRINCgVzaGFyZBgCIAEoDRIOCgZicm9rZXIYAyABKAkSDwoHYWRkcmVzcxgEIAEoCRInCgVwYXJ0cxgFIAMoCzIYLmFnZW50aHViLnYxLk1haWxib3hQYXJ0Ik4KC01haWxib3hQYXJ0Eg8KB21haWxib3gYASABKAkSDQoFc2hhcmQYAiABKA0SDgoGYnJva2VyGAMgASgJEg8KB2FkZHJlc3MYBCABKAkiGAoWRGVzY3JpYmVDbHVzdGVyUmVxdWVzdCKdAQoXRGVzY3JpYmVDbHVzdGVyUmVzcG9uc2USCwoDbG9nGAEgASgJEisKCmR1cmFiaWxpdHkYAiABKA4yFy5hZ2VudGh1Yi52MS5EdXJhYmlsaXR5Eg4KBnNoYXJkcxgDIAEoDRIoCgdicm9rZXJzGAQgAygLMhcuYWdlbnRodWIudjEuQnJva2VyVmlldxIOCgZicm9rZXIYBSABKAkigwIKCkJyb2tlclZpZXcSCgoCaWQYASABKAkSDwoHYWRkcmVzcxgCIAEoCRIPCgd2ZXJzaW9uGAMgASgJEg0KBWxldmVsGAQgASgNEg4KBnNoYXJkcxgFIAEoDRIQCghzZXNzaW9ucxgGIAEoDRIOCgZhZ2VudHMYByABKA0SGAoQdGFza3NfcGVyX3NlY29uZBgIIAEoARIMCgRsb2FkGAkgASgBEhAKCGRyYWluaW5nGAogASgIEhUKDXN0YXJ0ZWRfYXRfbXMYCyABKAMSDAoEcG9vbBgMIAEoCRIPCgdjdXRfb2ZmGA0gASgIEhYKDnN0YWxsZWRfc2hhcmRzGA4gASgNKrMCCglUYXNrU3RhdGUSGgoWVEFTS19TVEFURV9VTlNQRUNJRklFRBAAEhUKEVRBU0tfU1RBVEVfUVVFVUVEEAESFgoSVEFTS19TVEFURV9ERUxBWUVEEAISFgoSVEFTS19TVEFURV9SVU5OSU5HEAMSGAoUVEFTS19TVEFURV9TVUNDRUVERUQQBBIVChFUQVNLX1NUQVRFX0ZBSUxFRBAFEhgKFFRBU0tfU1RBVEVfQ0FOQ0VMTEVEEAYSFgoSVEFTS19TVEFURV9FWFBJUkVEEAcSEwoPVEFTS19TVEFURV9ERUFEEAgSGAoUVEFTS19TVEFURV9ERUxJVkVSRUQQCRIXChNUQVNLX1NUQVRFX0ZJTklTSEVEEAoSGAoUVEFTS19TVEFURV9TVVNQRU5ERUQQCyrkAwoJV2FpdENhdXNlEhoKFldBSVRfQ0FVU0VfVU5TUEVDSUZJRUQQABITCg9XQUlUX0NBVVNFX1RVUk4QARIUChBXQUlUX0NBVVNFX0RFTEFZEAISFgoSV0FJVF9DQVVTRV9CQUNLT0ZGEAMSGAoUV0FJVF9DQVVTRV9OT19XT1JLRVIQBBITCg9XQUlUX0NBVVNFX1RZUEUQBRIVChFXQUlUX0NBVVNFX0NSRURJVBAGEhMKD1dBSVRfQ0FVU0VfV09SSxAHEhIKDldBSVRfQ0FVU0VfTE9HEAgSFAoQV0FJVF9DQVVTRV9PV05FUhAJEhUKEVdBSVRfQ0FVU0VfRU5ESU5HEAoSFwoTV0FJVF9DQVVTRV9USFJPVFRMRRALEhYKEldBSVRfQ0FVU0VfU1VTUEVDVBAMEhQKEFdBSVRfQ0FVU0VfSU5QVVQQDRIZChVXQUlUX0NBVVNFX1NFUklBTF9LRVkQDhIVChFXQUlUX0NBVVNFX1BBVVNFRBAPEhcKE1dBSVRfQ0FVU0VfU1VCVEFTS1MQEBIUChBXQUlUX0NBVVNFX1NMRUVQEBESGgoWV0FJVF9DQVVTRV9PTERfV09SS0VSUxASEhgKFFdBSVRfQ0FVU0VfU1RFUF9DT1NUEBMykAkKBkJyb2tlchJBCgdDb25uZWN0EhguYWdlbnRodWIudjEuQ2xpZW50RnJhbWUaGC5hZ2VudGh1Yi52MS5TZXJ2ZXJGcmFtZSgBMAESRAoHUHVibGlzaBIbLmFnZW50aHViLnYxLlB1Ymxpc2hSZXF1ZXN0GhwuYWdlbnRodWIudjEuUHVibGlzaFJlc3BvbnNlEkQKB0dldFRhc2sSGy5hZ2VudGh1Yi52MS5HZXRUYXNrUmVxdWVzdBocLmFnZW50aHViLnYxLkdldFRhc2tSZXNwb25zZRJQCgtHZXRUYXNrVHJlZRIfLmFnZW50aHViLnYxLkdldFRhc2tUcmVlUmVxdWVzdBogLmFnZW50aHViLnYxLkdldFRhc2tUcmVlUmVzcG9uc2USTQoKQ2FuY2VsVGFzaxIeLmFnZW50aHViLnYxLkNhbmNlbFRhc2tSZXF1ZXN0Gh8uYWdlbnRodWIudjEuQ2FuY2VsVGFza1Jlc3BvbnNlEkoKCUxpc3RUYXNrcxIdLmFnZW50aHViLnYxLkxpc3RUYXNrc1JlcXVlc3QaHi5hZ2VudGh1Yi52MS5MaXN0VGFza3NSZXNwb25zZRJNCgpXYXRjaFRhc2tzEh4uYWdlbnRodWIudjEuV2F0Y2hUYXNrc1JlcXVlc3QaHy5hZ2VudGh1Yi52MS5XYXRjaFRhc2tzUmVzcG9uc2USTwoKUmVhZEV2ZW50cxIeLmFnZW50aHViLnYxLlJlYWRFdmVudHNSZXF1ZXN0Gh8uYWdlbnRodWIudjEuUmVhZEV2ZW50c1Jlc3BvbnNlMAESUAoLUmVhZEpvdXJuYWwSHy5hZ2VudGh1Yi52MS5SZWFkSm91cm5hbFJlcXVlc3QaIC5hZ2VudGh1Yi52MS5SZWFkSm91cm5hbFJlc3BvbnNlElAKC1Jlc2VydmVDb3N0Eh8uYWdlbnRodWIudjEuUmVzZXJ2ZUNvc3RSZXF1ZXN0GiAuYWdlbnRodWIudjEuUmVzZXJ2ZUNvc3RSZXNwb25zZRJHCghXYWtlVGFzaxIcLmFnZW50aHViLnYxLldha2VUYXNrUmVxdWVzdBodLmFnZW50aHViLnYxLldha2VUYXNrUmVzcG9uc2USSgoJU2VuZElucHV0Eh0uYWdlbnRodWIudjEuU2VuZElucHV0UmVxdWVzdBoeLmFnZW50aHViLnYxLlNlbmRJbnB1dFJlc3BvbnNlElAKC1NlYXJjaFRhc2tzEh8uYWdlbnRodWIudjEuU2VhcmNoVGFza3NSZXF1ZXN0GiAuYWdlbnRodWIudjEuU2VhcmNoVGFza3NSZXNwb25zZRJBCgZMb2NhdGUSGi5hZ2VudGh1Yi52MS5Mb2NhdGVSZXF1ZXN0GhsuYWdlbnRodWIudjEuTG9jYXRlUmVzcG9uc2USXAoPRGVzY3JpYmVDbHVzdGVyEiMuYWdlbnRodWIudjEuRGVzY3JpYmVDbHVzdGVyUmVxdWVzdBokLmFnZW50aHViLnYxLkRlc2NyaWJlQ2x1c3RlclJlc3BvbnNlYgZwcm90bzM", [file_agenthub_v1_session, file_agenthub_v1_stream, file_agenthub_v1_task]);
 
 /**
  * @generated from message agenthub.v1.PublishRequest
@@ -239,6 +239,21 @@ export type TaskView = Message<"agenthub.v1.TaskView"> & {
    * @generated from field: string fairness_key = 28;
    */
   fairnessKey: string;
+
+  /**
+   * The task is unfinished or a dead letter, and has steps.
+   *
+   * @generated from field: bool has_steps = 29;
+   */
+  hasSteps: boolean;
+
+  /**
+   * If the task is the root of a tree: the open questions of its descendants, oldest first. Set only by `GetTask`, and
+   * only if the caller may read the task's events.
+   *
+   * @generated from field: repeated agenthub.v1.OpenSubtaskQuestion subtask_questions = 30;
+   */
+  subtaskQuestions: OpenSubtaskQuestion[];
 };
 
 /**
@@ -247,6 +262,30 @@ export type TaskView = Message<"agenthub.v1.TaskView"> & {
  */
 export const TaskViewSchema: GenMessage<TaskView> = /*@__PURE__*/
   messageDesc(file_agenthub_v1_broker, 2);
+
+/**
+ * A `SubtaskQuestion` event of a root, with its number.
+ *
+ * @generated from message agenthub.v1.OpenSubtaskQuestion
+ */
+export type OpenSubtaskQuestion = Message<"agenthub.v1.OpenSubtaskQuestion"> & {
+  /**
+   * @generated from field: uint32 number = 1;
+   */
+  number: number;
+
+  /**
+   * @generated from field: agenthub.v1.SubtaskQuestion question = 2;
+   */
+  question?: SubtaskQuestion | undefined;
+};
+
+/**
+ * Describes the message agenthub.v1.OpenSubtaskQuestion.
+ * Use `create(OpenSubtaskQuestionSchema)` to create a new message.
+ */
+export const OpenSubtaskQuestionSchema: GenMessage<OpenSubtaskQuestion> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_broker, 3);
 
 /**
  * @generated from message agenthub.v1.GetTaskRequest
@@ -305,7 +344,7 @@ export type GetTaskRequest = Message<"agenthub.v1.GetTaskRequest"> & {
  * Use `create(GetTaskRequestSchema)` to create a new message.
  */
 export const GetTaskRequestSchema: GenMessage<GetTaskRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 3);
+  messageDesc(file_agenthub_v1_broker, 4);
 
 /**
  * @generated from message agenthub.v1.GetTaskResponse
@@ -352,7 +391,7 @@ export type GetTaskResponse = Message<"agenthub.v1.GetTaskResponse"> & {
  * Use `create(GetTaskResponseSchema)` to create a new message.
  */
 export const GetTaskResponseSchema: GenMessage<GetTaskResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 4);
+  messageDesc(file_agenthub_v1_broker, 5);
 
 /**
  * @generated from message agenthub.v1.GetTaskTreeRequest
@@ -376,7 +415,7 @@ export type GetTaskTreeRequest = Message<"agenthub.v1.GetTaskTreeRequest"> & {
  * Use `create(GetTaskTreeRequestSchema)` to create a new message.
  */
 export const GetTaskTreeRequestSchema: GenMessage<GetTaskTreeRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 5);
+  messageDesc(file_agenthub_v1_broker, 6);
 
 /**
  * @generated from message agenthub.v1.GetTaskTreeResponse
@@ -402,7 +441,7 @@ export type GetTaskTreeResponse = Message<"agenthub.v1.GetTaskTreeResponse"> & {
  * Use `create(GetTaskTreeResponseSchema)` to create a new message.
  */
 export const GetTaskTreeResponseSchema: GenMessage<GetTaskTreeResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 6);
+  messageDesc(file_agenthub_v1_broker, 7);
 
 /**
  * A task in a tree.
@@ -493,7 +532,7 @@ export type TreeTask = Message<"agenthub.v1.TreeTask"> & {
  * Use `create(TreeTaskSchema)` to create a new message.
  */
 export const TreeTaskSchema: GenMessage<TreeTask> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 7);
+  messageDesc(file_agenthub_v1_broker, 8);
 
 /**
  * @generated from message agenthub.v1.TaskWait
@@ -600,7 +639,7 @@ export type TaskWait = Message<"agenthub.v1.TaskWait"> & {
  * Use `create(TaskWaitSchema)` to create a new message.
  */
 export const TaskWaitSchema: GenMessage<TaskWait> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 8);
+  messageDesc(file_agenthub_v1_broker, 9);
 
 /**
  * A task that another one waits for.
@@ -629,7 +668,7 @@ export type WaitStep = Message<"agenthub.v1.WaitStep"> & {
  * Use `create(WaitStepSchema)` to create a new message.
  */
 export const WaitStepSchema: GenMessage<WaitStep> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 9);
+  messageDesc(file_agenthub_v1_broker, 10);
 
 /**
  * @generated from message agenthub.v1.CancelTaskRequest
@@ -658,7 +697,7 @@ export type CancelTaskRequest = Message<"agenthub.v1.CancelTaskRequest"> & {
  * Use `create(CancelTaskRequestSchema)` to create a new message.
  */
 export const CancelTaskRequestSchema: GenMessage<CancelTaskRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 10);
+  messageDesc(file_agenthub_v1_broker, 11);
 
 /**
  * @generated from message agenthub.v1.CancelTaskResponse
@@ -675,7 +714,7 @@ export type CancelTaskResponse = Message<"agenthub.v1.CancelTaskResponse"> & {
  * Use `create(CancelTaskResponseSchema)` to create a new message.
  */
 export const CancelTaskResponseSchema: GenMessage<CancelTaskResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 11);
+  messageDesc(file_agenthub_v1_broker, 12);
 
 /**
  * @generated from message agenthub.v1.ListTasksRequest
@@ -745,7 +784,7 @@ export type ListTasksRequest = Message<"agenthub.v1.ListTasksRequest"> & {
  * Use `create(ListTasksRequestSchema)` to create a new message.
  */
 export const ListTasksRequestSchema: GenMessage<ListTasksRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 12);
+  messageDesc(file_agenthub_v1_broker, 13);
 
 /**
  * @generated from message agenthub.v1.ListTasksResponse
@@ -776,7 +815,7 @@ export type ListTasksResponse = Message<"agenthub.v1.ListTasksResponse"> & {
  * Use `create(ListTasksResponseSchema)` to create a new message.
  */
 export const ListTasksResponseSchema: GenMessage<ListTasksResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 13);
+  messageDesc(file_agenthub_v1_broker, 14);
 
 /**
  * @generated from message agenthub.v1.WatchTasksRequest
@@ -809,7 +848,7 @@ export type WatchTasksRequest = Message<"agenthub.v1.WatchTasksRequest"> & {
  * Use `create(WatchTasksRequestSchema)` to create a new message.
  */
 export const WatchTasksRequestSchema: GenMessage<WatchTasksRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 14);
+  messageDesc(file_agenthub_v1_broker, 15);
 
 /**
  * @generated from message agenthub.v1.WatchTasksResponse
@@ -841,7 +880,7 @@ export type WatchTasksResponse = Message<"agenthub.v1.WatchTasksResponse"> & {
  * Use `create(WatchTasksResponseSchema)` to create a new message.
  */
 export const WatchTasksResponseSchema: GenMessage<WatchTasksResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 15);
+  messageDesc(file_agenthub_v1_broker, 16);
 
 /**
  * A state change of a task.
@@ -918,7 +957,7 @@ export type TaskEvent = Message<"agenthub.v1.TaskEvent"> & {
  * Use `create(TaskEventSchema)` to create a new message.
  */
 export const TaskEventSchema: GenMessage<TaskEvent> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 16);
+  messageDesc(file_agenthub_v1_broker, 17);
 
 /**
  * @generated from message agenthub.v1.ReadEventsRequest
@@ -955,7 +994,7 @@ export type ReadEventsRequest = Message<"agenthub.v1.ReadEventsRequest"> & {
  * Use `create(ReadEventsRequestSchema)` to create a new message.
  */
 export const ReadEventsRequestSchema: GenMessage<ReadEventsRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 17);
+  messageDesc(file_agenthub_v1_broker, 18);
 
 /**
  * @generated from message agenthub.v1.ReadEventsResponse
@@ -990,7 +1029,7 @@ export type ReadEventsResponse = Message<"agenthub.v1.ReadEventsResponse"> & {
  * Use `create(ReadEventsResponseSchema)` to create a new message.
  */
 export const ReadEventsResponseSchema: GenMessage<ReadEventsResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 18);
+  messageDesc(file_agenthub_v1_broker, 19);
 
 /**
  * @generated from message agenthub.v1.SendInputRequest
@@ -1023,11 +1062,19 @@ export type SendInputRequest = Message<"agenthub.v1.SendInputRequest"> & {
 
   /**
    * The event number of the question that this answers. If set, the input is refused while the task waits for the
-   * answer to another question.
+   * answer to another question. Default: the task's own question, or else the only open question of its descendants.
    *
    * @generated from field: uint32 question_number = 5;
    */
   questionNumber: number;
+
+  /**
+   * Answers only a question with this `input_name`. If the task does not wait for one, it keeps the input until it does.
+   * At most 256 bytes. Not possible with `question_number`. Needs feature level 4.
+   *
+   * @generated from field: string name = 6;
+   */
+  name: string;
 };
 
 /**
@@ -1035,7 +1082,7 @@ export type SendInputRequest = Message<"agenthub.v1.SendInputRequest"> & {
  * Use `create(SendInputRequestSchema)` to create a new message.
  */
 export const SendInputRequestSchema: GenMessage<SendInputRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 19);
+  messageDesc(file_agenthub_v1_broker, 20);
 
 /**
  * @generated from message agenthub.v1.SendInputResponse
@@ -1061,7 +1108,190 @@ export type SendInputResponse = Message<"agenthub.v1.SendInputResponse"> & {
  * Use `create(SendInputResponseSchema)` to create a new message.
  */
 export const SendInputResponseSchema: GenMessage<SendInputResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 20);
+  messageDesc(file_agenthub_v1_broker, 21);
+
+/**
+ * Proves outside a session that the caller holds a task. A call with a lease fails with ABORTED unless the task's owner
+ * knows the lease. The session may still have to report it, so repeat the call until the session gets an `Abort`.
+ *
+ * @generated from message agenthub.v1.HeldLease
+ */
+export type HeldLease = Message<"agenthub.v1.HeldLease"> & {
+  /**
+   * From `Welcome`.
+   *
+   * @generated from field: string session_id = 1;
+   */
+  sessionId: string;
+
+  /**
+   * From `Delivery`.
+   *
+   * @generated from field: bytes lease = 2;
+   */
+  lease: Uint8Array;
+};
+
+/**
+ * Describes the message agenthub.v1.HeldLease.
+ * Use `create(HeldLeaseSchema)` to create a new message.
+ */
+export const HeldLeaseSchema: GenMessage<HeldLease> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_broker, 22);
+
+/**
+ * @generated from message agenthub.v1.ReadJournalRequest
+ */
+export type ReadJournalRequest = Message<"agenthub.v1.ReadJournalRequest"> & {
+  /**
+   * With a lease: the mailbox that the worker is attached to.
+   *
+   * @generated from field: string mailbox = 1;
+   */
+  mailbox: string;
+
+  /**
+   * @generated from field: string task_id = 2;
+   */
+  taskId: string;
+
+  /**
+   * The number of the last event that the caller has.
+   *
+   * @generated from field: uint32 after = 3;
+   */
+  after: number;
+
+  /**
+   * @generated from field: agenthub.v1.HeldLease lease = 4;
+   */
+  lease?: HeldLease | undefined;
+};
+
+/**
+ * Describes the message agenthub.v1.ReadJournalRequest.
+ * Use `create(ReadJournalRequestSchema)` to create a new message.
+ */
+export const ReadJournalRequestSchema: GenMessage<ReadJournalRequest> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_broker, 23);
+
+/**
+ * @generated from message agenthub.v1.ReadJournalResponse
+ */
+export type ReadJournalResponse = Message<"agenthub.v1.ReadJournalResponse"> & {
+  /**
+   * Consecutive events; none if no further event exists now. The last event of an ended task is its end.
+   *
+   * @generated from field: repeated agenthub.v1.StreamEvent events = 1;
+   */
+  events: StreamEvent[];
+
+  /**
+   * The number of the first one.
+   *
+   * @generated from field: uint32 first_number = 2;
+   */
+  firstNumber: number;
+};
+
+/**
+ * Describes the message agenthub.v1.ReadJournalResponse.
+ * Use `create(ReadJournalResponseSchema)` to create a new message.
+ */
+export const ReadJournalResponseSchema: GenMessage<ReadJournalResponse> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_broker, 24);
+
+/**
+ * @generated from message agenthub.v1.ReserveCostRequest
+ */
+export type ReserveCostRequest = Message<"agenthub.v1.ReserveCostRequest"> & {
+  /**
+   * The mailbox that the worker is attached to.
+   *
+   * @generated from field: string mailbox = 1;
+   */
+  mailbox: string;
+
+  /**
+   * @generated from field: agenthub.v1.HeldLease lease = 2;
+   */
+  lease?: HeldLease | undefined;
+
+  /**
+   * The `Step.id`. Repeating a call reserves nothing twice.
+   *
+   * @generated from field: string step = 3;
+   */
+  step: string;
+
+  /**
+   * The estimate.
+   *
+   * @generated from field: uint32 cost = 4;
+   */
+  cost: number;
+};
+
+/**
+ * Describes the message agenthub.v1.ReserveCostRequest.
+ * Use `create(ReserveCostRequestSchema)` to create a new message.
+ */
+export const ReserveCostRequestSchema: GenMessage<ReserveCostRequest> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_broker, 25);
+
+/**
+ * @generated from message agenthub.v1.ReserveCostResponse
+ */
+export type ReserveCostResponse = Message<"agenthub.v1.ReserveCostResponse"> & {
+  /**
+   * False if the step has waited a few seconds for a throttle. Call again at once, to keep the step's position.
+   *
+   * @generated from field: bool reserved = 1;
+   */
+  reserved: boolean;
+};
+
+/**
+ * Describes the message agenthub.v1.ReserveCostResponse.
+ * Use `create(ReserveCostResponseSchema)` to create a new message.
+ */
+export const ReserveCostResponseSchema: GenMessage<ReserveCostResponse> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_broker, 26);
+
+/**
+ * @generated from message agenthub.v1.WakeTaskRequest
+ */
+export type WakeTaskRequest = Message<"agenthub.v1.WakeTaskRequest"> & {
+  /**
+   * @generated from field: string mailbox = 1;
+   */
+  mailbox: string;
+
+  /**
+   * @generated from field: string task_id = 2;
+   */
+  taskId: string;
+};
+
+/**
+ * Describes the message agenthub.v1.WakeTaskRequest.
+ * Use `create(WakeTaskRequestSchema)` to create a new message.
+ */
+export const WakeTaskRequestSchema: GenMessage<WakeTaskRequest> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_broker, 27);
+
+/**
+ * @generated from message agenthub.v1.WakeTaskResponse
+ */
+export type WakeTaskResponse = Message<"agenthub.v1.WakeTaskResponse"> & {
+};
+
+/**
+ * Describes the message agenthub.v1.WakeTaskResponse.
+ * Use `create(WakeTaskResponseSchema)` to create a new message.
+ */
+export const WakeTaskResponseSchema: GenMessage<WakeTaskResponse> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_broker, 28);
 
 /**
  * A task must match all filters that are set.
@@ -1162,7 +1392,7 @@ export type SearchTasksRequest = Message<"agenthub.v1.SearchTasksRequest"> & {
  * Use `create(SearchTasksRequestSchema)` to create a new message.
  */
 export const SearchTasksRequestSchema: GenMessage<SearchTasksRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 21);
+  messageDesc(file_agenthub_v1_broker, 29);
 
 /**
  * @generated from message agenthub.v1.SearchTasksResponse
@@ -1203,7 +1433,7 @@ export type SearchTasksResponse = Message<"agenthub.v1.SearchTasksResponse"> & {
  * Use `create(SearchTasksResponseSchema)` to create a new message.
  */
 export const SearchTasksResponseSchema: GenMessage<SearchTasksResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 22);
+  messageDesc(file_agenthub_v1_broker, 30);
 
 /**
  * @generated from message agenthub.v1.HistoryGap
@@ -1227,7 +1457,7 @@ export type HistoryGap = Message<"agenthub.v1.HistoryGap"> & {
  * Use `create(HistoryGapSchema)` to create a new message.
  */
 export const HistoryGapSchema: GenMessage<HistoryGap> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 23);
+  messageDesc(file_agenthub_v1_broker, 31);
 
 /**
  * @generated from message agenthub.v1.LocateRequest
@@ -1244,7 +1474,7 @@ export type LocateRequest = Message<"agenthub.v1.LocateRequest"> & {
  * Use `create(LocateRequestSchema)` to create a new message.
  */
 export const LocateRequestSchema: GenMessage<LocateRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 24);
+  messageDesc(file_agenthub_v1_broker, 32);
 
 /**
  * @generated from message agenthub.v1.LocateResponse
@@ -1285,7 +1515,7 @@ export type LocateResponse = Message<"agenthub.v1.LocateResponse"> & {
  * Use `create(LocateResponseSchema)` to create a new message.
  */
 export const LocateResponseSchema: GenMessage<LocateResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 25);
+  messageDesc(file_agenthub_v1_broker, 33);
 
 /**
  * @generated from message agenthub.v1.MailboxPart
@@ -1317,7 +1547,7 @@ export type MailboxPart = Message<"agenthub.v1.MailboxPart"> & {
  * Use `create(MailboxPartSchema)` to create a new message.
  */
 export const MailboxPartSchema: GenMessage<MailboxPart> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 26);
+  messageDesc(file_agenthub_v1_broker, 34);
 
 /**
  * @generated from message agenthub.v1.DescribeClusterRequest
@@ -1330,7 +1560,7 @@ export type DescribeClusterRequest = Message<"agenthub.v1.DescribeClusterRequest
  * Use `create(DescribeClusterRequestSchema)` to create a new message.
  */
 export const DescribeClusterRequestSchema: GenMessage<DescribeClusterRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 27);
+  messageDesc(file_agenthub_v1_broker, 35);
 
 /**
  * @generated from message agenthub.v1.DescribeClusterResponse
@@ -1371,7 +1601,7 @@ export type DescribeClusterResponse = Message<"agenthub.v1.DescribeClusterRespon
  * Use `create(DescribeClusterResponseSchema)` to create a new message.
  */
 export const DescribeClusterResponseSchema: GenMessage<DescribeClusterResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 28);
+  messageDesc(file_agenthub_v1_broker, 36);
 
 /**
  * A broker and its load.
@@ -1465,7 +1695,7 @@ export type BrokerView = Message<"agenthub.v1.BrokerView"> & {
  * Use `create(BrokerViewSchema)` to create a new message.
  */
 export const BrokerViewSchema: GenMessage<BrokerView> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 29);
+  messageDesc(file_agenthub_v1_broker, 37);
 
 /**
  * @generated from enum agenthub.v1.TaskState
@@ -1681,6 +1911,27 @@ export const WaitCause = {
    * @generated from enum value: WAIT_CAUSE_SUBTASKS = 16;
    */
   SUBTASKS: 16,
+
+  /**
+   * Its handler sleeps until `until_ms`.
+   *
+   * @generated from enum value: WAIT_CAUSE_SLEEP = 17;
+   */
+  SLEEP: 17,
+
+  /**
+   * It has steps, and all workers that accept its type have an SDK that is too old for steps.
+   *
+   * @generated from enum value: WAIT_CAUSE_OLD_WORKERS = 18;
+   */
+  OLD_WORKERS: 18,
+
+  /**
+   * A worker holds it, and a step waits for a throttle that counts cost.
+   *
+   * @generated from enum value: WAIT_CAUSE_STEP_COST = 19;
+   */
+  STEP_COST: 19,
 } as const;
 
 /**
@@ -1786,8 +2037,40 @@ export const Broker: GenService<{
     output: typeof ReadEventsResponseSchema;
   },
   /**
-   * Answers the question of a suspended task, which is then delivered again. FAILED_PRECONDITION if the task does not
-   * wait for input.
+   * Returns a page of the events of a task, with the results of its steps. Needs the task's lease, or the permissions
+   * for both its payload and its events. Needs `Welcome.level` 4, like the next two calls.
+   *
+   * @generated from rpc agenthub.v1.Broker.ReadJournal
+   */
+  readJournal: {
+    methodKind: "unary";
+    input: typeof ReadJournalRequestSchema;
+    output: typeof ReadJournalResponseSchema;
+  },
+  /**
+   * Reserves the estimated cost of a step, in the budget of the task's tree and in the throttles of its mailbox, until
+   * the step or the lease ends. RESOURCE_EXHAUSTED with the limit `task.budget` if the budget has no room.
+   *
+   * @generated from rpc agenthub.v1.Broker.ReserveCost
+   */
+  reserveCost: {
+    methodKind: "unary";
+    input: typeof ReserveCostRequestSchema;
+    output: typeof ReserveCostResponseSchema;
+  },
+  /**
+   * Ends the sleep of a task. FAILED_PRECONDITION if the task does not sleep.
+   *
+   * @generated from rpc agenthub.v1.Broker.WakeTask
+   */
+  wakeTask: {
+    methodKind: "unary";
+    input: typeof WakeTaskRequestSchema;
+    output: typeof WakeTaskResponseSchema;
+  },
+  /**
+   * Answers the question of a suspended task, which is then delivered again, or that of a descendant. FAILED_PRECONDITION
+   * if there is no such question, and the input has no name.
    *
    * @generated from rpc agenthub.v1.Broker.SendInput
    */

@@ -8,6 +8,8 @@
 
 import type { GenEnum, GenFile, GenMessage } from "@bufbuild/protobuf/codegenv2";
 import { enumDesc, fileDesc, messageDesc } from "@bufbuild/protobuf/codegenv2";
+import type { Step, StepPart } from "./stream_pb.ts";
+import { file_agenthub_v1_stream } from "./stream_pb.ts";
 import type { Content, PayloadRef, Progress, Result, Task } from "./task_pb.ts";
 import { file_agenthub_v1_task } from "./task_pb.ts";
 import type { Message, UnknownEnum } from "@bufbuild/protobuf";
@@ -16,7 +18,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file agenthub/v1/session.proto.
  */
 export const file_agenthub_v1_session: GenFile = /*@__PURE__*/
-  fileDesc("ChlhZ2VudGh1Yi92MS9zZXNzaW9uLnByb3RvEgthZ2VudGh1Yi52MSJtCgdSZWZ1c2FsEg0KBWluZGV4GAEgASgNEgwKBGNvZGUYAiABKA0SDwoHbWVzc2FnZRgDIAEoCRINCgVmaWVsZBgEIAEoCRINCgVsaW1pdBgFIAEoCRIWCg5yZXRyeV9hZnRlcl9tcxgGIAEoDSKNAQoFSGVsbG8SEgoKc2Vzc2lvbl9pZBgBIAEoCRITCgtpbmNhcm5hdGlvbhgCIAEoDRIOCgZjbGllbnQYAyABKAkSEQoJaW5fZmxpZ2h0GAQgAygMEhwKFGF0dGFjaG1lbnRzX2NvbXBsZXRlGAUgASgIEhoKEnJlYWRzX3BheWxvYWRfcmVmcxgGIAEoCCJtCgZBdHRhY2gSEgoKYXR0YWNobWVudBgBIAEoDRIPCgdtYWlsYm94GAIgASgJEg4KBndpbmRvdxgDIAEoDRINCgV0eXBlcxgEIAMoCRIQCghsaXN0ZW5lchgFIAEoCBINCgVhZ2VudBgGIAEoCSIcCgZEZXRhY2gSEgoKYXR0YWNobWVudBgBIAEoDSKBAQoHUHVibGlzaBINCgViYXRjaBgBIAEoBBIgCgV0YXNrcxgCIAMoCzIRLmFnZW50aHViLnYxLlRhc2sSKwoKZHVyYWJpbGl0eRgDIAEoDjIXLmFnZW50aHViLnYxLkR1cmFiaWxpdHkSGAoQY2hlY2tfZHVwbGljYXRlcxgEIAMoDSLsAQoKUHVibGlzaEFjaxINCgViYXRjaBgBIAEoBBIrCgpkdXJhYmlsaXR5GAIgASgOMhcuYWdlbnRodWIudjEuRHVyYWJpbGl0eRIlCgdyZWZ1c2VkGAMgAygLMhQuYWdlbnRodWIudjEuUmVmdXNhbBIpCghhc3NpZ25lZBgEIAMoCzIXLmFnZW50aHViLnYxLkFzc2lnbmVkSWQSKwoKcmVjaXBpZW50cxgFIAMoCzIXLmFnZW50aHViLnYxLlJlY2lwaWVudHMSEgoKZHVwbGljYXRlcxgGIAMoDRIPCgdjcmVhdGVkGAcgAygNIicKCkFzc2lnbmVkSWQSDQoFaW5kZXgYASABKA0SCgoCaWQYAiABKAkiKgoKUmVjaXBpZW50cxINCgVpbmRleBgBIAEoDRINCgVjb3VudBgCIAEoDSKcAQoIRGVsaXZlcnkSEgoKYXR0YWNobWVudBgBIAEoDRINCgVsZWFzZRgCIAEoDBIPCgdhdHRlbXB0GAMgASgNEhYKDmFjY2VwdGVkX2F0X21zGAQgASgDEh8KBHRhc2sYBSABKAsyES5hZ2VudGh1Yi52MS5UYXNrEiMKBnJlc3VsdBgGIAEoCzITLmFnZW50aHViLnYxLlJlc3VsdCLBAQoKU2V0dGxlbWVudBINCgVsZWFzZRgBIAEoDBIrCgljb21wbGV0ZWQYAiABKAsyFi5hZ2VudGh1Yi52MS5Db21wbGV0ZWRIABIlCgZmYWlsZWQYAyABKAsyEy5hZ2VudGh1Yi52MS5GYWlsZWRIABIpCghyZWxlYXNlZBgEIAEoCzIVLmFnZW50aHViLnYxLlJlbGVhc2VkSAASEQoEY29zdBgFIAEoDUgBiAEBQgkKB3ZlcmRpY3RCBwoFX2Nvc3QixgEKCUNvbXBsZXRlZBIPCgdwYXlsb2FkGAEgASgMEhQKDGNvbnRlbnRfdHlwZRgCIAEoCRI0CgdoZWFkZXJzGAMgAygLMiMuYWdlbnRodWIudjEuQ29tcGxldGVkLkhlYWRlcnNFbnRyeRIsCgtwYXlsb2FkX3JlZhgHIAEoCzIXLmFnZW50aHViLnYxLlBheWxvYWRSZWYaLgoMSGVhZGVyc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEieAoGRmFpbGVkEg0KBWVycm9yGAEgASgJEhEKCXJldHJ5YWJsZRgCIAEoCBIWCg5yZXRyeV9hZnRlcl9tcxgDIAEoDRIPCgdwYXlsb2FkGAQgASgMEhQKDGNvbnRlbnRfdHlwZRgFIAEoCRINCgVzdGFjaxgGIAEoCSJfCghSZWxlYXNlZBIQCghhZnRlcl9tcxgBIAEoDRIrCgpzdXNwZW5zaW9uGAIgASgLMhcuYWdlbnRodWIudjEuU3VzcGVuc2lvbhIUCgxob2xkX21haWxib3gYAyABKAgiWQoKU3VzcGVuc2lvbhImCghxdWVzdGlvbhgBIAEoCzIULmFnZW50aHViLnYxLkNvbnRlbnQSIwoFc3RhdGUYAiABKAsyFC5hZ2VudGh1Yi52MS5Db250ZW50IpgBCgVXcml0ZRINCgVsZWFzZRgBIAEoDBIOCgZudW1iZXIYAiABKA0SJAoGY2h1bmtzGAMgAygLMhQuYWdlbnRodWIudjEuQ29udGVudBIjCgVzdGF0ZRgEIAEoCzIULmFnZW50aHViLnYxLkNvbnRlbnQSJQoEc2xvdBgFIAEoDjIXLmFnZW50aHViLnYxLlNsb3RDaGFuZ2UiPwoKV3JpdGVCYXRjaBINCgViYXRjaBgBIAEoBBIiCgZ3cml0ZXMYAiADKAsyEi5hZ2VudGh1Yi52MS5Xcml0ZSJACghXcml0ZUFjaxINCgViYXRjaBgBIAEoBBIlCgdyZWZ1c2VkGAIgAygLMhQuYWdlbnRodWIudjEuUmVmdXNhbCJFCgZTZXR0bGUSDQoFYmF0Y2gYASABKAQSLAoLc2V0dGxlbWVudHMYAiADKAsyFy5hZ2VudGh1Yi52MS5TZXR0bGVtZW50IkEKCVNldHRsZUFjaxINCgViYXRjaBgBIAEoBBIlCgdyZWZ1c2VkGAIgAygLMhQuYWdlbnRodWIudjEuUmVmdXNhbCInCgZFeHRlbmQSDQoFbGVhc2UYASABKAwSDgoGcnVuX21zGAIgASgNImgKDlByb2dyZXNzVXBkYXRlEg0KBWxlYXNlGAEgASgMEg8KB3BlcmNlbnQYAiABKA0SDwoHbWVzc2FnZRgDIAEoCRIPCgdwYXlsb2FkGAQgASgMEhQKDGNvbnRlbnRfdHlwZRgFIAEoCSJMCgpDYW5jZWxDYWxsEgwKBGNhbGwYASABKAQSDwoHbWFpbGJveBgCIAEoCRIPCgd0YXNrX2lkGAMgASgJEg4KBnJlYXNvbhgEIAEoCSJwCgxDYW5jZWxBbnN3ZXISDAoEY2FsbBgBIAEoBBIrCgdvdXRjb21lGAIgASgOMhouYWdlbnRodWIudjEuQ2FuY2VsT3V0Y29tZRIlCgdyZWZ1c2FsGAMgASgLMhQuYWdlbnRodWIudjEuUmVmdXNhbCIsCgZXaW5kb3cSEgoKYXR0YWNobWVudBgBIAEoDRIOCgZ3aW5kb3cYAiABKA0iLAoJSGVhcnRiZWF0EhEKCWluX2ZsaWdodBgBIAEoDRIMCgRoYXNoGAIgASgHIhoKCEluRmxpZ2h0Eg4KBmxlYXNlcxgBIAMoDCL2AwoLQ2xpZW50RnJhbWUSIQoFaGVsbG8YASABKAsyEi5hZ2VudGh1Yi52MS5IZWxsbxIjCgZhdHRhY2gYAiADKAsyEy5hZ2VudGh1Yi52MS5BdHRhY2gSIwoGZGV0YWNoGAMgAygLMhMuYWdlbnRodWIudjEuRGV0YWNoEiUKB3B1Ymxpc2gYBCADKAsyFC5hZ2VudGh1Yi52MS5QdWJsaXNoEiMKBnNldHRsZRgFIAMoCzITLmFnZW50aHViLnYxLlNldHRsZRIjCgZleHRlbmQYBiADKAsyEy5hZ2VudGh1Yi52MS5FeHRlbmQSLQoIcHJvZ3Jlc3MYByADKAsyGy5hZ2VudGh1Yi52MS5Qcm9ncmVzc1VwZGF0ZRInCgZjYW5jZWwYCCADKAsyFy5hZ2VudGh1Yi52MS5DYW5jZWxDYWxsEiMKBndpbmRvdxgJIAMoCzITLmFnZW50aHViLnYxLldpbmRvdxIpCgloZWFydGJlYXQYCiABKAsyFi5hZ2VudGh1Yi52MS5IZWFydGJlYXQSKAoJaW5fZmxpZ2h0GAsgASgLMhUuYWdlbnRodWIudjEuSW5GbGlnaHQSDwoHZ29vZGJ5ZRgMIAEoCBImCgV3cml0ZRgNIAMoCzIXLmFnZW50aHViLnYxLldyaXRlQmF0Y2gi2AEKB1dlbGNvbWUSEgoKc2Vzc2lvbl9pZBgBIAEoCRIPCgdyZXN1bWVkGAIgASgIEhQKDGhlYXJ0YmVhdF9tcxgDIAEoDRIQCghncmFjZV9tcxgEIAEoDRIrCgpkdXJhYmlsaXR5GAUgASgOMhcuYWdlbnRodWIudjEuRHVyYWJpbGl0eRIjCgZsaW1pdHMYBiABKAsyEy5hZ2VudGh1Yi52MS5MaW1pdHMSDgoGYnJva2VyGAcgASgJEg8KB3ZlcnNpb24YCCABKAkSDQoFbGV2ZWwYCSABKA0irQEKBkxpbWl0cxISCgp0YXNrX2J5dGVzGAEgASgNEhMKC2JhdGNoX3Rhc2tzGAIgASgNEhMKC2ZyYW1lX2J5dGVzGAMgASgNEg4KBndpbmRvdxgEIAEoDRITCgthdHRhY2htZW50cxgFIAEoDRITCgtjaHVua19ieXRlcxgGIAEoDRIUCgxzdHJlYW1fYnl0ZXMYByABKA0SFQoNcGF5bG9hZF9ieXRlcxgIIAEoBCJFCghBdHRhY2hlZBISCgphdHRhY2htZW50GAEgASgNEiUKB3JlZnVzYWwYAiABKAsyFC5hZ2VudGh1Yi52MS5SZWZ1c2FsIiYKBUFib3J0Eg0KBWxlYXNlGAEgASgMEg4KBnJlYXNvbhgCIAEoCSJQCgZHb0F3YXkSDgoGcmVhc29uGAEgASgJEg8KB2FkZHJlc3MYAiABKAkSEwoLZGVhZGxpbmVfbXMYAyABKA0SEAoIZHJhaW5pbmcYBCABKAgi6gMKC1NlcnZlckZyYW1lEiUKB3dlbGNvbWUYASABKAsyFC5hZ2VudGh1Yi52MS5XZWxjb21lEicKCGF0dGFjaGVkGAIgAygLMhUuYWdlbnRodWIudjEuQXR0YWNoZWQSLAoLcHVibGlzaF9hY2sYAyADKAsyFy5hZ2VudGh1Yi52MS5QdWJsaXNoQWNrEioKCnNldHRsZV9hY2sYBCADKAsyFi5hZ2VudGh1Yi52MS5TZXR0bGVBY2sSIQoFYWJvcnQYBSADKAsyEi5hZ2VudGh1Yi52MS5BYm9ydBInCghkZWxpdmVyeRgGIAMoCzIVLmFnZW50aHViLnYxLkRlbGl2ZXJ5EicKCHByb2dyZXNzGAcgAygLMhUuYWdlbnRodWIudjEuUHJvZ3Jlc3MSKQoGY2FuY2VsGAggAygLMhkuYWdlbnRodWIudjEuQ2FuY2VsQW5zd2VyEikKCWhlYXJ0YmVhdBgJIAEoCzIWLmFnZW50aHViLnYxLkhlYXJ0YmVhdBIWCg5saXN0X2luX2ZsaWdodBgKIAEoCBIkCgdnb19hd2F5GAsgASgLMhMuYWdlbnRodWIudjEuR29Bd2F5EigKCXdyaXRlX2FjaxgMIAMoCzIVLmFnZW50aHViLnYxLldyaXRlQWNrKogBCgpEdXJhYmlsaXR5EhoKFkRVUkFCSUxJVFlfVU5TUEVDSUZJRUQQABIVChFEVVJBQklMSVRZX01FTU9SWRABEhUKEURVUkFCSUxJVFlfU1RPUkVEEAISGQoVRFVSQUJJTElUWV9SRVBMSUNBVEVEEAMSFQoRRFVSQUJJTElUWV9TWU5DRUQQBCpbCgpTbG90Q2hhbmdlEhsKF1NMT1RfQ0hBTkdFX1VOU1BFQ0lGSUVEEAASFwoTU0xPVF9DSEFOR0VfUkVMRUFTRRABEhcKE1NMT1RfQ0hBTkdFX0FDUVVJUkUQAiqIAQoNQ2FuY2VsT3V0Y29tZRIeChpDQU5DRUxfT1VUQ09NRV9VTlNQRUNJRklFRBAAEhwKGENBTkNFTF9PVVRDT01FX0NBTkNFTExFRBABEhsKF0NBTkNFTF9PVVRDT01FX1RPT19MQVRFEAISHAoYQ0FOQ0VMX09VVENPTUVfTk9UX0ZPVU5EEANiBnByb3RvMw", [file_agenthub_v1_task]);
+  fileDesc("ChlhZ2VudGh1Yi92MS9zZXNzaW9uLnByb3RvEgthZ2VudGh1Yi52MSJtCgdSZWZ1c2FsEg0KBWluZGV4GAEgASgNEgwKBGNvZGUYAiABKA0SDwoHbWVzc2FnZRgDIAEoCRINCgVmaWVsZBgEIAEoCRINCgVsaW1pdBgFIAEoCRIWCg5yZXRyeV9hZnRlcl9tcxgGIAEoDSKlAQoFSGVsbG8SEgoKc2Vzc2lvbl9pZBgBIAEoCRITCgtpbmNhcm5hdGlvbhgCIAEoDRIOCgZjbGllbnQYAyABKAkSEQoJaW5fZmxpZ2h0GAQgAygMEhwKFGF0dGFjaG1lbnRzX2NvbXBsZXRlGAUgASgIEhoKEnJlYWRzX3BheWxvYWRfcmVmcxgGIAEoCBIWCg5yZWFkc19qb3VybmFscxgHIAEoCCJtCgZBdHRhY2gSEgoKYXR0YWNobWVudBgBIAEoDRIPCgdtYWlsYm94GAIgASgJEg4KBndpbmRvdxgDIAEoDRINCgV0eXBlcxgEIAMoCRIQCghsaXN0ZW5lchgFIAEoCBINCgVhZ2VudBgGIAEoCSIcCgZEZXRhY2gSEgoKYXR0YWNobWVudBgBIAEoDSKBAQoHUHVibGlzaBINCgViYXRjaBgBIAEoBBIgCgV0YXNrcxgCIAMoCzIRLmFnZW50aHViLnYxLlRhc2sSKwoKZHVyYWJpbGl0eRgDIAEoDjIXLmFnZW50aHViLnYxLkR1cmFiaWxpdHkSGAoQY2hlY2tfZHVwbGljYXRlcxgEIAMoDSLsAQoKUHVibGlzaEFjaxINCgViYXRjaBgBIAEoBBIrCgpkdXJhYmlsaXR5GAIgASgOMhcuYWdlbnRodWIudjEuRHVyYWJpbGl0eRIlCgdyZWZ1c2VkGAMgAygLMhQuYWdlbnRodWIudjEuUmVmdXNhbBIpCghhc3NpZ25lZBgEIAMoCzIXLmFnZW50aHViLnYxLkFzc2lnbmVkSWQSKwoKcmVjaXBpZW50cxgFIAMoCzIXLmFnZW50aHViLnYxLlJlY2lwaWVudHMSEgoKZHVwbGljYXRlcxgGIAMoDRIPCgdjcmVhdGVkGAcgAygNIicKCkFzc2lnbmVkSWQSDQoFaW5kZXgYASABKA0SCgoCaWQYAiABKAkiKgoKUmVjaXBpZW50cxINCgVpbmRleBgBIAEoDRINCgVjb3VudBgCIAEoDSKcAQoIRGVsaXZlcnkSEgoKYXR0YWNobWVudBgBIAEoDRINCgVsZWFzZRgCIAEoDBIPCgdhdHRlbXB0GAMgASgNEhYKDmFjY2VwdGVkX2F0X21zGAQgASgDEh8KBHRhc2sYBSABKAsyES5hZ2VudGh1Yi52MS5UYXNrEiMKBnJlc3VsdBgGIAEoCzITLmFnZW50aHViLnYxLlJlc3VsdCLBAQoKU2V0dGxlbWVudBINCgVsZWFzZRgBIAEoDBIrCgljb21wbGV0ZWQYAiABKAsyFi5hZ2VudGh1Yi52MS5Db21wbGV0ZWRIABIlCgZmYWlsZWQYAyABKAsyEy5hZ2VudGh1Yi52MS5GYWlsZWRIABIpCghyZWxlYXNlZBgEIAEoCzIVLmFnZW50aHViLnYxLlJlbGVhc2VkSAASEQoEY29zdBgFIAEoDUgBiAEBQgkKB3ZlcmRpY3RCBwoFX2Nvc3QixgEKCUNvbXBsZXRlZBIPCgdwYXlsb2FkGAEgASgMEhQKDGNvbnRlbnRfdHlwZRgCIAEoCRI0CgdoZWFkZXJzGAMgAygLMiMuYWdlbnRodWIudjEuQ29tcGxldGVkLkhlYWRlcnNFbnRyeRIsCgtwYXlsb2FkX3JlZhgHIAEoCzIXLmFnZW50aHViLnYxLlBheWxvYWRSZWYaLgoMSGVhZGVyc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEieAoGRmFpbGVkEg0KBWVycm9yGAEgASgJEhEKCXJldHJ5YWJsZRgCIAEoCBIWCg5yZXRyeV9hZnRlcl9tcxgDIAEoDRIPCgdwYXlsb2FkGAQgASgMEhQKDGNvbnRlbnRfdHlwZRgFIAEoCRINCgVzdGFjaxgGIAEoCSJfCghSZWxlYXNlZBIQCghhZnRlcl9tcxgBIAEoDRIrCgpzdXNwZW5zaW9uGAIgASgLMhcuYWdlbnRodWIudjEuU3VzcGVuc2lvbhIUCgxob2xkX21haWxib3gYAyABKAgiwwEKClN1c3BlbnNpb24SJgoIcXVlc3Rpb24YASABKAsyFC5hZ2VudGh1Yi52MS5Db250ZW50EiMKBXN0YXRlGAIgASgLMhQuYWdlbnRodWIudjEuQ29udGVudBIMCgRzdGVwGAMgASgJEg4KBnNjaGVtYRgEIAEoCRISCgppbnB1dF9uYW1lGAUgASgJEhIKCnRpbWVvdXRfbXMYBiABKAQSFQoIc2xlZXBfbXMYByABKARIAIgBAUILCglfc2xlZXBfbXMi/AEKBVdyaXRlEg0KBWxlYXNlGAEgASgMEg4KBm51bWJlchgCIAEoDRIkCgZjaHVua3MYAyADKAsyFC5hZ2VudGh1Yi52MS5Db250ZW50EiMKBXN0YXRlGAQgASgLMhQuYWdlbnRodWIudjEuQ29udGVudBIlCgRzbG90GAUgASgOMhcuYWdlbnRodWIudjEuU2xvdENoYW5nZRIkCgVwYXJ0cxgGIAMoCzIVLmFnZW50aHViLnYxLlN0ZXBQYXJ0EiAKBXN0ZXBzGAcgAygLMhEuYWdlbnRodWIudjEuU3RlcBIRCgRjb3N0GAggASgNSACIAQFCBwoFX2Nvc3QiPwoKV3JpdGVCYXRjaBINCgViYXRjaBgBIAEoBBIiCgZ3cml0ZXMYAiADKAsyEi5hZ2VudGh1Yi52MS5Xcml0ZSJACghXcml0ZUFjaxINCgViYXRjaBgBIAEoBBIlCgdyZWZ1c2VkGAIgAygLMhQuYWdlbnRodWIudjEuUmVmdXNhbCJFCgZTZXR0bGUSDQoFYmF0Y2gYASABKAQSLAoLc2V0dGxlbWVudHMYAiADKAsyFy5hZ2VudGh1Yi52MS5TZXR0bGVtZW50IkEKCVNldHRsZUFjaxINCgViYXRjaBgBIAEoBBIlCgdyZWZ1c2VkGAIgAygLMhQuYWdlbnRodWIudjEuUmVmdXNhbCInCgZFeHRlbmQSDQoFbGVhc2UYASABKAwSDgoGcnVuX21zGAIgASgNImgKDlByb2dyZXNzVXBkYXRlEg0KBWxlYXNlGAEgASgMEg8KB3BlcmNlbnQYAiABKA0SDwoHbWVzc2FnZRgDIAEoCRIPCgdwYXlsb2FkGAQgASgMEhQKDGNvbnRlbnRfdHlwZRgFIAEoCSJMCgpDYW5jZWxDYWxsEgwKBGNhbGwYASABKAQSDwoHbWFpbGJveBgCIAEoCRIPCgd0YXNrX2lkGAMgASgJEg4KBnJlYXNvbhgEIAEoCSJwCgxDYW5jZWxBbnN3ZXISDAoEY2FsbBgBIAEoBBIrCgdvdXRjb21lGAIgASgOMhouYWdlbnRodWIudjEuQ2FuY2VsT3V0Y29tZRIlCgdyZWZ1c2FsGAMgASgLMhQuYWdlbnRodWIudjEuUmVmdXNhbCIsCgZXaW5kb3cSEgoKYXR0YWNobWVudBgBIAEoDRIOCgZ3aW5kb3cYAiABKA0iLAoJSGVhcnRiZWF0EhEKCWluX2ZsaWdodBgBIAEoDRIMCgRoYXNoGAIgASgHIhoKCEluRmxpZ2h0Eg4KBmxlYXNlcxgBIAMoDCL2AwoLQ2xpZW50RnJhbWUSIQoFaGVsbG8YASABKAsyEi5hZ2VudGh1Yi52MS5IZWxsbxIjCgZhdHRhY2gYAiADKAsyEy5hZ2VudGh1Yi52MS5BdHRhY2gSIwoGZGV0YWNoGAMgAygLMhMuYWdlbnRodWIudjEuRGV0YWNoEiUKB3B1Ymxpc2gYBCADKAsyFC5hZ2VudGh1Yi52MS5QdWJsaXNoEiMKBnNldHRsZRgFIAMoCzITLmFnZW50aHViLnYxLlNldHRsZRIjCgZleHRlbmQYBiADKAsyEy5hZ2VudGh1Yi52MS5FeHRlbmQSLQoIcHJvZ3Jlc3MYByADKAsyGy5hZ2VudGh1Yi52MS5Qcm9ncmVzc1VwZGF0ZRInCgZjYW5jZWwYCCADKAsyFy5hZ2VudGh1Yi52MS5DYW5jZWxDYWxsEiMKBndpbmRvdxgJIAMoCzITLmFnZW50aHViLnYxLldpbmRvdxIpCgloZWFydGJlYXQYCiABKAsyFi5hZ2VudGh1Yi52MS5IZWFydGJlYXQSKAoJaW5fZmxpZ2h0GAsgASgLMhUuYWdlbnRodWIudjEuSW5GbGlnaHQSDwoHZ29vZGJ5ZRgMIAEoCBImCgV3cml0ZRgNIAMoCzIXLmFnZW50aHViLnYxLldyaXRlQmF0Y2gi2AEKB1dlbGNvbWUSEgoKc2Vzc2lvbl9pZBgBIAEoCRIPCgdyZXN1bWVkGAIgASgIEhQKDGhlYXJ0YmVhdF9tcxgDIAEoDRIQCghncmFjZV9tcxgEIAEoDRIrCgpkdXJhYmlsaXR5GAUgASgOMhcuYWdlbnRodWIudjEuRHVyYWJpbGl0eRIjCgZsaW1pdHMYBiABKAsyEy5hZ2VudGh1Yi52MS5MaW1pdHMSDgoGYnJva2VyGAcgASgJEg8KB3ZlcnNpb24YCCABKAkSDQoFbGV2ZWwYCSABKA0irQEKBkxpbWl0cxISCgp0YXNrX2J5dGVzGAEgASgNEhMKC2JhdGNoX3Rhc2tzGAIgASgNEhMKC2ZyYW1lX2J5dGVzGAMgASgNEg4KBndpbmRvdxgEIAEoDRITCgthdHRhY2htZW50cxgFIAEoDRITCgtjaHVua19ieXRlcxgGIAEoDRIUCgxzdHJlYW1fYnl0ZXMYByABKA0SFQoNcGF5bG9hZF9ieXRlcxgIIAEoBCJFCghBdHRhY2hlZBISCgphdHRhY2htZW50GAEgASgNEiUKB3JlZnVzYWwYAiABKAsyFC5hZ2VudGh1Yi52MS5SZWZ1c2FsIiYKBUFib3J0Eg0KBWxlYXNlGAEgASgMEg4KBnJlYXNvbhgCIAEoCSJQCgZHb0F3YXkSDgoGcmVhc29uGAEgASgJEg8KB2FkZHJlc3MYAiABKAkSEwoLZGVhZGxpbmVfbXMYAyABKA0SEAoIZHJhaW5pbmcYBCABKAgi6gMKC1NlcnZlckZyYW1lEiUKB3dlbGNvbWUYASABKAsyFC5hZ2VudGh1Yi52MS5XZWxjb21lEicKCGF0dGFjaGVkGAIgAygLMhUuYWdlbnRodWIudjEuQXR0YWNoZWQSLAoLcHVibGlzaF9hY2sYAyADKAsyFy5hZ2VudGh1Yi52MS5QdWJsaXNoQWNrEioKCnNldHRsZV9hY2sYBCADKAsyFi5hZ2VudGh1Yi52MS5TZXR0bGVBY2sSIQoFYWJvcnQYBSADKAsyEi5hZ2VudGh1Yi52MS5BYm9ydBInCghkZWxpdmVyeRgGIAMoCzIVLmFnZW50aHViLnYxLkRlbGl2ZXJ5EicKCHByb2dyZXNzGAcgAygLMhUuYWdlbnRodWIudjEuUHJvZ3Jlc3MSKQoGY2FuY2VsGAggAygLMhkuYWdlbnRodWIudjEuQ2FuY2VsQW5zd2VyEikKCWhlYXJ0YmVhdBgJIAEoCzIWLmFnZW50aHViLnYxLkhlYXJ0YmVhdBIWCg5saXN0X2luX2ZsaWdodBgKIAEoCBIkCgdnb19hd2F5GAsgASgLMhMuYWdlbnRodWIudjEuR29Bd2F5EigKCXdyaXRlX2FjaxgMIAMoCzIVLmFnZW50aHViLnYxLldyaXRlQWNrKogBCgpEdXJhYmlsaXR5EhoKFkRVUkFCSUxJVFlfVU5TUEVDSUZJRUQQABIVChFEVVJBQklMSVRZX01FTU9SWRABEhUKEURVUkFCSUxJVFlfU1RPUkVEEAISGQoVRFVSQUJJTElUWV9SRVBMSUNBVEVEEAMSFQoRRFVSQUJJTElUWV9TWU5DRUQQBCpbCgpTbG90Q2hhbmdlEhsKF1NMT1RfQ0hBTkdFX1VOU1BFQ0lGSUVEEAASFwoTU0xPVF9DSEFOR0VfUkVMRUFTRRABEhcKE1NMT1RfQ0hBTkdFX0FDUVVJUkUQAiqIAQoNQ2FuY2VsT3V0Y29tZRIeChpDQU5DRUxfT1VUQ09NRV9VTlNQRUNJRklFRBAAEhwKGENBTkNFTF9PVVRDT01FX0NBTkNFTExFRBABEhsKF0NBTkNFTF9PVVRDT01FX1RPT19MQVRFEAISHAoYQ0FOQ0VMX09VVENPTUVfTk9UX0ZPVU5EEANiBnByb3RvMw", [file_agenthub_v1_stream, file_agenthub_v1_task]);
 
 /**
  * Why one item of a batch was refused.
@@ -123,6 +125,13 @@ export type Hello = Message<"agenthub.v1.Hello"> & {
    * @generated from field: bool reads_payload_refs = 6;
    */
   readsPayloadRefs: boolean;
+
+  /**
+   * The client's workers understand `Continuation.journal`. Other workers never get a task that has steps.
+   *
+   * @generated from field: bool reads_journals = 7;
+   */
+  readsJournals: boolean;
 };
 
 /**
@@ -451,7 +460,7 @@ export type Settlement = Message<"agenthub.v1.Settlement"> & {
   } | { case: undefined; value?: undefined };
 
   /**
-   * What this delivery has really cost. If unset, the estimate in `Task.cost` counts.
+   * What this delivery has really cost, including `Write.cost`. If neither is set, the estimate in `Task.cost` counts.
    *
    * @generated from field: optional uint32 cost = 5;
    */
@@ -588,11 +597,13 @@ export const ReleasedSchema: GenMessage<Released> = /*@__PURE__*/
   messageDesc(file_agenthub_v1_session, 12);
 
 /**
+ * A question or a sleep. The fields after `state` need `Welcome.level` 4.
+ *
  * @generated from message agenthub.v1.Suspension
  */
 export type Suspension = Message<"agenthub.v1.Suspension"> & {
   /**
-   * Required.
+   * Required, except for a sleep.
    *
    * @generated from field: agenthub.v1.Content question = 1;
    */
@@ -604,6 +615,42 @@ export type Suspension = Message<"agenthub.v1.Suspension"> & {
    * @generated from field: agenthub.v1.Content state = 2;
    */
   state?: Content | undefined;
+
+  /**
+   * Makes the suspension a step with this id. The other fields require it.
+   *
+   * @generated from field: string step = 3;
+   */
+  step: string;
+
+  /**
+   * A JSON Schema for the answer, of at most 32 KiB. The broker refuses other answers.
+   *
+   * @generated from field: string schema = 4;
+   */
+  schema: string;
+
+  /**
+   * An input with this name answers the question. If one has arrived early, the task gets a `Wait` event instead of the
+   * question, and is delivered again at once. At most 256 bytes.
+   *
+   * @generated from field: string input_name = 5;
+   */
+  inputName: string;
+
+  /**
+   * Milliseconds until the question times out, at most ten years; 0 means never.
+   *
+   * @generated from field: uint64 timeout_ms = 6;
+   */
+  timeoutMs: bigint;
+
+  /**
+   * Instead of a question: milliseconds until the task is delivered again, at most ten years.
+   *
+   * @generated from field: optional uint64 sleep_ms = 7;
+   */
+  sleepMs?: bigint | undefined;
 };
 
 /**
@@ -614,7 +661,8 @@ export const SuspensionSchema: GenMessage<Suspension> = /*@__PURE__*/
   messageDesc(file_agenthub_v1_session, 13);
 
 /**
- * Appends output to a leased task, saves its state, changes its slot, or several of these. Needs `Welcome.level` 3.
+ * Appends output and steps to a leased task, saves its state, changes its slot, reports its cost, or several of these.
+ * Needs `Welcome.level` 3, and 4 for the fields after `slot`. The chunks are stored first, then the parts, then the steps.
  *
  * A lease has one write in flight at a time, and is settled only after its last write was acknowledged. After a
  * reconnect, the client sends an unacknowledged write again, unchanged. The broker stores it once.
@@ -628,7 +676,8 @@ export type Write = Message<"agenthub.v1.Write"> & {
   lease: Uint8Array;
 
   /**
-   * 1 for the first write of the lease, and incremented after each acknowledged one.
+   * 1 for the first write of the lease, and incremented after each acknowledged one. 0 for a write that has only a
+   * `cost`, which is not counted.
    *
    * @generated from field: uint32 number = 2;
    */
@@ -652,6 +701,23 @@ export type Write = Message<"agenthub.v1.Write"> & {
    * @generated from field: agenthub.v1.SlotChange slot = 5;
    */
   slot: SlotChange;
+
+  /**
+   * @generated from field: repeated agenthub.v1.StepPart parts = 6;
+   */
+  parts: StepPart[];
+
+  /**
+   * @generated from field: repeated agenthub.v1.Step steps = 7;
+   */
+  steps: Step[];
+
+  /**
+   * The sum of what this delivery has reported so far. It still counts if the lease is aborted or lost.
+   *
+   * @generated from field: optional uint32 cost = 8;
+   */
+  cost?: number | undefined;
 };
 
 /**
@@ -1151,7 +1217,7 @@ export type Limits = Message<"agenthub.v1.Limits"> & {
   chunkBytes: number;
 
   /**
-   * The size of all events of a task, including those of earlier attempts.
+   * The largest write.
    *
    * @generated from field: uint32 stream_bytes = 7;
    */

@@ -4,21 +4,22 @@
 // @generated from file agenthub/v1/stream.proto (package agenthub.v1, syntax proto3)
 /* eslint-disable */
 
-import type { GenFile, GenMessage } from "@bufbuild/protobuf/codegenv2";
-import { fileDesc, messageDesc } from "@bufbuild/protobuf/codegenv2";
+import type { GenEnum, GenFile, GenMessage } from "@bufbuild/protobuf/codegenv2";
+import { enumDesc, fileDesc, messageDesc } from "@bufbuild/protobuf/codegenv2";
 import type { Content, Input, Outcome, Result, Task } from "./task_pb.ts";
 import { file_agenthub_v1_task } from "./task_pb.ts";
-import type { Message } from "@bufbuild/protobuf";
+import type { Message, UnknownEnum } from "@bufbuild/protobuf";
 
 /**
  * Describes the file agenthub/v1/stream.proto.
  */
 export const file_agenthub_v1_stream: GenFile = /*@__PURE__*/
-  fileDesc("ChhhZ2VudGh1Yi92MS9zdHJlYW0ucHJvdG8SC2FnZW50aHViLnYxIuEBCgtTdHJlYW1FdmVudBImCgZvdXRwdXQYASABKAsyFC5hZ2VudGh1Yi52MS5Db250ZW50SAASLgoHYXR0ZW1wdBgCIAEoCzIbLmFnZW50aHViLnYxLkF0dGVtcHRTdGFydGVkSAASKQoIcXVlc3Rpb24YAyABKAsyFS5hZ2VudGh1Yi52MS5RdWVzdGlvbkgAEiMKBWlucHV0GAQgASgLMhIuYWdlbnRodWIudjEuSW5wdXRIABIhCgNlbmQYBSABKAsyEi5hZ2VudGh1Yi52MS5FbmRlZEgAQgcKBWV2ZW50IkIKDkF0dGVtcHRTdGFydGVkEg8KB2F0dGVtcHQYASABKA0SEAoIZXhlY3V0b3IYAiABKAkSDQoFYXRfbXMYAyABKAMiQAoIUXVlc3Rpb24SJQoHY29udGVudBgBIAEoCzIULmFnZW50aHViLnYxLkNvbnRlbnQSDQoFYXRfbXMYAiABKAMiQAoFRW5kZWQSIwoGcmVzdWx0GAEgASgLMhMuYWdlbnRodWIudjEuUmVzdWx0EhIKCmluY29tcGxldGUYAiABKAgi5QIKClRhc2tSZWNvcmQSKAoGZXZlbnRzGAEgAygLMhguYWdlbnRodWIudjEuU3RyZWFtRXZlbnQSHwoEdGFzaxgCIAEoCzIRLmFnZW50aHViLnYxLlRhc2sSIwoGcmVzdWx0GAMgASgLMhMuYWdlbnRodWIudjEuUmVzdWx0EhYKDmFjY2VwdGVkX2F0X21zGAQgASgDEhUKDXN0YXJ0ZWRfYXRfbXMYBSABKAMSFQoNcGF5bG9hZF9ieXRlcxgGIAEoDRIUCgxyZXN1bHRfYnl0ZXMYByABKA0SEwoLZXZlbnRfY291bnQYCCABKA0SJwoGbGVkZ2VyGAkgASgLMhcuYWdlbnRodWIudjEuVHJlZUxlZGdlchItCghmYWlsdXJlcxgKIAMoCzIbLmFnZW50aHViLnYxLkF0dGVtcHRGYWlsdXJlEhgKEG1ldGFkYXRhX29taXR0ZWQYCyABKAhKBAgPEBAiYAoOQXR0ZW1wdEZhaWx1cmUSDwoHYXR0ZW1wdBgBIAEoDRIQCghleGVjdXRvchgCIAEoCRINCgVhdF9tcxgDIAEoAxINCgVlcnJvchgEIAEoCRINCgVzdGFjaxgFIAEoCSKLAQoKVHJlZUxlZGdlchIaCg1yZXBvcnRlZF9jb3N0GAEgASgESACIAQESJAoFbm9kZXMYAiADKAsyFS5hZ2VudGh1Yi52MS5UcmVlTm9kZRIpCgdlYXJsaWVyGAMgAygLMhguYWdlbnRodWIudjEuRWFybGllck5vZGVCEAoOX3JlcG9ydGVkX2Nvc3QiRwoLRWFybGllck5vZGUSEQoJbmFtZV9oYXNoGAEgASgGEiUKB291dGNvbWUYAiABKA4yFC5hZ2VudGh1Yi52MS5PdXRjb21lIokCCghUcmVlTm9kZRIOCgZudW1iZXIYASABKA0SDgoGcGFyZW50GAIgASgNEg8KB21haWxib3gYAyABKAkSCgoCaWQYBCABKAkSDAoEdHlwZRgFIAEoCRIQCghkZXRhY2hlZBgGIAEoCBINCgVzaGFyZBgHIAEoDRIMCgRjb3N0GAggASgEEhUKDWNvc3RfcmVwb3J0ZWQYCSABKAgSJQoHb3V0Y29tZRgKIAEoDjIULmFnZW50aHViLnYxLk91dGNvbWUSFgoOYWNjZXB0ZWRfYXRfbXMYCyABKAMSFQoNc3RhcnRlZF9hdF9tcxgMIAEoAxIWCg5maW5pc2hlZF9hdF9tcxgNIAEoAyI3CgtUYXNrUmVjb3JkcxIoCgdyZWNvcmRzGAEgAygLMhcuYWdlbnRodWIudjEuVGFza1JlY29yZGIGcHJvdG8z", [file_agenthub_v1_task]);
+  fileDesc("ChhhZ2VudGh1Yi92MS9zdHJlYW0ucHJvdG8SC2FnZW50aHViLnYxIv8DCgtTdHJlYW1FdmVudBImCgZvdXRwdXQYASABKAsyFC5hZ2VudGh1Yi52MS5Db250ZW50SAASLgoHYXR0ZW1wdBgCIAEoCzIbLmFnZW50aHViLnYxLkF0dGVtcHRTdGFydGVkSAASKQoIcXVlc3Rpb24YAyABKAsyFS5hZ2VudGh1Yi52MS5RdWVzdGlvbkgAEiMKBWlucHV0GAQgASgLMhIuYWdlbnRodWIudjEuSW5wdXRIABIhCgNlbmQYBSABKAsyEi5hZ2VudGh1Yi52MS5FbmRlZEgAEiEKBHN0ZXAYBiABKAsyES5hZ2VudGh1Yi52MS5TdGVwSAASKgoJc3RlcF9wYXJ0GAcgASgLMhUuYWdlbnRodWIudjEuU3RlcFBhcnRIABIhCgR3YWl0GAggASgLMhEuYWdlbnRodWIudjEuV2FpdEgAEikKC2Vhcmx5X2lucHV0GAkgASgLMhIuYWdlbnRodWIudjEuSW5wdXRIABI4ChBzdWJ0YXNrX3F1ZXN0aW9uGAogASgLMhwuYWdlbnRodWIudjEuU3VidGFza1F1ZXN0aW9uSAASRQoXc3VidGFza19xdWVzdGlvbl9jbG9zZWQYCyABKAsyIi5hZ2VudGh1Yi52MS5TdWJ0YXNrUXVlc3Rpb25DbG9zZWRIAEIHCgVldmVudCJCCg5BdHRlbXB0U3RhcnRlZBIPCgdhdHRlbXB0GAEgASgNEhAKCGV4ZWN1dG9yGAIgASgJEg0KBWF0X21zGAMgASgDIokBCghRdWVzdGlvbhIlCgdjb250ZW50GAEgASgLMhQuYWdlbnRodWIudjEuQ29udGVudBINCgVhdF9tcxgCIAEoAxIMCgRzdGVwGAMgASgJEg4KBnNjaGVtYRgEIAEoCRISCgppbnB1dF9uYW1lGAUgASgJEhUKDXRpbWVvdXRfYXRfbXMYBiABKAMi9gEKBFN0ZXASCgoCaWQYASABKAkSDAoEbmFtZRgCIAEoCRILCgNrZXkYAyABKAkSJQoFc3RhdGUYBCABKA4yFi5hZ2VudGh1Yi52MS5TdGVwU3RhdGUSJQoFZXJyb3IYBSABKAsyFi5hZ2VudGh1Yi52MS5TdGVwRXJyb3ISEwoLY2h1bmtfY291bnQYBiABKA0SEQoEY29zdBgHIAEoDUgAiAEBEhMKC2R1cmF0aW9uX21zGAggASgNEg0KBWF0X21zGAkgASgDEhQKDHJlc3VsdF9ieXRlcxgKIAEoDRIOCgZyZXN1bHQYDyABKAxCBwoFX2Nvc3QiPQoJU3RlcEVycm9yEgwKBHR5cGUYASABKAkSDwoHbWVzc2FnZRgCIAEoCRIRCglwZXJtYW5lbnQYAyABKAgiOAoIU3RlcFBhcnQSDAoEc3RlcBgBIAEoCRIOCgZvZmZzZXQYAiABKA0SDgoGcmVzdWx0GA8gASgMIm4KBFdhaXQSDAoEc3RlcBgBIAEoCRINCgVhdF9tcxgCIAEoAxIQCgh1bnRpbF9tcxgDIAEoAxIUCgxpbnB1dF9udW1iZXIYBCABKA0SEgoKaW5wdXRfbmFtZRgFIAEoCRINCgV3b2tlbhgGIAEoCCJ1Cg9TdWJ0YXNrUXVlc3Rpb24SDwoHbWFpbGJveBgBIAEoCRIPCgd0YXNrX2lkGAIgASgJEicKCHF1ZXN0aW9uGAMgASgLMhUuYWdlbnRodWIudjEuUXVlc3Rpb24SFwoPcXVlc3Rpb25fbnVtYmVyGAQgASgNIjYKFVN1YnRhc2tRdWVzdGlvbkNsb3NlZBIOCgZudW1iZXIYASABKA0SDQoFYXRfbXMYAiABKAMiQAoFRW5kZWQSIwoGcmVzdWx0GAEgASgLMhMuYWdlbnRodWIudjEuUmVzdWx0EhIKCmluY29tcGxldGUYAiABKAgi5QIKClRhc2tSZWNvcmQSKAoGZXZlbnRzGAEgAygLMhguYWdlbnRodWIudjEuU3RyZWFtRXZlbnQSHwoEdGFzaxgCIAEoCzIRLmFnZW50aHViLnYxLlRhc2sSIwoGcmVzdWx0GAMgASgLMhMuYWdlbnRodWIudjEuUmVzdWx0EhYKDmFjY2VwdGVkX2F0X21zGAQgASgDEhUKDXN0YXJ0ZWRfYXRfbXMYBSABKAMSFQoNcGF5bG9hZF9ieXRlcxgGIAEoDRIUCgxyZXN1bHRfYnl0ZXMYByABKA0SEwoLZXZlbnRfY291bnQYCCABKA0SJwoGbGVkZ2VyGAkgASgLMhcuYWdlbnRodWIudjEuVHJlZUxlZGdlchItCghmYWlsdXJlcxgKIAMoCzIbLmFnZW50aHViLnYxLkF0dGVtcHRGYWlsdXJlEhgKEG1ldGFkYXRhX29taXR0ZWQYCyABKAhKBAgPEBAiYAoOQXR0ZW1wdEZhaWx1cmUSDwoHYXR0ZW1wdBgBIAEoDRIQCghleGVjdXRvchgCIAEoCRINCgVhdF9tcxgDIAEoAxINCgVlcnJvchgEIAEoCRINCgVzdGFjaxgFIAEoCSKpAQoKVHJlZUxlZGdlchIaCg1yZXBvcnRlZF9jb3N0GAEgASgESACIAQESJAoFbm9kZXMYAiADKAsyFS5hZ2VudGh1Yi52MS5UcmVlTm9kZRIpCgdlYXJsaWVyGAMgAygLMhguYWdlbnRodWIudjEuRWFybGllck5vZGUSHAoUZmlyc3RfYWNjZXB0ZWRfYXRfbXMYBCABKANCEAoOX3JlcG9ydGVkX2Nvc3QinAEKDkpvdXJuYWxTdW1tYXJ5EhEKCWhhc19zdGVwcxgBIAEoCBIcChRhdHRlbXB0c19hdF9wcm9ncmVzcxgCIAEoDRISCgpzdGVwX2J5dGVzGAMgASgEEhYKDnJlcGVhdGVkX2J5dGVzGAQgASgEEi0KDGVhcmx5X2lucHV0cxgFIAMoCzIXLmFnZW50aHViLnYxLkVhcmx5SW5wdXQiNgoKRWFybHlJbnB1dBIMCgRuYW1lGAEgASgJEg4KBm51bWJlchgCIAEoDRIKCgJpZBgDIAEoCSJHCgtFYXJsaWVyTm9kZRIRCgluYW1lX2hhc2gYASABKAYSJQoHb3V0Y29tZRgCIAEoDjIULmFnZW50aHViLnYxLk91dGNvbWUiiQIKCFRyZWVOb2RlEg4KBm51bWJlchgBIAEoDRIOCgZwYXJlbnQYAiABKA0SDwoHbWFpbGJveBgDIAEoCRIKCgJpZBgEIAEoCRIMCgR0eXBlGAUgASgJEhAKCGRldGFjaGVkGAYgASgIEg0KBXNoYXJkGAcgASgNEgwKBGNvc3QYCCABKAQSFQoNY29zdF9yZXBvcnRlZBgJIAEoCBIlCgdvdXRjb21lGAogASgOMhQuYWdlbnRodWIudjEuT3V0Y29tZRIWCg5hY2NlcHRlZF9hdF9tcxgLIAEoAxIVCg1zdGFydGVkX2F0X21zGAwgASgDEhYKDmZpbmlzaGVkX2F0X21zGA0gASgDIjcKC1Rhc2tSZWNvcmRzEigKB3JlY29yZHMYASADKAsyFy5hZ2VudGh1Yi52MS5UYXNrUmVjb3JkKnIKCVN0ZXBTdGF0ZRIaChZTVEVQX1NUQVRFX1VOU1BFQ0lGSUVEEAASGAoUU1RFUF9TVEFURV9TVUNDRUVERUQQARIVChFTVEVQX1NUQVRFX0ZBSUxFRBACEhgKFFNURVBfU1RBVEVfRElTQ0FSREVEEANiBnByb3RvMw", [file_agenthub_v1_task]);
 
 /**
  * One event of a task. The events of a task are numbered from 1, without gaps, and have the same numbers for every
- * reader on every broker. Clients ignore kinds of events that they don't know.
+ * reader on every broker. Clients ignore kinds of events that they don't know. The kinds after `end` need
+ * `Welcome.level` 4.
  *
  * @generated from message agenthub.v1.StreamEvent
  */
@@ -60,6 +61,44 @@ export type StreamEvent = Message<"agenthub.v1.StreamEvent"> & {
      */
     value: Ended;
     case: "end";
+  } | {
+    /**
+     * @generated from field: agenthub.v1.Step step = 6;
+     */
+    value: Step;
+    case: "step";
+  } | {
+    /**
+     * @generated from field: agenthub.v1.StepPart step_part = 7;
+     */
+    value: StepPart;
+    case: "stepPart";
+  } | {
+    /**
+     * @generated from field: agenthub.v1.Wait wait = 8;
+     */
+    value: Wait;
+    case: "wait";
+  } | {
+    /**
+     * An input with a name, for which the task does not wait yet.
+     *
+     * @generated from field: agenthub.v1.Input early_input = 9;
+     */
+    value: Input;
+    case: "earlyInput";
+  } | {
+    /**
+     * @generated from field: agenthub.v1.SubtaskQuestion subtask_question = 10;
+     */
+    value: SubtaskQuestion;
+    case: "subtaskQuestion";
+  } | {
+    /**
+     * @generated from field: agenthub.v1.SubtaskQuestionClosed subtask_question_closed = 11;
+     */
+    value: SubtaskQuestionClosed;
+    case: "subtaskQuestionClosed";
   } | { case: undefined; value?: undefined };
 };
 
@@ -72,7 +111,7 @@ export const StreamEventSchema: GenMessage<StreamEvent> = /*@__PURE__*/
 
 /**
  * Precedes the first output or question of an attempt. Readers discard the output since the last question or, if there
- * was no question, all output. A task that continues after an input is still in the same attempt.
+ * was no question, all output. A task that continues after an input or a wait is still in the same attempt.
  *
  * @generated from message agenthub.v1.AttemptStarted
  */
@@ -123,6 +162,30 @@ export type Question = Message<"agenthub.v1.Question"> & {
    * @generated from field: int64 at_ms = 2;
    */
   atMs: bigint;
+
+  /**
+   * These four are from `Suspension`.
+   *
+   * @generated from field: string step = 3;
+   */
+  step: string;
+
+  /**
+   * @generated from field: string schema = 4;
+   */
+  schema: string;
+
+  /**
+   * @generated from field: string input_name = 5;
+   */
+  inputName: string;
+
+  /**
+   * Unix milliseconds at which the question times out; 0 means never.
+   *
+   * @generated from field: int64 timeout_at_ms = 6;
+   */
+  timeoutAtMs: bigint;
 };
 
 /**
@@ -131,6 +194,277 @@ export type Question = Message<"agenthub.v1.Question"> & {
  */
 export const QuestionSchema: GenMessage<Question> = /*@__PURE__*/
   messageDesc(file_agenthub_v1_stream, 2);
+
+/**
+ * A step of the handler has ended. A later event with the same id replaces this one.
+ *
+ * @generated from message agenthub.v1.Step
+ */
+export type Step = Message<"agenthub.v1.Step"> & {
+  /**
+   * The same in every run of the handler. The id of a step inside another one is the outer id, `/`, and its own part.
+   * At most 512 bytes.
+   *
+   * @generated from field: string id = 1;
+   */
+  id: string;
+
+  /**
+   * As the handler has given them, each with at most 256 bytes. The key is optional.
+   *
+   * @generated from field: string name = 2;
+   */
+  name: string;
+
+  /**
+   * @generated from field: string key = 3;
+   */
+  key: string;
+
+  /**
+   * @generated from field: agenthub.v1.StepState state = 4;
+   */
+  state: StepState;
+
+  /**
+   * Set if the step has failed.
+   *
+   * @generated from field: agenthub.v1.StepError error = 5;
+   */
+  error?: StepError | undefined;
+
+  /**
+   * How many chunks the step and the steps inside it have emitted. They are the last ones with these ids.
+   *
+   * @generated from field: uint32 chunk_count = 6;
+   */
+  chunkCount: number;
+
+  /**
+   * What the step and the steps inside it have reported, or else its estimate. Unset if it has neither.
+   *
+   * @generated from field: optional uint32 cost = 7;
+   */
+  cost?: number | undefined;
+
+  /**
+   * @generated from field: uint32 duration_ms = 8;
+   */
+  durationMs: number;
+
+  /**
+   * Unix milliseconds at which the step has ended. Set by the broker.
+   *
+   * @generated from field: int64 at_ms = 9;
+   */
+  atMs: bigint;
+
+  /**
+   * The size of the result, which is a serialized `Content`; 0 if the step has returned no value.
+   *
+   * @generated from field: uint32 result_bytes = 10;
+   */
+  resultBytes: number;
+
+  /**
+   * The result, or its end if `StepPart`s have the rest. At most `Limits.chunk_bytes`. `ReadEvents` omits it.
+   *
+   * @generated from field: bytes result = 15;
+   */
+  result: Uint8Array;
+};
+
+/**
+ * Describes the message agenthub.v1.Step.
+ * Use `create(StepSchema)` to create a new message.
+ */
+export const StepSchema: GenMessage<Step> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_stream, 3);
+
+/**
+ * The error of a step. Both texts together have at most 8 KiB.
+ *
+ * @generated from message agenthub.v1.StepError
+ */
+export type StepError = Message<"agenthub.v1.StepError"> & {
+  /**
+   * The name of the error's class or type.
+   *
+   * @generated from field: string type = 1;
+   */
+  type: string;
+
+  /**
+   * @generated from field: string message = 2;
+   */
+  message: string;
+
+  /**
+   * The error prevents retries.
+   *
+   * @generated from field: bool permanent = 3;
+   */
+  permanent: boolean;
+};
+
+/**
+ * Describes the message agenthub.v1.StepError.
+ * Use `create(StepErrorSchema)` to create a new message.
+ */
+export const StepErrorSchema: GenMessage<StepError> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_stream, 4);
+
+/**
+ * A part of a step's result that exceeds `Limits.chunk_bytes`. The parts precede the `Step`, in order.
+ *
+ * @generated from message agenthub.v1.StepPart
+ */
+export type StepPart = Message<"agenthub.v1.StepPart"> & {
+  /**
+   * @generated from field: string step = 1;
+   */
+  step: string;
+
+  /**
+   * The position of the part in the result. 0 discards the parts of an earlier run.
+   *
+   * @generated from field: uint32 offset = 2;
+   */
+  offset: number;
+
+  /**
+   * At most `Limits.chunk_bytes`. `ReadEvents` omits it.
+   *
+   * @generated from field: bytes result = 15;
+   */
+  result: Uint8Array;
+};
+
+/**
+ * Describes the message agenthub.v1.StepPart.
+ * Use `create(StepPartSchema)` to create a new message.
+ */
+export const StepPartSchema: GenMessage<StepPart> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_stream, 5);
+
+/**
+ * The handler has given up its worker without a question: it sleeps, or takes an early input. A later event with the same
+ * step replaces this one.
+ *
+ * @generated from message agenthub.v1.Wait
+ */
+export type Wait = Message<"agenthub.v1.Wait"> & {
+  /**
+   * @generated from field: string step = 1;
+   */
+  step: string;
+
+  /**
+   * Unix milliseconds.
+   *
+   * @generated from field: int64 at_ms = 2;
+   */
+  atMs: bigint;
+
+  /**
+   * Unix milliseconds before which the task is not delivered again.
+   *
+   * @generated from field: int64 until_ms = 3;
+   */
+  untilMs: bigint;
+
+  /**
+   * The event number and the name of the early input; 0 for a sleep.
+   *
+   * @generated from field: uint32 input_number = 4;
+   */
+  inputNumber: number;
+
+  /**
+   * @generated from field: string input_name = 5;
+   */
+  inputName: string;
+
+  /**
+   * `WakeTask` has ended the sleep.
+   *
+   * @generated from field: bool woken = 6;
+   */
+  woken: boolean;
+};
+
+/**
+ * Describes the message agenthub.v1.Wait.
+ * Use `create(WaitSchema)` to create a new message.
+ */
+export const WaitSchema: GenMessage<Wait> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_stream, 6);
+
+/**
+ * A descendant of this root is suspended. This task is not. To answer, send the root an input with the number of this event.
+ *
+ * @generated from message agenthub.v1.SubtaskQuestion
+ */
+export type SubtaskQuestion = Message<"agenthub.v1.SubtaskQuestion"> & {
+  /**
+   * The descendant. The mailbox has no namespace.
+   *
+   * @generated from field: string mailbox = 1;
+   */
+  mailbox: string;
+
+  /**
+   * @generated from field: string task_id = 2;
+   */
+  taskId: string;
+
+  /**
+   * @generated from field: agenthub.v1.Question question = 3;
+   */
+  question?: Question | undefined;
+
+  /**
+   * The event number of the question in the descendant.
+   *
+   * @generated from field: uint32 question_number = 4;
+   */
+  questionNumber: number;
+};
+
+/**
+ * Describes the message agenthub.v1.SubtaskQuestion.
+ * Use `create(SubtaskQuestionSchema)` to create a new message.
+ */
+export const SubtaskQuestionSchema: GenMessage<SubtaskQuestion> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_stream, 7);
+
+/**
+ * The question of a descendant was answered or has timed out, or the descendant has ended.
+ *
+ * @generated from message agenthub.v1.SubtaskQuestionClosed
+ */
+export type SubtaskQuestionClosed = Message<"agenthub.v1.SubtaskQuestionClosed"> & {
+  /**
+   * The event number of the `SubtaskQuestion`.
+   *
+   * @generated from field: uint32 number = 1;
+   */
+  number: number;
+
+  /**
+   * Unix milliseconds.
+   *
+   * @generated from field: int64 at_ms = 2;
+   */
+  atMs: bigint;
+};
+
+/**
+ * Describes the message agenthub.v1.SubtaskQuestionClosed.
+ * Use `create(SubtaskQuestionClosedSchema)` to create a new message.
+ */
+export const SubtaskQuestionClosedSchema: GenMessage<SubtaskQuestionClosed> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_stream, 8);
 
 /**
  * @generated from message agenthub.v1.Ended
@@ -154,7 +488,7 @@ export type Ended = Message<"agenthub.v1.Ended"> & {
  * Use `create(EndedSchema)` to create a new message.
  */
 export const EndedSchema: GenMessage<Ended> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 3);
+  messageDesc(file_agenthub_v1_stream, 9);
 
 /**
  * An ended task, as the history stores it.
@@ -243,7 +577,7 @@ export type TaskRecord = Message<"agenthub.v1.TaskRecord"> & {
  * Use `create(TaskRecordSchema)` to create a new message.
  */
 export const TaskRecordSchema: GenMessage<TaskRecord> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 4);
+  messageDesc(file_agenthub_v1_stream, 10);
 
 /**
  * An attempt that has failed, has exceeded its time limit, or has lost its worker.
@@ -292,7 +626,7 @@ export type AttemptFailure = Message<"agenthub.v1.AttemptFailure"> & {
  * Use `create(AttemptFailureSchema)` to create a new message.
  */
 export const AttemptFailureSchema: GenMessage<AttemptFailure> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 5);
+  messageDesc(file_agenthub_v1_stream, 11);
 
 /**
  * The reported cost of a task and, if it is the root of a tree, its descendants. `GetTaskTree` presents it.
@@ -320,6 +654,13 @@ export type TreeLedger = Message<"agenthub.v1.TreeLedger"> & {
    * @generated from field: repeated agenthub.v1.EarlierNode earlier = 3;
    */
   earlier: EarlierNode[];
+
+  /**
+   * See `Continuation.first_accepted_at_ms`.
+   *
+   * @generated from field: int64 first_accepted_at_ms = 4;
+   */
+  firstAcceptedAtMs: bigint;
 };
 
 /**
@@ -327,7 +668,83 @@ export type TreeLedger = Message<"agenthub.v1.TreeLedger"> & {
  * Use `create(TreeLedgerSchema)` to create a new message.
  */
 export const TreeLedgerSchema: GenMessage<TreeLedger> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 6);
+  messageDesc(file_agenthub_v1_stream, 12);
+
+/**
+ * What the broker stores about a task's events, so that it need not read them again.
+ *
+ * @generated from message agenthub.v1.JournalSummary
+ */
+export type JournalSummary = Message<"agenthub.v1.JournalSummary"> & {
+  /**
+   * The task has a step, a wait, or a question with a step.
+   *
+   * @generated from field: bool has_steps = 1;
+   */
+  hasSteps: boolean;
+
+  /**
+   * The number of failed attempts when a step was last finished.
+   *
+   * @generated from field: uint32 attempts_at_progress = 2;
+   */
+  attemptsAtProgress: number;
+
+  /**
+   * The sizes of the events of steps, and of repeated chunks.
+   *
+   * @generated from field: uint64 step_bytes = 3;
+   */
+  stepBytes: bigint;
+
+  /**
+   * @generated from field: uint64 repeated_bytes = 4;
+   */
+  repeatedBytes: bigint;
+
+  /**
+   * The early inputs that no wait has taken, oldest first.
+   *
+   * @generated from field: repeated agenthub.v1.EarlyInput early_inputs = 5;
+   */
+  earlyInputs: EarlyInput[];
+};
+
+/**
+ * Describes the message agenthub.v1.JournalSummary.
+ * Use `create(JournalSummarySchema)` to create a new message.
+ */
+export const JournalSummarySchema: GenMessage<JournalSummary> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_stream, 13);
+
+/**
+ * @generated from message agenthub.v1.EarlyInput
+ */
+export type EarlyInput = Message<"agenthub.v1.EarlyInput"> & {
+  /**
+   * @generated from field: string name = 1;
+   */
+  name: string;
+
+  /**
+   * Its event number and its idempotency key.
+   *
+   * @generated from field: uint32 number = 2;
+   */
+  number: number;
+
+  /**
+   * @generated from field: string id = 3;
+   */
+  id: string;
+};
+
+/**
+ * Describes the message agenthub.v1.EarlyInput.
+ * Use `create(EarlyInputSchema)` to create a new message.
+ */
+export const EarlyInputSchema: GenMessage<EarlyInput> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_stream, 14);
 
 /**
  * A descendant in an earlier run of a replayed root.
@@ -355,7 +772,7 @@ export type EarlierNode = Message<"agenthub.v1.EarlierNode"> & {
  * Use `create(EarlierNodeSchema)` to create a new message.
  */
 export const EarlierNodeSchema: GenMessage<EarlierNode> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 7);
+  messageDesc(file_agenthub_v1_stream, 15);
 
 /**
  * A descendant of the root of a tree.
@@ -448,7 +865,7 @@ export type TreeNode = Message<"agenthub.v1.TreeNode"> & {
  * Use `create(TreeNodeSchema)` to create a new message.
  */
 export const TreeNodeSchema: GenMessage<TreeNode> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 8);
+  messageDesc(file_agenthub_v1_stream, 16);
 
 /**
  * A batch of records for the search index.
@@ -467,5 +884,47 @@ export type TaskRecords = Message<"agenthub.v1.TaskRecords"> & {
  * Use `create(TaskRecordsSchema)` to create a new message.
  */
 export const TaskRecordsSchema: GenMessage<TaskRecords> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 9);
+  messageDesc(file_agenthub_v1_stream, 17);
+
+/**
+ * @generated from enum agenthub.v1.StepState
+ */
+export const StepState = {
+  /**
+   * @generated from enum value: STEP_STATE_UNSPECIFIED = 0;
+   */
+  UNSPECIFIED: 0,
+
+  /**
+   * Later runs of the handler get its result.
+   *
+   * @generated from enum value: STEP_STATE_SUCCEEDED = 1;
+   */
+  SUCCEEDED: 1,
+
+  /**
+   * Later runs of the handler get its error.
+   *
+   * @generated from enum value: STEP_STATE_FAILED = 2;
+   */
+  FAILED: 2,
+
+  /**
+   * The error of the step has ended an attempt, so the step runs again. Only `id` is required.
+   *
+   * @generated from enum value: STEP_STATE_DISCARDED = 3;
+   */
+  DISCARDED: 3,
+} as const;
+
+/**
+ * @generated from enum agenthub.v1.StepState
+ */
+export type StepState = (typeof StepState)[keyof typeof StepState] | UnknownEnum;
+
+/**
+ * Describes the enum agenthub.v1.StepState.
+ */
+export const StepStateSchema: GenEnum<StepState> = /*@__PURE__*/
+  enumDesc(file_agenthub_v1_stream, 0);
 

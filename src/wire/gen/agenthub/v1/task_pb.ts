@@ -12,7 +12,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file agenthub/v1/task.proto.
  */
 export const file_agenthub_v1_task: GenFile = /*@__PURE__*/
-  fileDesc("ChZhZ2VudGh1Yi92MS90YXNrLnByb3RvEgthZ2VudGh1Yi52MSLCBgoEVGFzaxIKCgJpZBgBIAEoCRIKCgJ0bxgCIAEoCRIMCgR0eXBlGAMgASgJEhEKCXJlcXVlc3RlchgEIAEoCRInCghwcmlvcml0eRgFIAEoDjIVLmFnZW50aHViLnYxLlByaW9yaXR5EhMKC2RlYWRsaW5lX21zGAYgASgDEhUKDW5vdF9iZWZvcmVfbXMYByABKAMSFAoMbWF4X2F0dGVtcHRzGAggASgNEhIKCmJhY2tvZmZfbXMYCSABKA0SEgoKbWF4X3J1bl9tcxgKIAEoDRIUCgxjb250ZW50X3R5cGUYCyABKAkSLwoHaGVhZGVycxgMIAMoCzIeLmFnZW50aHViLnYxLlRhc2suSGVhZGVyc0VudHJ5EhIKCmNvbnRleHRfaWQYDSABKAkSDwoHcGF5bG9hZBgOIAEoDBIQCghkZWxheV9tcxgPIAEoAxIOCgZ0dGxfbXMYECABKAMSEwoLa2VlcF9yZXN1bHQYESABKAgSIwoGcmVwZWF0GBIgASgLMhMuYWdlbnRodWIudjEuUmVwZWF0Eg4KBnJldGFpbhgTIAEoCBIQCghub19yZXBseRgUIAEoCBIvCgxjb250aW51YXRpb24YFSABKAsyGS5hZ2VudGh1Yi52MS5Db250aW51YXRpb24SEQoJbm9fcmVwbGF5GBYgASgIEhIKCnNlcmlhbF9rZXkYFyABKAkSKAoHaWZfYnVzeRgYIAEoDjIXLmFnZW50aHViLnYxLkJ1c3lQb2xpY3kSFAoMZmFpcm5lc3Nfa2V5GBkgASgJEhcKD2ZhaXJuZXNzX3dlaWdodBgaIAEoDRIUCgxhZmZpbml0eV9rZXkYGyABKAkSDAoEY29zdBgcIAEoDRInCgZwYXJlbnQYHSABKAsyFy5hZ2VudGh1Yi52MS5UYXNrUGFyZW50Eg4KBmJ1ZGdldBgeIAEoBBIsCgtwYXlsb2FkX3JlZhgfIAEoCzIXLmFnZW50aHViLnYxLlBheWxvYWRSZWYSGAoQY2FuY2Vsc19vd25fb25seRggIAEoCBouCgxIZWFkZXJzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASI2CgpQYXlsb2FkUmVmEgoKAmlkGAEgASgJEgwKBHNpemUYAiABKAQSDgoGc2hhMjU2GAMgASgMInEKClRhc2tQYXJlbnQSDwoHbWFpbGJveBgBIAEoCRIKCgJpZBgCIAEoCRIQCghkZXRhY2hlZBgDIAEoCBIUCgxyb290X21haWxib3gYBCABKAkSDwoHcm9vdF9pZBgFIAEoCRINCgVkZXB0aBgGIAEoDSJYCgdDb250ZW50Eg4KBHRleHQYASABKAlIABIOCgRqc29uGAIgASgJSAASDgoEZGF0YRgDIAEoDEgAEhQKDGNvbnRlbnRfdHlwZRgEIAEoCUIHCgV2YWx1ZSJJCgVJbnB1dBIKCgJpZBgBIAEoCRIlCgdjb250ZW50GAIgASgLMhQuYWdlbnRodWIudjEuQ29udGVudBINCgVhdF9tcxgDIAEoAyJXCgxDb250aW51YXRpb24SIwoFc3RhdGUYASABKAsyFC5hZ2VudGh1Yi52MS5Db250ZW50EiIKBmlucHV0cxgCIAMoCzISLmFnZW50aHViLnYxLklucHV0IikKBlJlcGVhdBIMCgRjcm9uGAEgASgJEhEKCXRpbWVfem9uZRgCIAEoCSKKAwoGUmVzdWx0Eg8KB3Rhc2tfaWQYASABKAkSCgoCdG8YAiABKAkSDAoEdHlwZRgDIAEoCRIRCglyZXF1ZXN0ZXIYBCABKAkSJQoHb3V0Y29tZRgFIAEoDjIULmFnZW50aHViLnYxLk91dGNvbWUSEAoIZXhlY3V0b3IYBiABKAkSDwoHcGF5bG9hZBgHIAEoDBIUCgxjb250ZW50X3R5cGUYCCABKAkSDQoFZXJyb3IYCSABKAkSEAoIYXR0ZW1wdHMYCiABKA0SFgoOZmluaXNoZWRfYXRfbXMYCyABKAMSMQoHaGVhZGVycxgMIAMoCzIgLmFnZW50aHViLnYxLlJlc3VsdC5IZWFkZXJzRW50cnkSEgoKY29udGV4dF9pZBgNIAEoCRIsCgtwYXlsb2FkX3JlZhgfIAEoCzIXLmFnZW50aHViLnYxLlBheWxvYWRSZWYaLgoMSGVhZGVyc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAFKBAgXEBgirAEKCFByb2dyZXNzEg8KB3Rhc2tfaWQYASABKAkSCgoCdG8YAiABKAkSEQoJcmVxdWVzdGVyGAMgASgJEhAKCGV4ZWN1dG9yGAQgASgJEg8KB3BlcmNlbnQYBSABKA0SDwoHbWVzc2FnZRgGIAEoCRIPCgdwYXlsb2FkGAcgASgMEhQKDGNvbnRlbnRfdHlwZRgIIAEoCRIVCg11cGRhdGVkX2F0X21zGAkgASgDKooBCghQcmlvcml0eRIYChRQUklPUklUWV9VTlNQRUNJRklFRBAAEhAKDFBSSU9SSVRZX0xPVxABEhMKD1BSSU9SSVRZX01FRElVTRACEhEKDVBSSU9SSVRZX0hJR0gQAxIVChFQUklPUklUWV9DUklUSUNBTBAEEhMKD1BSSU9SSVRZX1VSR0VOVBAFKowBCgpCdXN5UG9saWN5EhsKF0JVU1lfUE9MSUNZX1VOU1BFQ0lGSUVEEAASFQoRQlVTWV9QT0xJQ1lfUVVFVUUQARIXChNCVVNZX1BPTElDWV9SRVBMQUNFEAISGQoVQlVTWV9QT0xJQ1lfSU5URVJSVVBUEAMSFgoSQlVTWV9QT0xJQ1lfUkVKRUNUEAQqkAEKB091dGNvbWUSFwoTT1VUQ09NRV9VTlNQRUNJRklFRBAAEhUKEU9VVENPTUVfU1VDQ0VFREVEEAESEgoOT1VUQ09NRV9GQUlMRUQQAhIVChFPVVRDT01FX0NBTkNFTExFRBADEhMKD09VVENPTUVfRVhQSVJFRBAEEhUKEU9VVENPTUVfREVMSVZFUkVEEAViBnByb3RvMw");
+  fileDesc("ChZhZ2VudGh1Yi92MS90YXNrLnByb3RvEgthZ2VudGh1Yi52MSLCBgoEVGFzaxIKCgJpZBgBIAEoCRIKCgJ0bxgCIAEoCRIMCgR0eXBlGAMgASgJEhEKCXJlcXVlc3RlchgEIAEoCRInCghwcmlvcml0eRgFIAEoDjIVLmFnZW50aHViLnYxLlByaW9yaXR5EhMKC2RlYWRsaW5lX21zGAYgASgDEhUKDW5vdF9iZWZvcmVfbXMYByABKAMSFAoMbWF4X2F0dGVtcHRzGAggASgNEhIKCmJhY2tvZmZfbXMYCSABKA0SEgoKbWF4X3J1bl9tcxgKIAEoDRIUCgxjb250ZW50X3R5cGUYCyABKAkSLwoHaGVhZGVycxgMIAMoCzIeLmFnZW50aHViLnYxLlRhc2suSGVhZGVyc0VudHJ5EhIKCmNvbnRleHRfaWQYDSABKAkSDwoHcGF5bG9hZBgOIAEoDBIQCghkZWxheV9tcxgPIAEoAxIOCgZ0dGxfbXMYECABKAMSEwoLa2VlcF9yZXN1bHQYESABKAgSIwoGcmVwZWF0GBIgASgLMhMuYWdlbnRodWIudjEuUmVwZWF0Eg4KBnJldGFpbhgTIAEoCBIQCghub19yZXBseRgUIAEoCBIvCgxjb250aW51YXRpb24YFSABKAsyGS5hZ2VudGh1Yi52MS5Db250aW51YXRpb24SEQoJbm9fcmVwbGF5GBYgASgIEhIKCnNlcmlhbF9rZXkYFyABKAkSKAoHaWZfYnVzeRgYIAEoDjIXLmFnZW50aHViLnYxLkJ1c3lQb2xpY3kSFAoMZmFpcm5lc3Nfa2V5GBkgASgJEhcKD2ZhaXJuZXNzX3dlaWdodBgaIAEoDRIUCgxhZmZpbml0eV9rZXkYGyABKAkSDAoEY29zdBgcIAEoDRInCgZwYXJlbnQYHSABKAsyFy5hZ2VudGh1Yi52MS5UYXNrUGFyZW50Eg4KBmJ1ZGdldBgeIAEoBBIsCgtwYXlsb2FkX3JlZhgfIAEoCzIXLmFnZW50aHViLnYxLlBheWxvYWRSZWYSGAoQY2FuY2Vsc19vd25fb25seRggIAEoCBouCgxIZWFkZXJzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASI2CgpQYXlsb2FkUmVmEgoKAmlkGAEgASgJEgwKBHNpemUYAiABKAQSDgoGc2hhMjU2GAMgASgMIowBCgpUYXNrUGFyZW50Eg8KB21haWxib3gYASABKAkSCgoCaWQYAiABKAkSEAoIZGV0YWNoZWQYAyABKAgSFAoMcm9vdF9tYWlsYm94GAQgASgJEg8KB3Jvb3RfaWQYBSABKAkSDQoFZGVwdGgYBiABKA0SGQoRYW5zd2Vyc19xdWVzdGlvbnMYByABKAgieAoHQ29udGVudBIOCgR0ZXh0GAEgASgJSAASDgoEanNvbhgCIAEoCUgAEg4KBGRhdGEYAyABKAxIABIUCgxjb250ZW50X3R5cGUYBCABKAkSDAoEc3RlcBgFIAEoCRIQCghyZXBlYXRlZBgGIAEoCEIHCgV2YWx1ZSJqCgVJbnB1dBIKCgJpZBgBIAEoCRIlCgdjb250ZW50GAIgASgLMhQuYWdlbnRodWIudjEuQ29udGVudBINCgVhdF9tcxgDIAEoAxIRCgl0aW1lZF9vdXQYBCABKAgSDAoEbmFtZRgFIAEoCSKhAQoMQ29udGludWF0aW9uEiMKBXN0YXRlGAEgASgLMhQuYWdlbnRodWIudjEuQ29udGVudBIiCgZpbnB1dHMYAiADKAsyEi5hZ2VudGh1Yi52MS5JbnB1dBIqCgdqb3VybmFsGAMgASgLMhkuYWdlbnRodWIudjEuSm91cm5hbFN0YXJ0EhwKFGZpcnN0X2FjY2VwdGVkX2F0X21zGAQgASgDIk4KDEpvdXJuYWxTdGFydBIOCgZldmVudHMYASADKAwSEwoLZXZlbnRfY291bnQYAiABKA0SGQoRY29udGludWVzX2F0dGVtcHQYAyABKAgiKQoGUmVwZWF0EgwKBGNyb24YASABKAkSEQoJdGltZV96b25lGAIgASgJIooDCgZSZXN1bHQSDwoHdGFza19pZBgBIAEoCRIKCgJ0bxgCIAEoCRIMCgR0eXBlGAMgASgJEhEKCXJlcXVlc3RlchgEIAEoCRIlCgdvdXRjb21lGAUgASgOMhQuYWdlbnRodWIudjEuT3V0Y29tZRIQCghleGVjdXRvchgGIAEoCRIPCgdwYXlsb2FkGAcgASgMEhQKDGNvbnRlbnRfdHlwZRgIIAEoCRINCgVlcnJvchgJIAEoCRIQCghhdHRlbXB0cxgKIAEoDRIWCg5maW5pc2hlZF9hdF9tcxgLIAEoAxIxCgdoZWFkZXJzGAwgAygLMiAuYWdlbnRodWIudjEuUmVzdWx0LkhlYWRlcnNFbnRyeRISCgpjb250ZXh0X2lkGA0gASgJEiwKC3BheWxvYWRfcmVmGB8gASgLMhcuYWdlbnRodWIudjEuUGF5bG9hZFJlZhouCgxIZWFkZXJzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4AUoECBcQGCKsAQoIUHJvZ3Jlc3MSDwoHdGFza19pZBgBIAEoCRIKCgJ0bxgCIAEoCRIRCglyZXF1ZXN0ZXIYAyABKAkSEAoIZXhlY3V0b3IYBCABKAkSDwoHcGVyY2VudBgFIAEoDRIPCgdtZXNzYWdlGAYgASgJEg8KB3BheWxvYWQYByABKAwSFAoMY29udGVudF90eXBlGAggASgJEhUKDXVwZGF0ZWRfYXRfbXMYCSABKAMqigEKCFByaW9yaXR5EhgKFFBSSU9SSVRZX1VOU1BFQ0lGSUVEEAASEAoMUFJJT1JJVFlfTE9XEAESEwoPUFJJT1JJVFlfTUVESVVNEAISEQoNUFJJT1JJVFlfSElHSBADEhUKEVBSSU9SSVRZX0NSSVRJQ0FMEAQSEwoPUFJJT1JJVFlfVVJHRU5UEAUqjAEKCkJ1c3lQb2xpY3kSGwoXQlVTWV9QT0xJQ1lfVU5TUEVDSUZJRUQQABIVChFCVVNZX1BPTElDWV9RVUVVRRABEhcKE0JVU1lfUE9MSUNZX1JFUExBQ0UQAhIZChVCVVNZX1BPTElDWV9JTlRFUlJVUFQQAxIWChJCVVNZX1BPTElDWV9SRUpFQ1QQBCqQAQoHT3V0Y29tZRIXChNPVVRDT01FX1VOU1BFQ0lGSUVEEAASFQoRT1VUQ09NRV9TVUNDRUVERUQQARISCg5PVVRDT01FX0ZBSUxFRBACEhUKEU9VVENPTUVfQ0FOQ0VMTEVEEAMSEwoPT1VUQ09NRV9FWFBJUkVEEAQSFQoRT1VUQ09NRV9ERUxJVkVSRUQQBWIGcHJvdG8z");
 
 /**
  * Work for one mailbox. The broker reads only the fields that it needs to route and keep the task. The receiver gets
@@ -175,7 +175,7 @@ export type Task = Message<"agenthub.v1.Task"> & {
   noReply: boolean;
 
   /**
-   * Added by the broker when it delivers a task that has a saved state or inputs. Publishers must not set it.
+   * Added by the broker when it delivers a task that has a saved state, inputs or steps. Publishers must not set it.
    *
    * @generated from field: agenthub.v1.Continuation continuation = 21;
    */
@@ -351,6 +351,13 @@ export type TaskParent = Message<"agenthub.v1.TaskParent"> & {
    * @generated from field: uint32 depth = 6;
    */
   depth: number;
+
+  /**
+   * The parent's handler answers the sub-task's questions, so the readers of the root don't get them.
+   *
+   * @generated from field: bool answers_questions = 7;
+   */
+  answersQuestions: boolean;
 };
 
 /**
@@ -397,6 +404,20 @@ export type Content = Message<"agenthub.v1.Content"> & {
    * @generated from field: string content_type = 4;
    */
   contentType: string;
+
+  /**
+   * Only for a chunk that was emitted inside a step: the `Step.id` of the innermost one.
+   *
+   * @generated from field: string step = 5;
+   */
+  step: string;
+
+  /**
+   * Only with `step`: an earlier attempt has emitted the chunk and finished the step.
+   *
+   * @generated from field: bool repeated = 6;
+   */
+  repeated: boolean;
 };
 
 /**
@@ -430,6 +451,20 @@ export type Input = Message<"agenthub.v1.Input"> & {
    * @generated from field: int64 at_ms = 3;
    */
   atMs: bigint;
+
+  /**
+   * The broker has written this input, because the question's timeout has passed. Its content is the JSON value `null`.
+   *
+   * @generated from field: bool timed_out = 4;
+   */
+  timedOut: boolean;
+
+  /**
+   * `SendInputRequest.name`.
+   *
+   * @generated from field: string name = 5;
+   */
+  name: string;
 };
 
 /**
@@ -453,11 +488,25 @@ export type Continuation = Message<"agenthub.v1.Continuation"> & {
   state?: Content | undefined;
 
   /**
-   * All inputs so far, oldest first.
+   * All inputs so far, oldest first. Empty if there is a `journal`, which has them.
    *
    * @generated from field: repeated agenthub.v1.Input inputs = 2;
    */
   inputs: Input[];
+
+  /**
+   * Set if the task has steps.
+   *
+   * @generated from field: agenthub.v1.JournalStart journal = 3;
+   */
+  journal?: JournalStart | undefined;
+
+  /**
+   * Unix milliseconds at which the task was first accepted. Set if a replay has changed `Delivery.accepted_at_ms`.
+   *
+   * @generated from field: int64 first_accepted_at_ms = 4;
+   */
+  firstAcceptedAtMs: bigint;
 };
 
 /**
@@ -466,6 +515,42 @@ export type Continuation = Message<"agenthub.v1.Continuation"> & {
  */
 export const ContinuationSchema: GenMessage<Continuation> = /*@__PURE__*/
   messageDesc(file_agenthub_v1_task, 5);
+
+/**
+ * The beginning of the journal of a delivered task: its events, with the results of its steps.
+ *
+ * @generated from message agenthub.v1.JournalStart
+ */
+export type JournalStart = Message<"agenthub.v1.JournalStart"> & {
+  /**
+   * The first events, each a serialized `StreamEvent`. There may be none. `ReadJournal` returns the others.
+   *
+   * @generated from field: repeated bytes events = 1;
+   */
+  events: Uint8Array[];
+
+  /**
+   * The number of all events so far.
+   *
+   * @generated from field: uint32 event_count = 2;
+   */
+  eventCount: number;
+
+  /**
+   * This delivery continues the attempt after a question or a wait, so readers keep all output. Otherwise its first
+   * write causes an `AttemptStarted` event.
+   *
+   * @generated from field: bool continues_attempt = 3;
+   */
+  continuesAttempt: boolean;
+};
+
+/**
+ * Describes the message agenthub.v1.JournalStart.
+ * Use `create(JournalStartSchema)` to create a new message.
+ */
+export const JournalStartSchema: GenMessage<JournalStart> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_task, 6);
 
 /**
  * When a schedule runs.
@@ -494,7 +579,7 @@ export type Repeat = Message<"agenthub.v1.Repeat"> & {
  * Use `create(RepeatSchema)` to create a new message.
  */
 export const RepeatSchema: GenMessage<Repeat> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_task, 6);
+  messageDesc(file_agenthub_v1_task, 7);
 
 /**
  * The outcome of a task. It stays in the mailbox `reply:<requester>` until a session of the requester has acknowledged
@@ -595,7 +680,7 @@ export type Result = Message<"agenthub.v1.Result"> & {
  * Use `create(ResultSchema)` to create a new message.
  */
 export const ResultSchema: GenMessage<Result> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_task, 7);
+  messageDesc(file_agenthub_v1_task, 8);
 
 /**
  * The interim state of a task. Best effort: only the latest one is kept, and none survives a restart.
@@ -660,7 +745,7 @@ export type Progress = Message<"agenthub.v1.Progress"> & {
  * Use `create(ProgressSchema)` to create a new message.
  */
 export const ProgressSchema: GenMessage<Progress> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_task, 8);
+  messageDesc(file_agenthub_v1_task, 9);
 
 /**
  * Five levels. A mailbox delivers higher ones first, and tasks of the same level in the order of their acceptance.
