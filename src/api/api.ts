@@ -49,6 +49,7 @@ import { TaskHistory } from './tasks/history.ts';
 import { TaskLookup } from './tasks/lookup.ts';
 import { Publisher } from './tasks/publisher.ts';
 import { SettleById } from './tasks/settle-by-id.ts';
+import { TaskSteps } from './tasks/steps.ts';
 import { TaskTrees } from './trees/task-trees.ts';
 import type { WebhookSettings } from './webhooks/webhooks.ts';
 import { Webhooks } from './webhooks/webhooks.ts';
@@ -152,6 +153,7 @@ function createServices(options: ApiOptions): Omit<ClientServices, 'webhooks'> {
   const payloads = new Payloads({ ...options, ...options.payloadRetention });
   const lookup = new TaskLookup(broker);
   const publisher = new Publisher(broker, quotas, payloads, lookup);
+  const events = new TaskEvents(broker, clock, options.limits.readers);
   const history = new TaskHistory(broker, lookup);
   const subscriptions = new Subscriptions({ broker, clock, random, logger, quotas });
   const shards = new ShardViews(broker, status);
@@ -168,7 +170,8 @@ function createServices(options: ApiOptions): Omit<ClientServices, 'webhooks'> {
     sessions: new SessionAcceptor({ broker, clock, random, settings, quotas, publisher, lookup, payloads }),
     backpressure: new Backpressure(broker, clock),
     localHubs: { clock, random, logger },
-    events: new TaskEvents(broker, clock, options.limits.readers),
+    events,
+    steps: new TaskSteps(broker, events, lookup),
     history,
     trees: new TaskTrees({ broker, history, clock }),
     taskTokens: new TaskTokens({ store: options.store, history, audit: options.access.audit, clock, random }),

@@ -14,7 +14,11 @@ import { promised } from '../std/done.ts';
 import type { Tenant } from '../std/fair-shares.ts';
 import type { ProgressReport, ResultReport } from '../wire/eventbus/reports.ts';
 import type * as pb from '../wire/gen/agenthub/v1/broker_pb.ts';
-import { CancelTaskResponseSchema, ReadEventsRequestSchema } from '../wire/gen/agenthub/v1/broker_pb.ts';
+import {
+  CancelTaskResponseSchema,
+  ReadEventsRequestSchema,
+  WakeTaskResponseSchema,
+} from '../wire/gen/agenthub/v1/broker_pb.ts';
 import type { CancelOutcome } from '../wire/gen/agenthub/v1/session_pb.ts';
 import type { PayloadRef, Task } from '../wire/gen/agenthub/v1/task_pb.ts';
 import type { EventPage } from '../wire/native/streams/event-page.ts';
@@ -52,6 +56,7 @@ import { TaskLists } from './tasks/query/task-lists.ts';
 import type { KnownTask, RerunRequest } from './tasks/rerun.ts';
 import { rerunTask } from './tasks/rerun.ts';
 import type { SettleById } from './tasks/settle-by-id.ts';
+import type { TaskSteps } from './tasks/steps.ts';
 import { defaultRequesterOf } from './tasks/task-access.ts';
 import type { TaskTrees } from './trees/task-trees.ts';
 import type { WebhookClient } from './webhooks/webhook-client.ts';
@@ -250,6 +255,29 @@ export class Client {
     return Array.fromAsync(this.#services.events.read(request, this.#caller, undefined));
   }
 
+  /**
+   * Returns one page of events with the results of steps, without waiting. The caller needs the task's lease, or the
+   * permissions for both its events and its payload.
+   */
+  readJournal(request: pb.ReadJournalRequest): Promise<EventPage> {
+    return this.#services.steps.readJournal(request, this.#caller).catch((error) => this.#rethrow(error));
+  }
+
+  /** Reserves the estimated cost of a step of a task that the caller holds. */
+  reserveCost(request: pb.ReserveCostRequest): Promise<pb.ReserveCostResponse> {
+    return this.#caller.names.call(request, (qualified) =>
+      this.#services.steps.reserveCost(qualified, this.#caller),
+    );
+  }
+
+  /** Ends the sleep of a task. Authorized like {@link cancelTask}. */
+  wakeTask(request: pb.WakeTaskRequest): Promise<pb.WakeTaskResponse> {
+    return this.#caller.names.call(request, async (qualified) => {
+      await this.#services.steps.wake(qualified, this.#caller);
+      return create(WakeTaskResponseSchema);
+    });
+  }
+
   /** @throws HubError `permission` unless the caller could read the events of a new task with this requester. */
   requireOutputAccess(mailbox: string, requester: string): void {
     const { names } = this.#caller;
@@ -260,7 +288,7 @@ export class Client {
     );
   }
 
-  /** Answers the question of a suspended task. Authorized like {@link cancelTask}. */
+  /** Answers the question of a task, or sends it an input with a name. Authorized like {@link cancelTask}. */
   sendInput(request: pb.SendInputRequest): Promise<pb.SendInputResponse> {
     return this.#caller.names.call(request, (qualified) =>
       promised<pb.SendInputResponse>((done) =>
@@ -342,6 +370,7 @@ export interface ClientServices {
   readonly subscriptions: Subscriptions;
   readonly lookup: TaskLookup;
   readonly events: TaskEvents;
+  readonly steps: TaskSteps;
   readonly history: TaskHistory;
   readonly trees: TaskTrees;
   readonly taskTokens: TaskTokens;

@@ -57,6 +57,8 @@ import { TaskFinder } from './tasks/finder.ts';
 import { Inputs } from './tasks/inputs.ts';
 import { RecordReader } from './tasks/records.ts';
 import { RejectionCheck } from './tasks/rejection-check.ts';
+import { Reservations } from './tasks/reservations.ts';
+import { Waker } from './tasks/wake.ts';
 import { ChildCreator } from './trees/child-creator.ts';
 import { LedgerReader } from './trees/ledger-reader.ts';
 import { TreeUpdates } from './trees/tree-updates.ts';
@@ -154,10 +156,12 @@ export class Broker {
   readonly capacity: CapacityTracker;
   readonly history: History;
   readonly streamLimits: StreamLimits;
-  /** These five reach the tasks of all brokers. */
+  /** These reach the tasks of all brokers. */
   readonly finder: TaskFinder;
   readonly events: EventReader;
   readonly inputs: Inputs;
+  readonly waker: Waker;
+  readonly reservations: Reservations;
   readonly records: RecordReader;
   readonly trees: LedgerReader;
   /** Returns the throttles and pauses that are in force. */
@@ -350,6 +354,8 @@ export class Broker {
     this.records = new RecordReader(this.router, this, history);
     this.events = new EventReader(this.router, this, history, this.records);
     this.inputs = new Inputs(this.router, this, this.records, random);
+    this.waker = new Waker(this.router, this);
+    this.reservations = new Reservations(this.router);
     this.childCreator = new ChildCreator(this.router, this);
     this.treeUpdates = new TreeUpdates(this.router, this);
     this.trees = new LedgerReader(this.router, this, this.records);

@@ -115,7 +115,7 @@ export class Metrics {
   readonly sessionEvents = counters(['opened', 'resumed', 'lost', 'expired', 'closed']);
   readonly stalls = new Counter();
   /** Stored events of tasks, by kind. */
-  readonly streamEvents = counters(['output', 'attempt', 'question', 'input']);
+  readonly streamEvents = counters(['output', 'attempt', 'question', 'input', 'step', 'wait']);
   readonly streamBytes = new Counter();
   /** Task records that were passed to the history: `stored`, `failed`. */
   readonly historyRecords = counters(['stored', 'failed']);

@@ -6,3 +6,6 @@ export const FEATURE_LEVEL = 4;
  * earlier sub-tasks of a replayed root. That release skips both, so their records have version 3.
  */
 export const RETURN_LEVEL = 4;
+
+/** The feature level of steps, waits, named inputs and the questions of descendants. Release 0.2.0 can't read them. */
+export const JOURNAL_LEVEL = 4;

@@ -105,6 +105,7 @@ export class Session implements LocalSession, ClientFrameVisitor {
   readonly namespaceQuota: NamespaceQuota;
   incarnation = 0;
   readsPayloadRefs = false;
+  readsJournals = false;
   private readonly options: SessionOptions;
   private readonly broker: Broker;
   private readonly sender: FrameSender;
@@ -227,6 +228,7 @@ export class Session implements LocalSession, ClientFrameVisitor {
     this.frameReceived(options.clock.now());
     this.incarnation = hello.incarnation;
     this.readsPayloadRefs = hello.readsPayloadRefs;
+    this.readsJournals = hello.readsJournals;
     broker.sessions.connect(this);
     broker.relay.reconnected(this);
     sender.send({

@@ -14,6 +14,7 @@ import { create, toBinary } from '@bufbuild/protobuf';
 import { SettlementSchema } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import { STREAMS_VERSION } from '../../wire/records/entry.ts';
 import { featureRefusal } from '../../broker/feature-gate.ts';
+import { MAX_SCHEMA_BYTES } from '../../wire/native/streams/step-events.ts';
 import type { PayloadRef } from '../../wire/gen/agenthub/v1/task_pb.ts';
 
 /**
@@ -155,7 +156,7 @@ export class SessionSettlements {
     const { scan } = SessionSettlements;
     const { broker, leases, session, taskBytes } = this.options;
     const owner = leases.unmaskInPlace(bytes, scan.leaseStart, scan.leaseEnd);
-    const suspensionBytes = scan.suspension ? 2 * broker.streamLimits.chunkBytes : 0;
+    const suspensionBytes = scan.suspension ? 2 * broker.streamLimits.chunkBytes + MAX_SCHEMA_BYTES : 0;
     if (
       outputBytes(scan) > taskBytes ||
       end - start > Math.max(taskBytes, suspensionBytes) + MAX_OVERHEAD_BYTES

@@ -6,6 +6,7 @@ import type { LocalSession } from '../../broker/sessions/registry.ts';
 import type { Clock } from '../../std/clock.ts';
 import type { HubError } from '../../std/errors.ts';
 import { limitReached, toHubError } from '../../std/errors.ts';
+import { JOURNAL_LEVEL } from '../../wire/feature-level.ts';
 import type { Ranges } from '../../wire/native/frames/client-frame.ts';
 import { WriteScan } from '../../wire/native/frames/write-scan.ts';
 import { STREAMS_VERSION } from '../../wire/records/entry.ts';
@@ -41,6 +42,7 @@ export function processWrites(context: WriteContext, bytes: Uint8Array, writes: 
       if (end - start > streamBytes + MAX_OVERHEAD_BYTES)
         throw limitReached('limits.streamBytes', `the write has more than ${streamBytes} bytes`);
       scan.read(bytes, start, end);
+      if (scan.needsJournal) requireFeature(broker.cluster.level, JOURNAL_LEVEL);
       const owner = leases.unmaskInPlace(bytes, scan.leaseStart, scan.leaseEnd);
       const { shard } = leases.lease;
       const done = (error: HubError | undefined): void => (error ? ack.refuse(index, error) : ack.done(1));

@@ -16,6 +16,7 @@ import type { NamespaceMapper } from '../../wire/native/namespace-mapper.ts';
 import { readTaskRecord } from '../../wire/native/streams/task-record.ts';
 import type { Clock } from '../../std/clock.ts';
 import { mayReadOutput, refuseOutput } from './output-access.ts';
+import { requireListAccess } from './task-access.ts';
 
 /** How often an open reader's credentials and permissions are checked again, in milliseconds. */
 const REAUTHORIZE_MS = 1000;
@@ -29,6 +30,8 @@ export interface ReadOptions {
   readonly progress?: boolean;
   /** Skips the first page if it would be empty, for a caller that knows the task already. */
   readonly waitsAtFirst?: boolean;
+  /** Keeps the results of steps, which takes the permission to read the task's payload. Only without a signal. */
+  readonly results?: boolean;
 }
 
 /** Streams the events of tasks to callers who may read them. */
@@ -56,7 +59,7 @@ export class TaskEvents {
     request: ReadEventsRequest,
     caller: Caller,
     signal: AbortSignal | undefined,
-    { progress = false, waitsAtFirst = false }: ReadOptions = {},
+    { progress = false, waitsAtFirst = false, results = false }: ReadOptions = {},
   ): AsyncGenerator<EventPage> {
     const { broker, clock } = this;
     const { names } = caller;
@@ -74,8 +77,10 @@ export class TaskEvents {
         const wait = signal !== undefined && (waitsAtFirst || checked !== undefined);
         let read = await new Promise<EventsRead | undefined>((resolve, reject) => {
           wake = () => resolve(undefined);
-          broker.events.read({ mailbox, id: taskId }, { after, progressAtMs, wait }, (error, result) =>
-            error ? reject(error) : resolve(result),
+          broker.events.read(
+            { mailbox, id: taskId },
+            { after, progressAtMs, wait, withResults: results },
+            (error, result) => (error ? reject(error) : resolve(result)),
           );
         });
         if (isAborted(signal)) return;
@@ -86,6 +91,7 @@ export class TaskEvents {
         const requester = read.requester ?? checked?.requester;
         if (!checked || checked.requester !== requester || clock.elapsed() - checked.at >= REAUTHORIZE_MS) {
           authorize(caller, mailbox, requester, clock.now());
+          if (results && requester !== undefined) requireListAccess(caller, { mailbox, requester });
           checked = { requester, at: clock.elapsed() };
         }
         const report = progressAtMs === undefined ? undefined : page.progress;
@@ -125,7 +131,7 @@ export class TaskEvents {
   ): Promise<EventsRead | undefined> {
     const summary = await this.broker.history.index?.get(mailbox, id).catch(() => undefined);
     const record = summary && readTaskRecord(toBinary(TaskRecordSchema, summary));
-    return record && record.finishedAt > sinceMs ? readRecord(record, after) : undefined;
+    return record && record.finishedAt > sinceMs ? readRecord(record, { after }) : undefined;
   }
 }
 

@@ -20,6 +20,7 @@ import type {
 import { GetTaskRequestSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { CancelCall } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import { CancelOutcome } from '../../wire/gen/agenthub/v1/session_pb.ts';
+import { QuestionSchema } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import { mayReadOutput } from './output-access.ts';
 import { isRequestedBy, mayChangeTask } from './task-access.ts';
 
@@ -162,7 +163,11 @@ export function redact(view: TaskView, permissions: Permissions): TaskView {
   if (!permissions.limited) return view;
   if (!permissions.may({ verb: 'admin', resource: 'listAgents' })) view.sessionId = '';
   if (mayReadOutput(permissions, view.mailbox, view.requester)) return view;
-  delete view.question?.content;
+  view.question &&= create(QuestionSchema, {
+    atMs: view.question.atMs,
+    timeoutAtMs: view.question.timeoutAtMs,
+  });
+  view.subtaskQuestions = [];
   view.progress &&= { ...view.progress, message: '', payload: new Uint8Array(0), contentType: '' };
   return view;
 }

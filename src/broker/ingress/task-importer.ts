@@ -12,6 +12,7 @@ import {
   WEBHOOKS_NAMESPACE,
 } from '../../core/namespace.ts';
 import type { ShardMap } from '../../core/placement/shard-map.ts';
+import { EventKind } from '../../core/shard/event-kinds.ts';
 import type { DeadLetterInfo, DeadLetterReason } from '../../core/shard/state.ts';
 import { DEAD_LETTER_REASONS } from '../../core/shard/state.ts';
 import { Flag, Kind } from '../../core/shard/task-table.ts';
@@ -178,8 +179,8 @@ function extensionsOf({ extensions: bytes, deadReason }: ImportedTask): Uint8Arr
     const { events, state, isSuspended, ledger, failures, offloaded } = decodeExtensions(bytes);
     if (offloaded) throw new RangeError('they refer to the storage of another cluster');
     // A task with a ledger or with the flags of a serial key may have no events.
-    const last = events?.length ? checkEvents(events) : undefined;
-    if (isSuspended && (last !== 'question' || deadReason !== ''))
+    const last = events?.length ? checkEvents(events).lastKind : undefined;
+    if (isSuspended && (last !== EventKind.question || deadReason !== ''))
       throw new RangeError('the task has no open question');
     if (state) checkContent(state, 0, state.length, 'state', Infinity);
     if (ledger) new TreeLedger().apply(decodeLedger(ledger));

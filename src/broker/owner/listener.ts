@@ -8,6 +8,7 @@ import type { LogGroup } from './log/log-group.ts';
 import type { StateListener } from './log/state-machine.ts';
 import { PendingTransition } from './log/uncommitted.ts';
 import type { QueueGroup } from './queues/queue-group.ts';
+import { timeoutOf } from './streams/open-wait.ts';
 import type { StreamGroup } from './streams/stream-group.ts';
 import { addresseeOf, fieldsOf } from './tasks/task-fields.ts';
 import type { TaskGroup } from './tasks/task-group.ts';
@@ -221,7 +222,7 @@ export class TaskListener implements StateListener {
     const { state, now } = this;
     const { tasks } = state;
     const { ready, subscriptions, leaseTable } = this.queues;
-    const { transitions, broadcasts, schedules } = this.tasks;
+    const { transitions, broadcasts, schedules, waits } = this.tasks;
     if (leaseTable.isHeld(slot)) {
       leaseTable.abort(slot, 'the task ran longer than its max_run_ms');
       transitions.retry(slot, 'it ran longer than its max_run_ms', 0, now);
@@ -230,6 +231,7 @@ export class TaskListener implements StateListener {
     else if (tasks.kind[slot] === Kind.schedule) schedules.due(slot, now);
     else if (isOverdue(state, slot, now))
       transitions.overdue(slot, subscriptions.hasWorkers(tasks.mailbox[slot]!), now);
+    else if (timeoutOf(state, slot) <= now) waits.timeOut(slot, now);
     else if (tasks.state[slot] === State.queued && !ready.has(slot)) this.makeReady(slot);
   }
 }

@@ -116,6 +116,7 @@ export class RemoteGateway implements GatewayVisitor {
       const types = new Set(attachment.types);
       const taskIds = new Set(attachment.taskIds);
       if (listener) remote.readsPayloadRefs = attachment.readsPayloadRefs === true;
+      else remote.readsJournals = attachment.readsJournals === true;
       const spec = { sink: remote, number, agent, listener, window, maxWindow, attachedAt, types, taskIds };
       const binding = createBinding(mailbox, shard, spec);
       remote.bindings.set(number, binding);

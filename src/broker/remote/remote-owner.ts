@@ -69,7 +69,18 @@ export class RemoteOwner implements OwnerVisitor, Settler {
     const types = [...spec.types];
     const taskIds = [...spec.taskIds];
     const readsPayloadRefs = listener && relayed.session.readsPayloadRefs === true;
-    const settings = { agent, listener, readsPayloadRefs, window, maxWindow, attachedAt, types, taskIds };
+    const readsJournals = relayed.session.readsJournals === true;
+    const settings = {
+      agent,
+      listener,
+      readsPayloadRefs,
+      readsJournals,
+      window,
+      maxWindow,
+      attachedAt,
+      types,
+      taskIds,
+    };
     this.introduce(relayed);
     relayed.boundShards.add(shard);
     this.ops.attach(relayed.ref, { number, mailbox, shard, ...settings });

@@ -19,6 +19,8 @@ import { addresseeOf, fieldsOf } from '../owner/tasks/task-fields.ts';
 import type { RpcMethod } from '../rpc/method.ts';
 import type { Router } from '../rpc/router.ts';
 import type { ProgressFanout } from '../sessions/progress.ts';
+import type { LeaseCall, LeaseClaim } from './lease-rpc.ts';
+import { LeaseRpc } from './lease-rpc.ts';
 import type { RecordReader } from './records.ts';
 import { loadPendingRecord } from './records.ts';
 import { loadResult } from './task-content.ts';
@@ -47,6 +49,8 @@ export interface Cursor {
   readonly progressAtMs?: number | undefined;
   /** Whether the owner waits a few seconds for an event, instead of responding with an empty page. */
   readonly wait: boolean;
+  /** Whether steps keep their results. Not possible with `wait`. */
+  readonly withResults?: boolean;
 }
 
 /** An unfinished task, with the mailbox that its publisher has named. */
@@ -66,6 +70,7 @@ export class EventReader {
   private readonly progress: ProgressFanout;
   private readonly clock: Clock;
   private readonly rpc: TaskRpc<Cursor, EventsRead>;
+  private readonly heldRpc: LeaseRpc<Cursor, EventsRead>;
   /** The readers that wait for the same page share one call. */
   private readonly waiting = new ChurnMap<string, Done<EventsRead | undefined>[]>();
 
@@ -80,6 +85,16 @@ export class EventReader {
     this.history = history;
     this.records = records;
     this.rpc = new TaskRpc(router, broker, READ_EVENTS, (call, done) => this.readLocally(call, done));
+    this.heldRpc = new LeaseRpc(router, { ...READ_EVENTS, name: 'ReadHeldJournal' }, readHeldLocally);
+  }
+
+  /** Reads the page that follows the event `after`, with results, for the worker that holds the task. */
+  readHeld(claim: LeaseClaim, after: number, done: Done<EventPage>): void {
+    this.heldRpc.call(
+      claim,
+      { after, wait: false },
+      onValue(done, ({ page }) => done(undefined, page)),
+    );
   }
 
   /** Reads the page that follows the cursor. The result is `undefined` if no such events are stored. */
@@ -107,8 +122,7 @@ export class EventReader {
       if (response.presence === Presence.here) return done(undefined, response.value);
       this.records.getStored(task, (storeError, record) => {
         if (storeError) return done(storeError, undefined);
-        if (record)
-          return done(undefined, { ...readRecord(record, cursor.after), storedEndMs: record.finishedAt });
+        if (record) return done(undefined, { ...readRecord(record, cursor), storedEndMs: record.finishedAt });
         // Both brokers may lack the first placement rules, under which another broker has accepted the task.
         const mayBeMissed = response.presence === Presence.unknown && !response.hasRules && !isExpected;
         if (mayBeMissed) this.fetch(task, cursor, done, true);
@@ -119,7 +133,7 @@ export class EventReader {
   }
 
   private readLocally(call: TaskCall<Cursor>, done: Done<TaskResponse<EventsRead>>): void {
-    const { after, wait, progressAtMs } = call.argument;
+    const { after, wait, progressAtMs, withResults } = call.argument;
     const found = call.find();
     if (!found || !('slot' in found) || found.owner.state.tasks.state[found.slot] === State.dead)
       return this.readEnded(call, found, done);
@@ -129,7 +143,7 @@ export class EventReader {
     const respond = (page: EventPage): void =>
       done(undefined, { presence: Presence.here, value: { page, requester } });
     const respondLive = (stream?: TaskStream): void => {
-      const page = livePage(stream, after);
+      const page = livePage(stream, after, withResults);
       respond(progressAtMs === undefined ? page : page.withProgress(this.newProgress(task, progressAtMs)));
     };
     if (!wait || after < (owner.state.streams.get(slot)?.count ?? 0))
@@ -183,7 +197,7 @@ export class EventReader {
     done: Done<TaskResponse<EventsRead>>,
   ): void {
     const onRecord = (record: Uint8Array | undefined): void => {
-      const read = record && readRecord(readTaskRecord(record), call.argument.after);
+      const read = record && readRecord(readTaskRecord(record), call.argument);
       if (read) done(undefined, { presence: Presence.here, value: read });
       else if (!found) done(undefined, { presence: Presence.unknown });
       else
@@ -198,11 +212,12 @@ export class EventReader {
 
   /** Reads what a shard still has of an ended task: a dead letter with its events, a kept result, or the outcome. */
   private readRemains(
-    { mailbox, id, argument: { after } }: TaskCall<Cursor>,
+    { mailbox, id, argument }: TaskCall<Cursor>,
     found: Found,
     done: Done<EventsRead | undefined>,
   ): void {
-    if ('slot' in found) return readDeadLetter(found, after, done);
+    const { after } = argument;
+    if ('slot' in found) return readDeadLetter(found, argument, done);
     if (after > 0) return done(undefined, undefined);
     loadResult(found, (error, kept) => {
       if (error) return done(error, undefined);
@@ -219,10 +234,19 @@ export class EventReader {
   }
 }
 
+function readHeldLocally(
+  { owner, slot, argument: { after } }: LeaseCall<Cursor>,
+  done: Done<EventsRead>,
+): void {
+  const respond = (stream: TaskStream | undefined): void =>
+    done(undefined, { page: livePage(stream, after, true), requester: undefined });
+  owner.offload.contents.loadEvents(slot, after, onValue(done, respond));
+}
+
 /** Reads a page of a dead letter. If its events are damaged, the page has only an incomplete end. */
 function readDeadLetter(
   found: Extract<Found, { slot: number }>,
-  after: number,
+  { after, withResults }: Cursor,
   done: Done<EventsRead>,
 ): void {
   const { owner, slot } = found;
@@ -231,24 +255,24 @@ function readDeadLetter(
   owner.offload.contents.loadEvents(slot, after, (error, stream) => {
     if (error && error.code !== 'corrupt') return done(error, undefined);
     const end = { eventCount, result: toBinary(ResultSchema, failure), isResultComplete: true };
-    done(undefined, { page: endedPage(stream, end, after), requester: failure.requester });
+    done(undefined, { page: endedPage(stream, end, after, withResults), requester: failure.requester });
   });
 }
 
 /** Reads a page of a task record. */
-export function readRecord(record: RecordParts, after: number): EventsRead {
-  return { page: recordPage(record, after), requester: record.requester };
+export function readRecord(record: RecordParts, { after, withResults }: Omit<Cursor, 'wait'>): EventsRead {
+  return { page: recordPage(record, after, withResults), requester: record.requester };
 }
 
 /**
- * Request: `u32 after | u8 wait`, and `f64 progressAtMs` if the reader asks for progress; release 0.2.0 ignores that part.
+ * Request: `u32 after | u8 mode` (1: wait, 2: with results), and `f64 progressAtMs` if the reader asks for progress; release 0.2.0 ignores that part.
  * Response: `u32 first | u32 count | u8 last | u8 known | requester | page`.
  */
 const READ_EVENTS: RpcMethod<Cursor, EventsRead> = {
   name: 'ReadEvents',
   request: {
-    write({ after, wait, progressAtMs }) {
-      const bytes = Buffer.alloc(progressAtMs === undefined ? 5 : 13, wait ? 1 : 0);
+    write({ after, wait, progressAtMs, withResults }) {
+      const bytes = Buffer.alloc(progressAtMs === undefined ? 5 : 13, wait ? 1 : withResults ? 2 : 0);
       bytes.writeUInt32LE(after);
       if (progressAtMs !== undefined) bytes.writeDoubleLE(progressAtMs, 5);
       return bytes;
@@ -256,6 +280,7 @@ const READ_EVENTS: RpcMethod<Cursor, EventsRead> = {
     read: (bytes) => ({
       after: bytes.readUInt32LE(),
       wait: bytes[4] === 1,
+      withResults: bytes[4] === 2,
       progressAtMs: bytes.length < 13 ? undefined : bytes.readDoubleLE(5),
     }),
   },

@@ -1,14 +1,17 @@
 import { create } from '@bufbuild/protobuf';
 import { TaskStream } from '../../core/shard/task-streams.ts';
-import { State } from '../../core/shard/task-table.ts';
 import type { Clock, Random } from '../../std/clock.ts';
 import type { Done } from '../../std/done.ts';
-import { HubError, invalid, toHubError } from '../../std/errors.ts';
+import type { HubError } from '../../std/errors.ts';
+import { invalid, toHubError } from '../../std/errors.ts';
+import { JOURNAL_LEVEL } from '../../wire/feature-level.ts';
 import type { SendInputRequest, SendInputResponse } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { Broker as BrokerDescriptor, SendInputResponseSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import { MAX_NAME_BYTES } from '../../wire/native/streams/step-events.ts';
 import { appendEvents, findInput } from '../../wire/native/streams/stream-events.ts';
 import { MAX_ID_BYTES } from '../../wire/native/tasks/task-scan.ts';
-import type { Owner } from '../owner/owner.ts';
+import { featureRefusal } from '../feature-gate.ts';
+import { notWaiting } from '../owner/tasks/waits.ts';
 import { PendingTransition } from '../owner/log/uncommitted.ts';
 import { rpcMethodOf } from '../rpc/method.ts';
 import type { Router } from '../rpc/router.ts';
@@ -20,12 +23,14 @@ import { waitForAllEnds } from '../owner/log/read-barrier.ts';
 
 /** Gives suspended tasks their input, whichever broker owns their mailbox. */
 export class Inputs {
+  private readonly router: Router;
   private readonly records: RecordReader;
   private readonly clock: Clock;
   private readonly random: Random;
   private readonly rpc: TaskRpc<SendInputRequest, SendInputResponse>;
 
   constructor(router: Router, broker: MailboxLocator, records: RecordReader, random: Random) {
+    this.router = router;
     this.records = records;
     this.clock = router.options.clock;
     this.random = random;
@@ -36,8 +41,8 @@ export class Inputs {
   /** Calls `done` when the input is committed. The error is `precondition` if the task does not wait for the input. */
   send(request: SendInputRequest, done: Done<SendInputResponse>): void {
     const task = { mailbox: request.mailbox, id: request.taskId };
-    if (Buffer.byteLength(request.inputId) > MAX_ID_BYTES)
-      return done(invalid('input_id', `must have at most ${MAX_ID_BYTES} bytes`), undefined);
+    const refusal = inputRefusal(request, this.router.options.cluster.level);
+    if (refusal) return done(refusal, undefined);
     // The router may repeat the call, so every input needs an id.
     const inputId = request.inputId || this.random.token(12);
     const onResponse: Done<TaskResponse<SendInputResponse>> = (error, response) => {
@@ -92,8 +97,16 @@ export class Inputs {
       });
     const duplicate = duplicateIn(stream, call.argument.inputId);
     if (duplicate) return respond(duplicate);
+    // No pending transition shows that an early input is still being written.
+    const early = owner.streams.events
+      .journalOf(slot)
+      .earlyInputs.find(({ id }) => id === call.argument.inputId);
+    if (early)
+      return owner.settled(() =>
+        respond(create(SendInputResponseSchema, { number: early.number, duplicate: true })),
+      );
     try {
-      const number = this.resume(owner, slot, call.argument);
+      const number = owner.tasks.waits.answer(slot, call.argument, this.clock.now());
       owner.settled(() => respond(create(SendInputResponseSchema, { number })));
     } catch (error) {
       if (isCurrent) return done(toHubError(error), undefined);
@@ -103,33 +116,22 @@ export class Inputs {
       );
     }
   }
+}
 
-  /** Writes the input, and returns its event number. */
-  private resume(owner: Owner, slot: number, { inputId, content, questionNumber }: SendInputRequest): number {
-    const { state } = owner;
-    const { leaseTable } = owner.queues;
-    const { events } = owner.streams;
-    const { transitions } = owner.tasks;
-    const now = this.clock.now();
-    if (leaseTable.hasEnded(slot)) throw notWaiting('has ended');
-    if (state.tasks.state[slot] !== State.suspended)
-      throw notWaiting(leaseTable.isHeld(slot) ? 'is running' : 'is queued');
-    const question = events.count(slot);
-    if (questionNumber !== 0 && questionNumber !== question) {
-      const message = `the task waits for the answer to question ${question}, not ${questionNumber}`;
-      throw new HubError('precondition', message, { field: 'question_number' });
-    }
-    events.input(slot, inputId, content, now);
-    transitions.resume(slot, now);
-    return question + 1;
-  }
+function inputRefusal(
+  { inputId, name, questionNumber }: SendInputRequest,
+  level: number,
+): HubError | undefined {
+  if (Buffer.byteLength(inputId) > MAX_ID_BYTES)
+    return invalid('input_id', `must have at most ${MAX_ID_BYTES} bytes`);
+  if (name === '') return undefined;
+  if (Buffer.byteLength(name) > MAX_NAME_BYTES)
+    return invalid('name', `must have at most ${MAX_NAME_BYTES} bytes`);
+  if (questionNumber !== 0) return invalid('name', 'is not possible with question_number');
+  return featureRefusal(level, JOURNAL_LEVEL, 'name');
 }
 
 function duplicateIn(stream: TaskStream | undefined, inputId: string): SendInputResponse | undefined {
   const number = stream ? findInput(stream, inputId) : 0;
   return number === 0 ? undefined : create(SendInputResponseSchema, { number, duplicate: true });
-}
-
-function notWaiting(state: string): HubError {
-  return new HubError('precondition', `the task does not wait for input: it ${state}`);
 }

@@ -15,12 +15,12 @@ import type { TaskView as ViewMessage, TaskViewSchema } from '../../wire/gen/age
 import { TaskState } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Result } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { ResultSchema, TaskSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
-import { decodeEvents } from '../../wire/native/streams/stream-events.ts';
 import { MAX_ID_BYTES, priorityOf, taskHash } from '../../wire/native/tasks/task-scan.ts';
 import { endedState } from '../../wire/native/tasks/task-state.ts';
 import { entryBody, entryHash, entryMaxAttempts } from '../../wire/records/entry.ts';
 import { readFailure } from '../../wire/records/failure-text.ts';
 import type { Owner } from '../owner/owner.ts';
+import { openQuestion } from '../owner/streams/open-wait.ts';
 import { addresseeOf, deadLetterOutcome, fieldsOf, keysOf } from '../owner/tasks/task-fields.ts';
 import type { OwnerView } from '../owner/view.ts';
 import { scanTasks } from '../queries/scan.ts';
@@ -198,14 +198,15 @@ export function viewSlot(
   const progress = broker.progress.of(addresseeOf(owner.state, slot), fields.id);
   const taskState = stateOf(owner, slot, now);
   const waits = taskState === TaskState.QUEUED || taskState === TaskState.DELAYED;
-  const isSuspended = taskState === TaskState.SUSPENDED;
+  const open = openQuestion(state, slot);
   const { serialKey, fairnessKey } = keysOf(state, slot);
   return {
     id: fields.id,
     mailbox: isKept ? sourceMailbox(name) : name,
     state: taskState,
-    ...(waits || isSuspended ? { waitsFor: causeOf(owner, slot, now) } : {}),
-    ...(isSuspended ? viewQuestion(state, slot) : {}),
+    ...(waits || open ? { waitsFor: causeOf(owner, slot, now) } : {}),
+    ...(open ? { question: open.question, questionNumber: open.number } : {}),
+    hasSteps: state.hasSteps(slot),
     ...(isKept ? {} : { serialKey, fairnessKey }),
     type: fields.type,
     requester: fields.requester,
@@ -225,16 +226,6 @@ export function viewSlot(
     ...(tasks.kind[slot] === Kind.schedule ? { repeat: fields.repeat } : {}),
     ...(withContent && tasks.kind[slot] !== Kind.result ? { task: fromBinary(TaskSchema, body) } : {}),
   };
-}
-
-/** The question of a suspended task, which is its last event. */
-function viewQuestion(
-  { streams }: StateView,
-  slot: number,
-): Pick<ViewMessage, 'question' | 'questionNumber'> {
-  const stream = streams.get(slot)!;
-  const { event } = decodeEvents(stream.slice(stream.count - 1))[0]!;
-  return { ...(event.case === 'question' ? { question: event.value } : {}), questionNumber: stream.count };
 }
 
 function viewDeadLetter({

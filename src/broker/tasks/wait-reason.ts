@@ -4,7 +4,9 @@ import { Flag, State } from '../../core/shard/task-table.ts';
 import { milliseconds } from '../../wire/codec/milliseconds.ts';
 import type { TaskWaitSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { WaitCause } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import type { Consumer } from '../owner/delivery/consumer.ts';
 import { PendingTransition } from '../owner/log/uncommitted.ts';
+import { openSleep, timeoutOf } from '../owner/streams/open-wait.ts';
 import { addresseeOf, fieldsOf } from '../owner/tasks/task-fields.ts';
 import type { OwnerView } from '../owner/view.ts';
 
@@ -24,7 +26,14 @@ export function waitOf(owner: OwnerView, slot: number, now: number): Wait | unde
   if (tasks.state[slot] === State.dead) return undefined;
   const mailbox = addresseeOf(owner.state, slot);
   if (uncommitted.transition[slot] === PendingTransition.ending) return { cause: WaitCause.ENDING, mailbox };
-  if (tasks.state[slot] === State.suspended) return { cause: WaitCause.INPUT, mailbox };
+  if (tasks.state[slot] === State.suspended) {
+    const timeoutAt = timeoutOf(state, slot);
+    return {
+      cause: WaitCause.INPUT,
+      mailbox,
+      ...(timeoutAt < Infinity && { untilMs: milliseconds(timeoutAt) }),
+    };
+  }
   const error = transitions.failureOf(slot);
   if (leaseTable.isHeld(slot)) {
     return {
@@ -40,7 +49,7 @@ export function waitOf(owner: OwnerView, slot: number, now: number): Wait | unde
   const untilMs = dueAt > now || throttledMs === Infinity ? dueAt : now + throttledMs;
   const workers = subscriptions.workers(tasks.mailbox[slot]!);
   const type = types.text(tasks.type[slot]!);
-  const accepting = workers.filter((worker) => acceptsType(worker, type));
+  const accepting = workers.filter((worker) => acceptsType(worker, type) && canContinue(owner, slot, worker));
   return {
     cause: causeOf(owner, slot, now),
     mailbox,
@@ -60,6 +69,7 @@ export function causeOf(owner: OwnerView, slot: number, now: number): WaitCause 
   const { ready, subscriptions } = owner.queues;
   const { tasks, types } = state;
   if (tasks.state[slot] === State.suspended) return WaitCause.INPUT;
+  if (!ready.has(slot) && openSleep(state, slot, now)) return WaitCause.SLEEP;
   if (tasks.notBefore[slot]! > now && !ready.has(slot))
     // An imported task has attempts, but no deliveries in this cluster.
     return tasks.deliveries[slot]! + tasks.attempts[slot]! > 0 ? WaitCause.BACKOFF : WaitCause.DELAY;
@@ -68,16 +78,23 @@ export function causeOf(owner: OwnerView, slot: number, now: number): WaitCause 
   const workers = subscriptions.workers(tasks.mailbox[slot]!);
   if (workers.length === 0) return WaitCause.NO_WORKER;
   const type = types.text(tasks.type[slot]!);
-  if (!workers.some((worker) => acceptsType(worker, type))) return WaitCause.TYPE;
+  const isWilling = (worker: Consumer): boolean =>
+    acceptsType(worker, type) && canContinue(owner, slot, worker);
+  if (!workers.some(isWilling))
+    return workers.some((worker) => acceptsType(worker, type)) ? WaitCause.OLD_WORKERS : WaitCause.TYPE;
   if (ready.isBlocked(slot)) return WaitCause.SERIAL_KEY;
   if (!owner.delivery.dispatcher.canDeliver(now)) return WaitCause.OWNER;
   if (throttledFor(owner, slot, now) > 0) return WaitCause.THROTTLE;
-  const free = workers.filter((worker) => worker.free > 0 && acceptsType(worker, type));
+  const free = workers.filter((worker) => worker.free > 0 && isWilling(worker));
   if (free.length === 0) return WaitCause.CREDIT;
   const isSuspect = (tasks.flags[slot]! & Flag.suspect) !== 0;
   if (isSuspect && !free.some(({ session }) => owner.delivery.poisonDetector.accepts(session, now)))
     return WaitCause.SUSPECT;
   return owner.deliveryBlocked ? WaitCause.LOG : WaitCause.TURN;
+}
+
+function canContinue({ state }: OwnerView, slot: number, { sink }: Consumer): boolean {
+  return sink.readsJournals === true || !state.hasSteps(slot);
 }
 
 /** The id of the other task that has the serial key of a blocked task, or ''. */

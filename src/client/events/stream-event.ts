@@ -79,7 +79,7 @@ export function streamEventOf(
       const { result = create(ResultSchema), incomplete } = event.value;
       return { kind: 'end', number, result: new TaskResult(result, downloader), incomplete };
     }
-    case undefined:
+    default:
       return undefined;
   }
 }

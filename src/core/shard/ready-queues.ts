@@ -12,6 +12,9 @@ export const PRIORITY_LEVELS = 5;
 /** The structure that holds a queued task. A `fair` task is in `FairTurns` only, and a `blocked` one in `SerialKeys`. */
 const Location = { none: 0, list: 1, heap: 2, parked: 3, unwanted: 4, fair: 5, blocked: 6 } as const;
 
+/** Not every worker accepts suspects or tasks with steps, so each combination of the two is parked apart. */
+const GROUPS_PER_TYPE = 4;
+
 /** The parked tasks of a mailbox, in binary heaps. */
 interface ParkedTasks {
   /** By {@link ReadyQueues.groupOf}. */
@@ -135,7 +138,11 @@ export class ReadyQueues {
   /** Tasks of one group can go to the same workers: they have the same type, and all or none are suspects. */
   private groupOf(slot: number): number {
     const { type, flags } = this.state.tasks;
-    return flags[slot]! & Flag.suspect ? ~type[slot]! : type[slot]!;
+    return (
+      GROUPS_PER_TYPE * type[slot]! +
+      (flags[slot]! & Flag.suspect ? 1 : 0) +
+      (this.state.hasSteps(slot) ? 2 : 0)
+    );
   }
 
   /** Parks a task whose group no worker accepts at the moment, until {@link unpark}. */
@@ -160,7 +167,7 @@ export class ReadyQueues {
     const groups = this.parked.size === 0 ? undefined : this.parked.get(mailbox)?.groups;
     if (!groups) return;
     const ids = types && [...types].map((type) => this.state.types.find(type)).filter((id) => id >= 0);
-    for (const key of ids?.flatMap((id) => [id, ~id]) ?? groups.keys()) {
+    for (const key of ids?.flatMap(groupsOfType) ?? groups.keys()) {
       const group = groups.get(key);
       if (group?.isUnparked === false) this.unparkFirst(group, mailbox);
     }
@@ -379,4 +386,8 @@ export function isDue({ tasks }: ShardState, slot: number, now: number): boolean
 /** Whether the deadline of the task has passed, so that it must not be delivered any more. */
 export function isOverdue(state: ShardState, slot: number, now: number): boolean {
   return (state.tasks.flags[slot]! & Flag.deadline) !== 0 && state.tasks.deadline[slot]! <= now;
+}
+
+function groupsOfType(type: number): number[] {
+  return Array.from({ length: GROUPS_PER_TYPE }, (_, index) => GROUPS_PER_TYPE * type + index);
 }

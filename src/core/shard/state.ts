@@ -3,6 +3,7 @@ import { PendingReplies } from './pending-replies.ts';
 import { RetainedRecords } from './retained-records.ts';
 import { Dedup } from './dedup.ts';
 import { NumberMap } from '../../std/collections/number-map.ts';
+import { hasProgressed } from './journal-summary.ts';
 import { Mailboxes } from './mailboxes.ts';
 import { StringInterner } from '../../std/collections/string-interner.ts';
 import { OffloadedEntries } from './offloaded-entries.ts';
@@ -231,6 +232,11 @@ export class ShardState {
     return this.tasks.state[slot] === State.dead && this.tasks.kind[slot] === Kind.result;
   }
 
+  /** Whether the task has steps, so that only a worker that reads its journal may get it. */
+  hasSteps(slot: number): boolean {
+    return this.streams.get(slot)?.journal.hasSteps === true;
+  }
+
   /** Adds a task. If its id is already known, and was not rejected, changes nothing and returns `NONE`. */
   enqueue(incoming: IncomingTask): number {
     if (!this.dedupRestored) return this.insert(incoming);
@@ -339,11 +345,13 @@ export class ShardState {
   /**
    * Requeues the task, to be delivered no earlier than `notBefore`. `deliveries` is its number of deliveries so far,
    * and `counts` says whether the last one counts as an attempt. `addFlags` are added to its flags; `Flag.lost` is
-   * cleared first, because it describes only the last worker.
+   * cleared first, because it describes only the last worker. So is `Flag.suspect`, if the task has finished a step.
    */
   release(slot: number, deliveries: number, notBefore: number, counts: boolean, addFlags = 0): void {
     this.makeQueued(slot);
-    this.tasks.flags[slot] = (this.tasks.flags[slot]! & ~(Flag.lost | Flag.replayed)) | addFlags;
+    const journal = this.streams.get(slot)?.journal;
+    const suspect = journal && hasProgressed(this.tasks.attempts[slot]!, journal) ? Flag.suspect : 0;
+    this.tasks.flags[slot] = (this.tasks.flags[slot]! & ~(Flag.lost | Flag.replayed | suspect)) | addFlags;
     this.tasks.deliveries[slot] = deliveries;
     this.tasks.notBefore[slot] = notBefore;
     if (counts && this.tasks.attempts[slot]! < 255) this.tasks.attempts[slot]!++;
@@ -412,18 +420,23 @@ export class ShardState {
     if (tasks.kind[slot] === Kind.result) this.resultBytes -= tasks.length[slot]!;
   }
 
-  /** Returns a dead letter to its original mailbox, as if it had been accepted at `now`, with no attempts and no tree. */
+  /**
+   * Returns a dead letter to its original mailbox, with no attempts. A task with steps continues: it keeps its tree, its
+   * time of acceptance, from which its sub-tasks' ids derive, and the rest of a sleep. Any other task starts at `now`.
+   */
   redrive(slot: number, now: number): void {
     const { tasks } = this;
     this.moveToMailbox(slot, sourceMailbox(this.mailboxes.name(tasks.mailbox[slot]!)));
     tasks.state[slot] = State.queued;
     tasks.attempts[slot] = 0;
-    tasks.accepted[slot] = now;
-    tasks.notBefore[slot] = 0;
+    const hasSteps = this.hasSteps(slot);
+    if (!hasSteps) tasks.accepted[slot] = now;
+    tasks.notBefore[slot] = hasSteps ? Math.max(now, tasks.notBefore[slot]!) : 0;
     tasks.deadline[slot] = 0;
     tasks.flags[slot] = tasks.flags[slot]! & ~(Flag.deadline | Flag.lost | Flag.suspect | Flag.busyPolicy);
     if (tasks.flags[slot] & Flag.serial) tasks.flags[slot] |= Flag.replayed;
-    if (this.streams.get(slot)) this.streams.update(slot, (stream) => (stream.ledger = undefined));
+    if (!hasSteps && this.streams.get(slot))
+      this.streams.update(slot, (stream) => (stream.ledger = undefined));
     this.deleteDeadLetter(slot);
   }
 

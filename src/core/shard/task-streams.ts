@@ -1,10 +1,11 @@
 import { grown } from '../../std/collections/typed-array.ts';
+import type { StreamPosition } from './event-kinds.ts';
+import { advance, EventKind } from './event-kinds.ts';
+import type { JournalSummary } from './journal-summary.ts';
+import { NO_JOURNAL } from './journal-summary.ts';
 import type { Offloaded, PackUsage } from './packs.ts';
 import { lengthOf, MIN_OFFLOAD_BYTES, rangesOf } from './packs.ts';
 import type { TreeLedger } from './tree-ledger.ts';
-
-/** The kinds of events, with the field numbers of `agenthub.v1.StreamEvent`. */
-export const EventKind = { output: 1, attempt: 2, question: 3, input: 4, end: 5 } as const;
 
 /** The lease that wrote the latest events of a task. */
 export interface StreamWriter {
@@ -85,11 +86,14 @@ export class TaskStreams {
  * The events, the saved state and the ledger of one task. The events are copied into one buffer, so that they keep no log record in
  * memory. They are numbered from 1. The first events and the saved state may be offloaded.
  */
-export class TaskStream {
+export class TaskStream implements StreamPosition {
   count = 0;
-  /** The kind of the last event. */
   lastKind = 0;
-  /** The numbers of the input events in memory. */
+  waitNumber = 0;
+  journal: JournalSummary = NO_JOURNAL;
+  /** Whether events in memory may have the results of steps. */
+  hasResults = false;
+  /** The numbers of the inputs in memory, including early ones. */
   inputs: number[] = [];
   /** A serialized `agenthub.v1.Content`, unless it is offloaded. */
   state: Uint8Array | undefined;
@@ -121,9 +125,14 @@ export class TaskStream {
     return this.endOf(this.count) + (this.state?.length ?? 0) + (this.ledger?.bytes ?? 0);
   }
 
-  /** The number of the last event that may be offloaded. An open question stays, because task lists show it. */
+  /** Whether the first event is in memory. */
+  get hasAllEvents(): boolean {
+    return this.base === 0;
+  }
+
+  /** The number of the last event that may be offloaded. An open question or a sleep stays, because task lists show it. */
   get offloadableCount(): number {
-    return this.lastKind === EventKind.question ? this.count - 1 : this.count;
+    return this.waitNumber > 0 ? this.waitNumber - 1 : this.count;
   }
 
   /** The size of the events that are worth offloading. The threshold grows, so that a stream has few ranges. */
@@ -144,6 +153,7 @@ export class TaskStream {
     this.count = this.base = events?.count ?? 0;
     this.baseBytes = lengthOf(events?.ranges ?? []);
     this.lastKind = events?.lastKind ?? 0;
+    this.waitNumber = 0;
     this.inputs = [];
     this.state = undefined;
     this.buffer = new Uint8Array(0);
@@ -161,13 +171,14 @@ export class TaskStream {
   append(kind: number, source: Uint8Array, start: number, end: number): void {
     const at = this.endOf(this.count);
     const length = at + end - start;
-    const index = ++this.count - this.base;
+    advance(this, kind);
+    const index = this.count - this.base;
     if (length > this.buffer.length) this.buffer = grown(this.buffer, 2 * length);
     if (index === this.ends.length) this.ends = grown(this.ends, 4 * index);
     this.buffer.set(source.subarray(start, end), at);
     this.ends[index] = length;
-    this.lastKind = kind;
-    if (kind === EventKind.input) this.inputs.push(this.count);
+    if (kind === EventKind.input || kind === EventKind.earlyInput) this.inputs.push(this.count);
+    else if (kind === EventKind.step || kind === EventKind.stepPart) this.hasResults = true;
   }
 
   /** A view of the events after the number `after`, up to and including `last`. Default: all that are in memory. */

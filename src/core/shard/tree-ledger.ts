@@ -40,6 +40,7 @@ export interface LedgerChange {
   readonly nodes: readonly TreeNode[];
   /** See {@link TreeLedger.earlier}. */
   readonly earlier?: ReadonlyMap<bigint, number> | undefined;
+  readonly firstAcceptedAt?: number | undefined;
 }
 
 /** The reported cost of a task and, if the task is the root of a tree, its descendants. */
@@ -50,6 +51,8 @@ export class TreeLedger implements LedgerChange {
   readonly nodes: TreeNode[] = [];
   /** The outcomes of the descendants that the root had before it was replayed, by the hashes of their names. */
   earlier: ReadonlyMap<bigint, number> | undefined;
+  /** When the task was accepted before its first replay, in Unix milliseconds. The keys of its steps derive from that. */
+  firstAcceptedAt: number | undefined;
   /** The sum of the cost of all nodes. */
   descendantCost = 0;
   /** An upper bound of the size of the encoded nodes, including the earlier ones. */
@@ -58,7 +61,8 @@ export class TreeLedger implements LedgerChange {
   private readonly children = new Map<number, number[]>();
 
   /** @throws RangeError if a new node does not follow the last one, or precedes its parent. */
-  apply({ reportedCost, nodes, earlier = this.earlier }: LedgerChange): this {
+  apply({ reportedCost, nodes, earlier = this.earlier, firstAcceptedAt }: LedgerChange): this {
+    this.firstAcceptedAt = firstAcceptedAt ?? this.firstAcceptedAt;
     this.reportedCost = reportedCost ?? this.reportedCost;
     this.bytes += EARLIER_BYTES * ((earlier?.size ?? 0) - (this.earlier?.size ?? 0));
     this.earlier = earlier;

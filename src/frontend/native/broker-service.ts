@@ -16,15 +16,19 @@ import {
   Broker,
   PublishResponseSchema,
   ReadEventsRequestSchema,
+  ReadJournalRequestSchema,
 } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { addIndexes, Ranges } from '../../wire/native/frames/client-frame.ts';
 import { serviceDefinition } from '../../wire/native/service.ts';
 import { decode } from '../../wire/codec/decode.ts';
 import { inlineResult, READS_PAYLOAD_REFS } from '../../wire/native/tasks/payload-ref.ts';
 
-/** The service `agenthub.v1.Broker`. `Connect`, `Publish` and `ReadEvents` pass tasks and events on without decoding them. */
+/** The methods that pass tasks and events on without decoding them. */
+const UNDECODED = ['connect', 'publish', 'readEvents', 'readJournal'] as const;
+
+/** The service `agenthub.v1.Broker`. */
 export function brokerService(api: Api): Service {
-  const implementation: Implementation<typeof Broker, 'connect' | 'publish' | 'readEvents'> = {
+  const implementation: Implementation<typeof Broker, (typeof UNDECODED)[number]> = {
     connect: streaming(api, connect),
     publish: unary(api, publish),
     getTask: unary(api, getTask),
@@ -33,12 +37,15 @@ export function brokerService(api: Api): Service {
     listTasks: unary(api, (client, request) => client.listTasks(request)),
     watchTasks: unary(api, (client, request) => client.watchTasks(request)),
     readEvents: streaming(api, readEvents),
+    readJournal: unary(api, readJournal),
+    reserveCost: unary(api, (client, request) => client.reserveCost(request)),
+    wakeTask: unary(api, (client, request) => client.wakeTask(request)),
     sendInput: unary(api, (client, request) => client.sendInput(request)),
     searchTasks: unary(api, (client, request) => client.searchTasks(request)),
     locate: unary(api, (client, request) => client.locate(request)),
     describeCluster: unary(api, (client, request) => client.describeCluster(request)),
   };
-  return { definition: serviceDefinition(Broker, ['connect', 'publish', 'readEvents']), implementation };
+  return { definition: serviceDefinition(Broker, UNDECODED), implementation };
 }
 
 function connect(client: Client, call: ServerCall<Buffer, Buffer>): void {
@@ -88,6 +95,11 @@ function readEvents(client: Client, call: ServerCall<Buffer, Buffer>): void {
     call.end();
   };
   send().catch((error: unknown) => call.fail(statusOf(error)));
+}
+
+/** A page has the same fields as a `ReadJournalResponse`. */
+async function readJournal(client: Client, request: Buffer): Promise<Buffer> {
+  return (await client.readJournal(decode(ReadJournalRequestSchema, request))).bytes;
 }
 
 function publish(client: Client, request: Buffer, { metadata }: ServerCall<Buffer, Buffer>): Promise<Buffer> {

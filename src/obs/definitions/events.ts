@@ -28,7 +28,7 @@ export const EVENT_METRICS = {
     type: 'counter',
     labels: ['kind'],
     unit: 'events',
-    help: 'Events written to the streams of tasks, by kind: output (a chunk), attempt, question (a suspension), input.',
+    help: 'Events written to the streams of tasks, by kind: output (a chunk), attempt, question (a suspension), input, step, step_part, wait (such as a sleep), early_input, subtask_question, subtask_question_closed.',
   },
   streamBytes: {
     name: 'agenthub_stream_written_bytes_total',

@@ -27,6 +27,9 @@ const Op = {
 /** Set in the `maxWindow` of a listener, which has no window, so that brokers of release 0.1.0 ignore it. */
 const READS_PAYLOAD_REFS = 2 ** 31;
 
+/** The roles of an attachment. Brokers of releases 0.1.0 and 0.2.0 take every value but `listener` for a worker. */
+const Role = { worker: 0, listener: 1, journalWorker: 2 } as const;
+
 /** A session's attachment to a mailbox, as it is sent to the mailbox's owner. */
 export interface RelayedAttachment {
   /** The number that the client gave it. */
@@ -38,6 +41,8 @@ export interface RelayedAttachment {
   readonly listener: boolean;
   /** Only for a listener: whether its client can download large payloads. The gateway checks that for workers. */
   readonly readsPayloadRefs?: boolean;
+  /** Only for a worker: whether it can continue a task that has steps. */
+  readonly readsJournals?: boolean;
   /** 0 means adaptive. */
   readonly window: number;
   readonly maxWindow: number;
@@ -109,7 +114,9 @@ export class GatewayOps extends OpsWriter {
     writer.longText(attachment.mailbox);
     writer.u16(attachment.shard);
     writer.longText(attachment.agent);
-    writer.u8(attachment.listener ? 1 : 0);
+    writer.u8(
+      attachment.listener ? Role.listener : attachment.readsJournals ? Role.journalWorker : Role.worker,
+    );
     writer.u32(attachment.window);
     writer.u32(attachment.maxWindow + (attachment.readsPayloadRefs ? READS_PAYLOAD_REFS : 0));
     this.texts(attachment.types);
@@ -266,7 +273,7 @@ export class GatewayOpsReader extends OpsReader<GatewayVisitor> {
       mailbox: reader.longText(),
       shard: reader.u16(),
       agent: reader.longText(),
-      listener: reader.u8() === 1,
+      ...roleOf(reader.u8()),
       window: reader.u32(),
       maxWindow: reader.u32(),
       types: this.texts(),
@@ -284,4 +291,10 @@ export class GatewayOpsReader extends OpsReader<GatewayVisitor> {
     for (let left = this.reader.u32(); left > 0; left--) texts.push(this.reader.longText());
     return texts;
   }
+}
+
+function roleOf(role: number): Pick<RelayedAttachment, 'listener' | 'readsJournals'> {
+  return role === Role.journalWorker
+    ? { listener: false, readsJournals: true }
+    : { listener: role === Role.listener };
 }

@@ -1,13 +1,16 @@
+import type { JournalSummary } from '../../core/shard/journal-summary.ts';
+import { NO_JOURNAL } from '../../core/shard/journal-summary.ts';
 import type { Offloaded } from '../../core/shard/packs.ts';
 import type { DeadLetterInfo, ShardState } from '../../core/shard/state.ts';
 import { DEAD_LETTER_REASONS } from '../../core/shard/state.ts';
-import type { StreamWriter } from '../../core/shard/task-streams.ts';
+import type { StreamWriter, TaskStream } from '../../core/shard/task-streams.ts';
 import { SERIAL_FLAGS, State } from '../../core/shard/task-table.ts';
 import { TreeLedger } from '../../core/shard/tree-ledger.ts';
 import { ByteReader, ByteWriter } from '../codec/bytes.ts';
 import { appendEvents } from '../native/streams/stream-events.ts';
 import { HAS_EXTENSIONS, sessionOf, tooNew, writeSession } from './entry.ts';
 import { joinFailures } from './failure-list.ts';
+import { decodeSummary, encodeSummary } from './journal-summary.ts';
 import { readOffloaded, writeOffloaded } from './offloaded.ts';
 import { decodeLedger, encodeLedger } from './tree-ledger.ts';
 import type { StateView } from '../../core/shard/state-view.ts';
@@ -46,6 +49,8 @@ export interface Extensions {
   failures?: Uint8Array | undefined;
   /** The parts that the entry, `events` and `state` lack. Valid only within the shard. */
   offloaded?: Offloaded | undefined;
+  /** Replaces the summary of the task's events. Needs feature level 4. */
+  journal?: JournalSummary | undefined;
 }
 
 /** `waiting` follows the writer that it belongs to. */
@@ -59,6 +64,7 @@ const Tag = {
   waiting: 7,
   failures: 8,
   offloaded: 9,
+  journal: 10,
 } as const;
 
 /** The snapshot of the task, dead letter or result in this slot. */
@@ -94,6 +100,7 @@ export function extensionsOf(state: StateView, slot: number): Extensions | undef
     serialFlags,
     failures,
     offloaded,
+    journal: stream.journal === NO_JOURNAL ? undefined : stream.journal,
   };
 }
 
@@ -131,19 +138,22 @@ function referToPacks(state: ShardState, slot: number, offloaded: Offloaded, len
   if (offloaded.events ?? offloaded.state) state.streams.update(slot, (stream) => stream.reset(offloaded));
 }
 
-/** Appends the events to the stream of a task, replaces its writer and saved state, and changes its ledger. */
-export function extendStream(
-  { streams }: ShardState,
-  slot: number,
-  { events, writer, state, ledger }: Extensions,
+/** Changes the stream of a task by {@link applyExtensions}. */
+export function extendStream({ streams }: ShardState, slot: number, extensions: Extensions): void {
+  streams.update(slot, (stream) => applyExtensions(stream, extensions));
+}
+
+/** Appends the events to a stream, replaces its writer, saved state and summary, and changes its ledger. */
+export function applyExtensions(
+  stream: TaskStream,
+  { events, writer, state, ledger, journal }: Extensions,
 ): void {
-  streams.update(slot, (stream) => {
-    if (events) appendEvents(stream, events);
-    if (writer) stream.writer = writer;
-    // A view would keep the whole log record in memory.
-    if (state) stream.save(new Uint8Array(state));
-    if (ledger) (stream.ledger ??= new TreeLedger()).apply(decodeLedger(ledger));
-  });
+  if (events) appendEvents(stream, events);
+  if (writer) stream.writer = writer;
+  if (journal) stream.journal = journal;
+  // A view would keep the whole log record in memory.
+  if (state) stream.save(new Uint8Array(state));
+  if (ledger) (stream.ledger ??= new TreeLedger()).apply(decodeLedger(ledger));
 }
 
 /** Appends a list of failures to that of a task. */
@@ -188,7 +198,7 @@ export function encodeExtensions(extensions: Extensions): Buffer {
 /** Like {@link encodeExtensions}, into a writer. */
 export function writeExtensions(
   to: ByteWriter,
-  { events, writer, state, isSuspended, serialFlags, ledger, failures, offloaded }: Extensions,
+  { events, writer, state, isSuspended, serialFlags, ledger, failures, offloaded, journal }: Extensions,
 ): void {
   const field = (tag: number, write: () => void): void => {
     to.u8(tag);
@@ -205,6 +215,7 @@ export function writeExtensions(
   if (ledger) field(Tag.ledger, () => to.bytes(ledger));
   if (failures) field(Tag.failures, () => to.bytes(failures));
   if (offloaded) field(Tag.offloaded, () => writeOffloaded(to, offloaded));
+  if (journal) field(Tag.journal, () => to.bytes(encodeSummary(journal)));
 }
 
 /**
@@ -226,6 +237,7 @@ export function decodeExtensions(bytes: Uint8Array): Extensions {
     else if (tag === Tag.ledger) extensions.ledger = reader.take(length);
     else if (tag === Tag.failures) extensions.failures = reader.take(length);
     else if (tag === Tag.offloaded) extensions.offloaded = readOffloaded(reader);
+    else if (tag === Tag.journal) extensions.journal = decodeSummary(reader.take(length));
     else if (tag === Tag.waiting) extensions.writer &&= { ...extensions.writer, isWaiting: true };
     else throw tooNew();
   }

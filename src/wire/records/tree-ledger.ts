@@ -6,7 +6,12 @@ import { TreeLedgerSchema, TreeNodeSchema } from '../gen/agenthub/v1/stream_pb.t
 import type { Outcome } from '../gen/agenthub/v1/task_pb.ts';
 
 /** Serializes a ledger, or a change of one, as an `agenthub.v1.TreeLedger`. */
-export function encodeLedger({ reportedCost, nodes, earlier }: LedgerChange): Uint8Array {
+export function encodeLedger({
+  reportedCost,
+  nodes,
+  earlier,
+  firstAcceptedAt = 0,
+}: LedgerChange): Uint8Array {
   const message = create(TreeLedgerSchema, {
     ...(reportedCost === undefined ? {} : { reportedCost: BigInt(reportedCost) }),
     nodes: nodes.map(({ cost, acceptedAt, startedAt, finishedAt, ...node }) =>
@@ -20,13 +25,14 @@ export function encodeLedger({ reportedCost, nodes, earlier }: LedgerChange): Ui
       }),
     ),
     earlier: Array.from(earlier ?? [], ([nameHash, outcome]) => ({ nameHash, outcome: outcome as Outcome })),
+    firstAcceptedAtMs: milliseconds(firstAcceptedAt),
   });
   return toBinary(TreeLedgerSchema, message);
 }
 
 /** The inverse of {@link encodeLedger}. @throws HubError `invalid` if the bytes are malformed. */
 export function decodeLedger(bytes: Uint8Array): LedgerChange {
-  const { reportedCost, nodes, earlier } = decode(TreeLedgerSchema, bytes);
+  const { reportedCost, nodes, earlier, firstAcceptedAtMs } = decode(TreeLedgerSchema, bytes);
   return {
     reportedCost: reportedCost === undefined ? undefined : Number(reportedCost),
     nodes: nodes.map((node) => ({
@@ -44,6 +50,7 @@ export function decodeLedger(bytes: Uint8Array): LedgerChange {
       startedAt: Number(node.startedAtMs),
       finishedAt: Number(node.finishedAtMs),
     })),
+    ...(firstAcceptedAtMs > 0n && { firstAcceptedAt: Number(firstAcceptedAtMs) }),
     ...(earlier.length > 0 && {
       earlier: new Map(earlier.map(({ nameHash, outcome }) => [nameHash, outcome])),
     }),

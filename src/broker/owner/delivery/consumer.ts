@@ -23,6 +23,8 @@ export interface Sink {
   readonly client: string;
   /** Whether the client can download large payloads. Default: false. */
   readonly readsPayloadRefs?: boolean;
+  /** Whether the client's workers can continue a task that has steps. Default: false. */
+  readonly readsJournals?: boolean;
   /** Whether more can be delivered through the attachment now. */
   ready(consumer: Consumer): boolean;
   deliver(delivery: Delivery): void;

@@ -36,13 +36,22 @@ export class DeliveryGroup implements Lifecycle {
     { logWriter, readBarrier, outboxRelay }: LogGroup,
     { contents, packReader }: OffloadGroup,
     { ready, subscriptions, leaseTable, serialKeys, throttling }: QueueGroup,
-    { watchBuffer }: StreamGroup,
+    { events, watchBuffer }: StreamGroup,
     { transitions }: TaskGroup,
   ) {
     const poll = (mailbox: number): void => this.dispatcher.poll(mailbox);
     this.poisonDetector = options.poisonDetector;
     this.replyQueues = new ReplyQueues({ ...options, state, subscriptions });
-    this.prefetcher = new Prefetcher({ ...options, state, ready, contents, packReader, transitions, poll });
+    this.prefetcher = new Prefetcher({
+      ...options,
+      state,
+      ready,
+      contents,
+      packReader,
+      events,
+      transitions,
+      poll,
+    });
     this.dispatcher = new Dispatcher({
       ...options,
       state,
@@ -51,6 +60,7 @@ export class DeliveryGroup implements Lifecycle {
       leaseTable,
       throttling,
       transitions,
+      events,
       watchBuffer,
       logWriter,
       outboxRelay,

@@ -27,7 +27,8 @@ import type { PoisonDetector } from './poison-detector.ts';
 import type { NamespaceScheduler } from './namespace-scheduler.ts';
 import type { WorkerAffinity } from './worker-affinity.ts';
 import type { Prefetcher } from './prefetcher.ts';
-import { withContinuation } from '../../../wire/native/streams/stream-events.ts';
+import type { EventWriter } from '../streams/event-writer.ts';
+import { continuationOf, withContinuation } from '../../../wire/native/streams/continuation.ts';
 import { payloadRefIn, unreadablePayload } from '../../../wire/native/tasks/payload-ref.ts';
 
 /** How many undeliverable tasks one dispatch scans before it yields to the event loop. */
@@ -62,6 +63,7 @@ export interface DispatcherOptions {
   readonly replyQueues: ReplyQueues;
   readonly leaseTable: LeaseTable;
   readonly transitions: Transitions;
+  readonly events: EventWriter;
   readonly watchBuffer: WatchBuffer;
   readonly metrics: Metrics;
   /** `undefined`: nothing is traced. */
@@ -112,6 +114,8 @@ export class Dispatcher {
     this.options.leaseTable.windows.fill(worker) && worker.sink.ready(worker);
   private readonly acceptsSuspects = ({ session }: Consumer): boolean =>
     this.options.poisonDetector.accepts(session, this.now);
+  private readonly acceptsSuspectsWithSteps = (worker: Consumer): boolean =>
+    readsJournals(worker) && this.acceptsSuspects(worker);
 
   constructor(options: DispatcherOptions) {
     this.options = options;
@@ -297,7 +301,7 @@ export class Dispatcher {
       const isOffloaded = prefetcher.isOffloaded(slot);
       if (hasWorkers) {
         const isSuspect = (state.tasks.flags[slot]! & Flag.suspect) !== 0;
-        const eligible = isSuspect ? this.acceptsSuspects : undefined;
+        const eligible = this.eligibility(slot, isSuspect);
         // A task that no worker can take must not block the mailbox at the gate, request shared credit or be read.
         const mayStart =
           (gate === undefined && !isOffloaded) || subscriptions.hasFreeWorkerFor(receivers, type, eligible);
@@ -313,6 +317,9 @@ export class Dispatcher {
         }
         if (isSuspect) this.pollLater(mailbox);
         if (!subscriptions.hasFreeWorker(receivers)) break;
+        ready.park(slot);
+      } else if (state.hasSteps(slot)) {
+        // A listener would end the task without running its remaining steps.
         ready.park(slot);
       } else if (this.workersMayReturn(listeners)) {
         this.pollLater(mailbox);
@@ -340,6 +347,12 @@ export class Dispatcher {
       left -= 1 + RECEIVER_COST * (subscriptions.workers(receivers).length + listeners.length);
     }
   };
+
+  /** Which of the workers for its type may get the task; `undefined` if all may. */
+  private eligibility(slot: number, isSuspect: boolean): ((worker: Consumer) => boolean) | undefined {
+    if (this.options.state.hasSteps(slot)) return isSuspect ? this.acceptsSuspectsWithSteps : readsJournals;
+    return isSuspect ? this.acceptsSuspects : undefined;
+  }
 
   /** Chooses the worker that had the task's key last, if it can take the task now, and otherwise any worker. */
   private chooseWorker(
@@ -444,7 +457,11 @@ export class Dispatcher {
     const stream = streams.get(slot);
     const body =
       this.options.prefetcher.bodyOf(slot) ??
-      (stream && withContinuation(bytes.subarray(delivery.start, delivery.end), stream));
+      (stream &&
+        withContinuation(
+          bytes.subarray(delivery.start, delivery.end),
+          continuationOf(stream, this.options.events.continuesAttempt(slot)),
+        ));
     if (body) {
       delivery.bytes = body;
       delivery.start = 0;
@@ -526,4 +543,8 @@ export class Dispatcher {
       return taskIds.size === 0 || taskIds.has((id ??= fieldsOf(this.options.state, slot).id));
     });
   }
+}
+
+function readsJournals({ sink }: Consumer): boolean {
+  return sink.readsJournals === true;
 }

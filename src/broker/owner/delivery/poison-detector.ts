@@ -98,6 +98,11 @@ export class PoisonDetector {
     });
     return previous && !isUncounted;
   }
+
+  /** Forgets how long earlier workers survived with the task. */
+  forget(task: Suspect): void {
+    this.lifetimes.delete(keyOf(task));
+  }
 }
 
 function keyOf({ shard, order }: Suspect): string {

@@ -5,12 +5,14 @@ import type { ShardState } from '../../../core/shard/state.ts';
 import { Kind } from '../../../core/shard/task-table.ts';
 import type { Clock } from '../../../std/clock.ts';
 import type { Done } from '../../../std/done.ts';
+import { onValue } from '../../../std/done.ts';
 import type { HubError } from '../../../std/errors.ts';
 import type { Logger } from '../../../std/logger.ts';
 import { NO_BYTES } from '../../../wire/native/frames/delivery.ts';
-import { withContinuation } from '../../../wire/native/streams/stream-events.ts';
+import { continuationOf, withContinuation } from '../../../wire/native/streams/continuation.ts';
 import { entryBody } from '../../../wire/records/entry.ts';
 import { decodeExtensions } from '../../../wire/records/task-snapshot.ts';
+import type { EventWriter } from '../streams/event-writer.ts';
 import type { Transitions } from '../tasks/transitions.ts';
 import type { ContentCache } from '../offload/content-cache.ts';
 import type { PackReader } from '../offload/pack-reader.ts';
@@ -27,6 +29,7 @@ export interface PrefetcherOptions {
   readonly contents: TaskContents;
   readonly packReader: PackReader;
   readonly cache: ContentCache;
+  readonly events: EventWriter;
   readonly transitions: Transitions;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -114,20 +117,31 @@ export class Prefetcher {
     this.windows.clear();
   }
 
+  /** Whether the continuation needs offloaded parts. The worker of a task with steps reads the inputs by itself. */
   private needsStream(slot: number): boolean {
-    const offloaded = this.options.state.streams.get(slot)?.offloaded;
-    return offloaded?.state !== undefined || (offloaded?.events?.inputCount ?? 0) > 0;
+    const { state } = this.options;
+    const offloaded = state.streams.get(slot)?.offloaded;
+    return (
+      offloaded?.state !== undefined || ((offloaded?.events?.inputCount ?? 0) > 0 && !state.hasSteps(slot))
+    );
   }
 
   private read(slot: number, done: Done<Uint8Array>): void {
-    const { state, contents } = this.options;
+    const { state, contents, events } = this.options;
     if (state.tasks.kind[slot] === Kind.result) return contents.loadResult(slot, done);
     const stream = state.streams.get(slot);
-    if (!stream || stream.stateBytes + stream.inputCount === 0) return contents.loadBody(slot, done);
+    const continuesAttempt = events.continuesAttempt(slot);
+    if (!this.needsStream(slot)) {
+      const continuation = stream ? continuationOf(stream, continuesAttempt) : NO_BYTES;
+      return contents.loadBody(
+        slot,
+        onValue(done, (body) => done(undefined, withContinuation(body, continuation))),
+      );
+    }
     contents.load(slot, (error, task) => {
       if (error) return done(error, undefined);
       const whole = streamOf(decodeExtensions(task.extensions ?? NO_BYTES));
-      done(undefined, withContinuation(entryBody(task.entry, 0), whole));
+      done(undefined, withContinuation(entryBody(task.entry, 0), continuationOf(whole, continuesAttempt)));
     });
   }
 

@@ -7,7 +7,7 @@ import type { SettlementScan } from '../../../wire/native/frames/client-frame.ts
 import { Verdict } from '../../../wire/native/frames/client-frame.ts';
 import type { Lease } from '../../../wire/native/frames/lease.ts';
 import type { ResultPayload } from '../../../wire/native/tasks/result.ts';
-import type { Holder } from '../streams/event-writer.ts';
+import type { Holder, WrittenWait } from '../streams/event-writer.ts';
 import type { Owner } from '../owner.ts';
 
 /**
@@ -35,20 +35,15 @@ export function settle(
   const { cost, suspension } = scan;
   if (cost !== undefined && leaseTable.isHolder(slot, session, lease)) throttling.reported(slot, cost);
   // A suspension may be refused for a while, and its cost must count only once.
-  const refusal = suspension && addQuestion(owner, slot, { session, lease }, suspension, now);
+  const wait = suspension && addWait(owner, slot, { session, lease }, suspension, now);
   if (cost !== undefined) owner.trees.writer.addCost(slot, cost);
-  if (refusal) {
+  if (wait instanceof HubError) {
     // A retry would ask the same again.
     const by = { executor: leaseTable.executor(slot), payload: undefined };
-    return transitions.deadLetter(
-      slot,
-      'rejected',
-      `the task can't be suspended: ${refusal.message}`,
-      now,
-      by,
-    );
+    return transitions.deadLetter(slot, 'rejected', `the task can't be suspended: ${wait.message}`, now, by);
   }
-  if (suspension) return transitions.suspend(slot, now);
+  if (wait === 'question') return transitions.suspend(slot, now);
+  if (wait) return transitions.requeue(slot, now, wait.untilMs);
   const { kind, mailbox } = owner.state.tasks;
   if (scan.holdsMailbox && kind[slot] === Kind.task) throttling.hold(mailbox[slot]!, scan.retryAfterMs);
   if (scan.verdict === Verdict.released) return transitions.requeue(slot, now, now + scan.retryAfterMs);
@@ -66,18 +61,17 @@ export function settle(
   else transitions.deadLetter(slot, 'rejected', error, now, by);
 }
 
-/** Writes the question of a suspension. Returns the error if it can never be stored, and throws any other. */
-function addQuestion(
+/** Writes the question or the wait of a suspension. Returns the error if it can never be stored, and throws any other. */
+function addWait(
   { state, streams }: Owner,
   slot: number,
   holder: Holder,
   suspension: Uint8Array,
   now: number,
-): HubError | undefined {
+): WrittenWait | HubError {
   if (state.tasks.kind[slot] !== Kind.task) throw invalid('suspension', 'is not possible for a result');
   try {
-    streams.events.question(slot, holder, decode(SuspensionSchema, suspension), now);
-    return undefined;
+    return streams.events.suspension(slot, holder, decode(SuspensionSchema, suspension), now);
   } catch (error) {
     if (!(error instanceof HubError) || error.retryAfterMs !== undefined) throw error;
     return error;

@@ -94,7 +94,8 @@ export class PackPlan {
   private offloadEvents(slot: number): Edit | undefined {
     const stream = this.state.streams.get(slot);
     if (!stream || stream.offloadableEventBytes === 0) return undefined;
-    const { offloadableCount: count, inputCount, lastKind } = stream;
+    const { offloadableCount: count, lastKind } = stream;
+    const inputCount = stream.inputCount - stream.inputs.filter((number) => number > count).length;
     const range = this.append(stream.slice(undefined, count));
     const ranges = [...(stream.offloaded?.events?.ranges ?? []), range];
     return ({ extensions }) => {

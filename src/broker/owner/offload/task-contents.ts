@@ -6,12 +6,11 @@ import type { Done } from '../../../std/done.ts';
 import { onValue } from '../../../std/done.ts';
 import type { HubError } from '../../../std/errors.ts';
 import { NO_BYTES } from '../../../wire/native/frames/delivery.ts';
-import { appendEvents } from '../../../wire/native/streams/stream-events.ts';
 import { readTaskRecord } from '../../../wire/native/streams/task-record.ts';
 import { entryBody } from '../../../wire/records/entry.ts';
 import { asFailedResult, splitRecord } from '../../../wire/records/offloaded.ts';
 import type { Extensions } from '../../../wire/records/task-snapshot.ts';
-import { encodeExtensions, extensionsOf } from '../../../wire/records/task-snapshot.ts';
+import { applyExtensions, encodeExtensions, extensionsOf } from '../../../wire/records/task-snapshot.ts';
 import { bodyOf, encodeRecord, entryOf } from '../tasks/task-fields.ts';
 import type { PackReader, RangeBytes } from './pack-reader.ts';
 
@@ -102,11 +101,10 @@ export function damageMessage(kind: 'task' | 'result', { message }: HubError): s
   return `the stored ${kind} is damaged: ${message}`;
 }
 
-/** A stream with the events and the saved state of extensions that refer to no pack. */
-export function streamOf({ events, state }: Extensions): TaskStream {
+/** The stream of extensions that refer to no pack. */
+export function streamOf(extensions: Extensions): TaskStream {
   const stream = new TaskStream();
-  if (events) appendEvents(stream, events);
-  stream.state = state;
+  applyExtensions(stream, extensions);
   return stream;
 }
 

@@ -1,23 +1,31 @@
 import { toBinary } from '@bufbuild/protobuf';
 import { bareName } from '../../../core/namespace.ts';
+import type { StreamPosition } from '../../../core/shard/event-kinds.ts';
+import { advance, EventKind } from '../../../core/shard/event-kinds.ts';
+import type { JournalSummary } from '../../../core/shard/journal-summary.ts';
+import { NO_JOURNAL } from '../../../core/shard/journal-summary.ts';
 import type { ShardState } from '../../../core/shard/state.ts';
 import type { StreamWriter } from '../../../core/shard/task-streams.ts';
-import { EventKind } from '../../../core/shard/task-streams.ts';
 import type { Metrics } from '../../../obs/metrics.ts';
 import { invalid, limitReached } from '../../../std/errors.ts';
-import { ByteWriter } from '../../../wire/codec/bytes.ts';
 import { milliseconds } from '../../../wire/codec/milliseconds.ts';
+import { JOURNAL_LEVEL } from '../../../wire/feature-level.ts';
 import type { Suspension } from '../../../wire/gen/agenthub/v1/session_pb.ts';
 import { SlotChange } from '../../../wire/gen/agenthub/v1/session_pb.ts';
 import type { Content } from '../../../wire/gen/agenthub/v1/task_pb.ts';
 import { ContentSchema } from '../../../wire/gen/agenthub/v1/task_pb.ts';
 import type { LeaseId } from '../../../wire/native/frames/lease.ts';
-import { encodeEvent, writeEvent } from '../../../wire/native/streams/stream-events.ts';
 import type { WriteScan } from '../../../wire/native/frames/write-scan.ts';
 import { checkContent } from '../../../wire/native/frames/write-scan.ts';
+import { checkWait } from '../../../wire/native/streams/step-events.ts';
+import { requireFeature } from '../../feature-gate.ts';
 import type { LogWriter } from '../log/log-writer.ts';
 import type { LeaseTable } from '../queues/lease-table.ts';
+import { EventBatch } from './event-batch.ts';
 import type { StreamQuota } from './stream-quota.ts';
+
+/** How many early inputs a task holds. Its summary lists them, and is written with each step. */
+const MAX_EARLY_INPUTS = 100;
 
 /** A session and the lease with which it holds a task. */
 export interface Holder {
@@ -25,16 +33,33 @@ export interface Holder {
   readonly lease: LeaseId;
 }
 
+/** What a suspension has written: a question, or a wait after which the task is delivered again. */
+export type WrittenWait = 'question' | { readonly untilMs: number };
+
+/** An input as its sender has given it. */
+export interface SentInput {
+  readonly id: string;
+  readonly content: Content | undefined;
+  readonly name: string;
+}
+
 /** The end of a task's stream, including the events that are not committed yet. */
-interface Tail {
-  readonly count: number;
-  readonly lastKind: number;
+interface Tail extends Readonly<StreamPosition> {
   readonly eventBytes: number;
   readonly stateBytes: number;
   readonly writer: StreamWriter | undefined;
+  readonly journal: JournalSummary;
 }
 
-const EMPTY: Tail = { count: 0, lastKind: 0, eventBytes: 0, stateBytes: 0, writer: undefined };
+const EMPTY: Tail = {
+  count: 0,
+  lastKind: 0,
+  waitNumber: 0,
+  eventBytes: 0,
+  stateBytes: 0,
+  writer: undefined,
+  journal: NO_JOURNAL,
+};
 
 /** Options of {@link EventWriter}. */
 export interface EventWriterOptions {
@@ -43,6 +68,8 @@ export interface EventWriterOptions {
   readonly leaseTable: LeaseTable;
   readonly quota: StreamQuota;
   readonly metrics: Metrics;
+  /** The feature level of the cluster. */
+  readonly level: () => number;
   /** The size of the task's ledger, which shares `limits.streamBytes` with its events. */
   readonly ledgerBytes: (slot: number) => number;
 }
@@ -55,9 +82,8 @@ export class EventWriter {
   private readonly options: EventWriterOptions;
   /** The tails of the streams that this owner has written to, by slot. */
   private readonly tails = new Map<number, Tail>();
-  /** The events of the current call, and their kinds. */
-  private readonly events = new ByteWriter();
-  private kinds: number[] = [];
+  /** The events of the current call. */
+  private readonly batch = new EventBatch();
 
   constructor(options: EventWriterOptions) {
     this.options = options;
@@ -66,6 +92,16 @@ export class EventWriter {
   /** The number of events of the task, including uncommitted ones. */
   count(slot: number): number {
     return this.tailOf(slot).count;
+  }
+
+  /** Whether the task has events that a snapshot would lack. */
+  hasPending(slot: number): boolean {
+    return this.count(slot) > (this.options.state.streams.get(slot)?.count ?? 0);
+  }
+
+  /** The summary of the task's events, including uncommitted ones. */
+  journalOf(slot: number): JournalSummary {
+    return this.tailOf(slot).journal;
   }
 
   /** The size of the task's events and saved state, including uncommitted ones. */
@@ -80,67 +116,97 @@ export class EventWriter {
     return writer && isWriter(writer, holder) ? writer.writes : 0;
   }
 
+  /** Whether the next lease continues an attempt after an input or a wait, so that readers keep their output. */
+  continuesAttempt(slot: number): boolean {
+    const { lastKind, writer } = this.tailOf(slot);
+    const hasWaited = lastKind === EventKind.input || lastKind === EventKind.wait;
+    return hasWaited && writer?.attempt === this.options.leaseTable.attempts(slot) + 1;
+  }
+
   /**
-   * Appends the chunks of the holder's next write, and saves its state.
+   * Appends the chunks and the steps of the holder's next write, and saves its state.
    *
-   * @throws HubError `invalid`, or `exhausted` for a limit.
+   * @throws HubError `invalid`, `precondition` below the feature level of steps, or `exhausted` for a limit.
    */
-  write(
-    slot: number,
-    holder: Holder,
-    { number, chunks, state, slot: change }: WriteScan,
-    bytes: Uint8Array,
-    now: number,
-  ): void {
-    const { quota } = this.options;
+  write(slot: number, holder: Holder, scan: WriteScan, bytes: Uint8Array, now: number): void {
+    const { quota, leaseTable } = this.options;
+    const { chunkBytes } = quota.limits;
+    const { number, state, slot: change, hasContent } = scan;
     const begun = this.beginAs(slot, holder, number, now);
     const writer =
       change === SlotChange.UNSPECIFIED ? begun : { ...begun, isWaiting: change === SlotChange.RELEASE };
-    for (let index = 0; index < chunks.count; index++) {
-      const [start, end] = [chunks.start(index), chunks.end(index)];
-      checkContent(bytes, start, end, 'chunk', quota.limits.chunkBytes);
-      writeEvent(this.events, EventKind.output, bytes, start, end);
-      this.kinds.push(EventKind.output);
-    }
-    if (state) checkContent(state, 0, state.length, 'state', quota.limits.chunkBytes);
+    this.batch.addChunks(scan, bytes, chunkBytes);
+    this.batch.addSteps(scan, bytes, chunkBytes, leaseTable.attempts(slot), now);
+    if (state) checkContent(state, 0, state.length, 'state', chunkBytes);
     // A full quota must not keep a handler that has no output from changing its slot.
-    const hasContent = chunks.count > 0 || state !== undefined;
-    if (hasContent || this.kinds.length > 0) this.checkSize(slot, state);
+    if (hasContent || this.batch.kinds.length > 0) this.checkSize(slot, state);
     if (hasContent) quota.checkRoom(slot);
     this.append(slot, writer, state);
   }
 
-  /** Appends the holder's question, and saves its state. Throws like {@link write}. */
-  question(slot: number, holder: Holder, { question, state }: Suspension, now: number): void {
-    const { quota, state: shard } = this.options;
-    const { inputsPerTask } = quota.limits;
-    this.checked(question, 'question');
-    const saved = state && this.checked(state, 'state');
-    if ((shard.streams.get(slot)?.inputCount ?? 0) >= inputsPerTask)
-      throw limitReached('limits.inputsPerTask', `a task may ask at most ${inputsPerTask} questions`);
+  /** Appends the holder's question or wait, and saves its state. Throws like {@link write}. */
+  suspension(slot: number, holder: Holder, suspension: Suspension, now: number): WrittenWait {
+    const { quota, leaseTable } = this.options;
+    checkWait(suspension);
+    const saved = suspension.state && this.checked(suspension.state, 'state');
     const writer = this.beginAs(slot, holder, this.lastWrite(slot, holder), now);
-    this.add(EventKind.question, { case: 'question', value: { content: question, atMs: milliseconds(now) } });
+    if (suspension.step !== '')
+      this.batch.update({ hasSteps: true, attemptsAtProgress: leaseTable.attempts(slot) });
+    const written = this.addWait(suspension, now) ?? this.addQuestion(slot, suspension, now);
     this.checkSize(slot, saved);
     // A task without events would add one more pending record.
     if (this.count(slot) === 0) quota.checkRoom(slot);
     else quota.checkNotFull(slot);
     this.append(slot, writer, saved);
+    return written;
   }
 
   /** Appends an input. A full shard accepts it too, because the task can't end without it. Throws like {@link write}. */
-  input(slot: number, id: string, content: Content | undefined, now: number): void {
-    this.checked(content, 'content');
-    this.begin();
-    this.add(EventKind.input, { case: 'input', value: { id, content, atMs: milliseconds(now) } });
+  input(slot: number, input: SentInput, now: number): void {
+    this.checked(input.content, 'content');
+    this.begin(slot).add({ case: 'input', value: { ...input, atMs: milliseconds(now) } });
     this.checkSize(slot, undefined);
-    this.append(slot, undefined, undefined);
+    this.append(slot);
+  }
+
+  /** Appends an input for which the task does not wait yet. Throws like {@link write}. */
+  earlyInput(slot: number, input: SentInput, now: number): void {
+    const { count, journal } = this.tailOf(slot);
+    this.checked(input.content, 'content');
+    this.checkInputCount(slot);
+    if (journal.earlyInputs.length >= MAX_EARLY_INPUTS)
+      throw limitReached(
+        'limits.inputsPerTask',
+        `the task has not taken ${MAX_EARLY_INPUTS} earlier inputs yet`,
+      );
+    this.begin(slot).add({ case: 'earlyInput', value: { ...input, atMs: milliseconds(now) } });
+    this.batch.update({
+      earlyInputs: [...journal.earlyInputs, { name: input.name, id: input.id, number: count + 1 }],
+    });
+    this.checkSize(slot, undefined);
+    this.options.quota.checkRoom(slot);
+    this.append(slot);
+  }
+
+  /** Appends the input that ends a question at its timeout. No limit refuses it. */
+  timeOut(slot: number, now: number): void {
+    const content = { value: { case: 'json', value: 'null' } } as const;
+    this.begin(slot).add({ case: 'input', value: { content, timedOut: true, atMs: milliseconds(now) } });
+    this.append(slot);
+  }
+
+  /** Appends the early end of a sleep. No limit refuses it. */
+  wake(slot: number, step: string, now: number): void {
+    const atMs = milliseconds(now);
+    this.begin(slot).add({ case: 'wait', value: { step, atMs, untilMs: atMs, woken: true } });
+    this.append(slot);
   }
 
   /** Call when the holder ends its attempt. If the latest output is from another attempt, has readers discard it. */
   supersedeOutput(slot: number, holder: Holder, now: number): void {
     const { lastKind, writer } = this.tailOf(slot);
     if (lastKind === EventKind.output && !isWriter(writer, holder))
-      this.append(slot, this.beginAs(slot, holder, 0, now), undefined);
+      this.append(slot, this.beginAs(slot, holder, 0, now));
   }
 
   /**
@@ -148,10 +214,13 @@ export class EventWriter {
    * resumes after that number misses nothing.
    */
   restart(slot: number, now: number): void {
-    if (this.count(slot) === 0) return;
-    this.begin();
-    this.add(EventKind.attempt, { case: 'attempt', value: { attempt: 1, atMs: milliseconds(now) } });
-    this.append(slot, undefined, undefined);
+    const { count, writer, journal } = this.tailOf(slot);
+    if (count === 0) return;
+    this.begin(slot).add({ case: 'attempt', value: { attempt: 1, atMs: milliseconds(now) } });
+    if (!journal.hasSteps) return this.append(slot);
+    this.batch.update({ attemptsAtProgress: 0 });
+    // Readers have discarded output, so even a lease that follows the rest of a sleep must begin an attempt.
+    this.append(slot, writer && { ...writer, attempt: 0 });
   }
 
   /** Call when the slot is about to be freed. */
@@ -159,32 +228,50 @@ export class EventWriter {
     if (this.tails.size > 0) this.tails.delete(slot);
   }
 
-  private begin(): void {
-    this.events.clear();
-    this.kinds = [];
+  private begin(slot: number): EventBatch {
+    this.batch.begin(this.journalOf(slot));
+    return this.batch;
   }
 
   /**
-   * Begins the events of a holder. Its first ones start with an attempt event, unless the attempt only continues after
-   * an input. The lease itself can't cause that event, because it reaches the log late or never.
+   * Begins the events of a holder. Its first ones start with an attempt event, unless it {@link continuesAttempt}. The
+   * lease itself can't cause that event, because it reaches the log late or never.
    */
   private beginAs(slot: number, holder: Holder, writes: number, now: number): StreamWriter {
     const { leaseTable } = this.options;
-    const { writer, lastKind } = this.tailOf(slot);
-    this.begin();
+    const { writer } = this.tailOf(slot);
+    const batch = this.begin(slot);
     if (writer && isWriter(writer, holder)) return { ...writer, writes };
     const attempt = leaseTable.attempts(slot) + 1;
-    if (lastKind !== EventKind.input || writer?.attempt !== attempt) {
+    if (!this.continuesAttempt(slot)) {
       const executor = bareName(leaseTable.executor(slot));
-      this.add(EventKind.attempt, { case: 'attempt', value: { attempt, executor, atMs: milliseconds(now) } });
+      batch.add({ case: 'attempt', value: { attempt, executor, atMs: milliseconds(now) } });
     }
     const { session, lease } = holder;
     return { session, delivery: lease.delivery, epoch: lease.epoch, attempt, writes };
   }
 
-  private add(kind: number, event: NonNullable<Parameters<typeof encodeEvent>[1]['event']>): void {
-    encodeEvent(this.events, { event });
-    this.kinds.push(kind);
+  /** Adds a sleep, or takes an early input. Returns `undefined` if the suspension needs a question. */
+  private addWait({ step, sleepMs, inputName }: Suspension, now: number): WrittenWait | undefined {
+    const { batch } = this;
+    const { earlyInputs } = batch.journal;
+    const input = earlyInputs.find(({ name }) => name === inputName);
+    if (sleepMs === undefined && !input) return undefined;
+    const atMs = milliseconds(now);
+    const untilMs = atMs + (sleepMs ?? 0n);
+    batch.add({ case: 'wait', value: { step, atMs, untilMs, inputNumber: input?.number ?? 0, inputName } });
+    if (input) batch.update({ earlyInputs: earlyInputs.filter((other) => other !== input) });
+    return { untilMs: Number(untilMs) };
+  }
+
+  private addQuestion(slot: number, suspension: Suspension, now: number): WrittenWait {
+    const { question: content, step, schema, inputName, timeoutMs } = suspension;
+    this.checked(content, 'question');
+    this.checkInputCount(slot);
+    const atMs = milliseconds(now);
+    const timeoutAtMs = timeoutMs > 0n ? atMs + timeoutMs : 0n;
+    this.batch.add({ case: 'question', value: { content, atMs, step, schema, inputName, timeoutAtMs } });
+    return 'question';
   }
 
   /** Validates content, and returns it serialized. */
@@ -195,36 +282,51 @@ export class EventWriter {
     return bytes;
   }
 
+  private checkInputCount(slot: number): void {
+    const { quota, state } = this.options;
+    const { inputsPerTask } = quota.limits;
+    if ((state.streams.get(slot)?.inputCount ?? 0) >= inputsPerTask)
+      throw limitReached('limits.inputsPerTask', `a task may ask at most ${inputsPerTask} questions`);
+  }
+
   private checkSize(slot: number, state: Uint8Array | undefined): void {
     const { streamBytes } = this.options.quota.limits;
     const { eventBytes, stateBytes } = this.tailOf(slot);
     const ledgerBytes = this.options.ledgerBytes(slot);
-    if (eventBytes + this.events.length + (state?.length ?? stateBytes) + ledgerBytes <= streamBytes) return;
+    if (eventBytes + this.batch.events.length + (state?.length ?? stateBytes) + ledgerBytes <= streamBytes)
+      return;
     throw limitReached(
       'limits.streamBytes',
       `the events and the state of a task may have at most ${streamBytes} bytes; store large output elsewhere and send a reference`,
     );
   }
 
-  private append(slot: number, writer: StreamWriter | undefined, state: Uint8Array | undefined): void {
-    const { logWriter, metrics, state: shard } = this.options;
-    const { kinds } = this;
+  private append(slot: number, writer?: StreamWriter, state?: Uint8Array): void {
+    const { logWriter, metrics, level, state: shard } = this.options;
+    const { kinds } = this.batch;
     const tail = this.tailOf(slot);
-    const events = this.events.written();
+    const events = this.batch.events.written();
+    const journal = this.batch.journal === tail.journal ? undefined : this.batch.journal;
+    if (journal) requireFeature(level(), JOURNAL_LEVEL);
     logWriter.record.events(shard.tasks.order[slot]!, shard.tasks.tag[slot]!, slot, {
       events,
       writer,
       state,
+      journal,
     });
-    this.tails.set(slot, {
-      count: tail.count + kinds.length,
-      lastKind: kinds.at(-1) ?? tail.lastKind,
+    const next = {
+      ...tail,
       eventBytes: tail.eventBytes + events.length,
       stateBytes: state?.length ?? tail.stateBytes,
       writer: writer ?? tail.writer,
-    });
+      journal: this.batch.journal,
+    };
+    this.tails.set(slot, next);
     metrics.streamBytes.add(events.length);
-    for (const kind of kinds) metrics.streamEvents.of(KIND_NAMES[kind - 1]!).add();
+    for (const kind of kinds) {
+      advance(next, kind);
+      metrics.streamEvents.of(KIND_NAMES[kind - 1]!).add();
+    }
   }
 
   private tailOf(slot: number): Tail {
@@ -232,12 +334,21 @@ export class EventWriter {
     if (written) return written;
     const stream = this.options.state.streams.get(slot);
     if (!stream) return EMPTY;
-    const { count, lastKind, writer, contentBytes, stateBytes } = stream;
-    return { count, lastKind, writer, stateBytes, eventBytes: contentBytes - stateBytes };
+    const { count, lastKind, waitNumber, writer, journal, contentBytes, stateBytes } = stream;
+    return {
+      count,
+      lastKind,
+      waitNumber,
+      writer,
+      journal,
+      stateBytes,
+      eventBytes: contentBytes - stateBytes,
+    };
   }
 }
 
-const KIND_NAMES = Object.keys(EventKind);
+/** The values of the label `kind`. */
+const KIND_NAMES = Object.keys(EventKind).map((name) => name.replace(/[A-Z]/g, '_$&').toLowerCase());
 
 function isWriter(writer: StreamWriter | undefined, { session, lease }: Holder): boolean {
   return writer?.session === session && writer.delivery === lease.delivery && writer.epoch === lease.epoch;

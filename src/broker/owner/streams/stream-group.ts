@@ -20,7 +20,7 @@ export class StreamGroup implements Lifecycle {
   readonly archiver: Archiver;
 
   constructor(
-    options: GroupOptions<'log' | 'streamLimits' | 'deliveryBlocked' | 'history'>,
+    options: GroupOptions<'log' | 'streamLimits' | 'deliveryBlocked' | 'history' | 'level'>,
     state: ShardState,
     { logWriter }: LogGroup,
     { contents }: OffloadGroup,

@@ -23,6 +23,7 @@ import { damageMessage } from '../offload/task-contents.ts';
 import type { Transitions } from './transitions.ts';
 import type { KeyScheduler } from '../queues/key-scheduler.ts';
 import type { LogWriter } from '../log/log-writer.ts';
+import type { EventWriter } from '../streams/event-writer.ts';
 import type { TreeWriter } from '../trees/tree-writer.ts';
 import { addresseeOf, entryOf, fieldsOf, keysOf } from './task-fields.ts';
 import { PendingTransition, type Uncommitted } from '../log/uncommitted.ts';
@@ -54,6 +55,7 @@ export interface MigratorOptions {
   readonly clock: Clock;
   readonly uncommitted: Uncommitted;
   readonly transitions: Transitions;
+  readonly events: EventWriter;
   readonly trees: TreeWriter;
   readonly contents: TaskContents;
   readonly logWriter: LogWriter;
@@ -214,11 +216,12 @@ export class Migrator {
 
   /** Whether the task belongs elsewhere, and can move now. Defers it if it can't. */
   private mayMove(slot: number): boolean {
-    const { state, trees, keyScheduler } = this.options;
+    const { state, events, trees, keyScheduler } = this.options;
     if (!this.destination(slot)) return false;
     const mustWait =
       !this.isFree(slot) ||
       this.hasPendingRecord(slot) ||
+      events.hasPending(slot) ||
       trees.hasPendingChanges(slot) ||
       keyScheduler.isBehindAnother(slot);
     if (mustWait) this.deferred.push(state.tasks.order[slot]!);

@@ -3,6 +3,7 @@ import { Flag, Kind, State } from '../../../core/shard/task-table.ts';
 import type { Clock } from '../../../std/clock.ts';
 import type { Owner } from '../owner.ts';
 import { PendingTransition } from '../log/uncommitted.ts';
+import { timeoutOf } from '../streams/open-wait.ts';
 
 /** Scanning this many slots takes less than a millisecond. */
 const DEFAULT_SLOTS_PER_SWEEP = 20_000;
@@ -70,7 +71,8 @@ export class RetentionSweeper {
       transitions.discard(slot, `retention.${maxAge}`, now);
     } else if (tasks.kind[slot] !== Kind.schedule && tasks.kind[slot] !== Kind.treeMessage) {
       const what = tasks.state[slot] === State.suspended ? 'got no input' : 'was not delivered';
-      if (this.waitingSince(slot, now) + this.retention.taskMs <= now)
+      // A question with a timeout waits that long, so that its handler can react.
+      if (this.waitingSince(slot, now) + this.retention.taskMs <= now && timeoutOf(state, slot) === Infinity)
         transitions.expire(slot, 'retention', `the task ${what} within its retention time`, now);
     }
     return undefined;

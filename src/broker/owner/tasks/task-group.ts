@@ -17,10 +17,12 @@ import { Schedules } from './schedules.ts';
 import { SummaryBatcher } from './summary-batcher.ts';
 import type { TaskTimers } from './task-timers.ts';
 import { Transitions } from './transitions.ts';
+import { Waits } from './waits.ts';
 
 /** Decides and writes the transitions of tasks, including those that no worker causes, such as a migration. */
 export class TaskGroup implements Lifecycle {
   readonly transitions: Transitions;
+  readonly waits: Waits;
   readonly failures: FailureWriter;
   readonly deadLetterIndex: DeadLetterIndex;
   readonly busyPolicies: BusyPolicies;
@@ -81,6 +83,7 @@ export class TaskGroup implements Lifecycle {
       watchBuffer,
     });
     this.transitions = transitions;
+    this.waits = new Waits({ state, logWriter, leaseTable, events, transitions });
     this.failures = failures;
     this.deadLetterIndex = new DeadLetterIndex(state);
     this.busyPolicies = new BusyPolicies({
@@ -116,6 +119,7 @@ export class TaskGroup implements Lifecycle {
       state,
       uncommitted,
       transitions,
+      events,
       trees,
       contents,
       logWriter,

@@ -1,6 +1,7 @@
 import type { ShardState } from '../../../core/shard/state.ts';
 import { Flag, Kind } from '../../../core/shard/task-table.ts';
 import type { Clock } from '../../../std/clock.ts';
+import { timeoutOf } from '../streams/open-wait.ts';
 import { TimerQueue } from './timer-queue.ts';
 import { fieldsOf } from './task-fields.ts';
 
@@ -41,10 +42,14 @@ export class TaskTimers {
     this.monotonic.after(slot, ms);
   }
 
-  /** Sets a timer for the task's deadline, if it has one. */
+  /** Sets a timer for the task's deadline or the timeout of its question, if it has one. */
   expiry(slot: number): void {
     const { flags, deadline } = this.state.tasks;
-    if (flags[slot]! & Flag.deadline) this.wallClock.set(slot, deadline[slot]!);
+    const at = Math.min(
+      flags[slot]! & Flag.deadline ? deadline[slot]! : Infinity,
+      timeoutOf(this.state, slot),
+    );
+    if (at < Infinity) this.wallClock.set(slot, at);
   }
 
   /** Sets a timer for when a queued task is due or expires. `since` is when its back-off was written, or later. */

@@ -1,3 +1,4 @@
+import { attemptsLeft, failuresSinceProgress, hasProgressed } from '../../../core/shard/journal-summary.ts';
 import { PendingReplies, type PendingReply } from '../../../core/shard/pending-replies.ts';
 import { bareName, isIn, WEBHOOKS_NAMESPACE } from '../../../core/namespace.ts';
 import { withoutPartition } from '../../../core/placement/rules.ts';
@@ -291,7 +292,7 @@ export class Transitions {
 
   /**
    * Handles a failed or timed-out attempt: requeues the task with a back-off, or dead-letters it if its attempts are
-   * exhausted.
+   * exhausted. Both count the failures since the task's last finished step.
    */
   retry(
     slot: number,
@@ -301,15 +302,18 @@ export class Transitions {
     by: Failure = NO_EXECUTOR,
     addFlags = 0,
   ): void {
-    const { state, leaseTable, delivery, random } = this.options;
+    const { state, leaseTable, events, delivery, random } = this.options;
     const { tasks } = state;
     if (tasks.kind[slot] === Kind.result)
       return this.requeue(slot, now, now + (retryAfterMs || delivery.backoffInitialMs), true);
     const attempts = leaseTable.attempts(slot) + 1;
-    if (attempts >= this.maxAttemptsOf(slot)) return this.deadLetter(slot, 'attempts', error, now, by);
+    const journal = events.journalOf(slot);
+    if (attemptsLeft(attempts, this.maxAttemptsOf(slot), journal) <= 0)
+      return this.deadLetter(slot, 'attempts', error, now, by);
     const initialMs = fieldsOf(state, slot).backoffMs || delivery.backoffInitialMs;
+    const failures = failuresSinceProgress(attempts, journal);
     const pause =
-      retryAfterMs || backoff(attempts, { initialMs, maxMs: delivery.backoffMaxMs }, random.float());
+      retryAfterMs || backoff(failures, { initialMs, maxMs: delivery.backoffMaxMs }, random.float());
     this.lastErrors.set(tasks.order[slot]!, truncateMessage(error));
     this.options.failures.add(slot, this.failedAttempt(slot, error, now, by));
     this.requeue(slot, now, now + pause, true, addFlags);
@@ -318,24 +322,28 @@ export class Transitions {
   /**
    * Handles the loss of the task's worker. `culprit` is the task that crashed the worker, if known. The loss counts as
    * an attempt, unless another task is the culprit or earlier workers survived longer or shorter with this task. A task
-   * that may have crashed two workers becomes a suspect, and so does one with a single attempt left.
+   * that may have crashed two workers becomes a suspect, and so does one with a single attempt left. Losses before
+   * its last finished step are disregarded.
    */
   workerLost(slot: number, culprit: Suspect | undefined, now: number): void {
-    const { state, leaseTable, poisonDetector, shard } = this.options;
+    const { state, leaseTable, events, poisonDetector, shard } = this.options;
     const { tasks } = state;
     // A broker is the worker of many webhooks. If its loss made them suspects, they would wait for each other forever.
     if (isIn(WEBHOOKS_NAMESPACE, state.mailboxes.name(tasks.mailbox[slot]!)))
       return this.retry(slot, WORKER_LOST, 0, now, NO_EXECUTOR, Flag.lost);
-    const flags = tasks.flags[slot]!;
+    const journal = events.journalOf(slot);
+    const hasFinishedStep = hasProgressed(leaseTable.attempts(slot), journal);
+    const flags = tasks.flags[slot]! & ~(hasFinishedStep ? Flag.lost | Flag.suspect : 0);
     const heldMs = now - leaseTable.since(slot);
     const task = { shard, order: tasks.order[slot]! };
+    if (hasFinishedStep) poisonDetector.forget(task);
     const isCulprit = culprit && culprit.shard === shard && culprit.order === task.order;
     const isSimilar = culprit
       ? undefined
       : poisonDetector.recordLoss(task, heldMs, (flags & Flag.suspect) !== 0);
     const counts = (isCulprit ?? isSimilar) !== false;
     const maxAttempts = this.maxAttemptsOf(slot);
-    const left = maxAttempts - leaseTable.attempts(slot) - (counts ? 1 : 0);
+    const left = attemptsLeft(leaseTable.attempts(slot) + (counts ? 1 : 0), maxAttempts, journal);
     const isSuspect = (isSimilar ?? (flags & Flag.lost) !== 0) || left <= 1;
     const addFlags = isSuspect && heldMs < MAX_SUSPECT_MS ? Flag.lost | Flag.suspect : Flag.lost;
     // With `max_attempts = 1`, never redeliver, even if another task caused the crash.

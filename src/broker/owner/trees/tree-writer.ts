@@ -181,13 +181,18 @@ export class TreeWriter {
     return { destination: shardMap.shardOf(root.mailbox), message };
   }
 
-  /** Call right after the replay of a dead letter is written, which deletes its ledger. Keeps the names of its nodes. */
+  /**
+   * Call right after the replay of a dead letter is written. Unless the task has steps, the replay deletes its ledger.
+   * This keeps the names of its nodes, and its first time of acceptance, because its first step may have been cut off.
+   */
   replayed(slot: number): void {
     const { state, logWriter, level } = this.options;
-    const earlier = level() >= RETURN_LEVEL ? this.ledgerOf(slot)?.earlierAfterReplay() : undefined;
-    if (!earlier?.size) return;
-    const { order, tag } = state.tasks;
-    logWriter.record.events(order[slot]!, tag[slot]!, slot, { ledger: encodeLedger({ nodes: [], earlier }) });
+    if (level() < RETURN_LEVEL || state.hasSteps(slot)) return;
+    const { order, tag, accepted } = state.tasks;
+    const ledger = this.ledgerOf(slot);
+    const firstAcceptedAt = ledger?.firstAcceptedAt ?? accepted[slot]!;
+    const kept = encodeLedger({ nodes: [], earlier: ledger?.earlierAfterReplay(), firstAcceptedAt });
+    logWriter.record.events(order[slot]!, tag[slot]!, slot, { ledger: kept });
   }
 
   /** Call when the slot is about to be freed, or its dead letter is replayed. */

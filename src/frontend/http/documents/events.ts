@@ -38,7 +38,7 @@ export function eventDocument({ event }: StreamEvent): EventDocument | undefined
       return { id: event.value.id, ...timedContent(event.value) };
     case 'end':
       return { ...endDocument(event.value.result!), incomplete: event.value.incomplete || undefined };
-    case undefined:
+    default:
       return undefined;
   }
 }

@@ -1,3 +1,4 @@
+import type { HubError } from '../../../std/errors.ts';
 import { invalid, limitReached, messageOf } from '../../../std/errors.ts';
 import { textOf } from '../../codec/bytes.ts';
 import { checkUtf8, Scanner } from '../../codec/scanner.ts';
@@ -5,12 +6,26 @@ import { SlotChange } from '../../gen/agenthub/v1/session_pb.ts';
 import { Ranges } from './client-frame.ts';
 
 /** Field numbers of `agenthub.v1.Write` and `agenthub.v1.Content`. */
-const WriteField = { lease: 1, number: 2, chunks: 3, state: 4, slot: 5 } as const;
-const ContentField = { text: 1, json: 2, data: 3, contentType: 4 } as const;
+const WriteField = {
+  lease: 1,
+  number: 2,
+  chunks: 3,
+  state: 4,
+  slot: 5,
+  parts: 6,
+  steps: 7,
+  cost: 8,
+} as const;
+const ContentField = { text: 1, json: 2, data: 3, contentType: 4, step: 5, repeated: 6 } as const;
 
 const SLOT_CHANGES = [SlotChange.UNSPECIFIED, SlotChange.RELEASE, SlotChange.ACQUIRE];
 
 const MAX_CONTENT_TYPE_BYTES = 256;
+/** The size limit of the id of a step. */
+export const MAX_STEP_ID_BYTES = 512;
+
+/** Where a chunk comes from. */
+export type ChunkOrigin = 'handler' | 'step' | 'repeat';
 
 const contentScanner = new Scanner();
 
@@ -21,6 +36,11 @@ export class WriteScan {
   number = 0;
   /** The positions of the chunks, which {@link checkContent} has yet to validate. */
   readonly chunks = new Ranges();
+  /** The positions of the parts and the steps, which have yet to be validated, too. */
+  readonly parts = new Ranges();
+  readonly steps = new Ranges();
+  /** What the delivery has reported so far, if the write says so. */
+  cost: number | undefined;
   /** The serialized state, if the write has one. */
   state: Uint8Array | undefined;
   slot: SlotChange = SlotChange.UNSPECIFIED;
@@ -31,7 +51,9 @@ export class WriteScan {
     const { scanner } = this;
     this.leaseStart = this.leaseEnd = this.number = 0;
     this.chunks.clear();
-    this.state = undefined;
+    this.parts.clear();
+    this.steps.clear();
+    this.state = this.cost = undefined;
     this.slot = SlotChange.UNSPECIFIED;
     scanner.open(bytes, start, end);
     while (scanner.next()) {
@@ -54,16 +76,34 @@ export class WriteScan {
         const change = SLOT_CHANGES[scanner.value];
         if (change === undefined) throw invalid('write.slot', 'is not a known change; use 0 to 2');
         this.slot = change;
+      } else if (field === WriteField.parts || field === WriteField.steps) {
+        scanner.expectBytes('write.steps');
+        (field === WriteField.parts ? this.parts : this.steps).add(scanner.start, scanner.stop);
+      } else if (field === WriteField.cost) {
+        scanner.expectVarint('write.cost');
+        this.cost = scanner.value >>> 0;
       }
     }
     scanner.close();
-    if (this.number === 0) throw invalid('write.number', 'must be 1 for the first write of a lease');
+    const hasOnlyCost = this.cost !== undefined && !this.hasContent && this.slot === SlotChange.UNSPECIFIED;
+    if (this.number === 0 && !hasOnlyCost)
+      throw invalid('write.number', 'must be 1 for the first write of a lease');
+  }
+
+  /** Whether the write has anything besides a slot change and a cost. */
+  get hasContent(): boolean {
+    return this.chunks.count + this.parts.count + this.steps.count > 0 || this.state !== undefined;
+  }
+
+  /** Whether the write has fields that need feature level 4. */
+  get needsJournal(): boolean {
+    return this.parts.count + this.steps.count > 0 || this.cost !== undefined;
   }
 }
 
 /**
  * Validates the serialized `agenthub.v1.Content` in `bytes[start, end)`, because every reader of the task will have to
- * decode it.
+ * decode it. The fields that name the step of a chunk don't count towards `maxBytes`.
  *
  * @throws HubError `invalid` naming `field`, or `exhausted` if the content has more than `maxBytes`.
  */
@@ -73,15 +113,18 @@ export function checkContent(
   end: number,
   field: string,
   maxBytes: number,
-): void {
-  if (end - start > maxBytes) {
-    const message = `${field} has ${end - start} bytes; at most ${maxBytes} are accepted`;
-    throw limitReached('limits.chunkBytes', message);
-  }
+): ChunkOrigin {
   const scanner = contentScanner;
   let hasValue = false;
+  let origin: ChunkOrigin = 'handler';
+  let size = end - start;
+  if (size > maxBytes + 2 * MAX_STEP_ID_BYTES) throw tooLarge(field, size, maxBytes);
   scanner.open(bytes, start, end);
-  while (scanner.next()) {
+  for (let at = start; scanner.next(); at = scanner.at) {
+    if (scanner.field === ContentField.step || scanner.field === ContentField.repeated) {
+      origin = readOrigin(bytes, origin, field);
+      size -= scanner.at - at;
+    }
     if (scanner.field > ContentField.contentType) continue;
     scanner.expectBytes(field);
     if (scanner.field !== ContentField.data) checkUtf8(bytes, scanner.start, scanner.stop, field);
@@ -91,7 +134,27 @@ export function checkContent(
       throw invalid(`${field}.content_type`, `must have at most ${MAX_CONTENT_TYPE_BYTES} bytes`);
   }
   scanner.close();
+  if (size > maxBytes) throw tooLarge(field, size, maxBytes);
   if (!hasValue) throw invalid(field, 'must have text, json or data');
+  return origin;
+}
+
+/** Validates the scanned field, `step` or `repeated`, and adds what it says to the origin so far. */
+function readOrigin(bytes: Uint8Array, origin: ChunkOrigin, field: string): ChunkOrigin {
+  const scanner = contentScanner;
+  if (scanner.field === ContentField.repeated) {
+    scanner.expectVarint(field);
+    return scanner.value === 0 ? origin : 'repeat';
+  }
+  scanner.expectBytes(field);
+  checkUtf8(bytes, scanner.start, scanner.stop, field);
+  if (scanner.stop - scanner.start > MAX_STEP_ID_BYTES)
+    throw invalid(`${field}.step`, `must have at most ${MAX_STEP_ID_BYTES} bytes`);
+  return origin === 'handler' && scanner.stop > scanner.start ? 'step' : origin;
+}
+
+function tooLarge(field: string, size: number, maxBytes: number): HubError {
+  return limitReached('limits.chunkBytes', `${field} has ${size} bytes; at most ${maxBytes} are accepted`);
 }
 
 function checkJson(text: string, field: string): void {

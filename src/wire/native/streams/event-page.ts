@@ -1,11 +1,13 @@
 import type { MessageInitShape } from '@bufbuild/protobuf';
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
-import { EventKind, TaskStream } from '../../../core/shard/task-streams.ts';
+import { EventKind } from '../../../core/shard/event-kinds.ts';
+import { TaskStream } from '../../../core/shard/task-streams.ts';
 import { ByteWriter } from '../../codec/bytes.ts';
 import type { ReadEventsResponse } from '../../gen/agenthub/v1/broker_pb.ts';
 import { ReadEventsResponseSchema } from '../../gen/agenthub/v1/broker_pb.ts';
 import type { StreamEvent } from '../../gen/agenthub/v1/stream_pb.ts';
 import type { Progress, ProgressSchema } from '../../gen/agenthub/v1/task_pb.ts';
+import { writeWithoutResults } from './step-events.ts';
 import { appendEvents, writeEvent, writeField } from './stream-events.ts';
 import type { RecordParts } from './task-record.ts';
 
@@ -67,9 +69,9 @@ export class EventPage {
 
 type PageEncoder = (page: EventPage) => Buffer;
 
-/** The page of a live task that follows the event `after`. */
-export function livePage(stream: TaskStream | undefined, after: number): EventPage {
-  return finishPage(after + 1, writeEvents(stream, after), false);
+/** The page of a live task that follows the event `after`. Only `ReadJournal` asks for the results of steps. */
+export function livePage(stream: TaskStream | undefined, after: number, withResults = false): EventPage {
+  return finishPage(after + 1, writeEvents(stream, after, withResults), false);
 }
 
 /**
@@ -80,9 +82,10 @@ export function endedPage(
   stream: TaskStream | undefined,
   { eventCount, result, isResultComplete }: Pick<RecordParts, 'eventCount' | 'result' | 'isResultComplete'>,
   after: number,
+  withResults = false,
 ): EventPage {
   if (after > eventCount) return finishPage(after + 1, 0, true);
-  const count = writeEvents(stream, after);
+  const count = writeEvents(stream, after, withResults);
   if (stream && after + count < eventCount) return finishPage(after + 1, count, false);
   const ended = new ByteWriter(result.length + 16);
   writeField(ended, EndedField.result, result);
@@ -95,17 +98,18 @@ export function endedPage(
 }
 
 /** The page of a task record that follows the event `after`. */
-export function recordPage(record: RecordParts, after: number): EventPage {
+export function recordPage(record: RecordParts, after: number, withResults = false): EventPage {
   const stream = new TaskStream();
   appendEvents(stream, record.events);
-  return endedPage(stream.count > 0 ? stream : undefined, record, after);
+  return endedPage(stream.count > 0 ? stream : undefined, record, after, withResults);
 }
 
 /** Begins a page with the events after `after`, and returns their number. */
-function writeEvents(stream: TaskStream | undefined, after: number): number {
+function writeEvents(stream: TaskStream | undefined, after: number, withResults: boolean): number {
   if (!stream || after >= stream.count) return 0;
   const last = stream.pageEnd(after, PAGE_BYTES);
-  writer.bytes(stream.slice(after, last));
+  if (stream.hasResults && !withResults) writeWithoutResults(writer, stream.slice(after, last));
+  else writer.bytes(stream.slice(after, last));
   return last - after;
 }
 

@@ -4,17 +4,14 @@
  */
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import type { MessageInitShape } from '@bufbuild/protobuf';
-import { EventKind, TaskStream } from '../../../core/shard/task-streams.ts';
-import { ByteWriter } from '../../codec/bytes.ts';
+import { TaskStream } from '../../../core/shard/task-streams.ts';
+import type { ByteWriter } from '../../codec/bytes.ts';
 import { Scanner } from '../../codec/scanner.ts';
 import type { StreamEvent } from '../../gen/agenthub/v1/stream_pb.ts';
 import { StreamEventSchema, TaskRecordSchema } from '../../gen/agenthub/v1/stream_pb.ts';
 import { varintSize } from '../frames/client-frame.ts';
-import { TaskField } from '../tasks/task-scan.ts';
 
 const EVENTS = 1;
-/** Field numbers of `agenthub.v1.Continuation`. */
-const ContinuationField = { state: 1, inputs: 2 } as const;
 
 const scanner = new Scanner();
 
@@ -49,6 +46,13 @@ export function writeField(
   writer.bytes(bytes, start, end);
 }
 
+/** Writes a number as a protobuf field, unless it is 0. */
+export function writeNumber(writer: ByteWriter, field: number, value: number): void {
+  if (value <= 0) return;
+  writer.u8(field << 3);
+  writer.varint(Math.floor(value));
+}
+
 /** Appends a list of events to a stream. */
 export function appendEvents(stream: TaskStream, events: Uint8Array): void {
   scanner.open(events, 0, events.length);
@@ -57,8 +61,8 @@ export function appendEvents(stream: TaskStream, events: Uint8Array): void {
   scanner.close();
 }
 
-/** Validates a list of events that is not empty and has no end. Returns the kind of the last one. @throws Error */
-export function checkEvents(events: Uint8Array): StreamEvent['event']['case'] {
+/** Validates a list of events that is not empty and has no end. Returns their stream. @throws Error */
+export function checkEvents(events: Uint8Array): TaskStream {
   const decoded = decodeEvents(events);
   const stream = new TaskStream();
   appendEvents(stream, events);
@@ -70,7 +74,7 @@ export function checkEvents(events: Uint8Array): StreamEvent['event']['case'] {
     kinds.includes(undefined)
   )
     throw new RangeError('the events are not those of an unfinished task');
-  return kinds.at(-1);
+  return stream;
 }
 
 /** Decodes a list of events. */
@@ -82,28 +86,7 @@ export function decodeEvents(events: Uint8Array): StreamEvent[] {
 export function findInput(stream: TaskStream, id: string): number {
   const hasId = (number: number): boolean => {
     const { event } = decodeEvents(stream.slice(number - 1, number))[0]!;
-    return event.case === 'input' && event.value.id === id;
+    return (event.case === 'input' || event.case === 'earlyInput') && event.value.id === id;
   };
   return stream.inputs.findLast(hasId) ?? 0;
-}
-
-/** Returns the serialized task with its `continuation`, or the task itself if the stream has no state and no inputs. */
-export function withContinuation(task: Uint8Array, stream: TaskStream): Uint8Array {
-  const { state, inputs } = stream;
-  if (!state && inputs.length === 0) return task;
-  const continuation = new ByteWriter(256);
-  if (state) writeField(continuation, ContinuationField.state, state);
-  for (const number of inputs) {
-    const event = stream.slice(number - 1, number);
-    scanner.open(event, 0, event.length);
-    scanner.next();
-    scanner.open(event, scanner.start, scanner.stop);
-    if (scanner.next() && scanner.field === EventKind.input)
-      writeField(continuation, ContinuationField.inputs, event, scanner.start, scanner.stop);
-  }
-  scanner.close();
-  const writer = new ByteWriter(task.length + continuation.length + 16);
-  writer.bytes(task);
-  writeField(writer, TaskField.continuation, continuation.written());
-  return writer.written();
 }

@@ -1,6 +1,6 @@
 import { ByteWriter, textOf } from '../../codec/bytes.ts';
 import { Scanner } from '../../codec/scanner.ts';
-import { writeField } from './stream-events.ts';
+import { writeField, writeNumber } from './stream-events.ts';
 import { TaskField } from '../tasks/task-scan.ts';
 import { decode } from '../../codec/decode.ts';
 import type { TaskRecord } from '../../gen/agenthub/v1/stream_pb.ts';
@@ -201,10 +201,4 @@ function truncated(payload: Uint8Array, maxBytes: number): Uint8Array {
   let end = maxBytes;
   while (end > Math.max(0, maxBytes - 3) && isInsideCharacter(end)) end--;
   return payload.subarray(0, end);
-}
-
-function writeNumber(writer: ByteWriter, field: number, value: number): void {
-  if (value <= 0) return;
-  writer.u8(field << 3);
-  writer.varint(Math.floor(value));
 }

@@ -1,7 +1,8 @@
 import { expect, test } from '@jest/globals';
 import type { StreamQuotaOptions } from '../../../../../src/broker/owner/streams/stream-quota.ts';
 import { StreamQuota } from '../../../../../src/broker/owner/streams/stream-quota.ts';
-import { EventKind, TaskStreams } from '../../../../../src/core/shard/task-streams.ts';
+import { EventKind } from '../../../../../src/core/shard/event-kinds.ts';
+import { TaskStreams } from '../../../../../src/core/shard/task-streams.ts';
 import type { HubError } from '../../../../../src/std/errors.ts';
 
 /** The verdict on a write of the namespace `a`, with a quota of 1,600 bytes unless the log is smaller. */

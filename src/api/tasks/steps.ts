@@ -1,0 +1,61 @@
+import { create } from '@bufbuild/protobuf';
+import type { Caller } from '../../auth/access-control.ts';
+import type { Broker } from '../../broker/broker.ts';
+import { taskNotFound } from '../../broker/tasks/views.ts';
+import { checkQualified } from '../../core/namespace.ts';
+import { promised, succeeded } from '../../std/done.ts';
+import type * as pb from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import { ReadEventsRequestSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import type { EventPage } from '../../wire/native/streams/event-page.ts';
+import { livePage } from '../../wire/native/streams/event-page.ts';
+import { leaseClaimOf } from '../sessions/lease-claim.ts';
+import type { TaskEvents } from './events.ts';
+import type { TaskLookup } from './lookup.ts';
+
+/** The calls about the steps of a task, within the caller's permissions. */
+export class TaskSteps {
+  private readonly broker: Broker;
+  private readonly events: TaskEvents;
+  private readonly lookup: TaskLookup;
+
+  constructor(broker: Broker, events: TaskEvents, lookup: TaskLookup) {
+    this.broker = broker;
+    this.events = events;
+    this.lookup = lookup;
+  }
+
+  /** See `Client.readJournal`. The mailbox is not qualified. */
+  async readJournal(
+    { mailbox, taskId, after, lease }: pb.ReadJournalRequest,
+    caller: Caller,
+  ): Promise<EventPage> {
+    const { broker } = this;
+    if (lease) {
+      const claim = leaseClaimOf(
+        broker,
+        { mailbox: caller.names.qualify(mailbox, 'mailbox'), lease },
+        caller,
+      );
+      return promised((done) => broker.events.readHeld(claim, after, done));
+    }
+    const request = create(ReadEventsRequestSchema, { mailbox, taskId, after });
+    for await (const page of this.events.read(request, caller, undefined, { results: true })) return page;
+    return livePage(undefined, after);
+  }
+
+  /** See `Client.reserveCost`. */
+  async reserveCost(request: pb.ReserveCostRequest, caller: Caller): Promise<pb.ReserveCostResponse> {
+    const claim = leaseClaimOf(this.broker, request, caller);
+    return promised((done) => this.broker.reservations.reserve(claim, request, done));
+  }
+
+  /** See `Client.wakeTask`. */
+  async wake(request: pb.WakeTaskRequest, caller: Caller): Promise<void> {
+    checkQualified(request.mailbox, 'mailbox');
+    const mailbox = await promised<string | undefined>((done) =>
+      this.lookup.authorizeChange(request, caller, done),
+    );
+    if (mailbox === undefined) throw taskNotFound(request);
+    await succeeded((done) => this.broker.waker.wake({ mailbox, id: request.taskId }, done));
+  }
+}

@@ -1,0 +1,83 @@
+import { toBinary } from '@bufbuild/protobuf';
+import { EventKind } from '../../../core/shard/event-kinds.ts';
+import type { JournalSummary } from '../../../core/shard/journal-summary.ts';
+import { NO_JOURNAL } from '../../../core/shard/journal-summary.ts';
+import { ByteWriter } from '../../../wire/codec/bytes.ts';
+import { milliseconds } from '../../../wire/codec/milliseconds.ts';
+import { StepSchema, StepState } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
+import type { WriteScan } from '../../../wire/native/frames/write-scan.ts';
+import { checkContent } from '../../../wire/native/frames/write-scan.ts';
+import { checkedPart, checkedStep } from '../../../wire/native/streams/step-events.ts';
+import { encodeEvent, writeEvent } from '../../../wire/native/streams/stream-events.ts';
+
+/** An event that the broker creates. */
+export type NewEvent = Exclude<NonNullable<Parameters<typeof encodeEvent>[1]['event']>, { case: undefined }>;
+
+/** The events that one operation appends to a task, and the summary of the task's events after them. Pure, and reused. */
+export class EventBatch {
+  readonly events = new ByteWriter();
+  kinds: number[] = [];
+  journal: JournalSummary = NO_JOURNAL;
+
+  /** Begins an empty batch for a task with this summary. */
+  begin(journal: JournalSummary): void {
+    this.events.clear();
+    this.kinds = [];
+    this.journal = journal;
+  }
+
+  add(event: NewEvent): void {
+    encodeEvent(this.events, { event });
+    this.kinds.push(EventKind[event.case]);
+  }
+
+  /** Changes the summary. */
+  update(change: Partial<JournalSummary>): void {
+    this.journal = { ...this.journal, ...change };
+  }
+
+  /** Adds the chunks of a write. @throws HubError `invalid`, or `exhausted` if one has more than `chunkBytes`. */
+  addChunks({ chunks }: WriteScan, bytes: Uint8Array, chunkBytes: number): void {
+    let { hasSteps, repeatedBytes } = this.journal;
+    for (let index = 0; index < chunks.count; index++) {
+      const [start, end, before] = [chunks.start(index), chunks.end(index), this.events.length];
+      const origin = checkContent(bytes, start, end, 'chunk', chunkBytes);
+      this.copy(EventKind.output, bytes, start, end);
+      hasSteps ||= origin !== 'handler';
+      if (origin === 'repeat') repeatedBytes += this.events.length - before;
+    }
+    if (hasSteps !== this.journal.hasSteps || repeatedBytes !== this.journal.repeatedBytes)
+      this.update({ hasSteps, repeatedBytes });
+  }
+
+  /** Adds the parts and the steps of a write, which follows so many failed attempts. Throws like {@link addChunks}. */
+  addSteps(
+    { parts, steps }: WriteScan,
+    bytes: Uint8Array,
+    chunkBytes: number,
+    attempts: number,
+    now: number,
+  ): void {
+    if (parts.count + steps.count === 0) return;
+    const before = this.events.length;
+    let { attemptsAtProgress } = this.journal;
+    for (let index = 0; index < parts.count; index++) {
+      const part = bytes.subarray(parts.start(index), parts.end(index));
+      checkedPart(part, chunkBytes);
+      this.copy(EventKind.stepPart, part);
+    }
+    for (let index = 0; index < steps.count; index++) {
+      const step = checkedStep(bytes.subarray(steps.start(index), steps.end(index)), chunkBytes);
+      step.atMs = milliseconds(now);
+      this.copy(EventKind.step, toBinary(StepSchema, step));
+      if (step.state === StepState.SUCCEEDED) attemptsAtProgress = attempts;
+    }
+    const stepBytes = this.journal.stepBytes + this.events.length - before;
+    this.update({ hasSteps: true, attemptsAtProgress, stepBytes });
+  }
+
+  private copy(kind: number, bytes: Uint8Array, start = 0, end = bytes.length): void {
+    writeEvent(this.events, kind, bytes, start, end);
+    this.kinds.push(kind);
+  }
+}

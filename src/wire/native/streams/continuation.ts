@@ -1,0 +1,58 @@
+import { EventKind } from '../../../core/shard/event-kinds.ts';
+import type { TaskStream } from '../../../core/shard/task-streams.ts';
+import { ByteWriter } from '../../codec/bytes.ts';
+import { Scanner } from '../../codec/scanner.ts';
+import { TaskField } from '../tasks/task-scan.ts';
+import { writeField, writeNumber } from './stream-events.ts';
+
+/** Field numbers of `agenthub.v1.Continuation` and `agenthub.v1.JournalStart`. */
+const ContinuationField = { state: 1, inputs: 2, journal: 3, firstAcceptedAt: 4 } as const;
+const JournalField = { eventCount: 2, continuesAttempt: 3 } as const;
+
+/** How many bytes of a journal a delivery carries, unless its first event is larger. */
+const FIRST_PAGE_BYTES = 256 * 1024;
+
+const scanner = new Scanner();
+
+/**
+ * Serializes the `agenthub.v1.Continuation` of a task; empty if the task needs none. The stream must have the saved state
+ * in memory, and also the inputs unless the task has steps.
+ */
+export function continuationOf(stream: TaskStream, continuesAttempt: boolean): Uint8Array {
+  const writer = new ByteWriter(256);
+  if (stream.state) writeField(writer, ContinuationField.state, stream.state);
+  if (stream.journal.hasSteps) writeJournal(writer, stream, continuesAttempt);
+  else writeInputs(writer, stream);
+  writeNumber(writer, ContinuationField.firstAcceptedAt, stream.ledger?.firstAcceptedAt ?? 0);
+  return writer.written();
+}
+
+/** Returns the serialized task with that continuation, or the task itself if the continuation is empty. */
+export function withContinuation(task: Uint8Array, continuation: Uint8Array): Uint8Array {
+  if (continuation.length === 0) return task;
+  const writer = new ByteWriter(task.length + continuation.length + 16);
+  writer.bytes(task);
+  writeField(writer, TaskField.continuation, continuation);
+  return writer.written();
+}
+
+function writeJournal(writer: ByteWriter, stream: TaskStream, continuesAttempt: boolean): void {
+  writer.u8((ContinuationField.journal << 3) | 2);
+  const lengthAt = writer.reserveLength();
+  if (stream.hasAllEvents) writer.bytes(stream.slice(0, stream.pageEnd(0, FIRST_PAGE_BYTES)));
+  writeNumber(writer, JournalField.eventCount, stream.count);
+  writeNumber(writer, JournalField.continuesAttempt, continuesAttempt ? 1 : 0);
+  writer.setLength(lengthAt);
+}
+
+function writeInputs(writer: ByteWriter, stream: TaskStream): void {
+  for (const number of stream.inputs) {
+    const event = stream.slice(number - 1, number);
+    scanner.open(event, 0, event.length);
+    scanner.next();
+    scanner.open(event, scanner.start, scanner.stop);
+    if (scanner.next() && scanner.field === EventKind.input)
+      writeField(writer, ContinuationField.inputs, event, scanner.start, scanner.stop);
+  }
+  scanner.close();
+}

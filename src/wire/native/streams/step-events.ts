@@ -1,0 +1,113 @@
+/** Validates what workers say about their steps, and removes the results of steps for readers. */
+import { EventKind } from '../../../core/shard/event-kinds.ts';
+import { invalid, limitReached } from '../../../std/errors.ts';
+import { ByteWriter } from '../../codec/bytes.ts';
+import { decode } from '../../codec/decode.ts';
+import { Scanner } from '../../codec/scanner.ts';
+import type { Suspension } from '../../gen/agenthub/v1/session_pb.ts';
+import type { Step, StepPart } from '../../gen/agenthub/v1/stream_pb.ts';
+import { StepPartSchema, StepSchema, StepState } from '../../gen/agenthub/v1/stream_pb.ts';
+import { MAX_STEP_ID_BYTES } from '../frames/write-scan.ts';
+import { writeEvent } from './stream-events.ts';
+
+/** The size limit of the name and the key of a step, and of the name of an input. */
+export const MAX_NAME_BYTES = 256;
+/** The size limit of the two texts of a step's error. */
+export const MAX_ERROR_BYTES = 8 * 1024;
+/** The size limit of the schema of a question. */
+export const MAX_SCHEMA_BYTES = 32 * 1024;
+/** The longest sleep or timeout, in milliseconds: ten years. */
+export const MAX_WAIT_MS = 3650 * 24 * 3_600_000;
+
+/** The field number of the result in `agenthub.v1.Step` and `agenthub.v1.StepPart`. */
+const RESULT = 15;
+const STATES: readonly StepState[] = [StepState.SUCCEEDED, StepState.FAILED, StepState.DISCARDED];
+
+const [list, fields] = [new Scanner(), new Scanner()];
+
+/** Decodes the `agenthub.v1.Step` of a write. @throws HubError `invalid`, or `exhausted` if its result is too large. */
+export function checkedStep(bytes: Uint8Array, chunkBytes: number): Step {
+  const step = decode(StepSchema, bytes);
+  const { id, name, key, state, error, result } = step;
+  checkStepId(id, 'step.id');
+  checkLength(name, MAX_NAME_BYTES, 'step.name');
+  checkLength(key, MAX_NAME_BYTES, 'step.key');
+  if (!STATES.includes(state)) throw invalid('step.state', 'is not a known state; use 1 to 3');
+  if (name === '' && state !== StepState.DISCARDED) throw invalid('step.name', 'is required');
+  if (state === StepState.FAILED && !error) throw invalid('step.error', 'is required if the step has failed');
+  if (error) checkLength(error.type + error.message, MAX_ERROR_BYTES, 'step.error');
+  checkResult(result, chunkBytes, 'step.result');
+  return step;
+}
+
+/** Like {@link checkedStep}, for an `agenthub.v1.StepPart`. */
+export function checkedPart(bytes: Uint8Array, chunkBytes: number): StepPart {
+  const part = decode(StepPartSchema, bytes);
+  checkStepId(part.step, 'part.step');
+  checkResult(part.result, chunkBytes, 'part.result');
+  return part;
+}
+
+/** Validates the fields of a suspension that make it a step. @throws HubError `invalid` */
+export function checkWait({ question, step, schema, inputName, timeoutMs, sleepMs }: Suspension): void {
+  const hasOptions = schema !== '' || inputName !== '' || timeoutMs > 0n;
+  if (step === '' && !hasOptions && sleepMs === undefined) return;
+  checkStepId(step, 'step');
+  if (sleepMs !== undefined && (question || hasOptions))
+    throw invalid('sleep_ms', 'is not possible with a question');
+  if (timeoutMs > MAX_WAIT_MS) throw invalid('timeout_ms', 'must be at most ten years');
+  if ((sleepMs ?? 0n) > MAX_WAIT_MS) throw invalid('sleep_ms', 'must be at most ten years');
+  checkLength(inputName, MAX_NAME_BYTES, 'input_name');
+  checkLength(schema, MAX_SCHEMA_BYTES, 'schema');
+  if (schema !== '' && !isJsonObject(schema)) throw invalid('schema', 'must be a JSON object');
+}
+
+/** Writes a list of events without the results of their steps. */
+export function writeWithoutResults(writer: ByteWriter, events: Uint8Array): void {
+  let copied = 0;
+  list.open(events, 0, events.length);
+  for (let at = 0; list.next(); at = list.at) {
+    const kind = events[list.start]! >>> 3;
+    if (kind !== EventKind.step && kind !== EventKind.stepPart) continue;
+    writer.bytes(events, copied, at);
+    writeEvent(writer, kind, withoutResult(events, list.start, list.stop));
+    copied = list.at;
+  }
+  writer.bytes(events, copied, events.length);
+  list.close();
+}
+
+/** The step or the part of the `agenthub.v1.StreamEvent` in `bytes[start, end)`, without its result. */
+function withoutResult(bytes: Uint8Array, start: number, end: number): Uint8Array {
+  const writer = new ByteWriter(128);
+  fields.open(bytes, start, end);
+  fields.next();
+  let at = fields.start;
+  fields.open(bytes, at, fields.stop);
+  for (; fields.next(); at = fields.at) if (fields.field !== RESULT) writer.bytes(bytes, at, fields.at);
+  fields.close();
+  return writer.written();
+}
+
+function checkStepId(id: string, field: string): void {
+  if (id === '') throw invalid(field, 'is required');
+  checkLength(id, MAX_STEP_ID_BYTES, field);
+}
+
+function checkLength(text: string, maxBytes: number, field: string): void {
+  if (Buffer.byteLength(text) > maxBytes) throw invalid(field, `must have at most ${maxBytes} bytes`);
+}
+
+function checkResult({ length }: Uint8Array, maxBytes: number, field: string): void {
+  if (length <= maxBytes) return;
+  throw limitReached('limits.chunkBytes', `${field} has ${length} bytes; send parts of at most ${maxBytes}`);
+}
+
+function isJsonObject(text: string): boolean {
+  try {
+    JSON.parse(text);
+    return text.trimStart().startsWith('{');
+  } catch {
+    return false;
+  }
+}
