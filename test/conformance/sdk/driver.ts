@@ -97,6 +97,8 @@ export class Driver {
       stream: bind('stream'),
       events: bind('events'),
       answer: bind('answer'),
+      wake: bind('wake'),
+      steps: bind('steps'),
       getQuestion: bind('getQuestion'),
       getRecord: bind('getRecord'),
       search: bind('search'),

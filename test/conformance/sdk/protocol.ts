@@ -27,8 +27,12 @@ export type BadValue = 'nan' | 'invalid-text' | 'cycle';
 /** A chunk of output, a question, an input or a saved state: text, a value that is sent as JSON, or bytes in hex. */
 export type ContentSpec = { readonly text: string } | { readonly json: unknown } | { readonly hex: string };
 
-/** One step of a handler. The payload of each task is a list of steps, and every worker has the same handler. */
+/**
+ * One instruction of a handler. The payload of each task is a list of them, and every worker has the same handler.
+ * The body of a durable step and a branch of `parallel` are such lists, too. A `return…` ends only its own list.
+ */
 export type Step =
+  | JournalStep
   | { readonly do: 'progress'; readonly text: string }
   /** Writes an event with this text. */
   | { readonly do: 'emit'; readonly text: string }
@@ -41,9 +45,17 @@ export type Step =
   | { readonly do: 'request'; readonly tasks: readonly TaskSpec[] }
   /**
    * Requests a child of the running task, and waits for it. An error ends the handler, wrapped in a `quota` error. With
-   * `forward`, the handler returns the result object.
+   * `forward`, the handler returns the result object. Otherwise the child's id is noted. `answers` is as in
+   * {@link Operations.request}.
    */
-  | { readonly do: 'delegate'; readonly task: TaskSpec; readonly key?: string; readonly forward?: boolean }
+  | {
+      readonly do: 'delegate';
+      readonly task: TaskSpec;
+      readonly key?: string;
+      readonly forward?: boolean;
+      readonly inheritFairnessKey?: boolean;
+      readonly answers?: Readonly<Record<string, ContentSpec>>;
+    }
   | { readonly do: 'throw'; readonly error: ErrorSpec }
   /** Throws or panics in a function named `explode`. */
   | { readonly do: 'crash' }
@@ -70,6 +82,40 @@ export type Step =
   /** Returns `{ state, inputs }`: the saved state as a {@link ContentSpec} or null, and a list of those. */
   | { readonly do: 'returnContinuation' };
 
+/**
+ * The instructions for durable steps and waits. Each execution of a list has its own notes, which are JSON values. No
+ * value is noted as null. The scenarios note no bytes.
+ */
+export type JournalStep =
+  /** Runs an untyped durable step whose body is `steps`, and notes its result. */
+  | {
+      readonly do: 'step';
+      readonly name: string;
+      readonly key?: string;
+      readonly cost?: number;
+      readonly steps: readonly Step[];
+    }
+  /**
+   * Runs the lists concurrently, and waits until all have ended. Notes the list of their return values. If branches fail,
+   * the error of the first one in the list is thrown.
+   */
+  | { readonly do: 'parallel'; readonly branches: readonly (readonly Step[])[] }
+  /**
+   * Runs `steps` as a list, and notes its return value. Catches only two errors: it notes a `StepError` as
+   * `{ step, message }` with the step's name and the original message, and a timeout of an answer as `'timeout'`.
+   */
+  | { readonly do: 'try'; readonly steps: readonly Step[] }
+  /** Notes the answer. With `boolean`, the answer has the language's boolean type, and thus a schema. */
+  | { readonly do: 'ask'; readonly text: string; readonly boolean?: boolean; readonly timeoutMs?: number }
+  /** Notes the untyped input. */
+  | { readonly do: 'receive'; readonly name: string; readonly timeoutMs?: number }
+  | { readonly do: 'sleep'; readonly ms: number; readonly key?: string }
+  | { readonly do: 'reportCost'; readonly cost: number }
+  /** Notes the idempotency key of the innermost step. */
+  | { readonly do: 'noteKey' }
+  /** Returns the notes of this list. */
+  | { readonly do: 'returnNotes' };
+
 /** A task to publish or request. */
 export interface TaskSpec {
   readonly mailbox: string;
@@ -84,6 +130,7 @@ export interface TaskSpec {
   readonly ttlMs?: number;
   readonly cost?: number;
   readonly budget?: number;
+  readonly fairnessKey?: string;
 }
 
 /** How a requested task has ended. */
@@ -107,9 +154,33 @@ export interface TaskSummary {
   readonly deadStack: string;
 }
 
-/** An event of a task's stream. `value` is the decoded result; null if there is none. */
+/**
+ * An event of a task's stream. `value` is the decoded result; null if there is none. An optional field is omitted if it
+ * is empty or false. Python's kinds are converted to these spellings.
+ */
 export type EventSummary = { readonly number: number } & (
-  | { readonly kind: 'output' | 'question' | 'input'; readonly content: ContentSpec }
+  | {
+      readonly kind: 'output';
+      readonly content: ContentSpec;
+      readonly step?: string;
+      readonly repeated?: true;
+    }
+  | {
+      readonly kind: 'question';
+      readonly content: ContentSpec;
+      /** Parsed. */
+      readonly schema?: unknown;
+      readonly inputName?: string;
+    }
+  | {
+      readonly kind: 'input' | 'earlyInput';
+      readonly content: ContentSpec;
+      readonly name?: string;
+      readonly timedOut?: true;
+    }
+  | { readonly kind: 'step'; readonly name: string; readonly state: 'succeeded' | 'failed' | 'discarded' }
+  | { readonly kind: 'wait' | 'subtaskQuestionClosed' }
+  | { readonly kind: 'subtaskQuestion'; readonly content: ContentSpec; readonly mailbox: string }
   | { readonly kind: 'attempt'; readonly attempt: number }
   | {
       readonly kind: 'end';
@@ -125,6 +196,16 @@ export interface StreamSummary {
   readonly events: readonly EventSummary[];
   /** The joined text that the stream offers after the loop. */
   readonly text: string;
+}
+
+/** An entry of the list of a task's steps. `cost` and `result` are null if there is none. */
+export interface StepSummary {
+  readonly id: string;
+  readonly kind: 'step' | 'ask' | 'receive' | 'sleep';
+  readonly name: string;
+  readonly state: 'succeeded' | 'failed' | 'waiting' | 'timedOut';
+  readonly cost: number | null;
+  readonly result: ContentSpec | null;
 }
 
 /** An ended task, as the history reports it. `value` is the decoded result; null if there is none. */
@@ -178,7 +259,12 @@ export interface Operations {
     readonly content: ContentSpec;
     readonly inputId?: string;
     readonly question?: number;
+    readonly name?: string;
   }): boolean;
+  /** Ends the sleep of a task. */
+  wake(args: { readonly mailbox: string; readonly id: string }): null;
+  /** Lists the steps and the waits of a task. */
+  steps(args: { readonly mailbox: string; readonly id: string }): StepSummary[];
   /** Gets a task, and returns its question with the event number; null if it has none. */
   getQuestion(args: {
     readonly mailbox: string;
