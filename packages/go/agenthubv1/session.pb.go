@@ -2623,19 +2623,23 @@ func (x *GoAway) GetDraining() bool {
 }
 
 type ServerFrame struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Welcome       *Welcome               `protobuf:"bytes,1,opt,name=welcome,proto3" json:"welcome,omitempty"`
-	Attached      []*Attached            `protobuf:"bytes,2,rep,name=attached,proto3" json:"attached,omitempty"`
-	PublishAck    []*PublishAck          `protobuf:"bytes,3,rep,name=publish_ack,json=publishAck,proto3" json:"publish_ack,omitempty"`
-	SettleAck     []*SettleAck           `protobuf:"bytes,4,rep,name=settle_ack,json=settleAck,proto3" json:"settle_ack,omitempty"`
-	Abort         []*Abort               `protobuf:"bytes,5,rep,name=abort,proto3" json:"abort,omitempty"`
-	Delivery      []*Delivery            `protobuf:"bytes,6,rep,name=delivery,proto3" json:"delivery,omitempty"`
-	Progress      []*Progress            `protobuf:"bytes,7,rep,name=progress,proto3" json:"progress,omitempty"`
-	Cancel        []*CancelAnswer        `protobuf:"bytes,8,rep,name=cancel,proto3" json:"cancel,omitempty"`
-	Heartbeat     *Heartbeat             `protobuf:"bytes,9,opt,name=heartbeat,proto3" json:"heartbeat,omitempty"`
-	ListInFlight  bool                   `protobuf:"varint,10,opt,name=list_in_flight,json=listInFlight,proto3" json:"list_in_flight,omitempty"`
-	GoAway        *GoAway                `protobuf:"bytes,11,opt,name=go_away,json=goAway,proto3" json:"go_away,omitempty"`
-	WriteAck      []*WriteAck            `protobuf:"bytes,12,rep,name=write_ack,json=writeAck,proto3" json:"write_ack,omitempty"`
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	Welcome      *Welcome               `protobuf:"bytes,1,opt,name=welcome,proto3" json:"welcome,omitempty"`
+	Attached     []*Attached            `protobuf:"bytes,2,rep,name=attached,proto3" json:"attached,omitempty"`
+	PublishAck   []*PublishAck          `protobuf:"bytes,3,rep,name=publish_ack,json=publishAck,proto3" json:"publish_ack,omitempty"`
+	SettleAck    []*SettleAck           `protobuf:"bytes,4,rep,name=settle_ack,json=settleAck,proto3" json:"settle_ack,omitempty"`
+	Abort        []*Abort               `protobuf:"bytes,5,rep,name=abort,proto3" json:"abort,omitempty"`
+	Delivery     []*Delivery            `protobuf:"bytes,6,rep,name=delivery,proto3" json:"delivery,omitempty"`
+	Progress     []*Progress            `protobuf:"bytes,7,rep,name=progress,proto3" json:"progress,omitempty"`
+	Cancel       []*CancelAnswer        `protobuf:"bytes,8,rep,name=cancel,proto3" json:"cancel,omitempty"`
+	Heartbeat    *Heartbeat             `protobuf:"bytes,9,opt,name=heartbeat,proto3" json:"heartbeat,omitempty"`
+	ListInFlight bool                   `protobuf:"varint,10,opt,name=list_in_flight,json=listInFlight,proto3" json:"list_in_flight,omitempty"`
+	GoAway       *GoAway                `protobuf:"bytes,11,opt,name=go_away,json=goAway,proto3" json:"go_away,omitempty"`
+	WriteAck     []*WriteAck            `protobuf:"bytes,12,rep,name=write_ack,json=writeAck,proto3" json:"write_ack,omitempty"`
+	// The feature level that all brokers support, or 0 if there is no news. Sent with a `Welcome` whose `level` is higher, as
+	// during a rolling upgrade. Sent again when it has risen, before the next delivery or with the next heartbeat. What needs
+	// `Welcome.level` 4 also needs this level to be 4.
+	ClusterLevel  uint32 `protobuf:"varint,13,opt,name=cluster_level,json=clusterLevel,proto3" json:"cluster_level,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2752,6 +2756,13 @@ func (x *ServerFrame) GetWriteAck() []*WriteAck {
 		return x.WriteAck
 	}
 	return nil
+}
+
+func (x *ServerFrame) GetClusterLevel() uint32 {
+	if x != nil {
+		return x.ClusterLevel
+	}
+	return 0
 }
 
 var File_agenthub_v1_session_proto protoreflect.FileDescriptor
@@ -2976,7 +2987,7 @@ const file_agenthub_v1_session_proto_rawDesc = "" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x1f\n" +
 	"\vdeadline_ms\x18\x03 \x01(\rR\n" +
 	"deadlineMs\x12\x1a\n" +
-	"\bdraining\x18\x04 \x01(\bR\bdraining\"\xe2\x04\n" +
+	"\bdraining\x18\x04 \x01(\bR\bdraining\"\x87\x05\n" +
 	"\vServerFrame\x12.\n" +
 	"\awelcome\x18\x01 \x01(\v2\x14.agenthub.v1.WelcomeR\awelcome\x121\n" +
 	"\battached\x18\x02 \x03(\v2\x15.agenthub.v1.AttachedR\battached\x128\n" +
@@ -2992,7 +3003,8 @@ const file_agenthub_v1_session_proto_rawDesc = "" +
 	"\x0elist_in_flight\x18\n" +
 	" \x01(\bR\flistInFlight\x12,\n" +
 	"\ago_away\x18\v \x01(\v2\x13.agenthub.v1.GoAwayR\x06goAway\x122\n" +
-	"\twrite_ack\x18\f \x03(\v2\x15.agenthub.v1.WriteAckR\bwriteAck*\x88\x01\n" +
+	"\twrite_ack\x18\f \x03(\v2\x15.agenthub.v1.WriteAckR\bwriteAck\x12#\n" +
+	"\rcluster_level\x18\r \x01(\rR\fclusterLevel*\x88\x01\n" +
 	"\n" +
 	"Durability\x12\x1a\n" +
 	"\x16DURABILITY_UNSPECIFIED\x10\x00\x12\x15\n" +

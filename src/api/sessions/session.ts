@@ -122,6 +122,8 @@ export class Session implements LocalSession, ClientFrameVisitor {
   /** The number of {@link checkAlive} calls since the last frame. */
   private checks = 0;
   private ended = false;
+  /** The feature level of the cluster, as the client knows it. */
+  private announcedLevel = FEATURE_LEVEL;
 
   constructor(options: SessionOptions) {
     const { broker, clock, quotas, publisher, settings, tokens } = options;
@@ -253,8 +255,19 @@ export class Session implements LocalSession, ClientFrameVisitor {
         level: FEATURE_LEVEL,
       },
     });
+    this.announcedLevel = FEATURE_LEVEL;
+    this.announceLevel();
     if (resumed) this.leases.resumed(hello.inFlight);
     this.reauthorize();
+  }
+
+  /** Tells the client if the cluster's level has changed, so that a worker starts no step that it could not record. */
+  private announceLevel(): void {
+    // The level of a new cluster is 0 for a moment, in which writes are refused only temporarily.
+    const clusterLevel = this.broker.cluster.level || FEATURE_LEVEL;
+    if (clusterLevel === this.announcedLevel) return;
+    this.announcedLevel = clusterLevel;
+    this.sender.send({ clusterLevel });
   }
 
   /** Starts deliveries after the first frame has been processed, so that they respect the windows in that frame. */
@@ -380,6 +393,7 @@ export class Session implements LocalSession, ClientFrameVisitor {
       delivery.end = delivery.bytes.length;
       namespaceQuota.delivered();
     }
+    if (this.announcedLevel < FEATURE_LEVEL) this.announceLevel();
     this.sender.deliver(delivery);
     // Remote owners can't call `ready` before each delivery.
     if (!this.acceptsDeliveries) this.broker.relay.pause(this.session, true);
@@ -540,6 +554,7 @@ export class Session implements LocalSession, ClientFrameVisitor {
     const { leases, sender } = this;
     if (leases.disagree(inFlight, hash)) sender.send({ listInFlight: true });
     sender.send({ heartbeat: { inFlight: leases.count, hash: leases.hash } });
+    this.announceLevel();
   }
 
   inFlight({ leases }: InFlight): void {
