@@ -1,6 +1,7 @@
 import { fromBinary } from '@bufbuild/protobuf';
 import { silent } from '../../../../../src/std/logger.ts';
 import { describe, expect, test } from '@jest/globals';
+import { NO_JOURNAL } from '../../../../../src/core/shard/journal-summary.ts';
 import { ShardMap } from '../../../../../src/core/placement/shard-map.ts';
 import { Replayer } from '../../../../../src/broker/owner/log/replay.ts';
 import { Transitions } from '../../../../../src/broker/owner/tasks/transitions.ts';
@@ -88,7 +89,7 @@ class TransitionsFixture {
     state: this.state,
     logWriter: this.logWriter,
     outbox: this.outbox,
-    events: {} as EventWriter,
+    events: { journalOf: () => NO_JOURNAL } as EventWriter,
     failures: { add() {} },
     endedTasks: { add() {} } as unknown as EndedTasks,
     trees: { end() {} },

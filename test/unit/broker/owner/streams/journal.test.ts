@@ -1,0 +1,402 @@
+/** What the broker does with the steps and the waits of a task, for a worker that writes its frames by hand. */
+import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
+import { describe, expect, test } from '@jest/globals';
+import { leaseClaimOf } from '../../../../../src/api/sessions/lease-claim.ts';
+import { replay } from '../../../../../src/broker/tasks/bulk.ts';
+import { waitOf } from '../../../../../src/broker/tasks/wait-reason.ts';
+import { Flag } from '../../../../../src/core/shard/task-table.ts';
+import { FEATURE_LEVEL } from '../../../../../src/wire/feature-level.ts';
+import { SendInputRequestSchema, WaitCause } from '../../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
+import { StepState, StreamEventSchema } from '../../../../../src/wire/gen/agenthub/v1/stream_pb.ts';
+import { ContentSchema } from '../../../../../src/wire/gen/agenthub/v1/task_pb.ts';
+import { StepList } from '../../../../../src/wire/native/streams/step-list.ts';
+import { UNRESTRICTED_CALLER } from '../../../../support/brokers/api.ts';
+import { contentText, textContent } from '../../../../support/clients/event-text.ts';
+import { GRACE_MS, SimBrokers } from '../../../../support/sim/fakes/sim-brokers.ts';
+
+const TASK = { mailbox: 'type:support', id: 'a' };
+
+const encoded = (text) => toBinary(ContentSchema, create(ContentSchema, textContent(text)));
+const json = (value) => ({ value: { case: 'json', value: JSON.stringify(value) } });
+
+function stepOf(id, text = id) {
+  const result = encoded(text);
+  return { id, name: id, state: StepState.SUCCEEDED, result, resultBytes: result.length };
+}
+
+/** One task on two brokers. Its workers are connected to the broker that does not own it. */
+class Run {
+  batch = 1n;
+
+  constructor(fields = {}, { level = FEATURE_LEVEL, cacheBytes = Infinity } = {}) {
+    this.cluster = new SimBrokers(2, { level, cacheBytes });
+    this.cluster.start('b1', 'b2');
+    this.gateway = this.cluster.otherThan(this.cluster.ownerOf(TASK.mailbox));
+    this.worker = this.attach();
+    this.publish({ id: TASK.id, ...fields });
+  }
+
+  attach(readsJournals = true) {
+    const attach = [{ attachment: 1, mailbox: TASK.mailbox, window: 1 }];
+    return this.gateway.connect({ hello: { readsJournals }, attach });
+  }
+
+  publish(task) {
+    this.worker.send({ publish: [{ batch: this.batch++, tasks: [{ to: TASK.mailbox, ...task }] }] });
+  }
+
+  /** Waits for the next delivery. */
+  next() {
+    const isNew = () => ![undefined, this.delivery].includes(this.worker.deliveries.at(-1));
+    this.cluster.until(isNew);
+    this.writes = 0;
+    return (this.delivery = this.worker.deliveries.at(-1));
+  }
+
+  /** Returns the message of the refusal, if there is one. */
+  write(fields) {
+    const batch = this.batch++;
+    const ack = () =>
+      this.worker.received.flatMap(({ writeAck }) => writeAck).find((one) => one.batch === batch);
+    this.worker.send({
+      write: [{ batch, writes: [{ lease: this.delivery.lease, number: this.writes + 1, ...fields }] }],
+    });
+    this.cluster.until(ack);
+    if (ack().refused.length === 0) this.writes++;
+    return ack().refused[0]?.message;
+  }
+
+  settle(kind, value) {
+    const batch = this.batch++;
+    const settlements = [{ lease: this.delivery.lease, verdict: { case: kind, value } }];
+    this.worker.send({ settle: [{ batch, settlements }] });
+    this.cluster.until(() => this.worker.settleAcks.some((ack) => ack.batch === batch));
+    this.cluster.clock.advance(10);
+  }
+
+  suspend(suspension) {
+    this.settle('released', { suspension });
+  }
+
+  fail(retryable = true) {
+    this.settle('failed', { error: 'no luck', retryable });
+  }
+
+  /** Returns the value of an asynchronous call, or its error's message. */
+  call(start) {
+    const outcomes = [];
+    start(this.gateway.broker, (error, value) => outcomes.push(error?.message ?? value));
+    this.cluster.until(() => outcomes.length > 0);
+    return outcomes[0];
+  }
+
+  answer(fields) {
+    const request = create(SendInputRequestSchema, { mailbox: TASK.mailbox, taskId: TASK.id, ...fields });
+    return this.call((broker, done) => broker.inputs.send(request, done));
+  }
+
+  wake() {
+    return this.call((broker, done) => broker.waker.wake(TASK, done));
+  }
+
+  replay() {
+    const operation = { mailbox: TASK.mailbox, taskIds: [], group: '', untilMs: 0n };
+    const { broker } = this.cluster.ownerOf(TASK.mailbox);
+    expect(
+      this.call((_, done) =>
+        replay(broker, this.cluster.clock, operation, (count) => done(undefined, count)),
+      ),
+    ).toBe(1);
+  }
+
+  /** Stops the owner, so that the gateway takes over. */
+  failOver() {
+    const { broker } = this.cluster.ownerOf(TASK.mailbox);
+    broker.stop();
+    broker.cluster.stop(() => {});
+    this.cluster.until(() => this.gateway.broker.ownerOf(TASK.mailbox)?.isDelivering);
+  }
+
+  /** Lets time pass while the worker stays alive. */
+  pass(ms) {
+    for (let left = ms; left > 0; left -= 1000) {
+      this.worker.send({ heartbeat: {} });
+      this.cluster.clock.advance(Math.min(left, 1000));
+    }
+  }
+
+  events(withResults = false) {
+    return this.call((broker, done) => broker.events.read(TASK, { after: 0, wait: false, withResults }, done))
+      .page.events;
+  }
+
+  get kinds() {
+    return this.events()
+      .map(({ event }) => event.case)
+      .join(' ');
+  }
+
+  get steps() {
+    const steps = new StepList().add(this.events(true), 1).steps(this.cluster.clock.now());
+    return steps.map(({ kind, id, state, result }) => `${kind} ${id} ${state} ${contentText(result)}`.trim());
+  }
+
+  get wait() {
+    const owner = this.cluster.ownerOf(TASK.mailbox).broker.servedHere(TASK.mailbox);
+    return waitOf(owner, [...owner.state.tasks.slots()][0], this.cluster.clock.now());
+  }
+}
+
+describe('steps', () => {
+  test('the next delivery and ReadJournal have the results, and readers of events do not', () => {
+    const run = new Run();
+    run.next();
+    const whole = encoded('in two parts');
+    const parts = [{ step: 'b', offset: 0, result: whole.subarray(0, 5) }];
+    run.write({ steps: [stepOf('a')] });
+    run.write({ parts, steps: [{ ...stepOf('b', 'in two parts'), result: whole.subarray(5) }] });
+    run.fail();
+    const { journal } = run.next().task.continuation;
+    expect(journal).toMatchObject({ eventCount: 4, continuesAttempt: false });
+    expect(journal.events.map((bytes) => fromBinary(StreamEventSchema, bytes))).toEqual(run.events(true));
+    expect(run.steps).toEqual(['step a succeeded a', 'step b succeeded in two parts']);
+    expect(run.kinds).toBe('attempt step stepPart step');
+    expect(run.events().map(({ event }) => event.value.result?.length ?? 0)).toEqual([0, 0, 0, 0]);
+  });
+
+  test('only the holder reads an offloaded journal with its lease', () => {
+    const run = new Run({}, { cacheBytes: 4096 });
+    const first = run.next();
+    run.write({ steps: [stepOf('a', 'x'.repeat(8000))] });
+    run.fail();
+    const second = run.next();
+    expect(second.task.continuation.journal).toMatchObject({ eventCount: 2, events: [] });
+    const read = ({ lease }, mailbox = TASK.mailbox, sessionId = run.worker.welcome.sessionId) =>
+      run.call((broker, done) =>
+        broker.events.readHeld(
+          leaseClaimOf(broker, { mailbox, lease: { sessionId, lease } }, UNRESTRICTED_CALLER),
+          1,
+          done,
+        ),
+      );
+    expect(read(second).events[0].event.value.result).toHaveLength(8003);
+    expect(read(first)).toMatch('the lease has ended');
+    expect(read(second, TASK.mailbox, '0'.repeat(16))).toMatch('the lease has ended');
+    expect(read(second, 'type:other')).toMatch('another mailbox');
+  });
+
+  test.each([
+    [{ steps: [{ ...stepOf('a'), id: '' }] }, 'step.id'],
+    [{ steps: [{ ...stepOf('a'), name: 'x'.repeat(257) }] }, 'step.name'],
+    [{ steps: [{ ...stepOf('a'), state: 9 }] }, 'step.state'],
+    [{ steps: [{ ...stepOf('a'), state: StepState.FAILED }] }, 'step.error'],
+    [{ parts: [{ step: '' }] }, 'part.step'],
+    [{ chunks: [{ ...textContent('a'), step: 'x'.repeat(513) }] }, 'chunk.step'],
+  ])('an invalid write stores nothing: %#', (write, field) => {
+    const run = new Run();
+    run.next();
+    expect(run.write({ chunks: [textContent('a')], ...write })).toMatch(field);
+    expect(run.kinds).toBe('');
+  });
+
+  test('a cluster with an earlier release refuses steps and named inputs', () => {
+    const run = new Run({}, { level: 3 });
+    run.next();
+    expect(run.write({ steps: [stepOf('a')] })).toMatch('without steps');
+    expect(run.write({ chunks: [{ ...textContent('a'), step: 'a' }] })).toMatch('without steps');
+    expect(run.answer({ name: 'paid', content: json(true) })).toMatch('without steps');
+    expect(run.kinds).toBe('');
+  });
+
+  test('a task with steps waits for a worker that reads journals, and blocks no other task', () => {
+    const run = new Run();
+    run.next();
+    run.write({ steps: [stepOf('a')] });
+    run.worker.send({ goodbye: true });
+    run.worker = run.attach(false);
+    run.pass(1000);
+    expect(run.wait.cause).toBe(WaitCause.OLD_WORKERS);
+    run.publish({ id: 'plain' });
+    expect(run.next().task.id).toBe('plain');
+    run.worker = run.attach();
+    expect(run.next().task.id).toBe(TASK.id);
+  });
+});
+
+describe('attempts', () => {
+  /** Fails the task until it is dead, and returns the number of its last attempt. */
+  function attemptsWith(maxAttempts, finishesStep) {
+    const run = new Run({ maxAttempts, backoffMs: 1 });
+    do {
+      const { attempt } = run.next();
+      if (finishesStep(attempt)) run.write({ steps: [stepOf(`s${attempt}`)] });
+      run.fail();
+    } while (run.wait);
+    return run.delivery.attempt;
+  }
+
+  test.each([
+    ['no step', 3, () => false, 3],
+    ['a step in the third attempt', 3, (attempt) => attempt === 3, 5],
+    ['a step in every attempt', 2, () => true, 40],
+    ['a single attempt', 1, () => true, 1],
+  ])(
+    'max_attempts counts the failures since the last finished step: %s',
+    (_, max, finishesStep, expected) => {
+      expect(attemptsWith(max, finishesStep)).toBe(expected);
+    },
+  );
+
+  test('a finished step clears the suspicion of a task whose workers were lost', () => {
+    const run = new Run({ maxAttempts: 10 });
+    const isSuspect = (finishesStep) => {
+      run.next();
+      if (finishesStep) run.write({ steps: [stepOf('a')] });
+      run.worker.disconnect();
+      run.cluster.clock.advance(GRACE_MS + 2000);
+      const { tasks } = run.cluster.ownerOf(TASK.mailbox).broker.servedHere(TASK.mailbox).state;
+      run.worker = run.attach();
+      return (tasks.flags[[...tasks.slots()][0]] & Flag.suspect) !== 0;
+    };
+    expect([false, false, true].map(isSuspect)).toEqual([false, true, false]);
+  });
+
+  test('a replay keeps the journal and the time from which keys derive, and counts attempts anew', () => {
+    const run = new Run({ maxAttempts: 2 });
+    const { acceptedAtMs } = run.next();
+    run.fail();
+    run.next();
+    run.write({ steps: [stepOf('a')] });
+    run.fail(false);
+    run.replay();
+    expect(run.next()).toMatchObject({
+      attempt: 1,
+      acceptedAtMs,
+      task: { continuation: { journal: { eventCount: 3 } } },
+    });
+    run.fail();
+    run.next();
+    run.fail();
+    expect(run.wait).toBeUndefined();
+  });
+
+  test('a task whose first step was cut off keeps its first time of acceptance in every replay', () => {
+    const run = new Run();
+    const { acceptedAtMs } = run.next();
+    for (let replays = 0; replays < 2; replays++) {
+      run.fail(false);
+      run.replay();
+      expect(run.next().acceptedAtMs).toBeGreaterThan(acceptedAtMs);
+      expect(run.delivery.task.continuation.firstAcceptedAtMs).toBe(acceptedAtMs);
+    }
+  });
+});
+
+describe('questions', () => {
+  const ASK = { step: 'q', question: textContent('Refund 40 euros?') };
+
+  test('an answer must match the schema, and text that is such JSON is converted', () => {
+    const run = new Run();
+    run.next();
+    run.suspend({ ...ASK, schema: '{"type":"boolean"}' });
+    for (const content of [textContent('perhaps'), json(1), { value: { case: 'data', value: Buffer.of(1) } }])
+      expect(run.answer({ content })).toMatch(/^content/);
+    expect(run.answer({ content: textContent('true') })).toMatchObject({ number: 3 });
+    expect(run.events()[2].event.value.content).toMatchObject(json(true));
+    expect(run.next().task.continuation).toMatchObject({ inputs: [], journal: { continuesAttempt: true } });
+  });
+
+  test('a question times out, also at the next owner', () => {
+    const run = new Run();
+    run.next();
+    run.suspend({ ...ASK, timeoutMs: 50_000n });
+    run.failOver();
+    expect(run.steps).toEqual(['ask q waiting']);
+    run.pass(50_000);
+    expect(run.next().attempt).toBe(1);
+    expect(run.steps).toEqual(['ask q timedOut']);
+    expect(run.answer({ content: json(true) })).toMatch('is running');
+  });
+
+  test('each early input is taken once, in order, and leaves an open question open', () => {
+    const run = new Run();
+    run.next();
+    const paid = (inputId) => run.answer({ name: 'paid', inputId, content: textContent(inputId) });
+    const receive = (step) => run.suspend({ ...ASK, step, inputName: 'paid' });
+    paid('first');
+    run.suspend(ASK);
+    paid('second');
+    expect(paid('first')).toMatchObject({ number: 1, duplicate: true });
+    run.failOver();
+    expect(run.answer({ questionNumber: 3, content: textContent('yes') })).toMatchObject({ number: 5 });
+    for (const step of ['r1', 'r2', 'r3']) {
+      run.next();
+      receive(step);
+    }
+    paid('third');
+    expect(run.kinds).toBe('earlyInput attempt question earlyInput input wait wait question input');
+    expect(run.steps).toEqual([
+      'ask q succeeded yes',
+      'receive r1 succeeded first',
+      'receive r2 succeeded second',
+      'receive r3 succeeded third',
+    ]);
+  });
+
+  test.each([
+    [{ ...ASK, step: '', timeoutMs: 1n }, 'step'],
+    [{ ...ASK, sleepMs: 1n }, 'sleep_ms'],
+    [{ ...ASK, schema: '[]' }, 'schema'],
+    [{ step: 's', sleepMs: 2n ** 63n }, 'sleep_ms'],
+  ])('an invalid wait fails the task: %#', (suspension, field) => {
+    const run = new Run();
+    run.next();
+    run.suspend(suspension);
+    expect(run.events().at(-1).event.value.result.error).toMatch(`the task can't be suspended: ${field}`);
+  });
+});
+
+describe('sleep', () => {
+  function sleeping(fields) {
+    const run = new Run(fields);
+    run.next();
+    run.write({ chunks: [textContent('before')] });
+    run.suspend({ step: 's', sleepMs: 50_000n });
+    return run;
+  }
+
+  test('a task sleeps across a failover, and then continues its attempt', () => {
+    const run = sleeping();
+    const { cause, untilMs } = run.wait;
+    expect(cause).toBe(WaitCause.SLEEP);
+    run.failOver();
+    run.pass(Number(untilMs) - run.cluster.clock.now() - 100);
+    expect(run.worker.deliveries).toHaveLength(1);
+    expect(run.next().task.continuation.journal.continuesAttempt).toBe(true);
+    run.write({ chunks: [textContent('after')] });
+    expect(run.kinds).toBe('attempt output wait output');
+  });
+
+  test('an attempt that fails after a sleep has readers discard the output before the sleep', () => {
+    const run = sleeping();
+    expect(run.wake()).toBeUndefined();
+    run.next();
+    expect(run.wake()).toBe('the task does not sleep');
+    run.fail();
+    expect(run.wake()).toBe('the task does not sleep');
+    expect(run.next().task.continuation.journal.continuesAttempt).toBe(false);
+    run.write({ chunks: [textContent('before')] });
+    expect(run.kinds).toBe('attempt output wait wait attempt output');
+    expect(run.steps).toEqual(['sleep s succeeded']);
+  });
+
+  test('a task that has expired in its sleep sleeps on after a replay', () => {
+    const run = sleeping({ ttlMs: 1000n });
+    run.pass(2000);
+    run.replay();
+    run.pass(1000);
+    expect(run.wait.cause).toBe(WaitCause.SLEEP);
+    run.wake();
+    expect(run.next().task.continuation.journal.continuesAttempt).toBe(false);
+  });
+});
