@@ -98,10 +98,10 @@ export function referencesOf(state: ShardState): Map<number, PackRange[]> {
   return Map.groupBy(parts.filter(Boolean).flatMap(rangesOf), ({ pack }) => pack);
 }
 
-/** The events, the saved state, the last writer and the ledger of a task; empty if it has none. */
+/** The events with their summary, the saved state, the last writer and the ledger of a task; empty if it has none. */
 export function describeStream(stream: TaskStream | undefined): string {
   if (!stream) return '';
-  const { count, lastKind, inputs, state, writer, ledger } = stream;
+  const { count, lastKind, waitNumber, journal, inputs, state, writer, ledger } = stream;
   const by =
     writer &&
     [
@@ -115,7 +115,8 @@ export function describeStream(stream: TaskStream | undefined): string {
   const tree =
     ledger &&
     [ledger.reportedCost, ledger.descendantCost, ledger.nodes.length, crc32(encodeLedger(ledger))].join('/');
-  return `events ${count} ${lastKind} ${crc32(stream.slice())} inputs [${inputs.join()}] state ${state && crc32(state)} by ${by} ledger ${tree}`;
+  const events = `${count} ${lastKind} ${waitNumber} ${crc32(stream.slice())} ${JSON.stringify(journal)}`;
+  return `events ${events} inputs [${inputs.join()}] state ${state && crc32(state)} by ${by} ledger ${tree}`;
 }
 
 /** The first lines in which two snapshots differ; `undefined` if they are equal. */

@@ -38,12 +38,18 @@ export function viewOf(state: ShardState, slot: number, read: (range: PackRange)
       events: Buffer.concat([events, stream.slice()]).toString('latin1'),
       count: stream.count,
       lastKind: stream.lastKind,
+      waitNumber: stream.waitNumber,
+      journal: stream.journal,
       inputs: [...streamOf({ events }).inputs, ...stream.inputs],
       inputCount: stream.inputCount,
       contentBytes: stream.contentBytes,
       saved: saved && Buffer.from(saved).toString('latin1'),
       writer: stream.writer,
-      ledger: stream.ledger && { reportedCost: stream.ledger.reportedCost, nodes: [...stream.ledger.nodes] },
+      ledger: stream.ledger && {
+        reportedCost: stream.ledger.reportedCost,
+        firstAcceptedAt: stream.ledger.firstAcceptedAt,
+        nodes: [...stream.ledger.nodes],
+      },
     },
   };
 }

@@ -31,8 +31,10 @@ export class TreeChecker {
     return {
       ...NO_LISTENER,
       arrived: (slot) => this.arrived(state, slot),
-      ledgerChanged: (slot) =>
-        this.ledgerChanged(this.taskAt(state, slot)!, state.streams.get(slot)!.ledger!),
+      ledgerChanged: (slot) => {
+        const root = this.taskAt(state, slot);
+        if (root) this.ledgerChanged(root, state.streams.get(slot)!.ledger!);
+      },
       queued: (slot) => {
         const task = this.taskAt(state, slot);
         if (task?.outcome) task.replayed();
