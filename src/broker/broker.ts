@@ -353,11 +353,11 @@ export class Broker {
     this.finder = new TaskFinder(this.router, this);
     this.records = new RecordReader(this.router, this, history);
     this.events = new EventReader(this.router, this, history, this.records);
-    this.inputs = new Inputs(this.router, this, this.records, random);
+    this.treeUpdates = new TreeUpdates(this.router, this);
+    this.inputs = new Inputs(this.router, this, this.records, this.treeUpdates, random);
     this.waker = new Waker(this.router, this);
     this.reservations = new Reservations(this.router);
     this.childCreator = new ChildCreator(this.router, this);
-    this.treeUpdates = new TreeUpdates(this.router, this);
     this.trees = new LedgerReader(this.router, this, this.records);
   }
 

@@ -8,9 +8,11 @@ import { LIMITS, subtasksFixture } from './subtasks/fixture.ts';
 import { testInheritance } from './subtasks/inheritance.ts';
 import { testLimits } from './subtasks/limits.ts';
 import { testPurging } from './subtasks/purging.ts';
+import { testQuestions } from './subtasks/questions.ts';
 import { testReplays } from './subtasks/replays.ts';
 import { testRecovery, testRetries } from './subtasks/retries.ts';
 import { testDeadlockWarning, testSlots } from './subtasks/slots.ts';
+import { testStepReplays } from './subtasks/step-replays.ts';
 
 const SETTINGS: Settings = {
   shards: 6,
@@ -35,6 +37,8 @@ function describeSubtasks(fixture: SubtasksFixture): void {
   describe('slots', () => testSlots(fixture));
   describe('retries', () => testRetries(fixture));
   describe('replays', () => testReplays(fixture));
+  describe('replays with steps', () => testStepReplays(fixture));
+  describe('questions', () => testQuestions(fixture));
   describe('cancellation', () => testCancellation(fixture));
   describe('purging', () => testPurging(fixture));
   describe('cost and limits', () => testLimits(fixture));

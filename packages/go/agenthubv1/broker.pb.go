@@ -382,7 +382,7 @@ type TaskView struct {
 	// The task is unfinished or a dead letter, and has steps.
 	HasSteps bool `protobuf:"varint,29,opt,name=has_steps,json=hasSteps,proto3" json:"has_steps,omitempty"`
 	// If the task is the root of a tree: the open questions of its descendants, oldest first. Set only by `GetTask`, and
-	// only if the caller may read the task's events.
+	// only if the caller may read the task's events. After the first 1 MiB, they lack `SubtaskQuestion.question`.
 	SubtaskQuestions []*OpenSubtaskQuestion `protobuf:"bytes,30,rep,name=subtask_questions,json=subtaskQuestions,proto3" json:"subtask_questions,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
@@ -2099,7 +2099,7 @@ func (x *SendInputRequest) GetName() string {
 
 type SendInputResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The event number of the input.
+	// The event number of the input. For the question of a descendant, that of the `SubtaskQuestion`.
 	Number uint32 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
 	// The task already had an input with this id.
 	Duplicate     bool `protobuf:"varint,2,opt,name=duplicate,proto3" json:"duplicate,omitempty"`

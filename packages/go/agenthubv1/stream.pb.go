@@ -884,7 +884,8 @@ func (x *SubtaskQuestion) GetQuestionNumber() uint32 {
 	return 0
 }
 
-// The question of a descendant was answered or has timed out, or the descendant has ended.
+// The question of a descendant was answered or has timed out, or the descendant has ended. The end of the root closes all
+// questions without these events.
 type SubtaskQuestionClosed struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The event number of the `SubtaskQuestion`.
@@ -1220,8 +1221,12 @@ type TreeLedger struct {
 	Earlier []*EarlierNode `protobuf:"bytes,3,rep,name=earlier,proto3" json:"earlier,omitempty"`
 	// See `Continuation.first_accepted_at_ms`.
 	FirstAcceptedAtMs int64 `protobuf:"varint,4,opt,name=first_accepted_at_ms,json=firstAcceptedAtMs,proto3" json:"first_accepted_at_ms,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// How often the dead letter of the root was replayed with its steps. Such a replay keeps the nodes.
+	Replays uint32 `protobuf:"varint,5,opt,name=replays,proto3" json:"replays,omitempty"`
+	// The latest inputs that the root has got for its descendants, oldest first.
+	RoutedInputs  []*RoutedInput `protobuf:"bytes,6,rep,name=routed_inputs,json=routedInputs,proto3" json:"routed_inputs,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TreeLedger) Reset() {
@@ -1282,6 +1287,82 @@ func (x *TreeLedger) GetFirstAcceptedAtMs() int64 {
 	return 0
 }
 
+func (x *TreeLedger) GetReplays() uint32 {
+	if x != nil {
+		return x.Replays
+	}
+	return 0
+}
+
+func (x *TreeLedger) GetRoutedInputs() []*RoutedInput {
+	if x != nil {
+		return x.RoutedInputs
+	}
+	return nil
+}
+
+// The question that an input was sent for. If the input is sent again, it can't reach another question.
+type RoutedInput struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	IdHash uint64                 `protobuf:"fixed64,1,opt,name=id_hash,json=idHash,proto3" json:"id_hash,omitempty"`
+	// The `TreeNode.number` of the descendant, and the event number of its `SubtaskQuestion`.
+	Node          uint32 `protobuf:"varint,2,opt,name=node,proto3" json:"node,omitempty"`
+	Event         uint32 `protobuf:"varint,3,opt,name=event,proto3" json:"event,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RoutedInput) Reset() {
+	*x = RoutedInput{}
+	mi := &file_agenthub_v1_stream_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RoutedInput) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RoutedInput) ProtoMessage() {}
+
+func (x *RoutedInput) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_stream_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RoutedInput.ProtoReflect.Descriptor instead.
+func (*RoutedInput) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *RoutedInput) GetIdHash() uint64 {
+	if x != nil {
+		return x.IdHash
+	}
+	return 0
+}
+
+func (x *RoutedInput) GetNode() uint32 {
+	if x != nil {
+		return x.Node
+	}
+	return 0
+}
+
+func (x *RoutedInput) GetEvent() uint32 {
+	if x != nil {
+		return x.Event
+	}
+	return 0
+}
+
 // What the broker stores about a task's events, so that it need not read them again.
 type JournalSummary struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1300,7 +1381,7 @@ type JournalSummary struct {
 
 func (x *JournalSummary) Reset() {
 	*x = JournalSummary{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[13]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1312,7 +1393,7 @@ func (x *JournalSummary) String() string {
 func (*JournalSummary) ProtoMessage() {}
 
 func (x *JournalSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[13]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1325,7 +1406,7 @@ func (x *JournalSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JournalSummary.ProtoReflect.Descriptor instead.
 func (*JournalSummary) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{13}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *JournalSummary) GetHasSteps() bool {
@@ -1375,7 +1456,7 @@ type EarlyInput struct {
 
 func (x *EarlyInput) Reset() {
 	*x = EarlyInput{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[14]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1387,7 +1468,7 @@ func (x *EarlyInput) String() string {
 func (*EarlyInput) ProtoMessage() {}
 
 func (x *EarlyInput) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[14]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1400,7 +1481,7 @@ func (x *EarlyInput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EarlyInput.ProtoReflect.Descriptor instead.
 func (*EarlyInput) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{14}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *EarlyInput) GetName() string {
@@ -1437,7 +1518,7 @@ type EarlierNode struct {
 
 func (x *EarlierNode) Reset() {
 	*x = EarlierNode{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[15]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1449,7 +1530,7 @@ func (x *EarlierNode) String() string {
 func (*EarlierNode) ProtoMessage() {}
 
 func (x *EarlierNode) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[15]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1462,7 +1543,7 @@ func (x *EarlierNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EarlierNode.ProtoReflect.Descriptor instead.
 func (*EarlierNode) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{15}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *EarlierNode) GetNameHash() uint64 {
@@ -1499,16 +1580,24 @@ type TreeNode struct {
 	// Unset until the task has ended.
 	Outcome Outcome `protobuf:"varint,10,opt,name=outcome,proto3,enum=agenthub.v1.Outcome" json:"outcome,omitempty"`
 	// Unix milliseconds, or 0.
-	AcceptedAtMs  int64 `protobuf:"varint,11,opt,name=accepted_at_ms,json=acceptedAtMs,proto3" json:"accepted_at_ms,omitempty"`
-	StartedAtMs   int64 `protobuf:"varint,12,opt,name=started_at_ms,json=startedAtMs,proto3" json:"started_at_ms,omitempty"`
-	FinishedAtMs  int64 `protobuf:"varint,13,opt,name=finished_at_ms,json=finishedAtMs,proto3" json:"finished_at_ms,omitempty"`
+	AcceptedAtMs int64 `protobuf:"varint,11,opt,name=accepted_at_ms,json=acceptedAtMs,proto3" json:"accepted_at_ms,omitempty"`
+	StartedAtMs  int64 `protobuf:"varint,12,opt,name=started_at_ms,json=startedAtMs,proto3" json:"started_at_ms,omitempty"`
+	FinishedAtMs int64 `protobuf:"varint,13,opt,name=finished_at_ms,json=finishedAtMs,proto3" json:"finished_at_ms,omitempty"`
+	// `TreeLedger.replays` when the task was created. A task that runs again after a replay has a second node.
+	Replays uint32 `protobuf:"varint,14,opt,name=replays,proto3" json:"replays,omitempty"`
+	// The event number in the task of its last reported question. Reports of earlier questions are ignored.
+	QuestionNumber uint32 `protobuf:"varint,15,opt,name=question_number,json=questionNumber,proto3" json:"question_number,omitempty"`
+	// The event number in the root of that question, until the question is closed.
+	QuestionEvent uint32 `protobuf:"varint,16,opt,name=question_event,json=questionEvent,proto3" json:"question_event,omitempty"`
+	// The task has `keep_result`. Set from feature level 4.
+	KeepsResult   bool `protobuf:"varint,17,opt,name=keeps_result,json=keepsResult,proto3" json:"keeps_result,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TreeNode) Reset() {
 	*x = TreeNode{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[16]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1520,7 +1609,7 @@ func (x *TreeNode) String() string {
 func (*TreeNode) ProtoMessage() {}
 
 func (x *TreeNode) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[16]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1533,7 +1622,7 @@ func (x *TreeNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeNode.ProtoReflect.Descriptor instead.
 func (*TreeNode) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{16}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *TreeNode) GetNumber() uint32 {
@@ -1627,6 +1716,34 @@ func (x *TreeNode) GetFinishedAtMs() int64 {
 	return 0
 }
 
+func (x *TreeNode) GetReplays() uint32 {
+	if x != nil {
+		return x.Replays
+	}
+	return 0
+}
+
+func (x *TreeNode) GetQuestionNumber() uint32 {
+	if x != nil {
+		return x.QuestionNumber
+	}
+	return 0
+}
+
+func (x *TreeNode) GetQuestionEvent() uint32 {
+	if x != nil {
+		return x.QuestionEvent
+	}
+	return 0
+}
+
+func (x *TreeNode) GetKeepsResult() bool {
+	if x != nil {
+		return x.KeepsResult
+	}
+	return false
+}
+
 // A batch of records for the search index.
 type TaskRecords struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1637,7 +1754,7 @@ type TaskRecords struct {
 
 func (x *TaskRecords) Reset() {
 	*x = TaskRecords{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[17]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1649,7 +1766,7 @@ func (x *TaskRecords) String() string {
 func (*TaskRecords) ProtoMessage() {}
 
 func (x *TaskRecords) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[17]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1662,7 +1779,7 @@ func (x *TaskRecords) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskRecords.ProtoReflect.Descriptor instead.
 func (*TaskRecords) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{17}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *TaskRecords) GetRecords() []*TaskRecord {
@@ -1769,14 +1886,20 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\bexecutor\x18\x02 \x01(\tR\bexecutor\x12\x13\n" +
 	"\x05at_ms\x18\x03 \x01(\x03R\x04atMs\x12\x14\n" +
 	"\x05error\x18\x04 \x01(\tR\x05error\x12\x14\n" +
-	"\x05stack\x18\x05 \x01(\tR\x05stack\"\xda\x01\n" +
+	"\x05stack\x18\x05 \x01(\tR\x05stack\"\xb3\x02\n" +
 	"\n" +
 	"TreeLedger\x12(\n" +
 	"\rreported_cost\x18\x01 \x01(\x04H\x00R\freportedCost\x88\x01\x01\x12+\n" +
 	"\x05nodes\x18\x02 \x03(\v2\x15.agenthub.v1.TreeNodeR\x05nodes\x122\n" +
 	"\aearlier\x18\x03 \x03(\v2\x18.agenthub.v1.EarlierNodeR\aearlier\x12/\n" +
-	"\x14first_accepted_at_ms\x18\x04 \x01(\x03R\x11firstAcceptedAtMsB\x10\n" +
-	"\x0e_reported_cost\"\xe1\x01\n" +
+	"\x14first_accepted_at_ms\x18\x04 \x01(\x03R\x11firstAcceptedAtMs\x12\x18\n" +
+	"\areplays\x18\x05 \x01(\rR\areplays\x12=\n" +
+	"\rrouted_inputs\x18\x06 \x03(\v2\x18.agenthub.v1.RoutedInputR\froutedInputsB\x10\n" +
+	"\x0e_reported_cost\"P\n" +
+	"\vRoutedInput\x12\x17\n" +
+	"\aid_hash\x18\x01 \x01(\x06R\x06idHash\x12\x12\n" +
+	"\x04node\x18\x02 \x01(\rR\x04node\x12\x14\n" +
+	"\x05event\x18\x03 \x01(\rR\x05event\"\xe1\x01\n" +
 	"\x0eJournalSummary\x12\x1b\n" +
 	"\thas_steps\x18\x01 \x01(\bR\bhasSteps\x120\n" +
 	"\x14attempts_at_progress\x18\x02 \x01(\rR\x12attemptsAtProgress\x12\x1d\n" +
@@ -1791,7 +1914,7 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\x02id\x18\x03 \x01(\tR\x02id\"Z\n" +
 	"\vEarlierNode\x12\x1b\n" +
 	"\tname_hash\x18\x01 \x01(\x06R\bnameHash\x12.\n" +
-	"\aoutcome\x18\x02 \x01(\x0e2\x14.agenthub.v1.OutcomeR\aoutcome\"\x83\x03\n" +
+	"\aoutcome\x18\x02 \x01(\x0e2\x14.agenthub.v1.OutcomeR\aoutcome\"\x90\x04\n" +
 	"\bTreeNode\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x12\x16\n" +
 	"\x06parent\x18\x02 \x01(\rR\x06parent\x12\x18\n" +
@@ -1806,7 +1929,11 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	" \x01(\x0e2\x14.agenthub.v1.OutcomeR\aoutcome\x12$\n" +
 	"\x0eaccepted_at_ms\x18\v \x01(\x03R\facceptedAtMs\x12\"\n" +
 	"\rstarted_at_ms\x18\f \x01(\x03R\vstartedAtMs\x12$\n" +
-	"\x0efinished_at_ms\x18\r \x01(\x03R\ffinishedAtMs\"@\n" +
+	"\x0efinished_at_ms\x18\r \x01(\x03R\ffinishedAtMs\x12\x18\n" +
+	"\areplays\x18\x0e \x01(\rR\areplays\x12'\n" +
+	"\x0fquestion_number\x18\x0f \x01(\rR\x0equestionNumber\x12%\n" +
+	"\x0equestion_event\x18\x10 \x01(\rR\rquestionEvent\x12!\n" +
+	"\fkeeps_result\x18\x11 \x01(\bR\vkeepsResult\"@\n" +
 	"\vTaskRecords\x121\n" +
 	"\arecords\x18\x01 \x03(\v2\x17.agenthub.v1.TaskRecordR\arecords*r\n" +
 	"\tStepState\x12\x1a\n" +
@@ -1829,7 +1956,7 @@ func file_agenthub_v1_stream_proto_rawDescGZIP() []byte {
 }
 
 var file_agenthub_v1_stream_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_agenthub_v1_stream_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
+var file_agenthub_v1_stream_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
 var file_agenthub_v1_stream_proto_goTypes = []any{
 	(StepState)(0),                // 0: agenthub.v1.StepState
 	(*StreamEvent)(nil),           // 1: agenthub.v1.StreamEvent
@@ -1845,50 +1972,52 @@ var file_agenthub_v1_stream_proto_goTypes = []any{
 	(*TaskRecord)(nil),            // 11: agenthub.v1.TaskRecord
 	(*AttemptFailure)(nil),        // 12: agenthub.v1.AttemptFailure
 	(*TreeLedger)(nil),            // 13: agenthub.v1.TreeLedger
-	(*JournalSummary)(nil),        // 14: agenthub.v1.JournalSummary
-	(*EarlyInput)(nil),            // 15: agenthub.v1.EarlyInput
-	(*EarlierNode)(nil),           // 16: agenthub.v1.EarlierNode
-	(*TreeNode)(nil),              // 17: agenthub.v1.TreeNode
-	(*TaskRecords)(nil),           // 18: agenthub.v1.TaskRecords
-	(*Content)(nil),               // 19: agenthub.v1.Content
-	(*Input)(nil),                 // 20: agenthub.v1.Input
-	(*Result)(nil),                // 21: agenthub.v1.Result
-	(*Task)(nil),                  // 22: agenthub.v1.Task
-	(Outcome)(0),                  // 23: agenthub.v1.Outcome
+	(*RoutedInput)(nil),           // 14: agenthub.v1.RoutedInput
+	(*JournalSummary)(nil),        // 15: agenthub.v1.JournalSummary
+	(*EarlyInput)(nil),            // 16: agenthub.v1.EarlyInput
+	(*EarlierNode)(nil),           // 17: agenthub.v1.EarlierNode
+	(*TreeNode)(nil),              // 18: agenthub.v1.TreeNode
+	(*TaskRecords)(nil),           // 19: agenthub.v1.TaskRecords
+	(*Content)(nil),               // 20: agenthub.v1.Content
+	(*Input)(nil),                 // 21: agenthub.v1.Input
+	(*Result)(nil),                // 22: agenthub.v1.Result
+	(*Task)(nil),                  // 23: agenthub.v1.Task
+	(Outcome)(0),                  // 24: agenthub.v1.Outcome
 }
 var file_agenthub_v1_stream_proto_depIdxs = []int32{
-	19, // 0: agenthub.v1.StreamEvent.output:type_name -> agenthub.v1.Content
+	20, // 0: agenthub.v1.StreamEvent.output:type_name -> agenthub.v1.Content
 	2,  // 1: agenthub.v1.StreamEvent.attempt:type_name -> agenthub.v1.AttemptStarted
 	3,  // 2: agenthub.v1.StreamEvent.question:type_name -> agenthub.v1.Question
-	20, // 3: agenthub.v1.StreamEvent.input:type_name -> agenthub.v1.Input
+	21, // 3: agenthub.v1.StreamEvent.input:type_name -> agenthub.v1.Input
 	10, // 4: agenthub.v1.StreamEvent.end:type_name -> agenthub.v1.Ended
 	4,  // 5: agenthub.v1.StreamEvent.step:type_name -> agenthub.v1.Step
 	6,  // 6: agenthub.v1.StreamEvent.step_part:type_name -> agenthub.v1.StepPart
 	7,  // 7: agenthub.v1.StreamEvent.wait:type_name -> agenthub.v1.Wait
-	20, // 8: agenthub.v1.StreamEvent.early_input:type_name -> agenthub.v1.Input
+	21, // 8: agenthub.v1.StreamEvent.early_input:type_name -> agenthub.v1.Input
 	8,  // 9: agenthub.v1.StreamEvent.subtask_question:type_name -> agenthub.v1.SubtaskQuestion
 	9,  // 10: agenthub.v1.StreamEvent.subtask_question_closed:type_name -> agenthub.v1.SubtaskQuestionClosed
-	19, // 11: agenthub.v1.Question.content:type_name -> agenthub.v1.Content
+	20, // 11: agenthub.v1.Question.content:type_name -> agenthub.v1.Content
 	0,  // 12: agenthub.v1.Step.state:type_name -> agenthub.v1.StepState
 	5,  // 13: agenthub.v1.Step.error:type_name -> agenthub.v1.StepError
 	3,  // 14: agenthub.v1.SubtaskQuestion.question:type_name -> agenthub.v1.Question
-	21, // 15: agenthub.v1.Ended.result:type_name -> agenthub.v1.Result
+	22, // 15: agenthub.v1.Ended.result:type_name -> agenthub.v1.Result
 	1,  // 16: agenthub.v1.TaskRecord.events:type_name -> agenthub.v1.StreamEvent
-	22, // 17: agenthub.v1.TaskRecord.task:type_name -> agenthub.v1.Task
-	21, // 18: agenthub.v1.TaskRecord.result:type_name -> agenthub.v1.Result
+	23, // 17: agenthub.v1.TaskRecord.task:type_name -> agenthub.v1.Task
+	22, // 18: agenthub.v1.TaskRecord.result:type_name -> agenthub.v1.Result
 	13, // 19: agenthub.v1.TaskRecord.ledger:type_name -> agenthub.v1.TreeLedger
 	12, // 20: agenthub.v1.TaskRecord.failures:type_name -> agenthub.v1.AttemptFailure
-	17, // 21: agenthub.v1.TreeLedger.nodes:type_name -> agenthub.v1.TreeNode
-	16, // 22: agenthub.v1.TreeLedger.earlier:type_name -> agenthub.v1.EarlierNode
-	15, // 23: agenthub.v1.JournalSummary.early_inputs:type_name -> agenthub.v1.EarlyInput
-	23, // 24: agenthub.v1.EarlierNode.outcome:type_name -> agenthub.v1.Outcome
-	23, // 25: agenthub.v1.TreeNode.outcome:type_name -> agenthub.v1.Outcome
-	11, // 26: agenthub.v1.TaskRecords.records:type_name -> agenthub.v1.TaskRecord
-	27, // [27:27] is the sub-list for method output_type
-	27, // [27:27] is the sub-list for method input_type
-	27, // [27:27] is the sub-list for extension type_name
-	27, // [27:27] is the sub-list for extension extendee
-	0,  // [0:27] is the sub-list for field type_name
+	18, // 21: agenthub.v1.TreeLedger.nodes:type_name -> agenthub.v1.TreeNode
+	17, // 22: agenthub.v1.TreeLedger.earlier:type_name -> agenthub.v1.EarlierNode
+	14, // 23: agenthub.v1.TreeLedger.routed_inputs:type_name -> agenthub.v1.RoutedInput
+	16, // 24: agenthub.v1.JournalSummary.early_inputs:type_name -> agenthub.v1.EarlyInput
+	24, // 25: agenthub.v1.EarlierNode.outcome:type_name -> agenthub.v1.Outcome
+	24, // 26: agenthub.v1.TreeNode.outcome:type_name -> agenthub.v1.Outcome
+	11, // 27: agenthub.v1.TaskRecords.records:type_name -> agenthub.v1.TaskRecord
+	28, // [28:28] is the sub-list for method output_type
+	28, // [28:28] is the sub-list for method input_type
+	28, // [28:28] is the sub-list for extension type_name
+	28, // [28:28] is the sub-list for extension extendee
+	0,  // [0:28] is the sub-list for field type_name
 }
 
 func init() { file_agenthub_v1_stream_proto_init() }
@@ -1918,7 +2047,7 @@ func file_agenthub_v1_stream_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_agenthub_v1_stream_proto_rawDesc), len(file_agenthub_v1_stream_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   18,
+			NumMessages:   19,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

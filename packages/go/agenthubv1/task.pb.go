@@ -636,8 +636,10 @@ type TaskParent struct {
 	Depth       uint32 `protobuf:"varint,6,opt,name=depth,proto3" json:"depth,omitempty"`
 	// The parent's handler answers the sub-task's questions, so the readers of the root don't get them.
 	AnswersQuestions bool `protobuf:"varint,7,opt,name=answers_questions,json=answersQuestions,proto3" json:"answers_questions,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Set by the broker: `TreeLedger.replays` of the root when the sub-task was created.
+	Replays       uint32 `protobuf:"varint,8,opt,name=replays,proto3" json:"replays,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TaskParent) Reset() {
@@ -717,6 +719,13 @@ func (x *TaskParent) GetAnswersQuestions() bool {
 		return x.AnswersQuestions
 	}
 	return false
+}
+
+func (x *TaskParent) GetReplays() uint32 {
+	if x != nil {
+		return x.Replays
+	}
+	return 0
 }
 
 // A chunk of output, a question, an input or a saved state.
@@ -1444,7 +1453,7 @@ const file_agenthub_v1_task_proto_rawDesc = "" +
 	"PayloadRef\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\x12\x16\n" +
-	"\x06sha256\x18\x03 \x01(\fR\x06sha256\"\xd1\x01\n" +
+	"\x06sha256\x18\x03 \x01(\fR\x06sha256\"\xeb\x01\n" +
 	"\n" +
 	"TaskParent\x12\x18\n" +
 	"\amailbox\x18\x01 \x01(\tR\amailbox\x12\x0e\n" +
@@ -1453,7 +1462,8 @@ const file_agenthub_v1_task_proto_rawDesc = "" +
 	"\froot_mailbox\x18\x04 \x01(\tR\vrootMailbox\x12\x17\n" +
 	"\aroot_id\x18\x05 \x01(\tR\x06rootId\x12\x14\n" +
 	"\x05depth\x18\x06 \x01(\rR\x05depth\x12+\n" +
-	"\x11answers_questions\x18\a \x01(\bR\x10answersQuestions\"\xa7\x01\n" +
+	"\x11answers_questions\x18\a \x01(\bR\x10answersQuestions\x12\x18\n" +
+	"\areplays\x18\b \x01(\rR\areplays\"\xa7\x01\n" +
 	"\aContent\x12\x14\n" +
 	"\x04text\x18\x01 \x01(\tH\x00R\x04text\x12\x14\n" +
 	"\x04json\x18\x02 \x01(\tH\x00R\x04json\x12\x14\n" +
@@ -1480,7 +1490,7 @@ const file_agenthub_v1_task_proto_rawDesc = "" +
 	"\x11continues_attempt\x18\x03 \x01(\bR\x10continuesAttempt\"9\n" +
 	"\x06Repeat\x12\x12\n" +
 	"\x04cron\x18\x01 \x01(\tR\x04cron\x12\x1b\n" +
-	"\ttime_zone\x18\x02 \x01(\tR\btimeZone\"\x9b\x04\n" +
+	"\ttime_zone\x18\x02 \x01(\tR\btimeZone\"\xa1\x04\n" +
 	"\x06Result\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\tR\x02to\x12\x12\n" +
@@ -1501,7 +1511,7 @@ const file_agenthub_v1_task_proto_rawDesc = "" +
 	"payloadRef\x1a:\n" +
 	"\fHeadersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01J\x04\b\x17\x10\x18\"\x82\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01J\x04\b\x17\x10\x18J\x04\b\x1d\x10\x1e\"\x82\x02\n" +
 	"\bProgress\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\tR\x02to\x12\x1c\n" +

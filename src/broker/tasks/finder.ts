@@ -3,6 +3,7 @@ import { isIn } from '../../core/namespace.ts';
 import type { Clock } from '../../std/clock.ts';
 import type { Done } from '../../std/done.ts';
 import { onValue } from '../../std/done.ts';
+import type { HubError } from '../../std/errors.ts';
 import { runSliced } from '../../std/slices.ts';
 import type {
   GetTaskRequest,
@@ -20,6 +21,7 @@ import {
 import type { Result } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { rpcMethodOf } from '../rpc/method.ts';
 import type { Router } from '../rpc/router.ts';
+import { loadOpenQuestions } from '../trees/open-questions.ts';
 import { failuresOf } from './failures.ts';
 import { completeView, loadResult } from './task-content.ts';
 import { protobufEnvelope } from './task-envelope.ts';
@@ -105,11 +107,16 @@ export class TaskFinder {
       // Only a kept result is read asynchronously, and its view has no task to complete.
       const respond = (result?: Result): void => {
         const value = create(GetTaskResponseSchema, { task, failures, wait, result });
-        completeView(
-          found,
-          task,
-          onValue(done, () => done(undefined, { presence: Presence.here, value })),
-        );
+        // Both reads begin at once, because the slot may have another task later.
+        let left = 2;
+        const onRead = (error: HubError | undefined): void => {
+          left = error && left > 0 ? 0 : left - 1;
+          if (left !== 0) return;
+          if (error) done(error, undefined);
+          else done(undefined, { presence: Presence.here, value });
+        };
+        loadOpenQuestions(found, task, onRead);
+        completeView(found, task, (error, _view) => onRead(error));
       };
       if (includeResult) loadResult(found, onValue(done, respond));
       else respond();

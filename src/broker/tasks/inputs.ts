@@ -1,7 +1,9 @@
 import { create } from '@bufbuild/protobuf';
 import { TaskStream } from '../../core/shard/task-streams.ts';
+import { TreeLedger } from '../../core/shard/tree-ledger.ts';
 import type { Clock, Random } from '../../std/clock.ts';
 import type { Done } from '../../std/done.ts';
+import { onValue } from '../../std/done.ts';
 import type { HubError } from '../../std/errors.ts';
 import { invalid, toHubError } from '../../std/errors.ts';
 import { JOURNAL_LEVEL } from '../../wire/feature-level.ts';
@@ -10,41 +12,72 @@ import { Broker as BrokerDescriptor, SendInputResponseSchema } from '../../wire/
 import { MAX_NAME_BYTES } from '../../wire/native/streams/step-events.ts';
 import { appendEvents, findInput } from '../../wire/native/streams/stream-events.ts';
 import { MAX_ID_BYTES } from '../../wire/native/tasks/task-scan.ts';
+import { decodeLedger } from '../../wire/records/tree-ledger.ts';
 import { featureRefusal } from '../feature-gate.ts';
+import type { Owner } from '../owner/owner.ts';
+import { parentOf } from '../owner/tasks/task-fields.ts';
 import { notWaiting } from '../owner/tasks/waits.ts';
+import { isInTree } from '../owner/trees/membership.ts';
 import { PendingTransition } from '../owner/log/uncommitted.ts';
 import { rpcMethodOf } from '../rpc/method.ts';
 import type { Router } from '../rpc/router.ts';
+import type { AnswerRoute, SubtaskAnswer } from '../trees/subtask-answers.ts';
+import { ANSWER_SUBTASK, closingAtRoot, routeOf } from '../trees/subtask-answers.ts';
+import type { TreeUpdates } from '../trees/tree-updates.ts';
 import type { RecordReader } from './records.ts';
 import type { MailboxLocator, TaskCall, TaskResponse } from './task-rpc.ts';
 import { Presence, TaskRpc } from './task-rpc.ts';
 import { taskNotFound } from './views.ts';
 import { waitForAllEnds } from '../owner/log/read-barrier.ts';
 
-/** Gives suspended tasks their input, whichever broker owns their mailbox. */
+type Input = SendInputRequest | SubtaskAnswer;
+
+/**
+ * Gives suspended tasks their input, whichever broker owns their mailbox. A root passes the answer to a descendant's
+ * question on, after it has committed which question the input is for.
+ */
 export class Inputs {
   private readonly router: Router;
   private readonly records: RecordReader;
+  private readonly treeUpdates: TreeUpdates;
   private readonly clock: Clock;
   private readonly random: Random;
   private readonly rpc: TaskRpc<SendInputRequest, SendInputResponse>;
+  private readonly subtaskRpc: TaskRpc<SubtaskAnswer, SendInputResponse>;
 
-  constructor(router: Router, broker: MailboxLocator, records: RecordReader, random: Random) {
+  constructor(
+    router: Router,
+    broker: MailboxLocator,
+    records: RecordReader,
+    treeUpdates: TreeUpdates,
+    random: Random,
+  ) {
     this.router = router;
     this.records = records;
+    this.treeUpdates = treeUpdates;
     this.clock = router.options.clock;
     this.random = random;
     const method = rpcMethodOf(BrokerDescriptor.method.sendInput);
     this.rpc = new TaskRpc(router, broker, method, (call, done) => this.sendLocally(call, done));
+    this.subtaskRpc = new TaskRpc(router, broker, ANSWER_SUBTASK, (call, done) =>
+      this.sendLocally(call, done),
+    );
   }
 
   /** Calls `done` when the input is committed. The error is `precondition` if the task does not wait for the input. */
   send(request: SendInputRequest, done: Done<SendInputResponse>): void {
-    const task = { mailbox: request.mailbox, id: request.taskId };
     const refusal = inputRefusal(request, this.router.options.cluster.level);
     if (refusal) return done(refusal, undefined);
     // The router may repeat the call, so every input needs an id.
-    const inputId = request.inputId || this.random.token(12);
+    this.call(this.rpc, { ...request, inputId: request.inputId || this.random.token(12) }, done);
+  }
+
+  private call<Request extends Input>(
+    rpc: TaskRpc<Request, SendInputResponse>,
+    request: Request,
+    done: Done<SendInputResponse>,
+  ): void {
+    const task = { mailbox: request.mailbox, id: request.taskId };
     const onResponse: Done<TaskResponse<SendInputResponse>> = (error, response) => {
       if (error) return done(error, undefined);
       if (response.value) return done(undefined, response.value);
@@ -53,13 +86,20 @@ export class Inputs {
         if (recordError) return done(recordError, undefined);
         const stream = new TaskStream();
         if (record) appendEvents(stream, record.events);
-        const duplicate = duplicateIn(stream, inputId);
+        const duplicate = duplicateIn(stream, request.inputId);
+        const ledger = record?.ledger && new TreeLedger().apply(decodeLedger(record.ledger));
+        const route = routeOf(ledger, request, false);
         if (duplicate) done(undefined, duplicate);
+        else if (route) this.passOn(route, done);
         else if (record || response.presence === Presence.ended) done(notWaiting('has ended'), undefined);
         else done(taskNotFound(request), undefined);
       });
     };
-    this.rpc.call(task, { ...request, inputId }, onResponse, true);
+    rpc.call(task, request, onResponse, true);
+  }
+
+  private passOn(route: AnswerRoute, done: Done<SendInputResponse>): void {
+    this.call(this.subtaskRpc, route.answer, closingAtRoot(this.treeUpdates, route, done));
   }
 
   /**
@@ -67,7 +107,7 @@ export class Inputs {
    * number of inputs that are known to have other ids.
    */
   private sendLocally(
-    call: TaskCall<SendInputRequest>,
+    call: TaskCall<Input>,
     done: Done<TaskResponse<SendInputResponse>>,
     isCurrent = false,
     checkedInputs = 0,
@@ -106,6 +146,8 @@ export class Inputs {
         respond(create(SendInputResponseSchema, { number: early.number, duplicate: true })),
       );
     try {
+      const route = subtaskRoute(owner, slot, call.argument);
+      if (route) return owner.settled(() => this.passOn(route, onValue(done, respond)));
       const number = owner.tasks.waits.answer(slot, call.argument, this.clock.now());
       owner.settled(() => respond(create(SendInputResponseSchema, { number })));
     } catch (error) {
@@ -116,6 +158,18 @@ export class Inputs {
       );
     }
   }
+}
+
+/** The route of an input that is for a descendant of the task. @throws HubError `precondition` if it has no question. */
+function subtaskRoute({ state, queues, trees }: Owner, slot: number, input: Input): AnswerRoute | undefined {
+  if ('tree' in input) {
+    // The id may belong to another task by now, such as the next run of the sub-task.
+    if (input.questionNumber !== 0 && isInTree(parentOf(state, slot), input.tree)) return undefined;
+    throw notWaiting('has closed that question');
+  }
+  const isLive = !queues.leaseTable.hasEnded(slot);
+  if (isLive && input.name === '') trees.questions.route(slot, input);
+  return routeOf(trees.writer.ledgerOf(slot), input, isLive);
 }
 
 function inputRefusal(

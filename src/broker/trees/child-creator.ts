@@ -1,4 +1,5 @@
 import { bareName, namespaceOf, qualified } from '../../core/namespace.ts';
+import { CANCELLED } from '../../core/shard/tree-ledger.ts';
 import type { Clock } from '../../std/clock.ts';
 import type { Done } from '../../std/done.ts';
 import { toHubError } from '../../std/errors.ts';
@@ -29,7 +30,7 @@ type AddChild = NewChild & Pick<PublishedChild, 'room'>;
 interface Progress {
   /** The owner has read its log to the end. */
   readonly isCurrent?: boolean;
-  /** An earlier sub-task with the same id has given it up. */
+  /** Whether an earlier sub-task with the same id has given it up; unset until its shard was asked. */
   readonly isIdFree?: boolean;
 }
 
@@ -107,22 +108,25 @@ export class ChildCreator {
       const { mailbox, id, shard } = child.node;
       const ledger = owner.trees.writer.ledgerOf(slot);
       const known = ledger?.find(mailbox, id);
-      if (known)
+      const runsAgain = known && ledger?.runsAgain(known) && progress.isIdFree !== false;
+      if (known && !runsAgain)
         return owner.afterForwarded(
           () => [known.shard],
           () => respond('duplicate'),
         );
       if (child.room === Room.none) return respond('unknown');
-      const outcome = progress.isIdFree ? undefined : ledger?.earlierOutcome(mailbox, id);
-      if (outcome !== undefined) {
+      // The end of the root has cancelled a sub-task whose own end is not reported yet.
+      const outcome = known ? known.outcome || CANCELLED : ledger?.earlierOutcome(mailbox, id);
+      if (outcome !== undefined && progress.isIdFree === undefined) {
         const task = {
           partition: child.partition,
           id,
           root: { mailbox: call.mailbox, id: call.id },
           outcome,
+          replays: known?.replays ?? 0,
         };
-        return this.earlier.freeId(shard, task, (error, _response) =>
-          error ? done(error, undefined) : this.addLocally(call, done, { ...progress, isIdFree: true }),
+        return this.earlier.freeId(shard, task, (error, isIdFree) =>
+          error ? done(error, undefined) : this.addLocally(call, done, { ...progress, isIdFree }),
         );
       }
       try {

@@ -1,12 +1,13 @@
 import { z } from 'zod';
-import { bareName } from '../../core/namespace.ts';
 import { State } from '../../core/shard/task-table.ts';
 import type { Done } from '../../std/done.ts';
 import { HubError } from '../../std/errors.ts';
 import { PendingTransition } from '../owner/log/uncommitted.ts';
 import type { Owner } from '../owner/owner.ts';
 import { parentOf } from '../owner/tasks/task-fields.ts';
-import { json, nothing } from '../rpc/method.ts';
+import { isInTree } from '../owner/trees/membership.ts';
+import type { Codec } from '../rpc/method.ts';
+import { json } from '../rpc/method.ts';
 import type { Router, ShardRpc } from '../rpc/router.ts';
 import { findTaskIn } from '../tasks/views.ts';
 
@@ -19,55 +20,67 @@ const REQUEST = z.object({
   root: z.object({ mailbox: z.string(), id: z.string() }),
   /** How the earlier sub-task has ended, according to the ledger. */
   outcome: z.number(),
+  /** `TaskParent.replays` of the earlier sub-task. */
+  replays: z.number().default(0),
 });
 
 /** A sub-task of a root's run before its replay. */
 export type EarlierSubtask = z.infer<typeof REQUEST>;
 
-const FREE_ID = { name: 'FreeSubtaskId', request: json('earlier sub-task', REQUEST), response: nothing };
+/** Whether the id is free. Brokers without steps always respond with no bytes. */
+const isFreeCodec: Codec<boolean> = {
+  write: (isFree) => (isFree ? Buffer.alloc(0) : Buffer.of(1)),
+  read: (bytes) => bytes.length === 0,
+};
+
+const FREE_ID = { name: 'FreeSubtaskId', request: json('earlier sub-task', REQUEST), response: isFreeCodec };
 
 /**
  * Frees the ids of the sub-tasks that a root had before it was replayed, when the root uses them again. Otherwise a
- * sub-task whose id its publisher has chosen would be dropped as a duplicate, and its parent would get the old outcome.
+ * sub-task of a root with steps, or one whose id its publisher has chosen, would be dropped as a duplicate, and its
+ * parent would get the old outcome.
  */
 export class EarlierSubtasks {
-  private readonly rpc: ShardRpc<EarlierSubtask, undefined>;
+  private readonly rpc: ShardRpc<EarlierSubtask, boolean>;
 
   constructor(router: Router) {
     this.rpc = router.defineShardRpc(FREE_ID, true, (task, [owner], done) => {
       owner.log.readBarrier.waitForEnd((error) => {
-        const refusal = error ?? free(owner, task);
-        if (refusal) done(refusal, undefined);
-        else owner.settled(() => done(undefined, undefined));
+        const isFree = error ?? free(owner, task);
+        if (typeof isFree === 'boolean') owner.settled(() => done(undefined, isFree));
+        else done(isFree, undefined);
       });
     });
   }
 
-  /** Calls `done` when the id can be published again in that shard, or turns out to belong to another task. */
-  freeId(shard: number, task: EarlierSubtask, done: Done<undefined>): void {
+  /** Calls `done` with true when the id can be published again in that shard, or with false if a task keeps the id. */
+  freeId(shard: number, task: EarlierSubtask, done: Done<boolean>): void {
     this.rpc.call(shard, task, done);
   }
 }
 
-/** Returns a temporary error if the sub-task is still being cancelled. */
-function free(owner: Owner, { partition, id, root, outcome }: EarlierSubtask): HubError | undefined {
+/** Returns whether the id is free, or a temporary error if the sub-task is still being cancelled. */
+function free(owner: Owner, earlier: EarlierSubtask): boolean | HubError {
+  const { partition, id, outcome } = earlier;
   const { state } = owner;
   const { transitions } = owner.tasks;
   const { uncommitted } = owner.log;
   const found = findTaskIn([owner], partition, id);
-  if (!found) return undefined;
+  if (!found) return true;
   if (!('slot' in found)) {
-    if (found.outcome === outcome) transitions.forget(partition, id, found.kept);
-    return undefined;
+    if (found.outcome !== outcome) return false;
+    transitions.forget(partition, id, found.kept);
+    return true;
   }
   const { slot } = found;
   const parent = parentOf(state, slot);
-  if (parent?.rootId !== root.id || parent.rootMailbox !== bareName(root.mailbox)) return undefined;
-  if (state.tasks.state[slot] === State.dead && uncommitted.transition[slot] === PendingTransition.none)
+  if (!isInTree(parent, earlier)) return false;
+  if (state.tasks.state[slot] === State.dead && uncommitted.transition[slot] === PendingTransition.none) {
     transitions.forget(partition, id, slot);
-  else if (!parent.detached)
-    return new HubError('unavailable', `the sub-task ${id} of the earlier run has not ended yet`, {
-      retryAfterMs: RETRY_MS,
-    });
-  return undefined;
+    return true;
+  }
+  if (parent.detached) return false;
+  return new HubError('unavailable', `the sub-task ${id} of the earlier run has not ended yet`, {
+    retryAfterMs: RETRY_MS,
+  });
 }

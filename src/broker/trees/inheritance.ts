@@ -24,7 +24,10 @@ export function inheritedFrom(state: ShardState, slot: number): Task {
   );
   const mailbox = bareName(addresseeOf(state, slot));
   const above = parentOf(state, slot);
-  const { rootMailbox, rootId } = above && !above.detached ? above : { rootMailbox: mailbox, rootId: id };
+  const { rootMailbox, rootId, replays } =
+    above && !above.detached
+      ? above
+      : { rootMailbox: mailbox, rootId: id, replays: state.streams.get(slot)?.ledger?.replays ?? 0 };
   const trace = Object.entries(headers).filter(
     ([name, value]) => (name === TRACEPARENT || name === TRACESTATE) && value.length <= MAX_TRACE_HEADER,
   );
@@ -33,13 +36,13 @@ export function inheritedFrom(state: ShardState, slot: number): Task {
     headers: Object.fromEntries(trace),
     priority: priorityOf(tasks.priority[slot]!),
     deadlineMs: tasks.flags[slot]! & Flag.deadline ? milliseconds(tasks.deadline[slot]!) : 0n,
-    parent: { mailbox, id, rootMailbox, rootId, depth: (above?.depth ?? 0) + 1 },
+    parent: { mailbox, id, rootMailbox, rootId, replays, depth: (above?.depth ?? 0) + 1 },
   });
 }
 
 /** The entry of a published sub-task with what it inherits. `head` is that of the task as it was published. */
 export function childEntry(task: Task, head: EntryHead, inherited: Task): Buffer {
-  const { detached } = task.parent!;
+  const { detached, answersQuestions } = task.parent!;
   const child = {
     ...task,
     contextId: task.contextId || inherited.contextId,
@@ -47,7 +50,7 @@ export function childEntry(task: Task, head: EntryHead, inherited: Task): Buffer
     priority: task.priority === Priority.UNSPECIFIED ? inherited.priority : task.priority,
     // Its parent has got its failure, and its tree does not expect a second end.
     noReplay: task.noReplay || !detached,
-    parent: create(TaskParentSchema, { ...inherited.parent!, detached }),
+    parent: create(TaskParentSchema, { ...inherited.parent!, detached, answersQuestions }),
   };
   const parentDeadline = detached ? 0 : Number(inherited.deadlineMs);
   const inheritsDeadline = parentDeadline > 0 && (head.deadline === 0 || parentDeadline < head.deadline);

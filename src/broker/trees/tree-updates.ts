@@ -1,14 +1,18 @@
-import { bareName, namespaceOf, qualified } from '../../core/namespace.ts';
+import { namespaceOf, qualified } from '../../core/namespace.ts';
+import { Outcome } from '../../core/shard/state.ts';
 import type { TaskName } from '../../core/task-name.ts';
 import type { Clock } from '../../std/clock.ts';
 import type { Done } from '../../std/done.ts';
 import type { HubError } from '../../std/errors.ts';
 import { ByteWriter } from '../../wire/codec/bytes.ts';
-import type { CancelTasks, TreeMessage } from '../../wire/records/tree-message.ts';
+import type { CancelTasks, TaskEnded, TreeMessage } from '../../wire/records/tree-message.ts';
 import { readTreeMessage, writeTreeMessage } from '../../wire/records/tree-message.ts';
+import { PendingTransition } from '../owner/log/uncommitted.ts';
+import type { Owner } from '../owner/owner.ts';
 import { parentOf } from '../owner/tasks/task-fields.ts';
+import { isInTree } from '../owner/trees/membership.ts';
+import type { ApplyTreeMessage, ResultStatus } from '../owner/trees/tree-messages.ts';
 import type { RpcMethod } from '../rpc/method.ts';
-import { nothing } from '../rpc/method.ts';
 import type { Router } from '../rpc/router.ts';
 import type { MailboxLocator, TaskCall, TaskResponse } from '../tasks/task-rpc.ts';
 import { Presence, TaskRpc } from '../tasks/task-rpc.ts';
@@ -17,7 +21,10 @@ import { withLiveTask } from './live-task.ts';
 /** How many tasks of one message are cancelled at a time. */
 const CANCEL_SLICE = 500;
 
-const UPDATE_TREE: RpcMethod<TreeMessage, undefined> = {
+type Applied = Parameters<ApplyTreeMessage>[1];
+type Response = TaskResponse<ResultStatus>;
+
+const UPDATE_TREE: RpcMethod<TreeMessage, ResultStatus> = {
   name: 'UpdateTree',
   request: {
     write(message) {
@@ -27,13 +34,13 @@ const UPDATE_TREE: RpcMethod<TreeMessage, undefined> = {
     },
     read: (bytes) => readTreeMessage(bytes).message,
   },
-  response: nothing,
+  response: { write: (status) => Buffer.from(status), read: (bytes) => bytes.toString() as ResultStatus },
 };
 
 /** Applies tree messages at the owners of their tasks, wherever placement rules have moved them. */
 export class TreeUpdates {
   private readonly clock: Clock;
-  private readonly rpc: TaskRpc<TreeMessage, undefined>;
+  private readonly rpc: TaskRpc<TreeMessage, ResultStatus>;
 
   constructor(router: Router, broker: MailboxLocator) {
     this.clock = router.options.clock;
@@ -41,12 +48,12 @@ export class TreeUpdates {
   }
 
   /** Calls `done` when the message has been applied, or with an error if it must be applied again. */
-  apply(message: TreeMessage, done: (error: HubError | undefined) => void): void {
+  apply(message: TreeMessage, done: Applied): void {
     if (message.kind === 'cancel') this.cancel(message, 0, done);
     else this.call(message.root, message, done);
   }
 
-  private cancel(message: CancelTasks, from: number, done: (error: HubError | undefined) => void): void {
+  private cancel(message: CancelTasks, from: number, done: Applied): void {
     const slice = message.tasks.slice(from, from + CANCEL_SLICE);
     if (slice.length === 0) return done(undefined);
     const namespace = namespaceOf(message.root.mailbox);
@@ -63,34 +70,62 @@ export class TreeUpdates {
       this.call({ mailbox: qualified(namespace, mailbox), id }, argument, onResponse);
   }
 
-  private call(task: TaskName, message: TreeMessage, done: (error: HubError | undefined) => void): void {
-    // An imported task may name a root or a descendant that can't exist.
-    this.rpc.call(
-      task,
-      message,
-      (error, _response) => done(error?.code === 'invalid' ? undefined : error),
-      true,
-    );
+  private call(task: TaskName, message: TreeMessage, done: Applied): void {
+    const onResponse: Done<Response> = (error, response) =>
+      // An imported task may name a root or a descendant that can't exist.
+      done(error?.code === 'invalid' ? undefined : error, response?.value);
+    this.rpc.call(task, message, onResponse, true);
   }
 
-  private applyLocally(call: TaskCall<TreeMessage>, done: Done<TaskResponse<undefined>>): void {
+  private applyLocally(call: TaskCall<TreeMessage>, done: Done<Response>): void {
     const { argument: message } = call;
     if (message.kind === 'ended') for (const { trees } of call.owners) trees.writer.reported(message);
+    const found = message.kind === 'ended' ? call.find() : undefined;
+    if (found && 'slot' in found && keepsLedgerAfterEnd(found.owner, found.slot)) {
+      const { logWriter, readBarrier, uncommitted } = found.owner.log;
+      if (uncommitted.transition[found.slot] === PendingTransition.none)
+        return this.applyTo(found.owner, found.slot, message, done);
+      return logWriter.after(() =>
+        readBarrier.waitFor(logWriter.written, () => this.applyLocally(call, done)),
+      );
+    }
     // An ended task needs no search in other shards, which every descendant of an ended root would repeat.
-    const notLive: Done<TaskResponse<undefined>> = (error, response) => {
+    const notLive: Done<Response> = (error, response) => {
       if (error) done(error, undefined);
       else done(undefined, response.presence === Presence.ended ? { presence: Presence.here } : response);
     };
-    withLiveTask(call, notLive, (owner, slot) => {
-      const now = this.clock.now();
-      if (message.kind === 'ended') owner.trees.writer.descendantEnded(slot, message, now);
-      else {
-        // If the id was in use when the sub-task was created, the task with that id is somebody else's.
-        const parent = parentOf(owner.state, slot);
-        if (parent?.rootId === message.root.id && parent.rootMailbox === bareName(message.root.mailbox))
-          owner.tasks.transitions.cancel(slot, message.reason, now);
-      }
-      owner.settled(() => done(undefined, { presence: Presence.here }));
-    });
+    withLiveTask(call, notLive, (owner, slot) => this.applyTo(owner, slot, message, done));
   }
+
+  private applyTo(owner: Owner, slot: number, message: TreeMessage, done: Done<Response>): void {
+    const now = this.clock.now();
+    if (message.kind === 'ended') owner.trees.writer.descendantEnded(slot, message, now);
+    else if (message.kind === 'question') owner.trees.questions.apply(slot, message, now);
+    // If the id was in use when the sub-task was created, the task with that id is somebody else's.
+    else if (isInTree(parentOf(owner.state, slot), message))
+      owner.tasks.transitions.cancel(slot, message.reason, now);
+    const value = message.kind === 'ended' ? resultStatus(owner, slot, message) : undefined;
+    owner.settled(() => done(undefined, { presence: Presence.here, value }));
+  }
+}
+
+/** Whether the task has ended or is about to, and has steps, so that a replay would keep its ledger. */
+function keepsLedgerAfterEnd({ queues, streams, log }: Owner, slot: number): boolean {
+  return (
+    queues.leaseTable.hasEnded(slot) &&
+    log.uncommitted.transition[slot] !== PendingTransition.migrating &&
+    streams.events.journalOf(slot).hasSteps
+  );
+}
+
+function resultStatus(
+  { queues, streams, trees }: Owner,
+  root: number,
+  report: TaskEnded,
+): ResultStatus | undefined {
+  if (report.outcome === Outcome.succeeded || !streams.events.journalOf(root).hasSteps) return undefined;
+  const ledger = trees.writer.ledgerOf(root);
+  const node = ledger?.find(report.task.mailbox, report.task.id, report.replays ?? 0);
+  if (!ledger || !node?.keepsResult) return undefined;
+  return ledger.isCurrent(node) && !queues.leaseTable.hasEnded(root) ? 'provisional' : 'obsolete';
 }

@@ -9,8 +9,12 @@ const NODE_BYTES = 64;
 /** The size of an encoded entry of {@link TreeLedger.earlier}, at most, and how many of them a replay keeps. */
 const EARLIER_BYTES = 16;
 const MAX_EARLIER = 10_000;
-/** `Outcome.cancelled`. */
-const CANCELLED = 3;
+/** The same for {@link TreeLedger.routedInputs}. */
+const ROUTED_INPUT_BYTES = 24;
+const MAX_ROUTED_INPUTS = 1000;
+/** `Outcome.succeeded` and `Outcome.cancelled`. */
+const SUCCEEDED = 1;
+export const CANCELLED = 3;
 /** The same in all clusters, because a ledger may be restored in another one. */
 const NAME_KEY: IdKey = idKey('');
 
@@ -31,6 +35,17 @@ export interface TreeNode {
   readonly acceptedAt: number;
   readonly startedAt: number;
   readonly finishedAt: number;
+  /** These are absent if they are 0 or false. */
+  readonly replays?: number;
+  readonly questionNumber?: number;
+  readonly questionEvent?: number;
+  readonly keepsResult?: boolean;
+}
+
+/** The question that an input was sent for: the number of the node, and that of the root's event. */
+export interface RoutedInput {
+  readonly node: number;
+  readonly event: number;
 }
 
 /** A change of a ledger, or all of it. Applying a change twice has the same effect as applying it once. */
@@ -41,6 +56,9 @@ export interface LedgerChange {
   /** See {@link TreeLedger.earlier}. */
   readonly earlier?: ReadonlyMap<bigint, number> | undefined;
   readonly firstAcceptedAt?: number | undefined;
+  readonly replays?: number | undefined;
+  /** Added to {@link TreeLedger.routedInputs}. */
+  readonly routedInputs?: ReadonlyMap<bigint, RoutedInput> | undefined;
 }
 
 /** The reported cost of a task and, if the task is the root of a tree, its descendants. */
@@ -53,6 +71,10 @@ export class TreeLedger implements LedgerChange {
   earlier: ReadonlyMap<bigint, number> | undefined;
   /** When the task was accepted before its first replay, in Unix milliseconds. The keys of its steps derive from that. */
   firstAcceptedAt: number | undefined;
+  /** How often the root was replayed with its steps, which keeps the nodes. */
+  replays = 0;
+  /** The latest inputs that the root has got for its descendants, oldest first, by their {@link inputHash}. */
+  routedInputs: Map<bigint, RoutedInput> | undefined;
   /** The sum of the cost of all nodes. */
   descendantCost = 0;
   /** An upper bound of the size of the encoded nodes, including the earlier ones. */
@@ -61,7 +83,10 @@ export class TreeLedger implements LedgerChange {
   private readonly children = new Map<number, number[]>();
 
   /** @throws RangeError if a new node does not follow the last one, or precedes its parent. */
-  apply({ reportedCost, nodes, earlier = this.earlier, firstAcceptedAt }: LedgerChange): this {
+  apply(change: LedgerChange): this {
+    const { reportedCost, nodes, earlier = this.earlier, firstAcceptedAt, replays, routedInputs } = change;
+    this.replays = replays ?? this.replays;
+    if (routedInputs) this.addRoutedInputs(routedInputs);
     this.firstAcceptedAt = firstAcceptedAt ?? this.firstAcceptedAt;
     this.reportedCost = reportedCost ?? this.reportedCost;
     this.bytes += EARLIER_BYTES * ((earlier?.size ?? 0) - (this.earlier?.size ?? 0));
@@ -75,9 +100,46 @@ export class TreeLedger implements LedgerChange {
     return this;
   }
 
-  /** The node of a task. `mailbox` has no namespace. */
-  find(mailbox: string, id: string): TreeNode | undefined {
-    return this.nodes[(this.numbers.get(keyOf(mailbox, id)) ?? 0) - 1];
+  /** The number of descendants. One that has run again after a replay counts once. */
+  get size(): number {
+    return this.numbers.size;
+  }
+
+  /** The node of a task: the latest one, or the one from after so many `replays`. `mailbox` has no namespace. */
+  find(mailbox: string, id: string, replays?: number): TreeNode | undefined {
+    const latest = this.nodes[(this.numbers.get(keyOf(mailbox, id)) ?? 0) - 1];
+    if (!latest || replays === undefined || replays === (latest.replays ?? 0)) return latest;
+    return this.nodes.find(
+      (node) => node.id === id && node.mailbox === mailbox && (node.replays ?? 0) === replays,
+    );
+  }
+
+  /** Whether the task was created after the last replay of the root. */
+  isCurrent({ replays = 0 }: TreeNode): boolean {
+    return replays === this.replays;
+  }
+
+  /** Whether the task runs again if its id is published again. A detached one that has not ended continues. */
+  runsAgain(node: TreeNode): boolean {
+    return !this.isCurrent(node) && node.outcome !== SUCCEEDED && (node.outcome !== 0 || !node.detached);
+  }
+
+  /** Whether the parent of a task may still ask for its result. A parent that has failed may run again. */
+  needsResultOf(mailbox: string, id: string): boolean {
+    const node = this.find(mailbox, id);
+    return node !== undefined && this.nodes[node.parent - 1]?.outcome !== SUCCEEDED;
+  }
+
+  /** The event number in the root of the task's open question, or 0. */
+  openQuestionOf(node: TreeNode): number {
+    return this.isCurrent(node) ? (node.questionEvent ?? 0) : 0;
+  }
+
+  /** The nodes that have an open question, oldest question first. */
+  asking(): TreeNode[] {
+    return this.nodes
+      .filter((node) => this.openQuestionOf(node) > 0)
+      .sort((a, b) => this.openQuestionOf(a) - this.openQuestionOf(b));
   }
 
   /** How a descendant with this name has ended before the root was replayed, if there was one. */
@@ -112,12 +174,31 @@ export class TreeLedger implements LedgerChange {
     const { number, parent } = node;
     if (number !== this.nodes.length + 1 || parent >= number)
       throw new RangeError(`node ${number} of a tree is out of order`);
+    const replaced = this.find(node.mailbox, node.id);
+    const formerSiblings = replaced && this.children.get(replaced.parent);
+    formerSiblings?.splice(formerSiblings.indexOf(replaced!.number), 1);
     this.numbers.set(keyOf(node.mailbox, node.id), number);
     const siblings = this.children.get(parent);
     if (siblings) siblings.push(number);
     else this.children.set(parent, [number]);
     this.bytes += nodeBytes(node);
   }
+
+  private addRoutedInputs(added: ReadonlyMap<bigint, RoutedInput>): void {
+    const inputs = (this.routedInputs ??= new Map<bigint, RoutedInput>());
+    const before = inputs.size;
+    for (const [hash, input] of added) inputs.set(hash, input);
+    for (const oldest of inputs.keys()) {
+      if (inputs.size <= MAX_ROUTED_INPUTS) break;
+      inputs.delete(oldest);
+    }
+    this.bytes += ROUTED_INPUT_BYTES * (inputs.size - before);
+  }
+}
+
+/** The key of an input in {@link TreeLedger.routedInputs}. */
+export function inputHash(inputId: string): bigint {
+  return hashOf('', inputId);
 }
 
 /** How much a node adds to {@link TreeLedger.bytes}. */

@@ -36,9 +36,11 @@ export function treeRefusal(
   const advice = 'check the agents for a loop, or raise the limit';
   if (depth > treeDepth)
     return finalRefusal('limits.treeDepth', `sub-tasks may be nested ${treeDepth} deep; ${advice}`);
-  if (ledger.childCount(node.parent) >= childrenPerTask)
+  // A sub-task that runs again after a replay is counted already.
+  const isNew = ledger.find(node.mailbox, node.id) === undefined;
+  if (isNew && ledger.childCount(node.parent) >= childrenPerTask)
     return finalRefusal('limits.childrenPerTask', `a task may have ${childrenPerTask} sub-tasks; ${advice}`);
-  if (ledger.nodes.length >= treeTasks)
+  if (isNew && ledger.size >= treeTasks)
     return finalRefusal('limits.treeTasks', `a tree may have ${treeTasks} sub-tasks; ${advice}`);
   const bytes = ledger.bytes + nodeBytes(node);
   if (bytes > MAX_LEDGER_BYTES)

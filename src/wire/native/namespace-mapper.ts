@@ -78,7 +78,7 @@ const WITHOUT_NAMES: ReadonlySet<string> = new Set(
   ListThrottlesRequest ListThrottlesResponse PauseMailboxResponse RemoveThrottleRequest RemoveThrottleResponse
   BackupItem ExportBackupRequest ExportBackupResponse RestoreBackupRequest RestoreBackupResponse PayloadPart
   ExportPayloadRequest ExportPayloadResponse ImportPayloadRequest ImportPayloadResponse
-  LimitUsage GetTaskTreeResponse TaskParent TreeLedger TreeNode EarlierNode PayloadRef
+  LimitUsage GetTaskTreeResponse TaskParent TreeLedger TreeNode EarlierNode RoutedInput PayloadRef
   Step StepError StepPart Wait SubtaskQuestion SubtaskQuestionClosed OpenSubtaskQuestion JournalStart JournalSummary
   EarlyInput HeldLease ReadJournalResponse ReserveCostResponse WakeTaskResponse
   ResumeMailboxResponse SetThrottleRequest SetThrottleResponse Throttle

@@ -11,6 +11,8 @@ export function encodeLedger({
   nodes,
   earlier,
   firstAcceptedAt = 0,
+  replays = 0,
+  routedInputs,
 }: LedgerChange): Uint8Array {
   const message = create(TreeLedgerSchema, {
     ...(reportedCost === undefined ? {} : { reportedCost: BigInt(reportedCost) }),
@@ -26,13 +28,18 @@ export function encodeLedger({
     ),
     earlier: Array.from(earlier ?? [], ([nameHash, outcome]) => ({ nameHash, outcome: outcome as Outcome })),
     firstAcceptedAtMs: milliseconds(firstAcceptedAt),
+    replays,
+    routedInputs: Array.from(routedInputs ?? [], ([idHash, input]) => ({ idHash, ...input })),
   });
   return toBinary(TreeLedgerSchema, message);
 }
 
 /** The inverse of {@link encodeLedger}. @throws HubError `invalid` if the bytes are malformed. */
 export function decodeLedger(bytes: Uint8Array): LedgerChange {
-  const { reportedCost, nodes, earlier, firstAcceptedAtMs } = decode(TreeLedgerSchema, bytes);
+  const { reportedCost, nodes, earlier, firstAcceptedAtMs, replays, routedInputs } = decode(
+    TreeLedgerSchema,
+    bytes,
+  );
   return {
     reportedCost: reportedCost === undefined ? undefined : Number(reportedCost),
     nodes: nodes.map((node) => ({
@@ -49,7 +56,15 @@ export function decodeLedger(bytes: Uint8Array): LedgerChange {
       acceptedAt: Number(node.acceptedAtMs),
       startedAt: Number(node.startedAtMs),
       finishedAt: Number(node.finishedAtMs),
+      ...(node.replays > 0 && { replays: node.replays }),
+      ...(node.questionNumber > 0 && { questionNumber: node.questionNumber }),
+      ...(node.questionEvent > 0 && { questionEvent: node.questionEvent }),
+      ...(node.keepsResult && { keepsResult: true }),
     })),
+    ...(replays > 0 && { replays }),
+    ...(routedInputs.length > 0 && {
+      routedInputs: new Map(routedInputs.map(({ idHash, node, event }) => [idHash, { node, event }])),
+    }),
     ...(firstAcceptedAtMs > 0n && { firstAcceptedAt: Number(firstAcceptedAtMs) }),
     ...(earlier.length > 0 && {
       earlier: new Map(earlier.map(({ nameHash, outcome }) => [nameHash, outcome])),

@@ -3,11 +3,17 @@ import type { ByteWriter } from '../codec/bytes.ts';
 import { ByteReader } from '../codec/bytes.ts';
 import { tooNew } from './entry.ts';
 
-/** Tells the root of a tree that a descendant has ended. */
-export interface TaskEnded {
-  readonly kind: 'ended';
+/** The tree that a message is about. */
+export interface TreeName {
   /** With its namespace, unlike the other tasks in a message. */
   readonly root: TaskName;
+  /** See `TreeLedger.replays`. It tells a sub-task from the one with the same id after a replay. Absent if it is 0. */
+  readonly replays?: number;
+}
+
+/** Tells the root of a tree that a descendant has ended. */
+export interface TaskEnded extends TreeName {
+  readonly kind: 'ended';
   readonly task: TaskName;
   /** An `agenthub.v1.Outcome`. */
   readonly outcome: number;
@@ -21,22 +27,37 @@ export interface TaskEnded {
 }
 
 /** Cancels descendants of a root. */
-export interface CancelTasks {
+export interface CancelTasks extends TreeName {
   readonly kind: 'cancel';
-  readonly root: TaskName;
   readonly tasks: readonly TaskName[];
   readonly reason: string;
 }
 
-/** The body of an entry of the kind `treeMessage`: `u8 code | root`, then the other fields in the order above. */
-export type TreeMessage = TaskEnded | CancelTasks;
+/** Tells the root of a tree that a descendant has asked a question, or that the question is closed. Needs feature level 4. */
+export interface QuestionReport extends TreeName {
+  readonly kind: 'question';
+  readonly task: TaskName;
+  /** The event number of the question in the descendant. */
+  readonly number: number;
+  /** A serialized `agenthub.v1.Question`; empty if the question is closed. */
+  readonly question: Uint8Array;
+}
 
-const Code = { ended: 1, cancel: 2 } as const;
+/**
+ * The body of an entry of the kind `treeMessage`: `u8 code | root`, then the other fields in the order above. If `replays`
+ * is not 0, which needs feature level 4, the code has the bit {@link HAS_REPLAYS} and `u32 replays` follows the root.
+ */
+export type TreeMessage = TaskEnded | CancelTasks | QuestionReport;
+
+const Code = { ended: 1, cancel: 2, question: 3 } as const;
+const HAS_REPLAYS = 0x80;
 
 /** Writes a message. The caller appends the serialized result, if the message has a recipient. */
 export function writeTreeMessage(writer: ByteWriter, message: TreeMessage): void {
-  writer.u8(Code[message.kind]);
+  const { replays = 0 } = message;
+  writer.u8(Code[message.kind] | (replays > 0 ? HAS_REPLAYS : 0));
   writeTaskName(writer, message.root);
+  if (replays > 0) writer.u32(replays);
   if (message.kind === 'cancel') {
     writer.u32(message.tasks.length);
     for (const task of message.tasks) writeTaskName(writer, task);
@@ -44,6 +65,12 @@ export function writeTreeMessage(writer: ByteWriter, message: TreeMessage): void
     return;
   }
   writeTaskName(writer, message.task);
+  if (message.kind === 'question') {
+    writer.u32(message.number);
+    writer.u32(message.question.length);
+    writer.bytes(message.question);
+    return;
+  }
   writer.u8(message.outcome);
   writer.f64(message.cost);
   writer.u8(message.costReported ? 1 : 0);
@@ -60,16 +87,22 @@ export function readTreeMessage(bytes: Uint8Array): { message: TreeMessage; resu
 }
 
 function readFields(reader: ByteReader): TreeMessage {
-  const code = reader.u8();
+  const first = reader.u8();
+  const code = first & ~HAS_REPLAYS;
   const root = readTaskName(reader);
+  const tree = first & HAS_REPLAYS ? { root, replays: reader.u32() } : { root };
   if (code === Code.cancel) {
     const tasks = Array.from({ length: reader.u32() }, () => readTaskName(reader));
-    return { kind: 'cancel', root, tasks, reason: reader.text() };
+    return { kind: 'cancel', ...tree, tasks, reason: reader.text() };
+  }
+  if (code === Code.question) {
+    const [task, number] = [readTaskName(reader), reader.u32()];
+    return { kind: 'question', ...tree, task, number, question: reader.take(reader.u32()) };
   }
   if (code !== Code.ended) throw tooNew();
   return {
     kind: 'ended',
-    root,
+    ...tree,
     task: readTaskName(reader),
     outcome: reader.u8(),
     cost: reader.f64(),

@@ -42,7 +42,10 @@ export function settle(
     const by = { executor: leaseTable.executor(slot), payload: undefined };
     return transitions.deadLetter(slot, 'rejected', `the task can't be suspended: ${wait.message}`, now, by);
   }
-  if (wait === 'question') return transitions.suspend(slot, now);
+  if (wait && 'question' in wait) {
+    owner.trees.questions.asked(slot, wait.question, now);
+    return transitions.suspend(slot, now);
+  }
   if (wait) return transitions.requeue(slot, now, wait.untilMs);
   const { kind, mailbox } = owner.state.tasks;
   if (scan.holdsMailbox && kind[slot] === Kind.task) throttling.hold(mailbox[slot]!, scan.retryAfterMs);

@@ -171,11 +171,11 @@ export class OutboxWriter {
     this.keepResult(slot, failure, undefined);
   }
 
-  /** Sends a serialized result to `agent#session`, or `agent`. */
-  sendEncodedResult(recipient: string, type: string, encoded: Uint8Array, now: number): void {
+  /** Sends a serialized result to `agent#session`, or `agent`. If it has a `deadline`, it is not delivered after that. */
+  sendEncodedResult(recipient: string, type: string, encoded: Uint8Array, now: number, deadline = 0): void {
     const { shardMap, logWriter } = this.options;
     const reply = replyMailbox(recipient);
-    this.begin(Kind.result, shardMap.shardOf(reply), reply, type, now).bytes(encoded);
+    this.begin(Kind.result, shardMap.shardOf(reply), reply, type, now, deadline).bytes(encoded);
     logWriter.record.endPost();
   }
 
@@ -197,11 +197,19 @@ export class OutboxWriter {
   }
 
   /** Begins a message with a new entry, whose body the caller must write to the returned writer. */
-  private begin(kind: number, destination: number, mailbox: string, type: string, now: number): ByteWriter {
+  private begin(
+    kind: number,
+    destination: number,
+    mailbox: string,
+    type: string,
+    now: number,
+    deadline = 0,
+  ): ByteWriter {
     const { shard, logWriter } = this.options;
     const number = this.nextNumber(destination, now);
     const { hash } = this.head;
     this.head.kind = kind;
+    this.head.deadline = deadline;
     // Source, destination and number make the id unique, and it stays the same if the result is migrated later. The
     // first word is mixed like the hash of an id, so that consecutive numbers don't cluster in hash tables.
     hash[0] = mix(mix(shard + 1) ^ number);

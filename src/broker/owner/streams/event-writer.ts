@@ -1,4 +1,4 @@
-import { toBinary } from '@bufbuild/protobuf';
+import { create, toBinary } from '@bufbuild/protobuf';
 import { bareName } from '../../../core/namespace.ts';
 import type { StreamPosition } from '../../../core/shard/event-kinds.ts';
 import { advance, EventKind } from '../../../core/shard/event-kinds.ts';
@@ -12,6 +12,8 @@ import { milliseconds } from '../../../wire/codec/milliseconds.ts';
 import { JOURNAL_LEVEL } from '../../../wire/feature-level.ts';
 import type { Suspension } from '../../../wire/gen/agenthub/v1/session_pb.ts';
 import { SlotChange } from '../../../wire/gen/agenthub/v1/session_pb.ts';
+import type { Question, SubtaskQuestion } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
+import { QuestionSchema } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import type { Content } from '../../../wire/gen/agenthub/v1/task_pb.ts';
 import { ContentSchema } from '../../../wire/gen/agenthub/v1/task_pb.ts';
 import type { LeaseId } from '../../../wire/native/frames/lease.ts';
@@ -34,7 +36,7 @@ export interface Holder {
 }
 
 /** What a suspension has written: a question, or a wait after which the task is delivered again. */
-export type WrittenWait = 'question' | { readonly untilMs: number };
+export type WrittenWait = { readonly question: Question } | { readonly untilMs: number };
 
 /** An input as its sender has given it. */
 export interface SentInput {
@@ -202,6 +204,20 @@ export class EventWriter {
     this.append(slot);
   }
 
+  /** Appends the question of a descendant. @throws HubError `exhausted`, without a retry delay, if there is no room. */
+  subtaskQuestion(slot: number, value: SubtaskQuestion): void {
+    this.begin(slot).add({ case: 'subtaskQuestion', value });
+    this.checkSize(slot, undefined);
+    this.options.quota.checkNotFull(slot);
+    this.append(slot);
+  }
+
+  /** Appends the end of the descendant's question that has this event number. No limit refuses it. */
+  subtaskQuestionClosed(slot: number, number: number, now: number): void {
+    this.begin(slot).add({ case: 'subtaskQuestionClosed', value: { number, atMs: milliseconds(now) } });
+    this.append(slot);
+  }
+
   /** Call when the holder ends its attempt. If the latest output is from another attempt, has readers discard it. */
   supersedeOutput(slot: number, holder: Holder, now: number): void {
     const { lastKind, writer } = this.tailOf(slot);
@@ -270,8 +286,9 @@ export class EventWriter {
     this.checkInputCount(slot);
     const atMs = milliseconds(now);
     const timeoutAtMs = timeoutMs > 0n ? atMs + timeoutMs : 0n;
-    this.batch.add({ case: 'question', value: { content, atMs, step, schema, inputName, timeoutAtMs } });
-    return 'question';
+    const question = create(QuestionSchema, { content, atMs, step, schema, inputName, timeoutAtMs });
+    this.batch.add({ case: 'question', value: question });
+    return { question };
   }
 
   /** Validates content, and returns it serialized. */

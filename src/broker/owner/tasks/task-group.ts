@@ -53,7 +53,7 @@ export class TaskGroup implements Lifecycle {
     { contents }: OffloadGroup,
     { leaseTable, timers, audience, serialKeys, keyScheduler }: QueueGroup,
     { quota, events, waiters, watchBuffer }: StreamGroup,
-    { writer: trees }: TreeGroup,
+    { writer: trees, questions }: TreeGroup,
   ) {
     const failures = new FailureWriter({ ...options, state, logWriter, quota });
     const summaries = new SummaryBatcher({ ...options, logWriter });
@@ -83,7 +83,7 @@ export class TaskGroup implements Lifecycle {
       watchBuffer,
     });
     this.transitions = transitions;
-    this.waits = new Waits({ state, logWriter, leaseTable, events, transitions });
+    this.waits = new Waits({ state, logWriter, leaseTable, events, transitions, questions });
     this.failures = failures;
     this.deadLetterIndex = new DeadLetterIndex(state);
     this.busyPolicies = new BusyPolicies({

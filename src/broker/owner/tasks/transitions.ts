@@ -250,7 +250,7 @@ export class Transitions {
     events.restart(slot, now);
     this.dropPendingRecord(addresseeOf(state, slot), fieldsOf(state, slot).id);
     logWriter.record.redrive(tasks.order[slot]!, tasks.tag[slot]!, slot);
-    trees.replayed(slot);
+    trees.replayed(slot, now);
     logWriter.touch();
     return true;
   }

@@ -10,6 +10,7 @@ import type { LogWriter } from '../log/log-writer.ts';
 import type { LeaseTable } from '../queues/lease-table.ts';
 import type { EventWriter } from '../streams/event-writer.ts';
 import { openQuestion, openSleep } from '../streams/open-wait.ts';
+import type { QuestionWriter } from '../trees/question-writer.ts';
 import type { Transitions } from './transitions.ts';
 
 /** Options of {@link Waits}. */
@@ -19,6 +20,7 @@ export interface WaitsOptions {
   readonly leaseTable: LeaseTable;
   readonly events: EventWriter;
   readonly transitions: Transitions;
+  readonly questions: Pick<QuestionWriter, 'closed'>;
 }
 
 /** Ends the questions and the sleeps of a shard's tasks. The task must have no pending transition besides a lease. */
@@ -39,7 +41,7 @@ export class Waits {
     { inputId: id, content, questionNumber, name }: SendInputRequest,
     now: number,
   ): number {
-    const { state, logWriter, leaseTable, events, transitions } = this.options;
+    const { state, logWriter, leaseTable, events } = this.options;
     if (leaseTable.hasEnded(slot)) throw notWaiting('has ended');
     const open = openQuestion(state, slot);
     if (name !== '' && name !== open?.question.inputName) {
@@ -59,14 +61,14 @@ export class Waits {
       { id, content: content && schema !== '' ? conforming(content, schema) : content, name },
       now,
     );
-    transitions.resume(slot, now);
+    this.resume(slot, now);
     return events.count(slot);
   }
 
   /** Ends the question of a suspended task without an answer. */
   timeOut(slot: number, now: number): void {
     this.options.events.timeOut(slot, now);
-    this.options.transitions.resume(slot, now);
+    this.resume(slot, now);
   }
 
   /** Ends the sleep of a task. @throws HubError `precondition` if the task does not sleep. */
@@ -76,6 +78,11 @@ export class Waits {
     if (!sleep) throw new HubError('precondition', 'the task does not sleep');
     events.wake(slot, sleep.step, now);
     transitions.requeue(slot, now);
+  }
+
+  private resume(slot: number, now: number): void {
+    this.options.questions.closed(slot, now);
+    this.options.transitions.resume(slot, now);
   }
 }
 

@@ -4,6 +4,7 @@ import type { LogGroup } from '../log/log-group.ts';
 import type { GroupOptions } from '../options.ts';
 import type { QueueGroup } from '../queues/queue-group.ts';
 import type { StreamGroup } from '../streams/stream-group.ts';
+import { QuestionWriter } from './question-writer.ts';
 import type { TreeMessagesOptions } from './tree-messages.ts';
 import { TreeMessages } from './tree-messages.ts';
 import { TreeWriter } from './tree-writer.ts';
@@ -11,6 +12,7 @@ import { TreeWriter } from './tree-writer.ts';
 /** Keeps the ledgers of task trees, and processes the messages between the shards of a tree. */
 export class TreeGroup implements Lifecycle {
   readonly writer: TreeWriter;
+  readonly questions: QuestionWriter;
   readonly messages: TreeMessages;
 
   constructor(
@@ -22,6 +24,7 @@ export class TreeGroup implements Lifecycle {
     { finish }: Pick<TreeMessagesOptions, 'finish'>,
   ) {
     this.writer = new TreeWriter({ ...options, state, logWriter, outbox, leaseTable, quota, events });
+    this.questions = new QuestionWriter({ ...options, state, outbox, events, trees: this.writer });
     this.messages = new TreeMessages({ ...options, state, outbox, finish });
   }
 

@@ -8,8 +8,21 @@ import { readTreeMessage } from '../../../wire/records/tree-message.ts';
 import type { OutboxWriter } from '../log/outbox-writer.ts';
 import { bodyOf } from '../tasks/task-fields.ts';
 
+/** How long a requester has to take a `provisional` result, in milliseconds. */
+const PROVISIONAL_MS = 2000;
+
+/**
+ * Says that a sub-task which has not succeeded may run again under its id, because its root has steps. A result that still
+ * waits in a reply mailbox would then end the request for the new run. So a `provisional` result expires soon, and an
+ * `obsolete` one is not sent. In both cases the requester finds the kept result.
+ */
+export type ResultStatus = 'provisional' | 'obsolete';
+
 /** Applies a message at the owners of its tasks. Idempotent. `done` is called when the changes are committed. */
-export type ApplyTreeMessage = (message: TreeMessage, done: (error: HubError | undefined) => void) => void;
+export type ApplyTreeMessage = (
+  message: TreeMessage,
+  done: (error: HubError | undefined, status?: ResultStatus) => void,
+) => void;
 
 /** Options of {@link TreeMessages}. */
 export interface TreeMessagesOptions {
@@ -64,15 +77,17 @@ export class TreeMessages {
     const slot = state.at(order);
     if (!this.isOpen || slot === NONE) return;
     const { message, result } = readTreeMessage(bodyOf(state, slot));
-    applyTreeMessage(message, (error) => {
+    applyTreeMessage(message, (error, status) => {
       if (!this.isOpen || state.at(order) !== slot) return;
       if (error) {
         const delayMs = backoff(attempt, { initialMs: 50, maxMs: 2000 }, random.float());
         return void clock.after(delayMs, () => this.process(order, attempt + 1));
       }
       const now = clock.now();
-      if (message.kind === 'ended' && message.recipient !== '')
-        outbox.sendEncodedResult(message.recipient, types.text(tasks.type[slot]!), result, now);
+      if (message.kind === 'ended' && message.recipient !== '' && status !== 'obsolete') {
+        const deadline = status === 'provisional' ? now + PROVISIONAL_MS : 0;
+        outbox.sendEncodedResult(message.recipient, types.text(tasks.type[slot]!), result, now, deadline);
+      }
       finish(slot, now);
     });
   }

@@ -8,9 +8,11 @@ import { ROOT, TreeLedger } from '../../../core/shard/tree-ledger.ts';
 import type { TreeLimits } from '../../../core/shard/tree-limits.ts';
 import { treeRefusal } from '../../../core/shard/tree-limits.ts';
 import { HubError } from '../../../std/errors.ts';
-import { RETURN_LEVEL } from '../../../wire/feature-level.ts';
+import { JOURNAL_LEVEL, RETURN_LEVEL } from '../../../wire/feature-level.ts';
 import type { ResultOutcome } from '../../../wire/native/tasks/result.ts';
-import { STREAMS_VERSION } from '../../../wire/records/entry.ts';
+import { readTaskParent } from '../../../wire/native/tasks/task-parent.ts';
+import { ResultFieldsScan } from '../../../wire/native/tasks/task-scan.ts';
+import { entryBody, STREAMS_VERSION } from '../../../wire/records/entry.ts';
 import { encodeLedger } from '../../../wire/records/tree-ledger.ts';
 import type { TaskName } from '../../../core/task-name.ts';
 import type { TaskEnded } from '../../../wire/records/tree-message.ts';
@@ -18,6 +20,7 @@ import type { EventWriter } from '../streams/event-writer.ts';
 import type { LogWriter } from '../log/log-writer.ts';
 import type { LeaseTable } from '../queues/lease-table.ts';
 import type { OutboxWriter, TreeReport } from '../log/outbox-writer.ts';
+import { memberOf } from './membership.ts';
 import type { OverdraftOptions } from './overdraft.ts';
 import { Overdraft } from './overdraft.ts';
 import type { StreamQuota } from '../streams/stream-quota.ts';
@@ -60,6 +63,7 @@ export class TreeWriter {
   /** The number of changes that are written but not applied from the log yet, by slot. */
   private readonly pending = new Map<number, number>();
   private readonly overdraft: Overdraft;
+  private readonly fields = new ResultFieldsScan();
 
   constructor(options: TreeWriterOptions) {
     this.options = options;
@@ -98,8 +102,14 @@ export class TreeWriter {
    * @throws HubError `precondition` if its parent has ended, or `exhausted` for a limit or the budget.
    */
   addChild(slot: number, child: NewChild, isOverLimit: boolean, now: number): boolean {
-    const { state, outbox, quota, events, treeLimits } = this.options;
+    const { state, outbox, quota, events, treeLimits, level } = this.options;
     const ledger = this.ledgerOf(slot) ?? new TreeLedger();
+    const { replays } = ledger;
+    const body = entryBody(child.entry, 0);
+    // The parent has ended with the root's earlier run.
+    if (replays > 0 && readTaskParent(body, 0, body.length)?.replays !== replays)
+      throw parentEnded(child.parent);
+    this.fields.read(body, 0, body.length);
     const node = {
       ...child.node,
       number: ledger.nodes.length + 1,
@@ -109,6 +119,8 @@ export class TreeWriter {
       acceptedAt: now,
       startedAt: 0,
       finishedAt: 0,
+      ...(replays > 0 && { replays }),
+      ...(this.fields.keepResult && level() >= JOURNAL_LEVEL && { keepsResult: true }),
     };
     const roomBytes = quota.limits.streamBytes - events.contentBytes(slot);
     const root = { ...fieldsOf(state, slot), ledger, roomBytes };
@@ -136,14 +148,28 @@ export class TreeWriter {
     return true;
   }
 
-  /** Records the end of a descendant of the root in this slot, and cancels its children. Ignores a repeated report. */
+  /**
+   * Records the end of a descendant of the root in this slot, closes its question, and cancels its children. Ignores a
+   * repeated report. The root may be a dead letter with steps, whose replay keeps the ledger.
+   */
   descendantEnded(slot: number, report: TaskEnded, now: number): void {
     const { task, outcome, cost, costReported, startedAt, finishedAt } = report;
-    const node = this.ledgerOf(slot)?.find(task.mailbox, task.id);
-    if (node?.outcome !== 0) return;
-    this.change(slot, { nodes: [{ ...node, outcome, cost, costReported, startedAt, finishedAt }] });
+    const ledger = this.ledgerOf(slot);
+    const node = ledger?.find(task.mailbox, task.id, report.replays ?? 0);
+    if (!ledger || node?.outcome !== 0) return;
+    const ended = { ...node, outcome, cost, costReported, startedAt, finishedAt };
+    // The end of the root has cancelled all descendants, and a replay closes their questions.
+    if (this.options.leaseTable.hasEnded(slot) || !ledger.isCurrent(node))
+      return this.change(slot, { nodes: [ended] });
+    this.change(slot, { nodes: [this.closeQuestion(slot, ended, now)] });
     this.overdraft.ended(slot, qualifiedTaskOf(report));
     this.cancelOrphans(slot, node.number, `its ancestor ${task.id} ${ENDINGS[outcome]}`, now);
+  }
+
+  /** Closes the open question of a current node in the root's events, if it has one. Returns the node without it. */
+  closeQuestion(slot: number, { questionEvent, ...node }: TreeNode, now: number): TreeNode {
+    if (questionEvent) this.options.events.subtaskQuestionClosed(slot, questionEvent, now);
+    return node;
   }
 
   /** Call for each report of a descendant's end, also if its root has ended. */
@@ -164,13 +190,10 @@ export class TreeWriter {
     this.cancelOrphans(slot, ROOT, `its ancestor ${id} ${ENDINGS[outcome]}`, finishedAtMs);
     const parent = parentOf(state, slot);
     if (!parent) return undefined;
-    const mailbox = addresseeOf(state, slot);
-    const root = { mailbox: qualified(namespaceOf(mailbox), parent.rootMailbox), id: parent.rootId };
     const hasRun = leaseTable.delivery(slot) > 0 || outcome === Outcome.succeeded;
     const message = {
       kind: 'ended',
-      root,
-      task: { mailbox: bareName(mailbox), id },
+      ...memberOf(addresseeOf(state, slot), id, parent),
       outcome,
       cost: (ledger?.reportedCost ?? (hasRun ? estimate : 0)) + (ledger?.descendantCost ?? 0),
       costReported: ledger?.reportedCost !== undefined,
@@ -178,21 +201,26 @@ export class TreeWriter {
       finishedAt: finishedAtMs,
       recipient: '',
     } as const;
-    return { destination: shardMap.shardOf(root.mailbox), message };
+    return { destination: shardMap.shardOf(message.root.mailbox), message };
   }
 
   /**
-   * Call right after the replay of a dead letter is written. Unless the task has steps, the replay deletes its ledger.
-   * This keeps the names of its nodes, and its first time of acceptance, because its first step may have been cut off.
+   * Call right after the replay of a dead letter is written. Closes the questions that were open at its end.
+   *
+   * Unless the task has steps, the replay deletes its ledger. This keeps the names of its nodes, and its first time of
+   * acceptance, because its first step may have been cut off.
    */
-  replayed(slot: number): void {
+  replayed(slot: number, now: number): void {
     const { state, logWriter, level } = this.options;
-    if (level() < RETURN_LEVEL || state.hasSteps(slot)) return;
+    if (level() < RETURN_LEVEL) return;
     const { order, tag, accepted } = state.tasks;
     const ledger = this.ledgerOf(slot);
+    for (const node of ledger?.asking() ?? []) this.closeQuestion(slot, node, now);
     const firstAcceptedAt = ledger?.firstAcceptedAt ?? accepted[slot]!;
-    const kept = encodeLedger({ nodes: [], earlier: ledger?.earlierAfterReplay(), firstAcceptedAt });
-    logWriter.record.events(order[slot]!, tag[slot]!, slot, { ledger: kept });
+    const change = state.hasSteps(slot)
+      ? { nodes: [], replays: (ledger?.replays ?? 0) + 1 }
+      : { nodes: [], earlier: ledger?.earlierAfterReplay(), firstAcceptedAt };
+    logWriter.record.events(order[slot]!, tag[slot]!, slot, { ledger: encodeLedger(change) });
   }
 
   /** Call when the slot is about to be freed, or its dead letter is replayed. */
@@ -203,6 +231,25 @@ export class TreeWriter {
     this.pending.delete(slot);
   }
 
+  /** Cancels descendants of the root in this slot, with one message to each shard that has got some of them. */
+  cancel(slot: number, nodes: readonly TreeNode[], reason: string, now: number): void {
+    const { outbox, log } = this.options;
+    const replays = this.ledgerOf(slot)?.replays ?? 0;
+    // An imported tree has the shard numbers of another cluster.
+    for (const [shard, tasks] of Map.groupBy(nodes, (node) => node.shard % log.shards))
+      outbox.sendTreeMessage(shard, { kind: 'cancel', root: this.nameOf(slot), replays, tasks, reason }, now);
+  }
+
+  /** Writes a change of the task's ledger. */
+  change(slot: number, change: LedgerChange): void {
+    const { state, logWriter } = this.options;
+    const ledger = this.ledgers.get(slot) ?? new TreeLedger().apply(this.ledgerOf(slot) ?? { nodes: [] });
+    this.ledgers.set(slot, ledger.apply(change));
+    this.pending.set(slot, (this.pending.get(slot) ?? 0) + 1);
+    const { order, tag } = state.tasks;
+    logWriter.record.events(order[slot]!, tag[slot]!, slot, { ledger: encodeLedger(change) });
+  }
+
   private numberOfParent(slot: number, ledger: TreeLedger, parent: TaskName): number {
     const root = this.nameOf(slot);
     if (parent.id === root.id && parent.mailbox === bareName(root.mailbox)) return ROOT;
@@ -211,29 +258,13 @@ export class TreeWriter {
     return node.number;
   }
 
-  /** Sends one message to each shard that has got such tasks. */
   private cancelOrphans(slot: number, number: number, reason: string, now: number): void {
-    const { outbox, log } = this.options;
-    const orphans = this.ledgerOf(slot)?.orphansOf(number) ?? [];
-    // An imported tree has the shard numbers of another cluster.
-    for (const [shard, tasks] of Map.groupBy(orphans, (node) => node.shard % log.shards)) {
-      const message = { kind: 'cancel', root: this.nameOf(slot), tasks, reason } as const;
-      outbox.sendTreeMessage(shard, message, now);
-    }
+    this.cancel(slot, this.ledgerOf(slot)?.orphansOf(number) ?? [], reason, now);
   }
 
   private nameOf(slot: number): TaskName {
     const { state } = this.options;
     return { mailbox: addresseeOf(state, slot), id: fieldsOf(state, slot).id };
-  }
-
-  private change(slot: number, change: LedgerChange): void {
-    const { state, logWriter } = this.options;
-    const ledger = this.ledgers.get(slot) ?? new TreeLedger().apply(this.ledgerOf(slot) ?? { nodes: [] });
-    this.ledgers.set(slot, ledger.apply(change));
-    this.pending.set(slot, (this.pending.get(slot) ?? 0) + 1);
-    const { order, tag } = state.tasks;
-    logWriter.record.events(order[slot]!, tag[slot]!, slot, { ledger: encodeLedger(change) });
   }
 }
 

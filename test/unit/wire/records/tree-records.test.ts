@@ -21,6 +21,11 @@ test.each([
     '01 010061 010072 010062 010063 03 000000000000f03f 01 0000000000000040 0000000000001040 010078',
   ],
   [{ kind: 'cancel', root, tasks: [task], reason: 'x' }, '02 010061 010072 01000000 010062 010063 010078'],
+  [{ kind: 'cancel', root, replays: 2, tasks: [], reason: 'x' }, '82 010061 010072 02000000 00000000 010078'],
+  [
+    { kind: 'question', root, task, number: 5, question: Buffer.of(9) },
+    '03 010061 010072 010062 010063 05000000 01000000 09',
+  ],
 ])('a tree message matches its golden bytes, and precedes its result: %j', (message, golden) => {
   const writer = new ByteWriter();
   writeTreeMessage(writer, message);

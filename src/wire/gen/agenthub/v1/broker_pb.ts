@@ -249,7 +249,7 @@ export type TaskView = Message<"agenthub.v1.TaskView"> & {
 
   /**
    * If the task is the root of a tree: the open questions of its descendants, oldest first. Set only by `GetTask`, and
-   * only if the caller may read the task's events.
+   * only if the caller may read the task's events. After the first 1 MiB, they lack `SubtaskQuestion.question`.
    *
    * @generated from field: repeated agenthub.v1.OpenSubtaskQuestion subtask_questions = 30;
    */
@@ -1089,7 +1089,7 @@ export const SendInputRequestSchema: GenMessage<SendInputRequest> = /*@__PURE__*
  */
 export type SendInputResponse = Message<"agenthub.v1.SendInputResponse"> & {
   /**
-   * The event number of the input.
+   * The event number of the input. For the question of a descendant, that of the `SubtaskQuestion`.
    *
    * @generated from field: uint32 number = 1;
    */

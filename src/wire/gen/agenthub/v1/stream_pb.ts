@@ -14,7 +14,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file agenthub/v1/stream.proto.
  */
 export const file_agenthub_v1_stream: GenFile = /*@__PURE__*/
-  fileDesc("ChhhZ2VudGh1Yi92MS9zdHJlYW0ucHJvdG8SC2FnZW50aHViLnYxIv8DCgtTdHJlYW1FdmVudBImCgZvdXRwdXQYASABKAsyFC5hZ2VudGh1Yi52MS5Db250ZW50SAASLgoHYXR0ZW1wdBgCIAEoCzIbLmFnZW50aHViLnYxLkF0dGVtcHRTdGFydGVkSAASKQoIcXVlc3Rpb24YAyABKAsyFS5hZ2VudGh1Yi52MS5RdWVzdGlvbkgAEiMKBWlucHV0GAQgASgLMhIuYWdlbnRodWIudjEuSW5wdXRIABIhCgNlbmQYBSABKAsyEi5hZ2VudGh1Yi52MS5FbmRlZEgAEiEKBHN0ZXAYBiABKAsyES5hZ2VudGh1Yi52MS5TdGVwSAASKgoJc3RlcF9wYXJ0GAcgASgLMhUuYWdlbnRodWIudjEuU3RlcFBhcnRIABIhCgR3YWl0GAggASgLMhEuYWdlbnRodWIudjEuV2FpdEgAEikKC2Vhcmx5X2lucHV0GAkgASgLMhIuYWdlbnRodWIudjEuSW5wdXRIABI4ChBzdWJ0YXNrX3F1ZXN0aW9uGAogASgLMhwuYWdlbnRodWIudjEuU3VidGFza1F1ZXN0aW9uSAASRQoXc3VidGFza19xdWVzdGlvbl9jbG9zZWQYCyABKAsyIi5hZ2VudGh1Yi52MS5TdWJ0YXNrUXVlc3Rpb25DbG9zZWRIAEIHCgVldmVudCJCCg5BdHRlbXB0U3RhcnRlZBIPCgdhdHRlbXB0GAEgASgNEhAKCGV4ZWN1dG9yGAIgASgJEg0KBWF0X21zGAMgASgDIokBCghRdWVzdGlvbhIlCgdjb250ZW50GAEgASgLMhQuYWdlbnRodWIudjEuQ29udGVudBINCgVhdF9tcxgCIAEoAxIMCgRzdGVwGAMgASgJEg4KBnNjaGVtYRgEIAEoCRISCgppbnB1dF9uYW1lGAUgASgJEhUKDXRpbWVvdXRfYXRfbXMYBiABKAMi9gEKBFN0ZXASCgoCaWQYASABKAkSDAoEbmFtZRgCIAEoCRILCgNrZXkYAyABKAkSJQoFc3RhdGUYBCABKA4yFi5hZ2VudGh1Yi52MS5TdGVwU3RhdGUSJQoFZXJyb3IYBSABKAsyFi5hZ2VudGh1Yi52MS5TdGVwRXJyb3ISEwoLY2h1bmtfY291bnQYBiABKA0SEQoEY29zdBgHIAEoDUgAiAEBEhMKC2R1cmF0aW9uX21zGAggASgNEg0KBWF0X21zGAkgASgDEhQKDHJlc3VsdF9ieXRlcxgKIAEoDRIOCgZyZXN1bHQYDyABKAxCBwoFX2Nvc3QiPQoJU3RlcEVycm9yEgwKBHR5cGUYASABKAkSDwoHbWVzc2FnZRgCIAEoCRIRCglwZXJtYW5lbnQYAyABKAgiOAoIU3RlcFBhcnQSDAoEc3RlcBgBIAEoCRIOCgZvZmZzZXQYAiABKA0SDgoGcmVzdWx0GA8gASgMIm4KBFdhaXQSDAoEc3RlcBgBIAEoCRINCgVhdF9tcxgCIAEoAxIQCgh1bnRpbF9tcxgDIAEoAxIUCgxpbnB1dF9udW1iZXIYBCABKA0SEgoKaW5wdXRfbmFtZRgFIAEoCRINCgV3b2tlbhgGIAEoCCJ1Cg9TdWJ0YXNrUXVlc3Rpb24SDwoHbWFpbGJveBgBIAEoCRIPCgd0YXNrX2lkGAIgASgJEicKCHF1ZXN0aW9uGAMgASgLMhUuYWdlbnRodWIudjEuUXVlc3Rpb24SFwoPcXVlc3Rpb25fbnVtYmVyGAQgASgNIjYKFVN1YnRhc2tRdWVzdGlvbkNsb3NlZBIOCgZudW1iZXIYASABKA0SDQoFYXRfbXMYAiABKAMiQAoFRW5kZWQSIwoGcmVzdWx0GAEgASgLMhMuYWdlbnRodWIudjEuUmVzdWx0EhIKCmluY29tcGxldGUYAiABKAgi5QIKClRhc2tSZWNvcmQSKAoGZXZlbnRzGAEgAygLMhguYWdlbnRodWIudjEuU3RyZWFtRXZlbnQSHwoEdGFzaxgCIAEoCzIRLmFnZW50aHViLnYxLlRhc2sSIwoGcmVzdWx0GAMgASgLMhMuYWdlbnRodWIudjEuUmVzdWx0EhYKDmFjY2VwdGVkX2F0X21zGAQgASgDEhUKDXN0YXJ0ZWRfYXRfbXMYBSABKAMSFQoNcGF5bG9hZF9ieXRlcxgGIAEoDRIUCgxyZXN1bHRfYnl0ZXMYByABKA0SEwoLZXZlbnRfY291bnQYCCABKA0SJwoGbGVkZ2VyGAkgASgLMhcuYWdlbnRodWIudjEuVHJlZUxlZGdlchItCghmYWlsdXJlcxgKIAMoCzIbLmFnZW50aHViLnYxLkF0dGVtcHRGYWlsdXJlEhgKEG1ldGFkYXRhX29taXR0ZWQYCyABKAhKBAgPEBAiYAoOQXR0ZW1wdEZhaWx1cmUSDwoHYXR0ZW1wdBgBIAEoDRIQCghleGVjdXRvchgCIAEoCRINCgVhdF9tcxgDIAEoAxINCgVlcnJvchgEIAEoCRINCgVzdGFjaxgFIAEoCSKpAQoKVHJlZUxlZGdlchIaCg1yZXBvcnRlZF9jb3N0GAEgASgESACIAQESJAoFbm9kZXMYAiADKAsyFS5hZ2VudGh1Yi52MS5UcmVlTm9kZRIpCgdlYXJsaWVyGAMgAygLMhguYWdlbnRodWIudjEuRWFybGllck5vZGUSHAoUZmlyc3RfYWNjZXB0ZWRfYXRfbXMYBCABKANCEAoOX3JlcG9ydGVkX2Nvc3QinAEKDkpvdXJuYWxTdW1tYXJ5EhEKCWhhc19zdGVwcxgBIAEoCBIcChRhdHRlbXB0c19hdF9wcm9ncmVzcxgCIAEoDRISCgpzdGVwX2J5dGVzGAMgASgEEhYKDnJlcGVhdGVkX2J5dGVzGAQgASgEEi0KDGVhcmx5X2lucHV0cxgFIAMoCzIXLmFnZW50aHViLnYxLkVhcmx5SW5wdXQiNgoKRWFybHlJbnB1dBIMCgRuYW1lGAEgASgJEg4KBm51bWJlchgCIAEoDRIKCgJpZBgDIAEoCSJHCgtFYXJsaWVyTm9kZRIRCgluYW1lX2hhc2gYASABKAYSJQoHb3V0Y29tZRgCIAEoDjIULmFnZW50aHViLnYxLk91dGNvbWUiiQIKCFRyZWVOb2RlEg4KBm51bWJlchgBIAEoDRIOCgZwYXJlbnQYAiABKA0SDwoHbWFpbGJveBgDIAEoCRIKCgJpZBgEIAEoCRIMCgR0eXBlGAUgASgJEhAKCGRldGFjaGVkGAYgASgIEg0KBXNoYXJkGAcgASgNEgwKBGNvc3QYCCABKAQSFQoNY29zdF9yZXBvcnRlZBgJIAEoCBIlCgdvdXRjb21lGAogASgOMhQuYWdlbnRodWIudjEuT3V0Y29tZRIWCg5hY2NlcHRlZF9hdF9tcxgLIAEoAxIVCg1zdGFydGVkX2F0X21zGAwgASgDEhYKDmZpbmlzaGVkX2F0X21zGA0gASgDIjcKC1Rhc2tSZWNvcmRzEigKB3JlY29yZHMYASADKAsyFy5hZ2VudGh1Yi52MS5UYXNrUmVjb3JkKnIKCVN0ZXBTdGF0ZRIaChZTVEVQX1NUQVRFX1VOU1BFQ0lGSUVEEAASGAoUU1RFUF9TVEFURV9TVUNDRUVERUQQARIVChFTVEVQX1NUQVRFX0ZBSUxFRBACEhgKFFNURVBfU1RBVEVfRElTQ0FSREVEEANiBnByb3RvMw", [file_agenthub_v1_task]);
+  fileDesc("ChhhZ2VudGh1Yi92MS9zdHJlYW0ucHJvdG8SC2FnZW50aHViLnYxIv8DCgtTdHJlYW1FdmVudBImCgZvdXRwdXQYASABKAsyFC5hZ2VudGh1Yi52MS5Db250ZW50SAASLgoHYXR0ZW1wdBgCIAEoCzIbLmFnZW50aHViLnYxLkF0dGVtcHRTdGFydGVkSAASKQoIcXVlc3Rpb24YAyABKAsyFS5hZ2VudGh1Yi52MS5RdWVzdGlvbkgAEiMKBWlucHV0GAQgASgLMhIuYWdlbnRodWIudjEuSW5wdXRIABIhCgNlbmQYBSABKAsyEi5hZ2VudGh1Yi52MS5FbmRlZEgAEiEKBHN0ZXAYBiABKAsyES5hZ2VudGh1Yi52MS5TdGVwSAASKgoJc3RlcF9wYXJ0GAcgASgLMhUuYWdlbnRodWIudjEuU3RlcFBhcnRIABIhCgR3YWl0GAggASgLMhEuYWdlbnRodWIudjEuV2FpdEgAEikKC2Vhcmx5X2lucHV0GAkgASgLMhIuYWdlbnRodWIudjEuSW5wdXRIABI4ChBzdWJ0YXNrX3F1ZXN0aW9uGAogASgLMhwuYWdlbnRodWIudjEuU3VidGFza1F1ZXN0aW9uSAASRQoXc3VidGFza19xdWVzdGlvbl9jbG9zZWQYCyABKAsyIi5hZ2VudGh1Yi52MS5TdWJ0YXNrUXVlc3Rpb25DbG9zZWRIAEIHCgVldmVudCJCCg5BdHRlbXB0U3RhcnRlZBIPCgdhdHRlbXB0GAEgASgNEhAKCGV4ZWN1dG9yGAIgASgJEg0KBWF0X21zGAMgASgDIokBCghRdWVzdGlvbhIlCgdjb250ZW50GAEgASgLMhQuYWdlbnRodWIudjEuQ29udGVudBINCgVhdF9tcxgCIAEoAxIMCgRzdGVwGAMgASgJEg4KBnNjaGVtYRgEIAEoCRISCgppbnB1dF9uYW1lGAUgASgJEhUKDXRpbWVvdXRfYXRfbXMYBiABKAMi9gEKBFN0ZXASCgoCaWQYASABKAkSDAoEbmFtZRgCIAEoCRILCgNrZXkYAyABKAkSJQoFc3RhdGUYBCABKA4yFi5hZ2VudGh1Yi52MS5TdGVwU3RhdGUSJQoFZXJyb3IYBSABKAsyFi5hZ2VudGh1Yi52MS5TdGVwRXJyb3ISEwoLY2h1bmtfY291bnQYBiABKA0SEQoEY29zdBgHIAEoDUgAiAEBEhMKC2R1cmF0aW9uX21zGAggASgNEg0KBWF0X21zGAkgASgDEhQKDHJlc3VsdF9ieXRlcxgKIAEoDRIOCgZyZXN1bHQYDyABKAxCBwoFX2Nvc3QiPQoJU3RlcEVycm9yEgwKBHR5cGUYASABKAkSDwoHbWVzc2FnZRgCIAEoCRIRCglwZXJtYW5lbnQYAyABKAgiOAoIU3RlcFBhcnQSDAoEc3RlcBgBIAEoCRIOCgZvZmZzZXQYAiABKA0SDgoGcmVzdWx0GA8gASgMIm4KBFdhaXQSDAoEc3RlcBgBIAEoCRINCgVhdF9tcxgCIAEoAxIQCgh1bnRpbF9tcxgDIAEoAxIUCgxpbnB1dF9udW1iZXIYBCABKA0SEgoKaW5wdXRfbmFtZRgFIAEoCRINCgV3b2tlbhgGIAEoCCJ1Cg9TdWJ0YXNrUXVlc3Rpb24SDwoHbWFpbGJveBgBIAEoCRIPCgd0YXNrX2lkGAIgASgJEicKCHF1ZXN0aW9uGAMgASgLMhUuYWdlbnRodWIudjEuUXVlc3Rpb24SFwoPcXVlc3Rpb25fbnVtYmVyGAQgASgNIjYKFVN1YnRhc2tRdWVzdGlvbkNsb3NlZBIOCgZudW1iZXIYASABKA0SDQoFYXRfbXMYAiABKAMiQAoFRW5kZWQSIwoGcmVzdWx0GAEgASgLMhMuYWdlbnRodWIudjEuUmVzdWx0EhIKCmluY29tcGxldGUYAiABKAgi5QIKClRhc2tSZWNvcmQSKAoGZXZlbnRzGAEgAygLMhguYWdlbnRodWIudjEuU3RyZWFtRXZlbnQSHwoEdGFzaxgCIAEoCzIRLmFnZW50aHViLnYxLlRhc2sSIwoGcmVzdWx0GAMgASgLMhMuYWdlbnRodWIudjEuUmVzdWx0EhYKDmFjY2VwdGVkX2F0X21zGAQgASgDEhUKDXN0YXJ0ZWRfYXRfbXMYBSABKAMSFQoNcGF5bG9hZF9ieXRlcxgGIAEoDRIUCgxyZXN1bHRfYnl0ZXMYByABKA0SEwoLZXZlbnRfY291bnQYCCABKA0SJwoGbGVkZ2VyGAkgASgLMhcuYWdlbnRodWIudjEuVHJlZUxlZGdlchItCghmYWlsdXJlcxgKIAMoCzIbLmFnZW50aHViLnYxLkF0dGVtcHRGYWlsdXJlEhgKEG1ldGFkYXRhX29taXR0ZWQYCyABKAhKBAgPEBAiYAoOQXR0ZW1wdEZhaWx1cmUSDwoHYXR0ZW1wdBgBIAEoDRIQCghleGVjdXRvchgCIAEoCRINCgVhdF9tcxgDIAEoAxINCgVlcnJvchgEIAEoCRINCgVzdGFjaxgFIAEoCSLrAQoKVHJlZUxlZGdlchIaCg1yZXBvcnRlZF9jb3N0GAEgASgESACIAQESJAoFbm9kZXMYAiADKAsyFS5hZ2VudGh1Yi52MS5UcmVlTm9kZRIpCgdlYXJsaWVyGAMgAygLMhguYWdlbnRodWIudjEuRWFybGllck5vZGUSHAoUZmlyc3RfYWNjZXB0ZWRfYXRfbXMYBCABKAMSDwoHcmVwbGF5cxgFIAEoDRIvCg1yb3V0ZWRfaW5wdXRzGAYgAygLMhguYWdlbnRodWIudjEuUm91dGVkSW5wdXRCEAoOX3JlcG9ydGVkX2Nvc3QiOwoLUm91dGVkSW5wdXQSDwoHaWRfaGFzaBgBIAEoBhIMCgRub2RlGAIgASgNEg0KBWV2ZW50GAMgASgNIpwBCg5Kb3VybmFsU3VtbWFyeRIRCgloYXNfc3RlcHMYASABKAgSHAoUYXR0ZW1wdHNfYXRfcHJvZ3Jlc3MYAiABKA0SEgoKc3RlcF9ieXRlcxgDIAEoBBIWCg5yZXBlYXRlZF9ieXRlcxgEIAEoBBItCgxlYXJseV9pbnB1dHMYBSADKAsyFy5hZ2VudGh1Yi52MS5FYXJseUlucHV0IjYKCkVhcmx5SW5wdXQSDAoEbmFtZRgBIAEoCRIOCgZudW1iZXIYAiABKA0SCgoCaWQYAyABKAkiRwoLRWFybGllck5vZGUSEQoJbmFtZV9oYXNoGAEgASgGEiUKB291dGNvbWUYAiABKA4yFC5hZ2VudGh1Yi52MS5PdXRjb21lIuECCghUcmVlTm9kZRIOCgZudW1iZXIYASABKA0SDgoGcGFyZW50GAIgASgNEg8KB21haWxib3gYAyABKAkSCgoCaWQYBCABKAkSDAoEdHlwZRgFIAEoCRIQCghkZXRhY2hlZBgGIAEoCBINCgVzaGFyZBgHIAEoDRIMCgRjb3N0GAggASgEEhUKDWNvc3RfcmVwb3J0ZWQYCSABKAgSJQoHb3V0Y29tZRgKIAEoDjIULmFnZW50aHViLnYxLk91dGNvbWUSFgoOYWNjZXB0ZWRfYXRfbXMYCyABKAMSFQoNc3RhcnRlZF9hdF9tcxgMIAEoAxIWCg5maW5pc2hlZF9hdF9tcxgNIAEoAxIPCgdyZXBsYXlzGA4gASgNEhcKD3F1ZXN0aW9uX251bWJlchgPIAEoDRIWCg5xdWVzdGlvbl9ldmVudBgQIAEoDRIUCgxrZWVwc19yZXN1bHQYESABKAgiNwoLVGFza1JlY29yZHMSKAoHcmVjb3JkcxgBIAMoCzIXLmFnZW50aHViLnYxLlRhc2tSZWNvcmQqcgoJU3RlcFN0YXRlEhoKFlNURVBfU1RBVEVfVU5TUEVDSUZJRUQQABIYChRTVEVQX1NUQVRFX1NVQ0NFRURFRBABEhUKEVNURVBfU1RBVEVfRkFJTEVEEAISGAoUU1RFUF9TVEFURV9ESVNDQVJERUQQA2IGcHJvdG8z", [file_agenthub_v1_task]);
 
 /**
  * One event of a task. The events of a task are numbered from 1, without gaps, and have the same numbers for every
@@ -439,7 +439,8 @@ export const SubtaskQuestionSchema: GenMessage<SubtaskQuestion> = /*@__PURE__*/
   messageDesc(file_agenthub_v1_stream, 7);
 
 /**
- * The question of a descendant was answered or has timed out, or the descendant has ended.
+ * The question of a descendant was answered or has timed out, or the descendant has ended. The end of the root closes all
+ * questions without these events.
  *
  * @generated from message agenthub.v1.SubtaskQuestionClosed
  */
@@ -661,6 +662,20 @@ export type TreeLedger = Message<"agenthub.v1.TreeLedger"> & {
    * @generated from field: int64 first_accepted_at_ms = 4;
    */
   firstAcceptedAtMs: bigint;
+
+  /**
+   * How often the dead letter of the root was replayed with its steps. Such a replay keeps the nodes.
+   *
+   * @generated from field: uint32 replays = 5;
+   */
+  replays: number;
+
+  /**
+   * The latest inputs that the root has got for its descendants, oldest first.
+   *
+   * @generated from field: repeated agenthub.v1.RoutedInput routed_inputs = 6;
+   */
+  routedInputs: RoutedInput[];
 };
 
 /**
@@ -669,6 +684,37 @@ export type TreeLedger = Message<"agenthub.v1.TreeLedger"> & {
  */
 export const TreeLedgerSchema: GenMessage<TreeLedger> = /*@__PURE__*/
   messageDesc(file_agenthub_v1_stream, 12);
+
+/**
+ * The question that an input was sent for. If the input is sent again, it can't reach another question.
+ *
+ * @generated from message agenthub.v1.RoutedInput
+ */
+export type RoutedInput = Message<"agenthub.v1.RoutedInput"> & {
+  /**
+   * @generated from field: fixed64 id_hash = 1;
+   */
+  idHash: bigint;
+
+  /**
+   * The `TreeNode.number` of the descendant, and the event number of its `SubtaskQuestion`.
+   *
+   * @generated from field: uint32 node = 2;
+   */
+  node: number;
+
+  /**
+   * @generated from field: uint32 event = 3;
+   */
+  event: number;
+};
+
+/**
+ * Describes the message agenthub.v1.RoutedInput.
+ * Use `create(RoutedInputSchema)` to create a new message.
+ */
+export const RoutedInputSchema: GenMessage<RoutedInput> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_stream, 13);
 
 /**
  * What the broker stores about a task's events, so that it need not read them again.
@@ -715,7 +761,7 @@ export type JournalSummary = Message<"agenthub.v1.JournalSummary"> & {
  * Use `create(JournalSummarySchema)` to create a new message.
  */
 export const JournalSummarySchema: GenMessage<JournalSummary> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 13);
+  messageDesc(file_agenthub_v1_stream, 14);
 
 /**
  * @generated from message agenthub.v1.EarlyInput
@@ -744,7 +790,7 @@ export type EarlyInput = Message<"agenthub.v1.EarlyInput"> & {
  * Use `create(EarlyInputSchema)` to create a new message.
  */
 export const EarlyInputSchema: GenMessage<EarlyInput> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 14);
+  messageDesc(file_agenthub_v1_stream, 15);
 
 /**
  * A descendant in an earlier run of a replayed root.
@@ -772,7 +818,7 @@ export type EarlierNode = Message<"agenthub.v1.EarlierNode"> & {
  * Use `create(EarlierNodeSchema)` to create a new message.
  */
 export const EarlierNodeSchema: GenMessage<EarlierNode> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 15);
+  messageDesc(file_agenthub_v1_stream, 16);
 
 /**
  * A descendant of the root of a tree.
@@ -858,6 +904,34 @@ export type TreeNode = Message<"agenthub.v1.TreeNode"> & {
    * @generated from field: int64 finished_at_ms = 13;
    */
   finishedAtMs: bigint;
+
+  /**
+   * `TreeLedger.replays` when the task was created. A task that runs again after a replay has a second node.
+   *
+   * @generated from field: uint32 replays = 14;
+   */
+  replays: number;
+
+  /**
+   * The event number in the task of its last reported question. Reports of earlier questions are ignored.
+   *
+   * @generated from field: uint32 question_number = 15;
+   */
+  questionNumber: number;
+
+  /**
+   * The event number in the root of that question, until the question is closed.
+   *
+   * @generated from field: uint32 question_event = 16;
+   */
+  questionEvent: number;
+
+  /**
+   * The task has `keep_result`. Set from feature level 4.
+   *
+   * @generated from field: bool keeps_result = 17;
+   */
+  keepsResult: boolean;
 };
 
 /**
@@ -865,7 +939,7 @@ export type TreeNode = Message<"agenthub.v1.TreeNode"> & {
  * Use `create(TreeNodeSchema)` to create a new message.
  */
 export const TreeNodeSchema: GenMessage<TreeNode> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 16);
+  messageDesc(file_agenthub_v1_stream, 17);
 
 /**
  * A batch of records for the search index.
@@ -884,7 +958,7 @@ export type TaskRecords = Message<"agenthub.v1.TaskRecords"> & {
  * Use `create(TaskRecordsSchema)` to create a new message.
  */
 export const TaskRecordsSchema: GenMessage<TaskRecords> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 17);
+  messageDesc(file_agenthub_v1_stream, 18);
 
 /**
  * @generated from enum agenthub.v1.StepState

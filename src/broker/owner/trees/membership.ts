@@ -1,0 +1,24 @@
+import { bareName, namespaceOf, qualified } from '../../../core/namespace.ts';
+import type { TaskName } from '../../../core/task-name.ts';
+import type { TaskParent } from '../../../wire/gen/agenthub/v1/task_pb.ts';
+import type { TreeName } from '../../../wire/records/tree-message.ts';
+
+/** How a tree message names a sub-task and its tree. `mailbox` has its namespace. */
+export function memberOf(
+  mailbox: string,
+  id: string,
+  { rootMailbox, rootId, replays }: TaskParent,
+): TreeName & { readonly task: TaskName } {
+  const root = { mailbox: qualified(namespaceOf(mailbox), rootMailbox), id: rootId };
+  return { root, replays, task: { mailbox: bareName(mailbox), id } };
+}
+
+/** Whether a task with this parent belongs to the tree, and was not created after a later replay of the root. */
+export function isInTree(
+  parent: TaskParent | undefined,
+  { root, replays = 0 }: TreeName,
+): parent is TaskParent {
+  return (
+    parent?.rootId === root.id && parent.rootMailbox === bareName(root.mailbox) && parent.replays <= replays
+  );
+}

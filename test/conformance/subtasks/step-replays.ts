@@ -1,0 +1,76 @@
+import { expect, test } from '@jest/globals';
+import { Broker, TaskState } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
+import { Outcome } from '../../../src/wire/gen/agenthub/v1/task_pb.ts';
+import { until } from '../../support/inbox.ts';
+import type { SubtasksFixture } from './fixture.ts';
+import { LIMITS } from './fixture.ts';
+import { rawTrees } from './raw-tree.ts';
+
+const KEPT = { requester: 'lead', keepResult: true };
+
+/** Tests the tree of a root with steps whose dead letter is replayed. */
+export function testStepReplays(fixture: SubtasksFixture): void {
+  const start = rawTrees(fixture);
+
+  test('succeeded children stay, and failed, cancelled and cut-off ones run again in each replay', async () => {
+    const tree = await start();
+    const again = ['failed', 'cancelled', 'cut-off'];
+    await tree.step();
+    // The children that run again must not count twice against the limit.
+    const succeeded = Array.from({ length: LIMITS.childrenPerTask - again.length }, (_, at) => `ok-${at}`);
+    for (const id of succeeded) await (await tree.start(id, KEPT)).complete();
+    for (let run = 0; run < 2; run++) {
+      await tree.fail(await tree.start('failed', KEPT));
+      await tree.start('cancelled', KEPT);
+      await fixture.deployment.near.call(Broker.method.cancelTask, {
+        mailbox: tree.childMailbox,
+        taskId: 'cancelled',
+      });
+      await tree.ask(await tree.start('cut-off', KEPT), `run ${run}?`);
+      await tree.fail(tree.root);
+      await tree.replay();
+      for (const id of succeeded) expect(await tree.publish(id, KEPT)).toBeUndefined();
+    }
+    for (const id of again) await (await tree.start(id, KEPT)).complete();
+    for (const id of [...succeeded, ...again]) {
+      expect(await tree.publish(id, KEPT)).toBeUndefined();
+      expect((await tree.get(id)).result?.outcome).toBe(Outcome.SUCCEEDED);
+    }
+    expect(await tree.openQuestions()).toEqual([]);
+    expect(await tree.publish('one-more')).toMatchObject({ limit: 'limits.childrenPerTask' });
+  });
+
+  test('what the earlier run has spent still counts against the budget', async () => {
+    const tree = await start({ budget: 100n });
+    await tree.step();
+    await (await tree.start('paid', { cost: 30 })).complete();
+    await tree.fail(await tree.start('failed', { cost: 40 }));
+    await tree.fail(tree.root);
+    await tree.replay();
+    expect(await tree.publish('failed', { cost: 40 })).toMatchObject({ limit: 'task.budget' });
+    await tree.start('failed', { cost: 30 });
+  });
+
+  test("the new request does not get the earlier run's failure from the reply mailbox", async () => {
+    const tree = await start();
+    const requester = `lead-of-${tree.mailbox.slice('type:'.length)}`;
+    const hub = await fixture.connect({ agent: requester });
+    const waiting = async () =>
+      (await Array.fromAsync(hub.listTasks({ mailbox: `reply:${requester}` }))).length;
+    await tree.step();
+    await (await tree.start('succeeded', { ...KEPT, requester })).complete();
+    await tree.fail(await tree.start('failed', { ...KEPT, requester }));
+    await tree.start('cut-off', { ...KEPT, requester });
+    await until(async () => (await waiting()) === 2);
+    await tree.fail(tree.root);
+    await tree.untilState('cut-off', TaskState.CANCELLED);
+    await until(async () => (await waiting()) === 1);
+    await tree.replay();
+    const parent = { mailbox: tree.mailbox, id: 'root' };
+    for (const id of ['failed', 'cut-off']) {
+      const result = hub.request({ to: tree.childMailbox, id, keepResult: true, parent });
+      await (await tree.nextChild()).complete();
+      expect((await result).text()).toBe('done');
+    }
+  });
+}
