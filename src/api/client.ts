@@ -257,7 +257,7 @@ export class Client {
 
   /**
    * Returns one page of events with the results of steps, without waiting. The caller needs the task's lease, or the
-   * permissions for both its events and its payload.
+   * permissions for both its events and its payload. With `omitResults`, the permission for the events suffices.
    */
   readJournal(request: pb.ReadJournalRequest): Promise<EventPage> {
     return this.#services.steps.readJournal(request, this.#caller).catch((error) => this.#rethrow(error));
@@ -356,7 +356,14 @@ export class Client {
 /** The operations on one task, which a task token can allow. */
 export type TaskClient = Pick<
   Client,
-  'tenant' | 'getTask' | 'taskActions' | 'events' | 'sendInput' | 'cancelTask' | 'downloadPayload'
+  | 'tenant'
+  | 'getTask'
+  | 'taskActions'
+  | 'events'
+  | 'readJournal'
+  | 'sendInput'
+  | 'cancelTask'
+  | 'downloadPayload'
 >;
 
 /** What all clients of a broker share. */

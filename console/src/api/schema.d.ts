@@ -69,7 +69,7 @@ export interface paths {
         get?: never;
         put?: never;
         /**
-         * Answer the question of a suspended task
+         * Answer the question of a task or of a descendant, or send an input with a name
          * @description The body is the input: text, JSON or bytes, as its `Content-Type` says.
          */
         post: operations["sendInput"];
@@ -90,6 +90,63 @@ export interface paths {
         put?: never;
         /** Cancel a task */
         post: operations["cancelTask"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/mailboxes/{mailbox}/tasks/{id}/steps": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * List the steps, questions and sleeps of a task, with their times and cost
+         * @description A step is listed when it has ended, so an inner step precedes the step around it.
+         */
+        get: operations["listSteps"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/mailboxes/{mailbox}/tasks/{id}/steps/{number}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Get a step with its result
+         * @description The caller must be allowed to read both the events and the payload of the task.
+         */
+        get: operations["getStep"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/mailboxes/{mailbox}/tasks/{id}/wake": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /** End the sleep of a task */
+        post: operations["wakeTask"];
         delete?: never;
         options?: never;
         head?: never;
@@ -619,6 +676,31 @@ export interface components {
             /** Format: date-time */
             at?: string;
         };
+        OutputEvent: {
+            text?: string;
+            /** @description JSON of more than 100 levels, or with a number of more than 1,000 digits, is `text` instead. */
+            json?: unknown;
+            /** @description Bytes, in base64. */
+            data?: string;
+            /** @description A payload or a result that is too large for a document. */
+            large?: {
+                bytes: number;
+                /** @description In hexadecimal. */
+                sha256: string;
+                /** @description Where to download it. */
+                path: string;
+            };
+            contentType?: string;
+            /** @description The history has only the beginning of the content, or none of it. */
+            truncated?: boolean;
+            /** @description The id of the innermost step that has emitted the chunk. */
+            step?: string;
+            /**
+             * @description The chunk belongs to a finished step, and replaces one that `attempt` has discarded.
+             * @enum {boolean}
+             */
+            repeated?: true;
+        };
         QuestionEvent: {
             text?: string;
             /** @description JSON of more than 100 levels, or with a number of more than 1,000 digits, is `text` instead. */
@@ -638,6 +720,17 @@ export interface components {
             truncated?: boolean;
             /** Format: date-time */
             at?: string;
+            /** @description The id of the step, if the question is one. */
+            step?: string;
+            /** @description A JSON Schema for the answer. The broker refuses other answers. */
+            schema?: unknown;
+            /**
+             * Format: date-time
+             * @description When the task continues without an answer.
+             */
+            timeoutAt?: string;
+            /** @description The task waits for an input with this name. */
+            inputName?: string;
         };
         InputEvent: {
             id: string;
@@ -659,6 +752,12 @@ export interface components {
             truncated?: boolean;
             /** Format: date-time */
             at?: string;
+            name?: string;
+            /**
+             * @description The question has timed out, and `json` is null.
+             * @enum {boolean}
+             */
+            timedOut?: true;
         };
         EndEvent: {
             /** @enum {string} */
@@ -692,8 +791,120 @@ export interface components {
             /** @description The history has only the beginning of the content, or none of it. */
             truncated?: boolean;
         };
+        /** @description A step has ended. */
+        StepEvent: {
+            /** @description A step inside another one has the outer id, `/`, and its own part. */
+            id: string;
+            /** @description The name of the step, or of the input that it receives. */
+            name?: string;
+            key?: string;
+            /** @description Includes the steps inside it. */
+            cost?: number;
+            error?: {
+                type: string;
+                message: string;
+                permanent: boolean;
+            };
+            /** @description The stored size of the result of a step, if it has one. */
+            resultBytes?: number;
+            /**
+             * @description `discarded`: the error of the step has ended an attempt, so the step runs again.
+             * @enum {string}
+             */
+            state: "succeeded" | "failed" | "discarded";
+            durationMs: number;
+            /** Format: date-time */
+            at: string;
+        };
+        /** @description A part of a large result was stored. Ignore the event. */
+        StepPartEvent: {
+            step: string;
+        };
+        /** @description The task sleeps, or takes an early input. */
+        WaitEvent: {
+            step: string;
+            /** Format: date-time */
+            at: string;
+            /** Format: date-time */
+            until: string;
+            /**
+             * @description The sleep with this `step` was ended early.
+             * @enum {boolean}
+             */
+            woken?: true;
+            /** @description The number of the `earlyInput` that the task takes. */
+            inputNumber?: number;
+            inputName?: string;
+        };
+        /** @description An input with a name, for which the task does not wait yet. */
+        EarlyInputEvent: {
+            id: string;
+            text?: string;
+            /** @description JSON of more than 100 levels, or with a number of more than 1,000 digits, is `text` instead. */
+            json?: unknown;
+            /** @description Bytes, in base64. */
+            data?: string;
+            /** @description A payload or a result that is too large for a document. */
+            large?: {
+                bytes: number;
+                /** @description In hexadecimal. */
+                sha256: string;
+                /** @description Where to download it. */
+                path: string;
+            };
+            contentType?: string;
+            /** @description The history has only the beginning of the content, or none of it. */
+            truncated?: boolean;
+            /** Format: date-time */
+            at?: string;
+            name?: string;
+        };
+        /** @description A descendant asks. To answer, send this task an input with the number of the event as `question`. */
+        SubtaskQuestionEvent: {
+            text?: string;
+            /** @description JSON of more than 100 levels, or with a number of more than 1,000 digits, is `text` instead. */
+            json?: unknown;
+            /** @description Bytes, in base64. */
+            data?: string;
+            /** @description A payload or a result that is too large for a document. */
+            large?: {
+                bytes: number;
+                /** @description In hexadecimal. */
+                sha256: string;
+                /** @description Where to download it. */
+                path: string;
+            };
+            contentType?: string;
+            /** @description The history has only the beginning of the content, or none of it. */
+            truncated?: boolean;
+            /** Format: date-time */
+            at?: string;
+            /** @description The id of the step, if the question is one. */
+            step?: string;
+            /** @description A JSON Schema for the answer. The broker refuses other answers. */
+            schema?: unknown;
+            /**
+             * Format: date-time
+             * @description When the task continues without an answer.
+             */
+            timeoutAt?: string;
+            /** @description The task waits for an input with this name. */
+            inputName?: string;
+            /** @description The descendant that asks. */
+            subtask: {
+                mailbox: string;
+                id: string;
+            };
+        };
+        /** @description The question of a descendant was answered or has timed out, or the descendant has ended. */
+        SubtaskQuestionClosedEvent: {
+            /** @description The number of the `subtaskQuestion`. */
+            number: number;
+            /** Format: date-time */
+            at?: string;
+        };
         /** @enum {string} */
-        WaitCause: "unknown" | "turn" | "delay" | "backoff" | "no-worker" | "type" | "credit" | "work" | "log" | "owner" | "ending" | "throttle" | "suspect" | "input" | "serial-key" | "paused" | "subtasks";
+        WaitCause: "unknown" | "turn" | "delay" | "backoff" | "no-worker" | "type" | "credit" | "work" | "log" | "owner" | "ending" | "throttle" | "suspect" | "input" | "serial-key" | "paused" | "subtasks" | "sleep" | "old-workers" | "step-cost";
         Failure: {
             /** @description From 1. Repeats after a lost worker that did not count as an attempt. */
             attempt: number;
@@ -776,19 +987,73 @@ export interface components {
                 truncated?: boolean;
                 /** Format: date-time */
                 at?: string;
+                /** @description The id of the step, if the question is one. */
+                step?: string;
+                /** @description A JSON Schema for the answer. The broker refuses other answers. */
+                schema?: unknown;
+                /**
+                 * Format: date-time
+                 * @description When the task continues without an answer.
+                 */
+                timeoutAt?: string;
+                /** @description The task waits for an input with this name. */
+                inputName?: string;
             };
+            /** @description The open questions of the descendants of a root, oldest first. Lists of tasks omit them. */
+            subtaskQuestions?: {
+                number: number;
+                text?: string;
+                /** @description JSON of more than 100 levels, or with a number of more than 1,000 digits, is `text` instead. */
+                json?: unknown;
+                /** @description Bytes, in base64. */
+                data?: string;
+                /** @description A payload or a result that is too large for a document. */
+                large?: {
+                    bytes: number;
+                    /** @description In hexadecimal. */
+                    sha256: string;
+                    /** @description Where to download it. */
+                    path: string;
+                };
+                contentType?: string;
+                /** @description The history has only the beginning of the content, or none of it. */
+                truncated?: boolean;
+                /** Format: date-time */
+                at?: string;
+                /** @description The id of the step, if the question is one. */
+                step?: string;
+                /** @description A JSON Schema for the answer. The broker refuses other answers. */
+                schema?: unknown;
+                /**
+                 * Format: date-time
+                 * @description When the task continues without an answer.
+                 */
+                timeoutAt?: string;
+                /** @description The task waits for an input with this name. */
+                inputName?: string;
+                /** @description The descendant that asks. */
+                subtask: {
+                    mailbox: string;
+                    id: string;
+                };
+            }[];
+            /**
+             * @description The task is unfinished or a dead letter, and has steps.
+             * @enum {boolean}
+             */
+            hasSteps?: true;
             /** @description The latest progress of an unfinished task. */
             progress?: {
                 percent?: number;
                 message?: string;
             };
             /** @description With `?actions=true`: what the caller may do, and the state allows. */
-            actions?: ("cancel" | "answer" | "rerun")[];
+            actions?: ("cancel" | "answer" | "wake" | "rerun")[];
             wait?: {
                 cause: components["schemas"]["WaitCause"];
                 /**
                  * Format: date-time
-                 * @description The task is not delivered before this time.
+                 * @description The task is not delivered before this time. For the cause `input`: the timeout.
                  */
                 until?: string;
                 /** @description The id of the task that has its serial key. */
@@ -844,6 +1109,43 @@ export interface components {
             field?: string;
             /** @description The configuration key of the limit that was reached. */
             limit?: string;
+        };
+        Step: {
+            /** @description The number of its event. */
+            number: number;
+            /** @description A step inside another one has the outer id, `/`, and its own part. */
+            id: string;
+            /** @description How many steps enclose it. */
+            depth: number;
+            /** @enum {string} */
+            kind: "step" | "ask" | "receive" | "sleep";
+            /** @description The name of the step, or of the input that it receives. */
+            name?: string;
+            key?: string;
+            /**
+             * @description A wait is `abandoned` if its task has ended first.
+             * @enum {string}
+             */
+            state: "succeeded" | "failed" | "waiting" | "timedOut" | "abandoned";
+            /** Format: date-time */
+            startedAt: string;
+            /** Format: date-time */
+            endedAt?: string;
+            /**
+             * Format: date-time
+             * @description For a step that is waiting: when it ends at the latest.
+             */
+            until?: string;
+            /** @description Includes the steps inside it. */
+            cost?: number;
+            error?: {
+                type: string;
+                message: string;
+                permanent: boolean;
+            };
+            question?: components["schemas"]["Content"];
+            /** @description The stored size of the result of a step, if it has one. */
+            resultBytes?: number;
         };
         TaskTree: {
             /** @description Depth first, starting with the requested task. */
@@ -1266,14 +1568,17 @@ export interface operations {
                     "text/event-stream": {
                         /** @description The number of the event, from 1. */
                         id?: string;
-                        /** @enum {string} */
-                        event?: "attempt" | "output" | "question" | "input" | "end";
-                        /** @description JSON: an AttemptEvent, Content, QuestionEvent, InputEvent or EndEvent. */
+                        /**
+                         * @description Ignore names that you do not know.
+                         * @enum {string}
+                         */
+                        event?: "attempt" | "output" | "question" | "input" | "end" | "step" | "stepPart" | "wait" | "earlyInput" | "subtaskQuestion" | "subtaskQuestionClosed";
+                        /** @description JSON, with the schema that is named after the event, such as AttemptEvent for `attempt`. */
                         data?: string;
                     };
                 };
             };
-            /** @description The task is durable. After `wait`, the response also has its state, and if it is suspended its question and the `output` since its last input. */
+            /** @description The task is durable. After `wait`, the response also has its state, and if it is suspended its question and the `output` since its last input. A question of a descendant ends the wait too. */
             202: {
                 headers: {
                     /** @description The path of the task. */
@@ -1352,19 +1657,73 @@ export interface operations {
                             truncated?: boolean;
                             /** Format: date-time */
                             at?: string;
+                            /** @description The id of the step, if the question is one. */
+                            step?: string;
+                            /** @description A JSON Schema for the answer. The broker refuses other answers. */
+                            schema?: unknown;
+                            /**
+                             * Format: date-time
+                             * @description When the task continues without an answer.
+                             */
+                            timeoutAt?: string;
+                            /** @description The task waits for an input with this name. */
+                            inputName?: string;
                         };
+                        /** @description The open questions of the descendants of a root, oldest first. Lists of tasks omit them. */
+                        subtaskQuestions?: {
+                            number: number;
+                            text?: string;
+                            /** @description JSON of more than 100 levels, or with a number of more than 1,000 digits, is `text` instead. */
+                            json?: unknown;
+                            /** @description Bytes, in base64. */
+                            data?: string;
+                            /** @description A payload or a result that is too large for a document. */
+                            large?: {
+                                bytes: number;
+                                /** @description In hexadecimal. */
+                                sha256: string;
+                                /** @description Where to download it. */
+                                path: string;
+                            };
+                            contentType?: string;
+                            /** @description The history has only the beginning of the content, or none of it. */
+                            truncated?: boolean;
+                            /** Format: date-time */
+                            at?: string;
+                            /** @description The id of the step, if the question is one. */
+                            step?: string;
+                            /** @description A JSON Schema for the answer. The broker refuses other answers. */
+                            schema?: unknown;
+                            /**
+                             * Format: date-time
+                             * @description When the task continues without an answer.
+                             */
+                            timeoutAt?: string;
+                            /** @description The task waits for an input with this name. */
+                            inputName?: string;
+                            /** @description The descendant that asks. */
+                            subtask: {
+                                mailbox: string;
+                                id: string;
+                            };
+                        }[];
+                        /**
+                         * @description The task is unfinished or a dead letter, and has steps.
+                         * @enum {boolean}
+                         */
+                        hasSteps?: true;
                         /** @description The latest progress of an unfinished task. */
                         progress?: {
                             percent?: number;
                             message?: string;
                         };
                         /** @description With `?actions=true`: what the caller may do, and the state allows. */
-                        actions?: ("cancel" | "answer" | "rerun")[];
+                        actions?: ("cancel" | "answer" | "wake" | "rerun")[];
                         wait?: {
                             cause: components["schemas"]["WaitCause"];
                             /**
                              * Format: date-time
-                             * @description The task is not delivered before this time.
+                             * @description The task is not delivered before this time. For the cause `input`: the timeout.
                              */
                             until?: string;
                             /** @description The id of the task that has its serial key. */
@@ -1750,9 +2109,12 @@ export interface operations {
                     "text/event-stream": {
                         /** @description The number of the event, from 1. */
                         id?: string;
-                        /** @enum {string} */
-                        event?: "attempt" | "output" | "question" | "input" | "end";
-                        /** @description JSON: an AttemptEvent, Content, QuestionEvent, InputEvent or EndEvent. */
+                        /**
+                         * @description Ignore names that you do not know.
+                         * @enum {string}
+                         */
+                        event?: "attempt" | "output" | "question" | "input" | "end" | "step" | "stepPart" | "wait" | "earlyInput" | "subtaskQuestion" | "subtaskQuestionClosed";
+                        /** @description JSON, with the schema that is named after the event, such as AttemptEvent for `attempt`. */
                         data?: string;
                     };
                 };
@@ -1847,8 +2209,10 @@ export interface operations {
             query?: {
                 /** @description A task token, for clients that can send no header, such as `EventSource`. */
                 token?: string;
-                /** @description Refuse the input unless it answers the question with this number. */
+                /** @description Refuse the input unless it answers the question with this number. Default: the task's own question, or else the only open question of its descendants. */
                 question?: number;
+                /** @description The name under which the handler receives the input. The task keeps the input until then. */
+                name?: string;
             };
             header?: {
                 /** @description The namespace to work in. Default: the caller's own. */
@@ -1997,6 +2361,365 @@ export interface operations {
                         outcome: "cancelled" | "too_late";
                     };
                 };
+            };
+            /** @description The request is invalid. */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The credentials are missing or invalid. */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The caller, or the page that it runs in, may not do this. */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description There is no such task or resource. */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The state of the task or the cluster does not allow this. */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The body is too large. */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description A limit was reached. */
+            429: {
+                headers: {
+                    /** @description Seconds to wait before a retry. */
+                    "Retry-After": number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The broker is unavailable for the moment. */
+            503: {
+                headers: {
+                    /** @description Seconds to wait before a retry. */
+                    "Retry-After": number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    listSteps: {
+        parameters: {
+            query?: {
+                /** @description A task token, for clients that can send no header, such as `EventSource`. */
+                token?: string;
+                pageSize?: number;
+                /** @description `nextPageToken` of the previous page. */
+                pageToken?: string;
+            };
+            header?: {
+                /** @description The namespace to work in. Default: the caller's own. */
+                "agenthub-namespace"?: string;
+            };
+            path: {
+                /** @description An agent id, or `type:` and a task type. */
+                mailbox: string;
+                /** @description The id of the task. */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description One page. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": {
+                        steps: components["schemas"]["Step"][];
+                        /** @description `pageToken` for the next page. Absent on the last page. */
+                        nextPageToken?: string;
+                    };
+                };
+            };
+            /** @description The request is invalid. */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The credentials are missing or invalid. */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The caller, or the page that it runs in, may not do this. */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description There is no such task or resource. */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The state of the task or the cluster does not allow this. */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The body is too large. */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description A limit was reached. */
+            429: {
+                headers: {
+                    /** @description Seconds to wait before a retry. */
+                    "Retry-After": number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The broker is unavailable for the moment. */
+            503: {
+                headers: {
+                    /** @description Seconds to wait before a retry. */
+                    "Retry-After": number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    getStep: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description The namespace to work in. Default: the caller's own. */
+                "agenthub-namespace"?: string;
+            };
+            path: {
+                /** @description An agent id, or `type:` and a task type. */
+                mailbox: string;
+                /** @description The id of the task. */
+                id: string;
+                /** @description The `number` of the step. */
+                number: number;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The step. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": {
+                        /** @description The number of its event. */
+                        number: number;
+                        /** @description A step inside another one has the outer id, `/`, and its own part. */
+                        id: string;
+                        /** @description How many steps enclose it. */
+                        depth: number;
+                        /** @enum {string} */
+                        kind: "step" | "ask" | "receive" | "sleep";
+                        /** @description The name of the step, or of the input that it receives. */
+                        name?: string;
+                        key?: string;
+                        /**
+                         * @description A wait is `abandoned` if its task has ended first.
+                         * @enum {string}
+                         */
+                        state: "succeeded" | "failed" | "waiting" | "timedOut" | "abandoned";
+                        /** Format: date-time */
+                        startedAt: string;
+                        /** Format: date-time */
+                        endedAt?: string;
+                        /**
+                         * Format: date-time
+                         * @description For a step that is waiting: when it ends at the latest.
+                         */
+                        until?: string;
+                        /** @description Includes the steps inside it. */
+                        cost?: number;
+                        error?: {
+                            type: string;
+                            message: string;
+                            permanent: boolean;
+                        };
+                        question?: components["schemas"]["Content"];
+                        /** @description The stored size of the result of a step, if it has one. */
+                        resultBytes?: number;
+                        result?: components["schemas"]["Content"] & unknown;
+                    };
+                };
+            };
+            /** @description The request is invalid. */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The credentials are missing or invalid. */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The caller, or the page that it runs in, may not do this. */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description There is no such task or resource. */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The state of the task or the cluster does not allow this. */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The body is too large. */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description A limit was reached. */
+            429: {
+                headers: {
+                    /** @description Seconds to wait before a retry. */
+                    "Retry-After": number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The broker is unavailable for the moment. */
+            503: {
+                headers: {
+                    /** @description Seconds to wait before a retry. */
+                    "Retry-After": number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    wakeTask: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description The namespace to work in. Default: the caller's own. */
+                "agenthub-namespace"?: string;
+            };
+            path: {
+                /** @description An agent id, or `type:` and a task type. */
+                mailbox: string;
+                /** @description The id of the task. */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The task is queued again. */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
             };
             /** @description The request is invalid. */
             400: {

@@ -2213,8 +2213,10 @@ type ReadJournalRequest struct {
 	Mailbox string `protobuf:"bytes,1,opt,name=mailbox,proto3" json:"mailbox,omitempty"`
 	TaskId  string `protobuf:"bytes,2,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
 	// The number of the last event that the caller has.
-	After         uint32     `protobuf:"varint,3,opt,name=after,proto3" json:"after,omitempty"`
-	Lease         *HeldLease `protobuf:"bytes,4,opt,name=lease,proto3" json:"lease,omitempty"`
+	After uint32     `protobuf:"varint,3,opt,name=after,proto3" json:"after,omitempty"`
+	Lease *HeldLease `protobuf:"bytes,4,opt,name=lease,proto3" json:"lease,omitempty"`
+	// Without a lease: omits the results of steps, as `ReadEvents` does. The permission for the events then suffices.
+	OmitResults   bool `protobuf:"varint,5,opt,name=omit_results,json=omitResults,proto3" json:"omit_results,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2275,6 +2277,13 @@ func (x *ReadJournalRequest) GetLease() *HeldLease {
 		return x.Lease
 	}
 	return nil
+}
+
+func (x *ReadJournalRequest) GetOmitResults() bool {
+	if x != nil {
+		return x.OmitResults
+	}
+	return false
 }
 
 type ReadJournalResponse struct {
@@ -3457,12 +3466,13 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\tHeldLease\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\x12\x14\n" +
-	"\x05lease\x18\x02 \x01(\fR\x05lease\"\x8b\x01\n" +
+	"\x05lease\x18\x02 \x01(\fR\x05lease\"\xae\x01\n" +
 	"\x12ReadJournalRequest\x12\x18\n" +
 	"\amailbox\x18\x01 \x01(\tR\amailbox\x12\x17\n" +
 	"\atask_id\x18\x02 \x01(\tR\x06taskId\x12\x14\n" +
 	"\x05after\x18\x03 \x01(\rR\x05after\x12,\n" +
-	"\x05lease\x18\x04 \x01(\v2\x16.agenthub.v1.HeldLeaseR\x05lease\"j\n" +
+	"\x05lease\x18\x04 \x01(\v2\x16.agenthub.v1.HeldLeaseR\x05lease\x12!\n" +
+	"\fomit_results\x18\x05 \x01(\bR\vomitResults\"j\n" +
 	"\x13ReadJournalResponse\x120\n" +
 	"\x06events\x18\x01 \x03(\v2\x18.agenthub.v1.StreamEventR\x06events\x12!\n" +
 	"\ffirst_number\x18\x02 \x01(\rR\vfirstNumber\"\x84\x01\n" +

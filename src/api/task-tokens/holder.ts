@@ -22,6 +22,9 @@ import { identityOf, notIdentifiable } from './task-identity.ts';
 import type { TaskClaims, TaskGrant } from './token.ts';
 import { tokenExpired } from './token.ts';
 
+/** The action that each grant allows. */
+const ACTIONS: Partial<Record<TaskGrant, TaskAction>> = { input: 'answer', cancel: 'cancel' };
+
 /**
  * The broker as the holder of a task token may use it. Rules can't name a single task, so each method checks the task
  * against the token, and passes the request to a client that has only the kind of permission which the method needs.
@@ -70,18 +73,16 @@ export class TokenHolder implements TaskClient {
 
   taskActions(known: KnownTask): TaskAction[] {
     const { allow } = this.#claims;
-    return possibleChanges(known).filter((action) => allow.includes(action === 'answer' ? 'input' : action));
+    return possibleChanges(known).filter((action) => allow.some((grant) => ACTIONS[grant] === action));
   }
 
   async *events(request: pb.ReadEventsRequest, signal: AbortSignal): AsyncIterable<EventPage> {
     this.#require('read', request);
-    const { mailbox, requester, exp } = this.#claims;
+    const { exp } = this.#claims;
     const { clock } = this.#options;
     const expiry = new AbortController();
     const timer = clock.after(exp * 1000 - clock.now(), () => expiry.abort());
-    // Each page is authorized by its requester. With `publish`, an unknown task is reported as not found.
-    const read = [requester === '' ? mailbox : replyMailbox(requester)];
-    const reader = this.#client({ read, publish: [mailbox] });
+    const reader = this.#reader();
     let isFirst = true;
     try {
       for await (const page of reader.events(request, AbortSignal.any([signal, expiry.signal]))) {
@@ -97,6 +98,16 @@ export class TokenHolder implements TaskClient {
       timer.cancel();
     }
     if (expiry.signal.aborted) throw tokenExpired();
+  }
+
+  async readJournal(request: pb.ReadJournalRequest): Promise<EventPage> {
+    this.#require('read', request);
+    if (!request.omitResults || request.lease)
+      this.#refuse(new HubError('permission', 'a task token does not allow reading the results of steps'));
+    const page = await this.#reader().readJournal(request);
+    // Checked after the read, as in `events`.
+    await this.#find();
+    return page;
   }
 
   async sendInput(request: pb.SendInputRequest): Promise<pb.SendInputResponse> {
@@ -138,6 +149,12 @@ export class TokenHolder implements TaskClient {
     if (found.requester !== requester || found.acceptedAtMs !== acceptedAtMs)
       this.#refuse(new HubError('permission', 'the task token is for an earlier task with this id'));
     return response;
+  }
+
+  /** Each page of events is authorized by its requester. With `publish`, an unknown task is reported as not found. */
+  #reader(): TaskClient {
+    const { mailbox, requester } = this.#claims;
+    return this.#client({ read: [requester === '' ? mailbox : replyMailbox(requester)], publish: [mailbox] });
   }
 
   #client(grants: Grants): TaskClient {

@@ -1,13 +1,13 @@
 import type { Caller } from '../../auth/access-control.ts';
 import { HubError } from '../../std/errors.ts';
-import { TaskState } from '../../wire/gen/agenthub/v1/broker_pb.ts';
-import { isUnfinished } from '../../wire/native/tasks/task-state.ts';
+import { WaitCause } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import { hasOpenQuestion, isUnfinished } from '../../wire/native/tasks/task-state.ts';
 import type { KnownTask } from './rerun.ts';
 import { rerunnableTask, rerunRefusal } from './rerun.ts';
 import { mayChangeTask } from './task-access.ts';
 
 /** What can be done with a task. */
-export type TaskAction = 'cancel' | 'answer' | 'rerun';
+export type TaskAction = 'cancel' | 'answer' | 'wake' | 'rerun';
 
 /** What the caller may do with a task that it has read, as far as the task's state allows it. */
 export function taskActions(caller: Caller, known: KnownTask): TaskAction[] {
@@ -23,7 +23,10 @@ export function taskActions(caller: Caller, known: KnownTask): TaskAction[] {
 }
 
 /** The actions that the state of an unfinished task allows; none for an ended task. */
-export function possibleChanges({ task: view }: KnownTask): ('cancel' | 'answer')[] {
-  if (!isUnfinished(view)) return [];
-  return view?.state === TaskState.SUSPENDED ? ['cancel', 'answer'] : ['cancel'];
+export function possibleChanges({ task: view }: KnownTask): TaskAction[] {
+  if (!view || !isUnfinished(view)) return [];
+  const actions: TaskAction[] = ['cancel'];
+  if (hasOpenQuestion(view)) actions.push('answer');
+  if (view.waitsFor === WaitCause.SLEEP) actions.push('wake');
+  return actions;
 }

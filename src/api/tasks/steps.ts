@@ -26,7 +26,7 @@ export class TaskSteps {
 
   /** See `Client.readJournal`. The mailbox is not qualified. */
   async readJournal(
-    { mailbox, taskId, after, lease }: pb.ReadJournalRequest,
+    { mailbox, taskId, after, lease, omitResults }: pb.ReadJournalRequest,
     caller: Caller,
   ): Promise<EventPage> {
     const { broker } = this;
@@ -39,7 +39,8 @@ export class TaskSteps {
       return promised((done) => broker.events.readHeld(claim, after, done));
     }
     const request = create(ReadEventsRequestSchema, { mailbox, taskId, after });
-    for await (const page of this.events.read(request, caller, undefined, { results: true })) return page;
+    const options = { results: !omitResults };
+    for await (const page of this.events.read(request, caller, undefined, options)) return page;
     return livePage(undefined, after);
   }
 

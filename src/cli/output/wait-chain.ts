@@ -22,6 +22,9 @@ const PREDICATES: Readonly<Record<TaskCause, string>> = {
   input: 'waits for the answer to a question',
   'serial-key': 'waits for its serial key',
   subtasks: 'waits for sub-tasks',
+  sleep: 'sleeps',
+  'old-workers': 'has no worker whose SDK supports steps',
+  'step-cost': 'has a step that waits for a cost limit',
   unknown: 'has not ended',
 };
 

@@ -20,6 +20,9 @@ const WAIT_REASONS: Readonly<Record<TaskCause, string>> = {
   input: 'waiting for input',
   'serial-key': 'its serial key is busy',
   subtasks: 'waiting for sub-tasks',
+  sleep: 'sleeping',
+  'old-workers': 'its workers are too old for steps',
+  'step-cost': 'a step waits for a cost limit',
 };
 
 /** Maximum length of a reason in a list. Errors of models may quote pages of their input. */
@@ -37,6 +40,7 @@ export function reasonOf({
   if (repeat)
     return `repeats ${repeat.cron} ${repeat.timeZone}, next ${new Date(notBeforeMs ?? 0).toISOString()}`;
   if (question) return clipped([WAIT_REASONS.input, summaryOf(question.content)]);
+  if (waitsFor === 'sleep') return `${WAIT_REASONS.sleep} until ${new Date(notBeforeMs ?? 0).toISOString()}`;
   return waitsFor ? WAIT_REASONS[waitsFor] : clipped([deadReason, deadError]);
 }
 

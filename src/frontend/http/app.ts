@@ -23,6 +23,7 @@ import { addPayloadRoutes } from './routes/payloads.ts';
 import { addPublishRoute } from './routes/publish.ts';
 import { addRerunRoute } from './routes/rerun.ts';
 import { addSearchRoute } from './routes/search.ts';
+import { addStepRoutes } from './routes/steps.ts';
 import { addTaskRoutes } from './routes/task.ts';
 import { addTokenRoute } from './routes/tokens.ts';
 import { addTreeRoute } from './routes/tree.ts';
@@ -63,6 +64,7 @@ function createApp(logger: Logger): App {
   });
   addPublishRoute(app);
   addTaskRoutes(app);
+  addStepRoutes(app);
   addPayloadRoutes(app);
   addRerunRoute(app);
   addTreeRoute(app);

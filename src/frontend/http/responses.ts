@@ -7,6 +7,7 @@ import { EVENT_STREAM } from '../../transport/http/api/event-stream.ts';
 import { serialize } from '../../transport/http/api/json.ts';
 import { PROBLEM_JSON } from '../../transport/http/api/problem.ts';
 import type { AppEnv } from './context.ts';
+import { EVENT_SCHEMAS } from './documents/events.ts';
 
 /** Responds with a document. @throws HubError `exhausted` if the buffer budget has no room for it. */
 export function json<Env extends AppEnv, Document extends object, Status extends ContentfulStatusCode>(
@@ -40,11 +41,11 @@ export const EVENT_STREAM_CONTENT = {
   [EVENT_STREAM]: {
     schema: z.object({
       id: z.string().optional().describe('The number of the event, from 1.'),
-      event: z.enum(['attempt', 'output', 'question', 'input', 'end']).optional(),
+      event: z.enum(Object.keys(EVENT_SCHEMAS)).optional().describe('Ignore names that you do not know.'),
       data: z
         .string()
         .optional()
-        .describe('JSON: an AttemptEvent, Content, QuestionEvent, InputEvent or EndEvent.'),
+        .describe('JSON, with the schema that is named after the event, such as AttemptEvent for `attempt`.'),
     }),
   },
 };

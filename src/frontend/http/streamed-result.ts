@@ -8,14 +8,11 @@ import { ReadEventsRequestSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts
 import type { Ended } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import { EndedSchema } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import { ResultSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
-import {
-  answersWithOutput,
-  outputOf,
-  payloadOfParts,
-  withAnswer,
-} from '../../wire/native/tasks/task-answer.ts';
+import { pagesOf } from '../../wire/native/streams/step-reader.ts';
+import { answersWithOutput, OutputFold, payloadOfParts } from '../../wire/native/tasks/task-answer.ts';
 import type { ContentDocument } from './documents/content.ts';
 import { payloadDocument } from './documents/content.ts';
+import { journalOf } from './journal.ts';
 
 /** Gets a task. If its record has an empty result, the task's output takes the place of that result. */
 export async function getTaskWithOutput(
@@ -39,13 +36,13 @@ export async function endWithOutput(
   signal: AbortSignal,
 ): Promise<Ended> {
   if (!answersWithOutput(end)) return end;
-  const pages = await Array.fromAsync(
-    client.events(create(ReadEventsRequestSchema, { mailbox, taskId }), signal),
-  );
-  const events = pages.flatMap((page) => page.events);
-  const last = events.at(-1)?.event;
-  if (last?.case !== 'end') throw new HubError('unavailable', 'the broker is stopping; try again');
-  return withAnswer(last.value, events);
+  const output = new OutputFold();
+  for await (const page of client.events(create(ReadEventsRequestSchema, { mailbox, taskId }), signal))
+    for (const event of page.events) {
+      if (event.event.case === 'end') return output.answer(event.event.value);
+      output.apply(event);
+    }
+  throw new HubError('unavailable', 'the broker is stopping; try again');
 }
 
 /** What a suspended task has streamed since its last input. Its question often refers to that output. */
@@ -53,8 +50,12 @@ export async function outputBeforeQuestion(
   client: Client,
   task: TaskAddress,
 ): Promise<ContentDocument | undefined> {
-  const pages = await client.storedEvents(create(ReadEventsRequestSchema, task));
-  const events = pages.flatMap((page) => page.events);
-  const parts = outputOf(events.slice(events.findLastIndex(({ event }) => event.case === 'input') + 1));
+  let output = new OutputFold();
+  for await (const { events } of pagesOf(journalOf(client, task)))
+    for (const event of events) {
+      if (event.event.case === 'input') output = new OutputFold();
+      else output.apply(event);
+    }
+  const parts = output.parts();
   return parts.length === 0 ? undefined : payloadDocument(create(ResultSchema, payloadOfParts(parts)));
 }

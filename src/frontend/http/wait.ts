@@ -3,8 +3,9 @@ import type { Client } from '../../api/client.ts';
 import type { TaskAddress } from '../../core/task-name.ts';
 import type { Clock } from '../../std/clock.ts';
 import { retryable } from '../../std/errors.ts';
-import { GetTaskRequestSchema, TaskState } from '../../wire/gen/agenthub/v1/broker_pb.ts';
-import type { Ended } from '../../wire/gen/agenthub/v1/stream_pb.ts';
+import { GetTaskRequestSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import type { Ended, StreamEvent } from '../../wire/gen/agenthub/v1/stream_pb.ts';
+import { hasOpenQuestion } from '../../wire/native/tasks/task-state.ts';
 
 /** How long to wait, and what ends the wait early. */
 export interface WaitOptions {
@@ -13,7 +14,7 @@ export interface WaitOptions {
   readonly signal: AbortSignal;
 }
 
-/** Waits for the end of a task. Resolves with `undefined` when the time is up, or when the task waits for input. */
+/** Waits for the end of a task. Resolves with `undefined` when the time is up, or when the task or a descendant asks. */
 export async function waitForEnd(
   client: Pick<Client, 'follow' | 'getTask'>,
   task: TaskAddress,
@@ -23,12 +24,15 @@ export async function waitForEnd(
   const timer = clock.after(ms, () => timeout.abort());
   const options = { signal: AbortSignal.any([closed, timeout.signal]), waitsForRoom: true };
   try {
-    let isAsking = false;
-    for await (const { events } of client.follow({ mailbox: task.mailbox, id: task.taskId }, options)) {
+    const questions = new OpenQuestions();
+    for await (const { events, firstNumber } of client.follow(
+      { mailbox: task.mailbox, id: task.taskId },
+      options,
+    )) {
       const last = events.at(-1)?.event;
       if (last?.case === 'end') return last.value;
-      if (last) isAsking = last.case === 'question';
-      if (isAsking && (await isSuspended(client, task))) break;
+      questions.add(events, firstNumber);
+      if (questions.exist && (await isAsking(client, task))) break;
     }
     return undefined;
   } finally {
@@ -36,11 +40,30 @@ export async function waitForEnd(
   }
 }
 
+/** Tracks whether the events so far leave a question unanswered. */
+class OpenQuestions {
+  #hasOwn = false;
+  readonly #ofSubtasks = new Set<number>();
+
+  get exist(): boolean {
+    return this.#hasOwn || this.#ofSubtasks.size > 0;
+  }
+
+  add(events: readonly StreamEvent[], firstNumber: number): void {
+    for (const [index, { event }] of events.entries()) {
+      if (event.case === 'question') this.#hasOwn = true;
+      else if (event.case === 'input' || event.case === 'attempt') this.#hasOwn = false;
+      else if (event.case === 'subtaskQuestion') this.#ofSubtasks.add(firstNumber + index);
+      else if (event.case === 'subtaskQuestionClosed') this.#ofSubtasks.delete(event.value.number);
+    }
+  }
+}
+
 /** A page may end with a question that a later page answers. After a temporary error, the next page checks again. */
-async function isSuspended(client: Pick<Client, 'getTask'>, task: TaskAddress): Promise<boolean> {
+async function isAsking(client: Pick<Client, 'getTask'>, task: TaskAddress): Promise<boolean> {
   try {
     const { task: view } = await client.getTask(create(GetTaskRequestSchema, task));
-    return view?.state === TaskState.SUSPENDED;
+    return view !== undefined && hasOpenQuestion(view);
   } catch (error) {
     if (!retryable(error)) throw error;
     return false;

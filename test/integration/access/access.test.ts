@@ -14,6 +14,7 @@ import { Broker } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { Registry } from '../../../src/wire/gen/agenthub/v1/registry_pb.ts';
 import { AgentHub } from '../../../src/wire/gen/compat/agenthub_pb.ts';
 import { EventBus, TaskStatus } from '../../../src/wire/gen/eventbus/eventbus_pb.ts';
+import { LEASE_BYTES } from '../../../src/wire/native/frames/lease.ts';
 import { pathOf } from '../../../src/wire/native/service.ts';
 import type { A2aOperation, A2aSubject } from '../../support/a2a/operations.ts';
 import { A2A_OPERATIONS, callEachBinding } from '../../support/a2a/operations.ts';
@@ -57,6 +58,10 @@ const TABLE = `
 /agenthub.v1.Broker/ListTasks (in mine)                 401   401    401      403    ok       ok     ok      ok           403      ok
 /agenthub.v1.Broker/WatchTasks (in mine)                401   401    401      403    ok       ok     ok      ok           403      ok
 /agenthub.v1.Broker/ReadEvents (in mine)                401   401    401      403    ok       ok     ok      ok           403      ok
+/agenthub.v1.Broker/ReadJournal (in mine)               401   401    401      403    ok       ok     ok      ok           403      ok
+/agenthub.v1.Broker/ReadJournal with a lease (on mine)  401   401    401      403    ok       ok     ok      ok           403      ok
+/agenthub.v1.Broker/ReserveCost (on mine)               401   401    401      403    ok       ok     ok      ok           403      ok
+/agenthub.v1.Broker/WakeTask (in mine)                  401   401    401      403    ok       ok     ok      ok           403      ok
 /agenthub.v1.Broker/SendInput (in mine)                 401   401    401      403    ok       ok     ok      ok           403      ok
 /agenthub.v1.Broker/SearchTasks (of mine)               401   401    401      403    ok       ok     ok      ok           403      ok
 /agenthub.v1.Broker/Locate (mine)                       401   401    401      403    ok       ok     ok      ok           403      ok
@@ -129,6 +134,9 @@ GET /v1/mailboxes/{mailbox}/tasks/{id}/tree             401   401    401      40
 GET /v1/mailboxes/{mailbox}/tasks/{id}/payload          401   401    401      403    ok       ok     ok      ok           403      ok
 GET /v1/mailboxes/{mailbox}/tasks/{id}/result           401   401    401      403    ok       ok     ok      ok           403      ok
 GET /v1/mailboxes/{mailbox}/tasks/{id}/events           401   401    401      403    ok       ok     ok      ok           403      ok
+GET /v1/mailboxes/{mailbox}/tasks/{id}/steps            401   401    401      403    ok       ok     ok      ok           403      ok
+GET /v1/mailboxes/{mailbox}/tasks/{id}/steps/{number}   401   401    401      403    ok       ok     ok      ok           403      ok
+POST /v1/mailboxes/{mailbox}/tasks/{id}/wake            401   401    401      403    ok       ok     ok      ok           403      ok
 POST /v1/mailboxes/{mailbox}/tasks/{id}/input           401   401    401      403    ok       ok     ok      ok           403      ok
 POST /v1/mailboxes/{mailbox}/tasks/{id}/cancel          401   401    401      403    ok       ok     ok      ok           403      ok
 POST /v1/mailboxes/{mailbox}/tasks/{id}/tokens          401   401    401      403    ok       ok     ok      ok           403      ok
@@ -368,6 +376,7 @@ test('with a private port, the public port serves no operational route except th
 });
 
 const task = { to: 'mine', requester: 'mine' };
+const lease = { sessionId: '0'.repeat(16), lease: new Uint8Array(LEASE_BYTES) };
 const routing = { fromAgentId: 'mine', toAgentId: 'mine' };
 const message = { taskId: 'seed', taskType: 'a', requesterAgentId: 'mine', responderAgentId: 'mine' };
 
@@ -405,6 +414,10 @@ const CALLS: Readonly<Record<string, Call>> = {
       .status;
     return outcomeOf(code);
   },
+  ...unary(Broker.method.readJournal, { taskId: 'any', mailbox: 'mine' }),
+  ...unary(Broker.method.readJournal, { taskId: 'any', mailbox: 'mine', lease }, ' with a lease'),
+  ...unary(Broker.method.reserveCost, { mailbox: 'mine', lease, step: 'any', cost: 1 }),
+  ...unary(Broker.method.wakeTask, { taskId: 'any', mailbox: 'mine' }),
   ...unary(Broker.method.sendInput, { taskId: 'any', mailbox: 'mine', content: textContent('yes') }),
   ...unary(Broker.method.searchTasks, { requester: 'mine' }),
   'GET /v1/dead-letter-groups': http('GET /v1/dead-letter-groups?mailbox=mine'),
@@ -585,9 +598,10 @@ async function mcpClient(connection: () => Promise<Hub>): Promise<McpClient & As
 function unary<Method extends DescMethod & { methodKind: 'unary' }>(
   method: Method,
   request: MessageInitShape<Method['input']>,
+  variant = '',
 ): Readonly<Record<string, Call>> {
   return {
-    [pathOf(method)]: (token) =>
+    [pathOf(method) + variant]: (token) =>
       hub.call(method, request, headers(token)).then(
         () => 'ok',
         (error: unknown) => outcomeOf((error as { code: number }).code),
@@ -645,7 +659,7 @@ function http(of: string, content?: string): Call {
     const [method = '', path = ''] = of.split(' ');
     const { status } = await httpCall(
       method,
-      path.replace('{mailbox}', 'mine').replace('{id}', 'any'),
+      path.replace('{mailbox}', 'mine').replace('{id}', 'any').replace('{number}', '1'),
       token,
       content,
     );

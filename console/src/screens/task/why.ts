@@ -20,6 +20,9 @@ export const CAUSE_LABELS: Readonly<Record<WaitCause, string>> = {
   'serial-key': 'waits for its serial key',
   paused: 'is in a paused mailbox',
   subtasks: 'waits for sub-tasks',
+  sleep: 'sleeps',
+  'old-workers': 'has no worker that supports steps',
+  'step-cost': 'waits for a cost limit',
 };
 
 /** The broker stops counting the tasks ahead at this number. */

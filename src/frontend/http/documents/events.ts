@@ -1,48 +1,146 @@
 import { z } from '@hono/zod-openapi';
-import type { StreamEvent } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
-import type { Content } from '../../../wire/gen/agenthub/v1/task_pb.ts';
-import type { ContentDocument } from './content.ts';
+import type { Step, StreamEvent, Wait } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
+import { StepState } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
+import type { Input } from '../../../wire/gen/agenthub/v1/task_pb.ts';
 import { contentDocument, contentSchema } from './content.ts';
+import {
+  questionDocument,
+  questionSchema,
+  subtaskQuestionDocument,
+  subtaskQuestionSchema,
+} from './question.ts';
+import { stepErrorDocument, stepSchema } from './step.ts';
 import { endDocument, endSchema } from './task.ts';
-import { timeOf, timeSchema } from './time.ts';
+import { formatTime, timeOf, timeSchema } from './time.ts';
 
-/** The `data` of each server-sent event other than `output`, by its name in the OpenAPI document. */
+const inputSchema = z.object({
+  id: z.string(),
+  ...contentSchema.shape,
+  at: timeSchema.optional(),
+  name: z.string().optional(),
+});
+
+/** The `data` of each server-sent event, by the name of the event. */
 export const EVENT_SCHEMAS = {
-  AttemptEvent: z
+  attempt: z
     .object({ attempt: z.int(), executor: z.string(), at: timeSchema.optional() })
     .describe(
       'An attempt begins. Discard the output since the last question or, if there was none, all output.',
     ),
-  QuestionEvent: z.object({ ...contentSchema.shape, at: timeSchema.optional() }),
-  InputEvent: z.object({ id: z.string(), ...contentSchema.shape, at: timeSchema.optional() }),
-  EndEvent: endSchema.extend({
+  output: z.object({
+    ...contentSchema.shape,
+    step: z.string().optional().describe('The id of the innermost step that has emitted the chunk.'),
+    repeated: z
+      .literal(true)
+      .optional()
+      .describe('The chunk belongs to a finished step, and replaces one that `attempt` has discarded.'),
+  }),
+  question: questionSchema,
+  input: inputSchema.extend({
+    timedOut: z.literal(true).optional().describe('The question has timed out, and `json` is null.'),
+  }),
+  end: endSchema.extend({
     incomplete: z
       .boolean()
       .optional()
       .describe('The broker does not store the result, or some of the events.'),
   }),
+  step: stepSchema
+    .pick({ id: true, name: true, key: true, cost: true, error: true, resultBytes: true })
+    .extend({
+      state: z
+        .enum(['succeeded', 'failed', 'discarded'])
+        .describe('`discarded`: the error of the step has ended an attempt, so the step runs again.'),
+      durationMs: z.int(),
+      at: timeSchema,
+    })
+    .describe('A step has ended.'),
+  stepPart: z.object({ step: z.string() }).describe('A part of a large result was stored. Ignore the event.'),
+  wait: z
+    .object({
+      step: z.string(),
+      at: timeSchema,
+      until: timeSchema,
+      woken: z.literal(true).optional().describe('The sleep with this `step` was ended early.'),
+      inputNumber: z.int().optional().describe('The number of the `earlyInput` that the task takes.'),
+      inputName: z.string().optional(),
+    })
+    .describe('The task sleeps, or takes an early input.'),
+  earlyInput: inputSchema.describe('An input with a name, for which the task does not wait yet.'),
+  subtaskQuestion: subtaskQuestionSchema.describe(
+    'A descendant asks. To answer, send this task an input with the number of the event as `question`.',
+  ),
+  subtaskQuestionClosed: z
+    .object({ number: z.int().describe('The number of the `subtaskQuestion`.'), at: timeSchema.optional() })
+    .describe('The question of a descendant was answered or has timed out, or the descendant has ended.'),
 };
 
-type EventDocument = ContentDocument | z.infer<(typeof EVENT_SCHEMAS)[keyof typeof EVENT_SCHEMAS]>;
+type EventDocument<Name extends keyof typeof EVENT_SCHEMAS> = z.infer<(typeof EVENT_SCHEMAS)[Name]>;
 
 /** The `data` of a server-sent event, or `undefined` for a kind of event that a later release has added. */
-export function eventDocument({ event }: StreamEvent): EventDocument | undefined {
+export function eventDocument({ event }: StreamEvent): EventDocument<keyof typeof EVENT_SCHEMAS> | undefined {
   switch (event.case) {
-    case 'output':
-      return contentDocument(event.value);
+    case 'output': {
+      const { step, repeated } = event.value;
+      const content = contentDocument(event.value);
+      return step === '' ? content : { ...content, step, repeated: repeated || undefined };
+    }
     case 'attempt':
       return { attempt: event.value.attempt, executor: event.value.executor, at: timeOf(event.value.atMs) };
     case 'question':
-      return timedContent(event.value);
+      return questionDocument(event.value);
     case 'input':
-      return { id: event.value.id, ...timedContent(event.value) };
+    case 'earlyInput':
+      return inputDocument(event.value);
     case 'end':
       return { ...endDocument(event.value.result!), incomplete: event.value.incomplete || undefined };
-    default:
+    case 'step':
+      return stepEventDocument(event.value);
+    case 'stepPart':
+      return { step: event.value.step };
+    case 'wait':
+      return waitEventDocument(event.value);
+    case 'subtaskQuestion':
+      return subtaskQuestionDocument(event.value);
+    case 'subtaskQuestionClosed':
+      return { number: event.value.number, at: timeOf(event.value.atMs) };
+    case undefined:
       return undefined;
   }
 }
 
-function timedContent({ content, atMs }: { readonly content?: Content | undefined; readonly atMs: bigint }) {
-  return { ...(content && contentDocument(content)), at: timeOf(atMs) };
+function inputDocument({ id, content, atMs, name, timedOut }: Input): EventDocument<'input'> {
+  return {
+    id,
+    ...(content && contentDocument(content)),
+    at: timeOf(atMs),
+    name: name || undefined,
+    timedOut: timedOut || undefined,
+  };
+}
+
+function stepEventDocument(step: Step): EventDocument<'step'> {
+  const { id, name, key, state, error, cost, durationMs } = step;
+  return {
+    id,
+    name: name || undefined,
+    key: key || undefined,
+    state: state === StepState.SUCCEEDED ? 'succeeded' : state === StepState.FAILED ? 'failed' : 'discarded',
+    error: error && stepErrorDocument(error),
+    cost,
+    resultBytes: step.resultBytes || undefined,
+    durationMs,
+    at: formatTime(step.atMs),
+  };
+}
+
+function waitEventDocument(wait: Wait): EventDocument<'wait'> {
+  return {
+    step: wait.step,
+    at: formatTime(wait.atMs),
+    until: formatTime(wait.untilMs),
+    woken: wait.woken || undefined,
+    inputNumber: wait.inputNumber || undefined,
+    inputName: wait.inputName || undefined,
+  };
 }

@@ -15,9 +15,15 @@ import {
 } from '../../../wire/native/tasks/task-state.ts';
 import { optionFields, optionsDocument } from '../task-options.ts';
 import { parentDocument, parentSchema } from '../task-parent.ts';
-import { contentDocument, contentSchema, payloadDocument } from './content.ts';
+import { contentSchema, payloadDocument } from './content.ts';
 import { priorityName, prioritySchema } from './priority.ts';
 import { failuresDocument, failuresSchema } from './failures.ts';
+import {
+  questionDocument,
+  questionSchema,
+  subtaskQuestionDocument,
+  subtaskQuestionSchema,
+} from './question.ts';
 import { timeOf, timeSchema } from './time.ts';
 import { waitDocument, waitSchema } from './wait.ts';
 
@@ -56,13 +62,18 @@ export const taskSchema = z
     parent: parentSchema.optional(),
     headers: z.record(z.string(), z.string()).optional(),
     payload: contentSchema.optional(),
-    question: z.object({ number: z.int(), ...contentSchema.shape, at: timeSchema.optional() }).optional(),
+    question: z.object({ number: z.int(), ...questionSchema.shape }).optional(),
+    subtaskQuestions: z
+      .array(z.object({ number: z.int(), ...subtaskQuestionSchema.shape }))
+      .optional()
+      .describe('The open questions of the descendants of a root, oldest first. Lists of tasks omit them.'),
+    hasSteps: z.literal(true).optional().describe('The task is unfinished or a dead letter, and has steps.'),
     progress: z
       .object({ percent: z.int().optional(), message: z.string().optional() })
       .optional()
       .describe('The latest progress of an unfinished task.'),
     actions: z
-      .array(z.enum(['cancel', 'answer', 'rerun']))
+      .array(z.enum(['cancel', 'answer', 'wake', 'rerun']))
       .optional()
       .describe('With `?actions=true`: what the caller may do, and the state allows.'),
     wait: waitSchema.optional(),
@@ -103,7 +114,10 @@ export function taskDocument(
 /** The document for a task in its shard. */
 export function viewDocument(view: TaskView): TaskDocument {
   const { id, attempts, task, question, deadReason } = view;
-  const content = question?.content && contentDocument(question.content);
+  const subtaskQuestions = view.subtaskQuestions.map((open) => ({
+    number: open.number,
+    ...subtaskQuestionDocument(open.question!),
+  }));
   return {
     id,
     mailbox: sourceMailbox(view.mailbox),
@@ -114,7 +128,9 @@ export function viewDocument(view: TaskView): TaskDocument {
     fairnessKey: view.fairnessKey || undefined,
     ...(task && publishedFields(task, 0, sourceMailbox(view.mailbox))),
     ...deliveryFields(view),
-    question: question && { number: view.questionNumber, ...content, at: timeOf(question.atMs) },
+    question: question && { number: view.questionNumber, ...questionDocument(question) },
+    subtaskQuestions: subtaskQuestions.length > 0 ? subtaskQuestions : undefined,
+    hasSteps: view.hasSteps || undefined,
     error: view.deadError || undefined,
     deadLetter: deadReason === '' ? undefined : { reason: deadReason, stack: view.deadStack || undefined },
     executor: view.executor || undefined,

@@ -9,6 +9,7 @@ import { timeOf, timeSchema } from './time.ts';
 const OUTSIDE_QUEUE: ReadonlySet<WaitCause> = new Set([
   WaitCause.WORK,
   WaitCause.SUBTASKS,
+  WaitCause.STEP_COST,
   WaitCause.INPUT,
   WaitCause.ENDING,
 ]);
@@ -19,7 +20,9 @@ export const causeSchema = keyOf(CAUSES_BY_NAME).openapi('WaitCause');
 /** What an unfinished task waits for. */
 export const waitSchema = z.object({
   cause: causeSchema,
-  until: timeSchema.optional().describe('The task is not delivered before this time.'),
+  until: timeSchema
+    .optional()
+    .describe('The task is not delivered before this time. For the cause `input`: the timeout.'),
   blockedBy: z.string().optional().describe('The id of the task that has its serial key.'),
   ahead: z
     .int()

@@ -6,7 +6,8 @@ import { EVENT_SCHEMAS } from '../documents/events.ts';
 export function addOpenApiRoute(app: App): void {
   const registry = app.openAPIRegistry;
   registry.registerComponent('securitySchemes', 'bearer', { type: 'http', scheme: 'bearer' });
-  for (const [name, schema] of Object.entries(EVENT_SCHEMAS)) registry.register(name, schema);
+  for (const [name, schema] of Object.entries(EVENT_SCHEMAS))
+    registry.register(`${name[0]!.toUpperCase()}${name.slice(1)}Event`, schema);
   let document: string | undefined;
   app.get('/v1/openapi.json', (context) => {
     document ??= JSON.stringify(

@@ -117,7 +117,7 @@ const headersSchema = commonHeaders.extend({
   tracestate: z.string().optional(),
 });
 
-const endedSchema = taskSchema.extend({ incomplete: EVENT_SCHEMAS.EndEvent.shape.incomplete });
+const endedSchema = taskSchema.extend({ incomplete: EVENT_SCHEMAS.end.shape.incomplete });
 
 const acceptedSchema = z
   .object({ ...taskSchema.shape, output: contentSchema })
@@ -145,7 +145,7 @@ const route = createRoute({
     },
     202: {
       ...jsonResponse(
-        'The task is durable. After `wait`, the response also has its state, and if it is suspended its question and the `output` since its last input.',
+        'The task is durable. After `wait`, the response also has its state, and if it is suspended its question and the `output` since its last input. A question of a descendant ends the wait too.',
         acceptedSchema,
       ),
       headers: locationHeader,

@@ -19,7 +19,7 @@ import type { App } from '../context.ts';
 import { mediaKind } from '../../../wire/native/tasks/payload-text.ts';
 import { taskDocument, taskSchema } from '../documents/task.ts';
 import { sendEvents } from '../event-stream.ts';
-import { boolean, commonHeaders, eventNumber, idempotencyKey, taskPath } from '../parameters.ts';
+import { boolean, commonHeaders, eventNumber, idempotencyKey, taskPath, text } from '../parameters.ts';
 import { BODY_OF_ANY_TYPE, EVENT_STREAM_CONTENT, json, okOrProblem, PROBLEMS } from '../responses.ts';
 
 /** Adds the routes of one task, which also accept a task token. */
@@ -62,12 +62,14 @@ export function addTaskRoutes(app: App): void {
   app.openapi(inputRoute, async (context) => {
     const { env, req } = context;
     const { mailbox, id: taskId } = req.valid('param');
+    const { question = 0, name = '' } = req.valid('query');
     const { number, duplicate } = await context.var.client.sendInput(
       create(SendInputRequestSchema, {
         mailbox,
         taskId,
         inputId: req.valid('header')['idempotency-key'] ?? '',
-        questionNumber: req.valid('query').question ?? 0,
+        questionNumber: question,
+        name,
         content: contentOf(await readBody(env), req.header('content-type') ?? ''),
       }),
     );
@@ -149,7 +151,7 @@ const inputRoute = createRoute({
   path: '/v1/mailboxes/{mailbox}/tasks/{id}/input',
   operationId: 'sendInput',
   tags: ['tasks'],
-  summary: 'Answer the question of a suspended task',
+  summary: 'Answer the question of a task or of a descendant, or send an input with a name',
   description: 'The body is the input: text, JSON or bytes, as its `Content-Type` says.',
   middleware: [authenticateForTask] as const,
   request: {
@@ -157,7 +159,14 @@ const inputRoute = createRoute({
     query: tokenQuery.extend({
       question: eventNumber(1)
         .optional()
-        .describe('Refuse the input unless it answers the question with this number.'),
+        .describe(
+          "Refuse the input unless it answers the question with this number. Default: the task's own question, or else the only open question of its descendants.",
+        ),
+      name: text
+        .optional()
+        .describe(
+          'The name under which the handler receives the input. The task keeps the input until then.',
+        ),
     }),
     headers: commonHeaders.extend({
       'idempotency-key': idempotencyKey.describe('The id of the input. Sending it again has no effect.'),

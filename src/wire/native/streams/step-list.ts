@@ -121,7 +121,7 @@ export class StepList {
     const sleep = woken ? this.listed.pop() : undefined;
     if (inputNumber > 0) this.listed.push({ ...wait, kind: 'receive', state: 'succeeded', result });
     else if (sleep) this.listed.push({ ...sleep, state: 'succeeded', endedAtMs: wait.endedAtMs });
-    else this.listed.push({ ...wait, kind: 'sleep' });
+    else if (!woken) this.listed.push({ ...wait, kind: 'sleep' });
   }
 }
 

@@ -1,3 +1,4 @@
+import type { TaskView } from '../../gen/agenthub/v1/broker_pb.ts';
 import { TaskState, WaitCause } from '../../gen/agenthub/v1/broker_pb.ts';
 import { Outcome } from '../../gen/agenthub/v1/task_pb.ts';
 
@@ -41,6 +42,11 @@ export function isUnfinished(view: { readonly state: TaskState } | undefined): b
   return view !== undefined && UNFINISHED_STATES.includes(view.state);
 }
 
+/** Whether the task or one of its descendants waits for an answer. */
+export function hasOpenQuestion({ state, subtaskQuestions }: TaskView): boolean {
+  return state === TaskState.SUSPENDED || subtaskQuestions.length > 0;
+}
+
 /** The task state for the recorded outcome of a finished task. */
 export function endedState(outcome: number): TaskState {
   return STATES_BY_NAME[NAMES_BY_OUTCOME[outcome] ?? 'finished'];
@@ -70,6 +76,9 @@ export const CAUSES_BY_NAME = {
   'serial-key': WaitCause.SERIAL_KEY,
   paused: WaitCause.PAUSED,
   subtasks: WaitCause.SUBTASKS,
+  sleep: WaitCause.SLEEP,
+  'old-workers': WaitCause.OLD_WORKERS,
+  'step-cost': WaitCause.STEP_COST,
 } as const;
 
 type CauseName = keyof typeof CAUSES_BY_NAME;

@@ -1,0 +1,53 @@
+import { z } from '@hono/zod-openapi';
+import type { StepError } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
+import type { ReadStep } from '../../../wire/native/streams/step-reader.ts';
+import { contentDocument, contentSchema } from './content.ts';
+import { formatTime, timeSchema } from './time.ts';
+
+/** One execution of a step, or one wait. */
+export const stepSchema = z
+  .object({
+    number: z.int().describe('The number of its event.'),
+    id: z.string().describe('A step inside another one has the outer id, `/`, and its own part.'),
+    depth: z.int().describe('How many steps enclose it.'),
+    kind: z.enum(['step', 'ask', 'receive', 'sleep']),
+    name: z.string().optional().describe('The name of the step, or of the input that it receives.'),
+    key: z.string().optional(),
+    state: z
+      .enum(['succeeded', 'failed', 'waiting', 'timedOut', 'abandoned'])
+      .describe('A wait is `abandoned` if its task has ended first.'),
+    startedAt: timeSchema,
+    endedAt: timeSchema.optional(),
+    until: timeSchema.optional().describe('For a step that is waiting: when it ends at the latest.'),
+    cost: z.int().optional().describe('Includes the steps inside it.'),
+    error: z.object({ type: z.string(), message: z.string(), permanent: z.boolean() }).optional(),
+    question: contentSchema.optional(),
+    resultBytes: z.int().optional().describe('The stored size of the result of a step, if it has one.'),
+  })
+  .openapi('Step');
+
+/** The document for a step, without its result. */
+export function stepDocument(step: ReadStep): z.infer<typeof stepSchema> {
+  const { number, id, depth, kind, name, key, state, endedAtMs, cost, error, question } = step;
+  const end = endedAtMs > 0 ? formatTime(endedAtMs) : undefined;
+  return {
+    number,
+    id,
+    depth,
+    kind,
+    name: name || undefined,
+    key: key || undefined,
+    state,
+    startedAt: formatTime(step.startedAtMs),
+    ...(state === 'waiting' ? { until: end } : { endedAt: end }),
+    cost,
+    error: error && stepErrorDocument(error),
+    question: question && contentDocument(question),
+    resultBytes: step.resultBytes || undefined,
+  };
+}
+
+/** The document for the error of a step. */
+export function stepErrorDocument({ type, message, permanent }: StepError) {
+  return { type, message, permanent };
+}

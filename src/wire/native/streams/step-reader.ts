@@ -1,0 +1,89 @@
+/** Finds steps in a journal, and holds only one page of events at a time. */
+import type { StreamEvent } from '../../gen/agenthub/v1/stream_pb.ts';
+import type { ListedStep } from './step-list.ts';
+import { StepList } from './step-list.ts';
+
+/** Consecutive events of a task. */
+export interface JournalPage {
+  readonly events: readonly StreamEvent[];
+  readonly firstNumber: number;
+}
+
+/** Gets the page that follows an event, as `ReadJournal` does. */
+export type ReadPage = (after: number) => Promise<JournalPage>;
+
+/** A listed step. A wait is `abandoned` if its task has ended first. */
+export type ReadStep = Omit<ListedStep, 'state'> & { readonly state: ListedStep['state'] | 'abandoned' };
+
+/** How many events before a step are searched first for its result, and the factor for each further search. */
+const FIRST_DISTANCE = 128;
+const DISTANCE_FACTOR = 8;
+
+/** Iterates over the pages that exist now. */
+export async function* pagesOf(read: ReadPage, start = 0): AsyncGenerator<JournalPage, void> {
+  for (let after = start; ;) {
+    const page = await read(after);
+    if (page.events.length === 0) return;
+    yield page;
+    if (page.events.at(-1)!.event.case === 'end') return;
+    after = page.firstNumber + page.events.length - 1;
+  }
+}
+
+/**
+ * Lists at most `limit` steps that begin after the event `after`. If there are more, `next` is the `after` that
+ * continues the list.
+ */
+export async function readSteps(
+  read: ReadPage,
+  now: number,
+  { after = 0, limit = Infinity } = {},
+): Promise<{ steps: ReadStep[]; next: number | undefined }> {
+  const list = new StepList();
+  let endedAtMs: number | undefined;
+  for await (const { events, firstNumber } of pagesOf(read, after)) {
+    const last = events.at(-1)!.event;
+    if (last.case === 'end') endedAtMs = Number(last.value.result?.finishedAtMs ?? 0) || now;
+    // A wait is complete only when the next step has begun.
+    if (list.add(events, firstNumber).steps(now).length > limit) break;
+  }
+  const listed = list.steps(endedAtMs ?? now);
+  const steps = listed.slice(0, limit).map((step, index): ReadStep => {
+    const isOver = endedAtMs !== undefined || index < listed.length - 1;
+    return step.state === 'waiting' && isOver ? { ...step, state: 'abandoned', endedAtMs: 0 } : step;
+  });
+  const following = listed[limit];
+  return { steps, next: following && following.number - 1 };
+}
+
+/** The step with this event number, with its result if `read` returns results; `undefined` if there is none. */
+export async function readStep(read: ReadPage, number: number, now: number): Promise<ReadStep | undefined> {
+  const [step] = (await readSteps(read, now, { after: number - 1, limit: 1 })).steps;
+  if (step?.number !== number) return undefined;
+  const hasResult = step.kind === 'receive' ? step.state === 'succeeded' : Boolean(step.resultBytes);
+  if (step.result || !hasResult) return step;
+  for (let distance = FIRST_DISTANCE; ; distance *= DISTANCE_FACTOR) {
+    const after = Math.max(0, number - distance);
+    const result = await resultSince(read, after, step);
+    if (result || after === 0) return { ...step, result };
+  }
+}
+
+/** The parts of a large result precede its step, and an early input precedes the wait that takes it. */
+async function resultSince(
+  read: ReadPage,
+  after: number,
+  { id, name, number }: ReadStep,
+): Promise<ListedStep['result']> {
+  const list = new StepList();
+  const isNeeded = ({ event }: StreamEvent): boolean =>
+    event.case === 'stepPart'
+      ? event.value.step === id
+      : event.case === 'earlyInput' && event.value.name === name;
+  for await (const { events, firstNumber } of pagesOf(read, after))
+    for (const [index, event] of events.entries()) {
+      if (firstNumber + index === number) return list.add([event], number).steps(0)[0]?.result;
+      if (isNeeded(event)) list.add([event], firstNumber + index);
+    }
+  return undefined;
+}
