@@ -38,7 +38,54 @@ export class RetryLater extends Error {
 /** Unwinds a handler that has suspended its task. */
 export class TaskSuspended extends Error {
   override readonly name = 'TaskSuspended';
+
+  constructor(message = 'the task is suspended and continues later; let this exception end the handler') {
+    super(message);
+  }
 }
+
+/** What the journal keeps of the error of a step. */
+export interface StepFailure {
+  /** The name of the error's class. */
+  readonly type: string;
+  readonly message: string;
+  /** Whether the error prevents retries. */
+  readonly permanent: boolean;
+}
+
+/**
+ * Thrown by `context.step` if the body has thrown, with the message of that error. Only the run in which the body has
+ * thrown has the original as `cause`, so decide by `type` and `message`.
+ */
+export class StepError extends Error implements StepFailure {
+  override readonly name = 'StepError';
+  /** The name of the step. */
+  readonly step: string;
+  readonly type: string;
+  readonly permanent: boolean;
+
+  constructor(step: string, { type, message, permanent }: StepFailure, options?: ErrorOptions) {
+    super(message, options);
+    this.step = step;
+    this.type = type;
+    this.permanent = permanent;
+  }
+}
+
+/** Thrown by `context.ask` and `context.receive` after their timeout. Unless it is caught, the task fails permanently. */
+export class AnswerTimeout extends Error {
+  override readonly name = 'AnswerTimeout';
+}
+
+/** The refusal of a feature that a retry of the task would meet again. */
+export class UnsupportedError extends HubError {
+  constructor(message: string) {
+    super('precondition', message);
+  }
+}
+
+/** The refusals of steps and waits. They are no outcome of a step around them, so the journal does not record them. */
+export const unrecordedErrors = new WeakSet<Error>();
 
 const CODES: Record<TaskOutcome, ErrorCode> = {
   unknown: 'internal',

@@ -2,7 +2,6 @@ import type { DescMessage, MessageInitShape, MessageShape } from '@bufbuild/prot
 import { create } from '@bufbuild/protobuf';
 import type { Context } from '@opentelemetry/api';
 import { noBrokerMessage } from '../core/placement/pools.ts';
-import { parseMailbox } from '../core/mailbox-name.ts';
 import { HubError, unless } from '../std/errors.ts';
 import { BoundedCache } from '../std/collections/bounded-cache.ts';
 import type { Progress } from '../wire/gen/agenthub/v1/task_pb.ts';
@@ -26,7 +25,6 @@ import {
   checkOptionNames,
   checkSignal,
   checkTimeout,
-  mailboxFor,
   name,
   optionNames,
 } from './checks.ts';
@@ -39,6 +37,8 @@ import { guarded, ignorableIf } from './async/guarded.ts';
 import { Inbox } from './publishing/inbox.ts';
 import { Listener } from './workers/listener.ts';
 import type { Transport, UnaryMethod } from './connection/link.ts';
+import type { Mailbox } from './mailboxes.ts';
+import { nameOf, taskMailboxName, typesOf } from './mailboxes.ts';
 import type { Cancellation, OutgoingTask, Payload, ReceivedTask, TaskInput, TaskResult } from './messages.ts';
 import { cancellationOf, durabilityNumber, checkSupported, fieldsOf, TaskProgress } from './messages.ts';
 import type { BatchOutcome, RetryPredicate, TaskHandle } from './publishing/publisher.ts';
@@ -55,6 +55,8 @@ import {
 } from './publishing/request.ts';
 import { Requests } from './publishing/requests.ts';
 import type { IdDerivation, SubtaskSender } from './workers/subtasks.ts';
+import type { TaskStep } from './steps/task-steps.ts';
+import { listSteps, wakeTask } from './steps/task-steps.ts';
 import type { SearchFilters } from './queries/task-search.ts';
 import { TaskSearch } from './queries/task-search.ts';
 import type { EventsOptions, StreamOptions, TaskStreamDependencies } from './events/task-stream.ts';
@@ -77,9 +79,6 @@ const MAX_CHOSEN_IDS = 10_000;
 /** Above this many requesters, idle ones are evicted, because a broker limits the agents of a session. */
 const MAX_REQUESTERS = 1_000;
 
-/** A mailbox by its name, such as `planner`, or that of a capability, such as `{ capability: 'summarize' }`. */
-export type Mailbox = string | { readonly capability: string };
-
 interface BatchOptions extends Pick<WorkOptions, 'window' | 'types' | 'agent'> {
   /** Whether the handler reads uploaded payloads. Default: false, so their tasks fail permanently. */
   readonly largePayloads?: boolean | undefined;
@@ -89,7 +88,6 @@ const PUBLISH_BATCH = optionNames<PublishOptions>({ durability: true });
 const WORK_BATCH = optionNames<BatchOptions>({ window: true, types: true, agent: true, largePayloads: true });
 const LISTEN = optionNames<Pick<WorkOptions, 'types' | 'agent'>>({ types: true, agent: true });
 const WATCH = optionNames<Pick<WorkOptions, 'types'>>({ types: true });
-const CAPABILITY = new Set(['capability']);
 
 /** Options of a {@link Hub}. */
 export interface HubOptions extends Omit<SessionOptions, 'onProgress' | 'onTakenOver'> {
@@ -170,7 +168,7 @@ export class Hub implements AsyncDisposable {
     return this.session.state;
   }
 
-  /** The feature level of the broker that was connected last. Streams, suspension, history, cards and keys need level 3. */
+  /** The feature level of the broker that was connected last. Streams, history and keys need level 3, and steps level 4. */
   get featureLevel(): number {
     return this.session.featureLevel;
   }
@@ -439,13 +437,24 @@ export class Hub implements AsyncDisposable {
   }
 
   /**
-   * Answers the question of a suspended task, which is then delivered again. Temporary failures are retried, and never
-   * answer twice.
+   * Answers the question of a suspended task or of a descendant, which is then delivered again. Temporary failures are
+   * retried, and never answer twice.
    *
-   * @throws HubError `precondition` if the task does not wait for this input; `not_found` if it is unknown.
+   * @throws HubError `precondition` if the task does not wait for this input; `invalid` if the answer does not match the
+   * question's schema; `not_found` if the task is unknown.
    */
   answer(task: TaskRef, content: Payload, options: AnswerOptions = {}): Promise<AnswerOutcome> {
     return sendInput(task, content, options, this.streamDeps);
+  }
+
+  /** Ends the sleep of a task. @throws HubError `precondition` if the task does not sleep; `not_found`. */
+  wake(task: TaskRef): Promise<void> {
+    return wakeTask(task, this.streamDeps);
+  }
+
+  /** The steps and the waits of a task so far, with their results. @throws HubError `not_found`. */
+  steps(task: TaskRef): Promise<TaskStep[]> {
+    return listSteps(task, this.streamDeps);
   }
 
   /** Searches the history of ended tasks. @throws HubError `invalid`; `precondition` if the broker is too old. */
@@ -472,17 +481,15 @@ export class Hub implements AsyncDisposable {
     handler: NoInfer<TypedHandler<In, Out>>,
     options: WorkOptions<In, Out> = {},
   ): Promise<Worker> {
-    const { clock, logger } = this.options;
     checkHandler(handler);
     checkOptionNames(options, WORK_OPTION_NAMES);
     const { concurrency, window, prefetch } = sizesOf(options);
     const [types, agent, card] = [typesOf(options), this.agentFor(options), cardOf(options)];
     const validating = withValidation(handler as Handler, options);
-    const worker = new TaskWorker(this.session, taskMailboxName(mailbox), validating, {
+    const worker = new TaskWorker(taskMailboxName(mailbox), validating, {
+      ...this.streamDeps,
       concurrency,
       prefetch,
-      clock,
-      logger,
       traces: this.options.traces,
       subtaskSender: this.subtaskSender,
       blockedWorkers: this.blockedWorkers,
@@ -722,28 +729,4 @@ export class Hub implements AsyncDisposable {
   private progressed(progress: Progress): void {
     this.inboxes.get(progress.requester)?.progressed(new TaskProgress(progress));
   }
-}
-
-function nameOf(mailbox: Mailbox): string {
-  if (typeof mailbox !== 'object' || mailbox === null) return name(mailbox, 'mailbox');
-  checkOptionNames(mailbox, CAPABILITY);
-  return mailboxFor(mailbox.capability, 'capability');
-}
-
-/**
- * The name of a task mailbox. Refuses a reply mailbox, whose results would fail to parse as tasks and be lost.
- *
- * @throws HubError `invalid`.
- */
-function taskMailboxName(mailbox: Mailbox): string {
-  const given = nameOf(mailbox);
-  const of = parseMailbox(given);
-  if (of.kind !== 'reply') return given;
-  const how = `results('${of.agent}') reads them, or agenthub task result ${of.agent}`;
-  throw invalidField('mailbox', `must be a task mailbox; ${given} has results: ${how}`);
-}
-
-function typesOf({ types = [] }: Pick<WorkOptions, 'types'>): readonly string[] {
-  checkList(types, 'types', 'strings');
-  return types.map((type) => name(type, 'types'));
 }

@@ -3,7 +3,8 @@ export { connect, addressFromEnv } from './connect.ts';
 export type { ConnectOptions } from './connect.ts';
 export type { TlsOptions } from './connection/dial.ts';
 export type { Logger } from './logger.ts';
-export type { Hub, Mailbox } from './hub.ts';
+export type { Hub } from './hub.ts';
+export type { Mailbox } from './mailboxes.ts';
 export type { PublishOptions, RequestOptions } from './publishing/request.ts';
 export type { SessionState } from './connection/session.ts';
 export type {
@@ -39,17 +40,31 @@ export type { HistoryGap, SearchFilters, TaskSearch } from './queries/task-searc
 export type { EventsOptions, StreamOptions, TaskStream } from './events/task-stream.ts';
 export type {
   AttemptEvent,
+  EarlyInputEvent,
   EndEvent,
   InputEvent,
   OutputEvent,
   QuestionEvent,
+  StepEvent,
   StreamEvent,
+  SubtaskQuestionClosedEvent,
+  SubtaskQuestionEvent,
+  WaitEvent,
 } from './events/stream-event.ts';
 export type { Content, Input } from './values/content.ts';
 export type { TaskRef } from './events/event-reader.ts';
 export type { AnswerOptions, AnswerOutcome } from './publishing/answer.ts';
 export type { QuestionHandler } from './publishing/question-responder.ts';
 export type { TaskContext } from './job.ts';
+export type {
+  AskOptions,
+  RunningStep,
+  SleepOptions,
+  StepBody,
+  StepOptions,
+  Stored,
+} from './steps/context.ts';
+export type { TaskStep } from './steps/task-steps.ts';
 export type {
   SubtaskInput,
   SubtaskOptions,
@@ -65,8 +80,8 @@ export type { BatchHandler, BatchWorker } from './workers/batch-worker.ts';
 export type { Delivery } from './connection/delivery.ts';
 export type { Listener } from './workers/listener.ts';
 export type { TaskEvent, Watcher } from './events/watcher.ts';
-export { PermanentError, RetryLater, TaskFailedError } from './failures.ts';
-export type { RetryLaterOptions } from './failures.ts';
+export { AnswerTimeout, PermanentError, RetryLater, StepError, TaskFailedError } from './failures.ts';
+export type { RetryLaterOptions, StepFailure } from './failures.ts';
 export { HubError } from '../std/errors.ts';
 export type { ErrorCode } from '../std/errors.ts';
 /** Service descriptors, for `hub.call`. */

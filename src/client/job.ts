@@ -1,13 +1,13 @@
 import { HubError } from '../std/errors.ts';
 import type { Timer } from '../std/clock.ts';
-import type { Continuation } from '../wire/gen/agenthub/v1/task_pb.ts';
+import type { Continuation, JournalStart } from '../wire/gen/agenthub/v1/task_pb.ts';
 import type { Suspension } from '../wire/native/frames/client-batch.ts';
 import { Content, Input } from './values/content.ts';
 import { addCost } from './publishing/cost.ts';
 import type { Delivery } from './connection/delivery.ts';
-import { TaskSuspended } from './failures.ts';
+import { TaskSuspended, unrecordedErrors } from './failures.ts';
 import type { LeaseWriter } from './workers/lease-writer.ts';
-import type { Logger } from './logger.ts';
+import type { StreamDependencies } from './events/event-reader.ts';
 import type { ReceivedTask, TaskResult } from './messages.ts';
 import type { TaskHandle } from './publishing/publisher.ts';
 import type { Session } from './connection/session.ts';
@@ -18,11 +18,20 @@ import type {
   SubtaskSender,
 } from './workers/subtasks.ts';
 import { Subtasks } from './workers/subtasks.ts';
+import type { StepBody, StepContext, StepOptions } from './steps/context.ts';
+import type { Journal } from './steps/journal.ts';
+import { EMPTY_JOURNAL, foldJournal } from './steps/journal.ts';
+import type { HeldTask } from './steps/lease-calls.ts';
+import { readJournal } from './steps/lease-calls.ts';
+import type { RunHost, Thrown } from './steps/run.ts';
+import { Run } from './steps/run.ts';
+import { step } from './steps/step.ts';
+import { ask, receive, sleep, waitInStepError } from './steps/waits.ts';
 import type { Processing } from './traces.ts';
 import type { WaitingHandlers } from './workers/waiting-handlers.ts';
 
 /** What a handler can do while it works on a task. */
-export interface TaskContext {
+export interface TaskContext extends StepContext {
   /**
    * Aborted when the task is cancelled, is redelivered to another worker or exceeds its time limit, or when the worker
    * is closing. If the handler has read this property, what it returns after an abort is discarded.
@@ -34,7 +43,7 @@ export interface TaskContext {
   readonly acceptedAtMs: number;
   /** The state that an earlier delivery of the task saved last, with {@link save} or {@link suspend}. */
   readonly state: Content | undefined;
-  /** The answers to all questions of the task so far, oldest first. */
+  /** The answers to all questions of {@link suspend} so far, oldest first. */
   readonly inputs: readonly Input[];
   /** Reports progress to the requester, in percent. Best effort. */
   readonly progress: (percent: number, message?: string, data?: unknown) => void;
@@ -45,7 +54,8 @@ export interface TaskContext {
   readonly extend: (ms: number) => void;
   /**
    * Reports what this delivery has really cost. Calls add up, and the sum replaces the task's estimate in throttles
-   * when the handler ends, with any outcome.
+   * when the handler ends, with any outcome. Inside a step, the cost also replaces the step's estimate. The broker gets
+   * the sum within a second, so that it still counts after a cancellation or a crash.
    *
    * @throws HubError `invalid` unless the cost is a whole number from 0 to 4,294,967,295.
    */
@@ -69,9 +79,10 @@ export interface TaskContext {
   /**
    * Suspends the task with a question, and ends the handler by throwing. The task holds no worker until it gets an
    * input; then any worker runs the handler again, with {@link state} and {@link inputs}. This uses no attempt.
-   * Catching the exception does not undo the suspension.
+   * Catching the exception does not undo the suspension. `ask` is simpler, because it returns the answer.
    *
    * @param state replaces the saved state. Default: the saved state stays.
+   * @throws HubError `invalid` inside a step.
    */
   readonly suspend: (question: unknown, state?: unknown) => never;
   /**
@@ -98,9 +109,9 @@ export interface TaskContext {
 }
 
 /** What the jobs of one worker share. */
-export interface JobDependencies {
-  readonly session: Session;
-  readonly logger: Logger;
+export interface JobDependencies extends StreamDependencies {
+  /** The mailbox that the worker is attached to. */
+  readonly mailbox: string;
   readonly subtaskSender: SubtaskSender;
   readonly waitingHandlers: WaitingHandlers;
 }
@@ -127,6 +138,10 @@ export class Job implements TaskContext {
   private controller: AbortController | undefined;
   private writer: LeaseWriter | undefined;
   private subtasks: Subtasks | undefined;
+  /** Set if the task has a journal, or once the handler has called a step or a wait. */
+  private run: Run | undefined;
+  /** Set if a replay has changed {@link acceptedAtMs}. */
+  private firstAcceptedAtMs: number | undefined;
   private hasEnded = false;
 
   constructor(deps: JobDependencies, delivery: Delivery, requestCount: number) {
@@ -166,13 +181,17 @@ export class Job implements TaskContext {
   }
 
   get reportCost(): TaskContext['reportCost'] {
-    return (cost) => addCost(this.delivery, cost);
+    return (cost) => {
+      this.addCost(cost);
+      this.run?.scope.live.addCost(cost);
+    };
   }
 
   get emit(): TaskContext['emit'] {
     return (chunk) => {
       const content = this.session.writes.encode(chunk, 'chunk');
-      return this.writerFor('emit').emit(content);
+      const writer = this.writerFor('emit');
+      return this.run === undefined ? writer.emit(content) : this.run.emit(content);
     };
   }
 
@@ -185,15 +204,37 @@ export class Job implements TaskContext {
 
   get suspend(): TaskContext['suspend'] {
     return (question, state) => {
+      if (this.run?.isInStep === true) {
+        const error = waitInStepError('suspend');
+        unrecordedErrors.add(error);
+        throw error;
+      }
       const suspension = this.session.writes.encodeSuspension(question, state);
       // With a writer, the worker settles the task only after checking for a suspension.
       this.writerFor('suspend');
-      this.suspension = suspension;
+      this.suspension ??= suspension;
       this.hasEnded = true;
       throw new TaskSuspended(
         'the task is suspended until it gets an input; let this exception end the handler',
       );
     };
+  }
+
+  get step(): TaskContext['step'] {
+    return (name: string, body: StepBody, options: StepOptions = {}) =>
+      step(this.openRun(), this, name, body, options) as Promise<never>;
+  }
+
+  get ask(): TaskContext['ask'] {
+    return (question, options = {}) => ask(this.openRun(), question, options) as Promise<never>;
+  }
+
+  get receive(): TaskContext['receive'] {
+    return (name, options = {}) => receive(this.openRun(), name, options) as Promise<never>;
+  }
+
+  get sleep(): TaskContext['sleep'] {
+    return (ms, options = {}) => sleep(this.openRun(), ms, options);
   }
 
   get request(): TaskContext['request'] {
@@ -211,14 +252,17 @@ export class Job implements TaskContext {
     return this.controller?.signal.aborted === true;
   }
 
-  /** Takes over what earlier deliveries of the task left. */
-  resume({ state, inputs }: Continuation): void {
+  /** Takes over what earlier deliveries of the task left. Returns a promise if the handler must wait for a journal. */
+  resume({ state, inputs, journal, firstAcceptedAtMs }: Continuation): Promise<void> | undefined {
     this.state = state && new Content(state);
     this.inputs = inputs.map((input) => new Input(input));
+    this.firstAcceptedAtMs = Number(firstAcceptedAtMs) || undefined;
+    return journal && this.loadJournal(journal);
   }
 
   abort(reason: HubError): void {
     this.reason ??= reason;
+    this.session.writes.costs.aborted(this.delivery);
     this.writer?.stop(reason);
     this.subtasks?.abort(reason);
     this.controller?.abort(reason);
@@ -226,15 +270,64 @@ export class Job implements TaskContext {
 
   /**
    * Called when the handler has ended. Returns undefined if it has not written, suspended or started a sub-task.
-   * Otherwise the promise resolves when the broker has answered all writes and publishes, and rejects if some writes may
-   * be missing.
+   * Otherwise the promise resolves when all steps have ended and the broker has answered all writes and publishes. It
+   * rejects if some writes may be missing.
    */
-  end(): Promise<void> | undefined {
+  end(thrown: Thrown | undefined): Promise<void> | undefined {
     this.hasEnded = true;
+    return this.run === undefined ? this.whenAnswered() : this.endRun(this.run, thrown);
+  }
+
+  private async endRun(run: Run, thrown: Thrown | undefined): Promise<void> {
+    await run.end(thrown);
+    await this.whenAnswered();
+    run.checkNotFailed();
+  }
+
+  private whenAnswered(): Promise<void> | undefined {
     if (this.subtasks === undefined) return this.writer?.whenAcknowledged();
     // A settlement needs no slot.
     this.writer?.withdrawAcquire();
     return this.subtasks.end().then(() => this.writer?.whenAcknowledged());
+  }
+
+  private addCost(cost: number): void {
+    addCost(this.delivery, cost);
+    this.session.writes.costs.changed(this.delivery);
+  }
+
+  private async loadJournal(start: JournalStart): Promise<void> {
+    const events = await readJournal(start, this.heldTask(), this.deps);
+    const journal = foldJournal(events, start.continuesAttempt);
+    this.signal.throwIfAborted();
+    this.inputs = journal.inputs.map((input) => new Input(input));
+    // Otherwise a run that only passes recorded steps would count the task's estimate again.
+    if (journal.hasCost) this.addCost(0);
+    this.openRun(journal);
+  }
+
+  private heldTask(): HeldTask {
+    const { delivery, signal } = this;
+    return { mailbox: this.deps.mailbox, taskId: this.task!.id, delivery, signal };
+  }
+
+  private openRun(journal: Journal = EMPTY_JOURNAL): Run {
+    if (this.run === undefined) {
+      const { mailbox, id } = this.task!;
+      const host: RunHost = {
+        ...this.heldTask(),
+        origin: { mailbox, id, acceptedAtMs: this.firstAcceptedAtMs ?? this.acceptedAtMs },
+        writer: this.openWriter(),
+        span: this.processing,
+        reportCost: (cost) => this.addCost(cost),
+        isSuspended: () => this.suspension !== undefined,
+        suspend: (suspension) => (this.suspension ??= suspension),
+        endHandler: () => (this.hasEnded = true),
+      };
+      this.run = new Run(host, journal, this.deps);
+      if (this.hasEnded) void this.run.end(undefined);
+    }
+    return this.run;
   }
 
   private openSubtasks(): Subtasks {
@@ -246,6 +339,7 @@ export class Job implements TaskContext {
         logger: this.deps.logger,
         checkRunning: (method: string): void => this.checkRunning(method),
         writer: (): LeaseWriter => this.openWriter(),
+        step: () => (this.run?.scope.depth ? this.run.scope : undefined),
       };
       this.subtasks = new Subtasks(parent, this.deps.subtaskSender, this.deps.waitingHandlers);
       if (this.reason !== undefined) this.subtasks.abort(this.reason);
@@ -260,7 +354,9 @@ export class Job implements TaskContext {
 
   private checkRunning(method: string): void {
     // After an abort, callbacks of the handler may still run. They get a rejection, which they may ignore.
-    if (this.hasEnded && this.reason === undefined && this.writer?.hasStopped !== true)
+    if (!this.hasEnded || this.reason !== undefined || this.writer?.hasStopped === true) return;
+    // The settlement waits for running steps.
+    if (this.run?.isInStep !== true)
       throw new HubError('precondition', `${method}() was called after the handler had ended`);
   }
 

@@ -42,6 +42,7 @@ function registered({ trace, ProxyTracerProvider }: OpenTelemetry): Tracer | und
  * - `publish task:{type}`, whose context travels in the headers of the task
  * - `process task:{type}`, its child on whichever worker gets the task, and also linked to it
  * - `request task:{type}`, around a publish and the wait for the result, linked to the `process` span
+ * - `step {name}`, a child of the `process` span or of the outer step, for each step whose body runs
  */
 export class ClientTraces {
   private readonly api: OpenTelemetry;
@@ -114,7 +115,7 @@ export class ClientTraces {
       },
       publishSpan === undefined ? ROOT_CONTEXT : trace.setSpanContext(ROOT_CONTEXT, publishSpan),
     );
-    return new Processing(this.api, span);
+    return new Processing(this.api, this.tracer, span);
   }
 
   private begin(name: string, kind: number, attributes: Attributes, parent?: Context): Span {
@@ -147,13 +148,15 @@ export class ClientTraces {
   }
 }
 
-/** The span of a running task. */
+/** The span of a running task or step. */
 export class Processing {
   private readonly api: OpenTelemetry;
+  private readonly tracer: Tracer;
   private readonly span: Span;
 
-  constructor(api: OpenTelemetry, span: Span) {
+  constructor(api: OpenTelemetry, tracer: Tracer, span: Span) {
     this.api = api;
+    this.tracer = tracer;
     this.span = span;
   }
 
@@ -166,6 +169,17 @@ export class Processing {
   /** Runs `work` with this span active. */
   run<T>(work: () => T): T {
     return this.api.context.with(this.context, work);
+  }
+
+  /** Starts the span of a step, as a child of this one. */
+  step({ id, name, key }: { readonly id: string; readonly name: string; readonly key: string }): Processing {
+    const attributes = {
+      'agenthub.step.id': id,
+      'agenthub.step.name': name,
+      ...(key === '' ? {} : { 'agenthub.step.key': key }),
+    };
+    const span = this.tracer.startSpan(`step ${name}`, { attributes }, this.context);
+    return new Processing(this.api, this.tracer, span);
   }
 
   /** Adds the span context to the headers of a handler's output. */
@@ -187,7 +201,9 @@ export class Processing {
     failed(this.api, this.span, error);
   }
 
-  end(): void {
+  /** @param stepCost the cost of a step, if it has one */
+  end(stepCost?: number): void {
+    if (stepCost !== undefined) this.span.setAttribute('agenthub.step.cost', stepCost);
     this.span.end();
   }
 }

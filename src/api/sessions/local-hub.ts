@@ -26,6 +26,8 @@ export async function connectLocally(
       connectMs: 0,
       callMs: TIMEOUT_MS,
       publisher: { unacknowledgedBytes: 16 * 2 ** 20, timeoutMs: TIMEOUT_MS },
+      // The rest of a long journal needs a unary call.
+      readsJournals: false,
       clock,
       random,
       logger,

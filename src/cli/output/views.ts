@@ -142,6 +142,8 @@ export function streamEventView(event: StreamEvent): object {
       };
     case 'end':
       return { number, kind, incomplete: event.incomplete, result: resultView(event.result) };
+    default:
+      return { number, kind };
   }
 }
 

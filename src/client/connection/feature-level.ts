@@ -1,4 +1,6 @@
 import { HubError } from '../../std/errors.ts';
+import { JOURNAL_LEVEL } from '../../wire/feature-level.ts';
+import { UnsupportedError } from '../failures.ts';
 
 /** The lowest feature level with task events, suspension, history, the registry and scheduling keys. */
 export const STREAMS_LEVEL = 3;
@@ -6,6 +8,15 @@ export const STREAMS_LEVEL = 3;
 /** The error for a feature of {@link STREAMS_LEVEL} on an older broker. */
 export function brokerTooOld(feature: string, field?: string): HubError {
   return new HubError('precondition', `this broker is too old for ${feature}; upgrade the broker`, { field });
+}
+
+/** @throws HubError `precondition` if the broker or its cluster is below {@link JOURNAL_LEVEL}. */
+export function checkJournalLevel(brokerLevel: number, clusterLevel: number, feature: string): void {
+  if (brokerLevel < JOURNAL_LEVEL) throw new UnsupportedError(brokerTooOld(feature).message);
+  if (clusterLevel < JOURNAL_LEVEL)
+    throw new UnsupportedError(
+      'some brokers of the cluster have an earlier version, without steps, waits and named inputs; update them first',
+    );
 }
 
 /** @throws HubError `precondition` if the broker's `level` is below {@link STREAMS_LEVEL}. */

@@ -18,6 +18,7 @@ import { Attachments } from './attachments.ts';
 import { CancelCalls } from '../publishing/cancel-calls.ts';
 import type { Receiver } from './delivery.ts';
 import { Delivery, Leases } from './delivery.ts';
+import { checkJournalLevel } from './feature-level.ts';
 import type { Link, Transport, UnaryMethod } from './link.ts';
 import type { Logger } from '../logger.ts';
 import { LeaseUpdates } from '../workers/lease-updates.ts';
@@ -51,6 +52,8 @@ export interface SessionOptions {
   /** Timeout of the initial connection, over all attempts, in milliseconds. */
   readonly connectMs: number;
   readonly publisher: PublisherLimits;
+  /** Whether the session's workers may get tasks that have steps. Default: true. */
+  readonly readsJournals?: boolean;
   readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;
@@ -110,7 +113,8 @@ export class Session implements ServerFrameVisitor {
   private readonly sendBuffer: SendBuffer;
   private readonly reader = new ServerFrameReader();
   private currentState: SessionState = 'connecting';
-  private id = '';
+  /** The id that the broker has given the session; empty before that. */
+  id = '';
   private incarnation = 0;
   private link: Link | undefined;
   /** Set while the connection is usable. */
@@ -181,6 +185,11 @@ export class Session implements ServerFrameVisitor {
   /** The largest window that the broker grants to an attachment. */
   get maxWindow(): number {
     return this.welcome?.limits?.window || DEFAULT_WINDOW;
+  }
+
+  /** @throws HubError `precondition` unless all brokers support steps, waits and named inputs. */
+  checkJournalLevel(feature: string): void {
+    checkJournalLevel(this.featureLevel, this.writes.clusterLevel, feature);
   }
 
   /** Connects for the first time. Rejects after `connectMs`, or at once if the error is not retryable. */
@@ -277,6 +286,7 @@ export class Session implements ServerFrameVisitor {
     this.flushDeliveries();
     const { welcome, goAway } = frame;
     if (welcome !== undefined) this.onWelcome(welcome);
+    if (frame.clusterLevel > 0) this.writes.clusterLevel = frame.clusterLevel;
     for (const attached of frame.attached) this.attachments.attached(attached);
     this.abort(frame.abort);
     for (const progress of frame.progress) this.options.onProgress(progress);
@@ -385,6 +395,7 @@ export class Session implements ServerFrameVisitor {
       inFlight,
       attachmentsComplete: true,
       readsPayloadRefs: link.payloads !== undefined,
+      readsJournals: this.options.readsJournals ?? true,
     };
     link.write(Buffer.concat([encodeFrame({ hello }), this.attachments.helloPart()]));
   }

@@ -44,7 +44,7 @@ export class EventReader {
   private readonly task: TaskRef;
   private readonly deps: StreamDependencies;
   /** The number of the last event that was received. */
-  private cursor: number;
+  cursor: number;
   private link: Link | undefined;
   private call: EventCall | undefined;
   private hasEnded = false;

@@ -3,18 +3,22 @@ import { toHubError, unless } from '../../std/errors.ts';
 import { sendInput } from './answer.ts';
 import type { StreamDependencies, TaskRef } from '../events/event-reader.ts';
 import { EventReader } from '../events/event-reader.ts';
-import type { QuestionEvent } from '../events/stream-event.ts';
+import type { QuestionEvent, StreamEvent } from '../events/stream-event.ts';
 
 const RETRY_MS = 1_000;
 
 /** Returns the answer to a question: text, bytes or a JSON-serializable value, or a promise of one. */
 export type QuestionHandler = (question: QuestionEvent) => unknown;
 
-/** Follows the events of a requested task, and answers each open question with the requester's callback. */
+/** Follows the events of a requested task, and answers each open question of the task or a descendant with the requester's callback. */
 export class QuestionResponder {
   private readonly task: TaskRef;
   private readonly onQuestion: QuestionHandler;
   private readonly deps: StreamDependencies;
+  /** The questions that are open after the events so far, by their numbers. */
+  private readonly open = new Map<number, QuestionEvent>();
+  /** The number of the task's own last question. */
+  private ownQuestion = 0;
   private reader: EventReader | undefined;
   private isClosed = false;
 
@@ -27,14 +31,18 @@ export class QuestionResponder {
   /** Resolves when the task has ended, or after {@link close}. Rejects with the callback's error, or a refusal. */
   async run(): Promise<void> {
     let reader = this.readAfter(0);
-    /** The last event, if it is a question. */
-    let question: QuestionEvent | undefined;
-    for (let events = await this.next(reader); events !== undefined; events = await this.next(reader)) {
-      const last = events.at(-1);
-      if (last === undefined && question !== undefined) await this.answer(question);
-      question = last?.kind === 'question' ? last : undefined;
-      // The input may be in the next response. A new call responds at once, and without events if the question is open.
-      if (question !== undefined) reader = this.readAfter(question.number);
+    for (;;) {
+      const { cursor } = reader;
+      const events = await this.next(reader);
+      if (events === undefined || events.at(-1)?.kind === 'end') return;
+      for (const event of events) this.apply(event);
+      const [oldest] = this.open.values();
+      if (oldest !== undefined && reader.cursor === cursor) {
+        this.open.delete(oldest.number);
+        await this.answer(oldest);
+      }
+      // The answer may be in the next response. A new call responds at once, and without events if there are no more.
+      if (this.open.size > 0) reader = this.readAfter(reader.cursor);
     }
   }
 
@@ -42,6 +50,16 @@ export class QuestionResponder {
   close(): void {
     this.isClosed = true;
     this.reader?.close();
+  }
+
+  private apply(event: StreamEvent): void {
+    if (event.kind === 'subtaskQuestion') this.open.set(event.number, { ...event, kind: 'question' });
+    else if (event.kind === 'subtaskQuestionClosed') this.open.delete(event.question);
+    // Any other event of the task itself shows that its question has ended.
+    else if (event.kind !== 'earlyInput') this.open.delete(this.ownQuestion);
+    if (event.kind !== 'question') return;
+    this.ownQuestion = event.number;
+    this.open.set(event.number, event);
   }
 
   private readAfter(cursor: number): EventReader {

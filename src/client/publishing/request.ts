@@ -37,8 +37,8 @@ export interface RequestOptions extends PublishOptions {
   /** Called with each progress report. */
   readonly onProgress?: ((progress: TaskProgress) => unknown) | undefined;
   /**
-   * Called when the task is suspended with a question. The return value is the answer. An error rejects the request,
-   * and cancels the task unless its result is kept.
+   * Called with each question of the task or of a descendant, one at a time. The return value is the answer. An error
+   * rejects the request, and cancels the task unless its result is kept.
    */
   readonly onQuestion?: QuestionHandler | undefined;
 }

@@ -60,8 +60,9 @@ export class WaitWarnings {
     if (found?.waitsFor === 'no-worker') return `: there is no worker for ${mailbox}`;
     if (found?.waitsFor === 'type') return `: no worker of ${mailbox} accepts its type`;
     if (found?.waitsFor === 'paused') return `: ${mailbox} is paused`;
-    return found?.state === 'suspended' && !answersQuestions
-      ? `: ${mailbox} has asked a question, which needs answer() or the request option onQuestion`
+    const asker = found?.state === 'suspended' ? mailbox : found?.subtaskQuestions[0]?.subtask.mailbox;
+    return asker !== undefined && !answersQuestions
+      ? `: ${asker} has asked a question, which needs answer() or the request option onQuestion`
       : '';
   }
 }

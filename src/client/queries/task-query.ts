@@ -15,6 +15,8 @@ import type { CAUSES_BY_NAME } from '../../wire/native/tasks/task-state.ts';
 import { causeName, isUnfinished, STATES_BY_NAME } from '../../wire/native/tasks/task-state.ts';
 import { count, invalidField, name, optionNames } from '../checks.ts';
 import { Content } from '../values/content.ts';
+import type { QuestionTerms, SubtaskQuestionEvent } from '../events/stream-event.ts';
+import { subtaskQuestionOf, termsOf } from '../events/stream-event.ts';
 import type { Downloader, Priority, Repetition } from '../messages.ts';
 import { PRIORITIES } from '../../wire/native/tasks/task-options.ts';
 import { ReceivedTask, TaskProgress, TaskResult } from '../messages.ts';
@@ -88,7 +90,7 @@ export const QUERY = optionNames<TaskQuery>({
 });
 
 /** The question of a suspended task. */
-export interface OpenQuestion {
+export interface OpenQuestion extends QuestionTerms {
   /** Its event number. */
   readonly number: number;
   /** Undefined if the caller may not read the task's events. */
@@ -136,6 +138,10 @@ export class TaskInfo {
   readonly result: TaskResult | undefined;
   /** Set if it is suspended. */
   readonly question: OpenQuestion | undefined;
+  /** The open questions of its descendants, oldest first. Only `getTask` has them, and only for a root. */
+  readonly subtaskQuestions: readonly SubtaskQuestionEvent[];
+  /** Whether it has steps. False once it has ended, unless it is a dead letter. */
+  readonly hasSteps: boolean;
   /** Set if `includeHistory` was set, the task has ended, and the history has it. */
   readonly record: TaskRecord | undefined;
   /** Set if `explain` was set and the task has not ended. */
@@ -179,7 +185,12 @@ export class TaskInfo {
       number: view.questionNumber,
       content: view.question.content && new Content(view.question.content),
       atMs: Number(view.question.atMs),
+      ...termsOf(view.question),
     };
+    this.subtaskQuestions = view.subtaskQuestions.flatMap(({ question, number }) =>
+      question ? [subtaskQuestionOf(question, number)] : [],
+    );
+    this.hasSteps = view.hasSteps;
     this.record = record && new TaskRecord(record, downloader);
     this.wait = wait && waitOf(wait);
   }

@@ -39,30 +39,35 @@ export function isStandardSchema(schema: unknown): schema is StandardSchema {
 }
 
 /**
- * The JSON Schema text for a card; empty without a schema. The text describes what travels: a payload before the
+ * The JSON Schema text for a card or a question; empty without a schema. The text describes what travels: a payload before the
  * schema has parsed it, and a result afterwards.
  *
  * @throws HubError `invalid`, naming the option.
  */
-export function jsonSchemaText(schema: Schema | undefined, side: Side): string {
+export function jsonSchemaText(schema: Schema | undefined, side: Side, field: string = side): string {
   if (schema === undefined) return '';
-  if (isStandardSchema(schema)) return stringifyJson(convert(schema, side), side);
-  if (!isPlainObject(schema))
-    throw invalidField(side, 'must be a Standard Schema, such as a zod schema, or a JSON Schema object');
-  // A zod shape would otherwise be stored as a JSON Schema that has no meaning, and nothing would be validated.
-  if (Object.values(schema).some(isStandardSchema))
-    throw invalidField(side, 'must be one schema, not an object of schemas; wrap it, as in z.object({ … })');
-  return stringifyJson(schema, side);
+  checkSchema(schema, field);
+  return stringifyJson(isStandardSchema(schema) ? convert(schema, side, field) : schema, field);
 }
 
-function convert({ '~standard': standard }: StandardSchema, side: Side): JsonSchema {
+/** Checks an optional schema. @throws HubError `invalid`, naming the field. */
+export function checkSchema(schema: Schema | undefined, field: string): void {
+  if (schema === undefined || isStandardSchema(schema)) return;
+  if (!isPlainObject(schema))
+    throw invalidField(field, 'must be a Standard Schema, such as a zod schema, or a JSON Schema object');
+  // A zod shape would otherwise be stored as a JSON Schema that has no meaning, and nothing would be validated.
+  if (Object.values(schema).some(isStandardSchema))
+    throw invalidField(field, 'must be one schema, not an object of schemas; wrap it, as in z.object({ … })');
+}
+
+function convert({ '~standard': standard }: StandardSchema, side: Side, field: string): JsonSchema {
   const problem = "can't be converted to JSON Schema";
   if (typeof standard.jsonSchema?.[side] !== 'function')
-    throw invalidField(side, `${problem}: its library does not implement Standard JSON Schema`);
+    throw invalidField(field, `${problem}: its library does not implement Standard JSON Schema`);
   try {
     return standard.jsonSchema[side]({ target: 'draft-2020-12' });
   } catch (cause) {
-    throw new HubError('invalid', `${side} ${problem}: ${messageOf(cause)}`, { field: side, cause });
+    throw new HubError('invalid', `${field} ${problem}: ${messageOf(cause)}`, { field, cause });
   }
 }
 

@@ -2,16 +2,19 @@ import { addAbortSignal, Readable } from 'node:stream';
 import { isThenable } from '../async/guarded.ts';
 import type { TaskContext } from '../job.ts';
 
+/** Where the items of a stream go. */
+export type Emitter = Pick<TaskContext, 'emit' | 'signal'>;
+
 type Chunks = Iterator<unknown, unknown> | AsyncIterator<unknown, unknown>;
 
 /**
  * Calls a handler. If it returns a generator or an async iterable, or a promise of one, emits the items, and resolves with
  * what the generator returns.
  */
-export function runHandler<Task>(
-  handler: (task: Task, context: TaskContext) => unknown,
+export function runHandler<Task, Context extends Emitter>(
+  handler: (task: Task, context: Context) => unknown,
   task: Task,
-  context: TaskContext,
+  context: Context,
 ): unknown {
   const value = handler(task, context);
   return isThenable(value)
@@ -19,7 +22,7 @@ export function runHandler<Task>(
     : emitIfStream(value, context);
 }
 
-function emitIfStream(value: unknown, context: TaskContext): unknown {
+function emitIfStream(value: unknown, context: Emitter): unknown {
   if (typeof value !== 'object' || value === null) return value;
   if (Symbol.toStringTag in value && value[Symbol.toStringTag] === 'Generator')
     return emitAll(value as Generator, context.emit);

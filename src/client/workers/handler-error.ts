@@ -1,11 +1,14 @@
 import { HubError, messageOf } from '../../std/errors.ts';
 import {
+  AnswerTimeout,
   isCancelledByCaller,
   isFinalTreeRefusal,
   PermanentError,
   RetryLater,
+  StepError,
   storedFailures,
   TaskFailedError,
+  UnsupportedError,
 } from '../failures.ts';
 
 /** How to settle the task of a handler that has thrown. */
@@ -50,6 +53,25 @@ export function failureOf(error: unknown): Failure {
   }
 }
 
+/** A thrown value with its causes and members. Never throws. */
+export function errorsIn(error: unknown): unknown[] {
+  const flattened = ({ error: own, members, cause }: ErrorTree): unknown[] => [
+    own,
+    ...members.flatMap(flattened),
+    ...(cause ? flattened(cause) : []),
+  ];
+  try {
+    return flattened(treeOf(error));
+  } catch {
+    return [error];
+  }
+}
+
+/** The name of the class of a thrown value. */
+export function typeOf(error: unknown): string {
+  return Error.isError(error) ? classOf(error) || messageOf(error.name) : 'Error';
+}
+
 function treeOf(root: unknown): ErrorTree {
   let budget = MAX_ERRORS;
   const visit = (error: unknown, ancestors: readonly unknown[]): ErrorTree => {
@@ -79,6 +101,9 @@ function classify({ error, members, cause }: ErrorTree): Classification | undefi
 function classifyOne(error: unknown): Classification | undefined {
   if (error instanceof RetryLater)
     return { kind: 'later', afterMs: error.ms, holdMailbox: error.holdMailbox };
+  // Later runs lack the cause, so the cause must not decide.
+  if (error instanceof StepError) return { kind: error.permanent ? 'permanent' : 'attempt' };
+  if (error instanceof AnswerTimeout || error instanceof UnsupportedError) return { kind: 'permanent' };
   // A failed sub-task has used up its own attempts. Retries would multiply with each level of agents.
   if (error instanceof TaskFailedError)
     return {
@@ -106,7 +131,8 @@ function classifyGroup(members: readonly ErrorTree[]): Classification | undefine
   };
 }
 
-function isCancellation(error: unknown): boolean {
+/** Whether the error says that the caller has cancelled an operation. */
+export function isCancellation(error: unknown): boolean {
   return isCancelledByCaller(error) || (Error.isError(error) && error.name === 'AbortError');
 }
 
@@ -114,6 +140,10 @@ function isCancellation(error: unknown): boolean {
 function textOf({ error, members, cause }: ErrorTree): string {
   const message = messageOf(error);
   if (!Error.isError(error)) return message;
+  if (error instanceof StepError) {
+    const reason = cause ? textOf(cause) : `${error.type}: ${message}`;
+    return `the step ${JSON.stringify(error.step)} has failed: ${reason}`;
+  }
   // The message of a HubError already explains its cause.
   const inner = error instanceof HubError ? [] : [...members, ...(cause ? [cause] : [])];
   const reasons = inner.map(textOf).filter((reason) => !message.includes(reason));

@@ -1,5 +1,6 @@
 import { SlotChange } from '../../wire/gen/agenthub/v1/session_pb.ts';
-import type { ContentValue, Write } from '../../wire/native/frames/client-batch.ts';
+import type { Chunk, ContentValue, Write } from '../../wire/native/frames/client-batch.ts';
+import { contentSize } from '../../wire/native/frames/client-batch.ts';
 import type { Delivery } from '../connection/delivery.ts';
 
 /** Bytes of unacknowledged output per task above which `emit` waits. */
@@ -14,16 +15,27 @@ export interface SizedContent {
   readonly bytes: number;
 }
 
-/** A change of the slot if `slot` is set; otherwise a chunk, or a state if `saved` is set. */
+/** A write and the size of its contents in bytes. */
+export type SizedWrite = Write & { readonly bytes: number };
+
+/** The end of a step: the serialized `agenthub.v1.StepPart`s of its result, and its `agenthub.v1.Step`. */
+export interface StepRecord {
+  readonly parts: readonly Uint8Array[];
+  readonly step: Uint8Array;
+}
+
+/** A chunk, a state, a part, a step or a change of the slot. `content` is a state if `saved` is set. */
 interface Item {
-  readonly content?: ContentValue;
+  readonly content?: Chunk;
+  readonly part?: Uint8Array;
+  readonly step?: Uint8Array;
   readonly slot?: SlotChange;
   readonly bytes: number;
   readonly saved?: PromiseWithResolvers<void>;
 }
 
 /**
- * The output, saved states and slot changes of one lease, until the broker has acknowledged them. One write is in
+ * The output, steps, saved states and slot changes of one lease, until the broker has acknowledged them. One write is in
  * flight at a time; whatever is added meanwhile forms the next write.
  *
  * Handlers need not await the promises of this class, so their rejections never count as unhandled.
@@ -36,10 +48,13 @@ export class LeaseWriter {
   private inFlight = 0;
   private bytes = 0;
   private number = 1;
+  /** The cost that the current write carries. */
+  private cost: number | undefined;
   private capacity: PromiseWithResolvers<void> | undefined;
   private idle: PromiseWithResolvers<void> | undefined;
   /** Rejected with the reason why writing has stopped. */
   private stopped: Promise<void> | undefined;
+  private stopReason: Error | undefined;
 
   /** @param onReady called when there is a new write to send */
   constructor(delivery: Delivery, onReady: (writer: LeaseWriter) => void) {
@@ -52,11 +67,28 @@ export class LeaseWriter {
     return this.stopped !== undefined;
   }
 
+  /** @throws the reason why writing has stopped. */
+  checkNotStopped(): void {
+    if (this.stopReason !== undefined) throw this.stopReason;
+  }
+
   /** Adds a chunk. Resolves when there is room for more. */
   emit(chunk: SizedContent): Promise<void> {
     if (this.stopped !== undefined) return this.stopped;
     this.add(chunk);
     return this.bytes <= MAX_UNACKNOWLEDGED_BYTES ? RESOLVED : (this.capacity ??= ignorable()).promise;
+  }
+
+  /** Like {@link emit}, for a chunk that names its step. */
+  emitInStep(chunk: Chunk): Promise<void> {
+    return this.emit({ content: chunk, bytes: contentSize(chunk) });
+  }
+
+  /** Adds the end of a step. Resolves when the step and all earlier chunks are durable. */
+  record({ parts, step }: StepRecord): Promise<void> {
+    if (this.stopped !== undefined) return this.stopped;
+    for (const part of parts) this.add({ part, bytes: part.length });
+    return this.store({ step, bytes: step.length });
   }
 
   /** Adds a state. Resolves when the state and all earlier chunks are durable. */
@@ -89,6 +121,7 @@ export class LeaseWriter {
     if (this.stopped !== undefined) return;
     const stopped = ignorable();
     this.stopped = stopped.promise;
+    this.stopReason = why;
     for (const waiting of [stopped, this.capacity, this.idle]) waiting?.reject(why);
     for (const { saved } of this.items) saved?.reject(why);
     this.items = [];
@@ -97,21 +130,30 @@ export class LeaseWriter {
   /**
    * The write to send. Its content stays the same until it is {@link acknowledged}. It has at most `maxBytes` unless its
    * first item is larger.
+   *
+   * @param takeCost returns the cost that a new write carries
    */
-  currentWrite(maxBytes: number): Write & { readonly bytes: number } {
-    this.inFlight ||= this.countWithin(maxBytes);
-    const chunks: ContentValue[] = [];
+  currentWrite(maxBytes: number, takeCost: (delivery: Delivery) => number | undefined): SizedWrite {
+    if (this.inFlight === 0) {
+      this.inFlight = this.countWithin(maxBytes);
+      this.cost = takeCost(this.delivery);
+    }
+    const chunks: Chunk[] = [];
+    let parts: Uint8Array[] | undefined;
+    let steps: Uint8Array[] | undefined;
     let state: ContentValue | undefined;
     let slot: SlotChange | undefined;
     let bytes = 0;
     for (let index = 0; index < this.inFlight; index++) {
       const item = this.items[index]!;
-      if (item.content === undefined) slot = item.slot;
+      if (item.part !== undefined) (parts ??= []).push(item.part);
+      else if (item.step !== undefined) (steps ??= []).push(item.step);
+      else if (item.content === undefined) slot = item.slot;
       else if (item.saved === undefined) chunks.push(item.content);
       else state = item.content;
       bytes += item.bytes + FIELD_BYTES;
     }
-    return { number: this.number, chunks, state, slot, bytes };
+    return { number: this.number, chunks, state, slot, parts, steps, cost: this.cost, bytes };
   }
 
   /** Called when the broker has stored the current write. */

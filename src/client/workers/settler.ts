@@ -221,7 +221,8 @@ export class Settler {
     const { stops, writer } = this;
     while (stops.length > 0) {
       writer.open(++this.batch);
-      for (const { frame, lease } of stops.splice(0, this.limit)) writer.released(frame, lease, 0);
+      for (const { frame, lease, cost } of stops.splice(0, this.limit))
+        writer.released(frame, lease, 0, false, cost);
       this.sendBuffer.add(writer.take());
     }
   }

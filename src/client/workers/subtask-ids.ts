@@ -3,23 +3,27 @@ import type { TaskFields } from '../../wire/native/tasks/task.ts';
 
 const ID_DIGITS = 32;
 
-type Part = string | Uint8Array;
+/** One of the values from which an id is derived. */
+export type IdPart = string | Uint8Array;
 
 /**
  * Derives the ids of the sub-tasks of one delivery. The same key, or the same encoded payload, gives the same id in every
  * delivery and SDK, so that a retry finds the sub-tasks of earlier attempts. SDKs may encode equal values differently.
  */
 export class SubtaskIds {
-  private readonly parent: readonly Part[];
+  private readonly parent: readonly IdPart[];
   /** The number of calls so far with each mailbox, type and payload, by the id of the first. */
   private readonly occurrences = new Map<string, number>();
 
   /** A digest of the first call with each key, by the id of its sub-task. */
   private readonly keyedCalls = new Map<string, string>();
 
-  /** @param acceptedAtMs distinguishes a replayed dead letter, which starts afresh */
-  constructor(mailbox: string, id: string, acceptedAtMs: number) {
-    this.parent = [mailbox, id, String(acceptedAtMs)];
+  /**
+   * @param acceptedAtMs distinguishes a replayed dead letter without steps, which starts afresh
+   * @param step the id of the step that starts the sub-tasks, if any
+   */
+  constructor(mailbox: string, id: string, acceptedAtMs: number, step = '') {
+    this.parent = [mailbox, id, String(acceptedAtMs), ...(step === '' ? [] : [step])];
   }
 
   /** The id of the next sub-task: by its key or, if that is empty, by its content and the equal ones before it. */
@@ -58,7 +62,8 @@ function headersOf(headers: TaskFields['headers']): string[] {
     .sort();
 }
 
-function idOf(parts: readonly Part[]): string {
+/** The hash from which all SDKs derive the ids of sub-tasks and steps. */
+export function idOf(parts: readonly IdPart[]): string {
   const hash = createHash('sha256');
   const length = Buffer.alloc(4);
   for (const part of parts) {

@@ -1,7 +1,8 @@
+import { AsyncLocalStorage } from 'node:async_hooks';
 import type { Context } from '@opentelemetry/api';
 import { HubError } from '../../std/errors.ts';
 import { SlotChange } from '../../wire/gen/agenthub/v1/session_pb.ts';
-import { checkIsTask, checkOptionNames, invalidField, name } from '../checks.ts';
+import { checkIsTask, checkOptionNames, invalidField, name, optionNames } from '../checks.ts';
 import type { Delivery } from '../connection/delivery.ts';
 import { isCancelledByCaller, storedFailures, TaskFailedError } from '../failures.ts';
 import { ignorableIf } from '../async/guarded.ts';
@@ -12,6 +13,7 @@ import { durabilityNumber } from '../messages.ts';
 import type { RetryPredicate, TaskHandle } from '../publishing/publisher.ts';
 import type { PublishOptions, RequestOptions } from '../publishing/request.ts';
 import { PUBLISH_OPTION_NAMES, REQUEST_OPTION_NAMES } from '../publishing/request.ts';
+import type { Scope } from '../steps/scope.ts';
 import { SubtaskIds } from './subtask-ids.ts';
 import type { WaitingHandlers } from './waiting-handlers.ts';
 
@@ -27,6 +29,8 @@ export interface SubtaskOptions {
   readonly key?: string | undefined;
   /** The sub-task outlives its parent, does not get its deadline, and is the root of its own sub-tasks. */
   readonly detached?: boolean | undefined;
+  /** The sub-task gets the fairness key and the weight of its parent, unless it has a fairness key. */
+  readonly inheritFairnessKey?: boolean | undefined;
 }
 
 /** Options of `context.request`. A timeout or an abort ends only the wait. */
@@ -71,10 +75,20 @@ export interface ParentJob {
   /** @throws HubError `precondition` if the handler has ended. */
   readonly checkRunning: (method: string) => void;
   readonly writer: () => LeaseWriter;
+  /** The step that the caller is part of, if any. */
+  readonly step: () => Scope | undefined;
 }
 
-const REQUEST = new Set([...REQUEST_OPTION_NAMES, 'key', 'detached']);
-const PUBLISH = new Set([...PUBLISH_OPTION_NAMES, 'key', 'detached']);
+/** A sub-task before its validation. */
+interface Child {
+  readonly input: TaskInput;
+  readonly idOf: IdDerivation;
+  readonly trace: Context | undefined;
+}
+
+const SUBTASK = optionNames<SubtaskOptions>({ key: true, detached: true, inheritFairnessKey: true });
+const REQUEST = new Set([...REQUEST_OPTION_NAMES, ...SUBTASK]);
+const PUBLISH = new Set([...PUBLISH_OPTION_NAMES, ...SUBTASK]);
 
 /**
  * The sub-tasks of one delivery. While a request is pending, the handler has no slot, neither in the worker nor at the
@@ -142,13 +156,16 @@ export class Subtasks {
     const writer = this.job.writer();
     this.checkNotStopped();
     checkOptionNames(options, REQUEST);
-    const { input, idOf } = this.childOf(task, options);
-    const child = this.sender.prepareRequest({ ...input, keepResult: true }, options, idOf);
+    const { input, idOf, trace } = this.childOf(task, options);
+    let child = this.sender.prepareRequest({ ...input, keepResult: true }, options, idOf);
+    if (options.onQuestion) child = { ...child, parent: { ...child.parent!, answersQuestions: true } };
+    // The connection calls it, and what it emits must belong to the caller's step.
+    const onProgress = options.onProgress && AsyncLocalStorage.bind(options.onProgress);
     const request = new AbortController();
     const signal = options.signal ? AbortSignal.any([request.signal, options.signal]) : request.signal;
     this.beginWait(request, writer);
     try {
-      return await this.sender.request(child, { ...options, signal }, this.job.trace, this.track);
+      return await this.sender.request(child, { ...options, signal, onProgress }, trace, this.track);
     } catch (error) {
       if (error instanceof TaskFailedError && this.existedBefore.get(error.result.taskId))
         storedFailures.add(error);
@@ -166,7 +183,7 @@ export class Subtasks {
     checkOptionNames(options, PUBLISH);
     const { retry = true } = options;
     const durability = durabilityNumber(options.durability);
-    const { input, idOf } = this.childOf(task, options);
+    const { input, idOf, trace } = this.childOf(task, options);
     // The broker keeps a result only for a requester.
     const child = input.keepResult
       ? this.sender.prepareRequest(input, {}, idOf)
@@ -179,7 +196,7 @@ export class Subtasks {
       if (wait === undefined) this.beginWait((wait = new AbortController()), this.job.writer());
       return true;
     };
-    const published = this.sender.publish(child, durability, shouldRetry, this.job.trace, signal);
+    const published = this.sender.publish(child, durability, shouldRetry, trace, signal);
     this.track(published);
     try {
       return await published;
@@ -199,25 +216,32 @@ export class Subtasks {
     return needsSlots ? this.acquireSlot(writer) : undefined;
   }
 
-  private childOf(
-    task: TaskInput,
-    options: SubtaskOptions,
-  ): { readonly input: TaskInput; readonly idOf: IdDerivation } {
+  private childOf(task: TaskInput, options: SubtaskOptions): Child {
     checkIsTask(task);
     if (task.id) throw invalidField('task.id', "can't be set for a sub-task; use the option key");
     if (task.parent) throw invalidField('task.parent', "can't be set here; the parent is the running task");
     if (task.repeat) throw invalidField('task.repeat', "can't be set for a sub-task");
     const key = name(options.key ?? '', 'key');
-    const { mailbox, id } = this.job.task;
+    const { mailbox, id, fairnessKey, fairnessWeight } = this.job.task;
+    const inherits = options.inheritFairnessKey === true && !task.fairnessKey;
+    const step = this.job.step();
+    const ids = step
+      ? (step.subtaskIds ??= new SubtaskIds(mailbox, id, this.job.delivery.acceptedAtMs, step.id))
+      : this.ids;
     return {
-      input: { ...task, parent: { mailbox, id, detached: options.detached } },
-      idOf: (child) => this.idOf(child, key),
+      input: {
+        ...task,
+        ...(inherits && { fairnessKey, fairnessWeight: task.fairnessWeight ?? fairnessWeight }),
+        parent: { mailbox, id, detached: options.detached },
+      },
+      idOf: (child) => this.idOf(ids, child, key),
+      trace: step ? step.span?.context : this.job.trace,
     };
   }
 
-  private idOf(child: OutgoingTask, key: string): string {
-    const id = this.ids.next(child, key);
-    if (key !== '' && this.ids.conflicts(id, child))
+  private idOf(ids: SubtaskIds, child: OutgoingTask, key: string): string {
+    const id = ids.next(child, key);
+    if (key !== '' && ids.conflicts(id, child))
       this.job.logger.warn(
         { task: this.job.task.id, mailbox: child.to, key },
         'two different sub-tasks have the same key, so the second gets the result of the first; give each its own key',

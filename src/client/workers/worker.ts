@@ -14,6 +14,7 @@ import { isThenable } from '../async/guarded.ts';
 import { failureOf } from './handler-error.ts';
 import type { JobDependencies, TaskContext } from '../job.ts';
 import { Job } from '../job.ts';
+import type { StreamDependencies } from '../events/event-reader.ts';
 import type { Logger } from '../logger.ts';
 import { MailboxHold } from './mailbox-hold.ts';
 import { ReceivedTask } from '../messages.ts';
@@ -125,11 +126,9 @@ export function sizesOf({ concurrency, window }: WorkOptions): Sizes {
 }
 
 /** Options of a {@link TaskWorker}. */
-export interface TaskWorkerOptions {
+export interface TaskWorkerOptions extends StreamDependencies {
   readonly concurrency: number;
   readonly prefetch: boolean;
-  readonly clock: Clock;
-  readonly logger: Logger;
   /** Undefined: no tracing. */
   readonly traces: ClientTraces | undefined;
   readonly subtaskSender: SubtaskSender;
@@ -169,12 +168,8 @@ export class TaskWorker implements Worker, Receiver, ObservedWorker {
   private closing: Promise<void> | undefined;
   private finished: (() => void) | undefined;
 
-  constructor(
-    session: Session,
-    mailbox: string,
-    handler: Handler,
-    { concurrency, prefetch, clock, logger, traces, subtaskSender, blockedWorkers }: TaskWorkerOptions,
-  ) {
+  constructor(mailbox: string, handler: Handler, options: TaskWorkerOptions) {
+    const { session, concurrency, prefetch, clock, logger, traces, blockedWorkers } = options;
     this.session = session;
     this.mailbox = mailbox;
     this.handler = handler;
@@ -185,7 +180,7 @@ export class TaskWorker implements Worker, Receiver, ObservedWorker {
     this.clock = clock;
     this.logger = logger;
     this.traces = traces;
-    this.jobDeps = { session, logger, subtaskSender, waitingHandlers: this.waitingHandlers };
+    this.jobDeps = { ...options, mailbox, waitingHandlers: this.waitingHandlers };
     this.blockedWorkers = blockedWorkers;
     this.end = Promise.withResolvers();
     this.closed = this.end.promise;
@@ -339,10 +334,9 @@ export class TaskWorker implements Worker, Receiver, ObservedWorker {
       const fields = this.reader.read(delivery.frame, delivery.start, delivery.end);
       const task = new ReceivedTask(fields, delivery.acceptedAtMs, this.session.transfers);
       job.task = task;
-      if (fields.continuation !== undefined) job.resume(fields.continuation);
       job.processing = this.traces?.process(task, delivery.attempt);
-      const { processing } = job;
-      value = processing ? processing.run(() => this.callHandler(task, job)) : this.callHandler(task, job);
+      const loading = fields.continuation && job.resume(fields.continuation);
+      value = loading ? loading.then(() => this.callHandler(task, job)) : this.callHandler(task, job);
     } catch (error) {
       return this.handlerEnded(job, this.failed, error);
     }
@@ -365,7 +359,9 @@ export class TaskWorker implements Worker, Receiver, ObservedWorker {
   }
 
   private callHandler(task: ReceivedTask, job: Job): unknown {
-    return runHandler(this.handler, task, job);
+    const { handler } = this;
+    const { processing } = job;
+    return processing ? processing.run(() => runHandler(handler, task, job)) : runHandler(handler, task, job);
   }
 
   /**
@@ -377,12 +373,12 @@ export class TaskWorker implements Worker, Receiver, ObservedWorker {
     settle: (delivery: Delivery, outcome: unknown) => void | Promise<void>,
     outcome: unknown,
   ): void {
-    const { delivery, suspension } = job;
-    const written = job.end();
+    const { delivery } = job;
+    const written = job.end(settle === this.failed ? { error: outcome } : undefined);
     if (written === undefined) return void settle(delivery, outcome);
     void written
       .then(
-        () => (suspension === undefined ? settle(delivery, outcome) : this.suspended(delivery, suspension)),
+        () => (job.suspension ? this.suspended(delivery, job.suspension) : settle(delivery, outcome)),
         (error: unknown) => this.failed(delivery, error),
       )
       .then(() => {
@@ -469,6 +465,8 @@ export class TaskWorker implements Worker, Receiver, ObservedWorker {
     job?.abortTimer?.cancel();
     job?.processing?.end();
     this.jobs.delete(delivery);
+    // The settlement has carried the cost.
+    this.session.writes.costs.take(delivery);
     this.waitingHandlers.remove(delivery);
     if (this.prefetch?.finishedOne(this.session.maxWindow) === true) this.resize(this.prefetch.window);
     if (this.jobs.size === 0) this.finished?.();

@@ -1,6 +1,7 @@
 import type { Clock, Timer } from '../../std/clock.ts';
 import { ChurnMap } from '../../std/collections/churn-map.ts';
 import { HubError } from '../../std/errors.ts';
+import { JOURNAL_LEVEL } from '../../wire/feature-level.ts';
 import type { Welcome, WriteAck } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import type { Suspension } from '../../wire/native/frames/client-batch.ts';
 import { contentSize, WriteBatchWriter } from '../../wire/native/frames/client-batch.ts';
@@ -9,7 +10,8 @@ import { encodeContent } from '../values/content.ts';
 import type { Delivery, Leases } from '../connection/delivery.ts';
 import { isTemporary, PermanentError } from '../failures.ts';
 import { brokerTooOld, checkStreamsLevel, STREAMS_LEVEL } from '../connection/feature-level.ts';
-import type { SizedContent } from './lease-writer.ts';
+import { CostReports } from './cost-reports.ts';
+import type { SizedContent, SizedWrite } from './lease-writer.ts';
 import { LeaseWriter } from './lease-writer.ts';
 import type { SendBuffer } from '../connection/send-buffer.ts';
 
@@ -19,30 +21,48 @@ const MAX_BATCH_WRITES = 1_000;
 const ENVELOPE_BYTES = 1024;
 const FEATURE = 'output, saved state and suspension';
 
+/** A write that has only the cost of its delivery. It has no number, so it does not wait for other writes. */
+interface CostWrite {
+  readonly delivery: Delivery;
+}
+
+type Source = LeaseWriter | CostWrite;
+
 /**
  * Sends the writes of all leases of a session. The writes of one tick of the event loop leave as one batch, and are sent
  * again on each new connection until the broker has acknowledged them.
  */
 export class WriteSender {
+  readonly costs: CostReports;
+  /** The feature level that all brokers support. */
+  clusterLevel = 0;
   private readonly sendBuffer: SendBuffer;
   private readonly leases: Leases;
   private readonly clock: Clock;
   private readonly batchWriter = new WriteBatchWriter();
   /** Writers with a write to send. */
-  private ready: LeaseWriter[] = [];
+  private ready: Source[] = [];
   /** The writers of each batch, in the order of their writes. */
-  private readonly unacknowledged = new ChurnMap<number, readonly LeaseWriter[]>();
+  private readonly unacknowledged = new ChurnMap<number, readonly Source[]>();
   private readonly retries = new Set<Timer>();
   private batch = 0;
   private level = 0;
   private chunkBytes = Infinity;
   private frameBytes = Infinity;
+  private writeBytes = Infinity;
   private batchWrites = MAX_BATCH_WRITES;
 
   constructor(sendBuffer: SendBuffer, leases: Leases, clock: Clock) {
     this.sendBuffer = sendBuffer;
     this.leases = leases;
     this.clock = clock;
+    this.costs = new CostReports(clock, (delivery) => this.enqueue({ delivery }));
+  }
+
+  /** The size of the parts into which the result of a step is cut. */
+  get partBytes(): number {
+    // The last part shares its write with the id, the name and the key of its step.
+    return Math.min(this.chunkBytes, this.writeBytes, this.frameBytes - 2 * ENVELOPE_BYTES);
   }
 
   /** Creates the writer of a lease. */
@@ -64,17 +84,18 @@ export class WriteSender {
     return { content, bytes };
   }
 
-  /** Encodes a question and an optional state, which share a frame. Throws like {@link encode}. */
-  encodeSuspension(question: unknown, state: unknown): Suspension {
+  /** Encodes a question, an optional state and a schema, which share a frame. Throws like {@link encode}. */
+  encodeSuspension(question: unknown, state: unknown, schema = ''): Suspension {
     const asked = this.encode(question, 'question');
     const saved = state === undefined ? undefined : this.encode(state, 'state');
-    this.checkFitsFrame('suspension', asked.bytes + (saved?.bytes ?? 0));
-    return { question: asked.content, state: saved?.content };
+    this.checkFitsFrame('suspension', asked.bytes + (saved?.bytes ?? 0) + Buffer.byteLength(schema));
+    return { question: asked.content, state: saved?.content, schema };
   }
 
   /** Called when a new connection is ready: sends all unacknowledged writes again. */
   onConnected({ level, limits }: Welcome): void {
-    this.level = level;
+    this.level = this.clusterLevel = level;
+    this.writeBytes = limits?.streamBytes || Infinity;
     this.chunkBytes = limits?.chunkBytes || Infinity;
     this.frameBytes = limits?.frameBytes || Infinity;
     this.batchWrites = Math.min(MAX_BATCH_WRITES, limits?.batchTasks || Infinity);
@@ -87,12 +108,10 @@ export class WriteSender {
     if (this.ready.length === 0) return;
     const { batchWriter } = this;
     const { batchBytes } = this.sendBuffer;
-    let writers: LeaseWriter[] = [];
+    let writers: Source[] = [];
     for (const writer of this.ready.splice(0)) {
-      // After a reconnect to an older broker, the write would be ignored and never acknowledged.
-      if (this.level < STREAMS_LEVEL) writer.stop(brokerTooOld(FEATURE));
-      if (writer.hasStopped) continue;
-      const write = writer.currentWrite(batchBytes);
+      const write = writer instanceof LeaseWriter ? this.writeOf(writer) : this.costWriteOf(writer);
+      if (write === undefined) continue;
       const isFull = writers.length >= this.batchWrites || batchWriter.bytes + write.bytes > batchBytes;
       if (writers.length > 0 && isFull) {
         this.send(writers);
@@ -113,8 +132,11 @@ export class WriteSender {
     const refusals = new Map(ack.refused.map((refusal) => [refusal.index, refusal]));
     writers.forEach((writer, index) => {
       const refusal = refusals.get(index);
-      if (refusal === undefined) writer.acknowledged();
-      else this.refused(writer, errorOfRefusal(refusal));
+      const error = refusal && errorOfRefusal(refusal);
+      if (writer instanceof LeaseWriter) {
+        if (error === undefined) writer.acknowledged();
+        else this.refused(writer, error);
+      } else if (error?.retryAfterMs !== undefined) this.retry(writer, error);
     });
   }
 
@@ -124,19 +146,36 @@ export class WriteSender {
     this.unacknowledged.clear();
     for (const timer of this.retries) timer.cancel();
     this.retries.clear();
+    this.costs.clear();
   }
 
-  private readonly enqueue = (writer: LeaseWriter): void => {
+  private readonly enqueue = (writer: Source): void => {
     this.ready.push(writer);
     this.sendBuffer.scheduleFlush();
   };
+
+  private readonly takeCost = (delivery: Delivery): number | undefined =>
+    this.clusterLevel < JOURNAL_LEVEL ? undefined : this.costs.take(delivery);
+
+  private writeOf(writer: LeaseWriter): SizedWrite | undefined {
+    // After a reconnect to an older broker, the write would be ignored and never acknowledged.
+    if (this.level < STREAMS_LEVEL) writer.stop(brokerTooOld(FEATURE));
+    if (writer.hasStopped) return undefined;
+    return writer.currentWrite(Math.min(this.sendBuffer.batchBytes, this.writeBytes), this.takeCost);
+  }
+
+  /** Once the delivery is settled or its stop is reported, that message has carried the cost. */
+  private costWriteOf({ delivery: { held, awaitsStop, cost } }: CostWrite): SizedWrite | undefined {
+    if (this.clusterLevel < JOURNAL_LEVEL || !(held || awaitsStop)) return undefined;
+    return { number: 0, chunks: [], state: undefined, cost, bytes: 0 };
+  }
 
   /** The broker would end each connection on which a larger frame is sent. */
   private checkFitsFrame(field: string, bytes: number): void {
     checkSize(field, bytes, this.frameBytes - ENVELOPE_BYTES, 'grpc.maxMessageBytes');
   }
 
-  private send(writers: readonly LeaseWriter[]): void {
+  private send(writers: readonly Source[]): void {
     this.unacknowledged.set(this.batch, writers);
     this.sendBuffer.add(this.batchWriter.take());
   }
@@ -154,7 +193,7 @@ export class WriteSender {
     delivery.receiver?.aborted(delivery, reason);
   }
 
-  private retry(writer: LeaseWriter, { retryAfterMs = RETRY_MS }: HubError): void {
+  private retry(writer: Source, { retryAfterMs = RETRY_MS }: HubError): void {
     const timer = this.clock.after(retryAfterMs, () => {
       this.retries.delete(timer);
       this.enqueue(writer);

@@ -23,19 +23,36 @@ export type ContentValue =
   | { readonly case: 'json'; readonly value: string }
   | { readonly case: 'data'; readonly value: Uint8Array };
 
+/** An `agenthub.v1.Content` that is a chunk of output. */
+export type Chunk = ContentValue & {
+  readonly step?: string;
+  /** These two are written only with `step`. */
+  readonly repeated?: boolean;
+  readonly contentType?: string;
+};
+
 /** An `agenthub.v1.Write` without its lease. */
 export interface Write {
   readonly number: number;
-  readonly chunks: readonly ContentValue[];
+  readonly chunks: readonly Chunk[];
   readonly state: ContentValue | undefined;
   /** An `agenthub.v1.SlotChange`. */
   readonly slot?: number | undefined;
+  /** Serialized `agenthub.v1.StepPart`s and `agenthub.v1.Step`s. */
+  readonly parts?: readonly Uint8Array[] | undefined;
+  readonly steps?: readonly Uint8Array[] | undefined;
+  readonly cost?: number | undefined;
 }
 
 /** An `agenthub.v1.Suspension`. */
 export interface Suspension {
-  readonly question: ContentValue;
+  readonly question: ContentValue | undefined;
   readonly state: ContentValue | undefined;
+  readonly step?: string;
+  readonly schema?: string;
+  readonly inputName?: string;
+  readonly timeoutMs?: number;
+  readonly sleepMs?: number;
 }
 
 const CONTENT_KEYS = { text: 0x0a, json: 0x12, data: 0x1a } as const;
@@ -223,13 +240,19 @@ export class SettleWriter extends BatchWriter {
     this.done(start, cost);
   }
 
-  suspended(bytes: Uint8Array, lease: number, { question, state }: Suspension, cost?: number): void {
+  suspended(bytes: Uint8Array, lease: number, suspension: Suspension, cost?: number): void {
     const { writer } = this;
+    const { question, state, step, schema, inputName, timeoutMs, sleepMs } = suspension;
     const start = this.item(bytes, lease, 0x22);
     writer.u8(0x12);
     const length = writer.reserveLength();
-    writeContent(writer, 0x0a, question);
+    if (question !== undefined) writeContent(writer, 0x0a, question);
     if (state !== undefined) writeContent(writer, 0x12, state);
+    writeText(writer, 0x1a, step);
+    writeText(writer, 0x22, schema);
+    writeText(writer, 0x2a, inputName);
+    writeOptional(writer, 0x30, timeoutMs || undefined);
+    writeOptional(writer, 0x38, sleepMs);
     writer.setLength(length);
     this.done(start, cost);
   }
@@ -267,20 +290,18 @@ export class SettleWriter extends BatchWriter {
   }
 
   private writeCost(cost: number | undefined): void {
-    if (cost === undefined) return;
-    this.writer.u8(0x28);
-    this.writer.varint(cost);
+    writeOptional(this.writer, 0x28, cost);
   }
 }
 
-/** Writes batches of output and saved states: `ClientFrame.write`. */
+/** Writes batches of output, steps and saved states: `ClientFrame.write`. */
 export class WriteBatchWriter extends BatchWriter {
   constructor() {
     super((13 << 3) | 2);
   }
 
   /** The lease is copied from `bytes` at offset `lease`. */
-  add(bytes: Uint8Array, lease: number, { number, chunks, state, slot }: Write): void {
+  add(bytes: Uint8Array, lease: number, { number, chunks, state, slot, parts, steps, cost }: Write): void {
     const { writer } = this;
     this.next();
     const length = writer.reserveLength();
@@ -293,14 +314,23 @@ export class WriteBatchWriter extends BatchWriter {
       writer.u8(0x28);
       writer.u8(slot);
     }
+    if (parts !== undefined) writeMessages(writer, 0x32, parts);
+    if (steps !== undefined) writeMessages(writer, 0x3a, steps);
+    writeOptional(writer, 0x40, cost);
     writer.setLength(length);
     this.added();
   }
 }
 
-/** The size of an encoded `agenthub.v1.Content`, which `Limits.chunk_bytes` limits. */
-export function contentSize(content: ContentValue): number {
-  return fieldSize(valueSize(content));
+/** The size of an encoded `agenthub.v1.Content`. `Limits.chunk_bytes` limits the size without the step. */
+export function contentSize(content: Chunk): number {
+  return fieldSize(valueSize(content)) + stepFieldsSize(content);
+}
+
+function stepFieldsSize({ step, repeated, contentType }: Chunk): number {
+  if (!step) return 0;
+  const typeSize = contentType ? fieldSize(Buffer.byteLength(contentType)) : 0;
+  return typeSize + fieldSize(Buffer.byteLength(step)) + (repeated ? 2 : 0);
 }
 
 function valueSize({ value }: ContentValue): number {
@@ -312,12 +342,37 @@ function fieldSize(valueBytes: number): number {
 }
 
 /** Lengths are not padded here, because the broker stores these bytes and counts them against its limits. */
-function writeContent(writer: ByteWriter, key: number, content: ContentValue): void {
+function writeContent(writer: ByteWriter, key: number, content: Chunk): void {
   const size = valueSize(content);
   writer.u8(key);
-  writer.varint(fieldSize(size));
+  writer.varint(fieldSize(size) + stepFieldsSize(content));
   writer.u8(CONTENT_KEYS[content.case]);
   writer.varint(size);
   if (content.case === 'data') writer.bytes(content.value);
   else writer.utf8(content.value);
+  if (!content.step) return;
+  writeText(writer, 0x22, content.contentType);
+  writeText(writer, 0x2a, content.step);
+  writeOptional(writer, 0x30, content.repeated ? 1 : undefined);
+}
+
+function writeText(writer: ByteWriter, key: number, text: string | undefined): void {
+  if (!text) return;
+  writer.u8(key);
+  writer.varint(Buffer.byteLength(text));
+  writer.utf8(text);
+}
+
+function writeOptional(writer: ByteWriter, key: number, value: number | undefined): void {
+  if (value === undefined) return;
+  writer.u8(key);
+  writer.varint(value);
+}
+
+function writeMessages(writer: ByteWriter, key: number, messages: readonly Uint8Array[]): void {
+  for (const message of messages) {
+    writer.u8(key);
+    writer.varint(message.length);
+    writer.bytes(message);
+  }
 }

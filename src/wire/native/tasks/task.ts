@@ -26,6 +26,7 @@ export interface ParentFields {
   readonly rootMailbox: string;
   readonly rootId: string;
   readonly depth: number;
+  readonly answersQuestions?: boolean | undefined;
 }
 
 /** The fields of an `agenthub.v1.Task`. Those that are 0 or empty are not written. */
@@ -121,6 +122,7 @@ function writeParent(writer: ByteWriter, parent: ParentFields): void {
   text(writer, 0x22, parent.rootMailbox);
   text(writer, 0x2a, parent.rootId);
   number(writer, 0x30, parent.depth);
+  number(writer, 0x38, parent.answersQuestions ? 1 : 0);
   writer.setLength(length);
 }
 

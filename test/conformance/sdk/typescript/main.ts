@@ -1,6 +1,7 @@
 /** The driver of the TypeScript SDK. ../protocol.ts describes what it does. */
 import { once } from 'node:events';
 import { createInterface } from 'node:readline';
+import { z } from 'zod';
 import type {
   Content,
   Hub,
@@ -11,20 +12,31 @@ import type {
   TaskInput,
   TaskRecord,
   TaskResult,
+  TaskStep,
   TaskStream,
   Payload,
   Worker,
 } from '../../../../src/client/index.ts';
-import { Admin, connect, PermanentError, RetryLater, TaskFailedError } from '../../../../src/client/index.ts';
+import {
+  Admin,
+  AnswerTimeout,
+  connect,
+  PermanentError,
+  RetryLater,
+  StepError,
+  TaskFailedError,
+} from '../../../../src/client/index.ts';
 import type {
   BadValue,
   Call,
   ContentSpec,
   ErrorSpec,
   EventSummary,
+  JournalStep,
   Output,
   RecordSummary,
   Step,
+  StepSummary,
   StreamSummary,
   TaskEnd,
   TaskSpec,
@@ -100,7 +112,17 @@ function applicable(steps: readonly Step[], context: TaskContext): Exclude<Step,
   });
 }
 
-async function handle(hub: Hub, steps: readonly Step[], context: TaskContext): Promise<unknown> {
+/** Where a list of instructions runs. */
+interface Place {
+  readonly hub: Hub;
+  readonly agent: string;
+  readonly context: TaskContext;
+  readonly idempotencyKey?: string;
+}
+
+async function handle(steps: readonly Step[], place: Place): Promise<unknown> {
+  const { hub, agent, context } = place;
+  const notes: unknown[] = [];
   for (const step of applicable(steps, context)) {
     switch (step.do) {
       case 'progress':
@@ -122,12 +144,14 @@ async function handle(hub: Hub, steps: readonly Step[], context: TaskContext): P
         await Promise.all(step.tasks.map((task) => hub.request(inputOf(task), { signal: context.signal })));
         break;
       case 'delegate': {
+        const { key, inheritFairnessKey, answers } = step;
         const result = await context
-          .request(inputOf(step.task), { key: step.key })
+          .request(inputOf(step.task), { key, inheritFairnessKey, onQuestion: answerer(agent, answers) })
           .catch((cause: unknown) => {
             throw new QuotaError('no sub-task', { cause });
           });
         if (step.forward) return result;
+        notes.push(result.taskId);
         break;
       }
       case 'throw':
@@ -153,9 +177,64 @@ async function handle(hub: Hub, steps: readonly Step[], context: TaskContext): P
         return context.suspend(payloadOf(step.question), step.state && payloadOf(step.state));
       case 'returnContinuation':
         return { state: context.state ? specOf(context.state) : null, inputs: context.inputs.map(specOf) };
+      case 'sleep':
+        await context.sleep(step.ms, { key: step.key });
+        break;
+      case 'reportCost':
+        context.reportCost(step.cost);
+        break;
+      case 'returnNotes':
+        return notes;
+      default:
+        notes.push((await noteOf(step, place)) ?? null);
     }
   }
   return undefined;
+}
+
+async function noteOf(
+  step: Exclude<JournalStep, { do: 'sleep' | 'reportCost' | 'returnNotes' }>,
+  place: Place,
+): Promise<unknown> {
+  const { context } = place;
+  switch (step.do) {
+    case 'step': {
+      const { name, key, cost, steps } = step;
+      return context.step(name, (running) => handle(steps, { ...place, ...running }), { key, cost });
+    }
+    case 'parallel': {
+      const outcomes = await Promise.allSettled(step.branches.map((branch) => handle(branch, place)));
+      return outcomes.map((outcome) => {
+        if (outcome.status === 'rejected') throw outcome.reason;
+        return outcome.value ?? null;
+      });
+    }
+    case 'try':
+      return handle(step.steps, place).catch((error: unknown) => {
+        if (error instanceof StepError) return { step: error.step, message: error.message };
+        if (error instanceof AnswerTimeout) return 'timeout';
+        throw error;
+      });
+    case 'ask':
+      return context.ask(step.text, {
+        answer: step.boolean ? z.boolean() : undefined,
+        timeoutMs: step.timeoutMs,
+      });
+    case 'receive':
+      return context.receive(step.name, { timeoutMs: step.timeoutMs });
+    case 'noteKey':
+      return place.idempotencyKey;
+  }
+}
+
+function answerer(agent: string, answers: Readonly<Record<string, ContentSpec>> | undefined) {
+  if (answers === undefined) return undefined;
+  return ({ content }: QuestionEvent): Payload => {
+    write({ event: `${agent}: ${content.text()}` });
+    const answer = answers[content.text()];
+    if (answer === undefined) throw new QuotaError('no answer');
+    return payloadOf(answer);
+  };
 }
 
 async function request(
@@ -169,13 +248,7 @@ async function request(
     progress.push(message);
     write({ event: `${agent}: ${message}` });
   };
-  const onQuestion = ({ content }: QuestionEvent): Payload => {
-    write({ event: `${agent}: ${content.text()}` });
-    const answer = answers?.[content.text()];
-    if (answer === undefined) throw new QuotaError('no answer');
-    return payloadOf(answer);
-  };
-  const options = { onProgress, onQuestion: answers && onQuestion, timeoutMs: timeouts.get(agent) };
+  const options = { onProgress, onQuestion: answerer(agent, answers), timeoutMs: timeouts.get(agent) };
   const result = await hub.request(inputOf(task), options).catch((error: unknown): TaskResult => {
     if (error instanceof TaskFailedError) return error.result;
     throw error;
@@ -185,12 +258,58 @@ async function request(
 }
 
 function eventOf(event: StreamEvent): EventSummary {
-  const { number } = event;
-  if (event.kind === 'attempt') return { number, kind: 'attempt', attempt: event.attempt };
-  if (event.kind !== 'end') return { number, kind: event.kind, content: specOf(event.content) };
-  const { result, incomplete } = event;
-  const { outcome, error } = result;
-  return { number, kind: 'end', outcome, error, value: result.json() ?? null, incomplete };
+  const { number, kind } = event;
+  switch (kind) {
+    case 'attempt':
+      return { number, kind, attempt: event.attempt };
+    case 'output':
+      return {
+        number,
+        kind,
+        content: specOf(event.content),
+        step: event.step,
+        repeated: event.repeated || undefined,
+      };
+    case 'question':
+      return {
+        number,
+        kind,
+        content: specOf(event.content),
+        schema: event.schema,
+        inputName: event.inputName,
+      };
+    case 'input':
+      return {
+        number,
+        kind,
+        content: specOf(event.content),
+        name: event.name,
+        timedOut: event.timedOut || undefined,
+      };
+    case 'earlyInput':
+      return { number, kind, content: specOf(event.content), name: event.name };
+    case 'step':
+      return { number, kind, name: event.name, state: event.state };
+    case 'subtaskQuestion':
+      return { number, kind, content: specOf(event.content), mailbox: event.subtask.mailbox };
+    case 'end': {
+      const { result, incomplete } = event;
+      return {
+        number,
+        kind,
+        outcome: result.outcome,
+        error: result.error,
+        value: result.json() ?? null,
+        incomplete,
+      };
+    }
+    default:
+      return { number, kind };
+  }
+}
+
+function stepOf({ id, kind, name, state, cost, result }: TaskStep): StepSummary {
+  return { id, kind, name, state, cost: cost ?? null, result: result ? specOf(result) : null };
 }
 
 async function read(stream: TaskStream, agent: string, limit = Infinity): Promise<StreamSummary> {
@@ -224,9 +343,13 @@ async function run({ agent, op, args }: Call): Promise<unknown> {
       return hub.close();
     case 'work': {
       const { mailbox, concurrency } = args;
-      const worker = await hub.work(mailbox, (task, context) => handle(hub, task.json<Step[]>()!, context), {
-        concurrency,
-      });
+      const worker = await hub.work(
+        mailbox,
+        (task, context) => handle(task.json<Step[]>()!, { hub, agent, context }),
+        {
+          concurrency,
+        },
+      );
       workers.set(mailbox, worker);
       return null;
     }
@@ -243,9 +366,13 @@ async function run({ agent, op, args }: Call): Promise<unknown> {
     case 'events':
       return read(hub.events(args, { after: args.after }), agent, args.limit);
     case 'answer': {
-      const options = { id: args.inputId, question: args.question };
+      const options = { id: args.inputId, question: args.question, name: args.name };
       return (await hub.answer(args, payloadOf(args.content), options)).duplicate;
     }
+    case 'wake':
+      return hub.wake(args);
+    case 'steps':
+      return (await hub.steps(args)).map(stepOf);
     case 'getQuestion': {
       const question = (await hub.getTask(args))?.question;
       return question && { number: question.number, content: specOf(question.content!) };

@@ -1,0 +1,132 @@
+/** What a handler needs to know about its earlier runs. Pure. */
+import type { Step, StepError, StreamEvent } from '../../wire/gen/agenthub/v1/stream_pb.ts';
+import { StepState } from '../../wire/gen/agenthub/v1/stream_pb.ts';
+import type { Content, Input } from '../../wire/gen/agenthub/v1/task_pb.ts';
+
+/** A step that has succeeded or failed. */
+export interface RecordedStep {
+  /** Set if it has failed. */
+  readonly error: StepError | undefined;
+  /** The parts of its result, and the size that they must have together. */
+  readonly parts: readonly Uint8Array[];
+  readonly resultBytes: number;
+  /** Its chunks and those of its inner steps, if readers have discarded them. Otherwise none. */
+  readonly missingChunks: readonly Content[];
+}
+
+/** The events of a task, folded for one delivery. */
+export interface Journal {
+  readonly steps: ReadonlyMap<string, RecordedStep>;
+  /** The answer of each `ask` and `receive` that has one. */
+  readonly answers: ReadonlyMap<string, Input>;
+  readonly sleeps: ReadonlySet<string>;
+  /** The answers to the questions of `suspend`. */
+  readonly inputs: readonly Input[];
+  /** The wait up to which readers have the handler's output; '' if the handler's output is never dropped. */
+  readonly target: string;
+  /** Whether a step has had a cost. */
+  readonly hasCost: boolean;
+}
+
+/** The journal of a task without steps. */
+export const EMPTY_JOURNAL: Journal = foldJournal([], false);
+
+/**
+ * Folds all events of a task.
+ *
+ * @param continuesAttempt whether readers keep the output after the last question
+ */
+export function foldJournal(events: readonly StreamEvent[], continuesAttempt: boolean): Journal {
+  return {
+    ...foldSteps(events, visibleSteps(events, continuesAttempt)),
+    ...foldWaits(events, continuesAttempt),
+  };
+}
+
+/** The steps of which a reader has a chunk, including the steps around them. */
+function visibleSteps(events: readonly StreamEvent[], continuesAttempt: boolean): Set<string> {
+  const kept: string[] = [];
+  let countAtQuestion = 0;
+  for (const { event } of events) {
+    if (event.case === 'output') kept.push(event.value.step);
+    else if (event.case === 'question') countAtQuestion = kept.length;
+    else if (event.case === 'attempt') kept.length = countAtQuestion;
+  }
+  if (!continuesAttempt) kept.length = countAtQuestion;
+  const visible = new Set<string>();
+  for (const innermost of kept)
+    for (let id = innermost; id !== '' && !visible.has(id); id = outerOf(id)) visible.add(id);
+  return visible;
+}
+
+function outerOf(id: string): string {
+  return id.slice(0, Math.max(0, id.lastIndexOf('/')));
+}
+
+function foldSteps(
+  events: readonly StreamEvent[],
+  visible: ReadonlySet<string>,
+): Pick<Journal, 'steps' | 'hasCost'> {
+  const steps = new Map<string, RecordedStep>();
+  const parts = new Map<string, Uint8Array[]>();
+  const chunks: Content[] = [];
+  let hasCost = false;
+  for (const { event } of events) {
+    if (event.case === 'output' && event.value.step !== '') chunks.push(event.value);
+    else if (event.case === 'stepPart') {
+      const { step, offset, result } = event.value;
+      if (offset === 0) parts.set(step, []);
+      parts.get(step)?.push(result);
+    } else if (event.case === 'step' && event.value.state === StepState.DISCARDED)
+      steps.delete(event.value.id);
+    else if (event.case === 'step') {
+      const { id, state, error, result, resultBytes, cost } = event.value;
+      steps.set(id, {
+        error: state === StepState.FAILED ? error : undefined,
+        // An execution that was cut off may have left parts.
+        parts: result.length === resultBytes ? [result] : [...(parts.get(id) ?? []), result],
+        resultBytes,
+        missingChunks: visible.has(id) ? [] : lastChunksOf(event.value, chunks),
+      });
+      hasCost ||= cost !== undefined;
+    }
+  }
+  return { steps, hasCost };
+}
+
+function lastChunksOf({ id, chunkCount }: Step, chunks: readonly Content[]): Content[] {
+  const found: Content[] = [];
+  const prefix = `${id}/`;
+  for (let index = chunks.length - 1; index >= 0 && found.length < chunkCount; index--) {
+    const chunk = chunks[index]!;
+    if (chunk.step === id || chunk.step.startsWith(prefix)) found.push(chunk);
+  }
+  return found.reverse();
+}
+
+function foldWaits(
+  events: readonly StreamEvent[],
+  continuesAttempt: boolean,
+): Pick<Journal, 'answers' | 'sleeps' | 'inputs' | 'target'> {
+  const answers = new Map<string, Input>();
+  const sleeps = new Set<string>();
+  const inputs: Input[] = [];
+  let lastQuestion = '';
+  let lastWait = '';
+  for (const { event } of events) {
+    if (event.case === 'question') {
+      lastQuestion = lastWait = event.value.step;
+      answers.delete(lastQuestion);
+    } else if (event.case === 'input') {
+      if (lastQuestion === '') inputs.push(event.value);
+      else answers.set(lastQuestion, event.value);
+    } else if (event.case === 'wait') {
+      const { step, inputNumber } = event.value;
+      const early = events[inputNumber - 1]?.event;
+      if (early?.case === 'earlyInput') answers.set(step, early.value);
+      else sleeps.add(step);
+      lastWait = step;
+    }
+  }
+  return { answers, sleeps, inputs, target: continuesAttempt ? lastWait : lastQuestion };
+}

@@ -1,0 +1,89 @@
+/** The unary calls that a worker makes with the lease of a task. */
+import { create } from '@bufbuild/protobuf';
+import { backoff } from '../../std/backoff.ts';
+import { sleep } from '../../std/clock.ts';
+import { HubError, toHubError } from '../../std/errors.ts';
+import { unlessAborted } from '../../std/timeout.ts';
+import { decode } from '../../wire/codec/decode.ts';
+import type { HeldLease } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import {
+  Broker,
+  HeldLeaseSchema,
+  ReadJournalRequestSchema,
+  ReserveCostRequestSchema,
+} from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import type { StreamEvent } from '../../wire/gen/agenthub/v1/stream_pb.ts';
+import { StreamEventSchema } from '../../wire/gen/agenthub/v1/stream_pb.ts';
+import type { JournalStart } from '../../wire/gen/agenthub/v1/task_pb.ts';
+import type { Delivery } from '../connection/delivery.ts';
+import type { StreamDependencies } from '../events/event-reader.ts';
+import { isTransient } from '../failures.ts';
+
+const RETRY = { initialMs: 50, maxMs: 2_000 };
+/** Longer than a broker holds a reservation that waits for a throttle, whatever the connection's `callMs`. */
+const CALL_MS = 30_000;
+
+/** A task that a worker holds. */
+export interface HeldTask {
+  /** The mailbox that the worker is attached to. */
+  readonly mailbox: string;
+  readonly taskId: string;
+  readonly delivery: Delivery;
+  /** Ends the calls, which reject with its reason. */
+  readonly signal: AbortSignal;
+}
+
+type Dependencies = Pick<StreamDependencies, 'session' | 'clock' | 'random'>;
+
+/** Returns all events that the task had when it was delivered. @throws HubError `corrupt` if they are damaged. */
+export async function readJournal(
+  start: JournalStart,
+  task: HeldTask,
+  deps: Dependencies,
+): Promise<StreamEvent[]> {
+  const { mailbox, taskId } = task;
+  const events = start.events.map((event) => decode(StreamEventSchema, event));
+  while (events.length < start.eventCount) {
+    const page = await callUntilAborted(task, deps, async (lease) => {
+      const request = create(ReadJournalRequestSchema, { mailbox, taskId, lease, after: events.length });
+      const response = await deps.session.call(Broker.method.readJournal, request, CALL_MS);
+      if (response.events.length === 0) throw new HubError('unavailable', 'the journal is incomplete');
+      return response.events;
+    });
+    for (const event of page.slice(0, start.eventCount - events.length)) events.push(event);
+  }
+  return events;
+}
+
+/** Resolves when the estimate of a step is reserved. @throws HubError `exhausted` if the budget has no room. */
+export async function reserveCost(
+  step: string,
+  cost: number,
+  task: HeldTask,
+  deps: Dependencies,
+): Promise<void> {
+  const reserve = (lease: HeldLease): Promise<{ readonly reserved: boolean }> => {
+    const request = create(ReserveCostRequestSchema, { mailbox: task.mailbox, lease, step, cost });
+    return deps.session.call(Broker.method.reserveCost, request, CALL_MS);
+  };
+  while (!(await callUntilAborted(task, deps, reserve)).reserved);
+}
+
+/** A new owner answers `aborted` until the session has reported the lease. If the lease is lost, the job is aborted. */
+async function callUntilAborted<T>(
+  { delivery, signal }: HeldTask,
+  { session, clock, random }: Dependencies,
+  call: (lease: HeldLease) => Promise<T>,
+): Promise<T> {
+  for (let attempt = 1; ; attempt++) {
+    signal.throwIfAborted();
+    try {
+      const lease = create(HeldLeaseSchema, { sessionId: session.id, lease: delivery.leaseBytes });
+      return await unlessAborted(call(lease), signal);
+    } catch (thrown) {
+      const error = toHubError(thrown);
+      if (error.code !== 'aborted' && !isTransient(error)) throw error;
+      await sleep(clock, error.retryAfterMs ?? backoff(attempt, RETRY, random.float()), signal);
+    }
+  }
+}

@@ -1,0 +1,73 @@
+import type { ContentValue } from '../../wire/native/frames/client-batch.ts';
+import { invalidField } from '../checks.ts';
+import type { IdPart } from '../workers/subtask-ids.ts';
+import { idOf } from '../workers/subtask-ids.ts';
+
+const OWN_DIGITS = 16;
+
+/** Derives the ids of the steps and the waits in one execution of a handler or a step. All SDKs derive the same ids. */
+export class StepIds {
+  private readonly prefix: string;
+  /** The number of equal calls so far, by the id of the first. */
+  private readonly counts = new Map<string, number>();
+
+  /** @param outer the id of the enclosing step; '' for the handler */
+  constructor(outer: string) {
+    this.prefix = outer === '' ? '' : `${outer}/`;
+  }
+
+  /** @throws HubError `invalid` if an earlier step had this name and key. */
+  step(name: string, key: string): string {
+    if (key === '') return this.counted(['step', name]);
+    return this.keyed(['step', name], key, `steps with the name ${JSON.stringify(name)}`);
+  }
+
+  /** @throws HubError `invalid` if an earlier sleep had this key. */
+  sleep(key: string): string {
+    return key === '' ? this.counted(['sleep', '']) : this.keyed(['sleep', ''], key, 'sleeps');
+  }
+
+  receive(name: string): string {
+    return this.counted(['receive', name]);
+  }
+
+  /** The id depends on the question, so that an answer never applies to another one. */
+  ask(question: ContentValue): string {
+    return this.counted(['ask', question.case === 'data' ? 'bytes' : question.case, question.value]);
+  }
+
+  private counted(call: readonly IdPart[]): string {
+    const first = this.idOf([...call, 'occurrence', '0']);
+    const occurrence = this.count(first);
+    return occurrence === 0 ? first : this.idOf([...call, 'occurrence', String(occurrence)]);
+  }
+
+  private keyed(call: readonly IdPart[], key: string, what: string): string {
+    const id = this.idOf([...call, 'key', key]);
+    if (this.count(id) === 0) return id;
+    throw invalidField('key', `${JSON.stringify(key)} is used by two ${what}; give each its own key`);
+  }
+
+  /** Counts a call, and returns the number of earlier ones. */
+  private count(id: string): number {
+    const earlier = this.counts.get(id) ?? 0;
+    this.counts.set(id, earlier + 1);
+    return earlier;
+  }
+
+  private idOf(parts: readonly IdPart[]): string {
+    return this.prefix + idOf(parts).slice(0, OWN_DIGITS);
+  }
+}
+
+/** A task as it was first accepted. */
+export interface TaskOrigin {
+  readonly mailbox: string;
+  readonly id: string;
+  readonly acceptedAtMs: number;
+}
+
+/** The idempotency key of a step. A replay of a dead letter keeps it. */
+export function idempotencyKeyOf({ mailbox, id, acceptedAtMs }: TaskOrigin, step: string): string {
+  return idOf([mailbox, id, String(acceptedAtMs), step]);
+}

@@ -1,0 +1,95 @@
+/** Converts the results of steps and the answers to questions. */
+import { create, toBinary } from '@bufbuild/protobuf';
+import { HubError, messageOf } from '../../std/errors.ts';
+import { decode } from '../../wire/codec/decode.ts';
+import type { Content as WireContent } from '../../wire/gen/agenthub/v1/task_pb.ts';
+import { ContentSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
+import { MAX_NAME_BYTES } from '../../wire/native/streams/step-events.ts';
+import { invalidField, name } from '../checks.ts';
+import { Upload } from '../transfers/upload.ts';
+import { encodeContent } from '../values/content.ts';
+import { parseJson } from '../values/json.ts';
+import type { Schema, Validation } from '../values/schema.ts';
+import { isStandardSchema } from '../values/schema.ts';
+import { describeIssues } from '../values/schema-issues.ts';
+import type { RecordedStep } from './journal.ts';
+
+const NO_RESULT = new Uint8Array(0);
+const TOO_LARGE_ADVICE = 'store the data elsewhere, and return a reference';
+
+/** Checks the name of a step or an input. @throws HubError `invalid`, naming the field. */
+export function requiredName(value: unknown, field: string): string {
+  if (value === '') throw invalidField(field, 'must not be empty');
+  return shortName(value, field);
+}
+
+/** Checks a name or a key, which may be empty. @throws HubError `invalid`, naming the field. */
+export function shortName(value: unknown, field: string): string {
+  const given = name(value, field);
+  if (Buffer.byteLength(given) > MAX_NAME_BYTES)
+    throw invalidField(field, `must have at most ${MAX_NAME_BYTES} bytes`);
+  return given;
+}
+
+/** Serializes what the body of a step has returned. @throws HubError `invalid` */
+export function encodeResult(step: string, value: unknown, maxBytes: number): Uint8Array {
+  if (value === undefined) return NO_RESULT;
+  if (value instanceof Upload) {
+    value.source.close?.();
+    throw invalidResult(step, `is an upload(), which only a task can return; ${TOO_LARGE_ADVICE}`);
+  }
+  let bytes: Uint8Array;
+  try {
+    bytes = toBinary(ContentSchema, create(ContentSchema, { value: encodeContent(value, 'result') }));
+  } catch (error) {
+    throw invalidResult(step, `can't be stored: ${messageOf(error)}`);
+  }
+  if (bytes.length <= maxBytes) return bytes;
+  const limit = 'limits.taskBytes';
+  const problem = `has ${bytes.length} bytes, but the broker accepts at most ${maxBytes} (${limit})`;
+  throw invalidResult(step, `${problem}; ${TOO_LARGE_ADVICE}`, limit);
+}
+
+/** Returns the result of a step as the handler gets it. @throws HubError `invalid` */
+export async function decodeResult(
+  step: string,
+  { parts, resultBytes }: Pick<RecordedStep, 'parts' | 'resultBytes'>,
+  schema: Schema | undefined,
+): Promise<unknown> {
+  let validation: Validation;
+  try {
+    const bytes = parts.length === 1 ? parts[0]! : Buffer.concat(parts);
+    if (bytes.length !== resultBytes) throw new Error(`${bytes.length} of ${resultBytes} bytes are stored`);
+    validation = await parseContent(decode(ContentSchema, bytes), schema);
+  } catch (error) {
+    throw invalidResult(step, `can't be read: ${messageOf(error)}`);
+  }
+  if (!validation.issues) return validation.value;
+  throw invalidResult(step, `does not match its schema: ${describeIssues(validation.issues)}`);
+}
+
+/** Converts content to text, parsed JSON or bytes, and validates that. Text that a schema refuses is tried as JSON. */
+export async function parseContent(
+  content: WireContent | undefined,
+  schema: Schema | undefined,
+): Promise<Validation> {
+  const given = content?.value;
+  const value = given?.case === 'json' ? parseJson(given.value) : given?.value;
+  if (!isStandardSchema(schema)) return { value };
+  const validation = await schema['~standard'].validate(value);
+  const json = validation.issues && given?.case === 'text' ? parsedIfJson(given.value) : undefined;
+  return json === undefined ? validation : schema['~standard'].validate(json);
+}
+
+function parsedIfJson(text: string): unknown {
+  try {
+    return parseJson(text);
+  } catch {
+    return undefined;
+  }
+}
+
+function invalidResult(step: string, problem: string, limit?: string): HubError {
+  const message = `the result of the step ${JSON.stringify(step)} ${problem}`;
+  return new HubError('invalid', message, { field: 'result', limit });
+}
