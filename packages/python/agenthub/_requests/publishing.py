@@ -68,6 +68,7 @@ class Publisher:
         self._random = random.Random()
         # A publish whose ack a pool worker has stopped waiting for.
         self._overdue: HubFuture[PublishAck] | None = None
+        self._has_warned_of_requester = False
 
     def new_id(self) -> str:
         """An id for a task that has none, which makes a resend idempotent."""
@@ -91,6 +92,7 @@ class Publisher:
         With `feature`, the task is not sent to a broker below feature level 3. `on_retry` is called after each
         temporary refusal, with the lock held.
         """
+        self._warn_if_not_kept(task)
         is_generated = self._assign_id(task) or id_is_generated
         span = self._traces.publish(task)
         item = item_of(task, span.headers(), None, is_generated, feature)
@@ -112,6 +114,8 @@ class Publisher:
             raise InvalidArgument(BATCH_ADVICE) from None
         # Before ids and headers are added, so that the caller can tell which tasks stay together.
         counts = [len(part) for part in split(copies, task_pb2.Task.ByteSize, FRAME_BYTES)]
+        for task in copies:
+            self._warn_if_not_kept(task)
         generated = [self._assign_id(task) for task in copies]
         span = self._traces.publish_batch(copies)
         headers = span.headers()
@@ -151,6 +155,17 @@ class Publisher:
             self._overdue = future
             log.warning("published tasks are not acknowledged yet, and are lost if the pool is terminated")
         return future
+
+    def _warn_if_not_kept(self, task: task_pb2.Task) -> None:
+        """The hub's agent is no default: a policy may deny it as a requester, and its mailbox would get the result."""
+        if task.keep_result and not task.requester and not self._has_warned_of_requester:
+            self._has_warned_of_requester = True
+            log.warning(
+                "the result of task %s for %s is not kept, because keep_result needs a requester: pass `requester`, "
+                "or use `request`",
+                task.id,
+                task.to,
+            )
 
     def _assign_id(self, task: task_pb2.Task) -> bool:
         """Generates the id if it is missing, and returns whether it was."""

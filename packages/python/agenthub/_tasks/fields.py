@@ -37,7 +37,8 @@ class TaskFields(TypedDict, total=False):
     id: str
     """The idempotency key within the mailbox: publishing it again has no effect. Default: a generated id."""
     keep_result: bool
-    """Keeps the result, for a day by default, so that a request with the same id gets it again. Needs an id."""
+    """Keeps the result, for a day by default, so that a request with the same id gets it again.
+    Needs an id and, for `publish`, a requester."""
     retain: bool
     """Keeps the task and its whole result in the history, where `Hub.events` and `Hub.get_task` find them."""
     type: str

@@ -74,3 +74,11 @@ def test_cancel_ends_a_task_whose_result_is_kept(hub, mailbox):
     with pytest.raises(HubError) as raised:
         hub.cancel("type:", "a").result(TIMEOUT_S)
     assert raised.value.code.name == "INVALID_ARGUMENT"
+
+
+def test_a_publish_that_keeps_nothing_for_lack_of_a_requester_warns_once(hub, mailbox, caplog):
+    hub.publish(mailbox, id="kept", keep_result=True, requester="first").result(TIMEOUT_S)
+    hub.publish_batch([task(mailbox, id="lost", keep_result=True)]).result(TIMEOUT_S)
+    hub.publish(mailbox, id="also", keep_result=True).result(TIMEOUT_S)
+    [warning] = caplog.messages
+    assert warning.startswith(f"the result of task lost for {mailbox} is not kept")
