@@ -21,21 +21,40 @@ from agenthub._queries.watch import Watch
 from agenthub._requests.publishing import PublishAck
 from agenthub._requests.questions import InputAck
 from agenthub._requests.request import Request
+from agenthub._steps.listing import StepInfo
 from agenthub._tasks.content import Content
-from agenthub._tasks.events import AttemptEvent, EndEvent, InputEvent, OutputEvent, QuestionEvent, StreamEvent
+from agenthub._tasks.events import (
+    AskingTask,
+    AttemptEvent,
+    EarlyInputEvent,
+    EndEvent,
+    InputEvent,
+    OutputEvent,
+    QuestionEvent,
+    StepEvent,
+    StreamEvent,
+    SubtaskQuestionClosedEvent,
+    SubtaskQuestionEvent,
+    WaitEvent,
+)
 from agenthub._tasks.fields import Repeat, TaskFields, task
 from agenthub._tasks.messages import Message, Progress, Result, Task, TaskEvent, TaskFailedError, TaskParent
+from agenthub._tasks.step_errors import AnswerTimeout, StepError
 from agenthub._workers.job import Job
+from agenthub._workers.sync_job import SyncJob
 from agenthub._workers.worker import Worker
 
 __all__ = [
     "AgentInfo",
     "Answer",
+    "AnswerTimeout",
+    "AskingTask",
     "AttemptEvent",
     "BusyPolicy",
     "CancelOutcome",
     "Card",
     "Content",
+    "EarlyInputEvent",
     "EndEvent",
     "HistoryGap",
     "Hub",
@@ -60,9 +79,15 @@ __all__ = [
     "Result",
     "RetryLater",
     "SearchResults",
+    "StepError",
+    "StepEvent",
+    "StepInfo",
     "Stream",
     "StreamEvent",
+    "SubtaskQuestionClosedEvent",
+    "SubtaskQuestionEvent",
     "Suspended",
+    "SyncJob",
     "Task",
     "TaskEvent",
     "TaskFailedError",
@@ -76,13 +101,23 @@ __all__ = [
     "TreeTask",
     "Upload",
     "WaitCause",
+    "WaitEvent",
     "Watch",
     "Worker",
     "task",
 ]
 
 # Tracebacks, and the error of a failed task, show the public name.
-for _error in HubError, LargePayloadError, PermanentError, RetryLater, Suspended, TaskFailedError:
+for _error in (
+    AnswerTimeout,
+    HubError,
+    LargePayloadError,
+    PermanentError,
+    RetryLater,
+    StepError,
+    Suspended,
+    TaskFailedError,
+):
     _error.__module__ = __name__
 
 globals().update(_released.register_modules({name: globals()[name] for name in __all__}))

@@ -25,7 +25,7 @@ from agenthub._connection.session import Hooks, Session
 from agenthub._connection.settings import Tls, Token, resolve_settings
 from agenthub._connection.shutdown import cancel_close_at_exit, close_at_exit
 from agenthub._payloads.schemas import Schema
-from agenthub._queries import browse, cards, controls, trees
+from agenthub._queries import browse, cards, controls, journals, trees
 from agenthub._queries.browse import AgentInfo, EndedState, ListedState, Listing, SearchResults, TaskInfo
 from agenthub._queries.cards import Card
 from agenthub._queries.controls import Throttle
@@ -36,13 +36,16 @@ from agenthub._requests.publishing import PublishAck, log_failure
 from agenthub._requests.questions import InputAck, OnQuestion, send_input
 from agenthub._requests.request import OnProgress, Request
 from agenthub._requests.sender import Sender
+from agenthub._steps.listing import StepInfo
 from agenthub._tasks.content import encode_content
 from agenthub._tasks.fields import TaskFields, build_task, single_task
-from agenthub._tasks.messages import Result
+from agenthub._tasks.messages import Result, Task
 from agenthub._tasks.tracers import create_traces
-from agenthub._workers.handling import Handler, PreparedHandler, is_async, typed
+from agenthub._workers.emitting import is_async
+from agenthub._workers.handling import PreparedHandler, typed
 from agenthub._workers.job import Job
 from agenthub._workers.stalls import StallDetector
+from agenthub._workers.sync_job import SyncJob
 from agenthub._workers.worker import Worker
 from agenthub._workers.workers import Workers
 from agenthub.v1 import admin_pb2, broker_pb2, registry_pb2, session_pb2, task_pb2
@@ -140,7 +143,7 @@ class Hub(ABC):
     def work(
         self,
         mailbox: str,
-        handler: Handler,
+        handler: Callable[[Task, SyncJob], object],
         concurrency: int = 10,
         agent: str = "",
         types: Iterable[str] = (),
@@ -157,7 +160,7 @@ class Hub(ABC):
     def work(
         self,
         mailbox: str,
-        handler: Callable[[Model, Job], object],
+        handler: Callable[[Model, SyncJob], object],
         concurrency: int = 10,
         agent: str = "",
         types: Iterable[str] = (),
@@ -173,7 +176,7 @@ class Hub(ABC):
     def work(
         self,
         mailbox: str,
-        handler: Callable[[Any, Job], object],
+        handler: Callable[[Any, Any], object],
         concurrency: int = 10,
         agent: str = "",
         types: Iterable[str] = (),
@@ -279,8 +282,8 @@ class Hub(ABC):
         `on_progress(report)` is called for each progress report, in order and before the result: in a thread, or on the
         running loop if it is async.
 
-        `on_question(question)` is called in the same way when the task is suspended, and returns the answer. If it
-        raises, the request raises that exception, and the task is cancelled unless its result is kept.
+        `on_question(question)` is called in the same way when the task or a descendant is suspended, and returns the
+        answer. If it raises, the request raises that exception, and the task is cancelled unless its result is kept.
         """
         request = self._sender.request(single_task(mailbox, payload, fields), payload, on_progress, on_question)
         if handler := current_abort.get():
@@ -308,12 +311,16 @@ class Hub(ABC):
         return Stream(self._sender.readers, self._sender.loop, mailbox, task_id, after)
 
     def answer(
-        self, mailbox: str, task_id: str, content: object, *, id: str = "", question: int = 0
+        self, mailbox: str, task_id: str, content: object, *, id: str = "", question: int = 0, name: str = ""
     ) -> HubFuture[InputAck]:
         """Gives a suspended task its input: text, bytes or a JSON-serializable value. A worker then gets the task again.
 
         `id` is the idempotency key within the task. With `question`, an event number, the input is refused while another
         question is open. The future raises HubError with FAILED_PRECONDITION if the task does not wait for input.
+
+        At the root of a tree, this also answers a descendant: `question` is the number of its `SubtaskQuestionEvent`.
+
+        With `name`, the input is for `job.receive(name)`. The task keeps the input until it makes that call.
         """
         request = broker_pb2.SendInputRequest(
             mailbox=checked_text(mailbox, "mailbox"),
@@ -321,8 +328,24 @@ class Hub(ABC):
             input_id=checked_text(id, "id") or uuid.uuid4().hex,
             content=encode_content(content, "answer"),
             question_number=checked_count(question, "question"),
+            name=checked_text(name, "name"),
         )
         return self._change(f"an answer for task {task_id}", lambda: send_input(self._link, request))
+
+    def wake(self, mailbox: str, task_id: str) -> HubFuture[None]:
+        """Ends the `job.sleep` of a task. The future raises HubError with FAILED_PRECONDITION if the task does not sleep."""
+        request = message_of(broker_pb2.WakeTaskRequest, mailbox=mailbox, task_id=task_id)
+        return self._change(f"waking task {task_id}", lambda: journals.wake(self._link, request))
+
+    def steps(self, mailbox: str, task_id: str) -> HubFuture[list[StepInfo]]:
+        """Lists the steps and the waits of a task so far, with their times, cost and results.
+
+        The caller needs the permissions for the task's payload and its events. The future raises HubError with
+        NOT_FOUND if the broker does not know the task.
+        """
+        self._link.check_process()
+        query = message_of(broker_pb2.ReadJournalRequest, mailbox=mailbox, task_id=task_id)
+        return self._threads.submit(lambda: journals.list_steps(self._link, query))
 
     def get_task(
         self,

@@ -1,8 +1,10 @@
 """What type checkers accept and reject. `make check` runs mypy on this file, and fails for an unused `type: ignore`."""
 
-from typing import assert_type
+import asyncio
+from collections.abc import AsyncIterator, Generator
+from typing import Any, Literal, assert_type
 
-from agenthub import Answer, Hub, Job, Message, Outcome, Progress, PublishAck, Result, Task, TaskState
+from agenthub import Answer, Hub, Job, Message, Outcome, Progress, PublishAck, Result, SyncJob, Task, TaskState
 
 
 def each_call_gives_its_own_type(hub: Hub) -> None:
@@ -42,3 +44,47 @@ def the_annotations_of_released_programs_are_accepted(hub: Hub) -> Answer[Publis
     hub.results("a", handle)
     show(hub.request("a", on_progress=show).result())
     return hub.publish("a")
+
+
+class Plan: ...
+
+
+async def think() -> Plan:
+    return Plan()
+
+
+async def words() -> AsyncIterator[str]:
+    yield "a"
+
+
+def words_and_plan() -> Generator[str, None, Plan]:
+    yield "a"
+    return Plan()
+
+
+async def steps_and_waits_give_their_types_in_a_coroutine(task: Task, job: Job) -> None:
+    assert_type(await job.step("a", think), Plan)
+    assert_type(await job.step("a", lambda: think()), Plan)
+    assert_type(await job.step("a", lambda: 1), int)
+    assert_type(await job.step("a", words), None)
+    assert_type(await job.step("a", words_and_plan), Plan)
+    assert_type(await job.step("a", dict, result=list[Plan]), list[Plan])
+    assert_type(await job.ask("?", answer=bool), bool)
+    assert_type(await job.ask("?", answer=Literal["a", "b"]), Any)
+    assert_type(await asyncio.create_task(job.receive("a", answer=Plan)), Plan)
+    job.sleep(1)  # type: ignore[unused-coroutine]
+
+
+def steps_and_waits_give_their_values_in_a_thread(task: Task, job: SyncJob) -> None:
+    assert_type(job.step("a", lambda: 1), int)
+    assert_type(job.step("a", words_and_plan), Plan)
+    assert_type(job.step("a", dict, result=Plan), Plan)
+    assert_type(job.ask("?", answer=bool), bool)
+    assert_type(job.receive("a"), Any)
+    job.sleep(1)
+
+
+def a_worker_takes_both_kinds_of_job(hub: Hub) -> None:
+    hub.work("a", steps_and_waits_give_their_types_in_a_coroutine)
+    hub.work("a", steps_and_waits_give_their_values_in_a_thread)
+    hub.work("a", lambda task, job: job.ask("?", answer=int) + 1)

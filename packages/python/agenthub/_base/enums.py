@@ -40,6 +40,9 @@ WaitCause = Literal[
     "serial_key",
     "paused",
     "subtasks",
+    "sleep",
+    "old_workers",
+    "step_cost",
     "unknown",
 ]
 """Why a task has not ended. broker.proto explains each cause."""

@@ -22,6 +22,10 @@ class LargePayloadError(PermanentError):
     """An uploaded payload was accessed as if it were in memory. Read it with `open()`."""
 
 
+class StepMisuse(PermanentError):
+    """A step or a wait can't work as it was called. Unlike an exception of a step's function, it is never recorded."""
+
+
 class RetryLater(Exception):
     """Raised by a handler to requeue its task for `seconds` without using an attempt, as after a rate limit.
 
@@ -42,7 +46,7 @@ class InvalidOutput(Exception):
 
 
 class Suspended(BaseException):
-    """Raised by `Job.suspend` to end the handler. As with `asyncio.CancelledError`, `except Exception` lets it pass."""
+    """Ends a handler whose task waits. As with `asyncio.CancelledError`, `except Exception` lets it pass."""
 
 
 class HubError(RuntimeError):

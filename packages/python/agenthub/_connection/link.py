@@ -32,6 +32,8 @@ FATAL_CODES = {
 
 # The feature level from which a broker has task events, suspension, history and the registry.
 STREAMS_LEVEL = 3
+# The feature level from which a cluster has steps, waits and named inputs.
+JOURNAL_LEVEL = 4
 
 # The interval of heartbeats until a broker has named its own, in seconds.
 FIRST_HEARTBEAT_S = 3.0
@@ -85,6 +87,8 @@ class Link:
         self._last_frame_at = time.monotonic()
         self.limits = session_pb2.Limits()
         self.level, self.version = 0, ""
+        self.cluster_level = 0
+        """The lowest level of all brokers, which is below `level` during a rolling upgrade."""
         self.welcomed = False
         """Whether a broker has accepted the current connection."""
         self.terminated = threading.Event()
@@ -110,6 +114,26 @@ class Link:
         """Raises HubError if a feature of level 3 is named, and the broker that has welcomed the session is older."""
         if feature and self.level < STREAMS_LEVEL:
             raise unsupported(feature, self.version)
+
+    @property
+    def has_journals(self) -> bool:
+        return self.cluster_level >= JOURNAL_LEVEL
+
+    def require_journals(self, feature: str) -> None:
+        """Like `require`, for a feature of level 4, which all brokers of the cluster must have."""
+        if self.level < JOURNAL_LEVEL:
+            raise unsupported(feature, self.version)
+        if not self.has_journals:
+            raise HubError(
+                "some brokers of the cluster have an earlier version, without steps, waits and named inputs; "
+                "update them first",
+                grpc.StatusCode.FAILED_PRECONDITION,
+            )
+
+    def wait_for_journals(self, feature: str) -> None:
+        """Like `require_journals`, but first waits for a broker, as a `call` does."""
+        self.wait_connected(CALL_S)
+        self.require_journals(feature)
 
     def call(
         self, method: Callable[[], Callable[..., Any]], request: object, feature: str = "", retry_s: float = CALL_S
@@ -151,7 +175,8 @@ class Link:
         self.welcomed = True
         self.proxy_cuts.connected(welcome.broker, resumed=welcome.resumed)
         self.limits = self.outgoing.limits = welcome.limits
-        self.level, self.version = welcome.level, welcome.version
+        self.level = self.cluster_level = welcome.level
+        self.version = welcome.version
         self.heartbeat_s = welcome.heartbeat_ms / 1000
         self.session_id = welcome.session_id
 

@@ -29,6 +29,8 @@ from agenthub.v1 import session_pb2, task_pb2
 PERMISSION_DENIED = grpc.StatusCode.PERMISSION_DENIED.value[0]
 # How often to retry an attachment that a policy has denied, in milliseconds.
 DENIED_RETRY_MS = 5000
+# The longest delay of `soon`, in milliseconds.
+SOON_MS = 900
 
 # How long `close` waits for handlers by default, in seconds.
 DEFAULT_GRACE_S = 10
@@ -83,6 +85,8 @@ class Session:
         self._outbox = Outbox(self.link.require, self.later)
         # Unary calls that `close` waits for.
         self._unfinished: set[HubFuture[Any]] = set()
+        # An ordered set.
+        self._calls_soon: dict[Callable[[], None], None] = {}
         self.thread = threading.Thread(target=self._run, daemon=True)
 
     def open(self, hooks: Hooks) -> None:
@@ -190,6 +194,17 @@ class Session:
 
         start_timer(ms, locked)
 
+    def soon(self, call: Callable[[], None]) -> None:
+        """Like `later`, within a second. All calls share one timer, which is a thread. Called with the lock held."""
+        if not self._calls_soon:
+            self.later(SOON_MS, self._make_calls_soon)
+        self._calls_soon[call] = None
+
+    def _make_calls_soon(self) -> None:
+        calls, self._calls_soon = self._calls_soon, {}
+        for call in calls:
+            call()
+
     def hold(self, lease: bytes) -> Aborted:
         """Keeps a lease until `settle` or `release`. Returns the event that is set when the lease is lost."""
         aborted = self.held[lease] = Aborted()
@@ -263,6 +278,7 @@ class Session:
             in_flight=self._leases() if self.link.session_id else [],
             attachments_complete=True,
             reads_payload_refs=True,
+            reads_journals=True,
         )
         self.link.send_frame(hello=hello, attach=self.attachments.values())
 
@@ -287,6 +303,8 @@ class Session:
             if not frame.welcome.resumed:
                 self.abort(list(self.held))
             self._outbox.connected(self.link.outgoing)
+        if frame.cluster_level:
+            self.link.cluster_level = frame.cluster_level
         for attached in frame.attached:
             attach = self.attachments.get(attached.attachment)
             if attach:

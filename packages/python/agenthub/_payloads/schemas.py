@@ -2,7 +2,7 @@
 
 import json
 from collections.abc import Mapping
-from typing import Any, Literal, get_origin
+from typing import Any, Literal, NewType, get_origin
 
 from agenthub._base.errors import InvalidOutput, PermanentError
 from agenthub._payloads.models import dump_by_alias
@@ -11,6 +11,7 @@ from agenthub._payloads.values import EncodedJson, encode, to_json
 
 # A type, which Pydantic validates, or a JSON Schema, which only describes. Unions and `Annotated` are no classes.
 Schema = type[Any] | Mapping[str, Any] | Any
+SchemaName = Literal["input", "output", "answer"]
 
 # An error names this many problems, each in at most this many characters for its path and for its message.
 MAX_PROBLEMS = 10
@@ -22,8 +23,8 @@ def is_model(schema: object) -> bool:
 
 
 def is_type(schema: object) -> bool:
-    """Whether the schema is a class, a generic such as `list[str]`, a union, or a type alias."""
-    return isinstance(schema, type) or get_origin(schema) is not None or hasattr(schema, "__value__")
+    """Whether the schema is a class, a generic such as `list[str]`, a union, a type alias, or a `NewType`."""
+    return isinstance(schema, (type, NewType)) or get_origin(schema) is not None or hasattr(schema, "__value__")
 
 
 def model_of(schema: Schema | None) -> Any:
@@ -41,7 +42,7 @@ def model_of(schema: Schema | None) -> Any:
     return Root
 
 
-def schema_text(schema: Schema | None, name: Literal["input", "output"]) -> str:
+def schema_text(schema: Schema | None, name: SchemaName) -> str:
     """The JSON Schema as text, or '' for None. Raises TypeError if it is neither a type nor JSON-serializable."""
     if schema is None:
         return ""
@@ -54,8 +55,8 @@ def schema_text(schema: Schema | None, name: Literal["input", "output"]) -> str:
     return encode(schema, name)[0].decode()
 
 
-def json_schema_of(kind: Any, name: Literal["input", "output"]) -> object:
-    mode: Literal["validation", "serialization"] = "validation" if name == "input" else "serialization"
+def json_schema_of(kind: Any, name: SchemaName) -> object:
+    mode: Literal["validation", "serialization"] = "serialization" if name == "output" else "validation"
     if is_model(kind):
         return kind.model_json_schema(mode=mode)
     try:

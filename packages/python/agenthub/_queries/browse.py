@@ -14,7 +14,7 @@ from agenthub._base.logs import log
 from agenthub._connection.link import Link
 from agenthub._connection.session import Session
 from agenthub._queries.history import HistoryGap, TaskRecord, task_record
-from agenthub._tasks.events import QuestionEvent, question_of
+from agenthub._tasks.events import QuestionEvent, question_of, subtask_question_of
 from agenthub._tasks.fields import Repeat
 from agenthub._tasks.messages import Progress, Result, Task
 from agenthub.v1 import admin_pb2, broker_pb2
@@ -66,6 +66,10 @@ class TaskInfo:
     """The record of an ended task, if `include_history` was set and the history has the task."""
     serial_key: str = ""
     fairness_key: str = ""
+    has_steps: bool = False
+    """Whether the task is unfinished or a dead letter, and has steps."""
+    subtask_questions: tuple[QuestionEvent, ...] = ()
+    """For the root of a tree, from `get_task`: the open questions of its descendants, oldest first."""
 
 
 @dataclass(frozen=True)
@@ -219,6 +223,8 @@ def task_info(
         record=record,
         serial_key=view.serial_key,
         fairness_key=view.fairness_key,
+        has_steps=view.has_steps,
+        subtask_questions=tuple(subtask_question_of(each.number, each.question) for each in view.subtask_questions),
     )
 
 

@@ -15,7 +15,9 @@ CAUSES = {
     broker_pb2.WAIT_CAUSE_TYPE: "no worker of {} accepts its type",
     broker_pb2.WAIT_CAUSE_PAUSED: "{} is paused",
     broker_pb2.WAIT_CAUSE_INPUT: "{} has asked a question, which needs `answer` or the request option `on_question`",
+    broker_pb2.WAIT_CAUSE_OLD_WORKERS: "the workers of {} have an SDK that is too old for steps",
 }
+SUBTASK_QUESTION = "a sub-task of {} has asked a question, which needs `answer` or the request option `on_question`"
 
 
 class WaitWarnings:
@@ -28,9 +30,12 @@ class WaitWarnings:
 
     def report(self, caller: str, mailbox: str, task: broker_pb2.TaskView, answers_questions: bool = False) -> None:
         """Warns if the task can't continue by itself. With `answers_questions`, a question is no reason to warn."""
-        if task.waits_for not in CAUSES or (answers_questions and task.waits_for == broker_pb2.WAIT_CAUSE_INPUT):
+        if answers_questions and task.waits_for == broker_pb2.WAIT_CAUSE_INPUT:
             return
-        why = CAUSES[task.waits_for].format(mailbox)
+        cause = SUBTASK_QUESTION if task.subtask_questions and not answers_questions else CAUSES.get(task.waits_for)
+        if not cause:
+            return
+        why = cause.format(mailbox)
         with self._link.lock:
             if why in self._warned:
                 return

@@ -20,7 +20,7 @@ from agenthub._queries.reader import Reader
 from agenthub._queries.reader_pool import ReaderPool
 from agenthub._requests.request import Request
 from agenthub._tasks.content import encode_content
-from agenthub._tasks.events import QuestionEvent, question_of
+from agenthub._tasks.events import QuestionEvent, question_of, subtask_question_of
 from agenthub.v1 import broker_pb2, task_pb2
 
 T = TypeVar("T")
@@ -40,12 +40,14 @@ class InputAck:
 
 def send_input(link: Link, request: broker_pb2.SendInputRequest) -> InputAck:
     """Blocks until the input is stored. The request must have an input id, which makes the retries idempotent."""
+    if request.name:
+        link.wait_for_journals("named inputs")
     response = link.call(lambda: link.broker.SendInput, request, feature="questions")
     return InputAck(response.number, response.duplicate)
 
 
 class QuestionCallback:
-    """Answers the open questions of one request with its `on_question`, one at a time."""
+    """Answers the open questions of one request and of its descendants with its `on_question`, one at a time."""
 
     def __init__(self, function: OnQuestion, link: Link, threads: Threads, task: task_pb2.Task) -> None:
         if not callable(function):
@@ -71,7 +73,11 @@ class QuestionCallback:
                 for number, event in enumerate(page.events, page.first_number):
                     if event.HasField("question"):
                         question = question_of(number, event.question)
-                        await self._threads.submit(partial(self._context.run, self._answer, request, question))
+                    elif event.HasField("subtask_question"):
+                        question = subtask_question_of(number, event.subtask_question)
+                    else:
+                        continue
+                    await self._threads.submit(partial(self._context.run, self._answer, request, question))
         except Exception as error:  # noqa: BLE001 - the request raises it.
             # A task that has ended without events is not retained.
             if not (isinstance(error, HubError) and error.code == grpc.StatusCode.NOT_FOUND):
@@ -90,7 +96,8 @@ class QuestionCallback:
     def _is_open(self, question: QuestionEvent) -> bool:
         """The input of a replayed question may be on the next page, so only the state of the task is conclusive."""
         found = browse.get_task(self._link, broker_pb2.GetTaskRequest(mailbox=self._task.to, task_id=self._task.id))
-        return bool(found and found.question and found.question.number == question.number)
+        asked = (found.question, *found.subtask_questions) if found else ()
+        return any(each and each.number == question.number for each in asked)
 
     def _ask(self, request: Request, question: QuestionEvent) -> object:
         answer = self._function(question)

@@ -1,11 +1,14 @@
 """The events of a task, and the text that they add up to."""
 
-from dataclasses import dataclass, field
-from typing import Literal
+import json
+from dataclasses import dataclass, field, replace
+from typing import Any, Literal
 
+from agenthub._base.enums import enum_name
 from agenthub._connection.link import Link
 from agenthub._tasks.content import Content
 from agenthub._tasks.messages import Result
+from agenthub._tasks.step_errors import StepError
 from agenthub.v1 import stream_pb2
 
 
@@ -16,6 +19,10 @@ class OutputEvent:
     number: int
     content: Content
     kind: Literal["output"] = field(default="output", init=False)
+    step: str = ""
+    """The id of the innermost step that has emitted the chunk, or ''."""
+    repeated: bool = False
+    """Whether an earlier attempt has emitted the same chunk, and has finished its step."""
 
 
 @dataclass(frozen=True)
@@ -37,6 +44,21 @@ class QuestionEvent:
     content: Content
     at_ms: int
     kind: Literal["question"] = field(default="question", init=False)
+    schema: dict[str, Any] | None = field(default=None, hash=False)
+    """The JSON Schema that the answer must match."""
+    timeout_at_ms: int | None = None
+    input_name: str = ""
+    """The name of the input that `Job.receive` waits for, or ''."""
+    subtask: "AskingTask | None" = None
+    """Set if a descendant asks. `number` is then that of the root's `SubtaskQuestionEvent`."""
+
+
+@dataclass(frozen=True)
+class AskingTask:
+    """The descendant that has asked a question."""
+
+    mailbox: str
+    id: str
 
 
 @dataclass(frozen=True)
@@ -48,6 +70,75 @@ class InputEvent:
     id: str
     at_ms: int
     kind: Literal["input"] = field(default="input", init=False)
+    timed_out: bool = False
+    """Whether the question's timeout has passed. The content is then the JSON value null."""
+    name: str = ""
+
+
+@dataclass(frozen=True)
+class EarlyInputEvent:
+    """An input with a name, for which the task does not wait yet."""
+
+    number: int
+    content: Content
+    id: str
+    at_ms: int
+    name: str
+    kind: Literal["early_input"] = field(default="early_input", init=False)
+
+
+@dataclass(frozen=True)
+class StepEvent:
+    """A step has ended. `Hub.steps` has its result."""
+
+    number: int
+    id: str
+    name: str
+    key: str
+    state: Literal["succeeded", "failed", "discarded", "unknown"]
+    """`discarded`: the error of the step has ended an attempt, so the step runs again."""
+    error: StepError | None
+    cost: int | None
+    duration_ms: int
+    at_ms: int
+    kind: Literal["step"] = field(default="step", init=False)
+
+
+@dataclass(frozen=True)
+class WaitEvent:
+    """The task sleeps until `until_ms`, or takes the early input with the name `input_name`."""
+
+    number: int
+    step: str
+    at_ms: int
+    until_ms: int
+    input_name: str
+    woken: bool
+    """Whether `Hub.wake` has ended the sleep."""
+    kind: Literal["wait"] = field(default="wait", init=False)
+
+
+@dataclass(frozen=True)
+class SubtaskQuestionEvent:
+    """A descendant of this task is suspended. To answer, pass `number` to `Hub.answer` for this task."""
+
+    number: int
+    mailbox: str
+    task_id: str
+    """With `mailbox`, the descendant."""
+    question: QuestionEvent
+    kind: Literal["subtask_question"] = field(default="subtask_question", init=False)
+
+
+@dataclass(frozen=True)
+class SubtaskQuestionClosedEvent:
+    """The question of a descendant was answered or has timed out, or the descendant has ended."""
+
+    number: int
+    question_number: int
+    """The number of the `SubtaskQuestionEvent`."""
+    at_ms: int
+    kind: Literal["subtask_question_closed"] = field(default="subtask_question_closed", init=False)
 
 
 @dataclass(frozen=True)
@@ -61,28 +152,72 @@ class EndEvent:
     kind: Literal["end"] = field(default="end", init=False)
 
 
-StreamEvent = OutputEvent | AttemptEvent | QuestionEvent | InputEvent | EndEvent
+StreamEvent = (
+    OutputEvent
+    | AttemptEvent
+    | QuestionEvent
+    | InputEvent
+    | EndEvent
+    | StepEvent
+    | WaitEvent
+    | EarlyInputEvent
+    | SubtaskQuestionEvent
+    | SubtaskQuestionClosedEvent
+)
 """An event of a task. Events are numbered from 1, and have the same numbers for all readers."""
 
 
 def event_of(number: int, event: stream_pb2.StreamEvent, link: Link | None = None) -> StreamEvent | None:
-    """The event, or None if its kind is newer than this SDK."""
+    """The event, or None if it is a part of a step's result, or its kind is newer than this SDK."""
     match event.WhichOneof("event"):
         case "output":
-            return OutputEvent(number, Content(event.output))
+            return OutputEvent(number, Content(chunk := event.output), chunk.step, chunk.repeated)
         case "attempt":
             return AttemptEvent(number, event.attempt.attempt, event.attempt.executor, event.attempt.at_ms)
         case "question":
             return question_of(number, event.question)
         case "input":
-            return InputEvent(number, Content(event.input.content), event.input.id, event.input.at_ms)
+            given = event.input
+            return InputEvent(number, Content(given.content), given.id, given.at_ms, given.timed_out, given.name)
         case "end":
             return EndEvent(number, Result(event.end.result, link), event.end.incomplete)
+        case "step":
+            return step_of(number, event.step)
+        case "wait":
+            wait = event.wait
+            return WaitEvent(number, wait.step, wait.at_ms, wait.until_ms, wait.input_name, wait.woken)
+        case "early_input":
+            given = event.early_input
+            return EarlyInputEvent(number, Content(given.content), given.id, given.at_ms, given.name)
+        case "subtask_question":
+            asked = event.subtask_question
+            return SubtaskQuestionEvent(number, asked.mailbox, asked.task_id, subtask_question_of(number, asked))
+        case "subtask_question_closed":
+            closed = event.subtask_question_closed
+            return SubtaskQuestionClosedEvent(number, closed.number, closed.at_ms)
     return None
 
 
 def question_of(number: int, question: stream_pb2.Question) -> QuestionEvent:
-    return QuestionEvent(number, Content(question.content), question.at_ms)
+    schema = json.loads(question.schema) if question.schema else None
+    timeout_at_ms = question.timeout_at_ms or None
+    return QuestionEvent(number, Content(question.content), question.at_ms, schema, timeout_at_ms, question.input_name)
+
+
+def subtask_question_of(number: int, asked: stream_pb2.SubtaskQuestion) -> QuestionEvent:
+    return replace(question_of(number, asked.question), subtask=AskingTask(asked.mailbox, asked.task_id))
+
+
+def step_of(number: int, step: stream_pb2.Step) -> StepEvent:
+    state, cost = enum_name(step, "state"), step.cost if step.HasField("cost") else None
+    return StepEvent(
+        number, step.id, step.name, step.key, state, step_error_of(step), cost, step.duration_ms, step.at_ms
+    )
+
+
+def step_error_of(step: stream_pb2.Step) -> StepError | None:
+    error = step.error
+    return StepError(step.name, error.type, error.message, error.permanent) if step.HasField("error") else None
 
 
 class JoinedText:

@@ -3,13 +3,14 @@
 import asyncio
 import concurrent.futures
 import traceback
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
 import grpc
 
-from agenthub._base.errors import HubError, InvalidOutput, PermanentError, RetryLater, Suspended
-from agenthub._tasks.messages import TaskFailedError
+from agenthub._base.errors import HubError, InvalidOutput, PermanentError, RetryLater, StepMisuse, Suspended
+from agenthub._tasks.messages import Payload, TaskFailedError
+from agenthub._tasks.step_errors import AnswerTimeout, StepError
 
 MAX_DEPTH = 16
 ERROR_CHARS = 4096
@@ -34,12 +35,15 @@ class Verdict:
 
 def classify(error: BaseException, unreadable: Sequence[BaseException] = (), ancestors: Ancestors = ()) -> Verdict:
     """The outermost exception with a verdict decides. `unreadable` has the errors from parsing what was delivered."""
-    if isinstance(error, PermanentError) or any(error is each for each in unreadable):
+    if isinstance(error, (PermanentError, AnswerTimeout)) or any(error is each for each in unreadable):
         return Verdict(permanent=True)
     if isinstance(error, HubError) and is_final(error):
         return Verdict(permanent=True)
     if isinstance(error, RetryLater):
         return Verdict(retry_later_ms=error.ms, hold_mailbox=error.hold_mailbox)
+    if isinstance(error, StepError):
+        # Not by its cause, which only the first run has.
+        return Verdict(permanent=error.permanent)
     if isinstance(error, TaskFailedError):
         # The sub-task has used up its attempts, which would multiply with those of this task.
         return Verdict(permanent=error.result.outcome != "expired" or error.is_from_earlier_attempt)
@@ -51,6 +55,11 @@ def classify(error: BaseException, unreadable: Sequence[BaseException] = (), anc
     if not delays or not all(delays):
         return Verdict()
     return Verdict(retry_later_ms=max(delays), hold_mailbox=any(each.hold_mailbox for each in verdicts))
+
+
+def unreadable_of(delivered: Iterable[Payload | None]) -> list[ValueError]:
+    """The argument of `classify` for a task, its state and its inputs."""
+    return [each.unreadable for each in delivered if each and each.unreadable]
 
 
 def is_final(error: HubError) -> bool:
@@ -80,6 +89,13 @@ def stack_of(error: BaseException) -> str:
     return shorten("".join(entries).rstrip(), STACK_CHARS)
 
 
+def chain_of(error: BaseException, ancestors: Ancestors = ()) -> Iterator[BaseException]:
+    """The exception, and all that it wraps or groups."""
+    yield error
+    for each in inner_errors(error, ancestors):
+        yield from chain_of(each, (*ancestors, error))
+
+
 def inner_errors(error: BaseException, ancestors: Ancestors) -> list[BaseException]:
     """The members of a group, or the explicit cause; without cancellations and cycles."""
     if len(ancestors) >= MAX_DEPTH:
@@ -97,8 +113,11 @@ def is_cancellation(error: BaseException) -> bool:
 
 
 def describe_chain(error: BaseException, ancestors: Ancestors) -> str:
+    if isinstance(error, StepError):
+        # The text has the message of the cause, and is the same in every run.
+        return str(error)
     text = "".join(traceback.format_exception_only(error)).strip()
-    if type(error) in (PermanentError, InvalidOutput):
+    if type(error) in (PermanentError, InvalidOutput, StepMisuse):
         # The name of the class tells the requester nothing.
         text = text.partition(": ")[2] or text
     inner = "; ".join(describe_chain(each, (*ancestors, error)) for each in inner_errors(error, ancestors))

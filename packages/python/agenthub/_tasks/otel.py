@@ -51,6 +51,12 @@ class OtelTraces(Traces):
         name = self._name("process", task.type)
         return OtelSpan(self._tracer.start_span(name, parent, SpanKind.CONSUMER, attributes, links))
 
+    def step(self, step_id: str, name: str, key: str) -> Span:
+        attributes = {"agenthub.step.id": step_id, "agenthub.step.name": name}
+        if key:
+            attributes["agenthub.step.key"] = key
+        return OtelSpan(self._tracer.start_span(f"step {name}", attributes=attributes))
+
     def _start(self, verb: str, task_type: str, kind: SpanKind, attributes: Attributes) -> Span:
         return OtelSpan(self._tracer.start_span(self._name(verb, task_type), kind=kind, attributes=attributes))
 
@@ -89,6 +95,11 @@ class OtelSpan(Span):
             with suppress(Exception):
                 self._span.record_exception(error)
         self._span.end()
+
+    def end_step(self, cost: int | None, error: BaseException | None = None) -> None:
+        if cost is not None:
+            self._span.set_attribute("agenthub.step.cost", cost)
+        self.end(error)
 
 
 def registered_tracer() -> trace.Tracer | None:

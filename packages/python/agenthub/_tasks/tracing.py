@@ -24,6 +24,9 @@ class Span:
     def end(self, error: BaseException | None = None) -> None:
         """Ends the span, as failed if there is an error."""
 
+    def end_step(self, cost: int | None, error: BaseException | None = None) -> None:
+        """Like `end`, for the span of a step."""
+
 
 class Traces:
     """Starts the spans of a client."""
@@ -45,4 +48,8 @@ class Traces:
 
     def process(self, task: task_pb2.Task, attempt: int) -> Span:
         """Starts `process task:{type}`, a child of the `publish` span and also linked to it."""
+        return Span()
+
+    def step(self, step_id: str, name: str, key: str) -> Span:
+        """Starts `step {name}`, a child of the current span."""
         return Span()

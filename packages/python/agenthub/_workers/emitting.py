@@ -1,4 +1,4 @@
-"""Emits the chunks of a generator or an async iterable that a handler returns."""
+"""Emits the chunks of a generator or an async iterable that a handler or a step returns."""
 
 import asyncio
 import contextlib
@@ -6,13 +6,22 @@ import dataclasses
 import inspect
 from collections.abc import AsyncIterable, Awaitable, Callable, Generator, Mapping
 from functools import partial
-from typing import Any, TypeGuard
+from typing import Any, Protocol, TypeGuard, TypeVar
 
+from agenthub._base.futures import HubFuture
 from agenthub._tasks.messages import Task
-from agenthub._workers.job import Job
 
 
-def emitting(handler: Callable[[Task, Job], Any]) -> Callable[[Task, Job], object]:
+class Emitter(Protocol):
+    """A job, or the run of its steps."""
+
+    def emit(self, chunk: object) -> HubFuture[None]: ...
+
+
+J = TypeVar("J", bound=Emitter)
+
+
+def emitting(handler: Callable[[Task, J], Any]) -> Callable[[Task, J], object]:
     """Wraps a handler so that the chunks it returns are emitted. For async chunks, the wrapper returns a coroutine.
 
     None is skipped, because the streams of most models end with an empty delta.
@@ -21,7 +30,7 @@ def emitting(handler: Callable[[Task, Job], Any]) -> Callable[[Task, Job], objec
         # The handler is called late, so that a task that is cancelled before its start leaves no unawaited coroutine.
         return lambda task, job: emit_awaited(partial(handler, task, job), job)
 
-    def handle(task: Task, job: Job) -> object:
+    def handle(task: Task, job: J) -> object:
         returned = handler(task, job)
         if inspect.isgenerator(returned):
             return emit_all(returned, job)
@@ -30,6 +39,10 @@ def emitting(handler: Callable[[Task, Job], Any]) -> Callable[[Task, Job], objec
         return emit_all_async(returned, job) if is_async_stream(returned) else returned
 
     return handle
+
+
+def is_async(function: Callable[..., object]) -> bool:
+    return inspect.iscoroutinefunction(function) or inspect.isasyncgenfunction(function)
 
 
 def is_async_stream(value: object) -> TypeGuard[AsyncIterable[object]]:
@@ -42,7 +55,7 @@ def is_async_stream(value: object) -> TypeGuard[AsyncIterable[object]]:
     )
 
 
-async def emit_awaited(start: Callable[[], Awaitable[object]], job: Job) -> object:
+async def emit_awaited(start: Callable[[], Awaitable[object]], job: Emitter) -> object:
     returned = await start()
     if inspect.isgenerator(returned):
         # In a thread, because the generator may block.
@@ -53,7 +66,7 @@ async def emit_awaited(start: Callable[[], Awaitable[object]], job: Job) -> obje
     return returned
 
 
-def emit_all(chunks: Generator[object, Any, object], job: Job) -> object:
+def emit_all(chunks: Generator[object, Any, object], job: Emitter) -> object:
     with contextlib.closing(chunks):
         while True:
             try:
@@ -64,7 +77,7 @@ def emit_all(chunks: Generator[object, Any, object], job: Job) -> object:
                 job.emit(chunk)
 
 
-async def emit_all_async(stream: AsyncIterable[object], job: Job) -> None:
+async def emit_all_async(stream: AsyncIterable[object], job: Emitter) -> None:
     chunks, end = aiter(stream), object()
     try:
         while (chunk := await anext(chunks, end)) is not end:

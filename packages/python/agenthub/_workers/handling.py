@@ -16,8 +16,9 @@ from agenthub._base.logs import log
 from agenthub._payloads.schemas import Schema, dump_output, model_of, parse_input
 from agenthub._tasks.messages import Task
 from agenthub._workers.annotations import warn_unless_task_expected
-from agenthub._workers.emitting import emitting
-from agenthub._workers.job import Job, RunningJob
+from agenthub._workers.emitting import emitting, is_async
+from agenthub._workers.job import Job
+from agenthub._workers.running_job import RunningJob
 
 Handler = Callable[[Task, Job], object]
 WrappedHandler = Callable[[Task, RunningJob], object]
@@ -78,10 +79,6 @@ def threaded(handler: Handler) -> WrappedHandler:
     handler = discard_after_abort(emitting(handler))
     loop = running_loop()
     return on_loop(loop, handler) if loop else handler
-
-
-def is_async(function: Callable[..., object]) -> bool:
-    return inspect.iscoroutinefunction(function) or inspect.isasyncgenfunction(function)
 
 
 def discard_after_abort(handler: Handler) -> Handler:

@@ -8,7 +8,7 @@ from typing import NoReturn, ParamSpec, TypeVar, Unpack, cast
 
 from agenthub._base.abort import Aborted, current_abort
 from agenthub._base.arguments import checked_seconds, checked_text, invalid
-from agenthub._base.errors import HubError, PermanentError, Suspended
+from agenthub._base.errors import PermanentError, StepMisuse, Suspended
 from agenthub._base.futures import HubFuture
 from agenthub._base.logs import log
 from agenthub._connection.session import Session
@@ -16,19 +16,19 @@ from agenthub._payloads.values import encode
 from agenthub._requests.publishing import PublishAck
 from agenthub._requests.questions import OnQuestion
 from agenthub._requests.request import OnProgress, Request
-from agenthub._tasks.content import Content, encode_content
-from agenthub._tasks.cost import MAX_COST, check_cost
+from agenthub._tasks.content import Content
+from agenthub._tasks.cost import check_cost
 from agenthub._tasks.fields import TaskFields, subtask
 from agenthub._tasks.messages import Result, Task
+from agenthub._workers.contents import check_suspension, checked_content
 from agenthub._workers.output import Output
+from agenthub._workers.step_methods import StepMethods
+from agenthub._workers.steps.run import Run, RunOptions
 from agenthub._workers.subtasks import HANDLER_ENDED, Subtasks
 from agenthub.v1 import session_pb2, task_pb2
 
 P = ParamSpec("P")
 T = TypeVar("T")
-
-# Room in a frame for everything around a suspension.
-ENVELOPE_BYTES = 1024
 
 
 def clamped_percent(percent: float) -> int:
@@ -38,8 +38,16 @@ def clamped_percent(percent: float) -> int:
         raise invalid("percent", "a number from 0 to 100", percent) from None
 
 
-class Job:
-    """What a handler can do while it works on a task."""
+class Job(StepMethods):
+    """What a handler can do while it works on a task.
+
+    In a coroutine, await `step`, `ask`, `receive` and `sleep`. In a thread, they block and return their value, which
+    type checkers know if the job is annotated as `SyncJob`.
+    """
+
+    # Created on demand, so that a handler without steps does not pay for them.
+    _run: Run | None = None
+    _run_options: Callable[[], RunOptions] | None = None
 
     def __init__(
         self,
@@ -58,14 +66,13 @@ class Job:
         self.state = Content(continuation.state) if continuation.HasField("state") else None
         """The state that an earlier delivery of the task has saved last, with `save` or `suspend`."""
         self.inputs = tuple(Content(each.content) for each in continuation.inputs)
-        """The answers to all questions of the task so far, oldest first."""
+        """The answers to all questions of `suspend` so far, oldest first."""
         self._aborted = aborted
         self._has_read_aborted = False
         self._session = session
         self._lease = delivery.lease
         self._output = Output(session, delivery.lease, aborted)
         self._suspension: session_pb2.Suspension | None = None
-        self._cost: int | None = None
         # Created on demand, because most handlers have no sub-tasks.
         self._subtasks: Subtasks | None = None
         self._create_subtasks = create_subtasks
@@ -91,6 +98,7 @@ class Job:
         *,
         key: str = "",
         detached: bool = False,
+        inherit_fairness_key: bool = False,
         on_progress: OnProgress | None = None,
         on_question: OnQuestion | None = None,
         **fields: Unpack[TaskFields],
@@ -103,12 +111,15 @@ class Job:
         While any request is pending, the handler has no slot. It takes one again before the last request completes.
         Cancelling a request ends only the wait. The broker cancels the sub-task when this task ends, unless it is
         `detached`.
+
+        With `inherit_fairness_key`, the sub-task gets this task's fairness key and weight. Its questions go to
+        `on_question` or, without that, to the readers of the tree's root.
         """
-        child = subtask(mailbox, payload, key, detached, fields)
+        child = subtask(mailbox, payload, key, detached, self._inherited(fields) if inherit_fairness_key else fields)
         if fields.get("keep_result") is False:
             raise ValueError("keep_result=False: the result of a requested sub-task is always kept, for retries")
         child.keep_result = True
-        return self._open_subtasks().request(child, payload, key, on_progress, on_question)
+        return self._open_subtasks().request(child, payload, key, self._step_id(), on_progress, on_question)
 
     def publish(
         self,
@@ -117,6 +128,7 @@ class Job:
         *,
         key: str = "",
         detached: bool = False,
+        inherit_fairness_key: bool = False,
         **fields: Unpack[TaskFields],
     ) -> HubFuture[PublishAck]:
         """Creates a sub-task like `request`, but the future gives the broker's ack.
@@ -126,8 +138,8 @@ class Job:
         This task ends only after the ack. The sub-task is cancelled then, unless it is `detached`. To request its
         result later with the same key, set `keep_result`. Only then does `requester` default to the hub's agent.
         """
-        child = subtask(mailbox, payload, key, detached, fields)
-        return self._open_subtasks().publish(child, payload, key)
+        child = subtask(mailbox, payload, key, detached, self._inherited(fields) if inherit_fairness_key else fields)
+        return self._open_subtasks().publish(child, payload, key, self._step_id())
 
     def emit(self, chunk: object) -> HubFuture[None]:
         """Appends text, bytes or a JSON-serializable value to the output of the task, which `Hub.stream` reads.
@@ -136,7 +148,7 @@ class Job:
         Raises PermanentError if the chunk is too large or can't be encoded, and CancelledError after an abort. If the
         broker refuses a chunk, the task fails permanently, whatever the handler does.
         """
-        return self._output.emit(self._encode(chunk, "chunk"))
+        return self._run.emit(chunk) if self._run else self._output.emit(self._encode(chunk, "chunk"))
 
     def save(self, state: object) -> HubFuture[None]:
         """Replaces the saved state, which later deliveries of the task get as `state`.
@@ -149,14 +161,16 @@ class Job:
         """Ends the handler, and suspends the task until the question is answered. That uses no attempt.
 
         Any worker then gets the task again, with `state` and `inputs`. Without a `state`, the saved state stays. The
-        call raises `Suspended`; the task is suspended even if the handler catches that and returns.
+        call raises `Suspended`; the task is suspended even if the handler catches that and returns. Unlike `ask`,
+        it never returns, and the handler must find its position from `state`.
         """
         suspension = session_pb2.Suspension(
             question=self._encode(question, "question"), state=None if state is None else self._encode(state, "state")
         )
-        if (size := suspension.ByteSize()) + ENVELOPE_BYTES > (limit := self._session.link.limits.frame_bytes):
-            raise PermanentError(f"a suspension of {size} bytes: grpc.maxMessageBytes is {limit}")
-        if self._suspension is None:
+        check_suspension(self._session.link, suspension)
+        if self._run:
+            self._run.suspend(suspension)
+        elif self._suspension is None:
             self._suspension = suspension
         raise Suspended
 
@@ -183,11 +197,14 @@ class Job:
     def report_cost(self, cost: int) -> None:
         """Reports what this delivery has really cost. That replaces the task's estimate when the handler ends.
 
-        Calls add up, from any thread. Raises ValueError unless `cost` is an integer from 0 to 4,294,967,295.
+        Inside a step, it also replaces the step's estimate. It still counts if the task is cancelled or its worker is
+        lost. Calls add up, from any thread. Raises ValueError unless `cost` is an integer from 0 to 4,294,967,295.
         """
         check_cost(cost)
         with self._session.lock:
-            self._cost = min((self._cost or 0) + cost, MAX_COST)
+            self._output.cost.add(cost)
+            if self._run:
+                self._run.scope().count_cost(cost)
 
     def extend(self, seconds: float) -> None:
         """Extends the time limit to `seconds` from now, if the task has `max_run_s`."""
@@ -196,8 +213,8 @@ class Job:
     def bind(self, function: Callable[P, T]) -> Callable[P, T]:
         """Wraps a function for a thread or thread pool, which does not inherit context variables.
 
-        Requests that the function makes are cancelled with this task, and belong to its trace:
-        `pool.map(job.bind(call_tool), tools)`.
+        Requests that the function makes are cancelled with this task. Its calls belong to the task's trace, and to the
+        current step: `pool.map(job.bind(call_tool), tools)`.
         """
         context = contextvars.copy_context()
         context.run(current_abort.set, self._aborted)
@@ -220,47 +237,34 @@ class Job:
             self._subtasks = self._subtasks or self._create_subtasks(self._output)
             return self._subtasks
 
+    def _open_run(self) -> Run:
+        if self._run:
+            self._session.link.check_process()
+            return self._run
+        if not self._is_task:
+            raise StepMisuse("a handler of results has no task to record steps in")
+        if not self._run_options:
+            raise RuntimeError("only a job that a worker has created can record steps")
+        self._session.link.check_process()
+        with self._session.lock:
+            if not self._run:
+                delivered = self.task, self.state, *self.inputs
+                self._run = Run(self._run_options(), self._output, delivered, self._suspension)
+                if self._output.has_ended:
+                    self._run.end()
+            return self._run
+
+    def _step_id(self) -> str:
+        return self._run.scope().id if self._run else ""
+
+    def _inherited(self, fields: TaskFields) -> TaskFields:
+        """Adds this task's fairness key and weight, unless the fields have a key."""
+        if not self._is_task or not self.task.fairness_key or fields.get("fairness_key"):
+            return fields
+        weight = fields.get("fairness_weight") or self.task.fairness_weight
+        return fields | {"fairness_key": self.task.fairness_key, "fairness_weight": weight}
+
     def _encode(self, value: object, name: str) -> task_pb2.Content:
-        """Raises PermanentError if the broker can't store the value, because a retry would fail in the same way."""
         if not self._is_task:
             raise PermanentError(f"a handler of results has no task to store a {name} in")
-        try:
-            self._session.link.require("output, saved state and suspension")
-            content = encode_content(value, name)
-        except (HubError, TypeError) as error:
-            raise PermanentError(str(error)) from None
-        if (size := content.ByteSize()) > (limit := self._session.link.limits.chunk_bytes):
-            raise PermanentError(f"a {name} of {size} bytes: limits.chunkBytes is {limit}")
-        return content
-
-
-class RunningJob(Job):
-    """A job, with the members that only its worker uses."""
-
-    @property
-    def signal(self) -> Aborted:
-        """Like `aborted`, without recording that the handler has read it."""
-        return self._aborted
-
-    @property
-    def suspension(self) -> session_pb2.Suspension | None:
-        """The question and the state, if the handler has called `suspend`."""
-        return self._suspension
-
-    @property
-    def reported_cost(self) -> int | None:
-        return self._cost
-
-    def end(self) -> bool:
-        """Refuses further sub-tasks and writes. Returns whether `finish` would block."""
-        is_writing = self._output.end() is not None
-        is_publishing = self._subtasks is not None and self._subtasks.end()
-        return is_writing or is_publishing
-
-    def finish(self) -> None:
-        """Waits until the task may be settled. Raises if any output or state is not stored."""
-        try:
-            self._output.finish()
-        finally:
-            if self._subtasks:
-                self._subtasks.finish()
+        return checked_content(self._session.link, value, name)

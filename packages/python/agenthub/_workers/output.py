@@ -1,4 +1,4 @@
-"""Writes the output, the saved state and the slot changes of one lease."""
+"""Writes the output, the steps, the saved state and the slot changes of one lease."""
 
 from collections import deque
 from concurrent.futures import CancelledError
@@ -12,12 +12,16 @@ from agenthub._base.event_loops import running_loop
 from agenthub._base.futures import HubFuture, running_future
 from agenthub._connection.send_queue import Item
 from agenthub._connection.session import Session
-from agenthub.v1 import session_pb2, task_pb2
+from agenthub._steps.parts import split_result
+from agenthub._workers.reported_cost import ReportedCost
+from agenthub.v1 import session_pb2, stream_pb2, task_pb2
 
 # The size at which a write takes no more chunks: half the smallest frame limit that a broker can have.
 WRITE_BYTES = 32 * 1024
 # What protobuf adds to each chunk of a write, at most.
 CHUNK_OVERHEAD_BYTES = 4
+# The largest part of a step's result. A write shares its log record with the ledger and the saved state of the task.
+PART_BYTES = 256 * 1024
 # How many writes may be unacknowledged before the handler has to wait.
 MAX_PENDING_WRITES = 4
 
@@ -47,17 +51,35 @@ class Output:
         self._pending: deque[PendingWrite] = deque()
         self._writes = 0
         self.has_ended = False
+        self.cost = ReportedCost(session, lease, aborted)
         # Why some output is not stored.
         self._error: Exception | None = None
+
+    @property
+    def has_failed(self) -> bool:
+        """Whether a write was refused, or the task was aborted."""
+        return self._error is not None
 
     def emit(self, chunk: task_pb2.Content) -> HubFuture[None]:
         """Adds a chunk. The future is done when there is room for more."""
         self._session.link.check_process()
         with self._session.lock:
-            self._add(session_pb2.Write(chunks=[chunk]), chunk.ByteSize())
-            is_full = len(self._pending) > MAX_PENDING_WRITES
-            future = self._pending[-1 - MAX_PENDING_WRITES].acknowledged if is_full else READY
+            future = self.add_chunk(chunk)
         return wait_unless_on_loop(future)
+
+    def add_chunk(self, chunk: task_pb2.Content) -> HubFuture[None]:
+        """Like `emit`, but never blocks. Called with the lock held."""
+        self._add(session_pb2.Write(chunks=[chunk]), chunk.ByteSize())
+        is_full = len(self._pending) > MAX_PENDING_WRITES
+        return self._pending[-1 - MAX_PENDING_WRITES].acknowledged if is_full else READY
+
+    def add_step(self, step: stream_pb2.Step, result: bytes = b"") -> HubFuture[None]:
+        """Adds a step and its result. The future is done when they are durable. Called with the lock held."""
+        limits = self._session.link.limits
+        part_bytes = min(limits.chunk_bytes, limits.frame_bytes // 2, limits.stream_bytes // 2, PART_BYTES)
+        for part in split_result(step, result, part_bytes):
+            self._add(session_pb2.Write(parts=[part]), part.ByteSize())
+        return self._add(session_pb2.Write(steps=[step]), step.ByteSize()).acknowledged
 
     def save(self, state: task_pb2.Content) -> HubFuture[None]:
         """Adds a state. The future is done when the state and all earlier chunks are durable."""
@@ -124,6 +146,7 @@ class Output:
 
     def _send(self) -> None:
         first = self._pending[0]
+        self.cost.attach_to(first.write)
         first.item = Item("write", first.write.SerializeToString(), self._answered, feature="output and saved state")
         self._session.send_reliably(first.item)
 

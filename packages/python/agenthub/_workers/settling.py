@@ -13,10 +13,10 @@ from agenthub._connection.link import Link
 from agenthub._connection.session import Session
 from agenthub._connection.transfers import Transfer
 from agenthub._payloads.upload import Upload
-from agenthub._tasks.failures import classify, describe, is_suspension, stack_of
+from agenthub._tasks.failures import classify, describe, is_suspension, stack_of, unreadable_of
 from agenthub._tasks.tracing import Span
 from agenthub._workers.forwarding import encode_result, needs_upload, upload_of
-from agenthub._workers.job import RunningJob
+from agenthub._workers.running_job import RunningJob
 from agenthub.v1 import session_pb2
 
 HandlerTask = asyncio.Task[object]
@@ -57,16 +57,19 @@ def has_returned_upload(ended: HandlerTask) -> bool:
 
 
 def with_stored_output(outcome: Callable[[], object], job: RunningJob) -> object:
-    """Returns when the handler has returned or suspended its task, and its output and sub-tasks are stored."""
+    """Returns when the handler has returned or suspended its task, and its steps, output and sub-tasks are stored.
+
+    Missing output overrides any other outcome.
+    """
     try:
-        return outcome()
+        value = outcome()
     except BaseException as error:
         if job.suspension is None or not is_suspension(error):
+            job.finish(error)
             raise
-        return None
-    finally:
-        # Missing output overrides any other outcome.
-        job.finish()
+        value = None
+    job.finish(None)
+    return value
 
 
 def fill_result(completed: session_pb2.Completed, value: object, headers: dict[str, str], limit: int) -> None:
@@ -96,8 +99,7 @@ def failure_settlement(
     session: Session, delivery: session_pb2.Delivery, job: RunningJob, error: BaseException
 ) -> session_pb2.Settlement:
     settlement = session_pb2.Settlement(lease=delivery.lease)
-    delivered = job.task, job.state, *job.inputs
-    verdict = classify(error, [each.unreadable for each in delivered if each and each.unreadable])
+    verdict = classify(error, unreadable_of((job.task, job.state, *job.inputs)))
     if not verdict.retry_later_ms:
         settlement.failed.error, settlement.failed.stack = describe(error), stack_of(error)
         settlement.failed.retryable = not verdict.permanent

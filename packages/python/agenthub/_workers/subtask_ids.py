@@ -1,8 +1,8 @@
 """Derives the ids of sub-tasks, with the same hash as the other SDKs."""
 
-import hashlib
 from collections import Counter
 
+from agenthub._base.digests import digest
 from agenthub.v1 import session_pb2, task_pb2
 
 
@@ -19,13 +19,17 @@ class SubtaskIds:
         # A digest of the first call with each key, by the id of its sub-task.
         self._keyed_calls: dict[str, str] = {}
 
-    def next(self, child: task_pb2.Task, key: str) -> str:
-        """The id for the key or, without one, for the next occurrence of the mailbox, type and payload."""
+    def next(self, child: task_pb2.Task, key: str, step_id: str = "") -> str:
+        """The id for the key or, without one, for the next occurrence of the mailbox, type and payload.
+
+        Each step has its own ids, because a later run does not repeat the calls of a recorded step.
+        """
+        parent = (*self._parent, step_id) if step_id else self._parent
         if key:
-            return digest(*self._parent, child.to, "key", key)
-        parts: tuple[str | bytes, ...] = *self._parent, child.to, "payload", child.type, child.payload
+            return digest(*parent, child.to, "key", key)
+        parts: tuple[str | bytes, ...] = *parent, child.to, "payload", child.type, child.payload
         if child.HasField("payload_ref"):
-            parts = *self._parent, child.to, "upload", child.type, child.payload_ref.sha256, *options_of(child)
+            parts = *parent, child.to, "upload", child.type, child.payload_ref.sha256, *options_of(child)
         # Counted by digest, so that the payload does not stay in memory.
         content = digest(*parts)
         occurrence = self._occurrences[content]
@@ -49,12 +53,3 @@ def options_of(child: task_pb2.Task) -> list[str]:
 
 def headers_of(child: task_pb2.Task) -> list[str]:
     return sorted(digest(*header) for header in child.headers.items())
-
-
-def digest(*parts: str | bytes) -> str:
-    hashed = hashlib.sha256()
-    for part in parts:
-        data = part.encode() if isinstance(part, str) else part
-        hashed.update(len(data).to_bytes(4, "big"))
-        hashed.update(data)
-    return hashed.hexdigest()[:32]

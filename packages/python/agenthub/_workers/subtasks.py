@@ -52,12 +52,14 @@ class Subtasks:
         child: task_pb2.Task,
         payload: object,
         key: str,
+        step_id: str,
         on_progress: OnProgress | None,
         on_question: OnQuestion | None,
     ) -> Request:
         """Publishes the child, and gives up the slot until the request has ended."""
         threads = self._sender.threads
-        with self._sending(child, payload, key) as upload:
+        child.parent.answers_questions = on_question is not None
+        with self._sending(child, payload, key, step_id) as upload:
             callback = None if on_progress is None else ProgressCallback(on_progress, threads)
             existed_before = partial(self._existed_before, child) if self._is_retry else None
             request = SubtaskRequest(self._slot, self._lock, threads, callback, existed_before)
@@ -72,13 +74,13 @@ class Subtasks:
                     request.cancel()
         return request
 
-    def publish(self, child: task_pb2.Task, payload: object, key: str) -> HubFuture[PublishAck]:
+    def publish(self, child: task_pb2.Task, payload: object, key: str, step_id: str) -> HubFuture[PublishAck]:
         """Publishes the child, and gives up the slot only while a refusal is retried."""
         publisher = self._sender.publisher
         if child.keep_result:
             # The broker keeps a result only for a requester.
             child.requester = child.requester or self._sender.agent
-        with self._sending(child, payload, key) as upload:
+        with self._sending(child, payload, key, step_id) as upload:
             ack = upload.then(partial(self._publish, child)) if upload else self._publish(child)
             self._hold_settlement(ack)
         if self._is_retry:
@@ -103,14 +105,14 @@ class Subtasks:
             self._lock.wait_for(lambda: not self._unanswered_publishes or self._aborted.is_set())
 
     @contextmanager
-    def _sending(self, child: task_pb2.Task, payload: object, key: str) -> Iterator[TaskUpload | None]:
+    def _sending(self, child: task_pb2.Task, payload: object, key: str, step_id: str) -> Iterator[TaskUpload | None]:
         """Gives the child its id and parent. The block has the handler's abort signal and span, in any thread.
 
         The id of a child with an Upload derives from its checksum, so the upload that the block gets assigns it.
         """
         upload = None
         if isinstance(payload, Upload):
-            sender, assign_id = self._sender, partial(self._assign_id, child, key)
+            sender, assign_id = self._sender, partial(self._assign_id, child, key, step_id)
             upload = TaskUpload(sender.session, sender.threads, child, payload, self._aborted.is_set, assign_id)
         with self._lock:
             if self._has_ended:
@@ -118,7 +120,7 @@ class Subtasks:
             if self._aborted.is_set():
                 raise CancelledError("the task was aborted")
             if not upload:
-                self._assign_id(child, key)
+                self._assign_id(child, key, step_id)
             self._unanswered_publishes += 1
         child.parent.MergeFrom(self._parent)
         # In the handler's own context, a span that the handler has started stays current.
@@ -131,9 +133,9 @@ class Subtasks:
             current_abort.reset(token)
             self._count_publishes(-1)
 
-    def _assign_id(self, child: task_pb2.Task, key: str) -> None:
+    def _assign_id(self, child: task_pb2.Task, key: str, step_id: str) -> None:
         with self._lock:
-            child.id = self._ids.next(child, key)
+            child.id = self._ids.next(child, key, step_id)
             conflicts = key and self._ids.conflicts(child)
         if conflicts:
             log.warning(

@@ -17,10 +17,11 @@ from agenthub._connection.session import CLOSE_ABORT_GRACE_S, DEFAULT_GRACE_S, a
 from agenthub._requests.sender import Sender
 from agenthub._tasks.tracing import Span, Traces
 from agenthub._workers.handling import PreparedHandler, WrappedHandler, cancel_on_abort, result_of
-from agenthub._workers.job import RunningJob
 from agenthub._workers.output import Output
+from agenthub._workers.running_job import RunningJob
 from agenthub._workers.settling import HandlerTask, has_returned_upload, settlement_of
 from agenthub._workers.slot import LocalSlot, Slot
+from agenthub._workers.steps.run import RunOptions
 from agenthub._workers.subtasks import Subtasks
 from agenthub.v1 import session_pb2
 
@@ -36,6 +37,10 @@ class Attempt:
     aborted: Aborted
     # Frees the slot when the grace time after an abort is over.
     timer: threading.Timer | None = None
+
+
+def has_journal(delivery: session_pb2.Delivery) -> bool:
+    return delivery.task.continuation.HasField("journal")
 
 
 class Worker:
@@ -160,6 +165,8 @@ class Worker:
         job, span = self._begin(attempt)
 
         def run() -> object:
+            if has_journal(attempt.delivery):
+                job.load_journal()
             with span.activate():
                 return handler(job.task, job)
 
@@ -173,6 +180,8 @@ class Worker:
         job, span = self._begin(attempt)
 
         async def run() -> object:
+            if has_journal(attempt.delivery):
+                await self._threads.submit(job.load_journal)
             with span.activate():
                 return await cast(Awaitable[object], on_loop(job.task, job))
 
@@ -197,7 +206,13 @@ class Worker:
         current_abort.set(attempt.aborted)
         delivery = attempt.delivery
         span = Span() if delivery.HasField("result") else self._traces.process(delivery.task, delivery.attempt)
-        return RunningJob(self._session, delivery, attempt.aborted, partial(self._create_subtasks, attempt, span)), span
+        create_subtasks = partial(self._create_subtasks, attempt, span)
+        run_options = partial(self._run_options, attempt, span)
+        return RunningJob(self._session, delivery, attempt.aborted, create_subtasks, run_options), span
+
+    def _run_options(self, attempt: Attempt, span: Span) -> RunOptions:
+        mailbox = self._attach.mailbox
+        return RunOptions(self._session, self._threads, self._traces, mailbox, attempt.delivery, attempt.aborted, span)
 
     def _create_subtasks(self, attempt: Attempt, span: Span, output: Output) -> Subtasks:
         local = LocalSlot(partial(self._release_slot, attempt), partial(self._acquire_slot, attempt))

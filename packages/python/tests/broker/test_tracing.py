@@ -128,3 +128,22 @@ def test_a_sub_task_from_another_thread_belongs_to_the_span_of_its_handler(addre
         hub.request(mailbox, type="parent").result(TIMEOUT_S)
     spans = spans_by_name(exporter)
     assert spans["request task:child"].parent.span_id == spans["process task:parent"].context.span_id
+
+
+def test_a_step_that_runs_is_a_span_and_a_recorded_one_is_not(address, mailbox, tracer, exporter):
+    def handler(task, job):
+        job.step("outer", lambda: job.step("inner", lambda: tracer.start_span("model").end(), key="k", cost=3))
+        job.sleep(0)
+
+    with Hub(address, tracer=tracer) as hub:
+        hub.work(mailbox, handler)
+        hub.request(mailbox, type="write").result(TIMEOUT_S)
+    chain = model, inner, outer, process = [
+        span for span in exporter.get_finished_spans() if not span.name.startswith(("publish", "request"))
+    ][:4]
+    assert [span.name for span in chain] == ["model", "step inner", "step outer", "process task:write"]
+    assert [span.parent.span_id for span in (model, inner, outer)] == [
+        each.context.span_id for each in (inner, outer, process)
+    ]
+    assert (inner.attributes["agenthub.step.key"], outer.attributes["agenthub.step.cost"]) == ("k", 3)
+    assert sum(span.name.startswith("step") for span in exporter.get_finished_spans()) == 2

@@ -10,7 +10,18 @@ import agenthub
 
 PACKAGE = Path(agenthub.__file__).parent
 # Each layer may import those before it.
-LAYERS = "_base", "_payloads", "_connection", "_tasks", "_queries", "_requests", "_workers", "_hub", "_released"
+LAYERS = (
+    "_base",
+    "_payloads",
+    "_connection",
+    "_tasks",
+    "_steps",
+    "_queries",
+    "_requests",
+    "_workers",
+    "_hub",
+    "_released",
+)
 
 SOURCES = {
     ".".join(("agenthub", *path.relative_to(PACKAGE).with_suffix("").parts)).removesuffix(".__init__"): ast.parse(

@@ -7,13 +7,14 @@ import math
 import os
 import sys
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Any, NoReturn
 
 import agenthub
 from agenthub import (
+    AnswerTimeout,
     Content,
     Hub,
     Job,
@@ -21,6 +22,8 @@ from agenthub import (
     PermanentError,
     QuestionEvent,
     RetryLater,
+    StepError,
+    StepInfo,
     Stream,
     StreamEvent,
     TaskFailedError,
@@ -100,6 +103,8 @@ def fields_of(task: Json) -> TaskFields:
         fields["cost"] = task["cost"]
     if "budget" in task:
         fields["budget"] = task["budget"]
+    if "fairnessKey" in task:
+        fields["fairness_key"] = task["fairnessKey"]
     return fields
 
 
@@ -129,9 +134,28 @@ def request_sub_task(hub: Hub, task: Json) -> Message:
     return hub.request(task["mailbox"], payload_of(task), **fields_of(task)).result()
 
 
-def delegate(job: Job, task: Json, key: str) -> Message:
+def answering(agent: str, answers: Json | None) -> Callable[[QuestionEvent], object] | None:
+    def on_question(question: QuestionEvent) -> object:
+        text = question.content.text()
+        write(event=f"{agent}: {text}")
+        if text not in answers:
+            raise QuotaError("no answer")
+        return content_of(answers[text])
+
+    return None if answers is None else on_question
+
+
+def delegate(agent: str, job: Job, step: Json) -> Message:
+    task = step["task"]
     try:
-        return job.request(task["mailbox"], payload_of(task), key=key, **fields_of(task)).result()
+        return job.request(
+            task["mailbox"],
+            payload_of(task),
+            key=step.get("key", ""),
+            inherit_fairness_key=step.get("inheritFairnessKey", False),
+            on_question=answering(agent, step.get("answers")),
+            **fields_of(task),
+        ).result()
     except Exception as error:
         raise QuotaError("no sub-task") from error
 
@@ -153,8 +177,32 @@ def applicable(steps: list[Json], job: Job) -> Iterator[Json]:
             yield from applicable(step["steps"], job)
 
 
-def handle(hub: Hub, task: Message, job: Job) -> object:
-    for step in applicable(task.json(), job):
+def attempt(agent: str, job: Job, steps: list[Json]) -> object:
+    try:
+        return execute(agent, job, steps)
+    except StepError as error:
+        return {"step": error.step, "message": error.message}
+    except AnswerTimeout:
+        return "timeout"
+
+
+def in_parallel(agent: str, job: Job, branches: list[list[Json]]) -> list[object]:
+    with ThreadPoolExecutor(len(branches)) as pool:
+        running = [pool.submit(job.bind(execute), agent, job, branch) for branch in branches]
+    return [each.result() for each in running]
+
+
+def timeout_of(step: Json) -> float | None:
+    return step["timeoutMs"] / 1000 if "timeoutMs" in step else None
+
+
+def handle(agent: str, task: Message, job: Job) -> object:
+    return execute(agent, job, task.json())
+
+
+def execute(agent: str, job: Job, steps: list[Json]) -> object:
+    notes: list[object] = []
+    for step in applicable(steps, job):
         match step["do"]:
             case "progress":
                 job.progress(50, step["text"])
@@ -168,11 +216,12 @@ def handle(hub: Hub, task: Message, job: Job) -> object:
                 threading.Thread(target=expire_at_gate, args=[job, step["text"]]).start()
             case "request":
                 with ThreadPoolExecutor(len(step["tasks"])) as pool:
-                    list(pool.map(job.bind(partial(request_sub_task, hub)), step["tasks"]))
+                    list(pool.map(job.bind(partial(request_sub_task, hubs[agent])), step["tasks"]))
             case "delegate":
-                result = delegate(job, step["task"], step.get("key", ""))
+                result = delegate(agent, job, step)
                 if step.get("forward"):
                     return result
+                notes.append(result.task_id)
             case "throw":
                 raise error_of(step["error"])
             case "crash":
@@ -189,6 +238,26 @@ def handle(hub: Hub, task: Message, job: Job) -> object:
                 job.suspend(content_of(step["question"]), content_of(step.get("state", {})))
             case "returnContinuation":
                 return {"state": job.state and spec_of(job.state), "inputs": [spec_of(each) for each in job.inputs]}
+            case "step":
+                body = partial(execute, agent, job, step["steps"])
+                notes.append(job.step(step["name"], body, key=step.get("key", ""), cost=step.get("cost")))
+            case "parallel":
+                notes.append(in_parallel(agent, job, step["branches"]))
+            case "try":
+                notes.append(attempt(agent, job, step["steps"]))
+            case "ask":
+                kind = bool if step.get("boolean") else None
+                notes.append(job.ask(step["text"], answer=kind, timeout_s=timeout_of(step)))
+            case "receive":
+                notes.append(job.receive(step["name"], timeout_s=timeout_of(step)))
+            case "sleep":
+                job.sleep(step["ms"] / 1000, key=step.get("key", ""))
+            case "reportCost":
+                job.report_cost(step["cost"])
+            case "noteKey":
+                notes.append(job.step_key)
+            case "returnNotes":
+                return notes
     return None
 
 
@@ -199,18 +268,11 @@ def request(hub: Hub, agent: str, task: Json, answers: Json | None) -> Json:
         progress.append(report.message)
         write(event=f"{agent}: {report.message}")
 
-    def on_question(question: QuestionEvent) -> object:
-        text = question.content.text()
-        write(event=f"{agent}: {text}")
-        if text not in answers:
-            raise QuotaError("no answer")
-        return content_of(answers[text])
-
     pending = hub.request(
         task["mailbox"],
         payload_of(task),
         on_progress=on_progress,
-        on_question=None if answers is None else on_question,
+        on_question=answering(agent, answers),
         **fields_of(task),
     )
     try:
@@ -237,24 +299,57 @@ def summary_of(info: TaskInfo) -> Json:
     }
 
 
+def camel_case(name: str) -> str:
+    first, *others = name.split("_")
+    return first + "".join(each.title() for each in others)
+
+
+def present(**fields: object) -> Json:
+    return {name: value for name, value in fields.items() if value}
+
+
 def details_of(event: StreamEvent) -> Json:
-    if event.kind == "attempt":
-        return {"attempt": event.attempt}
-    if event.kind == "end":
-        result = event.result
-        return {
-            "outcome": result.outcome,
-            "error": result.error,
-            "value": result.json(),
-            "incomplete": event.incomplete,
-        }
-    return {"content": spec_of(event.content)}
+    match event.kind:
+        case "attempt":
+            return {"attempt": event.attempt}
+        case "end":
+            result = event.result
+            return {
+                "outcome": result.outcome,
+                "error": result.error,
+                "value": result.json(),
+                "incomplete": event.incomplete,
+            }
+        case "output":
+            return present(content=spec_of(event.content), step=event.step, repeated=event.repeated)
+        case "question":
+            return present(content=spec_of(event.content), schema=event.schema, inputName=event.input_name)
+        case "input":
+            return present(content=spec_of(event.content), name=event.name, timedOut=event.timed_out)
+        case "early_input":
+            return present(content=spec_of(event.content), name=event.name)
+        case "step":
+            return {"name": event.name, "state": event.state}
+        case "subtask_question":
+            return {"content": spec_of(event.question.content), "mailbox": event.mailbox}
+    return {}
+
+
+def step_summary_of(step: StepInfo) -> Json:
+    return {
+        "id": step.id,
+        "kind": step.kind,
+        "name": step.name,
+        "state": camel_case(step.state),
+        "cost": step.cost,
+        "result": step.result and spec_of(step.result),
+    }
 
 
 def read(agent: str, stream: Stream, limit: int | None = None) -> Json:
     events = []
     for event in itertools.islice(stream, limit):
-        events.append({"number": event.number, "kind": event.kind, **details_of(event)})
+        events.append({"number": event.number, "kind": camel_case(event.kind), **details_of(event)})
         write(event=f"{agent}: event {event.number}")
     return {"events": events, "text": stream.text()}
 
@@ -282,7 +377,7 @@ def run(agent: str, op: str, args: Json) -> object:
         case "close":
             hub.close()
         case "work":
-            workers[args["mailbox"]] = hub.work(args["mailbox"], partial(handle, hub), args["concurrency"])
+            workers[args["mailbox"]] = hub.work(args["mailbox"], partial(handle, agent), args["concurrency"])
         case "stop":
             workers[args["mailbox"]].close()
         case "publish":
@@ -302,8 +397,12 @@ def run(agent: str, op: str, args: Json) -> object:
         case "events":
             return read(agent, hub.events(args["mailbox"], args["id"], after=args.get("after", 0)), args.get("limit"))
         case "answer":
-            options = {"id": args.get("inputId", ""), "question": args.get("question", 0)}
+            options = {"id": args.get("inputId", ""), "question": args.get("question", 0), "name": args.get("name", "")}
             return hub.answer(args["mailbox"], args["id"], content_of(args["content"]), **options).result().duplicate
+        case "wake":
+            hub.wake(args["mailbox"], args["id"]).result()
+        case "steps":
+            return list(map(step_summary_of, hub.steps(args["mailbox"], args["id"]).result()))
         case "getQuestion":
             info = hub.get_task(args["mailbox"], args["id"]).result()
             question = info and info.question

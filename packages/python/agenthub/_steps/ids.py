@@ -1,0 +1,62 @@
+"""Derives the ids of steps and waits, like the other SDKs. test/conformance/sdk/step-ids.json has the vectors."""
+
+from collections.abc import Iterator
+
+from agenthub._base.digests import digest
+from agenthub._base.errors import StepMisuse
+from agenthub._tasks.content import Content
+from agenthub.v1 import session_pb2
+
+OWN_DIGITS = 16
+MAX_DEPTH = 16
+
+
+class StepIds:
+    """The ids within one execution of a handler, or of the step `outer`. Not thread-safe."""
+
+    def __init__(self, outer: str = "") -> None:
+        self._prefix = outer and f"{outer}/"
+        self._occurrences: dict[tuple[str | bytes, ...], int] = {}
+        self._keyed: set[tuple[str, str, str]] = set()
+
+    def step(self, name: str, key: str) -> str:
+        """Raises StepMisuse if the name and the key were used before, or if the step is nested too deeply."""
+        if self._prefix.count("/") >= MAX_DEPTH:
+            raise StepMisuse(f"the step {name!r} is inside {MAX_DEPTH} other steps: nest fewer steps")
+        return self._with_key("step", name, key) if key else self._next("step", name)
+
+    def sleep(self, key: str) -> str:
+        """Raises StepMisuse if the key was used before."""
+        return self._with_key("sleep", "", key) if key else self._next("sleep", "")
+
+    def receive(self, name: str) -> str:
+        return self._next("receive", name)
+
+    def ask(self, question: Content) -> str:
+        """The id derives from the question, so that an answer is never applied to another question."""
+        return self._next("ask", question.kind, question.payload)
+
+    def _with_key(self, call: str, name: str, key: str) -> str:
+        if (call, name, key) in self._keyed:
+            what = f"the step {name!r}" if name else "sleep"
+            raise StepMisuse(f"{what} is called twice with the key {key!r}: give each call its own key")
+        self._keyed.add((call, name, key))
+        return self._prefix + digest(call, name, "key", key)[:OWN_DIGITS]
+
+    def _next(self, *parts: str | bytes) -> str:
+        occurrence = self._occurrences.get(parts, 0)
+        self._occurrences[parts] = occurrence + 1
+        return self._prefix + digest(*parts, "occurrence", str(occurrence))[:OWN_DIGITS]
+
+
+def with_outer_ids(step_id: str) -> Iterator[str]:
+    """The id, and then those of the steps around it. Nothing for ''."""
+    while step_id:
+        yield step_id
+        step_id = step_id.rpartition("/")[0]
+
+
+def idempotency_key(delivery: session_pb2.Delivery, step_id: str) -> str:
+    """The same in every run of a step, also after a replay of its task."""
+    task = delivery.task
+    return digest(task.to, task.id, str(task.continuation.first_accepted_at_ms or delivery.accepted_at_ms), step_id)

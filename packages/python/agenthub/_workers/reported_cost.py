@@ -1,0 +1,53 @@
+"""Sums up what a handler reports as cost, and tells the broker before the task ends."""
+
+from agenthub._base.abort import Aborted
+from agenthub._connection.send_queue import Item
+from agenthub._connection.session import Session
+from agenthub._tasks.cost import MAX_COST
+from agenthub.v1 import session_pb2
+
+
+class ReportedCost:
+    """The cost of one lease. It goes out with the next write, within a second, or at an abort, whichever is first.
+
+    Call all methods with the lock of the session held.
+    """
+
+    total: int | None = None
+    """None until the first report."""
+    is_sent_early = False
+    """Whether the lease takes writes. Otherwise only its settlement has the cost."""
+    # The total in the last numbered write, and in the last write of either kind.
+    _written: int | None = None
+    _sent: int | None = None
+
+    def __init__(self, session: Session, lease: bytes, aborted: Aborted) -> None:
+        self._session = session
+        self._lease = lease
+        self._aborted = aborted
+
+    def add(self, cost: int) -> None:
+        self.total = min((self.total or 0) + cost, MAX_COST)
+        if self._is_wanted():
+            self._session.soon(self._send_if_held)
+            self._aborted.on_set(self._send)
+
+    def attach_to(self, write: session_pb2.Write) -> None:
+        """Called when a write is about to be sent."""
+        if self.total is not None and self.total != self._written and self._is_wanted():
+            write.cost = self._written = self._sent = self.total
+
+    def _is_wanted(self) -> bool:
+        return self.is_sent_early and self._session.link.has_journals
+
+    def _send_if_held(self) -> None:
+        if self._lease in self._session.held:
+            self._send()
+
+    def _send(self) -> None:
+        """Sends a write that has only the cost. A refusal is ignored, because the settlement has the cost too."""
+        with self._session.lock:
+            if self.total != self._sent:
+                self._sent = self.total
+                write = session_pb2.Write(lease=self._lease, cost=self.total)
+                self._session.send_reliably(Item("write", write.SerializeToString()))

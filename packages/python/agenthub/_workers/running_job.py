@@ -1,0 +1,65 @@
+"""A job, as its worker sees it."""
+
+from collections.abc import Callable
+
+from agenthub._base.abort import Aborted
+from agenthub._connection.session import Session
+from agenthub._workers.job import Job
+from agenthub._workers.output import Output
+from agenthub._workers.steps.run import RunOptions
+from agenthub._workers.subtasks import Subtasks
+from agenthub.v1 import session_pb2
+
+
+class RunningJob(Job):
+    """A job, with the members that only its worker uses."""
+
+    def __init__(
+        self,
+        session: Session,
+        delivery: session_pb2.Delivery,
+        aborted: Aborted,
+        create_subtasks: Callable[[Output], Subtasks],
+        run_options: Callable[[], RunOptions],
+    ) -> None:
+        super().__init__(session, delivery, aborted, create_subtasks)
+        self._run_options = run_options
+        self._output.cost.is_sent_early = self._is_task
+
+    @property
+    def signal(self) -> Aborted:
+        """Like `aborted`, without recording that the handler has read it."""
+        return self._aborted
+
+    @property
+    def suspension(self) -> session_pb2.Suspension | None:
+        """The question or the sleep, if the handler has suspended its task."""
+        return self._run.suspension if self._run else self._suspension
+
+    @property
+    def reported_cost(self) -> int | None:
+        return self._output.cost.total
+
+    def load_journal(self) -> None:
+        """Called before the handler of a task that has steps. It may block."""
+        self.inputs = self._open_run().load()
+
+    def end(self) -> bool:
+        """Refuses further steps, and then further sub-tasks and writes. Returns whether `finish` would block."""
+        if self._run and self._run.end():
+            return True
+        is_writing = self._output.end() is not None
+        is_publishing = self._subtasks is not None and self._subtasks.end()
+        return is_writing or is_publishing
+
+    def finish(self, error: BaseException | None) -> None:
+        """Waits until the task may be settled. `error` has ended the handler. Raises if anything is not stored."""
+        try:
+            try:
+                if self._run:
+                    self._run.finish(error)
+            finally:
+                self._output.finish()
+        finally:
+            if self._subtasks:
+                self._subtasks.finish()

@@ -1,0 +1,134 @@
+"""The methods of `Job` for steps and waits."""
+
+from collections.abc import AsyncIterable, Awaitable, Callable, Coroutine, Generator, Iterator
+from datetime import timedelta
+from typing import Any, TypeVar, overload
+
+from agenthub._base.errors import StepMisuse
+from agenthub._payloads.schemas import Schema
+from agenthub._steps.ids import idempotency_key
+from agenthub._workers.steps import waits
+from agenthub._workers.steps.run import Run
+from agenthub._workers.steps.step import Step
+
+T = TypeVar("T")
+
+Awaited = Coroutine[Any, Any, T]
+
+
+class StepMethods:
+    """A base class of `Job`. The overloads have the types for a coroutine, and `SyncJob` has those for a thread."""
+
+    @overload
+    def step(
+        self, name: str, function: Callable[[], object], *, key: str = "", cost: int | None = None, result: type[T]
+    ) -> Awaited[T]: ...
+
+    @overload
+    def step(  # type: ignore[overload-overlap]
+        self,
+        name: str,
+        function: Callable[[], Awaitable[T] | Generator[Any, Any, T]],
+        *,
+        key: str = "",
+        cost: int | None = None,
+        result: None = None,
+    ) -> Awaited[T]: ...
+
+    @overload
+    def step(
+        self,
+        name: str,
+        function: Callable[[], AsyncIterable[object] | Iterator[object]],
+        *,
+        key: str = "",
+        cost: int | None = None,
+        result: None = None,
+    ) -> Awaited[None]: ...
+
+    @overload
+    def step(
+        self, name: str, function: Callable[[], T], *, key: str = "", cost: int | None = None, result: None = None
+    ) -> Awaited[T]: ...
+
+    @overload
+    def step(
+        self, name: str, function: Callable[[], object], *, key: str = "", cost: int | None = None, result: object
+    ) -> Awaited[Any]: ...
+
+    def step(
+        self,
+        name: str,
+        function: Callable[[], object],
+        *,
+        key: str = "",
+        cost: int | None = None,
+        result: Schema | None = None,
+    ) -> Any:
+        """Calls `function()` and records its result. Later runs of the handler get that result without the call.
+
+        A step that was cut off runs again, with the same `step_key`. A step is identified by its name and its `key` or,
+        without a key, by the number of earlier calls with that name. So concurrent branches need their own names or keys.
+
+        `result` is the type of the result; the default is the function's return annotation. Without a type, the result
+        is text, bytes or parsed JSON, already in the first run. `cost` is an estimate, which must fit the task's budget
+        and throttles before the function is called.
+
+        An exception of the function is recorded, and raised as `StepError`. If that error ends the attempt, the step
+        runs again. A generator or an async iterable emits its items, like a handler.
+
+        In a coroutine, an async function or a lambda runs on the event loop, and any other function in a thread.
+        """
+        return Step(self._open_run(), name, function, key, cost, result).call()
+
+    @property
+    def step_key(self) -> str:
+        """The idempotency key of the innermost running step, for the service that the step calls.
+
+        It is the same in every run of the step. Raises PermanentError outside a step.
+        """
+        run = self._open_run()
+        if not (step_id := run.scope().id):
+            raise StepMisuse(
+                "step_key exists only inside a step: read it in the step's function, and wrap a function for another "
+                "thread with `job.bind`"
+            )
+        return idempotency_key(run.delivery, step_id)
+
+    @overload
+    def ask(self, question: object, *, answer: type[T], timeout_s: waits.Timeout = None) -> Awaited[T]: ...
+
+    @overload
+    def ask(self, question: object, *, answer: object = None, timeout_s: waits.Timeout = None) -> Awaited[Any]: ...
+
+    def ask(self, question: object, *, answer: Schema | None = None, timeout_s: waits.Timeout = None) -> Any:
+        """Asks the task's caller, and returns the answer. The task holds no worker meanwhile.
+
+        The call ends this run with `Suspended` when the running steps have finished. After the answer, the handler runs
+        again, and the same call returns. An answer belongs to its question: a different question is asked anew.
+
+        `answer` is the type of the answer, or a JSON Schema. The question carries the schema, and the broker refuses
+        other answers. Raises `AnswerTimeout` after `timeout_s`, and PermanentError inside a step.
+        """
+        return waits.ask(self._open_run(), question, answer, timeout_s)
+
+    @overload
+    def receive(self, name: str, *, answer: type[T], timeout_s: waits.Timeout = None) -> Awaited[T]: ...
+
+    @overload
+    def receive(self, name: str, *, answer: object = None, timeout_s: waits.Timeout = None) -> Awaited[Any]: ...
+
+    def receive(self, name: str, *, answer: Schema | None = None, timeout_s: waits.Timeout = None) -> Any:
+        """Like `ask`, for an input that `Hub.answer` sends with this name. The input may arrive before this call."""
+        return waits.receive(self._open_run(), name, answer, timeout_s)
+
+    def sleep(self, seconds: float | timedelta, *, key: str = "") -> Awaited[None]:
+        """Suspends the task for that time, or until `Hub.wake`. Like `ask`, it holds no worker, and ends this run.
+
+        A sleep is identified by its `key` or, without a key, by the number of earlier sleeps.
+        """
+        slept: Awaited[None] = waits.sleep(self._open_run(), seconds, key)
+        return slept
+
+    def _open_run(self) -> Run:
+        raise NotImplementedError

@@ -1,0 +1,1 @@
+"""Runs the steps and the waits of a handler."""

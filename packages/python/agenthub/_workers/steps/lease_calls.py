@@ -1,0 +1,73 @@
+"""The unary calls that only the holder of a task can make."""
+
+import random
+from collections.abc import Callable, Iterator
+from concurrent.futures import CancelledError
+from typing import Any
+
+import grpc
+
+from agenthub._base.abort import Aborted
+from agenthub._base.errors import HubError
+from agenthub._connection.link import Link
+from agenthub.v1 import broker_pb2, session_pb2, stream_pb2
+
+# The range of the pause between tries, in seconds.
+MIN_PAUSE_S = 0.05
+MAX_PAUSE_S = 2.0
+TRANSIENT_CODES = {
+    grpc.StatusCode.UNAVAILABLE,
+    grpc.StatusCode.CANCELLED,
+    grpc.StatusCode.DEADLINE_EXCEEDED,
+    # The owner of the task does not know the lease yet. If the lease is lost, the session gets an abort.
+    grpc.StatusCode.ABORTED,
+    # The token has expired. The session gets a new one, or ends.
+    grpc.StatusCode.UNAUTHENTICATED,
+}
+
+
+class LeaseCalls:
+    """Each call blocks, and outlasts outages. It raises CancelledError after an abort, and HubError if it is refused."""
+
+    def __init__(self, link: Link, mailbox: str, delivery: session_pb2.Delivery, aborted: Aborted) -> None:
+        self._link = link
+        self._mailbox = mailbox
+        self._delivery = delivery
+        self._aborted = aborted
+
+    def journal_events(self) -> Iterator[stream_pb2.StreamEvent]:
+        """The events that the task had at its delivery. Makes calls only for those that the delivery lacks."""
+        task = self._delivery.task
+        start = task.continuation.journal
+        yield from map(stream_pb2.StreamEvent.FromString, start.events)
+        request = broker_pb2.ReadJournalRequest(mailbox=self._mailbox, task_id=task.id, after=len(start.events))
+        while (missing := start.event_count - request.after) > 0:
+            events = self._call(lambda: self._link.broker.ReadJournal, request).events[:missing]
+            if not events:
+                raise RuntimeError(f"the broker has returned only {request.after} of {start.event_count} events")
+            request.after += len(events)
+            yield from events
+
+    def reserve(self, step_id: str, cost: int, is_cancelled: Callable[[], bool]) -> None:
+        """Returns when the budget and the throttles have room for the estimate of a step."""
+        request = broker_pb2.ReserveCostRequest(mailbox=self._mailbox, step=step_id, cost=cost)
+        while not self._call(lambda: self._link.broker.ReserveCost, request, is_cancelled).reserved:
+            pass
+
+    def _call(
+        self,
+        method: Callable[[], Callable[..., Any]],
+        request: broker_pb2.ReadJournalRequest | broker_pb2.ReserveCostRequest,
+        is_cancelled: Callable[[], bool] = lambda: False,
+    ) -> Any:
+        request.lease.session_id, request.lease.lease = self._link.session_id, self._delivery.lease
+        pause_s = MIN_PAUSE_S
+        while not self._aborted.is_set() and not is_cancelled():
+            try:
+                return self._link.call(method, request, retry_s=0)
+            except HubError as error:
+                if error.code not in TRANSIENT_CODES and not self._aborted.is_set():
+                    raise
+            self._aborted.wait(pause_s * random.uniform(0.5, 1))
+            pause_s = min(2 * pause_s, MAX_PAUSE_S)
+        raise CancelledError("the task was aborted")

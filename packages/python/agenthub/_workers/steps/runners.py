@@ -1,0 +1,125 @@
+"""Runs the same coroutines on an event loop and in a thread, so that the logic of steps exists only once."""
+
+import asyncio
+import concurrent.futures
+import contextvars
+import functools
+import inspect
+import time
+from collections.abc import Callable, Coroutine
+from typing import Any, Protocol, TypeVar
+
+from agenthub._base.errors import StepMisuse
+from agenthub._base.futures import HubFuture, running_future
+from agenthub._base.logs import log
+from agenthub._base.threads import Threads
+from agenthub._workers.emitting import Emitter, emit_all, emit_all_async, is_async, is_async_stream
+
+T = TypeVar("T")
+
+# How long a lambda may hold the event loop before that is logged, in seconds.
+BLOCKING_S = 0.5
+
+
+class Runner(Protocol):
+    """How the caller of a step waits."""
+
+    cancellation: type[BaseException]
+    """The exception that ends the caller quietly."""
+
+    async def wait(self, future: HubFuture[T]) -> T: ...
+
+    async def call_blocking(self, function: Callable[[], T]) -> T: ...
+
+    async def run_body(self, name: str, function: Callable[[], object], output: Emitter) -> object:
+        """Calls the function of a step, and emits the chunks that it returns or yields."""
+
+
+class ThreadRunner:
+    """Blocks instead of suspending, so `run_in_thread` needs no event loop."""
+
+    cancellation: type[BaseException] = concurrent.futures.CancelledError
+
+    async def wait(self, future: HubFuture[T]) -> T:
+        return future.result()
+
+    async def call_blocking(self, function: Callable[[], T]) -> T:
+        return function()
+
+    async def run_body(self, name: str, function: Callable[[], object], output: Emitter) -> object:
+        returned = function()
+        if inspect.isgenerator(returned):
+            return emit_all(returned, output)
+        if inspect.iscoroutine(returned):
+            returned.close()
+        elif not is_async_stream(returned):
+            return returned
+        raise StepMisuse(f"the function of the step {name!r} is async: call `step` in an async handler, and await it")
+
+
+def run_in_thread(coroutine: Coroutine[Any, Any, T]) -> T:
+    """Runs a coroutine that awaits only a `ThreadRunner`."""
+    try:
+        coroutine.send(None)
+    except StopIteration as stop:
+        value: T = stop.value
+        return value
+    raise AssertionError("a coroutine has suspended in a thread")
+
+
+class LoopRunner:
+    """Never blocks the event loop. Its threads are not those of the loop, whose number is limited."""
+
+    cancellation: type[BaseException] = asyncio.CancelledError
+
+    def __init__(self, threads: Threads) -> None:
+        self._threads = threads
+
+    async def wait(self, future: HubFuture[T]) -> T:
+        # Awaiting even a finished future takes a turn of the loop, for each step that a run passes.
+        return future.result() if future.done() and not future.exception() else await future
+
+    async def call_blocking(self, function: Callable[[], T]) -> T:
+        future: HubFuture[T] = running_future()
+        context = contextvars.copy_context()
+
+        def call() -> None:
+            try:
+                future.set_result(context.run(function))
+            except BaseException as error:  # noqa: BLE001 - also `sys.exit()`; the future raises it.
+                future.set_exception(error)
+
+        self._threads.run(call)
+        return await future
+
+    async def run_body(self, name: str, function: Callable[[], object], output: Emitter) -> object:
+        if is_lambda(function):
+            returned = call_lambda(name, function)
+        else:
+            returned = function() if is_async(function) else await self.call_blocking(function)
+        if inspect.isawaitable(returned):
+            returned = await returned
+        if inspect.isgenerator(returned):
+            return await self.call_blocking(functools.partial(emit_all, returned, output))
+        if is_async_stream(returned):
+            await emit_all_async(returned, output)
+            return None
+        return returned
+
+
+def is_lambda(function: object) -> bool:
+    return getattr(function, "__name__", "") == "<lambda>"
+
+
+def call_lambda(name: str, function: Callable[[], object]) -> object:
+    """A lambda usually only creates something to await, which may need the loop. So it is called on the loop."""
+    started = time.monotonic()
+    returned = function()
+    if (seconds := time.monotonic() - started) > BLOCKING_S:
+        log.warning(
+            "the lambda of the step %s has blocked the event loop for %.1f s: pass a `def` function or a "
+            "`functools.partial`, which runs in a thread",
+            repr(name),
+            seconds,
+        )
+    return returned

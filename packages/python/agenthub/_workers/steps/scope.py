@@ -1,0 +1,108 @@
+"""One execution of a handler or of a step's function, in which steps are counted."""
+
+from collections.abc import Iterator
+from contextvars import ContextVar
+
+from agenthub._base.errors import StepMisuse
+from agenthub._base.futures import HubFuture, running_future
+from agenthub._steps.ids import StepIds
+from agenthub._tasks.cost import MAX_COST
+from agenthub._tasks.failures import chain_of
+from agenthub._tasks.step_errors import StepError
+from agenthub._tasks.tracing import Span
+from agenthub._workers.output import READY
+from agenthub.v1 import stream_pb2
+
+
+class Scope:
+    """The scope of a handler has no `outer`. The lock of the session guards the state of all scopes."""
+
+    def __init__(self, span: Span, outer: "Scope | None" = None, step_id: str = "", name: str = "") -> None:
+        self.span = span
+        self.id = step_id
+        self.name = name
+        self.ids = StepIds(step_id)
+        self.ancestors: tuple[Scope, ...] = (outer, *outer.ancestors) if outer else ()
+        """The scopes around this one, innermost first."""
+        self.has_ended = False
+        self.chunk_count = 0
+        self.cost: int | None = None
+        """Like `chunk_count`, it includes the steps inside this one."""
+        self.unawaited: dict[object, str] = {}
+        """The calls that a coroutine has made and not awaited yet, each with its description."""
+        # The steps that run inside this scope, at any depth.
+        self._running = 0
+        self._idle: HubFuture[None] | None = None
+        self._begun = 0
+        # For each error of a step: the step's id, and how many steps and waits had begun when the error was raised.
+        self._failures: dict[StepError, tuple[str, int]] = {}
+
+    @property
+    def has_work(self) -> bool:
+        """Whether steps still run, or may have to be discarded."""
+        return bool(self._running or self._failures)
+
+    def begin_call(self) -> None:
+        """Records that the scope has gone on to a step or a wait, recorded or not."""
+        self._begun += 1
+
+    def start(self) -> None:
+        """Counts this step as running, until `stop`."""
+        for scope in self.ancestors:
+            scope.count_running(1)
+
+    def stop(self) -> None:
+        for scope in self.ancestors:
+            scope.count_running(-1)
+
+    def count_running(self, change: int) -> None:
+        self._running += change
+        if not self._running:
+            self.release_waiters()
+
+    def idle(self) -> HubFuture[None]:
+        """Done when no step runs inside the scope."""
+        if not self._running:
+            return READY
+        self._idle = self._idle or running_future()
+        return self._idle
+
+    def release_waiters(self) -> None:
+        """Completes the future of `idle`."""
+        idle, self._idle = self._idle, None
+        if idle:
+            idle.set_result(None)
+
+    def count_chunks(self, count: int) -> None:
+        for scope in (self, *self.ancestors):
+            scope.chunk_count += count
+
+    def count_cost(self, cost: int) -> None:
+        for scope in (self, *self.ancestors):
+            scope.cost = min((scope.cost or 0) + cost, MAX_COST)
+
+    def record_failure(self, step_id: str, error: StepError) -> None:
+        """Called when the error is raised in this scope."""
+        self._failures[error] = step_id, self._begun
+
+    def take_discards(self, error: BaseException | None) -> Iterator[stream_pb2.Step]:
+        """The failed steps that must run again, because their errors have led to the error that has ended the scope.
+
+        If the scope has gone on to another step, that step has run because of the failure, so the failure stays.
+        """
+        failures, self._failures = self._failures, {}
+        if error is None or not failures:
+            return
+        chain = {id(each) for each in chain_of(error)}
+        for failure, (step_id, begun) in failures.items():
+            if id(failure) in chain or begun == self._begun:
+                yield stream_pb2.Step(id=step_id, name=failure.step, state=stream_pb2.STEP_STATE_DISCARDED)
+
+    def check_awaited(self) -> None:
+        """Raises StepMisuse if the scope has returned without running one of its calls."""
+        for call in list(self.unawaited.values()):
+            raise StepMisuse(f"{call} was never awaited, so it has not run: in a coroutine, put `await` before it")
+
+
+current_scope: ContextVar[Scope | None] = ContextVar("agenthub.current_scope", default=None)
+"""The step whose function is running, if any."""

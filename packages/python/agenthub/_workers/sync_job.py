@@ -1,0 +1,69 @@
+"""The type of a job in a thread, where steps and waits return their values."""
+
+from collections.abc import Callable, Generator, Iterator
+from datetime import timedelta
+from typing import TYPE_CHECKING, Any, TypeVar, overload
+
+from agenthub._workers.job import Job
+from agenthub._workers.steps.waits import Timeout
+
+T = TypeVar("T")
+
+if TYPE_CHECKING:
+
+    class SyncJob(Job):
+        """The annotation for the job of a handler that is not async. At run time, it is `Job`."""
+
+        @overload  # type: ignore[override, no-overload-impl]
+        def step(
+            self, name: str, function: Callable[[], object], *, key: str = "", cost: int | None = None, result: type[T]
+        ) -> T: ...
+
+        @overload
+        def step(  # type: ignore[overload-overlap]
+            self,
+            name: str,
+            function: Callable[[], Generator[Any, Any, T]],
+            *,
+            key: str = "",
+            cost: int | None = None,
+            result: None = None,
+        ) -> T: ...
+
+        @overload
+        def step(
+            self,
+            name: str,
+            function: Callable[[], Iterator[object]],
+            *,
+            key: str = "",
+            cost: int | None = None,
+            result: None = None,
+        ) -> None: ...
+
+        @overload
+        def step(
+            self, name: str, function: Callable[[], T], *, key: str = "", cost: int | None = None, result: None = None
+        ) -> T: ...
+
+        @overload
+        def step(
+            self, name: str, function: Callable[[], object], *, key: str = "", cost: int | None = None, result: object
+        ) -> Any: ...
+
+        @overload  # type: ignore[override, no-overload-impl]
+        def ask(self, question: object, *, answer: type[T], timeout_s: Timeout = None) -> T: ...
+
+        @overload
+        def ask(self, question: object, *, answer: object = None, timeout_s: Timeout = None) -> Any: ...
+
+        @overload  # type: ignore[override, no-overload-impl]
+        def receive(self, name: str, *, answer: type[T], timeout_s: Timeout = None) -> T: ...
+
+        @overload
+        def receive(self, name: str, *, answer: object = None, timeout_s: Timeout = None) -> Any: ...
+
+        def sleep(self, seconds: float | timedelta, *, key: str = "") -> None: ...  # type: ignore[override]
+
+else:
+    SyncJob = Job

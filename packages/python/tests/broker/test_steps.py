@@ -1,0 +1,323 @@
+"""What is special about steps in Python. test/conformance/sdk has the behaviour that all SDKs share."""
+
+import asyncio
+import contextlib
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from datetime import timedelta
+from functools import partial
+
+import pytest
+from pydantic import BaseModel
+from waiting import TIMEOUT_S, until
+
+from agenthub import AnswerTimeout, Hub, PermanentError, RetryLater, StepError
+
+
+class Plan(BaseModel):
+    euros: int
+
+
+@pytest.fixture
+def run(address, mailbox):
+    """Streams one task of a handler of either kind, and answers its questions in order. Returns the stream."""
+
+    async def main(handler, answers, fields):
+        async with Hub(address) as hub, asyncio.timeout(TIMEOUT_S):
+            hub.work(mailbox, handler)
+            stream = hub.stream(mailbox, backoff_ms=1, **fields)
+            stream.seen = []
+            async for event in stream:
+                stream.seen.append(event)
+                if event.kind == "question" and not event.timeout_at_ms:
+                    await hub.answer(mailbox, stream.id, answers.pop(0))
+            return stream
+
+    return lambda handler, *answers, **fields: asyncio.run(main(handler, list(answers), fields))
+
+
+def steps_of(stream):
+    return [(event.name, event.state) for event in stream.seen if event.kind == "step"]
+
+
+def explode():
+    raise ValueError("no luck")
+
+
+def test_an_async_handler_keeps_its_typed_results_and_its_text_across_a_question_a_sleep_and_a_retry(run):
+    calls = []
+
+    async def handler(task, job):
+        async def plan() -> Plan:
+            calls.append(job.step_key)
+            await job.emit("planned ")
+            return Plan(euros=40 * len(calls))
+
+        async def words():
+            calls.append("words")
+            yield "paid "
+
+        await job.emit("hello ")
+        planned = await job.step("plan", plan)
+        assert await job.ask(f"Refund {planned.euros}?", answer=bool) is True
+        await job.step("words", words)
+        await job.sleep(timedelta(0))
+        await job.emit("bye")
+        if job.attempt == 1:
+            explode()
+        return planned
+
+    stream = run(handler, "true")
+    assert (stream.text(), stream.result.json(), len(calls)) == ("hello planned paid bye", {"euros": 40}, 2)
+    assert [each.content.text() for each in stream.seen if each.kind == "output" and each.repeated] == ["paid "]
+
+
+def test_a_plain_handler_gets_the_values_and_a_bound_thread_belongs_to_its_step(run):
+    def handler(task, job):
+        def outer():
+            with ThreadPoolExecutor() as pool:
+                yield pool.submit(job.bind(job.step), "inner", lambda: "streamed").result()
+            return Plan(euros=1)
+
+        planned = job.step("outer", outer, result=Plan)
+        return [planned.euros, job.ask("How many?", answer=int), len(job.inputs)]
+
+    stream = run(handler, 2)
+    assert (stream.text(), stream.result.json()) == ("streamed", [1, 2, 0])
+    inner, outer = (each.id for each in stream.seen if each.kind == "step")
+    assert inner.startswith(f"{outer}/")
+
+
+def test_in_a_coroutine_only_a_lambda_or_an_async_function_runs_on_the_loop(run):
+    async def handler(task, job):
+        loop_thread = threading.get_ident()
+
+        def is_on_loop():
+            return bool(job.step_key) and threading.get_ident() == loop_thread
+
+        functions = is_on_loop, partial(is_on_loop), lambda: is_on_loop(), lambda: asyncio.gather(asyncio.sleep(0, 1))
+        return await asyncio.gather(*(job.step("where", each) for each in functions))
+
+    assert run(handler).result.json() == [False, False, True, [1]]
+
+
+def test_a_question_in_a_task_group_waits_for_the_running_step_and_holds_back_new_ones(run):
+    calls = []
+
+    async def handler(task, job):
+        asked = asyncio.Event()
+
+        async def slow():
+            await asked.wait()
+            calls.append("slow")
+
+        async def later():
+            asked.set()
+            await job.step("later", lambda: calls.append("later"))
+
+        async with asyncio.TaskGroup() as group:
+            group.create_task(job.step("slow", slow))
+            answers = [group.create_task(job.ask(text)) for text in "ab"]
+            group.create_task(later())
+        return [each.result() for each in answers]
+
+    stream = run(handler, "A", "B")
+    assert (stream.result.json(), calls) == (["A", "B"], ["slow", "later"])
+    assert [each.kind for each in stream.seen[:3]] == ["attempt", "step", "question"]
+
+
+def test_after_a_failure_in_gather_the_other_step_finishes_and_only_the_failed_one_runs_again(run):
+    calls = []
+
+    async def handler(task, job):
+        has_failed = asyncio.Event()
+
+        async def slow():
+            await has_failed.wait()
+            calls.append("slow")
+            await job.emit("late")
+
+        try:
+            await asyncio.gather(job.step("slow", slow), job.step("flaky", explode if job.attempt == 1 else int))
+        finally:
+            has_failed.set()
+
+    stream = run(handler)
+    assert (stream.result.outcome, stream.text(), calls) == ("succeeded", "late", ["slow"])
+    states = [("flaky", "failed"), ("slow", "succeeded"), ("flaky", "discarded"), ("flaky", "succeeded")]
+    assert steps_of(stream) == states
+
+
+def test_a_cancelled_step_is_not_recorded_and_does_not_delay_the_task(run):
+    async def handler(task, job):
+        async with asyncio.TaskGroup() as group:
+            group.create_task(job.step("endless", lambda: asyncio.Event().wait()))
+            group.create_task(job.step("broken", explode))
+
+    stream = run(handler, max_attempts=1)
+    assert steps_of(stream) == [("broken", "failed"), ("broken", "discarded")]
+    assert stream.result.error.endswith("the step 'broken' has failed: ValueError: no luck")
+
+
+def test_a_crash_of_the_fallback_does_not_repeat_the_failed_step(run):
+    errors = []
+
+    async def handler(task, job):
+        try:
+            await job.step("first", explode)
+        except StepError as error:
+            errors.append((error.step, error.type, error.message, type(error.__cause__)))
+            await job.step("fallback", explode if job.attempt == 1 else int)
+
+    assert run(handler).result.outcome == "succeeded"
+    assert errors == [("first", "ValueError", "no luck", cause) for cause in (ValueError, type(None))]
+
+
+def test_retry_later_passes_through_a_step_and_a_permanent_error_stays_permanent(run):
+    errors = [PermanentError("never"), RetryLater(0.001)]
+
+    def body():
+        raise errors.pop()
+
+    stream = run(lambda task, job: job.step("call", body))
+    assert steps_of(stream) == [("call", "failed"), ("call", "discarded")]
+    assert (stream.result.outcome, stream.result.attempts) == ("failed", 1)
+
+
+async def forgets_a_step(task, job):
+    job.step("refund", int)
+
+
+async def branches_on_a_question(task, job):
+    return "refunded" if job.ask("Refund?") else "kept"
+
+
+async def formats_a_step(task, job):
+    return f"{job.step('plan', int)}"
+
+
+async def asks_in_a_step(task, job):
+    await job.step("outer", lambda: job.ask("Refund?"))
+
+
+async def passes_a_value(task, job):
+    await job.step("plan", 1)
+
+
+async def hides_an_invalid_result(task, job):
+    while True:
+        with contextlib.suppress(Exception):
+            await job.step("plan", object)
+
+
+@pytest.mark.parametrize(
+    ("handler", "message"),
+    [
+        (forgets_a_step, "job.step('refund') was never awaited"),
+        (branches_on_a_question, "job.ask(...) is used without `await`"),
+        (formats_a_step, "job.step('plan') is used without `await`"),
+        (asks_in_a_step, "`ask` is called inside the step 'outer'"),
+        (passes_a_value, "the step 'plan' needs a function"),
+        (hides_an_invalid_result, "the step 'plan' has an invalid result"),
+        (lambda task, job: job.step("a", lambda: job.suspend("?")), "`suspend` is called inside the step 'a'"),
+        (lambda task, job: job.step("a", partial(asyncio.sleep, 0)), "the function of the step 'a' is async"),
+        (lambda task, job: job.step("a", dict, result=Plan), "the step 'a' has an invalid result: euros: Field req"),
+        (lambda task, job: job.step("a", lambda: bytes(5 << 20)), "the step 'a' has a result of 5242885 bytes"),
+        (lambda task, job: job.step("", int), "the name of a step must be text of 1 to 256 bytes"),
+        (lambda task, job: job.step("a", int, cost=-1), "the step 'a': a cost must be"),
+        (lambda task, job: job.step_key, "step_key exists only inside a step"),
+        (lambda task, job: job.sleep("1h"), "the duration of a sleep must be a number of seconds"),
+        (lambda task, job: job.ask("?", answer="bool"), "answer: expected a type"),
+    ],
+)
+def test_misuse_fails_the_task_at_once_and_records_nothing(run, handler, message):
+    stream = run(handler)
+    assert stream.result.error.startswith(message)
+    assert (stream.result.attempts, steps_of(stream)) == (1, [])
+
+
+def test_a_large_result_is_read_back_from_several_pages(run):
+    calls = []
+
+    def handler(task, job):
+        value = job.step("large", lambda: calls.append(1) or "ä" * 400_000)
+        job.sleep(0)
+        return value == "ä" * 400_000
+
+    assert (run(handler).result.json(), calls) == (True, [1])
+
+
+def test_a_model_from_a_lambda_is_a_dict_with_a_warning(run, caplog):
+    assert run(lambda task, job: job.step("plan", lambda: [Plan(euros=1)])[0]["euros"]).result.json() == 1
+    assert "the step 'plan' gives a dict, although its function has returned a Plan" in caplog.text
+
+
+def test_a_timeout_can_be_caught_and_an_answer_that_the_type_refuses_is_asked_again(run):
+    def handler(task, job):
+        with pytest.raises(AnswerTimeout):
+            job.receive("paid", timeout_s=0)
+        return job.ask("Who?", answer=Name).name
+
+    class Name(BaseModel):
+        name: str
+
+        def model_post_init(self, context):
+            if self.name == "nobody":
+                raise ValueError("unknown")
+
+    assert run(handler, {"name": "nobody"}, {"name": "Ada"}).result.text() == "Ada"
+
+
+def test_an_early_input_a_wake_and_the_list_of_steps(hub, mailbox):
+    def handler(task, job):
+        job.step("count", lambda: job.report_cost(7) or 3, cost=100)
+        job.sleep(3600)
+        return job.receive("paid", answer=int)
+
+    hub.work(mailbox, handler)
+    request = hub.request(mailbox, id="a", retain=True)
+    until(lambda: (found := hub.get_task(mailbox, "a").result(TIMEOUT_S)) and found.waits_for == "sleep")
+    hub.answer(mailbox, "a", "5", name="paid").result(TIMEOUT_S)
+    hub.wake(mailbox, "a").result(TIMEOUT_S)
+    assert request.result(TIMEOUT_S).json() == 5
+    listed = [
+        (each.kind, each.state, each.cost, each.result and each.result.text())
+        for each in hub.steps(mailbox, "a").result(TIMEOUT_S)
+    ]
+    assert listed == [
+        ("step", "succeeded", 7, "3"),
+        ("sleep", "succeeded", None, None),
+        ("receive", "succeeded", None, "5"),
+    ]
+
+
+def test_an_abort_ends_the_wait_for_a_running_step(hub, mailbox):
+    started, release, ended = threading.Event(), threading.Event(), threading.Event()
+
+    def handler(task, job):
+        def step():
+            with contextlib.suppress(Exception):
+                job.step("stuck", lambda: started.set() or release.wait(TIMEOUT_S))
+
+        threading.Thread(target=step).start()
+        started.wait(TIMEOUT_S)
+        try:
+            job.ask("Never asked?")
+        finally:
+            ended.set()
+
+    hub.work(mailbox, handler)
+    hub.publish(mailbox, id="a")
+    assert started.wait(TIMEOUT_S)
+    hub.cancel(mailbox, "a")
+    assert ended.wait(TIMEOUT_S)
+    release.set()
+
+
+def test_a_step_is_refused_before_its_function_runs_while_the_cluster_is_being_upgraded(hub, mailbox):
+    calls = []
+    hub._link.wait_connected(TIMEOUT_S)
+    hub._link.cluster_level = 3
+    hub.work(mailbox, lambda task, job: job.step("paid", lambda: calls.append(1)))
+    assert "some brokers of the cluster have an earlier version" in str(hub.request(mailbox).exception(TIMEOUT_S))
+    assert calls == []
