@@ -61,6 +61,7 @@ import { Reservations } from './tasks/reservations.ts';
 import { Waker } from './tasks/wake.ts';
 import { ChildCreator } from './trees/child-creator.ts';
 import { LedgerReader } from './trees/ledger-reader.ts';
+import { NeededResults } from './trees/needed-results.ts';
 import { TreeUpdates } from './trees/tree-updates.ts';
 
 const MAINTENANCE_MS = 1000;
@@ -127,6 +128,8 @@ export interface BrokerOptions {
   readonly traces?: TaskTraces | undefined;
   /** Returns the weight of a namespace when several compete for deliveries. Default: 1. */
   readonly weightOf?: (namespace: string) => number;
+  /** Returns the configuration key of a quota that may soon refuse tasks of the namespace. Default: there is none. */
+  readonly nearQuota?: (namespace: string) => string | undefined;
   /** Called when the broker has stopped on a fatal error, for example because its log has failed. */
   readonly failed: (error: HubError) => void;
 }
@@ -180,6 +183,7 @@ export class Broker {
   private readonly cancellations: Cancellations;
   private readonly childCreator: ChildCreator;
   private readonly treeUpdates: TreeUpdates;
+  private readonly neededResults: NeededResults;
   private readonly duplicateCheck: DuplicateCheck;
   private readonly duplicateReporter: DuplicateReporter;
   private readonly rejectionCheck: RejectionCheck;
@@ -308,6 +312,8 @@ export class Broker {
       shards: this.shards,
       retention: options.retention,
       slotsPerSweep: options.slotsPerSweep,
+      areResultsNeeded: (root, tasks, done) => this.neededResults.check(root, tasks, done),
+      nearLimit: (shard, namespace) => this.capacity.nearLimit(shard) ?? options.nearQuota?.(namespace),
       compaction: options.compaction,
       everyMs: options.maintenanceMs ?? MAINTENANCE_MS,
       onStep: () => this.memory.check(),
@@ -358,6 +364,7 @@ export class Broker {
     this.waker = new Waker(this.router, this);
     this.reservations = new Reservations(this.router);
     this.childCreator = new ChildCreator(this.router, this);
+    this.neededResults = new NeededResults(this.router, this);
     this.trees = new LedgerReader(this.router, this, this.records);
   }
 

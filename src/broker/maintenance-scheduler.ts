@@ -8,9 +8,10 @@ import type { CompactionPolicy } from './owner/log/compactor.ts';
 import { Compactor } from './owner/log/compactor.ts';
 import type { Retention } from './owner/tasks/retention.ts';
 import { RetentionSweeper } from './owner/tasks/retention.ts';
+import type { SubtaskResultsOptions } from './owner/trees/subtask-results.ts';
 
 /** Options of {@link MaintenanceScheduler}. */
-export interface MaintenanceOptions {
+export interface MaintenanceOptions extends SubtaskResultsOptions {
   readonly log: Log;
   readonly clock: Clock;
   readonly shards: ShardManager;
@@ -49,7 +50,7 @@ export class MaintenanceScheduler {
   add(owner: Owner): void {
     const { log, clock, retention, slotsPerSweep, compaction } = this.options;
     this.jobs.set(owner, {
-      sweeper: new RetentionSweeper(owner, clock, retention, slotsPerSweep),
+      sweeper: new RetentionSweeper(owner, clock, retention, this.options, slotsPerSweep),
       compactor: new Compactor(owner, log, clock, compaction, this.buffers),
     });
   }

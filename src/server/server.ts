@@ -154,7 +154,7 @@ export async function startBroker(
   await withRetry('the document of pauses and throttles', () => controls.refresh(), logger);
 
   const { promise: failed, resolve: fail } = Promise.withResolvers<HubError>();
-  const broker = createBroker(config, {
+  const broker: Broker = createBroker(config, {
     backend,
     history,
     metrics,
@@ -164,6 +164,7 @@ export async function startBroker(
     probe,
     logger,
     fail,
+    nearQuota: (namespace) => namespaceQuotas.nearLimit(namespace),
   });
   open.defer(() => broker.stop());
   const { access, namespaces } = auth;
@@ -294,6 +295,7 @@ interface BrokerParts {
   readonly probe: NodeProcess;
   readonly logger: Logger;
   readonly fail: (error: HubError) => void;
+  readonly nearQuota: (namespace: string) => string | undefined;
 }
 
 function createBroker(config: Config, parts: BrokerParts): Broker {
@@ -328,6 +330,7 @@ function createBroker(config: Config, parts: BrokerParts): Broker {
     traces,
     tickMs: GROUP_COMMIT_MS,
     weightOf: (namespace) => auth.namespaces().settingsOf(namespace).weight,
+    nearQuota: parts.nearQuota,
     failed: fail,
   });
   throttles.watch(() => broker.redispatch());

@@ -2,6 +2,7 @@ import type { NamespaceLimits, NamespaceSettings } from '../../auth/policy/names
 import { Namespaces } from '../../auth/policy/namespaces.ts';
 import type { Broker } from '../../broker/broker.ts';
 import { BatchAck } from '../../broker/ingress/batch-ack.ts';
+import { NEAR_SHARE } from '../../broker/ingress/capacity.ts';
 import type { PublishContext } from '../../broker/ingress/ingress.ts';
 import type { Intake } from '../../broker/ingress/tracing.ts';
 import type { Stored } from '../../broker/queries/mailboxes/totals.ts';
@@ -150,6 +151,15 @@ export class NamespaceQuotas {
       }
     }
     return sum;
+  }
+
+  /** The configuration key of a limit on the stored entries of a namespace that is nearly reached, if there is one. */
+  nearLimit(namespace: string): string | undefined {
+    const { limits } = this.settingsOf(namespace);
+    const near = (['queued', 'queuedBytes'] as const).find(
+      (what) => limits[what] < Infinity && this.clusterUsage(namespace)[what] > limits[what] * NEAR_SHARE,
+    );
+    return near && `namespaces.${near}`;
   }
 
   /** The usage that other brokers need in order to enforce namespace limits. */

@@ -14,6 +14,9 @@ import { historyBehind } from '../owner/streams/stream-quota.ts';
 /** Results from other shards must wait when a log is this many times as large as its limit. */
 const OVERFLOW = 2;
 
+/** A limit is near when this share of what it allows is used. */
+export const NEAR_SHARE = 0.75;
+
 /** Stands for the pending task records of a shard among the full mailboxes. No mailbox can have this name. */
 const RECORDS = '\nrecords';
 
@@ -36,7 +39,7 @@ export interface CapacityTrackerOptions {
   readonly shardMap: ShardMap;
   readonly cluster: Cluster;
   readonly shards: ShardManager;
-  readonly limits: MailboxLimits;
+  readonly limits: MailboxLimits & { readonly memoryHighWaterBytes: number };
   readonly memory: MemoryWatermark;
 }
 
@@ -116,6 +119,16 @@ export class CapacityTracker {
     return undefined;
   }
 
+  /** The configuration key of a limit that may soon refuse new tasks in a local shard, if there is one. */
+  nearLimit(shard: number): string | undefined {
+    const { log, shards, shardMap, limits, memory } = this.options;
+    const { taken, limit } = log.usage(shard);
+    if (taken > limit * (1 - RESERVED_SHARE) * NEAR_SHARE) return this.limitKey;
+    if (memory.needed > limits.memoryHighWaterBytes * NEAR_SHARE) return 'limits.memoryHighWaterBytes';
+    const mailboxes = (shards.owner(shard)?.state.mailboxes.size ?? 0) * shardMap.poolSize(shard);
+    return mailboxes > limits.mailboxes * NEAR_SHARE ? 'limits.mailboxes' : undefined;
+  }
+
   /** The error if the shard can't take retained tasks for the mailbox, because the history is too far behind. */
   recordsFull(shard: number, mailbox: string): HubError | undefined {
     const owner = this.options.shards.owner(shard);
@@ -162,7 +175,7 @@ export class CapacityTracker {
         const reached = owner.streams.quota.recordsFull(namespace)?.limit;
         if (reached !== undefined) full.push([owner.shard, `${RECORDS} ${namespace}`, reached]);
       }
-      for (const [mailbox] of this.nearLimit(owner)) {
+      for (const [mailbox] of this.largeMailboxes(owner)) {
         const reached = this.full(owner.shard, mailbox)?.limit;
         if (reached !== undefined && full.length < MAX_REPORTED_FULL)
           full.push([owner.shard, mailbox, reached]);
@@ -172,7 +185,7 @@ export class CapacityTracker {
   }
 
   /** Mailboxes that may have reached a limit. */
-  private nearLimit({ state }: Owner): Iterable<readonly [string, number]> {
+  private largeMailboxes({ state }: Owner): Iterable<readonly [string, number]> {
     const { limits } = this.options;
     const { mailboxes, tasks, bytes } = state;
     return tasks.count >= limits.mailboxDepth || bytes >= limits.mailboxBytes ? mailboxes.entries() : [];

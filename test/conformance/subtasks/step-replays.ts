@@ -1,6 +1,8 @@
 import { expect, test } from '@jest/globals';
+import { promised, succeeded } from '../../../src/std/done.ts';
 import { Broker, TaskState } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { Outcome } from '../../../src/wire/gen/agenthub/v1/task_pb.ts';
+import type { TreeMessage } from '../../../src/wire/records/tree-message.ts';
 import { until } from '../../support/inbox.ts';
 import type { SubtasksFixture } from './fixture.ts';
 import { LIMITS } from './fixture.ts';
@@ -17,8 +19,8 @@ export function testStepReplays(fixture: SubtasksFixture): void {
     const again = ['failed', 'cancelled', 'cut-off'];
     await tree.step();
     // The children that run again must not count twice against the limit.
-    const succeeded = Array.from({ length: LIMITS.childrenPerTask - again.length }, (_, at) => `ok-${at}`);
-    for (const id of succeeded) await (await tree.start(id, KEPT)).complete();
+    const kept = Array.from({ length: LIMITS.childrenPerTask - again.length }, (_, at) => `ok-${at}`);
+    for (const id of kept) await (await tree.start(id, KEPT)).complete();
     for (let run = 0; run < 2; run++) {
       await tree.fail(await tree.start('failed', KEPT));
       await tree.start('cancelled', KEPT);
@@ -29,15 +31,63 @@ export function testStepReplays(fixture: SubtasksFixture): void {
       await tree.ask(await tree.start('cut-off', KEPT), `run ${run}?`);
       await tree.fail(tree.root);
       await tree.replay();
-      for (const id of succeeded) expect(await tree.publish(id, KEPT)).toBeUndefined();
+      for (const id of kept) expect(await tree.publish(id, KEPT)).toBeUndefined();
     }
     for (const id of again) await (await tree.start(id, KEPT)).complete();
-    for (const id of [...succeeded, ...again]) {
+    for (const id of [...kept, ...again]) {
       expect(await tree.publish(id, KEPT)).toBeUndefined();
       expect((await tree.get(id)).result?.outcome).toBe(Outcome.SUCCEEDED);
     }
     expect(await tree.openQuestions()).toEqual([]);
     expect(await tree.publish('one-more')).toMatchObject({ limit: 'limits.childrenPerTask' });
+  });
+
+  test('late messages about the earlier run of a child do not affect the new one', async () => {
+    const tree = await start();
+    await tree.step();
+    await tree.start('child', KEPT);
+    await tree.fail(tree.root);
+    await tree.replay();
+    const number = await tree.ask(await tree.start('child', KEPT), 'new?');
+    const [root, task] = [
+      { mailbox: tree.mailbox, id: 'root' },
+      { mailbox: tree.childMailbox, id: 'child' },
+    ];
+    const times = { startedAt: 1, finishedAt: 2 };
+    const late: TreeMessage[] = [
+      { kind: 'cancel', root, tasks: [task], reason: 'late' },
+      { kind: 'question', root, task, number: 9, question: Buffer.alloc(0) },
+      {
+        kind: 'ended',
+        root,
+        task,
+        outcome: Outcome.FAILED,
+        cost: 0,
+        costReported: false,
+        ...times,
+        recipient: '',
+      },
+    ];
+    const updates = fixture.deployment.near.broker['treeUpdates'];
+    for (const message of late) await succeeded((done) => updates.apply(message, done));
+    expect(await tree.openQuestions()).toEqual([`${number} child new?`]);
+    await tree.answer('yes');
+    expect((await tree.nextChild()).continuation.inputs).toEqual(['yes']);
+  });
+
+  test('a dead root with steps still needs the results of its children, and any other ended root does not', async () => {
+    const needs = fixture.deployment.near.broker['neededResults'];
+    for (const end of ['dead with steps', 'dead', 'succeeded']) {
+      const tree = await start();
+      const tasks = ['child', 'stranger'].map((id) => ({ mailbox: tree.childMailbox, id }));
+      const areNeeded = () =>
+        promised((done) => needs.check({ mailbox: tree.mailbox, id: 'root' }, tasks, done));
+      await (await tree.start('child', KEPT)).complete();
+      expect(await areNeeded()).toEqual([true, false]);
+      if (end === 'dead with steps') await tree.step();
+      await (end === 'succeeded' ? tree.root.complete() : tree.fail(tree.root));
+      expect(await areNeeded()).toEqual([end === 'dead with steps', false]);
+    }
   });
 
   test('what the earlier run has spent still counts against the budget', async () => {

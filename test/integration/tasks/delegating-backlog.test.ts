@@ -1,9 +1,10 @@
 /** A backlog of tasks that delegate drains, whichever limit it has reached. */
+import { randomBytes } from 'node:crypto';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { afterAll, expect, test } from '@jest/globals';
 import type { Hub, HubError } from '../../../src/client/index.ts';
-import { connect } from '../../../src/client/index.ts';
+import { connect, PermanentError } from '../../../src/client/index.ts';
 import type { Settings } from '../../support/brokers/broker.ts';
 import { brokers } from '../../support/brokers/broker.ts';
 import { until } from '../../support/inbox.ts';
@@ -53,6 +54,45 @@ test.each<[string, Settings]>([
   });
   await until(() => ended === backlog.count);
 });
+
+test.each<[string, Settings]>([
+  ['data.maxBytes', { data: { log: 'file', sync: 'none', maxBytes: '8MiB' } }],
+  ['namespaces.queuedBytes', namespaceLimits({ queuedBytes: 4_000_000 })],
+])('the results of the sub-tasks of ended trees do not use up %s', async (_limit, settings) => {
+  await using hub = await hubWith(settings);
+  await hub.work('type:fetch', () => randomBytes(300_000));
+  await hub.work(PLAN, async (_task, { request }) => (await request({ to: 'type:fetch' })).size);
+  for (let tree = 0; tree < 24; tree++) expect((await hub.request({ to: PLAN })).json()).toBe(300_000);
+});
+
+test(
+  'a suspended parent finds the results of its sub-tasks after their retention time',
+  async () => {
+    await using hub = await hubWith({ retention: { resultMs: '1s', deadLetterMs: '1s' } });
+    await hub.work('type:draft', (task) =>
+      task.text() === 'bad' ? Promise.reject(new PermanentError('no')) : 'Dear',
+    );
+    await hub.work(PLAN, async (_task, { request, inputs, suspend }) => {
+      const draft = await request({ to: 'type:draft', payload: 'good' });
+      const failure = await request({ to: 'type:draft', payload: 'bad' }).catch(
+        (error) => error.result.error,
+      );
+      return inputs.length === 0 ? suspend('send?') : [draft.text(), failure];
+    });
+    const root = { mailbox: PLAN, id: 'mail' };
+    const result = hub.request({ to: PLAN, id: root.id, maxAttempts: 1 });
+    await until(async () => (await hub.getTask(root))?.state === 'suspended');
+    // Two later results in a row show that retention has passed the others, and has deleted the dead letter.
+    for (const id of ['first', 'second']) {
+      await hub.request({ to: 'type:draft', id, keepResult: true });
+      await until(
+        async () => !(await hub.getTask({ mailbox: 'type:draft', id, includeResult: true }))?.result,
+      );
+    }
+    await hub.answer(root, 'yes');
+    expect((await result).json()).toEqual(['Dear', 'no']);
+  },
+);
 
 test('trees end although their waiting parents have used up the quota for events', async () => {
   await using hub = await hubWith({ shards: 1, limits: { shardStreamBytes: '4KiB' } });

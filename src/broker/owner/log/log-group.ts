@@ -28,7 +28,7 @@ export class LogGroup implements Lifecycle {
   appliedBytes = 0;
 
   constructor(
-    options: GroupOptions<'log' | 'shardMap' | 'textCache' | 'groupCommit' | 'forward'>,
+    options: GroupOptions<'log' | 'shardMap' | 'textCache' | 'groupCommit' | 'forward' | 'level'>,
     state: ShardState,
     { leaseTag, fenced }: Pick<LogWriterOptions, 'leaseTag' | 'fenced'>,
   ) {

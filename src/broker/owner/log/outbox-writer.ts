@@ -5,6 +5,7 @@ import { TREE_MESSAGES_MAILBOX } from '../../../core/namespace.ts';
 import type { ShardState } from '../../../core/shard/state.ts';
 import { Flag, Kind, NONE } from '../../../core/shard/task-table.ts';
 import { ByteWriter } from '../../../wire/codec/bytes.ts';
+import { JOURNAL_LEVEL } from '../../../wire/feature-level.ts';
 import { ResultFieldsScan } from '../../../wire/native/tasks/task-scan.ts';
 import {
   encodeEntry,
@@ -20,10 +21,11 @@ import type { ResultOutcome, ResultPayload } from '../../../wire/native/tasks/re
 import { outputBytes, writeResult } from '../../../wire/native/tasks/result.ts';
 import type { TextCache } from '../../../wire/codec/text-cache.ts';
 import { writePartitionKey } from '../../../wire/native/tasks/task-keys.ts';
+import { writeRootOf } from '../../../wire/native/tasks/task-parent.ts';
 import type { TaskEnded, TreeMessage } from '../../../wire/records/tree-message.ts';
 import { writeTreeMessage } from '../../../wire/records/tree-message.ts';
 import type { LogWriter } from './log-writer.ts';
-import { keysOf } from '../tasks/task-fields.ts';
+import { keysOf, parentOf } from '../tasks/task-fields.ts';
 
 /** The minimum silence of an owner before its shard can be taken over, in microseconds. */
 const PAUSE_US = 1_000_000;
@@ -48,6 +50,8 @@ export interface OutboxWriterOptions {
   readonly logWriter: LogWriter;
   /** Caches decoded names. */
   readonly textCache: TextCache;
+  /** The feature level of the cluster. */
+  readonly level: () => number;
 }
 
 /**
@@ -140,6 +144,8 @@ export class OutboxWriter {
     const encoded = new ByteWriter(256);
     writeResult(encoded, record, this.fields, resultOutcome, output);
     writePartitionKey(encoded, keysOf(state, slot));
+    const parent = parentOf(state, slot);
+    if (parent && this.options.level() >= JOURNAL_LEVEL) writeRootOf(encoded, parent);
     logWriter.record.copy(
       {
         order: tasks.order[slot]!,

@@ -3,6 +3,8 @@ import { Flag, Kind, State } from '../../../core/shard/task-table.ts';
 import type { Clock } from '../../../std/clock.ts';
 import type { Owner } from '../owner.ts';
 import { PendingTransition } from '../log/uncommitted.ts';
+import type { SubtaskResultsOptions } from '../trees/subtask-results.ts';
+import { SubtaskResults } from '../trees/subtask-results.ts';
 import { timeoutOf } from '../streams/open-wait.ts';
 
 /** Scanning this many slots takes less than a millisecond. */
@@ -26,15 +28,23 @@ export class RetentionSweeper {
   private readonly clock: Clock;
   private readonly retention: Retention;
   private readonly slotsPerSweep: number;
+  private readonly subtaskResults: SubtaskResults;
   private cursor = 0;
   /** When a sweep first saw each task whose requeue has no time in the log, by slot. */
   private readonly firstSeen = new Map<number, { order: number; delivery: number; at: number }>();
 
-  constructor(owner: Owner, clock: Clock, retention: Retention, slotsPerSweep = DEFAULT_SLOTS_PER_SWEEP) {
+  constructor(
+    owner: Owner,
+    clock: Clock,
+    retention: Retention,
+    trees: SubtaskResultsOptions,
+    slotsPerSweep = DEFAULT_SLOTS_PER_SWEEP,
+  ) {
     this.owner = owner;
     this.clock = clock;
     this.retention = retention;
     this.slotsPerSweep = slotsPerSweep;
+    this.subtaskResults = new SubtaskResults(owner, clock, trees);
   }
 
   /** Scans the next slots of the task table. Call periodically while the owner serves. */
@@ -55,6 +65,7 @@ export class RetentionSweeper {
     this.cursor = end === tasks.end ? 0 : end;
     if (overLimit.size > 0) this.trim(overLimit, now);
     if (state.streams.bytes > 0) this.trimStreams(now);
+    this.subtaskResults.run();
   }
 
   /** Expires the entry if it is too old. Otherwise returns the count limit that applies to it, if any. */
@@ -67,8 +78,11 @@ export class RetentionSweeper {
     if (isResult || isDead) {
       const since = isDead ? state.deadLetters.get(slot)!.at : tasks.accepted[slot]!;
       const maxAge = isResult ? 'resultMs' : 'deadLetterMs';
-      if (since + this.retention[maxAge] > now) return isResult ? 'resultsPerMailbox' : 'deadPerMailbox';
-      transitions.discard(slot, `retention.${maxAge}`, now);
+      if (since + this.retention[maxAge] > now) {
+        if (isResult && isDead) this.subtaskResults.discardIfShort(slot);
+        return isResult ? 'resultsPerMailbox' : 'deadPerMailbox';
+      }
+      this.discard(slot, `retention.${maxAge}`, now);
     } else if (tasks.kind[slot] !== Kind.schedule && tasks.kind[slot] !== Kind.treeMessage) {
       const what = tasks.state[slot] === State.suspended ? 'got no input' : 'was not delivered';
       // A question with a timeout waits that long, so that its handler can react.
@@ -76,6 +90,12 @@ export class RetentionSweeper {
         transitions.expire(slot, 'retention', `the task ${what} within its retention time`, now);
     }
     return undefined;
+  }
+
+  /** Deletes a dead letter or a result. The kept result of a sub-task stays while its parent needs it. */
+  private discard(slot: number, limit: string, now: number): void {
+    if (!this.owner.state.isKept(slot) || !this.subtaskResults.discard(slot, limit))
+      this.owner.tasks.transitions.discard(slot, limit, now);
   }
 
   /** When the current wait of a task began. Time with a worker does not count. */
@@ -112,7 +132,6 @@ export class RetentionSweeper {
   private trim(overLimit: ReadonlyMap<number, CountLimit>, now: number): void {
     const { state } = this.owner;
     const { uncommitted } = this.owner.log;
-    const { transitions } = this.owner.tasks;
     const { tasks, deadLetters } = state;
     const byMailbox = new Map<number, number[]>();
     for (const slot of tasks.slots()) {
@@ -131,8 +150,7 @@ export class RetentionSweeper {
         sortLargestGroupFirst(slots, (slot) => tasks.type[slot]!);
       const limit = overLimit.get(mailbox)!;
       const excess = slots.length - this.retention[limit];
-      for (const slot of slots.slice(0, Math.max(0, excess)))
-        transitions.discard(slot, `retention.${limit}`, now);
+      for (const slot of slots.slice(0, Math.max(0, excess))) this.discard(slot, `retention.${limit}`, now);
     }
   }
 }

@@ -1,5 +1,6 @@
-import { create, mergeFromBinary } from '@bufbuild/protobuf';
+import { create, mergeFromBinary, toBinary } from '@bufbuild/protobuf';
 import { invalid, messageOf } from '../../../std/errors.ts';
+import type { ByteWriter } from '../../codec/bytes.ts';
 import { Scanner } from '../../codec/scanner.ts';
 import type { TaskParent } from '../../gen/agenthub/v1/task_pb.ts';
 import { TaskParentSchema } from '../../gen/agenthub/v1/task_pb.ts';
@@ -29,6 +30,14 @@ export function readTaskParent(bytes: Uint8Array, start: number, end: number): T
   }
   scanner.close();
   return parent;
+}
+
+/** Appends the root of a sub-task to its kept result, where {@link readTaskParent} finds it. */
+export function writeRootOf(writer: ByteWriter, { rootMailbox, rootId }: TaskParent): void {
+  const root = toBinary(TaskParentSchema, create(TaskParentSchema, { rootMailbox, rootId }));
+  writer.varint((TreeField.parent << 3) | 2);
+  writer.varint(root.length);
+  writer.bytes(root);
 }
 
 /** Like {@link readTaskParent}, for a task that has not been validated. A malformed task has no parent. */

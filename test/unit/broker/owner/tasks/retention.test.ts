@@ -115,6 +115,66 @@ describe('retention', () => {
     expect(kept()).toBe(0);
   });
 
+  describe('the kept results of sub-tasks', () => {
+    const keeps = { requester: 'asker', keepResult: true };
+    const parent = { mailbox: 'lead', id: 'root', rootMailbox: 'lead', rootId: 'root', depth: 1 };
+
+    /** A shard with the kept results of a needed sub-task, of another sub-task, and of these plain tasks. */
+    function withResults(...plain: string[]): MaintenanceFixture {
+      const shard = new MaintenanceFixture(EAGER);
+      shard.needed.add('needed');
+      const subtasks = ['needed', 'other'].map((id) => ({ id, ...keeps, parent }));
+      shard.publish(...subtasks, ...plain.map((id) => ({ id, ...keeps })));
+      shard.cancel('needed', 'other', ...plain);
+      for (const done of shard.forwarding) done();
+      return shard;
+    }
+
+    test('outlast resultMs and a restart, until the root no longer needs them', () => {
+      const shard = withResults();
+      shard.maintain(5);
+      shard.restart();
+      shard.clock.advance(RETENTION.resultMs);
+      shard.maintain(2);
+      expect([...shard.tasks.keys()]).toEqual(['needed']);
+      shard.needed.clear();
+      shard.maintain(62);
+      expect([shard.tasks.size, shard.discarded]).toEqual([0, { 'retention.resultMs': 2 }]);
+    });
+
+    test('may exceed resultsPerMailbox while they are needed, and displace no newer result', () => {
+      const shard = withResults('a', 'b');
+      shard.maintain(3);
+      expect([...shard.tasks.keys()]).toEqual(['needed', 'a', 'b']);
+    });
+
+    test('are deleted early if a limit is near, unlike those of other tasks', () => {
+      const shard = withResults();
+      shard.publish({ id: 'plain', to: 'other', ...keeps });
+      shard.cancel('plain');
+      shard.maintain(3);
+      expect(shard.tasks.size).toBe(3);
+      shard.nearLimit = 'data.maxBytes';
+      shard.maintain(2);
+      expect([[...shard.tasks.keys()], shard.discarded]).toEqual([
+        ['needed', 'plain'],
+        { 'data.maxBytes': 1 },
+      ]);
+    });
+
+    test('include the failure of a needed sub-task whose dead letter has expired', () => {
+      const shard = new MaintenanceFixture(EAGER);
+      shard.needed.add('needed');
+      shard.publish({ id: 'needed', ...keeps, parent });
+      shard.deadLetter('needed');
+      shard.clock.advance(RETENTION.deadLetterMs);
+      shard.maintain(5);
+      expect([shard.orders('dead:planner').length, shard.orders('dead:reply:planner').length]).toEqual([
+        0, 1,
+      ]);
+    });
+  });
+
   test('the retention of a delayed or redriven task starts when it becomes deliverable', () => {
     const shard = new MaintenanceFixture(NEVER);
     const notBeforeMs = shard.clock.now() + 2 * RETENTION.taskMs;
