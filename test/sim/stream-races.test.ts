@@ -170,3 +170,34 @@ test('an owner that stops leaves no reader of progress at its broker', () => {
   owner.broker.servedHere(MAILBOX).stop();
   expect(unwatch).toHaveBeenCalledTimes(1);
 });
+
+test('a worker can not reclaim an unlogged lease of a task with steps that has been replayed since', () => {
+  const cluster = new SimBrokers(1, { level: FEATURE_LEVEL });
+  const [first] = cluster.start('b1');
+  const worker = first!.connect({ hello: { readsJournals: true } });
+  worker.send({ attach: [{ attachment: 1, mailbox: MAILBOX, window: 1 }] });
+  worker.send({ publish: [{ batch: 1n, tasks: [{ id: ID, to: MAILBOX }] }] });
+  cluster.until(() => worker.deliveries.length === 1);
+  const verdict = { case: 'released', value: { suspension: { step: 'nap', sleepMs: 0n } } } as const;
+  worker.send({ settle: [{ batch: 2n, settlements: [{ lease: worker.deliveries[0]!.lease, verdict }] }] });
+  cluster.until(() => worker.deliveries.length === 2);
+  first!.broker.stop();
+  first!.broker.cluster.stop(() => {});
+
+  const second = cluster.start('b2').at(-1)!;
+  const { state, tasks } = second.broker.servedHere(MAILBOX);
+  const [slot] = state.tasks.slots();
+  tasks.transitions.expire(slot!, 'retention', 'too old', cluster.clock.now());
+  cluster.clock.advance(100);
+  expect(tasks.transitions.redrive(slot!, cluster.clock.now())).toBe(true);
+  cluster.clock.advance(100);
+  // Its delivery says that readers keep their output, which the replay has made them discard.
+  const hello = {
+    sessionId: worker.welcome!.sessionId,
+    incarnation: 2,
+    inFlight: [worker.deliveries[1]!.lease],
+  };
+  const resumed = second.connect({ hello });
+  cluster.clock.advance(100);
+  expect(resumed.aborted).toHaveLength(1);
+});

@@ -230,13 +230,16 @@ export class EventWriter {
    * resumes after that number misses nothing.
    */
   restart(slot: number, now: number): void {
-    const { count, writer, journal } = this.tailOf(slot);
+    const { count, journal } = this.tailOf(slot);
     if (count === 0) return;
     this.begin(slot).add({ case: 'attempt', value: { attempt: 1, atMs: milliseconds(now) } });
     if (!journal.hasSteps) return this.append(slot);
     this.batch.update({ attemptsAtProgress: 0 });
-    // Readers have discarded output, so even a lease that follows the rest of a sleep must begin an attempt.
-    this.append(slot, writer && { ...writer, attempt: 0 });
+    // Readers have discarded output, so even a lease that follows the rest of a sleep must begin an attempt. A lease of a
+    // former owner that never reached the log would continue its attempt, so this writer supersedes it.
+    const { leaseTable } = this.options;
+    const delivery = leaseTable.delivery(slot) + 1;
+    this.append(slot, { session: '', delivery, epoch: leaseTable.epoch, attempt: 0, writes: 0 });
   }
 
   /** Call when the slot is about to be freed. */
