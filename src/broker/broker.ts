@@ -34,10 +34,11 @@ import type { CompactionPolicy } from './owner/log/compactor.ts';
 import { GroupCommitWindow } from './owner/log/group-commit.ts';
 import { ContentCache } from './owner/offload/content-cache.ts';
 import { Owner } from './owner/owner.ts';
-import type { StreamLimits } from './owner/streams/stream-quota.ts';
-import { MAX_TASK_WITH_EVENTS_BYTES } from './owner/streams/stream-quota.ts';
+import type { StreamLimits, StreamSettings } from './owner/streams/stream-limits.ts';
+import { streamLimitsOf } from './owner/streams/stream-limits.ts';
 import type { Retention } from './owner/tasks/retention.ts';
 import type { DeliveryDefaults } from './owner/tasks/transitions.ts';
+import { SealedBlobs } from './payloads/sealed-blobs.ts';
 import { Migrations } from './queries/migrations.ts';
 import { RelayClient } from './remote/relay-client.ts';
 import { RelayServer } from './remote/relay-server.ts';
@@ -67,7 +68,7 @@ import { TreeUpdates } from './trees/tree-updates.ts';
 const MAINTENANCE_MS = 1000;
 
 /** Limits on what a broker accepts. Errors name the configuration key of the limit that was reached. */
-export interface BrokerLimits extends MailboxLimits, Partial<StreamLimits>, Partial<TreeLimits> {
+export interface BrokerLimits extends MailboxLimits, StreamSettings, Partial<TreeLimits> {
   readonly taskBytes: number;
   readonly batchTasks: number;
   readonly memoryHighWaterBytes: number;
@@ -174,6 +175,7 @@ export class Broker {
   readonly migrations: Migrations;
   readonly memory: MemoryWatermark;
   readonly cache: ContentCache;
+  readonly sealedStore: SealedBlobs;
   private readonly options: BrokerOptions;
   private readonly layout: LayoutFollower;
   private readonly keyMigration: KeyMigration;
@@ -212,6 +214,7 @@ export class Broker {
     const history = (this.history = options.history ?? NO_HISTORY);
     const streamLimits = (this.streamLimits = streamLimitsOf(options.limits));
     this.cache = new ContentCache({ log, limit: options.cacheBytes ?? Infinity, level: () => cluster.level });
+    this.sealedStore = new SealedBlobs({ ...parts, cache: this.cache });
     this.memory = new MemoryWatermark({
       ...parts,
       owners: () => this.owners,
@@ -277,6 +280,7 @@ export class Broker {
           level: () => cluster.level,
           isKeyMoving: (mailbox, key) => this.keyMigration.isMoving(mailbox, key),
           cache: this.cache,
+          sealedStore: this.sealedStore,
           groupCommit,
           poisonDetector,
           scheduler,
@@ -358,7 +362,7 @@ export class Broker {
     this.cancellations = new Cancellations(this.router, this);
     this.finder = new TaskFinder(this.router, this);
     this.records = new RecordReader(this.router, this, history);
-    this.events = new EventReader(this.router, this, history, this.records);
+    this.events = new EventReader(this.router, this, history, this.records, this.sealedStore);
     this.treeUpdates = new TreeUpdates(this.router, this);
     this.inputs = new Inputs(this.router, this, this.records, this.treeUpdates, random);
     this.waker = new Waker(this.router, this);
@@ -637,13 +641,6 @@ export class Broker {
       return new HubError('unavailable', 'this broker is not ready', { retryAfterMs: 500 });
     return this.memory.exceeded();
   }
-}
-
-/** The limits on events, lowered so that any task fits into one log record with its events. Default: no other limit. */
-function streamLimitsOf(limits: BrokerLimits): StreamLimits {
-  const { taskBytes, chunkBytes = Infinity, shardStreamBytes = Infinity, inputsPerTask = Infinity } = limits;
-  const streamBytes = Math.min(limits.streamBytes ?? Infinity, MAX_TASK_WITH_EVENTS_BYTES - taskBytes);
-  return { chunkBytes: Math.min(chunkBytes, streamBytes), streamBytes, shardStreamBytes, inputsPerTask };
 }
 
 /** The limits on sub-tasks. Default: only the size of a ledger is limited. */

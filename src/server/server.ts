@@ -1,7 +1,7 @@
 import { Api } from '../api/api.ts';
 import { ControlStore } from '../api/controls/control-store.ts';
 import type { OpsTarget } from '../api/ops-target.ts';
-import { withLargeResults } from '../broker/payloads/history-markers.ts';
+import { withBlobs } from '../broker/payloads/history-markers.ts';
 import { NamespaceQuotas } from '../api/quotas/namespace-quotas.ts';
 import type { SessionSettings } from '../api/sessions/session.ts';
 import { accessWarnings } from '../auth/warnings.ts';
@@ -320,12 +320,10 @@ function createBroker(config: Config, parts: BrokerParts): Broker {
     refreshThrottles: clusterHandle.peers && ((done) => controls.whenFresh(done)),
     retention: config.retention,
     cacheBytes: config.data.log === 'memory' ? Infinity : config.data.cacheBytes,
-    history: withLargeResults(
-      history,
-      log,
-      random,
-      Math.min(config.retention.resultMs, config.history.maxAgeMs),
-    ),
+    history: withBlobs(history, log, random, {
+      resultMs: Math.min(config.retention.resultMs, config.history.maxAgeMs),
+      journalMs: config.history.maxAgeMs,
+    }),
     graceMs: config.session.graceMs,
     traces,
     tickMs: GROUP_COMMIT_MS,

@@ -32,3 +32,27 @@ export function whenSettled<T>(promise: Promise<T>, done: Done<T>): void {
 export function onValue<T>(done: Done<never>, next: (value: T) => void): Done<T> {
   return (error, value) => (error ? done(error, undefined) : next(value));
 }
+
+/** Starts an operation for each item. When all have ended, calls `done` with their values, or with the first error. */
+export function allOf<Item, T>(
+  items: readonly Item[],
+  start: (item: Item, done: Done<T>) => void,
+  done: Done<T[]>,
+): void {
+  const values: T[] = [];
+  let failure: HubError | undefined;
+  let left = items.length + 1;
+  const countDown = (): void => {
+    if (--left > 0) return;
+    if (failure) done(failure, undefined);
+    else done(undefined, values);
+  };
+  for (const [index, item] of items.entries()) {
+    start(item, (error, value) => {
+      if (error) failure ??= error;
+      else values[index] = value;
+      countDown();
+    });
+  }
+  countDown();
+}

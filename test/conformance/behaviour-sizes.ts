@@ -40,7 +40,11 @@ export function testLargestSizes(what: string, deploy: () => Promise<Deployment>
     expect(checksums([holder.continuation.state, ...holder.continuation.inputs])).toEqual(
       checksums([state, ...inputs]),
     );
-    expect((await holder.write({ chunks: [textContent(chunk)] }))?.limit).toBe('limits.streamBytes');
+    // The record is full, so the write waits until the earlier events are sealed.
+    expect(await holder.write({ chunks: [textContent(chunk)] })).toMatchObject({
+      limit: 'limits.journalBytes',
+      retryAfterMs: 10,
+    });
     agent.complete(holder.lease, { payload: result });
     expect((await agent.settled()).refused).toEqual([]);
 

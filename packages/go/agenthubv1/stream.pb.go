@@ -996,7 +996,8 @@ func (x *Ended) GetIncomplete() bool {
 // An ended task, as the history stores it.
 type TaskRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// All events before the end. Empty in the search index, in API responses, and if the mailbox's payloads are not stored.
+	// The events between the sealed ones and the end. Empty in the search index, in API responses, and if the mailbox's
+	// payloads are not stored.
 	Events []*StreamEvent `protobuf:"bytes,1,rep,name=events,proto3" json:"events,omitempty"`
 	// Its payload is truncated if it is shorter than `payload_bytes`.
 	Task *Task `protobuf:"bytes,2,opt,name=task,proto3" json:"task,omitempty"`
@@ -1017,8 +1018,10 @@ type TaskRecord struct {
 	Failures []*AttemptFailure `protobuf:"bytes,10,rep,name=failures,proto3" json:"failures,omitempty"`
 	// `task` lacks headers or other fields besides the payload, because they exceed what the history keeps.
 	MetadataOmitted bool `protobuf:"varint,11,opt,name=metadata_omitted,json=metadataOmitted,proto3" json:"metadata_omitted,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The first events of a long journal. Unset where `events` is always empty.
+	Sealed        *SealedEvents `protobuf:"bytes,12,opt,name=sealed,proto3" json:"sealed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TaskRecord) Reset() {
@@ -1126,6 +1129,13 @@ func (x *TaskRecord) GetMetadataOmitted() bool {
 		return x.MetadataOmitted
 	}
 	return false
+}
+
+func (x *TaskRecord) GetSealed() *SealedEvents {
+	if x != nil {
+		return x.Sealed
+	}
+	return nil
 }
 
 // An attempt that has failed, has exceeded its time limit, or has lost its worker.
@@ -1505,6 +1515,212 @@ func (x *EarlyInput) GetId() string {
 	return ""
 }
 
+// The first events of a task, which are stored in blobs so that the rest fits into a log record.
+type SealedEvents struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Parts         []*SealedPart          `protobuf:"bytes,1,rep,name=parts,proto3" json:"parts,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SealedEvents) Reset() {
+	*x = SealedEvents{}
+	mi := &file_agenthub_v1_stream_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SealedEvents) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SealedEvents) ProtoMessage() {}
+
+func (x *SealedEvents) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_stream_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SealedEvents.ProtoReflect.Descriptor instead.
+func (*SealedEvents) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *SealedEvents) GetParts() []*SealedPart {
+	if x != nil {
+		return x.Parts
+	}
+	return nil
+}
+
+// Consecutive events. Each blob holds a list of events, encoded like `TaskRecord.events`. `ExportPayload` reads it.
+type SealedPart struct {
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	FirstNumber uint32                 `protobuf:"varint,1,opt,name=first_number,json=firstNumber,proto3" json:"first_number,omitempty"`
+	LastNumber  uint32                 `protobuf:"varint,2,opt,name=last_number,json=lastNumber,proto3" json:"last_number,omitempty"`
+	// The size of the events with their results.
+	Bytes uint32 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	// The field number in `StreamEvent` of the task's last output, attempt, question, input or wait at that time.
+	LastKind uint32 `protobuf:"varint,4,opt,name=last_kind,json=lastKind,proto3" json:"last_kind,omitempty"`
+	// All events, without the results of steps.
+	Events *PayloadRef `protobuf:"bytes,5,opt,name=events,proto3" json:"events,omitempty"`
+	// The steps and their parts again, with their results. Unset if they have none.
+	Results *PayloadRef `protobuf:"bytes,6,opt,name=results,proto3" json:"results,omitempty"`
+	// The inputs again, if the task had no steps, because its deliveries carry them.
+	Inputs *PayloadRef `protobuf:"bytes,7,opt,name=inputs,proto3" json:"inputs,omitempty"`
+	// Includes early inputs.
+	InputIds      []*SealedInputId `protobuf:"bytes,8,rep,name=input_ids,json=inputIds,proto3" json:"input_ids,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SealedPart) Reset() {
+	*x = SealedPart{}
+	mi := &file_agenthub_v1_stream_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SealedPart) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SealedPart) ProtoMessage() {}
+
+func (x *SealedPart) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_stream_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SealedPart.ProtoReflect.Descriptor instead.
+func (*SealedPart) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *SealedPart) GetFirstNumber() uint32 {
+	if x != nil {
+		return x.FirstNumber
+	}
+	return 0
+}
+
+func (x *SealedPart) GetLastNumber() uint32 {
+	if x != nil {
+		return x.LastNumber
+	}
+	return 0
+}
+
+func (x *SealedPart) GetBytes() uint32 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *SealedPart) GetLastKind() uint32 {
+	if x != nil {
+		return x.LastKind
+	}
+	return 0
+}
+
+func (x *SealedPart) GetEvents() *PayloadRef {
+	if x != nil {
+		return x.Events
+	}
+	return nil
+}
+
+func (x *SealedPart) GetResults() *PayloadRef {
+	if x != nil {
+		return x.Results
+	}
+	return nil
+}
+
+func (x *SealedPart) GetInputs() *PayloadRef {
+	if x != nil {
+		return x.Inputs
+	}
+	return nil
+}
+
+func (x *SealedPart) GetInputIds() []*SealedInputId {
+	if x != nil {
+		return x.InputIds
+	}
+	return nil
+}
+
+type SealedInputId struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The event number of the input.
+	Number uint32 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
+	// The first eight bytes of the SHA-256 of its id.
+	Hash          uint64 `protobuf:"fixed64,2,opt,name=hash,proto3" json:"hash,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SealedInputId) Reset() {
+	*x = SealedInputId{}
+	mi := &file_agenthub_v1_stream_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SealedInputId) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SealedInputId) ProtoMessage() {}
+
+func (x *SealedInputId) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_stream_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SealedInputId.ProtoReflect.Descriptor instead.
+func (*SealedInputId) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *SealedInputId) GetNumber() uint32 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *SealedInputId) GetHash() uint64 {
+	if x != nil {
+		return x.Hash
+	}
+	return 0
+}
+
 // A descendant in an earlier run of a replayed root.
 type EarlierNode struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1518,7 +1734,7 @@ type EarlierNode struct {
 
 func (x *EarlierNode) Reset() {
 	*x = EarlierNode{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[16]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1530,7 +1746,7 @@ func (x *EarlierNode) String() string {
 func (*EarlierNode) ProtoMessage() {}
 
 func (x *EarlierNode) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[16]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1543,7 +1759,7 @@ func (x *EarlierNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EarlierNode.ProtoReflect.Descriptor instead.
 func (*EarlierNode) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{16}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *EarlierNode) GetNameHash() uint64 {
@@ -1597,7 +1813,7 @@ type TreeNode struct {
 
 func (x *TreeNode) Reset() {
 	*x = TreeNode{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[17]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1609,7 +1825,7 @@ func (x *TreeNode) String() string {
 func (*TreeNode) ProtoMessage() {}
 
 func (x *TreeNode) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[17]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1622,7 +1838,7 @@ func (x *TreeNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeNode.ProtoReflect.Descriptor instead.
 func (*TreeNode) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{17}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *TreeNode) GetNumber() uint32 {
@@ -1754,7 +1970,7 @@ type TaskRecords struct {
 
 func (x *TaskRecords) Reset() {
 	*x = TaskRecords{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[18]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1766,7 +1982,7 @@ func (x *TaskRecords) String() string {
 func (*TaskRecords) ProtoMessage() {}
 
 func (x *TaskRecords) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[18]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1779,7 +1995,7 @@ func (x *TaskRecords) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskRecords.ProtoReflect.Descriptor instead.
 func (*TaskRecords) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{18}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *TaskRecords) GetRecords() []*TaskRecord {
@@ -1865,7 +2081,7 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\x06result\x18\x01 \x01(\v2\x13.agenthub.v1.ResultR\x06result\x12\x1e\n" +
 	"\n" +
 	"incomplete\x18\x02 \x01(\bR\n" +
-	"incomplete\"\xe0\x03\n" +
+	"incomplete\"\x93\x04\n" +
 	"\n" +
 	"TaskRecord\x120\n" +
 	"\x06events\x18\x01 \x03(\v2\x18.agenthub.v1.StreamEventR\x06events\x12%\n" +
@@ -1880,7 +2096,8 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\x06ledger\x18\t \x01(\v2\x17.agenthub.v1.TreeLedgerR\x06ledger\x127\n" +
 	"\bfailures\x18\n" +
 	" \x03(\v2\x1b.agenthub.v1.AttemptFailureR\bfailures\x12)\n" +
-	"\x10metadata_omitted\x18\v \x01(\bR\x0fmetadataOmittedJ\x04\b\x0f\x10\x10\"\x87\x01\n" +
+	"\x10metadata_omitted\x18\v \x01(\bR\x0fmetadataOmitted\x121\n" +
+	"\x06sealed\x18\f \x01(\v2\x19.agenthub.v1.SealedEventsR\x06sealedJ\x04\b\x0f\x10\x10\"\x87\x01\n" +
 	"\x0eAttemptFailure\x12\x18\n" +
 	"\aattempt\x18\x01 \x01(\rR\aattempt\x12\x1a\n" +
 	"\bexecutor\x18\x02 \x01(\tR\bexecutor\x12\x13\n" +
@@ -1911,7 +2128,23 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"EarlyInput\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\rR\x06number\x12\x0e\n" +
-	"\x02id\x18\x03 \x01(\tR\x02id\"Z\n" +
+	"\x02id\x18\x03 \x01(\tR\x02id\"=\n" +
+	"\fSealedEvents\x12-\n" +
+	"\x05parts\x18\x01 \x03(\v2\x17.agenthub.v1.SealedPartR\x05parts\"\xd1\x02\n" +
+	"\n" +
+	"SealedPart\x12!\n" +
+	"\ffirst_number\x18\x01 \x01(\rR\vfirstNumber\x12\x1f\n" +
+	"\vlast_number\x18\x02 \x01(\rR\n" +
+	"lastNumber\x12\x14\n" +
+	"\x05bytes\x18\x03 \x01(\rR\x05bytes\x12\x1b\n" +
+	"\tlast_kind\x18\x04 \x01(\rR\blastKind\x12/\n" +
+	"\x06events\x18\x05 \x01(\v2\x17.agenthub.v1.PayloadRefR\x06events\x121\n" +
+	"\aresults\x18\x06 \x01(\v2\x17.agenthub.v1.PayloadRefR\aresults\x12/\n" +
+	"\x06inputs\x18\a \x01(\v2\x17.agenthub.v1.PayloadRefR\x06inputs\x127\n" +
+	"\tinput_ids\x18\b \x03(\v2\x1a.agenthub.v1.SealedInputIdR\binputIds\";\n" +
+	"\rSealedInputId\x12\x16\n" +
+	"\x06number\x18\x01 \x01(\rR\x06number\x12\x12\n" +
+	"\x04hash\x18\x02 \x01(\x06R\x04hash\"Z\n" +
 	"\vEarlierNode\x12\x1b\n" +
 	"\tname_hash\x18\x01 \x01(\x06R\bnameHash\x12.\n" +
 	"\aoutcome\x18\x02 \x01(\x0e2\x14.agenthub.v1.OutcomeR\aoutcome\"\x90\x04\n" +
@@ -1956,7 +2189,7 @@ func file_agenthub_v1_stream_proto_rawDescGZIP() []byte {
 }
 
 var file_agenthub_v1_stream_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_agenthub_v1_stream_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_agenthub_v1_stream_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_agenthub_v1_stream_proto_goTypes = []any{
 	(StepState)(0),                // 0: agenthub.v1.StepState
 	(*StreamEvent)(nil),           // 1: agenthub.v1.StreamEvent
@@ -1975,49 +2208,59 @@ var file_agenthub_v1_stream_proto_goTypes = []any{
 	(*RoutedInput)(nil),           // 14: agenthub.v1.RoutedInput
 	(*JournalSummary)(nil),        // 15: agenthub.v1.JournalSummary
 	(*EarlyInput)(nil),            // 16: agenthub.v1.EarlyInput
-	(*EarlierNode)(nil),           // 17: agenthub.v1.EarlierNode
-	(*TreeNode)(nil),              // 18: agenthub.v1.TreeNode
-	(*TaskRecords)(nil),           // 19: agenthub.v1.TaskRecords
-	(*Content)(nil),               // 20: agenthub.v1.Content
-	(*Input)(nil),                 // 21: agenthub.v1.Input
-	(*Result)(nil),                // 22: agenthub.v1.Result
-	(*Task)(nil),                  // 23: agenthub.v1.Task
-	(Outcome)(0),                  // 24: agenthub.v1.Outcome
+	(*SealedEvents)(nil),          // 17: agenthub.v1.SealedEvents
+	(*SealedPart)(nil),            // 18: agenthub.v1.SealedPart
+	(*SealedInputId)(nil),         // 19: agenthub.v1.SealedInputId
+	(*EarlierNode)(nil),           // 20: agenthub.v1.EarlierNode
+	(*TreeNode)(nil),              // 21: agenthub.v1.TreeNode
+	(*TaskRecords)(nil),           // 22: agenthub.v1.TaskRecords
+	(*Content)(nil),               // 23: agenthub.v1.Content
+	(*Input)(nil),                 // 24: agenthub.v1.Input
+	(*Result)(nil),                // 25: agenthub.v1.Result
+	(*Task)(nil),                  // 26: agenthub.v1.Task
+	(*PayloadRef)(nil),            // 27: agenthub.v1.PayloadRef
+	(Outcome)(0),                  // 28: agenthub.v1.Outcome
 }
 var file_agenthub_v1_stream_proto_depIdxs = []int32{
-	20, // 0: agenthub.v1.StreamEvent.output:type_name -> agenthub.v1.Content
+	23, // 0: agenthub.v1.StreamEvent.output:type_name -> agenthub.v1.Content
 	2,  // 1: agenthub.v1.StreamEvent.attempt:type_name -> agenthub.v1.AttemptStarted
 	3,  // 2: agenthub.v1.StreamEvent.question:type_name -> agenthub.v1.Question
-	21, // 3: agenthub.v1.StreamEvent.input:type_name -> agenthub.v1.Input
+	24, // 3: agenthub.v1.StreamEvent.input:type_name -> agenthub.v1.Input
 	10, // 4: agenthub.v1.StreamEvent.end:type_name -> agenthub.v1.Ended
 	4,  // 5: agenthub.v1.StreamEvent.step:type_name -> agenthub.v1.Step
 	6,  // 6: agenthub.v1.StreamEvent.step_part:type_name -> agenthub.v1.StepPart
 	7,  // 7: agenthub.v1.StreamEvent.wait:type_name -> agenthub.v1.Wait
-	21, // 8: agenthub.v1.StreamEvent.early_input:type_name -> agenthub.v1.Input
+	24, // 8: agenthub.v1.StreamEvent.early_input:type_name -> agenthub.v1.Input
 	8,  // 9: agenthub.v1.StreamEvent.subtask_question:type_name -> agenthub.v1.SubtaskQuestion
 	9,  // 10: agenthub.v1.StreamEvent.subtask_question_closed:type_name -> agenthub.v1.SubtaskQuestionClosed
-	20, // 11: agenthub.v1.Question.content:type_name -> agenthub.v1.Content
+	23, // 11: agenthub.v1.Question.content:type_name -> agenthub.v1.Content
 	0,  // 12: agenthub.v1.Step.state:type_name -> agenthub.v1.StepState
 	5,  // 13: agenthub.v1.Step.error:type_name -> agenthub.v1.StepError
 	3,  // 14: agenthub.v1.SubtaskQuestion.question:type_name -> agenthub.v1.Question
-	22, // 15: agenthub.v1.Ended.result:type_name -> agenthub.v1.Result
+	25, // 15: agenthub.v1.Ended.result:type_name -> agenthub.v1.Result
 	1,  // 16: agenthub.v1.TaskRecord.events:type_name -> agenthub.v1.StreamEvent
-	23, // 17: agenthub.v1.TaskRecord.task:type_name -> agenthub.v1.Task
-	22, // 18: agenthub.v1.TaskRecord.result:type_name -> agenthub.v1.Result
+	26, // 17: agenthub.v1.TaskRecord.task:type_name -> agenthub.v1.Task
+	25, // 18: agenthub.v1.TaskRecord.result:type_name -> agenthub.v1.Result
 	13, // 19: agenthub.v1.TaskRecord.ledger:type_name -> agenthub.v1.TreeLedger
 	12, // 20: agenthub.v1.TaskRecord.failures:type_name -> agenthub.v1.AttemptFailure
-	18, // 21: agenthub.v1.TreeLedger.nodes:type_name -> agenthub.v1.TreeNode
-	17, // 22: agenthub.v1.TreeLedger.earlier:type_name -> agenthub.v1.EarlierNode
-	14, // 23: agenthub.v1.TreeLedger.routed_inputs:type_name -> agenthub.v1.RoutedInput
-	16, // 24: agenthub.v1.JournalSummary.early_inputs:type_name -> agenthub.v1.EarlyInput
-	24, // 25: agenthub.v1.EarlierNode.outcome:type_name -> agenthub.v1.Outcome
-	24, // 26: agenthub.v1.TreeNode.outcome:type_name -> agenthub.v1.Outcome
-	11, // 27: agenthub.v1.TaskRecords.records:type_name -> agenthub.v1.TaskRecord
-	28, // [28:28] is the sub-list for method output_type
-	28, // [28:28] is the sub-list for method input_type
-	28, // [28:28] is the sub-list for extension type_name
-	28, // [28:28] is the sub-list for extension extendee
-	0,  // [0:28] is the sub-list for field type_name
+	17, // 21: agenthub.v1.TaskRecord.sealed:type_name -> agenthub.v1.SealedEvents
+	21, // 22: agenthub.v1.TreeLedger.nodes:type_name -> agenthub.v1.TreeNode
+	20, // 23: agenthub.v1.TreeLedger.earlier:type_name -> agenthub.v1.EarlierNode
+	14, // 24: agenthub.v1.TreeLedger.routed_inputs:type_name -> agenthub.v1.RoutedInput
+	16, // 25: agenthub.v1.JournalSummary.early_inputs:type_name -> agenthub.v1.EarlyInput
+	18, // 26: agenthub.v1.SealedEvents.parts:type_name -> agenthub.v1.SealedPart
+	27, // 27: agenthub.v1.SealedPart.events:type_name -> agenthub.v1.PayloadRef
+	27, // 28: agenthub.v1.SealedPart.results:type_name -> agenthub.v1.PayloadRef
+	27, // 29: agenthub.v1.SealedPart.inputs:type_name -> agenthub.v1.PayloadRef
+	19, // 30: agenthub.v1.SealedPart.input_ids:type_name -> agenthub.v1.SealedInputId
+	28, // 31: agenthub.v1.EarlierNode.outcome:type_name -> agenthub.v1.Outcome
+	28, // 32: agenthub.v1.TreeNode.outcome:type_name -> agenthub.v1.Outcome
+	11, // 33: agenthub.v1.TaskRecords.records:type_name -> agenthub.v1.TaskRecord
+	34, // [34:34] is the sub-list for method output_type
+	34, // [34:34] is the sub-list for method input_type
+	34, // [34:34] is the sub-list for extension type_name
+	34, // [34:34] is the sub-list for extension extendee
+	0,  // [0:34] is the sub-list for field type_name
 }
 
 func init() { file_agenthub_v1_stream_proto_init() }
@@ -2047,7 +2290,7 @@ func file_agenthub_v1_stream_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_agenthub_v1_stream_proto_rawDesc), len(file_agenthub_v1_stream_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   19,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
 import { create } from '@bufbuild/protobuf';
-import { parseUploadId } from '../../broker/payloads/upload-format.ts';
+import { parseSealedName, parseUploadId } from '../../broker/payloads/upload-format.ts';
 import { UploadStore } from '../../broker/payloads/upload-store.ts';
 import { checkQualified } from '../../core/namespace.ts';
 import { HubError, invalid, toHubError } from '../../std/errors.ts';
@@ -19,7 +19,7 @@ const FULL_RETRY_MS = 5000;
 
 type Requests = AsyncIterator<pb.ImportPayloadRequest, void>;
 
-/** Copies large payloads out of and into this cluster, with their ids, so that references to them stay valid. */
+/** Copies large payloads and sealed events out of and into this cluster, with their ids, so that references to them stay valid. */
 export class PayloadCopier {
   readonly #store: UploadStore;
   readonly #payloads: BackupSources['payloads'];
@@ -98,7 +98,8 @@ export async function exportPayload(
 }
 
 function checkRef(ref: PayloadRef | undefined): asserts ref is PayloadRef {
-  if (!ref || !parseUploadId(ref.id)) throw invalid('ref', 'must have the id of a payload');
+  if (!ref || !(parseUploadId(ref.id) ?? parseSealedName(ref.id)))
+    throw invalid('ref', 'must have the id of a payload');
 }
 
 async function nextPart(requests: Requests): Promise<pb.PayloadPart | undefined> {

@@ -1,4 +1,6 @@
 import { create } from '@bufbuild/protobuf';
+import { requireFeature } from '../../broker/feature-gate.ts';
+import { checkSealed } from '../../broker/ingress/extension-check.ts';
 import { bareName } from '../../core/namespace.ts';
 import { taskKey } from '../../core/task-name.ts';
 import type { RecordStore } from '../../history/history.ts';
@@ -8,13 +10,15 @@ import { HubError, invalid, toHubError } from '../../std/errors.ts';
 import { decode } from '../../wire/codec/decode.ts';
 import { readCard } from '../../wire/documents/card-document.ts';
 import { readControls } from '../../wire/documents/controls-document.ts';
+import { JOURNAL_LEVEL } from '../../wire/feature-level.ts';
 import type { BackupItem, RestoreBackupResponse } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import { RestoreBackupResponseSchema } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import type { Refusal } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import { TaskRecordSchema } from '../../wire/gen/agenthub/v1/stream_pb.ts';
+import { needsJournal } from '../../wire/native/streams/step-events.ts';
 import { readTaskRecord, withoutPayloads } from '../../wire/native/streams/task-record.ts';
 import { checkCard, checkCardMailbox } from '../registry/card-checks.ts';
-import { referenceIn } from './references.ts';
+import { referencesIn } from './references.ts';
 import type { BackupSources } from './sources.ts';
 
 /** Adds the items of a backup to this cluster. Restoring an item again changes nothing. */
@@ -46,9 +50,8 @@ export class Restorer {
   }
 
   async #restore(item: BackupItem['item'], writes: Map<string, Promise<void>>): Promise<void> {
-    // Restarts the grace time of its payload, also each time that a task is retried while the cluster is full.
-    const id = referenceIn(item)?.ref.id;
-    if (id !== undefined) (await this.#sources.payloads.hold(id))[Symbol.dispose]();
+    // Restarts the grace time of its blobs, also each time that a task is retried while the cluster is full.
+    for (const { ref } of referencesIn(item)) (await this.#sources.payloads.hold(ref.id))[Symbol.dispose]();
     switch (item.case) {
       case 'taskTokenKeys':
       case 'webhookKeys':
@@ -88,11 +91,14 @@ export class Restorer {
 
   /** @param writes the last write of this call for each task, which the next one must follow */
   #record(record: Uint8Array, writes: Map<string, Promise<void>>): Promise<void> {
-    const { history } = this.#sources.broker;
+    const { history, cluster } = this.#sources.broker;
     const store = history.records;
     if (!store) throw new HubError('precondition', 'task records need history.enabled');
-    const { to = '', taskId = '' } = decode(TaskRecordSchema, record).result ?? {};
+    const { result, events, sealed } = decode(TaskRecordSchema, record);
+    const { to = '', taskId = '' } = result ?? {};
     if (to === '' || taskId === '') throw invalid('record', 'must have a result with a mailbox and an id');
+    if (sealed || events.some(needsJournal)) requireFeature(cluster.level, JOURNAL_LEVEL, 'record');
+    checkSealed(readTaskRecord(record).sealed ?? [], to, 'record');
     const key = taskKey({ mailbox: to, id: taskId });
     const put = (): Promise<void> =>
       putIfNewer(store, to, taskId, history.storesPayloads(to) ? record : withoutPayloads(record));

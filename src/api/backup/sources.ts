@@ -8,7 +8,7 @@ import type { SigningKeys } from '../task-tokens/signing-key.ts';
 
 /** What a backup reads, and a restore writes. */
 export interface BackupSources {
-  readonly broker: Pick<Broker, 'router' | 'log' | 'history' | 'shardMap'>;
+  readonly broker: Pick<Broker, 'router' | 'log' | 'history' | 'shardMap' | 'cluster'>;
   readonly bulk: BulkOperations;
   readonly controls: MailboxControls;
   readonly payloads: Payloads;

@@ -30,6 +30,7 @@ export class Payloads {
     this.#store = new UploadStore(options.broker.log);
     this.#collector = new Collector(this.#store, options);
     this.#quota = new UploadQuota(this.#collector, options);
+    options.broker.sealedStore.chargeTo(this.#quota);
     this.#uploads = new TransferSlots(options.limits.payloadTransfers);
     this.#downloads = new TransferSlots(options.limits.payloadTransfers);
   }
@@ -148,7 +149,7 @@ const RETRY_MS = 500;
 export interface PayloadsOptions extends CollectorOptions, UploadQuotaOptions {
   readonly broker: CollectorOptions['broker'] &
     UploadQuotaOptions['broker'] &
-    Pick<Broker, 'cluster' | 'metrics'>;
+    Pick<Broker, 'cluster' | 'metrics' | 'sealedStore'>;
   readonly limits: UploadQuotaOptions['limits'] & { readonly payloadTransfers: number };
   readonly random: Random;
 }

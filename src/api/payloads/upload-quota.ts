@@ -1,9 +1,12 @@
 import type { Broker } from '../../broker/broker.ts';
 import type { Collector } from '../../broker/payloads/collector.ts';
 import type { ScopeBytes } from '../../broker/payloads/ledger.ts';
-import { namespaceOf } from '../../core/namespace.ts';
+import type { SealedQuota, SealedReservation } from '../../broker/payloads/sealed-blobs.ts';
+import { DEFAULT_NAMESPACE, namespaceOf } from '../../core/namespace.ts';
 import { SETTLING_BLOBS_FACTOR } from '../../log/blob-store.ts';
 import { RESERVED_SHARE } from '../../log/log.ts';
+import type { Done } from '../../std/done.ts';
+import { whenSettled } from '../../std/done.ts';
 import type { HubError } from '../../std/errors.ts';
 import { invalid, limitReached } from '../../std/errors.ts';
 import type { NamespaceQuotas } from '../quotas/namespace-quotas.ts';
@@ -30,13 +33,13 @@ export interface NewUpload {
 
 /** The dependencies and limits of an {@link UploadQuota}. */
 export interface UploadQuotaOptions {
-  readonly broker: Pick<Broker, 'log' | 'shardOf'>;
+  readonly broker: Pick<Broker, 'log' | 'shardOf' | 'phase'>;
   readonly namespaceQuotas: NamespaceQuotas;
   readonly limits: { readonly payloadBytes: number; readonly mailboxBytes: number };
 }
 
 /** Applies the limits on the size of one upload, and of all uploads of a mailbox, a namespace and the log. */
-export class UploadQuota {
+export class UploadQuota implements SealedQuota {
   readonly #collector: Collector;
   readonly #options: UploadQuotaOptions;
 
@@ -62,6 +65,29 @@ export class UploadQuota {
     else if (received < size) throw invalid('size', `is ${size}, but only ${received} bytes have arrived`);
   }
 
+  reserveSealed(blob: SealedReservation, done: Done<undefined>): void {
+    whenSettled(this.#reserveSealed(blob), done);
+  }
+
+  settleSealed(id: string, isStored: boolean): void {
+    // A collector that has taken over since the reservation may not know of any blob yet.
+    if (this.#options.broker.phase !== 'stopped')
+      this.#collector.update({ op: isStored ? 'touch' : 'abandon', id }).catch(() => {});
+  }
+
+  /** Running tasks may use the reserve of the log, because new tasks are refused meanwhile. */
+  async #reserveSealed({ id, mailbox, bytes, taskBytes }: SealedReservation): Promise<undefined> {
+    const { broker, namespaceQuotas } = this.#options;
+    const namespace = namespaceOf(mailbox);
+    const room = this.#limitsOf(mailbox, broker.log.usage(broker.shardOf(mailbox)).limit);
+    const isShared = namespaceQuotas.multiTenant || namespace !== DEFAULT_NAMESPACE;
+    const { full } = await this.#collector.update({ op: 'reserve', id, bytes, room, isShared });
+    if (!full) return undefined;
+    const { key, what } = this.#describe(full, mailbox);
+    const message = `${what} has no room for more journals; finish tasks, purge dead letters, or raise the limit`;
+    throw limitReached(key, message, taskBytes > room[full] ? undefined : RETRY_MS);
+  }
+
   async #reserve(upload: NewUpload, bytes: number, written: number): Promise<void> {
     const { broker, namespaceQuotas, limits } = this.#options;
     const { id, mailbox, isResult, hasParent } = upload;
@@ -69,11 +95,7 @@ export class UploadQuota {
       throw limitReached('limits.payloadBytes', `a payload has at most ${limits.payloadBytes} bytes`);
     const namespace = namespaceOf(mailbox);
     const { taken, limit } = broker.log.usage(broker.shardOf(mailbox));
-    const max = {
-      mailbox: finite(limits.mailboxBytes),
-      namespace: finite(namespaceQuotas.settingsOf(namespace).limits.queuedBytes),
-      store: finite(limit * storeShareOf(upload)),
-    };
+    const max = this.#limitsOf(mailbox, limit * storeShareOf(upload));
     if (broker.log.shared && taken + bytes - written > max.store)
       throw this.#refusal('store', mailbox, bytes, max);
     const queued = isResult ? 0 : namespaceQuotas.clusterUsage(namespace).queuedBytes;
@@ -89,12 +111,25 @@ export class UploadQuota {
     if (full) throw this.#refusal(full, mailbox, bytes, max);
   }
 
-  #refusal(scope: keyof ScopeBytes, mailbox: string, bytes: number, max: ScopeBytes): HubError {
-    const { key, what } = {
+  #limitsOf(mailbox: string, storeBytes: number): ScopeBytes {
+    const { namespaceQuotas, limits } = this.#options;
+    return {
+      mailbox: finite(limits.mailboxBytes),
+      namespace: finite(namespaceQuotas.settingsOf(namespaceOf(mailbox)).limits.queuedBytes),
+      store: finite(storeBytes),
+    };
+  }
+
+  #describe(scope: keyof ScopeBytes, mailbox: string): { key: string; what: string } {
+    return {
       mailbox: { key: 'limits.mailboxBytes', what: `the mailbox ${mailbox}` },
       namespace: { key: 'namespaces.queuedBytes', what: 'the namespace' },
       store: { key: this.#options.broker.log.limitKey ?? 'data.maxBytes', what: 'the log' },
     }[scope];
+  }
+
+  #refusal(scope: keyof ScopeBytes, mailbox: string, bytes: number, max: ScopeBytes): HubError {
+    const { key, what } = this.#describe(scope, mailbox);
     return bytes > max[scope]
       ? limitReached(key, `${what} takes at most ${max[scope]} bytes of large payloads; raise the limit`)
       : limitReached(

@@ -30,7 +30,7 @@ export interface WriteContext {
 /** Applies the serialized writes in `bytes` at the owners of their leases, and reports the outcome of each to `ack`. */
 export function processWrites(context: WriteContext, bytes: Uint8Array, writes: Ranges, ack: BatchAck): void {
   const { session, leases, broker, clock } = context;
-  const { streamBytes } = broker.streamLimits;
+  const { recordBytes } = broker.streamLimits;
   const now = clock.now();
   /** For each owner on this broker, a function for each accepted write that sends the write to the next owner. */
   const accepted = new Map<Owner, (() => void)[]>();
@@ -39,8 +39,8 @@ export function processWrites(context: WriteContext, bytes: Uint8Array, writes: 
     try {
       requireFeature(broker.cluster.level, STREAMS_VERSION);
       // The write must fit into a link frame, because its owner may be on another broker.
-      if (end - start > streamBytes + MAX_OVERHEAD_BYTES)
-        throw limitReached('limits.streamBytes', `the write has more than ${streamBytes} bytes`);
+      if (end - start > recordBytes + MAX_OVERHEAD_BYTES)
+        throw limitReached('limits.streamBytes', `the write has more than ${recordBytes} bytes`);
       scan.read(bytes, start, end);
       if (scan.needsJournal) requireFeature(broker.cluster.level, JOURNAL_LEVEL);
       const owner = leases.unmaskInPlace(bytes, scan.leaseStart, scan.leaseEnd);

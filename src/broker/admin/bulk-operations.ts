@@ -93,7 +93,7 @@ export class BulkOperations {
   /** Appends tasks that were exported from another cluster. */
   import({ tasks }: Pick<pb.ImportTasksRequest, 'tasks'>): Promise<pb.ImportTasksResponse> {
     const { broker } = this;
-    const importer = new TaskImporter(idKey(broker.log.generation), broker.shardMap);
+    const importer = new TaskImporter(idKey(broker.log.generation), broker.shardMap, broker.cluster.level);
     return new Promise((resolve) => {
       const ack = new BatchAck(tasks.length, ({ refused }) => {
         const refusals = refused.map(({ index, error }) => refusalOf(index, error));

@@ -36,7 +36,7 @@ import { HeldTasks } from './held-tasks.ts';
 import type { ImportedEntry } from './task-importer.ts';
 import type { KnownIdsQuery } from './refusals.ts';
 import { Refusals } from './refusals.ts';
-import { MAX_TASK_WITH_EVENTS_BYTES } from '../owner/streams/stream-quota.ts';
+import { MAX_TASK_WITH_EVENTS_BYTES } from '../owner/streams/stream-limits.ts';
 import { featureRefusal, requireFeature } from '../feature-gate.ts';
 
 /** How many bytes a task may grow when its addressee and requester are qualified with their namespace. */

@@ -12,19 +12,17 @@ import {
   WEBHOOKS_NAMESPACE,
 } from '../../core/namespace.ts';
 import type { ShardMap } from '../../core/placement/shard-map.ts';
-import { EventKind } from '../../core/shard/event-kinds.ts';
 import type { DeadLetterInfo, DeadLetterReason } from '../../core/shard/state.ts';
 import { DEAD_LETTER_REASONS } from '../../core/shard/state.ts';
 import { Flag, Kind } from '../../core/shard/task-table.ts';
-import { TreeLedger } from '../../core/shard/tree-ledger.ts';
-import { HubError, invalid, messageOf } from '../../std/errors.ts';
+import { HubError, invalid } from '../../std/errors.ts';
 import type { IdKey } from '../../std/hash/id-hash.ts';
 import { hashId } from '../../std/hash/id-hash.ts';
 import { TextCache } from '../../wire/codec/text-cache.ts';
+import { FEATURE_LEVEL } from '../../wire/feature-level.ts';
 import type { ImportedTask } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import type { Result } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { ResultSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
-import { checkEvents } from '../../wire/native/streams/stream-events.ts';
 import { partitionWord, readTaskKeys } from '../../wire/native/tasks/task-keys.ts';
 import {
   checkAddress,
@@ -33,14 +31,12 @@ import {
   taskHash,
   TaskScan,
 } from '../../wire/native/tasks/task-scan.ts';
-import { checkContent } from '../../wire/native/frames/write-scan.ts';
 import type { EntryHead } from '../../wire/records/entry.ts';
 import { encodeEntry, resultHead, sessionWords } from '../../wire/records/entry.ts';
-import { checkFailures } from '../../wire/records/failure-list.ts';
 import { writeFailure } from '../../wire/records/failure-text.ts';
 import { movedEntry } from '../../wire/records/moved-entry.ts';
 import { decodeExtensions } from '../../wire/records/task-snapshot.ts';
-import { decodeLedger } from '../../wire/records/tree-ledger.ts';
+import { checkExtensions } from './extension-check.ts';
 
 const DEAD = deadMailbox('');
 const REPLY = replyMailbox('');
@@ -58,15 +54,20 @@ export class TaskImporter {
   private readonly key: IdKey;
   private readonly shardMap: ShardMap;
   private readonly scan: TaskScan;
+  private readonly level: number;
 
-  /** @param key the log's key for id hashes */
-  constructor(key: IdKey, shardMap: ShardMap) {
+  /**
+   * @param key the log's key for id hashes
+   * @param level the feature level of the cluster
+   */
+  constructor(key: IdKey, shardMap: ShardMap, level = FEATURE_LEVEL) {
+    this.level = level;
     this.key = key;
     this.shardMap = shardMap;
     this.scan = new TaskScan(key, new TextCache(1024), true);
   }
 
-  /** @throws HubError `invalid` for input that {@link exportTask} can't have produced */
+  /** @throws HubError `invalid` for input that {@link exportTask} can't have produced, or `precondition` */
   convert(task: ImportedTask): ImportedEntry {
     const { content, mailbox, sessionId } = task;
     checkQualified(mailbox, 'mailbox');
@@ -107,6 +108,7 @@ export class TaskImporter {
     const deadLetter = deadLetterInfoOf(task);
     if (head.kind === Kind.schedule) checkRepeat(scan.repeat, Number(task.acceptedAtMs), 'task.repeat');
     const kind = head.kind === Kind.schedule ? head.kind : Kind.task;
+    if (kind === Kind.task && task.extensions.length > 0) checkExtensions(task, this.level);
     const entry = entryOf(task, kind, head, hash, deadLetter, body);
     return { mailbox: deadLetter ? DEAD + mailbox : mailbox, type, entry };
   }
@@ -148,7 +150,7 @@ function entryOf(
   body: Uint8Array,
 ): Buffer {
   const deadline = Number(task.deadlineMs);
-  const extensions = kind === Kind.task ? extensionsOf(task) : undefined;
+  const extensions = kind === Kind.task && task.extensions.length > 0 ? task.extensions : undefined;
   const moved = {
     kind,
     flags: head.flags | (deadline > 0 ? Flag.deadline : 0),
@@ -170,25 +172,6 @@ function hasStarted({ started, attempts }: ImportedTask, extensions: Uint8Array 
   return (
     started || attempts > 0 || (extensions !== undefined && decodeExtensions(extensions).writer !== undefined)
   );
-}
-
-/** Validates the extensions of a task. */
-function extensionsOf({ extensions: bytes, deadReason }: ImportedTask): Uint8Array | undefined {
-  if (bytes.length === 0) return undefined;
-  try {
-    const { events, state, isSuspended, ledger, failures, offloaded } = decodeExtensions(bytes);
-    if (offloaded) throw new RangeError('they refer to the storage of another cluster');
-    // A task with a ledger or with the flags of a serial key may have no events.
-    const last = events?.length ? checkEvents(events).lastKind : undefined;
-    if (isSuspended && (last !== EventKind.question || deadReason !== ''))
-      throw new RangeError('the task has no open question');
-    if (state) checkContent(state, 0, state.length, 'state', Infinity);
-    if (ledger) new TreeLedger().apply(decodeLedger(ledger));
-    if (failures) checkFailures(failures);
-    return bytes;
-  } catch (error) {
-    throw invalid('extensions', `must be as exported by this version or an earlier one: ${messageOf(error)}`);
-  }
 }
 
 function deadLetterInfoOf({

@@ -7,6 +7,7 @@ import type { DeliveryGroup } from './delivery/delivery-group.ts';
 import type { LogGroup } from './log/log-group.ts';
 import type { StateListener } from './log/state-machine.ts';
 import { PendingTransition } from './log/uncommitted.ts';
+import type { OffloadGroup } from './offload/offload-group.ts';
 import type { QueueGroup } from './queues/queue-group.ts';
 import { timeoutOf } from './streams/open-wait.ts';
 import type { StreamGroup } from './streams/stream-group.ts';
@@ -20,6 +21,7 @@ const MAX_SCHEDULES_PER_TICK = 10;
 /** The groups of an owner. */
 interface Groups {
   readonly log: LogGroup;
+  readonly offload: OffloadGroup;
   readonly queues: QueueGroup;
   readonly streams: StreamGroup;
   readonly trees: TreeGroup;
@@ -38,6 +40,7 @@ export class TaskListener implements StateListener {
   private readonly state: ShardState;
   private readonly metrics: Metrics;
   private readonly log: LogGroup;
+  private readonly offload: OffloadGroup;
   private readonly queues: QueueGroup;
   private readonly streams: StreamGroup;
   private readonly trees: TreeGroup;
@@ -49,6 +52,7 @@ export class TaskListener implements StateListener {
     this.metrics = metrics;
     this.epochBegan = epochBegan;
     this.log = groups.log;
+    this.offload = groups.offload;
     this.queues = groups.queues;
     this.streams = groups.streams;
     this.trees = groups.trees;
@@ -191,6 +195,7 @@ export class TaskListener implements StateListener {
     this.queues.leaseTable.clear(slot);
     this.streams.waiters.changed(slot);
     this.streams.events.clear(slot);
+    this.offload.sealer.clear(slot);
     this.delivery.prefetcher.clear(slot);
     this.trees.writer.clear(slot);
     this.queues.keyScheduler.ended(slot);

@@ -16,9 +16,10 @@ import type { PoisonDetector } from './delivery/poison-detector.ts';
 import type { GroupCommitWindow } from './log/group-commit.ts';
 import type { Forward } from './log/outbox-relay.ts';
 import type { ContentCache } from './offload/content-cache.ts';
+import type { SealedStore } from './offload/sealed-store.ts';
 import type { AbortedLeasesOptions } from './queues/aborted-leases.ts';
 import type { ReportUsage } from './queues/throttling.ts';
-import type { StreamLimits } from './streams/stream-quota.ts';
+import type { StreamLimits } from './streams/stream-limits.ts';
 import type { FanOutPacer } from './tasks/fan-out-pacer.ts';
 import type { DeliveryDefaults } from './tasks/transitions.ts';
 import type { ApplyTreeMessage } from './trees/tree-messages.ts';
@@ -50,8 +51,9 @@ export interface OwnerOptions {
   readonly level: () => number;
   readonly isKeyMoving: IsKeyMoving;
   readonly abortGraceMs?: AbortedLeasesOptions['abortGraceMs'];
-  // All owners of a broker share the next five.
+  // All owners of a broker share the next six.
   readonly cache: ContentCache;
+  readonly sealedStore: SealedStore;
   readonly groupCommit: GroupCommitWindow;
   readonly poisonDetector: PoisonDetector;
   readonly scheduler: NamespaceScheduler;

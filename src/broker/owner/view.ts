@@ -8,6 +8,7 @@ import type { Dispatcher } from './delivery/dispatcher.ts';
 import type { PoisonDetector } from './delivery/poison-detector.ts';
 import type { ReadBarrier } from './log/read-barrier.ts';
 import type { Uncommitted } from './log/uncommitted.ts';
+import type { Sealer } from './offload/sealer.ts';
 import type { Owner } from './owner.ts';
 import type { Audience } from './queues/audience.ts';
 import type { Gate } from './queues/gate.ts';
@@ -36,7 +37,7 @@ export interface OwnerView extends Only<
     readonly uncommitted: Only<Uncommitted, 'transition' | 'deliveredAt'>;
     readonly duplicates: Only<RecentDuplicates, 'statusOf'>;
   };
-  readonly offload: Only<Owner['offload'], 'contents'>;
+  readonly offload: Only<Owner['offload'], 'contents'> & { readonly sealer: Only<Sealer, 'pendingBlobs'> };
   readonly queues: {
     readonly ready: Only<
       ReadyQueues,

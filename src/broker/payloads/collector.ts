@@ -14,7 +14,7 @@ import type { UploadStore } from './upload-store.ts';
 /** The owner of this shard has the ledger. */
 const LEDGER_SHARD = 0;
 const MAX_SCAN_INTERVAL_MS = 60_000;
-/** The share of the log's store that the results in the history may take. */
+/** The share of the log's store that the blobs of the history may take. */
 const HISTORY_SHARE = 0.25;
 
 const REQUEST = z.discriminatedUnion('op', [
@@ -55,12 +55,12 @@ export interface CollectorOptions {
   readonly logger: Logger;
   /** How long an upload stays after its last use or reference, in milliseconds. */
   readonly graceMs: number;
-  /** The size of all large results that the history keeps. */
+  /** The size of all large results and sealed events that the history keeps. */
   readonly historyBytes: number;
 }
 
 /**
- * Deletes the uploads that nothing refers to, by mark and sweep. It does no I/O while there are none.
+ * Deletes the uploads and the sealed events that nothing refers to, by mark and sweep. It does no I/O while there are none.
  *
  * One broker of a cluster collects, and all brokers report each use of an upload to it. So a new reference can't race
  * with a deletion, and quotas are exact. Its state is in memory: after a takeover, all grace times start again.
@@ -170,7 +170,7 @@ export class Collector {
     const { limit } = broker.log.usage(LEDGER_SHARD);
     const kept = keptByHistory(blobs, clock.now(), Math.min(historyBytes, limit * HISTORY_SHARE));
     const isInShard = await promised<(id: string) => boolean>((done) => this.#references.find(done));
-    for (const name of ledger.scanned((id) => kept.has(id) || isInShard(id), clock.elapsed(), graceMs)) {
+    for (const name of ledger.scanned(isInShard, clock.elapsed(), graceMs, kept)) {
       if (this.#term() !== term) return;
       await this.#store.delete(name);
     }

@@ -3,29 +3,56 @@ import type { BlobInfo } from '../../log/blob-store.ts';
 import type { Log } from '../../log/log.ts';
 import type { Random } from '../../std/clock.ts';
 import { retryable, toHubError } from '../../std/errors.ts';
-import { payloadRefIn } from '../../wire/native/tasks/payload-ref.ts';
 import { readTaskRecord } from '../../wire/native/streams/task-record.ts';
-import { markerName, parseMarker, parseUploadId } from './upload-format.ts';
+import { payloadRefIn } from '../../wire/native/tasks/payload-ref.ts';
+import { markerName, parseMarker, parseSealedName, parseUploadId } from './upload-format.ts';
 import { UploadStore } from './upload-store.ts';
 
+/** How long the history keeps the blobs of a record, in milliseconds. */
+export interface BlobRetention {
+  readonly resultMs: number;
+  readonly journalMs: number;
+}
+
+/** A namespace that is short of space drops the highest rank first. */
+const Rank = { result: 0, events: 1, stepResults: 2 } as const;
+
+/** Blobs that are of use only together. */
+interface Unit {
+  readonly rank: number;
+  /** The name of the large result, or the journal of the sealed events. */
+  readonly owner: string;
+  readonly namespace: string | undefined;
+  readonly names: string[];
+  size: number;
+  /** Until when the markers keep them, in Unix milliseconds. */
+  readonly untilMs: number;
+}
+
 /**
- * Makes a history keep the large results of its records for `keepMs`. It writes a marker before each such record, so that
- * the collector need not read the history.
+ * Makes a history keep the large results and the sealed events of its records. It writes markers before each such record,
+ * so that the collector need not read the history. One marker keeps all sealed events of a task.
  */
-export function withLargeResults(history: History, log: Log, random: Random, keepMs: number): History {
+export function withBlobs(history: History, log: Log, random: Random, retention: BlobRetention): History {
   const uploads = new UploadStore(log);
+  const mark = (id: string, untilMs: number): Promise<void> =>
+    uploads.writeMarker(markerName(id, untilMs, random.token(4))).catch((error: unknown) => {
+      if (retryable(error)) throw error;
+    });
   const records: RecordStore = {
     get: (...args) => history.records!.get(...args),
     scan: (...args) => history.records!.scan(...args),
     put(mailbox, id, record, done) {
       const store = history.records!;
       const put = (): void => store.put(mailbox, id, record, done);
-      const { result, finishedAt } = readTaskRecord(record);
+      const { result, sealed, finishedAt } = readTaskRecord(record);
       const ref = payloadRefIn(result);
-      if (!ref) return put();
-      uploads
-        .writeMarker(markerName(ref.id, finishedAt + keepMs, random.token(4)))
-        .then(put, (error: unknown) => (retryable(error) ? done(toHubError(error)) : put()));
+      if (!ref && !sealed) return put();
+      const markers = [
+        ...(ref ? [mark(ref.id, finishedAt + retention.resultMs)] : []),
+        ...(sealed ? [mark(sealed[0]!.events.id, finishedAt + retention.journalMs)] : []),
+      ];
+      Promise.all(markers).then(put, (error: unknown) => done(toHubError(error)));
     },
   };
   return {
@@ -40,34 +67,55 @@ export function withLargeResults(history: History, log: Log, random: Random, kee
 }
 
 /**
- * The names of the results that the history keeps at `now`, and of their markers, up to `maxBytes`. Each namespace keeps
- * its newest results, and the namespace that keeps the most gives way first.
+ * The names of the blobs that the history keeps at `now`, and of their markers, up to `maxBytes`. The namespace that
+ * keeps the most gives way first. It drops the results of steps, then sealed events, then large results, oldest first.
  */
 export function keptByHistory(blobs: readonly BlobInfo[], now: number, maxBytes: number): Set<string> {
-  const sizes = new Map(blobs.map(({ name, size }) => [name, size]));
+  const totals = new Map<string | undefined, number>();
+  const candidates = markedUnits(blobs, now)
+    .sort((a, b) => a.rank - b.rank || b.untilMs - a.untilMs)
+    .map((unit) => {
+      const withPreferred = (totals.get(unit.namespace) ?? 0) + unit.size;
+      totals.set(unit.namespace, withPreferred);
+      return { unit, withPreferred };
+    });
+  const kept: Unit[] = [];
+  const owners = new Set<string>();
+  let bytes = 0;
+  for (const { unit } of candidates.sort((a, b) => a.withPreferred - b.withPreferred)) {
+    if (bytes + unit.size > maxBytes || (unit.rank === Rank.stepResults && !owners.has(unit.owner))) continue;
+    bytes += unit.size;
+    kept.push(unit);
+    owners.add(unit.owner);
+  }
+  return new Set(kept.flatMap(({ names }) => names));
+}
+
+/** The units that have a marker which has not expired. */
+function markedUnits(blobs: readonly BlobInfo[], now: number): Unit[] {
   const markers = blobs.flatMap(({ name }) => {
     const marker = parseMarker(name);
-    return marker && marker.untilMs > now && sizes.has(marker.id) ? [{ ...marker, name }] : [];
+    return marker && marker.untilMs > now ? [{ ...marker, name }] : [];
   });
-  const totals = new Map<string | undefined, number>();
-  const results = [
-    ...Map.groupBy(
-      markers.toSorted((a, b) => b.untilMs - a.untilMs),
-      ({ id }) => id,
-    ),
-  ].map(([id, own]) => {
-    const namespace = parseUploadId(id)?.namespaceHash;
-    const size = sizes.get(id)!;
-    const withNewer = (totals.get(namespace) ?? 0) + size;
-    totals.set(namespace, withNewer);
-    return { names: [id, ...own.map(({ name }) => name)], size, withNewer };
-  });
-  const kept = new Set<string>();
-  let bytes = 0;
-  for (const { names, size } of results.sort((a, b) => a.withNewer - b.withNewer)) {
-    if (bytes + size > maxBytes) continue;
-    bytes += size;
-    for (const name of names) kept.add(name);
+  const byOwner = Map.groupBy(markers, ({ id }) => parseSealedName(id)?.journal ?? id);
+  const units = new Map<string, Unit>();
+  for (const { name, size } of blobs) {
+    const sealed = parseSealedName(name);
+    const owner = sealed?.journal ?? name;
+    const own = byOwner.get(owner);
+    if (!own || sealed?.kind === 'inputs') continue;
+    const rank = !sealed ? Rank.result : sealed.kind === 'events' ? Rank.events : Rank.stepResults;
+    const unit = units.get(`${rank} ${owner}`) ?? {
+      rank,
+      owner,
+      namespace: (sealed ?? parseUploadId(name))?.namespaceHash,
+      names: own.map((marker) => marker.name),
+      size: 0,
+      untilMs: Math.max(...own.map(({ untilMs }) => untilMs)),
+    };
+    unit.names.push(name);
+    unit.size += size;
+    units.set(`${rank} ${owner}`, unit);
   }
-  return kept;
+  return [...units.values()];
 }

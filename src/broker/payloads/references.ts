@@ -1,4 +1,6 @@
 import { z } from 'zod';
+import type { SealedPart } from '../../core/shard/sealed-parts.ts';
+import { blobsOf } from '../../core/shard/sealed-parts.ts';
 import { Kind } from '../../core/shard/task-table.ts';
 import type { Clock } from '../../std/clock.ts';
 import type { Done } from '../../std/done.ts';
@@ -9,6 +11,7 @@ import { payloadRefIn } from '../../wire/native/tasks/payload-ref.ts';
 import { readTaskRecord } from '../../wire/native/streams/task-record.ts';
 import { entryBody, entryBodyStart, entryKind, entryLength } from '../../wire/records/entry.ts';
 import { readMoved } from '../../wire/records/moved-entry.ts';
+import { sealedIn } from '../../wire/records/task-snapshot.ts';
 import { readTreeMessage } from '../../wire/records/tree-message.ts';
 import { waitForAllEnds } from '../owner/log/read-barrier.ts';
 import type { OwnerView } from '../owner/view.ts';
@@ -25,7 +28,7 @@ const FIND_REFERENCES = {
   response: json('references', z.array(z.string())),
 };
 
-/** Finds the uploads to which the shards of all brokers refer. */
+/** Finds the uploads and the sealed events to which the shards of all brokers refer. */
 export class PayloadReferences {
   readonly #rpc: ShardRpc<undefined, string[]>;
 
@@ -53,18 +56,30 @@ export class PayloadReferences {
 
 function* scan(owners: readonly OwnerView[]): Sliced<string[]> {
   const suffixes = new Set<string>();
-  const add = (ref: PayloadRef | undefined): void => {
-    if (ref) suffixes.add(ref.id.slice(-SUFFIX_LENGTH));
+  const add = (blob: { readonly id: string } | undefined): void => {
+    if (blob) suffixes.add(blob.id.slice(-SUFFIX_LENGTH));
   };
+  const addSealed = (parts: readonly SealedPart[] | undefined): void => parts && blobsOf(parts).forEach(add);
   for (const owner of owners) {
-    const { tasks, batches, outbox, records } = owner.state;
-    yield* scanTasks([owner], (_owner, slot) =>
-      add(refOfEntry(batches.bytes(tasks.batch[slot]!), tasks.offset[slot]!)),
-    );
+    const { tasks, batches, streams, outbox, records } = owner.state;
+    // In the order in which references move: from the sealer to a task, and from there to the outbox or a record.
+    owner.offload.sealer.pendingBlobs.forEach(add);
+    yield* scanTasks([owner], (_owner, slot) => {
+      add(refOfEntry(batches.bytes(tasks.batch[slot]!), tasks.offset[slot]!));
+      addSealed(streams.get(slot)?.sealed);
+    });
     yield;
-    for (let shard = 0; shard < outbox.shards; shard++)
-      for (const { entry } of outbox.pending(shard)) add(refOfEntry(entry, 0));
-    for (const { bytes } of records.values()) add(payloadRefIn(readTaskRecord(bytes).result));
+    for (let shard = 0; shard < outbox.shards; shard++) {
+      for (const { entry } of outbox.pending(shard)) {
+        add(refOfEntry(entry, 0));
+        if (entryKind(entry, 0) === Kind.moved) addSealed(sealedIn(readMoved(entry, 0).task.extensions));
+      }
+    }
+    for (const { bytes } of records.values()) {
+      const { result, sealed } = readTaskRecord(bytes);
+      add(payloadRefIn(result));
+      addSealed(sealed);
+    }
   }
   return [...suffixes];
 }

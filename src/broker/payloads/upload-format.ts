@@ -1,6 +1,7 @@
 import { createHash } from 'node:crypto';
 import { crc32 } from 'node:zlib';
 import { namespaceOf } from '../../core/namespace.ts';
+import type { BlobId } from '../../log/blob-store.ts';
 import { asBuffer } from '../../wire/codec/bytes.ts';
 
 /*
@@ -11,6 +12,9 @@ import { asBuffer } from '../../wire/codec/bytes.ts';
  *   name:    t1 (task) or r1 (result), hash of the namespace, hash of the mailbox, 128 random bits
  *
  * The hashes in the name let quotas be computed from a listing alone.
+ *
+ * The blobs of sealed events have the same form. Their names begin with e1 (events), s1 (results of steps) or i1
+ * (inputs), and all blobs of one task share the first half of the random bits. No client can download them.
  */
 
 /** The bytes of the payload in a full block. */
@@ -24,6 +28,19 @@ const SHA_AT = 6;
 const LENGTH_AT = 38;
 const MAILBOX_AT = 40;
 const ID = /^([tr])1-([0-9a-f]{16})-([0-9a-f]{16})-[0-9a-f]{32}$/;
+
+const SEALED_PREFIXES = { events: 'e1', results: 's1', inputs: 'i1' } as const;
+const SEALED_NAME = /^[esi]1-(([0-9a-f]{16})-([0-9a-f]{16})-[0-9a-f]{16})[0-9a-f]{16}$/;
+
+/** Which events of a sealed part a blob has. */
+export type SealedKind = keyof typeof SEALED_PREFIXES;
+
+/** What the name of a blob of sealed events says. */
+export interface SealedName extends Omit<UploadId, 'isResult'> {
+  readonly kind: SealedKind;
+  /** The same for all blobs of a task. */
+  readonly journal: string;
+}
 
 /** What the name of an upload says. */
 export interface UploadId {
@@ -51,6 +68,28 @@ export function parseUploadId(id: string): UploadId | undefined {
   return match ? { isResult: match[1] === 'r', namespaceHash: match[2]!, mailboxHash: match[3]! } : undefined;
 }
 
+/** The name of a new blob of sealed events. `random` has 32 hexadecimal digits. `sibling` is any other blob of its task. */
+export function sealedName(kind: SealedKind, mailbox: string, random: string, sibling = ''): string {
+  const journal =
+    parseSealedName(sibling)?.journal ??
+    [nameHash(namespaceOf(mailbox)), nameHash(mailbox), random.slice(0, 16)].join('-');
+  return `${SEALED_PREFIXES[kind]}-${journal}${random.slice(16)}`;
+}
+
+/** Returns `undefined` unless that is a {@link sealedName}. */
+export function parseSealedName(name: string): SealedName | undefined {
+  const match = SEALED_NAME.exec(name);
+  if (!match) return undefined;
+  const kinds = Object.keys(SEALED_PREFIXES) as SealedKind[];
+  const kind = kinds.find((one) => name.startsWith(SEALED_PREFIXES[one]))!;
+  return { kind, journal: match[1]!, namespaceHash: match[2]!, mailboxHash: match[3]! };
+}
+
+/** The blob of an upload, of sealed events, or of a marker. */
+export function blobOf(name: string): BlobId {
+  return { group: 'uploads', name };
+}
+
 /** The hash of a namespace or a qualified mailbox in an {@link UploadId}. */
 export function nameHash(name: string): string {
   return createHash('sha256').update(name).digest('hex').slice(0, 16);
@@ -72,6 +111,33 @@ export function checksumOf(id: string, position: number, bytes: Uint8Array): Buf
 export function verified(id: string, position: number, stored: Uint8Array): Buffer | undefined {
   const bytes = asBuffer(stored).subarray(0, -CHECKSUM_BYTES);
   return checksumOf(id, position, bytes).equals(stored.subarray(-CHECKSUM_BYTES)) ? bytes : undefined;
+}
+
+/** The blocks of the bytes that follow `position` bytes of a payload, each followed by its checksum. */
+export function storedBlocks(id: string, position: number, bytes: Uint8Array): Uint8Array[] {
+  const parts: Uint8Array[] = [];
+  for (let at = 0; at < bytes.length; at += BLOCK_BYTES) {
+    const block = bytes.subarray(at, at + BLOCK_BYTES);
+    parts.push(block, checksumOf(id, position + at, block));
+  }
+  return parts;
+}
+
+/** The payload in all {@link storedBlocks} of a blob, or `undefined` if one is damaged. */
+export function payloadIn(id: string, stored: Uint8Array, size: number): Buffer | undefined {
+  const blocks: Buffer[] = [];
+  for (let position = 0; position < size; position += BLOCK_BYTES) {
+    const at = storedPosition(position);
+    const block = verified(id, position, stored.subarray(at, at + BLOCK_BYTES + CHECKSUM_BYTES));
+    if (!block) return undefined;
+    blocks.push(block);
+  }
+  return Buffer.concat(blocks);
+}
+
+/** A trailer, followed by its checksum. */
+export function storedTrailer(id: string, trailer: Trailer): Uint8Array[] {
+  return storedBlocks(id, trailer.size, writeTrailer(trailer));
 }
 
 /** Encodes a trailer, without its checksum. */

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
 import { create } from '@bufbuild/protobuf';
-import type { BlobId, BlobInfo, BlobStore } from '../../log/blob-store.ts';
+import type { BlobInfo, BlobStore } from '../../log/blob-store.ts';
 import { promised, succeeded } from '../../std/done.ts';
 import { HubError, toHubError } from '../../std/errors.ts';
 import type { PayloadRef } from '../../wire/gen/agenthub/v1/task_pb.ts';
@@ -8,14 +8,15 @@ import { PayloadRefSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import type { Trailer } from './upload-format.ts';
 import {
   BLOCK_BYTES,
+  blobOf,
   CHECKSUM_BYTES,
-  checksumOf,
   parseUploadId,
   readTrailer,
+  storedBlocks,
   storedPosition,
+  storedTrailer,
   TRAILER_BYTES,
   verified,
-  writeTrailer,
 } from './upload-format.ts';
 
 /** How much of a payload is read or written at once. */
@@ -44,18 +45,13 @@ export class UploadStore {
     let size = 0;
     try {
       for await (const batch of batches(chunks)) {
-        const parts: Uint8Array[] = [];
-        for (let at = 0; at < batch.length; at += BLOCK_BYTES) {
-          const block = batch.subarray(at, at + BLOCK_BYTES);
-          parts.push(block, checksumOf(id, size + at, block));
-        }
+        const parts = storedBlocks(id, size, batch);
         hash.update(batch);
         size += batch.length;
         await succeeded((done) => writer.write(parts, done));
       }
       const sha256 = hash.digest();
-      const trailer = writeTrailer({ size, sha256, mailbox });
-      await succeeded((done) => writer.write([trailer, checksumOf(id, size, trailer)], done));
+      await succeeded((done) => writer.write(storedTrailer(id, { size, sha256, mailbox }), done));
       if (!isCancelled()) await succeeded((done) => writer.commit(done));
       if (isCancelled()) throw new HubError('cancelled', 'the upload was cancelled');
       return create(PayloadRefSchema, { id, size: BigInt(size), sha256 });
@@ -142,10 +138,6 @@ export function payloadNotFound(): HubError {
 
 function damaged(how: string): HubError {
   return new HubError('corrupt', `the stored payload is damaged: ${how}`);
-}
-
-function blobOf(name: string): BlobId {
-  return { group: 'uploads', name };
 }
 
 /** Regroups chunks into batches of {@link BATCH_BYTES}. Each is valid until the next one is requested. */

@@ -1,4 +1,5 @@
 import { create, toBinary } from '@bufbuild/protobuf';
+import { partAfter } from '../../core/shard/sealed-parts.ts';
 import type { TaskStream } from '../../core/shard/task-streams.ts';
 import { State } from '../../core/shard/task-table.ts';
 import type { TaskName } from '../../core/task-name.ts';
@@ -15,6 +16,8 @@ import { endedPage, EventPage, livePage, recordPage } from '../../wire/native/st
 import type { RecordParts } from '../../wire/native/streams/task-record.ts';
 import { readTaskRecord } from '../../wire/native/streams/task-record.ts';
 import type { Progress } from '../owner/delivery/consumer.ts';
+import type { SealedStore } from '../owner/offload/sealed-store.ts';
+import { loadPart } from '../owner/offload/sealed-store.ts';
 import { addresseeOf, fieldsOf } from '../owner/tasks/task-fields.ts';
 import type { RpcMethod } from '../rpc/method.ts';
 import type { Router } from '../rpc/router.ts';
@@ -67,6 +70,7 @@ interface LiveTask extends TaskName {
 export class EventReader {
   private readonly history: History;
   private readonly records: RecordReader;
+  private readonly sealedStore: SealedStore;
   private readonly progress: ProgressFanout;
   private readonly clock: Clock;
   private readonly rpc: TaskRpc<Cursor, EventsRead>;
@@ -79,7 +83,9 @@ export class EventReader {
     broker: MailboxLocator & { readonly progress: ProgressFanout },
     history: History,
     records: RecordReader,
+    sealedStore: SealedStore,
   ) {
+    this.sealedStore = sealedStore;
     this.progress = broker.progress;
     this.clock = router.options.clock;
     this.history = history;
@@ -122,7 +128,12 @@ export class EventReader {
       if (response.presence === Presence.here) return done(undefined, response.value);
       this.records.getStored(task, (storeError, record) => {
         if (storeError) return done(storeError, undefined);
-        if (record) return done(undefined, { ...readRecord(record, cursor), storedEndMs: record.finishedAt });
+        if (record)
+          return this.loadRecordPage(
+            record,
+            cursor,
+            onValue(done, (read) => done(undefined, { ...read, storedEndMs: record.finishedAt })),
+          );
         // Both brokers may lack the first placement rules, under which another broker has accepted the task.
         const mayBeMissed = response.presence === Presence.unknown && !response.hasRules && !isExpected;
         if (mayBeMissed) this.fetch(task, cursor, done, true);
@@ -147,7 +158,7 @@ export class EventReader {
       respond(progressAtMs === undefined ? page : page.withProgress(this.newProgress(task, progressAtMs)));
     };
     if (!wait || after < (owner.state.streams.get(slot)?.count ?? 0))
-      return owner.offload.contents.loadEvents(slot, after, onValue(done, respondLive));
+      return owner.offload.contents.loadEvents(slot, after, onValue(done, respondLive), withResults);
     const progressWait =
       progressAtMs === undefined ? undefined : this.waitForProgress(task, progressAtMs, respondLive);
     owner.streams.waiters.add(slot, {
@@ -197,8 +208,12 @@ export class EventReader {
     done: Done<TaskResponse<EventsRead>>,
   ): void {
     const onRecord = (record: Uint8Array | undefined): void => {
-      const read = record && readRecord(readTaskRecord(record), call.argument);
-      if (read) done(undefined, { presence: Presence.here, value: read });
+      if (record)
+        this.loadRecordPage(
+          readTaskRecord(record),
+          call.argument,
+          onValue(done, (value) => done(undefined, { presence: Presence.here, value })),
+        );
       else if (!found) done(undefined, { presence: Presence.unknown });
       else
         this.readRemains(
@@ -208,6 +223,18 @@ export class EventReader {
         );
     };
     loadPendingRecord(call, onValue(done, onRecord));
+  }
+
+  /** Reads a page of a task record. The history may have dropped the results of sealed steps, or all sealed events. */
+  private loadRecordPage(record: RecordParts, cursor: Cursor, done: Done<EventsRead>): void {
+    const { sealed = [], requester } = record;
+    const { after, withResults = false } = cursor;
+    if (!partAfter(sealed, after)) return done(undefined, readRecord(record, cursor));
+    loadPart(this.sealedStore, sealed, { after, withResults }, (error, stream) => {
+      if (error && error.code !== 'corrupt') done(error, undefined);
+      else if (error && withResults) this.loadRecordPage(record, { ...cursor, withResults: false }, done);
+      else done(undefined, { page: endedPage(stream, record, after, withResults), requester });
+    });
   }
 
   /** Reads what a shard still has of an ended task: a dead letter with its events, a kept result, or the outcome. */
@@ -240,7 +267,7 @@ function readHeldLocally(
 ): void {
   const respond = (stream: TaskStream | undefined): void =>
     done(undefined, { page: livePage(stream, after, true), requester: undefined });
-  owner.offload.contents.loadEvents(slot, after, onValue(done, respond));
+  owner.offload.contents.loadEvents(slot, after, onValue(done, respond), true);
 }
 
 /** Reads a page of a dead letter. If its events are damaged, the page has only an incomplete end. */
@@ -252,14 +279,15 @@ function readDeadLetter(
   const { owner, slot } = found;
   const failure = resultOf(found)!;
   const eventCount = owner.state.streams.get(slot)?.count ?? 0;
-  owner.offload.contents.loadEvents(slot, after, (error, stream) => {
+  const respond: Done<TaskStream | undefined> = (error, stream) => {
     if (error && error.code !== 'corrupt') return done(error, undefined);
     const end = { eventCount, result: toBinary(ResultSchema, failure), isResultComplete: true };
     done(undefined, { page: endedPage(stream, end, after, withResults), requester: failure.requester });
-  });
+  };
+  owner.offload.contents.loadEvents(slot, after, respond, withResults);
 }
 
-/** Reads a page of a task record. */
+/** Reads a page of a task record, after its sealed events. */
 export function readRecord(record: RecordParts, { after, withResults }: Omit<Cursor, 'wait'>): EventsRead {
   return { page: recordPage(record, after, withResults), requester: record.requester };
 }

@@ -1,5 +1,5 @@
 import { create } from '@bufbuild/protobuf';
-import { TaskStream } from '../../core/shard/task-streams.ts';
+import type { TaskStream } from '../../core/shard/task-streams.ts';
 import { TreeLedger } from '../../core/shard/tree-ledger.ts';
 import type { Clock, Random } from '../../std/clock.ts';
 import type { Done } from '../../std/done.ts';
@@ -9,11 +9,13 @@ import { invalid, toHubError } from '../../std/errors.ts';
 import { JOURNAL_LEVEL } from '../../wire/feature-level.ts';
 import type { SendInputRequest, SendInputResponse } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { Broker as BrokerDescriptor, SendInputResponseSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import { streamOfRecord } from '../../wire/native/streams/event-page.ts';
 import { MAX_NAME_BYTES } from '../../wire/native/streams/step-events.ts';
-import { appendEvents, findInput } from '../../wire/native/streams/stream-events.ts';
+import { findInput } from '../../wire/native/streams/stream-events.ts';
 import { MAX_ID_BYTES } from '../../wire/native/tasks/task-scan.ts';
 import { decodeLedger } from '../../wire/records/tree-ledger.ts';
 import { featureRefusal } from '../feature-gate.ts';
+import { isSealingWait } from '../owner/offload/sealer.ts';
 import type { Owner } from '../owner/owner.ts';
 import { parentOf } from '../owner/tasks/task-fields.ts';
 import { notWaiting } from '../owner/tasks/waits.ts';
@@ -84,9 +86,7 @@ export class Inputs {
       // An earlier copy of this input may be what let the task end.
       this.records.get(task, (recordError, record) => {
         if (recordError) return done(recordError, undefined);
-        const stream = new TaskStream();
-        if (record) appendEvents(stream, record.events);
-        const duplicate = duplicateIn(stream, request.inputId);
+        const duplicate = duplicateIn(record && streamOfRecord(record), request.inputId);
         const ledger = record?.ledger && new TreeLedger().apply(decodeLedger(record.ledger));
         const route = routeOf(ledger, request, false);
         if (duplicate) done(undefined, duplicate);
@@ -126,14 +126,14 @@ export class Inputs {
         readBarrier.waitFor(logWriter.written, () => this.sendLocally(call, done)),
       );
     const stream = owner.state.streams.get(slot);
-    const offloadedInputs = stream?.offloaded?.events?.inputCount ?? 0;
-    if (offloadedInputs > checkedInputs)
-      return owner.offload.contents.loadEvents(slot, 0, (error, whole) => {
+    const storedInputs = stream?.offloaded?.events?.inputCount ? stream.inputCount - stream.inputs.length : 0;
+    if (storedInputs > checkedInputs)
+      return owner.offload.contents.loadEvents(slot, stream!.sealedTotals.count, (error, whole) => {
         // A damaged task is resumed, so that its delivery makes it a dead letter.
         if (error && error.code !== 'corrupt') return done(error, undefined);
         const earlier = duplicateIn(whole, call.argument.inputId);
         if (earlier) respond(earlier);
-        else this.sendLocally(call, done, isCurrent, offloadedInputs);
+        else this.sendLocally(call, done, isCurrent, storedInputs);
       });
     const duplicate = duplicateIn(stream, call.argument.inputId);
     if (duplicate) return respond(duplicate);
@@ -151,6 +151,11 @@ export class Inputs {
       const number = owner.tasks.waits.answer(slot, call.argument, this.clock.now());
       owner.settled(() => respond(create(SendInputResponseSchema, { number })));
     } catch (error) {
+      // Unlike a worker, the sender may not try again by itself.
+      if (isSealingWait(error))
+        return void this.clock.after(error.retryAfterMs!, () =>
+          owner.serving ? this.sendLocally(call, done) : done(error, undefined),
+        );
       if (isCurrent) return done(toHubError(error), undefined);
       // A refusal is final, and this owner may have been replaced by one that has suspended the task.
       waitForAllEnds([owner], (logError) =>

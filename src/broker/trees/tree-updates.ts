@@ -4,6 +4,7 @@ import type { TaskName } from '../../core/task-name.ts';
 import type { Clock } from '../../std/clock.ts';
 import type { Done } from '../../std/done.ts';
 import type { HubError } from '../../std/errors.ts';
+import { toHubError } from '../../std/errors.ts';
 import { ByteWriter } from '../../wire/codec/bytes.ts';
 import type { CancelTasks, TaskEnded, TreeMessage } from '../../wire/records/tree-message.ts';
 import { readTreeMessage, writeTreeMessage } from '../../wire/records/tree-message.ts';
@@ -100,7 +101,13 @@ export class TreeUpdates {
   private applyTo(owner: Owner, slot: number, message: TreeMessage, done: Done<Response>): void {
     const now = this.clock.now();
     if (message.kind === 'ended') owner.trees.writer.descendantEnded(slot, message, now);
-    else if (message.kind === 'question') owner.trees.questions.apply(slot, message, now);
+    else if (message.kind === 'question') {
+      try {
+        owner.trees.questions.apply(slot, message, now);
+      } catch (error) {
+        return owner.settled(() => done(toHubError(error), undefined));
+      }
+    }
     // If the id was in use when the sub-task was created, the task with that id is somebody else's.
     else if (isInTree(parentOf(owner.state, slot), message))
       owner.tasks.transitions.cancel(slot, message.reason, now);

@@ -1,38 +1,38 @@
 import { itemOf } from '../../broker/queries/backup/page.ts';
-import { referenceIn } from '../../api/backup/references.ts';
+import type { Reference } from '../../api/backup/references.ts';
+import { referencesIn } from '../../api/backup/references.ts';
 import { damaged } from '../../broker/queries/backup/task-export.ts';
 import { toHubError } from '../../std/errors.ts';
 import type { BackupItem, ExportBackupResponse } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import { Admin } from '../../wire/gen/agenthub/v1/admin_pb.ts';
-import type { PayloadRef } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { readTaskFields } from '../../wire/native/tasks/task-scan.ts';
 import type { Caller } from '../caller.ts';
 import { exportParts } from './payloads.ts';
 import type { Retries } from './retries.ts';
 
-/** Yields the items of a backup from its first page on, with each large payload right before the item that refers to it. */
+/** Yields the items of a backup from its first page on, with each blob right before the item that refers to it. */
 export async function* download(
   first: ExportBackupResponse,
   source: Caller,
   retries: Retries,
 ): AsyncGenerator<BackupItem> {
-  async function* copy(item: BackupItem, ref: PayloadRef, message: Uint8Array): AsyncGenerator<BackupItem> {
-    const parts = exportParts(ref, (request) =>
+  async function* copy(item: BackupItem, reference: Reference): AsyncGenerator<BackupItem> {
+    const parts = exportParts(reference.ref, (request) =>
       retries.call(() => source.call(Admin.method.exportPayload, request)),
     );
     try {
       for await (const value of parts) yield itemOf({ case: 'payload', value });
     } catch (error) {
-      yield* damageOf(item, message, error);
+      yield* damageOf(item, reference, error);
     }
   }
   let previous: string | undefined;
   for (let page = first; ;) {
     for (const item of page.items) {
-      const reference = referenceIn(item.item);
+      const references = referencesIn(item.item);
       // A shared payload is repeated, because the target deletes it if its first task ends during the restore.
-      if (reference && reference.ref.id !== previous) yield* copy(item, reference.ref, reference.message);
-      previous = reference?.ref.id;
+      for (const reference of references) if (reference.ref.id !== previous) yield* copy(item, reference);
+      previous = references.at(-1)?.ref.id;
       yield item;
     }
     const { nextPageToken: pageToken } = page;
@@ -41,12 +41,12 @@ export async function* download(
   }
 }
 
-/** Reports a payload that is missing or damaged. Throws any other error. */
-function damageOf({ item }: BackupItem, message: Uint8Array, cause: unknown): BackupItem[] {
+/** Reports a blob that is missing or damaged. Throws any other error. */
+function damageOf({ item }: BackupItem, { what, message }: Reference, cause: unknown): BackupItem[] {
   const error = toHubError(cause);
   if (error.code !== 'not_found' && error.code !== 'corrupt') throw cause;
-  // A record may outlive its large payload.
+  // A record may outlive its blobs.
   if (error.code === 'not_found' && item.case === 'record') return [];
   const { id, to } = readTaskFields(message);
-  return [itemOf({ case: 'damage', value: damaged('large payload of', id, to, error).message })];
+  return [itemOf({ case: 'damage', value: damaged(`${what} of`, id, to, error).message })];
 }

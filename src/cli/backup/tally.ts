@@ -1,3 +1,4 @@
+import { parseUploadId } from '../../broker/payloads/upload-format.ts';
 import type { Clock } from '../../std/clock.ts';
 import type { BackupItem } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import { bytes, count } from '../output/format.ts';
@@ -39,7 +40,8 @@ export class Tally implements Disposable {
     else if (item.case === 'record') counts.records++;
     else if (item.case === 'card') counts.cards++;
     else if (item.case === 'damage') counts.damaged++;
-    else if (item.case === 'payload' && isLastPart(item.value)) counts.payloads++;
+    else if (item.case === 'payload' && isLastPart(item.value) && parseUploadId(item.value.ref!.id))
+      counts.payloads++;
     if (item.case !== 'task') return;
     if (item.value.content.case === 'result') counts.results++;
     else if (item.value.deadReason === '') counts.tasks++;

@@ -1,4 +1,5 @@
 import { exportPayload } from '../../api/backup/payload-copier.ts';
+import { referencesOfTask } from '../../api/backup/references.ts';
 import { UploadStore } from '../../broker/payloads/upload-store.ts';
 import { damaged } from '../../broker/queries/backup/task-export.ts';
 import type { Log } from '../../log/log.ts';
@@ -6,31 +7,30 @@ import type { HubError } from '../../std/errors.ts';
 import { toHubError } from '../../std/errors.ts';
 import type { ImportedTask } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import { Admin } from '../../wire/gen/agenthub/v1/admin_pb.ts';
-import { payloadRefIn } from '../../wire/native/tasks/payload-ref.ts';
 import { readTaskFields } from '../../wire/native/tasks/task-scan.ts';
 import { exportParts, importParts } from '../backup/payloads.ts';
 import type { Retries } from '../backup/retries.ts';
 import type { Caller } from '../caller.ts';
 import type { SendBatch } from './transfer.ts';
 
-/** Sends tasks to the target broker, after their large payloads. Waits while that broker is full or briefly unreachable. */
+/** Sends tasks to the target broker, after their blobs. Waits while that broker is full or briefly unreachable. */
 export function batchSender(source: Log, target: Caller, retries: Retries): SendBatch {
   const uploads = new UploadStore(source);
-  /** Resolves with the error if the payload is damaged. */
-  const sendPayload = async ({ content, mailbox }: ImportedTask): Promise<HubError | undefined> => {
-    const ref = payloadRefIn(content.value!);
-    try {
-      if (ref)
+  /** Resolves with the error if a blob is damaged. */
+  const sendBlobs = async (task: ImportedTask): Promise<HubError | undefined> => {
+    for (const { ref, what, message } of referencesOfTask(task)) {
+      try {
         await importParts(
           target,
           exportParts(ref, (request) => exportPayload(uploads, request)),
         );
-      return undefined;
-    } catch (cause) {
-      const error = toHubError(cause);
-      if (error.code !== 'not_found' && error.code !== 'corrupt') throw error;
-      return damaged('large payload of', readTaskFields(content.value!).id, mailbox, error);
+      } catch (cause) {
+        const error = toHubError(cause);
+        if (error.code !== 'not_found' && error.code !== 'corrupt') throw error;
+        return damaged(`${what} of`, readTaskFields(message).id, task.mailbox, error);
+      }
     }
+    return undefined;
   };
   return async (tasks) => {
     const damage = new Map<number, HubError>();
@@ -38,7 +38,7 @@ export function batchSender(source: Log, target: Caller, retries: Retries): Send
       const sent: number[] = [];
       // In every attempt, because the target deletes a payload whose task has waited for too long.
       for (const [at, [index, task]] of batch.entries()) {
-        const error = await sendPayload(task);
+        const error = await sendBlobs(task);
         if (error) damage.set(index, error);
         else sent.push(at);
       }

@@ -1,5 +1,5 @@
 import { count, size, sizeOrShare, UNBOUNDED } from '../kinds.ts';
-import { GIB, key, KIB, MIB, section } from './builders.ts';
+import { GIB, key, KIB, MIB, optional, section } from './builders.ts';
 
 /** The configuration keys `limits.*`. A percentage is a share of `memoryBytes`. */
 export function limitsSection(memoryBytes: number) {
@@ -22,10 +22,14 @@ export function limitsSection(memoryBytes: number) {
         'Concurrent uploads of large payloads at this broker, and as many downloads. Each takes about 2 MiB of memory.',
       ),
       chunkBytes: key(size(KIB, MIB), '256KiB', 'Largest chunk of output, question, input or saved state.'),
-      streamBytes: key(
-        size(KIB, 6 * MIB),
-        '3MiB',
-        'Bytes of all events of one task, including those of earlier attempts. At most 7 MiB minus `limits.taskBytes`.',
+      journalBytes: key(
+        size(KIB, GIB),
+        '64MiB',
+        'Bytes of all events of one task: its output, inputs and steps, including those of earlier attempts.',
+      ),
+      streamBytes: optional(
+        size(KIB, GIB),
+        'Bytes of the events of one task without its steps, together with its state and its sub-tasks. Default: no limit of their own, or 3 MiB below feature level 4 and without a blob store.',
       ),
       shardStreamBytes: key(
         size(KIB, UNBOUNDED),

@@ -44,9 +44,10 @@ export interface Offloaded {
   readonly state?: PackRange | undefined;
 }
 
-/** The first events of a task. */
+/** The first unsealed events of a task. */
 export interface OffloadedEvents {
   readonly ranges: readonly PackRange[];
+  /** The number of the last one. */
   readonly count: number;
   readonly inputCount: number;
   readonly lastKind: number;

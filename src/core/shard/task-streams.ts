@@ -5,6 +5,8 @@ import type { JournalSummary } from './journal-summary.ts';
 import { NO_JOURNAL } from './journal-summary.ts';
 import type { Offloaded, PackUsage } from './packs.ts';
 import { lengthOf, MIN_OFFLOAD_BYTES, rangesOf } from './packs.ts';
+import type { SealedPart } from './sealed-parts.ts';
+import { NO_TOTALS, NOT_SEALED, withPart } from './sealed-parts.ts';
 import type { TreeLedger } from './tree-ledger.ts';
 
 /** The lease that wrote the latest events of a task. */
@@ -84,10 +86,10 @@ export class TaskStreams {
 
 /**
  * The events, the saved state and the ledger of one task. The events are copied into one buffer, so that they keep no log record in
- * memory. They are numbered from 1. The first events and the saved state may be offloaded.
+ * memory. They are numbered from 1. The first events may be sealed. The next ones and the saved state may be offloaded.
  */
 export class TaskStream implements StreamPosition {
-  count = 0;
+  count: number;
   lastKind = 0;
   waitNumber = 0;
   journal: JournalSummary = NO_JOURNAL;
@@ -98,18 +100,26 @@ export class TaskStream implements StreamPosition {
   /** A serialized `agenthub.v1.Content`, unless it is offloaded. */
   state: Uint8Array | undefined;
   offloaded: Omit<Offloaded, 'entry'> | undefined;
+  sealed = NOT_SEALED;
+  sealedTotals = NO_TOTALS;
   writer: StreamWriter | undefined;
   ledger: TreeLedger | undefined;
-  /** The number and the size of the offloaded events. */
-  private base = 0;
-  private baseBytes = 0;
+  /** The number of the events that are not in memory. */
+  private base: number;
+  /** The size of the offloaded events. */
+  private offloadedBytes = 0;
   private buffer = new Uint8Array(0);
   /** The position in the buffer at which each event after {@link base} ends, after a leading 0. */
   private ends = new Uint32Array(1);
 
+  /** @param base how many events precede those of this stream */
+  constructor(base = 0) {
+    this.count = this.base = base;
+  }
+
   /** The size of all events and the saved state, in bytes. */
   get contentBytes(): number {
-    return this.baseBytes + this.endOf(this.count) + this.stateBytes;
+    return this.sealedTotals.bytes + this.offloadedBytes + this.endOf(this.count) + this.stateBytes;
   }
 
   get stateBytes(): number {
@@ -117,7 +127,7 @@ export class TaskStream implements StreamPosition {
   }
 
   get inputCount(): number {
-    return (this.offloaded?.events?.inputCount ?? 0) + this.inputs.length;
+    return this.sealedTotals.inputCount + (this.offloaded?.events?.inputCount ?? 0) + this.inputs.length;
   }
 
   /** The size of the content in memory and the ledger, in bytes. */
@@ -130,15 +140,24 @@ export class TaskStream implements StreamPosition {
     return this.base === 0;
   }
 
-  /** The number of the last event that may be offloaded. An open question or a sleep stays, because task lists show it. */
+  /** The last event that may be offloaded or sealed. An open question or a sleep stays, because task lists show it. */
   get offloadableCount(): number {
     return this.waitNumber > 0 ? this.waitNumber - 1 : this.count;
   }
 
-  /** The size of the events that are worth offloading. The threshold grows, so that a stream has few ranges. */
+  /** The size of the unsealed events up to {@link offloadableCount}. */
+  get sealableBytes(): number {
+    return this.offloadedBytes + this.endOf(this.offloadableCount);
+  }
+
+  /**
+   * The size of the events that are worth offloading. The threshold grows, so that a stream has few ranges, except while
+   * a task with steps waits: there may be millions of those.
+   */
   get offloadableEventBytes(): number {
     const bytes = this.endOf(this.offloadableCount);
-    return bytes >= Math.max(MIN_OFFLOAD_BYTES, this.baseBytes / 16) ? bytes : 0;
+    const isResting = this.waitNumber > 0 && this.journal.hasSteps;
+    return bytes >= Math.max(MIN_OFFLOAD_BYTES, isResting ? 0 : this.offloadedBytes / 16) ? bytes : 0;
   }
 
   /** Like {@link offloadableEventBytes}, with the saved state. */
@@ -147,17 +166,43 @@ export class TaskStream implements StreamPosition {
     return this.offloadableEventBytes + (stateBytes >= MIN_OFFLOAD_BYTES ? stateBytes : 0);
   }
 
-  /** Replaces all events and the saved state with offloaded ones. */
+  /** Replaces all unsealed events and the saved state with offloaded ones. */
   reset({ events, state }: Offloaded): void {
     this.offloaded = (events ?? state) && { events, state };
-    this.count = this.base = events?.count ?? 0;
-    this.baseBytes = lengthOf(events?.ranges ?? []);
-    this.lastKind = events?.lastKind ?? 0;
+    this.count = this.base = events?.count ?? this.sealedTotals.count;
+    this.offloadedBytes = lengthOf(events?.ranges ?? []);
+    this.lastKind = (events ?? this.sealed.at(-1))?.lastKind ?? 0;
     this.waitNumber = 0;
     this.inputs = [];
     this.state = undefined;
     this.buffer = new Uint8Array(0);
     this.ends = new Uint32Array(1);
+  }
+
+  /**
+   * Replaces the first unsealed events with parts. The stream need not have these events. Changes nothing if the parts
+   * overlap the sealed events, or end among the offloaded ones.
+   */
+  seal(parts: readonly SealedPart[]): void {
+    const { lastNumber, lastKind } = parts.at(-1)!;
+    if (parts[0]!.firstNumber <= this.sealedTotals.count || lastNumber < this.base) return;
+    const last = Math.min(lastNumber, this.count);
+    const droppedBytes = this.endOf(last);
+    const state = this.offloaded?.state;
+    this.buffer = this.buffer.slice(droppedBytes, this.endOf(this.count));
+    this.ends = this.ends
+      .subarray(last - this.base, this.count - this.base + 1)
+      .map((end) => end - droppedBytes);
+    this.inputs = this.inputs.filter((number) => number > lastNumber);
+    this.offloaded = state && { events: undefined, state };
+    this.offloadedBytes = 0;
+    this.sealed = this.sealed.concat(parts);
+    this.sealedTotals = parts.reduce(withPart, this.sealedTotals);
+    this.base = lastNumber;
+    if (this.waitNumber <= lastNumber) this.waitNumber = 0;
+    if (this.count >= lastNumber) return;
+    this.count = lastNumber;
+    this.lastKind = lastKind;
   }
 
   /** Replaces the saved state. */
@@ -183,7 +228,7 @@ export class TaskStream implements StreamPosition {
 
   /** A view of the events after the number `after`, up to and including `last`. Default: all that are in memory. */
   slice(after = this.base, last = this.count): Uint8Array {
-    if (after < this.base) throw new RangeError(`event ${after + 1} is offloaded`);
+    if (after < this.base) throw new RangeError(`event ${after + 1} is not in memory`);
     return this.buffer.subarray(this.endOf(after), this.endOf(last));
   }
 

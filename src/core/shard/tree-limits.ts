@@ -19,7 +19,7 @@ export interface TreeRoot {
   readonly cost: number;
   /** 0 means none. */
   readonly budget: number;
-  /** How many bytes of `limits.streamBytes` the root's events leave for the ledger. */
+  /** How many bytes a log record and `limits.streamBytes` leave for the ledger. */
   readonly roomBytes: number;
 }
 

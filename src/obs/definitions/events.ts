@@ -245,14 +245,14 @@ export const EVENT_METRICS = {
     type: 'counter',
     labels: ['action'],
     unit: 'bytes',
-    help: 'Bytes of payloads and events that exceeded `data.cacheBytes`: written to packs, or read back.',
+    help: 'Bytes of payloads and events beyond `data.cacheBytes`, and of long journals: written to blobs, or read back.',
   },
   packErrors: {
     name: 'agenthub_offload_errors_total',
     type: 'counter',
     labels: ['reason'],
     unit: 'errors',
-    help: 'Failed accesses to packs: write and read, which are retried, or damaged.',
+    help: 'Failed accesses to packs and sealed events: write and read, which are retried, or damaged.',
   },
   ownership: {
     name: 'agenthub_ownership_changes_total',

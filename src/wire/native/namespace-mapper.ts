@@ -81,6 +81,7 @@ const WITHOUT_NAMES: ReadonlySet<string> = new Set(
   LimitUsage GetTaskTreeResponse TaskParent TreeLedger TreeNode EarlierNode RoutedInput PayloadRef
   Step StepError StepPart Wait SubtaskQuestion SubtaskQuestionClosed OpenSubtaskQuestion JournalStart JournalSummary
   EarlyInput HeldLease ReadJournalResponse ReserveCostResponse WakeTaskResponse
+  SealedEvents SealedPart SealedInputId
   ResumeMailboxResponse SetThrottleRequest SetThrottleResponse Throttle
   Card DeleteCardResponse GetCardResponse ListCardsRequest ListCardsResponse PutCardResponse`.split(/\s+/),
 );

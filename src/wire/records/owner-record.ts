@@ -113,7 +113,7 @@ export interface OwnerOperations {
   checkpoint(bytes: Uint8Array, number: number, count: number): void;
   /**
    * Appends events to the task's stream, replaces its writer and its saved state, and changes its ledger. A change with
-   * `failures` only appends those.
+   * `failures` only appends those, and one with `sealed` only seals events.
    */
   events(order: number, tag: number, slot: number, change: Extensions): void;
   /** The task waits for input. Follows its question. */

@@ -1,6 +1,7 @@
 import type { JournalSummary } from '../../core/shard/journal-summary.ts';
 import { NO_JOURNAL } from '../../core/shard/journal-summary.ts';
 import type { Offloaded } from '../../core/shard/packs.ts';
+import type { SealedPart } from '../../core/shard/sealed-parts.ts';
 import type { DeadLetterInfo, ShardState } from '../../core/shard/state.ts';
 import { DEAD_LETTER_REASONS } from '../../core/shard/state.ts';
 import type { StreamWriter, TaskStream } from '../../core/shard/task-streams.ts';
@@ -12,6 +13,7 @@ import { HAS_EXTENSIONS, sessionOf, tooNew, writeSession } from './entry.ts';
 import { joinFailures } from './failure-list.ts';
 import { decodeSummary, encodeSummary } from './journal-summary.ts';
 import { readOffloaded, writeOffloaded } from './offloaded.ts';
+import { decodeSealed, encodeSealed } from './sealed-parts.ts';
 import { decodeLedger, encodeLedger } from './tree-ledger.ts';
 import type { StateView } from '../../core/shard/state-view.ts';
 
@@ -51,6 +53,8 @@ export interface Extensions {
   offloaded?: Offloaded | undefined;
   /** Replaces the summary of the task's events. Needs feature level 4. */
   journal?: JournalSummary | undefined;
+  /** Parts that replace the first unsealed events, and precede all others. Never empty. Needs feature level 4. */
+  sealed?: readonly SealedPart[] | undefined;
 }
 
 /** `waiting` follows the writer that it belongs to. */
@@ -65,6 +69,7 @@ const Tag = {
   failures: 8,
   offloaded: 9,
   journal: 10,
+  sealed: 11,
 } as const;
 
 /** The snapshot of the task, dead letter or result in this slot. */
@@ -101,6 +106,7 @@ export function extensionsOf(state: StateView, slot: number): Extensions | undef
     failures,
     offloaded,
     journal: stream.journal === NO_JOURNAL ? undefined : stream.journal,
+    sealed: stream.sealed.length > 0 ? stream.sealed : undefined,
   };
 }
 
@@ -112,6 +118,7 @@ export function restoreSnapshot(state: ShardState, slot: number, snapshot: TaskS
   if (deadLetter) state.markDead(slot, deadLetter);
   if (!extensions) return;
   const decoded = decodeExtensions(extensions);
+  if (decoded.sealed) extendStream(state, slot, { sealed: decoded.sealed });
   if (decoded.offloaded) referToPacks(state, slot, decoded.offloaded, state.tasks.length[slot]!);
   if (decoded.events ?? decoded.writer ?? decoded.state ?? decoded.ledger) extendStream(state, slot, decoded);
   if (decoded.failures) addFailures(state, slot, decoded.failures);
@@ -143,11 +150,12 @@ export function extendStream({ streams }: ShardState, slot: number, extensions: 
   streams.update(slot, (stream) => applyExtensions(stream, extensions));
 }
 
-/** Appends the events to a stream, replaces its writer, saved state and summary, and changes its ledger. */
+/** Seals and appends events of a stream, replaces its writer, saved state and summary, and changes its ledger. */
 export function applyExtensions(
   stream: TaskStream,
-  { events, writer, state, ledger, journal }: Extensions,
+  { sealed, events, writer, state, ledger, journal }: Extensions,
 ): void {
+  if (sealed) stream.seal(sealed);
   if (events) appendEvents(stream, events);
   if (writer) stream.writer = writer;
   if (journal) stream.journal = journal;
@@ -198,7 +206,18 @@ export function encodeExtensions(extensions: Extensions): Buffer {
 /** Like {@link encodeExtensions}, into a writer. */
 export function writeExtensions(
   to: ByteWriter,
-  { events, writer, state, isSuspended, serialFlags, ledger, failures, offloaded, journal }: Extensions,
+  {
+    events,
+    writer,
+    state,
+    isSuspended,
+    serialFlags,
+    ledger,
+    failures,
+    offloaded,
+    journal,
+    sealed,
+  }: Extensions,
 ): void {
   const field = (tag: number, write: () => void): void => {
     to.u8(tag);
@@ -216,6 +235,7 @@ export function writeExtensions(
   if (failures) field(Tag.failures, () => to.bytes(failures));
   if (offloaded) field(Tag.offloaded, () => writeOffloaded(to, offloaded));
   if (journal) field(Tag.journal, () => to.bytes(encodeSummary(journal)));
+  if (sealed) field(Tag.sealed, () => to.bytes(encodeSealed(sealed)));
 }
 
 /**
@@ -238,10 +258,20 @@ export function decodeExtensions(bytes: Uint8Array): Extensions {
     else if (tag === Tag.failures) extensions.failures = reader.take(length);
     else if (tag === Tag.offloaded) extensions.offloaded = readOffloaded(reader);
     else if (tag === Tag.journal) extensions.journal = decodeSummary(reader.take(length));
+    else if (tag === Tag.sealed) extensions.sealed = decodeSealed(reader.take(length));
     else if (tag === Tag.waiting) extensions.writer &&= { ...extensions.writer, isWaiting: true };
     else throw tooNew();
   }
   return extensions;
+}
+
+/** The sealed parts in encoded extensions. Malformed extensions have none, because no broker accepts them. */
+export function sealedIn(bytes: Uint8Array | undefined): readonly SealedPart[] | undefined {
+  try {
+    return bytes && decodeExtensions(bytes).sealed;
+  } catch {
+    return undefined;
+  }
 }
 
 function writeStreamWriter(

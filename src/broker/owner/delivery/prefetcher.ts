@@ -63,7 +63,7 @@ export class Prefetcher {
   /** Whether a delivery of the task needs {@link load}. */
   isOffloaded(slot: number): boolean {
     const { packs, offloaded } = this.options.state;
-    return packs.bytes > 0 && (offloaded.lengthOf(slot) > 0 || this.needsStream(slot));
+    return (packs.bytes > 0 && offloaded.lengthOf(slot) > 0) || this.needsStream(slot);
   }
 
   /** Returns whether {@link bodyOf} has the task. If not, its mailbox is polled when the task is read or dead-lettered. */
@@ -117,13 +117,12 @@ export class Prefetcher {
     this.windows.clear();
   }
 
-  /** Whether the continuation needs offloaded parts. The worker of a task with steps reads the inputs by itself. */
+  /** Whether the continuation needs stored parts. The worker of a task with steps reads the inputs by itself. */
   private needsStream(slot: number): boolean {
-    const { state } = this.options;
-    const offloaded = state.streams.get(slot)?.offloaded;
-    return (
-      offloaded?.state !== undefined || ((offloaded?.events?.inputCount ?? 0) > 0 && !state.hasSteps(slot))
-    );
+    const stream = this.options.state.streams.get(slot);
+    if (!stream) return false;
+    const { offloaded, inputCount, inputs, journal } = stream;
+    return offloaded?.state !== undefined || (inputCount > inputs.length && !journal.hasSteps);
   }
 
   private read(slot: number, done: Done<Uint8Array>): void {
@@ -141,7 +140,13 @@ export class Prefetcher {
     contents.load(slot, (error, task) => {
       if (error) return done(error, undefined);
       const whole = streamOf(decodeExtensions(task.extensions ?? NO_BYTES));
-      done(undefined, withContinuation(entryBody(task.entry, 0), continuationOf(whole, continuesAttempt)));
+      const body = entryBody(task.entry, 0);
+      contents.loadSealedInputs(
+        whole,
+        onValue(done, (inputs) =>
+          done(undefined, withContinuation(body, continuationOf(whole, continuesAttempt, inputs))),
+        ),
+      );
     });
   }
 

@@ -497,6 +497,8 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
       addFailures(this.state, slot, change.failures);
       return this.listener.failureAdded(slot);
     }
+    // A kept result has the order and the tag of its task, but no events.
+    if (change.sealed) return this.state.isKept(slot) ? undefined : extendStream(this.state, slot, change);
     extendStream(this.state, slot, change);
     if (change.ledger) this.listener.ledgerChanged(slot);
     else this.listener.eventsAdded(slot);

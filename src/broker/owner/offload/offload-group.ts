@@ -5,27 +5,39 @@ import type { GroupOptions } from '../options.ts';
 import { Offloader } from './offloader.ts';
 import { PackReader } from './pack-reader.ts';
 import { PackStore } from './pack-store.ts';
+import { Sealer } from './sealer.ts';
 import { TaskContents } from './task-contents.ts';
 
-/** Moves payloads and events from memory into packs, and reads them back. */
+/** Moves payloads and events from memory into packs and sealed parts, and reads them back. */
 export class OffloadGroup implements Lifecycle {
   readonly packReader: PackReader;
   readonly contents: TaskContents;
+  readonly sealer: Sealer;
   readonly offloader: Offloader;
 
   constructor(
-    options: GroupOptions<'log' | 'cache'>,
+    options: GroupOptions<'log' | 'cache' | 'sealedStore' | 'level'>,
     state: ShardState,
     { logWriter, readBarrier }: LogGroup,
   ) {
     const packReader = new PackReader(options);
     const packStore = new PackStore({ ...options, state, logWriter, packReader });
     this.packReader = packReader;
-    this.contents = new TaskContents(state, packReader);
-    this.offloader = new Offloader({ ...options, state, logWriter, readBarrier, packStore, packReader });
+    const contents = (this.contents = new TaskContents(state, packReader, options.sealedStore));
+    const sealer = (this.sealer = new Sealer({ ...options, state, logWriter, readBarrier, contents }));
+    this.offloader = new Offloader({
+      ...options,
+      state,
+      logWriter,
+      readBarrier,
+      packStore,
+      packReader,
+      sealer,
+    });
   }
 
   serve(): void {
+    this.sealer.open();
     this.offloader.open();
   }
 
@@ -34,6 +46,7 @@ export class OffloadGroup implements Lifecycle {
   }
 
   leave(): void {
+    this.sealer.close();
     this.offloader.close();
   }
 }

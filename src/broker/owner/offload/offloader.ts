@@ -10,6 +10,7 @@ import { newPack } from './pack-name.ts';
 import { PackPlan } from './pack-plan.ts';
 import type { PackReader } from './pack-reader.ts';
 import type { PackStore } from './pack-store.ts';
+import type { Sealer } from './sealer.ts';
 
 /** The size of the copies in one record. With the largest task after them, they still fit into a record. */
 const COPY_BYTES = 512 * 1024;
@@ -22,6 +23,7 @@ export interface OffloaderOptions {
   readonly cache: ContentCache;
   readonly packStore: PackStore;
   readonly packReader: PackReader;
+  readonly sealer: Sealer;
   readonly random: Random;
 }
 
@@ -71,8 +73,8 @@ export class Offloader implements CacheUser {
   }
 
   offload(bytes: number): void {
-    const { state, random } = this.options;
-    const plan = new PackPlan(state, newPack(random));
+    const { state, random, sealer } = this.options;
+    const plan = new PackPlan(state, newPack(random), (slot) => sealer.isSealing(slot));
     if (state.streams.offloadableBytes > state.offloadableBytes) this.planStreams(plan, bytes);
     else this.planRecords(plan, bytes);
     this.write(plan);

@@ -23,9 +23,12 @@ export class PackPlan {
   readonly chunks: Uint8Array[] = [];
   bytes = 0;
   private readonly state: ShardState;
+  private readonly isSealing: (slot: number) => boolean;
   private readonly tasks = new Map<number, { order: number; tag: number; kind: number; edits: Edit[] }>();
 
-  constructor(state: ShardState, pack: number) {
+  /** @param isSealing whether the events of a task are about to be sealed, so that they need no pack */
+  constructor(state: ShardState, pack: number, isSealing: (slot: number) => boolean = () => false) {
+    this.isSealing = isSealing;
     this.state = state;
     this.pack = pack;
   }
@@ -93,12 +96,15 @@ export class PackPlan {
 
   private offloadEvents(slot: number): Edit | undefined {
     const stream = this.state.streams.get(slot);
-    if (!stream || stream.offloadableEventBytes === 0) return undefined;
-    const { offloadableCount: count, lastKind } = stream;
-    const inputCount = stream.inputCount - stream.inputs.filter((number) => number > count).length;
+    if (!stream || stream.offloadableEventBytes === 0 || this.isSealing(slot)) return undefined;
+    const { offloadableCount: count, lastKind, sealed } = stream;
+    const inputCount =
+      (stream.offloaded?.events?.inputCount ?? 0) + stream.inputs.filter((number) => number <= count).length;
     const range = this.append(stream.slice(undefined, count));
     const ranges = [...(stream.offloaded?.events?.ranges ?? []), range];
     return ({ extensions }) => {
+      // A part that has been sealed meanwhile has all these events.
+      if (stream.sealed !== sealed) return;
       extensions.events = stream.slice(count);
       extensions.offloaded = { ...extensions.offloaded, events: { ranges, count, inputCount, lastKind } };
     };

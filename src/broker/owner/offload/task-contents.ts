@@ -13,6 +13,8 @@ import type { Extensions } from '../../../wire/records/task-snapshot.ts';
 import { applyExtensions, encodeExtensions, extensionsOf } from '../../../wire/records/task-snapshot.ts';
 import { bodyOf, encodeRecord, entryOf } from '../tasks/task-fields.ts';
 import type { PackReader, RangeBytes } from './pack-reader.ts';
+import type { SealedStore } from './sealed-store.ts';
+import { loadInputs, loadPart } from './sealed-store.ts';
 
 /** A task that refers to no pack, so that it can leave its shard. */
 export interface WholeTask {
@@ -22,19 +24,21 @@ export interface WholeTask {
 }
 
 /**
- * Reads the parts of a shard's tasks that may be offloaded. Each method returns the content as it was at the call, and
+ * Reads the parts of a shard's tasks that may be offloaded or sealed. Each method returns the content as it was at the call, and
  * calls `done` synchronously if the content is in memory. The error is `corrupt` for damage; others are temporary.
  */
 export class TaskContents {
   private readonly state: ShardState;
   private readonly packReader: PackReader;
+  private readonly sealedStore: SealedStore;
 
-  constructor(state: ShardState, packReader: PackReader) {
+  constructor(state: ShardState, packReader: PackReader, sealedStore: SealedStore) {
+    this.sealedStore = sealedStore;
     this.state = state;
     this.packReader = packReader;
   }
 
-  /** Reads a task, a dead letter or a result with all of its state. */
+  /** Reads a task, a dead letter or a result with all of its state, except its sealed events. */
   load(slot: number, done: Done<WholeTask>): void {
     const resident = entryOf(this.state, slot);
     const extensions = extensionsOf(this.state, slot);
@@ -62,13 +66,28 @@ export class TaskContents {
     });
   }
 
-  /** Reads a stream with at least the events after the number `after`, and maybe without the saved state. */
-  loadEvents(slot: number, after: number, done: Done<TaskStream | undefined>): void {
+  /**
+   * Reads a stream with the next events after the number `after`: those of one sealed part, or else all. It may lack the
+   * saved state and, unless `withResults` is set, the results of steps.
+   */
+  loadEvents(slot: number, after: number, done: Done<TaskStream | undefined>, withResults = false): void {
     const stream = this.state.streams.get(slot);
-    const events = stream?.offloaded?.events;
-    if (!stream || !events || after >= events.count) return done(undefined, stream);
+    if (!stream) return done(undefined, undefined);
+    const { sealed, sealedTotals, offloaded } = stream;
+    if (after < sealedTotals.count) return loadPart(this.sealedStore, sealed, { after, withResults }, done);
+    const events = offloaded?.events;
+    if (!events || after >= events.count) return done(undefined, stream);
     const extensions = { events: stream.slice(), offloaded: { events } };
-    this.read(events.ranges, done, (bytesOf) => streamOf(inlined(extensions, bytesOf)));
+    this.read(events.ranges, done, (bytesOf) => streamOf(inlined(extensions, bytesOf), sealedTotals.count));
+  }
+
+  /** Reads the inputs that a task without steps has in its sealed parts, as a stream of their own. */
+  loadSealedInputs({ sealed, journal }: TaskStream, done: Done<TaskStream>): void {
+    loadInputs(
+      this.sealedStore,
+      journal.hasSteps ? [] : sealed,
+      onValue(done, (events) => done(undefined, streamOf({ events }))),
+    );
   }
 
   /** Completes a pending task record. Damaged parts are omitted, as in a record that the history has truncated. */
@@ -101,9 +120,9 @@ export function damageMessage(kind: 'task' | 'result', { message }: HubError): s
   return `the stored ${kind} is damaged: ${message}`;
 }
 
-/** The stream of extensions that refer to no pack. */
-export function streamOf(extensions: Extensions): TaskStream {
-  const stream = new TaskStream();
+/** The stream of extensions that refer to no pack. Their events follow the number `base`, or their sealed parts. */
+export function streamOf(extensions: Extensions, base = 0): TaskStream {
+  const stream = new TaskStream(base);
   applyExtensions(stream, extensions);
   return stream;
 }

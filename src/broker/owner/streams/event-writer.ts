@@ -4,6 +4,7 @@ import type { StreamPosition } from '../../../core/shard/event-kinds.ts';
 import { advance, EventKind } from '../../../core/shard/event-kinds.ts';
 import type { JournalSummary } from '../../../core/shard/journal-summary.ts';
 import { NO_JOURNAL } from '../../../core/shard/journal-summary.ts';
+import { NO_TOTALS } from '../../../core/shard/sealed-parts.ts';
 import type { ShardState } from '../../../core/shard/state.ts';
 import type { StreamWriter } from '../../../core/shard/task-streams.ts';
 import type { Metrics } from '../../../obs/metrics.ts';
@@ -25,6 +26,8 @@ import type { LogWriter } from '../log/log-writer.ts';
 import type { LeaseTable } from '../queues/lease-table.ts';
 import { EventBatch } from './event-batch.ts';
 import type { StreamQuota } from './stream-quota.ts';
+import type { StreamRoom } from './stream-room.ts';
+import type { Growth, StreamSize } from './stream-size.ts';
 
 /** How many early inputs a task holds. Its summary lists them, and is written with each step. */
 const MAX_EARLY_INPUTS = 100;
@@ -69,10 +72,11 @@ export interface EventWriterOptions {
   readonly logWriter: LogWriter;
   readonly leaseTable: LeaseTable;
   readonly quota: StreamQuota;
+  readonly room: StreamRoom;
   readonly metrics: Metrics;
   /** The feature level of the cluster. */
   readonly level: () => number;
-  /** The size of the task's ledger, which shares `limits.streamBytes` with its events. */
+  /** The size of the task's ledger, which shares a log record with its unsealed events. */
   readonly ledgerBytes: (slot: number) => number;
 }
 
@@ -106,10 +110,16 @@ export class EventWriter {
     return this.tailOf(slot).journal;
   }
 
-  /** The size of the task's events and saved state, including uncommitted ones. */
-  contentBytes(slot: number): number {
-    const { eventBytes, stateBytes } = this.tailOf(slot);
-    return eventBytes + stateBytes;
+  /** The largest ledger that the task may have, in bytes. */
+  maxLedgerBytes(slot: number): number {
+    return this.options.room.maxLedgerBytes(this.sizeOf(slot));
+  }
+
+  /** @throws HubError `exhausted` if the ledger can't grow by that much, with a retry delay until events are sealed. */
+  checkLedgerRoom(slot: number, addedBytes: number): void {
+    const size = this.sizeOf(slot);
+    const grown = { ...size, ledgerBytes: size.ledgerBytes + addedBytes };
+    this.options.room.checkFit(slot, grown, 'other', this.hasPending(slot));
   }
 
   /** The number of the holder's last write, or 0. */
@@ -204,7 +214,7 @@ export class EventWriter {
     this.append(slot);
   }
 
-  /** Appends the question of a descendant. @throws HubError `exhausted`, without a retry delay, if there is no room. */
+  /** Appends the question of a descendant. @throws HubError `exhausted`, with a retry delay only until events are sealed. */
   subtaskQuestion(slot: number, value: SubtaskQuestion): void {
     this.begin(slot).add({ case: 'subtaskQuestion', value });
     this.checkSize(slot, undefined);
@@ -309,20 +319,33 @@ export class EventWriter {
       throw limitReached('limits.inputsPerTask', `a task may ask at most ${inputsPerTask} questions`);
   }
 
+  /** Checks the size that the task has after the current batch, and with this saved state. */
   private checkSize(slot: number, state: Uint8Array | undefined): void {
-    const { streamBytes } = this.options.quota.limits;
-    const { eventBytes, stateBytes } = this.tailOf(slot);
-    const ledgerBytes = this.options.ledgerBytes(slot);
-    if (eventBytes + this.batch.events.length + (state?.length ?? stateBytes) + ledgerBytes <= streamBytes)
-      return;
-    throw limitReached(
-      'limits.streamBytes',
-      `the events and the state of a task may have at most ${streamBytes} bytes; store large output elsewhere and send a reference`,
-    );
+    const { room } = this.options;
+    const size = this.sizeOf(slot, this.batch, state);
+    room.checkLimits(size);
+    room.checkFit(slot, size, this.growthOf(slot, state), this.hasPending(slot));
+  }
+
+  private growthOf(slot: number, state: Uint8Array | undefined): Growth {
+    const { kinds } = this.batch;
+    if (state || kinds[0] === EventKind.input) return 'continuation';
+    return this.tailOf(slot).waitNumber > 0 && kinds[0]! > EventKind.wait ? 'duringWait' : 'other';
+  }
+
+  private sizeOf(slot: number, added?: EventBatch, state?: Uint8Array): StreamSize {
+    const { eventBytes, stateBytes, journal } = this.tailOf(slot);
+    return {
+      eventBytes: eventBytes + (added?.events.length ?? 0),
+      stateBytes: state?.length ?? stateBytes,
+      ledgerBytes: this.options.ledgerBytes(slot),
+      journal: added?.journal ?? journal,
+      sealed: this.options.state.streams.get(slot)?.sealedTotals ?? NO_TOTALS,
+    };
   }
 
   private append(slot: number, writer?: StreamWriter, state?: Uint8Array): void {
-    const { logWriter, metrics, level, state: shard } = this.options;
+    const { logWriter, metrics, level, room, ledgerBytes, state: shard } = this.options;
     const { kinds } = this.batch;
     const tail = this.tailOf(slot);
     const events = this.batch.events.written();
@@ -342,6 +365,7 @@ export class EventWriter {
       journal: this.batch.journal,
     };
     this.tails.set(slot, next);
+    room.sealAhead(slot, ledgerBytes(slot));
     metrics.streamBytes.add(events.length);
     for (const kind of kinds) {
       advance(next, kind);

@@ -9,6 +9,7 @@ import { EventWaiters } from './event-waiters.ts';
 import type { EventWriterOptions } from './event-writer.ts';
 import { EventWriter } from './event-writer.ts';
 import { StreamQuota } from './stream-quota.ts';
+import { StreamRoom } from './stream-room.ts';
 import { WatchBuffer } from './watch-buffer.ts';
 
 /** Writes the events of tasks, serves their readers and watchers, and moves the records of ended tasks to the history. */
@@ -18,17 +19,19 @@ export class StreamGroup implements Lifecycle {
   readonly waiters: EventWaiters;
   readonly watchBuffer: WatchBuffer;
   readonly archiver: Archiver;
+  private readonly room: StreamRoom;
 
   constructor(
     options: GroupOptions<'log' | 'streamLimits' | 'deliveryBlocked' | 'history' | 'level'>,
     state: ShardState,
     { logWriter }: LogGroup,
-    { contents }: OffloadGroup,
+    { contents, sealer }: OffloadGroup,
     { leaseTable }: QueueGroup,
     { ledgerBytes }: Pick<EventWriterOptions, 'ledgerBytes'>,
   ) {
     const quota = (this.quota = new StreamQuota({ ...options, state, logWriter }));
-    this.events = new EventWriter({ ...options, state, logWriter, leaseTable, quota, ledgerBytes });
+    const room = (this.room = new StreamRoom({ state, quota, sealer }));
+    this.events = new EventWriter({ ...options, state, logWriter, leaseTable, quota, room, ledgerBytes });
     this.waiters = new EventWaiters(options.clock);
     this.watchBuffer = new WatchBuffer({ ...options, state, leaseTable });
     this.archiver = new Archiver({ ...options, state, logWriter, quota, contents });
@@ -41,6 +44,7 @@ export class StreamGroup implements Lifecycle {
   housekeep(): void {
     this.watchBuffer.prune();
     this.waiters.expire();
+    this.room.housekeep();
     this.archiver.housekeep();
   }
 

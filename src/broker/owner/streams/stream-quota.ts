@@ -4,20 +4,7 @@ import type { Log } from '../../../log/log.ts';
 import type { HubError } from '../../../std/errors.ts';
 import { limitReached } from '../../../std/errors.ts';
 import type { LogWriter } from '../log/log-writer.ts';
-
-/** The limits on task events. Errors name the configuration key of the limit that was reached. */
-export interface StreamLimits {
-  readonly chunkBytes: number;
-  readonly streamBytes: number;
-  readonly shardStreamBytes: number;
-  readonly inputsPerTask: number;
-}
-
-/**
- * The largest size of a task or a result together with the task's events, in bytes. Copy-forward and migration write
- * them into one record, and logs accept 8 MiB.
- */
-export const MAX_TASK_WITH_EVENTS_BYTES = 7 * 1024 * 1024;
+import type { StreamLimits } from './stream-limits.ts';
 
 /** Events may take 1/4 of a log's capacity, so that they never keep plain tasks out. */
 const LOG_SHARE = 4;

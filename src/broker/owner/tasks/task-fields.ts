@@ -24,7 +24,7 @@ import { joinRecord, removedPayloadBytes } from '../../../wire/records/offloaded
 import type { CopiedTask } from '../../../wire/records/owner-record.ts';
 import { snapshotOf } from '../../../wire/records/task-snapshot.ts';
 import { encodeLedger } from '../../../wire/records/tree-ledger.ts';
-import { MAX_TASK_WITH_EVENTS_BYTES } from '../streams/stream-quota.ts';
+import { MAX_TASK_WITH_EVENTS_BYTES } from '../streams/stream-limits.ts';
 import { sourceMailbox } from '../../../core/mailbox-name.ts';
 import type { StateView } from '../../../core/shard/state-view.ts';
 
@@ -126,6 +126,8 @@ export function buildRecord(state: ShardState, slot: number, result: Uint8Array,
   const stream = state.streams.get(slot);
   const record = encodeRecord({
     events: stream?.slice() ?? NO_BYTES,
+    // Only deliveries need the copies of the inputs.
+    sealed: stream?.sealed.map((part) => ({ ...part, inputs: undefined })),
     eventCount: stream?.count ?? 0,
     task,
     result,

@@ -54,7 +54,11 @@ export class QuestionWriter {
     this.report(slot, this.options.state.streams.get(slot)?.waitNumber ?? 0, undefined, now);
   }
 
-  /** Applies a report to the unfinished root in this slot. Ignores a repeated or outdated report. */
+  /**
+   * Applies a report to the unfinished root in this slot. Ignores a repeated or outdated report.
+   *
+   * @throws HubError `exhausted`, with a retry delay, while the root's events have to be sealed first.
+   */
   apply(slot: number, { task, replays = 0, number, question }: QuestionReport, now: number): void {
     const { trees } = this.options;
     const ledger = trees.ledgerOf(slot);
@@ -63,8 +67,11 @@ export class QuestionWriter {
     const { questionNumber = 0, questionEvent } = node;
     const closesOpenQuestion = number === questionNumber && question.length === 0 && questionEvent;
     if (number <= questionNumber && !closesOpenQuestion) return;
-    const closed = { ...trees.closeQuestion(slot, node, now), questionNumber: number };
-    trees.change(slot, { nodes: [question.length > 0 ? this.open(slot, closed, question, now) : closed] });
+    const closed = trees.closeQuestion(slot, node, now);
+    // The new question may have to wait, and the former one must not be closed twice.
+    if (questionEvent && question.length > 0) trees.change(slot, { nodes: [closed] });
+    const next = { ...closed, questionNumber: number };
+    trees.change(slot, { nodes: [question.length > 0 ? this.open(slot, next, question, now) : next] });
   }
 
   /**
@@ -111,7 +118,7 @@ export class QuestionWriter {
       );
       return { ...node, questionEvent: events.count(slot) };
     } catch (error) {
-      if (!(error instanceof HubError)) throw error;
+      if (!(error instanceof HubError) || error.retryAfterMs !== undefined) throw error;
       trees.cancel(
         slot,
         [node],

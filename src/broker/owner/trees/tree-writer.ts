@@ -4,7 +4,7 @@ import type { ShardState } from '../../../core/shard/state.ts';
 import { Outcome } from '../../../core/shard/state.ts';
 import { Flag, Kind } from '../../../core/shard/task-table.ts';
 import type { LedgerChange, TreeNode } from '../../../core/shard/tree-ledger.ts';
-import { ROOT, TreeLedger } from '../../../core/shard/tree-ledger.ts';
+import { nodeBytes, ROOT, TreeLedger } from '../../../core/shard/tree-ledger.ts';
 import type { TreeLimits } from '../../../core/shard/tree-limits.ts';
 import { treeRefusal } from '../../../core/shard/tree-limits.ts';
 import { HubError } from '../../../std/errors.ts';
@@ -122,10 +122,11 @@ export class TreeWriter {
       ...(replays > 0 && { replays }),
       ...(this.fields.keepResult && level() >= JOURNAL_LEVEL && { keepsResult: true }),
     };
-    const roomBytes = quota.limits.streamBytes - events.contentBytes(slot);
+    const roomBytes = events.maxLedgerBytes(slot);
     const root = { ...fieldsOf(state, slot), ledger, roomBytes };
     const refusal = treeRefusal(root, node, child.depth, treeLimits);
     if (refusal) throw refusal;
+    events.checkLedgerRoom(slot, nodeBytes(node));
     quota.checkKeepingUp(slot);
     if (isOverLimit || quota.isFull(slot)) {
       const mailbox = qualified(namespaceOf(root.to), node.mailbox);

@@ -47,15 +47,19 @@ export function exportTask(
 }
 
 /**
- * The approximate size of a task with its events, its saved state and its errors. A large payload counts too, so that a
- * batch is copied before the payloads of tasks that end meanwhile are deleted.
+ * The approximate size of a task with its events, its saved state and its errors. Its blobs count too, so that a
+ * batch is copied before the blobs of tasks that end meanwhile are deleted.
  */
 export function exportedBytes(state: StateView, slot: number): number {
   const { tasks, batches, deadLetters } = state;
   const body = entryBody(batches.bytes(tasks.batch[slot]!), tasks.offset[slot]!);
   const ref = tasks.kind[slot] === Kind.treeMessage ? undefined : payloadRefIn(body);
+  const sealedBytes = state.streams.get(slot)?.sealedTotals.bytes ?? 0;
   return (
-    state.wholeBytesOf(slot) + Buffer.byteLength(deadLetters.get(slot)?.error ?? '') + Number(ref?.size ?? 0)
+    state.wholeBytesOf(slot) +
+    sealedBytes +
+    Buffer.byteLength(deadLetters.get(slot)?.error ?? '') +
+    Number(ref?.size ?? 0)
   );
 }
 

@@ -73,10 +73,12 @@ export function setAdviceHeaders(
 }
 
 /** The HTTP status for an error. */
-export function statusOf({ code, field, limit = '' }: HubError): number {
+export function statusOf({ code, field, limit = '', retryAfterMs }: HubError): number {
   if (code === 'invalid' && field === 'range') return 416;
   if (code === 'exhausted' && TREE_LIMITS.has(limit)) return 409;
-  return code === 'exhausted' && SIZE_LIMITS.has(limit) ? 413 : STATUS[code];
+  const isTooLarge =
+    SIZE_LIMITS.has(limit) || (limit === 'limits.journalBytes' && retryAfterMs === undefined);
+  return code === 'exhausted' && isTooLarge ? 413 : STATUS[code];
 }
 
 /**

@@ -16,13 +16,22 @@ const scanner = new Scanner();
 
 /**
  * Serializes the `agenthub.v1.Continuation` of a task; empty if the task needs none. The stream must have the saved state
- * in memory, and also the inputs unless the task has steps.
+ * in memory, and also the unsealed inputs unless the task has steps.
+ *
+ * @param sealedInputs has the other inputs of a task without steps
  */
-export function continuationOf(stream: TaskStream, continuesAttempt: boolean): Uint8Array {
+export function continuationOf(
+  stream: TaskStream,
+  continuesAttempt: boolean,
+  sealedInputs?: TaskStream,
+): Uint8Array {
   const writer = new ByteWriter(256);
   if (stream.state) writeField(writer, ContinuationField.state, stream.state);
   if (stream.journal.hasSteps) writeJournal(writer, stream, continuesAttempt);
-  else writeInputs(writer, stream);
+  else {
+    if (sealedInputs) writeInputs(writer, sealedInputs);
+    writeInputs(writer, stream);
+  }
   writeNumber(writer, ContinuationField.firstAcceptedAt, stream.ledger?.firstAcceptedAt ?? 0);
   return writer.written();
 }

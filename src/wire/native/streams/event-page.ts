@@ -97,11 +97,17 @@ export function endedPage(
   return finishPage(eventCount - count + 1, count + 1, true);
 }
 
-/** The page of a task record that follows the event `after`. */
+/** The page of a task record that follows the event `after`. The next event must not be sealed. */
 export function recordPage(record: RecordParts, after: number, withResults = false): EventPage {
+  return endedPage(record.events.length > 0 ? streamOfRecord(record) : undefined, record, after, withResults);
+}
+
+/** The events of a task record, of which the sealed ones are not in memory. */
+export function streamOfRecord({ sealed, events }: RecordParts): TaskStream {
   const stream = new TaskStream();
-  appendEvents(stream, record.events);
-  return endedPage(stream.count > 0 ? stream : undefined, record, after, withResults);
+  if (sealed) stream.seal(sealed);
+  appendEvents(stream, events);
+  return stream;
 }
 
 /** Begins a page with the events after `after`, and returns their number. */

@@ -5,7 +5,7 @@ import { ByteWriter } from '../../codec/bytes.ts';
 import { decode } from '../../codec/decode.ts';
 import { Scanner } from '../../codec/scanner.ts';
 import type { Suspension } from '../../gen/agenthub/v1/session_pb.ts';
-import type { Step, StepPart } from '../../gen/agenthub/v1/stream_pb.ts';
+import type { Step, StepPart, StreamEvent } from '../../gen/agenthub/v1/stream_pb.ts';
 import { StepPartSchema, StepSchema, StepState } from '../../gen/agenthub/v1/stream_pb.ts';
 import { MAX_STEP_ID_BYTES } from '../frames/write-scan.ts';
 import { writeEvent } from './stream-events.ts';
@@ -28,7 +28,11 @@ const [list, fields] = [new Scanner(), new Scanner()];
 /** Decodes the `agenthub.v1.Step` of a write. @throws HubError `invalid`, or `exhausted` if its result is too large. */
 export function checkedStep(bytes: Uint8Array, chunkBytes: number): Step {
   const step = decode(StepSchema, bytes);
-  const { id, name, key, state, error, result } = step;
+  checkStep(step, chunkBytes);
+  return step;
+}
+
+function checkStep({ id, name, key, state, error, result }: Step, chunkBytes: number): void {
   checkStepId(id, 'step.id');
   checkLength(name, MAX_NAME_BYTES, 'step.name');
   checkLength(key, MAX_NAME_BYTES, 'step.key');
@@ -37,7 +41,6 @@ export function checkedStep(bytes: Uint8Array, chunkBytes: number): Step {
   if (state === StepState.FAILED && !error) throw invalid('step.error', 'is required if the step has failed');
   if (error) checkLength(error.type + error.message, MAX_ERROR_BYTES, 'step.error');
   checkResult(result, chunkBytes, 'step.result');
-  return step;
 }
 
 /** Like {@link checkedStep}, for an `agenthub.v1.StepPart`. */
@@ -58,8 +61,26 @@ export function checkWait({ question, step, schema, inputName, timeoutMs, sleepM
   if (timeoutMs > MAX_WAIT_MS) throw invalid('timeout_ms', 'must be at most ten years');
   if ((sleepMs ?? 0n) > MAX_WAIT_MS) throw invalid('sleep_ms', 'must be at most ten years');
   checkLength(inputName, MAX_NAME_BYTES, 'input_name');
-  checkLength(schema, MAX_SCHEMA_BYTES, 'schema');
-  if (schema !== '' && !isJsonObject(schema)) throw invalid('schema', 'must be a JSON object');
+  checkSchema(schema);
+}
+
+/** Validates an event from another cluster, whose limits may have been higher. @throws HubError `invalid` */
+export function checkStoredEvent({ event }: StreamEvent): void {
+  if (event.case === 'step') checkStep(event.value, Infinity);
+  else if (event.case === 'stepPart') checkStepId(event.value.step, 'part.step');
+  else if (event.case === 'wait') checkStepId(event.value.step, 'wait.step');
+  else if (event.case === 'question') checkSchema(event.value.schema);
+}
+
+/** Whether a task with this event has steps. */
+export function isOfStep({ event }: StreamEvent): boolean {
+  if (event.case === 'question' || event.case === 'output') return event.value.step !== '';
+  return event.case === 'step' || event.case === 'stepPart' || event.case === 'wait';
+}
+
+/** Whether the event needs `JOURNAL_LEVEL`. */
+export function needsJournal(event: StreamEvent): boolean {
+  return isOfStep(event) || EventKind[event.event.case ?? 'end'] > EventKind.end;
 }
 
 /** Writes a list of events without the results of their steps. */
@@ -87,6 +108,11 @@ function withoutResult(bytes: Uint8Array, start: number, end: number): Uint8Arra
   for (; fields.next(); at = fields.at) if (fields.field !== RESULT) writer.bytes(bytes, at, fields.at);
   fields.close();
   return writer.written();
+}
+
+function checkSchema(schema: string): void {
+  checkLength(schema, MAX_SCHEMA_BYTES, 'schema');
+  if (schema !== '' && !isJsonObject(schema)) throw invalid('schema', 'must be a JSON object');
 }
 
 function checkStepId(id: string, field: string): void {

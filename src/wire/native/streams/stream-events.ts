@@ -2,8 +2,10 @@
  * Reads and writes lists of serialized `agenthub.v1.StreamEvent`s. Each event is framed as field 1 of a message, so
  * that any run of events is also a valid `ReadEventsResponse` or `TaskRecord`.
  */
+import { createHash } from 'node:crypto';
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import type { MessageInitShape } from '@bufbuild/protobuf';
+import type { SealedPart } from '../../../core/shard/sealed-parts.ts';
 import { TaskStream } from '../../../core/shard/task-streams.ts';
 import type { ByteWriter } from '../../codec/bytes.ts';
 import { Scanner } from '../../codec/scanner.ts';
@@ -61,8 +63,8 @@ export function appendEvents(stream: TaskStream, events: Uint8Array): void {
   scanner.close();
 }
 
-/** Validates a list of events that is not empty and has no end. Returns their stream. @throws Error */
-export function checkEvents(events: Uint8Array): TaskStream {
+/** Validates and decodes a list of events that is not empty and has no end. @throws Error */
+export function checkEvents(events: Uint8Array): StreamEvent[] {
   const decoded = decodeEvents(events);
   const stream = new TaskStream();
   appendEvents(stream, events);
@@ -74,7 +76,7 @@ export function checkEvents(events: Uint8Array): TaskStream {
     kinds.includes(undefined)
   )
     throw new RangeError('the events are not those of an unfinished task');
-  return stream;
+  return decoded;
 }
 
 /** Decodes a list of events. */
@@ -82,11 +84,26 @@ export function decodeEvents(events: Uint8Array): StreamEvent[] {
   return fromBinary(TaskRecordSchema, events).events;
 }
 
-/** The number of the input with this id, or 0. */
+/** The number of the input with this id, or 0. Disregards offloaded events. */
 export function findInput(stream: TaskStream, id: string): number {
-  const hasId = (number: number): boolean => {
-    const { event } = decodeEvents(stream.slice(number - 1, number))[0]!;
-    return (event.case === 'input' || event.case === 'earlyInput') && event.value.id === id;
-  };
-  return stream.inputs.findLast(hasId) ?? 0;
+  const inMemory = stream.inputs.findLast((number) => inputIdAt(stream, number) === id);
+  if (inMemory !== undefined || stream.sealedTotals.inputCount === 0) return inMemory ?? 0;
+  const wanted = hashOfId(id);
+  return (
+    stream.sealed.flatMap(({ inputIds }) => inputIds).findLast(({ hash }) => hash === wanted)?.number ?? 0
+  );
+}
+
+/** The ids of the inputs in memory, as a sealed part lists them. */
+export function inputIdsOf(stream: TaskStream): SealedPart['inputIds'] {
+  return stream.inputs.map((number) => ({ number, hash: hashOfId(inputIdAt(stream, number)) }));
+}
+
+function inputIdAt(stream: TaskStream, number: number): string {
+  const { event } = decodeEvents(stream.slice(number - 1, number))[0]!;
+  return event.case === 'input' || event.case === 'earlyInput' ? event.value.id : '';
+}
+
+function hashOfId(id: string): bigint {
+  return createHash('sha256').update(id).digest().readBigUInt64LE();
 }

@@ -1,3 +1,5 @@
+import type { SealedPart } from '../../../core/shard/sealed-parts.ts';
+import { decodeSealed, encodeSealed } from '../../records/sealed-parts.ts';
 import { ByteWriter, textOf } from '../../codec/bytes.ts';
 import { Scanner } from '../../codec/scanner.ts';
 import { writeField, writeNumber } from './stream-events.ts';
@@ -20,11 +22,14 @@ const RecordField = {
   ledger: 9,
   failures: 10,
   metadataOmitted: 11,
+  sealed: 12,
 } as const;
 const ResultField = { requester: 4, payload: 7, finishedAt: 11, headers: 12 } as const;
 
 /** How many bytes of headers a truncated task or result keeps, and as many of its other fields. */
 const MAX_METADATA_BYTES = 16 * 1024;
+
+const NO_EVENTS = { events: new Uint8Array(0), sealed: undefined };
 
 const scanner = new Scanner();
 
@@ -32,6 +37,8 @@ const scanner = new Scanner();
 export interface RecordSource {
   /** A list of events, see `stream-events.ts`. Empty if they are not stored. */
   readonly events: Uint8Array;
+  /** The parts that precede `events`, if there are any. */
+  readonly sealed?: readonly SealedPart[] | undefined;
   readonly eventCount: number;
   /** A serialized `agenthub.v1.Task` and `agenthub.v1.Result`. */
   readonly task: Uint8Array;
@@ -77,6 +84,7 @@ export function writeTaskRecord(
   if (source.ledger) writeField(writer, RecordField.ledger, source.ledger);
   if (source.failures) writer.bytes(source.failures);
   if (!isWhole || source.isMetadataOmitted) writeNumber(writer, RecordField.metadataOmitted, 1);
+  if (source.sealed?.length) writeField(writer, RecordField.sealed, encodeSealed(source.sealed));
 }
 
 /** Splits a record that {@link writeTaskRecord} has written. */
@@ -86,6 +94,7 @@ export function readTaskRecord(bytes: Uint8Array): RecordParts {
   let task = bytes.subarray(0, 0);
   let result = task;
   let ledger: Uint8Array | undefined;
+  let sealed: SealedPart[] | undefined;
   let failuresStart: number | undefined;
   let failures: Uint8Array | undefined;
   scanner.open(bytes, 0, bytes.length);
@@ -94,6 +103,8 @@ export function readTaskRecord(bytes: Uint8Array): RecordParts {
     else if (scanner.field === RecordField.task) task = bytes.subarray(scanner.start, scanner.stop);
     else if (scanner.field === RecordField.result) result = bytes.subarray(scanner.start, scanner.stop);
     else if (scanner.field === RecordField.ledger) ledger = bytes.subarray(scanner.start, scanner.stop);
+    else if (scanner.field === RecordField.sealed)
+      sealed = decodeSealed(bytes.subarray(scanner.start, scanner.stop));
     else if (scanner.field === RecordField.failures)
       failures = bytes.subarray((failuresStart ??= at), scanner.stop);
     else numbers.set(scanner.field, scanner.value);
@@ -105,6 +116,7 @@ export function readTaskRecord(bytes: Uint8Array): RecordParts {
   const requester = fieldOf(result, ResultField.requester);
   return {
     events: bytes.subarray(0, eventsEnd),
+    sealed,
     eventCount: numbers.get(RecordField.eventCount) ?? 0,
     task,
     result,
@@ -124,14 +136,14 @@ export function readTaskRecord(bytes: Uint8Array): RecordParts {
 /** Decodes a record, without its events and its ledger. */
 export function decodeRecord(parts: RecordParts): TaskRecord {
   const writer = new ByteWriter();
-  writeTaskRecord(writer, { ...parts, events: new Uint8Array(0), ledger: undefined }, Infinity, Infinity);
+  writeTaskRecord(writer, { ...parts, ...NO_EVENTS, ledger: undefined }, Infinity, Infinity);
   return decode(TaskRecordSchema, writer.written());
 }
 
 /** A record without its events and payloads. */
 export function withoutPayloads(record: Uint8Array): Buffer {
   const writer = new ByteWriter(512);
-  writeTaskRecord(writer, { ...readTaskRecord(record), events: new Uint8Array(0) }, 0, 0);
+  writeTaskRecord(writer, { ...readTaskRecord(record), ...NO_EVENTS }, 0, 0);
   return writer.take();
 }
 

@@ -6,7 +6,7 @@
 
 import type { GenEnum, GenFile, GenMessage } from "@bufbuild/protobuf/codegenv2";
 import { enumDesc, fileDesc, messageDesc } from "@bufbuild/protobuf/codegenv2";
-import type { Content, Input, Outcome, Result, Task } from "./task_pb.ts";
+import type { Content, Input, Outcome, PayloadRef, Result, Task } from "./task_pb.ts";
 import { file_agenthub_v1_task } from "./task_pb.ts";
 import type { Message, UnknownEnum } from "@bufbuild/protobuf";
 
@@ -14,7 +14,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file agenthub/v1/stream.proto.
  */
 export const file_agenthub_v1_stream: GenFile = /*@__PURE__*/
-  fileDesc("ChhhZ2VudGh1Yi92MS9zdHJlYW0ucHJvdG8SC2FnZW50aHViLnYxIv8DCgtTdHJlYW1FdmVudBImCgZvdXRwdXQYASABKAsyFC5hZ2VudGh1Yi52MS5Db250ZW50SAASLgoHYXR0ZW1wdBgCIAEoCzIbLmFnZW50aHViLnYxLkF0dGVtcHRTdGFydGVkSAASKQoIcXVlc3Rpb24YAyABKAsyFS5hZ2VudGh1Yi52MS5RdWVzdGlvbkgAEiMKBWlucHV0GAQgASgLMhIuYWdlbnRodWIudjEuSW5wdXRIABIhCgNlbmQYBSABKAsyEi5hZ2VudGh1Yi52MS5FbmRlZEgAEiEKBHN0ZXAYBiABKAsyES5hZ2VudGh1Yi52MS5TdGVwSAASKgoJc3RlcF9wYXJ0GAcgASgLMhUuYWdlbnRodWIudjEuU3RlcFBhcnRIABIhCgR3YWl0GAggASgLMhEuYWdlbnRodWIudjEuV2FpdEgAEikKC2Vhcmx5X2lucHV0GAkgASgLMhIuYWdlbnRodWIudjEuSW5wdXRIABI4ChBzdWJ0YXNrX3F1ZXN0aW9uGAogASgLMhwuYWdlbnRodWIudjEuU3VidGFza1F1ZXN0aW9uSAASRQoXc3VidGFza19xdWVzdGlvbl9jbG9zZWQYCyABKAsyIi5hZ2VudGh1Yi52MS5TdWJ0YXNrUXVlc3Rpb25DbG9zZWRIAEIHCgVldmVudCJCCg5BdHRlbXB0U3RhcnRlZBIPCgdhdHRlbXB0GAEgASgNEhAKCGV4ZWN1dG9yGAIgASgJEg0KBWF0X21zGAMgASgDIokBCghRdWVzdGlvbhIlCgdjb250ZW50GAEgASgLMhQuYWdlbnRodWIudjEuQ29udGVudBINCgVhdF9tcxgCIAEoAxIMCgRzdGVwGAMgASgJEg4KBnNjaGVtYRgEIAEoCRISCgppbnB1dF9uYW1lGAUgASgJEhUKDXRpbWVvdXRfYXRfbXMYBiABKAMi9gEKBFN0ZXASCgoCaWQYASABKAkSDAoEbmFtZRgCIAEoCRILCgNrZXkYAyABKAkSJQoFc3RhdGUYBCABKA4yFi5hZ2VudGh1Yi52MS5TdGVwU3RhdGUSJQoFZXJyb3IYBSABKAsyFi5hZ2VudGh1Yi52MS5TdGVwRXJyb3ISEwoLY2h1bmtfY291bnQYBiABKA0SEQoEY29zdBgHIAEoDUgAiAEBEhMKC2R1cmF0aW9uX21zGAggASgNEg0KBWF0X21zGAkgASgDEhQKDHJlc3VsdF9ieXRlcxgKIAEoDRIOCgZyZXN1bHQYDyABKAxCBwoFX2Nvc3QiPQoJU3RlcEVycm9yEgwKBHR5cGUYASABKAkSDwoHbWVzc2FnZRgCIAEoCRIRCglwZXJtYW5lbnQYAyABKAgiOAoIU3RlcFBhcnQSDAoEc3RlcBgBIAEoCRIOCgZvZmZzZXQYAiABKA0SDgoGcmVzdWx0GA8gASgMIm4KBFdhaXQSDAoEc3RlcBgBIAEoCRINCgVhdF9tcxgCIAEoAxIQCgh1bnRpbF9tcxgDIAEoAxIUCgxpbnB1dF9udW1iZXIYBCABKA0SEgoKaW5wdXRfbmFtZRgFIAEoCRINCgV3b2tlbhgGIAEoCCJ1Cg9TdWJ0YXNrUXVlc3Rpb24SDwoHbWFpbGJveBgBIAEoCRIPCgd0YXNrX2lkGAIgASgJEicKCHF1ZXN0aW9uGAMgASgLMhUuYWdlbnRodWIudjEuUXVlc3Rpb24SFwoPcXVlc3Rpb25fbnVtYmVyGAQgASgNIjYKFVN1YnRhc2tRdWVzdGlvbkNsb3NlZBIOCgZudW1iZXIYASABKA0SDQoFYXRfbXMYAiABKAMiQAoFRW5kZWQSIwoGcmVzdWx0GAEgASgLMhMuYWdlbnRodWIudjEuUmVzdWx0EhIKCmluY29tcGxldGUYAiABKAgi5QIKClRhc2tSZWNvcmQSKAoGZXZlbnRzGAEgAygLMhguYWdlbnRodWIudjEuU3RyZWFtRXZlbnQSHwoEdGFzaxgCIAEoCzIRLmFnZW50aHViLnYxLlRhc2sSIwoGcmVzdWx0GAMgASgLMhMuYWdlbnRodWIudjEuUmVzdWx0EhYKDmFjY2VwdGVkX2F0X21zGAQgASgDEhUKDXN0YXJ0ZWRfYXRfbXMYBSABKAMSFQoNcGF5bG9hZF9ieXRlcxgGIAEoDRIUCgxyZXN1bHRfYnl0ZXMYByABKA0SEwoLZXZlbnRfY291bnQYCCABKA0SJwoGbGVkZ2VyGAkgASgLMhcuYWdlbnRodWIudjEuVHJlZUxlZGdlchItCghmYWlsdXJlcxgKIAMoCzIbLmFnZW50aHViLnYxLkF0dGVtcHRGYWlsdXJlEhgKEG1ldGFkYXRhX29taXR0ZWQYCyABKAhKBAgPEBAiYAoOQXR0ZW1wdEZhaWx1cmUSDwoHYXR0ZW1wdBgBIAEoDRIQCghleGVjdXRvchgCIAEoCRINCgVhdF9tcxgDIAEoAxINCgVlcnJvchgEIAEoCRINCgVzdGFjaxgFIAEoCSLrAQoKVHJlZUxlZGdlchIaCg1yZXBvcnRlZF9jb3N0GAEgASgESACIAQESJAoFbm9kZXMYAiADKAsyFS5hZ2VudGh1Yi52MS5UcmVlTm9kZRIpCgdlYXJsaWVyGAMgAygLMhguYWdlbnRodWIudjEuRWFybGllck5vZGUSHAoUZmlyc3RfYWNjZXB0ZWRfYXRfbXMYBCABKAMSDwoHcmVwbGF5cxgFIAEoDRIvCg1yb3V0ZWRfaW5wdXRzGAYgAygLMhguYWdlbnRodWIudjEuUm91dGVkSW5wdXRCEAoOX3JlcG9ydGVkX2Nvc3QiOwoLUm91dGVkSW5wdXQSDwoHaWRfaGFzaBgBIAEoBhIMCgRub2RlGAIgASgNEg0KBWV2ZW50GAMgASgNIpwBCg5Kb3VybmFsU3VtbWFyeRIRCgloYXNfc3RlcHMYASABKAgSHAoUYXR0ZW1wdHNfYXRfcHJvZ3Jlc3MYAiABKA0SEgoKc3RlcF9ieXRlcxgDIAEoBBIWCg5yZXBlYXRlZF9ieXRlcxgEIAEoBBItCgxlYXJseV9pbnB1dHMYBSADKAsyFy5hZ2VudGh1Yi52MS5FYXJseUlucHV0IjYKCkVhcmx5SW5wdXQSDAoEbmFtZRgBIAEoCRIOCgZudW1iZXIYAiABKA0SCgoCaWQYAyABKAkiRwoLRWFybGllck5vZGUSEQoJbmFtZV9oYXNoGAEgASgGEiUKB291dGNvbWUYAiABKA4yFC5hZ2VudGh1Yi52MS5PdXRjb21lIuECCghUcmVlTm9kZRIOCgZudW1iZXIYASABKA0SDgoGcGFyZW50GAIgASgNEg8KB21haWxib3gYAyABKAkSCgoCaWQYBCABKAkSDAoEdHlwZRgFIAEoCRIQCghkZXRhY2hlZBgGIAEoCBINCgVzaGFyZBgHIAEoDRIMCgRjb3N0GAggASgEEhUKDWNvc3RfcmVwb3J0ZWQYCSABKAgSJQoHb3V0Y29tZRgKIAEoDjIULmFnZW50aHViLnYxLk91dGNvbWUSFgoOYWNjZXB0ZWRfYXRfbXMYCyABKAMSFQoNc3RhcnRlZF9hdF9tcxgMIAEoAxIWCg5maW5pc2hlZF9hdF9tcxgNIAEoAxIPCgdyZXBsYXlzGA4gASgNEhcKD3F1ZXN0aW9uX251bWJlchgPIAEoDRIWCg5xdWVzdGlvbl9ldmVudBgQIAEoDRIUCgxrZWVwc19yZXN1bHQYESABKAgiNwoLVGFza1JlY29yZHMSKAoHcmVjb3JkcxgBIAMoCzIXLmFnZW50aHViLnYxLlRhc2tSZWNvcmQqcgoJU3RlcFN0YXRlEhoKFlNURVBfU1RBVEVfVU5TUEVDSUZJRUQQABIYChRTVEVQX1NUQVRFX1NVQ0NFRURFRBABEhUKEVNURVBfU1RBVEVfRkFJTEVEEAISGAoUU1RFUF9TVEFURV9ESVNDQVJERUQQA2IGcHJvdG8z", [file_agenthub_v1_task]);
+  fileDesc("ChhhZ2VudGh1Yi92MS9zdHJlYW0ucHJvdG8SC2FnZW50aHViLnYxIv8DCgtTdHJlYW1FdmVudBImCgZvdXRwdXQYASABKAsyFC5hZ2VudGh1Yi52MS5Db250ZW50SAASLgoHYXR0ZW1wdBgCIAEoCzIbLmFnZW50aHViLnYxLkF0dGVtcHRTdGFydGVkSAASKQoIcXVlc3Rpb24YAyABKAsyFS5hZ2VudGh1Yi52MS5RdWVzdGlvbkgAEiMKBWlucHV0GAQgASgLMhIuYWdlbnRodWIudjEuSW5wdXRIABIhCgNlbmQYBSABKAsyEi5hZ2VudGh1Yi52MS5FbmRlZEgAEiEKBHN0ZXAYBiABKAsyES5hZ2VudGh1Yi52MS5TdGVwSAASKgoJc3RlcF9wYXJ0GAcgASgLMhUuYWdlbnRodWIudjEuU3RlcFBhcnRIABIhCgR3YWl0GAggASgLMhEuYWdlbnRodWIudjEuV2FpdEgAEikKC2Vhcmx5X2lucHV0GAkgASgLMhIuYWdlbnRodWIudjEuSW5wdXRIABI4ChBzdWJ0YXNrX3F1ZXN0aW9uGAogASgLMhwuYWdlbnRodWIudjEuU3VidGFza1F1ZXN0aW9uSAASRQoXc3VidGFza19xdWVzdGlvbl9jbG9zZWQYCyABKAsyIi5hZ2VudGh1Yi52MS5TdWJ0YXNrUXVlc3Rpb25DbG9zZWRIAEIHCgVldmVudCJCCg5BdHRlbXB0U3RhcnRlZBIPCgdhdHRlbXB0GAEgASgNEhAKCGV4ZWN1dG9yGAIgASgJEg0KBWF0X21zGAMgASgDIokBCghRdWVzdGlvbhIlCgdjb250ZW50GAEgASgLMhQuYWdlbnRodWIudjEuQ29udGVudBINCgVhdF9tcxgCIAEoAxIMCgRzdGVwGAMgASgJEg4KBnNjaGVtYRgEIAEoCRISCgppbnB1dF9uYW1lGAUgASgJEhUKDXRpbWVvdXRfYXRfbXMYBiABKAMi9gEKBFN0ZXASCgoCaWQYASABKAkSDAoEbmFtZRgCIAEoCRILCgNrZXkYAyABKAkSJQoFc3RhdGUYBCABKA4yFi5hZ2VudGh1Yi52MS5TdGVwU3RhdGUSJQoFZXJyb3IYBSABKAsyFi5hZ2VudGh1Yi52MS5TdGVwRXJyb3ISEwoLY2h1bmtfY291bnQYBiABKA0SEQoEY29zdBgHIAEoDUgAiAEBEhMKC2R1cmF0aW9uX21zGAggASgNEg0KBWF0X21zGAkgASgDEhQKDHJlc3VsdF9ieXRlcxgKIAEoDRIOCgZyZXN1bHQYDyABKAxCBwoFX2Nvc3QiPQoJU3RlcEVycm9yEgwKBHR5cGUYASABKAkSDwoHbWVzc2FnZRgCIAEoCRIRCglwZXJtYW5lbnQYAyABKAgiOAoIU3RlcFBhcnQSDAoEc3RlcBgBIAEoCRIOCgZvZmZzZXQYAiABKA0SDgoGcmVzdWx0GA8gASgMIm4KBFdhaXQSDAoEc3RlcBgBIAEoCRINCgVhdF9tcxgCIAEoAxIQCgh1bnRpbF9tcxgDIAEoAxIUCgxpbnB1dF9udW1iZXIYBCABKA0SEgoKaW5wdXRfbmFtZRgFIAEoCRINCgV3b2tlbhgGIAEoCCJ1Cg9TdWJ0YXNrUXVlc3Rpb24SDwoHbWFpbGJveBgBIAEoCRIPCgd0YXNrX2lkGAIgASgJEicKCHF1ZXN0aW9uGAMgASgLMhUuYWdlbnRodWIudjEuUXVlc3Rpb24SFwoPcXVlc3Rpb25fbnVtYmVyGAQgASgNIjYKFVN1YnRhc2tRdWVzdGlvbkNsb3NlZBIOCgZudW1iZXIYASABKA0SDQoFYXRfbXMYAiABKAMiQAoFRW5kZWQSIwoGcmVzdWx0GAEgASgLMhMuYWdlbnRodWIudjEuUmVzdWx0EhIKCmluY29tcGxldGUYAiABKAgikAMKClRhc2tSZWNvcmQSKAoGZXZlbnRzGAEgAygLMhguYWdlbnRodWIudjEuU3RyZWFtRXZlbnQSHwoEdGFzaxgCIAEoCzIRLmFnZW50aHViLnYxLlRhc2sSIwoGcmVzdWx0GAMgASgLMhMuYWdlbnRodWIudjEuUmVzdWx0EhYKDmFjY2VwdGVkX2F0X21zGAQgASgDEhUKDXN0YXJ0ZWRfYXRfbXMYBSABKAMSFQoNcGF5bG9hZF9ieXRlcxgGIAEoDRIUCgxyZXN1bHRfYnl0ZXMYByABKA0SEwoLZXZlbnRfY291bnQYCCABKA0SJwoGbGVkZ2VyGAkgASgLMhcuYWdlbnRodWIudjEuVHJlZUxlZGdlchItCghmYWlsdXJlcxgKIAMoCzIbLmFnZW50aHViLnYxLkF0dGVtcHRGYWlsdXJlEhgKEG1ldGFkYXRhX29taXR0ZWQYCyABKAgSKQoGc2VhbGVkGAwgASgLMhkuYWdlbnRodWIudjEuU2VhbGVkRXZlbnRzSgQIDxAQImAKDkF0dGVtcHRGYWlsdXJlEg8KB2F0dGVtcHQYASABKA0SEAoIZXhlY3V0b3IYAiABKAkSDQoFYXRfbXMYAyABKAMSDQoFZXJyb3IYBCABKAkSDQoFc3RhY2sYBSABKAki6wEKClRyZWVMZWRnZXISGgoNcmVwb3J0ZWRfY29zdBgBIAEoBEgAiAEBEiQKBW5vZGVzGAIgAygLMhUuYWdlbnRodWIudjEuVHJlZU5vZGUSKQoHZWFybGllchgDIAMoCzIYLmFnZW50aHViLnYxLkVhcmxpZXJOb2RlEhwKFGZpcnN0X2FjY2VwdGVkX2F0X21zGAQgASgDEg8KB3JlcGxheXMYBSABKA0SLwoNcm91dGVkX2lucHV0cxgGIAMoCzIYLmFnZW50aHViLnYxLlJvdXRlZElucHV0QhAKDl9yZXBvcnRlZF9jb3N0IjsKC1JvdXRlZElucHV0Eg8KB2lkX2hhc2gYASABKAYSDAoEbm9kZRgCIAEoDRINCgVldmVudBgDIAEoDSKcAQoOSm91cm5hbFN1bW1hcnkSEQoJaGFzX3N0ZXBzGAEgASgIEhwKFGF0dGVtcHRzX2F0X3Byb2dyZXNzGAIgASgNEhIKCnN0ZXBfYnl0ZXMYAyABKAQSFgoOcmVwZWF0ZWRfYnl0ZXMYBCABKAQSLQoMZWFybHlfaW5wdXRzGAUgAygLMhcuYWdlbnRodWIudjEuRWFybHlJbnB1dCI2CgpFYXJseUlucHV0EgwKBG5hbWUYASABKAkSDgoGbnVtYmVyGAIgASgNEgoKAmlkGAMgASgJIjYKDFNlYWxlZEV2ZW50cxImCgVwYXJ0cxgBIAMoCzIXLmFnZW50aHViLnYxLlNlYWxlZFBhcnQihAIKClNlYWxlZFBhcnQSFAoMZmlyc3RfbnVtYmVyGAEgASgNEhMKC2xhc3RfbnVtYmVyGAIgASgNEg0KBWJ5dGVzGAMgASgNEhEKCWxhc3Rfa2luZBgEIAEoDRInCgZldmVudHMYBSABKAsyFy5hZ2VudGh1Yi52MS5QYXlsb2FkUmVmEigKB3Jlc3VsdHMYBiABKAsyFy5hZ2VudGh1Yi52MS5QYXlsb2FkUmVmEicKBmlucHV0cxgHIAEoCzIXLmFnZW50aHViLnYxLlBheWxvYWRSZWYSLQoJaW5wdXRfaWRzGAggAygLMhouYWdlbnRodWIudjEuU2VhbGVkSW5wdXRJZCItCg1TZWFsZWRJbnB1dElkEg4KBm51bWJlchgBIAEoDRIMCgRoYXNoGAIgASgGIkcKC0VhcmxpZXJOb2RlEhEKCW5hbWVfaGFzaBgBIAEoBhIlCgdvdXRjb21lGAIgASgOMhQuYWdlbnRodWIudjEuT3V0Y29tZSLhAgoIVHJlZU5vZGUSDgoGbnVtYmVyGAEgASgNEg4KBnBhcmVudBgCIAEoDRIPCgdtYWlsYm94GAMgASgJEgoKAmlkGAQgASgJEgwKBHR5cGUYBSABKAkSEAoIZGV0YWNoZWQYBiABKAgSDQoFc2hhcmQYByABKA0SDAoEY29zdBgIIAEoBBIVCg1jb3N0X3JlcG9ydGVkGAkgASgIEiUKB291dGNvbWUYCiABKA4yFC5hZ2VudGh1Yi52MS5PdXRjb21lEhYKDmFjY2VwdGVkX2F0X21zGAsgASgDEhUKDXN0YXJ0ZWRfYXRfbXMYDCABKAMSFgoOZmluaXNoZWRfYXRfbXMYDSABKAMSDwoHcmVwbGF5cxgOIAEoDRIXCg9xdWVzdGlvbl9udW1iZXIYDyABKA0SFgoOcXVlc3Rpb25fZXZlbnQYECABKA0SFAoMa2VlcHNfcmVzdWx0GBEgASgIIjcKC1Rhc2tSZWNvcmRzEigKB3JlY29yZHMYASADKAsyFy5hZ2VudGh1Yi52MS5UYXNrUmVjb3JkKnIKCVN0ZXBTdGF0ZRIaChZTVEVQX1NUQVRFX1VOU1BFQ0lGSUVEEAASGAoUU1RFUF9TVEFURV9TVUNDRUVERUQQARIVChFTVEVQX1NUQVRFX0ZBSUxFRBACEhgKFFNURVBfU1RBVEVfRElTQ0FSREVEEANiBnByb3RvMw", [file_agenthub_v1_task]);
 
 /**
  * One event of a task. The events of a task are numbered from 1, without gaps, and have the same numbers for every
@@ -498,7 +498,8 @@ export const EndedSchema: GenMessage<Ended> = /*@__PURE__*/
  */
 export type TaskRecord = Message<"agenthub.v1.TaskRecord"> & {
   /**
-   * All events before the end. Empty in the search index, in API responses, and if the mailbox's payloads are not stored.
+   * The events between the sealed ones and the end. Empty in the search index, in API responses, and if the mailbox's
+   * payloads are not stored.
    *
    * @generated from field: repeated agenthub.v1.StreamEvent events = 1;
    */
@@ -571,6 +572,13 @@ export type TaskRecord = Message<"agenthub.v1.TaskRecord"> & {
    * @generated from field: bool metadata_omitted = 11;
    */
   metadataOmitted: boolean;
+
+  /**
+   * The first events of a long journal. Unset where `events` is always empty.
+   *
+   * @generated from field: agenthub.v1.SealedEvents sealed = 12;
+   */
+  sealed?: SealedEvents | undefined;
 };
 
 /**
@@ -793,6 +801,117 @@ export const EarlyInputSchema: GenMessage<EarlyInput> = /*@__PURE__*/
   messageDesc(file_agenthub_v1_stream, 15);
 
 /**
+ * The first events of a task, which are stored in blobs so that the rest fits into a log record.
+ *
+ * @generated from message agenthub.v1.SealedEvents
+ */
+export type SealedEvents = Message<"agenthub.v1.SealedEvents"> & {
+  /**
+   * @generated from field: repeated agenthub.v1.SealedPart parts = 1;
+   */
+  parts: SealedPart[];
+};
+
+/**
+ * Describes the message agenthub.v1.SealedEvents.
+ * Use `create(SealedEventsSchema)` to create a new message.
+ */
+export const SealedEventsSchema: GenMessage<SealedEvents> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_stream, 16);
+
+/**
+ * Consecutive events. Each blob holds a list of events, encoded like `TaskRecord.events`. `ExportPayload` reads it.
+ *
+ * @generated from message agenthub.v1.SealedPart
+ */
+export type SealedPart = Message<"agenthub.v1.SealedPart"> & {
+  /**
+   * @generated from field: uint32 first_number = 1;
+   */
+  firstNumber: number;
+
+  /**
+   * @generated from field: uint32 last_number = 2;
+   */
+  lastNumber: number;
+
+  /**
+   * The size of the events with their results.
+   *
+   * @generated from field: uint32 bytes = 3;
+   */
+  bytes: number;
+
+  /**
+   * The field number in `StreamEvent` of the task's last output, attempt, question, input or wait at that time.
+   *
+   * @generated from field: uint32 last_kind = 4;
+   */
+  lastKind: number;
+
+  /**
+   * All events, without the results of steps.
+   *
+   * @generated from field: agenthub.v1.PayloadRef events = 5;
+   */
+  events?: PayloadRef | undefined;
+
+  /**
+   * The steps and their parts again, with their results. Unset if they have none.
+   *
+   * @generated from field: agenthub.v1.PayloadRef results = 6;
+   */
+  results?: PayloadRef | undefined;
+
+  /**
+   * The inputs again, if the task had no steps, because its deliveries carry them.
+   *
+   * @generated from field: agenthub.v1.PayloadRef inputs = 7;
+   */
+  inputs?: PayloadRef | undefined;
+
+  /**
+   * Includes early inputs.
+   *
+   * @generated from field: repeated agenthub.v1.SealedInputId input_ids = 8;
+   */
+  inputIds: SealedInputId[];
+};
+
+/**
+ * Describes the message agenthub.v1.SealedPart.
+ * Use `create(SealedPartSchema)` to create a new message.
+ */
+export const SealedPartSchema: GenMessage<SealedPart> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_stream, 17);
+
+/**
+ * @generated from message agenthub.v1.SealedInputId
+ */
+export type SealedInputId = Message<"agenthub.v1.SealedInputId"> & {
+  /**
+   * The event number of the input.
+   *
+   * @generated from field: uint32 number = 1;
+   */
+  number: number;
+
+  /**
+   * The first eight bytes of the SHA-256 of its id.
+   *
+   * @generated from field: fixed64 hash = 2;
+   */
+  hash: bigint;
+};
+
+/**
+ * Describes the message agenthub.v1.SealedInputId.
+ * Use `create(SealedInputIdSchema)` to create a new message.
+ */
+export const SealedInputIdSchema: GenMessage<SealedInputId> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_stream, 18);
+
+/**
  * A descendant in an earlier run of a replayed root.
  *
  * @generated from message agenthub.v1.EarlierNode
@@ -818,7 +937,7 @@ export type EarlierNode = Message<"agenthub.v1.EarlierNode"> & {
  * Use `create(EarlierNodeSchema)` to create a new message.
  */
 export const EarlierNodeSchema: GenMessage<EarlierNode> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 16);
+  messageDesc(file_agenthub_v1_stream, 19);
 
 /**
  * A descendant of the root of a tree.
@@ -939,7 +1058,7 @@ export type TreeNode = Message<"agenthub.v1.TreeNode"> & {
  * Use `create(TreeNodeSchema)` to create a new message.
  */
 export const TreeNodeSchema: GenMessage<TreeNode> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 17);
+  messageDesc(file_agenthub_v1_stream, 20);
 
 /**
  * A batch of records for the search index.
@@ -958,7 +1077,7 @@ export type TaskRecords = Message<"agenthub.v1.TaskRecords"> & {
  * Use `create(TaskRecordsSchema)` to create a new message.
  */
 export const TaskRecordsSchema: GenMessage<TaskRecords> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 18);
+  messageDesc(file_agenthub_v1_stream, 21);
 
 /**
  * @generated from enum agenthub.v1.StepState

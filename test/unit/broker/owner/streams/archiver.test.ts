@@ -1,4 +1,5 @@
 import { expect, test } from '@jest/globals';
+import { streamLimitsOf } from '../../../../../src/broker/owner/streams/stream-limits.ts';
 import { Owner } from '../../../../../src/broker/owner/owner.ts';
 import { findTaskIn } from '../../../../../src/broker/tasks/views.ts';
 import type { History } from '../../../../../src/history/history.ts';
@@ -33,7 +34,12 @@ class ArchiverFixture {
 
   takeOver(): Owner {
     const { clock, log, history, shardStreamBytes } = this;
-    const streamLimits = { chunkBytes: 1024, streamBytes: 1024, inputsPerTask: 1, shardStreamBytes };
+    const streamLimits = streamLimitsOf({
+      taskBytes: 1024,
+      streamBytes: 1024,
+      inputsPerTask: 1,
+      shardStreamBytes,
+    });
     const owner = new Owner(ownerOptions({ clock, log, history, streamLimits }));
     owner.follow(() => owner.begin(0, () => owner.deliver()));
     clock.advance(100);
