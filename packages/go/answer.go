@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"fmt"
 	"math"
+	"slices"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -18,7 +19,10 @@ type AnswerOptions struct {
 	// ID is the idempotency key within the task: answering with it again has no effect. Default: a generated ID.
 	ID string
 	// Question is the event number of the question. If set, the answer is refused while another question is open.
+	// Default: the task's own question, or else the only open question of its descendants.
 	Question int
+	// Name makes this an input for [Receive], which the task keeps until its handler waits for it. Not possible with Question.
+	Name string
 }
 
 // AnswerReceipt is the outcome of [Client.Answer].
@@ -30,8 +34,8 @@ type AnswerReceipt struct {
 }
 
 // Answer gives a suspended task its input, so that a worker gets the task again. The content has the types and the size
-// limit of a chunk; see [Task.Emit]. Transient errors are retried until ctx is done. If the task does not wait for input,
-// the error is an [*Error] with the code FailedPrecondition.
+// limit of a chunk; see [Task.Emit]. Transient errors are retried until ctx is done. If neither the task nor a descendant
+// waits for input, and the input has no name, the error is an [*Error] with the code FailedPrecondition.
 func (c *Client) Answer(ctx context.Context, mailbox, id string, content any, options *AnswerOptions) (AnswerReceipt, error) {
 	if options == nil {
 		options = &AnswerOptions{}
@@ -43,12 +47,19 @@ func (c *Client) Answer(ctx context.Context, mailbox, id string, content any, op
 	if err := cmp.Or(err, checkText("mailbox", mailbox), checkText("id", id), checkText("ID", options.ID)); err != nil {
 		return AnswerReceipt{}, err
 	}
+	if options.Name != "" {
+		// An older broker would ignore the name, and answer any question.
+		if err := cmp.Or(checkName("Name", options.Name), c.session.requireJournals()); err != nil {
+			return AnswerReceipt{}, err
+		}
+	}
 	request := &pb.SendInputRequest{
 		Mailbox:        mailbox,
 		TaskId:         id,
 		InputId:        cmp.Or(options.ID, rand.Text()),
 		Content:        input,
 		QuestionNumber: uint32(options.Question),
+		Name:           options.Name,
 	}
 	response, err := retry(ctx, c, func(ctx context.Context) (*pb.SendInputResponse, error) {
 		return pb.NewBrokerClient(c).SendInput(ctx, request)
@@ -56,14 +67,14 @@ func (c *Client) Answer(ctx context.Context, mailbox, id string, content any, op
 	return AnswerReceipt{Number: int(response.GetNumber()), Duplicate: response.GetDuplicate()}, err
 }
 
-// answerQuestions answers the open questions of a request's task, until the task has ended.
+// answerQuestions answers the open questions of a request's task and of its descendants, until the task has ended.
 func (c *Client) answerQuestions(ctx context.Context, task *pb.Task, ask QuestionHandler) error {
 	stream := &Stream{Mailbox: task.To, ID: task.Id, client: c, quiet: true}
 	for event, err := range stream.All(ctx) {
 		if err != nil {
 			return unlessMovedOn(err)
 		}
-		if event.Kind != EventQuestion {
+		if event.Question == nil {
 			continue
 		}
 		// The input of a replayed question may be in a response that is yet to come, so only the state is conclusive.
@@ -71,10 +82,10 @@ func (c *Client) answerQuestions(ctx context.Context, task *pb.Task, ask Questio
 		if err != nil {
 			return unlessMovedOn(err)
 		}
-		if info.Question == nil || info.Question.Number != event.Number {
+		if !hasOpenQuestion(info, event.Number) {
 			continue
 		}
-		answer, err := ask(ctx, Question{Content: event.Content, Number: event.Number, At: event.At})
+		answer, err := ask(ctx, *event.Question)
 		if err != nil {
 			return err
 		}
@@ -85,6 +96,14 @@ func (c *Client) answerQuestions(ctx context.Context, task *pb.Task, ask Questio
 		}
 	}
 	return nil
+}
+
+// hasOpenQuestion reports whether the question in this event of a task, its own or a descendant's, waits for its answer.
+func hasOpenQuestion(task *TaskInfo, number int) bool {
+	if task.Question != nil && task.Question.Number == number {
+		return true
+	}
+	return slices.ContainsFunc(task.SubtaskQuestions(), func(open Question) bool { return open.Number == number })
 }
 
 // unlessMovedOn drops the errors that mean that the task has ended, or that its question was answered elsewhere.

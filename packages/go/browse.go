@@ -33,7 +33,8 @@ type TaskInfo struct {
 	Executor string
 	// HeldSince is when the worker received a running task.
 	HeldSince time.Time
-	// WaitsFor is why an unfinished task is not running, such as turn, backoff, no-worker, throttle, serial-key or input.
+	// WaitsFor is why an unfinished task is not running, such as turn, backoff, no-worker, throttle, serial-key, input
+	// or sleep.
 	WaitsFor string
 	// Question is set if the task is suspended.
 	Question *Question
@@ -56,6 +57,19 @@ type TaskInfo struct {
 	Result *Result
 	// Record is set if IncludeHistory was set, the task has ended, and the history has it.
 	Record *TaskRecord
+	// HasSteps is true if the task is unfinished or a dead letter, and has steps; see [Client.Steps].
+	HasSteps bool
+
+	// A pointer, so that a TaskInfo stays comparable.
+	subtaskQuestions *[]Question
+}
+
+// SubtaskQuestions returns the open questions of the descendants of a root, oldest first. Only [Client.GetTask] reports them.
+func (i *TaskInfo) SubtaskQuestions() []Question {
+	if i.subtaskQuestions == nil {
+		return nil
+	}
+	return *i.subtaskQuestions
 }
 
 // GetTaskOptions select the optional parts of a [TaskInfo].
@@ -215,13 +229,17 @@ func (s *session) taskInfoOf(view *pb.TaskView) *TaskInfo {
 		DeadStack:    view.DeadStack,
 		DeadAt:       optionalTime(view.DeadAtMs),
 		PayloadBytes: int(view.PayloadBytes),
+		HasSteps:     view.HasSteps,
+	}
+	if len(view.SubtaskQuestions) > 0 {
+		questions := make([]Question, len(view.SubtaskQuestions))
+		for i, open := range view.SubtaskQuestions {
+			questions[i] = *subtaskQuestionOf(open.Question, int(open.Number))
+		}
+		info.subtaskQuestions = &questions
 	}
 	if view.State == pb.TaskState_TASK_STATE_SUSPENDED {
-		info.Question = &Question{
-			Content: contentOf(view.Question.GetContent()),
-			Number:  int(view.QuestionNumber),
-			At:      optionalTime(view.Question.GetAtMs()),
-		}
+		info.Question = questionOf(view.Question, int(view.QuestionNumber))
 	}
 	if view.Repeat != nil {
 		info.Repeat = &Repeat{Cron: view.Repeat.Cron, TimeZone: view.Repeat.TimeZone}

@@ -123,6 +123,11 @@ func (s *session) checkFrameSize(size int) *Error {
 // maxBatchBytes returns the size up to which tasks, settlements or writes are combined in one batch.
 func (s *session) maxBatchBytes() int { return min(batchBytes, int(s.limits.GetFrameBytes())/2) }
 
+// maxWriteBytes returns the size up to which chunks and steps are combined in one write.
+func (s *session) maxWriteBytes() int {
+	return min(s.maxBatchBytes(), int(cmp.Or(s.limits.GetStreamBytes(), math.MaxInt32)))
+}
+
 // taskBytes returns the maximum payload size.
 func (s *session) taskBytes() int { return int(cmp.Or(s.limits.GetTaskBytes(), math.MaxInt32)) }
 

@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// The most errors that classify visits. The bound ends cycles.
+// The most errors that classify and walk visit. The bound ends cycles.
 const maxClassifiedErrors = 10_000
 
 // errorKind is what an error means for the task. If one fmt.Errorf wraps several errors, the highest kind decides.
@@ -89,7 +89,10 @@ func ownVerdict(err error) (verdict, bool) {
 	if _, ok := matches[permanentError](err); ok {
 		return verdict{kind: kindPermanent}, true
 	}
-	if refusal, ok := err.(*Error); err == ErrLargePayload || (ok && refusal.final()) {
+	if refusal, ok := err.(*Error); err == ErrLargePayload || err == ErrAnswerTimeout || (ok && refusal.final()) {
+		return verdict{kind: kindPermanent}, true
+	}
+	if step, ok := err.(*StepError); ok && step.Permanent {
 		return verdict{kind: kindPermanent}, true
 	}
 	if later, ok := matches[laterError](err); ok {
@@ -126,6 +129,27 @@ func isCancellation(err error) bool {
 		return custom.Is(context.Canceled)
 	}
 	return err == context.Canceled
+}
+
+// walk visits an error and then its causes, except nil pointers. Unlike [errors.As], it survives a cycle.
+func walk(err error, visit func(error)) {
+	for pending, budget := []error{err}, maxClassifiedErrors; len(pending) > 0 && budget > 0; budget-- {
+		if next := pending[0]; !isNilPointer(next) {
+			visit(next)
+			pending = append(pending, causesOf(next)...)
+		}
+		pending = pending[1:]
+	}
+}
+
+// find returns the outermost error with the type T among err and its causes.
+func find[T error](err error) (found T, ok bool) {
+	walk(err, func(err error) {
+		if !ok {
+			found, ok = err.(T)
+		}
+	})
+	return found, ok
 }
 
 // causesOf returns the errors that err wraps directly.

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"os"
 	"strings"
+	"sync"
 	"time"
 
 	"google.golang.org/grpc"
@@ -73,6 +74,15 @@ type Client struct {
 	inbox      *inbox
 	// Ends the session at once.
 	abort context.CancelFunc
+	// The messages that warnOnce has logged.
+	warned *sync.Map
+}
+
+// warnOnce logs a warning about a mistake in the program, which would otherwise be repeated for every task.
+func (c *Client) warnOnce(message string, args ...any) {
+	if _, isKnown := c.warned.LoadOrStore(message, true); !isKnown {
+		c.log.Warn(message, args...)
+	}
 }
 
 // Connect connects to a broker, such as localhost:50051, or to one of several, separated by commas. It tries for at
@@ -85,7 +95,7 @@ func Connect(ctx context.Context, address string, options *Options) (*Client, er
 	if options == nil {
 		options = &Options{}
 	}
-	c := &Client{agent: options.Agent, durability: pb.Durability(options.Durability), log: options.Logger}
+	c := &Client{agent: options.Agent, durability: pb.Durability(options.Durability), log: options.Logger, warned: &sync.Map{}}
 	if c.agent == "" {
 		c.agent = "client-" + rand.Text()
 	}

@@ -155,7 +155,14 @@ func (s *session) sendHello(l *link) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.incarnation++
-	hello := &pb.Hello{SessionId: s.id, Incarnation: s.incarnation, Client: s.client, AttachmentsComplete: true, ReadsPayloadRefs: true}
+	hello := &pb.Hello{
+		SessionId:           s.id,
+		Incarnation:         s.incarnation,
+		Client:              s.client,
+		AttachmentsComplete: true,
+		ReadsPayloadRefs:    true,
+		ReadsJournals:       true,
+	}
 	if s.id != "" {
 		hello.InFlight = s.leases()
 	}
@@ -209,6 +216,7 @@ func (s *session) handleFrame(l *link, frame *pb.ServerFrame) {
 	if frame.Welcome != nil {
 		s.welcomed(l, frame.Welcome)
 	}
+	s.clusterLevel = cmp.Or(frame.ClusterLevel, s.clusterLevel)
 	for _, each := range frame.Attached {
 		s.attached(each)
 	}
@@ -223,6 +231,7 @@ func (s *session) handleFrame(l *link, frame *pb.ServerFrame) {
 	}
 	for _, ack := range frame.WriteAck {
 		s.writer.acknowledged(ack)
+		s.costAcknowledged(ack)
 	}
 	// Progress comes first, because a result in the same frame ends its request.
 	for _, each := range frame.Progress {
@@ -253,7 +262,7 @@ func (s *session) welcomed(l *link, welcome *pb.Welcome) {
 	l.welcomed = true
 	s.proxyCuts.connected(welcome.Broker, welcome.Resumed)
 	l.signal()
-	s.id, s.limits, s.level = welcome.SessionId, welcome.Limits, welcome.Level
+	s.id, s.limits, s.level, s.clusterLevel = welcome.SessionId, welcome.Limits, welcome.Level, welcome.Level
 	s.heartbeat = time.Duration(cmp.Or(welcome.HeartbeatMs, 3000)) * time.Millisecond
 	for _, each := range s.held {
 		if !welcome.Resumed {
@@ -267,6 +276,7 @@ func (s *session) welcomed(l *link, welcome *pb.Welcome) {
 		s.send(number)
 	}
 	s.writer.resend()
+	s.resendCosts()
 	s.changed.Broadcast()
 }
 

@@ -45,6 +45,15 @@ func contentOf(content *pb.Content) Content {
 	return Content{content.GetData(), content.GetContentType()}
 }
 
+// optionalContent returns nil for a nil message.
+func optionalContent(message *pb.Content) *Content {
+	if message == nil {
+		return nil
+	}
+	content := contentOf(message)
+	return &content
+}
+
 func inputOf(input *pb.Input) Input {
 	return Input{Content: contentOf(input.Content), ID: input.Id, At: time.UnixMilli(input.AtMs)}
 }
@@ -95,17 +104,22 @@ func (s *session) sendableContent(root string, value any) (*pb.Content, error) {
 	if err != nil {
 		return nil, err
 	}
+	return content, s.checkSendable(root, content)
+}
+
+// checkSendable refuses content that the connected broker does not accept.
+func (s *session) checkSendable(root string, content *pb.Content) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.level < eventsLevel {
-		return nil, errBrokerTooOld()
+		return errBrokerTooOld()
 	}
 	if size, limit := proto.Size(content), int(s.limits.GetChunkBytes()); size > limit {
-		return nil, &Error{
+		return &Error{
 			Code:    codes.ResourceExhausted,
 			Message: fmt.Sprintf("the %s has %d bytes: limits.chunkBytes is %d", root, size, limit),
 			Limit:   "limits.chunkBytes",
 		}
 	}
-	return content, nil
+	return nil
 }

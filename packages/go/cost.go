@@ -1,30 +1,65 @@
 package agenthub
 
 import (
+	"context"
 	"fmt"
 	"math"
+
+	pb "agenthub/agenthubv1"
 )
 
 const maxCost = math.MaxUint32
 
 // ReportCost reports what this delivery has really cost, which replaces the estimate in [Task.Cost] when the handler
 // ends, with any outcome. Calls add up, to at most 4,294,967,295. It fails only if the cost is negative or above that.
+// Inside a [Step], use [Task.ReportCostContext].
 //
 // ReportCost is safe for concurrent use. A call after the handler has returned has no effect.
 func (t *Task) ReportCost(cost int64) error {
+	if j := t.job; j != nil && j.hasRunningSteps() {
+		j.client.warnOnce("ReportCost was called while a step runs, and does not replace the estimate of that step: "+
+			"inside a step, use ReportCostContext", "mailbox", t.To)
+	}
+	return t.ReportCostContext(context.Background(), cost)
+}
+
+// ReportCostContext is like [Task.ReportCost], but the cost also counts for the [Step] of ctx and the steps around it, and
+// replaces their estimates. It works even if ctx is done.
+func (t *Task) ReportCostContext(ctx context.Context, cost int64) error {
 	if err := checkCost("a reported cost", cost); err != nil || t.job == nil {
 		return err
 	}
-	s, held := t.job.session, t.job.lease
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if held.cost != nil {
-		cost += int64(*held.cost)
-	}
-	// A new value, because a settlement may refer to the old one.
-	total := uint32(min(cost, maxCost))
-	held.cost = &total
+	scope := t.job.scopeOf(ctx)
+	t.job.session.mu.Lock()
+	defer t.job.session.mu.Unlock()
+	scope.addCost(cost)
 	return nil
+}
+
+// reserveCost blocks until the broker has reserved the estimate of a step.
+func (j *job) reserveCost(ctx context.Context, stepID string, estimate int64) error {
+	for {
+		response, err := retry(ctx, j.client, func(ctx context.Context) (*pb.ReserveCostResponse, error) {
+			return pb.NewBrokerClient(j.client).ReserveCost(ctx, &pb.ReserveCostRequest{
+				Mailbox: j.lease.attachment.spec.Mailbox,
+				Lease:   j.heldLease(),
+				Step:    stepID,
+				Cost:    uint32(estimate),
+			})
+		})
+		if err != nil || response.Reserved {
+			return err
+		}
+	}
+}
+
+// plusCost returns a new sum, because a message may refer to the old one. A nil sum is 0.
+func plusCost(sum *uint32, cost int64) *uint32 {
+	if sum != nil {
+		cost += int64(*sum)
+	}
+	total := uint32(min(cost, maxCost))
+	return &total
 }
 
 func checkCost(name string, cost int64) error {

@@ -1,6 +1,7 @@
 package agenthub
 
 import (
+	"encoding/json"
 	"fmt"
 	"time"
 
@@ -19,8 +20,20 @@ type Event struct {
 	// Attempt and Executor are set for [EventAttempt]: the number of the attempt, from 1, and its agent.
 	Attempt  int
 	Executor string
-	// InputID is set for [EventInput].
-	InputID string
+	// InputID and InputName are set for [EventInput] and [EventEarlyInput]; see [AnswerOptions].
+	InputID, InputName string
+	// TimedOut is true for an [EventInput] that the broker has written, because the timeout of the question has passed.
+	TimedOut bool
+	// StepID is set for an [EventOutput] inside a [Step]: the ID of the innermost one.
+	StepID string
+	// Repeated is true for such an output if an earlier attempt has emitted it, and has finished the step.
+	Repeated bool
+	// Step is set for [EventStep] and [EventWait]. It has no Result.
+	Step *StepInfo
+	// Question is set for [EventQuestion] and [EventSubtaskQuestion].
+	Question *Question
+	// ClosedQuestion is set for [EventSubtaskQuestionClosed]: the number of the [EventSubtaskQuestion].
+	ClosedQuestion int
 	// Result is set for [EventEnd], whatever the outcome.
 	Result *Result
 	// Incomplete is true for an [EventEnd] if the broker does not have the payload of the result, or some earlier events.
@@ -42,14 +55,30 @@ const (
 	EventInput
 	// EventEnd is the last event.
 	EventEnd
+	// EventStep means that a [Step] has ended.
+	EventStep
+	// EventWait means that the task sleeps, was woken, or has taken an early input.
+	EventWait
+	// EventEarlyInput is an input with a name, for which the task does not wait yet.
+	EventEarlyInput
+	// EventSubtaskQuestion means that a descendant of this root is suspended. To answer, call [Client.Answer] for the root,
+	// with the number of this event.
+	EventSubtaskQuestion
+	// EventSubtaskQuestionClosed means that such a question was answered or has timed out, or that its task has ended.
+	EventSubtaskQuestionClosed
 )
 
 var eventKindNames = map[EventKind]string{
-	EventOutput:   "output",
-	EventAttempt:  "attempt",
-	EventQuestion: "question",
-	EventInput:    "input",
-	EventEnd:      "end",
+	EventOutput:                "output",
+	EventAttempt:               "attempt",
+	EventQuestion:              "question",
+	EventInput:                 "input",
+	EventEnd:                   "end",
+	EventStep:                  "step",
+	EventWait:                  "wait",
+	EventEarlyInput:            "early-input",
+	EventSubtaskQuestion:       "subtask-question",
+	EventSubtaskQuestionClosed: "subtask-question-closed",
 }
 
 func (k EventKind) String() string {
@@ -66,23 +95,74 @@ type Question struct {
 	// Number is the number of its event.
 	Number int
 	At     time.Time
+	// Schema is the JSON Schema of the answer, or nil.
+	Schema json.RawMessage
+	// TimeoutAt is when the question times out, or zero.
+	TimeoutAt time.Time
+	// InputName is set if the task waits in [Receive].
+	InputName string
+	// SubtaskMailbox and SubtaskID name the descendant that has asked. They are empty if the task itself has.
+	SubtaskMailbox, SubtaskID string
 }
 
-// streamEventOf converts an event. It returns false for a kind that only newer brokers know.
+func questionOf(message *pb.Question, number int) *Question {
+	question := &Question{
+		Content:   contentOf(message.GetContent()),
+		Number:    number,
+		At:        optionalTime(message.GetAtMs()),
+		TimeoutAt: optionalTime(message.GetTimeoutAtMs()),
+		InputName: message.GetInputName(),
+	}
+	if schema := message.GetSchema(); schema != "" {
+		question.Schema = json.RawMessage(schema)
+	}
+	return question
+}
+
+// subtaskQuestionOf converts the question of a descendant. number is that of the event in the root.
+func subtaskQuestionOf(message *pb.SubtaskQuestion, number int) *Question {
+	question := questionOf(message.GetQuestion(), number)
+	question.SubtaskMailbox, question.SubtaskID = message.GetMailbox(), message.GetTaskId()
+	return question
+}
+
+func (e *Event) setQuestion(kind EventKind, question *Question) {
+	e.Kind, e.At, e.Content, e.Question = kind, question.At, question.Content, question
+}
+
+func (e *Event) setInput(kind EventKind, input *pb.Input) {
+	e.Kind, e.At, e.Content = kind, optionalTime(input.AtMs), contentOf(input.Content)
+	e.InputID, e.InputName, e.TimedOut = input.Id, input.Name, input.TimedOut
+}
+
+// streamEventOf converts an event. It returns false for a part of a step's result, and for a kind that only newer brokers
+// know.
 func (s *session) streamEventOf(message *pb.StreamEvent, number int) (Event, bool) {
 	event := Event{Number: number}
 	switch kind := message.Event.(type) {
 	case *pb.StreamEvent_Output:
 		event.Kind, event.Content = EventOutput, contentOf(kind.Output)
+		event.StepID, event.Repeated = kind.Output.Step, kind.Output.Repeated
 	case *pb.StreamEvent_Attempt:
 		event.Kind, event.At = EventAttempt, optionalTime(kind.Attempt.AtMs)
 		event.Attempt, event.Executor = int(kind.Attempt.Attempt), kind.Attempt.Executor
 	case *pb.StreamEvent_Question:
-		event.Kind, event.At = EventQuestion, optionalTime(kind.Question.AtMs)
-		event.Content = contentOf(kind.Question.Content)
+		event.setQuestion(EventQuestion, questionOf(kind.Question, number))
 	case *pb.StreamEvent_Input:
-		event.Kind, event.At = EventInput, optionalTime(kind.Input.AtMs)
-		event.Content, event.InputID = contentOf(kind.Input.Content), kind.Input.Id
+		event.setInput(EventInput, kind.Input)
+	case *pb.StreamEvent_EarlyInput:
+		event.setInput(EventEarlyInput, kind.EarlyInput)
+	case *pb.StreamEvent_Step:
+		step := stepInfoOf(kind.Step, number)
+		event.Kind, event.At, event.Step = EventStep, step.EndedAt, &step
+	case *pb.StreamEvent_Wait:
+		wait := waitInfoOf(kind.Wait, number)
+		event.Kind, event.At, event.Step = EventWait, wait.StartedAt, &wait
+	case *pb.StreamEvent_SubtaskQuestion:
+		event.setQuestion(EventSubtaskQuestion, subtaskQuestionOf(kind.SubtaskQuestion, number))
+	case *pb.StreamEvent_SubtaskQuestionClosed:
+		event.Kind, event.At = EventSubtaskQuestionClosed, optionalTime(kind.SubtaskQuestionClosed.AtMs)
+		event.ClosedQuestion = int(kind.SubtaskQuestionClosed.Number)
 	case *pb.StreamEvent_End:
 		event.Kind, event.At = EventEnd, optionalTime(kind.End.Result.GetFinishedAtMs())
 		event.Result, event.Incomplete = s.resultOf(kind.End.Result), kind.End.Incomplete

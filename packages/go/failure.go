@@ -27,13 +27,18 @@ func panicFailure(fault any, stack string) *pb.Settlement {
 	if err, ok := fault.(error); ok {
 		fault = describe(err)
 	}
+	settlement := failure(fmt.Sprint("panic: ", fault), true)
+	settlement.GetFailed().Stack = panicStack(stack)
+	return settlement
+}
+
+// panicStack shortens the result of debug.Stack in a deferred call.
+func panicStack(stack string) string {
 	// The frames above the panic belong to the recovery.
 	if start := strings.Index(stack, "\npanic("); start >= 0 {
 		stack = stack[start+1:]
 	}
-	settlement := failure(fmt.Sprint("panic: ", fault), true)
-	settlement.GetFailed().Stack = truncate(stack, maxStackBytes)
-	return settlement
+	return truncate(stack, maxStackBytes)
 }
 
 // truncate returns at most limit bytes of valid UTF-8, which protobuf requires of strings.
@@ -59,7 +64,7 @@ func describe(err error) string {
 		}
 		// Most messages quote their causes. Those are described in place, and the others are appended.
 		var quoted, appended []string
-		for _, cause := range slices.Backward(causesOf(err)) {
+		for _, cause := range slices.Backward(describedCausesOf(err)) {
 			if slices.Contains(ancestors, cause) {
 				continue
 			}
@@ -75,6 +80,22 @@ func describe(err error) string {
 		return joinTexts(": ", typeName(err), message+strings.Join(quoted, ""), joinTexts("; ", appended...))
 	}
 	return visit(err, nil)
+}
+
+// describedCausesOf is [causesOf], but includes the cause that a [*StepError] does not wrap.
+func describedCausesOf(err error) []error {
+	step, ok := err.(*StepError)
+	if !ok || step == nil {
+		return causesOf(err)
+	}
+	// The message of an outer step quotes only the error of the innermost one.
+	for inner := step; ok && inner != nil; inner, ok = step.Cause.(*StepError) {
+		step = inner
+	}
+	if step.Cause == nil {
+		return nil
+	}
+	return []error{step.Cause}
 }
 
 // messageOf is err.Error(), but survives a nil pointer in an error interface, as package fmt does.
@@ -93,8 +114,10 @@ func isNilPointer(content any) bool {
 // typeName is the name of an error's type, such as fs.PathError, or empty for types that only carry or mark a message.
 func typeName(err error) string {
 	switch err.(type) {
-	case permanentError, laterError, *suspendError:
+	case permanentError, laterError, *suspendError, unrecordedError, *StepError:
 		return ""
+	case *panicError:
+		return "panic"
 	}
 	kind := reflect.TypeOf(err)
 	if kind.Kind() == reflect.Pointer {

@@ -1,6 +1,7 @@
 package agenthub
 
 import (
+	"cmp"
 	"log/slog"
 	"strings"
 
@@ -9,7 +10,7 @@ import (
 	pb "agenthub/agenthubv1"
 )
 
-// job connects a running task to its lease, for output, progress reports, extensions and sub-tasks.
+// job connects a running task to its lease, for output, steps, progress reports, extensions and sub-tasks.
 type job struct {
 	client   *Client
 	session  *session
@@ -18,12 +19,59 @@ type job struct {
 	slot     *slot
 	span     trace.Span
 	output   output
-	childIDs childIDs
 	waits    subtaskWaits
+	handler  scope
+	journal  journal
+	// Whether readers already have what the handler emits outside steps. Guarded by the lock of the session, like the next two.
+	muted bool
+	// The first wait that the journal lacks. It becomes the settlement.
+	wait *pb.Suspension
+	// Whether the steps that ran at that wait have returned.
+	suspended bool
+	// Why the result of a step could not be stored or read. It fails the task, even if the handler ignores the error.
+	badResult error
 	// The number of sub-tasks that are being published. Guarded by the lock of the session.
 	publishes int
 	// In a retry: whether each sub-task existed before this attempt, by ID. Guarded by the lock of the session.
 	existedBefore map[string]bool
+}
+
+// endSteps blocks until the steps of a handler that has returned with err have ended. It returns the wait that suspends the
+// task, or else the error of the attempt.
+func (j *job) endSteps(err error) (*pb.Suspension, error) {
+	j.session.mu.Lock()
+	defer j.session.mu.Unlock()
+	if j.wait != nil {
+		err = errSuspended
+	}
+	j.handler.close(err)
+	if j.badResult != nil {
+		return nil, j.badResult
+	}
+	return j.wait, err
+}
+
+// failForResult makes the task fail with an error about the result of a step, unless that is nil. It returns the error.
+func (j *job) failForResult(err error) error {
+	if err != nil {
+		j.session.mu.Lock()
+		defer j.session.mu.Unlock()
+		j.badResult = cmp.Or(j.badResult, err)
+	}
+	return err
+}
+
+func (j *job) hasRunningSteps() bool {
+	j.session.mu.Lock()
+	defer j.session.mu.Unlock()
+	return len(j.handler.running) > 0
+}
+
+// heldLease proves the lease in a call outside the session.
+func (j *job) heldLease() *pb.HeldLease {
+	j.session.mu.Lock()
+	defer j.session.mu.Unlock()
+	return &pb.HeldLease{SessionId: j.session.id, Lease: j.lease.id}
 }
 
 // finish ends the waits of a handler that has returned. It blocks until the broker has answered all writes and sub-tasks,
@@ -31,6 +79,8 @@ type job struct {
 func (j *job) finish() *Error {
 	j.session.mu.Lock()
 	defer j.session.mu.Unlock()
+	// The scope is still open only after a panic or runtime.Goexit.
+	j.handler.close(errHandlerReturned)
 	o := &j.output
 	o.ended = true
 	if j.waits.cancel != nil {

@@ -26,8 +26,10 @@ type lease struct {
 	// Whether the broker has aborted the lease, and waits for the work to stop before it frees the throttle slot and
 	// the serial key.
 	aborted bool
-	// The sum that the handler has reported, or nil.
-	cost *uint32
+	// The sum that the handler has reported, and the last one that a write has carried. Nil if there is none.
+	cost, sentCost *uint32
+	// Sends the cost, unless a write takes it first. Nil if it does not run.
+	costTimer *time.Timer
 	// The position among the deliveries of its worker.
 	order uint64
 	// Set by whichever comes first: the start of the handler, or releaseUnstarted.
@@ -58,13 +60,25 @@ func (s *session) abortLease(id []byte, why error) {
 	if held := s.held[string(id)]; held != nil {
 		held.aborted = true
 		s.drop(held, why)
+		// The broker may have refused the write that had the cost.
+		held.sentCost = nil
+		s.sendCost(held)
 	}
+}
+
+// isUnsettled reports whether a lease is held, or is aborted and not yet released.
+func (s *session) isUnsettled(held *lease) bool {
+	return held.aborted || s.held[string(held.id)] == held
 }
 
 // drop forgets a lease, and cancels its handler.
 func (s *session) drop(held *lease, why error) {
 	delete(s.held, string(held.id))
 	held.cancel(why)
+	if held.costTimer != nil {
+		held.costTimer.Stop()
+		held.costTimer = nil
+	}
 	s.changed.Broadcast()
 }
 
@@ -73,7 +87,9 @@ func (s *session) drop(held *lease, why error) {
 func (s *session) settle(held *lease, settlement *pb.Settlement) {
 	if held.aborted {
 		held.aborted = false
-		s.finish(held.id, release(0)).aborted = true
+		released := release(0)
+		released.Cost = held.cost
+		s.finish(held.id, released).aborted = true
 		return
 	}
 	if s.held[string(held.id)] != held {

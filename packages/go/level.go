@@ -104,3 +104,34 @@ func (s *session) requireUploads() error {
 	}
 	return nil
 }
+
+// The lowest feature level that supports steps, waits, named inputs, and the cost in writes.
+const journalLevel = 4
+
+func errNoJournals() *Error {
+	return &Error{Code: codes.FailedPrecondition, Message: "this broker is too old for steps, waits and named inputs: upgrade the broker"}
+}
+
+// requireJournals fails if the broker that the session was last connected to is below [journalLevel].
+func (s *session) requireJournals() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.level < journalLevel {
+		return errNoJournals()
+	}
+	return nil
+}
+
+// checkStepsSupported refuses a step that the cluster could not record. The caller holds s.mu.
+func (s *session) checkStepsSupported() *Error {
+	switch {
+	case s.level < journalLevel:
+		return errNoJournals()
+	case s.clusterLevel < journalLevel:
+		return &Error{
+			Code:    codes.FailedPrecondition,
+			Message: "some brokers of the cluster have an earlier version, without steps, waits and named inputs; update them first",
+		}
+	}
+	return nil
+}

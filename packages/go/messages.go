@@ -193,7 +193,7 @@ type Task struct {
 	AcceptedAt time.Time
 	// State is what an earlier delivery last saved with [Task.Save] or [Suspend], or nil.
 	State *Content
-	// Inputs are the answers to the questions of the task so far, oldest first.
+	// Inputs are the answers to the questions of [Suspend] so far, oldest first.
 	Inputs []Input
 
 	// Nil for listeners, lookups, and unit tests of handlers.
@@ -246,11 +246,8 @@ func (s *session) taskOf(task *pb.Task, attempt uint32, acceptedAtMs int64) *Tas
 		Parent:      parentOf(task.GetParent()),
 		Attempt:     int(attempt),
 		AcceptedAt:  time.UnixMilli(acceptedAtMs),
+		State:       optionalContent(task.GetContinuation().GetState()),
 		uploaded:    s.uploadedOf(task.GetPayloadRef()),
-	}
-	if saved := task.GetContinuation().GetState(); saved != nil {
-		state := contentOf(saved)
-		converted.State = &state
 	}
 	for _, each := range task.GetContinuation().GetInputs() {
 		converted.Inputs = append(converted.Inputs, inputOf(each))

@@ -20,6 +20,9 @@ var errHandlerEnded = errors.New("agenthub: the handler of this task has returne
 // Emit copies the chunk and returns. It blocks only while too much output is unacknowledged. If the broker refuses the
 // output, the handler's ctx ends and the task fails permanently, whatever the handler returns. Emit is safe for
 // concurrent use until the handler returns.
+//
+// With the ctx of a [Step], the chunk belongs to that step. A run that continues after [Ask] or [Task.Sleep] drops the chunks
+// that readers already have.
 func (t *Task) Emit(ctx context.Context, chunk any) error {
 	if t.job == nil {
 		return nil
@@ -28,7 +31,9 @@ func (t *Task) Emit(ctx context.Context, chunk any) error {
 	if err != nil {
 		return Permanent(err)
 	}
-	return t.job.output.emit(ctx, content)
+	scope := t.job.scopeOf(ctx)
+	content.Step = scope.id
+	return scope.emit(ctx, content)
 }
 
 // Save replaces the saved state of the task, which later deliveries get in [Task.State]. It returns when the state and
@@ -41,7 +46,18 @@ func (t *Task) Save(ctx context.Context, state any) error {
 	if err != nil {
 		return Permanent(err)
 	}
-	return t.job.output.save(ctx, content)
+	o := &t.job.output
+	o.session.mu.Lock()
+	defer o.session.mu.Unlock()
+	if err := o.awaitRoom(ctx); err != nil {
+		return err
+	}
+	if t.job.suspended {
+		return errSuspended
+	}
+	message := o.extend(proto.Size(content) + fieldOverhead)
+	message.State = content
+	return o.awaitStored(ctx, message.Number)
 }
 
 // output holds the unacknowledged writes of a lease. It is guarded by the lock of the session.
@@ -71,37 +87,51 @@ type write struct {
 	sent bool
 }
 
-func (o *output) emit(ctx context.Context, chunk *pb.Content) error {
-	o.session.mu.Lock()
-	defer o.session.mu.Unlock()
-	message, err := o.reserve(ctx, chunk)
-	if err == nil {
-		message.Chunks = append(message.Chunks, chunk)
+// awaitRoom blocks while too much output is unacknowledged. It fails if the task takes no more output.
+func (o *output) awaitRoom(ctx context.Context) error {
+	err := o.await(ctx, func() bool { return o.ended || (o.ctx.Err() == nil && o.bytes < maxUnacknowledgedOutput) })
+	if err == nil && o.ended {
+		return errHandlerEnded
 	}
 	return err
 }
 
-func (o *output) save(ctx context.Context, state *pb.Content) error {
-	o.session.mu.Lock()
-	defer o.session.mu.Unlock()
-	message, err := o.reserve(ctx, state)
-	if err != nil {
-		return err
-	}
-	message.State = state
-	return o.await(ctx, func() bool { return o.acknowledged >= message.Number })
+// awaitStored blocks until the broker has acknowledged the write with this number.
+func (o *output) awaitStored(ctx context.Context, number uint32) error {
+	return o.await(ctx, func() bool { return o.acknowledged >= number })
 }
 
-// reserve waits for room in the buffer, and returns the write that content must be added to.
-func (o *output) reserve(ctx context.Context, content *pb.Content) (*pb.Write, error) {
-	err := o.await(ctx, func() bool { return o.ended || (o.ctx.Err() == nil && o.bytes < maxUnacknowledgedOutput) })
-	if err != nil {
-		return nil, err
+func (o *output) addChunk(chunk *pb.Content) {
+	message := o.extend(proto.Size(chunk) + fieldOverhead)
+	message.Chunks = append(message.Chunks, chunk)
+}
+
+// addStep queues the event of a step, and returns the number of the write.
+func (o *output) addStep(step *pb.Step) uint32 {
+	message := o.extend(proto.Size(step) + fieldOverhead)
+	message.Steps = append(message.Steps, step)
+	return message.Number
+}
+
+// writeStep writes the event of a step with its serialized result, and blocks until both are durable. Only the end of the
+// lease interrupts it, because the work of the step is done. It takes the lock of the session.
+func (o *output) writeStep(step *pb.Step, result []byte) error {
+	o.session.mu.Lock()
+	defer o.session.mu.Unlock()
+	step.ResultBytes = uint32(len(result))
+	for offset := 0; ; {
+		if err := o.awaitRoom(o.ctx); err != nil {
+			return err
+		}
+		end := offset + int(o.session.limits.GetChunkBytes())
+		if end >= len(result) {
+			step.Result = result[offset:]
+			return o.awaitStored(o.ctx, o.addStep(step))
+		}
+		part := &pb.StepPart{Step: step.Id, Offset: uint32(offset), Result: result[offset:end]}
+		message := o.extend(proto.Size(part) + fieldOverhead)
+		message.Parts, offset = append(message.Parts, part), end
 	}
-	if o.ended {
-		return nil, errHandlerEnded
-	}
-	return o.extend(proto.Size(content) + fieldOverhead), nil
 }
 
 // changeSlot queues a change of the lease's slot, which replaces one that has not been sent. It returns the number of the
@@ -127,7 +157,7 @@ func (o *output) withdrawAcquire() {
 // extend returns the last write, or a new one if that can't take size more bytes.
 func (o *output) extend(size int) *pb.Write {
 	count := len(o.writes)
-	if count == 0 || o.writes[count-1].sent || o.writes[count-1].size+size > o.session.maxBatchBytes() {
+	if count == 0 || o.writes[count-1].sent || o.writes[count-1].size+size > o.session.maxWriteBytes() {
 		message := &pb.Write{Lease: o.lease.id, Number: o.acknowledged + uint32(count) + 1}
 		o.writes = append(o.writes, &write{message: message})
 	}

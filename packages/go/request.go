@@ -31,7 +31,8 @@ func (c *Client) Request(ctx context.Context, input TaskInput, onProgress func(P
 type RequestOptions struct {
 	// OnProgress is called with each progress report.
 	OnProgress func(Progress)
-	// OnQuestion answers the questions of the task. Without it, the request waits until [Client.Answer] is called.
+	// OnQuestion answers the questions of the task and, if the task is a root, of its descendants. Without it, the request
+	// waits until [Client.Answer] is called.
 	OnQuestion QuestionHandler
 }
 

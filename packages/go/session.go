@@ -29,10 +29,11 @@ type session struct {
 	id          string
 	incarnation uint32
 	// The current connection, or nil.
-	link      *link
-	limits    *pb.Limits
-	level     uint32
-	heartbeat time.Duration
+	link   *link
+	limits *pb.Limits
+	// The feature level of the broker, and the one that all brokers of its cluster support.
+	level, clusterLevel uint32
+	heartbeat           time.Duration
 	// Why there is no connection.
 	lastError error
 	// The redirect address from a draining broker.
@@ -53,6 +54,8 @@ type session struct {
 	// Unacknowledged calls, by number.
 	calls  map[uint64]*call
 	writer writer
+	// The leases of unacknowledged writes that have only a cost, by batch.
+	costWrites map[uint64]*lease
 	// The size of the publishes in calls.
 	unacknowledged int
 	// How many requests were abandoned before the broker acknowledged their task.
@@ -71,6 +74,7 @@ func newSession(dialer dialer, client string, log *slog.Logger) *session {
 		attachments: map[uint32]*attachment{},
 		held:        map[string]*lease{},
 		calls:       map[uint64]*call{},
+		costWrites:  map[uint64]*lease{},
 	}
 	s.changed = sync.NewCond(&s.mu)
 	s.writer = writer{session: s, inFlight: map[uint64][]*output{}}

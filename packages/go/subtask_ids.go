@@ -12,9 +12,12 @@ import (
 	pb "agenthub/agenthubv1"
 )
 
-// childIDs derives the IDs of the sub-tasks of one delivery. The same key, or the same encoded payload, gives the same ID
-// in every delivery and SDK. SDKs may encode equal values differently.
+// childIDs derives the IDs of the sub-tasks in one execution of a handler or a step. The same key, or the same encoded
+// payload, gives the same ID in every delivery and SDK. SDKs may encode equal values differently.
 type childIDs struct {
+	// The ID of the step, or empty.
+	step string
+
 	mu sync.Mutex
 	// The number of sub-tasks without a key, by the hash of their mailbox, type and payload.
 	occurrences map[string]int
@@ -23,7 +26,11 @@ type childIDs struct {
 }
 
 func (c *childIDs) next(parent *pb.Delivery, child *pb.Task, key string) string {
-	prefix := []string{parent.Task.GetTo(), parent.Task.GetId(), strconv.FormatInt(parent.AcceptedAtMs, 10), child.To}
+	prefix := []string{parent.Task.GetTo(), parent.Task.GetId(), strconv.FormatInt(parent.AcceptedAtMs, 10)}
+	if c.step != "" {
+		prefix = append(prefix, c.step)
+	}
+	prefix = append(prefix, child.To)
 	if key != "" {
 		return hashParts(append(prefix, "key", key))
 	}

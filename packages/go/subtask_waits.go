@@ -53,7 +53,7 @@ func (j *job) endWait() {
 	defer cancel()
 	w.interrupt = cancel
 	number := j.output.changeSlot(pb.SlotChange_SLOT_CHANGE_ACQUIRE)
-	if j.output.await(ctx, func() bool { return j.output.acknowledged >= number }) != nil || ctx.Err() != nil {
+	if j.output.awaitStored(ctx, number) != nil || ctx.Err() != nil {
 		return
 	}
 	if granted := j.slot.take(&j.slot.pool.resuming); granted != nil {

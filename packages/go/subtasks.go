@@ -13,11 +13,13 @@ import (
 
 // SubtaskOptions configure [Task.Request] and [Task.Publish]. All of them are optional.
 type SubtaskOptions struct {
-	// Key identifies the sub-task among those of its parent for the same mailbox. Set it if the encoded payload may differ
-	// between attempts. Default: the type, the encoded payload, and the number of equal calls before this one.
+	// Key identifies the sub-task among those of its parent, or of its [Step], for the same mailbox. Set it if the encoded
+	// payload may differ between attempts. Default: the type, the encoded payload, and the number of equal calls before this one.
 	Key string
 	// Detached lets the sub-task outlive its parent. It does not get the parent's deadline, and is the root of its own tree.
 	Detached bool
+	// InheritFairnessKey gives the sub-task the FairnessKey and the FairnessWeight of its parent, unless it has its own key.
+	InheritFairnessKey bool
 	// OnProgress and OnQuestion are those of [RequestOptions]. [Task.Publish] does not call them.
 	OnProgress func(Progress)
 	OnQuestion QuestionHandler
@@ -41,6 +43,7 @@ func (t *Task) Request(ctx context.Context, input TaskInput, options *SubtaskOpt
 	}
 	j := t.job
 	child.Requester, child.KeepResult = j.client.agent, true
+	child.Parent.AnswersQuestions = options.OnQuestion != nil
 	waits, err := j.beginWait()
 	if err != nil {
 		return nil, err
@@ -139,25 +142,29 @@ func (j *job) newChild(ctx context.Context, input TaskInput, options *SubtaskOpt
 	if err := checkText("Key", options.Key); err != nil {
 		return nil, err
 	}
+	parent := j.delivery.Task
+	if options.InheritFairnessKey && input.FairnessKey == "" && parent.GetFairnessKey() != "" {
+		input.FairnessKey, input.FairnessWeight = parent.FairnessKey, cmp.Or(input.FairnessWeight, int(parent.FairnessWeight))
+	}
 	child, err := input.message()
 	if err != nil {
 		return nil, err
 	}
-	parent := j.delivery.Task
 	child.Parent = &pb.TaskParent{Mailbox: parent.GetTo(), Id: parent.GetId(), Detached: options.Detached}
 	if _, ok := input.Payload.(*UploadSource); ok {
 		if err := j.uploadPayload(ctx, input.Payload, child); err != nil {
 			return nil, err
 		}
 	}
-	child.Id = j.childIDs.next(j.delivery, child, options.Key)
-	if options.Key != "" && j.childIDs.conflicts(child) {
+	scope := j.scopeOf(ctx)
+	child.Id = scope.childIDs.next(j.delivery, child, options.Key)
+	if options.Key != "" && scope.childIDs.conflicts(child) {
 		j.log().Warn("two different sub-tasks have the same key, so the second gets the result of the first: give each its own key",
 			"to", child.To, "key", options.Key)
 	}
 	j.session.mu.Lock()
 	defer j.session.mu.Unlock()
-	return child, checkTasksSupported(j.session.level, []*pb.Task{child})
+	return child, cmp.Or(scope.checkActive(), checkTasksSupported(j.session.level, []*pb.Task{child}))
 }
 
 // uploadPayload uploads the payload of a sub-task, until ctx or the handler's context is done.

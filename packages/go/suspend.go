@@ -13,12 +13,12 @@ const suspensionEnvelope = 1024
 // task meanwhile, and no attempt is used. Then any worker gets the task again, with [Task.State] and [Task.Inputs].
 //
 // The question and the state have the types and the size limit of a chunk; see [Task.Emit]. A nil state keeps the state
-// that was saved before.
+// that was saved before. [Ask] needs no saved state, and returns the answer where it is called.
 func Suspend(question, state any) error { return &suspendError{question, state} }
 
 type suspendError struct{ question, state any }
 
-func (*suspendError) Error() string { return "the task is suspended until its question is answered" }
+func (*suspendError) Error() string { return "the task is suspended" }
 
 // suspended returns the settlement of a suspension, or a permanent error if the broker would not accept it.
 func (s *session) suspended(request *suspendError) (*pb.Settlement, error) {
@@ -33,6 +33,11 @@ func (s *session) suspended(request *suspendError) (*pb.Settlement, error) {
 			return nil, Permanent(err)
 		}
 	}
+	return s.suspensionSettlement(suspension)
+}
+
+// suspensionSettlement returns a permanent error if the suspension does not fit into a frame.
+func (s *session) suspensionSettlement(suspension *pb.Suspension) (*pb.Settlement, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if refusal := s.checkFrameSize(proto.Size(suspension) + suspensionEnvelope); refusal != nil {

@@ -32,6 +32,18 @@ func startSpan(ctx context.Context, what string, kind trace.SpanKind, task *pb.T
 	return ctx, span
 }
 
+// startStepSpan starts the span of a step whose body runs.
+func startStepSpan(ctx context.Context, id, name, key string) (context.Context, trace.Span) {
+	ctx, span := otel.Tracer("agenthub").Start(ctx, "step "+name)
+	if span.IsRecording() {
+		span.SetAttributes(attribute.String("agenthub.step.id", id), attribute.String("agenthub.step.name", name))
+		if key != "" {
+			span.SetAttributes(attribute.String("agenthub.step.key", key))
+		}
+	}
+	return ctx, span
+}
+
 func fail(span trace.Span, err error) {
 	if !span.IsRecording() {
 		return

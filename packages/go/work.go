@@ -25,7 +25,7 @@ var abortGrace = 10 * time.Second
 
 // Handler processes a task. Its return value is the result: bytes, text, a JSON-serializable value, or an [Upload]. A
 // [Result], a [Task] or a [Content] passes its payload on. After an error the task is retried until its attempts are used up; see
-// [Permanent], [RetryLater], [HoldMailbox] and [Suspend].
+// [Permanent], [RetryLater], [HoldMailbox] and [Suspend]. A later attempt passes over each [Step] that has finished.
 //
 // ctx ends when the task is cancelled, redelivered to another worker, or requeued. What the handler returns after that
 // is discarded.
@@ -82,9 +82,16 @@ func (c *Client) Work(ctx context.Context, mailbox string, handler Handler, opti
 		defer span.End()
 		j.span = span
 		var done *pb.Settlement
-		answer, err := handler(context.WithValue(ctx, slotKey{}, j.slot), task)
-		defer closeUnsent(answer)
+		var answer any
+		err := j.resume(ctx, task)
 		if err == nil {
+			answer, err = handler(context.WithValue(ctx, slotKey{}, j.slot), task)
+		}
+		defer closeUnsent(answer)
+		wait, err := j.endSteps(err)
+		if wait != nil {
+			done, err = c.session.suspensionSettlement(wait)
+		} else if err == nil {
 			done, err = c.completed(ctx, mailbox, answer)
 		} else if verdict := classify(err); verdict.kind == kindSuspend {
 			done, err = c.session.suspended(verdict.suspension)
@@ -102,7 +109,11 @@ func (c *Client) Work(ctx context.Context, mailbox string, handler Handler, opti
 			released.GetReleased().HoldMailbox = verdict.holdMailbox
 			return released, nil
 		}
-		return failure(describe(err), verdict.kind != kindPermanent), err
+		failed := failure(describe(err), verdict.kind != kindPermanent)
+		if step, ok := find[*StepError](err); ok {
+			failed.GetFailed().Stack = panicStack(step.stack)
+		}
+		return failed, err
 	})
 }
 
@@ -255,6 +266,7 @@ func (w *worker) run(ctx context.Context, delivery *pb.Delivery, held *lease) {
 	settlement = failure("the handler called runtime.Goexit", true)
 	j := &job{client: w.client, session: s, lease: held, delivery: delivery, slot: slot}
 	j.output = output{session: s, lease: held, ctx: ctx}
+	j.handler.job = j
 	// The task must be settled even after a panic or runtime.Goexit, and only after its last write.
 	defer func() {
 		if refusal := j.finish(); refusal != nil {

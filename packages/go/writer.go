@@ -47,6 +47,9 @@ func (w *writer) flush(l *link) {
 			continue
 		}
 		next := o.writes[0]
+		if !next.sent {
+			next.message.Cost = s.takeCost(o.lease)
+		}
 		size := proto.Size(next.message) + fieldOverhead
 		if refusal := w.check(size); refusal != nil {
 			o.refuse(refusal)

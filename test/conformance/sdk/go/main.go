@@ -2,6 +2,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
 	"encoding/json"
@@ -9,6 +10,7 @@ import (
 	"fmt"
 	"math"
 	"os"
+	"strings"
 	"sync"
 	"time"
 
@@ -39,6 +41,7 @@ type call struct {
 
 type taskSpec struct {
 	Mailbox, ID, BadValue string
+	FairnessKey           string
 	Steps                 json.RawMessage
 	KeepResult, Retain    bool
 	MaxRunMs, TTLMs       time.Duration
@@ -59,6 +62,13 @@ type step struct {
 	IgnoreError        bool
 	Attempt, Inputs    *int
 	Steps              []step
+	Name               string
+	Cost               int64
+	Ms, TimeoutMs      time.Duration
+	Boolean            bool
+	InheritFairnessKey bool
+	Answers            map[string]contentSpec
+	Branches           [][]step
 }
 
 // contentSpec has one of the keys text, json and hex.
@@ -131,7 +141,7 @@ func run(ctx context.Context, c call) (any, error) {
 		ctx, cancel := context.WithCancel(ctx)
 		stopped := make(chan error)
 		options := &agenthub.WorkOptions{Concurrency: args.Concurrency}
-		go func() { stopped <- client.Work(ctx, args.Mailbox, handler(client), options) }()
+		go func() { stopped <- client.Work(ctx, args.Mailbox, handler(client, c.Agent), options) }()
 		workers.Store(args.Mailbox, func() error {
 			cancel()
 			return <-stopped
@@ -165,9 +175,18 @@ func run(ctx context.Context, c call) (any, error) {
 	case "events":
 		return read(ctx, client.Events(args.Mailbox, args.ID, args.After), c.Agent, args.Limit)
 	case "answer":
-		options := &agenthub.AnswerOptions{ID: args.InputID, Question: args.Question}
+		options := &agenthub.AnswerOptions{ID: args.InputID, Question: args.Question, Name: args.Name}
 		receipt, err := client.Answer(ctx, args.Mailbox, args.ID, args.Content.value(), options)
 		return receipt.Duplicate, err
+	case "wake":
+		return nil, client.Wake(ctx, args.Mailbox, args.ID)
+	case "steps":
+		steps, err := client.Steps(ctx, args.Mailbox, args.ID)
+		summaries := []object{}
+		for _, each := range steps {
+			summaries = append(summaries, stepSummaryOf(each))
+		}
+		return summaries, err
 	case "getQuestion":
 		info, err := client.GetTask(ctx, args.Mailbox, args.ID, nil)
 		if err != nil || info.Question == nil {
@@ -228,19 +247,10 @@ func run(ctx context.Context, c call) (any, error) {
 
 func request(ctx context.Context, client *agenthub.Client, agent string, task taskSpec, answers map[string]contentSpec) (any, error) {
 	progress := []string{}
-	options := agenthub.RequestOptions{OnProgress: func(report agenthub.Progress) {
+	options := agenthub.RequestOptions{OnQuestion: answerer(agent, answers), OnProgress: func(report agenthub.Progress) {
 		progress = append(progress, report.Message)
 		write(object{"event": agent + ": " + report.Message})
 	}}
-	if answers != nil {
-		options.OnQuestion = func(_ context.Context, question agenthub.Question) (any, error) {
-			write(object{"event": agent + ": " + question.Text()})
-			if answer, ok := answers[question.Text()]; ok {
-				return answer.value(), nil
-			}
-			return nil, &QuotaError{message: "no answer"}
-		}
-	}
 	result, err := client.RequestWithOptions(ctx, task.input(), options)
 	if failed := (*agenthub.TaskFailedError)(nil); errors.As(err, &failed) {
 		result = failed.Result
@@ -251,6 +261,20 @@ func request(ctx context.Context, client *agenthub.Client, agent string, task ta
 		"outcome": result.Outcome.String(), "executor": result.Executor, "attempts": result.Attempts,
 		"error": result.Error, "value": decoded(result), "progress": progress,
 	}, nil
+}
+
+// answerer returns nil if there are no answers.
+func answerer(agent string, answers map[string]contentSpec) agenthub.QuestionHandler {
+	if answers == nil {
+		return nil
+	}
+	return func(_ context.Context, question agenthub.Question) (any, error) {
+		write(object{"event": agent + ": " + question.Text()})
+		if answer, ok := answers[question.Text()]; ok {
+			return answer.value(), nil
+		}
+		return nil, &QuotaError{message: "no answer"}
+	}
 }
 
 // read reads a stream to its end or, if limit is not 0, until it has that many events.
@@ -268,65 +292,131 @@ func read(ctx context.Context, stream *agenthub.Stream, agent string, limit int)
 	return object{"events": events, "text": stream.Text()}, nil
 }
 
-func handler(client *agenthub.Client) agenthub.Handler {
+func handler(client *agenthub.Client, agent string) agenthub.Handler {
 	return func(ctx context.Context, task *agenthub.Task) (any, error) {
 		var steps []step
 		if err := task.Decode(&steps); err != nil {
 			return nil, err
 		}
-		for _, step := range applicable(steps, task) {
-			switch step.Do {
-			case "output":
-				if err := emitAll(ctx, task, step.Chunks); err != nil && !step.IgnoreError {
-					return nil, err
-				}
-			case "save":
-				if err := task.Save(ctx, step.State.value()); err != nil {
-					return nil, err
-				}
-			case "suspend":
-				if len(task.Inputs) <= *step.Inputs {
-					return nil, agenthub.Suspend(step.Question.value(), step.State.value())
-				}
-			case "returnContinuation":
-				return continuationOf(task), nil
-			case "progress":
-				task.Progress(50, step.Text, nil)
-			case "emit":
-				write(object{"event": step.Text})
-			case "awaitGate":
-				<-gate(step.Text)
-			case "awaitAbort":
-				<-ctx.Done()
-			case "expireAtGate":
-				go func() {
-					<-gate(step.Text)
-					task.Extend(time.Millisecond)
-				}()
-			case "request":
-				if err := requestAll(ctx, client, step.Tasks); err != nil {
-					return nil, err
-				}
-			case "delegate":
-				result, err := task.Request(ctx, step.Task.input(), &agenthub.SubtaskOptions{Key: step.Key})
-				if err != nil {
-					return nil, &QuotaError{"no sub-task", err}
-				}
-				if step.Forward {
-					return result, nil
-				}
-			case "throw":
-				return nil, step.Error.build()
-			case "crash":
-				explode()
-			case "return":
-				return step.Value, nil
-			case "returnBadValue":
-				return valueOf(step.BadValue), nil
-			}
-		}
-		return nil, nil
+		return interpreter{client, agent, task}.run(ctx, steps)
 	}
+}
+
+// interpreter runs the instructions of one delivery.
+type interpreter struct {
+	client *agenthub.Client
+	agent  string
+	task   *agenthub.Task
+}
+
+// run runs a list: a handler, the body of a step, or a branch.
+func (in interpreter) run(ctx context.Context, steps []step) (any, error) {
+	task, notes := in.task, []any{}
+	note := func(value any, err error) error {
+		notes = append(notes, value)
+		return err
+	}
+	for _, step := range applicable(steps, task) {
+		var err error
+		switch step.Do {
+		case "output":
+			if err = emitAll(ctx, task, step.Chunks); step.IgnoreError {
+				err = nil
+			}
+		case "save":
+			err = task.Save(ctx, step.State.value())
+		case "suspend":
+			if len(task.Inputs) <= *step.Inputs {
+				err = agenthub.Suspend(step.Question.value(), step.State.value())
+			}
+		case "returnContinuation":
+			return continuationOf(task), nil
+		case "progress":
+			task.Progress(50, step.Text, nil)
+		case "emit":
+			write(object{"event": step.Text})
+		case "awaitGate":
+			<-gate(step.Text)
+		case "awaitAbort":
+			<-ctx.Done()
+		case "expireAtGate":
+			go func() {
+				<-gate(step.Text)
+				task.Extend(time.Millisecond)
+			}()
+		case "request":
+			err = requestAll(ctx, in.client, step.Tasks)
+		case "delegate":
+			options := &agenthub.SubtaskOptions{
+				Key: step.Key, InheritFairnessKey: step.InheritFairnessKey, OnQuestion: answerer(in.agent, step.Answers),
+			}
+			result, err := task.Request(ctx, step.Task.input(), options)
+			if err != nil {
+				return nil, &QuotaError{"no sub-task", err}
+			}
+			if step.Forward {
+				return result, nil
+			}
+			notes = append(notes, result.TaskID)
+		case "step":
+			body := func(ctx context.Context) (any, error) { return in.run(ctx, step.Steps) }
+			err = note(agenthub.Step(ctx, task, step.Name, body, &agenthub.StepOptions{Key: step.Key, Cost: step.Cost}))
+		case "parallel":
+			err = note(in.parallel(ctx, step.Branches))
+		case "try":
+			err = note(in.try(ctx, step.Steps))
+		case "ask":
+			options := &agenthub.AskOptions{Timeout: step.TimeoutMs * time.Millisecond}
+			if step.Boolean {
+				err = note(agenthub.Ask[bool](ctx, task, step.Text, options))
+			} else {
+				err = note(agenthub.Ask[any](ctx, task, step.Text, options))
+			}
+		case "receive":
+			err = note(agenthub.Receive[any](ctx, task, step.Name, &agenthub.AskOptions{Timeout: step.TimeoutMs * time.Millisecond}))
+		case "sleep":
+			err = task.Sleep(ctx, step.Ms*time.Millisecond, &agenthub.SleepOptions{Key: step.Key})
+		case "reportCost":
+			err = task.ReportCostContext(ctx, step.Cost)
+		case "noteKey":
+			notes = append(notes, agenthub.StepKey(ctx))
+		case "throw":
+			err = step.Error.build()
+		case "crash":
+			explode()
+		case "return":
+			return step.Value, nil
+		case "returnNotes":
+			return notes, nil
+		case "returnBadValue":
+			return valueOf(step.BadValue), nil
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return nil, nil
+}
+
+func (in interpreter) parallel(ctx context.Context, branches [][]step) (any, error) {
+	values, errs := make([]any, len(branches)), make([]error, len(branches))
+	var running sync.WaitGroup
+	for i, branch := range branches {
+		running.Go(func() { values[i], errs[i] = in.run(ctx, branch) })
+	}
+	running.Wait()
+	return values, cmp.Or(errs...)
+}
+
+func (in interpreter) try(ctx context.Context, steps []step) (any, error) {
+	value, err := in.run(ctx, steps)
+	if failed := (*agenthub.StepError)(nil); errors.As(err, &failed) {
+		return object{"step": failed.Step, "message": failed.Message}, nil
+	}
+	if errors.Is(err, agenthub.ErrAnswerTimeout) {
+		return "timeout", nil
+	}
+	return value, err
 }
 
 // applicable replaces each "when" step with its steps if it matches the task, and drops it otherwise.
@@ -390,7 +480,7 @@ func (spec *errorSpec) build() error {
 
 func (spec taskSpec) input() agenthub.TaskInput {
 	input := agenthub.TaskInput{
-		To: spec.Mailbox, ID: spec.ID, Payload: spec.Steps,
+		To: spec.Mailbox, ID: spec.ID, Payload: spec.Steps, FairnessKey: spec.FairnessKey,
 		Retain: spec.Retain, TTL: spec.TTLMs * time.Millisecond, Cost: spec.Cost, Budget: spec.Budget,
 		KeepResult: spec.KeepResult, MaxRun: spec.MaxRunMs * time.Millisecond, MaxAttempts: spec.MaxAttempts,
 	}
@@ -415,17 +505,58 @@ func summaryOf(info *agenthub.TaskInfo) object {
 }
 
 func eventSummaryOf(event agenthub.Event) object {
-	summary := object{"number": event.Number, "kind": event.Kind.String()}
+	summary := object{"number": event.Number, "kind": camelCase(event.Kind)}
 	switch event.Kind {
 	case agenthub.EventAttempt:
 		summary["attempt"] = event.Attempt
 	case agenthub.EventEnd:
 		summary["outcome"], summary["error"] = event.Result.Outcome.String(), event.Result.Error
 		summary["value"], summary["incomplete"] = decoded(event.Result), event.Incomplete
+	case agenthub.EventStep:
+		summary["name"], summary["state"] = event.Step.Name, camelCase(event.Step.State)
+	case agenthub.EventWait, agenthub.EventSubtaskQuestionClosed:
+	case agenthub.EventSubtaskQuestion:
+		summary["content"], summary["mailbox"] = specOf(event.Content), event.Question.SubtaskMailbox
+	case agenthub.EventQuestion:
+		summary["content"] = specOf(event.Content)
+		setUnlessZero(summary, "inputName", event.Question.InputName)
+		if event.Question.Schema != nil {
+			summary["schema"] = event.Question.Schema
+		}
 	default:
 		summary["content"] = specOf(event.Content)
+		setUnlessZero(summary, "step", event.StepID)
+		setUnlessZero(summary, "repeated", event.Repeated)
+		setUnlessZero(summary, "name", event.InputName)
+		setUnlessZero(summary, "timedOut", event.TimedOut)
 	}
 	return summary
+}
+
+func stepSummaryOf(info agenthub.StepInfo) object {
+	summary := object{"id": info.ID, "kind": info.Kind.String(), "name": info.Name, "state": camelCase(info.State), "cost": nil, "result": nil}
+	if info.HasCost {
+		summary["cost"] = info.Cost
+	}
+	if info.Result != nil {
+		summary["result"] = specOf(*info.Result)
+	}
+	return summary
+}
+
+func setUnlessZero[T comparable](summary object, name string, value T) {
+	if value != *new(T) {
+		summary[name] = value
+	}
+}
+
+// camelCase converts a name such as early-input.
+func camelCase(name fmt.Stringer) string {
+	words := strings.Split(name.String(), "-")
+	for i, word := range words[1:] {
+		words[i+1] = strings.ToUpper(word[:1]) + word[1:]
+	}
+	return strings.Join(words, "")
 }
 
 func recordSummaryOf(record *agenthub.TaskRecord) object {

@@ -1,0 +1,69 @@
+package agenthub
+
+import (
+	"context"
+	"fmt"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/protobuf/proto"
+
+	pb "agenthub/agenthubv1"
+)
+
+var errJournalBehind = &Error{Code: codes.Unavailable, Message: "the broker does not have the rest of the journal yet"}
+
+// resume prepares the run of a task that has steps. It does nothing for other tasks.
+func (j *job) resume(ctx context.Context, task *Task) error {
+	start := j.delivery.Task.GetContinuation().GetJournal()
+	if start == nil {
+		return nil
+	}
+	events, err := j.readJournal(ctx, start)
+	if err == nil {
+		j.journal, err = foldJournal(events, start.ContinuesAttempt)
+	}
+	if err != nil {
+		return fmt.Errorf("the journal of the task can't be read: %w", err)
+	}
+	for _, each := range j.journal.inputs {
+		task.Inputs = append(task.Inputs, inputOf(each))
+	}
+	j.session.mu.Lock()
+	defer j.session.mu.Unlock()
+	j.muted = j.journal.target != ""
+	if j.journal.hasCost {
+		// Without a report, the broker would count the estimate of the task again.
+		j.lease.cost = plusCost(nil, 0)
+	}
+	return nil
+}
+
+// readJournal returns the events that the task had at its delivery.
+func (j *job) readJournal(ctx context.Context, start *pb.JournalStart) ([]*pb.StreamEvent, error) {
+	events := make([]*pb.StreamEvent, len(start.Events))
+	for i, serialized := range start.Events {
+		events[i] = &pb.StreamEvent{}
+		if err := proto.Unmarshal(serialized, events[i]); err != nil {
+			return nil, &Error{Code: codes.DataLoss, Message: fmt.Sprintf("event %d is damaged: %v", i+1, err)}
+		}
+	}
+	for len(events) < int(start.EventCount) {
+		page, err := retry(ctx, j.client, func(ctx context.Context) (*pb.ReadJournalResponse, error) {
+			page, err := pb.NewBrokerClient(j.client).ReadJournal(ctx, &pb.ReadJournalRequest{
+				Mailbox: j.lease.attachment.spec.Mailbox,
+				TaskId:  j.lease.taskID,
+				After:   uint32(len(events)),
+				Lease:   j.heldLease(),
+			})
+			if err == nil && len(page.Events) == 0 {
+				return nil, errJournalBehind
+			}
+			return page, err
+		})
+		if err != nil {
+			return nil, err
+		}
+		events = append(events, page.Events...)
+	}
+	return events[:start.EventCount], nil
+}

@@ -1,0 +1,110 @@
+package agenthub
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	pb "agenthub/agenthubv1"
+)
+
+// eventsOf parses events such as "chunk:a:x step:a:1:result": the kind, the step, and the other fields.
+func eventsOf(script string) (events []*pb.StreamEvent) {
+	for word := range strings.FieldsSeq(script) {
+		fields := strings.Split(word+":::", ":")
+		id, event := fields[1], &pb.StreamEvent{}
+		number, _ := strconv.Atoi(fields[2])
+		text := &pb.Content{Value: &pb.Content_Text{Text: fields[2]}, Step: id}
+		step := &pb.Step{Id: id, ChunkCount: uint32(number), State: pb.StepState_STEP_STATE_SUCCEEDED}
+		switch fields[0] {
+		case "chunk":
+			event.Event = &pb.StreamEvent_Output{Output: text}
+		case "attempt":
+			event.Event = &pb.StreamEvent_Attempt{Attempt: &pb.AttemptStarted{}}
+		case "question":
+			event.Event = &pb.StreamEvent_Question{Question: &pb.Question{Step: id}}
+		case "input":
+			event.Event = &pb.StreamEvent_Input{Input: &pb.Input{Content: text}}
+		case "early":
+			event.Event = &pb.StreamEvent_EarlyInput{EarlyInput: &pb.Input{Content: text}}
+		case "wait":
+			event.Event = &pb.StreamEvent_Wait{Wait: &pb.Wait{Step: id, InputNumber: uint32(number)}}
+		case "part":
+			event.Event = &pb.StreamEvent_StepPart{StepPart: &pb.StepPart{Step: id, Offset: uint32(number), Result: []byte(fields[3])}}
+		case "step":
+			// Each dot stands for a byte in the parts.
+			step.Result, step.ResultBytes = []byte(strings.TrimLeft(fields[3], ".")), uint32(len(fields[3]))
+			event.Event = &pb.StreamEvent_Step{Step: step}
+		case "failed":
+			step.State, step.Error = pb.StepState_STEP_STATE_FAILED, &pb.StepError{Message: "!"}
+			event.Event = &pb.StreamEvent_Step{Step: step}
+		case "discarded":
+			step.State = pb.StepState_STEP_STATE_DISCARDED
+			event.Event = &pb.StreamEvent_Step{Step: step}
+		}
+		events = append(events, event)
+	}
+	return events
+}
+
+// summaryOf lists steps as id=result(chunks), with a + if visible, then the waits, the inputs and the target.
+func summaryOf(j journal) string {
+	var words []string
+	for _, id := range slices.Sorted(maps.Keys(j.steps)) {
+		step := j.steps[id]
+		word := fmt.Sprintf("%s=%s%s(%s)", id, step.result, step.failure.GetMessage(), strings.Join(textsOf(&pb.Write{Chunks: step.chunks}), ""))
+		if j.visible[id] {
+			word += "+"
+		}
+		words = append(words, word)
+	}
+	for _, id := range slices.Sorted(maps.Keys(j.waits)) {
+		words = append(words, id+"?"+j.waits[id].GetContent().GetText())
+	}
+	for _, input := range j.inputs {
+		words = append(words, "input:"+input.Content.GetText())
+	}
+	if j.target != "" {
+		words = append(words, "target:"+j.target)
+	}
+	return strings.Join(words, " ")
+}
+
+func TestJournalFold(t *testing.T) {
+	for name, each := range map[string]struct {
+		events    string
+		continues bool
+		want      string
+	}{
+		"a new attempt hides output":           {"attempt chunk:a:x step:a:1:r", false, "a=r(x)"},
+		"a question keeps output":              {"chunk:a:x step:a:1 question:q input::y chunk:b:z step:b:1", false, "a=(x)+ b=(z) q?y target:q"},
+		"a sleep keeps output in its attempt":  {"chunk:a:x step:a:1 wait:s", true, "a=(x)+ s? target:s"},
+		"a sleep keeps no output after it":     {"question:q input::y chunk:a:x step:a:1 wait:s", false, "a=(x) q?y s? target:q"},
+		"repeated chunks make a step visible":  {"chunk:a:x step:a:1 attempt chunk:a:x question:q input::y", true, "a=(x)+ q?y target:q"},
+		"an earlier attempt stays hidden":      {"chunk:a:x step:a:1 attempt question:q input::y", true, "a=(x) q?y target:q"},
+		"chunks of a cut-off run don't count":  {"chunk:a:old attempt chunk:a:x chunk::own chunk:b:z chunk:a:y step:a:2", false, "a=(xy)"},
+		"inner chunks belong to outer steps":   {"chunk:a:x chunk:a/b:y chunk:ab:z step:a/b:1 step:a:2 wait:s", true, "a=(xy)+ a/b=(y)+ s? target:s"},
+		"a discarded step is absent":           {"failed:a failed:b discarded:a", false, "b=!()"},
+		"parts are joined":                     {"part:a:0:old part:a:0:re part:b:0:x part:a:2:su step:a:0:....lt", false, "a=result()"},
+		"parts of a cut-off run are ignored":   {"part:a:0:old step:a:0:new", false, "a=new()"},
+		"Suspend has inputs and no target":     {"question:q input::y question: input::z", true, "q?y input:z"},
+		"a repeated question drops its answer": {"question:q input::bad question:q", false, "target:q"},
+		"a wait takes its early input":         {"early::one early::two wait:r:1 wait:r:2", true, "r?two target:r"},
+		"unknown events are skipped":           {"future step:a", false, "a=()"},
+	} {
+		if j, err := foldJournal(eventsOf(each.events), each.continues); err != nil || summaryOf(j) != each.want {
+			t.Errorf("%s: got %q, %v; want %q", name, summaryOf(j), err, each.want)
+		}
+	}
+	for _, events := range []string{"step:a:0:..lt", "chunk:a:x step:a:2"} {
+		if _, err := foldJournal(eventsOf(events), false); status.Code(err) != codes.DataLoss || classify(err).kind != kindPermanent {
+			t.Errorf("%s: %v", events, err)
+		}
+	}
+}

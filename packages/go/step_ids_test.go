@@ -1,0 +1,71 @@
+package agenthub
+
+import (
+	"encoding/hex"
+	"encoding/json"
+	"os"
+	"testing"
+
+	pb "agenthub/agenthubv1"
+)
+
+func TestStepIDsMatchThoseOfTheOtherSDKs(t *testing.T) {
+	type call struct {
+		Call, Name, Key, ID, To, Type, Payload string
+		Question                               struct{ Text, JSON, Hex *string }
+	}
+	var vectors struct {
+		Scopes, Subtasks []struct {
+			Outer, Step string
+			Calls       []call
+		}
+		Task struct {
+			Mailbox, TaskID string
+			AcceptedAtMs    int64
+		}
+		IdempotencyKeys []struct{ Step, Key string }
+	}
+	text, err := os.ReadFile("../../test/conformance/sdk/step-ids.json")
+	if err != nil || json.Unmarshal(text, &vectors) != nil || len(vectors.Scopes) == 0 {
+		t.Fatalf("no vectors: %v", err)
+	}
+	nameOf := func(c call) stepName {
+		switch question := c.Question; {
+		case question.Text != nil:
+			return nameOfAsk(&pb.Content{Value: &pb.Content_Text{Text: *question.Text}})
+		case question.JSON != nil:
+			return nameOfAsk(&pb.Content{Value: &pb.Content_Json{Json: *question.JSON}})
+		case question.Hex != nil:
+			data, _ := hex.DecodeString(*question.Hex)
+			return nameOfAsk(&pb.Content{Value: &pb.Content_Data{Data: data}})
+		}
+		return map[string]stepName{"step": nameOfStep(c.Name, c.Key), "sleep": nameOfSleep(c.Key), "receive": nameOfReceive(c.Name)}[c.Call]
+	}
+	for _, scope := range vectors.Scopes {
+		var ids stepIDs
+		for _, each := range scope.Calls {
+			if got, err := ids.next(scope.Outer, nameOf(each)); got != each.ID {
+				t.Errorf("%+v: got %s, %v", each, got, err)
+			}
+		}
+	}
+
+	task := &pb.Task{To: vectors.Task.Mailbox, Id: vectors.Task.TaskID}
+	delivery := &pb.Delivery{Task: task, AcceptedAtMs: vectors.Task.AcceptedAtMs}
+	for _, scope := range vectors.Subtasks {
+		ids := childIDs{step: scope.Step}
+		for _, each := range scope.Calls {
+			if got := ids.next(delivery, &pb.Task{To: each.To, Type: each.Type, Payload: []byte(each.Payload)}, each.Key); got != each.ID {
+				t.Errorf("%+v: got %s", each, got)
+			}
+		}
+	}
+	replayed := &pb.Delivery{AcceptedAtMs: delivery.AcceptedAtMs + 1, Task: &pb.Task{
+		To: task.To, Id: task.Id, Continuation: &pb.Continuation{FirstAcceptedAtMs: delivery.AcceptedAtMs},
+	}}
+	for _, each := range vectors.IdempotencyKeys {
+		if got, again := idempotencyKeyOf(delivery, each.Step), idempotencyKeyOf(replayed, each.Step); got != each.Key || again != got {
+			t.Errorf("%+v: got %s, and %s after a replay", each, got, again)
+		}
+	}
+}

@@ -1,0 +1,248 @@
+package agenthub
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	pb "agenthub/agenthubv1"
+)
+
+// StepInfo is one execution of a step, or one wait.
+type StepInfo struct {
+	// Number is the number of its first event.
+	Number int
+	// ID is the same in every run. The ID of a step inside another one is the outer ID, a slash, and its own part.
+	ID string
+	// Depth is the number of enclosing steps.
+	Depth int
+	Kind  StepKind
+	// Name is the name of the step or of the input, or empty.
+	Name  string
+	Key   string
+	State StepState
+	// EndedAt of a wait that has not ended is its planned end, or zero.
+	StartedAt, EndedAt time.Time
+	// Cost is what the step and the steps inside it have reported, or else its estimate. HasCost is false if it has neither.
+	Cost    int64
+	HasCost bool
+	// Error is set if the step has failed.
+	Error *StepError
+	// Question is what [Ask] or [Receive] has asked, or nil.
+	Question *Content
+	// Result is the result or the answer. It is nil if there is none, and in an [Event].
+	Result *Content
+	// ResultBytes is the stored size of a step's result.
+	ResultBytes int
+}
+
+// StepKind is the call that a [StepInfo] describes.
+type StepKind int
+
+const (
+	StepKindStep StepKind = iota + 1
+	StepKindAsk
+	StepKindReceive
+	StepKindSleep
+)
+
+var stepKindNames = map[StepKind]string{StepKindStep: "step", StepKindAsk: "ask", StepKindReceive: "receive", StepKindSleep: "sleep"}
+
+func (k StepKind) String() string {
+	return cmp.Or(stepKindNames[k], fmt.Sprintf("StepKind(%d)", int(k)))
+}
+
+// StepState is the state of a step or a wait.
+type StepState int
+
+const (
+	StepSucceeded StepState = iota + 1
+	StepFailed
+	// StepDiscarded means that the error of a step has ended an attempt, so the step runs again. Only an [Event] has it.
+	StepDiscarded
+	// StepWaiting is the state of a question without an answer, and of a sleep that has not ended.
+	StepWaiting
+	// StepTimedOut is the state of a question whose timeout has passed.
+	StepTimedOut
+)
+
+var stepStateNames = map[StepState]string{
+	StepSucceeded: "succeeded", StepFailed: "failed", StepDiscarded: "discarded", StepWaiting: "waiting", StepTimedOut: "timed-out",
+}
+
+func (s StepState) String() string {
+	return cmp.Or(stepStateNames[s], fmt.Sprintf("StepState(%d)", int(s)))
+}
+
+// Steps lists the steps and the waits of a task with their results, in the order of their events. A step that has failed
+// and run again is listed twice. For an unknown task, the error is an [*Error] with the code NotFound.
+func (c *Client) Steps(ctx context.Context, mailbox, id string) ([]StepInfo, error) {
+	if err := cmp.Or(checkText("mailbox", mailbox), checkText("id", id), c.session.requireJournals()); err != nil {
+		return nil, err
+	}
+	var list stepList
+	for after := uint32(0); ; {
+		page, err := retry(ctx, c, func(ctx context.Context) (*pb.ReadJournalResponse, error) {
+			return pb.NewBrokerClient(c).ReadJournal(acceptingUploads(ctx), &pb.ReadJournalRequest{Mailbox: mailbox, TaskId: id, After: after})
+		})
+		if err != nil {
+			return nil, err
+		}
+		for i, event := range page.Events {
+			after = page.FirstNumber + uint32(i)
+			list.add(event, int(after))
+		}
+		if len(page.Events) == 0 || page.Events[len(page.Events)-1].GetEnd() != nil {
+			return list.at(time.Now()), nil
+		}
+	}
+}
+
+// Wake ends the sleep of a task; see [Task.Sleep]. If the task does not sleep, the error is an [*Error] with the code
+// FailedPrecondition. Wake is not retried, because a second call could end the next sleep.
+func (c *Client) Wake(ctx context.Context, mailbox, id string) error {
+	if err := cmp.Or(checkText("mailbox", mailbox), checkText("id", id), c.session.requireJournals()); err != nil {
+		return err
+	}
+	_, err := pb.NewBrokerClient(c).WakeTask(ctx, &pb.WakeTaskRequest{Mailbox: mailbox, TaskId: id})
+	return err
+}
+
+// stepList lists the steps of a task from its events. The zero value is empty.
+type stepList struct {
+	steps []StepInfo
+	parts resultParts
+	// By event number.
+	earlyInputs map[int]*pb.Input
+	// The position, from 1, of the question that an input would answer. 0 if that question is no step.
+	question int
+}
+
+func (l *stepList) add(message *pb.StreamEvent, number int) {
+	if l.parts == nil {
+		l.parts, l.earlyInputs = resultParts{}, map[int]*pb.Input{}
+	}
+	switch event := message.Event.(type) {
+	case *pb.StreamEvent_StepPart:
+		l.parts.add(event.StepPart)
+	case *pb.StreamEvent_Step:
+		l.addStep(event.Step, number)
+	case *pb.StreamEvent_Question:
+		l.addQuestion(event.Question, number)
+	case *pb.StreamEvent_Input:
+		l.addAnswer(event.Input)
+	case *pb.StreamEvent_EarlyInput:
+		l.earlyInputs[number] = event.EarlyInput
+	case *pb.StreamEvent_Wait:
+		l.addWait(event.Wait, number)
+	}
+}
+
+func (l *stepList) addStep(step *pb.Step, number int) {
+	info := stepInfoOf(step, number)
+	if info.State == StepDiscarded {
+		return
+	}
+	if result, isComplete := l.parts.take(step); isComplete {
+		// The broker does not validate results.
+		if content, err := parseResult(result); err == nil {
+			info.Result = optionalContent(content)
+		}
+	}
+	l.steps = append(l.steps, info)
+}
+
+func (l *stepList) addQuestion(question *pb.Question, number int) {
+	if l.question = 0; question.Step == "" {
+		return
+	}
+	info := StepInfo{
+		Number:    number,
+		ID:        question.Step,
+		Kind:      StepKindAsk,
+		Name:      question.InputName,
+		State:     StepWaiting,
+		StartedAt: optionalTime(question.AtMs),
+		EndedAt:   optionalTime(question.TimeoutAtMs),
+		Question:  optionalContent(question.Content),
+	}
+	if question.InputName != "" {
+		info.Kind = StepKindReceive
+	}
+	l.steps = append(l.steps, info)
+	l.question = len(l.steps)
+}
+
+func (l *stepList) addAnswer(input *pb.Input) {
+	if l.question == 0 {
+		return
+	}
+	question := &l.steps[l.question-1]
+	question.State, question.EndedAt = StepTimedOut, optionalTime(input.AtMs)
+	if !input.TimedOut {
+		question.State, question.Result = StepSucceeded, optionalContent(input.Content)
+	}
+}
+
+func (l *stepList) addWait(wait *pb.Wait, number int) {
+	info := waitInfoOf(wait, number)
+	if last := len(l.steps) - 1; wait.Woken && last >= 0 {
+		l.steps[last].State, l.steps[last].EndedAt = info.State, info.EndedAt
+		return
+	}
+	info.Result = optionalContent(l.earlyInputs[int(wait.InputNumber)].GetContent())
+	l.steps = append(l.steps, info)
+}
+
+// at returns the steps. A sleep has ended if its time has passed, or another step follows it.
+func (l *stepList) at(now time.Time) []StepInfo {
+	for i, each := range l.steps {
+		if each.Kind == StepKindSleep && (!each.EndedAt.After(now) || i < len(l.steps)-1) {
+			l.steps[i].State = StepSucceeded
+		}
+	}
+	return l.steps
+}
+
+func stepInfoOf(step *pb.Step, number int) StepInfo {
+	info := StepInfo{
+		Number:      number,
+		ID:          step.Id,
+		Depth:       strings.Count(step.Id, "/"),
+		Kind:        StepKindStep,
+		Name:        step.Name,
+		Key:         step.Key,
+		State:       StepSucceeded,
+		StartedAt:   optionalTime(step.AtMs - int64(step.DurationMs)),
+		EndedAt:     optionalTime(step.AtMs),
+		Cost:        int64(step.GetCost()),
+		HasCost:     step.Cost != nil,
+		ResultBytes: int(step.ResultBytes),
+	}
+	if step.State == pb.StepState_STEP_STATE_DISCARDED {
+		info.State = StepDiscarded
+	} else if step.Error != nil {
+		info.State, info.Error = StepFailed, stepErrorOf(step.Name, step.Error)
+	}
+	return info
+}
+
+func waitInfoOf(wait *pb.Wait, number int) StepInfo {
+	info := StepInfo{
+		Number:    number,
+		ID:        wait.Step,
+		Kind:      StepKindSleep,
+		Name:      wait.InputName,
+		State:     StepSucceeded,
+		StartedAt: optionalTime(wait.AtMs),
+		EndedAt:   optionalTime(wait.UntilMs),
+	}
+	if wait.InputNumber > 0 {
+		info.Kind = StepKindReceive
+	} else if !wait.Woken {
+		info.State = StepWaiting
+	}
+	return info
+}

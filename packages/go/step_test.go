@@ -1,0 +1,384 @@
+package agenthub
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"runtime"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"go.opentelemetry.io/otel"
+	"go.opentelemetry.io/otel/attribute"
+	"go.opentelemetry.io/otel/sdk/trace"
+	"go.opentelemetry.io/otel/sdk/trace/tracetest"
+	"go.opentelemetry.io/otel/trace/noop"
+
+	pb "agenthub/agenthubv1"
+)
+
+// These tests cover what is special to Go. test/conformance/sdk covers the behaviour that all SDKs share.
+
+// runTask streams a task of a new worker, answers each question with the next answer, and returns the text and the result.
+func (m *keyedMailbox) runTask(handler Handler, answers ...any) (string, *Result) {
+	t := m.t
+	t.Helper()
+	startWorker(t, m.client, m.name, handler, nil)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	stream, err := m.client.Stream(ctx, TaskInput{To: m.name, ID: "task", Backoff: time.Millisecond, MaxAttempts: 2})
+	if err != nil {
+		t.Fatal(err)
+	}
+	var last Event
+	for last, err = range stream.All(ctx) {
+		if err == nil && last.Kind == EventQuestion {
+			_, err = m.client.Answer(ctx, m.name, stream.ID, answers[0], nil)
+			answers = answers[1:]
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	return stream.Text(), last.Result
+}
+
+// say runs a step that records, emits and returns its name.
+func (m *keyedMailbox) say(ctx context.Context, task *Task, name string) error {
+	return errorOf(Step(ctx, task, name, func(ctx context.Context) (string, error) {
+		m.record(name)
+		return name, task.Emit(ctx, name)
+	}, nil))
+}
+
+// concurrently is an errgroup: it cancels the other branches with the first error, and returns that error.
+func concurrently(ctx context.Context, branches ...func(context.Context) error) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	var running sync.WaitGroup
+	for _, branch := range branches {
+		running.Go(func() {
+			if err := branch(ctx); err != nil {
+				cancel(err)
+			}
+		})
+	}
+	running.Wait()
+	return context.Cause(ctx)
+}
+
+func TestHandlerContinuesAfterFailuresQuestionsAndSleep(t *testing.T) {
+	m := newKeyedMailbox(t)
+	text, result := m.runTask(func(ctx context.Context, task *Task) (any, error) {
+		if err := errors.Join(task.Emit(ctx, "1"), m.say(ctx, task, "a")); err != nil {
+			return nil, err
+		}
+		euros, err := Ask[int](ctx, task, "How much?", nil)
+		if err != nil {
+			return nil, err
+		}
+		if err := errors.Join(task.Emit(ctx, "2"), m.say(ctx, task, "b"), task.Sleep(ctx, 0, nil), task.Emit(ctx, "3")); err != nil {
+			return nil, err
+		}
+		if task.Attempt == 1 {
+			return nil, errors.New("once")
+		}
+		return euros, m.say(ctx, task, "c")
+	}, "40")
+	if text != "1a2b3c" || string(result.Payload) != "40" {
+		t.Errorf("got %q, %+v", text, result)
+	}
+	m.expectEvents("a b c")
+	steps, err := m.client.Steps(t.Context(), m.name, "task")
+	var listed []string
+	for _, each := range steps {
+		if listed = append(listed, fmt.Sprint(each.Kind, ":", each.State)); each.Result != nil {
+			listed = append(listed, each.Result.Text())
+		}
+	}
+	if want := "step:succeeded a ask:succeeded 40 step:succeeded b sleep:succeeded step:succeeded c"; strings.Join(listed, " ") != want {
+		t.Errorf("got %v, %v", listed, err)
+	}
+}
+
+func TestWaitInAnErrgroupDoesNotCancelRunningSteps(t *testing.T) {
+	m := newKeyedMailbox(t)
+	_, result := m.runTask(func(ctx context.Context, task *Task) (any, error) {
+		started := make(chan struct{})
+		start := sync.OnceFunc(func() { close(started) })
+		return nil, concurrently(ctx, func(ctx context.Context) error {
+			defer start()
+			return errorOf(Step(ctx, task, "model", func(ctx context.Context) (any, error) {
+				m.record("model")
+				start()
+				untilSession(t, m.client, "the handler has asked", func(*session) bool { return task.job.wait != nil })
+				return nil, errors.Join(m.say(ctx, task, "inner"), ctx.Err())
+			}, nil))
+		}, func(ctx context.Context) error {
+			<-started
+			return errorOf(Ask[bool](ctx, task, "OK?", nil))
+		})
+	}, true)
+	if result.Outcome != OutcomeSucceeded {
+		t.Error(result.Error)
+	}
+	m.expectEvents("model inner")
+}
+
+func TestStepThatAnErrgroupCancelsRunsAgainWithItsKey(t *testing.T) {
+	m, keys := newKeyedMailbox(t), make(chan string, 2)
+	_, result := m.runTask(func(ctx context.Context, task *Task) (any, error) {
+		started := make(chan struct{})
+		return nil, concurrently(ctx, func(ctx context.Context) error {
+			return errorOf(Step(ctx, task, "slow", func(ctx context.Context) (any, error) {
+				keys <- StepKey(ctx)
+				if close(started); task.Attempt == 1 {
+					<-ctx.Done()
+				}
+				// Like net/http, which returns the sibling's error.
+				return nil, context.Cause(ctx)
+			}, nil))
+		}, func(ctx context.Context) error {
+			return errorOf(Step(ctx, task, "flaky", func(context.Context) (any, error) {
+				if <-started; task.Attempt == 1 {
+					return nil, errors.New("once")
+				}
+				return nil, nil
+			}, nil))
+		})
+	})
+	steps, _ := m.client.Steps(t.Context(), m.name, "task")
+	if first, second := <-keys, <-keys; result.Outcome != OutcomeSucceeded || len(steps) != 3 || first != second || len(first) != 32 {
+		t.Errorf("%+v, %+v, %s, %s", result, steps, first, second)
+	}
+}
+
+func TestConcurrentStepsWithLargeResultsRunOnce(t *testing.T) {
+	m := newKeyedMailbox(t)
+	var runs atomic.Int32
+	text, result := m.runTask(func(ctx context.Context, task *Task) (any, error) {
+		var branches []func(context.Context) error
+		for i := range 30 {
+			// The first two need parts, and more than the first page of the journal.
+			want := bytes.Repeat([]byte{byte(i)}, max(1, (2-i)*300_000))
+			branches = append(branches, func(ctx context.Context) error {
+				got, err := Step(ctx, task, "tool", func(ctx context.Context) ([]byte, error) {
+					runs.Add(1)
+					return want, errors.Join(task.Emit(ctx, "x"), task.ReportCostContext(ctx, 1))
+				}, &StepOptions{Key: strconv.Itoa(i), Cost: 5})
+				if err == nil && !bytes.Equal(got, want) {
+					t.Errorf("step %d has returned %d other bytes", i, len(got))
+				}
+				return err
+			})
+		}
+		if err := concurrently(ctx, branches...); err != nil || task.Attempt > 1 {
+			return nil, err
+		}
+		return nil, errors.New("once")
+	})
+	if result.Outcome != OutcomeSucceeded || runs.Load() != 30 || text != strings.Repeat("x", 30) {
+		t.Errorf("%+v after %d runs, with %q", result, runs.Load(), text)
+	}
+}
+
+func TestTaskIsSettledAfterTheStepsOfOtherGoroutines(t *testing.T) {
+	m, late := newKeyedMailbox(t), make(chan error, 1)
+	text, _ := m.runTask(func(ctx context.Context, task *Task) (any, error) {
+		started := make(chan struct{})
+		go Step(ctx, task, "outer", func(stepCtx context.Context) (any, error) {
+			close(started)
+			untilSession(t, m.client, "the handler has returned", func(*session) bool { return task.job.handler.closed })
+			late <- m.say(ctx, task, "top")
+			return nil, m.say(stepCtx, task, "inner")
+		}, nil)
+		<-started
+		return nil, nil
+	})
+	steps, _ := m.client.Steps(t.Context(), m.name, "task")
+	if err := <-late; text != "inner" || len(steps) != 2 || err == nil {
+		t.Errorf("%q, %+v, %v", text, steps, err)
+	}
+}
+
+func TestIgnoredSuspensionStillSuspendsAndHasNoEffects(t *testing.T) {
+	m := newKeyedMailbox(t)
+	text, result := m.runTask(func(ctx context.Context, task *Task) (any, error) {
+		if approved, _ := Ask[bool](ctx, task, "OK?", nil); approved {
+			return "approved", nil
+		}
+		published := errorOf(task.Publish(ctx, TaskInput{To: m.name + "-refusals"}, nil))
+		for i, err := range []error{task.Emit(ctx, "refused"), task.Save(ctx, "refused"), m.say(ctx, task, "refusal"), published} {
+			if err != errSuspended {
+				t.Errorf("call %d: %v", i, err)
+			}
+		}
+		return "refused", nil
+	}, true)
+	if text != "" || string(result.Payload) != "approved" {
+		t.Errorf("%q, %+v", text, result)
+	}
+}
+
+func TestCaughtStepErrorIsTheSameInEveryRun(t *testing.T) {
+	m := newKeyedMailbox(t)
+	m.runTask(func(ctx context.Context, task *Task) (any, error) {
+		_, err := Step(ctx, task, "load", func(context.Context) (any, error) {
+			return nil, fmt.Errorf("no %w", Permanent(&fs.PathError{Op: "open", Path: "\xff", Err: fs.ErrNotExist}))
+		}, nil)
+		failed := err.(*StepError)
+		want := StepError{Step: "load", Type: "fs.PathError", Message: "no open \uFFFD: file does not exist", Permanent: true, Cause: failed.Cause}
+		if *failed != want || errors.Is(err, fs.ErrNotExist) {
+			t.Errorf("%#v", failed)
+		}
+		m.record(fmt.Sprint("cause:", errors.Is(failed.Cause, fs.ErrNotExist)))
+		return nil, task.Sleep(ctx, 0, nil)
+	})
+	m.expectEvents("cause:true cause:false")
+}
+
+func TestPanicOfAStepInAGoroutineFailsTheAttemptWithItsStack(t *testing.T) {
+	m := newKeyedMailbox(t)
+	m.runTask(func(ctx context.Context, task *Task) (any, error) {
+		return Step(ctx, task, "outer", func(ctx context.Context) (any, error) {
+			return nil, concurrently(ctx, func(ctx context.Context) error {
+				return errorOf(Step(ctx, task, "inner", func(context.Context) (any, error) {
+					m.record("inner")
+					panic("crashed")
+				}, nil))
+			})
+		}, nil)
+	})
+	m.expectEvents("inner inner")
+	info, err := m.client.GetTask(t.Context(), m.name, "task", nil)
+	if err != nil || info.DeadError != `step "outer" has failed: panic: crashed` || !strings.Contains(info.DeadStack, "step_test.go") {
+		t.Errorf("%+v, %v", info, err)
+	}
+}
+
+func TestFailedStepRunsAgainAfterAPanicOrGoexitOfTheHandler(t *testing.T) {
+	for _, end := range []func(){func() { panic("crashed") }, runtime.Goexit} {
+		m := newKeyedMailbox(t)
+		m.runTask(func(ctx context.Context, task *Task) (any, error) {
+			Step(ctx, task, "flaky", func(context.Context) (any, error) {
+				m.record("flaky")
+				return nil, errors.New("no")
+			}, nil)
+			end()
+			return nil, nil
+		})
+		m.expectEvents("flaky flaky")
+	}
+}
+
+func TestMisuseOfStepsFailsTheTaskAndIsNotRecorded(t *testing.T) {
+	var nest func(context.Context, *Task) (any, error)
+	nest = func(ctx context.Context, task *Task) (any, error) {
+		return Step(ctx, task, "nested", func(ctx context.Context) (any, error) { return nest(ctx, task) }, nil)
+	}
+	for cause, body := range map[string]Handler{
+		"inside 16 other steps":          nest,
+		"Ask is not possible inside":     func(ctx context.Context, task *Task) (any, error) { return Ask[any](ctx, task, "?", nil) },
+		"Suspend is not possible inside": func(context.Context, *Task) (any, error) { return nil, Suspend("?", nil) },
+		"limits.taskBytes is":            func(_ context.Context, task *Task) (any, error) { return make([]byte, 4<<20), nil },
+		"does not fit its type": func(ctx context.Context, task *Task) (any, error) {
+			Step(ctx, task, "ignored", func(context.Context) (fmt.Stringer, error) { return time.Second, nil }, nil)
+			return nil, context.Canceled
+		},
+		`step "tool" is called twice with the key "k"`: func(ctx context.Context, task *Task) (any, error) {
+			body := func(context.Context) (any, error) { return nil, RetryLater(0, nil) }
+			Step(ctx, task, "tool", body, &StepOptions{Key: "k"})
+			return Step(ctx, task, "tool", body, &StepOptions{Key: "k"})
+		},
+		"a step that has ended": func(ctx context.Context, task *Task) (any, error) {
+			var kept context.Context
+			Step(ctx, task, "stream", func(ctx context.Context) (any, error) { kept = ctx; return nil, context.Canceled }, nil)
+			return nil, task.Emit(kept, "late")
+		},
+	} {
+		m := newKeyedMailbox(t)
+		_, result := m.runTask(func(ctx context.Context, task *Task) (any, error) {
+			return Step(ctx, task, "outer", func(ctx context.Context) (any, error) { return body(ctx, task) }, nil)
+		})
+		steps, _ := m.client.Steps(t.Context(), m.name, "task")
+		if !strings.Contains(result.Error, cause) || result.Attempts != 1 || len(steps) > 0 {
+			t.Errorf("%s: %+v, %+v", cause, result, steps)
+		}
+	}
+}
+
+func TestEarlyInputOfTheWrongTypeIsSkipped(t *testing.T) {
+	m := newKeyedMailbox(t)
+	m.publish(TaskInput{To: m.name, ID: "task", Retain: true})
+	for _, input := range []any{"many", 40} {
+		if _, err := m.client.Answer(t.Context(), m.name, "task", input, &AnswerOptions{Name: "paid"}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	_, result := m.runTask(func(ctx context.Context, task *Task) (any, error) { return Receive[int](ctx, task, "paid", nil) })
+	if string(result.Payload) != "40" {
+		t.Errorf("%+v", result)
+	}
+}
+
+func TestStepsThatRunAreSpans(t *testing.T) {
+	spans := tracetest.NewSpanRecorder()
+	otel.SetTracerProvider(trace.NewTracerProvider(trace.WithSpanProcessor(spans)))
+	t.Cleanup(func() { otel.SetTracerProvider(noop.NewTracerProvider()) })
+	m := newKeyedMailbox(t)
+	m.runTask(func(ctx context.Context, task *Task) (any, error) {
+		// The span of the delivery is the parent, even if the ctx lacks it.
+		Step(context.Background(), task, "outer", func(ctx context.Context) (any, error) {
+			return nil, m.say(ctx, task, "inner")
+		}, &StepOptions{Key: "k", Cost: 7})
+		return nil, task.Sleep(ctx, 0, nil)
+	})
+	names := map[string]string{}
+	for _, span := range spans.Started() {
+		names[span.SpanContext().SpanID().String()], _, _ = strings.Cut(span.Name(), " task:")
+	}
+	var got []string
+	for _, span := range spans.Ended() {
+		if attributes := attribute.NewSet(span.Attributes()...); attributes.HasValue("agenthub.step.id") {
+			key, _ := attributes.Value("agenthub.step.key")
+			cost, _ := attributes.Value("agenthub.step.cost")
+			got = append(got, fmt.Sprint(names[span.Parent().SpanID().String()], ">", span.Name(), ":", key.AsString(), ":", cost.AsInt64()))
+		}
+	}
+	if want := "step outer>step inner::0, process>step outer:k:7"; strings.Join(got, ", ") != want {
+		t.Error(got)
+	}
+}
+
+func TestStepsAreRefusedBeforeTheirBodyUntilTheClusterSupportsThem(t *testing.T) {
+	runs := 0
+	step := func(h runningHandler) error {
+		return errorOf(Step(h.ctx, h.Task, "a", func(context.Context) (any, error) { runs++; return nil, context.Canceled }, nil))
+	}
+	expectRefusal := func(h runningHandler, cause string) {
+		t.Helper()
+		for _, err := range []error{step(h), h.Sleep(h.ctx, 0, nil), errorOf(Ask[any](h.ctx, h.Task, "?", nil))} {
+			if runs > 0 || !strings.Contains(err.Error(), cause) || classify(err).kind != kindPermanent {
+				t.Errorf("%v after %d runs", err, runs)
+			}
+		}
+	}
+	b, client := startScripted(t)
+	expectRefusal(b.deliver(client, 1)[0], "this broker is too old for steps")
+
+	b, client = startScriptedAt(t, journalLevel)
+	b.outgoing <- &pb.ServerFrame{ClusterLevel: eventsLevel}
+	handler := b.deliver(client, 1)[0]
+	expectRefusal(handler, "some brokers of the cluster have an earlier version")
+	b.outgoing <- &pb.ServerFrame{ClusterLevel: journalLevel}
+	untilSession(t, client, "the level has risen", func(s *session) bool { return s.clusterLevel == journalLevel })
+	if step(handler); runs != 1 {
+		t.Error("the step has not run")
+	}
+}

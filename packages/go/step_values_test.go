@@ -1,0 +1,119 @@
+package agenthub
+
+import (
+	"context"
+	"encoding/json"
+	"net/netip"
+	"reflect"
+	"strings"
+	"testing"
+	"time"
+)
+
+func expectRoundTrip[T any](t *testing.T, value, want T) {
+	t.Helper()
+	got, err := Step(t.Context(), &Task{}, "value", func(context.Context) (T, error) { return value, nil }, nil)
+	if err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("%#v became %#v, %v", value, got, err)
+	}
+}
+
+func TestStepReturnsItsResultAsALaterRunDecodesIt(t *testing.T) {
+	type plan struct {
+		Euros  int
+		secret string
+	}
+	type colour string
+	image := Content{[]byte{0xff}, "image/png"}
+	expectRoundTrip(t, plan{40, "lost"}, plan{Euros: 40})
+	expectRoundTrip[*plan](t, nil, nil)
+	expectRoundTrip(t, `"quoted"`, `"quoted"`)
+	expectRoundTrip[colour](t, "red", "red")
+	expectRoundTrip(t, []byte{0xff}, []byte{0xff})
+	expectRoundTrip(t, image, image)
+	expectRoundTrip(t, &image, &image)
+	expectRoundTrip[*Content](t, nil, nil)
+	expectRoundTrip(t, int64(1<<60+1), int64(1<<60+1))
+	expectRoundTrip(t, struct{}{}, struct{}{})
+	expectRoundTrip[any](t, nil, nil)
+	expectRoundTrip[any](t, "1", "1")
+	expectRoundTrip[any](t, []byte("1"), []byte("1"))
+	expectRoundTrip[any](t, plan{Euros: 40}, map[string]any{"Euros": 40.0})
+}
+
+// expectAnswer expects a refusal if want is empty.
+func expectAnswer[T any](t *testing.T, answer any, want ...T) {
+	t.Helper()
+	content, _ := encodeContent("answer", answer)
+	var got T
+	if err := decodeAnswer(content, &got); (err == nil) != (len(want) > 0) || (err == nil && !reflect.DeepEqual(got, want[0])) {
+		t.Errorf("%#v became %#v, %v", answer, got, err)
+	}
+}
+
+func TestAnswerIsDecodedIntoItsType(t *testing.T) {
+	expectAnswer(t, true, true)
+	expectAnswer(t, "true", true)
+	expectAnswer(t, "true", "true")
+	expectAnswer[any](t, "true", "true")
+	expectAnswer(t, "10.0.0.1", netip.MustParseAddr("10.0.0.1"))
+	expectAnswer(t, `{"a": 1}`, map[string]int{"a": 1})
+	expectAnswer[*bool](t, nil, nil)
+	expectAnswer[any](t, nil, nil)
+	expectAnswer[bool](t, "yes")
+	expectAnswer[bool](t, nil)
+	expectAnswer[bool](t, "null")
+	expectAnswer(t, "null", "null")
+	expectAnswer[int](t, 1.5)
+}
+
+func TestSchemaDescribesTheTypeOfAnAnswer(t *testing.T) {
+	type embedded struct{ Urgent bool }
+	type form struct {
+		Reason string `json:"reason"`
+		Euros  uint   `json:"euros,omitempty"`
+		embedded
+		Next    *form
+		Quoted  int `json:",string"`
+		Ignored int `json:"-"`
+	}
+	for kind, want := range map[reflect.Type]string{
+		reflect.TypeFor[bool]():             `{"type":"boolean"}`,
+		reflect.TypeFor[*float64]():         `{"type":["number","null"]}`,
+		reflect.TypeFor[netip.Addr]():       `{"type":"string"}`,
+		reflect.TypeFor[map[string][]int](): `{"type":"object","additionalProperties":{"type":"array","items":{"type":"integer"}}}`,
+		reflect.TypeFor[form](): `{"type":"object","properties":{"reason":{"type":"string"},"euros":{"type":"integer","minimum":0},` +
+			`"Urgent":{"type":"boolean"},"Next":{},"Quoted":{}},"required":["reason","Urgent","Quoted"]}`,
+		reflect.TypeFor[any](): "", reflect.TypeFor[Content](): "", reflect.TypeFor[[]byte](): "",
+		reflect.TypeFor[json.RawMessage](): "", reflect.TypeFor[time.Time](): "",
+	} {
+		if got := string(schemaOf(kind)); got != want {
+			t.Errorf("%s: got %s", kind, got)
+		}
+	}
+}
+
+func TestInvalidStepsAndWaitsAreRefusedWithTheCause(t *testing.T) {
+	ctx, task, long := t.Context(), &Task{}, strings.Repeat("x", maxNameBytes+1)
+	step := func(name string, value any, options *StepOptions) error {
+		return errorOf(Step(ctx, task, name, func(context.Context) (any, error) { return value, nil }, options))
+	}
+	for cause, err := range map[string]error{
+		"name of a step is empty":      step("", nil, nil),
+		"name of a step has 257 bytes": step(long, nil, nil),
+		"Key is not UTF-8":             step("a", nil, &StepOptions{Key: "\xff"}),
+		"Cost must be":                 step("a", nil, &StepOptions{Cost: -1}),
+		`step "a" can't be stored`:     step("a", make(chan int), nil),
+		"name of an input is empty":    errorOf(Receive[any](ctx, task, "", nil)),
+		"question is not UTF-8":        errorOf(Ask[any](ctx, task, "\xff", nil)),
+		"Schema must be a JSON object": errorOf(Ask[any](ctx, task, "?", &AskOptions{Schema: json.RawMessage("null")})),
+		"Timeout may be at most":       errorOf(Ask[any](ctx, task, "?", &AskOptions{Timeout: maxWait + 1})),
+		"a sleep may be at most":       task.Sleep(ctx, maxWait+1, nil),
+	} {
+		if err == nil || !strings.Contains(err.Error(), cause) || classify(err).kind != kindPermanent {
+			t.Errorf("%s: %v", cause, err)
+		}
+	}
+}
+
+func errorOf[T any](_ T, err error) error { return err }
