@@ -33,3 +33,26 @@ func TestDefaultLoggerPrintsNoEscapeCodes(t *testing.T) {
 		}
 	}
 }
+
+func TestOptionsWithoutTheirEffectAreLoggedOnce(t *testing.T) {
+	client, output := connectWithLog(t, address, "hopeful")
+	publish := func(task TaskInput) {
+		t.Helper()
+		if _, err := client.Publish(t.Context(), task); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if publish(TaskInput{To: "type:hope", KeepResult: true, Requester: "hopeful", MaxAttempts: 255}); len(output) > 0 {
+		t.Error(<-output)
+	}
+	for warning, task := range map[string]TaskInput{
+		"KeepResult needs a Requester": {To: "type:hope", KeepResult: true},
+		"MaxAttempts=256":              {To: "type:hope", MaxAttempts: 256},
+	} {
+		publish(task)
+		publish(task)
+		if len(output) != 1 || !strings.Contains(<-output, warning) {
+			t.Errorf("not logged exactly once: %s", warning)
+		}
+	}
+}

@@ -12,6 +12,9 @@ import (
 	pb "agenthub/agenthubv1"
 )
 
+// The highest MaxAttempts that a broker accepts.
+const maxAttempts = 255
+
 // Priority is one of five levels. A mailbox hands out higher ones first.
 type Priority int
 
@@ -50,7 +53,8 @@ type TaskInput struct {
 	ContentType string
 	// ID is the idempotency key within the mailbox: publishing it again has no effect. Default: a generated ID.
 	ID string
-	// KeepResult keeps the result, for a day by default, so that a request with the same ID gets it again.
+	// KeepResult keeps the result, for a day by default, so that a request with the same ID gets it again. It needs
+	// a Requester.
 	KeepResult bool
 	// Retain keeps the task and its whole result in the history, for [Client.Events] and [Client.GetTask]. A task with
 	// output or a question is retained anyway.
@@ -65,7 +69,8 @@ type TaskInput struct {
 	Delay time.Duration
 	// TTL is the time from now after which the task expires. A running attempt may finish.
 	TTL time.Duration
-	// MaxAttempts is the number of attempts before the task is dead-lettered. Default: the broker's setting, normally 5.
+	// MaxAttempts is the number of attempts before the task is dead-lettered, at most 255. Default: the broker's setting,
+	// normally 5.
 	MaxAttempts int
 	// Backoff is the delay after the first attempt. It doubles with each attempt.
 	Backoff time.Duration
@@ -106,6 +111,19 @@ type Repeat struct {
 	TimeZone string
 }
 
+// taskMessage converts a task that the client is about to publish, and warns about options that don't have their effect. They
+// are no errors, because programs for earlier releases may set them.
+func (c *Client) taskMessage(task TaskInput) (*pb.Task, error) {
+	if task.KeepResult && task.Requester == "" {
+		c.warnOnce("the result of a task is not kept, because KeepResult needs a Requester: set one, or use Request", "to", task.To)
+	}
+	if task.MaxAttempts > maxAttempts {
+		c.warnOnce("a task gets 255 attempts, because its MaxAttempts is above that limit: to retry without using attempts, "+
+			"return RetryLater", "to", task.To, "MaxAttempts", task.MaxAttempts)
+	}
+	return task.message()
+}
+
 // message converts the task to its protobuf message.
 func (t TaskInput) message() (*pb.Task, error) {
 	payload, contentType, err := encodePayload("payload", t.Payload)
@@ -131,7 +149,7 @@ func (t TaskInput) message() (*pb.Task, error) {
 		Type:        t.Type,
 		Requester:   t.Requester,
 		Priority:    pb.Priority(t.Priority),
-		MaxAttempts: uint32(min(max(t.MaxAttempts, 0), 255)),
+		MaxAttempts: uint32(min(max(t.MaxAttempts, 0), maxAttempts)),
 		BackoffMs:   milliseconds(t.Backoff),
 		MaxRunMs:    milliseconds(t.MaxRun),
 		ContentType: contentType,

@@ -101,7 +101,7 @@ func (c *Client) publish(ctx context.Context, tasks []TaskInput) ([]Receipt, err
 		if each.Retain && level < eventsLevel {
 			return nil, errBrokerTooOld()
 		}
-		message, err := each.message()
+		message, err := c.taskMessage(each)
 		if err != nil {
 			return nil, errorOfTask(err, i, len(tasks))
 		}

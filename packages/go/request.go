@@ -58,7 +58,7 @@ func (c *Client) RequestWithOptions(ctx context.Context, input TaskInput, option
 	}
 	chosen := input.ID != ""
 	input.Requester = c.agent
-	task, err := input.message()
+	task, err := c.taskMessage(input)
 	if err != nil {
 		return nil, err
 	}

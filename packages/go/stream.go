@@ -52,7 +52,7 @@ func (c *Client) Stream(ctx context.Context, input TaskInput) (*Stream, error) {
 		return nil, err
 	}
 	input.Requester, input.Retain = cmp.Or(input.Requester, c.agent), true
-	task, err := input.message()
+	task, err := c.taskMessage(input)
 	if err != nil {
 		return nil, err
 	}

@@ -81,10 +81,6 @@ func (t *Task) Publish(ctx context.Context, input TaskInput, options *SubtaskOpt
 	if err != nil {
 		return Receipt{}, err
 	}
-	if child.KeepResult {
-		// The broker keeps a result only for a requester.
-		child.Requester = cmp.Or(child.Requester, t.job.client.agent)
-	}
 	ctx, cancel := t.job.callContext(ctx, t.job.output.ctx)
 	defer cancel()
 	// The tasks that fill the mailbox may need this handler's slot.
@@ -146,7 +142,11 @@ func (j *job) newChild(ctx context.Context, input TaskInput, options *SubtaskOpt
 	if options.InheritFairnessKey && input.FairnessKey == "" && parent.GetFairnessKey() != "" {
 		input.FairnessKey, input.FairnessWeight = parent.FairnessKey, cmp.Or(input.FairnessWeight, int(parent.FairnessWeight))
 	}
-	child, err := input.message()
+	if input.KeepResult {
+		// The broker keeps a result only for a requester.
+		input.Requester = cmp.Or(input.Requester, j.client.agent)
+	}
+	child, err := j.client.taskMessage(input)
 	if err != nil {
 		return nil, err
 	}
