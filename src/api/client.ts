@@ -250,9 +250,9 @@ export class Client {
     return this.#services.events.read(request, this.#caller, signal);
   }
 
-  /** Returns the pages of events that exist now, without waiting. Rejects like {@link events}. */
-  storedEvents(request: pb.ReadEventsRequest): Promise<EventPage[]> {
-    return Array.fromAsync(this.#services.events.read(request, this.#caller, undefined));
+  /** Iterates over the pages of events that exist now, without waiting. Rejects like {@link events}. */
+  storedEvents(request: pb.ReadEventsRequest): AsyncGenerator<EventPage> {
+    return this.#services.events.read(request, this.#caller, undefined);
   }
 
   /**

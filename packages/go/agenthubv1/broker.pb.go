@@ -384,8 +384,10 @@ type TaskView struct {
 	// If the task is the root of a tree: the open questions of its descendants, oldest first. Set only by `GetTask`, and
 	// only if the caller may read the task's events. After the first 1 MiB, they lack `SubtaskQuestion.question`.
 	SubtaskQuestions []*OpenSubtaskQuestion `protobuf:"bytes,30,rep,name=subtask_questions,json=subtaskQuestions,proto3" json:"subtask_questions,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// There are such questions. Also set in lists.
+	HasSubtaskQuestions bool `protobuf:"varint,31,opt,name=has_subtask_questions,json=hasSubtaskQuestions,proto3" json:"has_subtask_questions,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *TaskView) Reset() {
@@ -626,6 +628,13 @@ func (x *TaskView) GetSubtaskQuestions() []*OpenSubtaskQuestion {
 		return x.SubtaskQuestions
 	}
 	return nil
+}
+
+func (x *TaskView) GetHasSubtaskQuestions() bool {
+	if x != nil {
+		return x.HasSubtaskQuestions
+	}
+	return false
 }
 
 // A `SubtaskQuestion` event of a root, with its number.
@@ -3299,7 +3308,7 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"durability\x12)\n" +
 	"\x10check_duplicates\x18\x03 \x03(\rR\x0fcheckDuplicates\"<\n" +
 	"\x0fPublishResponse\x12)\n" +
-	"\x03ack\x18\x01 \x01(\v2\x17.agenthub.v1.PublishAckR\x03ack\"\xce\b\n" +
+	"\x03ack\x18\x01 \x01(\v2\x17.agenthub.v1.PublishAckR\x03ack\"\x82\t\n" +
 	"\bTaskView\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\amailbox\x18\x02 \x01(\tR\amailbox\x12,\n" +
@@ -3338,7 +3347,8 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"serial_key\x18\x1b \x01(\tR\tserialKey\x12!\n" +
 	"\ffairness_key\x18\x1c \x01(\tR\vfairnessKey\x12\x1b\n" +
 	"\thas_steps\x18\x1d \x01(\bR\bhasSteps\x12M\n" +
-	"\x11subtask_questions\x18\x1e \x03(\v2 .agenthub.v1.OpenSubtaskQuestionR\x10subtaskQuestions\"g\n" +
+	"\x11subtask_questions\x18\x1e \x03(\v2 .agenthub.v1.OpenSubtaskQuestionR\x10subtaskQuestions\x122\n" +
+	"\x15has_subtask_questions\x18\x1f \x01(\bR\x13hasSubtaskQuestions\"g\n" +
 	"\x13OpenSubtaskQuestion\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x128\n" +
 	"\bquestion\x18\x02 \x01(\v2\x1c.agenthub.v1.SubtaskQuestionR\bquestion\"\xfb\x01\n" +

@@ -81,12 +81,14 @@ export class Registrar implements WebhookClient {
   async register(task: TaskAddress, webhook: NamedWebhook): Promise<void> {
     const { store, maxPerTask } = this.#enabled();
     const found = await this.#find(task);
-    const pages = await this.#client.storedEvents(create(ReadEventsRequestSchema, task));
+    let [hadEnded, knownEvents] = [false, 0];
+    for await (const page of this.#client.storedEvents(create(ReadEventsRequestSchema, task)))
+      [hadEnded, knownEvents] = [page.isLast, page.firstNumber + page.count - 1];
     const subscription = this.#subscriptionOf(webhook, {
       ...task,
       ...found.identity,
-      hadEnded: pages.some(({ isLast }) => isLast),
-      knownEvents: Math.max(0, ...pages.map(({ firstNumber, count }) => firstNumber + count - 1)),
+      hadEnded,
+      knownEvents,
     });
     const isReplaced = (other: Subscription): boolean =>
       other.webhook.name === webhook.name && this.#maySee(other);

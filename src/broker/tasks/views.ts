@@ -207,6 +207,7 @@ export function viewSlot(
     ...(waits || open ? { waitsFor: causeOf(owner, slot, now) } : {}),
     ...(open ? { question: open.question, questionNumber: open.number } : {}),
     hasSteps: state.hasSteps(slot),
+    hasSubtaskQuestions: !deadLetter && (state.streams.get(slot)?.ledger?.asking().length ?? 0) > 0,
     ...(isKept ? {} : { serialKey, fairnessKey }),
     type: fields.type,
     requester: fields.requester,

@@ -1,5 +1,4 @@
 import { create } from '@bufbuild/protobuf';
-import { State } from '../../core/shard/task-table.ts';
 import type { HubError } from '../../std/errors.ts';
 import type { TaskView } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { OpenSubtaskQuestionSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
@@ -16,11 +15,10 @@ export function loadOpenQuestions(
   view: TaskView,
   done: (error: HubError | undefined) => void,
 ): void {
-  if (!('slot' in found)) return done(undefined);
+  if (!view.hasSubtaskQuestions || !('slot' in found)) return done(undefined);
   const { state, offload } = found.owner;
   const { slot } = found;
-  const ledger = state.tasks.state[slot] === State.dead ? undefined : state.streams.get(slot)?.ledger;
-  if (!ledger) return done(undefined);
+  const ledger = state.streams.get(slot)!.ledger!;
   const [order, tag] = [state.tasks.order[slot]!, state.tasks.tag[slot]!];
   view.subtaskQuestions = ledger
     .asking()

@@ -83,12 +83,9 @@ export class TreeUpdates {
     if (message.kind === 'ended') for (const { trees } of call.owners) trees.writer.reported(message);
     const found = message.kind === 'ended' ? call.find() : undefined;
     if (found && 'slot' in found && keepsLedgerAfterEnd(found.owner, found.slot)) {
-      const { logWriter, readBarrier, uncommitted } = found.owner.log;
-      if (uncommitted.transition[found.slot] === PendingTransition.none)
+      if (found.owner.log.uncommitted.transition[found.slot] === PendingTransition.none)
         return this.applyTo(found.owner, found.slot, message, done);
-      return logWriter.after(() =>
-        readBarrier.waitFor(logWriter.written, () => this.applyLocally(call, done)),
-      );
+      return afterApplied(found.owner, () => this.applyLocally(call, done));
     }
     // An ended task needs no search in other shards, which every descendant of an ended root would repeat.
     const notLive: Done<Response> = (error, response) => {
@@ -112,8 +109,16 @@ export class TreeUpdates {
     else if (isInTree(parentOf(owner.state, slot), message))
       owner.tasks.transitions.cancel(slot, message.reason, now);
     const value = message.kind === 'ended' ? resultStatus(owner, slot, message) : undefined;
-    owner.settled(() => done(undefined, { presence: Presence.here, value }));
+    const respond = (): void => done(undefined, { presence: Presence.here, value });
+    // The sender of an answer must not find its question still open.
+    if (message.kind === 'question') afterApplied(owner, respond);
+    else owner.settled(respond);
   }
+}
+
+/** Calls back when the owner's state has all that the owner has written so far. */
+function afterApplied({ log: { logWriter, readBarrier } }: Owner, callback: () => void): void {
+  logWriter.after(() => readBarrier.waitFor(logWriter.written, callback));
 }
 
 /** Whether the task has ended or is about to, and has steps, so that a replay would keep its ledger. */

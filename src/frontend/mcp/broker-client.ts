@@ -35,6 +35,8 @@ export interface BrokerClient extends UnaryCaller {
 export interface TaskUpdate {
   /** The last event of the page. */
   readonly last: StreamEvent | undefined;
+  /** Whether the page has a question of the task or of a descendant. A later event may have closed it. */
+  readonly hasQuestion: boolean;
   readonly progress: TaskProgress | undefined;
 }
 

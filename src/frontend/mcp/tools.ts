@@ -152,11 +152,12 @@ export function mcpServer<Broker extends BrokerClient>(options: McpOptions<Broke
       const broker = await connection();
       const mailbox = tasks.mailboxOf(id) ?? (await broker.getTask({ id, mailbox: undefined }))?.mailbox;
       if (mailbox === undefined) throw notOpen(id, 'not_found');
-      const { number: input } = await broker.answer({ mailbox, id }, answer, {
+      const { number } = await broker.answer({ mailbox, id }, answer, {
         id: inputIdOf(question, answer),
         question,
       });
-      return waitForReply(broker, { id, mailbox, input }, context, options);
+      // The answer to a descendant has the number of its question, and leaves an earlier question of the task open.
+      return waitForReply(broker, { id, mailbox, input: number === question ? 0 : number }, context, options);
     },
   );
 

@@ -1,8 +1,10 @@
 import type { Message, Part, StreamResponse, Task, TaskStatus } from '@a2a-js/sdk';
 import { Role, TaskState } from '@a2a-js/sdk';
+import { create } from '@bufbuild/protobuf';
 import type { TaskView } from '../gen/agenthub/v1/broker_pb.ts';
 import { TaskState as NativeState } from '../gen/agenthub/v1/broker_pb.ts';
-import type { Ended, Question, StreamEvent } from '../gen/agenthub/v1/stream_pb.ts';
+import type { Ended, Question, StreamEvent, SubtaskQuestion } from '../gen/agenthub/v1/stream_pb.ts';
+import { QuestionSchema } from '../gen/agenthub/v1/stream_pb.ts';
 import type { Content, Input, Result } from '../gen/agenthub/v1/task_pb.ts';
 import { Outcome } from '../gen/agenthub/v1/task_pb.ts';
 import { mediaKind, payloadText } from '../native/tasks/payload-text.ts';
@@ -11,6 +13,8 @@ import { artifactOf, isInterrupted, isTerminal, messageOf } from './messages.ts'
 import type { Metadata } from './metadata.ts';
 import { mergeInto } from './metadata.ts';
 import { partOf, partOfPayload, textPart } from './parts.ts';
+import type { OpenQuestion } from './questions.ts';
+import { questionMetadata, withMetadata } from './questions.ts';
 import { followUpOf } from './request.ts';
 import type { TaskOrigin } from './task-origin.ts';
 import type { ArtifactUpdate, WorkerResponse } from './worker-response.ts';
@@ -19,6 +23,13 @@ import { inlineResult } from '../native/tasks/payload-ref.ts';
 
 const { TASK_STATE_SUBMITTED: SUBMITTED, TASK_STATE_WORKING: WORKING } = TaskState;
 const { TASK_STATE_COMPLETED: COMPLETED, TASK_STATE_INPUT_REQUIRED: INPUT_REQUIRED } = TaskState;
+
+/** An open question, with the status that shows it. */
+interface QuestionStatus extends OpenQuestion {
+  readonly state: TaskState;
+  readonly message: Message | undefined;
+  readonly metadata?: Metadata | undefined;
+}
 
 /**
  * Computes an A2A task from the events of a native one. The result depends on nothing else, so every broker gives every
@@ -29,10 +40,16 @@ export class TaskFold {
   count = 0;
   /** The worker's result, if that is a message and the task has had no other events. */
   bareMessage: Message | undefined;
+  /** The event number of the last question of a descendant, or 0. */
+  lastSubtaskQuestion = 0;
   readonly origin: TaskOrigin;
   readonly #artifacts = new Artifacts();
   readonly #history: Message[];
   readonly #inputs: Input[] = [];
+  /** The open questions by number, oldest first. The status shows the oldest, so that a new one never takes its answer. */
+  readonly #questions = new Map<number, QuestionStatus>();
+  /** The number of the task's own last question. */
+  #ownQuestion = 0;
   #status: TaskStatus;
   #metadata: Metadata | undefined;
   /** The terminal status that the worker has announced. Only the end of the task makes it true. */
@@ -57,7 +74,12 @@ export class TaskFold {
     return isTerminal(this.state) || isInterrupted(this.state);
   }
 
-  /** The answers to the task's questions so far. */
+  /** The question that the status shows. */
+  get question(): OpenQuestion | undefined {
+    return this.#questions.values().next().value;
+  }
+
+  /** The answers to the task's own questions so far. */
   get inputs(): readonly Input[] {
     return this.#inputs;
   }
@@ -78,7 +100,9 @@ export class TaskFold {
       case 'attempt':
         this.#announced = undefined;
         this.#send(this.#artifacts.rollBack());
-        this.#setStatus(WORKING, undefined, event.value.atMs);
+        // The replay of a dead letter has no input for the question that was open.
+        this.#close(this.#ownQuestion, event.value.atMs);
+        this.#setWorking(undefined, event.value.atMs);
         break;
       case 'output':
         this.#output(event.value);
@@ -87,13 +111,26 @@ export class TaskFold {
         this.#question(event.value);
         break;
       case 'input':
-        this.#history.push(this.#addressed(followUpOf(event.value)));
+        if (!event.value.timedOut) this.#history.push(this.#addressed(followUpOf(event.value)));
         this.#outputId = `output-${this.#inputs.push(event.value) + 1}`;
-        this.#setStatus(WORKING, undefined, event.value.atMs);
+        this.#close(this.#ownQuestion, event.value.atMs);
+        this.#setWorking(undefined, event.value.atMs);
+        break;
+      case 'subtaskQuestion':
+        this.#subtaskQuestion(event.value);
+        break;
+      case 'subtaskQuestionClosed':
+        this.#close(event.value.number, event.value.atMs);
         break;
       case 'end':
+        this.#questions.clear();
         this.#end(event.value);
         break;
+      // An attempt event precedes the first step or wait, so the task is working already.
+      case 'step':
+      case 'stepPart':
+      case 'wait':
+      case 'earlyInput':
       case undefined:
     }
     return this.#updates.splice(0);
@@ -125,11 +162,11 @@ export class TaskFold {
     if (!response) return this.#send([this.#artifacts.appendChunk(this.#outputId, partOf(content))]);
     const message = this.#accept(response);
     if (response.status && isTerminal(response.status.state)) this.#announced = response;
-    else if (response.status ?? message)
-      this.#setStatus(WORKING, this.#recorded(message), 0n, response.metadata);
+    else if (response.status ?? message) this.#setWorking(this.#recorded(message), 0n, response.metadata);
   }
 
-  #question({ content, atMs }: Question): void {
+  #question(question: Question): void {
+    const { content, schema, atMs } = question;
     const response = content && this.#responseIn(content);
     const message = response ? this.#accept(response) : content && this.#agentMessage(partOf(content));
     const state =
@@ -137,7 +174,43 @@ export class TaskFold {
     this.#closeOutput();
     this.#artifacts.commit();
     this.#announced = undefined;
-    this.#setStatus(state, this.#recorded(message), atMs, response?.metadata);
+    const number = (this.#ownQuestion = this.count);
+    const asked = withMetadata(message, questionMetadata(number, question));
+    this.#open(
+      { number, wantsPlainAnswer: schema !== '', state, message: asked, metadata: response?.metadata },
+      atMs,
+    );
+  }
+
+  /** The task itself is not suspended, so its output continues, and a retry may still discard that output. */
+  #subtaskQuestion(subtask: SubtaskQuestion): void {
+    const { question = create(QuestionSchema) } = subtask;
+    const number = (this.lastSubtaskQuestion = this.count);
+    const plain = question.content && this.#agentMessage(partOf(question.content));
+    const message = withMetadata(plain, questionMetadata(number, question, subtask));
+    this.#open({ number, wantsPlainAnswer: true, state: INPUT_REQUIRED, message }, question.atMs);
+  }
+
+  #open(question: QuestionStatus, atMs: bigint): void {
+    if (this.#questions.set(question.number, question).size === 1) this.#showQuestion(atMs);
+  }
+
+  #close(number: number, atMs: bigint): void {
+    const wasShown = this.question?.number === number;
+    this.#questions.delete(number);
+    if (wasShown) this.#showQuestion(atMs);
+  }
+
+  /** Sets the status to the oldest open question or, if there is none, to `WORKING`. */
+  #showQuestion(atMs: bigint): void {
+    const [oldest] = this.#questions.values();
+    if (oldest) this.#setStatus(oldest.state, this.#recorded(oldest.message), atMs, oldest.metadata);
+    else this.#setStatus(WORKING, undefined, atMs);
+  }
+
+  /** Has no effect while a descendant's question is open. */
+  #setWorking(message: Message | undefined, atMs: bigint, metadata?: Metadata): void {
+    if (this.#questions.size === 0) this.#setStatus(WORKING, message, atMs, metadata);
   }
 
   #end({ result: stored, incomplete }: Ended): void {

@@ -142,6 +142,81 @@ describe('one broker', () => {
       expect(textOf((await form.send('b', answer)).artifacts[0].parts)).toBe('a,b');
   });
 
+  test.each([{}, { a2aCard: {} }])(
+    "a descendant's questions are listed and answered at the root (%j)",
+    async (card) => {
+      const mailbox = `refund-${Object.keys(card).length}`;
+      let runs = 0;
+      await hub.work(`${mailbox}-child`, async (_task, { ask }) => [
+        await ask('how much?', { answer: { type: 'integer' } }),
+        await ask('why?'),
+      ]);
+      await hub.work(
+        mailbox,
+        async (_task, { request, ask }) => {
+          runs++;
+          const answers = (await request({ to: `${mailbox}-child` })).json();
+          return [...answers, await ask('sure?', { answer: { type: 'boolean' } })];
+        },
+        card,
+      );
+      const refund = agent(mailbox);
+      const { id: taskId, status } = await refund.send('go');
+      expect(status).toMatchObject({
+        state: 'TASK_STATE_INPUT_REQUIRED',
+        message: {
+          parts: [{ text: 'how much?' }],
+          metadata: {
+            'agenthub.schema': { type: 'integer' },
+            'agenthub.subtask': { mailbox: `${mailbox}-child` },
+          },
+        },
+      });
+      const listed = async (state: string) =>
+        (await refund.call('ListTasks', { status: `TASK_STATE_${state}` })).totalSize;
+      expect([await listed('INPUT_REQUIRED'), await listed('WORKING')]).toEqual([1, 0]);
+      const refused = await (await refund.post('SendMessage', refund.requestOf('a lot', { taskId }))).json();
+      expect(refused.error).toMatchObject({
+        code: -32602,
+        message: expect.stringContaining("question's schema"),
+      });
+
+      const answer = (text: string, more = {}) => refund.send(text, { taskId, messageId: 'same', ...more });
+      const asks = async (sent: Promise<{ status }>) => textOf((await sent).status.message.parts);
+      expect([await asks(answer('40')), await asks(answer('40'))]).toEqual(['why?', 'why?']);
+      const metadata = { 'agenthub.question': status.message.metadata['agenthub.question'] };
+      expect(await answer('400', { metadata })).toBe(-32004);
+      expect(runs).toBe(1);
+      expect([await asks(answer('broken')), await asks(answer('broken'))]).toEqual(['sure?', 'sure?']);
+      for (const text of ['true', 'true', '40'])
+        expect((await answer(text)).artifacts[0].parts).toEqual([{ data: [40, 'broken', true] }]);
+    },
+  );
+
+  test('an early input neither ends a subscription to a question, nor keeps the question from its answer', async () => {
+    await hub.work('patient', async (_task, { ask, receive, sleep }) => {
+      const answer = await ask('when?');
+      await sleep(1);
+      return `${answer} ${await receive('note')}`;
+    });
+    const patient = agent('patient');
+    const { id } = await patient.send('go');
+    const subscription = await patient.post('SubscribeToTask', { id });
+    await hub.answer({ mailbox: 'patient', id }, 'early', { name: 'note' });
+    const { artifacts, history } = await patient.send('now', { taskId: id });
+    expect([artifacts[0], ...history].map(({ parts }) => textOf(parts))).toEqual([
+      'now early',
+      'go',
+      'when?',
+      'now',
+    ]);
+    expect((await subscription.text()).match(/(?<=TASK_STATE_)\w+/g)).toEqual([
+      'INPUT_REQUIRED',
+      'WORKING',
+      'COMPLETED',
+    ]);
+  });
+
   test('a running task shows its progress, refuses a message, and can be cancelled twice', async () => {
     await hub.work('slow', (_task, { progress, signal }) => {
       progress(50, 'half');

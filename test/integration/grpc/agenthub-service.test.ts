@@ -2,7 +2,7 @@ import { create, toBinary } from '@bufbuild/protobuf';
 import { status as grpc } from '@grpc/grpc-js';
 import { afterAll, afterEach, beforeAll, describe, expect, test } from '@jest/globals';
 import type { Hub } from '../../../src/client/index.ts';
-import { Admin, connect, PermanentError } from '../../../src/client/index.ts';
+import { Admin, AnswerTimeout, connect, PermanentError } from '../../../src/client/index.ts';
 import { BytesResult } from '../../../src/client/values/payload.ts';
 import { silent } from '../../../src/std/logger.ts';
 import { Role, TaskState } from '../../../src/wire/gen/compat/a2a_pb.ts';
@@ -388,6 +388,34 @@ describe('native agents', () => {
     });
     await requester.request(worker.id, 'told');
     expect(await next(await requester.tasks(), 2)).toEqual(['status told COMPLETED', 'artifact told forty']);
+  });
+
+  test("a descendant's question asks for input, a timeout is no message, and a sleeping task is working", async () => {
+    const [requester, { id: worker }] = pair();
+    await native.work(`${worker}-child`, (_task, { ask }) =>
+      ask('how many?', { answer: { type: 'integer' } }),
+    );
+    await native.work(worker, async (_task, { request, ask, sleep }) => {
+      await request({ to: `${worker}-child` });
+      await ask('more?', { timeoutMs: 1 }).catch((error) => {
+        if (!(error instanceof AnswerTimeout)) throw error;
+      });
+      await sleep(600_000);
+    });
+    await requester.request(worker, 'tree');
+    await until(async () => stateName(await requester.get('tree')) === 'INPUT_REQUIRED');
+    const { update } = (await requester.get('tree')).status;
+    expect([textIn(update.content), update.metadata]).toEqual([
+      'how many?',
+      { 'agenthub.schema': '{"type":"integer"}' },
+    ]);
+    await expect(requester.request(worker, 'tree', 'some')).rejects.toMatchObject({
+      code: grpc.INVALID_ARGUMENT,
+    });
+    await requester.request(worker, 'tree', '3');
+    await until(async () => (await native.getTask({ mailbox: worker, id: 'tree' }))?.waitsFor === 'sleep');
+    const task = await requester.get('tree');
+    expect([stateName(task), task.history.length]).toEqual(['WORKING', 1]);
   });
 
   test('a task with deeply nested JSON as its payload and result is listed, with both as text', async () => {

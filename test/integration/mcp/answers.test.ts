@@ -4,6 +4,7 @@ import { connect, upload } from '../../../src/client/index.ts';
 import { BytesResult } from '../../../src/client/values/payload.ts';
 import { Registry } from '../../../src/wire/gen/agenthub/v1/registry_pb.ts';
 import { TestBroker } from '../../support/brokers/broker.ts';
+import { until } from '../../support/inbox.ts';
 import { HttpMcpCaller, StdioMcpCaller, suggestedArguments } from '../../support/clients/mcp-caller.ts';
 
 const ID = 1234567890123456789n;
@@ -85,6 +86,43 @@ describe.each([
     );
     expect(await model.call('answer_question', { ...suggestedArguments(second), answer: { id: ID } })).toBe(
       `Step 1. Step 2. Step 3. Rome,{"id":${ID}}`,
+    );
+  });
+
+  test("a descendant's question is returned with its schema, and answered at the root", async () => {
+    const child = await taskFor((_task, { ask }) =>
+      ask('How much?', { answer: { type: 'integer' }, timeoutMs: 600_000 }),
+    );
+    const task = await taskFor(async (_task, { request, step, emit, sleep }) => {
+      await step('plan', () => emit('Planning. '));
+      await sleep(1);
+      return request({ to: child.agent });
+    });
+    const asked = await model.call('ask_agent', task);
+    expect(asked).toContain(`question of its sub-task for ${child.agent}:\nHow much?`);
+    expect(asked).toMatch(/times out at 2.*\n.*JSON Schema: {"type":"integer"}/);
+    const call = suggestedArguments(asked);
+    await expect(model.call('answer_question', { ...call, answer: 'a lot' })).rejects.toThrow(
+      "question's schema",
+    );
+    for (let count = 0; count < 2; count++)
+      expect(await model.call('answer_question', { ...call, answer: 40 })).toBe('40');
+  });
+
+  test("the task's own question stays open when a later one of a descendant is answered", async () => {
+    const gate = Promise.withResolvers<void>();
+    const child = await taskFor((_task, { ask }) => gate.promise.then(() => ask('Child?')));
+    const task = await taskFor(async (_task, { publish, ask }) => {
+      await publish({ to: child.agent });
+      return ask('Own?');
+    });
+    const own = await model.call('ask_agent', task);
+    const { task_id: id } = suggestedArguments(own);
+    gate.resolve();
+    const open = async () => (await hub.getTask({ mailbox: task.agent, id }))?.subtaskQuestions[0]?.number;
+    await until(async () => (await open()) !== undefined);
+    expect(await model.call('answer_question', { task_id: id, question: await open(), answer: 'yes' })).toBe(
+      own,
     );
   });
 

@@ -1,4 +1,5 @@
-import type { SendMessageRequest } from '@a2a-js/sdk';
+import { hash } from 'node:crypto';
+import type { Message, SendMessageRequest } from '@a2a-js/sdk';
 import { UnsupportedOperationError } from '@a2a-js/sdk/errors';
 import type { ServerCallContext } from '@a2a-js/sdk/server';
 import { create } from '@bufbuild/protobuf';
@@ -9,10 +10,12 @@ import { HubError, toHubError, unless } from '../../../std/errors.ts';
 import { milliseconds } from '../../../wire/codec/milliseconds.ts';
 import { SendInputRequestSchema } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Card } from '../../../wire/gen/agenthub/v1/registry_pb.ts';
+import type { Content } from '../../../wire/gen/agenthub/v1/task_pb.ts';
 import { InputSchema, TaskSchema } from '../../../wire/gen/agenthub/v1/task_pb.ts';
 import { traceContextOf, traceHeaders } from '../../../wire/native/tasks/trace-context.ts';
 import { A2A_MEDIA_TYPE, A2aHeader } from '../../../wire/a2a/media-type.ts';
-import { isInterrupted, isTerminal } from '../../../wire/a2a/messages.ts';
+import { isTerminal } from '../../../wire/a2a/messages.ts';
+import { QUESTION_KEY } from '../../../wire/a2a/questions.ts';
 import type { AddressedRequest } from '../../../wire/a2a/request.ts';
 import { bodyOf, inputIdFor, inputOf } from '../../../wire/a2a/request.ts';
 import { TaskFold } from '../../../wire/a2a/task-fold.ts';
@@ -78,26 +81,33 @@ export class MessageSender {
 
   async #continue(request: AddressedRequest, context: ServerCallContext): Promise<TaskFold> {
     const { client, mailbox, clock } = this.#options;
-    const { taskId, messageId } = request.message;
+    const { taskId } = request.message;
     checkTaskId(taskId, 'message.taskId');
     const task = await this.#reader.load(taskId);
     const { contextId, speaksA2a } = task.origin;
     if (speaksA2a) checkExtensions(await this.#visibleCard(), context.requestedExtensions);
     if (![contextId, ''].includes(request.message.contextId))
       throw malformed('message.contextId', `the task ${taskId} belongs to the context ${contextId}`);
-    const content = inputOf({ ...request, message: { ...request.message, contextId } }, speaksA2a);
-    const inputId = inputIdFor(messageId, content, task.inputs);
-    if (inputId === undefined) return task;
-    if (!isInterrupted(task.state)) throw notWaiting(taskId, isTerminal(task.state));
+    const input = inputFor({ ...request, message: { ...request.message, contextId } }, task);
+    if (!input) return task;
+    // Without an open question, the broker can still recognize the repeated answer to a descendant.
+    const questionNumber =
+      questionNamedIn(request.message) ?? task.question?.number ?? task.lastSubtaskQuestion;
+    if (questionNumber === 0) throw notWaiting(taskId, isTerminal(task.state));
     const config = request.configuration?.taskPushNotificationConfig;
-    if (config) await this.#push.create({ ...config, taskId }, context);
-    const input = { mailbox, taskId, inputId, content, questionNumber: task.count };
-    await client.sendInput(create(SendInputRequestSchema, input)).catch((error: unknown) => {
-      throw toHubError(error).code === 'precondition' ? notWaiting(taskId, false) : error;
-    });
-    // The input is the event after its question. Reading it back could fail, although the message is durable.
-    const atMs = milliseconds(clock.now());
-    task.apply({ event: { case: 'input', value: create(InputSchema, { id: inputId, content, atMs }) } });
+    if (config && task.question) await this.#push.create({ ...config, taskId }, context);
+    const { id: inputId, content } = input;
+    const { number, duplicate } = await client
+      .sendInput(create(SendInputRequestSchema, { mailbox, taskId, inputId, content, questionNumber }))
+      .catch((error: unknown) => {
+        if (toHubError(error).code !== 'precondition') throw error;
+        throw task.question ? questionClosed(taskId) : notWaiting(taskId, isTerminal(task.state));
+      });
+    // Usually the input is the next event. Reading it back could fail, although the message is durable.
+    if (number === task.count + 1 && !duplicate) {
+      const value = create(InputSchema, { ...input, atMs: milliseconds(clock.now()) });
+      task.apply({ event: { case: 'input', value } });
+    } else await this.#reader.catchUp(task, number);
     return task;
   }
 
@@ -126,6 +136,37 @@ export async function cardOf({ client, mailbox }: Pick<SenderOptions, 'client' |
   if (card) return card;
   const message = `there is no agent ${mailbox}: the mailbox has no card, no worker and no tasks; check its name, or start a worker`;
   throw new HubError('not_found', message, { field: 'mailbox' });
+}
+
+/** The input for a follow-up message; undefined if the task has that message already. */
+function inputFor(request: AddressedRequest, task: TaskFold): { id: string; content: Content } | undefined {
+  const { messageId } = request.message;
+  const [plain, whole] = [inputOf(request, false), inputOf(request, true)];
+  const content = task.origin.speaksA2a && !task.question?.wantsPlainAnswer ? whole : plain;
+  const id = inputIdFor(messageId, content, task.inputs);
+  // The earlier copy may have the other form, because it was the answer to another kind of question.
+  if (id === undefined || [plain, whole].some((form) => !inputIdFor(messageId, form, task.inputs)))
+    return undefined;
+  if (task.lastSubtaskQuestion === 0) return { id, content };
+  // The answers to descendants are not among the task's inputs, so only the id can reveal a repetition.
+  return {
+    id: `${messageId}#${hash('sha256', JSON.stringify(request.message.parts)).slice(0, 12)}`,
+    content,
+  };
+}
+
+/** The number of the question that a message says it answers. */
+function questionNamedIn({ metadata }: Message): number | undefined {
+  const number: unknown = metadata?.[QUESTION_KEY];
+  if (number === undefined) return undefined;
+  if (typeof number === 'number' && Number.isInteger(number) && number > 0 && number < 2 ** 32) return number;
+  throw malformed(`message.metadata.${QUESTION_KEY}`, 'must be the number that came with the question');
+}
+
+function questionClosed(taskId: string): Error {
+  return new UnsupportedOperationError(
+    `the task ${taskId} does not wait for input to that question any more; get the task for its current state`,
+  );
 }
 
 function notWaiting(taskId: string, hasEnded: boolean): Error {

@@ -10,6 +10,7 @@ import {
   TaskViewSchema,
 } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { EventPage } from '../../../wire/native/streams/event-page.ts';
+import { isTerminal } from '../../../wire/a2a/messages.ts';
 import { TaskFold } from '../../../wire/a2a/task-fold.ts';
 import { originOf } from '../../../wire/a2a/task-origin.ts';
 import { taskNotFound } from './checks.ts';
@@ -46,13 +47,18 @@ export class TaskReader {
     }
   }
 
-  /** Applies the events that exist now. */
-  async catchUp(task: TaskFold): Promise<void> {
+  /** Applies the events that exist now, and waits for those up to the number `committed`. */
+  async catchUp(task: TaskFold, committed = 0): Promise<void> {
     const { client, mailbox } = this.#options;
     const request = create(ReadEventsRequestSchema, { mailbox, taskId: task.origin.id, after: task.count });
-    for (const page of await client.storedEvents(request)) {
+    for await (const page of client.storedEvents(request)) {
       this.#hold(page.bytes.length);
       for (const event of page.events) task.apply(event);
+    }
+    if (task.count >= committed || isTerminal(task.state)) return;
+    for await (const { events } of this.#pages(task, false)) {
+      for (const event of events) task.apply(event);
+      if (task.count >= committed || isTerminal(task.state)) return;
     }
   }
 
@@ -70,8 +76,10 @@ export class TaskReader {
   async *follow(task: TaskFold): AsyncGenerator<StreamResponse, void, undefined> {
     for await (const { events, progress } of this.#pages(task, true)) {
       for (const event of events) {
-        yield* task.apply(event);
-        if (task.isSettled) return;
+        const updates = task.apply(event);
+        yield* updates;
+        // A subscription may begin at an open question, which other events don't close.
+        if (task.isSettled && updates.some(({ payload }) => payload?.$case === 'statusUpdate')) return;
       }
       if (events.length > 0) continue;
       // No page shows that a worker has received the task, or has progress from an owner of release 0.2.0.

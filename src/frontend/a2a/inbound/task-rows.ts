@@ -64,9 +64,10 @@ function nativeStatesOf(status: TaskState): readonly NativeState[] {
   return isTerminal(status) ? END_STATES : UNFINISHED_STATES;
 }
 
-function rowOfView({ id, state, attempts, acceptedAtMs, heldSinceMs, question }: TaskView): TaskRow {
+function rowOfView(view: TaskView): TaskRow {
+  const { id, state, attempts, acceptedAtMs, heldSinceMs, question, hasSubtaskQuestions } = view;
   const atMs = Number(question?.atMs ?? (heldSinceMs || acceptedAtMs));
-  if (state === NativeState.SUSPENDED)
+  if (state === NativeState.SUSPENDED || hasSubtaskQuestions)
     return { id, atMs, states: [TaskState.TASK_STATE_INPUT_REQUIRED, TaskState.TASK_STATE_AUTH_REQUIRED] };
   if (state === NativeState.RUNNING || attempts > 0)
     return { id, atMs, states: [TaskState.TASK_STATE_WORKING] };

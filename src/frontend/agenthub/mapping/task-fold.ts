@@ -1,9 +1,10 @@
 import { create } from '@bufbuild/protobuf';
 import { timestampFromMs } from '@bufbuild/protobuf/wkt';
-import { TaskState as NativeState } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
-import type { StreamEvent } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
+import type { TaskView } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
+import { TaskState as NativeState, WaitCause } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
+import type { Question, StreamEvent } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import { Outcome } from '../../../wire/gen/agenthub/v1/task_pb.ts';
-import type { Artifact, Message, Task } from '../../../wire/gen/compat/a2a_pb.ts';
+import type { Artifact, Message, Task, TaskStatus } from '../../../wire/gen/compat/a2a_pb.ts';
 import { ArtifactSchema, TaskSchema, TaskState } from '../../../wire/gen/compat/a2a_pb.ts';
 import type { Body } from './parts.ts';
 import { bodyOfContent, jsonOf, partsOf, textPart } from './parts.ts';
@@ -30,9 +31,10 @@ const FAILURES: Readonly<Record<number, readonly TaskState[]>> = {
 /** The task for a message, a native state and the events so far. */
 export function foldTask(
   message: Message,
-  { state, acceptedAtMs }: { readonly state: NativeState; readonly acceptedAtMs: bigint },
+  view: Pick<TaskView, 'state' | 'acceptedAtMs'> & Partial<Pick<TaskView, 'waitsFor' | 'subtaskQuestions'>>,
   events: readonly StreamEvent[],
 ): Task {
+  const { state, acceptedAtMs, waitsFor, subtaskQuestions } = view;
   const task = submittedTask(message, Number(acceptedAtMs));
   /** The artifacts at the last question, to which a new attempt returns. */
   let kept: Artifact[] = [];
@@ -47,31 +49,44 @@ export function foldTask(
         break;
       case 'question':
         kept = structuredClone(task.artifacts);
-        if (isInterrupted(task.status?.state)) break;
-        task.status = brokerStatus(
-          task,
-          TaskState.INPUT_REQUIRED,
-          partsOf(bodyOfContent(event.value.content)),
-          Number(event.value.atMs),
-        );
+        if (!isInterrupted(task.status?.state)) task.status = questionStatus(task, event.value);
         break;
       case 'input':
-        addMessage(
-          task,
-          messageOfInput(event.value.id, bodyOfContent(event.value.content), task),
-          Number(event.value.atMs),
-        );
+        if (event.value.timedOut)
+          task.status = brokerStatus(task, TaskState.WORKING, [], Number(event.value.atMs));
+        else
+          addMessage(
+            task,
+            messageOfInput(event.value.id, bodyOfContent(event.value.content), task),
+            Number(event.value.atMs),
+          );
         break;
       case 'end':
         if (event.value.result) applyEnd(task, inlineResult(event.value.result));
         return task;
+      // The view has the open questions of descendants, and says whether the task sleeps.
+      case 'subtaskQuestion':
+      case 'subtaskQuestionClosed':
+      case 'wait':
+      case 'step':
+      case 'stepPart':
+      case 'earlyInput':
       case undefined:
     }
   }
   const status = task.status!;
-  if (state !== NativeState.RUNNING || status.state === TaskState.SUBMITTED)
+  const asked = state === NativeState.SUSPENDED ? undefined : subtaskQuestions?.[0]?.question?.question;
+  if (asked) task.status = questionStatus(task, asked);
+  else if (waitsFor === WaitCause.SLEEP) status.state = TaskState.WORKING;
+  else if (state !== NativeState.RUNNING || status.state === TaskState.SUBMITTED)
     status.state = stateFor(state, status.state);
   return task;
+}
+
+function questionStatus(task: Task, { content, schema, atMs }: Question): TaskStatus {
+  const status = brokerStatus(task, TaskState.INPUT_REQUIRED, partsOf(bodyOfContent(content)), Number(atMs));
+  if (status.update && schema !== '') status.update.metadata = { 'agenthub.schema': schema };
+  return status;
 }
 
 /** The task that a message creates. */

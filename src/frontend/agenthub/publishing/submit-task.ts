@@ -2,7 +2,8 @@ import { create } from '@bufbuild/protobuf';
 import { BROADCAST } from '../../../core/mailbox-name.ts';
 import { sleep } from '../../../std/clock.ts';
 import { unless } from '../../../std/errors.ts';
-import { SendInputRequestSchema, TaskState as NativeState } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
+import type { TaskView } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
+import { SendInputRequestSchema } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Task as NativeTask } from '../../../wire/gen/agenthub/v1/task_pb.ts';
 import type { Message } from '../../../wire/gen/compat/a2a_pb.ts';
 import type { CallContext } from '../context.ts';
@@ -66,10 +67,17 @@ async function answer(
     await sleep(clock, POLL_MS);
     run = await readRun(client, mailbox, taskId);
   }
-  if (run?.view.state !== NativeState.SUSPENDED) return false;
+  const questionNumber = run && questionOf(run.view);
+  if (!run || !questionNumber) return false;
   if (run.view.requester !== task.requester && ![run.task.contextId, ''].includes(task.contextId))
     return false;
-  const input = { mailbox, taskId, inputId: inputIdOf(message, random.token(8)), content: contentOf(task) };
+  const input = {
+    mailbox,
+    taskId,
+    inputId: inputIdOf(message, random.token(8)),
+    content: contentOf(task),
+    questionNumber,
+  };
   // Another message may have been faster.
   return (
     (await unless(
@@ -79,6 +87,11 @@ async function answer(
   );
 }
 
+/** The event number of the question that the task shows: its own, or else the oldest one of a descendant. */
+function questionOf({ questionNumber, subtaskQuestions }: TaskView): number | undefined {
+  return questionNumber || subtaskQuestions[0]?.number;
+}
+
 function isSuspending(run: Awaited<ReturnType<typeof readRun>>): boolean {
-  return run?.view.state !== NativeState.SUSPENDED && isInterrupted(run?.task.status?.state);
+  return run !== undefined && !questionOf(run.view) && isInterrupted(run.task.status?.state);
 }

@@ -95,9 +95,12 @@ export async function readRun(
   const { task: view, record } =
     (await lookUp(client, mailbox, id, { includeTask: true, includeHistory: true })) ?? {};
   if (!view) return undefined;
-  const request = create(ReadEventsRequestSchema, { mailbox, taskId: id });
-  const pages = await unless(['not_found', 'permission'], client.storedEvents(request));
-  const events = pages?.flatMap((page) => page.events) ?? [];
+  const pages = client.storedEvents(create(ReadEventsRequestSchema, { mailbox, taskId: id }));
+  const lists = await unless(
+    ['not_found', 'permission'],
+    Array.fromAsync(pages, (page) => page.events),
+  );
+  const events = lists?.flat() ?? [];
   const stored = view.task ?? record?.task ?? create(NativeTaskSchema, { type: view.type });
   return { task: foldTask(messageOf({ ...stored, id }), view, events), view };
 }
@@ -148,11 +151,14 @@ async function viewOrRefusal(
 
 /** Whether a task that the caller may not see exists. A reader of events learns that if it may publish to the mailbox. */
 async function isHidden(client: Client, mailbox: string, taskId: string): Promise<boolean> {
-  const read = client.storedEvents(create(ReadEventsRequestSchema, { mailbox, taskId }));
-  return read.then(
-    () => true,
-    (error: unknown) => toHubError(error).code === 'permission',
-  );
+  const pages = client.storedEvents(create(ReadEventsRequestSchema, { mailbox, taskId }));
+  try {
+    await pages.next();
+    await pages.return(undefined);
+    return true;
+  } catch (error) {
+    return toHubError(error).code === 'permission';
+  }
 }
 
 /** The mailboxes that may have the task, from the cheapest source to the most expensive one. */

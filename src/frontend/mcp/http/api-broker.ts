@@ -112,6 +112,9 @@ export class ApiBroker implements BrokerClient {
       const last = events.at(-1);
       yield {
         last: last && streamEventOf(last, firstNumber + count - 1, this.#downloader),
+        hasQuestion: events.some(
+          ({ event }) => event.case === 'question' || event.case === 'subtaskQuestion',
+        ),
         progress: progress && new TaskProgress(progress),
       };
     }

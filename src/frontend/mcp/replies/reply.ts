@@ -2,6 +2,7 @@
 import type { CallToolResult, ContentBlock } from '@modelcontextprotocol/server';
 import { TaskFailedError } from '../../../client/failures.ts';
 import type { StreamEvent, TaskResult } from '../../../client/index.ts';
+import { stringifyJson } from '../../../client/values/json.ts';
 import { toHubError } from '../../../std/errors.ts';
 import type { BrokerClient } from '../broker-client.ts';
 import type { PageRequest } from './content.ts';
@@ -41,22 +42,27 @@ export async function questionReply(
   offset: number,
   source: OutputSource,
 ): Promise<CallToolResult> {
-  const { id, mailbox, number, content } = question;
+  const { id, mailbox, number, content, subtask, schema, timeoutAtMs } = question;
   if (content === undefined)
     return text(`Task ${id} waits for the answer to a question that you may not read.`);
   const page = { id, mailbox, offset };
   const output = await outputBefore(number, eventsOf(page, source));
   const call = JSON.stringify({ task_id: id, question: number });
-  const advice = `To continue the task, call answer_question with ${call} and your answer. Ask the user if you don't know it.`;
+  const advice = [
+    `To continue the task, call answer_question with ${call} and your answer. Ask the user if you don't know it.`,
+    timeoutAtMs && `The question times out at ${new Date(timeoutAtMs).toISOString()}.`,
+    schema && `The answer must match this JSON Schema: ${stringifyJson(schema, 'schema')}`,
+  ];
+  const asker = subtask ? ` of its sub-task for ${subtask.mailbox}` : '';
   // The question is first, so that long output can't push it off the page.
   const parts =
     output.length === 0 ? [content] : [content, textPart('[Output before the question:]'), ...output];
   const asked = parts.filter(({ payload }) => payload.length > 0);
   return {
     content: [
-      ...text(`Task ${id} waits for the answer to a question:`).content,
+      ...text(`Task ${id} waits for the answer to a question${asker}:`).content,
       ...blocksOfParts(asked, page),
-      ...text(advice).content,
+      ...text(advice.filter(Boolean).join('\n')).content,
     ],
   };
 }

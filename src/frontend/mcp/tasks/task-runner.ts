@@ -110,23 +110,24 @@ export interface Waiter {
   readonly signal: AbortSignal;
   /** May be called several times with the same report. */
   readonly onProgress: (progress: TaskProgress) => void;
-  /** The event number of the input that the call has sent, or 0. For a moment, a task still shows the question before it. */
+  /** The event number of the input that the call has added, or 0. For a moment, a task still shows the question before it. */
   readonly input: number;
 }
 
-/** The open question of a task. */
+/** The open question of a task, or of one of its descendants. */
 export interface Question extends OpenQuestion {
+  readonly subtask?: TaskName;
   readonly id: string;
   readonly mailbox: string;
 }
 
 /** Follows a task up to its end or an open question; undefined after the signal, or if the client can't follow tasks. */
 async function follow(broker: BrokerClient, task: TaskName, waiter: Waiter): Promise<Reached | undefined> {
-  for await (const { last, progress } of broker.follow?.(task, waiter.signal) ?? []) {
+  for await (const { last, hasQuestion, progress } of broker.follow?.(task, waiter.signal) ?? []) {
     if (progress) waiter.onProgress(progress);
     if (last?.kind === 'end') return resultOf(broker, task, last);
     // A later page may answer the question. An owner of release 0.2.0 sends empty pages instead of progress.
-    const needsLookup = last ? last.kind === 'question' : !progress;
+    const needsLookup = hasQuestion || (!last && !progress);
     const question = needsLookup && observe(await broker.getTask(task), waiter);
     if (question) return question;
   }
@@ -140,10 +141,11 @@ function observe(info: TaskInfo | undefined, waiter: Waiter): Question | undefin
   return question;
 }
 
-/** The question of a suspended task; undefined for any other task, and if the waiter has answered the question. */
+/** The task's own question, unless the waiter has answered it, or else the oldest open question of a descendant. */
 export function questionOf(info: TaskInfo | undefined, { input }: Waiter): Question | undefined {
-  if (info?.question === undefined || info.question.number < input) return undefined;
-  return { ...info.question, id: info.id, mailbox: info.mailbox };
+  if (info === undefined) return undefined;
+  const question = info.question && info.question.number >= input ? info.question : info.subtaskQuestions[0];
+  return question && { ...question, id: info.id, mailbox: info.mailbox };
 }
 
 /** An incomplete end lacks either earlier events or the payload. */

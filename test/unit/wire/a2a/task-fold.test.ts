@@ -15,6 +15,11 @@ const attempt = event('attempt', { atMs: 2n });
 const output = (value: unknown) => event('output', content(value));
 const question = (value: unknown) => event('question', { content: content(value), atMs: 3n });
 const input = (id: string) => event('input', { id, content: content('yes'), atMs: 4n });
+const subtaskQuestion = (text: string) =>
+  event('subtaskQuestion', { mailbox: 'child', taskId: 's', question: { content: content(text), atMs: 3n } });
+const closed = (number: number) => event('subtaskQuestionClosed', { number, atMs: 4n });
+const timeout = event('input', { content: content(null), timedOut: true, atMs: 4n });
+const earlyInput = event('earlyInput', { id: 'e', name: 'approval', content: content('yes') });
 const end = (outcome: Outcome, error = '') => event('end', { result: { outcome, error, finishedAtMs: 5n } });
 const result = (value: unknown) => {
   const [contentType, text] =
@@ -81,6 +86,52 @@ describe('the task after its events', () => {
       [attempt, output(update('x', 'a')), question('?'), input('i'), output(update('x', 'b', true)), attempt],
       ['WORKING', '', 'x=a'],
     ],
+    [
+      'steps, sleep and early inputs leave the task working, with its output',
+      [
+        attempt,
+        output('a'),
+        event('stepPart', {}),
+        event('step', {}),
+        event('wait', {}),
+        earlyInput,
+        output('b'),
+      ],
+      ['WORKING', '', 'output=ab'],
+    ],
+    [
+      'an early input answers no question',
+      [attempt, question('when?'), earlyInput],
+      ['INPUT_REQUIRED', 'when?'],
+    ],
+    ['a timeout closes a question', [attempt, question('when?'), timeout], ['WORKING', '']],
+    ['a replay closes a question', [attempt, question('when?'), attempt], ['WORKING', '']],
+    [
+      "a descendant's question outlasts statuses and retries, and makes no output final",
+      [attempt, output('a'), subtaskQuestion('who?'), output(status('WORKING', 'x')), attempt, output('b')],
+      ['INPUT_REQUIRED', 'who?', 'output=b'],
+    ],
+    [
+      "the task works again when a descendant's question is closed",
+      [attempt, output('a'), subtaskQuestion('who?'), closed(3), output('b')],
+      ['WORKING', '', 'output=ab'],
+    ],
+    [
+      'the oldest open question is shown',
+      [attempt, subtaskQuestion('a?'), subtaskQuestion('b?'), question('own?'), closed(3)],
+      ['INPUT_REQUIRED', 'a?'],
+    ],
+    [
+      "the task's own question follows that of a descendant",
+      [attempt, subtaskQuestion('a?'), question('own?'), closed(2)],
+      ['INPUT_REQUIRED', 'own?'],
+    ],
+    [
+      "a descendant's question follows the task's own",
+      [attempt, question('own?'), subtaskQuestion('a?'), input('i')],
+      ['INPUT_REQUIRED', 'a?'],
+    ],
+    ['the end closes all questions', [attempt, subtaskQuestion('a?'), result('')], ['COMPLETED', '']],
     ['a failure shows its error', [end(Outcome.FAILED, 'boom')], ['FAILED', 'boom']],
     ['an expired task has failed', [end(Outcome.EXPIRED, 'late')], ['FAILED', 'late']],
     [
@@ -145,6 +196,20 @@ test.each([
   expect(bareMessage && { contextId: bareMessage.contextId, taskId: bareMessage.taskId }).toEqual(expected);
 });
 
+test('a question has its number, schema and timeout as metadata, and its timeout is no message', () => {
+  const fold = newFold();
+  const terms = { step: 'q', schema: '{"type":"boolean"}', timeoutAtMs: 1000n };
+  for (const one of [attempt, event('question', { content: content('ok?'), ...terms }), timeout])
+    fold.apply(one);
+  expect(fold.snapshot().history.map(({ metadata }) => metadata)).toEqual([
+    {
+      'agenthub.question': 2,
+      'agenthub.schema': { type: 'boolean' },
+      'agenthub.timeoutAt': '1970-01-01T00:00:01.000Z',
+    },
+  ]);
+});
+
 test('progress is reported once, and never for a task that waits for input', () => {
   const fold = newFold();
   const view = create(TaskViewSchema, {
@@ -166,6 +231,9 @@ test('a client that subscribes at any event, and applies the updates, has the ta
     text.map((one) => [output(status('WORKING', one))]),
     fc.tuple(fc.constantFrom('x', 'output'), text, fc.boolean()).map((args) => [output(update(...args))]),
     fc.uuid().map((id) => [question('?'), input(id)]),
+    fc.constant([question('?'), earlyInput, timeout]),
+    text.map((one) => [subtaskQuestion(one)]),
+    fc.nat(20).map((number) => [closed(number)]),
   );
   const last = fc.constantFrom(result('ab'), result(update('x', 'c', true)), end(Outcome.FAILED, 'boom'));
   const property = fc.property(fc.array(step, { maxLength: 20 }), last, fc.nat(), (steps, final, seed) => {

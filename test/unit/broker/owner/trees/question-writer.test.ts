@@ -49,7 +49,7 @@ function eventsOf(shard: MaintenanceFixture) {
 }
 
 function openQuestionsOf({ owner, tasks }: MaintenanceFixture): string[] {
-  const view = create(TaskViewSchema);
+  const view = create(TaskViewSchema, { hasSubtaskQuestions: true });
   loadOpenQuestions({ owner, slot: tasks.get('root')! }, view, (error) => expect(error).toBeUndefined());
   return view.subtaskQuestions.map(({ question }) => contentText(question?.question?.content)).sort();
 }
