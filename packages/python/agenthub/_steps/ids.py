@@ -1,5 +1,6 @@
 """Derives the ids of steps and waits, like the other SDKs. test/conformance/sdk/step-ids.json has the vectors."""
 
+import functools
 from collections.abc import Iterator
 
 from agenthub._base.digests import digest
@@ -34,7 +35,8 @@ class StepIds:
 
     def ask(self, question: Content) -> str:
         """The id derives from the question, so that an answer is never applied to another question."""
-        return self._next("ask", question.kind, question.payload)
+        parts = "ask", question.kind, question.payload
+        return self._prefix + digest(*parts, "occurrence", str(self._count(parts)))[:OWN_DIGITS]
 
     def _with_key(self, call: str, name: str, key: str) -> str:
         if (call, name, key) in self._keyed:
@@ -43,10 +45,19 @@ class StepIds:
         self._keyed.add((call, name, key))
         return self._prefix + digest(call, name, "key", key)[:OWN_DIGITS]
 
-    def _next(self, *parts: str | bytes) -> str:
+    def _next(self, call: str, name: str) -> str:
+        return self._prefix + numbered_id(call, name, self._count((call, name)))
+
+    def _count(self, parts: tuple[str | bytes, ...]) -> int:
         occurrence = self._occurrences.get(parts, 0)
         self._occurrences[parts] = occurrence + 1
-        return self._prefix + digest(*parts, "occurrence", str(occurrence))[:OWN_DIGITS]
+        return occurrence
+
+
+@functools.lru_cache(maxsize=4096)
+def numbered_id(call: str, name: str, occurrence: int) -> str:
+    """Cached, because all tasks of a handler have the same ids."""
+    return digest(call, name, "occurrence", str(occurrence))[:OWN_DIGITS]
 
 
 def with_outer_ids(step_id: str) -> Iterator[str]:

@@ -19,10 +19,12 @@ def result_type_of(function: object) -> Any:
     while isinstance(function, functools.partial):
         function = function.func
     try:
-        annotation = function.__annotations__["return"]
-    except (AttributeError, KeyError, NameError):
+        annotation = function.__annotations__.get("return")
+    except (AttributeError, NameError):
         return None
-    if not is_plain(annotation) and has_strings(annotation):
+    if is_plain(annotation):
+        return None
+    if has_strings(annotation):
         annotation = resolved(annotation, function)
     if (position := RESULT_ARGUMENT.get(typing.get_origin(annotation))) is not None:
         arguments = typing.get_args(annotation)
@@ -33,9 +35,11 @@ def result_type_of(function: object) -> Any:
 
 
 def is_plain(annotation: Any) -> bool:
+    if annotation in PLAIN:
+        return True
     origin, arguments = typing.get_origin(annotation), typing.get_args(annotation)
     if origin is None:
-        return annotation in PLAIN or isinstance(annotation, typing.TypeVar)
+        return isinstance(annotation, typing.TypeVar)
     if origin is typing.Literal:
         return all(type(choice) in PLAIN for choice in arguments)
     if origin is dict and arguments and arguments[0] not in (str, Any):

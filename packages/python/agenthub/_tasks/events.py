@@ -199,9 +199,16 @@ def event_of(number: int, event: stream_pb2.StreamEvent, link: Link | None = Non
 
 
 def question_of(number: int, question: stream_pb2.Question) -> QuestionEvent:
-    schema = json.loads(question.schema) if question.schema else None
-    timeout_at_ms = question.timeout_at_ms or None
+    schema, timeout_at_ms = parsed_schema(question.schema), question.timeout_at_ms or None
     return QuestionEvent(number, Content(question.content), question.at_ms, schema, timeout_at_ms, question.input_name)
+
+
+def parsed_schema(text: str) -> Any:
+    """None for '', and for a schema beyond the limits of Python's parser, which must not end a reader."""
+    try:
+        return json.loads(text)
+    except (RecursionError, ValueError):
+        return None
 
 
 def subtask_question_of(number: int, asked: stream_pb2.SubtaskQuestion) -> QuestionEvent:

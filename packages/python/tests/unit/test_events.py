@@ -30,6 +30,15 @@ def test_the_joined_text_has_only_text_chunks_and_starts_over_from_the_last_ques
     assert str(joined) == text
 
 
+@pytest.mark.parametrize(
+    ("text", "schema"),
+    [("", None), ("{}", {}), ('{"a":' + "1" * 5000 + "}", None)],
+    ids=["none", "empty", "huge number"],
+)
+def test_a_question_has_its_schema_if_that_can_be_parsed(text, schema):
+    assert event_of(1, StreamEvent(question={"schema": text})).schema == schema
+
+
 def test_an_event_of_an_unknown_kind_is_ignored():
     # An empty message in field 15.
     assert event_of(1, StreamEvent.FromString(b"\x7a\x00")) is None

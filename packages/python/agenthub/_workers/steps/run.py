@@ -129,9 +129,10 @@ class Run:
 
     async def until_idle(self, runner: Runner, scope: Scope) -> None:
         """Waits for the steps inside the scope. An abort ends the wait of the handler's scope."""
-        with self.lock:
-            idle = READY if self.aborted.is_set() else scope.idle()
-        await runner.wait(idle)
+        if not scope.is_idle:
+            with self.lock:
+                idle = READY if self.aborted.is_set() else scope.idle()
+            await runner.wait(idle)
 
     def suspend(self, suspension: session_pb2.Suspension) -> None:
         """Takes the suspension of `Job.suspend`."""

@@ -76,8 +76,7 @@ class LoopRunner:
         self._threads = threads
 
     async def wait(self, future: HubFuture[T]) -> T:
-        # Awaiting even a finished future takes a turn of the loop, for each step that a run passes.
-        return future.result() if future.done() and not future.exception() else await future
+        return await future
 
     async def call_blocking(self, function: Callable[[], T]) -> T:
         future: HubFuture[T] = running_future()

@@ -38,6 +38,10 @@ class Scope:
         self._failures: dict[StepError, tuple[str, int]] = {}
 
     @property
+    def is_idle(self) -> bool:
+        return not self._running
+
+    @property
     def has_work(self) -> bool:
         """Whether steps still run, or may have to be discarded."""
         return bool(self._running or self._failures)

@@ -6,8 +6,6 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from google.protobuf.message import DecodeError
-
 from agenthub._base.abort import current_abort
 from agenthub._base.arguments import MAX_UINT32
 from agenthub._base.errors import StepMisuse
@@ -17,7 +15,6 @@ from agenthub._steps.codecs import UNTYPED
 from agenthub._steps.inference import result_type_of
 from agenthub._steps.journal import RecordedStep
 from agenthub._tasks.step_errors import StepError
-from agenthub._tasks.tracing import Span
 from agenthub._workers.output import READY
 from agenthub._workers.steps.arguments import check_estimate, check_label, checked_codec
 from agenthub._workers.steps.outcomes import recorded_error, warn_if_type_is_lost
@@ -72,7 +69,7 @@ class Step:
                 await runner.call_blocking(
                     partial(run.calls.reserve, self._id, self._estimate, lambda: scope.has_ended)
                 )
-            return await self._run_traced(runner, scope)
+            return await (self._run_traced if run.traces.records_spans else self._run_and_record)(runner, scope)
         finally:
             with run.lock:
                 scope.has_ended = True
@@ -86,19 +83,23 @@ class Step:
             room = run.repeat(self._outer, recorded.chunks) if is_missed else READY
         if not is_admitted:
             raise await run.suspended(runner)
-        await runner.wait(room)
+        if room is not READY:
+            await runner.wait(room)
         if recorded.error:
             raise self._failure(recorded.error)
         try:
             return self._codec.decode(task_pb2.Content.FromString(recorded.result) if recorded.result else None)
-        except (DecodeError, TypeError, ValueError) as error:
+        except Exception as error:  # noqa: BLE001 - a validator of the type may raise anything.
             raise self._run.fail(
                 f"the recorded result of the step {self._name!r} can't be read: {error}; "
                 "if its type has changed, give the step another name"
             ) from None
 
     async def _run_traced(self, runner: Runner, scope: Scope) -> Any:
-        span = scope.span = self._start_span()
+        run = self._run
+        # In the handler's own context, a span that the handler has started stays current.
+        with contextlib.nullcontext() if current_abort.get() is run.aborted else self._outer.span.activate():
+            span = scope.span = run.traces.step(self._id, self._name, self._key)
         try:
             value = await self._run_and_record(runner, scope)
         except BaseException as error:
@@ -106,12 +107,6 @@ class Step:
             raise
         span.end_step(scope.cost)
         return value
-
-    def _start_span(self) -> Span:
-        run = self._run
-        # In the handler's own context, a span that the handler has started stays current.
-        with contextlib.nullcontext() if current_abort.get() is run.aborted else self._outer.span.activate():
-            return run.traces.step(self._id, self._name, self._key)
 
     async def _run_and_record(self, runner: Runner, scope: Scope) -> Any:
         started = time.monotonic()
@@ -151,7 +146,8 @@ class Step:
             current_scope.reset(token)
 
     async def _end_scope(self, runner: Runner, scope: Scope) -> None:
-        scope.has_ended = True
+        with self._run.lock:
+            scope.has_ended = True
         await self._run.until_idle(runner, scope)
 
     def _encoded(self, returned: object) -> tuple[bytes, Any]:
@@ -159,7 +155,7 @@ class Step:
         try:
             content = self._codec.encode(returned)
             value = self._codec.decode(content)
-        except (TypeError, ValueError) as error:
+        except Exception as error:  # noqa: BLE001 - a validator of the type may raise anything.
             raise self._run.fail(f"the step {self._name!r} has an invalid result: {error}") from None
         result = b"" if content is None else content.SerializeToString()
         if len(result) > (limit := self._run.link.limits.task_bytes):

@@ -70,7 +70,7 @@ async def reach(run: Run, scope: Scope, suspension: session_pb2.Suspension, code
         try:
             if is_admitted:
                 return value_of(journal.waits[step_id], suspension, codec)
-        except (TypeError, ValueError) as error:
+        except (RecursionError, TypeError, ValueError) as error:
             log.warning("an answer is invalid, so task %s asks again: %s", run.aborted.task_id, error)
     # Only now, because generating a schema is slow, and a long run passes many questions.
     suspension.schema = checked_schema(codec)
