@@ -109,7 +109,7 @@ bench-compare: install nats-server ## Compare with Celery, taskiq, BullMQ, Rabbi
 	@$(OWN) exec node test/bench/main.ts --only "$${ONLY:-round-trips,compare}" $(ARGS)
 
 bench: install console chromium nats-server redis-server tools/compare/node_modules/.installed releases .tools/a2a-1/installed ## Run the benchmarks (an hour) and write docs/benchmarks: make bench ONLY=native ARGS=--quick
-	@$(if $(findstring backlog,$(or $(ONLY),backlog)),tools/compare/install.sh)
+	@$(if $(findstring backlog,$(or $(ONLY),backlog))$(findstring steps,$(ONLY)),tools/compare/install.sh)
 	@$(OWN) exec node test/bench/main.ts $${ONLY:+--only "$$ONLY"} $(ARGS)
 
 ##@ Security and long-running tests

@@ -31,6 +31,7 @@ import { native } from './measure/native.ts';
 import { rate } from './measure/rate.ts';
 import { release } from './measure/release.ts';
 import { roundTrips } from './measure/round-trips.ts';
+import { steps } from './measure/steps.ts';
 import { streams } from './measure/streams.ts';
 import { trees } from './measure/trees.ts';
 import { workers } from './measure/workers.ts';
@@ -53,6 +54,7 @@ const MEASUREMENTS: Readonly<
   trees: { title: 'Cancellation of sub-task trees', run: trees },
   'cost-limit': { title: 'Use of a limit on cost under overload', run: costLimit },
   streams: { title: 'Output streams', run: streams },
+  steps: { title: 'Durable steps, compared with DBOS', run: steps },
   a2a: { title: 'A2A calls to a mailbox', run: a2a },
   'a2a-servers': { title: 'Streams of an A2A server behind a mailbox', run: a2aServers },
   history: { title: 'Overhead of the history, and search', run: history },
@@ -95,6 +97,8 @@ const { values } = parseArgs({
     folder: { type: 'string', default: join(ROOT, 'node_modules', '.cache', 'bench') },
     /** Measures only contenders whose names contain this; for round-trips, a regular expression. By default no pages are written then. */
     match: { type: 'string', default: '' },
+    /** The git revision with which `steps` compares tasks without steps. Default: the latest release. */
+    baseline: { type: 'string' },
     /** The folder for CPU profiles of the brokers. */
     profile: { type: 'string' },
   },
@@ -159,9 +163,14 @@ function runInfo(name: string, withheld: number): RunInfo {
   const processors = cpus();
   const version = (file: string): string =>
     (JSON.parse(readFileSync(file, 'utf8')) as { version: string }).version;
+  const hasBaseline = name === 'steps' && values.baseline !== undefined;
+  const args = [
+    ...(values.quick ? ['--quick'] : []),
+    ...(hasBaseline ? [`--baseline=${values.baseline}`] : []),
+  ].join(' ');
   return {
     date: new Date().toISOString().slice(0, 10),
-    command: `make ${COMPARISONS.includes(name) ? 'bench-compare' : 'bench'} ONLY=${name}${values.quick ? ' ARGS=--quick' : ''}`,
+    command: `make ${COMPARISONS.includes(name) ? 'bench-compare' : 'bench'} ONLY=${name}${args === '' ? '' : ` ARGS=${args.includes(' ') ? `'${args}'` : args}`}`,
     machine: `${processors.length} × ${processors[0]?.model ?? 'unknown'}, ${Math.round(totalmem() / 2 ** 30)} GiB, ${type()} ${osRelease()}`,
     versions: `AgentHub ${checkoutVersion()}, Node ${process.version}, grpc-js ${version(join(ROOT, 'node_modules/@grpc/grpc-js/package.json'))}`,
     withheld,

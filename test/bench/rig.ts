@@ -30,6 +30,8 @@ export interface RigOptions {
   readonly profile: string | undefined;
   /** Measure only contenders whose names contain this. */
   readonly match: string;
+  /** The git revision with which `steps` compares tasks without steps. Default: the latest release. */
+  readonly baseline?: string | undefined;
   /** Shows the progress. */
   readonly showProgress: (text: string) => void;
 }
@@ -46,6 +48,7 @@ export class Rig {
   readonly quick: boolean;
   readonly folder: string;
   readonly match: string;
+  readonly baseline: string | undefined;
   readonly showProgress: (text: string) => void;
   private readonly profile: string | undefined;
 
@@ -53,6 +56,7 @@ export class Rig {
     this.quick = options.quick;
     this.folder = options.folder;
     this.match = options.match;
+    this.baseline = options.baseline;
     this.showProgress = options.showProgress;
     this.profile = options.profile;
   }

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Unpacks Debian's Redis and RabbitMQ into .tools/compare for `make bench-compare`, without installing them, so it needs
-# no root and starts no service. Also installs their clients for Node and Python. What can't be fetched is reported, and
-# the pages list its contenders as not measured.
+# Unpacks Debian's Redis, RabbitMQ and PostgreSQL into .tools/compare for the benchmarks, without installing them, so it
+# needs no root and starts no service. Also installs their clients for Node and Python. What can't be fetched is reported,
+# and the pages list its contenders as not measured.
 set -uo pipefail
 cd "$(dirname "$0")/../.."
 into="$PWD/.tools/compare"
@@ -33,6 +33,8 @@ unpack() {
 # redis-server is a link to a program of redis-tools, which would be left out if this machine has it.
 unpack redis redis-server redis-tools
 unpack rabbitmq rabbitmq-server
+# The package postgresql only depends on the one with the server, whose name has the major version.
+unpack postgresql "$(apt-cache depends postgresql 2>/dev/null | grep -om1 'postgresql-[0-9]\+')"
 rm -rf "$archives"
 
 if ! cmp -s tools/compare/package.json tools/compare/node_modules/.installed 2>/dev/null; then

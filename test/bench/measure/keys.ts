@@ -1,11 +1,15 @@
+import { join } from 'node:path';
 import { median, short, spread } from '../figures.ts';
-import { BASELINE, extractBaseline } from '../keys/baseline.ts';
 import type { KeysRun } from '../keys/runs.ts';
 import { runBroker, runBullMq } from '../keys/runs.ts';
 import type { KeySet } from '../load/batches.ts';
 import type { Report } from '../report.ts';
 import { timing } from '../report.ts';
+import { extractRevision } from '../revisions.ts';
 import type { Rig } from '../rig.ts';
+
+/** The last change to the broker before it had keys. */
+const BASELINE = '492b78b2';
 
 const KEYS = 10_000;
 const SERIAL: KeySet = { field: 'serialKey', prefix: 'key-', count: KEYS };
@@ -54,7 +58,7 @@ export async function keys(rig: Rig): Promise<Report> {
   const turns = rig.quick ? 1 : 5;
   const span = rig.quick ? { warmMs: 500, measureMs: 1000 } : { warmMs: 2000, measureMs: 1500 };
   const backlog = rig.quick ? 100_000 : 1_000_000;
-  const script = extractBaseline();
+  const script = join(extractRevision(BASELINE), 'test/bench/broker/main.ts');
   const contenders: [Contender, () => Promise<KeysRun>][] = [
     ['before', () => runBroker(rig, span, { script })],
     ['plain', () => runBroker(rig, span, {})],

@@ -1,21 +1,14 @@
-import { mkdtempSync, rmSync } from 'node:fs';
-import { join } from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
 import type { Version } from '../../release/versions.ts';
 import { CURRENT, RELEASES } from '../../release/versions.ts';
-import { freePort } from '../../support/nats/server.ts';
-import { COMPILED } from '../../support/brokers/serve.ts';
-import { Daemon } from '../compare/daemon.ts';
 import { median, short, spread } from '../figures.ts';
-import type { Span } from '../load/meter.ts';
-import { agents, standardShape } from '../load/shapes.ts';
 import { withNats } from '../nats.ts';
 import type { Report } from '../report.ts';
 import { timing } from '../report.ts';
 import type { Rig } from '../rig.ts';
+import type { Flags } from '../versions.ts';
+import { sessionThroughput, withVersion } from '../versions.ts';
 
 const RELEASE = RELEASES.at(-1)!;
-const READY_TIMEOUT_MS = 30_000;
 
 const TEXT = `
 This checkout and ${RELEASE.name} run as \`agenthub serve\`, each with its own dependencies and the Node options of its own
@@ -33,16 +26,16 @@ interface Round {
   readonly release: number;
 }
 
-type Flags = Readonly<Record<string, string>>;
-
 /** Compares the session throughput of this checkout with that of the latest release. */
 export async function release(rig: Rig): Promise<Report> {
   const turns = rig.quick ? 1 : 5;
   const span = rig.quick ? { warmMs: 500, measureMs: 1000 } : { warmMs: 3000, measureMs: 2500 };
+  const throughput = (version: Version, flags: Flags): Promise<number> =>
+    withVersion(rig, version, flags, (port) => sessionThroughput(rig, port, span));
   const logs: Readonly<Record<string, (version: Version) => Promise<number>>> = {
-    'file log': (version) => throughput(rig, version, span, { 'data-sync': 'always' }),
+    'file log': (version) => throughput(version, { 'data-sync': 'always' }),
     JetStream: (version) =>
-      withNats(({ url }) => throughput(rig, version, span, { 'data-log': 'jetstream', 'nats-servers': url })),
+      withNats(({ url }) => throughput(version, { 'data-log': 'jetstream', 'nats-servers': url })),
   };
   const results = new Map<string, Round[]>();
   for (let turn = 1; turn <= turns; turn++) {
@@ -81,51 +74,4 @@ export async function release(rig: Rig): Promise<Report> {
     charts: [],
     raw: Object.fromEntries(results),
   };
-}
-
-/** Starts a broker of that version, saturates it, and returns the tasks per second. */
-async function throughput(rig: Rig, version: Version, span: Span, flags: Flags): Promise<number> {
-  const [port, httpPort] = [await freePort(), await freePort()];
-  const dir = mkdtempSync(join(rig.folder, 'release-'));
-  const all = {
-    ...flags,
-    'history-enabled': false,
-    'data-dir': dir,
-    'grpc-port': port,
-    'http-port': httpPort,
-  };
-  const args = Object.entries(all).map(([name, value]) => `--${name}=${value}`);
-  const broker = new Daemon({
-    name: version.name,
-    command: process.execPath,
-    args: [...nodeOptionsOf(version), version.cli, 'serve', ...args],
-    env: { NODE_COMPILE_CACHE: COMPILED },
-    port,
-    dir,
-  });
-  try {
-    await broker.start();
-    await untilReady(httpPort);
-    const load = { ...standardShape(agents(16)), ...span, port, outstanding: 128 };
-    const { tasks, ms } = await rig.load((child) => child.call('nativeLoad', load));
-    return (tasks / ms) * 1000;
-  } finally {
-    await broker.kill();
-    rmSync(dir, { recursive: true, force: true });
-  }
-}
-
-/** The options that the version's launcher passes to Node. A release is extracted without the Node that its launcher needs. */
-function nodeOptionsOf(version: Version): string[] {
-  const [command = ''] = /^exec .*$/m.exec(version.read('agenthub')) ?? [];
-  return command.match(/--[\w=-]+/g) ?? [];
-}
-
-async function untilReady(httpPort: number): Promise<void> {
-  const signal = AbortSignal.timeout(READY_TIMEOUT_MS);
-  for (;;) {
-    const response = await fetch(`http://127.0.0.1:${httpPort}/readyz`, { signal }).catch(() => undefined);
-    if (response?.ok) return;
-    await sleep(20, undefined, { signal });
-  }
 }

@@ -1,0 +1,115 @@
+"""The SDK with its defaults. One process requests the tasks and works on them, as with DBOS."""
+
+import asyncio
+import functools
+import os
+import time
+
+import uvloop
+from meter import RESULT, Meter, Options, keep_running
+
+from agenthub import Hub
+
+MAILBOX = "agent"
+# How many tasks are being filled at a time, and the size of each of their steps.
+FILLING = 20
+FILL_BYTES = 50_000
+
+
+def with_hub(load):
+    """Runs an async load with a connected hub."""
+
+    async def main(options: Options):
+        async with Hub(f"127.0.0.1:{options['port']}", connect_timeout_s=10) as hub:
+            return await load(hub, options)
+
+    return functools.wraps(load)(lambda options: uvloop.run(main(options)))
+
+
+def answer():
+    return RESULT
+
+
+async def answer_async():
+    return RESULT
+
+
+@with_hub
+async def loop(hub: Hub, options: Options):
+    def agent(task, job):
+        for _ in meter.timed(options["steps"]):
+            job.step("answer", answer)
+
+    async def agent_async(task, job):
+        for _ in meter.timed(options["steps"]):
+            await job.step("answer", answer_async)
+
+    meter = Meter(options)
+    hub.work(MAILBOX, agent if options["threads"] else agent_async, concurrency=options["tasks"])
+    await keep_running(options, meter, lambda: hub.request(MAILBOX))
+    return meter.figures()
+
+
+@with_hub
+async def plain(hub: Hub, options: Options):
+    """Uses only what release 0.2.0 has."""
+
+    async def agent(task, job):
+        return RESULT
+
+    async def request():
+        for _ in meter.timed(1):
+            await hub.request(MAILBOX)
+
+    meter = Meter(options)
+    hub.work(MAILBOX, agent, concurrency=options["tasks"])
+    await keep_running(options, meter, request)
+    return meter.figures()
+
+
+@with_hub
+async def growth(hub: Hub, options: Options):
+    async def agent(task, job):
+        times = []
+        for _ in range(options["steps"]):
+            started = time.perf_counter()
+            await job.step("answer", answer_async)
+            times.append((time.perf_counter() - started) * 1000)
+        return times
+
+    hub.work(MAILBOX, agent)
+    return [(await hub.request(MAILBOX)).json() for _ in range(options["tasks"])]
+
+
+@with_hub
+async def resume(hub: Hub, options: Options):
+    async def agent(task, job):
+        for _ in range(task.json()):
+            await job.step("answer", answer_async)
+        await job.ask("Go on?")
+        return time.perf_counter()
+
+    async def resume_ms(steps):
+        answered_at = []
+        request = hub.request(MAILBOX, steps, on_question=lambda _: answered_at.append(time.perf_counter()) or "yes")
+        return ((await request).json() - answered_at[0]) * 1000
+
+    hub.work(MAILBOX, agent)
+    return [await resume_ms(steps) for steps in options["sizes"]]
+
+
+@with_hub
+async def fill(hub: Hub, options: Options):
+    result, filled = os.urandom(FILL_BYTES), asyncio.Semaphore(0)
+
+    async def agent(task, job):
+        for _ in range(options["bytes"] // FILL_BYTES):
+            await job.step("answer", lambda: result)
+        filled.release()
+        await job.sleep(24 * 3600)
+
+    hub.work(MAILBOX, agent, concurrency=FILLING)
+    # A failed task must end the run, and must not pass for a sleeping one.
+    await asyncio.gather(*(hub.publish(MAILBOX, max_attempts=1) for _ in range(options["tasks"])))
+    for _ in range(options["tasks"]):
+        await asyncio.wait_for(filled.acquire(), 60)

@@ -1,0 +1,72 @@
+import { mkdtempSync, rmSync } from 'node:fs';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { Version } from '../release/versions.ts';
+import { COMPILED } from '../support/brokers/serve.ts';
+import { freePort } from '../support/nats/server.ts';
+import { Daemon } from './compare/daemon.ts';
+import type { Span } from './load/meter.ts';
+import { agents, standardShape } from './load/shapes.ts';
+import type { Rig } from './rig.ts';
+
+const READY_TIMEOUT_MS = 30_000;
+
+/** Flags of `agenthub serve`. */
+export type Flags = Readonly<Record<string, string>>;
+
+/** Runs `use` with the port of a broker of that version, which keeps no history. */
+export async function withVersion<T>(
+  rig: Rig,
+  version: Version,
+  flags: Flags,
+  use: (port: number) => Promise<T>,
+): Promise<T> {
+  const [port, httpPort] = [await freePort(), await freePort()];
+  const dir = mkdtempSync(join(rig.folder, 'release-'));
+  const all = {
+    ...flags,
+    'history-enabled': false,
+    'data-dir': dir,
+    'grpc-port': port,
+    'http-port': httpPort,
+  };
+  const args = Object.entries(all).map(([name, value]) => `--${name}=${value}`);
+  const broker = new Daemon({
+    name: version.name,
+    command: process.execPath,
+    args: [...nodeOptionsOf(version), version.cli, 'serve', ...args],
+    env: { NODE_COMPILE_CACHE: COMPILED },
+    port,
+    dir,
+  });
+  try {
+    await broker.start();
+    await untilReady(httpPort);
+    return await use(port);
+  } finally {
+    await broker.kill();
+    rmSync(dir, { recursive: true, force: true });
+  }
+}
+
+/** Saturates a broker, and returns the tasks per second. */
+export async function sessionThroughput(rig: Rig, port: number, span: Span): Promise<number> {
+  const load = { ...standardShape(agents(16)), ...span, port, outstanding: 128 };
+  const { tasks, ms } = await rig.load((child) => child.call('nativeLoad', load));
+  return (tasks / ms) * 1000;
+}
+
+/** The options that the version's launcher passes to Node. A release is extracted without the Node that its launcher needs. */
+function nodeOptionsOf(version: Version): string[] {
+  const [command = ''] = /^exec .*$/m.exec(version.read('agenthub')) ?? [];
+  return command.match(/--[\w=-]+/g) ?? [];
+}
+
+async function untilReady(httpPort: number): Promise<void> {
+  const signal = AbortSignal.timeout(READY_TIMEOUT_MS);
+  for (;;) {
+    const response = await fetch(`http://127.0.0.1:${httpPort}/readyz`, { signal }).catch(() => undefined);
+    if (response?.ok) return;
+    await sleep(20, undefined, { signal });
+  }
+}
