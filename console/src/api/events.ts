@@ -43,7 +43,7 @@ async function readToEnd(task: TaskRef, { cursor, signal, onEvents }: Follower):
   const events: TaskEvent[] = [];
   const parser = createParser({
     onEvent({ id, event, data }) {
-      events.push({ name: event, data: parseJson(data) } as TaskEvent);
+      events.push({ name: event, number: Number(id), data: parseJson(data) } as TaskEvent);
       cursor.after = Number(id);
     },
   });

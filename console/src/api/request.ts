@@ -53,7 +53,7 @@ export async function send<M extends Method, R extends Route<M>>(
   route: R,
   { path, query, body, headers, signal }: RequestOptions<M, R>,
 ): Promise<Response> {
-  const response = await fetch(routeUrl(route, path as Record<string, string>, query as Query), {
+  const response = await fetch(routeUrl(route, path as Record<string, string | number>, query as Query), {
     method,
     headers: { ...headers, ...(token.get() === '' ? {} : { authorization: `Bearer ${token.get()}` }) },
     body: body ?? null,

@@ -11,6 +11,7 @@ export type DeadLetterGroup = Schemas['DeadLetterGroup'];
 export type Mailbox = Schemas['Mailbox'];
 export type Overview = Schemas['Overview'];
 export type Shard = Schemas['Shard'];
+export type Step = Schemas['Step'];
 export type Task = Schemas['Task'];
 export type TaskTree = Schemas['TaskTree'];
 export type WaitCause = Schemas['WaitCause'];
@@ -20,13 +21,15 @@ export type MailboxAction = ResponseOf<'get', '/v1/permissions'>['mailboxes'][nu
 /** What identifies a task. */
 export type TaskRef = Pick<Task, 'mailbox' | 'id'>;
 
-/** A server-sent event of a task. */
-export type TaskEvent =
-  | { readonly name: 'attempt'; readonly data: Schemas['AttemptEvent'] }
-  | { readonly name: 'output'; readonly data: Content }
-  | { readonly name: 'question'; readonly data: Schemas['QuestionEvent'] }
-  | { readonly name: 'input'; readonly data: Schemas['InputEvent'] }
-  | { readonly name: 'end'; readonly data: Schemas['EndEvent'] };
+/** The open question of a task or of one of its descendants. */
+export type OpenQuestion = NonNullable<Task['question']>;
+
+/** A server-sent event of a task. The schema of its data is named after the event. */
+export type TaskEvent = {
+  [Schema in keyof Schemas]: Schema extends `${infer Name}Event`
+    ? { readonly name: Uncapitalize<Name>; readonly number: number; readonly data: Schemas[Schema] }
+    : never;
+}[keyof Schemas];
 
 export type Method = 'get' | 'post' | 'put' | 'delete';
 

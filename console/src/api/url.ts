@@ -14,7 +14,11 @@ export function queryString(query: Query = {}): string {
  *
  * @throws Error for the names `.` and `..`, which a browser would resolve to another route.
  */
-export function routeUrl(route: string, path: Readonly<Record<string, string>> = {}, query?: Query): string {
+export function routeUrl(
+  route: string,
+  path: Readonly<Record<string, string | number>> = {},
+  query?: Query,
+): string {
   const filled = route.replace(/\{(\w+)\}/g, (_match, name: string) => {
     const value = path[name]!;
     if (value === '.' || value === '..')

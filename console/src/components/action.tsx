@@ -10,9 +10,9 @@ import { Notice } from './notice.tsx';
 import { showToast } from './toast.tsx';
 
 /** Runs a change, shows the sentence that it returns as a toast, and refreshes the screen. */
-export function useAction(
-  run: () => Promise<string | undefined>,
-): UseMutationResult<string | undefined, Error, void> {
+export function useAction<Argument = void>(
+  run: (argument: Argument) => Promise<string | undefined>,
+): UseMutationResult<string | undefined, Error, Argument> {
   // The user may close the form before the answer arrives.
   const isShown = useRef(false);
   useEffect(() => {

@@ -1,6 +1,6 @@
 import { expect, test } from '@jest/globals';
 import fc from 'fast-check';
-import { fieldsOf, payloadOf, valuesOf } from '../../../console/src/screens/agents/schema-fields.ts';
+import { fieldsOf, payloadOf, valuesOf } from '../../../console/src/components/schema-fields.ts';
 
 const fieldFor = (property, rest = {}) => fieldsOf({ properties: { a: property }, ...rest })[0];
 

@@ -1,14 +1,15 @@
 import { Send } from 'lucide-react';
 import type { ReactNode } from 'react';
-import { useId, useRef, useState } from 'react';
+import { useRef, useState } from 'react';
 import { isJson } from '../../api/json.ts';
 import { newKey, request } from '../../api/request.ts';
 import type { Card, TaskRef } from '../../api/types.ts';
 import { ActionError, useAction } from '../../components/action.tsx';
+import { FieldInputs } from '../../components/field-inputs.tsx';
 import type { FreeText } from '../../components/free-input.tsx';
 import { freeBody, FreeInput } from '../../components/free-input.tsx';
-import type { Field, Values } from './schema-fields.ts';
-import { fieldsOf, payloadOf, valuesOf } from './schema-fields.ts';
+import type { Field, Values } from '../../components/schema-fields.ts';
+import { fieldsOf, payloadOf, valuesOf } from '../../components/schema-fields.ts';
 
 interface TryFormProps {
   readonly mailbox: string;
@@ -77,14 +78,7 @@ export function TryForm({ mailbox, card, onSent }: TryFormProps): ReactNode {
         </FreeInput>
       ) : (
         <>
-          {fields.map((field, index) => (
-            <FieldInput
-              key={field.name}
-              field={field}
-              value={values[index]!}
-              onChange={(value) => setValues(values.with(index, value))}
-            />
-          ))}
+          <FieldInputs fields={fields} values={values} onChange={setValues} />
           <div className="actions end">{send}</div>
         </>
       )}
@@ -100,45 +94,4 @@ function draftOf(fields: readonly Field[], values: Values): string {
   } catch {
     return '{}';
   }
-}
-
-interface FieldInputProps {
-  readonly field: Field;
-  readonly value: string;
-  readonly onChange: (value: string) => void;
-}
-
-function FieldInput({ field, value, onChange }: FieldInputProps): ReactNode {
-  const { label, description, required, kind, choices, minimum, maximum } = field;
-  const id = useId();
-  const common = {
-    id,
-    required,
-    value,
-    'aria-describedby': description && `${id}-description`,
-    onChange: ({ target }: { target: { value: string } }) => onChange(target.value),
-  };
-  return (
-    <div className="field">
-      <span>
-        <label htmlFor={id}>{label}</label>{' '}
-        <small>{[kind === 'json' && 'JSON', !required && 'optional'].filter(Boolean).join(', ')}</small>
-      </span>
-      {kind === 'choice' && (
-        <select {...common}>
-          <option value="" label=" " />
-          {choices.map((choice) => (
-            <option key={choice} value={choice}>
-              {choice.startsWith('"') ? (JSON.parse(choice) as string) : choice}
-            </option>
-          ))}
-        </select>
-      )}
-      {(kind === 'number' || kind === 'integer') && (
-        <input {...common} type="number" step={kind === 'integer' ? 1 : 'any'} min={minimum} max={maximum} />
-      )}
-      {(kind === 'text' || kind === 'json') && <textarea {...common} className="growing" rows={1} />}
-      {description && <small id={`${id}-description`}>{description}</small>}
-    </div>
-  );
 }

@@ -16,7 +16,8 @@ export function confirmReplay({ mailbox, count, query }: Selection): void {
     verb: `Replay ${plural(count, 'task')}`,
     children: (
       <p>
-        Each task returns to <bdi>{mailbox}</bdi> with its attempts reset, and runs again.
+        Each task returns to <bdi>{mailbox}</bdi> with its attempts reset, and runs again. A task with steps
+        continues after its finished steps.
       </p>
     ),
     async run() {

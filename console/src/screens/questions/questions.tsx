@@ -18,8 +18,7 @@ import { isSearchable, withinReach } from '../tasks/filters.ts';
 
 const PAGE_SIZE = 20;
 
-const ASK_SNIPPET = `if not job.inputs:
-    job.suspend("Which day suits you?")`;
+const ASK_SNIPPET = 'day = await job.ask("Which day suits you?")';
 
 /** The tasks that wait for a person. */
 export function QuestionsScreen(): ReactNode {
@@ -51,7 +50,7 @@ export function QuestionsScreen(): ReactNode {
               {tasks.length === 0 && (
                 <div className="panel">
                   <EmptyState title="No open questions" snippet={ASK_SNIPPET}>
-                    A handler can suspend its task to ask, as in Python:
+                    A handler can ask, and holds no worker until the answer comes. In Python:
                   </EmptyState>
                 </div>
               )}
@@ -102,7 +101,7 @@ function Question({ task }: { readonly task: Task }): ReactNode {
           <ContentView content={payload} />
         </details>
       )}
-      {question && actions?.includes('answer') && <AnswerForm task={task} question={question.number} />}
+      {question && actions?.includes('answer') && <AnswerForm task={task} question={question} />}
     </li>
   );
 }

@@ -1,6 +1,6 @@
-import { Ban, RotateCw, Terminal } from 'lucide-react';
+import { AlarmClock, Ban, RotateCw, Terminal } from 'lucide-react';
 import type { ReactNode } from 'react';
-import { newKey, request } from '../../api/request.ts';
+import { newKey, request, send } from '../../api/request.ts';
 import type { Task, TaskRef } from '../../api/types.ts';
 import { confirmAction } from '../../components/action.tsx';
 import { Dialog, openDialog } from '../../components/dialog.tsx';
@@ -22,6 +22,11 @@ export function TaskActions({ task }: { readonly task: Task }): ReactNode {
       {actions.includes('rerun') && (
         <button onClick={() => confirmRerun(task)}>
           <RotateCw size={15} /> Run again
+        </button>
+      )}
+      {actions.includes('wake') && (
+        <button onClick={() => confirmWake(task)}>
+          <AlarmClock size={15} /> Wake
         </button>
       )}
       {actions.includes('cancel') && (
@@ -64,12 +69,29 @@ function confirmCancel(task: Task): void {
   });
 }
 
+function confirmWake({ mailbox, id }: Task): void {
+  confirmAction({
+    title: 'Wake 1 task?',
+    verb: 'Wake the task',
+    children: <p>The sleep of the task ends now, and a worker continues the task.</p>,
+    async run() {
+      await send('post', '/v1/mailboxes/{mailbox}/tasks/{id}/wake', { path: { mailbox, id } });
+      return 'Woke the task.';
+    },
+  });
+}
+
 function confirmRerun(task: Task): void {
   const key = newKey();
   confirmAction({
     title: 'Run 1 task again?',
     verb: 'Run again',
-    children: <p>This publishes a new task with the same input. The original stays as it is.</p>,
+    children: (
+      <p>
+        This publishes a new task with the same input, which runs all steps again. The original stays as it
+        is.
+      </p>
+    ),
     async run() {
       navigate(taskHref(await rerunTask(task, key)));
       return 'Published a new task.';

@@ -1,48 +1,137 @@
 import type { ReactNode } from 'react';
-import { useState } from 'react';
+import { useRef, useState } from 'react';
 import { newKey, request } from '../../api/request.ts';
-import type { TaskRef } from '../../api/types.ts';
+import type { OpenQuestion, TaskRef } from '../../api/types.ts';
 import { ActionError, useAction } from '../../components/action.tsx';
+import { FieldInputs } from '../../components/field-inputs.tsx';
+import type { Body } from '../../components/free-input.tsx';
 import { FreeInput, freeBody } from '../../components/free-input.tsx';
+import type { Field, Values } from '../../components/schema-fields.ts';
+import { choiceText, fieldOf, fieldsOf, jsonOf, payloadOf } from '../../components/schema-fields.ts';
+import { useNow } from '../../components/time.tsx';
+import { duration } from '../../format.ts';
+
+/** More choices than this are a list instead of buttons. */
+const MAX_BUTTONS = 8;
+const LABEL = 'Your answer';
+const BOOLEAN_LABELS: Readonly<Record<string, string>> = { true: 'Yes', false: 'No' };
 
 interface AnswerFormProps {
+  /** The task that has asked, or its root. */
   readonly task: TaskRef;
-  /** The number of the question. The broker refuses the answer if the task has asked another one meanwhile. */
-  readonly question: number;
+  /** The broker refuses the answer if this question has closed meanwhile. */
+  readonly question: OpenQuestion;
 }
 
-/** Sends the answer to a task's question. */
+/** Sends the answer to a question: from buttons or fields if the question's schema allows that, or as free text. */
 export function AnswerForm({ task: { mailbox, id }, question }: AnswerFormProps): ReactNode {
-  const [input, setInput] = useState({ text: '', isJson: false, key: newKey() });
-  const action = useAction(async () => {
-    const { body, contentType } = freeBody(input);
+  const { number, schema, timeoutAt } = question;
+  // Sending the same answer again after a failure must not be refused as a second answer.
+  const keys = useRef(new Map<string, string>());
+  const action = useAction(async (bodyOf: () => Body) => {
+    const { body, contentType } = bodyOf();
+    const sent = `${contentType} ${body}`;
+    if (!keys.current.has(sent)) keys.current.set(sent, newKey());
     await request('post', '/v1/mailboxes/{mailbox}/tasks/{id}/input', {
       path: { mailbox, id },
-      query: { question },
-      headers: { 'content-type': contentType, 'idempotency-key': input.key },
+      query: { question: number },
+      headers: { 'content-type': contentType, 'idempotency-key': keys.current.get(sent)! },
       body,
     });
     return 'Sent the answer.';
   });
+  const sender = { send: action.mutate, disabled: action.isPending || action.isSuccess };
+  const whole = fieldOf(schema, LABEL);
+  const fields = fieldsOf(schema);
+  return (
+    <div className="answer">
+      {whole.kind === 'choice' && whole.choices.length <= MAX_BUTTONS ? (
+        <ChoiceAnswer choices={whole.choices} {...sender} />
+      ) : fields.length > 0 ? (
+        <FieldsAnswer fields={fields} encode={(values) => payloadOf(fields, values)} {...sender} />
+      ) : whole.kind === 'text' || whole.kind === 'json' ? (
+        <FreeAnswer schema={whole.kind === 'json' ? schema : undefined} {...sender} />
+      ) : (
+        <FieldsAnswer fields={[whole]} encode={(values) => jsonOf(whole, values[0]!)} {...sender} />
+      )}
+      {timeoutAt && <Timeout at={timeoutAt} />}
+      <ActionError error={action.error} />
+    </div>
+  );
+}
+
+interface Sender {
+  /** An error of `bodyOf` is shown like a refusal. */
+  readonly send: (bodyOf: () => Body) => void;
+  readonly disabled: boolean;
+}
+
+function ChoiceAnswer({ choices, send, disabled }: Sender & Pick<Field, 'choices'>): ReactNode {
+  return (
+    <div className="actions" role="group" aria-label={LABEL}>
+      {choices.map((text) => (
+        <button key={text} disabled={disabled} onClick={() => send(() => freeBody({ text, isJson: true }))}>
+          <bdi>{BOOLEAN_LABELS[text] ?? choiceText(text)}</bdi>
+        </button>
+      ))}
+    </div>
+  );
+}
+
+interface FieldsAnswerProps extends Sender {
+  readonly fields: readonly Field[];
+  /** The JSON for the values. */
+  readonly encode: (values: Values) => string;
+}
+
+function FieldsAnswer({ fields, encode, send, disabled }: FieldsAnswerProps): ReactNode {
+  const [values, setValues] = useState<Values>(fields.map(({ initial }) => initial));
+  return (
+    <Form onSubmit={() => send(() => freeBody({ text: encode(values), isJson: true }))}>
+      <FieldInputs fields={fields} values={values} onChange={setValues} />
+      <div className="actions end">
+        <button className="primary" disabled={disabled}>
+          Answer
+        </button>
+      </div>
+    </Form>
+  );
+}
+
+/** `schema` is one that no field can express. */
+function FreeAnswer({ schema, send, disabled }: Sender & { readonly schema: unknown }): ReactNode {
+  const [input, setInput] = useState({ text: '', isJson: schema !== undefined });
+  return (
+    <Form onSubmit={() => send(() => freeBody(input))}>
+      <FreeInput label={LABEL} required value={input} onChange={setInput}>
+        <button className="primary" disabled={disabled}>
+          Answer
+        </button>
+      </FreeInput>
+      {schema !== undefined && (
+        <details>
+          <summary>Schema of the answer</summary>
+          <pre>{JSON.stringify(schema, undefined, 2)}</pre>
+        </details>
+      )}
+    </Form>
+  );
+}
+
+function Form({ onSubmit, children }: { onSubmit: () => void; children: ReactNode }): ReactNode {
   return (
     <form
       className="answer"
       onSubmit={(event) => {
         event.preventDefault();
-        action.mutate();
+        onSubmit();
       }}
     >
-      <FreeInput
-        label="Your answer"
-        required
-        value={input}
-        onChange={(value) => setInput({ ...value, key: newKey() })}
-      >
-        <button className="primary" disabled={action.isPending || action.isSuccess}>
-          Answer
-        </button>
-      </FreeInput>
-      <ActionError error={action.error} />
+      {children}
     </form>
   );
+}
+
+function Timeout({ at }: { readonly at: string }): ReactNode {
+  return <small>The question times out in {duration(Date.parse(at) - useNow())}.</small>;
 }

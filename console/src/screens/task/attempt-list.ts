@@ -15,11 +15,11 @@ export interface Attempt {
 export function attemptsOf(task: Task, starts: Transcript['starts']): Attempt[] {
   const { state, attempts, failures = [] } = task;
   const failed = failures.map((failure): Attempt => ({ ...failure, state: 'failed' }));
-  const isHeld = state === 'running' || state === 'suspended';
+  const isHeld = state === 'running' || state === 'suspended' || task.wait?.cause === 'sleep';
   const attempt = isHeld ? attempts + 1 : attempts;
   if (attempt === 0 || (!isHeld && state !== 'succeeded' && failed.at(-1)?.attempt === attempt))
     return failed;
-  if (state === 'queued' || state === 'delayed') return failed;
+  if (!isHeld && (state === 'queued' || state === 'delayed')) return failed;
   const start = starts.findLast((each) => each.attempt === attempt);
   const executor = task.executor ?? start?.executor;
   const at = task.finishedAt ?? task.startedAt ?? start?.at;

@@ -1,8 +1,10 @@
 import type { ReactNode } from 'react';
+import { Fragment } from 'react';
 import { statusOf } from '../../api/request.ts';
 import type { Task } from '../../api/types.ts';
 import { ContentView } from '../../components/content.tsx';
 import { Notice } from '../../components/notice.tsx';
+import { taskHref } from '../../route.ts';
 import { AnswerForm } from './answer-form.tsx';
 import type { LiveTranscript } from './use-transcript.ts';
 import './output.css';
@@ -10,7 +12,7 @@ import './output.css';
 /** An agent that emits many chunks other than text would otherwise slow the page down. */
 const MAX_ENTRIES = 200;
 
-const LABELS = { output: undefined, question: 'Question', input: 'Answer' };
+const LABELS = { output: undefined, question: 'Question', input: 'Answer', timeout: 'No answer' };
 
 interface OutputProps {
   readonly task: Task;
@@ -19,27 +21,48 @@ interface OutputProps {
 
 /** The output, questions and answers of a task so far, and then its result or error. */
 export function Output({ task, transcript }: OutputProps): ReactNode {
-  const { entries, end, isInterrupted, refusal } = transcript;
-  const { error, question, actions } = task;
+  const { entries, earlyInputs, end, isInterrupted, refusal } = transcript;
+  const { error, question, subtaskQuestions = [], actions } = task;
+  const mayAnswer = actions?.includes('answer');
   // Many handlers stream their answer and also return it.
   const repeatsOutput = task.result?.text !== undefined && task.result.text === entries.at(-1)?.content.text;
   // The task document has the output in place of an empty result. The event `end` does not.
   const isOnlyOutput = end !== undefined && !end.incomplete && end.result === undefined;
   const result =
     isOnlyOutput || (repeatsOutput && entries.at(-1)?.kind === 'output') ? undefined : task.result;
-  const isEmpty = entries.length === 0 && !result && error === undefined;
+  const isEmpty = entries.length + subtaskQuestions.length === 0 && !result && error === undefined;
   return (
     <div className="output" data-streaming={task.state === 'running'}>
       {entries.length > MAX_ENTRIES && <small>Only the last {MAX_ENTRIES} parts are shown.</small>}
       {entries.slice(-MAX_ENTRIES).map(({ kind, content }, index) => (
         <div key={index} className="entry" data-kind={kind}>
           {LABELS[kind] && <small>{LABELS[kind]}</small>}
-          <ContentView content={content} />
+          {kind === 'timeout' ? <p>The question has timed out.</p> : <ContentView content={content} />}
         </div>
       ))}
-      {question && actions?.includes('answer') && (
-        <AnswerForm key={question.number} task={task} question={question.number} />
-      )}
+      {question && mayAnswer && <AnswerForm key={question.number} task={task} question={question} />}
+      {subtaskQuestions.map((open) => (
+        <Fragment key={open.number}>
+          <div className="entry" data-kind="subtask-question">
+            <small>
+              Question of a sub-task in{' '}
+              <a href={taskHref(open.subtask)}>
+                <bdi>{open.subtask.mailbox}</bdi>
+              </a>
+            </small>
+            <ContentView content={open} />
+          </div>
+          {mayAnswer && <AnswerForm task={task} question={open} />}
+        </Fragment>
+      ))}
+      {earlyInputs.map(({ number, data }) => (
+        <div key={number} className="entry" data-kind="input">
+          <small>
+            Input <bdi>{data.name}</bdi>, which the task has not taken
+          </small>
+          <ContentView content={data} />
+        </div>
+      ))}
       {result && (
         <div className="entry" data-kind="result">
           <small>Result</small>

@@ -9,7 +9,7 @@ import { href, taskHref } from '../../route.ts';
 import { CAUSE_LABELS, explain } from './why.ts';
 
 /** The causes that the screen of the mailbox explains further. */
-const MAILBOX_CAUSES: readonly (WaitCause | undefined)[] = ['paused', 'throttle', 'credit'];
+const MAILBOX_CAUSES: readonly (WaitCause | undefined)[] = ['paused', 'throttle', 'credit', 'step-cost'];
 
 /** The state of a task in a sentence, with links to what it waits for. */
 export function Status({ task }: { readonly task: Task }): ReactNode {

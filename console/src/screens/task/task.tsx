@@ -14,7 +14,7 @@ import { Timeline } from './timeline.tsx';
 import { useTask } from './use-task.ts';
 import './task.css';
 
-/** One task: why it waits, its input and output, its attempts and its tree. */
+/** One task: why it waits, its input and output, its steps, its tree and its attempts. */
 export function TaskScreen(): ReactNode {
   const { parameters } = useRoute();
   const path = { mailbox: parameters.get('mailbox') ?? '', id: parameters.get('id') ?? '' };
@@ -48,7 +48,7 @@ export function TaskScreen(): ReactNode {
                 <Output task={task} transcript={transcript} />
               </Panel>
             </div>
-            <Timeline task={task} />
+            <Timeline task={task} steps={transcript.steps} />
             <Attempts task={task} starts={transcript.starts} />
             <Details task={task} />
           </>

@@ -1,5 +1,5 @@
 import type { ReactNode } from 'react';
-import { useState } from 'react';
+import { Fragment, useState } from 'react';
 import { useLatestError, usePolled } from '../../api/polling.ts';
 import { statusOf } from '../../api/request.ts';
 import type { Task, TaskTree } from '../../api/types.ts';
@@ -9,13 +9,20 @@ import { Panel } from '../../components/page.tsx';
 import { useNow } from '../../components/time.tsx';
 import { duration, number, plural } from '../../format.ts';
 import { taskHref } from '../../route.ts';
+import { StepRows } from './step-rows.tsx';
+import type { TaskStep } from './steps.ts';
 import type { Span, TreeTask } from './tree.ts';
 import { isUnfinished, keyOf, spansOf } from './tree.ts';
 
-const ROWS_PER_STEP = 100;
+const PAGE_ROWS = 100;
 
-/** The tree of a task as a timeline, with the cost of each task. Nothing is shown for a task without a tree or cost. */
-export function Timeline({ task }: { readonly task: Task }): ReactNode {
+interface TimelineProps {
+  readonly task: Task;
+  readonly steps: readonly TaskStep[];
+}
+
+/** The steps and the tree of a task as a timeline, with their cost. Nothing is shown for a task that has none of these. */
+export function Timeline({ task, steps }: TimelineProps): ReactNode {
   const { mailbox, id, parent } = task;
   const query = usePolled(
     '/v1/mailboxes/{mailbox}/tasks/{id}/tree',
@@ -26,41 +33,47 @@ export function Timeline({ task }: { readonly task: Task }): ReactNode {
   const error = useLatestError(query);
   const first = tree?.tasks[0];
   const hasTree = tree && (tree.tasks.length > 1 || parent !== undefined || first?.totalCost !== 0);
-  if (!hasTree && (!error || statusOf(error) === 404)) return null;
+  if (!hasTree && steps.length === 0 && (!error || statusOf(error) === 404)) return null;
   const budget = tree?.budget === undefined ? '' : ` of a budget of ${number(tree.budget)}`;
+  const counts = [
+    steps.length > 0 && plural(steps.length, 'step'),
+    tree && (tree.tasks.length > 1 || steps.length === 0) && plural(tree.tasks.length - 1, 'sub-task'),
+    tree && `total cost ${number(first?.totalCost ?? 0)}${budget}`,
+  ];
   return (
     <Panel
       title="Timeline"
-      description={
-        tree &&
-        `${plural(tree.tasks.length - 1, 'sub-task')} · total cost ${number(first?.totalCost ?? 0)}${budget}`
-      }
+      description={counts.filter(Boolean).join(' · ')}
       actions={parent && <a href={taskHref(parent.root)}>Open the whole tree</a>}
     >
-      <Loaded query={query}>{(tree) => <Rows tree={tree} />}</Loaded>
+      <Loaded query={query}>{(tree) => <Rows tree={tree} task={task} steps={steps} />}</Loaded>
     </Panel>
   );
 }
 
-function Rows({ tree: { tasks } }: { readonly tree: TaskTree }): ReactNode {
-  const [visible, setVisible] = useState(ROWS_PER_STEP);
-  const { spans, totalMs } = spansOf(tasks, useNow());
+function Rows({ tree: { tasks }, task, steps }: TimelineProps & { readonly tree: TaskTree }): ReactNode {
+  const [visible, setVisible] = useState(PAGE_ROWS);
+  const now = useNow();
+  const { spans, ...scale } = spansOf(tasks, now);
   return (
     <>
       <div className="timeline">
         <div className="scale" aria-hidden>
           <span>0</span>
-          <span>{duration(totalMs / 2)}</span>
-          <span>{duration(totalMs)}</span>
+          <span>{duration(scale.totalMs / 2)}</span>
+          <span>{duration(scale.totalMs)}</span>
         </div>
         <ol>
-          {tasks.slice(0, visible).map((task, index) => (
-            <Row key={keyOf(task)} task={task} span={spans[index]!} />
+          {tasks.slice(0, visible).map((each, index) => (
+            <Fragment key={keyOf(each)}>
+              <Row task={each} span={spans[index]!} />
+              {index === 0 && <StepRows task={task} steps={steps} scale={scale} now={now} />}
+            </Fragment>
           ))}
         </ol>
       </div>
       {tasks.length > visible && (
-        <button onClick={() => setVisible(visible + ROWS_PER_STEP)}>
+        <button onClick={() => setVisible(visible + PAGE_ROWS)}>
           Show more of the {plural(tasks.length, 'task')}
         </button>
       )}

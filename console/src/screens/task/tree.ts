@@ -29,8 +29,14 @@ export interface Span {
   readonly durationMs: number;
 }
 
-/** The spans of the tasks of a tree, and its duration. An unfinished task lasts until `now`. */
-export function spansOf(tasks: readonly TreeTask[], now: number): { spans: Span[]; totalMs: number } {
+/** The time that a timeline covers: its start in Unix milliseconds, and its length. */
+export interface Scale {
+  readonly firstMs: number;
+  readonly totalMs: number;
+}
+
+/** The spans of the tasks of a tree, and its scale. An unfinished task lasts until `now`. */
+export function spansOf(tasks: readonly TreeTask[], now: number): Scale & { spans: Span[] } {
   const known = tasks.flatMap(({ acceptedAt }) => (acceptedAt ? [Date.parse(acceptedAt)] : []));
   const first = known.reduce((a, b) => Math.min(a, b), now);
   const times = tasks.map((task) => {
@@ -47,5 +53,5 @@ export function spansOf(tasks: readonly TreeTask[], now: number): { spans: Span[
     ended: (ended - first) / totalMs,
     durationMs: ended - accepted,
   }));
-  return { spans, totalMs };
+  return { spans, firstMs: first, totalMs };
 }

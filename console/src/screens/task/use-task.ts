@@ -18,8 +18,7 @@ export function useTask(path: TaskRef): { query: UseQueryResult<Task>; transcrip
   );
   const transcript = useTranscript(path);
   const { refetch } = query;
-  const { starts, entries, end } = transcript;
-  const changes = starts.length + entries.filter(({ kind }) => kind !== 'output').length + (end ? 1 : 0);
+  const { changes } = transcript;
   useEffect(() => {
     if (changes > 0) void refetch();
   }, [changes, refetch]);

@@ -37,6 +37,8 @@ export function explain(task: Task, now: number): string {
   const last = wait.chain?.at(-1);
   if (wait.cycle)
     return 'The task can never end, because it waits for tasks that wait for each other. Cancel one of them.';
+  if (task.subtaskQuestions && wait.cause !== 'input')
+    return 'A sub-task waits for the answer to its question.';
   if (last)
     return `The task waits for a task in ${last.mailbox}, which ${CAUSE_LABELS[last.cause] || 'has not ended'}.`;
   return explainWait(task, wait, now);
@@ -45,7 +47,9 @@ export function explain(task: Task, now: number): string {
 function explainWait(task: Task, wait: Wait, now: number): string {
   const { mailbox, attempts, maxAttempts, executor = 'A worker', startedAt } = task;
   const until = wait.until ? duration(Date.parse(wait.until) - now) : 'a moment';
-  const attempt = (count: number): string => `${count}${maxAttempts ? ` of ${maxAttempts}` : ''}`;
+  // The limit of a task with steps counts only the attempts since its last finished step.
+  const limit = maxAttempts && !task.hasSteps ? ` of ${maxAttempts}` : '';
+  const attempt = (count: number): string => `${count}${limit}`;
   const position = positionOf(wait);
   switch (wait.cause) {
     case 'turn':
@@ -79,7 +83,13 @@ function explainWait(task: Task, wait: Wait, now: number): string {
     case 'subtasks':
       return 'The task waits for its sub-tasks.';
     case 'input':
-      return 'The task waits for the answer to its question.';
+      return `The task waits for ${task.question?.inputName === undefined ? 'the answer to its question' : `the input ${task.question.inputName}`}${wait.until ? `, for at most ${until}` : ''}.`;
+    case 'sleep':
+      return `The task sleeps, and holds no worker. It continues in ${until}.`;
+    case 'old-workers':
+      return `The task has steps, but the workers of ${mailbox} use an SDK that is too old for steps. Upgrade them.`;
+    case 'step-cost':
+      return `A step of the task waits until a cost limit of ${mailbox} has room for its estimate.`;
     case 'suspect':
       return 'Two workers have crashed while they ran the task. It waits for a worker that holds no other suspect task.';
     case 'log':

@@ -63,7 +63,7 @@ function Thread({ turns }: { readonly turns: readonly Task[] }): ReactNode {
   const [visible, setVisible] = useState(TURNS_PER_STEP);
   if (turns.length === 0) return <EmptyState title="This conversation has no tasks that you may read" />;
   const streamed = turns
-    .filter(({ state }) => state === 'running' || state === 'suspended')
+    .filter(({ state, hasSteps }) => state === 'running' || state === 'suspended' || hasSteps)
     .slice(-MAX_STREAMS);
   return (
     <>

@@ -1,4 +1,4 @@
-import { isJson, parseJson } from '../../api/json.ts';
+import { isJson, parseJson } from '../api/json.ts';
 
 /** A property of a JSON Schema as a form field. Its value in the form is a text, and '' omits the property. */
 export interface Field {
@@ -26,38 +26,38 @@ const MAX_DEPTH = 8;
 /** The fields for a schema, which may be any JSON. There are none unless it describes an object with properties. */
 export function fieldsOf(root: unknown): Field[] {
   const { properties, required } = resolve(root, root);
-  return Object.entries(objectOf(properties)).map(([name, property]) => {
-    const schema = resolve(property, root);
-    const { title, description, minimum, maximum } = schema;
-    const choices = choicesOf(schema);
-    const kind = choices.length > 0 ? 'choice' : kindOf(schema);
-    return {
-      name,
-      label: typeof title === 'string' && title !== '' ? title : name,
-      description: typeof description === 'string' ? description : undefined,
-      required: Array.isArray(required) && required.includes(name),
-      kind,
-      choices,
-      initial: textOf(kind, schema['default']),
-      minimum: typeof minimum === 'number' ? minimum : undefined,
-      maximum: typeof maximum === 'number' ? maximum : undefined,
-    };
-  });
+  return Object.entries(objectOf(properties)).map(([name, property]) =>
+    fieldFor(resolve(property, root), name, Array.isArray(required) && required.includes(name)),
+  );
 }
 
-/** The payload for the values of a form. Numbers keep all their digits. @throws Error that names an invalid field. */
+/** One field for a whole value. The title of such a schema names a type, so it is not the label. */
+export function fieldOf(root: unknown, label: string): Field {
+  return { ...fieldFor(resolve(root, root), label, true), label };
+}
+
+/** The payload for the values of a form. Throws like {@link jsonOf}. */
 export function payloadOf(fields: readonly Field[], values: Values): string {
-  const members = fields.flatMap(({ name, label, kind }, index) => {
+  const members = fields.flatMap((field, index) => {
     const value = values[index] ?? '';
-    if (value === '') return [];
-    const isNumber = kind === 'number' || kind === 'integer';
-    // A number field also accepts forms such as `.5`, which JSON does not.
-    const json =
-      kind === 'text' ? JSON.stringify(value) : isNumber && !isJson(value) ? String(Number(value)) : value;
-    if (!isJson(json)) throw new Error(`${label} is not ${isNumber ? 'a number' : 'valid JSON'}`);
-    return [`${JSON.stringify(name)}:${json}`];
+    return value === '' ? [] : [`${JSON.stringify(field.name)}:${jsonOf(field, value)}`];
   });
   return `{${members.join(',')}}`;
+}
+
+/** The JSON for the value of a field. A number keeps all its digits. @throws Error that names an invalid field. */
+export function jsonOf({ label, kind }: Field, value: string): string {
+  const isNumber = kind === 'number' || kind === 'integer';
+  // A number field also accepts forms such as `.5`, which JSON does not.
+  const json =
+    kind === 'text' ? JSON.stringify(value) : isNumber && !isJson(value) ? String(Number(value)) : value;
+  if (!isJson(json)) throw new Error(`${label} is not ${isNumber ? 'a number' : 'valid JSON'}`);
+  return json;
+}
+
+/** One of the {@link Field.choices} for people: a string has no quotes. */
+export function choiceText(choice: string): string {
+  return choice.startsWith('"') ? (JSON.parse(choice) as string) : choice;
 }
 
 /** The values for an example of a card; `undefined` unless it is a JSON object with only properties that have a field. */
@@ -68,6 +68,23 @@ export function valuesOf(fields: readonly Field[], example: string): Values | un
   return fits
     ? fields.map(({ name, kind, initial }) => (members.has(name) ? textOf(kind, members.get(name)) : initial))
     : undefined;
+}
+
+function fieldFor(schema: JsonObject, name: string, required: boolean): Field {
+  const { title, description, minimum, maximum } = schema;
+  const choices = choicesOf(schema);
+  const kind = choices.length > 0 ? 'choice' : kindOf(schema);
+  return {
+    name,
+    label: typeof title === 'string' && title !== '' ? title : name,
+    description: typeof description === 'string' ? description : undefined,
+    required,
+    kind,
+    choices,
+    initial: textOf(kind, schema['default']),
+    minimum: typeof minimum === 'number' ? minimum : undefined,
+    maximum: typeof maximum === 'number' ? maximum : undefined,
+  };
 }
 
 /** Follows local references, and unwraps the "this or null" with which Pydantic describes an optional value. */
@@ -82,7 +99,10 @@ function resolve(value: unknown, root: unknown, depth = 0): JsonObject {
     return { ...resolve(target, root, depth + 1), ...own };
   }
   const options = Array.isArray(anyOf) ? anyOf.filter((option) => objectOf(option)['type'] !== 'null') : [];
-  return options.length === 1 ? { ...resolve(options[0], root, depth + 1), ...own } : own;
+  if (options.length === 1) return { ...resolve(options[0], root, depth + 1), ...own };
+  // Zod describes a union of literals like this.
+  const constants = options.map((option) => objectOf(option)['const']);
+  return options.length > 0 && !constants.includes(undefined) ? { enum: constants, ...own } : own;
 }
 
 function typeOf({ type }: JsonObject): unknown {

@@ -1,0 +1,133 @@
+import type { ReactNode } from 'react';
+import { useMemo, useState } from 'react';
+import { usePolled } from '../../api/polling.ts';
+import type { Step, Task } from '../../api/types.ts';
+import type { Tone } from '../../components/badge.tsx';
+import { Badge } from '../../components/badge.tsx';
+import { ContentView, previewOf } from '../../components/content.tsx';
+import { Loaded } from '../../components/loaded.tsx';
+import { dateTime, duration, number } from '../../format.ts';
+import type { NestedStep, TaskStep } from './steps.ts';
+import { nested, stepAt } from './steps.ts';
+import type { Scale } from './tree.ts';
+
+const PAGE_ROWS = 100;
+
+const STATES: Readonly<Record<Step['state'], { label: string; tone: Tone }>> = {
+  succeeded: { label: 'succeeded', tone: 'success' },
+  failed: { label: 'failed', tone: 'danger' },
+  waiting: { label: 'waiting', tone: 'question' },
+  timedOut: { label: 'timed out', tone: 'warning' },
+  abandoned: { label: 'abandoned', tone: 'neutral' },
+};
+
+interface RowProps {
+  readonly task: Task;
+  readonly scale: Scale;
+  readonly now: number;
+}
+
+/** The latest steps of a task, as rows of its timeline. */
+export function StepRows({ steps, ...props }: RowProps & { readonly steps: readonly TaskStep[] }): ReactNode {
+  const [visible, setVisible] = useState(PAGE_ROWS);
+  const rows = useMemo(() => nested(steps), [steps]);
+  return (
+    <>
+      {rows.length > visible && (
+        <li aria-level={2}>
+          <button className="earlier" onClick={() => setVisible(visible + PAGE_ROWS)}>
+            Show earlier steps ({number(rows.length - visible)} more)
+          </button>
+        </li>
+      )}
+      {rows.slice(-visible).map(({ step, level }) => (
+        <StepRow key={step.number} step={stepAt(step, props.now)} level={level} {...props} />
+      ))}
+    </>
+  );
+}
+
+function StepRow({ task, scale, now, step, level }: RowProps & NestedStep): ReactNode {
+  const [isOpen, setOpen] = useState(false);
+  const { label, tone } = STATES[step.state];
+  const [from, to] = [Date.parse(step.startedAt), step.endedAt ? Date.parse(step.endedAt) : now];
+  const share = (ms: number): number => Math.min(1, Math.max(0, (ms - scale.firstMs) / scale.totalMs));
+  return (
+    <li aria-level={level + 2} data-tone={tone}>
+      <button
+        className="step one-line"
+        aria-expanded={isOpen}
+        onClick={() => setOpen(!isOpen)}
+        style={{ marginLeft: Math.min(level + 1, 8) * 14 }}
+      >
+        {/* The step around this one has not ended. */}
+        {level === 0 && step.id.includes('/') && '… › '}
+        <bdi>{titleOf(step)}</bdi>
+      </button>
+      <span>
+        <Badge tone={tone}>{label}</Badge>
+      </span>
+      <span className="bar" aria-hidden>
+        <span
+          className={step.kind === 'step' ? 'running' : 'waiting'}
+          style={{ left: `${share(from) * 100}%`, width: `${(share(to) - share(from)) * 100}%` }}
+        />
+      </span>
+      <span className="figure">{duration(to - from)}</span>
+      <span className="figure muted">{step.cost !== undefined && `cost ${number(step.cost)}`}</span>
+      {isOpen && <StepDetails task={task} step={step} />}
+    </li>
+  );
+}
+
+function titleOf({ kind, name = '', key, question }: TaskStep): string {
+  if (kind === 'step') return key === undefined ? name : `${name} (${key})`;
+  return kind === 'sleep' ? 'Sleep' : kind === 'ask' ? `Ask: ${previewOf(question)}` : `Receive: ${name}`;
+}
+
+function StepDetails({ task, step }: { readonly task: Task; readonly step: TaskStep }): ReactNode {
+  const { kind, state, startedAt, until, error, resultBytes } = step;
+  const hasResult = kind === 'step' ? resultBytes !== undefined : kind !== 'sleep' && state === 'succeeded';
+  return (
+    <div className="step-details">
+      <small>
+        Started {dateTime(startedAt)}
+        {state === 'waiting' && until && ` · waits until ${dateTime(until)}`}
+        {kind === 'step' && !hasResult && !error && ' · returned no value'}
+      </small>
+      {error && (
+        <div className="entry" data-kind="error">
+          <small>
+            <bdi>{error.type || 'Error'}</bdi>
+          </small>
+          <ContentView content={{ text: error.message }} />
+        </div>
+      )}
+      {hasResult &&
+        (task.payload ? (
+          <StepResult task={task} step={step} />
+        ) : (
+          <p className="muted">The result is not stored, or you may not read it.</p>
+        ))}
+    </div>
+  );
+}
+
+function StepResult({ task, step }: { readonly task: Task; readonly step: TaskStep }): ReactNode {
+  const path = { mailbox: task.mailbox, id: task.id, number: step.number };
+  const query = usePolled('/v1/mailboxes/{mailbox}/tasks/{id}/steps/{number}', { path }, { frozen: true });
+  return (
+    <Loaded query={query}>
+      {({ result }) =>
+        result ? (
+          <div className="entry" data-kind="result">
+            <small>{step.kind === 'step' ? 'Result' : 'Answer'}</small>
+            <ContentView content={result} />
+          </div>
+        ) : (
+          <p className="muted">The broker no longer stores this result.</p>
+        )
+      }
+    </Loaded>
+  );
+}

@@ -1,0 +1,78 @@
+import type { Step, TaskEvent } from '../../api/types.ts';
+
+/** What the events of a task say about one step or wait. A wait that has not ended has its planned end as `until`. */
+export type TaskStep = Omit<Step, 'depth'>;
+
+/** A step at its place in the timeline. `level` counts the listed steps around it. */
+export interface NestedStep {
+  readonly step: TaskStep;
+  readonly level: number;
+}
+
+/** Applies an event to the steps so far, which are in the order of their events. */
+export function applyToSteps(steps: TaskStep[], { name, number, data }: TaskEvent): void {
+  const last = steps.at(-1);
+  const endWait = (state: Step['state'], endedAt: string | undefined): void => {
+    if (last?.state === 'waiting') steps[steps.length - 1] = { ...last, state, ...(endedAt && { endedAt }) };
+  };
+  const add = (step: Omit<TaskStep, 'number'>): void => {
+    // A sleep that has run out has no event of its own.
+    if (last?.kind === 'sleep') endWait('succeeded', last.until);
+    else endWait('abandoned', step.startedAt);
+    steps.push({ ...step, number });
+  };
+  if (name === 'end') {
+    const hasSlept = last && stepAt(last, Date.parse(data.finishedAt ?? '')).state === 'succeeded';
+    endWait(hasSlept ? 'succeeded' : 'abandoned', hasSlept ? last.until : data.finishedAt);
+  } else if (name === 'input') endWait(data.timedOut ? 'timedOut' : 'succeeded', data.at);
+  else if (name === 'wait' && data.woken) endWait('succeeded', data.at);
+  else if (name === 'wait') add(waitOf(data));
+  else if (name === 'question' && data.step !== undefined) add(questionOf(data, data.step));
+  else if (name === 'step' && data.state !== 'discarded') {
+    const startedAt = new Date(Date.parse(data.at) - data.durationMs).toISOString();
+    add({ ...data, kind: 'step', state: data.state, startedAt, endedAt: data.at });
+  }
+}
+
+/** The step at a time in Unix milliseconds. A sleep ends without an event. */
+export function stepAt(step: TaskStep, now: number): TaskStep {
+  const hasSlept = step.kind === 'sleep' && step.state === 'waiting' && Date.parse(step.until!) <= now;
+  return hasSlept ? { ...step, state: 'succeeded', endedAt: step.until! } : step;
+}
+
+/** Orders steps by their start, each followed by the steps inside it. */
+export function nested(steps: readonly TaskStep[]): NestedStep[] {
+  // An inner step ends first, so it waits here under the id of the step around it.
+  const inner = new Map<string, Branch[]>();
+  for (const step of steps) {
+    const outerId = step.id.slice(0, Math.max(0, step.id.lastIndexOf('/')));
+    const branch = { step, children: inner.get(step.id) ?? [] };
+    inner.delete(step.id);
+    if (inner.has(outerId)) inner.get(outerId)!.push(branch);
+    else inner.set(outerId, [branch]);
+  }
+  const rowsOf = (branches: readonly Branch[], level: number): NestedStep[] =>
+    branches
+      .toSorted((a, b) => Date.parse(a.step.startedAt) - Date.parse(b.step.startedAt))
+      .flatMap(({ step, children }) => [{ step, level }, ...rowsOf(children, level + 1)]);
+  return rowsOf([...inner.values()].flat(), 0);
+}
+
+interface Branch {
+  readonly step: TaskStep;
+  readonly children: readonly Branch[];
+}
+
+type DataOf<Name> = Extract<TaskEvent, { name: Name }>['data'];
+
+function waitOf({ step: id, at, until, inputName: name }: DataOf<'wait'>): Omit<TaskStep, 'number'> {
+  if (name === undefined) return { id, kind: 'sleep', state: 'waiting', startedAt: at, until };
+  return { id, kind: 'receive', name, state: 'succeeded', startedAt: at, endedAt: at };
+}
+
+function questionOf(question: DataOf<'question'>, id: string): Omit<TaskStep, 'number'> {
+  const { inputName: name, at, timeoutAt: until } = question;
+  const what =
+    name === undefined ? ({ kind: 'ask', question } as const) : ({ kind: 'receive', name } as const);
+  return { ...what, id, state: 'waiting', startedAt: at!, ...(until && { until }) };
+}
