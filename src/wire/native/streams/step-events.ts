@@ -1,6 +1,7 @@
 /** Validates what workers say about their steps, and removes the results of steps for readers. */
 import { EventKind } from '../../../core/shard/event-kinds.ts';
 import { invalid, limitReached } from '../../../std/errors.ts';
+import { isDeeperThan } from '../../../std/json-text.ts';
 import { ByteWriter } from '../../codec/bytes.ts';
 import { decode } from '../../codec/decode.ts';
 import { Scanner } from '../../codec/scanner.ts';
@@ -16,6 +17,8 @@ export const MAX_NAME_BYTES = 256;
 export const MAX_ERROR_BYTES = 8 * 1024;
 /** The size limit of the schema of a question. */
 export const MAX_SCHEMA_BYTES = 32 * 1024;
+/** Readers parse the schemas in lists of tasks, and many parsers refuse more levels. */
+const MAX_SCHEMA_DEPTH = 100;
 /** The longest sleep or timeout, in milliseconds: ten years. */
 export const MAX_WAIT_MS = 3650 * 24 * 3_600_000;
 
@@ -112,6 +115,8 @@ function withoutResult(bytes: Uint8Array, start: number, end: number): Uint8Arra
 
 function checkSchema(schema: string): void {
   checkLength(schema, MAX_SCHEMA_BYTES, 'schema');
+  if (isDeeperThan(MAX_SCHEMA_DEPTH, schema))
+    throw invalid('schema', `must have at most ${MAX_SCHEMA_DEPTH} levels`);
   if (schema !== '' && !isJsonObject(schema)) throw invalid('schema', 'must be a JSON object');
 }
 
