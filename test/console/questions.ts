@@ -22,4 +22,15 @@ export function testQuestions(fixture: ConsoleFixture): void {
     await own.expectTask(seat, { state: 'suspended' });
     await expectTexts(questions.getByRole('link'), ['seat']);
   });
+
+  test('a question whose schema has choices is answered with a button', async () => {
+    const { own } = fixture;
+    await own.work('steward', (_task, { ask }) =>
+      ask('Which seat?', { answer: { enum: ['window', 'aisle'] } }),
+    );
+    const task = await own.publish('steward', 'seat');
+    await own.expectTask(task, { state: 'suspended' });
+    await press(await fixture.open('questions'), 'aisle');
+    await own.expectTask(task, { result: { text: 'aisle' } });
+  });
 }

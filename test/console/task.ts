@@ -98,6 +98,67 @@ export function testTask(fixture: ConsoleFixture): void {
     await expectText(named(page, 'region', 'Status'), 'The task was cancelled.');
   });
 
+  test('steps are in the timeline with their results, a question has buttons, and a sleep can be ended', async () => {
+    const { own } = fixture;
+    await own.work('refunds', async (_task, { step, ask, sleep, emit, reportCost }) => {
+      await Promise.all(
+        Array.from({ length: 50 }, (_, turn) => step('read', () => turn, { key: `${turn}` })),
+      );
+      await step('plan', () =>
+        step('model', async () => {
+          await emit('I suggest 40 euros.');
+          reportCost(1200);
+          return { euros: 40 };
+        }),
+      );
+      await step('pay', () => Promise.reject(new TypeError('card declined'))).catch(() => {});
+      const isApproved = await ask('Send a voucher?', { answer: { type: 'boolean' }, timeoutMs: 7_200_000 });
+      await sleep(3_600_000);
+      return { isApproved };
+    });
+    const task = await own.publish('refunds', 'order');
+    const page = await fixture.open('task', task);
+    const [timeline, output] = [named(page, 'region', 'Timeline'), named(page, 'region', 'Output')];
+    const rows = timeline.getByRole('listitem');
+    await expectText(timeline, '54 steps · total cost 1,200', 'Show earlier steps (4 more)');
+    expect((await rows.allTextContents()).slice(-4)).toEqual([
+      expect.stringMatching(/^plansucceeded.*cost 1,200$/),
+      expect.stringMatching(/^modelsucceeded.*cost 1,200$/),
+      expect.stringMatching(/^payfailed/),
+      expect.stringMatching(/^Ask: Send a voucher\?waiting/),
+    ]);
+    await press(timeline, 'model');
+    await press(timeline, 'pay');
+    await expectText(timeline, /Result\{\s*"euros": 40/, 'TypeErrorcard declined');
+    await expectText(output, 'The question times out in');
+    await press(output, 'No');
+
+    await expectText(named(page, 'region', 'Status'), 'The task sleeps');
+    await expectText(rows.last(), /^Sleepwaiting/);
+    await press(page, 'Wake');
+    await confirm(page, { title: 'Wake 1 task?', verb: 'Wake the task', outcome: 'Woke the task.' });
+    await own.expectTask(task, { result: { json: { isApproved: false } } });
+    await expectText(rows.last(), /^Sleepsucceeded/);
+    await expectText(output, /^OutputI suggest 40 euros.QuestionSend a voucher\?AnswerfalseResult/);
+  });
+
+  test('the question of a sub-task is answered at its root, in a form for its schema', async () => {
+    const { own } = fixture;
+    const properties = { euros: { type: 'integer', title: 'Amount' }, method: { enum: ['card', 'cash'] } };
+    await own.work('clerk', (_task, { ask }) =>
+      ask('How much?', { answer: { type: 'object', properties, required: ['euros'] } }),
+    );
+    await own.work('boss', async (_task, { request }) => (await request({ to: 'clerk' })).json());
+    const task = await own.publish('boss', 'refund');
+    const page = await fixture.open('task', task);
+    await expectText(named(page, 'region', 'Status'), 'A sub-task waits for the answer');
+    await expectText(named(page, 'region', 'Output'), 'Question of a sub-task in clerk', 'How much?');
+    await page.getByLabel('Amount').fill('40');
+    await page.getByLabel('method').selectOption('cash');
+    await press(page, 'Answer');
+    await own.expectTask(task, { result: { json: { euros: 40, method: 'cash' } } });
+  });
+
   test('the question of a task can be answered with JSON, but only if that is valid', async () => {
     const { own } = fixture;
     await own.work('curious', ask);

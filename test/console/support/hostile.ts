@@ -30,7 +30,7 @@ export async function populate(namespace: Namespace): Promise<void> {
   await worker.work(
     RUNNING.mailbox,
     async (task, context) => {
-      await context.emit(text('chunk'));
+      await context.step(name('step'), () => context.emit(text('chunk')), { key: name('key') });
       context.progress(40, name('progress'));
       return hold(task, context);
     },

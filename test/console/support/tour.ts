@@ -48,6 +48,7 @@ export const TOUR: readonly Stop[] = [
     heading: RUNNING.id,
     shows: [
       ...texts('payload', 'chunk', 'value'),
+      ...names('step', 'key'),
       ...names('progress', 'idle', 'type', 'requester', 'executor', 'context', 'serial', 'fair', 'header'),
     ],
     offers: ['Cancel'],

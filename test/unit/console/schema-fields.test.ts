@@ -1,6 +1,6 @@
 import { expect, test } from '@jest/globals';
 import fc from 'fast-check';
-import { fieldsOf, payloadOf, valuesOf } from '../../../console/src/components/schema-fields.ts';
+import { fieldOf, fieldsOf, payloadOf, valuesOf } from '../../../console/src/components/schema-fields.ts';
 
 const fieldFor = (property, rest = {}) => fieldsOf({ properties: { a: property }, ...rest })[0];
 
@@ -75,4 +75,15 @@ test.each([
   ['plain text', undefined],
 ])('the example %s gives the values %j', (example, values) => {
   expect(valuesOf(FIELDS, example)).toEqual(values);
+});
+
+test.each([
+  [{ type: 'boolean' }, 'choice', ['true', 'false']],
+  [{ anyOf: [{ const: 'a' }, { const: 2 }] }, 'choice', ['"a"', '2']],
+  [{ $ref: '#/$defs/Seat', $defs: { Seat: { title: 'Seat', enum: ['aisle'] } } }, 'choice', ['"aisle"']],
+  [{ type: 'integer' }, 'integer', []],
+  [{ anyOf: [{ const: 'a' }, { type: 'number' }] }, 'json', []],
+  [undefined, 'json', []],
+])('a whole value with the schema %j is a field of the kind %s', (schema, kind, choices) => {
+  expect(fieldOf(schema, 'Answer')).toMatchObject({ label: 'Answer', required: true, kind, choices });
 });

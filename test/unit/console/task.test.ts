@@ -1,5 +1,6 @@
 import { expect, test } from '@jest/globals';
 import { attemptsOf } from '../../../console/src/screens/task/attempt-list.ts';
+import { nested, stepAt } from '../../../console/src/screens/task/steps.ts';
 import { EMPTY_TRANSCRIPT, withEvents } from '../../../console/src/screens/task/transcript.ts';
 import { cancelledWith, spansOf } from '../../../console/src/screens/task/tree.ts';
 import { CAUSE_LABELS, explain } from '../../../console/src/screens/task/why.ts';
@@ -26,6 +27,14 @@ test.each([
   [
     { wait: { cause: 'subtasks', chain: [{ mailbox: 'search', id: 'c', cause: 'no-worker' }] } },
     'The task waits for a task in search, which has no worker.',
+  ],
+  [
+    { wait: { cause: 'backoff', until: at(5) }, attempts: 7, hasSteps: true },
+    'Attempt 7 has failed. The next one starts in 5 s.',
+  ],
+  [
+    { wait: { cause: 'input', until: at(5) }, question: { inputName: 'paid' } },
+    'The task waits for the input paid, for at most 5 s.',
   ],
   [{ wait: { cause: 'subtasks', cycle: true } }, expect.stringContaining('can never end')],
   [
@@ -63,6 +72,58 @@ test('a new attempt discards the output since the last question, and chunks of t
   );
 });
 
+const transcriptOf = (...events) =>
+  withEvents(
+    EMPTY_TRANSCRIPT,
+    events.map(([name, data], index) => ({ name, number: index + 1, data })),
+  );
+const step = (id, from, to, state = 'succeeded') => [
+  'step',
+  { id, state, at: at(to), durationMs: (to - from) * 1000 },
+];
+
+test('only a question of the task itself protects output from a new attempt', () => {
+  const { entries, earlyInputs } = transcriptOf(
+    ['output', { text: 'a', step: 'x' }],
+    ['subtaskQuestion', { text: '?' }],
+    ['earlyInput', { name: 'taken' }],
+    ['earlyInput', { name: 'kept' }],
+    ['wait', { step: 'r', at: at(1), until: at(1), inputNumber: 3, inputName: 'taken' }],
+    ['attempt', { attempt: 2 }],
+    ['output', { text: 'a', step: 'x', repeated: true }],
+    ['question', { text: '?', step: 'q', at: at(2) }],
+    ['input', { json: null, timedOut: true, at: at(3) }],
+  );
+  expect(entries.map(({ kind }) => kind)).toEqual(['output', 'question', 'timeout']);
+  expect([entries[0].content.text, earlyInputs]).toMatchObject(['a', [{ data: { name: 'kept' } }]]);
+});
+
+const SLEEP = ['wait', { step: 's', at: at(1), until: at(5) }];
+
+test.each([
+  ['lasts', [], 4, 'waiting', undefined],
+  ['runs out', [], 6, 'succeeded', at(5)],
+  ['precedes a step', [step('a', 6, 7)], 0, 'succeeded', at(5)],
+  ['is woken', [['wait', { step: 's', at: at(2), until: at(2), woken: true }]], 3, 'succeeded', at(2)],
+  ['is cancelled', [['end', { finishedAt: at(2) }]], 9, 'abandoned', at(2)],
+  ['precedes the end', [['end', { finishedAt: at(6) }]], 0, 'succeeded', at(5)],
+])('a sleep that %s', (_, later, now, state, endedAt) => {
+  const sleep = stepAt(transcriptOf(SLEEP, ...later).steps[0], now * 1000);
+  expect([sleep.state, sleep.endedAt]).toEqual([state, endedAt]);
+});
+
+test('inner steps follow the step around them, also if steps overlap, run again or have not ended', () => {
+  const { steps } = transcriptOf(
+    ...[step('b/1', 2, 3), step('a/1', 1, 4), step('b', 2, 5), step('a', 1, 6, 'failed')],
+    ...[step('a', 6, 6, 'discarded'), step('a/2', 7, 8), step('a', 7, 9), step('c/1', 10, 11)],
+  );
+  expect(
+    nested(steps)
+      .map(({ step, level }) => `${level} ${step.id}`)
+      .join(),
+  ).toBe('0 b,1 b/1,0 a,1 a/1,0 a,1 a/2,0 c/1');
+});
+
 test.each([
   ['queued', 0, [], []],
   ['delayed', 1, [1], ['1 failed']],
@@ -90,6 +151,7 @@ const TREE = [
 
 test('the spans of a tree are shares of its time, in which an unfinished task lasts until now', () => {
   expect(spansOf(TREE.slice(0, 3), 10_000)).toEqual({
+    firstMs: 0,
     totalMs: 10_000,
     spans: [
       { accepted: 0, started: 0.1, ended: 1, durationMs: 10_000 },

@@ -11,7 +11,7 @@ import type { NestedStep, TaskStep } from './steps.ts';
 import { nested, stepAt } from './steps.ts';
 import type { Scale } from './tree.ts';
 
-const PAGE_ROWS = 100;
+const PAGE_ROWS = 50;
 
 const STATES: Readonly<Record<Step['state'], { label: string; tone: Tone }>> = {
   succeeded: { label: 'succeeded', tone: 'success' },

@@ -40,7 +40,7 @@ export function stepAt(step: TaskStep, now: number): TaskStep {
   return hasSlept ? { ...step, state: 'succeeded', endedAt: step.until! } : step;
 }
 
-/** Orders steps by their start, each followed by the steps inside it. */
+/** Moves each step before the steps inside it. Otherwise the steps keep the order of their events. */
 export function nested(steps: readonly TaskStep[]): NestedStep[] {
   // An inner step ends first, so it waits here under the id of the step around it.
   const inner = new Map<string, Branch[]>();
@@ -53,7 +53,7 @@ export function nested(steps: readonly TaskStep[]): NestedStep[] {
   }
   const rowsOf = (branches: readonly Branch[], level: number): NestedStep[] =>
     branches
-      .toSorted((a, b) => Date.parse(a.step.startedAt) - Date.parse(b.step.startedAt))
+      .toSorted((a, b) => a.step.number - b.step.number)
       .flatMap(({ step, children }) => [{ step, level }, ...rowsOf(children, level + 1)]);
   return rowsOf([...inner.values()].flat(), 0);
 }
