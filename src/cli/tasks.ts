@@ -57,7 +57,9 @@ export function showTasks(cli: Cli, command: Command, tasks: readonly TaskInfo[]
     { head: 'STATE', value: ({ state }: TaskInfo) => state },
     { head: 'TYPE', value: ({ type }: TaskInfo) => type },
     { head: 'PRIORITY', value: ({ priority }: TaskInfo) => priority },
-    numberColumn('ATTEMPTS', ({ attempts, maxAttempts }: TaskInfo) => `${attempts}/${maxAttempts}`),
+    numberColumn('ATTEMPTS', ({ attempts, maxAttempts, hasSteps }: TaskInfo) =>
+      hasSteps ? attempts : `${attempts}/${maxAttempts}`,
+    ),
     numberColumn('STORED', ({ payloadBytes }: TaskInfo) => bytes(payloadBytes)),
     numberColumn('AGE', ({ acceptedAtMs }: TaskInfo) => shortDuration(now - acceptedAtMs)),
     ...unlessEmpty(

@@ -16,9 +16,10 @@ test('schemathesis finds no response that contradicts the OpenAPI document', asy
   const broker = await own.start({ auth: { adminTokens: TOKEN } });
   const { httpPort, grpcPort } = broker.embedded;
   await using hub = await connect({ address: `127.0.0.1:${grpcPort}`, logger: silent });
-  await hub.work('type:chat', async ({ id }, { emit, inputs, suspend }) => {
+  await hub.work('type:chat', async ({ id }, { emit, step, ask }) => {
     await emit('Hello');
-    if (id === 'asking' && inputs.length === 0) suspend('Which one?');
+    await step('plan', () => ({ euros: 40 }), { cost: 5 });
+    if (id === 'asking') await ask('Which one?', { answer: { type: 'string' }, timeoutMs: 3_600_000 });
     if (id === 'failed') throw new Error('no');
     return { done: true };
   });

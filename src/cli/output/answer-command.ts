@@ -8,7 +8,7 @@ export function answerCommand({ mailbox, id }: TaskRef, question: number): strin
 }
 
 /** The shell command `agenthub task <verb>` for a task. */
-export function taskCommand(verb: 'why' | 'tree' | 'cancel', { mailbox, id }: TaskRef): string {
+export function taskCommand(verb: 'why' | 'tree' | 'cancel' | 'wake', { mailbox, id }: TaskRef): string {
   const option = `--mailbox ${quoted(mailbox)}`;
   return `agenthub task ${verb} ${id.startsWith('-') ? `${option} -- ${quoted(id)}` : `${quoted(id)} ${option}`}`;
 }

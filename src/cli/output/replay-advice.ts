@@ -26,11 +26,14 @@ export function replayRefusal({ noReplay, parent }: Task): string | undefined {
 }
 
 /** What can be done about a dead letter, given its {@link deadTask}. */
-export function replayAdvice({ mailbox, id }: TaskRef, task: Task | undefined): string {
+export function replayAdvice(
+  { mailbox, id, hasSteps }: TaskRef & { readonly hasSteps?: boolean },
+  task: Task | undefined,
+): string {
   if (!task)
     return 'a replay would fail again, because its payload is damaged; restore a backup, or publish it again';
   return (
     replayRefusal(task) ??
-    `to try again: ${commandWith('agenthub dead replay', withoutPartition(sourceMailbox(mailbox)), id)}`
+    `${hasSteps ? 'to continue after its finished steps' : 'to try again'}: ${commandWith('agenthub dead replay', withoutPartition(sourceMailbox(mailbox)), id)}`
   );
 }

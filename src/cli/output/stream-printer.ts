@@ -1,8 +1,9 @@
-import type { StreamEvent, TaskRef } from '../../client/index.ts';
+import type { AttemptEvent, StreamEvent, TaskRef } from '../../client/index.ts';
 import { printable } from '../../std/terminal.ts';
-import { answerCommand } from './answer-command.ts';
+import { time } from './format.ts';
 import { note } from './output.ts';
 import { PayloadPrinter } from './payload-printer.ts';
+import { questionLines } from './question-lines.ts';
 import type { Terminal } from '../terminal.ts';
 import type { HasPayload } from './views.ts';
 import { payloadText, withCharacters } from './views.ts';
@@ -17,11 +18,15 @@ export class StreamPrinter {
   /** Whether the task may have output that no later attempt has superseded. */
   private hasOutput: boolean;
   private hadOutputAtQuestion: boolean;
+  private hasSteps = false;
+  /** An early input may precede the first attempt, so the number of the event does not tell. */
+  private isFirstAttempt: boolean;
 
   /** @param isFromStart whether the printer gets all events of the task */
   constructor(terminal: Pick<Terminal, 'stdout' | 'stderr'>, task: TaskRef, isFromStart: boolean) {
     this.terminal = terminal;
     this.task = task;
+    this.isFirstAttempt = isFromStart;
     this.hasOutput = !isFromStart;
     this.hadOutputAtQuestion = !isFromStart;
   }
@@ -31,20 +36,34 @@ export class StreamPrinter {
     switch (event.kind) {
       case 'output':
         this.hasOutput = true;
-        return this.write(event.content);
+        // Standard output can't take back what a finished step has printed.
+        return event.repeated ? undefined : this.write(event.content);
       case 'attempt':
         this.hasOutput = this.hadOutputAtQuestion;
-        if (event.number > 1)
-          this.report(
-            `Attempt ${event.attempt} by ${event.executor} starts over, from the last question if there was one.`,
-          );
+        if (!this.isFirstAttempt) this.reportAttempt(event);
+        this.isFirstAttempt = false;
         return;
       case 'question':
         this.hadOutputAtQuestion = this.hasOutput;
-        this.report(`Question: ${payloadText(event.content)}`);
-        return this.report(`To answer: ${answerCommand(this.task, event.number)}`);
+        return this.report(questionLines(this.task, event).join('\n'));
+      case 'subtaskQuestion':
+        return this.report(questionLines(this.task, event).join('\n'));
+      case 'subtaskQuestionClosed':
+        return this.report(`Question ${event.question} is closed.`);
       case 'input':
-        return this.report(`Answered: ${payloadText(event.content)}`);
+        return this.report(
+          event.timedOut ? 'The question has timed out.' : `Answered: ${payloadText(event.content)}`,
+        );
+      case 'earlyInput':
+        return this.report(`Input ${event.name}: ${payloadText(event.content)}`);
+      case 'step':
+        this.hasSteps = true;
+        return;
+      case 'wait':
+        if (event.inputName !== undefined) return;
+        return this.report(
+          event.woken ? 'The task was woken.' : `The task sleeps until ${time(event.untilMs)}.`,
+        );
       case 'end':
         if (this.hasOutput) return;
         if (!event.result.uploaded) return this.write(event.result);
@@ -56,6 +75,15 @@ export class StreamPrinter {
   endLine(): void {
     if (this.isLineOpen) this.terminal.stdout.write('\n');
     this.isLineOpen = false;
+  }
+
+  private reportAttempt({ attempt, executor }: AttemptEvent): void {
+    // The attempt that follows a replay has no executor yet.
+    const subject = `Attempt ${attempt}${executor === '' ? '' : ` by ${executor}`}`;
+    const except = this.hasSteps
+      ? ' The output of finished steps stays valid, and is not printed again.'
+      : '';
+    this.report(`${subject} starts over, from the last question if there was one.${except}`);
   }
 
   private write(content: HasPayload): void {

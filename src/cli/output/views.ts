@@ -1,5 +1,14 @@
 import { isUtf8 } from 'node:buffer';
-import type { OpenQuestion, StreamEvent, TaskInfo, TaskProgress, TaskResult } from '../../client/index.ts';
+import type {
+  JsonSchema,
+  OpenQuestion,
+  StreamEvent,
+  TaskInfo,
+  TaskProgress,
+  TaskRef,
+  TaskResult,
+} from '../../client/index.ts';
+import { stringifyJson } from '../../client/values/json.ts';
 import { shortDuration } from '../../std/duration.ts';
 import { unescapeUnicode } from '../../std/json-escapes.ts';
 import { eventBusContent } from '../../wire/eventbus/content.ts';
@@ -18,6 +27,9 @@ export interface HasPayload {
   readonly uploaded?: boolean;
   readonly size?: number;
 }
+
+/** The question of a task, or of the descendant `subtask`. */
+export type AnyQuestion = OpenQuestion & { readonly subtask?: TaskRef | undefined };
 
 /** A payload as JSON: `payload` if it is text, otherwise `payloadBase64`. Of an upload, only the size. */
 export function payloadView(message: HasPayload): object {
@@ -56,6 +68,8 @@ export function taskView(info: TaskInfo): object {
     ...(task?.parent && { parent: task.parent }),
     ...(info.waitsFor === undefined ? {} : { waitsFor: info.waitsFor }),
     ...(info.question === undefined ? {} : { question: questionView(info.question) }),
+    ...(info.subtaskQuestions.length > 0 && { subtaskQuestions: info.subtaskQuestions.map(questionView) }),
+    ...(info.hasSteps && { hasSteps: true }),
     ...(info.repeat === undefined ? {} : { repeat: info.repeat }),
     ...(info.sessionId === '' ? {} : { session: info.sessionId }),
     ...(info.executor === '' ? {} : { executor: info.executor }),
@@ -81,7 +95,7 @@ export function taskFields(info: TaskInfo, now: number): Fields {
     type: info.type,
     requester: info.requester,
     priority: isStored(info) ? info.priority : undefined,
-    attempts: isStored(info) ? `${info.attempts} of ${info.maxAttempts}` : undefined,
+    attempts: isStored(info) ? attemptsText(info) : undefined,
     accepted: isStored(info) ? ago(info.acceptedAtMs) : undefined,
     'not before': notBeforeMs === undefined ? undefined : time(notBeforeMs),
     deadline: deadlineMs === undefined ? undefined : time(deadlineMs),
@@ -97,6 +111,8 @@ export function taskFields(info: TaskInfo, now: number): Fields {
         : `${progress.percent} % ${progress.message} (${shortDuration(now - progress.updatedAtMs)} ago)`,
     asked: info.question && ago(info.question.atMs),
     question: info.question?.content && payloadText(info.question.content),
+    schema: info.question?.schema && schemaText(info.question.schema),
+    'times out': timeOf(info.question?.timeoutAtMs),
     'dead since': deadAtMs === undefined ? undefined : ago(deadAtMs),
     reason: info.deadReason,
     error: info.deadError,
@@ -106,6 +122,21 @@ export function taskFields(info: TaskInfo, now: number): Fields {
     payload: task && contentOf(task),
     result: hasKeptResult(info) ? contentOf(info.result) : undefined,
   };
+}
+
+function attemptsText({ attempts, maxAttempts, hasSteps }: TaskInfo): string {
+  return hasSteps
+    ? `${attempts} (at most ${maxAttempts} between two finished steps)`
+    : `${attempts} of ${maxAttempts}`;
+}
+
+function timeOf(ms: number | undefined): string | undefined {
+  return ms === undefined ? undefined : time(ms);
+}
+
+/** The schema of an answer on one line, with all digits of its numbers. */
+export function schemaText(schema: JsonSchema): string {
+  return stringifyJson(schema, 'schema');
 }
 
 /** A payload with its type and size. */
@@ -118,8 +149,10 @@ export function contentOf(
   return `${message.contentType} ${size}\n${payloadText(message)}`.trimStart();
 }
 
-function questionView({ number, atMs, content }: OpenQuestion): object {
-  return { number, at: time(atMs), ...(content && payloadView(content)) };
+function questionView(question: AnyQuestion): object {
+  const { number, atMs, content, subtask, schema, timeoutAtMs, inputName } = question;
+  const terms = { schema: schema && schemaText(schema), timeoutAt: timeOf(timeoutAtMs), inputName };
+  return { number, at: time(atMs), subtask, ...(content && payloadView(content)), ...terms };
 }
 
 /** An event of a task's stream as JSON. */
@@ -127,23 +160,35 @@ export function streamEventView(event: StreamEvent): object {
   const { number, kind } = event;
   switch (kind) {
     case 'output':
-      return { number, kind, ...payloadView(event.content) };
+      return { number, kind, ...payloadView(event.content), step: event.step, repeated: event.repeated };
     case 'attempt':
       return { number, kind, at: time(event.atMs), attempt: event.attempt, executor: event.executor };
     case 'question':
+    case 'subtaskQuestion':
       return { number, kind, ...questionView(event) };
     case 'input':
+    case 'earlyInput':
       return {
         number,
         kind,
         at: time(event.content.atMs),
         id: event.content.id,
+        name: event.name,
+        timedOut: kind === 'input' ? event.timedOut : undefined,
         ...payloadView(event.content),
       };
     case 'end':
       return { number, kind, incomplete: event.incomplete, result: resultView(event.result) };
-    default:
-      return { number, kind };
+    case 'step': {
+      const { id, name, key, state, error, cost, durationMs } = event;
+      return { number, kind, at: time(event.atMs), id, name, key, state, error, cost, durationMs };
+    }
+    case 'wait': {
+      const { step, inputName, woken } = event;
+      return { number, kind, at: time(event.atMs), until: time(event.untilMs), step, inputName, woken };
+    }
+    case 'subtaskQuestionClosed':
+      return { number, kind, at: time(event.atMs), question: event.question };
   }
 }
 

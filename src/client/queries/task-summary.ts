@@ -39,8 +39,10 @@ export function reasonOf({
 }: TaskInfo): string {
   if (repeat)
     return `repeats ${repeat.cron} ${repeat.timeZone}, next ${new Date(notBeforeMs ?? 0).toISOString()}`;
-  if (question) return clipped([WAIT_REASONS.input, summaryOf(question.content)]);
-  if (waitsFor === 'sleep') return `${WAIT_REASONS.sleep} until ${new Date(notBeforeMs ?? 0).toISOString()}`;
+  const until = (ms: number | undefined): string => (ms ? ` until ${new Date(ms).toISOString()}` : '');
+  if (question)
+    return clipped([WAIT_REASONS.input + until(question.timeoutAtMs), summaryOf(question.content)]);
+  if (waitsFor === 'sleep') return WAIT_REASONS.sleep + until(notBeforeMs);
   return waitsFor ? WAIT_REASONS[waitsFor] : clipped([deadReason, deadError]);
 }
 

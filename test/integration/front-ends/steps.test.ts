@@ -1,17 +1,21 @@
-/** What the HTTP API and the command line show of a journal, and to whom. The worker writes its frames itself. */
+/** What the HTTP API and the command line show of a journal, and to whom. */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { create, toBinary } from '@bufbuild/protobuf';
 import { status } from '@grpc/grpc-js';
 import { afterAll, afterEach, beforeAll, describe, expect, test } from '@jest/globals';
+import type { Handler } from '../../../src/client/index.ts';
+import { connect } from '../../../src/client/index.ts';
 import { Broker } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { StepState } from '../../../src/wire/gen/agenthub/v1/stream_pb.ts';
 import { ContentSchema } from '../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { TestBroker } from '../../support/brokers/broker.ts';
+import { TestTerminal } from '../../support/brokers/terminal.ts';
 import { Agent } from '../../support/clients/agent.ts';
 import { textContent } from '../../support/clients/event-text.ts';
 import { eventsIn, HttpClient } from '../../support/clients/http-api.ts';
+import { until } from '../../support/inbox.ts';
 
 const POLICY = `
 rules:
@@ -82,6 +86,22 @@ async function held(mailbox: string, { user = 'backend', query = '' } = {}) {
     fail: (failure: object) => (agent.fail(lease, failure), settled()),
     complete: () => (agent.complete(lease), settled()),
   };
+}
+
+/** Runs a command as `backend`. Words are separated by spaces. */
+function cli(command: string, terminal = new TestTerminal()) {
+  const address = `127.0.0.1:${broker.embedded.grpcPort}`;
+  return terminal.run('--broker', address, '--token', tokenOf('backend'), ...command.split(' '));
+}
+
+/** Starts a worker whose tasks return the answer to the question of their sub-task. */
+async function delegating(mailbox: string, user: string) {
+  const address = `127.0.0.1:${broker.embedded.grpcPort}`;
+  const hub = await connect({ address, token: tokenOf(user), agent: 'backend', env: {}, logger: false });
+  const clerk: Handler = (_task, { ask }) => ask('Refund?', { answer: { type: 'boolean' } });
+  await hub.work(`${mailbox}-clerk`, clerk);
+  await hub.work(mailbox, async (_task, { request }) => (await request({ to: `${mailbox}-clerk` })).json());
+  return hub;
 }
 
 const FAILED = { state: StepState.FAILED, error: { type: 'Error', message: 'declined' } };
@@ -211,6 +231,42 @@ describe('the HTTP API', () => {
     expect(events[2]!.data).toMatchObject({ json: null, timedOut: true });
   });
 
+  test.each(['backend', 'tenant'])(
+    'the question of a descendant ends a wait at the root of %s, and a task token answers it there',
+    async (user) => {
+      await using _hub = await delegating('type:root', user);
+      const publish = () =>
+        http(user).post('/v1/mailboxes/type:root/tasks?wait=1h', '', { 'idempotency-key': 't' });
+      const { status: code, json, headers } = await publish();
+      const question = {
+        subtask: { mailbox: 'type:root-clerk' },
+        text: 'Refund?',
+        schema: { type: 'boolean' },
+      };
+      expect([code, json]).toMatchObject([202, { state: 'running', subtaskQuestions: [question] }]);
+      const [path, { number }] = [headers.location!, json.subtaskQuestions[0]];
+      const { token } = (await http(user).post(`${path}/tokens?allow=input`)).json;
+      const page = new HttpClient(broker.embedded.httpPort);
+      expect((await page.get(`${path}?token=${token}&actions=true`)).json).toMatchObject({
+        subtaskQuestions: [question],
+        actions: ['answer'],
+      });
+      expect((await page.post(`${path}/input?token=${token}&question=${number}`, 'true')).status).toBe(200);
+      expect((await publish()).json).toMatchObject({ state: 'succeeded', result: { json: true } });
+      const events = eventsIn((await page.get(`${path}/events?token=${token}`)).text);
+      expect(events.filter(({ event }) => event.startsWith('subtask'))).toMatchObject([
+        { id: number, event: 'subtaskQuestion', data: question },
+        { event: 'subtaskQuestionClosed', data: { number } },
+      ]);
+    },
+  );
+
+  test('a schema that would break the parsers of readers fails its task', async () => {
+    const task = await held('type:deep');
+    await task.suspend({ ...APPROVAL, schema: `${'{"not":'.repeat(101)}true${'}'.repeat(101)}` });
+    expect((await task.publish('wait=1h')).json.error).toContain('must have at most 100 levels');
+  });
+
   test.each([
     ['GET', 'steps?pageToken=x', 'pageToken'],
     ['GET', 'steps/0', 'number'],
@@ -221,6 +277,101 @@ describe('the HTTP API', () => {
   ])('%s %s is refused, and the error names the parameter', async (method, rest, field) => {
     const { json } = await http().get(`/v1/mailboxes/any/tasks/t/${rest}`, { method });
     expect(json).toMatchObject({ status: 400, field });
+  });
+});
+
+describe('the command line', () => {
+  const CLEAR_SCREEN = '\u001b[2J';
+
+  test('lists steps, prints a result, and explains and ends each wait', async () => {
+    const task = await held('type:cli');
+    const run = (command: string) => cli(`task ${command} --mailbox type:cli`);
+    await task.write({
+      steps: [
+        finished('plan/model', 'draft', { cost: 1200, durationMs: 30 }),
+        finished('plan', 'final', { key: `k${CLEAR_SCREEN}`, durationMs: 2000 }),
+        { id: 'pay', name: 'pay', ...FAILED },
+      ],
+    });
+    await task.suspend({ ...APPROVAL, timeoutMs: 3_600_000n });
+    const { stdout } = await run('get t');
+    expect(stdout).toMatch(/^schema +\{"type":"boolean"\}\ntimes out +20/m);
+    expect(stdout.trimEnd().split('\n').slice(-4)).toEqual([
+      expect.stringMatching(/^ +3 {2}plan \(k \[2J\) +succeeded .* 2s +result of 7 B$/),
+      expect.stringMatching(/^ +2 {4}model +succeeded .* 30ms +1,200 /),
+      expect.stringMatching(/^ +4 {2}pay +failed .* Error: declined$/),
+      expect.stringMatching(/^ +5 {2}ask +waiting .* Refund\?$/),
+    ]);
+    expect(await cli('task get t --mailbox type:cli --step 2')).toMatchObject({ code: 0, stdout: 'draft' });
+    expect(await run('get t --step 4')).toMatchObject({
+      code: 4,
+      stderr: expect.stringContaining('declined'),
+    });
+    expect(await run('get t --step 1')).toMatchObject({
+      code: 4,
+      stderr: expect.stringContaining('no step'),
+    });
+    expect((await run('why t')).stdout).toMatch(/its question, for at most \w+: agenthub task answer t/);
+
+    expect((await run('answer t yes --name paid --question 5')).code).toBe(2);
+    expect((await run('answer t yes --name paid')).code).toBe(0);
+    expect((await run('answer t maybe')).stderr).toContain('must have the type "boolean"');
+    await run('answer t true');
+    await task.next();
+    await task.suspend({ step: 's', sleepMs: 3_600_000n });
+    expect((await run('why t')).stdout).toContain('agenthub task wake t --mailbox type:cli');
+    expect((await cli('task list type:cli')).stdout).toMatch(/delayed.*sleeping until 20/);
+    expect((await run('wake t')).code).toBe(0);
+    await task.next();
+    expect([(await run('wake t')).code, (await run('wake other')).code]).toEqual([5, 4]);
+    await task.fail({ error: 'no' });
+    expect((await run('why t')).stdout).toContain(
+      'to continue after its finished steps: agenthub dead replay',
+    );
+    await cli('dead replay type:cli t');
+    await task.next();
+    await task.write({ steps: Array.from({ length: 60 }, (_, index) => finished(`turn-${index}`, '')) });
+    await task.complete();
+    expect((await run('get t')).stdout).toMatch(/turn-59.*\nTo see all 65 steps, add --all.\n$/);
+    expect((await run('get t --all')).stdout).toContain('model');
+    expect(JSON.parse((await run('get t --json')).stdout).steps).toHaveLength(65);
+  });
+
+  test('task follow prints the output of a finished step once', async () => {
+    const task = await held('type:follow');
+    await task.write({ chunks: [chunk('Plan. ', 'a')], steps: [finished('a', '', { chunkCount: 1 })] });
+    await task.fail({ error: 'crash', retryable: true });
+    await task.next();
+    await task.write({ chunks: [chunk('Plan. ', 'a', true), chunk('Done.')] });
+    await task.complete();
+    expect(await cli('task follow t --mailbox type:follow')).toEqual({
+      code: 0,
+      stdout: 'Plan. Done.',
+      stderr: expect.stringMatching(/^Attempt 2 .*finished steps stays valid.*\nThe task has succeeded.\n$/),
+    });
+    const lines = (await cli('task follow t --mailbox type:follow --json')).stdout.trim().split('\n');
+    expect(lines.slice(2, 5).map((line) => JSON.parse(line))).toMatchObject([
+      { kind: 'step', name: 'a', state: 'succeeded' },
+      { kind: 'attempt' },
+      { kind: 'output', step: 'a', repeated: true },
+    ]);
+  });
+
+  test('every command that shows a root says how to answer the question of its descendant', async () => {
+    await using _hub = await delegating('type:boss', 'backend');
+    const [publisher, follower] = [new TestTerminal(), new TestTerminal()];
+    const published = cli('task publish type:boss go --id t --requester backend --wait', publisher);
+    await until(() => publisher.stderr.text.includes('To answer'));
+    const followed = cli('task follow t --mailbox type:boss', follower);
+    await until(() => follower.stderr.text.includes('To answer'));
+    const shown =
+      /Question of the sub-task \w+ in type:boss-clerk: Refund\?\n.*boolean.*\nTo answer: agenthub (.*)/;
+    const command = shown.exec(follower.stderr.text)![1]!;
+    expect(shown.exec(publisher.stderr.text)![1]).toBe(command);
+    expect(shown.exec((await cli('task get t --mailbox type:boss')).stdout)![1]).toBe(command);
+    expect((await cli('task why t --mailbox type:boss')).stdout).toContain(command);
+    await cli(command.replace('<answer>', 'false'));
+    expect([(await published).stdout, (await followed).stdout]).toEqual(['false', 'false']);
   });
 });
 

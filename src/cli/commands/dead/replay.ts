@@ -10,7 +10,10 @@ import { REPLAY_REFUSALS, deadTask, replayRefusal } from '../../output/replay-ad
 export function addDeadReplay(dead: Command, cli: Cli): void {
   const command = dead
     .command('replay')
-    .description('Put dead letters back into their mailbox, with a new set of attempts')
+    .summary('Put dead letters back into their mailbox, with a new set of attempts')
+    .description(
+      'Put dead letters back into their mailbox, with a new set of attempts. A task with steps continues at the step that has failed: it keeps its finished steps, its answers and its idempotency keys.',
+    )
     .examples(
       ['agenthub dead replay planner order-17', 'one task'],
       ['agenthub dead replay planner --all', 'all tasks'],

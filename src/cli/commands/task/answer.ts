@@ -1,10 +1,12 @@
+import { Option } from 'commander';
 import type { Cli } from '../../cli.ts';
 import type { Command } from '../../command.ts';
-import { integerParser, MAX_EVENT_NUMBER } from '../../options.ts';
+import { integerParser, invalidFlag, MAX_EVENT_NUMBER } from '../../options.ts';
 
 interface Flags {
   readonly mailbox: string;
   readonly question?: number;
+  readonly name?: string;
   readonly id?: string;
 }
 
@@ -12,7 +14,10 @@ interface Flags {
 export function addTaskAnswer(task: Command, cli: Cli): void {
   const command = task
     .command('answer')
-    .description('Answer the question of a suspended task, so that a worker continues it')
+    .summary('Answer the question of a task, so that a worker continues it')
+    .description(
+      'Answer the question of a task or of one of its sub-tasks, so that a worker continues it. If the question has a schema that needs a value other than a string, write the answer as JSON.',
+    )
     .argument('<id>', 'id of the task')
     .argument('<text>', 'the answer')
     .requiredOption('--mailbox <mailbox>', 'its mailbox')
@@ -21,14 +26,25 @@ export function addTaskAnswer(task: Command, cli: Cli): void {
       'event number of the question; the answer is refused while another question is open',
       integerParser(1, MAX_EVENT_NUMBER),
     )
+    .addOption(
+      new Option(
+        '--name <name>',
+        'send an input with this name; the task keeps the input until its handler receives it',
+      ).conflicts('question'),
+    )
     .option('--id <id>', 'idempotency key of the answer: repeating the command with it has no effect')
-    .examples([
-      "agenthub task answer order-17 'yes, ship it' --mailbox planner",
-      'exit code 4 if the task is unknown, 5 if it does not wait for input',
-    ])
-    .action(async (id: string, text: string, { mailbox, question, id: inputId }: Flags) => {
+    .examples(
+      [
+        "agenthub task answer order-17 'yes, ship it' --mailbox planner",
+        'exit code 4 if the task is unknown, 5 if it does not wait for input',
+      ],
+      ['agenthub task answer order-17 true --mailbox planner --name paid', 'an input that may arrive early'],
+    )
+    .action(async (id: string, text: string, { mailbox, question, name, id: inputId }: Flags) => {
+      // An unset variable must not answer whatever question is open.
+      if (name === '') throw invalidFlag('--name', 'must not be empty');
       await using hub = await cli.connect(command);
-      const { number, duplicate } = await hub.answer({ mailbox, id }, text, { id: inputId, question });
+      const { number, duplicate } = await hub.answer({ mailbox, id }, text, { id: inputId, question, name });
       cli.output(command).item(
         { id, mailbox, number, duplicate },
         {

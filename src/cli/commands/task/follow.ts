@@ -19,7 +19,7 @@ export function addTaskFollow(task: Command, cli: Cli): void {
     .command('follow')
     .summary('Print the output of a task as it comes')
     .description(
-      'Print the output of a task as it comes, or after the task has ended. Standard output gets the exact bytes of the chunks, or of the result if the task has no output; only in a terminal, control characters are replaced. Standard error reports each question, the end, and each new attempt, whose output supersedes what was printed since the last question.\n\nThe exit code is 3 if the task has not succeeded, and 4 if it is unknown or its output or result is not stored. Ctrl-C exits with 0, and the task continues.',
+      'Print the output of a task as it comes, or after the task has ended. Standard output gets the exact bytes of the chunks, or of the result if the task has no output; only in a terminal, control characters are replaced. Standard error reports each question, also those of sub-tasks, each sleep, the end, and each new attempt. A new attempt supersedes what was printed since the last question, except for the output of finished steps, which is printed only once.\n\nThe exit code is 3 if the task has not succeeded, and 4 if it is unknown or its output or result is not stored. Ctrl-C exits with 0, and the task continues.',
     )
     .argument('<id>', 'id of the task')
     .requiredOption('--mailbox <mailbox>', 'its mailbox')

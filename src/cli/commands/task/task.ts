@@ -10,16 +10,18 @@ import { addTaskPurge } from './purge.ts';
 import { addTaskResult } from './result.ts';
 import { addTaskSearch } from './search.ts';
 import { addTaskTree } from './tree.ts';
+import { addTaskWake } from './wake.ts';
 import { addTaskWhy } from './why.ts';
 
 /** `agenthub task` */
 export function addTask(program: Command, cli: Cli): void {
   const task = program
     .command('task')
-    .description('Publish, follow, answer, inspect or cancel tasks, or consume their results');
+    .description('Publish, follow, answer, wake, inspect or cancel tasks, or consume their results');
   addTaskPublish(task, cli);
   addTaskFollow(task, cli);
   addTaskAnswer(task, cli);
+  addTaskWake(task, cli);
   addTaskGet(task, cli);
   addTaskWhy(task, cli);
   addTaskTree(task, cli);

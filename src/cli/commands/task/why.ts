@@ -77,16 +77,24 @@ function aheadText({ ahead }: TaskWait): string {
   return ahead < MAX_AHEAD ? count(ahead) : `${count(ahead)} or more`;
 }
 
+/** The causes that end at `untilMs`. */
+const TIMED_CAUSES: readonly WaitCause[] = [WaitCause.DELAY, WaitCause.BACKOFF, WaitCause.SLEEP];
+
 /** Explains the state of a task in a sentence, and what can be done. */
 export function explainTask(info: TaskInfo, wait: TaskWait | undefined, now: number): string {
   const { state, type } = info;
   if (wait === undefined) return explainOutcome(info, now);
-  if (wait.chain.length > 0) return explainChain(info.id, wait);
   // Older brokers don't report `wait.mailbox`.
   const mailbox = wait.mailbox || info.mailbox;
+  const [asked] = info.subtaskQuestions;
+  if (asked && wait.cause !== WaitCause.INPUT)
+    return `its sub-task ${asked.subtask.id} in ${asked.subtask.mailbox} waits for the answer to a question: ${answerCommand({ mailbox, id: info.id }, asked.number)}`;
+  if (wait.chain.length > 0) return explainChain(info.id, wait);
+  // The limit of a task with steps counts only the attempts since its last finished step.
+  const limit = info.hasSteps ? '' : ` of ${info.maxAttempts}`;
   const position = wait.ahead === 0 ? 'it is next' : `tasks ahead of it: ${aheadText(wait)}`;
   const until = shortDuration(Number(wait.untilMs) - now);
-  const isTimed = wait.cause === WaitCause.DELAY || wait.cause === WaitCause.BACKOFF;
+  const isTimed = TIMED_CAUSES.includes(wait.cause);
   if (isTimed && !info.repeat && (info.deadlineMs ?? Infinity) <= Number(wait.untilMs))
     return `it is not due for ${until}, but its deadline passes before that, so it will expire`;
   switch (wait.cause) {
@@ -99,7 +107,7 @@ export function explainTask(info: TaskInfo, wait: TaskWait | undefined, now: num
     case WaitCause.BACKOFF:
       return info.attempts === 0
         ? `its worker has postponed it; it is delivered again in ${until}`
-        : `attempt ${info.attempts} of ${info.maxAttempts} has failed; the next one starts in ${until}`;
+        : `attempt ${info.attempts}${limit} has failed; the next one starts in ${until}`;
     case WaitCause.NO_WORKER:
       return `${mailbox} has no workers: start one; agenthub agents lists the connected agents`;
     case WaitCause.TYPE:
@@ -120,15 +128,25 @@ export function explainTask(info: TaskInfo, wait: TaskWait | undefined, now: num
     case WaitCause.SUSPECT:
       return 'two workers have crashed while running it, so it may be a poison message; it waits for a worker that has not just received another suspect task';
     case WaitCause.WORK: {
-      const held = `${info.executor || 'a worker'} has been running it for ${shortDuration(now - Number(wait.heldSinceMs))} (session ${info.sessionId}, attempt ${info.attempts + 1} of ${info.maxAttempts})`;
+      const held = `${info.executor || 'a worker'} has been running it for ${shortDuration(now - Number(wait.heldSinceMs))} (session ${info.sessionId}, attempt ${info.attempts + 1}${limit})`;
       return wait.holderGone
         ? `${held}, but is disconnected; if it does not reconnect within its grace period, the task is redelivered, or dead-lettered if that was its last attempt`
         : held;
     }
     case WaitCause.SUBTASKS:
       return `it has given up its slot to wait for sub-tasks, and takes one again when they have ended: ${taskCommand('tree', { mailbox, id: info.id })}`;
-    case WaitCause.INPUT:
-      return `it waits for the answer to its question: ${answerCommand({ mailbox, id: info.id }, info.question!.number)}`;
+    case WaitCause.INPUT: {
+      const { number, inputName } = info.question!;
+      const what = inputName === undefined ? 'the answer to its question' : `the input ${inputName}`;
+      const timeout = wait.untilMs > 0n ? `, for at most ${until}` : '';
+      return `it waits for ${what}${timeout}: ${answerCommand({ mailbox, id: info.id }, number)}`;
+    }
+    case WaitCause.SLEEP:
+      return `it sleeps for another ${until}, and holds no worker. To continue now: ${taskCommand('wake', { mailbox, id: info.id })}`;
+    case WaitCause.OLD_WORKERS:
+      return `it has steps, but the workers of ${mailbox} that accept it use an SDK that is too old for steps: upgrade them; agenthub agents lists the connected agents`;
+    case WaitCause.STEP_COST:
+      return `${info.executor || 'a worker'} holds it, and one of its steps waits until a cost limit of ${mailbox} has room for its estimate. agenthub mailboxes shows the limits`;
     case WaitCause.LOG:
       return 'the log is almost full: nothing is delivered until running tasks have ended, or the log gets more space';
     case WaitCause.OWNER:

@@ -46,3 +46,12 @@ test.each([
   const task = fields && create(TaskSchema, fields);
   expect(replayAdvice({ mailbox: 'dead:type:ocr~2', id }, task)).toMatch(advice);
 });
+
+test.each([
+  [WaitCause.OLD_WORKERS, 'too old for steps'],
+  [WaitCause.STEP_COST, 'waits until a cost limit of planner has room'],
+  [WaitCause.BACKOFF, 'attempt 7 has failed'],
+])('the cause %p of a task with steps is explained with %p', (cause, text) => {
+  const view = create(TaskViewSchema, { mailbox: 'planner', hasSteps: true, attempts: 7, maxAttempts: 3 });
+  expect(explainTask(new TaskInfo(view), create(TaskWaitSchema, { cause }), 0)).toContain(text);
+});

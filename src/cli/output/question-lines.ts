@@ -1,0 +1,17 @@
+import type { TaskRef } from '../../client/index.ts';
+import { answerCommand } from './answer-command.ts';
+import { time } from './format.ts';
+import type { AnyQuestion } from './views.ts';
+import { payloadText, schemaText } from './views.ts';
+
+/** Describes a question that a reader of `task` has got, and ends with the command that answers it. */
+export function questionLines(task: TaskRef, question: AnyQuestion): string[] {
+  const { number, content, subtask, schema, timeoutAtMs } = question;
+  const whose = subtask ? ` of the sub-task ${subtask.id} in ${subtask.mailbox}` : '';
+  return [
+    ...(content ? [`Question${whose}: ${payloadText(content)}`] : []),
+    ...(schema ? [`The answer must match: ${schemaText(schema)}`] : []),
+    ...(timeoutAtMs === undefined ? [] : [`The question times out at ${time(timeoutAtMs)}.`]),
+    `To answer: ${answerCommand(task, number)}`,
+  ];
+}
