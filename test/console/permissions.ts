@@ -13,8 +13,10 @@ export function testPermissions(fixture: ConsoleFixture): void {
   test('a read-only user sees every screen, and no action', async () => {
     const page = await fixture.open('nowhere', {}, { user: 'viewer', namespace: 'default' });
     const main = page.getByRole('main');
+    // A button that only shows the details of a step is no action.
     const controls = main
       .getByRole('button', { name: /^(?!Search$|Copy)/ })
+      .and(main.locator(':not(.step)'))
       .or(main.getByRole('checkbox', { name: /^Select/ }))
       .or(main.getByRole('link', { name: /^Try / }));
     for (const stop of TOUR) {

@@ -406,7 +406,7 @@ describe('search and administration', () => {
     const operations = Object.values<object>(json.paths).flatMap((methods) => Object.values(methods));
     const required = operations.flatMap(({ parameters }) => parameters).filter((one) => one.required);
     expect(new Set(required.map(({ name }) => name))).toEqual(
-      new Set(['mailbox', 'mailboxes', 'broker', 'id', 'limit']),
+      new Set(['mailbox', 'mailboxes', 'broker', 'id', 'number', 'limit']),
     );
   });
 

@@ -13,32 +13,11 @@ export function answersWithOutput({ result, incomplete }: Ended): boolean {
   );
 }
 
-/**
- * The end of a task, with the task's output in place of an empty result.
- *
- * @param events all events of the task, from the first one
- */
-export function withAnswer(end: Ended, events: Iterable<StreamEvent>): Ended {
-  return answersWithOutput(end) ? OutputFold.of(events).answer(end) : end;
-}
-
-/** The {@link OutputFold.parts parts} of the output in the events of a task. */
-export function outputOf(events: Iterable<StreamEvent>): Content[] {
-  return OutputFold.of(events).parts();
-}
-
 /** Collects the output of a task event by event, for a reader that does not keep the events. */
 export class OutputFold {
   /** The output before the last question. A retry continues from there, so that output stays valid. */
   readonly #kept: Run[] = [];
   #recent: Run[] = [];
-
-  /** A fold that has applied these events. */
-  static of(events: Iterable<StreamEvent>): OutputFold {
-    const fold = new OutputFold();
-    for (const event of events) fold.apply(event);
-    return fold;
-  }
 
   /** Applies the next event. */
   apply({ event }: StreamEvent): void {
@@ -60,7 +39,7 @@ export class OutputFold {
     return runs.map(joined);
   }
 
-  /** See {@link withAnswer}. */
+  /** The end of the task, with its output in place of an empty result. The fold must have applied all events. */
   answer(end: Ended): Ended {
     const parts = answersWithOutput(end) ? this.parts() : [];
     return parts.length === 0 ? end : { ...end, result: { ...end.result!, ...payloadOfParts(parts) } };
@@ -91,7 +70,7 @@ function joined({ kind, contentType, values }: Run): Content {
 }
 
 /**
- * One payload for at least one part of {@link outputOf}. Several parts become JSON, as in A2A:
+ * One payload for at least one part of {@link OutputFold.parts}. Several parts become JSON, as in A2A:
  * `{"parts": [{"text": …}, {"data": …}, {"raw": …, "mediaType": …}]}`.
  */
 export function payloadOfParts(parts: readonly Content[]): Pick<Result, 'payload' | 'contentType'> {

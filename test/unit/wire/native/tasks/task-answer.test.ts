@@ -2,7 +2,7 @@ import { create } from '@bufbuild/protobuf';
 import { expect, test } from '@jest/globals';
 import { EndedSchema, StreamEventSchema } from '../../../../../src/wire/gen/agenthub/v1/stream_pb.ts';
 import { Outcome } from '../../../../../src/wire/gen/agenthub/v1/task_pb.ts';
-import { withAnswer } from '../../../../../src/wire/native/tasks/task-answer.ts';
+import { OutputFold } from '../../../../../src/wire/native/tasks/task-answer.ts';
 
 const event = (kind, value = {}) => create(StreamEventSchema, { event: { case: kind, value } });
 const text = (value: string) => event('output', { value: { case: 'text', value } });
@@ -11,6 +11,12 @@ const data = (value: string, contentType = '') =>
   event('output', { value: { case: 'data', value: Buffer.from(value) }, contentType });
 const [attempt, question, input] = [event('attempt'), event('question'), event('input')];
 const succeeded = { outcome: Outcome.SUCCEEDED };
+
+function withAnswer(end, events) {
+  const output = new OutputFold();
+  for (const one of events) output.apply(one);
+  return output.answer(end);
+}
 
 test.each([
   ['no output', [], '', ''],
