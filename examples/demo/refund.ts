@@ -1,10 +1,9 @@
 import { z } from 'zod';
-import type { Hub, Input, TaskContext, TypedTask, Worker } from '../../src/client/index.ts';
+import type { Hub, TaskContext, TypedTask, Worker } from '../../src/client/index.ts';
 import { orderNumber } from './orders.ts';
-import { delay } from './simulation.ts';
+import { delay, pick } from './simulation.ts';
 
 const APPROVAL_ABOVE = 100;
-const MAX_QUESTIONS = 3;
 
 const input = z.object({
   customer: z.string().min(1).max(80).describe("The customer's name"),
@@ -22,6 +21,7 @@ export interface RefundDecision {
   readonly approved: boolean;
   readonly amount: number;
   readonly decidedBy: 'policy' | 'person';
+  readonly receipt?: string;
 }
 
 /** An agent with a human in the loop. While its question is open, the task holds no worker. */
@@ -35,27 +35,26 @@ export function startRefunds(hub: Hub): Promise<Worker> {
   });
 }
 
-/** Runs again from its start after each answer, with all answers so far in `inputs`. */
+/** Runs again from its start after the answer, and passes the steps that have finished. */
 async function decide(
   { value: { customer, order, amount, reason } }: TypedTask<z.output<typeof input>>,
-  { inputs, suspend, signal }: TaskContext,
+  { step, ask, signal }: TaskContext,
 ): Promise<RefundDecision> {
-  await delay(100, 400, signal);
-  if (amount <= APPROVAL_ABOVE) return { approved: true, amount, decidedBy: 'policy' };
+  // Like a model, this may answer differently each time. The step keeps the first answer.
+  const risk = await step('assess risk', async () => {
+    await delay(100, 400, signal);
+    return pick(['low', 'low', 'medium', 'high']);
+  });
 
-  const question = `Refund €${amount.toFixed(2)} to ${customer} for order ${order} (${reason})? Answer yes or no.`;
-  const answer = inputs.at(-1);
-  if (answer === undefined) return suspend(question);
-  const approved = yesOrNo(answer);
-  if (approved !== undefined) return { approved, amount, decidedBy: 'person' };
-  if (inputs.length < MAX_QUESTIONS) return suspend(`That was neither yes nor no. ${question}`);
-  return { approved: false, amount, decidedBy: 'policy' };
-}
+  const decidedBy = amount > APPROVAL_ABOVE ? 'person' : 'policy';
+  const question = `Refund €${amount.toFixed(2)} to ${customer} for order ${order} (${reason}, ${risk} risk of fraud)?`;
+  const approved = decidedBy === 'policy' || (await ask(question, { answer: z.boolean() }));
+  if (!approved) return { approved, amount, decidedBy };
 
-function yesOrNo(answer: Input): boolean | undefined {
-  // Unlike `text()`, this accepts bytes that are not UTF-8.
-  const text = new TextDecoder().decode(answer.payload);
-  if (/^[\s"]*(y|yes|ok|approved?|true)\b/i.test(text)) return true;
-  if (/^[\s"]*(n|no|deny|declined?|reject|false)\b/i.test(text)) return false;
-  return undefined;
+  // A payment provider would get the key, so that a step that was cut off never pays twice.
+  const receipt = await step('pay', async ({ idempotencyKey }) => {
+    await delay(100, 400, signal);
+    return `R-${idempotencyKey.slice(0, 8)}`;
+  });
+  return { approved, amount, decidedBy, receipt };
 }

@@ -39,9 +39,8 @@ export function startTriage(hub: Hub): Promise<Worker> {
 }
 
 async function triage({ value: ticket }: TypedTask<Ticket>, context: TaskContext): Promise<string> {
-  const { message, customer, topic, premium } = ticket;
-  await delay(150, 500, context.signal);
-  context.reportCost(PROMPT_TOKENS + tokensOf(message));
+  const { message, customer, premium } = ticket;
+  const topic = await context.step('classify', () => classify(ticket, context), { cost: PROMPT_TOKENS });
 
   context.progress(20, 'looking up the order and the help center');
   const [order, article] = await Promise.all([lookUpOrder(ticket, context), findArticle(ticket, context)]);
@@ -68,6 +67,16 @@ async function triage({ value: ticket }: TypedTask<Ticket>, context: TaskContext
     { timeoutMs: REPLY_TIMEOUT_MS },
   );
   return reply.text();
+}
+
+/** Stands for a call to a model. As a step, it is paid once, even if the handler runs again. */
+async function classify(
+  { message, topic }: Ticket,
+  { reportCost, signal }: TaskContext,
+): Promise<Ticket['topic']> {
+  await delay(150, 500, signal);
+  reportCost(PROMPT_TOKENS + tokensOf(message));
+  return topic;
 }
 
 async function lookUpOrder(

@@ -110,16 +110,13 @@ async function checkQuestion(): Promise<void> {
   const isRefund = ({ mailbox }: Task): boolean => mailbox === 'type:refund';
   const { tasks } = await poll<Tasks>(`${root}/tree`, (tree) => tree.tasks?.some(isRefund) ?? false);
   const path = `mailboxes/type:refund/tasks/${tasks!.find(isRefund)!.id}`;
-  const answer = async (question: RegExp, body: string | Uint8Array): Promise<void> => {
-    await poll<Task>(path, (task) => question.test(task.question?.text ?? ''));
-    const headers = { 'content-type': 'application/octet-stream' };
-    const response = await fetch(`${url}v1/${path}/input`, { method: 'POST', headers, body });
-    expect(await response.json()).toHaveProperty('number');
-  };
-  await answer(/^Refund €349\.00 /, Uint8Array.of(0xff));
-  await answer(/^That was neither yes nor no/, 'Yes, please');
+  const answer = (body: string): Promise<Response> =>
+    fetch(`${url}v1/${path}/input`, { method: 'POST', headers: { 'content-type': 'text/plain' }, body });
+  await poll<Task>(path, (task) => /^Refund €349\.00 /.test(task.question?.text ?? ''));
+  expect((await answer('Perhaps')).status).toBe(400);
+  expect(await (await answer('true')).json()).toHaveProperty('number');
   expect(await poll<object>(path, (task) => 'result' in task)).toMatchObject({
-    result: { json: { approved: true, decidedBy: 'person' } },
+    result: { json: { approved: true, decidedBy: 'person', receipt: expect.stringMatching(/^R-\w{8}$/) } },
   });
 }
 
