@@ -22,8 +22,11 @@ export interface Journal {
   readonly sleeps: ReadonlySet<string>;
   /** The answers to the questions of `suspend`. */
   readonly inputs: readonly Input[];
-  /** The wait up to which readers have the handler's output; '' if the handler's output is never dropped. */
-  readonly target: string;
+  /**
+   * Set if readers have the handler's output up to a wait: the ids of the steps and the waits before that one. The
+   * handler's output is dropped for as long as it passes only these.
+   */
+  readonly mutedIds: ReadonlySet<string> | undefined;
   /** Whether a step has had a cost. */
   readonly hasCost: boolean;
 }
@@ -39,7 +42,8 @@ export const EMPTY_JOURNAL: Journal = foldJournal([], false);
 export function foldJournal(events: readonly StreamEvent[], continuesAttempt: boolean): Journal {
   return {
     ...foldSteps(events, visibleSteps(events, continuesAttempt)),
-    ...foldWaits(events, continuesAttempt),
+    ...foldWaits(events),
+    mutedIds: mutedIdsOf(events, continuesAttempt),
   };
 }
 
@@ -104,18 +108,14 @@ function lastChunksOf({ id, chunkCount }: Step, chunks: readonly Content[]): Con
   return found.reverse();
 }
 
-function foldWaits(
-  events: readonly StreamEvent[],
-  continuesAttempt: boolean,
-): Pick<Journal, 'answers' | 'sleeps' | 'inputs' | 'target'> {
+function foldWaits(events: readonly StreamEvent[]): Pick<Journal, 'answers' | 'sleeps' | 'inputs'> {
   const answers = new Map<string, Input>();
   const sleeps = new Set<string>();
   const inputs: Input[] = [];
   let lastQuestion = '';
-  let lastWait = '';
   for (const { event } of events) {
     if (event.case === 'question') {
-      lastQuestion = lastWait = event.value.step;
+      lastQuestion = event.value.step;
       answers.delete(lastQuestion);
     } else if (event.case === 'input') {
       if (lastQuestion === '') inputs.push(event.value);
@@ -125,8 +125,24 @@ function foldWaits(
       const early = events[inputNumber - 1]?.event;
       if (early?.case === 'earlyInput') answers.set(step, early.value);
       else sleeps.add(step);
-      lastWait = step;
     }
   }
-  return { answers, sleeps, inputs, target: continuesAttempt ? lastWait : lastQuestion };
+  return { answers, sleeps, inputs };
+}
+
+function mutedIdsOf(events: readonly StreamEvent[], continuesAttempt: boolean): Set<string> | undefined {
+  const target = events.findLastIndex(
+    ({ event }) => event.case === 'question' || (continuesAttempt && event.case === 'wait'),
+  );
+  // A handler that has used `suspend` knows from its inputs what it has emitted.
+  if (target < 0 || idIn(events[target]!) === '') return undefined;
+  const ids = new Set(events.slice(0, target).map(idIn));
+  for (const event of events.slice(target)) ids.delete(idIn(event));
+  return ids;
+}
+
+/** The id of the step or the wait that the event records, or ''. */
+function idIn({ event }: StreamEvent): string {
+  if (event.case === 'step') return event.value.id;
+  return event.case === 'question' || event.case === 'wait' ? event.value.step : '';
 }

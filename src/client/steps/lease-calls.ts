@@ -22,6 +22,8 @@ import { isTransient } from '../failures.ts';
 const RETRY = { initialMs: 50, maxMs: 2_000 };
 /** Longer than a broker holds a reservation that waits for a throttle, whatever the connection's `callMs`. */
 const CALL_MS = 30_000;
+/** Failures in a row after which a warning is logged. Fewer are normal when a shard moves. */
+const WARNING_FAILURES = 8;
 
 /** A task that a worker holds. */
 export interface HeldTask {
@@ -33,13 +35,11 @@ export interface HeldTask {
   readonly signal: AbortSignal;
 }
 
-type Dependencies = Pick<StreamDependencies, 'session' | 'clock' | 'random'>;
-
 /** Returns all events that the task had when it was delivered. @throws HubError `corrupt` if they are damaged. */
 export async function readJournal(
   start: JournalStart,
   task: HeldTask,
-  deps: Dependencies,
+  deps: StreamDependencies,
 ): Promise<StreamEvent[]> {
   const { mailbox, taskId } = task;
   const events = start.events.map((event) => decode(StreamEventSchema, event));
@@ -60,7 +60,7 @@ export async function reserveCost(
   step: string,
   cost: number,
   task: HeldTask,
-  deps: Dependencies,
+  deps: StreamDependencies,
 ): Promise<void> {
   const reserve = (lease: HeldLease): Promise<{ readonly reserved: boolean }> => {
     const request = create(ReserveCostRequestSchema, { mailbox: task.mailbox, lease, step, cost });
@@ -71,8 +71,8 @@ export async function reserveCost(
 
 /** A new owner answers `aborted` until the session has reported the lease. If the lease is lost, the job is aborted. */
 async function callUntilAborted<T>(
-  { delivery, signal }: HeldTask,
-  { session, clock, random }: Dependencies,
+  { mailbox, taskId, delivery, signal }: HeldTask,
+  { session, clock, random, logger }: StreamDependencies,
   call: (lease: HeldLease) => Promise<T>,
 ): Promise<T> {
   for (let attempt = 1; ; attempt++) {
@@ -83,6 +83,11 @@ async function callUntilAborted<T>(
     } catch (thrown) {
       const error = toHubError(thrown);
       if (error.code !== 'aborted' && !isTransient(error)) throw error;
+      if (attempt === WARNING_FAILURES)
+        logger.warn(
+          { mailbox, task: taskId, code: error.code },
+          `a task with steps waits for its broker: ${error.message}`,
+        );
       await sleep(clock, error.retryAfterMs ?? backoff(attempt, RETRY, random.float()), signal);
     }
   }

@@ -39,9 +39,9 @@ export class Run {
   readonly host: RunHost;
   readonly journal: Journal;
   readonly deps: StreamDependencies;
-  /** Whether output outside steps is dropped, because readers have it from an earlier run. */
-  isMuted: boolean;
   private readonly root: Scope;
+  /** Whether output outside steps is dropped, because readers have it from an earlier run. */
+  private isMuted: boolean;
   private unmuting: Promise<void> | undefined;
   private halting: Promise<void> | undefined;
   private fatal: Thrown | undefined;
@@ -50,7 +50,7 @@ export class Run {
     this.host = host;
     this.journal = journal;
     this.deps = deps;
-    this.isMuted = journal.target !== '';
+    this.isMuted = journal.mutedIds !== undefined;
     this.root = new Scope('', undefined, host.span);
   }
 
@@ -86,6 +86,11 @@ export class Run {
       return this.isMuted && !writer.hasStopped ? Promise.resolve() : writer.emit(chunk);
     scope.addChunk();
     return writer.emitInStep({ ...chunk.content, step: scope.id });
+  }
+
+  /** Whether readers lack the output that follows this step or wait, so that {@link unmute} must precede it. */
+  endsMuting(id: string, isRecorded: boolean): boolean {
+    return this.isMuted && !(isRecorded && this.journal.mutedIds?.has(id));
   }
 
   /** Ends the muting in the next tick. Concurrent branches first pass what they have passed in the earlier run. */

@@ -58,8 +58,8 @@ export function step(
       schema: options.result,
     };
     const recorded = run.journal.steps.get(call.step.id);
+    if (run.endsMuting(call.step.id, recorded !== undefined)) await run.unmute();
     if (recorded !== undefined) return replay(run, call, recorded);
-    if (run.isMuted) await run.unmute();
     run.checkCanBegin(outer);
     if (call.estimate > 0) await reserveCost(call.step.id, call.estimate, run.host, run.deps);
     return execute(run, call);

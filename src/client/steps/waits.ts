@@ -46,7 +46,7 @@ export function sleep(run: Run, ms: number, options: SleepOptions): Promise<void
     const sleepMs = waitMs(ms, 'ms', 0);
     const step = scope.ids.sleep(shortName(options.key ?? '', 'key'));
     if (run.journal.sleeps.has(step)) return pass(run, step);
-    return suspend(run, scope, () => ({ question: undefined, state: undefined, step, sleepMs }));
+    return suspend(run, scope, step, () => ({ question: undefined, state: undefined, sleepMs }));
   });
 }
 
@@ -87,13 +87,12 @@ async function answerTo(run: Run, scope: Scope, question: Question, options: Ask
       'an answer does not match its schema, so the question is asked again',
     );
   }
-  return suspend(run, scope, () => {
+  return suspend(run, scope, step, () => {
     const schema = jsonSchemaText(answer, 'input', 'answer');
     if (Buffer.byteLength(schema) > MAX_SCHEMA_BYTES)
       throw invalidField('answer', `must have at most ${MAX_SCHEMA_BYTES} bytes as a JSON Schema`);
     return {
       ...run.deps.session.writes.encodeSuspension(content, undefined, schema),
-      step,
       inputName,
       // For the broker, 0 means no limit.
       timeoutMs: timeoutMs === Infinity ? 0 : waitMs(timeoutMs, 'timeoutMs', 1),
@@ -103,13 +102,13 @@ async function answerTo(run: Run, scope: Scope, question: Question, options: Ask
 
 /** Passes a recorded wait. */
 async function pass(run: Run, step: string): Promise<void> {
-  if (step === run.journal.target) await run.unmute();
+  if (run.endsMuting(step, true)) await run.unmute();
 }
 
-async function suspend(run: Run, scope: Scope, encode: () => Suspension): Promise<never> {
-  if (run.isMuted) await run.unmute();
+async function suspend(run: Run, scope: Scope, step: string, encode: () => Suspension): Promise<never> {
+  if (run.endsMuting(step, false)) await run.unmute();
   run.checkCanBegin(scope);
-  run.host.suspend(encode());
+  run.host.suspend({ ...encode(), step });
   throw new TaskSuspended();
 }
 

@@ -162,21 +162,21 @@ export type EventSummary = { readonly number: number } & (
   | {
       readonly kind: 'output';
       readonly content: ContentSpec;
-      readonly step?: string;
-      readonly repeated?: true;
+      readonly step?: string | undefined;
+      readonly repeated?: true | undefined;
     }
   | {
       readonly kind: 'question';
       readonly content: ContentSpec;
       /** Parsed. */
       readonly schema?: unknown;
-      readonly inputName?: string;
+      readonly inputName?: string | undefined;
     }
   | {
       readonly kind: 'input' | 'earlyInput';
       readonly content: ContentSpec;
-      readonly name?: string;
-      readonly timedOut?: true;
+      readonly name?: string | undefined;
+      readonly timedOut?: true | undefined;
     }
   | { readonly kind: 'step'; readonly name: string; readonly state: 'succeeded' | 'failed' | 'discarded' }
   | { readonly kind: 'wait' | 'subtaskQuestionClosed' }

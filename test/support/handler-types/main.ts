@@ -1,6 +1,13 @@
 /** Checks of the types that `Hub.work` infers. The compiler runs them; nothing calls the function. */
 import { z } from 'zod';
-import type { Handler, Hub, ReceivedTask, TypedHandler, WorkOptions } from '../../../src/client/index.ts';
+import type {
+  Handler,
+  Hub,
+  ReceivedTask,
+  TaskContext,
+  TypedHandler,
+  WorkOptions,
+} from '../../../src/client/index.ts';
 
 type Same<A, B> = (<T>() => T extends A ? 1 : 2) extends <T>() => T extends B ? 1 : 2 ? true : false;
 
@@ -44,4 +51,20 @@ export async function check(hub: Hub, handler: Handler, options: WorkOptions): P
   await hub.work('no schema', named);
   // @ts-expect-error Batch workers have no card.
   await hub.workBatch('batch', () => {}, { description: 'd' });
+}
+
+export async function checkSteps({ step, ask, receive }: TaskContext): Promise<void> {
+  const _stored = await step('stored', async () => ({ at: new Date(), tags: ['a'] }));
+  true satisfies Same<typeof _stored, { at: string; tags: string[] }>;
+  const _streamed = await step('streamed', async function* () {
+    yield 'chunk';
+    return Math.random();
+  });
+  true satisfies Same<typeof _streamed, number>;
+  const _parsed = await step('parsed', () => ({ length: 'abc' }), { result: input });
+  true satisfies Same<typeof _parsed, { length: number }>;
+  const _answer = await ask('Refund?', { answer: z.boolean() });
+  true satisfies Same<typeof _answer, boolean>;
+  const _untyped = await receive('paid');
+  true satisfies Same<typeof _untyped, unknown>;
 }
