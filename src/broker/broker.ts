@@ -60,6 +60,7 @@ import { RecordReader } from './tasks/records.ts';
 import { RejectionCheck } from './tasks/rejection-check.ts';
 import { Reservations } from './tasks/reservations.ts';
 import { Waker } from './tasks/wake.ts';
+import { BudgetKeeper } from './trees/budget-keeper.ts';
 import { ChildCreator } from './trees/child-creator.ts';
 import { LedgerReader } from './trees/ledger-reader.ts';
 import { NeededResults } from './trees/needed-results.ts';
@@ -186,6 +187,7 @@ export class Broker {
   private readonly childCreator: ChildCreator;
   private readonly treeUpdates: TreeUpdates;
   private readonly neededResults: NeededResults;
+  private readonly budgetKeeper: BudgetKeeper;
   private readonly duplicateCheck: DuplicateCheck;
   private readonly duplicateReporter: DuplicateReporter;
   private readonly rejectionCheck: RejectionCheck;
@@ -276,6 +278,7 @@ export class Broker {
           streamLimits,
           treeLimits: treeLimitsOf(options.limits),
           applyTreeMessage: (message, done) => this.treeUpdates.apply(message, done),
+          updateBudget: (update, done) => this.budgetKeeper.update(update, done),
           history,
           level: () => cluster.level,
           isKeyMoving: (mailbox, key) => this.keyMigration.isMoving(mailbox, key),
@@ -369,6 +372,7 @@ export class Broker {
     this.reservations = new Reservations(this.router);
     this.childCreator = new ChildCreator(this.router, this);
     this.neededResults = new NeededResults(this.router, this);
+    this.budgetKeeper = new BudgetKeeper(this.router, this);
     this.trees = new LedgerReader(this.router, this, this.records);
   }
 

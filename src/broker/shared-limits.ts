@@ -7,6 +7,7 @@ import { fnv1aText } from '../std/hash/fnv1a.ts';
 import type { BoundedReader } from '../wire/codec/bounded-reader.ts';
 import { peerReader } from '../wire/codec/bounded-reader.ts';
 import { ByteWriter } from '../wire/codec/bytes.ts';
+import { JOURNAL_LEVEL } from '../wire/feature-level.ts';
 import type { Owner } from './owner/owner.ts';
 import type { Codec } from './rpc/method.ts';
 import { text } from './rpc/method.ts';
@@ -27,6 +28,7 @@ interface NamedReport extends UsageReport {
 export class SharedLimits {
   private readonly clock: Clock;
   private readonly shardMap: ShardMap;
+  private readonly level: () => number;
   private readonly rpc: ShardRpc<NamedReport, Grant>;
   private readonly usageRpc: ShardRpc<string, number>;
   private readonly divided = new WeakMap<Owner, Divided>();
@@ -34,6 +36,7 @@ export class SharedLimits {
   constructor(router: Router, shardMap: ShardMap) {
     this.clock = router.options.clock;
     this.shardMap = shardMap;
+    this.level = () => router.options.cluster.level;
     this.rpc = router.defineShardRpc(
       { name: 'ReportUsage', request: reports, response: grants },
       true,
@@ -51,7 +54,8 @@ export class SharedLimits {
 
   /** Sends a report to the local or remote owner that divides the limit. */
   report(name: string, report: UsageReport, done: Done<Grant>): void {
-    this.rpc.call(this.shardOf(name), { name, ...report }, done);
+    const claimant = this.level() >= JOURNAL_LEVEL ? report.claimant : undefined;
+    this.rpc.call(this.shardOf(name), { name, ...report, claimant }, done);
   }
 
   /** Returns what all mailboxes use or have reserved of the limit, according to their last reports. */
@@ -84,34 +88,45 @@ export class SharedLimits {
   }
 }
 
-/** `name | member`, each preceded by its length in 32 bits, then `f64 epoch, number, max, period, held, needs, wants`. */
+/**
+ * `name | member`, each preceded by its length in 32 bits, then `f64 epoch, number, max, period, held, needs, wants`. From
+ * feature level 4, `u8 rank | u8 priority | f64 yielded` follows.
+ */
 const reports: Codec<NamedReport> = {
-  write({ name, member, epoch, number, max, perMs, held, needs, wants }) {
+  write({ name, member, epoch, number, max, perMs, held, needs, wants, claimant, yielded = 0 }) {
     const writer = new ByteWriter(256);
     writer.longText(name);
     writer.longText(member);
     for (const value of [epoch, number, max, perMs, held, needs, wants]) writer.f64(value);
+    if (claimant) {
+      writer.u8(claimant.rank);
+      writer.u8(claimant.priority);
+      writer.f64(yielded);
+    }
     return writer.written();
   },
   read(bytes) {
     const reader = readerOf(bytes);
     const names = { name: reader.longText(), member: reader.longText() };
     const limit = { epoch: reader.f64(), number: reader.f64(), max: reader.f64(), perMs: reader.f64() };
-    return { ...names, ...limit, held: reader.f64(), needs: reader.f64(), wants: reader.f64() };
+    const report = { ...names, ...limit, held: reader.f64(), needs: reader.f64(), wants: reader.f64() };
+    if (reader.done) return report;
+    return { ...report, claimant: { rank: reader.u8(), priority: reader.u8() }, yielded: reader.f64() };
   },
 };
 
-/** `f64 credit | f64 retry delay` */
+/** `f64 credit | f64 retry delay`, and `u8 1` for a recall, which only reports of feature level 4 cause. */
 const grants: Codec<Grant> = {
-  write({ credit, retryMs }) {
+  write({ credit, retryMs, isRecalled }) {
     const writer = new ByteWriter(16);
     writer.f64(credit);
     writer.f64(retryMs);
+    if (isRecalled) writer.u8(1);
     return writer.written();
   },
   read(bytes) {
     const reader = readerOf(bytes);
-    return { credit: reader.f64(), retryMs: reader.f64() };
+    return { credit: reader.f64(), retryMs: reader.f64(), isRecalled: !reader.done };
   },
 };
 

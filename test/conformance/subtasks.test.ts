@@ -3,6 +3,7 @@ import type { Settings } from '../support/brokers/broker.ts';
 import { freePort } from '../support/nats/server.ts';
 import { oneBroker, threeBrokers } from './deployment.ts';
 import { testCancellation } from './subtasks/cancellation.ts';
+import { testReservationRecovery, testRunningCost } from './subtasks/cost.ts';
 import type { SubtasksFixture } from './subtasks/fixture.ts';
 import { LIMITS, subtasksFixture } from './subtasks/fixture.ts';
 import { testInheritance } from './subtasks/inheritance.ts';
@@ -42,6 +43,8 @@ function describeSubtasks(fixture: SubtasksFixture): void {
   describe('cancellation', () => testCancellation(fixture));
   describe('purging', () => testPurging(fixture));
   describe('cost and limits', () => testLimits(fixture));
+  describe('running cost', () => testRunningCost(fixture));
   // Last, because a restart may move shards to the brokers of the clients.
   describe('recovery', () => testRecovery(fixture));
+  describe('recovery of running cost', () => testReservationRecovery(fixture));
 }

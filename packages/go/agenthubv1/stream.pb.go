@@ -1223,7 +1223,7 @@ func (x *AttemptFailure) GetStack() string {
 // The reported cost of a task and, if it is the root of a tree, its descendants. `GetTaskTree` presents it.
 type TreeLedger struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The sum of the task's own `Settlement.cost`.
+	// The sum of what the task's own deliveries have reported.
 	ReportedCost *uint64 `protobuf:"varint,1,opt,name=reported_cost,json=reportedCost,proto3,oneof" json:"reported_cost,omitempty"`
 	// In order of creation.
 	Nodes []*TreeNode `protobuf:"bytes,2,rep,name=nodes,proto3" json:"nodes,omitempty"`
@@ -1234,7 +1234,9 @@ type TreeLedger struct {
 	// How often the dead letter of the root was replayed with its steps. Such a replay keeps the nodes.
 	Replays uint32 `protobuf:"varint,5,opt,name=replays,proto3" json:"replays,omitempty"`
 	// The latest inputs that the root has got for its descendants, oldest first.
-	RoutedInputs  []*RoutedInput `protobuf:"bytes,6,rep,name=routed_inputs,json=routedInputs,proto3" json:"routed_inputs,omitempty"`
+	RoutedInputs []*RoutedInput `protobuf:"bytes,6,rep,name=routed_inputs,json=routedInputs,proto3" json:"routed_inputs,omitempty"`
+	// Set once a delivery has reported or reserved cost before its end.
+	Account       *CostAccount `protobuf:"bytes,7,opt,name=account,proto3" json:"account,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1311,6 +1313,270 @@ func (x *TreeLedger) GetRoutedInputs() []*RoutedInput {
 	return nil
 }
 
+func (x *TreeLedger) GetAccount() *CostAccount {
+	if x != nil {
+		return x.Account
+	}
+	return nil
+}
+
+// What the last deliveries of a task have reported and reserved while they ran.
+type CostAccount struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Rises with each change.
+	Version uint32 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
+	// The one that has changed last is last.
+	Deliveries    []*DeliveryCost `protobuf:"bytes,2,rep,name=deliveries,proto3" json:"deliveries,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CostAccount) Reset() {
+	*x = CostAccount{}
+	mi := &file_agenthub_v1_stream_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CostAccount) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CostAccount) ProtoMessage() {}
+
+func (x *CostAccount) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_stream_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CostAccount.ProtoReflect.Descriptor instead.
+func (*CostAccount) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *CostAccount) GetVersion() uint32 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *CostAccount) GetDeliveries() []*DeliveryCost {
+	if x != nil {
+		return x.Deliveries
+	}
+	return nil
+}
+
+type DeliveryCost struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// These three are from its lease.
+	Tag      uint32 `protobuf:"varint,1,opt,name=tag,proto3" json:"tag,omitempty"`
+	Delivery uint32 `protobuf:"varint,2,opt,name=delivery,proto3" json:"delivery,omitempty"`
+	Epoch    uint32 `protobuf:"varint,3,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	// Its part of `TreeLedger.reported_cost`.
+	Reported *uint32 `protobuf:"varint,4,opt,name=reported,proto3,oneof" json:"reported,omitempty"`
+	// What its running steps have reserved of the tree's budget.
+	Steps []*StepEstimate `protobuf:"bytes,5,rep,name=steps,proto3" json:"steps,omitempty"`
+	// Its holder has settled it, so its report is complete.
+	Settled       bool `protobuf:"varint,6,opt,name=settled,proto3" json:"settled,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeliveryCost) Reset() {
+	*x = DeliveryCost{}
+	mi := &file_agenthub_v1_stream_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeliveryCost) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeliveryCost) ProtoMessage() {}
+
+func (x *DeliveryCost) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_stream_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeliveryCost.ProtoReflect.Descriptor instead.
+func (*DeliveryCost) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *DeliveryCost) GetTag() uint32 {
+	if x != nil {
+		return x.Tag
+	}
+	return 0
+}
+
+func (x *DeliveryCost) GetDelivery() uint32 {
+	if x != nil {
+		return x.Delivery
+	}
+	return 0
+}
+
+func (x *DeliveryCost) GetEpoch() uint32 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *DeliveryCost) GetReported() uint32 {
+	if x != nil && x.Reported != nil {
+		return *x.Reported
+	}
+	return 0
+}
+
+func (x *DeliveryCost) GetSteps() []*StepEstimate {
+	if x != nil {
+		return x.Steps
+	}
+	return nil
+}
+
+func (x *DeliveryCost) GetSettled() bool {
+	if x != nil {
+		return x.Settled
+	}
+	return false
+}
+
+type StepEstimate struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Cost          uint32                 `protobuf:"varint,2,opt,name=cost,proto3" json:"cost,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StepEstimate) Reset() {
+	*x = StepEstimate{}
+	mi := &file_agenthub_v1_stream_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StepEstimate) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StepEstimate) ProtoMessage() {}
+
+func (x *StepEstimate) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_stream_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StepEstimate.ProtoReflect.Descriptor instead.
+func (*StepEstimate) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *StepEstimate) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *StepEstimate) GetCost() uint32 {
+	if x != nil {
+		return x.Cost
+	}
+	return 0
+}
+
+// What an unfinished descendant has reported in all its deliveries, and what its running steps have reserved.
+type RunningCost struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Reported uint64                 `protobuf:"varint,1,opt,name=reported,proto3" json:"reported,omitempty"`
+	Reserved uint64                 `protobuf:"varint,2,opt,name=reserved,proto3" json:"reserved,omitempty"`
+	// The descendant's `CostAccount.version`.
+	Version       uint32 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RunningCost) Reset() {
+	*x = RunningCost{}
+	mi := &file_agenthub_v1_stream_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RunningCost) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RunningCost) ProtoMessage() {}
+
+func (x *RunningCost) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_stream_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RunningCost.ProtoReflect.Descriptor instead.
+func (*RunningCost) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *RunningCost) GetReported() uint64 {
+	if x != nil {
+		return x.Reported
+	}
+	return 0
+}
+
+func (x *RunningCost) GetReserved() uint64 {
+	if x != nil {
+		return x.Reserved
+	}
+	return 0
+}
+
+func (x *RunningCost) GetVersion() uint32 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
 // The question that an input was sent for. If the input is sent again, it can't reach another question.
 type RoutedInput struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -1324,7 +1590,7 @@ type RoutedInput struct {
 
 func (x *RoutedInput) Reset() {
 	*x = RoutedInput{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[13]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1336,7 +1602,7 @@ func (x *RoutedInput) String() string {
 func (*RoutedInput) ProtoMessage() {}
 
 func (x *RoutedInput) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[13]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1349,7 +1615,7 @@ func (x *RoutedInput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoutedInput.ProtoReflect.Descriptor instead.
 func (*RoutedInput) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{13}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RoutedInput) GetIdHash() uint64 {
@@ -1391,7 +1657,7 @@ type JournalSummary struct {
 
 func (x *JournalSummary) Reset() {
 	*x = JournalSummary{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[14]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1403,7 +1669,7 @@ func (x *JournalSummary) String() string {
 func (*JournalSummary) ProtoMessage() {}
 
 func (x *JournalSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[14]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1416,7 +1682,7 @@ func (x *JournalSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JournalSummary.ProtoReflect.Descriptor instead.
 func (*JournalSummary) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{14}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *JournalSummary) GetHasSteps() bool {
@@ -1466,7 +1732,7 @@ type EarlyInput struct {
 
 func (x *EarlyInput) Reset() {
 	*x = EarlyInput{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[15]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1478,7 +1744,7 @@ func (x *EarlyInput) String() string {
 func (*EarlyInput) ProtoMessage() {}
 
 func (x *EarlyInput) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[15]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1491,7 +1757,7 @@ func (x *EarlyInput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EarlyInput.ProtoReflect.Descriptor instead.
 func (*EarlyInput) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{15}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *EarlyInput) GetName() string {
@@ -1525,7 +1791,7 @@ type SealedEvents struct {
 
 func (x *SealedEvents) Reset() {
 	*x = SealedEvents{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[16]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1537,7 +1803,7 @@ func (x *SealedEvents) String() string {
 func (*SealedEvents) ProtoMessage() {}
 
 func (x *SealedEvents) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[16]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1550,7 +1816,7 @@ func (x *SealedEvents) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedEvents.ProtoReflect.Descriptor instead.
 func (*SealedEvents) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{16}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *SealedEvents) GetParts() []*SealedPart {
@@ -1583,7 +1849,7 @@ type SealedPart struct {
 
 func (x *SealedPart) Reset() {
 	*x = SealedPart{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[17]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1595,7 +1861,7 @@ func (x *SealedPart) String() string {
 func (*SealedPart) ProtoMessage() {}
 
 func (x *SealedPart) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[17]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1608,7 +1874,7 @@ func (x *SealedPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedPart.ProtoReflect.Descriptor instead.
 func (*SealedPart) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{17}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *SealedPart) GetFirstNumber() uint32 {
@@ -1679,7 +1945,7 @@ type SealedInputId struct {
 
 func (x *SealedInputId) Reset() {
 	*x = SealedInputId{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[18]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1691,7 +1957,7 @@ func (x *SealedInputId) String() string {
 func (*SealedInputId) ProtoMessage() {}
 
 func (x *SealedInputId) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[18]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1704,7 +1970,7 @@ func (x *SealedInputId) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedInputId.ProtoReflect.Descriptor instead.
 func (*SealedInputId) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{18}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *SealedInputId) GetNumber() uint32 {
@@ -1734,7 +2000,7 @@ type EarlierNode struct {
 
 func (x *EarlierNode) Reset() {
 	*x = EarlierNode{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[19]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1746,7 +2012,7 @@ func (x *EarlierNode) String() string {
 func (*EarlierNode) ProtoMessage() {}
 
 func (x *EarlierNode) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[19]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1759,7 +2025,7 @@ func (x *EarlierNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EarlierNode.ProtoReflect.Descriptor instead.
 func (*EarlierNode) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{19}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *EarlierNode) GetNameHash() uint64 {
@@ -1806,14 +2072,16 @@ type TreeNode struct {
 	// The event number in the root of that question, until the question is closed.
 	QuestionEvent uint32 `protobuf:"varint,16,opt,name=question_event,json=questionEvent,proto3" json:"question_event,omitempty"`
 	// The task has `keep_result`. Set from feature level 4.
-	KeepsResult   bool `protobuf:"varint,17,opt,name=keeps_result,json=keepsResult,proto3" json:"keeps_result,omitempty"`
+	KeepsResult bool `protobuf:"varint,17,opt,name=keeps_result,json=keepsResult,proto3" json:"keeps_result,omitempty"`
+	// Only in a tree with a budget, until the task has ended. The sum counts instead of `cost`, if it is more.
+	Running       *RunningCost `protobuf:"bytes,18,opt,name=running,proto3" json:"running,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TreeNode) Reset() {
 	*x = TreeNode{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[20]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1825,7 +2093,7 @@ func (x *TreeNode) String() string {
 func (*TreeNode) ProtoMessage() {}
 
 func (x *TreeNode) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[20]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1838,7 +2106,7 @@ func (x *TreeNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeNode.ProtoReflect.Descriptor instead.
 func (*TreeNode) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{20}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *TreeNode) GetNumber() uint32 {
@@ -1960,6 +2228,13 @@ func (x *TreeNode) GetKeepsResult() bool {
 	return false
 }
 
+func (x *TreeNode) GetRunning() *RunningCost {
+	if x != nil {
+		return x.Running
+	}
+	return nil
+}
+
 // A batch of records for the search index.
 type TaskRecords struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1970,7 +2245,7 @@ type TaskRecords struct {
 
 func (x *TaskRecords) Reset() {
 	*x = TaskRecords{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[21]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1982,7 +2257,7 @@ func (x *TaskRecords) String() string {
 func (*TaskRecords) ProtoMessage() {}
 
 func (x *TaskRecords) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[21]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1995,7 +2270,7 @@ func (x *TaskRecords) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskRecords.ProtoReflect.Descriptor instead.
 func (*TaskRecords) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{21}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *TaskRecords) GetRecords() []*TaskRecord {
@@ -2103,7 +2378,7 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\bexecutor\x18\x02 \x01(\tR\bexecutor\x12\x13\n" +
 	"\x05at_ms\x18\x03 \x01(\x03R\x04atMs\x12\x14\n" +
 	"\x05error\x18\x04 \x01(\tR\x05error\x12\x14\n" +
-	"\x05stack\x18\x05 \x01(\tR\x05stack\"\xb3\x02\n" +
+	"\x05stack\x18\x05 \x01(\tR\x05stack\"\xe7\x02\n" +
 	"\n" +
 	"TreeLedger\x12(\n" +
 	"\rreported_cost\x18\x01 \x01(\x04H\x00R\freportedCost\x88\x01\x01\x12+\n" +
@@ -2111,8 +2386,29 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\aearlier\x18\x03 \x03(\v2\x18.agenthub.v1.EarlierNodeR\aearlier\x12/\n" +
 	"\x14first_accepted_at_ms\x18\x04 \x01(\x03R\x11firstAcceptedAtMs\x12\x18\n" +
 	"\areplays\x18\x05 \x01(\rR\areplays\x12=\n" +
-	"\rrouted_inputs\x18\x06 \x03(\v2\x18.agenthub.v1.RoutedInputR\froutedInputsB\x10\n" +
-	"\x0e_reported_cost\"P\n" +
+	"\rrouted_inputs\x18\x06 \x03(\v2\x18.agenthub.v1.RoutedInputR\froutedInputs\x122\n" +
+	"\aaccount\x18\a \x01(\v2\x18.agenthub.v1.CostAccountR\aaccountB\x10\n" +
+	"\x0e_reported_cost\"b\n" +
+	"\vCostAccount\x12\x18\n" +
+	"\aversion\x18\x01 \x01(\rR\aversion\x129\n" +
+	"\n" +
+	"deliveries\x18\x02 \x03(\v2\x19.agenthub.v1.DeliveryCostR\n" +
+	"deliveries\"\xcb\x01\n" +
+	"\fDeliveryCost\x12\x10\n" +
+	"\x03tag\x18\x01 \x01(\rR\x03tag\x12\x1a\n" +
+	"\bdelivery\x18\x02 \x01(\rR\bdelivery\x12\x14\n" +
+	"\x05epoch\x18\x03 \x01(\rR\x05epoch\x12\x1f\n" +
+	"\breported\x18\x04 \x01(\rH\x00R\breported\x88\x01\x01\x12/\n" +
+	"\x05steps\x18\x05 \x03(\v2\x19.agenthub.v1.StepEstimateR\x05steps\x12\x18\n" +
+	"\asettled\x18\x06 \x01(\bR\asettledB\v\n" +
+	"\t_reported\"2\n" +
+	"\fStepEstimate\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
+	"\x04cost\x18\x02 \x01(\rR\x04cost\"_\n" +
+	"\vRunningCost\x12\x1a\n" +
+	"\breported\x18\x01 \x01(\x04R\breported\x12\x1a\n" +
+	"\breserved\x18\x02 \x01(\x04R\breserved\x12\x18\n" +
+	"\aversion\x18\x03 \x01(\rR\aversion\"P\n" +
 	"\vRoutedInput\x12\x17\n" +
 	"\aid_hash\x18\x01 \x01(\x06R\x06idHash\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\rR\x04node\x12\x14\n" +
@@ -2147,7 +2443,7 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\x04hash\x18\x02 \x01(\x06R\x04hash\"Z\n" +
 	"\vEarlierNode\x12\x1b\n" +
 	"\tname_hash\x18\x01 \x01(\x06R\bnameHash\x12.\n" +
-	"\aoutcome\x18\x02 \x01(\x0e2\x14.agenthub.v1.OutcomeR\aoutcome\"\x90\x04\n" +
+	"\aoutcome\x18\x02 \x01(\x0e2\x14.agenthub.v1.OutcomeR\aoutcome\"\xc4\x04\n" +
 	"\bTreeNode\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x12\x16\n" +
 	"\x06parent\x18\x02 \x01(\rR\x06parent\x12\x18\n" +
@@ -2166,7 +2462,8 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\areplays\x18\x0e \x01(\rR\areplays\x12'\n" +
 	"\x0fquestion_number\x18\x0f \x01(\rR\x0equestionNumber\x12%\n" +
 	"\x0equestion_event\x18\x10 \x01(\rR\rquestionEvent\x12!\n" +
-	"\fkeeps_result\x18\x11 \x01(\bR\vkeepsResult\"@\n" +
+	"\fkeeps_result\x18\x11 \x01(\bR\vkeepsResult\x122\n" +
+	"\arunning\x18\x12 \x01(\v2\x18.agenthub.v1.RunningCostR\arunning\"@\n" +
 	"\vTaskRecords\x121\n" +
 	"\arecords\x18\x01 \x03(\v2\x17.agenthub.v1.TaskRecordR\arecords*r\n" +
 	"\tStepState\x12\x1a\n" +
@@ -2189,7 +2486,7 @@ func file_agenthub_v1_stream_proto_rawDescGZIP() []byte {
 }
 
 var file_agenthub_v1_stream_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_agenthub_v1_stream_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
+var file_agenthub_v1_stream_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
 var file_agenthub_v1_stream_proto_goTypes = []any{
 	(StepState)(0),                // 0: agenthub.v1.StepState
 	(*StreamEvent)(nil),           // 1: agenthub.v1.StreamEvent
@@ -2205,62 +2502,70 @@ var file_agenthub_v1_stream_proto_goTypes = []any{
 	(*TaskRecord)(nil),            // 11: agenthub.v1.TaskRecord
 	(*AttemptFailure)(nil),        // 12: agenthub.v1.AttemptFailure
 	(*TreeLedger)(nil),            // 13: agenthub.v1.TreeLedger
-	(*RoutedInput)(nil),           // 14: agenthub.v1.RoutedInput
-	(*JournalSummary)(nil),        // 15: agenthub.v1.JournalSummary
-	(*EarlyInput)(nil),            // 16: agenthub.v1.EarlyInput
-	(*SealedEvents)(nil),          // 17: agenthub.v1.SealedEvents
-	(*SealedPart)(nil),            // 18: agenthub.v1.SealedPart
-	(*SealedInputId)(nil),         // 19: agenthub.v1.SealedInputId
-	(*EarlierNode)(nil),           // 20: agenthub.v1.EarlierNode
-	(*TreeNode)(nil),              // 21: agenthub.v1.TreeNode
-	(*TaskRecords)(nil),           // 22: agenthub.v1.TaskRecords
-	(*Content)(nil),               // 23: agenthub.v1.Content
-	(*Input)(nil),                 // 24: agenthub.v1.Input
-	(*Result)(nil),                // 25: agenthub.v1.Result
-	(*Task)(nil),                  // 26: agenthub.v1.Task
-	(*PayloadRef)(nil),            // 27: agenthub.v1.PayloadRef
-	(Outcome)(0),                  // 28: agenthub.v1.Outcome
+	(*CostAccount)(nil),           // 14: agenthub.v1.CostAccount
+	(*DeliveryCost)(nil),          // 15: agenthub.v1.DeliveryCost
+	(*StepEstimate)(nil),          // 16: agenthub.v1.StepEstimate
+	(*RunningCost)(nil),           // 17: agenthub.v1.RunningCost
+	(*RoutedInput)(nil),           // 18: agenthub.v1.RoutedInput
+	(*JournalSummary)(nil),        // 19: agenthub.v1.JournalSummary
+	(*EarlyInput)(nil),            // 20: agenthub.v1.EarlyInput
+	(*SealedEvents)(nil),          // 21: agenthub.v1.SealedEvents
+	(*SealedPart)(nil),            // 22: agenthub.v1.SealedPart
+	(*SealedInputId)(nil),         // 23: agenthub.v1.SealedInputId
+	(*EarlierNode)(nil),           // 24: agenthub.v1.EarlierNode
+	(*TreeNode)(nil),              // 25: agenthub.v1.TreeNode
+	(*TaskRecords)(nil),           // 26: agenthub.v1.TaskRecords
+	(*Content)(nil),               // 27: agenthub.v1.Content
+	(*Input)(nil),                 // 28: agenthub.v1.Input
+	(*Result)(nil),                // 29: agenthub.v1.Result
+	(*Task)(nil),                  // 30: agenthub.v1.Task
+	(*PayloadRef)(nil),            // 31: agenthub.v1.PayloadRef
+	(Outcome)(0),                  // 32: agenthub.v1.Outcome
 }
 var file_agenthub_v1_stream_proto_depIdxs = []int32{
-	23, // 0: agenthub.v1.StreamEvent.output:type_name -> agenthub.v1.Content
+	27, // 0: agenthub.v1.StreamEvent.output:type_name -> agenthub.v1.Content
 	2,  // 1: agenthub.v1.StreamEvent.attempt:type_name -> agenthub.v1.AttemptStarted
 	3,  // 2: agenthub.v1.StreamEvent.question:type_name -> agenthub.v1.Question
-	24, // 3: agenthub.v1.StreamEvent.input:type_name -> agenthub.v1.Input
+	28, // 3: agenthub.v1.StreamEvent.input:type_name -> agenthub.v1.Input
 	10, // 4: agenthub.v1.StreamEvent.end:type_name -> agenthub.v1.Ended
 	4,  // 5: agenthub.v1.StreamEvent.step:type_name -> agenthub.v1.Step
 	6,  // 6: agenthub.v1.StreamEvent.step_part:type_name -> agenthub.v1.StepPart
 	7,  // 7: agenthub.v1.StreamEvent.wait:type_name -> agenthub.v1.Wait
-	24, // 8: agenthub.v1.StreamEvent.early_input:type_name -> agenthub.v1.Input
+	28, // 8: agenthub.v1.StreamEvent.early_input:type_name -> agenthub.v1.Input
 	8,  // 9: agenthub.v1.StreamEvent.subtask_question:type_name -> agenthub.v1.SubtaskQuestion
 	9,  // 10: agenthub.v1.StreamEvent.subtask_question_closed:type_name -> agenthub.v1.SubtaskQuestionClosed
-	23, // 11: agenthub.v1.Question.content:type_name -> agenthub.v1.Content
+	27, // 11: agenthub.v1.Question.content:type_name -> agenthub.v1.Content
 	0,  // 12: agenthub.v1.Step.state:type_name -> agenthub.v1.StepState
 	5,  // 13: agenthub.v1.Step.error:type_name -> agenthub.v1.StepError
 	3,  // 14: agenthub.v1.SubtaskQuestion.question:type_name -> agenthub.v1.Question
-	25, // 15: agenthub.v1.Ended.result:type_name -> agenthub.v1.Result
+	29, // 15: agenthub.v1.Ended.result:type_name -> agenthub.v1.Result
 	1,  // 16: agenthub.v1.TaskRecord.events:type_name -> agenthub.v1.StreamEvent
-	26, // 17: agenthub.v1.TaskRecord.task:type_name -> agenthub.v1.Task
-	25, // 18: agenthub.v1.TaskRecord.result:type_name -> agenthub.v1.Result
+	30, // 17: agenthub.v1.TaskRecord.task:type_name -> agenthub.v1.Task
+	29, // 18: agenthub.v1.TaskRecord.result:type_name -> agenthub.v1.Result
 	13, // 19: agenthub.v1.TaskRecord.ledger:type_name -> agenthub.v1.TreeLedger
 	12, // 20: agenthub.v1.TaskRecord.failures:type_name -> agenthub.v1.AttemptFailure
-	17, // 21: agenthub.v1.TaskRecord.sealed:type_name -> agenthub.v1.SealedEvents
-	21, // 22: agenthub.v1.TreeLedger.nodes:type_name -> agenthub.v1.TreeNode
-	20, // 23: agenthub.v1.TreeLedger.earlier:type_name -> agenthub.v1.EarlierNode
-	14, // 24: agenthub.v1.TreeLedger.routed_inputs:type_name -> agenthub.v1.RoutedInput
-	16, // 25: agenthub.v1.JournalSummary.early_inputs:type_name -> agenthub.v1.EarlyInput
-	18, // 26: agenthub.v1.SealedEvents.parts:type_name -> agenthub.v1.SealedPart
-	27, // 27: agenthub.v1.SealedPart.events:type_name -> agenthub.v1.PayloadRef
-	27, // 28: agenthub.v1.SealedPart.results:type_name -> agenthub.v1.PayloadRef
-	27, // 29: agenthub.v1.SealedPart.inputs:type_name -> agenthub.v1.PayloadRef
-	19, // 30: agenthub.v1.SealedPart.input_ids:type_name -> agenthub.v1.SealedInputId
-	28, // 31: agenthub.v1.EarlierNode.outcome:type_name -> agenthub.v1.Outcome
-	28, // 32: agenthub.v1.TreeNode.outcome:type_name -> agenthub.v1.Outcome
-	11, // 33: agenthub.v1.TaskRecords.records:type_name -> agenthub.v1.TaskRecord
-	34, // [34:34] is the sub-list for method output_type
-	34, // [34:34] is the sub-list for method input_type
-	34, // [34:34] is the sub-list for extension type_name
-	34, // [34:34] is the sub-list for extension extendee
-	0,  // [0:34] is the sub-list for field type_name
+	21, // 21: agenthub.v1.TaskRecord.sealed:type_name -> agenthub.v1.SealedEvents
+	25, // 22: agenthub.v1.TreeLedger.nodes:type_name -> agenthub.v1.TreeNode
+	24, // 23: agenthub.v1.TreeLedger.earlier:type_name -> agenthub.v1.EarlierNode
+	18, // 24: agenthub.v1.TreeLedger.routed_inputs:type_name -> agenthub.v1.RoutedInput
+	14, // 25: agenthub.v1.TreeLedger.account:type_name -> agenthub.v1.CostAccount
+	15, // 26: agenthub.v1.CostAccount.deliveries:type_name -> agenthub.v1.DeliveryCost
+	16, // 27: agenthub.v1.DeliveryCost.steps:type_name -> agenthub.v1.StepEstimate
+	20, // 28: agenthub.v1.JournalSummary.early_inputs:type_name -> agenthub.v1.EarlyInput
+	22, // 29: agenthub.v1.SealedEvents.parts:type_name -> agenthub.v1.SealedPart
+	31, // 30: agenthub.v1.SealedPart.events:type_name -> agenthub.v1.PayloadRef
+	31, // 31: agenthub.v1.SealedPart.results:type_name -> agenthub.v1.PayloadRef
+	31, // 32: agenthub.v1.SealedPart.inputs:type_name -> agenthub.v1.PayloadRef
+	23, // 33: agenthub.v1.SealedPart.input_ids:type_name -> agenthub.v1.SealedInputId
+	32, // 34: agenthub.v1.EarlierNode.outcome:type_name -> agenthub.v1.Outcome
+	32, // 35: agenthub.v1.TreeNode.outcome:type_name -> agenthub.v1.Outcome
+	17, // 36: agenthub.v1.TreeNode.running:type_name -> agenthub.v1.RunningCost
+	11, // 37: agenthub.v1.TaskRecords.records:type_name -> agenthub.v1.TaskRecord
+	38, // [38:38] is the sub-list for method output_type
+	38, // [38:38] is the sub-list for method input_type
+	38, // [38:38] is the sub-list for extension type_name
+	38, // [38:38] is the sub-list for extension extendee
+	0,  // [0:38] is the sub-list for field type_name
 }
 
 func init() { file_agenthub_v1_stream_proto_init() }
@@ -2284,13 +2589,14 @@ func file_agenthub_v1_stream_proto_init() {
 	}
 	file_agenthub_v1_stream_proto_msgTypes[3].OneofWrappers = []any{}
 	file_agenthub_v1_stream_proto_msgTypes[12].OneofWrappers = []any{}
+	file_agenthub_v1_stream_proto_msgTypes[14].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_agenthub_v1_stream_proto_rawDesc), len(file_agenthub_v1_stream_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   22,
+			NumMessages:   26,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -22,6 +22,7 @@ import type { ReportUsage } from './queues/throttling.ts';
 import type { StreamLimits } from './streams/stream-limits.ts';
 import type { FanOutPacer } from './tasks/fan-out-pacer.ts';
 import type { DeliveryDefaults } from './tasks/transitions.ts';
+import type { UpdateBudget } from './trees/budget-updates.ts';
 import type { ApplyTreeMessage } from './trees/tree-messages.ts';
 
 /** Options of an `Owner`. */
@@ -46,6 +47,7 @@ export interface OwnerOptions {
   readonly streamLimits: StreamLimits;
   readonly treeLimits: TreeLimits;
   readonly applyTreeMessage: ApplyTreeMessage;
+  readonly updateBudget: UpdateBudget;
   readonly history: History;
   /** The feature level of the cluster. */
   readonly level: () => number;

@@ -69,6 +69,8 @@ export class Owner {
       poll: (mailbox) => delivery.dispatcher.poll(mailbox),
       freed: (consumer) => delivery.dispatcher.markFor(consumer),
       reclaimed: (slot) => streams.watchBuffer.record(slot, TaskState.RUNNING),
+      aborted: (slot) => trees.costs.aborted(slot),
+      ended: (slot) => trees.costs.leaseEnded(slot),
       timersFired: (slots) => this.onTimers(slots),
     }));
     const streams: StreamGroup = (this.streams = new StreamGroup(options, state, log, offload, queues, {

@@ -96,7 +96,7 @@ interface LeaseTableView extends Only<
   readonly windows: Only<LeaseTable['windows'], 'isWaiting'>;
 }
 
-type GateView = Only<Gate, 'isHeld' | 'heldMs' | 'usageOf' | 'wait'>;
+type GateView = Only<Gate, 'isHeld' | 'heldMs' | 'usageOf' | 'wait' | 'waitsForCost'>;
 
 interface ThrottlingView extends Only<Throttling, 'isPaused'> {
   gate(mailbox: number): GateView | undefined;

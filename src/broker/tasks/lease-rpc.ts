@@ -40,7 +40,7 @@ export class LeaseRpc<Argument, Value> {
     this.router = router;
     const wrapped = { ...method, request: withClaim(method.request) };
     this.rpc = router.defineShardRpc(wrapped, true, (request, [owner], done) => {
-      const slot = slotOf(owner!, request);
+      const slot = slotOfClaim(owner!, request);
       if (slot instanceof HubError) done(slot, undefined);
       else handler({ ...request, owner: owner!, slot }, done);
     });
@@ -57,7 +57,11 @@ export class LeaseRpc<Argument, Value> {
   }
 }
 
-function slotOf({ state, queues }: Owner, { mailbox, session, lease }: LeaseClaim): number | HubError {
+/** The slot of the claimed task, or the error of a call with a claim that is not true now. */
+export function slotOfClaim(
+  { state, queues }: Owner,
+  { mailbox, session, lease }: LeaseClaim,
+): number | HubError {
   try {
     const slot = queues.leaseTable.slotOfHeld(lease, session);
     if (withoutPartition(addresseeOf(state, slot)) === withoutPartition(mailbox)) return slot;

@@ -7,7 +7,7 @@ import { WaitCause } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Consumer } from '../owner/delivery/consumer.ts';
 import { PendingTransition } from '../owner/log/uncommitted.ts';
 import { openSleep, timeoutOf } from '../owner/streams/open-wait.ts';
-import { addresseeOf, fieldsOf } from '../owner/tasks/task-fields.ts';
+import { addresseeOf, claimantOf, fieldsOf } from '../owner/tasks/task-fields.ts';
 import type { OwnerView } from '../owner/view.ts';
 
 /** What a task is waiting for, as the API shows it. */
@@ -37,7 +37,7 @@ export function waitOf(owner: OwnerView, slot: number, now: number): Wait | unde
   const error = transitions.failureOf(slot);
   if (leaseTable.isHeld(slot)) {
     return {
-      cause: leaseTable.windows.isWaiting(slot) ? WaitCause.SUBTASKS : WaitCause.WORK,
+      cause: causeOfHeld(owner, slot),
       mailbox,
       error,
       heldSinceMs: milliseconds(leaseTable.since(slot)),
@@ -61,6 +61,13 @@ export function waitOf(owner: OwnerView, slot: number, now: number): Wait | unde
     credit: accepting.reduce((sum, { free }) => sum + free, 0),
     ...(untilMs > now ? { untilMs: milliseconds(untilMs) } : {}),
   };
+}
+
+/** What a task that a worker holds is waiting for. */
+export function causeOfHeld({ state, queues }: OwnerView, slot: number): WaitCause {
+  const gate = queues.throttling.existingGate(state.mailboxes.name(state.tasks.mailbox[slot]!));
+  if (gate?.waitsForCost(slot)) return WaitCause.STEP_COST;
+  return queues.leaseTable.windows.isWaiting(slot) ? WaitCause.SUBTASKS : WaitCause.WORK;
 }
 
 /** What a queued, delayed or suspended task is waiting for. Cheap enough to call for each task of a list. */
@@ -106,8 +113,7 @@ function blockerOf({ state, queues }: OwnerView, slot: number): string {
 /** How long the throttle of the task's mailbox blocks deliveries, in milliseconds. */
 function throttledFor(owner: OwnerView, slot: number, now: number): number {
   if (!owner.delivery.dispatcher.canDeliver(now)) return 0;
-  return (
-    owner.queues.throttling.gate(owner.state.tasks.mailbox[slot]!)?.wait(fieldsOf(owner.state, slot).cost) ??
-    0
-  );
+  const { state, queues } = owner;
+  const gate = queues.throttling.gate(state.tasks.mailbox[slot]!);
+  return gate?.wait(fieldsOf(state, slot).cost, claimantOf(state, slot)) ?? 0;
 }

@@ -1,5 +1,6 @@
 import { grown } from '../../std/collections/typed-array.ts';
 import type { FairTurns } from './fair-turns.ts';
+import { ReadyChildren } from './ready-children.ts';
 import type { SerialKeys } from './serial-keys.ts';
 import type { ShardState } from './state.ts';
 import type { TaskHeap } from './task-heaps.ts';
@@ -46,6 +47,7 @@ export class ReadyQueues {
   private readonly serialKeys: SerialKeys;
   private readonly fairTurns: FairTurns;
   private readonly heaps = new TaskHeaps((a, b) => this.before(a, b));
+  private readonly children: ReadyChildren;
   private heads = new Uint32Array(0);
   private tails = new Uint32Array(0);
   private counts = new Uint32Array(0);
@@ -59,6 +61,7 @@ export class ReadyQueues {
     this.state = state;
     this.serialKeys = serialKeys;
     this.fairTurns = fairTurns;
+    this.children = new ReadyChildren(state);
   }
 
   /** The number of tasks in that mailbox that may be delivered now. */
@@ -94,6 +97,7 @@ export class ReadyQueues {
       return;
     }
     this.counts[mailbox]!++;
+    if (flags & Flag.child) this.children.add(slot, this.groupOf(slot));
     if (this.fairTurns.covers(mailbox)) this.addFairly(slot, mailbox);
     else if (flags & Flag.fair)
       for (const one of [...this.unlinkAll(mailbox), slot]) this.addFairly(one, mailbox);
@@ -206,6 +210,11 @@ export class ReadyQueues {
     return returned !== undefined && (first === NONE || this.before(returned, first)) ? returned : first;
   }
 
+  /** The next sub-task of the mailbox, wherever it waits, or `NONE`. `isAccepted` is asked about one task of each group. */
+  peekChild(mailbox: number, isAccepted: (slot: number) => boolean): number {
+    return this.children.first(mailbox, isAccepted);
+  }
+
   /** The tasks of the mailbox that are not parked, roughly in the order of their delivery. */
   *upcoming(mailbox: number): Generator<number> {
     const { next } = this.state.tasks;
@@ -253,6 +262,7 @@ export class ReadyQueues {
     if (!this.has(slot)) return;
     const mailbox = this.state.tasks.mailbox[slot]!;
     const location = this.locations[slot];
+    if (this.state.tasks.flags[slot]! & Flag.child) this.children.remove(slot);
     (location === Location.blocked ? this.blockedCounts : this.counts)[mailbox]!--;
     if (location === Location.blocked || location === Location.fair) this.locations[slot] = Location.none;
     else this.withdraw(slot, mailbox);

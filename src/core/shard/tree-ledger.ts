@@ -1,5 +1,7 @@
 import type { IdKey } from '../../std/hash/id-hash.ts';
 import { hashId, idKey } from '../../std/hash/id-hash.ts';
+import type { CostAccount, RunningCost } from '../cost/account.ts';
+import { countedCost } from '../cost/account.ts';
 
 /** The number of the root in its own ledger. */
 export const ROOT = 0;
@@ -40,6 +42,7 @@ export interface TreeNode {
   readonly questionNumber?: number;
   readonly questionEvent?: number;
   readonly keepsResult?: boolean;
+  readonly running?: RunningCost | undefined;
 }
 
 /** The question that an input was sent for: the number of the node, and that of the root's event. */
@@ -51,6 +54,7 @@ export interface RoutedInput {
 /** A change of a ledger, or all of it. Applying a change twice has the same effect as applying it once. */
 export interface LedgerChange {
   readonly reportedCost?: number | undefined;
+  readonly account?: CostAccount | undefined;
   /** New nodes, and nodes that replace those with the same number. */
   readonly nodes: readonly TreeNode[];
   /** See {@link TreeLedger.earlier}. */
@@ -65,6 +69,8 @@ export interface LedgerChange {
 export class TreeLedger implements LedgerChange {
   /** The sum of what the task's own deliveries have reported. */
   reportedCost: number | undefined;
+  /** What its last deliveries have reported and reserved while they ran. */
+  account: CostAccount | undefined;
   /** By number, from 1. */
   readonly nodes: TreeNode[] = [];
   /** The outcomes of the descendants that the root had before it was replayed, by the hashes of their names. */
@@ -75,7 +81,7 @@ export class TreeLedger implements LedgerChange {
   replays = 0;
   /** The latest inputs that the root has got for its descendants, oldest first, by their {@link inputHash}. */
   routedInputs: Map<bigint, RoutedInput> | undefined;
-  /** The sum of the cost of all nodes. */
+  /** What all nodes count against the budget. */
   descendantCost = 0;
   /** An upper bound of the size of the encoded nodes, including the earlier ones. */
   bytes = 0;
@@ -89,13 +95,15 @@ export class TreeLedger implements LedgerChange {
     if (routedInputs) this.addRoutedInputs(routedInputs);
     this.firstAcceptedAt = firstAcceptedAt ?? this.firstAcceptedAt;
     this.reportedCost = reportedCost ?? this.reportedCost;
+    this.account = change.account ?? this.account;
     this.bytes += EARLIER_BYTES * ((earlier?.size ?? 0) - (this.earlier?.size ?? 0));
     this.earlier = earlier;
     for (const node of nodes) {
       const before = this.nodes[node.number - 1];
       if (!before) this.index(node);
       this.nodes[node.number - 1] = node;
-      this.descendantCost += node.cost - (before?.cost ?? 0);
+      this.descendantCost +=
+        countedCost(node.cost, node.running) - countedCost(before?.cost ?? 0, before?.running);
     }
     return this;
   }

@@ -1,6 +1,9 @@
 import { HubError, limitReached } from '../../std/errors.ts';
-import type { TreeLedger, TreeNode } from './tree-ledger.ts';
-import { nodeBytes, ROOT } from './tree-ledger.ts';
+import type { RunningCost } from '../cost/account.ts';
+import type { Budget, Shortfall } from './tree-budget.ts';
+import { childShortfall, stepShortfall } from './tree-budget.ts';
+import type { TreeNode } from './tree-ledger.ts';
+import { nodeBytes } from './tree-ledger.ts';
 
 /** The cancellation of all nodes shares a log record with the root's result, which may take 6 MiB of 8. */
 const MAX_LEDGER_BYTES = 1.75 * 1024 * 1024;
@@ -13,12 +16,7 @@ export interface TreeLimits {
 }
 
 /** The root of a tree, as far as it limits new sub-tasks. */
-export interface TreeRoot {
-  readonly ledger: TreeLedger;
-  /** The root's own estimate. */
-  readonly cost: number;
-  /** 0 means none. */
-  readonly budget: number;
+export interface TreeRoot extends Budget {
   /** How many bytes a log record and `limits.streamBytes` leave for the ledger. */
   readonly roomBytes: number;
 }
@@ -28,11 +26,12 @@ export interface TreeRoot {
  * `task.parent` if a later attempt of the parent would be refused, too.
  */
 export function treeRefusal(
-  { ledger, cost, budget, roomBytes }: TreeRoot,
+  root: TreeRoot,
   node: TreeNode,
   depth: number,
   { treeDepth, treeTasks, childrenPerTask }: TreeLimits,
 ): HubError | undefined {
+  const { ledger, roomBytes } = root;
   const advice = 'check the agents for a loop, or raise the limit';
   if (depth > treeDepth)
     return finalRefusal('limits.treeDepth', `sub-tasks may be nested ${treeDepth} deep; ${advice}`);
@@ -47,24 +46,28 @@ export function treeRefusal(
     return finalRefusal('limits.treeTasks', 'the tree is too large; use shorter ids, mailboxes and types');
   if (bytes > roomBytes)
     return finalRefusal('limits.streamBytes', "the root's events leave no room for another sub-task");
-  // The root has not ended, so it counts with its estimate unless earlier attempts have reported more.
-  const left = budget - Math.max(cost, ledger.reportedCost ?? 0) - ledger.descendantCost;
-  // A task without an estimate must not start when the budget is used up.
-  const needed = Math.max(node.cost, 1);
-  if (budget === 0 || needed <= left) return undefined;
-  const message = `the sub-task has an estimated cost of ${node.cost}, and ${Math.max(left, 0)} remains of the tree's budget of ${budget}`;
-  const mayFitLater = needed <= left + refundableCost(ledger, node.parent);
-  return mayFitLater ? limitReached('task.budget', message) : finalRefusal('task.budget', message);
+  return budgetRefusal(root, 'sub-task', node.cost, childShortfall(root, node));
 }
 
-/** The estimates that lower reports may still replace while `parent` runs. Its ancestors end only after it. */
-function refundableCost({ nodes }: TreeLedger, parent: number): number {
-  let cost = nodes.reduce((sum, node) => (node.outcome === 0 ? sum + node.cost : sum), 0);
-  for (let number = parent; number !== ROOT; number = nodes[number - 1]!.parent) {
-    const ancestor = nodes[number - 1]!;
-    if (ancestor.outcome === 0) cost -= ancestor.cost;
-  }
-  return cost;
+/** Why a step does not fit the budget, or `undefined` if it does. See {@link stepShortfall} and {@link treeRefusal}. */
+export function stepRefusal(
+  root: Budget,
+  node: TreeNode | undefined,
+  running: RunningCost,
+  needed: number,
+): HubError | undefined {
+  return budgetRefusal(root, 'step', needed, stepShortfall(root, node, running, needed));
+}
+
+function budgetRefusal(
+  { budget }: Budget,
+  what: string,
+  cost: number,
+  shortfall?: Shortfall,
+): HubError | undefined {
+  if (!shortfall) return undefined;
+  const message = `the ${what} has an estimated cost of ${cost}, and ${shortfall.left} remains of the tree's budget of ${budget}`;
+  return shortfall.isFinal ? finalRefusal('task.budget', message) : limitReached('task.budget', message);
 }
 
 function finalRefusal(limit: string, problem: string): HubError {

@@ -80,6 +80,7 @@ const WITHOUT_NAMES: ReadonlySet<string> = new Set(
   ExportPayloadRequest ExportPayloadResponse ImportPayloadRequest ImportPayloadResponse
   LimitUsage GetTaskTreeResponse TaskParent TreeLedger TreeNode EarlierNode RoutedInput PayloadRef
   Step StepError StepPart Wait SubtaskQuestion SubtaskQuestionClosed OpenSubtaskQuestion JournalStart JournalSummary
+  CostAccount DeliveryCost StepEstimate RunningCost
   EarlyInput HeldLease ReadJournalResponse ReserveCostResponse WakeTaskResponse
   SealedEvents SealedPart SealedInputId
   ResumeMailboxResponse SetThrottleRequest SetThrottleResponse Throttle

@@ -4,10 +4,12 @@ import { decode } from '../codec/decode.ts';
 import { milliseconds } from '../codec/milliseconds.ts';
 import { TreeLedgerSchema, TreeNodeSchema } from '../gen/agenthub/v1/stream_pb.ts';
 import type { Outcome } from '../gen/agenthub/v1/task_pb.ts';
+import { accountMessage, accountOf, runningMessage, runningOf } from './cost-account.ts';
 
 /** Serializes a ledger, or a change of one, as an `agenthub.v1.TreeLedger`. */
 export function encodeLedger({
   reportedCost,
+  account,
   nodes,
   earlier,
   firstAcceptedAt = 0,
@@ -16,11 +18,13 @@ export function encodeLedger({
 }: LedgerChange): Uint8Array {
   const message = create(TreeLedgerSchema, {
     ...(reportedCost === undefined ? {} : { reportedCost: BigInt(reportedCost) }),
-    nodes: nodes.map(({ cost, acceptedAt, startedAt, finishedAt, ...node }) =>
+    ...(account && { account: accountMessage(account) }),
+    nodes: nodes.map(({ cost, running, acceptedAt, startedAt, finishedAt, ...node }) =>
       create(TreeNodeSchema, {
         ...node,
         outcome: node.outcome as Outcome,
         cost: BigInt(cost),
+        ...(running && { running: runningMessage(running) }),
         acceptedAtMs: milliseconds(acceptedAt),
         startedAtMs: milliseconds(startedAt),
         finishedAtMs: milliseconds(finishedAt),
@@ -36,7 +40,7 @@ export function encodeLedger({
 
 /** The inverse of {@link encodeLedger}. @throws HubError `invalid` if the bytes are malformed. */
 export function decodeLedger(bytes: Uint8Array): LedgerChange {
-  const { reportedCost, nodes, earlier, firstAcceptedAtMs, replays, routedInputs } = decode(
+  const { reportedCost, account, nodes, earlier, firstAcceptedAtMs, replays, routedInputs } = decode(
     TreeLedgerSchema,
     bytes,
   );
@@ -60,7 +64,9 @@ export function decodeLedger(bytes: Uint8Array): LedgerChange {
       ...(node.questionNumber > 0 && { questionNumber: node.questionNumber }),
       ...(node.questionEvent > 0 && { questionEvent: node.questionEvent }),
       ...(node.keepsResult && { keepsResult: true }),
+      ...(node.running && { running: runningOf(node.running) }),
     })),
+    ...(account && { account: accountOf(account) }),
     ...(replays > 0 && { replays }),
     ...(routedInputs.length > 0 && {
       routedInputs: new Map(routedInputs.map(({ idHash, node, event }) => [idHash, { node, event }])),

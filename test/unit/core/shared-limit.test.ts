@@ -1,4 +1,5 @@
 import { expect, test } from '@jest/globals';
+import { Rank, RUNNING } from '../../../src/core/cost/claimant.ts';
 import { SharedLimit, type UsageReport } from '../../../src/core/shared-limit.ts';
 
 /** A limit of 100 per second. The returned function reports for a member, and returns the credit. */
@@ -76,4 +77,24 @@ test('a late report of a former owner gets no credit after the new owner has bec
   const report = limitOf100();
   report('a', { held: 0, epoch: 2 });
   expect([report('a', { needs: 100, epoch: 1 }), report('b', { needs: 100 })]).toEqual([0, 100]);
+});
+
+test.each([
+  ['a sub-task', { rank: Rank.child, priority: 2 }, 1000, true],
+  ['a less urgent sub-task', { rank: Rank.child, priority: 1 }, 1000, false],
+  ['a less urgent sub-task, without a period', { rank: Rank.child, priority: 1 }, 0, true],
+  ['a step', RUNNING, 1000, true],
+  ['a more urgent root', { rank: Rank.root, priority: 4 }, 1000, false],
+])('whether a waiting root is overtaken by %s', (_, claimant, perMs, overtakes) => {
+  const report = limitOf100();
+  report('busy', { perMs, held: 50 });
+  report('root', { perMs, needs: 60, claimant: { rank: Rank.root, priority: 2 } });
+  expect(report('later', { perMs, needs: 10, claimant })).toBe(overtakes ? 10 : 0);
+});
+
+test('what waiting handlers have yielded of a shared limit counts only against roots', () => {
+  const report = limitOf100();
+  report('parents', { held: 100, yielded: 70 });
+  expect(report('root', { needs: 1 })).toBe(0);
+  expect(report('step', { needs: 10, wants: 500, claimant: RUNNING })).toBe(35);
 });

@@ -1,4 +1,5 @@
 import { DirtySet } from '../../../std/collections/dirty-set.ts';
+import { overtakes } from '../../../core/cost/claimant.ts';
 import type { ReadyQueues } from '../../../core/shard/ready-queues.ts';
 import { isOverdue } from '../../../core/shard/ready-queues.ts';
 import type { ShardState } from '../../../core/shard/state.ts';
@@ -14,7 +15,8 @@ import { TaskState } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { ReadBarrier } from '../log/read-barrier.ts';
 import type { Consumer } from './consumer.ts';
 import type { Transitions } from '../tasks/transitions.ts';
-import { fieldsOf } from '../tasks/task-fields.ts';
+import { claimantOf, fieldsOf } from '../tasks/task-fields.ts';
+import type { Gate } from '../queues/gate.ts';
 import type { LeaseTable } from '../queues/lease-table.ts';
 import type { LogWriter } from '../log/log-writer.ts';
 import type { OutboxRelay } from '../log/outbox-relay.ts';
@@ -274,8 +276,9 @@ export class Dispatcher {
     const { isCongested } = this;
     let left = MAX_SCANNED;
     for (;;) {
-      const slot = ready.peek(mailbox);
-      if (slot === NONE) break;
+      const first = ready.peek(mailbox);
+      if (first === NONE) break;
+      const slot = gate === undefined ? first : this.nextAt(gate, first);
       if (left <= 0) {
         this.options.clock.soon(() => this.poll(mailbox));
         break;
@@ -291,7 +294,7 @@ export class Dispatcher {
       }
       if (state.tasks.kind[slot] === Kind.task && this.isDeliveryBlocked()) break;
       if (isCongested && state.tasks.kind[slot] === Kind.task) return this.pollAfterCongestion(mailbox);
-      if (ready.isParked(slot)) {
+      if (slot === first && ready.isParked(slot)) {
         ready.park(slot);
         left--;
         continue;
@@ -305,7 +308,10 @@ export class Dispatcher {
         // A task that no worker can take must not block the mailbox at the gate, request shared credit or be read.
         const mayStart =
           (gate === undefined && !isOffloaded) || subscriptions.hasFreeWorkerFor(receivers, type, eligible);
-        if (mayStart && gate?.allowsStart(cost, ready.count(mailbox)) === false) break;
+        if (mayStart && gate?.allowsStart(cost, ready.count(mailbox), claimantOf(state, slot)) === false) {
+          if (this.nextAt(gate, first) === slot) break;
+          continue;
+        }
         if (mayStart && isOffloaded && !prefetcher.load(slot)) break;
         const worker = mayStart ? this.chooseWorker(slot, receivers, type, eligible) : undefined;
         if (worker) {
@@ -316,7 +322,7 @@ export class Dispatcher {
           continue;
         }
         if (isSuspect) this.pollLater(mailbox);
-        if (!subscriptions.hasFreeWorker(receivers)) break;
+        if (slot !== first || !subscriptions.hasFreeWorker(receivers)) break;
         ready.park(slot);
       } else if (state.hasSteps(slot)) {
         // A listener would end the task without running its remaining steps.
@@ -327,7 +333,7 @@ export class Dispatcher {
       } else if (
         gate !== undefined &&
         this.interested(listeners, slot, type).length > 0 &&
-        !gate.allowsStart(cost, ready.count(mailbox))
+        !gate.allowsStart(cost, ready.count(mailbox), claimantOf(state, slot))
       ) {
         break;
       } else if (
@@ -347,6 +353,20 @@ export class Dispatcher {
       left -= 1 + RECEIVER_COST * (subscriptions.workers(receivers).length + listeners.length);
     }
   };
+
+  /** The task that is next at a gate: the first of its mailbox, or a sub-task that overtakes it at an exhausted limit. */
+  private nextAt({ exhausted }: Gate, first: number): number {
+    const { state, ready, subscriptions } = this.options;
+    const { flags, mailbox, type } = state.tasks;
+    if (!exhausted || flags[first]! & Flag.child) return first;
+    const child = ready.peekChild(mailbox[first]!, (slot) => {
+      const eligible = this.eligibility(slot, (flags[slot]! & Flag.suspect) !== 0);
+      return subscriptions.hasFreeWorkerFor(mailbox[slot]!, state.types.text(type[slot]!), eligible);
+    });
+    return child !== NONE && overtakes(claimantOf(state, child), claimantOf(state, first), exhausted)
+      ? child
+      : first;
+  }
 
   /** Which of the workers for its type may get the task; `undefined` if all may. */
   private eligibility(slot: number, isSuspect: boolean): ((worker: Consumer) => boolean) | undefined {

@@ -9,6 +9,7 @@ import type { Lease } from '../../../wire/native/frames/lease.ts';
 import type { ResultPayload } from '../../../wire/native/tasks/result.ts';
 import type { Holder, WrittenWait } from '../streams/event-writer.ts';
 import type { Owner } from '../owner.ts';
+import { reportLateCost } from './cost.ts';
 
 /**
  * Applies the settlement in `bytes` to a lease. Call `Owner.settled` afterwards. Only the current holder may fail,
@@ -28,15 +29,17 @@ export function settle(
   const { leaseTable, throttling, abortedLeases } = owner.queues;
   const { transitions } = owner.tasks;
   const { events } = owner.streams;
+  const { costs } = owner.trees;
+  if (scan.cost !== undefined) reportLateCost(owner, lease, scan.cost);
   abortedLeases.settled(lease);
   const slot = leaseTable.slotOfLive(lease);
   const hasEvents = events.count(slot) > 0;
   if (hasEvents || scan.verdict !== Verdict.completed) leaseTable.slotOfHeld(lease, session);
-  const { cost, suspension } = scan;
-  if (cost !== undefined && leaseTable.isHolder(slot, session, lease)) throttling.reported(slot, cost);
+  const { suspension, cost = costs.reportOf(slot, lease) } = scan;
+  if (cost !== undefined && leaseTable.isHolder(slot, session, lease)) throttling.settled(slot, cost);
   // A suspension may be refused for a while, and its cost must count only once.
   const wait = suspension && addWait(owner, slot, { session, lease }, suspension, now);
-  if (cost !== undefined) owner.trees.writer.addCost(slot, cost);
+  if (cost !== undefined) costs.settle(slot, lease, cost);
   if (wait instanceof HubError) {
     // A retry would ask the same again.
     const by = { executor: leaseTable.executor(slot), payload: undefined };

@@ -1,52 +1,37 @@
-import type { Grant } from '../../../core/shared-limit.ts';
+import type { Claimant } from '../../../core/cost/claimant.ts';
+import { ANY_ROOT, Rank } from '../../../core/cost/claimant.ts';
+import type { Run } from '../../../core/cost/run.ts';
+import { afterAbort, runOf } from '../../../core/cost/run.ts';
+import { NO_STEPS, withoutSteps } from '../../../core/cost/step-estimates.ts';
 import type { Limit, MailboxLimits } from '../../../core/throttles.ts';
 import { sharedName } from '../../../core/throttles.ts';
-import { UsageWindow } from '../../../core/usage-window.ts';
 import type { Clock, Timer } from '../../../std/clock.ts';
-import type { Done } from '../../../std/done.ts';
-import type { Amounts } from './shared-credit.ts';
-import { SharedCredit } from './shared-credit.ts';
-
-/** The number of buckets per period of a cost limit. Unlike starts, cost does not bound the number of entries. */
-const COST_BUCKETS = 1000;
+import type { StepListener } from './cost-line.ts';
+import { CostLine } from './cost-line.ts';
+import type { MeterOptions } from './meter.ts';
+import { Meter } from './meter.ts';
+import type { RunKey } from './run-costs.ts';
+import { RunCosts } from './run-costs.ts';
 
 /** Options of {@link Gate}. */
-export interface GateOptions {
+export interface GateOptions extends Pick<MeterOptions, 'report'> {
   readonly clock: Clock;
   /** Dispatches the gate's mailbox. */
   readonly poll: () => void;
-  /** Sends a report to the shard that divides a shared limit. */
-  readonly report: (limit: Limit, amounts: Amounts, done: Done<Grant>) => void;
 }
 
-/** A limit with the state that enforces it. */
-interface Meter {
-  limit: Limit;
-  /** Only for a rate limit. */
-  readonly window: UsageWindow | undefined;
-  /** Only for a shared limit. */
-  credit: SharedCredit | undefined;
-}
-
-/** A running task, or an aborted handler that may still be running. */
-interface Run {
-  readonly cost: number;
-  /** When its estimate was reserved in the rate limits, on the monotonic clock. */
-  readonly reservedAt?: number;
-  readonly isCorrected?: boolean;
-}
-
-/** Limits the tasks of one mailbox. */
+/** Limits the tasks of one mailbox, and their steps. */
 export class Gate {
+  /** The limit on cost that has held up other work since the last root was allowed to start. */
+  exhausted: Limit | undefined;
   private readonly options: GateOptions;
   /** By {@link meterName}, and sorted by it. */
   private meters = new Map<string, Meter>();
-  /** By slot, or by the key of an aborted lease. */
-  private readonly running = new Map<number | string, Run>();
+  private readonly runs: RunCosts;
+  private readonly line: CostLine;
   /** The running tasks that have no slot, and those of them that want one again, in order of request. */
-  private readonly slotless = new Set<number | string>();
-  private readonly resuming = new Set<number | string>();
-  private runningCost = 0;
+  private readonly slotless = new Set<RunKey>();
+  private readonly resuming = new Set<number>();
   private isPaused = false;
   /** Times on the monotonic clock. */
   private heldUntil = 0;
@@ -55,6 +40,8 @@ export class Gate {
 
   constructor(options: GateOptions) {
     this.options = options;
+    this.runs = new RunCosts(options.clock);
+    this.line = new CostLine(options.clock, this.runs);
   }
 
   /** Replaces the limits. Running tasks and the usage of the current period count against the new ones. */
@@ -70,7 +57,10 @@ export class Gate {
       // Running tasks leave a shared limit with their mailbox. Past starts have used it up.
       if (!meters.has(name)) credit?.close(window?.used(this.options.clock.elapsed()) ?? 0);
     this.meters = meters;
+    this.runs.meters = [...meters.values()].filter(({ limit }) => limit.countsCost);
     this.isPaused = paused;
+    this.exhausted = undefined;
+    this.serveLine();
   }
 
   /** Whether {@link hold} is in force. */
@@ -85,15 +75,12 @@ export class Gate {
 
   /** How much this mailbox uses of one of its limits. */
   usageOf(limit: Limit): number {
-    const meter = this.meters.get(meterName(limit));
-    return meter ? this.used(meter) : 0;
+    return this.meters.get(meterName(limit))?.used() ?? 0;
   }
 
   /** Whether the gate has no state worth keeping. */
   get isIdle(): boolean {
-    return (
-      this.running.size === 0 && !this.isHeld && this.meters.values().every((meter) => this.used(meter) === 0)
-    );
+    return this.runs.size === 0 && !this.isHeld && this.meters.values().every((meter) => meter.used() === 0);
   }
 
   /** Lets no task start for at least this long, and returns the milliseconds until all holds have ended. */
@@ -103,173 +90,222 @@ export class Gate {
     return this.heldUntil - now;
   }
 
+  // New tasks
+
   /** Milliseconds until a task with this cost may start; `Infinity` if that depends on other tasks or on a pause. */
-  wait(cost: number): number {
-    return this.meters.values().some(({ credit }) => credit?.isWaiting) ? Infinity : this.localWait(cost);
+  wait(cost: number, claimant = ANY_ROOT): number {
+    const isWaiting = this.meters.values().some(({ credit }) => credit?.isWaiting);
+    return isWaiting ? Infinity : this.localWait(cost, claimant);
   }
 
   /**
    * Whether a task with this cost may start now. If not, the mailbox is dispatched when time or a grant allows that.
    * `tasks` is the number of tasks that could start.
    */
-  allowsStart(cost: number, tasks: number): boolean {
-    this.grantSlots();
-    const ms = this.localWait(cost);
+  allowsStart(cost: number, tasks: number, claimant = ANY_ROOT): boolean {
+    this.serveRunning();
+    const ms = this.localWait(cost, claimant);
     if (ms > 0) this.wakeIn(ms);
-    return (
-      ms === 0 &&
-      this.meters.values().every(({ limit, credit }) => credit?.request(needOf(limit, cost), tasks) ?? true)
-    );
+    const isAllowed =
+      ms === 0 && this.meters.values().every((meter) => meter.request(needOf(meter, cost), tasks, claimant));
+    if (claimant.rank === Rank.root)
+      this.exhausted = isAllowed ? undefined : (this.limitAgainstRoot(cost) ?? this.exhausted);
+    return isAllowed;
   }
 
   /** Counts a delivery. With a slot, the task runs until {@link ended}. */
   start(cost: number, slot?: number): void {
     const now = this.options.clock.elapsed();
-    let isReserved = false;
     for (const { limit, window, credit } of this.meters.values()) {
       const amount = limit.countsCost ? cost : 1;
       window?.add(amount, now);
-      if (window && limit.countsCost) isReserved = true;
       credit?.spend(amount);
     }
-    if (slot === undefined) return;
-    this.running.set(slot, isReserved ? { cost, reservedAt: now } : { cost });
-    this.runningCost += cost;
+    const isCharged = this.runs.meters.some(({ window }) => window);
+    if (slot !== undefined) this.runs.add(slot, runOf(cost), isCharged ? now : undefined);
   }
+
+  // Running tasks
 
   /** Counts a task or a handler that has started earlier, unless it counts already. */
-  addRunning(task: number | string, cost: number): void {
-    if (this.running.has(task)) return;
-    this.running.set(task, { cost });
-    this.runningCost += cost;
+  addRunning(task: RunKey, run: Run): void {
+    if (this.runs.get(task)) return;
+    this.runs.add(task, run);
     this.runningChanged();
   }
 
-  /** A running task stops counting against limits on the number of running tasks. Its cost still counts. */
-  releaseSlot(slot: number): void {
+  /**
+   * A running task stops counting against limits on the number of running tasks. With `yieldsCost`, it also leaves cost to
+   * steps and sub-tasks.
+   */
+  releaseSlot(slot: number, yieldsCost: boolean): void {
+    const run = this.runs.get(slot);
     this.resuming.delete(slot);
-    if (!this.running.has(slot) || this.slotless.has(slot)) return;
+    if (!run || this.slotless.has(slot)) return;
     this.slotless.add(slot);
     this.runningChanged();
+    this.line.withdraw(slot);
+    this.change(slot, { ...run, awaitsChildren: yieldsCost });
   }
 
-  /** Whether a running task has a slot again. If not, it gets the next free one, before any new task. */
+  /** Whether a running task has its slot and its cost again. If not, it gets them before any new task. */
   acquireSlot(slot: number): boolean {
     if (this.slotless.has(slot)) this.resuming.add(slot);
-    this.grantSlots();
-    return !this.slotless.has(slot);
+    this.serveRunning();
+    return !this.slotless.has(slot) && !this.runs.get(slot)?.awaitsChildren;
   }
 
-  /** Replaces the estimate of a running task by its real cost. An excess counts from now on. */
+  /** Whether a step of the task, or its handler, waits for a limit on cost. */
+  waitsForCost(slot: number): boolean {
+    return this.line.has(slot);
+  }
+
+  /** See {@link CostLine.reserve}. If the step has to wait, call {@link serveLine}. */
+  reserve(slot: number, step: string, estimate: number, left: StepListener): boolean {
+    return this.line.reserve(slot, step, estimate, left);
+  }
+
+  /** Gives the waiting steps and handlers their cost, as far as it fits. */
+  serveLine(): void {
+    const shortage = this.line.isEmpty ? undefined : this.line.serve();
+    if (!shortage) return;
+    this.exhausted ??= shortage.meter.limit;
+    this.wakeIn(shortage.ms);
+  }
+
+  /** Returns the reservations of these steps, or takes the steps out of the line. */
+  endSteps(slot: number, ids: readonly string[]): void {
+    const run = this.runs.get(slot);
+    if (!run || run.steps.size + run.waiting.size === 0) return;
+    for (const id of ids) this.line.withdraw(slot, id);
+    const [steps, waiting] = [withoutSteps(run.steps, ids), withoutSteps(run.waiting, ids)];
+    this.change(slot, { ...run, steps, waiting, stalled: run.stalled.filter((id) => steps.has(id)) });
+  }
+
+  /** Counts the sum that a handler has reported so far. What exceeds its reservations counts from now on. */
+  report(task: RunKey, cost: number): void {
+    const run = this.runs.get(task);
+    if (run && cost > (run.reported ?? -1)) this.change(task, { ...run, reported: cost });
+  }
+
+  /** Replaces all that a running task has reserved in rate limits by its real cost. */
   correct(slot: number, cost: number): void {
-    const run = this.running.get(slot);
-    // A settlement that was refused for a while is sent again.
-    if (!run || run.isCorrected || cost === run.cost) return;
-    this.running.set(slot, { ...run, isCorrected: true });
-    for (const { limit, window, credit } of this.meters.values()) {
-      if (!window || !limit.countsCost) continue;
-      if (cost > run.cost) window.add(cost - run.cost, this.options.clock.elapsed());
-      else if (run.reservedAt !== undefined) window.refund(run.cost - cost, run.reservedAt);
-      credit?.changed();
-    }
+    const run = this.runs.get(slot);
+    if (run) this.change(slot, { ...run, reported: Math.max(cost, run.reported ?? 0), isSettled: true });
   }
 
-  ended(task: number | string): void {
-    const run = this.running.get(task);
+  /** The handler of a task is told to abort. It counts as running under this key, until that has {@link ended}. */
+  aborted(slot: number, key: string): void {
+    const run = this.runs.get(slot);
     if (!run) return;
-    this.running.delete(task);
-    this.slotless.delete(task);
-    this.resuming.delete(task);
-    this.runningCost -= run.cost;
+    this.forget(slot);
+    this.runs.set(slot, afterAbort(run));
+    this.runs.rename(slot, key);
     this.runningChanged();
   }
 
-  /** Stops all timers, and returns the credit of shared limits. */
-  close(): void {
-    this.timer?.cancel();
-    for (const meter of this.meters.values()) meter.credit?.close(this.used(meter));
+  /** Returns the reservations of the task's steps. Unless it was {@link correct}ed, the rest of its estimate stays. */
+  ended(task: RunKey): void {
+    const run = this.runs.get(task);
+    if (!run) return;
+    if (typeof task === 'number') this.forget(task);
+    if (run.steps.size > 0) this.runs.set(task, { ...afterAbort(run), steps: NO_STEPS });
+    this.runs.delete(task);
+    this.runningChanged();
+    this.serveLine();
   }
 
+  /** Stops all timers, ends all waits, and returns the credit of shared limits. */
+  close(): void {
+    this.timer?.cancel();
+    this.line.clear();
+    for (const meter of this.meters.values()) meter.credit?.close(meter.used());
+  }
+
+  private change(task: RunKey, run: Run): void {
+    this.runs.set(task, run);
+    this.serveLine();
+  }
+
+  private forget(slot: number): void {
+    this.slotless.delete(slot);
+    this.resuming.delete(slot);
+    this.line.clear(slot);
+  }
+
+  private serveRunning(): void {
+    this.grantSlots();
+    this.serveLine();
+  }
+
+  /** A handler gets its slot before it waits for cost. In the other order, it could block the steps of the slots' holders. */
   private grantSlots(): void {
     if (this.resuming.size === 0) return;
     const meters = [...this.meters.values()].filter(({ limit }) => limit.perMs === 0 && !limit.countsCost);
     const hasSlot = (meter: Meter): boolean =>
-      this.used(meter) < meter.limit.max && (meter.credit?.request(1, this.resuming.size) ?? true);
-    for (const task of this.resuming) {
+      meter.used() < meter.limit.max && meter.request(1, this.resuming.size, ANY_ROOT);
+    for (const slot of this.resuming) {
       if (!meters.every(hasSlot)) return;
       for (const { credit } of meters) credit?.spend(1);
-      this.resuming.delete(task);
-      this.slotless.delete(task);
+      this.resuming.delete(slot);
+      this.slotless.delete(slot);
+      this.line.resume(slot);
     }
   }
 
   /** Like {@link wait}, without regard to other mailboxes. */
-  private localWait(cost: number): number {
-    if (this.isPaused || this.resuming.size > 0) return Infinity;
-    const now = this.options.clock.elapsed();
-    let ms = Math.max(0, this.heldUntil - now);
-    for (const meter of this.meters.values()) {
-      const { limit, window } = meter;
-      // A task that costs more than the limit starts when nothing else counts.
-      const room = Math.max(0, limit.max - needOf(limit, cost));
-      if (window) ms = Math.max(ms, window.waitUntil(room, now));
-      else if (limit.max === 0 || this.used(meter) > room) return Infinity;
-    }
+  private localWait(cost: number, { rank }: Claimant): number {
+    if (this.isPaused || this.resuming.size > 0 || !this.line.isEmpty) return Infinity;
+    let ms = this.heldMs;
+    for (const meter of this.meters.values()) ms = Math.max(ms, meter.wait(needOf(meter, cost), rank));
     return ms;
   }
 
-  private used({ limit, window }: Meter): number {
-    if (window) return window.used(this.options.clock.elapsed());
-    return limit.countsCost ? this.runningCost : this.running.size - this.slotless.size;
+  /** A limit on cost that has no room for a root; one without a period, if there is one. */
+  private limitAgainstRoot(cost: number): Limit | undefined {
+    const full = this.runs.meters.filter(
+      (meter) => meter.credit?.isWaiting === true || meter.wait(needOf(meter, cost), Rank.root) > 0,
+    );
+    return (full.find(({ window }) => !window) ?? full[0])?.limit;
   }
 
   private runningChanged(): void {
     for (const { window, credit } of this.meters.values()) if (!window) credit?.changed();
   }
 
+  private poll(): void {
+    this.serveRunning();
+    this.options.poll();
+  }
+
   private wakeIn(ms: number): void {
-    const { clock, poll } = this.options;
+    const { clock } = this.options;
     if (clock.elapsed() + ms >= this.wakeAt) return;
     this.timer?.cancel();
     this.wakeAt = clock.elapsed() + ms;
     this.timer = clock.after(ms, () => {
       this.wakeAt = Infinity;
-      poll();
+      this.poll();
     });
   }
 
+  /** A new rate limit starts with the usage of the longest one that counts the same. */
   private createMeter(limit: Limit): Meter {
-    const { clock, poll, report } = this.options;
-    const window = limit.perMs > 0 ? this.createWindow(limit) : undefined;
-    const meter: Meter = { limit, window, credit: undefined };
-    if (limit.shared === undefined) return meter;
-    const used = (): number => this.used(meter);
-    meter.credit = new SharedCredit({
-      clock,
-      poll: () => {
-        this.grantSlots();
-        poll();
-      },
-      used,
-      expiresIn: () => window?.waitUntil(Math.max(0, used() - 1), clock.elapsed()) ?? Infinity,
-      send: (amounts, done) => report(meter.limit, amounts, done),
-    });
-    if (used() > 0) meter.credit.changed();
-    return meter;
-  }
-
-  /** The new window starts with the usage of the longest one that counts the same. */
-  private createWindow({ perMs, countsCost }: Limit): UsageWindow {
     const [longest] = [...this.meters.values()]
-      .filter(({ limit }) => limit.countsCost === countsCost)
+      .filter((meter) => meter.limit.countsCost === limit.countsCost)
       .sort((a, b) => b.limit.perMs - a.limit.perMs);
-    return new UsageWindow(perMs, countsCost ? perMs / COST_BUCKETS : 0, longest?.window);
+    return new Meter(limit, {
+      ...this.options,
+      running: (rank) => (limit.countsCost ? this.runs.held(rank) : this.runs.size - this.slotless.size),
+      poll: () => this.poll(),
+      former: longest?.window,
+    });
   }
 }
 
 /** How much of a limit must be free for a task. A task without an estimate must not start when the limit is used up. */
-function needOf({ countsCost }: Limit, cost: number): number {
-  return countsCost ? Math.max(cost, 1) : 1;
+function needOf({ limit }: Meter, cost: number): number {
+  return limit.countsCost ? Math.max(cost, 1) : 1;
 }
 
 /**

@@ -34,12 +34,13 @@ export class LeaseSlots {
   /**
    * The handler of a held task continues.
    *
-   * @throws HubError `exhausted`, with a retry delay, until the throttles of its mailbox have a free slot.
+   * @throws HubError `exhausted`, with a retry delay, until the throttles of its mailbox have a free slot, and room for
+   * the task's cost.
    */
   acquire(slot: number): void {
     const { leaseTable, throttling } = this.options;
     if (!throttling.acquireSlot(slot))
-      throw limitReached('throttles', 'the mailbox runs as many tasks as its throttle allows', RETRY_MS);
+      throw limitReached('throttles', 'the mailbox runs as much as its throttles allow', RETRY_MS);
     leaseTable.setWaiting(slot, false);
   }
 

@@ -16,11 +16,14 @@ import { KeyScheduler } from './key-scheduler.ts';
 import { LeaseSlots } from './lease-slots.ts';
 import type { LeaseTableOptions } from './lease-table.ts';
 import { LeaseTable } from './lease-table.ts';
+import { StepReservations } from './step-reservations.ts';
 import { Throttling } from './throttling.ts';
 
 /** The calls from the queues to groups that are built later. */
 interface QueueCallbacks
-  extends Pick<KeySchedulerOptions, 'mark' | 'poll'>, Pick<LeaseTableOptions, 'freed' | 'reclaimed'> {
+  extends
+    Pick<KeySchedulerOptions, 'mark' | 'poll'>,
+    Pick<LeaseTableOptions, 'freed' | 'reclaimed' | 'aborted' | 'ended'> {
   /** Gets the slots of the tasks whose timers have expired. */
   readonly timersFired: (slots: Iterable<number>) => void;
 }
@@ -37,14 +40,22 @@ export class QueueGroup implements Lifecycle {
   readonly serialKeys: SerialKeys;
   readonly keyScheduler: KeyScheduler;
   readonly throttling: Throttling;
+  readonly stepReservations: StepReservations;
 
   constructor(
     options: GroupOptions<
-      'balance' | 'delivery' | 'abortGraceMs' | 'poisonDetector' | 'isKeyMoving' | 'throttles' | 'reportUsage'
+      | 'balance'
+      | 'delivery'
+      | 'abortGraceMs'
+      | 'poisonDetector'
+      | 'isKeyMoving'
+      | 'throttles'
+      | 'reportUsage'
+      | 'level'
     >,
     state: ShardState,
     { logWriter, uncommitted }: LogGroup,
-    { mark, poll, freed, reclaimed, timersFired }: QueueCallbacks,
+    { mark, poll, freed, reclaimed, aborted, ended, timersFired }: QueueCallbacks,
   ) {
     const serialKeys = (this.serialKeys = new SerialKeys(state, (slot) => keysOf(state, slot).serialKey));
     const fairTurns = new FairTurns(state, (slot) => keysOf(state, slot));
@@ -71,10 +82,12 @@ export class QueueGroup implements Lifecycle {
       aborted: (slot) => {
         this.throttling.aborted(slot);
         this.keyScheduler.aborted(slot);
+        aborted(slot);
       },
       freed,
       ended: (slot) => {
         this.throttling.ended(slot);
+        ended(slot);
         mark(state.tasks.mailbox[slot]!);
       },
     }));
@@ -91,6 +104,7 @@ export class QueueGroup implements Lifecycle {
       poll,
     });
     this.throttling = new Throttling({ ...options, state, leaseTable, abortedLeases, poll });
+    this.stepReservations = new StepReservations({ ...options, state, throttling: this.throttling, poll });
     this.leaseSlots = new LeaseSlots({ state, leaseTable, throttling: this.throttling, mark });
   }
 

@@ -1,3 +1,4 @@
+import { ANY_ROOT, Rank } from '../../../core/cost/claimant.ts';
 import type { Grant, UsageReport } from '../../../core/shared-limit.ts';
 import { GRANT_MS, MAX_REPORT_MS, MIN_REPORT_MS, reportDelay } from '../../../core/shared-limit.ts';
 import type { Clock, Timer } from '../../../std/clock.ts';
@@ -8,13 +9,15 @@ const ERROR_RETRY_MS = 250;
 const RESPONSE_TIMEOUT_MS = 1000;
 
 /** The amounts in a {@link UsageReport}. */
-export type Amounts = Pick<UsageReport, 'held' | 'needs' | 'wants'>;
+export type Amounts = Pick<UsageReport, 'held' | 'needs' | 'wants' | 'claimant' | 'yielded'>;
 
 /** Options of {@link SharedCredit}. */
 export interface SharedCreditOptions {
   readonly clock: Clock;
   /** Returns the mailbox's usage of the limit. */
   readonly used: () => number;
+  /** Returns the part of that usage which counts only against new roots. */
+  readonly yielded: () => number;
   /** Returns the milliseconds until some of that usage expires. */
   readonly expiresIn: () => number;
   readonly send: (amounts: Amounts, done: Done<Grant>) => void;
@@ -31,10 +34,13 @@ export class SharedCredit {
   isWaiting = false;
   private readonly options: SharedCreditOptions;
   private credit = 0;
+  /** The lowest rank that may spend the credit. */
+  private rank: number = Rank.root;
   private grantedAt = 0;
   private validUntil = 0;
   private needs = 0;
   private wants = 0;
+  private claimant = ANY_ROOT;
   /** The last report. */
   private reported: Amounts = { held: 0, needs: 0, wants: 0 };
   private isReporting = false;
@@ -48,11 +54,13 @@ export class SharedCredit {
   }
 
   /** Whether there is credit for this amount. If not, asks for enough to start up to `tasks` such tasks. */
-  request(amount: number, tasks: number): boolean {
+  request(amount: number, tasks: number, claimant = ANY_ROOT): boolean {
+    const isNew = !this.isWaiting || claimant.rank !== this.claimant.rank;
+    this.claimant = claimant;
     this.needs = amount;
     this.wants = amount * tasks;
     const isCovered = this.covers(amount);
-    if (!isCovered && !this.isWaiting) this.reportIn(0);
+    if (!isCovered && isNew) this.reportIn(0);
     return isCovered;
   }
 
@@ -77,7 +85,11 @@ export class SharedCredit {
   }
 
   private covers(amount: number): boolean {
-    return this.credit >= amount && this.options.clock.elapsed() < this.validUntil;
+    return (
+      this.credit >= amount &&
+      this.claimant.rank >= this.rank &&
+      this.options.clock.elapsed() < this.validUntil
+    );
   }
 
   private reportIn(ms: number): void {
@@ -95,20 +107,22 @@ export class SharedCredit {
   }
 
   private report(): void {
-    const { clock, used, expiresIn, poll } = this.options;
+    const { clock, used, yielded, expiresIn, poll } = this.options;
     const sentAt = clock.elapsed();
     this.dueAt = Infinity;
     this.isReporting = true;
     // The next task keeps its credit while it waits for another limit.
     this.credit = this.covers(this.needs) ? this.needs : 0;
     const usage = used();
-    const amounts = { held: usage + this.credit, needs: this.needs - this.credit, wants: this.wants };
+    const { credit, needs, wants, claimant } = this;
+    const amounts = { held: usage + credit, needs: needs - credit, wants, claimant, yielded: yielded() };
     this.send(amounts, (grant) => {
       if (grant) {
         this.credit += grant.credit;
-        if (grant.credit > 0) this.grantedAt = clock.elapsed();
+        if (grant.credit > 0) [this.grantedAt, this.rank] = [clock.elapsed(), claimant.rank];
         this.validUntil = sentAt + GRANT_MS;
       }
+      if (grant?.isRecalled) this.recall();
       this.isWaiting = amounts.needs > 0 && !grant?.credit;
       if (!grant) this.reportIn(ERROR_RETRY_MS);
       else if (this.isWaiting) this.reportIn(grant.retryMs);
@@ -120,6 +134,11 @@ export class SharedCredit {
       this.schedule();
       poll();
     });
+  }
+
+  private recall(): void {
+    if (this.credit > 0) this.reportIn(0);
+    this.credit = 0;
   }
 
   /** Calls `done` without a grant after an error or a timeout. A late grant is void, because the next report replaces it. */

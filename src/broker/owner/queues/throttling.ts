@@ -1,9 +1,13 @@
+import type { Run } from '../../../core/cost/run.ts';
+import { runOf } from '../../../core/cost/run.ts';
 import type { ShardState } from '../../../core/shard/state.ts';
 import type { Grant, UsageReport } from '../../../core/shared-limit.ts';
 import type { Limit, MailboxLimits } from '../../../core/throttles.ts';
 import { sharedName, Throttles } from '../../../core/throttles.ts';
 import type { Clock, Timer } from '../../../std/clock.ts';
 import type { Done } from '../../../std/done.ts';
+import { JOURNAL_LEVEL } from '../../../wire/feature-level.ts';
+import type { LeaseId } from '../../../wire/native/frames/lease.ts';
 import type { AbortedLeases } from './aborted-leases.ts';
 import { leaseKey } from './aborted-leases.ts';
 import { Gate } from './gate.ts';
@@ -32,6 +36,8 @@ export interface ThrottlingOptions {
   readonly reportUsage: ReportUsage;
   /** Dispatches the mailbox. */
   readonly poll: (mailbox: number) => void;
+  /** The feature level of the cluster. */
+  readonly level: () => number;
   readonly clock: Clock;
 }
 
@@ -47,7 +53,7 @@ export class Throttling {
   private throttles = Throttles.none;
   private readonly gates = new Map<string, Gate>();
   /** The aborted leases that count as running, by {@link leaseKey}. */
-  private readonly abortedRuns = new Map<string, { readonly mailbox: string; readonly cost: number }>();
+  private readonly abortedRuns = new Map<string, { readonly mailbox: string; readonly run: Run }>();
   /** The timers that remove the gates of held mailboxes, by name. */
   private readonly holdTimers = new Map<string, Timer>();
   private pruneAt = MIN_PRUNE_SIZE;
@@ -81,7 +87,7 @@ export class Throttling {
     }
     if (throttles.empty) return;
     this.options.leaseTable.forEach((slot) => this.reclaimed(slot));
-    for (const [key, { mailbox, cost }] of this.abortedRuns) this.gateOf(mailbox)?.addRunning(key, cost);
+    for (const [key, { mailbox, run }] of this.abortedRuns) this.gateOf(mailbox)?.addRunning(key, run);
   }
 
   /** Whether the mailbox is paused. */
@@ -106,25 +112,42 @@ export class Throttling {
 
   /** Call when a task runs that this owner has not delivered. */
   reclaimed(slot: number): void {
-    const { state, leaseTable } = this.options;
-    const gate = this.gate(state.tasks.mailbox[slot]!);
-    gate?.addRunning(slot, fieldsOf(state, slot).cost);
-    if (leaseTable.windows.isWaiting(slot)) gate?.releaseSlot(slot);
+    this.gateOfTask(slot)?.addRunning(slot, this.storedRun(slot));
+    if (this.options.leaseTable.windows.isWaiting(slot)) this.releaseSlot(slot);
   }
 
   /** Call when the handler of a task begins to wait for sub-tasks. */
   releaseSlot(slot: number): void {
-    this.gate(this.options.state.tasks.mailbox[slot]!)?.releaseSlot(slot);
+    // The divider of an earlier release would count the cost twice when the handler asks for it again.
+    this.gateOfTask(slot)?.releaseSlot(slot, this.options.level() >= JOURNAL_LEVEL);
   }
 
   /** Whether such a handler may continue. If not, call again later. */
   acquireSlot(slot: number): boolean {
-    return this.gate(this.options.state.tasks.mailbox[slot]!)?.acquireSlot(slot) ?? true;
+    return this.gateOfTask(slot)?.acquireSlot(slot) ?? true;
   }
 
-  /** Call when the holder of a task has reported its real cost, before the task is settled. */
+  /** Call when the holder of a task has reported the sum of its cost so far. */
   reported(slot: number, cost: number): void {
-    this.gate(this.options.state.tasks.mailbox[slot]!)?.correct(slot, cost);
+    this.gateOfTask(slot)?.report(slot, cost);
+  }
+
+  /** Like {@link reported}, for a lease that has ended. It counts if the lease was aborted and its handler still counts. */
+  reportedLate(lease: LeaseId, cost: number): void {
+    if (this.abortedRuns.size === 0) return;
+    const key = leaseKey(lease);
+    const aborted = this.abortedRuns.get(key);
+    if (aborted) this.gates.get(aborted.mailbox)?.report(key, cost);
+  }
+
+  /** Call when steps of a held task have ended, or were refused. */
+  stepsEnded(slot: number, ids: readonly string[]): void {
+    this.gateOfTask(slot)?.endSteps(slot, ids);
+  }
+
+  /** Call with the real cost of a delivery, before its holder's settlement is applied. */
+  settled(slot: number, cost: number): void {
+    this.gateOfTask(slot)?.correct(slot, cost);
   }
 
   /** Call when a task has stopped running. */
@@ -137,14 +160,13 @@ export class Throttling {
   /** Call when the holder of a task is told to abort. The lease keeps counting against a concurrency limit. */
   aborted(slot: number): void {
     const { state, leaseTable, abortedLeases, clock } = this.options;
-    const gate = this.gate(state.tasks.mailbox[slot]!);
+    const gate = this.gateOfTask(slot);
     if (!gate) return;
     const lease = leaseTable.leaseOf(slot);
     const key = leaseKey(lease);
     const mailbox = state.mailboxes.name(state.tasks.mailbox[slot]!);
-    const { cost } = fieldsOf(state, slot);
-    gate.addRunning(key, cost);
-    this.abortedRuns.set(key, { mailbox, cost });
+    gate.aborted(slot, key);
+    this.abortedRuns.set(key, { mailbox, run: this.storedRun(slot) });
     abortedLeases.whenStopped(lease, leaseTable.isReachable(slot), () => {
       this.abortedRuns.delete(key);
       this.gates.get(mailbox)?.ended(key);
@@ -158,6 +180,18 @@ export class Throttling {
     for (const timer of this.holdTimers.values()) timer.cancel();
     for (const gate of this.gates.values()) gate.close();
     this.isClosed = true;
+  }
+
+  /** What the log says about the cost of a held task's delivery. */
+  private storedRun(slot: number): Run {
+    const { state, leaseTable } = this.options;
+    const deliveries = state.streams.get(slot)?.ledger?.account?.deliveries;
+    const stored = deliveries?.findLast(({ delivery }) => delivery === leaseTable.delivery(slot));
+    return runOf(fieldsOf(state, slot).cost, stored?.reported, stored?.steps);
+  }
+
+  private gateOfTask(slot: number): Gate | undefined {
+    return this.gate(this.options.state.tasks.mailbox[slot]!);
   }
 
   private gateOf(name: string): Gate | undefined {

@@ -3,10 +3,12 @@ import { HubError, invalid, messageOf } from '../../../std/errors.ts';
 import { SlotChange } from '../../../wire/gen/agenthub/v1/session_pb.ts';
 import type { Lease } from '../../../wire/native/frames/lease.ts';
 import type { WriteScan } from '../../../wire/native/frames/write-scan.ts';
+import { endSteps, reportCost, reportLateCost } from '../delivery/cost.ts';
 import type { Owner } from '../owner.ts';
 
 /**
- * Applies the write in `bytes` to a lease, unless it has been applied before. Call `Owner.settled` afterwards.
+ * Applies the write in `bytes` to a lease, unless it has been applied before. Its cost counts even if the rest is refused,
+ * or the lease was aborted. Call `Owner.settled` afterwards.
  *
  * @throws HubError `aborted` if the session does not hold the lease, `exhausted` for a limit, or `invalid`.
  */
@@ -20,8 +22,10 @@ export function applyWrite(
 ): void {
   const { leaseTable, leaseSlots } = owner.queues;
   const { events } = owner.streams;
+  if (scan.cost !== undefined) reportLateCost(owner, lease, scan.cost);
   const slot = slotOfHeld(owner, session, lease);
   if (owner.state.tasks.kind[slot] !== Kind.task) throw invalid('write', 'is not possible for a result');
+  if (scan.cost !== undefined) reportCost(owner, slot, lease, scan.cost);
   const holder = { session, lease };
   const last = events.lastWrite(slot, holder);
   if (scan.number <= last) return;
@@ -34,6 +38,7 @@ export function applyWrite(
   }
   if (scan.slot === SlotChange.ACQUIRE) leaseSlots.acquire(slot);
   events.write(slot, holder, scan, bytes, now);
+  if (scan.steps.count > 0) endSteps(owner, slot, lease, scan.stepIds(bytes));
   if (scan.slot === SlotChange.RELEASE) leaseSlots.release(slot);
   owner.log.logWriter.touch();
 }

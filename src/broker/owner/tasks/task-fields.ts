@@ -1,3 +1,5 @@
+import type { Claimant } from '../../../core/cost/claimant.ts';
+import { Rank } from '../../../core/cost/claimant.ts';
 import { parsePartition } from '../../../core/placement/rules.ts';
 import type { ShardState } from '../../../core/shard/state.ts';
 import { Outcome } from '../../../core/shard/state.ts';
@@ -52,6 +54,11 @@ export function parentOf(state: StateView, slot: number): TaskParent | undefined
   if ((state.tasks.flags[slot]! & Flag.child) === 0) return undefined;
   const task = bodyOf(state, slot);
   return readTaskParent(task, 0, task.length);
+}
+
+/** The task in this slot, as it competes for a limit on cost before its delivery. */
+export function claimantOf({ tasks }: StateView, slot: number): Claimant {
+  return { rank: tasks.flags[slot]! & Flag.child ? Rank.child : Rank.root, priority: tasks.priority[slot]! };
 }
 
 /** How the task in this slot has ended, if it is a dead letter. */

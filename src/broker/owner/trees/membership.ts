@@ -3,12 +3,17 @@ import type { TaskName } from '../../../core/task-name.ts';
 import type { TaskParent } from '../../../wire/gen/agenthub/v1/task_pb.ts';
 import type { TreeName } from '../../../wire/records/tree-message.ts';
 
+/** A sub-task and its tree. */
+export interface TreeMember extends TreeName {
+  readonly task: TaskName;
+}
+
 /** How a tree message names a sub-task and its tree. `mailbox` has its namespace. */
 export function memberOf(
   mailbox: string,
   id: string,
   { rootMailbox, rootId, replays }: TaskParent,
-): TreeName & { readonly task: TaskName } {
+): TreeMember {
   const root = { mailbox: qualified(namespaceOf(mailbox), rootMailbox), id: rootId };
   return { root, replays, task: { mailbox: bareName(mailbox), id } };
 }

@@ -4,6 +4,8 @@ import type { LogGroup } from '../log/log-group.ts';
 import type { GroupOptions } from '../options.ts';
 import type { QueueGroup } from '../queues/queue-group.ts';
 import type { StreamGroup } from '../streams/stream-group.ts';
+import { BudgetUpdates } from './budget-updates.ts';
+import { CostWriter } from './cost-writer.ts';
 import { QuestionWriter } from './question-writer.ts';
 import type { TreeMessagesOptions } from './tree-messages.ts';
 import { TreeMessages } from './tree-messages.ts';
@@ -13,10 +15,12 @@ import { TreeWriter } from './tree-writer.ts';
 export class TreeGroup implements Lifecycle {
   readonly writer: TreeWriter;
   readonly questions: QuestionWriter;
+  readonly costs: CostWriter;
   readonly messages: TreeMessages;
+  private readonly budgetUpdates: BudgetUpdates;
 
   constructor(
-    options: GroupOptions<'log' | 'shardMap' | 'treeLimits' | 'applyTreeMessage' | 'level'>,
+    options: GroupOptions<'log' | 'shardMap' | 'treeLimits' | 'applyTreeMessage' | 'updateBudget' | 'level'>,
     state: ShardState,
     { logWriter, outbox }: LogGroup,
     { leaseTable }: QueueGroup,
@@ -25,14 +29,19 @@ export class TreeGroup implements Lifecycle {
   ) {
     this.writer = new TreeWriter({ ...options, state, logWriter, outbox, leaseTable, quota, events });
     this.questions = new QuestionWriter({ ...options, state, outbox, events, trees: this.writer });
+    const parts = { ...options, state, logWriter, leaseTable, writer: this.writer };
+    this.budgetUpdates = new BudgetUpdates(parts);
+    this.costs = new CostWriter({ ...parts, updates: this.budgetUpdates });
     this.messages = new TreeMessages({ ...options, state, outbox, finish });
   }
 
   deliver(): void {
     this.messages.open();
+    this.costs.recover();
   }
 
   leave(): void {
     this.messages.close();
+    this.budgetUpdates.close();
   }
 }

@@ -1,8 +1,9 @@
+import { finalCost, withoutReservations } from '../../../core/cost/account.ts';
 import { bareName, namespaceOf, qualified } from '../../../core/namespace.ts';
 import type { ShardMap } from '../../../core/placement/shard-map.ts';
 import type { ShardState } from '../../../core/shard/state.ts';
 import { Outcome } from '../../../core/shard/state.ts';
-import { Flag, Kind } from '../../../core/shard/task-table.ts';
+import { Flag } from '../../../core/shard/task-table.ts';
 import type { LedgerChange, TreeNode } from '../../../core/shard/tree-ledger.ts';
 import { nodeBytes, ROOT, TreeLedger } from '../../../core/shard/tree-ledger.ts';
 import type { TreeLimits } from '../../../core/shard/tree-limits.ts';
@@ -12,7 +13,7 @@ import { JOURNAL_LEVEL, RETURN_LEVEL } from '../../../wire/feature-level.ts';
 import type { ResultOutcome } from '../../../wire/native/tasks/result.ts';
 import { readTaskParent } from '../../../wire/native/tasks/task-parent.ts';
 import { ResultFieldsScan } from '../../../wire/native/tasks/task-scan.ts';
-import { entryBody, STREAMS_VERSION } from '../../../wire/records/entry.ts';
+import { entryBody } from '../../../wire/records/entry.ts';
 import { encodeLedger } from '../../../wire/records/tree-ledger.ts';
 import type { TaskName } from '../../../core/task-name.ts';
 import type { TaskEnded } from '../../../wire/records/tree-message.ts';
@@ -88,13 +89,6 @@ export class TreeWriter {
     else this.pending.delete(slot);
   }
 
-  /** Adds the cost that a delivery has reported. Call before the transition that ends the delivery. */
-  addCost(slot: number, cost: number): void {
-    const { state, level } = this.options;
-    if (state.tasks.kind[slot] !== Kind.task || level() < STREAMS_VERSION) return;
-    this.change(slot, { reportedCost: (this.ledgerOf(slot)?.reportedCost ?? 0) + cost, nodes: [] });
-  }
-
   /**
    * Adds a descendant to the tree of the root in this slot, and sends it to its shard. `isOverLimit` says that the backlog
    * has no room for it. Returns false if the {@link Overdraft} then has none either.
@@ -158,7 +152,7 @@ export class TreeWriter {
     const ledger = this.ledgerOf(slot);
     const node = ledger?.find(task.mailbox, task.id, report.replays ?? 0);
     if (!ledger || node?.outcome !== 0) return;
-    const ended = { ...node, outcome, cost, costReported, startedAt, finishedAt };
+    const ended = { ...node, outcome, cost, costReported, startedAt, finishedAt, running: undefined };
     // The end of the root has cancelled all descendants, and a replay closes their questions.
     if (this.options.leaseTable.hasEnded(slot) || !ledger.isCurrent(node))
       return this.change(slot, { nodes: [ended] });
@@ -187,17 +181,21 @@ export class TreeWriter {
     const ledger = this.ledgerOf(slot);
     if (!ledger && (state.tasks.flags[slot]! & Flag.child) === 0) return undefined;
     const { id, cost: estimate } = fieldsOf(state, slot);
+    // The replay of a dead letter with steps keeps the ledger.
+    const account = ledger && withoutReservations(ledger);
+    if (account) this.change(slot, { account, nodes: [] });
     this.overdraft.rootEnded(slot);
     this.cancelOrphans(slot, ROOT, `its ancestor ${id} ${ENDINGS[outcome]}`, finishedAtMs);
     const parent = parentOf(state, slot);
     if (!parent) return undefined;
     const hasRun = leaseTable.delivery(slot) > 0 || outcome === Outcome.succeeded;
+    const { cost, costReported } = finalCost(ledger ?? {}, hasRun ? estimate : 0);
     const message = {
       kind: 'ended',
       ...memberOf(addresseeOf(state, slot), id, parent),
       outcome,
-      cost: (ledger?.reportedCost ?? (hasRun ? estimate : 0)) + (ledger?.descendantCost ?? 0),
-      costReported: ledger?.reportedCost !== undefined,
+      cost: cost + (ledger?.descendantCost ?? 0),
+      costReported,
       startedAt: leaseTable.since(slot),
       finishedAt: finishedAtMs,
       recipient: '',

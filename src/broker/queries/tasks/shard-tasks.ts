@@ -11,7 +11,6 @@ import {
   TaskState,
   TaskStateSchema,
   TaskViewSchema,
-  WaitCause,
 } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import { STREAMS_VERSION } from '../../../wire/records/entry.ts';
 import type { Broker } from '../../broker.ts';
@@ -23,6 +22,7 @@ import { message, scoped } from '../../rpc/method.ts';
 import type { PartialResponses, ShardRpc } from '../../rpc/router.ts';
 import { completeView } from '../../tasks/task-content.ts';
 import { viewSlot } from '../../tasks/views.ts';
+import { causeOfHeld } from '../../tasks/wait-reason.ts';
 import type { Match } from './first-tasks.ts';
 import { FirstTasks } from './first-tasks.ts';
 import type { Position } from './order.ts';
@@ -155,8 +155,7 @@ export class ShardTasks {
     const view = create(TaskViewSchema, viewSlot(this.broker, owner, slot, this.clock.now(), true));
     // The name of a partition would not find the task after it has ended.
     view.mailbox = addresseeOf(owner.state, slot);
-    if (view.state === TaskState.RUNNING)
-      view.waitsFor = owner.queues.leaseTable.windows.isWaiting(slot) ? WaitCause.SUBTASKS : WaitCause.WORK;
+    if (view.state === TaskState.RUNNING) view.waitsFor = causeOfHeld(owner, slot);
     if (view.progress) view.progress = { ...view.progress, payload: new Uint8Array(0) };
     const task = view.task!;
     const payloadBytes = offloadedPayloadBytes(owner.state, slot) || task.payload.length;

@@ -5,7 +5,7 @@ import { checkUtf8, Scanner } from '../../codec/scanner.ts';
 import { SlotChange } from '../../gen/agenthub/v1/session_pb.ts';
 import { Ranges } from './client-frame.ts';
 
-/** Field numbers of `agenthub.v1.Write` and `agenthub.v1.Content`. */
+/** Field numbers of `agenthub.v1.Write`, `agenthub.v1.Content` and `agenthub.v1.Step`. */
 const WriteField = {
   lease: 1,
   number: 2,
@@ -17,6 +17,7 @@ const WriteField = {
   cost: 8,
 } as const;
 const ContentField = { text: 1, json: 2, data: 3, contentType: 4, step: 5, repeated: 6 } as const;
+const StepField = { id: 1 } as const;
 
 const SLOT_CHANGES = [SlotChange.UNSPECIFIED, SlotChange.RELEASE, SlotChange.ACQUIRE];
 
@@ -88,6 +89,19 @@ export class WriteScan {
     const hasOnlyCost = this.cost !== undefined && !this.hasContent && this.slot === SlotChange.UNSPECIFIED;
     if (this.number === 0 && !hasOnlyCost)
       throw invalid('write.number', 'must be 1 for the first write of a lease');
+  }
+
+  /** The ids of the {@link steps}, which must have been validated. */
+  stepIds(bytes: Uint8Array): string[] {
+    const { scanner, steps } = this;
+    return Array.from({ length: steps.count }, (_, index) => {
+      let id = '';
+      scanner.open(bytes, steps.start(index), steps.end(index));
+      while (scanner.next())
+        if (scanner.field === StepField.id) id = textOf(bytes, scanner.start, scanner.stop);
+      scanner.close();
+      return id;
+    });
   }
 
   /** Whether the write has anything besides a slot change and a cost. */

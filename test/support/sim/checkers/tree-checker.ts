@@ -127,7 +127,8 @@ export class TreeChecker {
       if (task.node?.outcome)
         this.check(
           task,
-          node.outcome !== 0 && node.cost === task.node.cost,
+          node.outcome !== 0 &&
+            (task.mayReportLate ? node.cost >= task.node.cost : node.cost === task.node.cost),
           'has changed in the ledger after its end',
         );
       task.node = node;
@@ -174,5 +175,7 @@ function possibleCosts(task: TreeTask, node: TreeNode): number[] {
       own = [...new Set(own.flatMap((sum) => (isAccepted ? [sum + cost] : [sum, sum + cost])))];
   } else if (task.outcome === Outcome.succeeded) own = [estimate];
   else own = history.deliveries > 0 ? [0, estimate] : [0];
+  // A task that was cut off counts at least its estimate.
+  if (task.mayReportLate && !node.costReported) own.push(estimate);
   return own.map((cost) => cost + descendantCost);
 }

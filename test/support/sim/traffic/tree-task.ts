@@ -1,3 +1,4 @@
+import { countedCost } from '../../../../src/core/cost/account.ts';
 import type { TreeNode } from '../../../../src/core/shard/tree-ledger.ts';
 import type { GeneratedTask } from './client.ts';
 import type { TaskHistory } from '../checkers/ledger.ts';
@@ -69,7 +70,12 @@ export class TreeTask {
 
   /** For a root: what its descendants count against its budget. */
   get descendantCost(): number {
-    return this.members.reduce((sum, { node }) => sum + node!.cost, 0);
+    return this.members.reduce((sum, { node }) => sum + countedCost(node!.cost, node!.running), 0);
+  }
+
+  /** Whether a report may have arrived after the abort of its lease. */
+  get mayReportLate(): boolean {
+    return this.reports.some(({ isAccepted }) => !isAccepted);
   }
 
   /** Call when the log has its end. A dead letter ends again when it is purged. */

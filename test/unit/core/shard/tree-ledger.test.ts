@@ -1,6 +1,7 @@
 import { expect, test } from '@jest/globals';
+import { finalCost, runningCostOf, withDelivery } from '../../../../src/core/cost/account.ts';
 import { ROOT, TreeLedger } from '../../../../src/core/shard/tree-ledger.ts';
-import { treeRefusal } from '../../../../src/core/shard/tree-limits.ts';
+import { stepRefusal, treeRefusal } from '../../../../src/core/shard/tree-limits.ts';
 import { decodeLedger, encodeLedger } from '../../../../src/wire/records/tree-ledger.ts';
 import { SeededRandom } from '../../../support/random.ts';
 
@@ -130,4 +131,59 @@ test.each([
     limits,
   );
   expect([refusal?.limit, refusal?.field]).toEqual(['task.budget', isFinal ? 'task.parent' : undefined]);
+});
+
+const running = (reported: number, reserved: number) => ({ reported, reserved, version: 1 });
+
+test.each([
+  ['that exactly fits', { number: 1, after: running(10, 50), needed: 50 }, 'fits'],
+  [
+    'that the estimate of a sibling may leave room for',
+    { number: 1, after: running(10, 51), needed: 51 },
+    'later',
+  ],
+  [
+    'that the report of a sibling leaves no room for',
+    { number: 1, after: running(10, 76), needed: 76 },
+    'never',
+  ],
+  [
+    'that another step of its task may leave room for',
+    { number: 1, after: running(10, 90), needed: 20 },
+    'later',
+  ],
+  ['of the root that exactly fits', { number: ROOT, after: running(0, 50), needed: 50 }, 'fits'],
+  ['of the root that exceeds the budget', { number: ROOT, after: running(0, 96), needed: 96 }, 'never'],
+  ['that the step around it covers', { number: 1, after: running(10, 500), needed: 0 }, 'fits'],
+  [
+    'that its estimate covers in a spent budget',
+    { number: 1, after: running(0, 20), needed: 20, budget: 1 },
+    'fits',
+  ],
+])('a step %s', (_, { number, after, needed, budget = 100 }, expected) => {
+  const ledger = ledgerOf(node(1, ROOT, { cost: 20 }), node(2, ROOT, { cost: 1, running: running(5, 25) }));
+  const refusal = stepRefusal({ ledger, cost: 10, budget }, ledger.nodes[number - 1], after, needed);
+  expect(refusal ? (refusal.field ? 'never' : 'later') : 'fits').toBe(expected);
+});
+
+test('each delivery counts once in a stored ledger, however often it reports', () => {
+  let ledger = new TreeLedger();
+  const report = (delivery: number, reported: number, isSettled = false): void => {
+    const steps = new Map(isSettled ? [] : [['a', 7]]);
+    ledger.apply({
+      ...withDelivery(ledger, { tag: 9, delivery, epoch: 1, reported, steps, isSettled }),
+      nodes: [],
+    });
+    ledger = new TreeLedger().apply(decodeLedger(encodeLedger(ledger)));
+  };
+  report(1, 10);
+  report(2, 0);
+  report(1, 30);
+  expect([runningCostOf(ledger), finalCost(ledger, 50).cost, finalCost(ledger, 20).cost]).toEqual([
+    { reported: 30, reserved: 14, version: 3 },
+    50,
+    30,
+  ]);
+  report(2, 5, true);
+  expect(finalCost(ledger, 50)).toEqual({ cost: 35, costReported: true });
 });

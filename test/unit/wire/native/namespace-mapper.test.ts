@@ -27,7 +27,7 @@ const OTHER_TEXTS = `
 AgentRange.prefix AgentView.session_id AgentView.client AgentView.types AgentView.peer AssignedId.id BrokerView.id
 BrokerView.address BrokerView.pool BrokerView.version CancelCall.task_id CancelCall.reason CancelTaskRequest.task_id
 GetTaskTreeRequest.task_id TreeTask.id TreeTask.type WaitStep.task_id TaskParent.mailbox TaskParent.id
-TaskParent.root_mailbox TaskParent.root_id TreeNode.mailbox TreeNode.id TreeNode.type
+TaskParent.root_mailbox TaskParent.root_id TreeNode.mailbox TreeNode.id TreeNode.type StepEstimate.id
 CancelTaskRequest.reason Completed.content_type Completed.headers DescribeClusterResponse.log
 DescribeClusterResponse.broker Failed.error Failed.content_type GetTaskRequest.task_id GoAway.reason GoAway.address
 Hello.session_id Hello.client ImportedTask.mailbox ImportedTask.result_id ImportedTask.session_id

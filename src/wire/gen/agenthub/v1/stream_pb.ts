@@ -14,7 +14,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file agenthub/v1/stream.proto.
  */
 export const file_agenthub_v1_stream: GenFile = /*@__PURE__*/
-  fileDesc("ChhhZ2VudGh1Yi92MS9zdHJlYW0ucHJvdG8SC2FnZW50aHViLnYxIv8DCgtTdHJlYW1FdmVudBImCgZvdXRwdXQYASABKAsyFC5hZ2VudGh1Yi52MS5Db250ZW50SAASLgoHYXR0ZW1wdBgCIAEoCzIbLmFnZW50aHViLnYxLkF0dGVtcHRTdGFydGVkSAASKQoIcXVlc3Rpb24YAyABKAsyFS5hZ2VudGh1Yi52MS5RdWVzdGlvbkgAEiMKBWlucHV0GAQgASgLMhIuYWdlbnRodWIudjEuSW5wdXRIABIhCgNlbmQYBSABKAsyEi5hZ2VudGh1Yi52MS5FbmRlZEgAEiEKBHN0ZXAYBiABKAsyES5hZ2VudGh1Yi52MS5TdGVwSAASKgoJc3RlcF9wYXJ0GAcgASgLMhUuYWdlbnRodWIudjEuU3RlcFBhcnRIABIhCgR3YWl0GAggASgLMhEuYWdlbnRodWIudjEuV2FpdEgAEikKC2Vhcmx5X2lucHV0GAkgASgLMhIuYWdlbnRodWIudjEuSW5wdXRIABI4ChBzdWJ0YXNrX3F1ZXN0aW9uGAogASgLMhwuYWdlbnRodWIudjEuU3VidGFza1F1ZXN0aW9uSAASRQoXc3VidGFza19xdWVzdGlvbl9jbG9zZWQYCyABKAsyIi5hZ2VudGh1Yi52MS5TdWJ0YXNrUXVlc3Rpb25DbG9zZWRIAEIHCgVldmVudCJCCg5BdHRlbXB0U3RhcnRlZBIPCgdhdHRlbXB0GAEgASgNEhAKCGV4ZWN1dG9yGAIgASgJEg0KBWF0X21zGAMgASgDIokBCghRdWVzdGlvbhIlCgdjb250ZW50GAEgASgLMhQuYWdlbnRodWIudjEuQ29udGVudBINCgVhdF9tcxgCIAEoAxIMCgRzdGVwGAMgASgJEg4KBnNjaGVtYRgEIAEoCRISCgppbnB1dF9uYW1lGAUgASgJEhUKDXRpbWVvdXRfYXRfbXMYBiABKAMi9gEKBFN0ZXASCgoCaWQYASABKAkSDAoEbmFtZRgCIAEoCRILCgNrZXkYAyABKAkSJQoFc3RhdGUYBCABKA4yFi5hZ2VudGh1Yi52MS5TdGVwU3RhdGUSJQoFZXJyb3IYBSABKAsyFi5hZ2VudGh1Yi52MS5TdGVwRXJyb3ISEwoLY2h1bmtfY291bnQYBiABKA0SEQoEY29zdBgHIAEoDUgAiAEBEhMKC2R1cmF0aW9uX21zGAggASgNEg0KBWF0X21zGAkgASgDEhQKDHJlc3VsdF9ieXRlcxgKIAEoDRIOCgZyZXN1bHQYDyABKAxCBwoFX2Nvc3QiPQoJU3RlcEVycm9yEgwKBHR5cGUYASABKAkSDwoHbWVzc2FnZRgCIAEoCRIRCglwZXJtYW5lbnQYAyABKAgiOAoIU3RlcFBhcnQSDAoEc3RlcBgBIAEoCRIOCgZvZmZzZXQYAiABKA0SDgoGcmVzdWx0GA8gASgMIm4KBFdhaXQSDAoEc3RlcBgBIAEoCRINCgVhdF9tcxgCIAEoAxIQCgh1bnRpbF9tcxgDIAEoAxIUCgxpbnB1dF9udW1iZXIYBCABKA0SEgoKaW5wdXRfbmFtZRgFIAEoCRINCgV3b2tlbhgGIAEoCCJ1Cg9TdWJ0YXNrUXVlc3Rpb24SDwoHbWFpbGJveBgBIAEoCRIPCgd0YXNrX2lkGAIgASgJEicKCHF1ZXN0aW9uGAMgASgLMhUuYWdlbnRodWIudjEuUXVlc3Rpb24SFwoPcXVlc3Rpb25fbnVtYmVyGAQgASgNIjYKFVN1YnRhc2tRdWVzdGlvbkNsb3NlZBIOCgZudW1iZXIYASABKA0SDQoFYXRfbXMYAiABKAMiQAoFRW5kZWQSIwoGcmVzdWx0GAEgASgLMhMuYWdlbnRodWIudjEuUmVzdWx0EhIKCmluY29tcGxldGUYAiABKAgikAMKClRhc2tSZWNvcmQSKAoGZXZlbnRzGAEgAygLMhguYWdlbnRodWIudjEuU3RyZWFtRXZlbnQSHwoEdGFzaxgCIAEoCzIRLmFnZW50aHViLnYxLlRhc2sSIwoGcmVzdWx0GAMgASgLMhMuYWdlbnRodWIudjEuUmVzdWx0EhYKDmFjY2VwdGVkX2F0X21zGAQgASgDEhUKDXN0YXJ0ZWRfYXRfbXMYBSABKAMSFQoNcGF5bG9hZF9ieXRlcxgGIAEoDRIUCgxyZXN1bHRfYnl0ZXMYByABKA0SEwoLZXZlbnRfY291bnQYCCABKA0SJwoGbGVkZ2VyGAkgASgLMhcuYWdlbnRodWIudjEuVHJlZUxlZGdlchItCghmYWlsdXJlcxgKIAMoCzIbLmFnZW50aHViLnYxLkF0dGVtcHRGYWlsdXJlEhgKEG1ldGFkYXRhX29taXR0ZWQYCyABKAgSKQoGc2VhbGVkGAwgASgLMhkuYWdlbnRodWIudjEuU2VhbGVkRXZlbnRzSgQIDxAQImAKDkF0dGVtcHRGYWlsdXJlEg8KB2F0dGVtcHQYASABKA0SEAoIZXhlY3V0b3IYAiABKAkSDQoFYXRfbXMYAyABKAMSDQoFZXJyb3IYBCABKAkSDQoFc3RhY2sYBSABKAki6wEKClRyZWVMZWRnZXISGgoNcmVwb3J0ZWRfY29zdBgBIAEoBEgAiAEBEiQKBW5vZGVzGAIgAygLMhUuYWdlbnRodWIudjEuVHJlZU5vZGUSKQoHZWFybGllchgDIAMoCzIYLmFnZW50aHViLnYxLkVhcmxpZXJOb2RlEhwKFGZpcnN0X2FjY2VwdGVkX2F0X21zGAQgASgDEg8KB3JlcGxheXMYBSABKA0SLwoNcm91dGVkX2lucHV0cxgGIAMoCzIYLmFnZW50aHViLnYxLlJvdXRlZElucHV0QhAKDl9yZXBvcnRlZF9jb3N0IjsKC1JvdXRlZElucHV0Eg8KB2lkX2hhc2gYASABKAYSDAoEbm9kZRgCIAEoDRINCgVldmVudBgDIAEoDSKcAQoOSm91cm5hbFN1bW1hcnkSEQoJaGFzX3N0ZXBzGAEgASgIEhwKFGF0dGVtcHRzX2F0X3Byb2dyZXNzGAIgASgNEhIKCnN0ZXBfYnl0ZXMYAyABKAQSFgoOcmVwZWF0ZWRfYnl0ZXMYBCABKAQSLQoMZWFybHlfaW5wdXRzGAUgAygLMhcuYWdlbnRodWIudjEuRWFybHlJbnB1dCI2CgpFYXJseUlucHV0EgwKBG5hbWUYASABKAkSDgoGbnVtYmVyGAIgASgNEgoKAmlkGAMgASgJIjYKDFNlYWxlZEV2ZW50cxImCgVwYXJ0cxgBIAMoCzIXLmFnZW50aHViLnYxLlNlYWxlZFBhcnQihAIKClNlYWxlZFBhcnQSFAoMZmlyc3RfbnVtYmVyGAEgASgNEhMKC2xhc3RfbnVtYmVyGAIgASgNEg0KBWJ5dGVzGAMgASgNEhEKCWxhc3Rfa2luZBgEIAEoDRInCgZldmVudHMYBSABKAsyFy5hZ2VudGh1Yi52MS5QYXlsb2FkUmVmEigKB3Jlc3VsdHMYBiABKAsyFy5hZ2VudGh1Yi52MS5QYXlsb2FkUmVmEicKBmlucHV0cxgHIAEoCzIXLmFnZW50aHViLnYxLlBheWxvYWRSZWYSLQoJaW5wdXRfaWRzGAggAygLMhouYWdlbnRodWIudjEuU2VhbGVkSW5wdXRJZCItCg1TZWFsZWRJbnB1dElkEg4KBm51bWJlchgBIAEoDRIMCgRoYXNoGAIgASgGIkcKC0VhcmxpZXJOb2RlEhEKCW5hbWVfaGFzaBgBIAEoBhIlCgdvdXRjb21lGAIgASgOMhQuYWdlbnRodWIudjEuT3V0Y29tZSLhAgoIVHJlZU5vZGUSDgoGbnVtYmVyGAEgASgNEg4KBnBhcmVudBgCIAEoDRIPCgdtYWlsYm94GAMgASgJEgoKAmlkGAQgASgJEgwKBHR5cGUYBSABKAkSEAoIZGV0YWNoZWQYBiABKAgSDQoFc2hhcmQYByABKA0SDAoEY29zdBgIIAEoBBIVCg1jb3N0X3JlcG9ydGVkGAkgASgIEiUKB291dGNvbWUYCiABKA4yFC5hZ2VudGh1Yi52MS5PdXRjb21lEhYKDmFjY2VwdGVkX2F0X21zGAsgASgDEhUKDXN0YXJ0ZWRfYXRfbXMYDCABKAMSFgoOZmluaXNoZWRfYXRfbXMYDSABKAMSDwoHcmVwbGF5cxgOIAEoDRIXCg9xdWVzdGlvbl9udW1iZXIYDyABKA0SFgoOcXVlc3Rpb25fZXZlbnQYECABKA0SFAoMa2VlcHNfcmVzdWx0GBEgASgIIjcKC1Rhc2tSZWNvcmRzEigKB3JlY29yZHMYASADKAsyFy5hZ2VudGh1Yi52MS5UYXNrUmVjb3JkKnIKCVN0ZXBTdGF0ZRIaChZTVEVQX1NUQVRFX1VOU1BFQ0lGSUVEEAASGAoUU1RFUF9TVEFURV9TVUNDRUVERUQQARIVChFTVEVQX1NUQVRFX0ZBSUxFRBACEhgKFFNURVBfU1RBVEVfRElTQ0FSREVEEANiBnByb3RvMw", [file_agenthub_v1_task]);
+  fileDesc("ChhhZ2VudGh1Yi92MS9zdHJlYW0ucHJvdG8SC2FnZW50aHViLnYxIv8DCgtTdHJlYW1FdmVudBImCgZvdXRwdXQYASABKAsyFC5hZ2VudGh1Yi52MS5Db250ZW50SAASLgoHYXR0ZW1wdBgCIAEoCzIbLmFnZW50aHViLnYxLkF0dGVtcHRTdGFydGVkSAASKQoIcXVlc3Rpb24YAyABKAsyFS5hZ2VudGh1Yi52MS5RdWVzdGlvbkgAEiMKBWlucHV0GAQgASgLMhIuYWdlbnRodWIudjEuSW5wdXRIABIhCgNlbmQYBSABKAsyEi5hZ2VudGh1Yi52MS5FbmRlZEgAEiEKBHN0ZXAYBiABKAsyES5hZ2VudGh1Yi52MS5TdGVwSAASKgoJc3RlcF9wYXJ0GAcgASgLMhUuYWdlbnRodWIudjEuU3RlcFBhcnRIABIhCgR3YWl0GAggASgLMhEuYWdlbnRodWIudjEuV2FpdEgAEikKC2Vhcmx5X2lucHV0GAkgASgLMhIuYWdlbnRodWIudjEuSW5wdXRIABI4ChBzdWJ0YXNrX3F1ZXN0aW9uGAogASgLMhwuYWdlbnRodWIudjEuU3VidGFza1F1ZXN0aW9uSAASRQoXc3VidGFza19xdWVzdGlvbl9jbG9zZWQYCyABKAsyIi5hZ2VudGh1Yi52MS5TdWJ0YXNrUXVlc3Rpb25DbG9zZWRIAEIHCgVldmVudCJCCg5BdHRlbXB0U3RhcnRlZBIPCgdhdHRlbXB0GAEgASgNEhAKCGV4ZWN1dG9yGAIgASgJEg0KBWF0X21zGAMgASgDIokBCghRdWVzdGlvbhIlCgdjb250ZW50GAEgASgLMhQuYWdlbnRodWIudjEuQ29udGVudBINCgVhdF9tcxgCIAEoAxIMCgRzdGVwGAMgASgJEg4KBnNjaGVtYRgEIAEoCRISCgppbnB1dF9uYW1lGAUgASgJEhUKDXRpbWVvdXRfYXRfbXMYBiABKAMi9gEKBFN0ZXASCgoCaWQYASABKAkSDAoEbmFtZRgCIAEoCRILCgNrZXkYAyABKAkSJQoFc3RhdGUYBCABKA4yFi5hZ2VudGh1Yi52MS5TdGVwU3RhdGUSJQoFZXJyb3IYBSABKAsyFi5hZ2VudGh1Yi52MS5TdGVwRXJyb3ISEwoLY2h1bmtfY291bnQYBiABKA0SEQoEY29zdBgHIAEoDUgAiAEBEhMKC2R1cmF0aW9uX21zGAggASgNEg0KBWF0X21zGAkgASgDEhQKDHJlc3VsdF9ieXRlcxgKIAEoDRIOCgZyZXN1bHQYDyABKAxCBwoFX2Nvc3QiPQoJU3RlcEVycm9yEgwKBHR5cGUYASABKAkSDwoHbWVzc2FnZRgCIAEoCRIRCglwZXJtYW5lbnQYAyABKAgiOAoIU3RlcFBhcnQSDAoEc3RlcBgBIAEoCRIOCgZvZmZzZXQYAiABKA0SDgoGcmVzdWx0GA8gASgMIm4KBFdhaXQSDAoEc3RlcBgBIAEoCRINCgVhdF9tcxgCIAEoAxIQCgh1bnRpbF9tcxgDIAEoAxIUCgxpbnB1dF9udW1iZXIYBCABKA0SEgoKaW5wdXRfbmFtZRgFIAEoCRINCgV3b2tlbhgGIAEoCCJ1Cg9TdWJ0YXNrUXVlc3Rpb24SDwoHbWFpbGJveBgBIAEoCRIPCgd0YXNrX2lkGAIgASgJEicKCHF1ZXN0aW9uGAMgASgLMhUuYWdlbnRodWIudjEuUXVlc3Rpb24SFwoPcXVlc3Rpb25fbnVtYmVyGAQgASgNIjYKFVN1YnRhc2tRdWVzdGlvbkNsb3NlZBIOCgZudW1iZXIYASABKA0SDQoFYXRfbXMYAiABKAMiQAoFRW5kZWQSIwoGcmVzdWx0GAEgASgLMhMuYWdlbnRodWIudjEuUmVzdWx0EhIKCmluY29tcGxldGUYAiABKAgikAMKClRhc2tSZWNvcmQSKAoGZXZlbnRzGAEgAygLMhguYWdlbnRodWIudjEuU3RyZWFtRXZlbnQSHwoEdGFzaxgCIAEoCzIRLmFnZW50aHViLnYxLlRhc2sSIwoGcmVzdWx0GAMgASgLMhMuYWdlbnRodWIudjEuUmVzdWx0EhYKDmFjY2VwdGVkX2F0X21zGAQgASgDEhUKDXN0YXJ0ZWRfYXRfbXMYBSABKAMSFQoNcGF5bG9hZF9ieXRlcxgGIAEoDRIUCgxyZXN1bHRfYnl0ZXMYByABKA0SEwoLZXZlbnRfY291bnQYCCABKA0SJwoGbGVkZ2VyGAkgASgLMhcuYWdlbnRodWIudjEuVHJlZUxlZGdlchItCghmYWlsdXJlcxgKIAMoCzIbLmFnZW50aHViLnYxLkF0dGVtcHRGYWlsdXJlEhgKEG1ldGFkYXRhX29taXR0ZWQYCyABKAgSKQoGc2VhbGVkGAwgASgLMhkuYWdlbnRodWIudjEuU2VhbGVkRXZlbnRzSgQIDxAQImAKDkF0dGVtcHRGYWlsdXJlEg8KB2F0dGVtcHQYASABKA0SEAoIZXhlY3V0b3IYAiABKAkSDQoFYXRfbXMYAyABKAMSDQoFZXJyb3IYBCABKAkSDQoFc3RhY2sYBSABKAkilgIKClRyZWVMZWRnZXISGgoNcmVwb3J0ZWRfY29zdBgBIAEoBEgAiAEBEiQKBW5vZGVzGAIgAygLMhUuYWdlbnRodWIudjEuVHJlZU5vZGUSKQoHZWFybGllchgDIAMoCzIYLmFnZW50aHViLnYxLkVhcmxpZXJOb2RlEhwKFGZpcnN0X2FjY2VwdGVkX2F0X21zGAQgASgDEg8KB3JlcGxheXMYBSABKA0SLwoNcm91dGVkX2lucHV0cxgGIAMoCzIYLmFnZW50aHViLnYxLlJvdXRlZElucHV0EikKB2FjY291bnQYByABKAsyGC5hZ2VudGh1Yi52MS5Db3N0QWNjb3VudEIQCg5fcmVwb3J0ZWRfY29zdCJNCgtDb3N0QWNjb3VudBIPCgd2ZXJzaW9uGAEgASgNEi0KCmRlbGl2ZXJpZXMYAiADKAsyGS5hZ2VudGh1Yi52MS5EZWxpdmVyeUNvc3QimwEKDERlbGl2ZXJ5Q29zdBILCgN0YWcYASABKA0SEAoIZGVsaXZlcnkYAiABKA0SDQoFZXBvY2gYAyABKA0SFQoIcmVwb3J0ZWQYBCABKA1IAIgBARIoCgVzdGVwcxgFIAMoCzIZLmFnZW50aHViLnYxLlN0ZXBFc3RpbWF0ZRIPCgdzZXR0bGVkGAYgASgIQgsKCV9yZXBvcnRlZCIoCgxTdGVwRXN0aW1hdGUSCgoCaWQYASABKAkSDAoEY29zdBgCIAEoDSJCCgtSdW5uaW5nQ29zdBIQCghyZXBvcnRlZBgBIAEoBBIQCghyZXNlcnZlZBgCIAEoBBIPCgd2ZXJzaW9uGAMgASgNIjsKC1JvdXRlZElucHV0Eg8KB2lkX2hhc2gYASABKAYSDAoEbm9kZRgCIAEoDRINCgVldmVudBgDIAEoDSKcAQoOSm91cm5hbFN1bW1hcnkSEQoJaGFzX3N0ZXBzGAEgASgIEhwKFGF0dGVtcHRzX2F0X3Byb2dyZXNzGAIgASgNEhIKCnN0ZXBfYnl0ZXMYAyABKAQSFgoOcmVwZWF0ZWRfYnl0ZXMYBCABKAQSLQoMZWFybHlfaW5wdXRzGAUgAygLMhcuYWdlbnRodWIudjEuRWFybHlJbnB1dCI2CgpFYXJseUlucHV0EgwKBG5hbWUYASABKAkSDgoGbnVtYmVyGAIgASgNEgoKAmlkGAMgASgJIjYKDFNlYWxlZEV2ZW50cxImCgVwYXJ0cxgBIAMoCzIXLmFnZW50aHViLnYxLlNlYWxlZFBhcnQihAIKClNlYWxlZFBhcnQSFAoMZmlyc3RfbnVtYmVyGAEgASgNEhMKC2xhc3RfbnVtYmVyGAIgASgNEg0KBWJ5dGVzGAMgASgNEhEKCWxhc3Rfa2luZBgEIAEoDRInCgZldmVudHMYBSABKAsyFy5hZ2VudGh1Yi52MS5QYXlsb2FkUmVmEigKB3Jlc3VsdHMYBiABKAsyFy5hZ2VudGh1Yi52MS5QYXlsb2FkUmVmEicKBmlucHV0cxgHIAEoCzIXLmFnZW50aHViLnYxLlBheWxvYWRSZWYSLQoJaW5wdXRfaWRzGAggAygLMhouYWdlbnRodWIudjEuU2VhbGVkSW5wdXRJZCItCg1TZWFsZWRJbnB1dElkEg4KBm51bWJlchgBIAEoDRIMCgRoYXNoGAIgASgGIkcKC0VhcmxpZXJOb2RlEhEKCW5hbWVfaGFzaBgBIAEoBhIlCgdvdXRjb21lGAIgASgOMhQuYWdlbnRodWIudjEuT3V0Y29tZSKMAwoIVHJlZU5vZGUSDgoGbnVtYmVyGAEgASgNEg4KBnBhcmVudBgCIAEoDRIPCgdtYWlsYm94GAMgASgJEgoKAmlkGAQgASgJEgwKBHR5cGUYBSABKAkSEAoIZGV0YWNoZWQYBiABKAgSDQoFc2hhcmQYByABKA0SDAoEY29zdBgIIAEoBBIVCg1jb3N0X3JlcG9ydGVkGAkgASgIEiUKB291dGNvbWUYCiABKA4yFC5hZ2VudGh1Yi52MS5PdXRjb21lEhYKDmFjY2VwdGVkX2F0X21zGAsgASgDEhUKDXN0YXJ0ZWRfYXRfbXMYDCABKAMSFgoOZmluaXNoZWRfYXRfbXMYDSABKAMSDwoHcmVwbGF5cxgOIAEoDRIXCg9xdWVzdGlvbl9udW1iZXIYDyABKA0SFgoOcXVlc3Rpb25fZXZlbnQYECABKA0SFAoMa2VlcHNfcmVzdWx0GBEgASgIEikKB3J1bm5pbmcYEiABKAsyGC5hZ2VudGh1Yi52MS5SdW5uaW5nQ29zdCI3CgtUYXNrUmVjb3JkcxIoCgdyZWNvcmRzGAEgAygLMhcuYWdlbnRodWIudjEuVGFza1JlY29yZCpyCglTdGVwU3RhdGUSGgoWU1RFUF9TVEFURV9VTlNQRUNJRklFRBAAEhgKFFNURVBfU1RBVEVfU1VDQ0VFREVEEAESFQoRU1RFUF9TVEFURV9GQUlMRUQQAhIYChRTVEVQX1NUQVRFX0RJU0NBUkRFRBADYgZwcm90bzM", [file_agenthub_v1_task]);
 
 /**
  * One event of a task. The events of a task are numbered from 1, without gaps, and have the same numbers for every
@@ -644,7 +644,7 @@ export const AttemptFailureSchema: GenMessage<AttemptFailure> = /*@__PURE__*/
  */
 export type TreeLedger = Message<"agenthub.v1.TreeLedger"> & {
   /**
-   * The sum of the task's own `Settlement.cost`.
+   * The sum of what the task's own deliveries have reported.
    *
    * @generated from field: optional uint64 reported_cost = 1;
    */
@@ -684,6 +684,13 @@ export type TreeLedger = Message<"agenthub.v1.TreeLedger"> & {
    * @generated from field: repeated agenthub.v1.RoutedInput routed_inputs = 6;
    */
   routedInputs: RoutedInput[];
+
+  /**
+   * Set once a delivery has reported or reserved cost before its end.
+   *
+   * @generated from field: agenthub.v1.CostAccount account = 7;
+   */
+  account?: CostAccount | undefined;
 };
 
 /**
@@ -692,6 +699,137 @@ export type TreeLedger = Message<"agenthub.v1.TreeLedger"> & {
  */
 export const TreeLedgerSchema: GenMessage<TreeLedger> = /*@__PURE__*/
   messageDesc(file_agenthub_v1_stream, 12);
+
+/**
+ * What the last deliveries of a task have reported and reserved while they ran.
+ *
+ * @generated from message agenthub.v1.CostAccount
+ */
+export type CostAccount = Message<"agenthub.v1.CostAccount"> & {
+  /**
+   * Rises with each change.
+   *
+   * @generated from field: uint32 version = 1;
+   */
+  version: number;
+
+  /**
+   * The one that has changed last is last.
+   *
+   * @generated from field: repeated agenthub.v1.DeliveryCost deliveries = 2;
+   */
+  deliveries: DeliveryCost[];
+};
+
+/**
+ * Describes the message agenthub.v1.CostAccount.
+ * Use `create(CostAccountSchema)` to create a new message.
+ */
+export const CostAccountSchema: GenMessage<CostAccount> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_stream, 13);
+
+/**
+ * @generated from message agenthub.v1.DeliveryCost
+ */
+export type DeliveryCost = Message<"agenthub.v1.DeliveryCost"> & {
+  /**
+   * These three are from its lease.
+   *
+   * @generated from field: uint32 tag = 1;
+   */
+  tag: number;
+
+  /**
+   * @generated from field: uint32 delivery = 2;
+   */
+  delivery: number;
+
+  /**
+   * @generated from field: uint32 epoch = 3;
+   */
+  epoch: number;
+
+  /**
+   * Its part of `TreeLedger.reported_cost`.
+   *
+   * @generated from field: optional uint32 reported = 4;
+   */
+  reported?: number | undefined;
+
+  /**
+   * What its running steps have reserved of the tree's budget.
+   *
+   * @generated from field: repeated agenthub.v1.StepEstimate steps = 5;
+   */
+  steps: StepEstimate[];
+
+  /**
+   * Its holder has settled it, so its report is complete.
+   *
+   * @generated from field: bool settled = 6;
+   */
+  settled: boolean;
+};
+
+/**
+ * Describes the message agenthub.v1.DeliveryCost.
+ * Use `create(DeliveryCostSchema)` to create a new message.
+ */
+export const DeliveryCostSchema: GenMessage<DeliveryCost> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_stream, 14);
+
+/**
+ * @generated from message agenthub.v1.StepEstimate
+ */
+export type StepEstimate = Message<"agenthub.v1.StepEstimate"> & {
+  /**
+   * @generated from field: string id = 1;
+   */
+  id: string;
+
+  /**
+   * @generated from field: uint32 cost = 2;
+   */
+  cost: number;
+};
+
+/**
+ * Describes the message agenthub.v1.StepEstimate.
+ * Use `create(StepEstimateSchema)` to create a new message.
+ */
+export const StepEstimateSchema: GenMessage<StepEstimate> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_stream, 15);
+
+/**
+ * What an unfinished descendant has reported in all its deliveries, and what its running steps have reserved.
+ *
+ * @generated from message agenthub.v1.RunningCost
+ */
+export type RunningCost = Message<"agenthub.v1.RunningCost"> & {
+  /**
+   * @generated from field: uint64 reported = 1;
+   */
+  reported: bigint;
+
+  /**
+   * @generated from field: uint64 reserved = 2;
+   */
+  reserved: bigint;
+
+  /**
+   * The descendant's `CostAccount.version`.
+   *
+   * @generated from field: uint32 version = 3;
+   */
+  version: number;
+};
+
+/**
+ * Describes the message agenthub.v1.RunningCost.
+ * Use `create(RunningCostSchema)` to create a new message.
+ */
+export const RunningCostSchema: GenMessage<RunningCost> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_stream, 16);
 
 /**
  * The question that an input was sent for. If the input is sent again, it can't reach another question.
@@ -722,7 +860,7 @@ export type RoutedInput = Message<"agenthub.v1.RoutedInput"> & {
  * Use `create(RoutedInputSchema)` to create a new message.
  */
 export const RoutedInputSchema: GenMessage<RoutedInput> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 13);
+  messageDesc(file_agenthub_v1_stream, 17);
 
 /**
  * What the broker stores about a task's events, so that it need not read them again.
@@ -769,7 +907,7 @@ export type JournalSummary = Message<"agenthub.v1.JournalSummary"> & {
  * Use `create(JournalSummarySchema)` to create a new message.
  */
 export const JournalSummarySchema: GenMessage<JournalSummary> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 14);
+  messageDesc(file_agenthub_v1_stream, 18);
 
 /**
  * @generated from message agenthub.v1.EarlyInput
@@ -798,7 +936,7 @@ export type EarlyInput = Message<"agenthub.v1.EarlyInput"> & {
  * Use `create(EarlyInputSchema)` to create a new message.
  */
 export const EarlyInputSchema: GenMessage<EarlyInput> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 15);
+  messageDesc(file_agenthub_v1_stream, 19);
 
 /**
  * The first events of a task, which are stored in blobs so that the rest fits into a log record.
@@ -817,7 +955,7 @@ export type SealedEvents = Message<"agenthub.v1.SealedEvents"> & {
  * Use `create(SealedEventsSchema)` to create a new message.
  */
 export const SealedEventsSchema: GenMessage<SealedEvents> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 16);
+  messageDesc(file_agenthub_v1_stream, 20);
 
 /**
  * Consecutive events. Each blob holds a list of events, encoded like `TaskRecord.events`. `ExportPayload` reads it.
@@ -883,7 +1021,7 @@ export type SealedPart = Message<"agenthub.v1.SealedPart"> & {
  * Use `create(SealedPartSchema)` to create a new message.
  */
 export const SealedPartSchema: GenMessage<SealedPart> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 17);
+  messageDesc(file_agenthub_v1_stream, 21);
 
 /**
  * @generated from message agenthub.v1.SealedInputId
@@ -909,7 +1047,7 @@ export type SealedInputId = Message<"agenthub.v1.SealedInputId"> & {
  * Use `create(SealedInputIdSchema)` to create a new message.
  */
 export const SealedInputIdSchema: GenMessage<SealedInputId> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 18);
+  messageDesc(file_agenthub_v1_stream, 22);
 
 /**
  * A descendant in an earlier run of a replayed root.
@@ -937,7 +1075,7 @@ export type EarlierNode = Message<"agenthub.v1.EarlierNode"> & {
  * Use `create(EarlierNodeSchema)` to create a new message.
  */
 export const EarlierNodeSchema: GenMessage<EarlierNode> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 19);
+  messageDesc(file_agenthub_v1_stream, 23);
 
 /**
  * A descendant of the root of a tree.
@@ -1051,6 +1189,13 @@ export type TreeNode = Message<"agenthub.v1.TreeNode"> & {
    * @generated from field: bool keeps_result = 17;
    */
   keepsResult: boolean;
+
+  /**
+   * Only in a tree with a budget, until the task has ended. The sum counts instead of `cost`, if it is more.
+   *
+   * @generated from field: agenthub.v1.RunningCost running = 18;
+   */
+  running?: RunningCost | undefined;
 };
 
 /**
@@ -1058,7 +1203,7 @@ export type TreeNode = Message<"agenthub.v1.TreeNode"> & {
  * Use `create(TreeNodeSchema)` to create a new message.
  */
 export const TreeNodeSchema: GenMessage<TreeNode> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 20);
+  messageDesc(file_agenthub_v1_stream, 24);
 
 /**
  * A batch of records for the search index.
@@ -1077,7 +1222,7 @@ export type TaskRecords = Message<"agenthub.v1.TaskRecords"> & {
  * Use `create(TaskRecordsSchema)` to create a new message.
  */
 export const TaskRecordsSchema: GenMessage<TaskRecords> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 21);
+  messageDesc(file_agenthub_v1_stream, 25);
 
 /**
  * @generated from enum agenthub.v1.StepState

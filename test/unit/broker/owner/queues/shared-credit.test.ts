@@ -72,6 +72,7 @@ test('a report without a response is followed by another, and its late grant is 
   const credit = new SharedCredit({
     clock,
     used: () => 0,
+    yielded: () => 0,
     expiresIn: () => Infinity,
     send: (_amounts, done) => responders.push(() => done(undefined, { credit: 1, retryMs: 0 })),
     poll: () => credit.request(1, 1),
@@ -91,4 +92,15 @@ test('a closed gate returns its credit, and its running tasks still count', () =
   credited.gate.close();
   clock.advance(100);
   expect([rate.counts.started, slot.counts.started]).toEqual([1, 0]);
+});
+
+test('a mailbox that waits for a shared slot returns its credit for cost to the step that holds the slot', () => {
+  const { clock, mailbox } = sharing();
+  const limits = ['1 shared model', '100 cost/1h shared model'];
+  const [running, waiting] = [mailbox('running', ...limits), mailbox('waiting', ...limits)];
+  const answers: boolean[] = [];
+  running.gate.reserve(0, 'a', 100, (isReserved) => answers.push(isReserved));
+  running.gate.serveLine();
+  clock.advance(2 * MAX_REPORT_MS);
+  expect([answers, waiting.counts.started]).toEqual([[true], 0]);
 });

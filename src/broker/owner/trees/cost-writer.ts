@@ -1,0 +1,176 @@
+import type { DeliveryCost, OwnCost } from '../../../core/cost/account.ts';
+import {
+  deliveryCostOf,
+  runningCostOf,
+  withDelivery,
+  withoutReservations,
+} from '../../../core/cost/account.ts';
+import { checkStepCount, sumOf, withoutSteps, withStep } from '../../../core/cost/step-estimates.ts';
+import type { ShardState } from '../../../core/shard/state.ts';
+import { Kind, NONE } from '../../../core/shard/task-table.ts';
+import { TreeLedger } from '../../../core/shard/tree-ledger.ts';
+import { stepRefusal } from '../../../core/shard/tree-limits.ts';
+import { BoundedCache } from '../../../std/collections/bounded-cache.ts';
+import type { HubError } from '../../../std/errors.ts';
+import { JOURNAL_LEVEL } from '../../../wire/feature-level.ts';
+import type { LeaseId } from '../../../wire/native/frames/lease.ts';
+import { STREAMS_VERSION } from '../../../wire/records/entry.ts';
+import type { LogWriter } from '../log/log-writer.ts';
+import { leaseKey } from '../queues/aborted-leases.ts';
+import type { LeaseTable } from '../queues/lease-table.ts';
+import { fieldsOf } from '../tasks/task-fields.ts';
+import type { BudgetUpdates } from './budget-updates.ts';
+import { memberAt } from './budget-updates.ts';
+import type { TreeMember } from './membership.ts';
+import type { TreeWriter } from './tree-writer.ts';
+
+/** How many aborted leases may still report their cost. */
+const MAX_ABORTED = 10_000;
+
+const NO_COST: OwnCost = {};
+
+/** What is needed to count the report of an aborted lease after its task has ended. */
+interface AbortedLease {
+  readonly member: TreeMember | undefined;
+  /** The cost of the task without this delivery. */
+  readonly otherCost: number;
+}
+
+/** Options of {@link CostWriter}. */
+export interface CostWriterOptions {
+  readonly state: ShardState;
+  readonly logWriter: LogWriter;
+  readonly leaseTable: LeaseTable;
+  readonly writer: TreeWriter;
+  readonly updates: BudgetUpdates;
+  /** The feature level of the cluster. */
+  readonly level: () => number;
+}
+
+/** Writes what the deliveries of a task report, and what its steps reserve of a budget, to the task's ledger. */
+export class CostWriter {
+  private readonly options: CostWriterOptions;
+  /** By {@link leaseKey}. */
+  private readonly abortedLeases = new BoundedCache<AbortedLease>(MAX_ABORTED);
+
+  constructor(options: CostWriterOptions) {
+    this.options = options;
+  }
+
+  /** What a delivery has reported with its writes. */
+  reportOf(slot: number, lease: LeaseId): number | undefined {
+    const own = this.ownCost(slot);
+    return own.account && deliveryCostOf(own, lease).reported;
+  }
+
+  /** Counts the sum that a delivery has reported so far. Ignores a repeated or an earlier report. */
+  report(slot: number, lease: LeaseId, cost: number): void {
+    const entry = deliveryCostOf(this.ownCost(slot), lease);
+    if (cost > (entry.reported ?? -1)) this.replace(slot, { ...entry, reported: cost });
+  }
+
+  /** Counts the whole cost of a delivery. Call before the transition that ends the delivery. */
+  settle(slot: number, lease: LeaseId, cost: number): void {
+    const { state, writer, level } = this.options;
+    if (state.tasks.kind[slot] !== Kind.task || level() < STREAMS_VERSION) return;
+    const own = this.ownCost(slot);
+    if (!own.account) return writer.change(slot, { reportedCost: (own.reportedCost ?? 0) + cost, nodes: [] });
+    const entry = deliveryCostOf(own, lease);
+    const settled = { ...entry, reported: Math.max(cost, entry.reported ?? 0), isSettled: true };
+    writer.change(slot, { ...withDelivery(own, settled), nodes: [] });
+  }
+
+  /**
+   * Reserves the estimate of a step in the budget of the task's tree, if there is one. `done` is called when that is
+   * committed. After an error, call {@link endSteps} if the error is a refusal.
+   *
+   * @throws HubError `exhausted` if the task has too many steps with estimates.
+   */
+  reserve(slot: number, lease: LeaseId, step: string, cost: number, done: (error?: HubError) => void): void {
+    const { state, logWriter, writer, updates } = this.options;
+    const fields = fieldsOf(state, slot);
+    const isDescendant = updates.isNeeded(slot);
+    if (!isDescendant && fields.budget === 0) return done();
+    const ledger = writer.ledgerOf(slot) ?? new TreeLedger();
+    const entry = deliveryCostOf(ledger, lease);
+    const steps = withStep(entry.steps, step, cost);
+    checkStepCount([...steps.keys()]);
+    // A step around this one may have reserved enough.
+    const needed = sumOf(steps) - sumOf(withoutSteps(steps, [step]));
+    const changed = withDelivery(ledger, { ...entry, steps });
+    const refusal = isDescendant
+      ? undefined
+      : stepRefusal({ ...fields, ledger }, undefined, runningCostOf(changed), needed);
+    // A refusal may be final, and this owner may have been replaced by one that knows more of the tree.
+    if (refusal) return logWriter.confirm(() => done(refusal));
+    if (entry.steps.get(step) !== cost) writer.change(slot, { ...changed, nodes: [] });
+    if (isDescendant) updates.ask(slot, needed, done);
+    else logWriter.after(() => done());
+  }
+
+  /** Returns the reservations of these steps. */
+  endSteps(slot: number, lease: LeaseId, ids: readonly string[]): void {
+    const entry = deliveryCostOf(this.ownCost(slot), lease);
+    const steps = withoutSteps(entry.steps, ids);
+    if (steps !== entry.steps) this.replace(slot, { ...entry, steps });
+  }
+
+  /** Call when a lease has ended. `TreeWriter.end` returns the reservations of a task that ends. */
+  leaseEnded(slot: number): void {
+    if (this.ownCost(slot).account) this.returnReservations(slot);
+  }
+
+  /** Call when the holder of a task is told to abort. The handler may report more until its lease is settled. */
+  aborted(slot: number): void {
+    const { state, leaseTable, writer, level } = this.options;
+    if (state.tasks.kind[slot] !== Kind.task || level() < JOURNAL_LEVEL) return;
+    const member = memberAt(state, slot);
+    const lease = leaseTable.leaseOf(slot);
+    const { reportedCost = 0, descendantCost = 0 } = writer.ledgerOf(slot) ?? {};
+    const otherCost = reportedCost - (this.reportOf(slot, lease) ?? 0) + descendantCost;
+    this.abortedLeases.set(leaseKey(lease), { member, otherCost });
+  }
+
+  /** Counts the report of a lease, if that was aborted, and the task or its root is unfinished. */
+  reportLate(lease: LeaseId, cost: number): void {
+    const { state, leaseTable, logWriter, updates } = this.options;
+    const aborted = this.abortedLeases.get(leaseKey(lease));
+    if (!aborted) return;
+    const { order, tag } = lease;
+    const slot = state.find(order, tag, lease.slot);
+    if (slot !== NONE && !leaseTable.hasEnded(slot)) return this.report(slot, lease, cost);
+    const { member, otherCost } = aborted;
+    if (member) logWriter.after(() => updates.sendLate(order, member, otherCost + cost));
+  }
+
+  /** Completes what a former owner may have left undone. Call when sessions have reported their leases. */
+  recover(): void {
+    for (const slot of this.options.state.tasks.slots())
+      if (this.ownCost(slot).account) this.returnReservations(slot);
+  }
+
+  /** Returns the reservations of the leases that have ended, and updates the root. */
+  private returnReservations(slot: number): void {
+    const { leaseTable, updates } = this.options;
+    if (leaseTable.hasEnded(slot)) return;
+    const held = leaseTable.isHeld(slot) ? leaseTable.delivery(slot) : 0;
+    const account = withoutReservations(this.ownCost(slot), held);
+    if (account) this.write(slot, { account });
+    else updates.send(slot);
+  }
+
+  private replace(slot: number, entry: DeliveryCost): void {
+    this.write(slot, withDelivery(this.ownCost(slot), entry));
+  }
+
+  private write(slot: number, change: OwnCost): void {
+    const { writer, logWriter, updates } = this.options;
+    writer.change(slot, { ...change, nodes: [] });
+    updates.send(slot);
+    logWriter.touchLater();
+  }
+
+  private ownCost(slot: number): OwnCost {
+    return this.options.writer.ledgerOf(slot) ?? NO_COST;
+  }
+}
