@@ -134,7 +134,7 @@ export interface ApiOptions {
   readonly namespaceQuotas: NamespaceQuotas;
   readonly latencies: RecentLatencies;
   readonly limits: QuotaLimits & PayloadsOptions['limits'] & { readonly readers: number };
-  readonly payloadRetention: Pick<PayloadsOptions, 'graceMs' | 'historyBytes'>;
+  readonly payloadRetention: Pick<PayloadsOptions, 'graceMs' | 'historyBytes' | 'historySealedBytes'>;
   readonly settings: SessionSettings;
   /** The kind of log: `memory`, `file` or `jetstream`. */
   readonly logKind: string;

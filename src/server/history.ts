@@ -12,7 +12,7 @@ import type { Backend } from './backend.ts';
 import { openClusterHistory } from './cluster-history.ts';
 
 /** The largest history in memory. */
-const MAX_MEMORY_BYTES = 32 * 1024 * 1024;
+export const MAX_MEMORY_BYTES = 32 * 1024 * 1024;
 /** The largest share of its disk that the history takes. The log takes up to two thirds, and must not run out of space. */
 const MAX_DISK_SHARE = 1 / 4;
 /** The share of the machine's CPU time that inserts into the search index may take. */

@@ -31,7 +31,7 @@ import type { Backend } from './backend.ts';
 import { openBackend } from './backend.ts';
 import { gauges } from './gauges.ts';
 import { createGrpc } from './grpc.ts';
-import { openHistory } from './history.ts';
+import { MAX_MEMORY_BYTES, openHistory } from './history.ts';
 import { apiHandler, openHttp, watchCertificates } from './http.ts';
 import { withRetry } from './retry.ts';
 import type { WatchedThrottles } from './throttles.ts';
@@ -204,7 +204,11 @@ export async function startBroker(
     logger,
     namespaceQuotas,
     limits: config.limits,
-    payloadRetention: { graceMs: config.retention.payloadGraceMs, historyBytes: config.history.maxBytes },
+    payloadRetention: {
+      graceMs: config.retention.payloadGraceMs,
+      historyBytes: config.history.maxBytes,
+      historySealedBytes: config.data.log === 'memory' ? MAX_MEMORY_BYTES : undefined,
+    },
     settings: sessionSettings(config, version),
     logKind: config.data.log,
     pod: sharedPort,

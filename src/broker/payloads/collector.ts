@@ -57,6 +57,8 @@ export interface CollectorOptions {
   readonly graceMs: number;
   /** The size of all large results and sealed events that the history keeps. */
   readonly historyBytes: number;
+  /** The part of that which sealed events may take. Default: all. */
+  readonly historySealedBytes?: number | undefined;
 }
 
 /**
@@ -162,13 +164,18 @@ export class Collector {
   }
 
   async #collect(term: Term): Promise<void> {
-    const { broker, clock, graceMs, historyBytes } = this.#options;
+    const { broker, clock, graceMs, historyBytes, historySealedBytes } = this.#options;
     const { ledger } = term;
     const blobs = await this.#store.list();
     ledger.listed(blobs);
     if (ledger.isEmpty || this.#term() !== term) return;
     const { limit } = broker.log.usage(LEDGER_SHARD);
-    const kept = keptByHistory(blobs, clock.now(), Math.min(historyBytes, limit * HISTORY_SHARE));
+    const kept = keptByHistory(
+      blobs,
+      clock.now(),
+      Math.min(historyBytes, limit * HISTORY_SHARE),
+      historySealedBytes,
+    );
     const isInShard = await promised<(id: string) => boolean>((done) => this.#references.find(done));
     for (const name of ledger.scanned(isInShard, clock.elapsed(), graceMs, kept)) {
       if (this.#term() !== term) return;

@@ -69,8 +69,15 @@ export function withBlobs(history: History, log: Log, random: Random, retention:
 /**
  * The names of the blobs that the history keeps at `now`, and of their markers, up to `maxBytes`. The namespace that
  * keeps the most gives way first. It drops the results of steps, then sealed events, then large results, oldest first.
+ *
+ * @param maxSealedBytes limits the part of `maxBytes` that sealed events take
  */
-export function keptByHistory(blobs: readonly BlobInfo[], now: number, maxBytes: number): Set<string> {
+export function keptByHistory(
+  blobs: readonly BlobInfo[],
+  now: number,
+  maxBytes: number,
+  maxSealedBytes = maxBytes,
+): Set<string> {
   const totals = new Map<string | undefined, number>();
   const candidates = markedUnits(blobs, now)
     .sort((a, b) => a.rank - b.rank || b.untilMs - a.untilMs)
@@ -81,10 +88,13 @@ export function keptByHistory(blobs: readonly BlobInfo[], now: number, maxBytes:
     });
   const kept: Unit[] = [];
   const owners = new Set<string>();
-  let bytes = 0;
+  let [bytes, sealedBytes] = [0, 0];
   for (const { unit } of candidates.sort((a, b) => a.withPreferred - b.withPreferred)) {
-    if (bytes + unit.size > maxBytes || (unit.rank === Rank.stepResults && !owners.has(unit.owner))) continue;
+    const sealedSize = unit.rank === Rank.result ? 0 : unit.size;
+    if (bytes + unit.size > maxBytes || sealedBytes + sealedSize > maxSealedBytes) continue;
+    if (unit.rank === Rank.stepResults && !owners.has(unit.owner)) continue;
     bytes += unit.size;
+    sealedBytes += sealedSize;
     kept.push(unit);
     owners.add(unit.owner);
   }

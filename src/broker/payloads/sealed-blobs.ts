@@ -87,8 +87,7 @@ export class SealedBlobs implements SealedStore {
     const bytes = blobs.reduce((sum, { size }) => sum + size, 0);
     const taskBytes = earlier.reduce((sum, one) => sum + one.bytes, bytes);
     const ended = (...[error]: Parameters<Done<unknown>>): void => {
-      if (error) metrics.packErrors.of('write').add();
-      else metrics.packBytes.of('written').add(bytes);
+      if (!error) metrics.packBytes.of('written').add(bytes);
       for (const { id } of blobs) this.#quota?.settleSealed(id, !error);
       done(error);
     };
@@ -138,8 +137,11 @@ export class SealedBlobs implements SealedStore {
       );
     };
     allOf(blobs, write, (...outcome) => {
-      // If this fails too, the collector deletes the blobs.
-      if (outcome[0]) for (const { id } of blobs) store.delete(blobOf(id), () => {});
+      if (outcome[0]) {
+        this.#options.metrics.packErrors.of('write').add();
+        // If this fails too, the collector deletes the blobs.
+        for (const { id } of blobs) store.delete(blobOf(id), () => {});
+      }
       done(...outcome);
     });
   }

@@ -323,12 +323,29 @@ describe('blobs', () => {
       message: expect.stringMatching(/uploads\/s1-\S+ has a checksum mismatch/),
     });
     await holder.complete();
+    await archived(hub);
     expect(await output(hub)).toEqual([...expected(15, false), 'end']);
     expect((await journal(hub)).slice(0, 4)).toEqual(expected(2, false));
     for (const path of blobFiles(hub, 'e1')) rmSync(path);
     await hub.restart();
     const { events: page } = await hub.call(Broker.method.readJournal, TASK);
     expect(shown(page)).toEqual(['incomplete end']);
+  });
+
+  test('take the large step results of a short journal when it ends, so that the history can drop them', async () => {
+    const hub = await start({
+      retention: SHORT_GRACE,
+      history: { maxBytes: '1MiB' },
+      limits: { taskBytes: '4MiB' },
+    });
+    const holder = await begin(hub);
+    await writeSteps(holder, 12);
+    expect(await storedUploads(hub)).toEqual([]);
+    await holder.complete();
+    await archived(hub);
+    await until(() => blobFiles(hub, 's1').length === 0);
+    await hub.restart();
+    expect(await journal(hub)).toEqual([...expected(12, false), 'end']);
   });
 
   test('stay with a dead letter, and end with their task if the history omits its payloads', async () => {

@@ -9,7 +9,9 @@ import { lengthOf, rangesOf } from '../../../core/shard/packs.ts';
 import { splitRecord } from '../../../wire/records/offloaded.ts';
 import { withoutPayloads } from '../../../wire/native/streams/task-record.ts';
 import type { LogWriter } from '../log/log-writer.ts';
+import type { SealedStore } from '../offload/sealed-store.ts';
 import type { TaskContents } from '../offload/task-contents.ts';
+import { sealRecord } from './record-sealer.ts';
 import type { StreamQuota } from './stream-quota.ts';
 import { taskKey } from '../../../core/task-name.ts';
 
@@ -30,6 +32,7 @@ export interface ArchiverOptions {
   readonly logWriter: LogWriter;
   readonly quota: StreamQuota;
   readonly contents: TaskContents;
+  readonly sealedStore: SealedStore;
   readonly history: History;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -106,7 +109,7 @@ export class Archiver {
   }
 
   private put(store: RecordStore, { mailbox, id, sequence, bytes }: EndedRecord): void {
-    const { history, contents, metrics, logger } = this.options;
+    const { history, contents, sealedStore, metrics, logger } = this.options;
     const key = taskKey({ mailbox, id });
     const stored = history.storesPayloads(mailbox) ? bytes : withoutPayloads(bytes);
     const length = stored.length + lengthOf(rangesOf(splitRecord(stored)?.offloaded));
@@ -127,10 +130,15 @@ export class Archiver {
       else this.release({ mailbox, id, sequence });
       this.run();
     };
+    const put = (record: Uint8Array): void => {
+      // Meanwhile the next owner may have stored the record, and deleted its packs.
+      if (!this.isClosed) store.put(mailbox, id, record, done);
+    };
     contents.loadRecord(stored, (error, whole) => {
       if (error) done(error);
-      // Meanwhile the next owner may have stored the record, and deleted its packs.
-      else if (!this.isClosed) store.put(mailbox, id, whole, done);
+      // Each attempt would leave new blobs.
+      else if (this.isFailing || this.isClosed) put(whole);
+      else sealRecord(sealedStore, mailbox, whole, put);
     });
   }
 

@@ -22,7 +22,7 @@ export class StreamGroup implements Lifecycle {
   private readonly room: StreamRoom;
 
   constructor(
-    options: GroupOptions<'log' | 'streamLimits' | 'deliveryBlocked' | 'history' | 'level'>,
+    options: GroupOptions<'log' | 'streamLimits' | 'deliveryBlocked' | 'history' | 'level' | 'sealedStore'>,
     state: ShardState,
     { logWriter }: LogGroup,
     { contents, sealer }: OffloadGroup,

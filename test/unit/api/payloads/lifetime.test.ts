@@ -2,7 +2,7 @@ import { expect, test } from '@jest/globals';
 import { keptByHistory } from '../../../../src/broker/payloads/history-markers.ts';
 import { MIN_SCANS, UploadLedger } from '../../../../src/broker/payloads/ledger.ts';
 import { TransferSlots, unlessStalled } from '../../../../src/api/payloads/transfers.ts';
-import { markerName, uploadId } from '../../../../src/broker/payloads/upload-format.ts';
+import { markerName, sealedName, uploadId } from '../../../../src/broker/payloads/upload-format.ts';
 import { qualified } from '../../../../src/core/namespace.ts';
 import { VirtualClock } from '../../../support/clock.ts';
 
@@ -57,6 +57,44 @@ test('the large results of one namespace do not displace those of a smaller one'
   const markers = [quiet, A, B, C].map((id, at) => markerName(id, 10 + at, '1'));
   const kept = keptByHistory(blobs(quiet, A, B, C, ...markers), 0, 300);
   expect([quiet, A, B, C].filter((id) => kept.has(id))).toEqual([quiet, B, C]);
+});
+
+test('the history drops the results of steps before any output, and each journal as a whole', () => {
+  const [older, newer] = ['1', '2'].map((digit) => {
+    const first = sealedName('events', 'ocr', digit.repeat(32));
+    const [second, results, inputs] = ['events', 'results', 'inputs'].map((kind) =>
+      sealedName(kind, 'ocr', 'f'.repeat(32), first),
+    );
+    const marker = markerName(first, 10 * Number(digit), '1');
+    return { output: [first, second, marker], results, inputs };
+  });
+  const all = blobs(...[older, newer].flatMap(({ output, results, inputs }) => [...output, results, inputs]));
+  const output = [...older.output, ...newer.output];
+  expect(keptByHistory(all, 0, Infinity)).toEqual(new Set([...output, older.results, newer.results]));
+  expect(keptByHistory(all, 0, 500)).toEqual(new Set([...output, newer.results]));
+  expect(keptByHistory(all, 0, 400)).toEqual(new Set(output));
+  expect(keptByHistory(all, 0, Infinity, 400)).toEqual(new Set(output));
+  expect(keptByHistory(all, 0, 299)).toEqual(new Set(newer.output));
+  expect(keptByHistory(all, 0, 199)).toEqual(new Set());
+  expect(keptByHistory(all, 10, Infinity)).toEqual(new Set([...newer.output, newer.results]));
+});
+
+test('sealed events fill the quota of their namespace only while a shard refers to them', () => {
+  const ledger = new UploadLedger();
+  const room = { mailbox: Infinity, namespace: 15_000, store: 35_000 };
+  const [first, second, third] = ['1', '2', '3'].map((digit) =>
+    sealedName('events', 'ocr', digit.repeat(32)),
+  );
+  const reserve = (name) => ledger.reserve(name, 10_000, room);
+  expect([first, first, second, A].map(reserve)).toEqual([undefined, undefined, 'namespace', undefined]);
+  ledger.scanned((name) => name === first, 0, GRACE_MS);
+  expect(reserve(second)).toBe('namespace');
+  ledger.scanned(() => false, 0, GRACE_MS, new Set([first]));
+  expect(reserve(second)).toBeUndefined();
+  ledger.scanned(() => false, 0, GRACE_MS, new Set([first]));
+  expect(reserve(third)).toBe('store');
+  ledger.abandon(second);
+  expect(reserve(third)).toBeUndefined();
 });
 
 test('on a shared broker, one namespace leaves room for the uploads of others', () => {
