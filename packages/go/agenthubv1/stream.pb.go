@@ -1937,7 +1937,7 @@ type SealedInputId struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The event number of the input.
 	Number uint32 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
-	// The first eight bytes of the SHA-256 of its id.
+	// A hash of its id.
 	Hash          uint64 `protobuf:"fixed64,2,opt,name=hash,proto3" json:"hash,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

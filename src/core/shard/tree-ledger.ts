@@ -204,7 +204,7 @@ export class TreeLedger implements LedgerChange {
   }
 }
 
-/** The key of an input in {@link TreeLedger.routedInputs}. */
+/** The key of an input in {@link TreeLedger.routedInputs}, and in a sealed part. */
 export function inputHash(inputId: string): bigint {
   return hashOf('', inputId);
 }

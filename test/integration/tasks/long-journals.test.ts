@@ -289,7 +289,7 @@ describe('limits', () => {
     const hub = await start();
     const holder = await begin(hub);
     const down = jest.spyOn(hub.broker.log.blobs, 'create').mockReturnValue({
-      write: (_chunks, done) => setImmediate(done, new HubError('unavailable', 'the disk is away')),
+      write: (_chunks, done) => setImmediate(() => done(new HubError('unavailable', 'the disk is away'))),
     });
     expect(await writeSteps(holder, 10)).toBeUndefined();
     await until(async () => (await holder.write(stepWrite(10))).message.includes('the disk is away'));

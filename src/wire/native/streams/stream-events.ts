@@ -2,11 +2,11 @@
  * Reads and writes lists of serialized `agenthub.v1.StreamEvent`s. Each event is framed as field 1 of a message, so
  * that any run of events is also a valid `ReadEventsResponse` or `TaskRecord`.
  */
-import { createHash } from 'node:crypto';
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import type { MessageInitShape } from '@bufbuild/protobuf';
 import type { SealedPart } from '../../../core/shard/sealed-parts.ts';
 import { TaskStream } from '../../../core/shard/task-streams.ts';
+import { inputHash } from '../../../core/shard/tree-ledger.ts';
 import type { ByteWriter } from '../../codec/bytes.ts';
 import { Scanner } from '../../codec/scanner.ts';
 import type { StreamEvent } from '../../gen/agenthub/v1/stream_pb.ts';
@@ -88,7 +88,7 @@ export function decodeEvents(events: Uint8Array): StreamEvent[] {
 export function findInput(stream: TaskStream, id: string): number {
   const inMemory = stream.inputs.findLast((number) => inputIdAt(stream, number) === id);
   if (inMemory !== undefined || stream.sealedTotals.inputCount === 0) return inMemory ?? 0;
-  const wanted = hashOfId(id);
+  const wanted = inputHash(id);
   return (
     stream.sealed.flatMap(({ inputIds }) => inputIds).findLast(({ hash }) => hash === wanted)?.number ?? 0
   );
@@ -96,14 +96,10 @@ export function findInput(stream: TaskStream, id: string): number {
 
 /** The ids of the inputs in memory, as a sealed part lists them. */
 export function inputIdsOf(stream: TaskStream): SealedPart['inputIds'] {
-  return stream.inputs.map((number) => ({ number, hash: hashOfId(inputIdAt(stream, number)) }));
+  return stream.inputs.map((number) => ({ number, hash: inputHash(inputIdAt(stream, number)) }));
 }
 
 function inputIdAt(stream: TaskStream, number: number): string {
   const { event } = decodeEvents(stream.slice(number - 1, number))[0]!;
   return event.case === 'input' || event.case === 'earlyInput' ? event.value.id : '';
-}
-
-function hashOfId(id: string): bigint {
-  return createHash('sha256').update(id).digest().readBigUInt64LE();
 }

@@ -1035,7 +1035,7 @@ export type SealedInputId = Message<"agenthub.v1.SealedInputId"> & {
   number: number;
 
   /**
-   * The first eight bytes of the SHA-256 of its id.
+   * A hash of its id.
    *
    * @generated from field: fixed64 hash = 2;
    */
