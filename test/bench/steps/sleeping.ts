@@ -8,8 +8,8 @@ import type { Part } from './part.ts';
 const TASK_BYTES = 1_000_000;
 /** The disk holds the steps, and a log that is not compacted yet. By default, the broker takes two thirds of the disk. */
 const DISK_FACTOR = 2;
-/** How long the broker has to finish its background work, in milliseconds. */
-const SETTLE_MS = 3000;
+/** The broker has finished its background work if it has offloaded nothing for so many milliseconds. */
+const SETTLE_MS = 2000;
 
 const count = (tasks: number): string => tasks.toLocaleString('en');
 const mib = (bytes: number): string => short(bytes / 2 ** 20);
@@ -46,13 +46,24 @@ export async function sleeping(rig: Rig): Promise<Part> {
   };
 }
 
-async function fillTo(rig: Rig, { child, port }: RunningBroker, tasks: number) {
+async function fillTo(rig: Rig, { child, port, httpPort }: RunningBroker, tasks: number) {
   rig.showProgress(`${count(tasks)} sleeping tasks`);
   const missing = tasks - (await child.call('held', undefined)).tasks;
   await runLoad({ system: 'agenthub', port }, 'fill', { tasks: missing, bytes: TASK_BYTES });
-  await sleep(SETTLE_MS);
+  await untilOffloaded(httpPort);
   const { rssBytes, heapBytes, bufferBytes } = await child.call('usage', { collect: true });
   return { tasks, rss: rssBytes, live: heapBytes + bufferBytes };
+}
+
+async function untilOffloaded(httpPort: number): Promise<void> {
+  const offloaded = async (): Promise<string | undefined> => {
+    const metrics = await (await fetch(`http://127.0.0.1:${httpPort}/metrics`)).text();
+    return metrics.match(/^agenthub_offload_bytes_total.*/gm)?.join();
+  };
+  for (let before, now = await offloaded(); now !== before; now = await offloaded()) {
+    before = now;
+    await sleep(SETTLE_MS);
+  }
 }
 
 function checkDisk(folder: string, bytes: number): void {

@@ -33,8 +33,11 @@ class Journal:
     """The answers to the questions of `suspend`."""
     visible: set[str] = field(default_factory=set)
     """The steps of which readers have a chunk."""
-    muted_until: str = ""
-    """The wait up to which readers have the handler's own output, or ''."""
+    muted_until: set[str] = field(default_factory=set)
+    """The wait up to which readers have the handler's own output, and the later steps and waits. Empty if there is none.
+
+    That output is dropped until the handler passes one of them. A concurrent branch may pass a later one first.
+    """
     has_cost: bool = False
 
 
@@ -58,18 +61,22 @@ class Folding:
         self._early_inputs: dict[int, task_pb2.Input] = {}
         # The step of the last question, and that of the last question or wait. `suspend` has the step ''.
         self._last_question = self._last_wait = ""
+        # The number of the last event of each step and wait.
+        self._numbers: dict[str, int] = {}
 
     def add(self, number: int, event: stream_pb2.StreamEvent) -> None:
         match event.WhichOneof("event"):
             case "output":
                 self._add_chunk(event.output)
             case "step":
+                self._numbers[event.step.id] = number
                 self._add_step(event.step)
             case "step_part":
                 self._parts.add(event.step_part)
             case "attempt":
                 self._visible_since_question.clear()
             case "question":
+                self._numbers[event.question.step] = number
                 self._add_question(event.question.step)
             case "input" if self._last_question:
                 self._journal.waits[self._last_question] = event.input
@@ -78,6 +85,7 @@ class Folding:
             case "early_input":
                 self._early_inputs[number] = event.early_input
             case "wait":
+                self._numbers[event.wait.step] = number
                 self._last_wait = event.wait.step
                 self._journal.waits[event.wait.step] = self._early_inputs.get(event.wait.input_number)
 
@@ -85,7 +93,8 @@ class Folding:
         journal = self._journal
         if continues_attempt:
             journal.visible |= self._visible_since_question
-        journal.muted_until = self._last_wait if continues_attempt else self._last_question
+        if target := self._last_wait if continues_attempt else self._last_question:
+            journal.muted_until = {each for each, number in self._numbers.items() if number >= self._numbers[target]}
         return journal
 
     def _add_chunk(self, chunk: task_pb2.Content) -> None:

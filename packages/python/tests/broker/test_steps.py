@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 import threading
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import CancelledError, ThreadPoolExecutor
 from datetime import timedelta
 from functools import partial
 
@@ -157,6 +157,29 @@ def test_a_cancelled_step_is_not_recorded_and_does_not_delay_the_task(run):
     stream = run(handler, max_attempts=1)
     assert steps_of(stream) == [("broken", "failed"), ("broken", "discarded")]
     assert stream.result.error.endswith("the step 'broken' has failed: ValueError: no luck")
+
+
+def test_late_output_belongs_to_the_handler_unless_its_step_was_cancelled(run):
+    async def handler(task, job):
+        emits, started = [], asyncio.Event()
+
+        async def endless():
+            emits.append(job.bind(job.emit))
+            started.set()
+            await asyncio.Event().wait()
+
+        await job.step("finished", lambda: emits.append(job.bind(job.emit)))
+        cancelled = asyncio.create_task(job.step("cancelled", endless))
+        await started.wait()
+        cancelled.cancel()
+        await asyncio.wait([cancelled])
+        await emits[0]("late")
+        with pytest.raises(CancelledError):
+            emits[1]("stray")
+
+    stream = run(handler)
+    assert [(each.content.text(), each.step) for each in stream.seen if each.kind == "output"] == [("late", "")]
+    assert stream.result.outcome == "succeeded"
 
 
 def test_a_crash_of_the_fallback_does_not_repeat_the_failed_step(run):

@@ -40,14 +40,15 @@ def folded(*events, continues=False):
         ([chunk("a"), question("q"), INPUT, chunk("b")], False, {"a"}, "q"),
         ([chunk("a"), ATTEMPT, chunk("b"), question("q"), INPUT], True, {"b"}, "q"),
         ([chunk("a"), question("q"), INPUT, chunk("b"), wait("s")], True, {"a", "b"}, "s"),
-        ([chunk("a"), question("q"), INPUT, chunk("b"), wait("s")], False, {"a"}, "q"),
+        ([chunk("a"), question("q"), INPUT, chunk("b"), wait("s")], False, {"a"}, "qs"),
+        ([step("a"), question("q"), INPUT, step("b")], False, set(), "qb"),
         ([chunk("a"), wait("s")], False, set(), ""),
         ([chunk("a"), question("q"), INPUT, question(""), INPUT], True, {"a"}, ""),
     ],
 )
 def test_the_fold_knows_what_readers_have(events, continues, visible, muted_until):
     journal = folded(ATTEMPT, *events, continues=continues)
-    assert (journal.visible, journal.muted_until) == (visible, muted_until)
+    assert (journal.visible, journal.muted_until) == (visible, set(muted_until))
 
 
 def test_a_step_has_the_last_chunks_of_itself_and_of_its_inner_steps():

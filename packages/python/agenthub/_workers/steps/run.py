@@ -98,7 +98,7 @@ class Run:
             return PendingCall(description, lambda: call(self._loop_runner), scope.unawaited)
         return run_in_thread(call(ThreadRunner()))
 
-    def admit(self, runner: Runner, scope: Scope, *, is_recorded: bool) -> bool:
+    def admit(self, runner: Runner, scope: Scope, step_id: str, *, is_recorded: bool) -> bool:
         """Begins a step or a wait, with the lock held. Returns False if the caller must go on to `suspended`."""
         # A cancellation also ends a loop that catches errors and tries again.
         if self.aborted.is_set() or self._fatal:
@@ -113,7 +113,8 @@ class Run:
                 self.link.require_journals("steps")
             except HubError as error:
                 raise StepMisuse(str(error)) from None
-            self.journal.muted_until = ""
+        if not is_recorded or step_id in self.journal.muted_until:
+            self.journal.muted_until.clear()
         scope.begin_call()
         return True
 
@@ -143,13 +144,13 @@ class Run:
 
     def emit(self, chunk: object) -> HubFuture[None]:
         """Like `Job.emit`."""
-        content, scope = checked_content(self.link, chunk, "chunk"), self.scope()
+        content = checked_content(self.link, chunk, "chunk")
         self.link.check_process()
         with self.lock:
-            if scope is self._root:
+            if (scope := self.scope().live) is self._root:
                 room = READY if self.journal.muted_until else self.output.add_chunk(content)
-            elif scope.has_ended:
-                raise RuntimeError(f"the step {scope.name!r} has ended, so it takes no more output")
+            elif scope.is_cancelled:
+                raise CancelledError(f"the step {scope.name!r} was cancelled, so it takes no more output")
             else:
                 content.step = scope.id
                 room = self.output.add_chunk(content)

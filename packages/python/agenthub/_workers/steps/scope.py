@@ -25,6 +25,11 @@ class Scope:
         self.ancestors: tuple[Scope, ...] = (outer, *outer.ancestors) if outer else ()
         """The scopes around this one, innermost first."""
         self.has_ended = False
+        """Whether the function has ended. Steps inside it may still run."""
+        self.is_complete = False
+        """Whether those steps have ended too, so that the counts are final."""
+        self.is_cancelled = False
+        """Whether nobody waits for the function anymore. In a thread, it may still run."""
         self.chunk_count = 0
         self.cost: int | None = None
         """Like `chunk_count`, it includes the steps inside this one."""
@@ -36,6 +41,11 @@ class Scope:
         self._begun = 0
         # For each error of a step: the step's id, and how many steps and waits had begun when the error was raised.
         self._failures: dict[StepError, tuple[str, int]] = {}
+
+    @property
+    def live(self) -> "Scope":
+        """This scope or, for a callback that has outlived its step, the nearest one that is not complete."""
+        return self.ancestors[0].live if self.is_complete else self
 
     @property
     def is_idle(self) -> bool:

@@ -60,25 +60,25 @@ class Step:
             return await self._pass(runner, recorded)
         scope = Scope(self._outer.span, self._outer, self._id, self._name)
         with run.lock:
-            if is_admitted := run.admit(runner, self._outer, is_recorded=False):
+            if is_admitted := run.admit(runner, self._outer, self._id, is_recorded=False):
                 scope.start()
         if not is_admitted:
             raise await run.suspended(runner)
         try:
             if self._estimate:
                 await runner.call_blocking(
-                    partial(run.calls.reserve, self._id, self._estimate, lambda: scope.has_ended)
+                    partial(run.calls.reserve, self._id, self._estimate, lambda: scope.is_cancelled)
                 )
             return await (self._run_traced if run.traces.records_spans else self._run_and_record)(runner, scope)
         finally:
             with run.lock:
-                scope.has_ended = True
+                scope.has_ended, scope.is_cancelled = True, not scope.is_complete
                 scope.stop()
 
     async def _pass(self, runner: Runner, recorded: RecordedStep) -> Any:
         run = self._run
         with run.lock:
-            is_admitted = run.admit(runner, self._outer, is_recorded=True)
+            is_admitted = run.admit(runner, self._outer, self._id, is_recorded=True)
             is_missed = is_admitted and recorded.chunks and self._id not in run.journal.visible
             room = run.repeat(self._outer, recorded.chunks) if is_missed else READY
         if not is_admitted:
@@ -149,6 +149,7 @@ class Step:
         with self._run.lock:
             scope.has_ended = True
         await self._run.until_idle(runner, scope)
+        scope.is_complete = True
 
     def _encoded(self, returned: object) -> tuple[bytes, Any]:
         """The serialized result, and the value that a later run would get."""

@@ -64,9 +64,7 @@ async def reach(run: Run, scope: Scope, suspension: session_pb2.Suspension, code
     journal, step_id = run.journal, suspension.step
     if step_id in journal.waits:
         with run.lock:
-            is_admitted = run.admit(runner, scope, is_recorded=True)
-            if journal.muted_until == step_id:
-                journal.muted_until = ""
+            is_admitted = run.admit(runner, scope, step_id, is_recorded=True)
         try:
             if is_admitted:
                 return value_of(journal.waits[step_id], suspension, codec)
@@ -76,7 +74,7 @@ async def reach(run: Run, scope: Scope, suspension: session_pb2.Suspension, code
     suspension.schema = checked_schema(codec)
     check_suspension(run.link, suspension)
     with run.lock:
-        if run.admit(runner, scope, is_recorded=False):
+        if run.admit(runner, scope, step_id, is_recorded=False):
             run.suspension = suspension
     raise await run.suspended(runner)
 
