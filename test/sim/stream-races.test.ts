@@ -201,3 +201,29 @@ test('a worker can not reclaim an unlogged lease of a task with steps that has b
   cluster.clock.advance(100);
   expect(resumed.aborted).toHaveLength(1);
 });
+
+test.each([
+  { wait: 'has been woken', suspension: { step: 'nap', sleepMs: 3_600_000n } },
+  {
+    wait: 'has taken an early input',
+    suspension: { step: 'get', inputName: 'go', question: textContent('go?') },
+  },
+])('a task that $wait does not sleep after the clock was set back', ({ suspension }) => {
+  const cluster = new SimBrokers(1, { level: FEATURE_LEVEL });
+  const [only] = cluster.start('b1');
+  const { broker } = only!;
+  const { worker, lease } = deliver(cluster, only!);
+  const before = cluster.clock.now() - 1000;
+  const input = { mailbox: MAILBOX, taskId: ID, name: 'go', content: textContent('now') };
+  broker.inputs.send(create(SendInputRequestSchema, input), () => {});
+  cluster.clock.advance(100);
+  const verdict = { case: 'released', value: { suspension } } as const;
+  worker.send({ settle: [{ batch: 2n, settlements: [{ lease, verdict }] }] });
+  cluster.clock.advance(100);
+  broker.waker.wake({ mailbox: MAILBOX, id: ID }, () => {});
+  cluster.clock.advance(100);
+
+  const { state, tasks } = broker.servedHere(MAILBOX);
+  const [slot] = state.tasks.slots();
+  expect(() => tasks.waits.wake(slot!, before)).toThrow('the task does not sleep');
+});

@@ -23,7 +23,10 @@ export function timeoutOf(state: StateView, slot: number): number {
 export function openSleep(state: StateView, slot: number, now: number): Wait | undefined {
   const isDelayed = state.tasks.state[slot] === State.queued && state.tasks.notBefore[slot]! > now;
   const event = isDelayed ? waitEventOf(state, slot) : undefined;
-  return event?.case === 'wait' && event.value.untilMs > now ? event.value : undefined;
+  if (event?.case !== 'wait') return undefined;
+  // If the clock was set back, a wake or an early input has a time in the future too.
+  const { untilMs, woken, inputNumber } = event.value;
+  return untilMs > now && !woken && inputNumber === 0 ? event.value : undefined;
 }
 
 function waitEventOf({ streams }: StateView, slot: number): StreamEvent['event'] | undefined {
