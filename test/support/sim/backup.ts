@@ -5,6 +5,7 @@ import { Kind } from '../../../src/core/shard/task-table.ts';
 import type { ImportedTask } from '../../../src/wire/gen/agenthub/v1/admin_pb.ts';
 import type { NamedView, StoredTasks } from './checkers/arrival-checker.ts';
 import { namedViewOf } from './checkers/arrival-checker.ts';
+import type { SimBlobStore } from './fakes/blob-store.ts';
 
 /** An exported task or result. */
 export interface BackupEntry {
@@ -17,6 +18,8 @@ export interface BackupEntry {
 export interface Backup {
   readonly at: number;
   readonly entries: readonly BackupEntry[];
+  /** Has the sealed parts of the tasks, if their world has blobs. */
+  readonly blobs: SimBlobStore | undefined;
 }
 
 /**
@@ -65,7 +68,8 @@ function exportAll(world: StoredTasks, owners: readonly Owner[], done: (backup: 
     exportTask(owner, slot, { generation, now: at }, (error, exported) => {
       if (error && error.code !== 'corrupt') return;
       entries[index] = exported && { exported, source };
-      if (--left === 0) done({ at, entries: entries.filter((entry) => entry !== undefined) });
+      if (--left === 0)
+        done({ at, entries: entries.filter((entry) => entry !== undefined), blobs: world.offloading?.blobs });
     });
   });
 }

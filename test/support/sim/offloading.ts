@@ -2,14 +2,17 @@ import { equals, fromBinary } from '@bufbuild/protobuf';
 import { blobOf, packOf } from '../../../src/broker/owner/offload/pack-name.ts';
 import { NO_LISTENER } from '../../../src/broker/owner/log/state-machine.ts';
 import { entryOf, fieldsOf } from '../../../src/broker/owner/tasks/task-fields.ts';
+import { payloadIn, storedPosition } from '../../../src/broker/payloads/upload-format.ts';
 import { loadResult } from '../../../src/broker/tasks/task-content.ts';
 import type { Found } from '../../../src/broker/tasks/views.ts';
 import type { PackRange } from '../../../src/core/shard/packs.ts';
 import { lengthOf } from '../../../src/core/shard/packs.ts';
+import type { SealedBlob, SealedPart } from '../../../src/core/shard/sealed-parts.ts';
 import type { ShardState } from '../../../src/core/shard/state.ts';
 import { Kind, State } from '../../../src/core/shard/task-table.ts';
 import type { Result } from '../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { ResultSchema, TaskSchema } from '../../../src/wire/gen/agenthub/v1/task_pb.ts';
+import { joinResults } from '../../../src/wire/native/streams/sealed-events.ts';
 import { readTaskRecord } from '../../../src/wire/native/streams/task-record.ts';
 import { entryBody } from '../../../src/wire/records/entry.ts';
 import { NO_BLOB_FAULTS, SimBlobStore } from './fakes/blob-store.ts';
@@ -58,6 +61,16 @@ export class Offloading {
   /** The bytes that were written to a range, whatever has happened to its pack since. */
   readonly written = (shard: number, { pack, offset, length }: PackRange): Buffer =>
     this.blobs.get(blobOf(shard, pack))!.bytes.subarray(offset, offset + length);
+
+  /** The events of a sealed part, with their results. */
+  sealedEvents({ events, results }: SealedPart): Uint8Array {
+    const read = ({ id, size }: SealedBlob): Uint8Array => {
+      const blob = { group: 'uploads', name: id } as const;
+      if (!this.blobs.isReadable(blob)) throw new InvariantViolation(`the sealed blob ${id} is not stored`);
+      return payloadIn(id, this.blobs.get(blob)!.bytes.subarray(0, storedPosition(size)), size)!;
+    };
+    return results ? joinResults(read(events), read(results)) : read(events);
+  }
 
   /** Checks that every pack to which the log of a shard refers is committed and not deleted. */
   checkReferences(shard: number): void {

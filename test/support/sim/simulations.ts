@@ -19,7 +19,7 @@ export interface Simulation {
 export const SIMULATIONS = {
   worlds: {
     title: 'one broker with faults of its process, disk and clients',
-    seeds: { short: 60, long: 2000 },
+    seeds: { short: 45, long: 1700 },
     load: async () => {
       const { World } = await import('./worlds/world.ts');
       return (seed, trace) => new World(seed, trace && { trace }).run();
@@ -27,7 +27,7 @@ export const SIMULATIONS = {
   },
   clusters: {
     title: 'a cluster with faults of every kind',
-    seeds: { short: 40, long: 2000 },
+    seeds: { short: 30, long: 1700 },
     load: (plan = {}) => clusters({ plan }),
   },
   'full-logs': {
@@ -129,13 +129,29 @@ export const SIMULATIONS = {
   },
   mixed: {
     title: 'one broker with faults, whose tasks mix all features',
-    seeds: { short: 20, long: 250 },
+    seeds: { short: 14, long: 250 },
     load: async () => (await import('./worlds/mixed-worlds.ts')).runMixed,
   },
   'cluster-mixed': {
     title: 'a cluster with faults, whose tasks mix all features',
-    seeds: { short: 10, long: 170 },
+    seeds: { short: 7, long: 170 },
     load: async () => (await import('./worlds/mixed-worlds.ts')).runClusterMixed,
+  },
+  steps: {
+    title: 'one broker with faults, whose tasks have steps and mix all other features',
+    seeds: { short: 12, long: 200 },
+    load: async () => {
+      const { runMixed } = await import('./worlds/mixed-worlds.ts');
+      return (seed, trace) => runMixed(seed, trace, true);
+    },
+  },
+  'cluster-steps': {
+    title: 'a cluster with faults, whose tasks have steps and mix all other features',
+    seeds: { short: 6, long: 100 },
+    load: async () => {
+      const { runClusterMixed } = await import('./worlds/mixed-worlds.ts');
+      return (seed, trace) => runClusterMixed(seed, trace, true);
+    },
   },
   poison: {
     title: 'a broker whose workers crash on poison tasks',

@@ -4,6 +4,7 @@ import { KEY_BUGS } from './key-bugs.ts';
 import { MIXED_BUGS } from './mixed-bugs.ts';
 import { OFFLOAD_BUGS } from './offload-bugs.ts';
 import { SHARED_LIMIT_BUGS } from './shared-limit-bugs.ts';
+import { STEP_BUGS } from './step-bugs.ts';
 import { STREAM_BUGS } from './stream-bugs.ts';
 import { TREE_BUGS } from './tree-bugs.ts';
 
@@ -17,4 +18,5 @@ export const BUGS = {
   'sub-tasks': TREE_BUGS,
   offloading: OFFLOAD_BUGS,
   'mixed features': MIXED_BUGS,
+  steps: STEP_BUGS,
 };

@@ -124,7 +124,7 @@ function withRequest(plant: (request: () => Request) => Remove): Remove {
 }
 
 /** Accepts some requests from anyone who has ever held the task. */
-function acceptFormerHolders(applies: (request: Request) => boolean): Remove {
+export function acceptFormerHolders(applies: (request: Request) => boolean): Remove {
   return withRequest((request) =>
     replace(LeaseTable, 'slotOfHeld', (self: LeaseTable, original, args: [LeaseId, string]) =>
       applies(request()) ? self.slotOfLive(args[0]) : original(...args),

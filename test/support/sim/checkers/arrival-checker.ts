@@ -33,7 +33,8 @@ export function namedViewOf(
 ): NamedView | undefined {
   const kind = state.tasks.kind[slot];
   if (kind !== Kind.task && kind !== Kind.schedule) return undefined;
-  const view = viewOf(state, slot, (range) => world.offloading!.written(shard, range));
+  const sealed = state.streams.get(slot)?.sealed.map((part) => world.offloading!.sealedEvents(part));
+  const view = viewOf(state, slot, (range) => world.offloading!.written(shard, range), sealed);
   return { mailbox: addresseeOf(state, slot), id: fieldsOf(state, slot).id, view };
 }
 

@@ -26,8 +26,10 @@ export class FairnessChecker {
     const served = task.fairnessKey;
     const waits = new Map<string, Wait>();
     const ready = others.filter((other) => other.isReady && other.priority === priority);
-    // The next turn of a key may belong to a suspect that no worker accepts.
-    const exempt = new Set(ready.filter(({ isSuspect }) => isSuspect).map((other) => other.task.fairnessKey));
+    // The next turn of a key may belong to a task that no free worker can get.
+    const exempt = new Set(
+      ready.filter(({ isRestricted }) => isRestricted).map((other) => other.task.fairnessKey),
+    );
     for (const other of ready) {
       const key = other.task.fairnessKey;
       if (key === served || exempt.has(key) || waits.has(key)) continue;

@@ -121,6 +121,8 @@ export class TaskHistory {
   readonly results = new Map<string, SeenResult>();
   /** The blobs in which it, or its result, was permanently damaged. */
   readonly damagedPacks: Record<'task' | 'result', string[]> = { task: [], result: [] };
+  /** For a task that may have steps: checks each valid lease, because such a task has more attempts. */
+  checkLease: ((grant: Grant) => void) | undefined;
 
   constructor(fields: TaskFields, copy: boolean, scattered = false) {
     this.fields = fields;
@@ -791,7 +793,8 @@ export class Ledger implements Observer {
       throw new InvariantViolation(`${what} is delivered ${history.dueAt - now} ms before its time`);
     if (fields.repeat) throw new InvariantViolation(`${what} is a schedule, and is delivered itself`);
     const attemptLimit = history.copy ? 1 : fields.maxAttempts || maxAttempts;
-    if (attempt > attemptLimit)
+    if (history.checkLease) history.checkLease(grant);
+    else if (attempt > attemptLimit)
       throw new InvariantViolation(`${what} is delivered as attempt ${attempt} of ${attemptLimit}`);
     if (attempt > deliveries + 1)
       throw new InvariantViolation(
@@ -1052,7 +1055,8 @@ export class Ledger implements Observer {
 
   /** Whether the task has certainly ended, and its kept result must still be available. */
   private isKept({ fields, completed, cancelled, purgeRequested, scattered, copy }: TaskHistory): boolean {
-    const wanted = fields.keepResult && fields.requester !== '' && !copy;
+    // Near a limit, a broker deletes the result of a sub-task that its parent no longer needs.
+    const wanted = fields.keepResult && fields.requester !== '' && !copy && !fields.parent;
     return (
       wanted && (completed || cancelled) && !purgeRequested && !scattered && !this.options.shortRetention
     );

@@ -21,7 +21,8 @@ export interface LiveTask {
   readonly isEnding: boolean;
   /** Whether it is due, and does not wait for its serial key. */
   readonly isReady: boolean;
-  readonly isSuspect: boolean;
+  /** Whether some workers can't get it, because it is a suspect or has steps. */
+  readonly isRestricted: boolean;
 }
 
 /** Reads the tasks of one owner. It decodes their keys itself, so it does not depend on the broker's indexes of keys. */
@@ -51,7 +52,7 @@ export class OwnerView {
       isReplayed: (tasks.flags[slot]! & Flag.replayed) !== 0,
       isEnding: uncommitted.transition[slot]! >= PendingTransition.ending,
       isReady: ready.has(slot) && !ready.isBlocked(slot),
-      isSuspect: (tasks.flags[slot]! & Flag.suspect) !== 0,
+      isRestricted: (tasks.flags[slot]! & Flag.suspect) !== 0 || state.hasSteps(slot),
     };
   }
 

@@ -1,6 +1,7 @@
 import { Replayer } from '../../../../src/broker/owner/log/replay.ts';
 import type { StateListener } from '../../../../src/broker/owner/log/state-machine.ts';
 import { NO_LISTENER } from '../../../../src/broker/owner/log/state-machine.ts';
+import type { IdKey } from '../../../../src/std/hash/id-hash.ts';
 import { idKey } from '../../../../src/std/hash/id-hash.ts';
 import { ShardState } from '../../../../src/core/shard/state.ts';
 import { NONE } from '../../../../src/core/shard/task-table.ts';
@@ -20,9 +21,6 @@ import { TextCache } from '../../../../src/wire/codec/text-cache.ts';
 import { InvariantViolation } from './ledger.ts';
 import type { ProcessClock } from '../fakes/process-clock.ts';
 import { difference, snapshot } from './snapshot.ts';
-
-/** Any key will do, as only the broker uses the hashes of ids. */
-const KEY = idKey('');
 
 /** Returns the listener for the reference state of a shard, which sees each committed change once. */
 export type ObserveShard = (shard: number, state: ShardState) => StateListener;
@@ -51,10 +49,17 @@ class Shadow {
   private readonly shard: number;
   private readonly replayer: Replayer;
 
-  constructor(shard: number, shards: number, dedupCapacity: number, texts: TextCache, observe: ObserveShard) {
+  constructor(
+    shard: number,
+    shards: number,
+    dedupCapacity: number,
+    texts: TextCache,
+    key: IdKey,
+    observe: ObserveShard,
+  ) {
     this.shard = shard;
     this.state = new ShardState(shards, dedupCapacity);
-    this.replayer = new Replayer(this.state, texts, KEY);
+    this.replayer = new Replayer(this.state, texts, key);
     this.replayer.goLive(observe(shard, this.state));
   }
 
@@ -80,15 +85,23 @@ export class Shadows {
   private readonly shards: number;
   private readonly dedupCapacity: number;
   private readonly texts = new TextCache(1024);
+  private readonly key: IdKey;
   private readonly observe: ObserveShard;
 
-  constructor(shards: number, dedupCapacity: number, observe: ObserveShard = () => NO_LISTENER) {
+  /** @param generation that of the log, because some records name a task by an id that has to be hashed */
+  constructor(
+    shards: number,
+    dedupCapacity: number,
+    observe: ObserveShard = () => NO_LISTENER,
+    generation = '',
+  ) {
+    this.key = idKey(generation);
     this.observe = observe;
     this.shards = shards;
     this.dedupCapacity = dedupCapacity;
     this.shadows = Array.from(
       { length: shards },
-      (_, shard) => new Shadow(shard, shards, dedupCapacity, this.texts, observe),
+      (_, shard) => new Shadow(shard, shards, dedupCapacity, this.texts, this.key, observe),
     );
   }
 
@@ -104,6 +117,7 @@ export class Shadows {
       this.shards,
       this.dedupCapacity,
       this.texts,
+      this.key,
       this.observe,
     ));
     for (const [sequence, { subject, bytes }] of records)
@@ -148,7 +162,7 @@ export class Shadows {
   private replay(shard: number, first: number, last: number): ShardState {
     const { records } = this.shadows[shard]!;
     const state = new ShardState(this.shards, this.dedupCapacity);
-    const replayer = new Replayer(state, this.texts, KEY);
+    const replayer = new Replayer(state, this.texts, this.key);
     for (let sequence = first; sequence <= last; sequence++) {
       const record = records.get(sequence);
       if (!record) throw new InvariantViolation(`record ${sequence} of shard ${shard} should be there`);

@@ -101,7 +101,7 @@ export function referencesOf(state: ShardState): Map<number, PackRange[]> {
 /** The events with their summary, the saved state, the last writer and the ledger of a task; empty if it has none. */
 export function describeStream(stream: TaskStream | undefined): string {
   if (!stream) return '';
-  const { count, lastKind, waitNumber, journal, inputs, state, writer, ledger } = stream;
+  const { count, lastKind, waitNumber, journal, sealed, inputs, state, writer, ledger } = stream;
   const by =
     writer &&
     [
@@ -116,7 +116,8 @@ export function describeStream(stream: TaskStream | undefined): string {
     ledger &&
     [ledger.reportedCost, ledger.descendantCost, ledger.nodes.length, crc32(encodeLedger(ledger))].join('/');
   const events = `${count} ${lastKind} ${waitNumber} ${crc32(stream.slice())} ${JSON.stringify(journal)}`;
-  return `events ${events} inputs [${inputs.join()}] state ${state && crc32(state)} by ${by} ledger ${tree}`;
+  const parts = sealed.map(({ lastNumber, events: { id } }) => `${id} to ${lastNumber}`);
+  return `events ${events} sealed [${parts.join()}] inputs [${inputs.join()}] state ${state && crc32(state)} by ${by} ledger ${tree}`;
 }
 
 /** The first lines in which two snapshots differ; `undefined` if they are equal. */

@@ -15,12 +15,21 @@ const UNEXPORTED_FLAGS = MOVED_FLAGS | Flag.shared | Flag.delay | Flag.lost | Fl
 /** See {@link viewOf}. */
 export type TaskView = ReturnType<typeof viewOf>;
 
-/** The state of a task. Reads the tables directly, so that it does not depend on the serialization under test. */
-export function viewOf(state: ShardState, slot: number, read: (range: PackRange) => Uint8Array) {
+/**
+ * The state of a task. Reads the tables directly, so that it does not depend on the serialization under test.
+ *
+ * @param sealed the sealed events of the task
+ */
+export function viewOf(
+  state: ShardState,
+  slot: number,
+  read: (range: PackRange) => Uint8Array,
+  sealed: readonly Uint8Array[] = [],
+) {
   const { tasks, deadLetters, streams, sessions } = state;
   const stream = streams.get(slot);
   const offloaded = state.offloadedOf(slot) ?? {};
-  const events = Buffer.concat(offloaded.events?.ranges.map(read) ?? []);
+  const events = Buffer.concat([...sealed, ...(offloaded.events?.ranges.map(read) ?? [])]);
   const saved = offloaded.state ? read(offloaded.state) : stream?.state;
   return {
     body: crc32(entryBody(offloaded.entry ? read(offloaded.entry) : entryOf(state, slot), 0)),

@@ -81,6 +81,11 @@ export class SimBlobStore {
       .map(({ name, bytes, isCommitted }) => ({ name, size: bytes.length, isCommitted }));
   }
 
+  /** Adds the blobs of another store's group, as the restore of a backup does. */
+  copyFrom(source: SimBlobStore, group: BlobGroup): void {
+    for (const [key, blob] of source.blobs) if (blob.group === group) this.blobs.set(key, { ...blob });
+  }
+
   private writer(processClock: Clock, id: BlobId): BlobWriter {
     const flags = { isCommitted: false, isDeleted: false, wasMisread: false };
     const blob: SimBlob = { ...id, ...flags, bytes: Buffer.alloc(0), damage: new Set() };

@@ -54,6 +54,8 @@ export interface ClientBehavior {
   readonly streamBytes?: number;
   /** Whether it asks which of its tasks are duplicates. Default: false. */
   readonly checksDuplicates?: boolean;
+  /** Whether it says that it can continue tasks with steps. Default: false. */
+  readonly readsJournals?: boolean;
 }
 
 /** The simulation, as a client sees it. */
@@ -239,6 +241,7 @@ export class SimClient implements ClientEnd {
       client: this.name,
       inFlight: inFlight.map(leaseBytes),
       attachmentsComplete: true,
+      readsJournals: this.behavior.readsJournals === true,
     };
     this.parts = [
       {
@@ -483,13 +486,14 @@ export class SimClient implements ClientEnd {
   /** Sends a write, and again on each new connection until the broker answers. */
   protected write(write: SimWrite, answered: (refusal: Refusal | undefined) => void): void {
     const batch = ++this.numbers;
-    const { lease, number, chunks, state, slot } = write;
+    const { lease, number, chunks, state, slot, journal } = write;
     const fields = {
       lease: leaseBytes(lease),
       number,
       chunks: chunks.map(textContent),
       state: state === undefined ? undefined : textContent(state),
       ...(slot && { slot }),
+      ...journal,
     };
     const part = encodeFrame({ write: [{ batch: BigInt(batch), writes: [fields] }] });
     const op: ClientOp = { kind: 'write', batch, write };

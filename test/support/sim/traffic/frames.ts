@@ -4,6 +4,7 @@ import type {
   ServerFrame,
   SettleAck,
   SlotChange,
+  Write,
 } from '../../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import type { Result } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { ResultSchema } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
@@ -37,6 +38,8 @@ export interface SimWrite {
   readonly chunks: readonly string[];
   readonly state: string | undefined;
   readonly slot?: SlotChange;
+  /** What a handler with steps writes, instead of `chunks`. */
+  readonly journal?: Pick<Write, 'chunks' | 'parts' | 'steps'>;
 }
 
 /** The meaning of a part of a client's frame, for the ledger. */
@@ -106,12 +109,17 @@ export function leaseBytes(text: string): Buffer {
 
 /** The name in the log of the task that a lease belongs to. */
 export function leaseName(text: string): string {
-  const lease = new Lease();
-  lease.read(leaseBytes(text), 0, LEASE_BYTES);
-  return nameOf(lease);
+  return nameOf(leaseOf(text));
 }
 
-function nameOf({ shard, order, tag }: Lease): string {
+export function leaseOf(text: string): Lease {
+  const lease = new Lease();
+  lease.read(leaseBytes(text), 0, LEASE_BYTES);
+  return lease;
+}
+
+/** The name of a task in the log. */
+export function nameOf({ shard, order, tag }: Pick<Lease, 'shard' | 'order' | 'tag'>): string {
   return `${shard}/${order}/${tag}`;
 }
 

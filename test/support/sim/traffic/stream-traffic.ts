@@ -2,7 +2,6 @@ import { create } from '@bufbuild/protobuf';
 import type { Broker } from '../../../../src/broker/broker.ts';
 import type { EventsRead } from '../../../../src/broker/tasks/events.ts';
 import type { Done } from '../../../../src/std/done.ts';
-import { HubError } from '../../../../src/std/errors.ts';
 import type { SendInputResponse } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { SendInputRequestSchema } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import type { StreamEvent } from '../../../../src/wire/gen/agenthub/v1/stream_pb.ts';
@@ -12,9 +11,7 @@ import type { ClientEnvironment } from './client.ts';
 import { SimRecordStore } from '../fakes/record-store.ts';
 import { isDeadLetterEnd, StreamHistory } from '../checkers/stream-history.ts';
 import type { Traffic } from './traffic.ts';
-
-/** How long a patient client waits for a response, in milliseconds. */
-const TIMEOUT_MS = 200;
+import { UnaryCalls } from './unary-calls.ts';
 
 /** The simulation, as readers and answerers see it. */
 export interface StreamEnvironment extends ClientEnvironment {
@@ -34,10 +31,9 @@ export class StreamTraffic {
   private readonly mayExceedQuota: boolean;
   private readonly world: StreamEnvironment;
   private readonly traffic: Traffic;
-  private readonly slowdown: number;
+  private readonly calls: UnaryCalls;
   /** Streams whose last read has not finished. */
   private readonly unchecked = new Set<StreamHistory>();
-  private readonly unanswered = new Set<{ readonly broker: Broker }>();
   private closing = false;
 
   /**
@@ -47,12 +43,12 @@ export class StreamTraffic {
   constructor(world: StreamEnvironment, traffic: Traffic, slowdown: number, hasSmallLog: boolean) {
     this.world = world;
     this.traffic = traffic;
-    this.slowdown = slowdown;
+    this.calls = new UnaryCalls(world, slowdown);
     this.store = new SimRecordStore(world.random, (1 + world.random.below(5)) * slowdown);
     this.limits = { shardStreamBytes: world.random.chance(0.15) ? 4096 : Infinity };
     this.mayExceedQuota = hasSmallLog || this.limits.shardStreamBytes < Infinity;
-    this.repeat(8, () => this.publish());
-    this.repeat(100, () => (this.store.failureRate = [0, 0, 0.3, 1][world.random.below(4)]!));
+    this.calls.repeat(8, () => this.publish());
+    this.calls.repeat(100, () => (this.store.failureRate = [0, 0, 0.3, 1][world.random.below(4)]!));
   }
 
   /** Call when the faults stop. */
@@ -60,8 +56,11 @@ export class StreamTraffic {
     this.store.failureRate = 0;
   }
 
-  /** Call when all tasks have ended. Reads each stream once more from the start, and checks it. */
-  close(): void {
+  /**
+   * Call when all tasks have ended. Reads each stream once more from the start, and checks it. The result says whether all
+   * checks have passed, and the running brokers have answered every call.
+   */
+  close(): () => boolean {
     this.closing = true;
     for (const stream of this.streams.values()) {
       const events: StreamEvent[] = [];
@@ -73,12 +72,7 @@ export class StreamTraffic {
         this.unchecked.delete(stream);
       });
     }
-  }
-
-  /** Whether all checks of {@link close} have passed, and the running brokers have answered every call. */
-  get isChecked(): boolean {
-    const { brokers } = this.world;
-    return this.unchecked.size === 0 && ![...this.unanswered].some(({ broker }) => brokers.includes(broker));
+    return () => this.unchecked.size === 0 && this.calls.areAnswered;
   }
 
   private publish(): void {
@@ -90,7 +84,7 @@ export class StreamTraffic {
     this.world.publish([task]);
     this.attend(stream, 0);
     for (let observers = random.below(3); observers > 0; observers--)
-      this.later(200, () => this.follow(stream, 0, () => {}));
+      this.calls.later(200, () => this.follow(stream, 0, () => {}));
   }
 
   /** Answers all questions of a task, also those after the replay of its dead letter. */
@@ -99,8 +93,8 @@ export class StreamTraffic {
       const last = page?.events.at(-1);
       const number = page ? page.firstNumber + page.count - 1 : 0;
       if (last?.event.case === 'question') {
-        this.later(60, () => this.answer(stream, number, 'first'));
-        if (this.world.random.chance(0.3)) this.later(60, () => this.answer(stream, number, 'second'));
+        this.calls.later(60, () => this.answer(stream, number, 'first'));
+        if (this.world.random.chance(0.3)) this.calls.later(60, () => this.answer(stream, number, 'second'));
       } else if (!page) this.attendIf(() => stream.task.deliveries > 0, stream, cursor);
       else if (last && isDeadLetterEnd(last))
         this.attendIf(() => stream.task.redrives > 0, stream, number - 1);
@@ -109,7 +103,7 @@ export class StreamTraffic {
 
   /** Attends to the task again as soon as it may ask more questions. */
   private attendIf(mayAsk: () => boolean, stream: StreamHistory, cursor: number): void {
-    this.later(100, () => {
+    this.calls.later(100, () => {
       if (this.closing) return;
       if (mayAsk()) this.attend(stream, cursor);
       else this.attendIf(mayAsk, stream, cursor);
@@ -130,10 +124,10 @@ export class StreamTraffic {
     const mustExist = stream.hasEvents;
     const read = (broker: Broker, done: Done<EventsRead | undefined>): void =>
       broker.events.read({ mailbox: to, id }, { after: cursor, wait }, done);
-    this.call(read, (error, response) => {
+    this.calls.call(read, (error, response) => {
       if (error) {
         if (error.code !== 'unavailable') throw stream.violation(`a reader fails: ${error.message}`);
-        return this.later(20, () => this.follow(stream, cursor, received));
+        return this.calls.later(20, () => this.follow(stream, cursor, received));
       }
       if (!response) {
         if (mustExist) throw stream.violation(`a reader after ${cursor} does not find the task`);
@@ -142,7 +136,7 @@ export class StreamTraffic {
       const { page } = response;
       this.checkPage(stream, cursor, page);
       received(page);
-      if (!page.isLast) this.later(10, () => this.follow(stream, cursor + page.count, received, true));
+      if (!page.isLast) this.calls.later(10, () => this.follow(stream, cursor + page.count, received, true));
     });
   }
 
@@ -165,54 +159,17 @@ export class StreamTraffic {
     const content = textContent(inputId);
     const request = create(SendInputRequestSchema, { mailbox, taskId, inputId, content, questionNumber });
     const send = (broker: Broker, done: Done<SendInputResponse>): void => broker.inputs.send(request, done);
-    this.call(send, (error, response) => {
+    this.calls.call(send, (error, response) => {
       this.world.trace(() => `input ${inputId} of ${taskId}: ${error?.message ?? response.number}`);
       if (error?.code === 'precondition') return;
       if (error?.code === 'unavailable' || error?.code === 'exhausted')
-        return this.later(20, () => this.answer(stream, questionNumber, who, wasAccepted));
+        return this.calls.later(20, () => this.answer(stream, questionNumber, who, wasAccepted));
       if (error) throw stream.violation(`the input ${inputId} fails: ${error.message}`);
       if (wasAccepted && !response.duplicate)
         throw stream.violation(`the input ${inputId} is accepted twice`);
       stream.answered(inputId, response.number);
       if (this.world.random.chance(0.3))
-        this.later(100, () => this.answer(stream, questionNumber, who, true));
+        this.calls.later(100, () => this.answer(stream, questionNumber, who, true));
     });
-  }
-
-  /** Calls a random broker. The response may get lost, and `done` then gets `unavailable`. */
-  private call<T>(run: (broker: Broker, done: Done<T>) => void, done: Done<T>): void {
-    const { clock, random, faultsStopped, brokers } = this.world;
-    const broker = brokers[random.below(brokers.length)];
-    let finished = false;
-    const finish: Done<T> = (...ended) => {
-      if (finished) return;
-      finished = true;
-      timer.cancel();
-      // Outside the broker's call stack, where a violation could be caught.
-      clock.soon(() => done(...ended));
-    };
-    const giveUp = (): void => finish(new HubError('unavailable', 'no response'), undefined);
-    const isImpatient = !broker || (!faultsStopped && random.chance(0.3));
-    const timer = clock.after((isImpatient ? random.float() * 30 : TIMEOUT_MS) * this.slowdown, giveUp);
-    if (!broker) return;
-    const call = { broker };
-    this.unanswered.add(call);
-    run(broker, (...ended) => {
-      this.unanswered.delete(call);
-      finish(...ended);
-    });
-  }
-
-  /** Runs `action` about every `meanMs` until the faults stop. */
-  private repeat(meanMs: number, action: () => void): void {
-    this.later(2 * meanMs, () => {
-      if (this.world.faultsStopped) return;
-      action();
-      this.repeat(meanMs, action);
-    });
-  }
-
-  private later(maxMs: number, run: () => void): void {
-    this.world.clock.after(this.world.random.float() * maxMs * this.slowdown, run);
   }
 }

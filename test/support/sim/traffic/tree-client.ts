@@ -29,7 +29,7 @@ interface Handler {
  */
 export class TreeClient extends StreamingClient {
   private readonly traffic: TreeTraffic;
-  private readonly slots: SlotChecker;
+  protected readonly slots: SlotChecker;
 
   constructor(
     { traffic, slots }: { readonly traffic: TreeTraffic; readonly slots: SlotChecker },

@@ -45,18 +45,24 @@ export class TreeWorkload implements Workload {
 
   readonly observe: ObserveShard = (shard, state) => this.trees.observe(shard, state);
 
-  readonly createClient: Workload['createClient'] = (name, behavior, world, streams) => {
+  readonly createClient: Workload['createClient'] = (...client) =>
+    new TreeClient(...this.clientArguments(...client));
+
+  /** The arguments for a client that works on these trees. */
+  clientArguments(
+    ...[name, behavior, world, streams]: Parameters<Workload['createClient']>
+  ): ConstructorParameters<typeof TreeClient> {
     const { traffic, slots, hasNarrowWindows } = this;
     const subscriptions = behavior.subscriptions.map((one) =>
       hasNarrowWindows ? { ...one, window: 1 } : one,
     );
-    return new TreeClient({ traffic, slots }, name, { ...behavior, subscriptions }, world, streams);
-  };
+    return [{ traffic, slots }, name, { ...behavior, subscriptions }, world, streams];
+  }
 
   /** Publishes and checks trees while `run` runs the world that has this workload. @throws InvariantViolation */
-  runIn(world: ClientEnvironment, run: () => void): void {
+  runIn(world: ClientEnvironment, run: () => void, roots?: number): void {
     this.world = world;
-    this.traffic.start(world, this.slowdown);
+    this.traffic.start(world, this.slowdown, roots);
     const stopWatching = together(this.trees.watch(), this.slots.watch());
     try {
       run();

@@ -164,6 +164,7 @@ export class ClusterWorld implements StreamEnvironment {
       plan.shards,
       plan.dedupCapacity,
       observeAll(this.offloading?.observe, options.workload?.observe),
+      this.log.generation,
     );
     this.owners = Array.from({ length: plan.shards }, () => ({
       by: '',
@@ -1123,12 +1124,10 @@ export class ClusterWorld implements StreamEnvironment {
     this.until('the logs are short', short, COMPACTION_MS);
   }
 
-  /** Checks the events of every streaming task. */
+  /** Checks the events of every task that streams or has steps. */
   private checkStreams(): void {
-    const { streamTraffic } = this;
-    if (!streamTraffic) return;
-    streamTraffic.close();
-    this.until('all streams are read and all calls are answered', () => streamTraffic.isChecked);
+    for (const isChecked of [this.streamTraffic?.close(), this.options.workload?.closeStreams?.()])
+      if (isChecked) this.until('all streams are read and all calls are answered', isChecked);
   }
 
   private checkOffloading(): void {

@@ -16,6 +16,7 @@ import { agePacks } from './offload-worlds.ts';
 import { together } from '../bugs/planted.ts';
 import { runRestored } from './restore-world.ts';
 import { observeAll } from '../checkers/shadows.ts';
+import { StepWorkload } from '../traffic/steps/step-workload.ts';
 import type { StreamEnvironment } from '../traffic/stream-traffic.ts';
 import { withoutWriterLease } from '../checkers/task-view.ts';
 import type { TreeMix, TreeTraffic } from '../traffic/tree-traffic.ts';
@@ -31,6 +32,8 @@ const FEATURE_SHARE = 0.7;
 /** A file log has 16 segments. In smaller ones, the headers alone would make the log copy its records forever. */
 const MIN_LOG_BYTES = 24_000;
 
+const TREES_BESIDE_STEPS = 3;
+
 /** Frequent changes of the rules, without the faults that keep brokers from agreeing on them for long. */
 const MIGRATIONS: Partial<ClusterPlan> = {
   logLoss: 0,
@@ -41,17 +44,20 @@ const MIGRATIONS: Partial<ClusterPlan> = {
 };
 
 /** Runs a seed of one broker whose tasks mix all features, and then restores its backup. @throws InvariantViolation */
-export function runMixed(seed: number, trace?: Trace): void {
+export function runMixed(seed: number, trace?: Trace, hasSteps = false): void {
   // Long enough for a root to fail and to be replayed, and in some seeds for several runs of a schedule.
   const steps = seed % 4 === 0 ? 8000 : 3000;
-  run(seed, trace, 1, (options) => new World(seed, options, { steps, segmentBytes: 2048 }));
+  run(seed, trace, 1, (options) => new World(seed, options, { steps, segmentBytes: 2048 }), { hasSteps });
 }
 
 /** Like {@link runMixed}, for a cluster, where placement rules also migrate tasks. @throws InvariantViolation */
-export function runClusterMixed(seed: number, trace?: Trace): void {
+export function runClusterMixed(seed: number, trace?: Trace, hasSteps = false): void {
   const migrates = seed % 3 === 0;
   const plan = { checksDuplicates: seed % 2 === 0, dedupCapacity: MANY_IDS, ...(migrates && MIGRATIONS) };
-  run(seed, trace, 10, (options) => new ClusterWorld(seed, { ...options, plan }), migrates);
+  run(seed, trace, 10, (options) => new ClusterWorld(seed, { ...options, plan }), {
+    hasSteps,
+    checksMovingKeys: migrates,
+  });
 }
 
 /** Each world checks liveness: after its faults have stopped, its shards must come to hold only ended tasks. */
@@ -60,16 +66,18 @@ function run(
   trace: Trace | undefined,
   slowdown: number,
   createWorld: (options: WorldOptions) => World | ClusterWorld,
-  checksMovingKeys = false,
+  { hasSteps, checksMovingKeys = false }: { hasSteps: boolean; checksMovingKeys?: boolean },
 ): void {
   const random = new SeededRandom(~seed);
   const uses = (): boolean => random.chance(FEATURE_SHARE);
+  // These features would take most of the time and of the quota from the tasks with steps.
+  const usesRarely = (): boolean => uses() && (!hasSteps || random.chance(0.3));
   const features = {
     keys: uses() || checksMovingKeys,
-    streams: uses(),
+    streams: usesRarely(),
     repeats: uses(),
     offloading: uses(),
-    ...(uses() && { maxLogBytes: MIN_LOG_BYTES + random.below(MIN_LOG_BYTES) }),
+    ...(usesRarely() && { maxLogBytes: MIN_LOG_BYTES + random.below(MIN_LOG_BYTES) }),
   };
   trace?.(JSON.stringify(features));
   const trees = new TreeWorkload(
@@ -81,7 +89,12 @@ function run(
   const arrivals: ArrivalChecker = new ArrivalChecker(() => world, withoutWriterLease);
   const keys: MovingKeyChecker | undefined = checksMovingKeys ? new MovingKeyChecker(() => world) : undefined;
   const workload = { ...trees, observe: observeAll(trees.observe, arrivals.observe, keys?.observe) };
-  const world = createWorld({ ...features, workload, ...(trace && { trace }) });
+  const steps = hasSteps ? drawSteps(random, slowdown, features) : undefined;
+  const world = createWorld({
+    ...features,
+    workload: steps?.addTo(workload, trees) ?? workload,
+    ...(trace && { trace }),
+  });
   let backup: Backup | undefined;
   takeBackups(world, arrivals.states, 20 * slowdown, (taken) => {
     if (taken.entries.length > (backup?.entries.length ?? 0)) backup = taken;
@@ -93,13 +106,19 @@ function run(
     agePacks(world.clock, 300 / slowdown),
   );
   try {
-    trees.runIn(world, () => runWithKeys(world));
+    if (!steps) trees.runIn(world, () => runWithKeys(world));
+    else
+      steps.runIn(world, () => {
+        steps.start();
+        trees.runIn(world, () => runWithKeys(world), TREES_BESIDE_STEPS);
+      });
   } finally {
     remove();
   }
   if (!backup) return;
   trace?.('*** the largest backup is restored into a new broker');
-  runRestored(random.below(2 ** 30), backup, world.ledger, { offloading: uses(), ...(trace && { trace }) });
+  const offloading = uses() || steps?.options.sealBytes !== undefined;
+  runRestored(random.below(2 ** 30), backup, world.ledger, { offloading, ...(trace && { trace }) }, steps);
 }
 
 /** Gives the tasks of trees keys, few attempts, and payloads that fill logs and caches. */
@@ -125,6 +144,18 @@ function drawTreeMix(random: SeededRandom, features: WorldOptions): TreeMix {
     waitsForRoom: random.chance(FEATURE_SHARE),
     mayExceedQuota: features.streams === true || features.maxLogBytes !== undefined,
   };
+}
+
+/** Gives the roots of tasks with steps keys, and the steps results that are offloaded if the log has room for them. */
+function drawSteps(random: SeededRandom, slowdown: number, features: WorldOptions): StepWorkload {
+  const keys = new KeyTraffic(random);
+  return new StepWorkload(random, {
+    slowdown,
+    maxResultBytes: features.maxLogBytes === undefined ? 2000 : 600,
+    mayExceedQuota: features.streams === true || features.maxLogBytes !== undefined,
+    sealBytes: features.offloading && random.chance(FEATURE_SHARE) ? 200 << random.below(4) : undefined,
+    decorate: (fields) => (features.keys && random.chance(0.3) ? keys.addKeys(fields) : fields),
+  });
 }
 
 function drawRates(random: SeededRandom): Throttle[] {

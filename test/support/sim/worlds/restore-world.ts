@@ -14,6 +14,8 @@ import { SeededRandom } from '../../random.ts';
 import { ArrivalChecker } from '../checkers/arrival-checker.ts';
 import type { Backup, BackupEntry } from '../backup.ts';
 import { SimClient } from '../traffic/client.ts';
+import type { StepWorkload } from '../traffic/steps/step-workload.ts';
+import { TreeWorkload } from '../traffic/tree-workload.ts';
 import { runWithKeys } from './key-worlds.ts';
 import type { Ledger, TaskHistory } from '../checkers/ledger.ts';
 import { SimRecordStore } from '../fakes/record-store.ts';
@@ -29,29 +31,43 @@ const ANSWER_MS = 200;
  * has ended. As the manual advises, the workers start after the restore.
  *
  * @param source the ledger of the world that the backup comes from
+ * @param sourceSteps the tasks with steps of that world, if it has any
  * @throws InvariantViolation
  */
-export function runRestored(seed: number, backup: Backup, source: Ledger, options: WorldOptions): void {
+export function runRestored(
+  seed: number,
+  backup: Backup,
+  source: Ledger,
+  options: WorldOptions,
+  sourceSteps?: StepWorkload,
+): void {
   const arrivals: ArrivalChecker = new ArrivalChecker(
     () => world,
     (view) => withoutLease(view, backup.at),
   );
-  const attachments: (() => void)[] = [];
-  const workload: Workload = {
+  const random = new SeededRandom(~seed);
+  const plain: Workload = {
     limits: { mailboxDepth: 10_000 },
     throttles: Throttles.none,
-    store: new SimRecordStore(new SeededRandom(~seed), 3),
+    store: new SimRecordStore(random, 3),
     observe: arrivals.observe,
-    createClient(name, behavior, environment) {
-      if (environment.faultsStopped) return new SimClient(name, behavior, environment);
-      const client = new SimClient(name, { ...behavior, subscriptions: [], actMs: Infinity }, environment);
-      for (const subscription of behavior.subscriptions) attachments.push(() => client.attach(subscription));
-      return client;
-    },
+    createClient: (name, behavior, environment) => new SimClient(name, behavior, environment),
   };
-  const world = new World(seed, { ...options, workload, startMs: backup.at + source.skewMs });
+  const steps = sourceSteps?.continuedFrom(backup);
+  const workload = steps?.addTo(plain, new TreeWorkload(random, 1)) ?? plain;
+  const attachments: (() => void)[] = [];
+  const createClient: Workload['createClient'] = (name, behavior, environment, streams) => {
+    if (environment.faultsStopped) return workload.createClient(name, behavior, environment, streams);
+    const idle = { ...behavior, subscriptions: [], actMs: Infinity };
+    const client = workload.createClient(name, idle, environment, streams);
+    for (const subscription of behavior.subscriptions) attachments.push(() => client.attach(subscription));
+    return client;
+  };
+  const startMs = backup.at + source.skewMs;
+  const world = new World(seed, { ...options, workload: { ...workload, createClient }, startMs });
   world.ledger.restoring(source);
-  runWithKeys(world, () => {
+  if (backup.blobs) world.offloading?.blobs.copyFrom(backup.blobs, 'uploads');
+  const run = (): void => {
     // Like `agenthub restore`, which sends a schedule after its unfinished run.
     const rank = ({ exported: { content } }: BackupEntry): number =>
       content.case === 'task' && isSchedule(content.value) ? 1 : 0;
@@ -61,8 +77,10 @@ export function runRestored(seed: number, backup: Backup, source: Ledger, option
     }
     for (const attach of attachments) attach();
     answerQuestions(world);
+    steps?.restored();
     world.run();
-  });
+  };
+  runWithKeys(world, steps ? () => steps.runIn(world, run) : run);
 }
 
 /** Imports an entry again and again, until the broker acknowledges it. */
@@ -92,12 +110,13 @@ function historyOf(ledger: Ledger, { content, mailbox }: ImportedTask): TaskHist
   return ledger.historyOf(new TaskReader().read(bytes, 0, bytes.length), mailbox);
 }
 
+/** Tasks with steps have their own callers. */
 function answerQuestions(world: World): void {
   world.clock.after(world.random.float() * ANSWER_MS, () => {
     for (const { owners, inputs } of world.brokers) {
       for (const { state } of owners) {
         for (const slot of state.tasks.slots()) {
-          if (state.tasks.state[slot] !== State.suspended) continue;
+          if (state.tasks.state[slot] !== State.suspended || state.hasSteps(slot)) continue;
           const task = { mailbox: addresseeOf(state, slot), taskId: fieldsOf(state, slot).id };
           const input = { ...task, inputId: 'restored', content: textContent('restored') };
           inputs.send(create(SendInputRequestSchema, input), () => {});

@@ -3,6 +3,7 @@ import { fieldsOf } from '../../../../src/broker/owner/tasks/task-fields.ts';
 import { findTaskIn, resultOf, viewTask } from '../../../../src/broker/tasks/views.ts';
 import { BatchAck } from '../../../../src/broker/ingress/batch-ack.ts';
 import type { Owner } from '../../../../src/broker/owner/owner.ts';
+import { SubtaskResults } from '../../../../src/broker/owner/trees/subtask-results.ts';
 import { sourceMailbox } from '../../../../src/core/mailbox-name.ts';
 import { State } from '../../../../src/core/shard/task-table.ts';
 import { Throttles } from '../../../../src/core/throttles.ts';
@@ -10,6 +11,7 @@ import { FileLog } from '../../../../src/log/file/file-log.ts';
 import type { Durability, Log, Subject } from '../../../../src/log/log.ts';
 import { DURABILITY } from '../../../../src/log/log.ts';
 import { MemoryLog } from '../../../../src/log/memory.ts';
+import type { Clock } from '../../../../src/std/clock.ts';
 import type { HubError } from '../../../../src/std/errors.ts';
 import type { Logger } from '../../../../src/std/logger.ts';
 import { ByteWriter } from '../../../../src/wire/codec/bytes.ts';
@@ -18,6 +20,8 @@ import { refusalOf } from '../../../../src/wire/native/status.ts';
 import { writeTask } from '../../../../src/wire/native/tasks/task.ts';
 import { VirtualClock } from '../../clock.ts';
 import { SeededRandom } from '../../random.ts';
+import type { Remove } from '../bugs/planted.ts';
+import { replace } from '../bugs/planted.ts';
 import { SimStorage } from '../fakes/sim-storage.ts';
 import type { ClientBehavior, ClientEnvironment, GeneratedTask } from '../traffic/client.ts';
 import { SimClient } from '../traffic/client.ts';
@@ -44,6 +48,7 @@ import { MAILBOXES, REPLIES, Traffic } from '../traffic/traffic.ts';
 const MAX_ATTEMPTS = 3;
 const BACKOFF = { backoffInitialMs: 10, backoffMaxMs: 60 };
 const DEDUP_CAPACITY = 65_536;
+const GENERATION = '0123456789abcdef0123456789abcdef';
 const LONG_MS = 3_600_000;
 /** The virtual time in which a simulation without faults must converge. */
 const CONVERGENCE_MS = 15_000;
@@ -66,6 +71,8 @@ export interface Workload {
   readonly throttles: Throttles;
   readonly store: SimRecordStore;
   readonly observe: ObserveShard;
+  /** Reads the events of its tasks once more, when all have ended. The result says whether they are checked. */
+  readonly closeStreams?: () => () => boolean;
   readonly createClient: (
     name: string,
     behavior: ClientBehavior,
@@ -140,6 +147,7 @@ export class World implements StreamEnvironment, Tap {
       plan.shards,
       DEDUP_CAPACITY,
       observeAll(this.offloading?.observe, options.workload?.observe),
+      this.memory?.generation ?? GENERATION,
     );
     this.ledger = new Ledger({
       clock,
@@ -178,12 +186,17 @@ export class World implements StreamEnvironment, Tap {
   /** Runs the simulation, from the first publish to the last check. @throws InvariantViolation */
   run(): void {
     watchGrants((decision) => this.ledger.granted(decision), undefined, this.offloading?.written);
-    this.injectFaults();
-    this.heal();
-    this.checkOutcomes();
-    this.checkCompaction();
-    this.checkStreams();
-    this.checkOffloading();
+    const remove = hastenRechecks();
+    try {
+      this.injectFaults();
+      this.heal();
+      this.checkOutcomes();
+      this.checkCompaction();
+      this.checkStreams();
+      this.checkOffloading();
+    } finally {
+      remove();
+    }
   }
 
   // Fault injection
@@ -329,7 +342,7 @@ export class World implements StreamEnvironment, Tap {
         clock: processClock,
         logger: this.logger,
         shards: plan.shards,
-        generation: '0123456789abcdef0123456789abcdef',
+        generation: GENERATION,
         sync: plan.sync,
         syncIntervalMs: 20,
         segmentBytes: plan.segmentBytes,
@@ -661,12 +674,10 @@ export class World implements StreamEnvironment, Tap {
     this.until('the broker serves again', () => this.hasConverged());
   }
 
-  /** Checks the events of every streaming task. */
+  /** Checks the events of every task that streams or has steps. */
   private checkStreams(): void {
-    const { streamTraffic } = this;
-    if (!streamTraffic) return;
-    streamTraffic.close();
-    this.until('all streams are read and all calls are answered', () => streamTraffic.isChecked);
+    for (const isChecked of [this.streamTraffic?.close(), this.options.workload?.closeStreams?.()])
+      if (isChecked) this.until('all streams are read and all calls are answered', isChecked);
   }
 
   private checkOffloading(): void {
@@ -696,6 +707,14 @@ export class World implements StreamEnvironment, Tap {
   trace(line: () => string): void {
     this.options.trace?.(`${(this.clock.now() - 1_000_000_000_000).toFixed(3).padStart(9)} ${line()}`);
   }
+}
+
+/** Retention asks once a minute whether a parent still needs a result. Here it asks five times a second. */
+function hastenRechecks(): Remove {
+  return replace<{ clock: Clock; checkedSince: number }>(SubtaskResults, 'run', (results, original) => {
+    if (results.clock.elapsed() - results.checkedSince >= 200) results.checkedSince = -Infinity;
+    return original();
+  });
 }
 
 function describe(fields: object): string {

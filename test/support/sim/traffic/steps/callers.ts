@@ -1,0 +1,124 @@
+import { create } from '@bufbuild/protobuf';
+import type { MessageInitShape } from '@bufbuild/protobuf';
+import type { SendInputResponse } from '../../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
+import { SendInputRequestSchema } from '../../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
+import type { Question, Wait } from '../../../../../src/wire/gen/agenthub/v1/stream_pb.ts';
+import type { HubError } from '../../../../../src/std/errors.ts';
+import { contentText, textContent } from '../../../clients/event-text.ts';
+import { openSubtaskQuestions } from '../../checkers/steps/subtask-checks.ts';
+import { answerTo } from '../../checkers/steps/wait-checks.ts';
+import type { StreamEnvironment } from '../stream-traffic.ts';
+import type { UnaryCalls } from '../unary-calls.ts';
+import { LONG_SLEEP_MS } from './script.ts';
+import type { StepTask } from './step-task.ts';
+
+type Input = MessageInitShape<typeof SendInputRequestSchema>;
+
+/** Errors that a valid call may get at any time. */
+const EXPECTED: readonly HubError['code'][] = ['unavailable', 'exhausted', 'precondition'];
+
+/**
+ * Answers questions, sends early inputs and wakes tasks. Some questions are left to their timeouts, and those of descendants
+ * are mostly answered at the root. So a world converges only if timeouts fire and roots show these questions.
+ */
+export class Callers {
+  private readonly world: StreamEnvironment;
+  private readonly calls: UnaryCalls;
+  /** The answers that arrive when their task has its next question. */
+  private readonly lateInputs = new Map<StepTask, Input>();
+  private inputs = 0;
+
+  constructor(world: StreamEnvironment, calls: UnaryCalls) {
+    this.world = world;
+    this.calls = calls;
+  }
+
+  /** Sends some of the inputs that the task will wait for, whatever it is doing then. */
+  sendEarlyInputs(task: StepTask): void {
+    const { random } = this.world;
+    for (const { kind, name } of task.plan.script) {
+      if (kind !== 'receive' || random.chance(0.4)) continue;
+      const input = this.inputOf({ content: textContent(name), name });
+      const send = (): void => this.send(task, input);
+      for (let times = 1 + random.below(3); times > 0; times--) this.calls.later(100, send);
+    }
+  }
+
+  /** Responds to the event with this number, if the task waits for something there. */
+  attend(task: StepTask, number: number): void {
+    const { event } = task.events[number - 1] ?? {};
+    const waits = (): boolean => task.waitsAt(number);
+    const isShown = (): boolean => !task.hasEnded && openSubtaskQuestions(task).has(number);
+    if (event?.case === 'wait') this.wake(task, event.value, waits);
+    else if (event?.case === 'subtaskQuestion')
+      this.answer(task, event.value.question!, { questionNumber: number }, isShown);
+    else if (event?.case === 'question' && (!task.parent || this.world.random.chance(0.2))) {
+      const { inputName: name } = event.value;
+      this.answer(task, event.value, name === '' ? { questionNumber: number } : { name }, waits);
+    }
+  }
+
+  private answer(task: StepTask, question: Question, address: Input, isOpen: () => boolean): void {
+    const { random } = this.world;
+    const earlier = this.lateInputs.get(task);
+    if (earlier && this.lateInputs.delete(task)) this.calls.later(10, () => this.send(task, earlier));
+    if (question.timeoutAtMs > 0n && random.chance(0.5)) return;
+    const fields = {
+      ...address,
+      content: textContent(answerTo(contentText(question.content), question.inputName)),
+    };
+    const input = this.inputOf(fields);
+    this.repeatWhile(isOpen, () => this.send(task, input));
+    // The task may have continued, or asked its next question, by then.
+    const late = random.chance(0.5) ? input : this.inputOf(fields);
+    if (random.chance(0.3)) this.calls.later(150, () => this.send(task, late));
+    else this.lateInputs.set(task, late);
+  }
+
+  private wake(task: StepTask, { atMs, untilMs }: Wait, sleeps: () => boolean): void {
+    if (untilMs === atMs || (untilMs - atMs < LONG_SLEEP_MS && this.world.random.chance(0.8))) return;
+    const wake = (): void => {
+      task.wakes++;
+      this.calls.call<undefined>(
+        ({ waker }, done) => waker.wake(task, (error) => done(error, undefined)),
+        (error) => this.checkError(task, error),
+      );
+    };
+    this.calls.later(150, () => this.repeatWhile(sleeps, wake));
+  }
+
+  private send(task: StepTask, input: Input): void {
+    // A sub-task may be created again, and its event numbers then start again.
+    if (task.parent && task.hasEnded) return;
+    const request = create(SendInputRequestSchema, { ...input, mailbox: task.mailbox, taskId: task.id });
+    const { inputId } = request;
+    const isForwarded = task.events[request.questionNumber - 1]?.event.case === 'subtaskQuestion';
+    this.calls.call<SendInputResponse>(
+      ({ inputs }, done) => inputs.send(request, done),
+      (error, response) => {
+        this.world.trace(() => `input ${inputId} of ${task.id}: ${error?.message ?? response.number}`);
+        if (error ?? isForwarded) return this.checkError(task, error);
+        const before = task.inputs.get(inputId) ?? response.number;
+        task.check(before === response.number, `the input ${inputId} has two numbers`);
+        task.inputs.set(inputId, response.number);
+      },
+    );
+  }
+
+  private checkError(task: StepTask, error: HubError | undefined): void {
+    if (!error || EXPECTED.includes(error.code) || (error.code === 'not_found' && task.hasEnded)) return;
+    throw task.violation(`a call fails: ${error.message}`);
+  }
+
+  private inputOf(fields: Input): Input {
+    return { ...fields, inputId: `${this.world.random.token(2)}-${++this.inputs}` };
+  }
+
+  private repeatWhile(holds: () => boolean, action: () => void): void {
+    this.calls.later(60, () => {
+      if (!holds()) return;
+      action();
+      this.repeatWhile(holds, action);
+    });
+  }
+}

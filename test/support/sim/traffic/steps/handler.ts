@@ -1,0 +1,189 @@
+import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
+import type { Journal } from '../../../../../src/client/steps/journal.ts';
+import { StepIds } from '../../../../../src/client/steps/step-ids.ts';
+import { StepPartSchema, StepSchema, StepState } from '../../../../../src/wire/gen/agenthub/v1/stream_pb.ts';
+import type { Content } from '../../../../../src/wire/gen/agenthub/v1/task_pb.ts';
+import { ContentSchema } from '../../../../../src/wire/gen/agenthub/v1/task_pb.ts';
+import type { Suspension } from '../../../../../src/wire/native/frames/client-batch.ts';
+import { contentText, textContent } from '../../../clients/event-text.ts';
+import type { SeededRandom } from '../../../random.ts';
+import { checkIsUnfinished } from '../../checkers/steps/lease-checks.ts';
+import { answerTo } from '../../checkers/steps/wait-checks.ts';
+import type { SimWrite } from '../frames.ts';
+import type { Action, Ask, Request, Sleep, Step } from './script.ts';
+import { chunkText, resultText } from './script.ts';
+import type { Run, StepTask } from './step-task.ts';
+
+/** A coroutine on the virtual clock. Each yielded function gets a callback, and never calls it if the run has ended. */
+export type Work<Result = void> = Generator<(resume: () => void) => void, Result, void>;
+
+/** The chunks, parts and steps of one write. */
+export type Batch = NonNullable<SimWrite['journal']>;
+
+/** What a handler needs from its worker. */
+export interface Worker {
+  readonly random: SeededRandom;
+  /** Whether a step fails now. */
+  fails(): boolean;
+  /** Takes some time, during which the worker may give the task up. */
+  pause(): Work;
+  write(batch: Batch): Work;
+  request(action: Request): Work;
+  /** These end the run. */
+  suspend(suspension: Suspension): Work;
+  settle(verdict: 'completed' | 'failed'): Work;
+}
+
+/** A step that is running, or the handler. */
+interface Scope {
+  readonly id: string;
+  readonly outer: Scope | undefined;
+  readonly ids: StepIds;
+  chunkCount: number;
+}
+
+/** Results are cut much earlier than the limit requires, so that small ones have parts. */
+const PART_BYTES = 400;
+
+/** One run of a script, by the rules of the SDKs. */
+export class Handler {
+  private readonly task: StepTask;
+  private readonly run: Run;
+  private readonly journal: Journal;
+  private readonly worker: Worker;
+  private batch: Batch = { chunks: [], parts: [], steps: [] };
+  private isMuted: boolean;
+
+  constructor(task: StepTask, run: Run, journal: Journal, worker: Worker) {
+    this.task = task;
+    this.run = run;
+    this.journal = journal;
+    this.worker = worker;
+    this.isMuted = journal.target !== '';
+  }
+
+  *handle(): Work {
+    yield* this.perform(this.task.plan.script, scopeOf('', undefined));
+    yield* this.flush();
+    yield* this.worker.settle('completed');
+  }
+
+  private *perform(actions: readonly Action[], scope: Scope): Work {
+    for (const action of actions) {
+      if (action.kind === 'emit') {
+        const text = chunkText(action, scope.outer && this.run.name);
+        if (!this.isMuted) this.emit(scope, create(ContentSchema, { ...textContent(text), step: scope.id }));
+        if (this.worker.random.chance(0.5)) yield* this.flush();
+      } else if (action.kind === 'step') yield* this.step(action, scope);
+      else if (action.kind === 'request') yield* this.worker.request(action);
+      else if (action.kind === 'sleep') yield* this.sleep(action, scope);
+      else yield* this.ask(action, scope);
+    }
+  }
+
+  private *step(action: Step, outer: Scope): Work {
+    const id = outer.ids.step(action.name, '');
+    const recorded = this.journal.steps.get(id);
+    let hasFailed = recorded?.error !== undefined;
+    if (recorded) {
+      for (const chunk of recorded.missingChunks) this.emit(outer, { ...chunk, repeated: true });
+      const text = contentText(fromBinary(ContentSchema, Buffer.concat(recorded.parts)));
+      const isWhole = hasFailed || text === resultText(action, text.split(' ')[2]!);
+      this.task.check(isWhole, `the result of ${action.name} has changed`);
+    } else {
+      checkIsUnfinished(this.task, this.run, action.name);
+      this.isMuted = false;
+      const scope = scopeOf(id, outer);
+      yield* this.perform(action.body, scope);
+      yield* this.worker.pause();
+      hasFailed = !outer.outer && this.worker.fails();
+      yield* this.record(action, scope, hasFailed);
+    }
+    if (!hasFailed || action.isOptional) return;
+    this.batch.steps.push(create(StepSchema, { id, state: StepState.DISCARDED }));
+    yield* this.flush();
+    yield* this.worker.settle('failed');
+  }
+
+  private *record(action: Step, { id, chunkCount }: Scope, hasFailed: boolean): Work {
+    const content = create(ContentSchema, textContent(resultText(action, this.run.name)));
+    const result = hasFailed ? new Uint8Array(0) : toBinary(ContentSchema, content);
+    let offset = 0;
+    for (; result.length - offset > PART_BYTES; offset += PART_BYTES) {
+      const part = result.subarray(offset, offset + PART_BYTES);
+      this.batch.parts.push(create(StepPartSchema, { step: id, offset, result: part }));
+      if (this.worker.random.chance(0.3)) yield* this.flush();
+    }
+    this.batch.steps.push(
+      create(StepSchema, {
+        ...{ id, name: action.name, key: this.run.name, chunkCount },
+        ...{ result: result.subarray(offset), resultBytes: result.length },
+        ...(hasFailed
+          ? { state: StepState.FAILED, error: { type: 'Error' } }
+          : { state: StepState.SUCCEEDED }),
+      }),
+    );
+    yield* this.flush();
+  }
+
+  private *ask({ kind, name, timeoutMs }: Ask, { ids }: Scope): Work {
+    const inputName = kind === 'receive' ? name : '';
+    const { step, text } = inputName ? { step: ids.receive(name), text: name } : this.questionOf(name, ids);
+    const answer = this.journal.answers.get(step);
+    const isRight = !answer || answer.timedOut || contentText(answer.content) === answerTo(text, inputName);
+    this.task.check(isRight, `the input for "${text}" answers another question`);
+    const question = textContent(text).value;
+    yield* this.wait(answer !== undefined, { step, question, inputName, timeoutMs, state: undefined });
+  }
+
+  /**
+   * A question may change, like the amount that a model proposes. It does so only while readers keep nothing after its
+   * answer, and never changes back, because otherwise no run would be the undisturbed one.
+   */
+  private questionOf(name: string, ids: StepIds): { step: string; text: string } {
+    const { answers, target } = this.journal;
+    const versionOf = (version: number) => {
+      const text = `${this.task.id} ${name} v${version}`;
+      return { step: ids.ask(textContent(text).value), text };
+    };
+    for (let version = 1, latest = versionOf(0); ; version++) {
+      const next = versionOf(version);
+      const changes = latest.step === target && answers.has(target) && this.worker.fails();
+      if (!changes && !answers.has(next.step) && next.step !== target) return latest;
+      latest = next;
+    }
+  }
+
+  private *sleep({ ms }: Sleep, { ids }: Scope): Work {
+    const step = ids.sleep('');
+    yield* this.wait(this.journal.sleeps.has(step), {
+      step,
+      sleepMs: ms,
+      question: undefined,
+      state: undefined,
+    });
+  }
+
+  private *wait(isRecorded: boolean, suspension: Suspension): Work {
+    if (suspension.step === this.journal.target) this.isMuted = false;
+    if (isRecorded) return;
+    yield* this.flush();
+    yield* this.worker.suspend(suspension);
+  }
+
+  private emit(innermost: Scope, chunk: Content): void {
+    for (let scope: Scope | undefined = innermost; scope; scope = scope.outer) scope.chunkCount++;
+    this.batch.chunks.push(chunk);
+  }
+
+  private *flush(): Work {
+    const { batch } = this;
+    if (batch.chunks.length + batch.parts.length + batch.steps.length === 0) return;
+    this.batch = { chunks: [], parts: [], steps: [] };
+    yield* this.worker.write(batch);
+  }
+}
+
+function scopeOf(id: string, outer: Scope | undefined): Scope {
+  return { id, outer, ids: new StepIds(id), chunkCount: 0 };
+}
