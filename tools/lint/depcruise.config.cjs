@@ -91,7 +91,7 @@ module.exports = {
       name: 'an-owner-knows-no-sessions-or-brokers',
       severity: 'error',
       from: { path: '^src/broker/owner/' },
-      to: { path: '^src/broker/', pathNot: '^src/broker/(owner/|ingress/tracing\\.ts$)' },
+      to: { path: '^src/broker/', pathNot: '^src/broker/(owner/|(feature-gate|ingress/tracing)\\.ts$)' },
     },
     {
       name: 'the-api-knows-no-owners-or-shards',
