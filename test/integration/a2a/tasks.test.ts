@@ -197,7 +197,7 @@ describe('one broker', () => {
     await hub.work('patient', async (_task, { ask, receive, sleep }) => {
       const answer = await ask('when?');
       await sleep(1);
-      return `${answer} ${await receive('note')}`;
+      return [answer, await receive('note')].join(' ');
     });
     const patient = agent('patient');
     const { id } = await patient.send('go');

@@ -321,6 +321,24 @@ describe('the push notifications of A2A', () => {
     expect([stored.includes(taskId), stored.includes('hush-')]).toEqual([true, false]);
   });
 
+  test("a descendant's question and its answer are notified, and steps and a sleep are not", async () => {
+    await hub.work('delegator', async (_task, { step, sleep, request }) => {
+      await step('plan', () => 'a seat');
+      await sleep(1);
+      await request({ to: 'asker' });
+    });
+    const send = (body: object) =>
+      as('admin').post('/a2a/delegator/message:send', JSON.stringify(body), {
+        'content-type': 'application/json',
+        'a2a-version': '1.0',
+      });
+    const configuration = { taskPushNotificationConfig: { url: `${receiver.origin}/tree` } };
+    const { json } = await send({ message: message('go'), configuration });
+    await send({ message: message('answer', json.task.id) });
+    const updates = await updatesUntil('/tree', 'COMPLETED');
+    expect(updates.join().replaceAll('TASK_STATE_', '')).toBe('WORKING,INPUT_REQUIRED,WORKING,COMPLETED');
+  });
+
   test('every notification names the namespace of its task, whatever the worker claims', async () => {
     const metadata = { 'agenthub.namespace': 'default', own: 1 };
     await using tenant = await connect({
