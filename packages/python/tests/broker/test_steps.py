@@ -259,6 +259,12 @@ def test_misuse_fails_the_task_at_once_and_records_nothing(run, handler, message
     assert (stream.result.attempts, steps_of(stream)) == (1, [])
 
 
+def test_a_refused_estimate_is_not_recorded_by_the_step_around_it(run):
+    stream = run(lambda task, job: job.step("outer", lambda: job.step("paid", explode, cost=500)), budget=100)
+    assert "task.budget" in stream.result.error
+    assert (stream.result.attempts, steps_of(stream)) == (1, [])
+
+
 def test_a_large_result_is_read_back_from_several_pages(run):
     calls = []
 

@@ -34,6 +34,8 @@ class LeaseCalls:
         self._mailbox = mailbox
         self._delivery = delivery
         self._aborted = aborted
+        self.refusals: list[BaseException] = []
+        """The errors that the calls have raised."""
 
     def journal_events(self) -> Iterator[stream_pb2.StreamEvent]:
         """The events that the task had at its delivery. Makes calls only for those that the delivery lacks."""
@@ -67,6 +69,7 @@ class LeaseCalls:
                 return self._link.call(method, request, retry_s=0)
             except HubError as error:
                 if error.code not in TRANSIENT_CODES and not self._aborted.is_set():
+                    self.refusals.append(error)
                     raise
             self._aborted.wait(pause_s * random.uniform(0.5, 1))
             pause_s = min(2 * pause_s, MAX_PAUSE_S)

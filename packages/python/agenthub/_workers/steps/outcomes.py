@@ -19,7 +19,9 @@ def recorded_error(run: Run, error: Exception) -> stream_pb2.StepError | None:
     if run.aborted.is_set() or run.output.has_failed or is_cancellation(error) or is_suspension(error):
         return None
     verdict = classify(error, unreadable_of(run.delivered))
-    if verdict.retry_later_ms or any(isinstance(each, StepMisuse) for each in chain_of(error)):
+    if verdict.retry_later_ms or any(
+        isinstance(each, StepMisuse) or each in run.calls.refusals for each in chain_of(error)
+    ):
         return None
     if isinstance(error, StepError):
         kind, message = error.type, error.message
