@@ -20,8 +20,10 @@ type journal struct {
 	visible map[string]bool
 	// The answers to the questions of [Suspend], oldest first.
 	inputs []*pb.Input
-	// The ID of the wait up to which readers have the handler's own output. Empty if no output may be dropped.
-	target string
+	// The number of the last event of each step and wait, by ID.
+	numbers map[string]int
+	// The event number of the wait up to which readers have the handler's own output. 0 if no output may be dropped.
+	target int
 	// Whether a step has a cost.
 	hasCost bool
 }
@@ -40,14 +42,17 @@ func (j *journal) has(id string) bool {
 	return hasWaited || j.steps[id] != nil
 }
 
+// precedesTarget reports whether readers have the handler's own output that follows a step or a wait.
+func (j *journal) precedesTarget(id string) bool { return j.has(id) && j.numbers[id] < j.target }
+
 // foldJournal reads all events of a task. continuesAttempt is that of [pb.JournalStart].
 func foldJournal(events []*pb.StreamEvent, continuesAttempt bool) (journal, error) {
-	j := journal{steps: map[string]*recordedStep{}, waits: map[string]*pb.Input{}, visible: map[string]bool{}}
+	j := journal{steps: map[string]*recordedStep{}, waits: map[string]*pb.Input{}, visible: map[string]bool{}, numbers: map[string]int{}}
 	parts := resultParts{}
 	// By ID: the chunks of a step and of the steps inside it, and whether it has one after the last question and attempt.
 	chunks, tentative := map[string][]*pb.Content{}, map[string]bool{}
 	var lastQuestion, lastWait string
-	for _, event := range events {
+	for i, event := range events {
 		switch event := event.Event.(type) {
 		case *pb.StreamEvent_Output:
 			for id := event.Output.Step; id != ""; id = outerStepID(id) {
@@ -60,6 +65,9 @@ func foldJournal(events []*pb.StreamEvent, continuesAttempt bool) (journal, erro
 			clear(tentative)
 			lastQuestion, lastWait = event.Question.Step, event.Question.Step
 			delete(j.waits, lastQuestion)
+			if lastQuestion != "" {
+				j.numbers[lastQuestion] = i + 1
+			}
 		case *pb.StreamEvent_Input:
 			if lastQuestion == "" {
 				j.inputs = append(j.inputs, event.Input)
@@ -68,22 +76,23 @@ func foldJournal(events []*pb.StreamEvent, continuesAttempt bool) (journal, erro
 			}
 		case *pb.StreamEvent_Wait:
 			lastWait = event.Wait.Step
-			j.waits[lastWait] = nil
+			j.waits[lastWait], j.numbers[lastWait] = nil, i+1
 			if number := int(event.Wait.InputNumber); number > 0 && number <= len(events) {
 				j.waits[lastWait] = events[number-1].GetEarlyInput()
 			}
 		case *pb.StreamEvent_StepPart:
 			parts.add(event.StepPart)
 		case *pb.StreamEvent_Step:
+			j.numbers[event.Step.Id] = i + 1
 			if err := j.record(event.Step, parts, chunks[event.Step.Id]); err != nil {
 				return journal{}, err
 			}
 		}
 	}
-	j.target = lastQuestion
+	j.target = j.numbers[lastQuestion]
 	if continuesAttempt {
 		maps.Copy(j.visible, tentative)
-		j.target = lastWait
+		j.target = j.numbers[lastWait]
 	}
 	return j, nil
 }

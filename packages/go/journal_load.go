@@ -30,7 +30,7 @@ func (j *job) resume(ctx context.Context, task *Task) error {
 	}
 	j.session.mu.Lock()
 	defer j.session.mu.Unlock()
-	j.muted = j.journal.target != ""
+	j.muted = j.journal.target > 0
 	if j.journal.hasCost {
 		// Without a report, the broker would count the estimate of the task again.
 		j.lease.cost = plusCost(nil, 0)

@@ -70,8 +70,10 @@ func summaryOf(j journal) string {
 	for _, input := range j.inputs {
 		words = append(words, "input:"+input.Content.GetText())
 	}
-	if j.target != "" {
-		words = append(words, "target:"+j.target)
+	for id, number := range j.numbers {
+		if number == j.target {
+			words = append(words, "target:"+id)
+		}
 	}
 	return strings.Join(words, " ")
 }
@@ -100,6 +102,12 @@ func TestJournalFold(t *testing.T) {
 	} {
 		if j, err := foldJournal(eventsOf(each.events), each.continues); err != nil || summaryOf(j) != each.want {
 			t.Errorf("%s: got %q, %v; want %q", name, summaryOf(j), err, each.want)
+		}
+	}
+	j, _ := foldJournal(eventsOf("step:a failed:b question:q input::y step:c discarded:b"), false)
+	for _, id := range []string{"a", "b", "q", "c", "unknown"} {
+		if j.precedesTarget(id) != (id == "a") {
+			t.Errorf("the output after %s is dropped: %t", id, j.precedesTarget(id))
 		}
 	}
 	for _, events := range []string{"step:a:0:..lt", "chunk:a:x step:a:2"} {

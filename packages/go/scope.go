@@ -103,8 +103,8 @@ func (s *scope) begin(ctx context.Context, name stepName) (string, error) {
 		if refusal := j.session.checkStepsSupported(); refusal != nil {
 			return "", misuse(refusal)
 		}
-		j.muted = false
 	}
+	j.muted = j.muted && j.journal.precedesTarget(id)
 	s.begun++
 	return id, nil
 }

@@ -149,18 +149,14 @@ func (j *job) pass(ctx context.Context, call string, name stepName, wait *pb.Sus
 	if err != nil {
 		return err
 	}
-	input, hasEnded := j.journal.waits[id]
-	if hasEnded {
-		if err = accept(input); err != nil {
-			j.log().Warn("an answer does not fit its type, so the task waits for another one", "error", err)
+	if input, hasEnded := j.journal.waits[id]; hasEnded {
+		if err = accept(input); err == nil {
+			return nil
 		}
+		j.log().Warn("an answer does not fit its type, so the task waits for another one", "error", err)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if hasEnded && err == nil {
-		j.muted = j.muted && id != j.journal.target
-		return nil
-	}
 	if j.wait == nil {
 		wait.Step, j.wait = id, wait
 	}
