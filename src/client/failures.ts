@@ -77,13 +77,6 @@ export class AnswerTimeout extends Error {
   override readonly name = 'AnswerTimeout';
 }
 
-/** The refusal of a feature that a retry of the task would meet again. */
-export class UnsupportedError extends HubError {
-  constructor(message: string) {
-    super('precondition', message);
-  }
-}
-
 /** The refusals of steps and waits. They are no outcome of a step around them, so the journal does not record them. */
 export const unrecordedErrors = new WeakSet<Error>();
 

@@ -1,9 +1,15 @@
 import { HubError } from '../../std/errors.ts';
 import { JOURNAL_LEVEL } from '../../wire/feature-level.ts';
-import { UnsupportedError } from '../failures.ts';
 
 /** The lowest feature level with task events, suspension, history, the registry and scheduling keys. */
 export const STREAMS_LEVEL = 3;
+
+/** The refusal of a feature that a retry of the task would meet again. */
+export class UnsupportedError extends HubError {
+  constructor(message: string) {
+    super('precondition', message);
+  }
+}
 
 /** The error for a feature of {@link STREAMS_LEVEL} on an older broker. */
 export function brokerTooOld(feature: string, field?: string): HubError {

@@ -1,9 +1,11 @@
 import { addAbortSignal, Readable } from 'node:stream';
 import { isThenable } from '../async/guarded.ts';
-import type { TaskContext } from '../job.ts';
 
 /** Where the items of a stream go. */
-export type Emitter = Pick<TaskContext, 'emit' | 'signal'>;
+export interface Emitter {
+  readonly emit: (chunk: unknown) => Promise<void>;
+  readonly signal: AbortSignal;
+}
 
 type Chunks = Iterator<unknown, unknown> | AsyncIterator<unknown, unknown>;
 
@@ -34,7 +36,7 @@ function emitIfStream(value: unknown, context: Emitter): unknown {
 }
 
 /** Emits the chunks, and resolves with what their iterator returns. If `emit` fails, the iterator is closed. */
-async function emitAll(chunks: Chunks, emit: TaskContext['emit']): Promise<unknown> {
+async function emitAll(chunks: Chunks, emit: Emitter['emit']): Promise<unknown> {
   for (;;) {
     const { done, value } = await chunks.next();
     if (done) return value;

@@ -1,4 +1,5 @@
 import { HubError, messageOf } from '../../std/errors.ts';
+import { UnsupportedError } from '../connection/feature-level.ts';
 import {
   AnswerTimeout,
   isCancelledByCaller,
@@ -8,7 +9,6 @@ import {
   StepError,
   storedFailures,
   TaskFailedError,
-  UnsupportedError,
 } from '../failures.ts';
 
 /** How to settle the task of a handler that has thrown. */
