@@ -97,6 +97,16 @@ export const SIMULATIONS = {
     seeds: { short: 2, long: 10 },
     load: async () => (await import('./worlds/shared-limit-worlds.ts')).runSharedOverload,
   },
+  'step-costs': {
+    title: 'a cluster whose steps reserve cost in budgets and in shared limits',
+    seeds: { short: 4, long: 100 },
+    load: async () => (await import('./worlds/cost-worlds.ts')).runStepCosts,
+  },
+  'waiting-parents': {
+    title: 'a cluster without faults, whose waiting parents have estimates far above a shared limit',
+    seeds: { short: 1, long: 5 },
+    load: async () => (await import('./worlds/cost-worlds.ts')).runWaitingParents,
+  },
   keys: {
     title: 'one broker with faults, whose tasks have serial and fairness keys',
     seeds: { short: 30, long: 1000 },

@@ -1,4 +1,5 @@
 import { Gate } from '../../../../src/broker/owner/queues/gate.ts';
+import { CostWriter } from '../../../../src/broker/owner/trees/cost-writer.ts';
 import type { UsageReport } from '../../../../src/core/shared-limit.ts';
 import { SharedLimit } from '../../../../src/core/shared-limit.ts';
 import type { PlantedBug } from './planted-bug.ts';
@@ -17,6 +18,30 @@ export const SHARED_LIMIT_BUGS: Readonly<Record<string, PlantedBug>> = {
     simulation: 'shared-overload',
     hint: 2,
     symptom: /only \d+ of the rate limit/,
+  },
+  'the reservation of a step is never returned to its throttles': {
+    plant: () => replace(Gate, 'endSteps', () => {}),
+    simulation: 'step-costs',
+    hint: 2,
+    symptom: /timed out waiting until all is done/,
+  },
+  'the reservation of a step is never returned to its budget': {
+    plant: () => replace(CostWriter, 'endSteps', () => {}),
+    simulation: 'step-costs',
+    hint: 3,
+    symptom: /is refused, although the tree needs at most/,
+  },
+  'a step does not wait for its throttles': {
+    plant: () => replace(Gate, 'reserve', () => true),
+    simulation: 'step-costs',
+    hint: 3,
+    symptom: /limit of \d+ cost per \d+ ms is exceeded/,
+  },
+  'a waiting parent keeps its estimate': {
+    plant: () => replace<Gate, [number]>(Gate, 'releaseSlot', (_, original, [slot]) => original(slot, false)),
+    simulation: 'waiting-parents',
+    hint: 1,
+    symptom: /turns have not ended/,
   },
   'a new divider grants at once': {
     plant: () =>

@@ -13,6 +13,7 @@ import { LEASE_BYTES, writeLease } from '../../../../src/wire/native/frames/leas
 import type { ReadTaskFields } from '../../../../src/wire/native/tasks/task.ts';
 import { TaskReader } from '../../../../src/wire/native/tasks/task.ts';
 import { leaseName, leaseText } from '../traffic/frames.ts';
+import { overtakesRoot } from './overtaking.ts';
 
 /** A lease that an owner has granted. Its delivery may leave the broker later, or never. */
 export interface Grant {
@@ -27,6 +28,8 @@ export interface Grant {
   readonly attempt: number;
   readonly mailbox: string;
   readonly session: string;
+  /** See {@link overtakesRoot}. */
+  readonly isOvertaking: boolean;
   /** Undefined for a result. */
   readonly task: ReadTaskFields | undefined;
 }
@@ -67,6 +70,7 @@ LeaseTable.prototype.grant = function (
   worker: Consumer,
   now: number,
 ): LeaseId {
+  const isOvertaking = watcher !== undefined && overtakesRoot(this, slot);
   const lease = grant.call(this, slot, worker, now);
   if (watcher) {
     const { state } = this as unknown as { state: ShardState };
@@ -89,6 +93,7 @@ LeaseTable.prototype.grant = function (
       attempt: tasks.attempts[slot]! + 1,
       mailbox: mailboxes.name(tasks.mailbox[slot]!),
       session: worker.session,
+      isOvertaking,
       task: isResult ? undefined : reader.read(body, from, bytes.length),
     });
   }

@@ -6,6 +6,7 @@ import { Transitions } from '../../../../src/broker/owner/tasks/transitions.ts';
 import { LEASE_BYTES, writeLease } from '../../../../src/wire/native/frames/lease.ts';
 import { FairnessChecker } from './fairness-checker.ts';
 import { leaseText } from '../traffic/frames.ts';
+import { overtakesRoot } from './overtaking.ts';
 import { OwnerView } from './owner-view.ts';
 import { replace } from '../bugs/planted.ts';
 import type { SerialKeyCheckerOptions } from './serial-key-checker.ts';
@@ -40,14 +41,14 @@ class KeyWatcher {
     this.options = options;
   }
 
-  granted(leaseTable: LeaseTable, slot: number): void {
+  granted(leaseTable: LeaseTable, slot: number, isOvertaking: boolean): void {
     this.check(leaseTable, ({ view, serialKeys, fairness }) => {
       const task = view.at(slot);
       if (!task) return;
       const others = view.others(slot);
       serialKeys.granted(task, others);
       // There, a ready task may have a type that no worker accepts.
-      if (task.mailbox !== FILTERED_AGENT) fairness.granted(task, others);
+      if (task.mailbox !== FILTERED_AGENT && !isOvertaking) fairness.granted(task, others);
     });
   }
 
@@ -90,8 +91,9 @@ class KeyWatcher {
 }
 
 replace<LeaseTable, [number]>(LeaseTable, 'grant', (self, original, args) => {
+  const isOvertaking = watcher !== undefined && overtakesRoot(self, args[0]);
   const lease = original(...args);
-  watcher?.granted(self, args[0]);
+  watcher?.granted(self, args[0], isOvertaking);
   return lease;
 });
 

@@ -805,7 +805,7 @@ export class Ledger implements Observer {
     history.lastDelivery = delivery;
     history.deliveries++;
     if (!first || delivery > 1 || redriven || history.dueAt > 0 || this.unordered.has(mailbox)) return;
-    if (fields.serialKey) return;
+    if (fields.serialKey || grant.isOvertaking) return;
     const lane = this.fair.has(fields.to) ? `${fields.fairnessKey ?? ''} ${fields.type}` : '';
     this.inOrder(what, `${mailbox} ${fields.priority || 2} ${lane}`, session, order);
   }

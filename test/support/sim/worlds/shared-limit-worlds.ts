@@ -18,7 +18,7 @@ type Trace = (line: string) => void;
 const RATE: Throttle = { mailboxes: '*', max: 1000, perMs: 5000, countsCost: true, shared: 'model' };
 const WORKERS = 3;
 /** When the cluster has formed and its dividers grant credit, in milliseconds. */
-const WARM_UP_MS = 6000;
+export const WARM_UP_MS = 6000;
 /** For how many periods there is more work than the rate limit allows. */
 const PERIODS = 3;
 /** How long the last report of a former owner may keep capacity unused, in milliseconds. */
@@ -37,6 +37,15 @@ const INJECTED: readonly Fault[] = [
   'pause',
 ];
 
+/** The plan of a fast cluster without faults. */
+export const WITHOUT_FAULTS = { weights: weightsOf(() => 0), logLoss: 0, busMs: 2, logMs: 2, latencyMs: 2 };
+
+/** Draws the faults whose effects on shared limits are known. */
+export function faultsWithin(random: SeededRandom): Partial<ClusterPlan> {
+  const weights = weightsOf((fault) => (INJECTED.includes(fault) ? random.below(4) : 0));
+  return { weights, faultMs: 700 + random.below(3000), stallMs: STALL_MS };
+}
+
 /** What happens in one run. */
 interface Scenario {
   readonly plan: Partial<ClusterPlan>;
@@ -50,9 +59,8 @@ interface Scenario {
 /** Runs a seed of a cluster with faults, whose mailboxes share limits. @throws InvariantViolation */
 export function runSharedLimits(seed: number, trace?: Trace): void {
   const random = new SeededRandom(~seed);
-  const weights = weightsOf((fault) => (INJECTED.includes(fault) ? random.below(4) : 0));
   run(seed, trace, {
-    plan: { weights, faultMs: 700 + random.below(3000), stallMs: STALL_MS },
+    plan: faultsWithin(random),
     concurrency: 1 + random.below(4),
     workMs: [20, 200, 1000][random.below(3)]!,
     estimate: () => (random.chance(0.02) ? 2 * RATE.max : 20 + random.below(150)),
@@ -68,7 +76,7 @@ export function runSharedOverload(seed: number, trace?: Trace): void {
   const random = new SeededRandom(~seed);
   const realCost = (estimate: number): number => (seed % 2 === 0 ? Math.ceil(estimate / 2) : estimate);
   const starts = run(seed, trace, {
-    plan: { weights: weightsOf(() => 0), logLoss: 0, busMs: 2, logMs: 2, latencyMs: 2 },
+    plan: WITHOUT_FAULTS,
     concurrency: 3 + random.below(4),
     workMs: 40,
     estimate: () => 10 + random.below(30),
