@@ -54,8 +54,8 @@ export class ChildCreator {
       broker,
       { name: 'GetInherited', request: nothing, response: message(TaskSchema) },
       (call, done) =>
-        withLiveTask(call, done, ({ state }, slot) =>
-          done(undefined, { presence: Presence.here, value: inheritedFrom(state, slot) }),
+        withLiveTask(call, done, (owner, slot) =>
+          done(undefined, { presence: Presence.here, value: inheritedFrom(owner, slot) }),
         ),
     );
     this.addChild = new TaskRpc(

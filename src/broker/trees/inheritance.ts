@@ -1,6 +1,5 @@
 import { create, toBinary } from '@bufbuild/protobuf';
 import { bareName } from '../../core/namespace.ts';
-import type { ShardState } from '../../core/shard/state.ts';
 import { Flag } from '../../core/shard/task-table.ts';
 import { decode } from '../../wire/codec/decode.ts';
 import { milliseconds } from '../../wire/codec/milliseconds.ts';
@@ -10,13 +9,14 @@ import { levelOf, priorityOf } from '../../wire/native/tasks/task-scan.ts';
 import { TRACEPARENT, TRACESTATE } from '../../wire/native/tasks/trace-context.ts';
 import type { EntryHead } from '../../wire/records/entry.ts';
 import { encodeEntry, entryBody } from '../../wire/records/entry.ts';
+import type { OwnerView } from '../owner/view.ts';
 import { addresseeOf, parentOf } from '../owner/tasks/task-fields.ts';
 
 /** W3C Trace Context requires passing on headers of this many characters. */
 const MAX_TRACE_HEADER = 512;
 
 /** What the children of the task in this slot inherit, as a task with only these fields. */
-export function inheritedFrom(state: ShardState, slot: number): Task {
+export function inheritedFrom({ state, queues }: OwnerView, slot: number): Task {
   const { tasks, batches } = state;
   const { id, contextId, headers } = decode(
     TaskSchema,
@@ -31,18 +31,22 @@ export function inheritedFrom(state: ShardState, slot: number): Task {
   const trace = Object.entries(headers).filter(
     ([name, value]) => (name === TRACEPARENT || name === TRACESTATE) && value.length <= MAX_TRACE_HEADER,
   );
+  // An SDK without steps can't say that it answers the child itself, and its callers expect no question then.
+  const holder = queues.leaseTable.consumer(slot);
+  const answersQuestions = holder !== undefined && holder.sink.readsJournals !== true;
   return create(TaskSchema, {
     contextId,
     headers: Object.fromEntries(trace),
     priority: priorityOf(tasks.priority[slot]!),
     deadlineMs: tasks.flags[slot]! & Flag.deadline ? milliseconds(tasks.deadline[slot]!) : 0n,
-    parent: { mailbox, id, rootMailbox, rootId, replays, depth: (above?.depth ?? 0) + 1 },
+    parent: { mailbox, id, rootMailbox, rootId, replays, answersQuestions, depth: (above?.depth ?? 0) + 1 },
   });
 }
 
 /** The entry of a published sub-task with what it inherits. `head` is that of the task as it was published. */
 export function childEntry(task: Task, head: EntryHead, inherited: Task): Buffer {
-  const { detached, answersQuestions } = task.parent!;
+  const { detached } = task.parent!;
+  const answersQuestions = task.parent!.answersQuestions || inherited.parent!.answersQuestions;
   const child = {
     ...task,
     contextId: task.contextId || inherited.contextId,

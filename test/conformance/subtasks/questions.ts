@@ -1,6 +1,7 @@
 import { status } from '@grpc/grpc-js';
 import { expect, test } from '@jest/globals';
 import { Broker, TaskState } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
+import { Agent } from '../../support/clients/agent.ts';
 import { textContent } from '../../support/clients/event-text.ts';
 import type { SubtasksFixture } from './fixture.ts';
 import { rawTrees } from './raw-tree.ts';
@@ -97,6 +98,22 @@ export function testQuestions(fixture: SubtasksFixture): void {
     await (await tree.start('answered', {}, { answersQuestions: true })).suspend('mine?');
     await tree.ask(await tree.start('plain'), 'yours?');
     expect(await tree.events()).toEqual(['asks plain yours?']);
+  });
+
+  test('the root gets no question of a child whose parent runs on an SDK without steps', async () => {
+    const tree = await start();
+    const mailbox = `${tree.childMailbox}-released`;
+    const released = Agent.open(fixture.deployment.far);
+    released.send({ hello: {} });
+    await released.welcomes.next();
+    await released.attach(1, mailbox);
+    await released.publish([{ to: mailbox, id: 'parent', parent: { mailbox: tree.mailbox, id: 'root' } }]);
+    await released.delivery();
+    await (await tree.start('answered', {}, { mailbox, id: 'parent' })).suspend('mine?');
+    await tree.ask(await tree.start('plain'), 'yours?');
+    expect(await tree.events()).toEqual(['asks plain yours?']);
+    released.send({ goodbye: true });
+    await released.status;
   });
 
   test('a replay closes the questions that were open when the root failed', async () => {
