@@ -15,13 +15,19 @@ type JsonObject = Readonly<Record<string, unknown>>;
 /** Why a JSON value does not match a JSON Schema, or `undefined` if it does. `name` names the value in the text. */
 export function schemaMismatch(root: unknown, answer: unknown, name: string): string | undefined {
   let visits = 0;
+  // Listing the keys of a large object takes milliseconds, and one visit may use only the first key.
+  const keys = new Map<JsonObject, string[]>();
+  const keysOf = (object: JsonObject): string[] => {
+    if (!keys.has(object)) keys.set(object, Object.keys(object));
+    return keys.get(object)!;
+  };
   const check = (schema: unknown, value: unknown, path: string, depth: number): string | undefined => {
     if (schema === false) return `${path} is not allowed`;
     if (!isObject(schema) || depth > MAX_DEPTH || visits > MAX_VISITS) return undefined;
     visits += 1 + listOf(schema['enum']).length + listOf(schema['required']).length;
     const own = ownMismatch(schema, value);
     if (own) return `${path} ${own}`;
-    for (const [part, member, key] of partsOf(root, schema, value)) {
+    for (const [part, member, key] of partsOf(root, schema, value, keysOf)) {
       const mismatch = check(part, member, path + key, depth + 1);
       if (mismatch || ++visits > MAX_VISITS) return mismatch;
     }
@@ -38,7 +44,12 @@ export function schemaMismatch(root: unknown, answer: unknown, name: string): st
 }
 
 /** The other schemas that the value or its members must match, each with the member and its part of the path. */
-function* partsOf(root: unknown, schema: JsonObject, value: unknown): Generator<[unknown, unknown, string]> {
+function* partsOf(
+  root: unknown,
+  schema: JsonObject,
+  value: unknown,
+  keysOf: (object: JsonObject) => string[],
+): Generator<[unknown, unknown, string]> {
   const { $ref, allOf, items, prefixItems, properties, patternProperties, additionalProperties } = schema;
   if (typeof $ref === 'string') yield [resolved(root, $ref), value, ''];
   for (const part of listOf(allOf)) yield [part, value, ''];
@@ -47,7 +58,7 @@ function* partsOf(root: unknown, schema: JsonObject, value: unknown): Generator<
       yield [listOf(prefixItems)[index] ?? items, item, `[${index}]`];
   if (!isObject(value)) return;
   const others = patternProperties === undefined ? additionalProperties : true;
-  for (const key in value)
+  for (const key of keysOf(value))
     yield [memberOf(properties, key) ?? others, value[key], `.${key.slice(0, MAX_QUOTED)}`];
 }
 

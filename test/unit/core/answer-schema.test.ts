@@ -46,3 +46,12 @@ test('a schema that takes exponential time accepts the answer', () => {
   expect(schemaMismatch({ $ref: '#/$defs/0', $defs: { ...$defs, 30: false } }, 1, 'it')).toBeUndefined();
   expect(schemaMismatch({ allOf: [{ $ref: '#' }, { $ref: '#' }] }, 1, 'it')).toBeUndefined();
 });
+
+test('the options of a schema do not list the keys of a large answer again and again', () => {
+  const members = Object.fromEntries(Array.from({ length: 10_000 }, (_, index) => [`k${index}`, 0]));
+  let listings = 0;
+  const ownKeys = (target) => (listings++, Reflect.ownKeys(target));
+  const schema = { anyOf: Array(50).fill({ additionalProperties: false }) };
+  schemaMismatch(schema, new Proxy(members, { ownKeys }), 'it');
+  expect(listings).toBe(1);
+});
