@@ -348,10 +348,13 @@ export class ShardState {
    * cleared first, because it describes only the last worker. So is `Flag.suspect`, if the task has finished a step.
    */
   release(slot: number, deliveries: number, notBefore: number, counts: boolean, addFlags = 0): void {
+    // Waking a task requeues it without a delivery.
+    const isWoken = this.tasks.state[slot] === State.queued && this.tasks.deliveries[slot] === deliveries;
+    const replayed = isWoken ? 0 : Flag.replayed;
     this.makeQueued(slot);
     const journal = this.streams.get(slot)?.journal;
     const suspect = journal && hasProgressed(this.tasks.attempts[slot]!, journal) ? Flag.suspect : 0;
-    this.tasks.flags[slot] = (this.tasks.flags[slot]! & ~(Flag.lost | Flag.replayed | suspect)) | addFlags;
+    this.tasks.flags[slot] = (this.tasks.flags[slot]! & ~(Flag.lost | replayed | suspect)) | addFlags;
     this.tasks.deliveries[slot] = deliveries;
     this.tasks.notBefore[slot] = notBefore;
     if (counts && this.tasks.attempts[slot]! < 255) this.tasks.attempts[slot]!++;

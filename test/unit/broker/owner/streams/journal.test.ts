@@ -5,6 +5,7 @@ import { leaseClaimOf } from '../../../../../src/api/sessions/lease-claim.ts';
 import { replay } from '../../../../../src/broker/tasks/bulk.ts';
 import { waitOf } from '../../../../../src/broker/tasks/wait-reason.ts';
 import { Flag } from '../../../../../src/core/shard/task-table.ts';
+import { limitReached } from '../../../../../src/std/errors.ts';
 import { FEATURE_LEVEL } from '../../../../../src/wire/feature-level.ts';
 import { SendInputRequestSchema, WaitCause } from '../../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { StepState, StreamEventSchema } from '../../../../../src/wire/gen/agenthub/v1/stream_pb.ts';
@@ -390,6 +391,23 @@ describe('sleep', () => {
     expect(run.steps).toEqual(['sleep s succeeded']);
   });
 
+  test('a replayed task that is woken does not take its serial key from a task that has started', () => {
+    const run = sleeping({ ttlMs: 1000n, serialKey: 'k' });
+    run.pass(2000);
+    run.publish({ id: 'later', serialKey: 'k' });
+    run.next();
+    run.suspend({ question: textContent('Continue?') });
+    run.replay();
+    expect(run.wake()).toBeUndefined();
+    run.failOver();
+    run.pass(GRACE_MS);
+    expect(run.worker.deliveries.map(({ task }) => task.id)).toEqual([TASK.id, 'later']);
+    run.answer({ taskId: 'later', content: json(true) });
+    run.next();
+    run.settle('completed', {});
+    expect(run.next().task.id).toBe(TASK.id);
+  });
+
   test('a task that has expired in its sleep sleeps on after a replay', () => {
     const run = sleeping({ ttlMs: 1000n });
     run.pass(2000);
@@ -398,5 +416,52 @@ describe('sleep', () => {
     expect(run.wait.cause).toBe(WaitCause.SLEEP);
     run.wake();
     expect(run.next().task.continuation.journal.continuesAttempt).toBe(false);
+  });
+});
+
+describe('sealing', () => {
+  const LARGE = 'x'.repeat(1_600_000);
+
+  /** A task with a step that is large enough to be sealed. Its owner gets this refusal for each blob, if there is one. */
+  function withLargeStep(refusal) {
+    const run = new Run();
+    const reserveSealed = (_blob, done) => run.cluster.clock.soon(() => done(refusal, undefined));
+    run.cluster.ownerOf(TASK.mailbox).broker.sealedStore.chargeTo({ reserveSealed, settleSealed() {} });
+    run.next();
+    run.write({ steps: [stepOf('a', LARGE)] });
+    return run;
+  }
+
+  test('a part that reaches the log after its owner was replaced is ignored, and the next owner seals', () => {
+    const run = withLargeStep(undefined);
+    const { log } = run.cluster;
+    const append = log.append.bind(log);
+    const late = [];
+    log.append = (shard, record, done) =>
+      Buffer.from(record.bytes).includes('e1-')
+        ? late.push([shard, record, done])
+        : append(shard, record, done);
+    run.write({ steps: [stepOf('b')] });
+    run.cluster.until(() => late.length > 0);
+    run.failOver();
+    log.append = append;
+    append(...late[0]);
+    run.pass(1000);
+    const { state } = run.gateway.broker.servedHere(TASK.mailbox);
+    const stream = state.streams.get([...state.tasks.slots()][0]);
+    expect([stream.count, stream.sealedTotals.count]).toEqual([3, 0]);
+    expect(run.write({ steps: [stepOf('c')] })).toBeUndefined();
+    run.pass(1000);
+    expect([stream.count, stream.sealedTotals.count]).toEqual([4, 3]);
+  });
+
+  test('a write waits ten minutes for room in the blob store, and is then refused for good', () => {
+    const run = withLargeStep(limitReached('limits.mailboxBytes', 'there is no room', 500));
+    const isTemporary = () => {
+      expect(run.write({ steps: [stepOf('b', LARGE)] })).toMatch('earlier events of the task');
+      return run.worker.received.flatMap(({ writeAck }) => writeAck).at(-1).refused[0].retryAfterMs > 0;
+    };
+    const after = (ms) => (run.pass(ms), isTemporary());
+    expect([0, 590_000, 2000, 10_000, 2000].map(after)).toEqual([true, true, true, true, false]);
   });
 });
