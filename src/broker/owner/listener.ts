@@ -115,6 +115,7 @@ export class TaskListener implements StateListener {
     this.queues.keyScheduler.entered(slot);
     if (tasks.state[slot] === State.queued) this.enqueue(slot);
     else if (tasks.state[slot] === State.suspended) this.queues.timers.expiry(slot);
+    else if (tasks.state[slot] === State.dead) this.trees.movedIn.set(tasks.order[slot]!, this.now);
   }
 
   queued(slot: number): void {

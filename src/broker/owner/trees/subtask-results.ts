@@ -11,6 +11,8 @@ import { bodyOf, fieldsOf } from '../tasks/task-fields.ts';
 /** How long a needed result is not checked again, in milliseconds: usually, and while space is short. */
 const RECHECK_MS = 60_000;
 const SHORTAGE_RECHECK_MS = 2000;
+/** How long a result stays after a restore has added it, in milliseconds. Its root may be later in the backup. */
+const RESTORE_MS = 3_600_000;
 /** How many roots are asked at a time. */
 const MAX_CALLS = 200;
 
@@ -57,12 +59,13 @@ export class SubtaskResults {
 
   /** If the kept result in this slot is that of a sub-task, has {@link run} delete it unless it is needed, and returns true. */
   discard(slot: number, limit: string): boolean {
-    const { state } = this.owner;
+    const { state, trees } = this.owner;
     const order = state.tasks.order[slot]!;
     if (this.checked.has(order)) return true;
     const result = bodyOf(state, slot);
     const parent = readTaskParent(result, 0, result.length);
     if (!parent) return false;
+    if (trees.movedIn.has(order)) return true;
     const { to: mailbox, id } = fieldsOf(state, slot);
     const root = { mailbox: qualified(namespaceOf(mailbox), parent.rootMailbox), id: parent.rootId };
     const candidates = this.waiting.get(taskKey(root)) ?? { root, results: [] };
@@ -84,6 +87,7 @@ export class SubtaskResults {
 
   /** Call at the end of each sweep. */
   run(): void {
+    this.pruneMovedIn();
     const isShort = this.nearLimits.values().some((limit) => limit !== undefined);
     this.nearLimits.clear();
     const isDue = this.clock.elapsed() - this.checkedSince >= (isShort ? SHORTAGE_RECHECK_MS : RECHECK_MS);
@@ -92,6 +96,14 @@ export class SubtaskResults {
       this.checkedSince = this.clock.elapsed();
     }
     if (this.calls === 0) this.askSome();
+  }
+
+  private pruneMovedIn(): void {
+    const { movedIn } = this.owner.trees;
+    for (const [order, at] of movedIn) {
+      if (at + RESTORE_MS > this.clock.now()) return;
+      movedIn.delete(order);
+    }
   }
 
   private askSome(): void {

@@ -17,6 +17,8 @@ export class TreeGroup implements Lifecycle {
   readonly questions: QuestionWriter;
   readonly costs: CostWriter;
   readonly messages: TreeMessages;
+  /** When dead letters and kept results have arrived from a backup or another shard, by order. The sweeper prunes it. */
+  readonly movedIn = new Map<number, number>();
   private readonly budgetUpdates: BudgetUpdates;
 
   constructor(

@@ -142,6 +142,17 @@ describe('retention', () => {
       expect([shard.tasks.size, shard.discarded]).toEqual([0, { 'retention.resultMs': 2 }]);
     });
 
+    test('stay for an hour after a restore, in which their roots may not have arrived yet', () => {
+      const shard = new MaintenanceFixture(EAGER);
+      shard.clock.advance(2 * RETENTION.resultMs);
+      shard.moveIn(withResults(), 'needed');
+      shard.maintain(3);
+      expect([...shard.tasks.keys()]).toEqual(['needed']);
+      shard.clock.advance(DAY / 24);
+      shard.maintain(3);
+      expect(shard.tasks.size).toBe(0);
+    });
+
     test('may exceed resultsPerMailbox while they are needed, and displace no newer result', () => {
       const shard = withResults('a', 'b');
       shard.maintain(3);
@@ -231,7 +242,7 @@ describe('retention', () => {
     for (const slot of shard.tasks.values())
       shard.owner.state.streams.update(slot, (stream) => (stream.state = new Uint8Array(300)));
     shard.publish({ id: 'only-cost', to: 'other' });
-    shard.owner.trees.writer.addCost(shard.tasks.get('only-cost')!, 5);
+    shard.owner.trees.writer.change(shard.tasks.get('only-cost')!, { reportedCost: 5, nodes: [] });
     shard.deadLetter('only-cost');
     shard.maintain();
     shard.deadLetter('b');
