@@ -59,7 +59,7 @@ export class Handler {
     this.run = run;
     this.journal = journal;
     this.worker = worker;
-    this.isMuted = journal.target !== '';
+    this.isMuted = journal.mutedIds !== undefined;
   }
 
   *handle(): Work {
@@ -84,6 +84,7 @@ export class Handler {
   private *step(action: Step, outer: Scope): Work {
     const id = outer.ids.step(action.name, '');
     const recorded = this.journal.steps.get(id);
+    this.reach(id);
     let hasFailed = recorded?.error !== undefined;
     if (recorded) {
       for (const chunk of recorded.missingChunks) this.emit(outer, { ...chunk, repeated: true });
@@ -92,7 +93,6 @@ export class Handler {
       this.task.check(isWhole, `the result of ${action.name} has changed`);
     } else {
       checkIsUnfinished(this.task, this.run, action.name);
-      this.isMuted = false;
       const scope = scopeOf(id, outer);
       yield* this.perform(action.body, scope);
       yield* this.worker.pause();
@@ -141,15 +141,17 @@ export class Handler {
    * answer, and never changes back, because otherwise no run would be the undisturbed one.
    */
   private questionOf(name: string, ids: StepIds): { step: string; text: string } {
-    const { answers, target } = this.journal;
+    const { answers, mutedIds } = this.journal;
+    const known = this.task.events.slice(0, this.run.known);
+    const asked = new Set(known.map(({ event }) => event.case === 'question' && event.value.step));
     const versionOf = (version: number) => {
       const text = `${this.task.id} ${name} v${version}`;
       return { step: ids.ask(textContent(text).value), text };
     };
     for (let version = 1, latest = versionOf(0); ; version++) {
       const next = versionOf(version);
-      const changes = latest.step === target && answers.has(target) && this.worker.fails();
-      if (!changes && !answers.has(next.step) && next.step !== target) return latest;
+      const changes = answers.has(latest.step) && !mutedIds!.has(latest.step) && this.worker.fails();
+      if (!changes && !asked.has(next.step)) return latest;
       latest = next;
     }
   }
@@ -165,10 +167,15 @@ export class Handler {
   }
 
   private *wait(isRecorded: boolean, suspension: Suspension): Work {
-    if (suspension.step === this.journal.target) this.isMuted = false;
+    this.reach(suspension.step!);
     if (isRecorded) return;
     yield* this.flush();
     yield* this.worker.suspend(suspension);
+  }
+
+  /** Readers lack the output that follows the last wait which they have seen. */
+  private reach(id: string): void {
+    this.isMuted &&= this.journal.mutedIds!.has(id);
   }
 
   private emit(innermost: Scope, chunk: Content): void {
