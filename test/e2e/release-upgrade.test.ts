@@ -17,7 +17,13 @@ describe.each(RELEASES)('an upgrade from $name', (release) => {
     );
 
     test('three brokers on three NATS servers upgrade one at a time under load without losing a task', () =>
-      expectRollingUpgrade(release, { brokers: 3, replicas: 3, signal, tasksPerStep: 50 }));
+      expectRollingUpgrade(release, {
+        brokers: 3,
+        replicas: 3,
+        signal,
+        tasksPerStep: 50,
+        sdks: ['TypeScript', 'Python', 'Go'],
+      }));
   });
 });
 

@@ -6,6 +6,13 @@ import { RELEASES } from './versions.ts';
 // The short form of test/e2e/release-upgrade.test.ts, which upgrades from every release.
 test.each(RELEASES.slice(-1))(
   'a cluster of $name upgrades one broker at a time under load without losing a task',
-  (release) => expectRollingUpgrade(release, { brokers: 2, replicas: 1, signal: 'SIGTERM', tasksPerStep: 5 }),
+  (release) =>
+    expectRollingUpgrade(release, {
+      brokers: 2,
+      replicas: 1,
+      signal: 'SIGTERM',
+      tasksPerStep: 5,
+      sdks: ['TypeScript'],
+    }),
   TIMEOUT_MS,
 );

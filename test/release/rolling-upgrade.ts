@@ -1,6 +1,7 @@
 import { expect } from '@jest/globals';
 import type { Hub } from '../../src/client/index.ts';
 import { Admin } from '../../src/client/index.ts';
+import { DRIVERS } from '../conformance/sdk/driver.ts';
 import { until } from '../support/inbox.ts';
 import { freePort } from '../support/nats/server.ts';
 import { convergenceProblems } from '../support/brokers/convergence.ts';
@@ -9,6 +10,7 @@ import { FEATURES } from './features.ts';
 import { poll } from './polling.ts';
 import type { BrokerProcess } from './sandbox.ts';
 import { Sandbox } from './sandbox.ts';
+import { expectOldWorkersToGetNoSteps, stepsEnabled, StepWorker } from './steps.ts';
 import { expectStreamsRefused, expectStreamsToWork } from './streams.ts';
 import type { Release, Version } from './versions.ts';
 import { CURRENT } from './versions.ts';
@@ -22,6 +24,8 @@ export interface UpgradeCase {
   readonly signal: 'SIGTERM' | 'SIGKILL';
   /** The number of tasks that must complete in every mailbox with each mix of versions. */
   readonly tasksPerStep: number;
+  /** The SDKs whose workers try durable steps during and after the upgrade. */
+  readonly sdks: readonly ('TypeScript' | 'Python' | 'Go')[];
 }
 
 /** Enough mailboxes that every broker owns some. */
@@ -30,11 +34,13 @@ const MAILBOXES = Array.from({ length: 12 }, (_, index) => `mailbox-${index}`);
 /**
  * Replaces the brokers of a release with this checkout's, one at a time under load. Checks that no task is lost.
  * If the release has the features of level 3, they must keep working while the versions are mixed. Otherwise they must be
- * refused until the last broker is replaced.
+ * refused until the last broker is replaced, as durable steps must be in any case.
  */
 export async function expectRollingUpgrade(release: Release, upgrade: UpgradeCase): Promise<void> {
   await using sandbox = new Sandbox();
   using data = release.level >= 3 ? await FeatureData.open(release) : undefined;
+  // Built first, because the load would slow the compilers.
+  const drivers = await Promise.all(upgrade.sdks.map((sdk) => DRIVERS[sdk]!(sandbox.dir)));
   const nats = await sandbox.nats(upgrade.replicas);
   const ports = await Promise.all(Array.from({ length: upgrade.brokers }, freePort));
   const serve = (version: Version, port: number) =>
@@ -76,13 +82,21 @@ export async function expectRollingUpgrade(release: Release, upgrade: UpgradeCas
     await using hub = await release.connect(released.at(-1)!.grpc, 'released-streamer');
     await expectStreamsToWork(hub, mailboxes('released'));
   }
-  // This client stays connected, so it must get new features without a reconnect.
+  // These clients stay connected, so they must get new features without a reconnect.
   await using streamer = await CURRENT.connect(upgraded.grpc, 'streamer');
+  await using cleanup = new AsyncDisposableStack();
+  const stepWorkers: StepWorker[] = [];
+  for (const [index, driver] of drivers.entries())
+    stepWorkers.push(cleanup.use(await StepWorker.start(driver, upgraded, mailboxes(`steps-${index}`))));
   for (let index = 1; index < upgrade.brokers; index++) {
     await (data ? expectStreamsToWork : expectStreamsRefused)(streamer, mailboxes(`mixed-${index}`));
+    for (const stepWorker of stepWorkers) await stepWorker.expectStepsRefused(streamer);
     await replace(index);
   }
   await expectStreamsToWork(streamer, mailboxes('upgraded'));
+  await stepsEnabled(streamer);
+  for (const stepWorker of stepWorkers) await stepWorker.expectStepsToWork();
+  await expectOldWorkersToGetNoSteps(release, sandbox, upgraded, mailboxes('old-workers'));
 
   await load.stop();
   for (const { to } of backlog) await worker.work(to, (task) => task.text());

@@ -4,7 +4,10 @@ import { Admin, Broker } from '../../src/client/index.ts';
 import { Registry } from '../../src/wire/gen/agenthub/v1/registry_pb.ts';
 import { poll, whenAvailable } from './polling.ts';
 
-const REASON = expect.stringContaining('some brokers of the cluster have an earlier version') as string;
+/** Matches the error for a feature that an upgrade has not enabled yet. */
+export const REASON = expect.stringContaining(
+  'some brokers of the cluster have an earlier version',
+) as string;
 
 /**
  * Checks that a broker of this checkout refuses streams, suspension, retained tasks, cards and pauses with the reason, while
