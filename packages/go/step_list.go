@@ -66,10 +66,13 @@ const (
 	StepWaiting
 	// StepTimedOut is the state of a question whose timeout has passed.
 	StepTimedOut
+	// StepAbandoned is the state of a wait whose task has ended first.
+	StepAbandoned
 )
 
 var stepStateNames = map[StepState]string{
 	StepSucceeded: "succeeded", StepFailed: "failed", StepDiscarded: "discarded", StepWaiting: "waiting", StepTimedOut: "timed-out",
+	StepAbandoned: "abandoned",
 }
 
 func (s StepState) String() string {
@@ -118,6 +121,8 @@ type stepList struct {
 	earlyInputs map[int]*pb.Input
 	// The position, from 1, of the question that an input would answer. 0 if that question is no step.
 	question int
+	// Nil unless the task has ended.
+	end *pb.Ended
 }
 
 func (l *stepList) add(message *pb.StreamEvent, number int) {
@@ -137,6 +142,8 @@ func (l *stepList) add(message *pb.StreamEvent, number int) {
 		l.earlyInputs[number] = event.EarlyInput
 	case *pb.StreamEvent_Wait:
 		l.addWait(event.Wait, number)
+	case *pb.StreamEvent_End:
+		l.end = event.End
 	}
 }
 
@@ -198,9 +205,17 @@ func (l *stepList) addWait(wait *pb.Wait, number int) {
 
 // at returns the steps. A sleep has ended if its time has passed, or another step follows it.
 func (l *stepList) at(now time.Time) []StepInfo {
-	for i, each := range l.steps {
-		if each.Kind == StepKindSleep && (!each.EndedAt.After(now) || i < len(l.steps)-1) {
-			l.steps[i].State = StepSucceeded
+	if l.end != nil {
+		now = cmp.Or(optionalTime(l.end.GetResult().GetFinishedAtMs()), now)
+	}
+	for i := range l.steps {
+		step, isLast := &l.steps[i], i == len(l.steps)-1
+		switch {
+		case step.State != StepWaiting:
+		case step.Kind == StepKindSleep && (!isLast || !step.EndedAt.After(now)):
+			step.State = StepSucceeded
+		case !isLast || l.end != nil:
+			step.State, step.EndedAt = StepAbandoned, time.Time{}
 		}
 	}
 	return l.steps

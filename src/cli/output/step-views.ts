@@ -1,6 +1,6 @@
 import { Content } from '../../client/values/content.ts';
 import { shortDuration } from '../../std/duration.ts';
-import type { ReadStep } from '../../wire/native/streams/step-reader.ts';
+import type { ListedStep } from '../../wire/native/streams/step-list.ts';
 import { bytes, clipped, count, time } from './format.ts';
 import type { Column } from './output.ts';
 import { numberColumn } from './output.ts';
@@ -11,12 +11,12 @@ const MAX_TEXT_CHARS = 80;
 
 /** A step in a table. `level` counts the listed steps around it. */
 export interface StepRow {
-  readonly step: ReadStep;
+  readonly step: ListedStep;
   readonly level: number;
 }
 
 /** A step as JSON, with its result if that was read. */
-export function stepView(step: ReadStep): object {
+export function stepView(step: ListedStep): object {
   const { number, id, depth, kind, name, key, state, endedAtMs, cost, error, question, result } = step;
   return {
     number,
@@ -37,7 +37,7 @@ export function stepView(step: ReadStep): object {
 }
 
 /** Moves each step before the steps inside it. Otherwise the steps keep the order of their events. */
-export function stepRows(steps: readonly ReadStep[]): StepRow[] {
+export function stepRows(steps: readonly ListedStep[]): StepRow[] {
   // An inner step ends first, so its rows wait here under the id of the step around it.
   const inner = new Map<string, StepRow[][]>();
   const inOrder = (branches: StepRow[][]): StepRow[] =>
@@ -73,7 +73,7 @@ function titleOf({ step: { kind, name, key, depth }, level }: StepRow): string {
   return kind === 'receive' ? `receive ${name}` : kind;
 }
 
-function detailsOf({ kind, state, endedAtMs, error, question, resultBytes }: ReadStep): string {
+function detailsOf({ kind, state, endedAtMs, error, question, resultBytes }: ListedStep): string {
   if (error) return clipped([error.type, error.message].filter(Boolean).join(': '), MAX_TEXT_CHARS);
   if (kind === 'ask') return clipped(payloadText(new Content(question)), MAX_TEXT_CHARS);
   if (state === 'waiting' && endedAtMs > 0) return `until ${time(endedAtMs)}`;

@@ -26,7 +26,8 @@ export interface TaskStep {
   /** The name of the step or the input, and the key of the step; '' if there is none. */
   readonly name: string;
   readonly key: string;
-  readonly state: 'succeeded' | 'failed' | 'waiting' | 'timedOut';
+  /** A wait is `abandoned` if its task has ended first. */
+  readonly state: 'succeeded' | 'failed' | 'waiting' | 'timedOut' | 'abandoned';
   /** Unix milliseconds. A wait that has not ended has its planned end, if any. */
   readonly startedAtMs: number;
   readonly endedAtMs: number | undefined;

@@ -23,7 +23,8 @@ class StepInfo:
     name: str = ""
     """The name of the step or of the input."""
     key: str = ""
-    state: Literal["succeeded", "failed", "waiting", "timed_out"]
+    state: Literal["succeeded", "failed", "waiting", "timed_out", "abandoned"]
+    """A wait is `abandoned` if its task has ended first."""
     started_at_ms: int
     ended_at_ms: int | None
     """In Unix milliseconds, like the start. A wait that has not ended has its planned end, or None."""
@@ -48,15 +49,12 @@ class StepList:
         self._early_inputs: dict[int, task_pb2.Content] = {}
         # The index of the question that an input would answer.
         self._question: int | None = None
+        # Set if the task has ended; 0 if the time is unknown.
+        self._finished_at_ms: int | None = None
 
     def steps(self, now_ms: float) -> list[StepInfo]:
         """The steps in the order of their events. A sleep counts as waiting until its end."""
-        return [
-            replace(each, state="succeeded")
-            if each.kind == "sleep" and (each is not self._listed[-1] or (each.ended_at_ms or 0) <= now_ms)
-            else each
-            for each in self._listed
-        ]
+        return [self._wait_at(each, now_ms) if each.state == "waiting" else each for each in self._listed]
 
     def add(self, number: int, event: stream_pb2.StreamEvent) -> None:
         match event.WhichOneof("event"):
@@ -72,6 +70,14 @@ class StepList:
                 self._early_inputs[number] = event.early_input.content
             case "wait":
                 self._add_wait(number, event.wait)
+            case "end":
+                self._finished_at_ms = event.end.result.finished_at_ms
+
+    def _wait_at(self, wait: StepInfo, now_ms: float) -> StepInfo:
+        is_last = wait is self._listed[-1]
+        if wait.kind == "sleep" and (not is_last or (wait.ended_at_ms or 0) <= (self._finished_at_ms or now_ms)):
+            return replace(wait, state="succeeded")
+        return wait if is_last and self._finished_at_ms is None else replace(wait, state="abandoned", ended_at_ms=None)
 
     def _add_step(self, number: int, step: stream_pb2.Step) -> None:
         listed = StepInfo(

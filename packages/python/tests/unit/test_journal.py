@@ -9,6 +9,7 @@ from agenthub._steps.parts import split_result
 from agenthub.v1.stream_pb2 import Step, StreamEvent
 
 ATTEMPT = {"attempt": {"attempt": 1}}
+END = {"end": {"result": {"finished_at_ms": 20}}}
 INPUT = {"input": {"content": {"text": "yes"}, "at_ms": 9}}
 
 
@@ -119,3 +120,20 @@ def test_the_list_has_each_execution_and_each_wait():
         ("sleep", "waiting", 12, 500, None),
     ]
     assert listed.steps(500)[-1].state == "succeeded"
+
+
+@pytest.mark.parametrize(
+    ("events", "expected"),
+    [
+        ([question("q", timeout_at_ms=30), END], ("abandoned", None)),
+        ([question("q"), question("q")], ("abandoned", None)),
+        ([wait("s", until_ms=30), END], ("abandoned", None)),
+        ([wait("s", until_ms=10), END], ("succeeded", 10)),
+    ],
+)
+def test_a_wait_is_abandoned_if_its_task_has_ended_first(events, expected):
+    listed = StepList()
+    for number, event in enumerate(events, 1):
+        listed.add(number, StreamEvent(**event))
+    first = listed.steps(100)[0]
+    assert (first.state, first.ended_at_ms) == expected

@@ -5,7 +5,8 @@ import { sourceMailbox } from '../../../core/mailbox-name.ts';
 import { HubError, toHubError } from '../../../std/errors.ts';
 import { printable } from '../../../std/terminal.ts';
 import { Broker } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
-import type { ReadPage, ReadStep } from '../../../wire/native/streams/step-reader.ts';
+import type { ListedStep } from '../../../wire/native/streams/step-list.ts';
+import type { ReadPage } from '../../../wire/native/streams/step-reader.ts';
 import { readStep, readSteps } from '../../../wire/native/streams/step-reader.ts';
 import type { Caller } from '../../caller.ts';
 import type { Cli } from '../../cli.ts';
@@ -92,7 +93,7 @@ async function show(cli: Cli, command: Command, { mailbox, id }: TaskRef, all: b
 }
 
 /** The task is shown even if its steps can't be read. */
-async function stepsOf(cli: Cli, broker: Caller, info: TaskInfo): Promise<ReadStep[]> {
+async function stepsOf(cli: Cli, broker: Caller, info: TaskInfo): Promise<ListedStep[]> {
   // Only its events say whether an ended task had steps.
   if (!info.hasSteps && !info.record?.eventCount) return [];
   try {
@@ -106,7 +107,7 @@ async function stepsOf(cli: Cli, broker: Caller, info: TaskInfo): Promise<ReadSt
   }
 }
 
-function showSteps(output: Output, steps: readonly ReadStep[], all: boolean, now: number): void {
+function showSteps(output: Output, steps: readonly ListedStep[], all: boolean, now: number): void {
   const rows = stepRows(steps).slice(all ? 0 : -MAX_STEPS);
   output.line(`\n${output.table(rows, stepColumns(now))}`);
   if (rows.length < steps.length) output.line(`To see all ${count(steps.length)} steps, add --all.`);
@@ -126,7 +127,7 @@ async function printStep(cli: Cli, command: Command, task: TaskRef, number: numb
   else output.raw(result.payload);
 }
 
-function whyNoResult({ state, error, resultBytes }: ReadStep): string {
+function whyNoResult({ state, error, resultBytes }: ListedStep): string {
   if (error) return `it has failed with ${error.type || 'an error'}: ${error.message}`;
   if (state !== 'succeeded') return 'it has got no answer, or has not ended';
   return resultBytes ? 'the broker no longer stores it' : 'it has returned no value';

@@ -1,6 +1,6 @@
 import { z } from '@hono/zod-openapi';
 import type { StepError } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
-import type { ReadStep } from '../../../wire/native/streams/step-reader.ts';
+import type { ListedStep } from '../../../wire/native/streams/step-list.ts';
 import { contentDocument, contentSchema } from './content.ts';
 import { formatTime, timeSchema } from './time.ts';
 
@@ -27,7 +27,7 @@ export const stepSchema = z
   .openapi('Step');
 
 /** The document for a step, without its result. */
-export function stepDocument(step: ReadStep): z.infer<typeof stepSchema> {
+export function stepDocument(step: ListedStep): z.infer<typeof stepSchema> {
   const { number, id, depth, kind, name, key, state, endedAtMs, cost, error, question } = step;
   const end = endedAtMs > 0 ? formatTime(endedAtMs) : undefined;
   return {

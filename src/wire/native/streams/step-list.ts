@@ -23,7 +23,8 @@ export interface ListedStep {
   /** The name of the step or of the input; otherwise ''. */
   readonly name: string;
   readonly key: string;
-  readonly state: 'succeeded' | 'failed' | 'waiting' | 'timedOut';
+  /** A wait is `abandoned` if its task has ended first. */
+  readonly state: 'succeeded' | 'failed' | 'waiting' | 'timedOut' | 'abandoned';
   /** Unix milliseconds. A wait that has not ended has its planned end, or 0. */
   readonly startedAtMs: number;
   readonly endedAtMs: number;
@@ -43,12 +44,19 @@ export class StepList {
   private readonly earlyInputs = new Map<number, Input>();
   /** The index of the question that an input would answer. */
   private question: number | undefined;
+  /** Set if the task has ended; 0 if the time is unknown. */
+  private finishedAtMs: number | undefined;
 
   /** The steps so far, in the order of their events. A sleep counts as waiting until its end. */
   steps(now: number): ListedStep[] {
-    const isOver = ({ kind, endedAtMs }: ListedStep, index: number): boolean =>
-      kind === 'sleep' && (endedAtMs <= now || index < this.listed.length - 1);
-    return this.listed.map((step, index) => (isOver(step, index) ? { ...step, state: 'succeeded' } : step));
+    const { listed, finishedAtMs } = this;
+    return listed.map((step, index) => {
+      if (step.state !== 'waiting') return step;
+      const isLast = index === listed.length - 1;
+      if (step.kind === 'sleep' && (!isLast || step.endedAtMs <= (finishedAtMs || now)))
+        return { ...step, state: 'succeeded' };
+      return isLast && finishedAtMs === undefined ? step : { ...step, state: 'abandoned', endedAtMs: 0 };
+    });
   }
 
   /** Adds consecutive events, of which the first has this number. */
@@ -61,6 +69,7 @@ export class StepList {
       else if (event.case === 'input') this.addAnswer(event.value);
       else if (event.case === 'wait') this.addWait(event.value, number);
       else if (event.case === 'earlyInput') this.earlyInputs.set(number, event.value);
+      else if (event.case === 'end') this.finishedAtMs = Number(event.value.result?.finishedAtMs ?? 0);
     }
     return this;
   }

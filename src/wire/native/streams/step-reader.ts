@@ -12,9 +12,6 @@ export interface JournalPage {
 /** Gets the page that follows an event, as `ReadJournal` does. */
 export type ReadPage = (after: number) => Promise<JournalPage>;
 
-/** A listed step. A wait is `abandoned` if its task has ended first. */
-export type ReadStep = Omit<ListedStep, 'state'> & { readonly state: ListedStep['state'] | 'abandoned' };
-
 /** How many events before a step are searched first for its result, and the factor for each further search. */
 const FIRST_DISTANCE = 128;
 const DISTANCE_FACTOR = 8;
@@ -38,26 +35,19 @@ export async function readSteps(
   read: ReadPage,
   now: number,
   { after = 0, limit = Infinity } = {},
-): Promise<{ steps: ReadStep[]; next: number | undefined }> {
+): Promise<{ steps: ListedStep[]; next: number | undefined }> {
   const list = new StepList();
-  let endedAtMs: number | undefined;
   for await (const { events, firstNumber } of pagesOf(read, after)) {
-    const last = events.at(-1)!.event;
-    if (last.case === 'end') endedAtMs = Number(last.value.result?.finishedAtMs ?? 0) || now;
     // A wait is complete only when the next step has begun.
     if (list.add(events, firstNumber).steps(now).length > limit) break;
   }
-  const listed = list.steps(endedAtMs ?? now);
-  const steps = listed.slice(0, limit).map((step, index): ReadStep => {
-    const isOver = endedAtMs !== undefined || index < listed.length - 1;
-    return step.state === 'waiting' && isOver ? { ...step, state: 'abandoned', endedAtMs: 0 } : step;
-  });
+  const listed = list.steps(now);
   const following = listed[limit];
-  return { steps, next: following && following.number - 1 };
+  return { steps: listed.slice(0, limit), next: following && following.number - 1 };
 }
 
 /** The step with this event number, with its result if `read` returns results; `undefined` if there is none. */
-export async function readStep(read: ReadPage, number: number, now: number): Promise<ReadStep | undefined> {
+export async function readStep(read: ReadPage, number: number, now: number): Promise<ListedStep | undefined> {
   const [step] = (await readSteps(read, now, { after: number - 1, limit: 1 })).steps;
   if (step?.number !== number) return undefined;
   const hasResult = step.kind === 'receive' ? step.state === 'succeeded' : Boolean(step.resultBytes);
@@ -73,7 +63,7 @@ export async function readStep(read: ReadPage, number: number, now: number): Pro
 async function resultSince(
   read: ReadPage,
   after: number,
-  { id, name, number }: ReadStep,
+  { id, name, number }: ListedStep,
 ): Promise<ListedStep['result']> {
   const list = new StepList();
   const isNeeded = ({ event }: StreamEvent): boolean =>
