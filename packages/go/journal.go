@@ -102,6 +102,7 @@ func (j *journal) record(step *pb.Step, parts resultParts, chunks []*pb.Content)
 	j.hasCost = j.hasCost || step.Cost != nil
 	if step.State != pb.StepState_STEP_STATE_SUCCEEDED && step.State != pb.StepState_STEP_STATE_FAILED {
 		delete(j.steps, step.Id)
+		delete(j.waits, step.Id)
 		return nil
 	}
 	result, isComplete := parts.take(step)

@@ -97,6 +97,7 @@ func TestJournalFold(t *testing.T) {
 		"parts of a cut-off run are ignored":   {"part:a:0:old step:a:0:new", false, "a=new()"},
 		"Suspend has inputs and no target":     {"question:q input::y question: input::z", true, "q?y input:z"},
 		"a repeated question drops its answer": {"question:q input::bad question:q", false, "target:q"},
+		"a discarded question has no answer":   {"question:q input:: discarded:q", false, "target:q"},
 		"a wait takes its early input":         {"early::one early::two wait:r:1 wait:r:2", true, "r?two target:r"},
 		"unknown events are skipped":           {"future step:a", false, "a=()"},
 	} {

@@ -123,7 +123,7 @@ func (o *output) writeStep(step *pb.Step, result []byte) error {
 		if err := o.awaitRoom(o.ctx); err != nil {
 			return err
 		}
-		end := offset + int(o.session.limits.GetChunkBytes())
+		end := offset + min(int(o.session.limits.GetChunkBytes()), o.session.maxWriteBytes())
 		if end >= len(result) {
 			step.Result = result[offset:]
 			return o.awaitStored(o.ctx, o.addStep(step))

@@ -32,6 +32,9 @@ type scope struct {
 	// Those of its steps that have not returned, and those that have failed.
 	running  map[*scope]bool
 	failures []stepFailure
+	// The ID of the last question that has timed out, and the value of begun then.
+	timeoutID    string
+	timeoutBegun int
 	// closed: the body has returned, so no step may begin. ended: the running steps have returned, too.
 	closed, ended bool
 
@@ -87,6 +90,8 @@ func (s *scope) begin(ctx context.Context, name stepName) (string, error) {
 		return "", misuse(err)
 	case j.output.ctx.Err() != nil:
 		return "", context.Cause(j.output.ctx)
+	case j.badResult != nil:
+		return "", j.badResult
 	case s.closed && s.outer != nil:
 		return "", misuse(errStepEnded)
 	case s.closed || j.output.ended:
@@ -183,11 +188,16 @@ func (s *scope) close(err error) {
 	s.closed = true
 	s.awaitSteps(s.job.output.ctx)
 	s.ended = true
-	if err == nil || len(s.failures) == 0 || s.job.output.ctx.Err() != nil || classify(err).kind == kindSuspend {
+	if err == nil || (len(s.failures) == 0 && s.timeoutID == "") || s.job.output.ctx.Err() != nil {
 		return
 	}
-	raised := map[*StepError]bool{}
+	kind := classify(err).kind
+	if kind == kindSuspend {
+		return
+	}
+	raised, raisedTimeout := map[*StepError]bool{}, false
 	walk(err, func(err error) {
+		raisedTimeout = raisedTimeout || err == ErrAnswerTimeout
 		if failure, ok := err.(*StepError); ok {
 			raised[failure] = true
 		}
@@ -195,8 +205,12 @@ func (s *scope) close(err error) {
 	for _, failure := range s.failures {
 		// A later step or wait may depend on the error, unless the error itself has ended the scope.
 		if raised[failure.err] || failure.begun == s.begun {
-			s.job.output.addStep(&pb.Step{Id: failure.id, State: pb.StepState_STEP_STATE_DISCARDED})
+			s.job.output.addStep(&pb.Step{Id: failure.id, Name: failure.err.Step, State: pb.StepState_STEP_STATE_DISCARDED})
 		}
+	}
+	// A replay of the dead letter asks again, but a retry does not.
+	if s.timeoutID != "" && kind == kindPermanent && (raisedTimeout || s.timeoutBegun == s.begun) {
+		s.job.output.addStep(&pb.Step{Id: s.timeoutID, State: pb.StepState_STEP_STATE_DISCARDED})
 	}
 }
 

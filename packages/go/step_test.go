@@ -313,6 +313,47 @@ func TestMisuseOfStepsFailsTheTaskAndIsNotRecorded(t *testing.T) {
 	}
 }
 
+func TestNoStepBeginsAfterAResultThatCannotBeStored(t *testing.T) {
+	m := newKeyedMailbox(t)
+	_, result := m.runTask(func(ctx context.Context, task *Task) (any, error) {
+		m.say(ctx, task, "before")
+		Step(ctx, task, "plan", func(context.Context) (any, error) { return make(chan int), nil }, nil)
+		return nil, m.say(ctx, task, "refund")
+	})
+	if !strings.Contains(result.Error, `step "plan" can't be stored`) {
+		t.Errorf("%+v", result)
+	}
+	m.expectEvents("before")
+}
+
+func TestTimeoutThatHasFailedTheTaskIsDiscardedButNotOneBeforeARetry(t *testing.T) {
+	m := newKeyedMailbox(t)
+	startWorker(t, m.client, m.name, func(ctx context.Context, task *Task) (any, error) {
+		_, err := Ask[bool](ctx, task, "Refund?", &AskOptions{Timeout: -1})
+		if err == ErrAnswerTimeout && task.Attempt == 1 {
+			return nil, errors.New("once")
+		}
+		return nil, err
+	}, nil)
+	stream, err := m.client.Stream(t.Context(), TaskInput{To: m.name, Backoff: time.Millisecond})
+	if err != nil {
+		t.Fatal(err)
+	}
+	var got []string
+	for event, err := range stream.All(t.Context()) {
+		if err != nil {
+			t.Fatal(err)
+		} else if event.Kind == EventQuestion {
+			got = append(got, "question")
+		} else if event.Kind == EventStep {
+			got = append(got, event.Step.State.String())
+		}
+	}
+	if strings.Join(got, " ") != "question discarded" {
+		t.Error(got)
+	}
+}
+
 func TestEarlyInputOfTheWrongTypeIsSkipped(t *testing.T) {
 	m := newKeyedMailbox(t)
 	m.publish(TaskInput{To: m.name, ID: "task", Retain: true})

@@ -145,6 +145,9 @@ func (j *job) pass(ctx context.Context, call string, name stepName, wait *pb.Sus
 	s := j.session
 	s.mu.Lock()
 	id, err := j.handler.begin(ctx, name)
+	if j.journal.waits[id].GetTimedOut() {
+		j.handler.timeoutID, j.handler.timeoutBegun = id, j.handler.begun
+	}
 	s.mu.Unlock()
 	if err != nil {
 		return err

@@ -104,7 +104,10 @@ export interface StepEvent {
   /** As the handler has given them. The key is '' if there is none. */
   readonly name: string;
   readonly key: string;
-  /** `discarded` follows `failed` if the error has ended an attempt, so that the step runs again. */
+  /**
+   * `discarded` follows `failed` if the error has ended an attempt, so that the step runs again. Without a name, it follows
+   * a question whose timeout has failed the task.
+   */
   readonly state: 'succeeded' | 'failed' | 'discarded';
   readonly error: StepFailure | undefined;
   /** Includes the cost of inner steps. */

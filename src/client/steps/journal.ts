@@ -125,7 +125,8 @@ function foldWaits(events: readonly StreamEvent[]): Pick<Journal, 'answers' | 's
       const early = events[inputNumber - 1]?.event;
       if (early?.case === 'earlyInput') answers.set(step, early.value);
       else sleeps.add(step);
-    }
+    } else if (event.case === 'step' && event.value.state === StepState.DISCARDED)
+      answers.delete(event.value.id);
   }
   return { answers, sleeps, inputs };
 }

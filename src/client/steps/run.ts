@@ -105,6 +105,12 @@ export class Run {
     this.deps.session.checkJournalLevel('steps');
   }
 
+  /** Throws if the outcome of a step could not be stored any longer. */
+  checkCanWrite(): void {
+    this.host.writer.checkNotStopped();
+    this.checkNotFailed();
+  }
+
   /** Makes the task fail with this error, even if the handler catches it. */
   fail(error: unknown): never {
     this.fatal ??= { error };
@@ -143,11 +149,6 @@ export class Run {
         unrecordedErrors.add(error);
       throw error;
     }
-  }
-
-  private checkCanWrite(): void {
-    this.host.writer.checkNotStopped();
-    this.checkNotFailed();
   }
 
   private lateCallError(method: string, scope: Scope): Error {

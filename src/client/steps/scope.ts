@@ -1,7 +1,7 @@
 import { MAX_COST } from '../../wire/native/tasks/task-options.ts';
-import type { StepError } from '../failures.ts';
+import type { AnswerTimeout, StepError } from '../failures.ts';
 import type { Processing } from '../traces.ts';
-import { errorsIn } from '../workers/handler-error.ts';
+import { errorsIn, failureOf } from '../workers/handler-error.ts';
 import type { SubtaskIds } from '../workers/subtask-ids.ts';
 import { StepIds } from './step-ids.ts';
 
@@ -14,7 +14,7 @@ export interface StepName {
 
 interface Failure {
   readonly step: StepName;
-  readonly error: StepError;
+  readonly error: StepError | AnswerTimeout;
   /** The number of the scope's calls when the error was thrown. */
   readonly callCount: number;
 }
@@ -40,6 +40,7 @@ export class Scope {
   private runningCalls = 0;
   private idle: PromiseWithResolvers<void> | undefined;
   private readonly failures: Failure[] = [];
+  private lastTimeout: Failure | undefined;
 
   constructor(id: string, outer: Scope | undefined, span: Processing | undefined) {
     this.id = id;
@@ -92,10 +93,19 @@ export class Scope {
     this.failures.push({ step, error, callCount: this.callCount });
   }
 
-  /** The failed steps that must run again if this scope ends with the error. The scope has handled the others. */
+  /** Call when the timeout of a question is thrown into this scope. */
+  timedOut(step: StepName, error: AnswerTimeout): void {
+    this.lastTimeout = { step, error, callCount: this.callCount };
+  }
+
+  /**
+   * The failed steps that must run again if this scope ends with the error. The scope has handled the others. A question
+   * that has timed out counts only if the error is permanent, so that a replay asks again, but a retry does not.
+   */
   stepsBehind(error: unknown): StepName[] {
     const errors = errorsIn(error);
-    return this.failures
+    const timeouts = this.lastTimeout && failureOf(error).kind === 'permanent' ? [this.lastTimeout] : [];
+    return [...this.failures, ...timeouts]
       .filter((failure) => failure.callCount === this.callCount || errors.includes(failure.error))
       .map(({ step }) => step);
   }

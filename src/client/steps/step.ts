@@ -61,7 +61,10 @@ export function step(
     if (run.endsMuting(call.step.id, recorded !== undefined)) await run.unmute();
     if (recorded !== undefined) return replay(run, call, recorded);
     run.checkCanBegin(outer);
-    if (call.estimate > 0) await reserveCost(call.step.id, call.estimate, run.host, run.deps);
+    if (call.estimate > 0) {
+      await reserveCost(call.step.id, call.estimate, run.host, run.deps);
+      run.checkCanWrite();
+    }
     return execute(run, call);
   });
 }

@@ -72,11 +72,13 @@ async function answerTo(run: Run, scope: Scope, question: Question, options: Ask
   const input = run.journal.answers.get(step);
   if (input?.timedOut) {
     await pass(run, step);
-    throw new AnswerTimeout(
+    const error = new AnswerTimeout(
       inputName === ''
         ? 'the question was not answered in time'
         : `the input ${JSON.stringify(inputName)} has not arrived in time`,
     );
+    scope.timedOut({ id: step, name: '', key: '' }, error);
+    throw error;
   }
   if (input !== undefined) {
     const validation = await parseContent(input.content, answer);

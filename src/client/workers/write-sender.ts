@@ -62,7 +62,12 @@ export class WriteSender {
   /** The size of the parts into which the result of a step is cut. */
   get partBytes(): number {
     // The last part shares its write with the id, the name and the key of its step.
-    return Math.min(this.chunkBytes, this.writeBytes, this.frameBytes - 2 * ENVELOPE_BYTES);
+    return Math.min(
+      this.chunkBytes,
+      this.writeBytes,
+      this.sendBuffer.batchBytes,
+      this.frameBytes - 2 * ENVELOPE_BYTES,
+    );
   }
 
   /** Creates the writer of a lease. */

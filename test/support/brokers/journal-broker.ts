@@ -87,6 +87,11 @@ export class JournalBroker extends FakeBroker {
     this.add({ case: 'input', value: { content: { value: { case: 'json', value: json } } } });
   }
 
+  /** Lets the open question time out. */
+  timeOut(): void {
+    this.add({ case: 'input', value: { timedOut: true } });
+  }
+
   /** Aborts the lease, and lets the handler unwind. */
   async abort(): Promise<void> {
     this.link.send({ abort: [{ lease: leaseNo(this.deliveries), reason: 'the lease is lost' }] });

@@ -107,6 +107,7 @@ class Folding:
         journal.has_cost = journal.has_cost or step.HasField("cost")
         if step.state not in (stream_pb2.STEP_STATE_SUCCEEDED, stream_pb2.STEP_STATE_FAILED):
             journal.steps.pop(step_id, None)
+            journal.waits.pop(step_id, None)
             return
         if (result := self._parts.take(step)) is None:
             raise HubError(f"the journal lacks a part of the result of step {step.name!r}", grpc.StatusCode.DATA_LOSS)

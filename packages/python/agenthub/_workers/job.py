@@ -155,6 +155,8 @@ class Job(StepMethods):
 
         The call waits until the state is durable; in a coroutine, await it. It raises like `emit`.
         """
+        if self._run:
+            self._run.check_not_suspended()
         return self._output.save(self._encode(state, "state"))
 
     def suspend(self, question: object, state: object = None) -> NoReturn:
@@ -231,6 +233,8 @@ class Job(StepMethods):
             raise PermanentError("a handler of results has no task to be the parent: use the hub instead of the job")
         self._session.link.check_process()
         self._session.link.require("sub-tasks")
+        if self._run:
+            self._run.check_not_suspended()
         with self._session.lock:
             if self._output.has_ended:
                 raise RuntimeError(HANDLER_ENDED)

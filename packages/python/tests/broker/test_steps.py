@@ -11,7 +11,7 @@ import pytest
 from pydantic import BaseModel
 from waiting import TIMEOUT_S, until
 
-from agenthub import AnswerTimeout, Hub, PermanentError, RetryLater, StepError
+from agenthub import AnswerTimeout, Hub, PermanentError, RetryLater, StepError, Suspended
 
 
 class Plan(BaseModel):
@@ -159,6 +159,50 @@ def test_a_cancelled_step_is_not_recorded_and_does_not_delay_the_task(run):
     assert stream.result.error.endswith("the step 'broken' has failed: ValueError: no luck")
 
 
+def test_steps_that_fail_together_in_a_task_group_all_run_in_the_next_attempt(run):
+    async def handler(task, job):
+        async with asyncio.TaskGroup() as group:
+            for _ in range(5):
+                group.create_task(job.step("model", lambda: job.attempt > 1 or explode()))
+            # The steps are cancelled while their errors are being written.
+            await asyncio.sleep(0)
+            if job.attempt == 1:
+                explode()
+
+    assert run(handler, max_attempts=2).result.outcome == "succeeded"
+
+
+def test_a_handler_that_goes_on_after_its_suspension_has_no_effects(run, mailbox):
+    refusals = []
+
+    async def handler(task, job):
+        (answer,) = await asyncio.gather(job.ask("Refund?"), return_exceptions=True)
+        if answer != "yes":
+            for call in (job.emit, job.save, job.publish, job.request):
+                try:
+                    call(f"{mailbox}-refunds")
+                except Suspended:
+                    refusals.append(call.__name__)
+        await job.emit("bye")
+
+    assert (run(handler, "yes").text(), refusals) == ("bye", ["emit", "save", "publish", "request"])
+
+
+def test_no_step_begins_after_a_refused_write(hub, mailbox):
+    calls = []
+
+    def handler(task, job):
+        # The broker refuses the chunk, as it refuses any write to a full journal.
+        hub._link.limits.chunk_bytes += 100
+        with contextlib.suppress(PermanentError):
+            job.step("large", lambda: job.emit(bytes(hub._link.limits.chunk_bytes - 50)) and None)
+        job.step("refund", lambda: calls.append("refund"))
+
+    hub.work(mailbox, handler)
+    assert "limits.chunkBytes" in str(hub.request(mailbox).exception(TIMEOUT_S))
+    assert calls == []
+
+
 def test_late_output_belongs_to_the_handler_unless_its_step_was_cancelled(run):
     async def handler(task, job):
         emits, started = [], asyncio.Event()
@@ -295,6 +339,20 @@ def test_a_timeout_can_be_caught_and_an_answer_that_the_type_refuses_is_asked_ag
                 raise ValueError("unknown")
 
     assert run(handler, {"name": "nobody"}, {"name": "Ada"}).result.text() == "Ada"
+
+
+def test_a_timeout_that_has_failed_the_task_is_discarded_but_not_one_before_a_retry(run):
+    async def handler(task, job):
+        try:
+            await job.ask("Refund?", timeout_s=0)
+        except AnswerTimeout:
+            if job.attempt == 1:
+                explode()
+            raise
+
+    stream = run(handler)
+    assert [each.kind for each in stream.seen].count("question") == 1
+    assert steps_of(stream) == [("", "discarded")]
 
 
 def test_an_early_input_a_wake_and_the_list_of_steps(hub, mailbox):

@@ -122,6 +122,10 @@ def test_the_list_has_each_execution_and_each_wait():
     assert listed.steps(500)[-1].state == "succeeded"
 
 
+def test_a_discarded_question_has_no_answer():
+    assert folded(question("q"), {"input": {"timed_out": True}}, step("q", "DISCARDED")).waits == {}
+
+
 @pytest.mark.parametrize(
     ("events", "expected"),
     [

@@ -143,6 +143,17 @@ describe('results', () => {
     expect(broker.chunks).toEqual(['chunk']);
   });
 
+  test('a write has at most 512 KiB of a result, even if chunks may be larger', async () => {
+    const broker = Object.assign(new JournalBroker(), { chunkBytes: 2 ** 20 });
+    await working(({ step }) => step('long', () => 'x'.repeat(900_000)).then(() => {}), broker);
+    await broker.run();
+    const sizes = broker.writes.map(
+      ({ parts, steps }) => Buffer.concat([...parts, ...steps].map(({ result }) => result)).length,
+    );
+    expect(stepsOf(broker)).toEqual(['long SUCCEEDED']);
+    expect(Math.max(...sizes)).toBeLessThanOrEqual(512 * 1024);
+  });
+
   test('the parts of a result that was cut off are not mixed with those of the next run', async () => {
     let result: unknown;
     const broker = await working(async ({ step, sleep, attempt }) => {
@@ -302,6 +313,17 @@ describe('waits', () => {
     expect(stepsOf(broker)).toEqual(['inner SUCCEEDED', 'a SUCCEEDED']);
   });
 
+  test('a timeout that has failed the task is forgotten, but not one before a retry', async () => {
+    const broker = await working(({ ask, attempt }) =>
+      ask('Refund?', { timeoutMs: 1 }).catch((error) => (attempt === 1 ? fail() : Promise.reject(error))),
+    );
+    await broker.run();
+    broker.timeOut();
+    expect(await broker.run()).toMatchObject(failure(/too far/, true));
+    expect(await broker.run()).toMatchObject(failure(/not answered in time/));
+    expect(await broker.run()).toMatchObject(SUSPENDED);
+  });
+
   test('an answer that the schema refuses is asked for again', async () => {
     const answer = z.number().refine((euros) => euros % 10 === 0);
     const broker = await working(async ({ ask, emit }) => {
@@ -432,6 +454,23 @@ describe('cost', () => {
     expect(await broker.serve()).toMatchObject({ ...SUSPENDED, cost: 30 });
     expect(broker.writes).toMatchObject([{ cost: 30, steps: [{ cost: 30 }] }]);
     expect(await broker.run()).toMatchObject({ cost: 0 });
+  });
+
+  test('a body does not run if a write is refused while it waits for its reservation', async () => {
+    let hasRun = false;
+    const broker = await working(({ step, emit }) =>
+      Promise.all([emit('a'), step('a', () => (hasRun = true), { cost: 30 })]),
+    );
+    broker.link.answer = new HubError('unavailable', 'the owner is changing');
+    broker.deliver();
+    await broker.pass(500);
+    const { batch } = broker.link.writeBatches.at(-1)!;
+    const refused = [{ code: ERRORS.invalid.grpc, message: 'the journal is full' }];
+    broker.link.send({ writeAck: [{ batch, refused }] });
+    broker.link.answer = { reserved: true };
+    await broker.pass(900);
+    expect(await broker.serve()).toMatchObject(failure(/the journal is full/));
+    expect(hasRun).toBe(false);
   });
 });
 

@@ -64,6 +64,8 @@ class Run:
         self._root = Scope(options.span)
         # Why the task fails, whatever the handler does.
         self._fatal = ""
+        # Whether the handler has got the signal of a wait.
+        self._is_suspended = False
         self._loop_runner = LoopRunner(options.threads)
         options.aborted.on_set(self._stop_waiting)
 
@@ -100,9 +102,7 @@ class Run:
 
     def admit(self, runner: Runner, scope: Scope, step_id: str, *, is_recorded: bool) -> bool:
         """Begins a step or a wait, with the lock held. Returns False if the caller must go on to `suspended`."""
-        # A cancellation also ends a loop that catches errors and tries again.
-        if self.aborted.is_set() or self._fatal:
-            raise runner.cancellation("the task has failed" if self._fatal else "the task was aborted")
+        self.check_can_record(runner)
         if scope is self._root and self.suspension is not None and (scope.has_ended or not is_recorded):
             return False
         if scope.has_ended:
@@ -118,6 +118,18 @@ class Run:
         scope.begin_call()
         return True
 
+    def check_can_record(self, runner: Runner) -> None:
+        """Raises if the outcome of a step would be lost. A cancellation also ends a loop that catches errors."""
+        if self.aborted.is_set():
+            raise runner.cancellation("the task was aborted")
+        if self._fatal or self.output.has_failed:
+            raise runner.cancellation("the task has failed")
+
+    def check_not_suspended(self) -> None:
+        """A handler that has caught the signal of a wait lacks the answer, so its calls must have no effect."""
+        if self._is_suspended:
+            raise Suspended
+
     def fail(self, message: str) -> StepMisuse:
         """Returns an error that fails the task even if the handler catches it, so that no paid call is repeated."""
         self._fatal = self._fatal or message
@@ -126,6 +138,7 @@ class Run:
     async def suspended(self, runner: Runner) -> Suspended:
         """The signal that ends the handler. It follows the running steps, which a task group would otherwise cancel."""
         await self.until_idle(runner, self._root)
+        self._is_suspended = True
         return Suspended()
 
     async def until_idle(self, runner: Runner, scope: Scope) -> None:
@@ -146,6 +159,7 @@ class Run:
         """Like `Job.emit`."""
         content = checked_content(self.link, chunk, "chunk")
         self.link.check_process()
+        self.check_not_suspended()
         with self.lock:
             if (scope := self.scope().live) is self._root:
                 room = READY if self.journal.muted_until else self.output.add_chunk(content)

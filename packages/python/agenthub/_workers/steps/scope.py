@@ -7,8 +7,8 @@ from agenthub._base.errors import StepMisuse
 from agenthub._base.futures import HubFuture, running_future
 from agenthub._steps.ids import StepIds
 from agenthub._tasks.cost import MAX_COST
-from agenthub._tasks.failures import chain_of
-from agenthub._tasks.step_errors import StepError
+from agenthub._tasks.failures import chain_of, classify
+from agenthub._tasks.step_errors import AnswerTimeout, StepError
 from agenthub._tasks.tracing import Span
 from agenthub._workers.output import READY
 from agenthub.v1 import stream_pb2
@@ -41,6 +41,8 @@ class Scope:
         self._begun = 0
         # For each error of a step: the step's id, and how many steps and waits had begun when the error was raised.
         self._failures: dict[StepError, tuple[str, int]] = {}
+        # The same for the last question that has timed out.
+        self._timeout: tuple[AnswerTimeout, str, int] | None = None
 
     @property
     def live(self) -> "Scope":
@@ -54,7 +56,7 @@ class Scope:
     @property
     def has_work(self) -> bool:
         """Whether steps still run, or may have to be discarded."""
-        return bool(self._running or self._failures)
+        return bool(self._running or self._failures or self._timeout)
 
     def begin_call(self) -> None:
         """Records that the scope has gone on to a step or a wait, recorded or not."""
@@ -99,23 +101,38 @@ class Scope:
         """Called when the error is raised in this scope."""
         self._failures[error] = step_id, self._begun
 
+    def record_timeout(self, step_id: str, error: AnswerTimeout) -> None:
+        """Like `record_failure`, for a question."""
+        self._timeout = error, step_id, self._begun
+
     def take_discards(self, error: BaseException | None) -> Iterator[stream_pb2.Step]:
         """The failed steps that must run again, because their errors have led to the error that has ended the scope.
 
         If the scope has gone on to another step, that step has run because of the failure, so the failure stays.
+        A timeout counts only if the error is permanent, so that a replay asks again, but a retry does not.
         """
         failures, self._failures = self._failures, {}
-        if error is None or not failures:
+        timeout, self._timeout = self._timeout, None
+        if error is None:
             return
         chain = {id(each) for each in chain_of(error)}
         for failure, (step_id, begun) in failures.items():
             if id(failure) in chain or begun == self._begun:
-                yield stream_pb2.Step(id=step_id, name=failure.step, state=stream_pb2.STEP_STATE_DISCARDED)
+                yield discarded(step_id, failure.step)
+        if timeout and classify(error).permanent:
+            raised, step_id, begun = timeout
+            if id(raised) in chain or begun == self._begun:
+                yield discarded(step_id)
 
     def check_awaited(self) -> None:
         """Raises StepMisuse if the scope has returned without running one of its calls."""
         for call in list(self.unawaited.values()):
             raise StepMisuse(f"{call} was never awaited, so it has not run: in a coroutine, put `await` before it")
+
+
+def discarded(step_id: str, name: str = "") -> stream_pb2.Step:
+    """The event that makes a later run repeat a failed step, or a question that has timed out."""
+    return stream_pb2.Step(id=step_id, name=name, state=stream_pb2.STEP_STATE_DISCARDED)
 
 
 current_scope: ContextVar[Scope | None] = ContextVar("agenthub.current_scope", default=None)

@@ -1,5 +1,6 @@
 """Runs one step, or passes it if the journal has it."""
 
+import asyncio
 import contextlib
 import time
 from collections.abc import Callable
@@ -20,7 +21,7 @@ from agenthub._workers.steps.arguments import check_estimate, check_label, check
 from agenthub._workers.steps.outcomes import recorded_error, warn_if_type_is_lost
 from agenthub._workers.steps.run import Run
 from agenthub._workers.steps.runners import Runner
-from agenthub._workers.steps.scope import Scope, current_scope
+from agenthub._workers.steps.scope import Scope, current_scope, discarded
 from agenthub.v1 import stream_pb2, task_pb2
 
 
@@ -69,6 +70,7 @@ class Step:
                 await runner.call_blocking(
                     partial(run.calls.reserve, self._id, self._estimate, lambda: scope.is_cancelled)
                 )
+                run.check_can_record(runner)
             return await (self._run_traced if run.traces.records_spans else self._run_and_record)(runner, scope)
         finally:
             with run.lock:
@@ -114,15 +116,25 @@ class Step:
             returned = await self._run_body(runner, scope)
         except Exception as error:
             with self._run.lock:
-                for discarded in scope.take_discards(error):
-                    self._run.output.add_step(discarded)
+                for step in scope.take_discards(error):
+                    self._run.output.add_step(step)
             if not (failure := recorded_error(self._run, error)):
                 raise
-            await runner.wait(self._record(scope, started, b"", failure))
+            await self._record_failure(runner, scope, started, failure)
             raise self._failure(failure) from error
         result, value = self._encoded(returned)
         await runner.wait(self._record(scope, started, result, None))
         return value
+
+    async def _record_failure(self, runner: Runner, scope: Scope, started: float, error: stream_pb2.StepError) -> None:
+        try:
+            await runner.wait(self._record(scope, started, b"", error))
+        except asyncio.CancelledError:
+            # The caller never gets this error, so a later run must not get it either.
+            with self._run.lock:
+                if not self._run.output.has_failed:
+                    self._run.output.add_step(discarded(self._id, self._name))
+            raise
 
     async def _run_body(self, runner: Runner, scope: Scope) -> object:
         """Returns or raises when the function and the steps inside it have ended. A cancellation does not wait."""

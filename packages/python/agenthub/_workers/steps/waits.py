@@ -68,6 +68,10 @@ async def reach(run: Run, scope: Scope, suspension: session_pb2.Suspension, code
         try:
             if is_admitted:
                 return value_of(journal.waits[step_id], suspension, codec)
+        except AnswerTimeout as timeout:
+            with run.lock:
+                scope.record_timeout(step_id, timeout)
+            raise
         except (RecursionError, TypeError, ValueError) as error:
             log.warning("an answer is invalid, so task %s asks again: %s", run.aborted.task_id, error)
     # Only now, because generating a schema is slow, and a long run passes many questions.
