@@ -15,7 +15,7 @@ process.env.NODE_COMPILE_CACHE ??= `${import.meta.dirname}/node_modules/.cache/c
 
 /** Node strips the types itself: nothing is transformed, and stack traces need no source maps. */
 export default {
-  testEnvironment: 'node',
+  testEnvironment: `${import.meta.dirname}/test/support/environment.js`,
   transform: {},
   extensionsToTreatAsEsm: ['.ts'],
   roots: ['<rootDir>/src', '<rootDir>/test'],
