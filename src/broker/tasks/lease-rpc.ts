@@ -40,9 +40,9 @@ export class LeaseRpc<Argument, Value> {
     this.router = router;
     const wrapped = { ...method, request: withClaim(method.request) };
     this.rpc = router.defineShardRpc(wrapped, true, (request, [owner], done) => {
-      const slot = slotOfClaim(owner!, request);
+      const slot = slotOfClaim(owner, request);
       if (slot instanceof HubError) done(slot, undefined);
-      else handler({ ...request, owner: owner!, slot }, done);
+      else handler({ ...request, owner: owner, slot }, done);
     });
   }
 

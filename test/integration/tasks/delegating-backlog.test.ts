@@ -65,34 +65,27 @@ test.each<[string, Settings]>([
   for (let tree = 0; tree < 24; tree++) expect((await hub.request({ to: PLAN })).json()).toBe(300_000);
 });
 
-test(
-  'a suspended parent finds the results of its sub-tasks after their retention time',
-  async () => {
-    await using hub = await hubWith({ retention: { resultMs: '1s', deadLetterMs: '1s' } });
-    await hub.work('type:draft', (task) =>
-      task.text() === 'bad' ? Promise.reject(new PermanentError('no')) : 'Dear',
-    );
-    await hub.work(PLAN, async (_task, { request, inputs, suspend }) => {
-      const draft = await request({ to: 'type:draft', payload: 'good' });
-      const failure = await request({ to: 'type:draft', payload: 'bad' }).catch(
-        (error) => error.result.error,
-      );
-      return inputs.length === 0 ? suspend('send?') : [draft.text(), failure];
-    });
-    const root = { mailbox: PLAN, id: 'mail' };
-    const result = hub.request({ to: PLAN, id: root.id, maxAttempts: 1 });
-    await until(async () => (await hub.getTask(root))?.state === 'suspended');
-    // Two later results in a row show that retention has passed the others, and has deleted the dead letter.
-    for (const id of ['first', 'second']) {
-      await hub.request({ to: 'type:draft', id, keepResult: true });
-      await until(
-        async () => !(await hub.getTask({ mailbox: 'type:draft', id, includeResult: true }))?.result,
-      );
-    }
-    await hub.answer(root, 'yes');
-    expect((await result).json()).toEqual(['Dear', 'no']);
-  },
-);
+test('a suspended parent finds the results of its sub-tasks after their retention time', async () => {
+  await using hub = await hubWith({ retention: { resultMs: '1s', deadLetterMs: '1s' } });
+  await hub.work('type:draft', (task) =>
+    task.text() === 'bad' ? Promise.reject(new PermanentError('no')) : 'Dear',
+  );
+  await hub.work(PLAN, async (_task, { request, inputs, suspend }) => {
+    const draft = await request({ to: 'type:draft', payload: 'good' });
+    const failure = await request({ to: 'type:draft', payload: 'bad' }).catch((error) => error.result.error);
+    return inputs.length === 0 ? suspend('send?') : [draft.text(), failure];
+  });
+  const root = { mailbox: PLAN, id: 'mail' };
+  const result = hub.request({ to: PLAN, id: root.id, maxAttempts: 1 });
+  await until(async () => (await hub.getTask(root))?.state === 'suspended');
+  // Two later results in a row show that retention has passed the others, and has deleted the dead letter.
+  for (const id of ['first', 'second']) {
+    await hub.request({ to: 'type:draft', id, keepResult: true });
+    await until(async () => !(await hub.getTask({ mailbox: 'type:draft', id, includeResult: true }))?.result);
+  }
+  await hub.answer(root, 'yes');
+  expect((await result).json()).toEqual(['Dear', 'no']);
+});
 
 test('trees end although their waiting parents have used up the quota for events', async () => {
   await using hub = await hubWith({ shards: 1, limits: { shardStreamBytes: '4KiB' } });

@@ -20,7 +20,7 @@ import type { TaskHistory } from './checkers/ledger.ts';
 import { InvariantViolation } from './checkers/ledger.ts';
 import type { ObserveShard } from './checkers/shadows.ts';
 import { referencesOf } from './checkers/snapshot.ts';
-import type { StreamEnvironment } from './traffic/stream-traffic.ts';
+import type { StreamEnvironment } from './traffic/stream-environment.ts';
 
 /** Enough for the next listing of the packs, and for a rewrite, in milliseconds. */
 const CLEANUP_MS = 100_000;

@@ -8,7 +8,7 @@ import type { Offloading } from '../offloading.ts';
 import type { Remove } from '../bugs/planted.ts';
 import { replace } from '../bugs/planted.ts';
 import type { ObserveShard } from './shadows.ts';
-import type { StreamEnvironment } from '../traffic/stream-traffic.ts';
+import type { StreamEnvironment } from '../traffic/stream-environment.ts';
 import type { TaskView } from './task-view.ts';
 import { viewOf } from './task-view.ts';
 

@@ -12,7 +12,7 @@ import { InvariantViolation } from './ledger.ts';
 import type { Remove } from '../bugs/planted.ts';
 import { replace } from '../bugs/planted.ts';
 import type { ObserveShard } from './shadows.ts';
-import type { StreamEnvironment } from '../traffic/stream-traffic.ts';
+import type { StreamEnvironment } from '../traffic/stream-environment.ts';
 
 /** Brokers learn of new rules one after the other, so tasks that are accepted within this time have no order. */
 const RULES_LAG_MS = 200;

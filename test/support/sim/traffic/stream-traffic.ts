@@ -7,18 +7,11 @@ import { SendInputRequestSchema } from '../../../../src/wire/gen/agenthub/v1/bro
 import type { StreamEvent } from '../../../../src/wire/gen/agenthub/v1/stream_pb.ts';
 import type { EventPage } from '../../../../src/wire/native/streams/event-page.ts';
 import { eventText, textContent } from '../../clients/event-text.ts';
-import type { ClientEnvironment } from './client.ts';
+import type { StreamEnvironment } from './stream-environment.ts';
 import { SimRecordStore } from '../fakes/record-store.ts';
 import { isDeadLetterEnd, StreamHistory } from '../checkers/stream-history.ts';
 import type { Traffic } from './traffic.ts';
 import { UnaryCalls } from './unary-calls.ts';
-
-/** The simulation, as readers and answerers see it. */
-export interface StreamEnvironment extends ClientEnvironment {
-  /** The brokers that accept calls now. */
-  readonly brokers: readonly Broker[];
-  trace(line: () => string): void;
-}
 
 /** Publishes streaming tasks, reads their events and answers their questions. Each call goes to a random broker. */
 export class StreamTraffic {

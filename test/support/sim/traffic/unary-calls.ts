@@ -1,7 +1,7 @@
 import type { Broker } from '../../../../src/broker/broker.ts';
 import type { Done } from '../../../../src/std/done.ts';
 import { HubError } from '../../../../src/std/errors.ts';
-import type { StreamEnvironment } from './stream-traffic.ts';
+import type { StreamEnvironment } from './stream-environment.ts';
 
 /** How long a patient client waits for a response, in milliseconds. */
 const TIMEOUT_MS = 200;

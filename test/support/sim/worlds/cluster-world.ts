@@ -38,7 +38,7 @@ import { Offloading } from '../offloading.ts';
 import { ReplicatedLog } from '../fakes/replicated-log.ts';
 import { cancelSchedules, checkRuns } from '../checkers/schedule-checks.ts';
 import { observeAll, Shadows } from '../checkers/shadows.ts';
-import type { StreamEnvironment } from '../traffic/stream-traffic.ts';
+import type { StreamEnvironment } from '../traffic/stream-environment.ts';
 import { StreamTraffic } from '../traffic/stream-traffic.ts';
 import { StreamingClient } from '../traffic/streaming-client.ts';
 import { CAPABILITIES, MAILBOXES, REPLIES, Traffic } from '../traffic/traffic.ts';

@@ -17,7 +17,7 @@ import { together } from '../bugs/planted.ts';
 import { runRestored } from './restore-world.ts';
 import { observeAll } from '../checkers/shadows.ts';
 import { StepWorkload } from '../traffic/steps/step-workload.ts';
-import type { StreamEnvironment } from '../traffic/stream-traffic.ts';
+import type { StreamEnvironment } from '../traffic/stream-environment.ts';
 import { withoutWriterLease } from '../checkers/task-view.ts';
 import type { TreeMix, TreeTraffic } from '../traffic/tree-traffic.ts';
 import { TreeWorkload } from '../traffic/tree-workload.ts';

@@ -40,7 +40,7 @@ import { cancelSchedules, checkRuns } from '../checkers/schedule-checks.ts';
 import type { ObserveShard, Tap } from '../checkers/shadows.ts';
 import { observeAll, Shadows } from '../checkers/shadows.ts';
 import type { StreamHistory } from '../checkers/stream-history.ts';
-import type { StreamEnvironment } from '../traffic/stream-traffic.ts';
+import type { StreamEnvironment } from '../traffic/stream-environment.ts';
 import { StreamTraffic } from '../traffic/stream-traffic.ts';
 import { StreamingClient } from '../traffic/streaming-client.ts';
 import { MAILBOXES, REPLIES, Traffic } from '../traffic/traffic.ts';

@@ -7,7 +7,7 @@ import type { HubError } from '../../../../../src/std/errors.ts';
 import { contentText, textContent } from '../../../clients/event-text.ts';
 import { openSubtaskQuestions } from '../../checkers/steps/subtask-checks.ts';
 import { answerTo } from '../../checkers/steps/wait-checks.ts';
-import type { StreamEnvironment } from '../stream-traffic.ts';
+import type { StreamEnvironment } from '../stream-environment.ts';
 import type { UnaryCalls } from '../unary-calls.ts';
 import { LONG_SLEEP_MS } from './script.ts';
 import type { StepTask } from './step-task.ts';

@@ -1,16 +1,15 @@
 import type { Job } from '../client.ts';
 import { TreeClient } from '../tree-client.ts';
 import type { Run } from './step-task.ts';
-import type { Holder } from './step-worker.ts';
+import type { Holder, WorkerWorkload } from './step-worker.ts';
 import { StepWorker } from './step-worker.ts';
-import type { StepWorkload } from './step-workload.ts';
 
 /** A client that also works on tasks with steps. If it does not read journals, it must never get one. */
 export class StepClient extends TreeClient {
-  private readonly workload: StepWorkload;
+  private readonly workload: WorkerWorkload;
   private runs = 0;
 
-  constructor(workload: StepWorkload, ...client: ConstructorParameters<typeof TreeClient>) {
+  constructor(workload: WorkerWorkload, ...client: ConstructorParameters<typeof TreeClient>) {
     super(...client);
     this.workload = workload;
   }

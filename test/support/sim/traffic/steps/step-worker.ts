@@ -17,16 +17,25 @@ import { checkEventsRead } from '../../checkers/steps/run-checks.ts';
 import type { ClientBehavior, ClientEnvironment, GeneratedTask } from '../client.ts';
 import type { SimSettlement, SimWrite } from '../frames.ts';
 import { leaseOf } from '../frames.ts';
+import type { UnaryCalls } from '../unary-calls.ts';
 import type { Batch, Work, Worker } from './handler.ts';
 import { Handler } from './handler.ts';
 import type { Request } from './script.ts';
-import type { Run, StepTask } from './step-task.ts';
-import type { StepWorkload } from './step-workload.ts';
+import type { Run, StepPlan, StepTask } from './step-task.ts';
+import type { StepTasks } from './step-tasks.ts';
 
 /** How often a waiting handler looks at its sub-task, in milliseconds. */
 const POLL_MS = 20;
 
 type Answered = (refusal: Refusal | undefined) => void;
+
+/** What workers need of the workload that has created them. */
+export interface WorkerWorkload {
+  readonly options: { readonly mayExceedQuota: boolean };
+  readonly tasks: StepTasks;
+  readonly calls: UnaryCalls;
+  childOf(task: StepTask, request: Request): StepPlan;
+}
 
 /** The client that has got a delivery. */
 export interface Holder {
@@ -50,14 +59,14 @@ export interface Holder {
 /** What an SDK does for one delivery of a task with steps. Some workers ignore that their lease has ended. */
 export class StepWorker implements Worker {
   readonly random: SeededRandom;
-  private readonly workload: StepWorkload;
+  private readonly workload: WorkerWorkload;
   private readonly task: StepTask;
   private readonly run: Run;
   private readonly holder: Holder;
   private readonly isStubborn: boolean;
   private writes = 0;
 
-  constructor(workload: StepWorkload, task: StepTask, run: Run, holder: Holder) {
+  constructor(workload: WorkerWorkload, task: StepTask, run: Run, holder: Holder) {
     const { random, faultsStopped } = holder.world;
     this.random = random;
     this.workload = workload;

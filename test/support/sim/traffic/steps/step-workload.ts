@@ -11,7 +11,7 @@ import { JournalChecker } from '../../checkers/steps/journal-checker.ts';
 import { checkLease } from '../../checkers/steps/lease-checks.ts';
 import { openSubtaskQuestions } from '../../checkers/steps/subtask-checks.ts';
 import type { Workload } from '../../worlds/world.ts';
-import type { StreamEnvironment } from '../stream-traffic.ts';
+import type { StreamEnvironment } from '../stream-environment.ts';
 import type { TreeWorkload } from '../tree-workload.ts';
 import { UnaryCalls } from '../unary-calls.ts';
 import { Callers } from './callers.ts';
