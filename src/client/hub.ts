@@ -680,7 +680,10 @@ export class Hub implements AsyncDisposable {
     const { traces } = this.options;
     const send = (task: OutgoingTask): Promise<TaskHandle> =>
       this.session.publisher.publish(task, durability, retry);
-    return traces === undefined ? send(outgoing) : traces.publish(outgoing, send, parent);
+    const published = traces === undefined ? send(outgoing) : traces.publish(outgoing, send, parent);
+    if (outgoing.parent !== undefined)
+      this.inboxes.get(outgoing.requester)?.dropIfRecreated(outgoing.to, outgoing.id, published);
+    return published;
   }
 
   private prepareTask(task: TaskInput, idOf?: IdDerivation): OutgoingTask {

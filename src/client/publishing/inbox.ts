@@ -12,6 +12,7 @@ import type { Delivery, Receiver } from '../connection/delivery.ts';
 import type { TaskProgress } from '../messages.ts';
 import { TaskResult } from '../messages.ts';
 import type { Session } from '../connection/session.ts';
+import type { TaskHandle } from './publisher.ts';
 
 /** Initial window: results that may wait here until they are read. */
 const WINDOW = 256;
@@ -86,17 +87,38 @@ export class Inbox implements Receiver {
     return this.attached;
   }
 
-  /** Registers a request for the next result of the task. Several requests can wait for the same result. */
-  expect(mailbox: string, taskId: string, expectation: Expectation): void {
+  /**
+   * Registers a request for the next result of the task. Several requests can wait for the same result.
+   *
+   * @param claims whether to {@link claim} at once
+   */
+  expect(mailbox: string, taskId: string, expectation: Expectation, claims: boolean): void {
     const key = keyOf(mailbox, taskId);
     this.expected.set(key, [...this.waitingFor(key), expectation]);
-    // The result may have arrived before the request was made.
-    const early = this.waiting.filter(({ result }) => result.taskId === taskId && result.mailbox === mailbox);
-    for (const one of early) {
-      this.waiting.splice(this.waiting.indexOf(one), 1);
-      this.arrived(one.delivery);
-    }
+    if (claims) this.claim(mailbox, taskId);
     this.makeRoom();
+  }
+
+  /** Gives the task's results that have arrived before its request to that request. */
+  claim(mailbox: string, taskId: string): void {
+    for (const delivery of this.unreadOf(mailbox, taskId)) {
+      this.remove(delivery);
+      this.arrived(delivery);
+    }
+  }
+
+  /**
+   * Drops the task's unread results if a publish that has just begun creates the task. They belong to an earlier run under
+   * the same id, as after the replay of a root with steps.
+   */
+  dropIfRecreated(mailbox: string, taskId: string, published: Promise<TaskHandle>): void {
+    const earlier = this.unreadOf(mailbox, taskId);
+    if (earlier.length === 0) return;
+    const drop = ({ duplicate }: TaskHandle): void => {
+      if (duplicate !== false) return;
+      for (const delivery of earlier) if (this.remove(delivery)) this.session.settler.completed(delivery);
+    };
+    published.then(drop, () => {});
   }
 
   /**
@@ -173,8 +195,7 @@ export class Inbox implements Receiver {
   }
 
   aborted(delivery: Delivery): void {
-    const index = this.waiting.findIndex((one) => one.delivery === delivery);
-    if (index >= 0) this.waiting.splice(index, 1);
+    this.remove(delivery);
   }
 
   lost(error: HubError): void {
@@ -230,6 +251,19 @@ export class Inbox implements Receiver {
     session.attachments.detach(attachment);
     this.attachment = this.attached = undefined;
     for (const { delivery } of this.waiting.splice(0)) session.settler.released(delivery);
+  }
+
+  private unreadOf(mailbox: string, taskId: string): Delivery[] {
+    return this.waiting
+      .filter(({ result }) => result.taskId === taskId && result.mailbox === mailbox)
+      .map(({ delivery }) => delivery);
+  }
+
+  /** Removes an unread result. Returns whether it was there. */
+  private remove(delivery: Delivery): boolean {
+    const index = this.waiting.findIndex((one) => one.delivery === delivery);
+    if (index >= 0) this.waiting.splice(index, 1);
+    return index >= 0;
   }
 
   private waitingFor(key: string): readonly Expectation[] {

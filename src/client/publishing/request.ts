@@ -118,7 +118,8 @@ export class Request {
       () => this.lookUp(),
       (state) => void this.fail(lostResultError(task, state)),
     );
-    inbox.expect(task.to, task.id, this.expectation);
+    // A sub-task may run again under its id, so only the ack tells whether an earlier result is its own.
+    inbox.expect(task.to, task.id, this.expectation, task.parent === undefined);
     const opened = inbox.open();
     this.published = deps.publish((error) => {
       this.refusal = error;
@@ -170,6 +171,7 @@ export class Request {
     this.mayBeKept ||= duplicate === true;
     this.deps.responder?.run().catch((error: unknown) => this.answeringFailed(error));
     if (duplicate === false || !this.isWanted) return;
+    if (this.task.parent !== undefined) this.deps.inbox.claim(this.task.to, this.task.id);
     // A kept result may be there already. If this fails, the next poll tries again.
     if (this.mayBeKept) this.lookUp().catch(() => {});
     if (this.mayBeKept || this.options.onProgress)

@@ -1,11 +1,13 @@
 import { expect, test } from '@jest/globals';
+import { PermanentError } from '../../../src/client/index.ts';
 import { promised, succeeded } from '../../../src/std/done.ts';
+import { Admin } from '../../../src/wire/gen/agenthub/v1/admin_pb.ts';
 import { Broker, TaskState } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { Outcome } from '../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import type { TreeMessage } from '../../../src/wire/records/tree-message.ts';
 import { until } from '../../support/inbox.ts';
 import type { SubtasksFixture } from './fixture.ts';
-import { LIMITS } from './fixture.ts';
+import { LIMITS, untilState } from './fixture.ts';
 import { rawTrees } from './raw-tree.ts';
 
 const KEPT = { requester: 'lead', keepResult: true };
@@ -123,4 +125,37 @@ export function testStepReplays(fixture: SubtasksFixture): void {
       expect((await result).text()).toBe('done');
     }
   });
+
+  test.each(['request', 'publish'])(
+    'a new %s drops the earlier failure that the session still holds',
+    async (call) => {
+      const { requester, workers, parent, child } = await fixture.scene();
+      const hub = await fixture.connect({ agent: `lead-of-${parent.slice('type:'.length)}` });
+      const task = { to: child, keepResult: true };
+      let isFixed = false;
+      await workers.work(child, ({ type }) => {
+        if (type !== 'first' && !isFixed) throw new PermanentError('a bad release');
+        return 'done';
+      });
+      await hub.work(parent, async (_task, { step, request, publish }) => {
+        // From its first request on, the session receives results.
+        await step('first', async () => (await request({ to: child, type: 'first' })).text());
+        const key = 'second';
+        if (isFixed && call === 'publish') await publish(task, { key });
+        if (isFixed) return (await request(task, { key })).text();
+        const { id } = await publish(task, { key });
+        const [inbox] = hub['inboxes'].values();
+        await until(() => inbox!['waiting'].some(({ result }) => result.taskId === id));
+        throw new PermanentError('a bad release');
+      });
+      const root = { mailbox: parent, id: 'root' };
+      await requester.publish({ to: parent, id: root.id, retain: true });
+      await untilState(requester, root, 'dead');
+      isFixed = true;
+      await fixture.deployment.near.call(Admin.method.replayDeadLetters, { mailbox: parent });
+      const state = async () => (await requester.getTask(root))?.state;
+      await until(async () => ['succeeded', 'dead'].includes((await state()) ?? ''));
+      expect(await state()).toBe('succeeded');
+    },
+  );
 }
