@@ -44,9 +44,9 @@ class LeaseCalls:
         yield from map(stream_pb2.StreamEvent.FromString, start.events)
         request = broker_pb2.ReadJournalRequest(mailbox=self._mailbox, task_id=task.id, after=len(start.events))
         while (missing := start.event_count - request.after) > 0:
-            events = self._call(lambda: self._link.broker.ReadJournal, request).events[:missing]
-            if not events:
-                raise RuntimeError(f"the broker has returned only {request.after} of {start.event_count} events")
+            # An empty page comes from a broker that does not have the rest of the journal yet.
+            page = self._call(lambda: self._link.broker.ReadJournal, request, is_usable=lambda page: bool(page.events))
+            events = page.events[:missing]
             request.after += len(events)
             yield from events
 
@@ -61,12 +61,14 @@ class LeaseCalls:
         method: Callable[[], Callable[..., Any]],
         request: broker_pb2.ReadJournalRequest | broker_pb2.ReserveCostRequest,
         is_cancelled: Callable[[], bool] = lambda: False,
+        is_usable: Callable[[Any], bool] = lambda _: True,
     ) -> Any:
         request.lease.session_id, request.lease.lease = self._link.session_id, self._delivery.lease
         pause_s = MIN_PAUSE_S
         while not self._aborted.is_set() and not is_cancelled():
             try:
-                return self._link.call(method, request, retry_s=0)
+                if is_usable(response := self._link.call(method, request, retry_s=0)):
+                    return response
             except HubError as error:
                 if error.code not in TRANSIENT_CODES and not self._aborted.is_set():
                     self.refusals.append(error)
