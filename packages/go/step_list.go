@@ -60,7 +60,8 @@ type StepState int
 const (
 	StepSucceeded StepState = iota + 1
 	StepFailed
-	// StepDiscarded means that the error of a step has ended an attempt, so the step runs again. Only an [Event] has it.
+	// StepDiscarded means that the error of a step has ended an attempt, so the step runs again. Without a name, it means
+	// that the timeout of a question has failed the task, so a replay asks again. Only an [Event] has it.
 	StepDiscarded
 	// StepWaiting is the state of a question without an answer, and of a sleep that has not ended.
 	StepWaiting

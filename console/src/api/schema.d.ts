@@ -808,7 +808,7 @@ export interface components {
             /** @description The stored size of the result of a step, if it has one. */
             resultBytes?: number;
             /**
-             * @description `discarded`: the error of the step has ended an attempt, so the step runs again.
+             * @description `discarded`: the error of the step has ended an attempt, so the step runs again. Without a name: the timeout of a question has failed the task, so a replay asks again.
              * @enum {string}
              */
             state: "succeeded" | "failed" | "discarded";

@@ -31,7 +31,8 @@ const (
 	StepState_STEP_STATE_SUCCEEDED StepState = 1
 	// Later runs of the handler get its error.
 	StepState_STEP_STATE_FAILED StepState = 2
-	// The error of the step has ended an attempt, so the step runs again. Only `id` is required.
+	// The error of the step has ended an attempt, so the step runs again. With the `id` of a question: its timeout has
+	// failed the task, so a replay asks again. Only `id` is required.
 	StepState_STEP_STATE_DISCARDED StepState = 3
 )
 

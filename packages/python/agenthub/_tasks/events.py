@@ -96,7 +96,10 @@ class StepEvent:
     name: str
     key: str
     state: Literal["succeeded", "failed", "discarded", "unknown"]
-    """`discarded`: the error of the step has ended an attempt, so the step runs again."""
+    """`discarded`: the error of the step has ended an attempt, so the step runs again.
+
+    Without a name: the timeout of a question has failed the task, so a replay asks again.
+    """
     error: StepError | None
     cost: int | None
     duration_ms: int

@@ -50,7 +50,9 @@ export const EVENT_SCHEMAS = {
     .extend({
       state: z
         .enum(['succeeded', 'failed', 'discarded'])
-        .describe('`discarded`: the error of the step has ended an attempt, so the step runs again.'),
+        .describe(
+          '`discarded`: the error of the step has ended an attempt, so the step runs again. Without a name: the timeout of a question has failed the task, so a replay asks again.',
+        ),
       durationMs: z.int(),
       at: timeSchema,
     })

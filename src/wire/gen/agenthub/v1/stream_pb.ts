@@ -1248,7 +1248,8 @@ export const StepState = {
   FAILED: 2,
 
   /**
-   * The error of the step has ended an attempt, so the step runs again. Only `id` is required.
+   * The error of the step has ended an attempt, so the step runs again. With the `id` of a question: its timeout has
+   * failed the task, so a replay asks again. Only `id` is required.
    *
    * @generated from enum value: STEP_STATE_DISCARDED = 3;
    */
