@@ -24,6 +24,8 @@ type journal struct {
 	numbers map[string]int
 	// The event number of the wait up to which readers have the handler's own output. 0 if no output may be dropped.
 	target int
+	// The ID in the last event of a step or a wait.
+	lastID string
 	// Whether a step has a cost.
 	hasCost bool
 }
@@ -41,6 +43,9 @@ func (j *journal) has(id string) bool {
 	_, hasWaited := j.waits[id]
 	return hasWaited || j.steps[id] != nil
 }
+
+// continuesAfter reports whether a step or a wait is recorded, and an earlier run has continued with another one.
+func (j *journal) continuesAfter(id string) bool { return j.has(id) && id != j.lastID }
 
 // precedesTarget reports whether readers have the handler's own output that follows a step or a wait.
 func (j *journal) precedesTarget(id string) bool { return j.has(id) && j.numbers[id] < j.target }
@@ -64,6 +69,7 @@ func foldJournal(events []*pb.StreamEvent, continuesAttempt bool) (journal, erro
 			maps.Copy(j.visible, tentative)
 			clear(tentative)
 			lastQuestion, lastWait = event.Question.Step, event.Question.Step
+			j.lastID = lastQuestion
 			delete(j.waits, lastQuestion)
 			if lastQuestion != "" {
 				j.numbers[lastQuestion] = i + 1
@@ -75,7 +81,7 @@ func foldJournal(events []*pb.StreamEvent, continuesAttempt bool) (journal, erro
 				j.waits[lastQuestion] = event.Input
 			}
 		case *pb.StreamEvent_Wait:
-			lastWait = event.Wait.Step
+			lastWait, j.lastID = event.Wait.Step, event.Wait.Step
 			j.waits[lastWait], j.numbers[lastWait] = nil, i+1
 			if number := int(event.Wait.InputNumber); number > 0 && number <= len(events) {
 				j.waits[lastWait] = events[number-1].GetEarlyInput()
@@ -83,7 +89,7 @@ func foldJournal(events []*pb.StreamEvent, continuesAttempt bool) (journal, erro
 		case *pb.StreamEvent_StepPart:
 			parts.add(event.StepPart)
 		case *pb.StreamEvent_Step:
-			j.numbers[event.Step.Id] = i + 1
+			j.numbers[event.Step.Id], j.lastID = i+1, event.Step.Id
 			if err := j.record(event.Step, parts, chunks[event.Step.Id]); err != nil {
 				return journal{}, err
 			}

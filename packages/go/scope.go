@@ -204,14 +204,20 @@ func (s *scope) close(err error) {
 	})
 	for _, failure := range s.failures {
 		// A later step or wait may depend on the error, unless the error itself has ended the scope.
-		if raised[failure.err] || failure.begun == s.begun {
+		if raised[failure.err] || !s.hasHandled(failure.id, failure.begun) {
 			s.job.output.addStep(&pb.Step{Id: failure.id, Name: failure.err.Step, State: pb.StepState_STEP_STATE_DISCARDED})
 		}
 	}
 	// A replay of the dead letter asks again, but a retry does not.
-	if s.timeoutID != "" && kind == kindPermanent && (raisedTimeout || s.timeoutBegun == s.begun) {
+	if s.timeoutID != "" && kind == kindPermanent && (raisedTimeout || !s.hasHandled(s.timeoutID, s.timeoutBegun)) {
 		s.job.output.addStep(&pb.Step{Id: s.timeoutID, State: pb.StepState_STEP_STATE_DISCARDED})
 	}
+}
+
+// hasHandled reports whether this run or an earlier one has continued with another step or wait after the error of id.
+// begun is the value of s.begun when the error was returned.
+func (s *scope) hasHandled(id string, begun int) bool {
+	return begun < s.begun || s.job.journal.continuesAfter(id)
 }
 
 // endBody ends a step whose body has returned with err. It returns the event of the step, with its ID, chunks and cost.

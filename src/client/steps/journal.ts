@@ -27,6 +27,8 @@ export interface Journal {
    * handler's output is dropped for as long as it passes only these.
    */
   readonly mutedIds: ReadonlySet<string> | undefined;
+  /** The id in the last event of a step or a wait. An earlier run has continued after all others. */
+  readonly lastId: string;
   /** Whether a step has had a cost. */
   readonly hasCost: boolean;
 }
@@ -44,6 +46,7 @@ export function foldJournal(events: readonly StreamEvent[], continuesAttempt: bo
     ...foldSteps(events, visibleSteps(events, continuesAttempt)),
     ...foldWaits(events),
     mutedIds: mutedIdsOf(events, continuesAttempt),
+    lastId: lastIdOf(events),
   };
 }
 
@@ -140,6 +143,11 @@ function mutedIdsOf(events: readonly StreamEvent[], continuesAttempt: boolean): 
   const ids = new Set(events.slice(0, target).map(idIn));
   for (const event of events.slice(target)) ids.delete(idIn(event));
   return ids;
+}
+
+function lastIdOf(events: readonly StreamEvent[]): string {
+  const last = events.findLast((one) => one.event.case === 'question' || idIn(one) !== '');
+  return last === undefined ? '' : idIn(last);
 }
 
 /** The id of the step or the wait that the event records, or ''. */

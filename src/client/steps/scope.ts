@@ -17,6 +17,8 @@ interface Failure {
   readonly error: StepError | AnswerTimeout;
   /** The number of the scope's calls when the error was thrown. */
   readonly callCount: number;
+  /** Whether an earlier run has continued with another step or wait. */
+  readonly wasHandled: boolean;
 }
 
 /** One execution of the handler or of a step's body, with the steps and the waits that it calls. */
@@ -89,13 +91,13 @@ export class Scope {
   }
 
   /** Call when the error of a step is thrown into this scope. */
-  stepFailed(step: StepName, error: StepError): void {
-    this.failures.push({ step, error, callCount: this.callCount });
+  stepFailed(step: StepName, error: StepError, wasHandled: boolean): void {
+    this.failures.push({ step, error, callCount: this.callCount, wasHandled });
   }
 
   /** Call when the timeout of a question is thrown into this scope. */
-  timedOut(step: StepName, error: AnswerTimeout): void {
-    this.lastTimeout = { step, error, callCount: this.callCount };
+  timedOut(step: StepName, error: AnswerTimeout, wasHandled: boolean): void {
+    this.lastTimeout = { step, error, callCount: this.callCount, wasHandled };
   }
 
   /**
@@ -105,8 +107,10 @@ export class Scope {
   stepsBehind(error: unknown): StepName[] {
     const errors = errorsIn(error);
     const timeouts = this.lastTimeout && failureOf(error).kind === 'permanent' ? [this.lastTimeout] : [];
+    const isHandled = ({ wasHandled, callCount }: Failure): boolean =>
+      wasHandled || callCount < this.callCount;
     return [...this.failures, ...timeouts]
-      .filter((failure) => failure.callCount === this.callCount || errors.includes(failure.error))
+      .filter((failure) => !isHandled(failure) || errors.includes(failure.error))
       .map(({ step }) => step);
   }
 }

@@ -80,7 +80,7 @@ async function replay(run: Run, call: StepCall, recorded: RecordedStep): Promise
     return decodeResult(call.step.name, recorded, call.schema).catch((error: unknown) => run.fail(error));
   // As in the first run, the calls that were made together with this one precede its error.
   await Promise.resolve();
-  throw errorFor(call, recorded.error);
+  throw errorFor(call, recorded.error, call.step.id !== run.journal.lastId);
 }
 
 /** Runs the body and records its outcome, within the span of the step. */
@@ -93,7 +93,7 @@ async function execute(run: Run, call: StepCall): Promise<unknown> {
     if (!isRecorded(thrown.error)) throw thrown.error;
     const failure = stepFailureOf(thrown.error);
     await run.host.writer.record(failedStep(execution, failure));
-    throw errorFor(call, failure, { cause: thrown.error });
+    throw errorFor(call, failure, false, { cause: thrown.error });
   } catch (error) {
     span?.failed(error instanceof StepError ? error.cause : error);
     throw error;
@@ -154,8 +154,13 @@ function isRecorded(error: unknown): boolean {
   return !errorsIn(error).some((one) => one instanceof TaskSuspended || unrecordedErrors.has(one as Error));
 }
 
-function errorFor({ step, outer }: StepCall, failure: StepFailure, options?: ErrorOptions): StepError {
+function errorFor(
+  { step, outer }: StepCall,
+  failure: StepFailure,
+  wasHandled: boolean,
+  options?: ErrorOptions,
+): StepError {
   const error = new StepError(step.name, failure, options);
-  outer.stepFailed(step, error);
+  outer.stepFailed(step, error, wasHandled);
   return error;
 }

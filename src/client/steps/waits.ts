@@ -77,7 +77,7 @@ async function answerTo(run: Run, scope: Scope, question: Question, options: Ask
         ? 'the question was not answered in time'
         : `the input ${JSON.stringify(inputName)} has not arrived in time`,
     );
-    scope.timedOut({ id: step, name: '', key: '' }, error);
+    scope.timedOut({ id: step, name: '', key: '' }, error, step !== run.journal.lastId);
     throw error;
   }
   if (input !== undefined) {

@@ -1,5 +1,6 @@
 /** Steps and waits, as all SDKs share them. Each scenario runs once for the driver of each SDK. */
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from '@jest/globals';
+import { Admin } from '../../../src/wire/gen/agenthub/v1/admin_pb.ts';
 import { Broker } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { TestBroker } from '../../support/brokers/broker.ts';
 import { until } from '../../support/inbox.ts';
@@ -21,6 +22,8 @@ const caught = (...steps: Step[]): Step => ({ do: 'try', steps });
 const parallel = (...branches: Step[][]): Step => ({ do: 'parallel', branches });
 const ask = (text: string): Step => ({ do: 'ask', text });
 const fail: Step = { do: 'throw', error: { kind: 'quota', message: 'over quota' } };
+const failPermanently: Step = { do: 'throw', error: { kind: 'permanent', message: 'gone' } };
+const askBriefly: Step = { do: 'ask', text: 'Now?', timeoutMs: 1 };
 const noteKey: Step = { do: 'noteKey' };
 const returnNotes: Step = { do: 'returnNotes' };
 
@@ -158,12 +161,43 @@ describe.each(SDKS)('the %s SDK', (sdk) => {
     expect(runsOf('primary', 'fallback')).toEqual([1, 2]);
   });
 
+  test('a caught error stays if a later run fails before it reaches the fallback', async () => {
+    const steps = [
+      caught(step('primary', inAttempt(1, fail))),
+      inAttempt(2, fail),
+      step('fallback', result('ok')),
+      inAttempt(1, fail),
+      returnNotes,
+    ];
+    expect(await agent.request({ task: { mailbox, steps } })).toMatchObject({
+      attempts: 3,
+      value: [{ step: 'primary', message: 'over quota' }, 'ok'],
+    });
+    expect(runsOf('primary', 'fallback')).toEqual([1, 1]);
+  });
+
+  test('a caught timeout stays if a later run fails permanently before it reaches the fallback', async () => {
+    const steps = [caught(askBriefly), inAttempt(2, failPermanently), step('fallback'), fail];
+    expect(await agent.request({ task: { ...task, steps } })).toMatchObject({
+      outcome: 'failed',
+      attempts: 2,
+    });
+    expect((await agent.events(task)).events.map(lineOf)).not.toContain('step discarded');
+  });
+
+  test('the replay of a dead letter asks again if a timeout has failed the task', async () => {
+    const untilDead = () => until(async () => (await agent.getTask(task))?.state === 'dead');
+    await agent.publish({ task: { ...task, steps: [step('plan'), askBriefly] } });
+    await untilDead();
+    expect(await broker.call(Admin.method.replayDeadLetters, { mailbox })).toMatchObject({ replayed: 1n });
+    const waits = async () => (await agent.steps(task)).filter(({ kind }) => kind === 'ask');
+    await until(async () => (await waits()).length === 2);
+    await untilDead();
+    expect(runsOf('plan')).toEqual([1]);
+  });
+
   test.each<[string, () => Step[], RegExp]>([
-    [
-      'a permanent error of a body',
-      () => [step('a', { do: 'throw', error: { kind: 'permanent', message: 'gone' } })],
-      /gone/,
-    ],
+    ['a permanent error of a body', () => [step('a', failPermanently)], /gone/],
     ['a wait inside a step', () => [caught(step('a', ask('Now?')))], /step/],
     ['a key that is used twice', () => [1, 2].map(() => ({ ...step('a'), key: 'call-1' })), /call-1/],
     [
@@ -171,7 +205,7 @@ describe.each(SDKS)('the %s SDK', (sdk) => {
       () => [caught(step('a', { do: 'returnBadValue', badValue: 'nan' }))],
       /nan/i,
     ],
-    ['an uncaught timeout', () => [{ do: 'ask', text: 'Now?', timeoutMs: 1 }], /time/i],
+    ['an uncaught timeout', () => [askBriefly], /time/i],
   ])('%s fails the task without a retry', async (_what, stepsOf, error) => {
     expect(await agent.request({ task: { mailbox, steps: stepsOf() } })).toMatchObject({
       outcome: 'failed',

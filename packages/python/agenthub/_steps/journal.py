@@ -38,6 +38,8 @@ class Journal:
 
     That output is dropped until the handler passes one of them. A concurrent branch may pass a later one first.
     """
+    last_id: str = ""
+    """The id in the last event of a step or a wait. An earlier run has continued after all others."""
     has_cost: bool = False
 
 
@@ -91,6 +93,7 @@ class Folding:
 
     def end(self, continues_attempt: bool) -> Journal:
         journal = self._journal
+        journal.last_id = max(self._numbers, key=self._numbers.__getitem__, default="")
         if continues_attempt:
             journal.visible |= self._visible_since_question
         if target := self._last_wait if continues_attempt else self._last_question:

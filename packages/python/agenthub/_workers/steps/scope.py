@@ -40,9 +40,10 @@ class Scope:
         self._idle: HubFuture[None] | None = None
         self._begun = 0
         # For each error of a step: the step's id, and how many steps and waits had begun when the error was raised.
-        self._failures: dict[StepError, tuple[str, int]] = {}
+        # The count is None if an earlier run has handled the error.
+        self._failures: dict[StepError, tuple[str, int | None]] = {}
         # The same for the last question that has timed out.
-        self._timeout: tuple[AnswerTimeout, str, int] | None = None
+        self._timeout: tuple[AnswerTimeout, str, int | None] | None = None
 
     @property
     def live(self) -> "Scope":
@@ -97,18 +98,18 @@ class Scope:
         for scope in (self, *self.ancestors):
             scope.cost = min((scope.cost or 0) + cost, MAX_COST)
 
-    def record_failure(self, step_id: str, error: StepError) -> None:
-        """Called when the error is raised in this scope."""
-        self._failures[error] = step_id, self._begun
+    def record_failure(self, step_id: str, error: StepError, *, was_handled: bool) -> None:
+        """Called when the error is raised in this scope. `was_handled`: an earlier run has continued after the error."""
+        self._failures[error] = step_id, None if was_handled else self._begun
 
-    def record_timeout(self, step_id: str, error: AnswerTimeout) -> None:
+    def record_timeout(self, step_id: str, error: AnswerTimeout, *, was_handled: bool) -> None:
         """Like `record_failure`, for a question."""
-        self._timeout = error, step_id, self._begun
+        self._timeout = error, step_id, None if was_handled else self._begun
 
     def take_discards(self, error: BaseException | None) -> Iterator[stream_pb2.Step]:
         """The failed steps that must run again, because their errors have led to the error that has ended the scope.
 
-        If the scope has gone on to another step, that step has run because of the failure, so the failure stays.
+        If any run has gone on to another step, that step has run because of the failure, so the failure stays.
         A timeout counts only if the error is permanent, so that a replay asks again, but a retry does not.
         """
         failures, self._failures = self._failures, {}

@@ -88,7 +88,7 @@ class Step:
         if room is not READY:
             await runner.wait(room)
         if recorded.error:
-            raise self._failure(recorded.error)
+            raise self._failure(recorded.error, was_handled=self._id != run.journal.last_id)
         try:
             return self._codec.decode(task_pb2.Content.FromString(recorded.result) if recorded.result else None)
         except Exception as error:  # noqa: BLE001 - a validator of the type may raise anything.
@@ -121,7 +121,7 @@ class Step:
             if not (failure := recorded_error(self._run, error)):
                 raise
             await self._record_failure(runner, scope, started, failure)
-            raise self._failure(failure) from error
+            raise self._failure(failure, was_handled=False) from error
         result, value = self._encoded(returned)
         await runner.wait(self._record(scope, started, result, None))
         return value
@@ -196,8 +196,8 @@ class Step:
         with self._run.lock:
             return self._run.output.add_step(step, result)
 
-    def _failure(self, recorded: stream_pb2.StepError) -> StepError:
+    def _failure(self, recorded: stream_pb2.StepError, *, was_handled: bool) -> StepError:
         error = StepError(self._name, recorded.type, recorded.message, recorded.permanent)
         with self._run.lock:
-            self._outer.record_failure(self._id, error)
+            self._outer.record_failure(self._id, error, was_handled=was_handled)
         return error

@@ -70,7 +70,7 @@ async def reach(run: Run, scope: Scope, suspension: session_pb2.Suspension, code
                 return value_of(journal.waits[step_id], suspension, codec)
         except AnswerTimeout as timeout:
             with run.lock:
-                scope.record_timeout(step_id, timeout)
+                scope.record_timeout(step_id, timeout, was_handled=step_id != journal.last_id)
             raise
         except (RecursionError, TypeError, ValueError) as error:
             log.warning("an answer is invalid, so task %s asks again: %s", run.aborted.task_id, error)
