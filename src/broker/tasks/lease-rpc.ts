@@ -42,7 +42,7 @@ export class LeaseRpc<Argument, Value> {
     this.rpc = router.defineShardRpc(wrapped, true, (request, [owner], done) => {
       const slot = slotOfClaim(owner, request);
       if (slot instanceof HubError) done(slot, undefined);
-      else handler({ ...request, owner: owner, slot }, done);
+      else handler({ ...request, owner, slot }, done);
     });
   }
 

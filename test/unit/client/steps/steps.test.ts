@@ -315,7 +315,10 @@ describe('waits', () => {
 
   test('a timeout that has failed the task is forgotten, but not one before a retry', async () => {
     const broker = await working(({ ask, attempt }) =>
-      ask('Refund?', { timeoutMs: 1 }).catch((error) => (attempt === 1 ? fail() : Promise.reject(error))),
+      ask('Refund?', { timeoutMs: 1 }).catch((error) => {
+        if (attempt === 1) return fail();
+        throw error;
+      }),
     );
     await broker.run();
     broker.timeOut();
