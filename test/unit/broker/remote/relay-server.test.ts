@@ -38,6 +38,7 @@ class FakeOwner {
   readonly tasks = { transitions: { succeed: (slot: number) => this.done.add(slot) } };
   readonly state = { tasks: {} };
   readonly streams = { events: { count: () => 0 } };
+  readonly trees = { costs: { reportOf: () => undefined } };
 
   settled(durable: () => void): void {
     if (this.isLogAvailable) durable();
