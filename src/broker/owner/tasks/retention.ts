@@ -17,6 +17,8 @@ export interface Retention {
   readonly deadLetterMs: number;
   readonly deadPerMailbox: number;
   readonly resultsPerMailbox: number;
+  /** How long a sub-task's result stays after a restore has added it, because its root may follow. Default: an hour. */
+  readonly restoreMs?: number;
 }
 
 /** The settings that limit the number of entries in a mailbox. */
@@ -44,7 +46,7 @@ export class RetentionSweeper {
     this.clock = clock;
     this.retention = retention;
     this.slotsPerSweep = slotsPerSweep;
-    this.subtaskResults = new SubtaskResults(owner, clock, trees);
+    this.subtaskResults = new SubtaskResults(owner, clock, trees, retention.restoreMs);
   }
 
   /** Scans the next slots of the task table. Call periodically while the owner serves. */

@@ -11,8 +11,6 @@ import { bodyOf, fieldsOf } from '../tasks/task-fields.ts';
 /** How long a needed result is not checked again, in milliseconds: usually, and while space is short. */
 const RECHECK_MS = 60_000;
 const SHORTAGE_RECHECK_MS = 2000;
-/** How long a result stays after a restore has added it, in milliseconds. Its root may be later in the backup. */
-const RESTORE_MS = 3_600_000;
 /** How many roots are asked at a time. */
 const MAX_CALLS = 200;
 
@@ -42,6 +40,7 @@ export class SubtaskResults {
   private readonly owner: Owner;
   private readonly clock: Clock;
   private readonly options: SubtaskResultsOptions;
+  private readonly restoreMs: number;
   /** By the key of the root. */
   private readonly waiting = new Map<string, Candidates>();
   /** The orders of the results that were checked since {@link checkedSince}, or are about to be. */
@@ -51,7 +50,9 @@ export class SubtaskResults {
   private readonly nearLimits = new Map<string, string | undefined>();
   private calls = 0;
 
-  constructor(owner: Owner, clock: Clock, options: SubtaskResultsOptions) {
+  /** @param restoreMs see `Retention.restoreMs` */
+  constructor(owner: Owner, clock: Clock, options: SubtaskResultsOptions, restoreMs = 3_600_000) {
+    this.restoreMs = restoreMs;
     this.owner = owner;
     this.clock = clock;
     this.options = options;
@@ -101,7 +102,7 @@ export class SubtaskResults {
   private pruneMovedIn(): void {
     const { movedIn } = this.owner.trees;
     for (const [order, at] of movedIn) {
-      if (at + RESTORE_MS > this.clock.now()) return;
+      if (at + this.restoreMs > this.clock.now()) return;
       movedIn.delete(order);
     }
   }

@@ -291,6 +291,7 @@ export class World implements StreamEnvironment, Tap {
           deadLetterMs: kept,
           deadPerMailbox: 10_000,
           resultsPerMailbox: 10_000,
+          restoreMs: kept,
         },
         graceMs: plan.graceMs,
         tickMs: plan.tickMs,
