@@ -16,6 +16,7 @@ from agenthub._base.arguments import (
     checked_seconds,
     checked_text,
     checked_texts,
+    invalid,
     message_of,
 )
 from agenthub._base.enums import CancelOutcome
@@ -311,7 +312,7 @@ class Hub(ABC):
         return Stream(self._sender.readers, self._sender.loop, mailbox, task_id, after)
 
     def answer(
-        self, mailbox: str, task_id: str, content: object, *, id: str = "", question: int = 0, name: str = ""
+        self, mailbox: str, task_id: str, content: object, *, id: str = "", question: int = 0, name: str | None = None
     ) -> HubFuture[InputAck]:
         """Gives a suspended task its input: text, bytes or a JSON-serializable value. A worker then gets the task again.
 
@@ -322,13 +323,16 @@ class Hub(ABC):
 
         With `name`, the input is for `job.receive(name)`. The task keeps the input until it makes that call.
         """
+        # An unset variable must not answer whatever question is open.
+        if name == "":
+            raise invalid("name", "text that is not empty", name)
         request = broker_pb2.SendInputRequest(
             mailbox=checked_text(mailbox, "mailbox"),
             task_id=checked_text(task_id, "task_id"),
             input_id=checked_text(id, "id") or uuid.uuid4().hex,
             content=encode_content(content, "answer"),
             question_number=checked_count(question, "question"),
-            name=checked_text(name, "name"),
+            name="" if name is None else checked_text(name, "name"),
         )
         return self._change(f"an answer for task {task_id}", lambda: send_input(self._link, request))
 

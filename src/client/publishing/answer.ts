@@ -1,6 +1,7 @@
 import { create } from '@bufbuild/protobuf';
 import { Broker, SendInputRequestSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { checkIsTaskRef, checkOptionNames, count, name, optionNames } from '../checks.ts';
+import { requiredName } from '../steps/values.ts';
 import { encodeContent } from '../values/content.ts';
 import type { StreamDependencies, TaskRef } from '../events/event-reader.ts';
 import { callWithRetries } from '../connection/retried-call.ts';
@@ -44,7 +45,8 @@ export async function sendInput(
     inputId: name(options.id || deps.random.token(16), 'options.id'),
     content: { value: encodeContent(content, 'answer') },
     questionNumber: count(options.question, 'question'),
-    name: name(options.name ?? '', 'name'),
+    // An unset variable must not answer whatever question is open.
+    name: options.name === undefined ? '' : requiredName(options.name, 'name'),
   });
   checkStreamsLevel(deps.session.featureLevel, 'inputs');
   if (request.name !== '') deps.session.checkJournalLevel('named inputs');

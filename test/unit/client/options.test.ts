@@ -78,6 +78,7 @@ test.each<[string, (hub: Untyped) => unknown]>([
   ['task must be an object, such as { mailbox', (hub) => hub.cancel('t1')],
   ['task must be an object, such as { mailbox', (hub) => hub.events(undefined)],
   ['task must be an object, such as { mailbox', (hub) => hub.answer('t1', 'yes')],
+  ['name must not be empty', (hub) => hub.answer({ mailbox: 'm', id: 't1' }, 'yes', { name: '' })],
   ['mailbox must be text', (hub) => hub.getTask({ mailbox: task, id: 't1' })],
   ['mailbox must be text', (hub) => hub.taskTree({ mailbox: task, id: 't1' })],
   [

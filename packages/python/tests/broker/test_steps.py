@@ -355,6 +355,16 @@ def test_a_timeout_that_has_failed_the_task_is_discarded_but_not_one_before_a_re
     assert steps_of(stream) == [("", "discarded")]
 
 
+def test_an_input_with_an_empty_name_does_not_answer_the_open_question(hub, mailbox):
+    hub.work(mailbox, lambda task, job: job.ask("Refund?"))
+    request = hub.request(mailbox, id="a")
+    until(lambda: (found := hub.get_task(mailbox, "a").result(TIMEOUT_S)) and found.state == "suspended")
+    with pytest.raises(ValueError, match="name must be text that is not empty"):
+        hub.answer(mailbox, "a", "yes", name="")
+    hub.answer(mailbox, "a", "no").result(TIMEOUT_S)
+    assert request.result(TIMEOUT_S).text() == "no"
+
+
 def test_an_early_input_a_wake_and_the_list_of_steps(hub, mailbox):
     def handler(task, job):
         job.step("count", lambda: job.report_cost(7) or 3, cost=100)

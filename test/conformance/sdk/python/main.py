@@ -397,7 +397,7 @@ def run(agent: str, op: str, args: Json) -> object:
         case "events":
             return read(agent, hub.events(args["mailbox"], args["id"], after=args.get("after", 0)), args.get("limit"))
         case "answer":
-            options = {"id": args.get("inputId", ""), "question": args.get("question", 0), "name": args.get("name", "")}
+            options = {"id": args.get("inputId", ""), "question": args.get("question", 0), "name": args.get("name")}
             return hub.answer(args["mailbox"], args["id"], content_of(args["content"]), **options).result().duplicate
         case "wake":
             hub.wake(args["mailbox"], args["id"]).result()
