@@ -15,8 +15,10 @@ LINTED := $(CODE) jest.config.js
 LINT := tools/lint/node_modules/.bin
 CACHE := node_modules/.cache
 FRESH := $(CACHE)/generated
-# The examples for agent frameworks. Each has its own Python environment.
+# The frameworks of the A2A examples. Each has its own Python environment.
 FRAMEWORKS := adk strands
+# The frameworks for which the Python SDK has an adapter. Each has its own Python environment too.
+ADAPTERS := pydantic-ai openai-agents langchain
 PYTHON_CODE := packages/python examples test
 PYTHON_TOOLS := $(patsubst %,.tools/%/installed,a2a-0.3 a2a-1 mcp-client schemathesis)
 PYTHON_RULES := packages/python/pyproject.toml
@@ -69,7 +71,8 @@ e2e: ## Run the long suites that make test leaves out, or some of them: make e2e
 	@echo 'All long suites pass.'
 
 e2e-suites: install console nats-server nginx chromium .tools/bin/nats-server-2.10 prometheus releases release-tools \
-  .tools/chat/installed .tools/compare/python/installed $(PYTHON_TOOLS) $(FRAMEWORKS:%=.tools/%/installed) $(KUBE_FOR_TESTS)
+  .tools/chat/installed .tools/compare/python/installed $(PYTHON_TOOLS) $(FRAMEWORKS:%=.tools/%/installed) \
+  $(ADAPTERS:%=.tools/%/installed) $(KUBE_FOR_TESTS)
 	@$(OWN) exec $(JEST) --config test/e2e/jest.config.js $(TESTS)
 
 # `make check` leaves these examples out, because their frameworks take minutes to install and to analyze.
@@ -236,7 +239,7 @@ python: .tools/python/linters
 	@$(RUFF) check --quiet $(PYTHON_CODE)
 	@$(RUFF) format --quiet --check $(PYTHON_CODE)
 	@.tools/python/bin/mypy --no-error-summary --cache-dir $(CACHE)/mypy --config-file $(PYTHON_RULES) \
-	  packages/python/agenthub packages/python/tests/static_types.py examples/python examples/kubernetes
+	  --exclude agenthub/frameworks/ packages/python/agenthub packages/python/tests/static_types.py examples/python examples/kubernetes
 
 go:
 	@echo '· go: gofmt, go vet (make format fixes some of it)'
@@ -309,6 +312,11 @@ $(PYTHON_TOOLS): .tools/%/installed: tools/%/requirements.txt
 
 $(FRAMEWORKS:%=.tools/%/installed): .tools/%/installed: examples/%/requirements.txt
 	$(install-requirements)
+
+$(ADAPTERS:%=.tools/%/installed): .tools/%/installed: examples/support/requirements/%.txt $(PYTHON_SDK)
+	@echo 'Installing $<.'
+	@examples/python/install.sh $(@D) $<
+	@touch $@
 
 define install-requirements
 @echo 'Installing $<.'

@@ -21,6 +21,12 @@ LAYERS = (
     "_workers",
     "_hub",
     "_released",
+    "_local",
+    "_app",
+    "__main__",
+    "testing",
+    "chat",
+    "frameworks",
 )
 
 SOURCES = {
