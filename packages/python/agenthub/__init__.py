@@ -40,6 +40,7 @@ from agenthub._tasks.events import (
 from agenthub._tasks.fields import Repeat, TaskFields, task
 from agenthub._tasks.messages import Message, Progress, Result, Task, TaskEvent, TaskFailedError, TaskParent
 from agenthub._tasks.step_errors import AnswerTimeout, StepError
+from agenthub._workers.current import current_job
 from agenthub._workers.job import Job
 from agenthub._workers.sync_job import SyncJob
 from agenthub._workers.worker import Worker
@@ -104,6 +105,7 @@ __all__ = [
     "WaitEvent",
     "Watch",
     "Worker",
+    "current_job",
     "task",
 ]
 

@@ -220,6 +220,7 @@ class Job(StepMethods):
         """
         context = contextvars.copy_context()
         context.run(current_abort.set, self._aborted)
+        context.run(job_of_context.set, self)
 
         @functools.wraps(function)
         def bound(*args: P.args, **kwargs: P.kwargs) -> T:
@@ -272,3 +273,7 @@ class Job(StepMethods):
         if not self._is_task:
             raise PermanentError(f"a handler of results has no task to store a {name} in")
         return checked_content(self._session.link, value, name)
+
+
+# It stays set after the handler has ended, so that a branch that still runs gets an error instead of unrecorded calls.
+job_of_context: contextvars.ContextVar[Job | None] = contextvars.ContextVar("agenthub.job", default=None)

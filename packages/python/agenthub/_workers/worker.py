@@ -17,6 +17,7 @@ from agenthub._connection.session import CLOSE_ABORT_GRACE_S, DEFAULT_GRACE_S, a
 from agenthub._requests.sender import Sender
 from agenthub._tasks.tracing import Span, Traces
 from agenthub._workers.handling import PreparedHandler, WrappedHandler, cancel_on_abort, result_of
+from agenthub._workers.job import job_of_context
 from agenthub._workers.output import Output
 from agenthub._workers.running_job import RunningJob
 from agenthub._workers.settling import HandlerTask, has_returned_upload, settlement_of
@@ -208,7 +209,9 @@ class Worker:
         span = Span() if delivery.HasField("result") else self._traces.process(delivery.task, delivery.attempt)
         create_subtasks = partial(self._create_subtasks, attempt, span)
         run_options = partial(self._run_options, attempt, span)
-        return RunningJob(self._session, delivery, attempt.aborted, create_subtasks, run_options), span
+        job = RunningJob(self._session, delivery, attempt.aborted, create_subtasks, run_options)
+        job_of_context.set(job)
+        return job, span
 
     def _run_options(self, attempt: Attempt, span: Span) -> RunOptions:
         mailbox = self._attach.mailbox

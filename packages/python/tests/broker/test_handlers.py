@@ -1,10 +1,11 @@
 import asyncio
 import threading
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from waiting import TIMEOUT_S
 
-from agenthub import RetryLater
+from agenthub import Hub, RetryLater, current_job
 
 CHUNKS = "text", {"json": [1]}, b"\xff"
 
@@ -128,3 +129,34 @@ def test_cancelling_a_task_closes_its_generator(hub, mailbox, is_async):
 def test_an_async_generator_handler_needs_an_event_loop(hub, mailbox):
     with pytest.raises(RuntimeError, match="call `work` in a coroutine"):
         hub.work(mailbox, async_generator)
+
+
+def test_current_job_is_the_job_of_each_concurrent_async_handler(address, mailbox):
+    async def main():
+        both_run = asyncio.Barrier(2)
+
+        async def handle(task, job):
+            await both_run.wait()
+            in_step = await job.step("read", read_payload)
+            return f"{read_payload()} {await asyncio.to_thread(read_payload)} {in_step}"
+
+        async with Hub(address) as hub:
+            hub.work(mailbox, handle)
+            return await asyncio.gather(hub.request(mailbox, "a"), hub.request(mailbox, "b"))
+
+    assert [result.text() for result in asyncio.run(main())] == ["a a a", "b b b"]
+
+
+def test_current_job_reaches_another_thread_only_through_bind(hub, mailbox):
+    def handle(task, job):
+        with ThreadPoolExecutor() as pool:
+            return [pool.submit(job.bind(read_payload)).result(), str(pool.submit(read_payload).exception())]
+
+    hub.work(mailbox, handle)
+    bound, unbound = hub.request(mailbox, "a").result(30).json()
+    assert bound == "a"
+    assert "outside a handler" in unbound
+
+
+def read_payload():
+    return current_job().task.text()
