@@ -1,4 +1,5 @@
 import type { Readable, Writable } from 'node:stream';
+import { finished } from 'node:stream';
 import type { Screen } from '../std/terminal.ts';
 
 /** The environment of a command: streams, variables and signals. */
@@ -22,6 +23,11 @@ export interface Interruption extends Disposable {
 /** Resolves when the signal is aborted. */
 export function aborted(signal: AbortSignal): Promise<undefined> {
   return new Promise((resolve) => signal.addEventListener('abort', () => resolve(undefined)));
+}
+
+/** Discards the input, and resolves when it has ended or failed. */
+export function closed(input: Readable): Promise<undefined> {
+  return new Promise((resolve) => finished(input.resume(), { writable: false }, () => resolve(undefined)));
 }
 
 const SIGNALS = { SIGHUP: 1, SIGINT: 2, SIGTERM: 15 } as const;

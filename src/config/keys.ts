@@ -26,6 +26,9 @@ export interface ConfigSection {
 /** Environment variable for the path of the configuration file, like `--config`. */
 export const FILE_ENV = 'AGENTHUB_CONFIG';
 
+/** Environment variable with which the SDKs find this program, to start a local broker. It configures nothing. */
+export const COMMAND_ENV = 'AGENTHUB_COMMAND';
+
 /** Flag for the path of the configuration file. */
 export const FILE_FLAG = 'config';
 

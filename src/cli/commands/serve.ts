@@ -5,7 +5,7 @@ import type { Logger, LogThreshold } from '../../std/logger.ts';
 import type { RunningProcesses } from '../../server/processes/start.ts';
 import type { Cli } from '../cli.ts';
 import type { Command } from '../command.ts';
-import { aborted } from '../terminal.ts';
+import { aborted, closed } from '../terminal.ts';
 import { createLogger } from '../../server/logger.ts';
 import { addConfigFlags } from '../options.ts';
 
@@ -17,6 +17,10 @@ export function addServe(program: Command, cli: Cli): void {
     .description(
       'Run a broker. These flags override environment variables, which override the configuration file; `agenthub config show` prints the result. SIGTERM or Ctrl-C stops the broker gracefully; a second signal stops it immediately.',
     )
+    .option(
+      '--until-stdin-closes',
+      'Also stop when standard input closes, so that the broker ends with the program that has started it.',
+    )
     .examples(
       ['agenthub serve', 'durable in ./agenthub-data, for clients on this machine'],
       ['agenthub serve --data-log memory --port 0', 'in memory, on a free port'],
@@ -27,12 +31,18 @@ export function addServe(program: Command, cli: Cli): void {
   addConfigFlags(command);
 }
 
-async function serve(cli: Cli, command: Command, flags: Record<string, unknown>): Promise<void> {
+async function serve(
+  cli: Cli,
+  command: Command,
+  { untilStdinCloses, ...flags }: Record<string, unknown>,
+): Promise<void> {
   const { config } = cli.load(command, flags);
   const threshold = { level: config.log.level };
   const logger = createLogger(config, cli.terminal.stderr, threshold);
   using interruption = cli.terminal.untilInterrupted();
-  const interrupted = aborted(interruption.signal);
+  const signalled = aborted(interruption.signal);
+  const interrupted =
+    untilStdinCloses === true ? Promise.race([signalled, closed(cli.terminal.stdin)]) : signalled;
   const serving = await Promise.race([start(cli, config, logger, threshold), interrupted]);
   // Interrupted before it was ready: it holds nothing yet, so it can end at once.
   if (serving === undefined) return;

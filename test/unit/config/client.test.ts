@@ -77,3 +77,7 @@ test('a wrong client address does not stop a broker', () => {
   const env = { AGENTHUB_BROKER_ADDR: 'http://hub:8080' };
   expect(loadConfig({ env, flags: {} }).config.grpc.port).toBe(50_051);
 });
+
+test('the variable with which the SDKs find the command does not stop a broker', () => {
+  expect(loadConfig({ env: { AGENTHUB_COMMAND: '/opt/agenthub' }, flags: {} }).warnings).toEqual([]);
+});
