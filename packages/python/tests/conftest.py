@@ -5,10 +5,14 @@
 
 import os
 import uuid
+from pathlib import Path
 
 import pytest
 
 from agenthub import Hub
+
+# A test that starts a broker of its own gets the one of this checkout.
+os.environ.setdefault("AGENTHUB_COMMAND", str(Path(__file__).parents[3] / "agenthub"))
 
 
 @pytest.fixture

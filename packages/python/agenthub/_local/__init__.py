@@ -1,0 +1,1 @@
+"""A broker on this machine, for development and tests."""
