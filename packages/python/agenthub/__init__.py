@@ -1,10 +1,11 @@
 """The Python SDK of AgentHub, a message broker for AI agents.
 
-`Hub` is the entry point. The other exports are its arguments, return values and exceptions. `agenthub.v1` has the
-generated protobuf modules. All other modules are private.
+`App` and `Hub` are the entry points. The other exports are their arguments, return values and exceptions. `agenthub.v1`
+has the generated protobuf modules. All other modules are private.
 """
 
 from agenthub import _released
+from agenthub._app.app import App
 from agenthub._base.enums import BusyPolicy, CancelOutcome, Outcome, Priority, TaskState, WaitCause
 from agenthub._base.errors import HubError, LargePayloadError, PermanentError, RetryLater, Suspended
 from agenthub._base.futures import Answer, HubFuture
@@ -49,6 +50,7 @@ __all__ = [
     "AgentInfo",
     "Answer",
     "AnswerTimeout",
+    "App",
     "AskingTask",
     "AttemptEvent",
     "BusyPolicy",

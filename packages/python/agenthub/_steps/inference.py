@@ -26,12 +26,18 @@ def result_type_of(function: object) -> Any:
         return None
     if has_strings(annotation):
         annotation = resolved(annotation, function)
+    annotation = result_within(annotation, function)
+    return None if is_plain(annotation) else annotation
+
+
+def result_within(annotation: Any, function: object) -> Any:
+    """The type of the result within a return annotation, such as `Awaitable[Plan]`. None for a stream."""
     if (position := RESULT_ARGUMENT.get(typing.get_origin(annotation))) is not None:
         arguments = typing.get_args(annotation)
-        annotation = arguments[position] if position < len(arguments) else None
-    elif inspect.isgeneratorfunction(function) or (typing.get_origin(annotation) or annotation) in STREAMS:
+        return arguments[position] if position < len(arguments) else None
+    if inspect.isgeneratorfunction(function) or (typing.get_origin(annotation) or annotation) in STREAMS:
         return None
-    return None if is_plain(annotation) else annotation
+    return annotation
 
 
 def is_plain(annotation: Any) -> bool:

@@ -1,0 +1,1 @@
+"""The application object, and the command that runs it."""

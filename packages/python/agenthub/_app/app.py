@@ -1,0 +1,131 @@
+"""The application object."""
+
+import asyncio
+import contextlib
+import inspect
+from collections.abc import AsyncIterator, Callable, Mapping
+from types import MappingProxyType
+from typing import TYPE_CHECKING, Any, Literal, Self, TypedDict, TypeVar, Unpack
+
+from agenthub._app.handlers import AppHandler, HandlerOptions, handler_of, name_of
+from agenthub._base.arguments import checked_name, checked_seconds
+from agenthub._connection.session import DEFAULT_GRACE_S
+from agenthub._connection.settings import Tls, Token
+from agenthub._hub import Hub
+from agenthub._workers.worker import Worker
+
+if TYPE_CHECKING:
+    from opentelemetry.trace import Tracer
+
+Function = TypeVar("Function", bound=Callable[..., object])
+
+
+class HubOptions(TypedDict, total=False):
+    """The arguments of `Hub`."""
+
+    address: str | None
+    agent: str
+    token: Token | None
+    tls: Tls | None
+    durability: Literal["memory", "stored", "replicated", "synced"] | None
+    namespace: str | None
+    tracer: "Tracer | Literal[False] | None"
+
+
+class App:
+    """A set of handlers. Run it with `python -m agenthub run module:app`, or inside a program with `async with app`.
+
+    An app connects only when it runs. `hub_options` are the arguments of its `Hub`, such as `address` and `agent`.
+    When the app stops, running handlers have `grace_s` seconds to finish.
+    """
+
+    def __init__(self, *, grace_s: float = DEFAULT_GRACE_S, **hub_options: Unpack[HubOptions]) -> None:
+        if unknown := sorted(hub_options.keys() - HubOptions.__optional_keys__):
+            raise TypeError(f"App has no argument {unknown[0]}")
+        self.grace_s = checked_seconds(grace_s, "grace_s")
+        self.hub_options = hub_options
+        self._handlers: dict[str, AppHandler] = {}
+        self._hub: Hub | None = None
+        self._is_entered = False
+
+    @property
+    def handlers(self) -> Mapping[str, AppHandler]:
+        """The handlers by their mailboxes."""
+        return MappingProxyType(self._handlers)
+
+    @property
+    def hub(self) -> Hub:
+        """The connection of the running app, for requests and other calls. Raises RuntimeError if there is none."""
+        if self._hub is None:
+            raise RuntimeError(
+                "the app has no hub, because it is not running: use `app.hub` in a handler, in `async with app`, "
+                "or in a web application with `lifespan=app.lifespan`"
+            )
+        return self._hub
+
+    def handler(self, mailbox: str, **options: Unpack[HandlerOptions]) -> Callable[[Function], Function]:
+        """A decorator that makes a function the handler of a mailbox, and returns the function unchanged.
+
+        The annotation of the first parameter selects the input: `str`, `bytes`, or a type that Pydantic validates.
+        With `Task` or no annotation, the function gets the task. An optional second parameter gets the `Job`.
+
+        The annotations and the docstring become the mailbox's card. `options` are those of `Hub.work`.
+        """
+        if callable(mailbox):
+            raise TypeError(f'the handler {name_of(mailbox)} needs a mailbox, as in `@app.handler("type:example")`')
+        if not checked_name(mailbox, "mailbox") or mailbox.startswith("reply:"):
+            raise ValueError(f"a handler needs the mailbox of a capability or an agent, not {mailbox!r}")
+
+        def register(function: Function) -> Function:
+            if known := self._handlers.get(mailbox):
+                raise ValueError(f"{mailbox} has two handlers: {name_of(known.function)} and {name_of(function)}")
+            if self._hub is not None:
+                raise RuntimeError(f"the app is running already: define the handler of {mailbox} before it starts")
+            try:
+                self._handlers[mailbox] = handler_of(mailbox, function, options, names_of_caller())
+            except TypeError as error:
+                raise TypeError(f"{name_of(function)} can't be the handler of {mailbox}: {error}") from None
+            return function
+
+        return register
+
+    def attach(self, hub: Hub) -> list[Worker]:
+        """Runs the handlers on a hub that the caller closes, and makes it `app.hub`.
+
+        Async handlers run on the event loop of the caller.
+        """
+        self._hub = hub
+        return [handler.attach(hub) for handler in self._handlers.values()]
+
+    @contextlib.asynccontextmanager
+    async def lifespan(self, _application: object = None) -> AsyncIterator[None]:
+        """Runs the app as long as a web application: `FastAPI(lifespan=app.lifespan)`."""
+        async with self:
+            yield
+
+    async def __aenter__(self) -> Self:
+        """Starts the handlers on the running event loop. The hub connects in the background."""
+        if self._is_entered:
+            raise RuntimeError("the app is running already")
+        hub = Hub(**self.hub_options)
+        self._is_entered = True
+        try:
+            self.attach(hub)
+        except BaseException:
+            await self.__aexit__()
+            raise
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        try:
+            # Async handlers need the event loop to finish.
+            await asyncio.to_thread(self.hub.close, self.grace_s)
+        finally:
+            self._hub, self._is_entered = None, False
+
+
+def names_of_caller() -> Mapping[str, Any]:
+    """The local names of the code that has called the caller."""
+    frame = inspect.currentframe()
+    outer = frame and frame.f_back and frame.f_back.f_back
+    return outer.f_locals if outer else {}

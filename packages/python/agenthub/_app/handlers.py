@@ -1,0 +1,77 @@
+"""A decorated function, with the arguments for `Hub.work`."""
+
+import inspect
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, TypedDict
+
+from agenthub._app.signatures import Signature, signature_of
+from agenthub._base.arguments import checked_count, checked_texts
+from agenthub._hub import Hub
+from agenthub._queries.cards import build_card
+from agenthub._workers.emitting import is_async
+from agenthub._workers.job import Job
+from agenthub._workers.worker import Worker
+
+
+class HandlerOptions(TypedDict, total=False):
+    """The options of `Hub.work` that a signature does not give."""
+
+    concurrency: int
+    types: Sequence[str]
+    description: str
+    examples: Sequence[str]
+    tags: Sequence[str]
+    a2a_card: Mapping[str, Any]
+
+
+@dataclass(frozen=True)
+class AppHandler:
+    """A handler of an `App`."""
+
+    mailbox: str
+    function: Callable[..., object]
+    """The decorated function."""
+    signature: Signature
+    options: HandlerOptions
+
+    def attach(self, hub: Hub) -> Worker:
+        """Works on the mailbox with `hub.work`. An async handler needs a running event loop."""
+        signature = self.signature
+        return hub.work(self.mailbox, self._adapted(), input=signature.input, output=signature.output, **self.options)
+
+    def _adapted(self) -> Callable[[Any, Job], object]:
+        function, signature = self.function, self.signature
+
+        def call(received: Any, job: Job) -> object:
+            value = signature.read(received)
+            return function(value, job) if signature.takes_job else function(value)
+
+        async def call_async(received: Any, job: Job) -> object:
+            returned = call(received, job)
+            return await returned if inspect.iscoroutine(returned) else returned
+
+        return call_async if is_async(function) else call
+
+
+def handler_of(
+    mailbox: str, function: Callable[..., object], options: HandlerOptions, local_names: Mapping[str, Any]
+) -> AppHandler:
+    """Checks everything that needs no broker. Raises TypeError or ValueError."""
+    if unknown := sorted(options.keys() - HandlerOptions.__optional_keys__):
+        raise TypeError(f"there is no option {unknown[0]}; the options are {', '.join(HandlerOptions.__annotations__)}")
+    if not callable(function):
+        raise TypeError("it must be a function")
+    # The docstring of another callable, such as a `partial`, describes its class.
+    if inspect.isroutine(function) and (docstring := inspect.getdoc(function)):
+        options = {"description": docstring, **options}
+    checked_count(options.get("concurrency", 0), "concurrency")
+    checked_texts(options.get("types"), "types")
+    build_card(
+        options.get("description"), options.get("examples"), options.get("tags"), None, None, options.get("a2a_card")
+    )
+    return AppHandler(mailbox, function, signature_of(function, local_names), options)
+
+
+def name_of(function: object) -> str:
+    return getattr(function, "__qualname__", None) or repr(function)

@@ -1,0 +1,63 @@
+"""Imports the app that a target such as `support:app` or `agents/support.py` names."""
+
+import importlib
+import sys
+from dataclasses import dataclass
+from pathlib import Path
+
+from agenthub._app.app import App
+from agenthub._app.exits import CommandError
+
+
+@dataclass(frozen=True)
+class Target:
+    """Where to find an app."""
+
+    folder: Path
+    """The folder from which the module is imported, unless it is installed."""
+    module: str
+    attribute: str
+    file: Path | None = None
+    """The file, if the target is a path."""
+
+
+def parse_target(text: str) -> Target:
+    """The attribute defaults to `app`. Raises CommandError."""
+    # A path on Windows may have a colon too.
+    source, colon, attribute = text.rpartition(":")
+    if not colon or attribute.endswith(".py"):
+        source, attribute = text, "app"
+    if attribute.isidentifier():
+        if source.endswith(".py"):
+            file = Path(source).absolute()
+            return Target(file.parent, file.stem, attribute, file)
+        if all(part.replace("-", "_").isidentifier() for part in source.split(".")):
+            return Target(Path.cwd(), source, attribute)
+    raise CommandError(f"{text!r} names no app: write module:app, package.module:app or path/file.py:app")
+
+
+def load_app(target: Target) -> App:
+    """Raises CommandError if there is no such app. An error of the module's own code passes with its traceback."""
+    if target.file and not target.file.is_file():
+        raise CommandError(f"there is no file {target.file}")
+    sys.path.insert(0, str(target.folder))
+    try:
+        module = importlib.import_module(target.module)
+    except ModuleNotFoundError as error:
+        if not f"{target.module}.".startswith(f"{error.name}."):
+            raise
+        raise CommandError(f"there is no module {target.module} in {target.folder} or the installed packages") from None
+    # The file shows if another module has the same name.
+    source = getattr(module, "__file__", None) or target.module
+    app = getattr(module, target.attribute, None)
+    if not isinstance(app, App):
+        problem = (
+            f"{target.attribute} in {source} has the type {type(app).__name__}, not agenthub.App"
+            if hasattr(module, target.attribute)
+            else f"{source} has no attribute {target.attribute}"
+        )
+        apps = [name for name, value in vars(module).items() if isinstance(value, App)]
+        raise CommandError(f"{problem}; did you mean {target.module}:{apps[0]}?" if apps else problem)
+    if not app.handlers:
+        raise CommandError(f"{target.attribute} in {source} has no handlers: add one with `@app.handler`")
+    return app
