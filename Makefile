@@ -75,12 +75,18 @@ e2e-suites: install console nats-server nginx chromium .tools/bin/nats-server-2.
   $(ADAPTERS:%=.tools/%/installed) $(KUBE_FOR_TESTS)
 	@$(OWN) exec $(JEST) --config test/e2e/jest.config.js $(TESTS)
 
-# `make check` leaves these examples out, because their frameworks take minutes to install and to analyze.
-e2e-types: .tools/python/linters $(FRAMEWORKS:%=.tools/%/installed)
-	@for framework in $(FRAMEWORKS); do \
-	  .tools/python/bin/mypy --no-error-summary --cache-dir $(CACHE)/mypy-$$framework --config-file $(PYTHON_RULES) \
-	    --python-executable .tools/$$framework/bin/python examples/$$framework; \
-	done
+# `make check` leaves these sources out, because their frameworks take minutes to install and to analyze.
+e2e-types: $(addprefix types-,$(FRAMEWORKS) $(ADAPTERS))
+
+SOURCES_adk := examples/adk
+SOURCES_strands := examples/strands
+SOURCES_pydantic-ai := packages/python/agenthub/frameworks/pydantic_ai* examples/support/with_pydantic_ai.py
+SOURCES_openai-agents := packages/python/agenthub/frameworks/openai_agents* examples/support/with_openai_agents.py
+SOURCES_langchain := packages/python/agenthub/frameworks/langchain* examples/support/with_lang*.py
+
+types-%: .tools/python/linters .tools/%/installed
+	@.tools/python/bin/mypy --no-error-summary --cache-dir $(CACHE)/mypy-$* --config-file $(PYTHON_RULES) \
+	  --python-executable .tools/$*/bin/python $(SOURCES_$*)
 
 # The seeds that follow those of `make test`.
 e2e-sim:

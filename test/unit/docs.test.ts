@@ -3,6 +3,7 @@ import { dirname, join, relative } from 'node:path';
 import { describe, expect, test } from '@jest/globals';
 import { parse } from 'yaml';
 import { configKeys } from '../../src/config/keys.ts';
+import { EXCERPT_PAGES } from '../support/manual/examples.ts';
 
 const ROOT = join(import.meta.dirname, '../..');
 const INDEX = 'docs/README.md';
@@ -60,6 +61,20 @@ describe('the documentation', () => {
       .map(({ path }) => path)
       .filter((path) => !found.has(path) && !path.startsWith('docs/benchmarks/'));
     expect(lost).toEqual([]);
+  });
+
+  test('the code on the pages about frameworks is taken from the examples', () => {
+    const unindented = (code: string) => code.replace(/^ +/gm, '').trim();
+    const options = { cwd: ROOT, exclude: ['**/node_modules'] };
+    const programs = globSync('examples/{support,chat}/**/*.{py,ts,tsx}', options).map(read).map(unindented);
+    const blocks = globSync(EXCERPT_PAGES, options).flatMap((path) =>
+      [...read(path).matchAll(/^```(?:python|tsx?)\n(.*?)^```/gms)].map(([, code = '']) => code),
+    );
+    const isExcerpt = (code: string) => {
+      const parts = code.split(/^ *(?:\/\/ )?\.\.\.$/m).map(unindented);
+      return programs.some((program) => parts.every((part) => program.includes(part)));
+    };
+    expect(blocks.filter((code) => !isExcerpt(code))).toEqual([]);
   });
 
   test('every documented make target exists', () => {

@@ -1,9 +1,9 @@
-import { execFile } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test } from '@jest/globals';
 import { brokers } from '../../support/brokers/broker.ts';
 import { CERTIFICATE, KEY } from '../../support/access/certificate.ts';
+import { pytestFailures } from '../../support/clients/pytest.ts';
 import type { Python } from '../../support/clients/python.ts';
 import { preparePython } from '../../support/clients/python.ts';
 
@@ -16,29 +16,15 @@ const { start } = brokers();
 /** The broker of `tests/uploads`, whose tests damage its files. */
 const UPLOADS = { data: { log: 'file' }, limits: { taskBytes: '1MiB', payloadBytes: '8MiB' } };
 
-/** Runs parts of `packages/python/tests` against a new broker. Resolves with the report of pytest if a test fails. */
-async function pytestFailures({ path, env }: Python, ...parts: string[]): Promise<string> {
-  const { embedded, dir } = await start(parts.includes('uploads') ? UPLOADS : {});
-  const options = { env: { ...env, TEST_BROKER: `127.0.0.1:${embedded.grpcPort}`, TEST_BROKER_DIR: dir } };
-  // A test that hangs ends the run with the stacks of all threads.
-  const watchdog = ['-o', 'faulthandler_timeout=180', '-o', 'faulthandler_exit_on_timeout=true'];
-  const args = [
-    '-m',
-    'pytest',
-    '--quiet',
-    ...watchdog,
-    ...parts.map((part) => `packages/python/tests/${part}`),
-  ];
-  return new Promise((resolve) => {
-    execFile(path, args, options, (error, stdout) => resolve(error ? `${error.message}\n${stdout}` : ''));
-  });
+async function failuresOf(environment: Python, ...parts: string[]): Promise<string> {
+  return pytestFailures(environment, await start(parts.includes('uploads') ? UPLOADS : {}), ...parts);
 }
 
 describe('the Python SDK', () => {
   test.each(['unit', 'broker', 'uploads'])(
     'passes the tests in packages/python/tests/%s',
     async (part) => {
-      expect(await pytestFailures(python, part)).toBe('');
+      expect(await failuresOf(python, part)).toBe('');
     },
     SUITE_MS,
   );
@@ -52,7 +38,7 @@ print(google.protobuf.__version__, grpc.__version__)
     const project = readFileSync('packages/python/pyproject.toml', 'utf8');
     expect(project).toContain(`"grpcio>=${grpc}",\n  "protobuf>=${protobuf}",`);
     // test/e2e/python-oldest.test.ts runs all tests.
-    expect(await pytestFailures(oldest, 'broker/test_browse.py', 'broker/test_handlers.py')).toBe('');
+    expect(await failuresOf(oldest, 'broker/test_browse.py', 'broker/test_handlers.py')).toBe('');
   });
 
   test('has the license of the project', () => {

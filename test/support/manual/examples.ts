@@ -24,12 +24,16 @@ export interface Example {
 export const PLACEHOLDER = /^([ \t]*)(?:\/\/|#) The example goes here\.\n/m;
 
 const PAGES = ['README.md', 'docs/{start,guides}/*.md', 'docs/reference/{typescript,python,go}.md'];
+/** Has its own test, which follows the page from its beginning. */
+export const TUTORIAL = 'docs/start/tutorial.md';
+/** Their code needs a framework. So each block is an excerpt of a program in `examples`, which `make e2e` runs. */
+export const EXCERPT_PAGES = ['docs/frameworks/*.md', 'docs/guides/chat.md'];
 const BLOCK = /^```(\w+)\n(.*?)^```$/gms;
 const ADJACENT_BLOCKS = /(?:^```\w+\n.*?^```\n+)+/gms;
 
 /** The examples in one language of the manual below `root`. Throws for a block that could not be checked. */
 export function readExamples(root: string, language: Language): Example[] {
-  return globSync(PAGES, { cwd: root })
+  return globSync(PAGES, { cwd: root, exclude: [TUTORIAL, ...EXCERPT_PAGES] })
     .sort()
     .flatMap((page) => examplesOn(page, readFileSync(join(root, page), 'utf8'), language));
 }
