@@ -8,8 +8,8 @@ import { rmSync } from 'node:fs';
 import { resolve } from 'node:path';
 import type { Hub } from '../src/client/index.ts';
 import { connect } from '../src/client/index.ts';
+import { startBroker } from '../src/client/testing/index.ts';
 import { createBars } from './crew/bars.ts';
-import { startBroker } from './crew/broker.ts';
 import { readTexts, skippedFiles } from './crew/corpus.ts';
 import type { Passage } from './crew/passages.ts';
 import { passagesOf } from './crew/passages.ts';
@@ -29,7 +29,7 @@ async function main(python = 'python3', question = '', folder?: string): Promise
   process.stdout.write(skippedFiles(corpus));
   // Discard the tasks of an interrupted run, which have no requester any more.
   rmSync(DATA, { recursive: true, force: true });
-  const broker = await startBroker(DATA);
+  const broker = await startBroker({ dataDir: DATA });
   const stop = new AbortController();
   const embedders = Array.from({ length: EMBEDDERS }, (_, index) =>
     startEmbedder(python, broker.address, `embedder-${index + 1}`, stop.signal),
@@ -42,7 +42,11 @@ async function main(python = 'python3', question = '', folder?: string): Promise
     say(
       `${EMBEDDERS} agents read ${texts.length} texts. On the first run, they download their model (23 MB).`,
     );
-    await Promise.race([answer(broker.address, question, texts.flatMap(passagesOf)), broker.died, allEnded]);
+    await Promise.race([
+      answer(broker.address, question, texts.flatMap(passagesOf)),
+      broker.failed,
+      allEnded,
+    ]);
   } finally {
     stop.abort();
     await broker.stop();

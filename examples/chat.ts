@@ -6,8 +6,8 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { startBroker } from '../src/client/testing/index.ts';
 import { chatBackend } from './chat/backend.ts';
-import { startBroker } from './crew/broker.ts';
 import { run, say } from './crew/program.ts';
 
 const WORKER = join(import.meta.dirname, 'python/chat.py');
@@ -28,14 +28,17 @@ async function main(python = 'python3'): Promise<void> {
   const data = await mkdtemp(join(tmpdir(), 'agenthub-chat-'));
   open.defer(() => rm(data, { recursive: true, force: true }));
   // With a short grace period, the task of a killed worker is soon delivered again.
-  const broker = await startBroker(data, ['--http-cors-origins', origin, '--session-grace-ms', '500ms']);
-  // Ctrl-C also reaches the broker, which takes this second signal as an order to exit at once, with an error code.
+  const broker = await startBroker({
+    dataDir: data,
+    flags: ['--http-cors-origins', origin, '--session-grace-ms', '500ms'],
+  });
+  // `failed` has the error of a broker that has ended early.
   open.defer(() => broker.stop().catch(() => {}));
   server.on('request', chatBackend(origin, broker.url));
 
   say(`Chat at ${origin} and reload the page during an answer. Ctrl-C ends the demo.`);
   if (!process.env['LLM_URL']) say('On the first run, the worker downloads its model (270 MB).');
-  await Promise.race([stopped, broker.died, keepWorkerRunning(python, broker.address, stop.signal)]);
+  await Promise.race([stopped, broker.failed, keepWorkerRunning(python, broker.address, stop.signal)]);
 }
 
 /** Starts a new worker whenever the last one is killed. Rejects if a worker exits by itself. */

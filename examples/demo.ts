@@ -5,8 +5,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Hub } from '../src/client/index.ts';
 import { connect } from '../src/client/index.ts';
-import type { BrokerProcess } from './crew/broker.ts';
-import { startBroker } from './crew/broker.ts';
+import type { LocalBroker } from '../src/client/testing/index.ts';
+import { startBroker } from '../src/client/testing/index.ts';
 import { run, say } from './crew/program.ts';
 import { chooseHttpPort } from './demo/http-port.ts';
 import { runInbox } from './demo/inbox.ts';
@@ -21,8 +21,6 @@ import { startWriter, throttleWriters } from './demo/write-reply.ts';
 
 /** Short retention bounds memory and disk, however long the demo runs and whichever mailbox is paused. */
 const BROKER_FLAGS = [
-  '--grpc-host=127.0.0.1',
-  '--http-host=127.0.0.1',
   '--data-sync=none',
   '--data-max-bytes=1GiB',
   '--retention-task-ms=10m',
@@ -52,24 +50,24 @@ async function main(args: string[]): Promise<void> {
   await using open = new AsyncDisposableStack();
   const data = await mkdtemp(join(tmpdir(), 'agenthub-demo-'));
   open.defer(() => rm(data, { recursive: true, force: true }));
+  const broker = await startBroker({ dataDir: data, flags: [...BROKER_FLAGS, `--http-port=${httpPort}`] });
+  // `failed` has the error of a broker that has ended early.
+  open.defer(() => broker.stop().catch(() => {}));
   try {
-    const broker = await startBroker(data, [...BROKER_FLAGS, `--http-port=${httpPort}`]);
-    // Ctrl-C also reaches the broker, which takes this second signal as an order to exit at once, with an error code.
-    open.defer(() => broker.stop().catch(() => {}));
     await Promise.race([
       stopped,
-      broker.died,
+      broker.failed,
       runCrew(broker, open.use(new AsyncDisposableStack()), stop.signal),
     ]);
   } catch (error) {
-    // A Ctrl-C during the start ends the broker before it is ready.
+    // A Ctrl-C during the start of the crew may interrupt one of its calls.
     if (!stop.signal.aborted) throw error;
   } finally {
     stop.abort();
   }
 }
 
-async function runCrew(broker: BrokerProcess, open: AsyncDisposableStack, stop: AbortSignal): Promise<void> {
+async function runCrew(broker: LocalBroker, open: AsyncDisposableStack, stop: AbortSignal): Promise<void> {
   // Each agent has its own connection, as it would in its own program. The console shows the handlers' errors.
   const connectAs = async (agent: string): Promise<Hub> => {
     const hub = await connect({ address: broker.address, agent, client: 'demo', env: {}, logger: false });

@@ -5,8 +5,8 @@
 import { mkdirSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { connect } from '../src/client/index.ts';
+import { startBroker } from '../src/client/testing/index.ts';
 import { createBars } from './crew/bars.ts';
-import { startBroker } from './crew/broker.ts';
 import type { Corpus } from './crew/corpus.ts';
 import { readTexts, skippedFiles } from './crew/corpus.ts';
 import { counts, lookUp, processAll } from './crew/editor.ts';
@@ -22,10 +22,10 @@ async function main(input: string | undefined): Promise<void> {
   const corpus = await readTexts(input);
   process.stdout.write(skippedFiles(corpus));
   mkdirSync(DATA, { recursive: true });
-  const broker = await startBroker(DATA);
+  const broker = await startBroker({ dataDir: DATA });
   say(`A broker listens at ${broker.address}, and stores tasks in ${DATA} (${broker.durability}).`);
   try {
-    await Promise.race([work(broker.address, corpus), broker.died]);
+    await Promise.race([work(broker.address, corpus), broker.failed]);
   } finally {
     await broker.stop();
   }

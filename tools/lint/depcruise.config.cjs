@@ -157,7 +157,14 @@ module.exports = {
       comment: 'Examples show what a user of the package can write.',
       severity: 'error',
       from: { path: '^examples/' },
-      to: { path: '^src/', pathNot: '^src/client/index\\.ts$' },
+      to: { path: '^src/', pathNot: '^src/client/([^/]+/)?index\\.ts$' },
+    },
+    {
+      name: 'the-main-entry-loads-no-subpath',
+      comment: 'A program that only connects must not load a test broker, or need a framework.',
+      severity: 'error',
+      from: { path: '^src/client/index\\.ts$' },
+      to: { path: '^src/client/(testing|chat|ai-sdk)/', reachable: true },
     },
     {
       name: 'nats-stays-behind-its-adapters',

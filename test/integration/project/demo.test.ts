@@ -21,7 +21,7 @@ afterAll(async () => {
 });
 
 test('the demo delegates, streams, asks, fails and waits, and Ctrl-C removes its data', async () => {
-  // Its own process group, because Ctrl-C in a terminal also reaches the broker.
+  // Its own process group, because Ctrl-C in a terminal reaches the whole group.
   demo = spawn(process.execPath, [DEMO, '--http-port', '0'], {
     env: { ...process.env, TMPDIR: temporary },
     stdio: ['ignore', 'pipe', 'inherit'],

@@ -1,5 +1,6 @@
 /** The npm packages, unpacked without a registry. test/e2e/install.test.ts installs them with npm. */
-import { existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import { existsSync, globSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
 import { beforeAll, describe, expect, test } from '@jest/globals';
 import { expectCommandsToWork, expectSdkToWork, NODE_20, pack } from '../../release/installed-package.ts';
@@ -17,6 +18,8 @@ const PACKAGES = [
   { name: 'agenthub', folder: '.', sdk: 'agenthub/client' },
   { name: 'agenthub-client', folder: 'packages/client', sdk: 'agenthub-client' },
 ];
+/** Each folder of the SDK that has an index is public. */
+const SUBPATHS = globSync('*/index.ts', { cwd: CURRENT.path('src/client') }).map((file) => dirname(file));
 const STALE_FILE = 'dist/stale.js';
 const NODE_20_REFUSAL = /needs Node 24(\.3)? or newer.* 20\./;
 
@@ -64,6 +67,13 @@ test(
   TIMEOUT_MS,
 );
 
+test('startBroker of agenthub-client finds the installed package agenthub', async () => {
+  const program = `import { startBroker } from 'agenthub-client/testing';
+    await using broker = await startBroker();
+    console.log((await fetch(broker.url + '/readyz')).status);`;
+  expect(await project.run('node', '--input-type=module', '--eval', program)).toBe('200\n');
+});
+
 test('the packed command refuses Node 20, and names the version that it needs', async () => {
   await expect(project.run(NODE_20, command(), '--version')).rejects.toThrow(NODE_20_REFUSAL);
 });
@@ -77,6 +87,11 @@ describe.each(PACKAGES)('the package $name', ({ name, sdk }) => {
   test('contains the license and a README', () => {
     expect(readFileSync(installed(name, 'LICENSE'), 'utf8')).toBe(CURRENT.read('LICENSE'));
     expect(readFileSync(installed(name, 'README.md'), 'utf8')).toContain(`from '${sdk}'`);
+  });
+
+  test.each(SUBPATHS)('exports the subpath %s, with its types', (subpath) => {
+    const script = createRequire(join(project.dir, 'program.js')).resolve(`${sdk}/${subpath}`);
+    expect(existsSync(script.replace(/\.js$/, '.d.ts'))).toBe(true);
   });
 
   test('contains no file of an earlier build', () => {

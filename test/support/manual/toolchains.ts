@@ -108,7 +108,9 @@ const go: Toolchain = {
 export const TOOLCHAINS: Readonly<Record<Language, Toolchain>> = { ts: typescript, python, go };
 
 function withLocalSdk(code: string): string {
-  return code.replaceAll('agenthub/client', join(ROOT, 'src/client/index.ts'));
+  return code.replaceAll(/agenthub\/client(\/[\w-]+)?/g, (_, subpath = '') =>
+    join(ROOT, 'src/client', subpath, 'index.ts'),
+  );
 }
 
 function write(folder: string, name: string, text: string): string {
