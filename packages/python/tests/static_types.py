@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import AsyncIterator, Generator
 from typing import Any, Literal, assert_type
 
-from agenthub import Answer, Hub, Job, Message, Outcome, Progress, PublishAck, Result, SyncJob, Task, TaskState
+from agenthub import Answer, App, Hub, Job, Message, Outcome, Progress, PublishAck, Result, SyncJob, Task, TaskState
 
 
 def each_call_gives_its_own_type(hub: Hub) -> None:
@@ -88,3 +88,13 @@ def a_worker_takes_both_kinds_of_job(hub: Hub) -> None:
     hub.work("a", steps_and_waits_give_their_types_in_a_coroutine)
     hub.work("a", steps_and_waits_give_their_values_in_a_thread)
     hub.work("a", lambda task, job: job.ask("?", answer=int) + 1)
+
+
+def a_handler_of_an_app_keeps_its_type(app: App) -> None:
+    @app.handler("a", concurrency=1)
+    def count(text: str) -> int:
+        return len(text)
+
+    assert_type(count("a"), int)
+    count(1)  # type: ignore[arg-type]
+    app.handler("a", concurency=1)  # type: ignore[call-arg]

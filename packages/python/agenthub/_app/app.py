@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Literal, Self, TypedDict, TypeVar, Unpack
 
 from agenthub._app.handlers import AppHandler, HandlerOptions, handler_of, name_of
 from agenthub._base.arguments import checked_name, checked_seconds
+from agenthub._base.logs import log
 from agenthub._connection.session import DEFAULT_GRACE_S
 from agenthub._connection.settings import Tls, Token
 from agenthub._hub import Hub
@@ -46,7 +47,8 @@ class App:
         self.hub_options = hub_options
         self._handlers: dict[str, AppHandler] = {}
         self._hub: Hub | None = None
-        self._is_entered = False
+        self._has_own_hub = False
+        self._entered = contextlib.AsyncExitStack()
 
     @property
     def handlers(self) -> Mapping[str, AppHandler]:
@@ -80,7 +82,7 @@ class App:
             if known := self._handlers.get(mailbox):
                 raise ValueError(f"{mailbox} has two handlers: {name_of(known.function)} and {name_of(function)}")
             if self._hub is not None:
-                raise RuntimeError(f"the app is running already: define the handler of {mailbox} before it starts")
+                raise RuntimeError(f"the app has started already: define the handler of {mailbox} before it starts")
             try:
                 self._handlers[mailbox] = handler_of(mailbox, function, options, names_of_caller())
             except TypeError as error:
@@ -100,28 +102,37 @@ class App:
     @contextlib.asynccontextmanager
     async def lifespan(self, _application: object = None) -> AsyncIterator[None]:
         """Runs the app as long as a web application: `FastAPI(lifespan=app.lifespan)`."""
-        async with self:
+        if self._has_own_hub:
+            raise RuntimeError("the app is running already")
+        hub = Hub(**self.hub_options)
+        self._has_own_hub = True
+        watcher = asyncio.create_task(log_failure(hub))
+        try:
+            self.attach(hub)
             yield
+        finally:
+            try:
+                # Returns at once on an event loop, which async handlers need to finish.
+                hub.close(self.grace_s)
+                await asyncio.shield(watcher)
+            finally:
+                self._hub, self._has_own_hub = None, False
 
     async def __aenter__(self) -> Self:
         """Starts the handlers on the running event loop. The hub connects in the background."""
-        if self._is_entered:
-            raise RuntimeError("the app is running already")
-        hub = Hub(**self.hub_options)
-        self._is_entered = True
-        try:
-            self.attach(hub)
-        except BaseException:
-            await self.__aexit__()
-            raise
+        await self._entered.enter_async_context(self.lifespan())
         return self
 
     async def __aexit__(self, *_: object) -> None:
-        try:
-            # Async handlers need the event loop to finish.
-            await asyncio.to_thread(self.hub.close, self.grace_s)
-        finally:
-            self._hub, self._is_entered = None, False
+        await self._entered.aclose()
+
+
+async def log_failure(hub: Hub) -> None:
+    """Returns when the hub has closed. The surrounding program goes on after a failure, which must not be silent."""
+    try:
+        await hub.wait_closed()
+    except Exception as error:  # noqa: BLE001 - each call of the hub raises it too.
+        log.error("the app has stopped, and takes no more tasks: %s", error)
 
 
 def names_of_caller() -> Mapping[str, Any]:

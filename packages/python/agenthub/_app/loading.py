@@ -2,11 +2,12 @@
 
 import importlib
 import sys
+import traceback
 from dataclasses import dataclass
 from pathlib import Path
 
 from agenthub._app.app import App
-from agenthub._app.exits import CommandError
+from agenthub._app.exits import FAILED, CommandError
 
 
 @dataclass(frozen=True)
@@ -37,18 +38,17 @@ def parse_target(text: str) -> Target:
 
 
 def load_app(target: Target) -> App:
-    """Raises CommandError if there is no such app. An error of the module's own code passes with its traceback."""
+    """Raises CommandError if there is no such app, or if its module raises an exception."""
     if target.file and not target.file.is_file():
         raise CommandError(f"there is no file {target.file}")
     sys.path.insert(0, str(target.folder))
     try:
         module = importlib.import_module(target.module)
-    except ModuleNotFoundError as error:
-        if not f"{target.module}.".startswith(f"{error.name}."):
-            raise
-        raise CommandError(f"there is no module {target.module} in {target.folder} or the installed packages") from None
-    # The file shows if another module has the same name.
+    except (Exception, SystemExit) as error:  # noqa: BLE001 - the module may raise anything.
+        raise import_failure(target, error) from None
     source = getattr(module, "__file__", None) or target.module
+    if target.file and Path(source).resolve() != target.file.resolve():
+        raise CommandError(f"rename {target.file.name}, because the module {source} has the same name")
     app = getattr(module, target.attribute, None)
     if not isinstance(app, App):
         problem = (
@@ -57,7 +57,17 @@ def load_app(target: Target) -> App:
             else f"{source} has no attribute {target.attribute}"
         )
         apps = [name for name, value in vars(module).items() if isinstance(value, App)]
-        raise CommandError(f"{problem}; did you mean {target.module}:{apps[0]}?" if apps else problem)
+        raise CommandError(f"{problem}; did you mean {apps[0]}?" if apps else problem)
     if not app.handlers:
         raise CommandError(f"{target.attribute} in {source} has no handlers: add one with `@app.handler`")
     return app
+
+
+def import_failure(target: Target, error: BaseException) -> CommandError:
+    if isinstance(error, ModuleNotFoundError) and f"{target.module}.".startswith(f"{error.name}."):
+        return CommandError(f"there is no module {target.module} in {target.folder} or the installed packages")
+    frames = error.__traceback__
+    while frames and frames.tb_frame.f_globals.get("__name__", "").startswith((__name__, "importlib")):
+        frames = frames.tb_next
+    details = "".join(traceback.format_exception(type(error), error, frames))
+    return CommandError(f"can't import {target.module}:\n{details.rstrip()}", FAILED)

@@ -1,23 +1,34 @@
 """Runs an app as the program of this process, until it is told to stop."""
 
 import asyncio
+import io
 import logging
 import os
+import sys
 import threading
 from dataclasses import dataclass
 from queue import SimpleQueue
 
+import grpc
+
 from agenthub._app.app import App, HubOptions
-from agenthub._app.exits import FAILED, SIGNALLED, CommandError, exit_now, on_stop_signal
+from agenthub._app.exits import FAILED, GRACEFUL, INVALID, NOT_AUTHORIZED, CommandError, StopSignals, exit_now
 from agenthub._app.loading import Target, load_app
+from agenthub._app.runner_hub import RunnerHub
+from agenthub._base.errors import HubError
 from agenthub._base.logs import log
 from agenthub._base.threads import start_timer
-from agenthub._hub import Hub
 
-# How long the broker has to take the tasks back after a second signal, in milliseconds.
+# How long the broker has to take the tasks back in an immediate stop, in milliseconds.
 ABANDON_MS = 1000
 # How long the threads and asyncio tasks of the app may delay the exit after the hub has closed, in milliseconds.
 EXIT_MS = 5000
+
+EXIT_CODES = {
+    grpc.StatusCode.INVALID_ARGUMENT: INVALID,
+    grpc.StatusCode.PERMISSION_DENIED: NOT_AUTHORIZED,
+    grpc.StatusCode.UNAUTHENTICATED: NOT_AUTHORIZED,
+}
 
 
 @dataclass(frozen=True)
@@ -27,86 +38,88 @@ class RunOptions:
     target: Target
     hub: HubOptions
     grace_s: float | None
-    log_level: str
-
-
-class RunnerHub(Hub):
-    """A hub, with the members that only the runner uses."""
-
-    def report_connections(self, mailboxes: str) -> None:
-        """Logs each connection until the session has ended. The session itself logs why a connection fails."""
-        link, reported = self._link, 0
-        while True:
-            with link.lock:
-                link.lock.wait_for(lambda: link.terminated.is_set() or (link.welcomed and link.incarnation > reported))  # noqa: B023
-                reported, address = link.incarnation, link.route.address
-            if link.terminated.is_set():
-                return
-            log.info("connected to %s; process %d works on %s", address, os.getpid(), mailboxes)
-
-    def abandon(self) -> None:
-        """Requeues all tasks without using an attempt, and closes the hub without waiting for the handlers."""
-        with self._session.lock:
-            self._session.abort(list(self._session.held))
-        self.close(0)
-
-    async def ended(self) -> None:
-        """Returns when the session has ended. Raises CommandError if an error has ended it."""
-        try:
-            await self.wait_closed()
-        except Exception as error:
-            raise CommandError(str(error)) from error
+    log_level: str | None
 
 
 class Runner:
-    """Connects an app, and stops it gracefully after the first signal, and at once after the second."""
+    """Imports and connects an app. It owns the process: its signals, its logging and its exit."""
 
     def __init__(self, options: RunOptions) -> None:
         self._options = options
-        self._signals: SimpleQueue[int] = SimpleQueue()
+        self._stops: SimpleQueue[int] = SimpleQueue()
+        self._signals = StopSignals(self.stop)
+        # Guards the start, so that a stop either precedes the connection or closes it.
+        self._lock = threading.Lock()
+        self._started: tuple[RunnerHub, float] | None = None
 
     def run(self) -> None:
         """Returns when the app has stopped. Call it in the main thread. Raises CommandError."""
+        if isinstance(sys.stdout, io.TextIOWrapper):
+            # Otherwise what a handler prints would reach the log of a container only much later.
+            sys.stdout.reconfigure(line_buffering=True)
+        self._signals.install()
+        # A thread, because a handler may block the event loop.
+        threading.Thread(target=self._obey, daemon=True).start()
         app = load_app(self._options.target)
-        # After the import, so that the configuration of the app's own module takes precedence.
+        # The module may have replaced the signal handlers, and may have configured logging.
+        self._signals.install()
         configure_logging(self._options.log_level)
         asyncio.run(self._serve(app))
 
+    def stop(self, code: int) -> None:
+        """Stops with `GRACEFUL`, or at once with another exit code. Any thread and a signal handler may call it."""
+        self._stops.put(code)
+
     async def _serve(self, app: App) -> None:
-        try:
-            hub = RunnerHub(**(app.hub_options | self._options.hub))
-        except ValueError as error:
-            raise CommandError(str(error)) from error
-        grace_s = app.grace_s if self._options.grace_s is None else self._options.grace_s
-        # Until here, a signal ends the process, which has no tasks yet.
-        on_stop_signal(self._signals.put)
-        app.attach(hub)
-        # In threads, because a handler may block the event loop.
-        threading.Thread(target=self._obey_signals, args=[hub, grace_s], daemon=True).start()
+        with self._lock:
+            try:
+                hub = RunnerHub(**(app.hub_options | self._options.hub))
+            except ValueError as error:
+                raise CommandError(str(error)) from None
+            self._started = hub, app.grace_s if self._options.grace_s is None else self._options.grace_s
+            app.attach(hub)
         threading.Thread(target=hub.report_connections, args=[", ".join(app.handlers)], daemon=True).start()
-        code = FAILED
         try:
-            await hub.ended()
-            code = 0
-        finally:
+            await hub.wait_closed()
+        except Exception as error:  # noqa: BLE001 - a token function may raise anything.
+            code = EXIT_CODES.get(error.code, FAILED) if isinstance(error, HubError) else FAILED
             start_timer(EXIT_MS, give_up_waiting, code)
+            raise CommandError(str(error), code) from None
+        with self._lock:
+            start_timer(EXIT_MS, give_up_waiting, 0)
 
-    def _obey_signals(self, hub: RunnerHub, grace_s: float) -> None:
-        self._signals.get()
-        log.info("stopping; running tasks have %g s to finish, and a second signal requeues them at once", grace_s)
-        threading.Thread(target=hub.close, args=[grace_s], daemon=True).start()
-        code = SIGNALLED + self._signals.get()
-        start_timer(ABANDON_MS, exit_now, code)
-        hub.abandon()
-        exit_now(code)
+    def _obey(self) -> None:
+        code = self._stops.get()
+        with self._lock:
+            if not self._started:
+                exit_now(code)
+            hub, grace_s = self._started
+        if code == GRACEFUL:
+            advice = "; a second signal requeues them at once" if self._signals.is_received else ""
+            log.info("worker %d is stopping, and gives running tasks %g s%s", os.getpid(), grace_s, advice)
+            threading.Thread(target=close_and_exit, args=[hub, grace_s], daemon=True).start()
+        while code == GRACEFUL:
+            code = self._stops.get()
+        # The lock keeps the main thread from exiting first, with the code of a graceful stop.
+        with self._lock:
+            start_timer(ABANDON_MS, exit_now, code)
+            hub.abandon()
+            exit_now(code)
 
 
-def configure_logging(level: str) -> None:
-    """Logs to standard error. Other libraries log only warnings, because some log each HTTP request as information."""
-    logging.basicConfig(format="%(asctime)s %(levelname)s %(name)s: %(message)s")
-    log.setLevel(level.upper())
+def close_and_exit(hub: RunnerHub, grace_s: float) -> None:
+    hub.close(grace_s)
+    # A handler may still block the event loop, on which the regular exit depends.
+    start_timer(EXIT_MS, give_up_waiting, 0)
 
 
 def give_up_waiting(code: int) -> None:
     log.warning("exiting, although a thread or an asyncio task of the app is still running")
     exit_now(code)
+
+
+def configure_logging(level: str | None) -> None:
+    """Logs to standard error, unless logging is configured already. `level` applies in either case."""
+    logging.basicConfig(format="%(asctime)s %(levelname)s %(name)s: %(message)s", level=logging.INFO)
+    if level:
+        logging.getLogger().setLevel(level.upper())

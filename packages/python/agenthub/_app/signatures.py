@@ -95,6 +95,8 @@ def plain_reader(annotation: Any) -> Callable[[Task], object] | None:
     """The conversion of a task to the annotated type, or None if the type needs validation."""
     if annotation is str:
         return text_of
+    if annotation == str | None:
+        return lambda task: text_of(task) or None
     if annotation is bytes:
         return lambda task: task.payload
     return unchanged if annotation in (*UNTYPED, *Task.__mro__) else None

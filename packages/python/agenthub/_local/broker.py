@@ -65,6 +65,10 @@ class LocalBroker:
     def __exit__(self, *_: object) -> None:
         self._stop()
 
+    @property
+    def is_running(self) -> bool:
+        return self._process.poll() is None
+
     def _await_addresses(self) -> tuple[str, str]:
         try:
             addresses = Threads().submit(lambda: read_addresses(self._process.stdout)).result(START_TIMEOUT_S)

@@ -69,6 +69,12 @@ def json_schema_of(kind: Any, name: SchemaName) -> object:
         raise TypeError(f"{name}={kind!r} has no JSON Schema: {error}") from None
 
 
+def is_text_type(kind: Any) -> bool:
+    """Whether the type's values are strings in JSON, as are those of `str`, `UUID` and `Literal["yes", "no"]`."""
+    schema = None if is_model(kind) else json_schema_of(kind, "input")
+    return isinstance(schema, Mapping) and schema.get("type") == "string"
+
+
 def parse_input(model: Any, payload: bytes) -> Any:
     """Raises PermanentError, because a retry would get the same payload. An empty payload is null, as in `json()`."""
     try:

@@ -3,12 +3,13 @@
 import asyncio
 import sys
 from collections.abc import AsyncIterator, Generator
+from typing import Annotated, Literal
 
 import pytest
-from pydantic import BaseModel
+from pydantic import BaseModel, Field
 from waiting import TIMEOUT_S
 
-from agenthub import App, Job, Task, TaskFailedError
+from agenthub import App, HubError, Job, Task, TaskFailedError
 
 
 class Order(BaseModel):
@@ -70,6 +71,23 @@ def test_types_are_validated_and_described(app, hub, mailbox):
     assert (card.input_schema["type"], card.output_schema["title"]) == ("array", "Order")
     with pytest.raises(TaskFailedError, match=r"invalid input: \[0\].euros: Field required"):
         run(app, lambda hub: hub.request(mailbox, [{}]))
+
+
+@pytest.mark.parametrize(
+    ("kind", "payload", "received"),
+    [
+        (Literal["yes", "no"], "yes", "yes"),
+        (Annotated[str, Field(max_length=2)], "42", "42"),
+        (str | None, "null", "null"),
+        (str | None, None, None),
+    ],
+)
+def test_other_types_of_strings_take_text_too(app, mailbox, kind, payload, received):
+    @app.handler(mailbox)
+    def echo(value: kind):
+        return [value]
+
+    assert run(app, lambda hub: hub.request(mailbox, payload)).json() == [received]
 
 
 def plain(data: bytes) -> bytes:
@@ -161,6 +179,13 @@ def test_a_running_app_is_not_started_or_changed(app, mailbox):
         assert app.hub is hub
 
     run(app, scenario)
+
+
+def test_a_session_that_the_broker_ends_is_logged(app, mailbox, caplog):
+    app.handler(mailbox, description="x" * 40_000)(plain)
+    with pytest.raises(HubError, match="the card of .* was refused"):
+        run(app, lambda hub: hub.wait_closed())
+    assert "the app has stopped, and takes no more tasks: the card of" in caplog.text
 
 
 def test_an_app_attaches_to_another_hub(hub, mailbox):

@@ -13,6 +13,7 @@ import pytest
 from pydantic import BaseModel
 
 from agenthub import App, Job, Result, SyncJob, Task, Upload
+from agenthub._app.dev.sources import is_source
 from agenthub._app.exits import CommandError
 from agenthub._app.loading import Target, parse_target
 
@@ -217,3 +218,27 @@ def test_a_target_is_a_module_or_a_file(text, module, attribute, file):
 def test_a_malformed_target_is_refused(text):
     with pytest.raises(CommandError, match="names no app: write module:app"):
         parse_target(text)
+
+
+@pytest.mark.parametrize(
+    ("path", "expected"),
+    [
+        ("agent.py", True),
+        ("package/tools.py", True),
+        ("agenthub-data/000000000001.log", False),
+        ("__pycache__/agent.cpython-311.pyc", False),
+        (".#agent.py", False),
+        (".venv/bin/script.py", False),
+        ("any-name/bin/script.py", False),
+        ("conda/lib/python3.11/os.py", False),
+        ("lib/site-packages/package.py", False),
+        ("node_modules/package/build.py", False),
+    ],
+)
+def test_only_the_sources_of_the_project_cause_a_restart(tmp_path, path, expected):
+    root = tmp_path / ".hidden-parent"
+    (root / "conda/conda-meta").mkdir(parents=True)
+    (root / "any-name").mkdir()
+    for folder in root, root / "any-name":
+        (folder / "pyvenv.cfg").touch()
+    assert is_source(root / path, root) is expected

@@ -1,0 +1,1 @@
+"""The development mode of the `run` command."""
