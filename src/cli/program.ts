@@ -18,6 +18,7 @@ import { addPlacement } from './commands/placement/placement.ts';
 import { addRepair } from './commands/repair.ts';
 import { addRestore } from './commands/restore.ts';
 import { addResume } from './commands/resume.ts';
+import { addRun } from './commands/run.ts';
 import { addServe } from './commands/serve.ts';
 import { addShards } from './commands/shards/shards.ts';
 import { addTail } from './commands/tail.ts';
@@ -74,6 +75,7 @@ export function createProgram(cli: Cli): Command {
 
   program.commandsGroup('Run:');
   addServe(program, cli);
+  addRun(program);
   addIndexer(program, cli);
   addTop(program, cli);
   addBench(program, cli);

@@ -1140,6 +1140,7 @@ describe('errors', () => {
     ['an unknown option', ['task', 'list', '--nope'], /unknown option '--nope'/],
     ['a misspelled option', ['bench', '--ratee', '5'], /Did you mean --rate/],
     ['an unknown command', ['task', 'frobnicate'], /unknown command 'frobnicate'/],
+    ['a command of the Python SDK', ['run', 'support:app', '--dev'], /python -m agenthub run/],
     ['a missing argument', ['task', 'publish'], /missing required argument 'mailbox'/],
     ['an invalid option value', ['task', 'list', '--limit', 'many'], /whole number/],
     ['an invalid argument', ['shards', 'move', 'x', 'y'], /^error: value 'x' is invalid/],
