@@ -19,7 +19,7 @@ FRESH := $(CACHE)/generated
 FRAMEWORKS := adk strands
 # The frameworks for which the Python SDK has an adapter. Each has its own Python environment too.
 ADAPTERS := pydantic-ai openai-agents langchain
-PYTHON_CODE := packages/python examples test
+PYTHON_CODE := packages/python packages/server examples test
 PYTHON_TOOLS := $(patsubst %,.tools/%/installed,a2a-0.3 a2a-1 mcp-client schemathesis)
 PYTHON_RULES := packages/python/pyproject.toml
 GO_MODULES := packages/go test/bench/load/go test/bench/round-trips/go
@@ -51,10 +51,9 @@ serve: install console ## Run a broker until Ctrl-C: make serve ARGS="--port 600
 cluster: install console nats-server ## Run a local cluster of three brokers and three NATS servers
 	@$(OWN) exec node examples/cluster.ts
 
-packages: install console-packages ## Build the npm packages, with and without the broker, and the Python wheel
+packages: install console-packages .tools/wheels/built ## Build the npm packages and the Python wheels, with and without the broker
 	@npm pack --silent . ./packages/client
-	@python3 -m venv .tools/wheel
-	@.tools/wheel/bin/pip wheel --quiet --disable-pip-version-check --no-deps --wheel-dir . ./packages/python
+	@cp .tools/wheels/*.whl .
 	@ls *.whl
 
 ##@ Test and measure
@@ -71,7 +70,7 @@ e2e: ## Run the long suites that make test leaves out, or some of them: make e2e
 	@echo 'All long suites pass.'
 
 e2e-suites: install console nats-server nginx chromium .tools/bin/nats-server-2.10 prometheus releases release-tools \
-  .tools/chat/installed .tools/compare/python/installed $(PYTHON_TOOLS) $(FRAMEWORKS:%=.tools/%/installed) \
+  .tools/wheels/built .tools/chat/installed .tools/compare/python/installed $(PYTHON_TOOLS) $(FRAMEWORKS:%=.tools/%/installed) \
   $(ADAPTERS:%=.tools/%/installed) $(KUBE_FOR_TESTS)
 	@$(OWN) exec $(JEST) --config test/e2e/jest.config.js $(TESTS)
 
@@ -245,7 +244,8 @@ python: .tools/python/linters
 	@$(RUFF) check --quiet $(PYTHON_CODE)
 	@$(RUFF) format --quiet --check $(PYTHON_CODE)
 	@.tools/python/bin/mypy --no-error-summary --cache-dir $(CACHE)/mypy --config-file $(PYTHON_RULES) \
-	  --exclude agenthub/frameworks/ packages/python/agenthub packages/python/tests/static_types.py examples/python examples/kubernetes
+	  --exclude agenthub/frameworks/ packages/python/agenthub packages/python/tests/static_types.py \
+	  packages/server/agenthub_server examples/python examples/kubernetes
 
 go:
 	@echo '· go: gofmt, go vet (make format fixes some of it)'
@@ -296,6 +296,16 @@ console/dist/index.html: $(CONSOLE_SOURCES) console/node_modules/.installed | in
 	@$(OWN) console/node_modules/.bin/vite build console --logLevel warn
 
 PYTHON_SDK := examples/python/install.sh $(wildcard packages/python/*.* proto/*/*.proto proto/*/*/*.proto)
+
+WHEEL_SOURCES := package.json package-lock.json $(wildcard tsconfig*.json) $(CONSOLE_SOURCES) $(PYTHON_SDK) \
+  $(shell find src packages/server packages/python/agenthub \( -name __pycache__ -o -path '*/python/agenthub/v1' \) -prune -o -print)
+
+.tools/wheels/built: $(WHEEL_SOURCES) | install console-packages
+	@echo 'Building the Python wheels.'
+	@rm -rf $(@D)
+	@python3 -m venv .tools/pip
+	@.tools/pip/bin/pip wheel --quiet --disable-pip-version-check --no-deps --wheel-dir $(@D) ./packages/python ./packages/server
+	@touch $@
 
 .tools/python/installed: examples/python/embedder-requirements.txt $(PYTHON_SDK)
 	@echo 'Installing packages for Python: half a minute the first time.'

@@ -146,11 +146,16 @@ jobs:
     needs: publish-image
     runs-on: ubuntu-24.04
     timeout-minutes: 10
+    strategy:
+      fail-fast: false
+      matrix:
+        package: [agenthub_broker_server, agenthub_broker_client]
     steps:
       - *checkout
       - *setup-python
       - *download-packages
       - run: pip install --requirement tools/publish/requirements.txt
-      - run: tools/publish/upload.sh wheel ./*.whl
+      - run: tools/publish/upload.sh wheel "$PACKAGE-${GITHUB_REF_NAME#v}-py3-none-any.whl"
         env:
+          PACKAGE: ${{ matrix.package }}
           PYPI_TOKEN: ${{ secrets.PYPI_TOKEN }}

@@ -26,8 +26,8 @@ export interface ConfigSection {
 /** Environment variable for the path of the configuration file, like `--config`. */
 export const FILE_ENV = 'AGENTHUB_CONFIG';
 
-/** Environment variable with which the SDKs find this program, to start a local broker. It configures nothing. */
-export const COMMAND_ENV = 'AGENTHUB_COMMAND';
+/** Variables that configure nothing: the SDKs find this program with the first, and packages/server Node with the second. */
+export const LAUNCHER_ENV = ['AGENTHUB_COMMAND', 'AGENTHUB_NODE'];
 
 /** Flag for the path of the configuration file. */
 export const FILE_FLAG = 'config';

@@ -4,7 +4,7 @@ import { envValue, parseBrokerAddresses } from '../std/broker-address.ts';
 import { HubError } from '../std/errors.ts';
 import { closest } from '../std/did-you-mean.ts';
 import { documentIn, writtenIn } from './document.ts';
-import { BROKER_FLAG, COMMAND_ENV, configKeys, ENV_PREFIX, FILE_ENV, FILE_FLAG } from './keys.ts';
+import { BROKER_FLAG, configKeys, ENV_PREFIX, FILE_ENV, FILE_FLAG, LAUNCHER_ENV } from './keys.ts';
 import type { ConfigKey } from './keys.ts';
 import { isScalar } from './kinds.ts';
 import { readText } from './read-text.ts';
@@ -183,7 +183,7 @@ function fromEnv(keys: readonly ConfigKey[], env: ConfigInputs['env']) {
     if (name === undefined) continue;
     settings.set(key, { input: inputOf(name, envValue(env, name)!), source: `env ${name}` });
   }
-  const known = new Set([FILE_ENV, COMMAND_ENV, ...keys.flatMap(({ env: names }) => names)]);
+  const known = new Set([FILE_ENV, ...LAUNCHER_ENV, ...keys.flatMap(({ env: names }) => names)]);
   const unknownNames = Object.keys(env).filter(
     (name) => name.startsWith(ENV_PREFIX) && !known.has(name) && isSet(name),
   );

@@ -1,8 +1,13 @@
 /** Installs the packages with npm, which takes their dependencies from the registry. */
-import { cpSync, existsSync, writeFileSync } from 'node:fs';
+import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test } from '@jest/globals';
-import { expectCommandsToWork, expectSdkToWork, gitUrl, pack } from '../release/installed-package.ts';
+import {
+  commitWorkingTree,
+  expectCommandsToWork,
+  expectSdkToWork,
+  pack,
+} from '../release/installed-package.ts';
 import { Sandbox } from '../release/sandbox.ts';
 import { CURRENT } from '../release/versions.ts';
 
@@ -39,22 +44,4 @@ test("agenthub-client from its tarball runs the README's program without the bro
 async function installLocally(sandbox: Sandbox, specifier: string): Promise<void> {
   writeFileSync(join(sandbox.dir, 'package.json'), '{}');
   await sandbox.run('npm', ...INSTALL, specifier);
-}
-
-/** Commits the working tree to a new repository, so that uncommitted changes are tested too. Resolves with its URL. */
-async function commitWorkingTree(sandbox: Sandbox): Promise<string> {
-  const repository = join(sandbox.dir, 'repository');
-  const listed = await sandbox.runIn(
-    CURRENT.path(),
-    'git',
-    'ls-files',
-    '-z',
-    '--cached',
-    '--others',
-    '--exclude-standard',
-  );
-  for (const file of listed.split('\0')) {
-    if (file !== '' && existsSync(CURRENT.path(file))) cpSync(CURRENT.path(file), join(repository, file));
-  }
-  return gitUrl(sandbox, repository);
 }

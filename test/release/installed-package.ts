@@ -1,4 +1,4 @@
-import { writeFileSync } from 'node:fs';
+import { cpSync, existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from '@jest/globals';
 import type { Sandbox } from './sandbox.ts';
@@ -32,7 +32,8 @@ export async function expectCommandsToWork(sandbox: Sandbox, agenthub: string): 
   return grpc;
 }
 
-async function expectConsoleAt(url: string): Promise<void> {
+/** Loads the console's page, its compressed script and its licenses. */
+export async function expectConsoleAt(url: string): Promise<void> {
   const page = await (await fetch(url)).text();
   expect(page).toContain('<title>AgentHub</title>');
   const [, script] = /<script [^>]*src="([^"]+)"/.exec(page)!;
@@ -57,11 +58,29 @@ export async function expectSdkToWork(
   expect(await sandbox.run('node', program)).toContain("reader { summary: 'Agents send each other tasks.' }");
 }
 
-/** Commits everything in a folder to a new repository, and resolves with its URL for npm. */
+/** Commits everything in a folder to a new repository, and resolves with its URL for npm or pip. */
 export async function gitUrl(sandbox: Sandbox, folder: string): Promise<string> {
   const identity = ['-c', 'user.name=Test', '-c', 'user.email=test@example.com'];
   for (const args of [['init'], ['add', '--all'], ['commit', '--no-gpg-sign', '--message', 'Test']]) {
     await sandbox.runIn(folder, 'git', ...identity, ...args);
   }
   return `git+file://${folder}`;
+}
+
+/** Commits the working tree to a new repository, so that uncommitted changes are tested too. Resolves with its URL. */
+export async function commitWorkingTree(sandbox: Sandbox): Promise<string> {
+  const repository = join(sandbox.dir, 'repository');
+  const listed = await sandbox.runIn(
+    CURRENT.path(),
+    'git',
+    'ls-files',
+    '-z',
+    '--cached',
+    '--others',
+    '--exclude-standard',
+  );
+  for (const file of listed.split('\0')) {
+    if (file !== '' && existsSync(CURRENT.path(file))) cpSync(CURRENT.path(file), join(repository, file));
+  }
+  return gitUrl(sandbox, repository);
 }

@@ -32,6 +32,11 @@ describe('the version', () => {
     expect(JSON.parse(withVersion(NEXT, read).get('package-lock.json')!)).toEqual(lock);
   });
 
+  test("the SDK's extra installs the broker of the same version", () => {
+    const project = withVersion(NEXT, read).get('packages/python/pyproject.toml');
+    expect(project).toContain(`"agenthub-broker-server==${NEXT}"`);
+  });
+
   test.each([
     [`version: ${VERSION}\nappVersion: 0.0.1\n`, `Chart.yaml has version 0.0.1, not ${VERSION}`],
     ['name: agenthub\n', 'Chart.yaml has no version'],

@@ -4,6 +4,8 @@
 export type ReadFile = (path: string) => string;
 
 const MANIFEST_VERSION = /(?<=^ {2}"version": ")[^"]+/gm;
+/** Of a Python package, and of the broker that the SDK's extra `server` installs. */
+const PYTHON_VERSION = /(?<=^version = "|"agenthub-broker-server==)[^"]+/gm;
 /** In the name of a package file or of an image. */
 const VERSION_IN_COMMAND = /(?<=agenthub(?:-client)?[-:])\d+\.\d+\.\d+/g;
 
@@ -14,7 +16,8 @@ export const VERSION_PATTERNS: Readonly<Record<string, RegExp>> = {
   'operator/package.json': MANIFEST_VERSION,
   'operator/config.ts': /(?<='agenthub:)[^']+/g,
   'packages/client/package.json': MANIFEST_VERSION,
-  'packages/python/pyproject.toml': /(?<=^version = ")[^"]+/gm,
+  'packages/python/pyproject.toml': PYTHON_VERSION,
+  'packages/server/pyproject.toml': PYTHON_VERSION,
   'charts/agenthub/Chart.yaml': /(?<=^(?:version|appVersion): ).+/gm,
   'README.md': VERSION_IN_COMMAND,
   'docs/operating/kubernetes.md': VERSION_IN_COMMAND,

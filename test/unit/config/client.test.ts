@@ -78,6 +78,9 @@ test('a wrong client address does not stop a broker', () => {
   expect(loadConfig({ env, flags: {} }).config.grpc.port).toBe(50_051);
 });
 
-test('the variable with which the SDKs find the command does not stop a broker', () => {
-  expect(loadConfig({ env: { AGENTHUB_COMMAND: '/opt/agenthub' }, flags: {} }).warnings).toEqual([]);
-});
+test.each(['AGENTHUB_COMMAND', 'AGENTHUB_NODE'])(
+  '%s, which finds a program, does not stop a broker',
+  (name) => {
+    expect(loadConfig({ env: { [name]: '/opt/program' }, flags: {} }).warnings).toEqual([]);
+  },
+);
