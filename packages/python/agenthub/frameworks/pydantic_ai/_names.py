@@ -1,0 +1,119 @@
+"""Gives each operation of an agent a step name and a key that are the same in every run of the handler."""
+
+from collections import Counter
+from collections.abc import Iterator
+from contextlib import contextmanager
+from weakref import WeakKeyDictionary
+
+from pydantic_ai.durable_exec import (
+    CapabilityOperationId,
+    DurableOperationId,
+    EventStreamHandlerId,
+    ModelCancelSuspendedResponseId,
+    ModelCompactMessagesId,
+    ModelCountTokensId,
+    ModelRequestId,
+    ToolsetCallToolId,
+    ToolsetGetInstructionsId,
+    ToolsetGetToolsId,
+    ToolsetValidateToolArgumentsId,
+)
+
+from agenthub._base.digests import digest
+from agenthub._base.errors import StepMisuse
+from agenthub._workers.current import current_job
+from agenthub._workers.job import Job
+from agenthub._workers.steps.arguments import MAX_NAME_BYTES
+from agenthub._workers.steps.scope import Scope, current_scope
+
+# Pydantic AI requires a name for a durable agent. This one does not appear in steps.
+UNNAMED = "agent"
+# Leaves room for a suffix such as `#2`.
+MAX_ID_BYTES = MAX_NAME_BYTES - 16
+
+
+class StepNames:
+    """The names and keys of one agent, within one run of a handler or of a step."""
+
+    def __init__(self, agent: str) -> None:
+        self._agent = "" if agent == UNNAMED else agent
+        self._uses: Counter[tuple[str, str]] = Counter()
+        self._approved: dict[str, str] = {}
+        self._is_running = False
+
+    @contextmanager
+    def exclusive(self) -> Iterator[None]:
+        """Encloses a run of the agent. Two runs at once would get each other's responses after a crash."""
+        if self._is_running:
+            agents = f"agents named {self._agent!r}" if self._agent else "agents without a name"
+            raise StepMisuse(
+                f"two {agents} run at the same time, so their steps can't be told apart: give each agent its own "
+                "`name`, or put each run into a step with its own key, or into a sub-task"
+            )
+        self._is_running = True
+        try:
+            yield
+        finally:
+            self._is_running = False
+
+    def counted(self, name: str) -> str:
+        """The name of a step without a key, which is counted separately for each agent."""
+        return f"{name}:{self._agent}" if self._agent else name
+
+    def of(self, operation: DurableOperationId, tool: str, call_id: str) -> tuple[str, str]:
+        """The name and the key of the next step. Tool calls run concurrently, so their operations need keys."""
+        name = name_of(operation, tool)
+        if isinstance(operation, ToolsetCallToolId):
+            return name, self._approved.pop(call_id, "") or self.next_call_key(call_id)
+        return (name, self._next_key(name, call_id)) if call_id else (self.counted(name), "")
+
+    def next_call_key(self, call_id: str) -> str:
+        """A key that no other tool call has. Some providers repeat their ids in every turn."""
+        return self._next_key("tool", call_id)
+
+    def reserve_call_key(self, call_id: str, key: str) -> None:
+        """Makes the step of an approved call use the key that its question has named."""
+        self._approved[call_id] = key
+
+    def _next_key(self, group: str, call_id: str) -> str:
+        key = f"{self._agent}/{call_id}" if self._agent else call_id
+        if not key or "#" in key or len(key.encode()) > MAX_ID_BYTES:
+            key = digest(key)
+        self._uses[group, key] += 1
+        return key if (use := self._uses[group, key]) == 1 else f"{key}#{use}"
+
+
+def name_of(operation: DurableOperationId, tool: str) -> str:
+    """Unfinished tasks find their steps by these names, so they must not change."""
+    match operation:
+        case ModelRequestId():
+            return "model"
+        case ToolsetCallToolId():
+            return f"tool:{tool}"
+        case ToolsetValidateToolArgumentsId():
+            return f"validate:{tool}"
+        case ToolsetGetToolsId():
+            return f"list-tools:{operation.toolset_id}"
+        case ToolsetGetInstructionsId():
+            return f"instructions:{operation.toolset_id}"
+        case CapabilityOperationId():
+            return f"capability:{operation.capability_id}.{operation.operation}"
+        case EventStreamHandlerId():
+            return "event"
+        case ModelCompactMessagesId():
+            return "compact-messages"
+        case ModelCountTokensId():
+            return "count-tokens"
+        case ModelCancelSuspendedResponseId():
+            return "cancel-response"
+    # A minor release of Pydantic AI may add operations.
+    return type(operation).__name__
+
+
+names_by_job: WeakKeyDictionary[Job, dict[tuple[Scope | None, str], StepNames]] = WeakKeyDictionary()
+
+
+def names_of(agent: str) -> StepNames:
+    """The names of the agent in the innermost running step, or else in the running handler."""
+    names, place = names_by_job.setdefault(current_job(), {}), (current_scope.get(), agent)
+    return names.get(place) or names.setdefault(place, StepNames(agent))
