@@ -18,13 +18,16 @@ spec:
       labels: { app: summarizer }
     spec:
       serviceAccountName: summarizer
-      terminationGracePeriodSeconds: 600 # longer than GRACE_S in summarizer.py
+      terminationGracePeriodSeconds: 600 # longer than --grace
       # Keeps Python from being PID 1, which would ignore a SIGTERM that arrives during its imports.
       shareProcessNamespace: true
       containers:
         - name: agent
           image: REGISTRY/summarizer:1
+          # The grace period is longer than the longest task.
+          args: ['summarizer:app', --agent=$(POD_NAME), --grace=570s]
           env:
+            - { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
             - { name: AGENTHUB_CLIENT_HOST, value: hub }
             - { name: AGENTHUB_CLIENT_TOKEN_FILE, value: /var/run/agenthub/token }
           volumeMounts: [{ name: hub-token, mountPath: /var/run/agenthub, readOnly: true }]

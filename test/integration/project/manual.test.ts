@@ -13,6 +13,11 @@ import { SEPARATOR, TOOLCHAINS } from '../../support/manual/toolchains.ts';
 const ROOT = join(import.meta.dirname, '../../..');
 /** Includes the first build of the Go SDK's dependencies, and the installation of Python packages. */
 const BUILD_MS = 300_000;
+/** Makes a program of a Python module that defines an app. */
+const RUN_APP = `
+from agenthub.__main__ import main
+raise SystemExit(main(["run", "__main__:app", "--broker", "localhost:50051"]))
+`;
 
 const { start } = brokers();
 
@@ -45,13 +50,13 @@ describe.each(['ts', 'python', 'go'] as const)("the manual's %s blocks", (langua
     'the examples print the output that their pages show, and the workers exit on SIGTERM',
     async () => {
       const address = `localhost:${(await start()).embedded.grpcPort}`;
-      const runnable = ofKind('program', 'fragment', 'worker');
+      const runnable = ofKind('program', 'fragment', 'worker', 'app');
       const programs = runnable.map((example) => programOf(example).replaceAll('localhost:50051', address));
       const launcher = await toolchain.build(folder, programs);
       const launch = (...selected: Example[]) =>
         run([...launcher, ...selected.map((example) => `${runnable.indexOf(example)}`)]);
 
-      const workers = ofKind('worker').map((worker) => launch(worker));
+      const workers = ofKind('worker', 'app').map((worker) => launch(worker));
       const printing = ofKind('program', 'fragment');
       const printed = launch(...printing).finally(() =>
         workers.forEach(({ child }) => child.kill('SIGTERM')),
@@ -68,6 +73,7 @@ describe.each(['ts', 'python', 'go'] as const)("the manual's %s blocks", (langua
   );
 
   function programOf({ kind, code }: Example): string {
+    if (kind === 'app') return code + RUN_APP;
     if (kind !== 'fragment') return code;
     const program = ofKind('frame')[0]!.code.replace(PLACEHOLDER, (_, indentation: string) =>
       code.replace(/^(?=.)/gm, indentation),

@@ -34,7 +34,7 @@ export async function scaleFromZero(): Promise<string[]> {
       await client.request({ capability: 'summarize', payload: 'Hello.' }, { timeoutMs: 120_000 });
       const answered = Date.now();
       const log = await agent.hub.kubectl('logs', PODS, '--timestamps');
-      const started = Date.parse(/^(\S+) The agent has started/m.exec(log)![1]!);
+      const started = Date.parse(/^(\S+) .* is connected to /m.exec(log)![1]!);
       rounds.push({ published, created: await creation, started, answered });
       watch.kill();
     }

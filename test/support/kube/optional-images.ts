@@ -32,14 +32,20 @@ export function kedaImage(folder: string): Promise<string> {
 export function summarizerImage(): Promise<string> {
   const agent = join(ROOT, 'examples/kubernetes/summarizer.py');
   const sdk = join(ROOT, 'packages/python');
-  const sources = [agent, ...globSync([`${sdk}/{*.toml,agenthub/*.py}`, `${ROOT}/proto/**/*.proto`])];
+  const sources = [agent, ...globSync([`${sdk}/{*.toml,agenthub/**/*.py}`, `${ROOT}/proto/**/*.proto`])];
   return image('summarizer', '1', sources, (layer) => {
     base(layer);
     placePython(layer);
     python('-m', 'pip', 'install', '--quiet', '--target', join(layer, 'app'), sdk);
     copyIntoLayer(layer, { '/app/summarizer.py': agent });
     for (const extension of globSync(`${layer}/**/*.so`)) placeLibraries(layer, extension);
-    return { Entrypoint: ['python', '/app/summarizer.py'], Env: ['PATH=/usr/local/bin:/bin'], User: USER };
+    return {
+      Entrypoint: ['python', '-m', 'agenthub', 'run'],
+      Cmd: ['summarizer:app'],
+      WorkingDir: '/app',
+      Env: ['PATH=/usr/local/bin:/bin'],
+      User: USER,
+    };
   });
 }
 

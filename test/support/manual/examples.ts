@@ -10,12 +10,13 @@ export type Language = 'ts' | 'python' | 'go';
  * - `fragment`: likewise, but has no connection of its own, and runs inside the frame.
  * - `frame`: the program on an SDK's page into which readers paste a fragment.
  * - `worker`: runs until SIGTERM, and serves another example.
+ * - `app`: a Python module whose `app` is run as a worker.
  * - `test`: a file for the language's test runner.
  */
 export interface Example {
   /** The page and the line. */
   readonly name: string;
-  readonly kind: 'program' | 'fragment' | 'frame' | 'worker' | 'test';
+  readonly kind: 'program' | 'fragment' | 'frame' | 'worker' | 'app' | 'test';
   readonly code: string;
   readonly output: string;
 }
@@ -56,5 +57,6 @@ function kindOf(name: string, code: string, output: string): Example['kind'] {
   if (PLACEHOLDER.test(code)) return 'frame';
   if (code.includes('SIGTERM')) return 'worker';
   if (/node:test|pytest|testing\.T/.test(code)) return 'test';
+  if (/^app = App\(/m.test(code)) return 'app';
   throw new Error(`${name}: show the output of this example in a text block directly below it`);
 }
