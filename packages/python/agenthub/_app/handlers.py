@@ -62,15 +62,19 @@ def handler_of(
         raise TypeError(f"there is no option {unknown[0]}; the options are {', '.join(HandlerOptions.__annotations__)}")
     if not callable(function):
         raise TypeError("it must be a function")
+    signature = signature_of(function, local_names)
     # The docstring of another callable, such as a `partial`, describes its class.
     if inspect.isroutine(function) and (docstring := inspect.getdoc(function)):
         options = {"description": docstring, **options}
+    elif signature.takes_plain_payload:
+        # A card without a schema replaces that of an earlier version, whose input may have been JSON.
+        options = {"description": "", **options}
     checked_count(options.get("concurrency", 0), "concurrency")
     checked_texts(options.get("types"), "types")
     build_card(
         options.get("description"), options.get("examples"), options.get("tags"), None, None, options.get("a2a_card")
     )
-    return AppHandler(mailbox, function, signature_of(function, local_names), options)
+    return AppHandler(mailbox, function, signature, options)
 
 
 def name_of(function: object) -> str:

@@ -32,6 +32,11 @@ class Signature:
     output: Any
     """Like `input`, for the result."""
 
+    @property
+    def takes_plain_payload(self) -> bool:
+        """Whether the input is text or bytes."""
+        return self.read is not unchanged
+
 
 def signature_of(function: Callable[..., object], local_names: Mapping[str, Any]) -> Signature:
     """`local_names` is the scope of the definition, for annotations in quotes. Raises TypeError with the mistake."""

@@ -51,6 +51,13 @@ def test_text_stays_text_without_pydantic(app, hub, mailbox, monkeypatch):
     assert (card.description, card.input_schema, card.output_schema) == ("Shouts.", None, None)
 
 
+def test_the_card_loses_its_schema_when_the_input_becomes_plain(app, hub, mailbox):
+    hub.work(mailbox, lambda order, job: None, input=Order).close()
+    app.handler(mailbox)(plain)
+    run(app, lambda hub: hub.request(mailbox))
+    assert hub.get_card(mailbox).result(TIMEOUT_S).input_schema is None
+
+
 def test_a_payload_that_is_no_text_fails_permanently(app, mailbox):
     @app.handler(mailbox)
     async def echo(text: str) -> str:
@@ -190,7 +197,7 @@ def test_a_session_that_the_broker_ends_is_logged(app, mailbox, caplog):
 
 def test_an_app_attaches_to_another_hub(hub, mailbox):
     app = App(address="not-used")
-    app.handler(mailbox)(plain)
+    app.handler(mailbox)(lambda task: task.payload + b"!")
     app.attach(hub)
     assert app.hub is hub
     assert hub.request(mailbox, b"a").result(TIMEOUT_S).payload == b"a!"
