@@ -25,6 +25,7 @@ import type { HeldTask } from './steps/lease-calls.ts';
 import { readJournal } from './steps/lease-calls.ts';
 import type { RunHost, Thrown } from './steps/run.ts';
 import { Run } from './steps/run.ts';
+import type { Scope } from './steps/scope.ts';
 import { step } from './steps/step.ts';
 import { ask, receive, sleep, waitInStepError } from './steps/waits.ts';
 import type { Processing } from './traces.ts';
@@ -243,6 +244,11 @@ export class Job implements TaskContext {
 
   get publish(): TaskContext['publish'] {
     return (task, options = {}) => this.openSubtasks().publish(task, options);
+  }
+
+  /** The execution of the handler or of a step's body that the caller is part of. */
+  get scope(): Scope {
+    return this.openRun().scope;
   }
 
   /**

@@ -70,7 +70,7 @@ describe.each(AGENTS)('%s', (file, environment) => {
     const stream = hub.stream({
       to: 'type:support',
       payload: QUESTION,
-      conversation,
+      contextId: conversation,
       serialKey: conversation,
     });
     onStart?.(stream);

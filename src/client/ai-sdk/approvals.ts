@@ -1,0 +1,57 @@
+/** Turns the AI SDK's requests for approval into questions of the task. */
+import type * as ai from 'ai';
+import type { ToolApprovalStatus, ToolSet } from 'ai';
+import type { Agent } from './agent.ts';
+import { refusal } from './agent.ts';
+
+type Context = Record<string, unknown>;
+type ToolCall = Pick<ai.ToolCallPart, 'toolName' | 'toolCallId' | 'input'>;
+type ToolPolicy = ai.SingleToolApprovalFunction<unknown, Context, Context>;
+
+/** The setting `toolApproval`. */
+export type ToolApproval =
+  | ai.GenericToolApprovalFunction<ToolSet, never, Context>
+  | Readonly<Record<string, ToolApprovalStatus | ToolPolicy>>;
+
+/** Decides like `given` and the tools' `needsApproval`, but asks the user where they would end the agent's loop. */
+export function askingApproval(agent: Agent, tools: ToolSet, given: ToolApproval = {}): ToolApproval {
+  const executed = new Map(Object.entries(tools).filter(([, tool]) => tool.execute !== undefined));
+  if (typeof given === 'function') {
+    return async (options) => {
+      const status = await given(options);
+      return executed.has(options.toolCall.toolName) ? decide(agent, options.toolCall, status) : status;
+    };
+  }
+  const policies = new Map(Object.entries(given));
+  for (const [toolName, tool] of executed) {
+    const policy = policies.get(toolName) ?? policyOf(tool);
+    policies.set(toolName, async (input, options) => {
+      const status = typeof policy === 'function' ? await policy(input, options) : policy;
+      return decide(agent, { toolName, toolCallId: options.toolCallId, input }, status);
+    });
+  }
+  return Object.fromEntries(policies);
+}
+
+function policyOf({ needsApproval }: ToolSet[string]): ToolPolicy {
+  return async (input, { toolCallId, messages, toolContext: context }) => {
+    const isNeeded =
+      typeof needsApproval === 'function'
+        ? await needsApproval(input as never, { toolCallId, messages, context })
+        : needsApproval;
+    return isNeeded ? 'user-approval' : 'not-applicable';
+  };
+}
+
+/** Every call passes here in the order of the response, so its key is the same in every run. */
+async function decide(agent: Agent, call: ToolCall, status: ToolApprovalStatus): Promise<ToolApprovalStatus> {
+  const { toolName: tool, input } = call;
+  const toolCallId = agent.reserveKey(call.toolCallId, input);
+  if ((typeof status === 'object' ? status?.type : status) !== 'user-approval') return status;
+  if (agent.job.scope.depth > 0)
+    throw refusal(
+      `the tool ${JSON.stringify(tool)} needs approval inside a step; run its agent as a sub-task`,
+    );
+  const question = { type: 'tool-approval', tool, toolCallId, arguments: input };
+  return (await agent.job.ask(question, { answer: { type: 'boolean' } })) === true ? 'approved' : 'denied';
+}

@@ -1,0 +1,4 @@
+/** Makes an agent of Vercel's AI SDK durable. Needs the package `ai`. */
+export { durable } from './settings.ts';
+export { toolStep } from './tool-step.ts';
+export type { ToolStep } from './tool-step.ts';

@@ -1,0 +1,20 @@
+import { AsyncLocalStorage } from 'node:async_hooks';
+import { HubError } from '../../std/errors.ts';
+import type { TaskContext } from '../job.ts';
+import type { RunningStep } from '../steps/context.ts';
+
+/** What a tool knows about its step. */
+export interface ToolStep extends RunningStep {
+  /** The context of the handler, for sub-tasks and inner steps. */
+  readonly context: TaskContext;
+}
+
+/** The tool that is running. The handlers of other tasks may inherit it, so compare its context. */
+export const runningTool = new AsyncLocalStorage<ToolStep>();
+
+/** The step of the calling tool. @throws HubError `precondition` outside a tool of a durable agent. */
+export function toolStep(): ToolStep {
+  const step = runningTool.getStore();
+  if (step !== undefined) return step;
+  throw new HubError('precondition', 'toolStep() works only in a tool whose settings have passed durable()');
+}
