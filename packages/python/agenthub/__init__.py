@@ -2,6 +2,8 @@
 
 `App` and `Hub` are the entry points. The other exports are their arguments, return values and exceptions. `agenthub.v1`
 has the generated protobuf modules. All other modules are private.
+
+PYTEST_DONT_REWRITE: otherwise pytest warns if this package was imported before the plugin of its distribution.
 """
 
 from agenthub import _released

@@ -36,12 +36,11 @@ describe.each(['ts', 'python', 'go'] as const)("the manual's %s blocks", (langua
 
   // First, so that the next test's compiler also checks the types of this file.
   test(
-    'the example of a test passes',
+    'the examples of tests pass',
     async () => {
-      const tests = ofKind('test');
-      expect(tests).toHaveLength(1);
-      const { stdout } = await run(await toolchain.test(folder, tests[0]!.code));
-      expect(stdout).toMatch(/pass 1|1 passed|^ok/);
+      const blocks = ofKind('test').map(({ code }) => code);
+      const { stdout } = await run(await toolchain.test(folder, blocks.join('\n')));
+      expect(stdout).toMatch(/pass [1-9]|\d passed|^ok/);
     },
     BUILD_MS,
   );

@@ -11,7 +11,7 @@ export type Language = 'ts' | 'python' | 'go';
  * - `frame`: the program on an SDK's page into which readers paste a fragment.
  * - `worker`: runs until SIGTERM, and serves another example.
  * - `app`: a Python module whose `app` is run as a worker.
- * - `test`: a file for the language's test runner.
+ * - `test`: for the language's test runner. All such blocks of a language form one file.
  */
 export interface Example {
   /** The page and the line. */
@@ -56,7 +56,7 @@ function kindOf(name: string, code: string, output: string): Example['kind'] {
   if (output !== '') return code.includes('localhost:50051') ? 'program' : 'fragment';
   if (PLACEHOLDER.test(code)) return 'frame';
   if (code.includes('SIGTERM')) return 'worker';
-  if (/node:test|pytest|testing\.T/.test(code)) return 'test';
+  if (/node:test|pytest|def test_|testing\.T/.test(code)) return 'test';
   if (/^app = App\(/m.test(code)) return 'app';
   throw new Error(`${name}: show the output of this example in a text block directly below it`);
 }

@@ -99,6 +99,10 @@ class App:
         self._hub = hub
         return [handler.attach(hub) for handler in self._handlers.values()]
 
+    def detach(self) -> None:
+        """Forgets the hub of `attach`, which the caller has closed."""
+        self._hub = None
+
     @contextlib.asynccontextmanager
     async def lifespan(self, _application: object = None) -> AsyncIterator[None]:
         """Runs the app as long as a web application: `FastAPI(lifespan=app.lifespan)`."""

@@ -7,6 +7,7 @@ from agenthub._connection.session import Session
 from agenthub._workers.job import Job
 from agenthub._workers.output import Output
 from agenthub._workers.steps.run import RunOptions
+from agenthub._workers.steps.step import Step
 from agenthub._workers.subtasks import Subtasks
 from agenthub.v1 import session_pb2
 
@@ -39,6 +40,10 @@ class RunningJob(Job):
     @property
     def reported_cost(self) -> int | None:
         return self._output.cost.total
+
+    def create_steps_with(self, step_type: Callable[..., Step]) -> None:
+        """For `agenthub.testing`, which counts the steps and crashes after one."""
+        self._step_type = step_type
 
     def load_journal(self) -> None:
         """Called before the handler of a task that has steps. It may block."""

@@ -19,6 +19,8 @@ Awaited = Coroutine[Any, Any, T]
 class StepMethods:
     """A base class of `Job`. The overloads have the types for a coroutine, and `SyncJob` has those for a thread."""
 
+    _step_type: Callable[..., Step] = Step
+
     @overload
     def step(
         self, name: str, function: Callable[[], object], *, key: str = "", cost: int | None = None, result: type[T]
@@ -79,7 +81,7 @@ class StepMethods:
 
         In a coroutine, an async function or a lambda runs on the event loop, and any other function in a thread.
         """
-        return Step(self._open_run(), name, function, key, cost, result).call()
+        return self._step_type(self._open_run(), name, function, key, cost, result).call()
 
     @property
     def step_key(self) -> str:

@@ -238,6 +238,9 @@ class Worker:
     ) -> None:
         """Settles the task with what `outcome` returns or raises. On an event loop, `ended` has run the handler."""
         settlement = settlement_of(self._session, self._attach.mailbox, attempt.delivery, job, span, outcome, ended)
+        self._settle(attempt, job, settlement)
+
+    def _settle(self, attempt: Attempt, job: RunningJob, settlement: session_pb2.Settlement) -> None:
         with self._lock:
             if (cost := job.reported_cost) is not None:
                 settlement.cost = cost

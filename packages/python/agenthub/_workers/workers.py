@@ -1,5 +1,6 @@
 """Creates the workers of a hub, and attaches them to their mailboxes."""
 
+from collections.abc import Callable
 from concurrent.futures import wait
 
 from agenthub._base.futures import HubFuture
@@ -20,6 +21,8 @@ class Workers:
         self._lock = sender.session.lock
         self._threads = sender.threads
         self._traces = traces
+        self.worker_type: Callable[..., AttachedWorker] = AttachedWorker
+        """`agenthub.testing` replaces it, to observe the handlers."""
         self.by_attachment: dict[int, AttachedWorker] = {}
         # By mailbox: the latest card that is being stored in the background.
         self._pending_cards: dict[str, HubFuture[None]] = {}
@@ -78,6 +81,6 @@ class Workers:
                 worker.replace(handler, attach)
                 return worker
         attach.attachment = next(self._session.link.numbers)
-        worker = AttachedWorker(self._sender, self._traces, handler, attach)
+        worker = self.worker_type(self._sender, self._traces, handler, attach)
         self.by_attachment[attach.attachment] = worker
         return worker

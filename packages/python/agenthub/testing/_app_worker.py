@@ -1,0 +1,74 @@
+"""Runs an app during a test, and restarts it after a crash."""
+
+import asyncio
+import contextlib
+import functools
+import threading
+
+from agenthub._app.app import App, HubOptions
+from agenthub._workers.worker import Worker
+from agenthub.testing._probe import Probe
+from agenthub.testing._probed_hub import ProbedHub
+
+__tracebackhide__ = True
+
+# How long an event loop may take to start the handlers, in seconds.
+ATTACH_S = 30
+
+
+class AppWorker:
+    """Call its methods in a thread other than that of `loop`, on which the async handlers run."""
+
+    def __init__(self, app: App, connection: HubOptions, loop: asyncio.AbstractEventLoop, probe: Probe) -> None:
+        self._app = app
+        self._options = app.hub_options | connection
+        self._loop = loop
+        self._probe = probe
+        self._hub: ProbedHub | None = None
+        self._workers: list[Worker] = []
+
+    def keep_running(self) -> None:
+        """Starts the worker, or replaces one that has crashed. Raises a refusal that has ended the worker."""
+        if self._hub and self._hub.has_crashed:
+            self.stop()
+        if not self._hub:
+            self._start()
+        elif self._hub.error:
+            raise self._hub.error
+
+    def stop(self) -> None:
+        """Aborts the handlers, and waits a few seconds for their end, so that they don't overlap with later ones."""
+        for worker in self._workers:
+            worker.close(0)
+        if self._hub:
+            self._hub.close(0)
+            self._app.detach()
+        self._hub, self._workers = None, []
+
+    def _start(self) -> None:
+        hub = self._hub = ProbedHub(self._probe, **self._options)
+
+        async def attach() -> list[Worker]:
+            return self._app.attach(hub)
+
+        attached = asyncio.run_coroutine_threadsafe(attach(), self._loop)
+        try:
+            self._workers = attached.result(ATTACH_S)
+        except TimeoutError:
+            attached.cancel()
+            raise AssertionError("the event loop is blocked, perhaps by an async handler of an earlier test") from None
+
+
+@functools.cache
+def background_loop() -> asyncio.AbstractEventLoop:
+    """The loop for the handlers of sync tests. All tests share it, because a module's async clients belong to one loop."""
+    loop = asyncio.new_event_loop()
+
+    def run() -> None:
+        while True:
+            # These exceptions of a handler also end `run_forever`.
+            with contextlib.suppress(SystemExit, KeyboardInterrupt):
+                loop.run_forever()
+
+    threading.Thread(target=run, name="agenthub-testing", daemon=True).start()
+    return loop

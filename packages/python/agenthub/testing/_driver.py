@@ -1,0 +1,108 @@
+"""Leads one task to its end, as its caller would."""
+
+import contextlib
+import time
+from collections.abc import Callable
+from concurrent.futures import CancelledError
+from dataclasses import replace
+
+import grpc
+
+from agenthub._base.errors import HubError
+from agenthub._base.threads import Threads
+from agenthub._hub import Hub
+from agenthub._queries.browse import TaskInfo
+from agenthub._queries.stream import Stream
+from agenthub._tasks.events import StreamEvent
+from agenthub.testing._app_worker import AppWorker
+from agenthub.testing._obstacles import Obstacles, describe_waits
+from agenthub.testing._probe import Probe
+from agenthub.testing._script import Reply, TaskKey, quoted
+
+__tracebackhide__ = True
+
+# The range of the pause between two lists of the tasks, in seconds. It doubles while nothing happens.
+MIN_PAUSE_S = 0.002
+MAX_PAUSE_S = 0.1
+# How long a broker that may have failed gets to cancel a task, in seconds.
+CANCEL_S = 5
+# A task has ended or continued since it was listed.
+OUTDATED = grpc.StatusCode.NOT_FOUND, grpc.StatusCode.FAILED_PRECONDITION
+
+
+class Driver:
+    """Sends the scripted answers, ends sleeps, and restarts the worker. Its calls block."""
+
+    def __init__(self, hub: Hub, worker: AppWorker, probe: Probe, obstacles: Obstacles) -> None:
+        self._hub = hub
+        self._worker = worker
+        self._probe = probe
+        self._obstacles = obstacles
+
+    def follow(self, stream: Stream, timeout_s: float, is_cancelled: Callable[[], bool]) -> list[StreamEvent]:
+        """Returns all events when the task has ended. If the call raises, the task is cancelled."""
+        events = Threads().submit(lambda: list(stream))
+        events.add_done_callback(lambda _: self._probe.changed.set())
+        deadline, pause_s = time.monotonic() + timeout_s, MIN_PAUSE_S
+        try:
+            while not events.done():
+                if is_cancelled():
+                    raise CancelledError
+                tasks = self._advance()
+                if time.monotonic() > deadline and not events.done():
+                    message = f"the task has not ended within timeout_s={timeout_s}:{describe_waits(tasks)}"
+                    raise AssertionError(message) from self._probe.error_of(self._probe.root)
+                pause_s = MIN_PAUSE_S if self._probe.changed.wait(pause_s) else min(2 * pause_s, MAX_PAUSE_S)
+                self._probe.changed.clear()
+        except BaseException:
+            # Otherwise the next run of the test would continue the task.
+            with contextlib.suppress(HubError, TimeoutError):
+                self._hub.cancel(*self._probe.root).result(CANCEL_S)
+            raise
+        finally:
+            self._worker.stop()
+        return events.result()
+
+    def _advance(self) -> list[TaskInfo]:
+        """Ends the waits that it can. Returns the unfinished tasks."""
+        if self._probe.mistake:
+            raise self._probe.mistake
+        self._worker.keep_running()
+        # Before the list, so that a suspended task in the list waits for this reply, and not for an earlier one.
+        unsent = self._probe.script.unsent()
+        tasks = self._unfinished_tasks()
+        for task in tasks:
+            key = TaskKey(task.mailbox, task.id)
+            try:
+                if task.waits_for == "sleep":
+                    self._hub.wake(*key).result()
+                elif task.state == "suspended" and key in unsent:
+                    self._send(key, unsent[key])
+            except HubError as error:
+                if error.code not in OUTDATED:
+                    raise
+        self._obstacles.check(tasks, time.monotonic())
+        return tasks
+
+    def _unfinished_tasks(self) -> list[TaskInfo]:
+        tree = self._hub.task_tree(*self._probe.root)
+        listed = list(self._hub.list_tasks(states=["queued", "delayed", "running", "suspended"]))
+        # Only the tree says whether a running handler works, or waits for sub-tasks.
+        found = tree.result()
+        waiting = {(each.mailbox, each.id) for each in (found.tasks if found else ()) if each.waits_for == "subtasks"}
+        return [
+            replace(task, waits_for="subtasks" if (task.mailbox, task.id) in waiting else "work")
+            if task.state == "running"
+            else task
+            for task in listed
+            if not task.mailbox.startswith("reply:")
+        ]
+
+    def _send(self, task: TaskKey, reply: Reply) -> None:
+        self._probe.script.mark_sent(task)
+        try:
+            self._hub.answer(*task, reply.value, name=reply.input_name or None).result()
+        except HubError as error:
+            if error.code in OUTDATED:
+                raise
+            raise AssertionError(f"the broker refuses {reply.value!r} for {quoted(reply.question)}: {error}") from None

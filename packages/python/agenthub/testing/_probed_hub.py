@@ -1,0 +1,108 @@
+"""A hub whose workers report to a probe, and which can crash."""
+
+import asyncio
+from collections.abc import Callable
+from functools import partial
+from typing import Any, Unpack
+
+from agenthub._app.app import HubOptions
+from agenthub._base.event_loops import OneWakeUp
+from agenthub._hub import Hub
+from agenthub._tasks.tracing import Span
+from agenthub._workers.running_job import RunningJob
+from agenthub._workers.settling import HandlerTask
+from agenthub._workers.steps.runners import Runner
+from agenthub._workers.steps.scope import Scope
+from agenthub._workers.steps.step import Step
+from agenthub._workers.worker import AttachedWorker, Attempt
+from agenthub.testing._probe import Probe, key_of
+from agenthub.v1 import session_pb2, stream_pb2
+
+
+class Crash(asyncio.CancelledError):
+    """Unwinds a handler whose worker has crashed. `except Exception` lets it pass, in a thread too."""
+
+
+class ProbedHub(Hub):
+    """Stands for one process of a worker."""
+
+    def __init__(self, probe: Probe, **options: Unpack[HubOptions]) -> None:
+        super().__init__(**options)
+        self.probe = probe
+        self.has_crashed = False
+        self._workers.worker_type = partial(ProbedWorker, self)
+
+    @property
+    def error(self) -> Exception | None:
+        """The refusal that has ended the session, if any."""
+        return self._link.error
+
+    def crash(self) -> None:
+        """Drops the connection without a goodbye, and then aborts all handlers. So nothing more reaches the broker."""
+        session = self._session
+        with OneWakeUp(), session.lock:
+            self._link.terminated.set()
+            self._link.disconnect()
+            session.abort(list(session.held))
+        self.has_crashed = True
+        self.probe.changed.set()
+
+
+class ProbedWorker(AttachedWorker):
+    def __init__(self, hub: ProbedHub, *arguments: Any) -> None:
+        super().__init__(*arguments)
+        self._hub = hub
+        self._errors: dict[Attempt, BaseException] = {}
+
+    def _begin(self, attempt: Attempt) -> tuple[RunningJob, Span]:
+        probe = self._hub.probe
+        for variable, value in probe.context.items():
+            variable.set(value)
+        job, span = super()._begin(attempt)
+        if attempt.delivery.HasField("task") and key_of(job.task) == probe.root:
+            job.create_steps_with(partial(ProbedStep, self._hub))
+        return job, span
+
+    def _finish(
+        self,
+        attempt: Attempt,
+        job: RunningJob,
+        span: Span,
+        outcome: Callable[[], object],
+        ended: HandlerTask | None = None,
+    ) -> None:
+        def observed() -> object:
+            try:
+                return outcome()
+            except BaseException as error:
+                self._errors[attempt] = error
+                raise
+
+        super()._finish(attempt, job, span, observed, ended)
+
+    def _settle(self, attempt: Attempt, job: RunningJob, settlement: session_pb2.Settlement) -> None:
+        error = self._errors.pop(attempt, None)
+        if attempt.delivery.HasField("task") and not attempt.aborted.is_set():
+            self._hub.probe.settling(job.task, settlement, error)
+        super()._settle(attempt, job, settlement)
+
+
+class ProbedStep(Step):
+    def __init__(self, hub: ProbedHub, *arguments: Any) -> None:
+        super().__init__(*arguments)
+        self._hub = hub
+
+    async def _run_and_record(self, runner: Runner, scope: Scope) -> Any:
+        self._hub.probe.step_started(self._id)
+        value = await super()._run_and_record(runner, scope)
+        self._crash_if_due()
+        return value
+
+    async def _record_failure(self, runner: Runner, scope: Scope, started: float, error: stream_pb2.StepError) -> None:
+        await super()._record_failure(runner, scope, started, error)
+        self._crash_if_due()
+
+    def _crash_if_due(self) -> None:
+        if self._hub.probe.step_ended(self._id):
+            self._hub.crash()
+            raise Crash(f"the worker has crashed after the step {self._name!r}")

@@ -1,0 +1,65 @@
+"""The parts of `agenthub.testing` that need no broker."""
+
+from contextlib import nullcontext
+from types import SimpleNamespace
+
+import pytest
+
+from agenthub import AnswerTimeout, App
+from agenthub.testing._obstacles import PATIENCE_S, Obstacles
+from agenthub.testing._script import Script, TaskKey
+from agenthub.v1 import session_pb2, task_pb2
+
+ROOT = TaskKey("type:a", "root")
+
+app = App()
+app.handler("type:a", types=["a"])(lambda task: None)
+
+
+def task(mailbox, state, waits_for, *, id="child", type="a", requester="parent", question=None):
+    return SimpleNamespace(**locals())
+
+
+def receiving(number=1):
+    question = SimpleNamespace(number=number, input_name="payment")
+    return task("type:a", "suspended", "input", id="root", requester="", question=question)
+
+
+@pytest.mark.parametrize(
+    ("tasks", "message"),
+    [
+        ([task("type:b", "queued", "no_worker")], "type:b has no handler"),
+        ([task("type:b", "queued", "no_worker", requester="")], None),
+        ([task("type:b", "queued", "credit")], None),
+        ([task("type:a", "queued", "no_worker")], None),
+        ([task("type:a", "queued", "type", type="b")], "does not take tasks of the type 'b'"),
+        ([receiving()], "waits for the input 'payment'"),
+        ([receiving(), task("type:a", "running", "subtasks")], "waits for the input 'payment'"),
+        ([receiving(), task("type:b", "queued", "no_worker", requester="")], "waits for the input 'payment'"),
+        ([receiving(), task("type:b", "running", "work")], None),
+        ([receiving(), task("type:a", "queued", "turn")], None),
+    ],
+)
+def test_only_a_wait_that_nothing_can_end_is_an_obstacle(tasks, message):
+    obstacles = Obstacles(app, ROOT)
+    obstacles.check(tasks, 0)
+    with pytest.raises(AssertionError, match=message) if message else nullcontext():
+        obstacles.check(tasks, PATIENCE_S)
+
+
+def test_each_question_has_its_own_patience():
+    obstacles = Obstacles(app, ROOT)
+    obstacles.check([receiving(1)], 0)
+    obstacles.check([receiving(2)], PATIENCE_S)
+    with pytest.raises(AssertionError):
+        obstacles.check([receiving(2)], 2 * PATIENCE_S)
+
+
+@pytest.mark.parametrize("first", ["yes", AnswerTimeout])
+def test_a_question_whose_suspension_was_lost_takes_no_second_answer(first):
+    def asking(step):
+        return session_pb2.Suspension(step=step, question=task_pb2.Content(text="Sure?"), timeout_ms=1000)
+
+    script = Script([first, "no"], {})
+    assert [script.assign(ROOT, asking(step)).value for step in "aab"] == [first, first, "no"]
+    assert len(script.questions) == 2
