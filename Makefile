@@ -81,7 +81,7 @@ SOURCES_adk := examples/adk
 SOURCES_strands := examples/strands
 SOURCES_pydantic-ai := packages/python/agenthub/frameworks/pydantic_ai* examples/support/with_pydantic_ai.py
 SOURCES_openai-agents := packages/python/agenthub/frameworks/openai_agents* examples/support/with_openai_agents.py
-SOURCES_langchain := packages/python/agenthub/frameworks/langchain* examples/support/with_lang*.py
+SOURCES_langchain := packages/python/agenthub/frameworks/lang* examples/support/with_lang*.py
 
 types-%: .tools/python/linters .tools/%/installed
 	@.tools/python/bin/mypy --no-error-summary --cache-dir $(CACHE)/mypy-$* --config-file $(PYTHON_RULES) \

@@ -11,5 +11,8 @@ def approve(job: Job, tool: str, call_id: str, arguments: object) -> Coroutine[A
 
     As with `Job.ask`, the call blocks in a thread, and returns the answer itself.
     """
-    question = {"type": "tool-approval", "tool": tool, "toolCallId": call_id, "arguments": arguments}
-    return job.ask(question, answer=bool)
+    return job.ask(approval_question(tool, call_id, arguments), answer=bool)
+
+
+def approval_question(tool: str, call_id: str, arguments: object) -> dict[str, object]:
+    return {"type": "tool-approval", "tool": tool, "toolCallId": call_id, "arguments": arguments}

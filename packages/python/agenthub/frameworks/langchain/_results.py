@@ -1,0 +1,88 @@
+"""Converts the results of steps from and to JSON. Reading creates only the classes of a fixed list."""
+
+import base64
+import dataclasses
+import json
+import math
+import uuid
+from collections.abc import Iterable, Sequence
+from typing import Any
+
+from langchain.agents.middleware import ModelResponse
+from langchain_core.documents import Document
+from langchain_core.messages import BaseMessage, messages_from_dict
+from langgraph.checkpoint.serde.jsonplus import JsonPlusSerializer
+from langgraph.types import Command, Overwrite
+from pydantic import BaseModel, TypeAdapter
+
+from agenthub._base.errors import StepMisuse
+from agenthub._payloads.values import encode
+
+TAG = "$"
+# Data classes whose fields may contain messages.
+CONTAINERS = {kind.__name__: kind for kind in (ModelResponse, Command, Overwrite)}
+
+
+class Results:
+    """`types` are the user's classes. `history` has the agent's messages when the step begins."""
+
+    def __init__(self, types: Iterable[type], history: Sequence[BaseMessage]) -> None:
+        self._types = {kind.__qualname__: kind for kind in types}
+        self._serializer = JsonPlusSerializer(allowed_msgpack_modules=list(self._types.values()))
+        self._ids = [message.id for message in history]
+
+    def dump(self, value: Any) -> Any:
+        """Raises TypeError for a value that LangGraph can't store either."""
+        if value is None or type(value) in (bool, int, str) or (type(value) is float and math.isfinite(value)):
+            return value
+        if isinstance(value, list):
+            return [self.dump(item) for item in value]
+        if isinstance(value, dict) and all(type(key) is str and key != TAG for key in value):
+            return {key: self.dump(item) for key, item in value.items()}
+        if type(value) is tuple:
+            return {TAG: "tuple", "value": self.dump(list(value))}
+        if isinstance(value, BaseMessage):
+            return self._dump_message(value)
+        if type(value) in CONTAINERS.values():
+            return {TAG: type(value).__name__, "value": self.dump(fields_of(value))}
+        if type(value) is not Document and (isinstance(value, BaseModel) or dataclasses.is_dataclass(value)):
+            return {TAG: "object", "class": type(value).__qualname__, "value": json.loads(encode(value, "value")[0])}
+        kind, data = self._serializer.dumps_typed([value])
+        return {TAG: kind, "value": base64.b64encode(data).decode()}
+
+    def load(self, stored: Any) -> Any:
+        """Raises StepMisuse for a class that is not listed."""
+        match stored:
+            case list():
+                return [self.load(item) for item in stored]
+            case {"$": "tuple", "value": items}:
+                return tuple(self.load(items))
+            case {"$": "message", "value": fields}:
+                fields = self.load(fields)
+                if (position := stored.get("position")) is not None and position < len(self._ids):
+                    fields["id"] = self._ids[position]
+                return messages_from_dict([{"type": fields["type"], "data": fields}])[0]
+            case {"$": "object", "class": name, "value": fields}:
+                if name not in self._types:
+                    raise StepMisuse(f"a step has returned the class {name}: list it, as in `durable(types=[{name}])`")
+                return TypeAdapter(self._types[name]).validate_json(json.dumps(fields), strict=False)
+            case {"$": "msgpack", "value": data}:
+                return self._serializer.loads_typed(("msgpack", base64.b64decode(data)))[0]
+            case {"$": name, "value": fields}:
+                return CONTAINERS[name](**self.load(fields))
+            case dict():
+                return {key: self.load(item) for key, item in stored.items()}
+        return stored
+
+    def _dump_message(self, message: BaseMessage) -> dict[str, Any]:
+        # Without an id, the message would get another one in each run.
+        fields = message.model_dump(exclude={"artifact"}) | {"id": message.id or str(uuid.uuid4())}
+        if hasattr(message, "artifact"):
+            fields["artifact"] = message.artifact
+        # The input's messages do get other ids in each run, so an edit or a removal finds its message by position.
+        position = {"position": self._ids.index(message.id)} if message.id and message.id in self._ids else {}
+        return {TAG: "message", **position, "value": self.dump(fields)}
+
+
+def fields_of(instance: Any) -> dict[str, Any]:
+    return {field.name: getattr(instance, field.name) for field in dataclasses.fields(instance) if field.init}

@@ -1,0 +1,258 @@
+import asyncio
+import itertools
+import operator
+from typing import Annotated
+
+import pytest
+from langchain.agents import create_agent
+from langchain.agents.middleware import HumanInTheLoopMiddleware
+from langchain_core.messages import HumanMessage, ToolMessage
+from langgraph.checkpoint.memory import InMemorySaver
+from langgraph.graph import START, MessagesState, StateGraph
+from langgraph.types import interrupt
+from pydantic import Field
+from scripted import TOKENS, asking, call, model_of, reply, run
+
+from agenthub import PermanentError, current_job
+from agenthub.frameworks.langchain import durable
+from agenthub.frameworks.langgraph import run_turn
+
+
+class DyingSaver(InMemorySaver):
+    """Acts as if the worker died just before, or just after, its write with the number `last`."""
+
+    def __init__(self, last=None, is_stored=False):
+        super().__init__()
+        self.last, self.is_stored, self.count, self.is_dead = last, is_stored, 0, False
+
+    async def aput(self, *arguments):
+        return self.write(self.put, arguments)
+
+    async def aput_writes(self, *arguments):
+        return self.write(self.put_writes, arguments)
+
+    def write(self, store, arguments):
+        if not self.is_dead:
+            self.count += 1
+            self.is_dead = self.count == self.last
+            stored = store(*arguments) if self.is_stored or not self.is_dead else None
+        if self.is_dead:
+            raise ConnectionError("the worker has died")
+        return stored
+
+
+def texts_of(state):
+    return [str(each.text) for each in state["messages"]]
+
+
+def handler_of(graph, text="Hello", read=texts_of, config=None):
+    async def handler(task, job):
+        graph.checkpointer.is_dead = False
+        return read(await run_turn(graph, asking(text), config))
+
+    return handler
+
+
+def saying(text):
+    model = model_of(script=lambda messages: reply(text))
+
+    async def node(state):
+        return {"messages": [await model.ainvoke(state["messages"])]}
+
+    return node
+
+
+def ask_twice(state):
+    return {"messages": [HumanMessage(f"{interrupt('Sure?')} {interrupt('Sure?')}")]}
+
+
+def graph_of(*nodes, checkpointer=None, **options):
+    graph = StateGraph(MessagesState).add_sequence([(f"n{index}", node) for index, node in enumerate(nodes)])
+    return graph.add_edge(START, "n0").compile(checkpointer, **options)
+
+
+def counting():
+    numbers = itertools.count(1)
+    return lambda question: next(numbers)
+
+
+@pytest.mark.parametrize("is_stored", [False, True])
+@pytest.mark.parametrize("asking_node", [ask_twice, graph_of(ask_twice)], ids=["node", "subgraph"])
+def test_a_death_at_any_write_changes_neither_the_thread_nor_the_answers_nor_the_text(hub, is_stored, asking_node):
+    for last in itertools.count(1):
+        saver = DyingSaver(last, is_stored)
+        graph = graph_of(saying("One two. "), asking_node, saying("Three four."), checkpointer=saver)
+        outcome = run(hub, handler_of(graph), counting())
+        assert outcome.value == ["Hello", "One two. ", "1 2", "Three four."], last
+        assert (outcome.text, outcome.questions) == ("One two. Three four.", ["Sure?"] * 2), last
+        if saver.count < last:
+            break
+    assert last > 10
+    assert outcome.cost == 2 * TOKENS
+
+
+def test_a_crash_after_the_end_runs_nothing_again_and_the_next_turn_has_the_history(hub):
+    graph = graph_of(saying("Hi."), checkpointer=InMemorySaver())
+
+    async def handler(task, job):
+        state = await run_turn(graph, asking())
+        if job.attempt == 1:
+            raise ConnectionError
+        return texts_of(state)
+
+    for turns in (1, 2):
+        outcome = run(hub, handler, serial_key="chat")
+        assert (outcome.value, outcome.text, outcome.cost) == (["Hello", "Hi."] * turns, "Hi.", TOKENS)
+    assert [each.name for each in outcome.steps] == ["thread", "node:__start__", "node:n0"]
+    assert texts_of(graph.get_state({"configurable": {"thread_id": "chat"}}).values) == outcome.value
+    assert run(hub, handler).value == ["Hello", "Hi."]
+
+
+def test_a_node_that_fails_after_an_answer_does_not_give_it_to_its_next_interrupt(hub):
+    def node(state):
+        first = interrupt("First?")
+        if current_job().attempt == 1:
+            raise ConnectionError
+        return {"messages": [HumanMessage(f"{first} {interrupt('Second?')}")]}
+
+    outcome = run(hub, handler_of(graph_of(node, checkpointer=InMemorySaver())), counting())
+    assert (outcome.value[-1], outcome.questions) == ("1 2", ["First?", "Second?"])
+
+
+class Answers(MessagesState):
+    answers: Annotated[list, operator.add]
+
+
+@pytest.mark.parametrize("is_stored", [False, True])
+def test_parallel_interrupts_get_their_own_answers_after_a_death_at_any_write(hub, is_stored):
+    for last in itertools.count(1):
+        saver, graph = DyingSaver(last, is_stored), StateGraph(Answers).add_node("say", saying("Hi there."))
+        for name in "ab":
+            graph.add_node(name, lambda state, name=name: {"answers": [[name, interrupt(name)]]}).add_edge(START, name)
+        handler = handler_of(graph.add_edge(START, "say").compile(saver), read=lambda state: state["answers"])
+        outcome = run(hub, handler, str.upper)
+        assert (outcome.value, outcome.text) == ([["a", "A"], ["b", "B"]], "Hi there."), last
+        assert sorted(outcome.questions) == ["a", "b"], last
+        if saver.count < last:
+            break
+
+
+@pytest.mark.parametrize(
+    ("schema", "answers"),
+    [(bool, [False]), ({"type": "boolean"}, ["false"]), (Annotated[str, Field(pattern="^[0-9]+$")], ["x", "7"])],
+)
+def test_an_answer_has_the_type_of_its_interrupt_or_is_asked_again(hub, schema, answers):
+    def node(state):
+        return {"messages": [HumanMessage(repr(interrupt("What?", response_schema=schema)))]}
+
+    given = iter(answers)
+    outcome = run(hub, handler_of(graph_of(node, checkpointer=InMemorySaver())), lambda question: next(given))
+    assert (outcome.value[-1], len(outcome.questions)) == ("'7'" if answers[1:] else "False", len(answers))
+
+
+def shop_agent(keys, failure=None):
+    async def look_up() -> str:
+        """Finds the order."""
+        return "one teapot"
+
+    async def refund(euros: int) -> str:
+        """Refunds."""
+        keys.append(current_job().step_key)
+        if failure:
+            raise failure
+        return f"refunded {euros}"
+
+    def script(messages):
+        if messages[-1].text != "Hello":
+            return reply("All right.")
+        return reply("Let me see. ", call("look_up", "a"), call("refund", "b", euros=1), call("refund", "c", euros=2))
+
+    middleware = durable([HumanInTheLoopMiddleware({"refund": True})])
+    return create_agent(model_of(script=script), [look_up, refund], middleware=middleware, checkpointer=InMemorySaver())
+
+
+def test_an_agent_with_a_checkpointer_asks_for_approvals_and_has_a_key_for_each_call(hub):
+    outcome = run(hub, handler_of(shop_agent(keys := [])))
+    assert outcome.value == ["Hello", "Let me see. ", "one teapot", "refunded 1", "refunded 2", "All right."]
+    assert (outcome.text, outcome.cost, len(keys), len(set(keys))) == ("Let me see. All right.", 2 * TOKENS, 2, 2)
+    assert outcome.chunks[:2] == ["Let ", "me "]
+    assert [each["toolCallId"] for each in outcome.questions] == [
+        each.key for each in outcome.steps if each.name == "tool:refund"
+    ]
+
+
+@pytest.mark.parametrize(("answer", "ending"), [(..., "cancelled"), (True, "failed")])
+def test_the_turn_after_an_unfinished_one_has_a_result_for_each_tool_call(hub, answer, ending):
+    agent = shop_agent(keys := [], PermanentError("the shop is closed"))
+    assert run(hub, handler_of(agent), lambda question: answer, serial_key="chat").result.outcome == ending
+    keys.clear()
+
+    def results_of(state):
+        return [
+            [each.tool_call_id, each.status] if isinstance(each, ToolMessage) else each.type
+            for each in state["messages"]
+        ]
+
+    outcome = run(hub, handler_of(agent, "Never mind", results_of), serial_key="chat")
+    assert outcome.value == ["human", "ai", ["a", "success"], ["b", "error"], ["c", "error"], "human", "ai"]
+    assert (outcome.text, outcome.questions, keys) == ("All right.", [], [])
+
+
+def test_steps_in_nodes_keep_their_results_although_earlier_nodes_are_skipped(hub):
+    def node_of(text):
+        async def node(state):
+            found = await current_job().step("fetch", lambda: text)
+            if text == "b" and current_job().attempt == 1:
+                raise ConnectionError
+            return {"messages": [HumanMessage(found)]}
+
+        return node
+
+    graph = graph_of(node_of("a"), node_of("b"), checkpointer=InMemorySaver())
+    assert run(hub, handler_of(graph)).value == ["Hello", "a", "b"]
+
+
+def test_a_task_does_not_continue_a_thread_that_another_turn_has_continued(hub):
+    graph = graph_of(lambda state: {"messages": [str(interrupt("Sure?"))]}, checkpointer=InMemorySaver())
+
+    def answer_late(question):
+        asyncio.run(graph.ainvoke(asking("Other"), {"configurable": {"thread_id": "chat"}}))
+        return True
+
+    outcome = run(hub, handler_of(graph), answer_late, serial_key="chat")
+    assert "a later task has continued the thread" in outcome.result.error
+    assert graph.get_state({"configurable": {"thread_id": "chat"}}).interrupts
+
+
+def test_concurrent_graphs_have_their_own_steps(hub):
+    graphs = [graph_of(saying(text), checkpointer=InMemorySaver()) for text in "ab"]
+
+    async def handler(task, job):
+        states = await asyncio.gather(*(run_turn(graph, asking()) for graph in graphs))
+        if job.attempt == 1:
+            raise ConnectionError
+        return [texts_of(state) for state in states]
+
+    assert run(hub, handler).value == [["Hello", "a"], ["Hello", "b"]]
+
+
+def test_the_recursion_limit_applies(hub):
+    graph = StateGraph(MessagesState).add_node("n", lambda state: {}).add_edge(START, "n").add_edge("n", "n")
+    outcome = run(hub, handler_of(graph.compile(InMemorySaver()), config={"recursion_limit": 3}))
+    assert ("GraphRecursionError" in outcome.result.error, outcome.result.attempts) == (True, 1)
+
+
+@pytest.mark.parametrize(
+    ("options", "config", "advice"),
+    [
+        ({}, None, "its own checkpointer"),
+        ({"checkpointer": InMemorySaver(), "interrupt_before": ["n0"]}, None, "call `interrupt` in a node"),
+        ({"checkpointer": InMemorySaver()}, {"configurable": {"thread_id": "chat"}}, "serial key"),
+    ],
+)
+def test_a_graph_that_cannot_run_safely_is_refused(hub, options, config, advice):
+    async def handler(task, job):
+        await run_turn(graph_of(saying("Hi."), **options), asking(), config)
+
+    outcome = run(hub, handler)
+    assert (advice in outcome.result.error, outcome.result.attempts, outcome.text) == (True, 1, "")
