@@ -1,3 +1,4 @@
+import { appendFileSync, readFileSync } from 'node:fs';
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { brotliCompressSync, gzipSync } from 'node:zlib';
@@ -7,7 +8,7 @@ import { defineConfig } from 'vite';
 export default defineConfig({
   // Relative URLs let a proxy serve the console under any path prefix.
   base: './',
-  plugins: [precompress()],
+  plugins: [fontLicense(), precompress()],
   build: {
     // The Content Security Policy allows no `data:` URLs.
     assetsInlineLimit: 0,
@@ -19,6 +20,18 @@ export default defineConfig({
   },
   server: { proxy: { '/v1': 'http://127.0.0.1:8080' } },
 });
+
+/** Adds the license of the font. Vite lists only the packages whose scripts it bundles. */
+function fontLicense(): Plugin {
+  const font = '@fontsource-variable/inter';
+  return {
+    name: 'font-license',
+    writeBundle({ dir = '' }) {
+      const license = readFileSync(join(import.meta.dirname, 'node_modules', font, 'LICENSE'), 'utf8');
+      appendFileSync(join(dir, 'licenses.md'), `\n## ${font} (OFL-1.1)\n\n${license}`);
+    },
+  };
+}
 
 /** Writes a `.br` and a `.gz` file beside each text file, so that the broker spends no time on compression. */
 function precompress(): Plugin {

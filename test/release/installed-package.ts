@@ -42,7 +42,9 @@ export async function expectConsoleAt(url: string): Promise<void> {
     headers: { 'accept-encoding': 'br' },
   });
   expect(headers.get('content-encoding')).toBe('br');
-  expect(await (await fetch(new URL('licenses.md', url))).text()).toContain('react-dom');
+  const licenses = await (await fetch(new URL('licenses.md', url))).text();
+  expect(licenses).toContain('react-dom');
+  expect(licenses).toContain('SIL Open Font License');
 }
 
 /** Runs the README's program in `folder`, where `sdk` is the name to import. */
