@@ -126,7 +126,7 @@ function banner(
   tasks  ${storage}${consoleUrls}
 
 Try it in another terminal:
-  ${agenthub} work echo --exec cat${clientFlags}
+  ${agenthub} work echo --exec ${process.platform === 'win32' ? 'more' : 'cat'}${clientFlags}
   ${agenthub} task publish echo 'hello' --wait${clientFlags}
 `;
 }

@@ -16,10 +16,17 @@ export function taskCommand(verb: 'why' | 'tree' | 'cancel' | 'wake', { mailbox,
 /** A shell command with operands, which are not mistaken for options. */
 export function commandWith(command: string, ...operands: string[]): string {
   const separator = operands.some((operand) => operand.startsWith('-')) ? ['--'] : [];
-  return [command, ...separator, ...operands.map(quoted)].join(' ');
+  return [command, ...separator, ...operands.map((operand) => quoted(operand))].join(' ');
 }
 
 /** Quotes a word for a shell. Publishers choose ids and mailboxes, and the user pastes the command. */
-export function quoted(word: string): string {
+export function quoted(word: string, platform = process.platform): string {
+  if (platform === 'win32') return quotedForWindows(word);
   return /^[\w@%+:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
+}
+
+/** cmd.exe and PowerShell share only double quotes, and no way to escape within them. Other words get a placeholder. */
+function quotedForWindows(word: string): string {
+  if (/^[\w+:./-]+$/.test(word)) return word;
+  return /["“”„$`%!\p{Cc}]|\\$/u.test(word) ? '<name>' : `"${word}"`;
 }

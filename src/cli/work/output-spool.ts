@@ -37,7 +37,7 @@ export class OutputSpool implements AsyncDisposable {
       this.file ??= await openUnnamedFile();
       await this.file.appendFile(Buffer.concat(this.chunks.splice(0)));
     } catch (cause) {
-      const advice = 'set TMPDIR to a writable folder with enough space';
+      const advice = 'set TMPDIR (on Windows: TEMP) to a writable folder with enough space';
       throw new Error(`large output can't be buffered (${messageOf(cause)}); ${advice}`, { cause });
     }
   }

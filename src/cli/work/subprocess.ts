@@ -1,5 +1,4 @@
 import type { ChildProcess } from 'node:child_process';
-import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import type { Readable, Writable } from 'node:stream';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -8,6 +7,7 @@ import { PermanentError, RetryLater } from '../../client/failures.ts';
 import { printable } from '../../std/terminal.ts';
 import { OutputSplitter } from './output-splitter.ts';
 import { OutputSpool } from './output-spool.ts';
+import { shellOf } from './shell.ts';
 import { endedWithFinalError } from '../input/task-parent.ts';
 import type { Terminal } from '../terminal.ts';
 
@@ -37,10 +37,12 @@ export interface CommandOptions {
   readonly holdMailbox?: boolean | undefined;
 }
 
+const shell = shellOf(process.platform);
+
 /** Running commands. None may outlive this process, because their tasks are then redelivered. */
 const running = new Set<ChildProcess>();
 process.on('exit', () => {
-  for (const { pid } of running) killGroup(pid, 'SIGKILL');
+  for (const child of running) shell.kill(child);
 });
 
 /**
@@ -65,8 +67,7 @@ export async function runCommand(
     TASK_REQUESTER: task.requester,
     TASK_CONTENT_TYPE: task.contentType,
   };
-  // In its own process group, so that everything that the shell has started can be stopped, too.
-  const child = spawn('/bin/sh', ['-c', command], { env: { ...env, ...taskEnv }, detached: true });
+  const child = shell.start(command, { ...env, ...taskEnv });
   if (child.pid === undefined) {
     // For example, the machine is out of processes or file descriptors. That is not the task's fault.
     const [error] = (await once(child, 'error')) as [Error];
@@ -77,13 +78,13 @@ export async function runCommand(
   let isKilled = false;
   const kill = (): void => {
     isKilled = true;
-    killGroup(child.pid, 'SIGKILL');
+    shell.kill(child);
     // A process that has left the group may still hold the pipes open.
     child.stdout.destroy();
     child.stderr.destroy();
   };
   const stop = (): void => {
-    killGroup(child.pid, 'SIGTERM');
+    shell.stop(child);
     killTimer ??= setTimeout(kill, KILL_AFTER_MS);
   };
   signal.addEventListener('abort', stop);
@@ -114,7 +115,7 @@ export async function runCommand(
     });
     await outputEnded;
     // The shell exits on SIGTERM at once, while the programs that it has started may still be cleaning up.
-    while (killTimer !== undefined && !isKilled && killGroup(child.pid, 0)) await sleep(EXIT_POLL_MS);
+    while (killTimer !== undefined && !isKilled && shell.hasProcesses(child)) await sleep(EXIT_POLL_MS);
     if (download?.errored) throw download.errored;
     await output;
     if (code === 0) return spool.take();
@@ -150,14 +151,4 @@ async function readOutput(stdout: Readable, spool: OutputSpool, emit: Emit | und
     if (emit) for (const chunk of splitter.push(read)) await emit(chunk);
   }
   if (emit) for (const chunk of splitter.end()) await emit(chunk);
-}
-
-/** Sends a signal to a process group, and returns whether the group exists. Signal 0 only checks that. */
-function killGroup(pid: number | undefined, signal: NodeJS.Signals | 0): boolean {
-  if (pid === undefined) return false;
-  try {
-    return process.kill(-pid, signal);
-  } catch {
-    return false;
-  }
 }

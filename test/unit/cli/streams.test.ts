@@ -1,5 +1,5 @@
 import { expect, test } from '@jest/globals';
-import { answerCommand } from '../../../src/cli/output/answer-command.ts';
+import { answerCommand, quoted } from '../../../src/cli/output/answer-command.ts';
 import { Cli } from '../../../src/cli/cli.ts';
 import { run } from '../../../src/cli/run.ts';
 import { Outcome } from '../../../src/wire/gen/agenthub/v1/task_pb.ts';
@@ -66,4 +66,13 @@ test.each([
   ['--help', 'agenthub task answer --mailbox type:a --question 2 -- --help <answer>'],
 ])('the command that answers the task %s passes its id literally', (id, command) => {
   expect(answerCommand({ mailbox: 'type:a', id }, 2)).toBe(command);
+});
+
+test.each([
+  ['type:review', 'type:review'],
+  ["it's; a & b", `"it's; a & b"`],
+  ['@a,b', '"@a,b"'],
+  ...['a"b', 'a”b', '$(a)', '%PATH%', 'a`b', 'a\nb', 'a b\\'].map((word) => [word, '<name>']),
+])('on Windows, a suggested command has %j as %s', (word, expected) => {
+  expect(quoted(word, 'win32')).toBe(expected);
 });
