@@ -32,7 +32,8 @@ function isDependencyInstall() {
  * that: npm unpacks a package that bundles anything before it unpacks the other dependencies.
  */
 function removeGlobalLink() {
-  const folder = join(env.npm_config_global_prefix, 'lib/node_modules', env.npm_package_name);
+  const modules = process.platform === 'win32' ? 'node_modules' : 'lib/node_modules';
+  const folder = join(env.npm_config_global_prefix, modules, env.npm_package_name);
   if (!existsSync(folder) || realpathSync(folder) !== root) return;
   rmSync(folder);
   mkdirSync(folder);
@@ -55,7 +56,10 @@ function installBuildTools(folder) {
 /** Runs npm on a folder, even during a global installation. Standard output is reserved for `npm pack --json`. */
 function npm(folder, ...args) {
   const local = ['--global=false', '--location=project', '--prefix', folder];
-  const { error, status } = spawnSync('npm', [...args, ...local], {
+  // On Windows, `npm` is a batch file, which only a shell can start. Other package managers set the variable too.
+  const isRunByNpm = basename(env.npm_execpath ?? '') === 'npm-cli.js';
+  const [program, ...script] = isRunByNpm ? [process.execPath, env.npm_execpath] : ['npm'];
+  const { error, status } = spawnSync(program, [...script, ...args, ...local], {
     stdio: ['ignore', process.stderr, process.stderr],
   });
   if (error) throw error;
