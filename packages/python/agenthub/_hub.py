@@ -59,6 +59,7 @@ Value = TypeVar("Value")
 
 # How many results of requests may be unsettled.
 RESULTS_WINDOW = 256
+SIGNAL_CHECK_S = 0.25
 
 
 # `ABC` is a base class because it was one in release 0.2.0, where a subclass could declare abstract methods.
@@ -514,7 +515,9 @@ class Hub(ABC):
         if running_loop():
             raise RuntimeError("`await hub.wait_closed()`: waiting here would block the event loop")
         with contextlib.suppress(KeyboardInterrupt):
-            self._session.thread.join()
+            # On Windows, Ctrl-C does not interrupt a wait: the signal's handler runs only when the wait has ended.
+            while self._session.thread.is_alive():
+                self._session.thread.join(SIGNAL_CHECK_S)
         self.close()
         if self._link.error:
             raise self._link.error
