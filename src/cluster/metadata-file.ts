@@ -1,7 +1,8 @@
-import { open, readFile, rename, writeFile } from 'node:fs/promises';
+import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { z } from 'zod';
 import { HubError, messageOf } from '../std/errors.ts';
+import { renameFile, syncFolder } from '../std/files.ts';
 import type { Snapshot, SnapshotStorage } from './local-store.ts';
 
 const CONTENT = z.object({
@@ -55,19 +56,12 @@ export class MetadataFile implements SnapshotStorage {
     try {
       // Owner-only, because the documents may include a signing key.
       await writeFile(temporary, JSON.stringify(content), { mode: 0o600, flush: true });
-      await rename(temporary, this.#path);
+      await renameFile(temporary, this.#path);
       await syncFolder(this.#folder);
     } catch (cause) {
       throw unavailable(this.#name, 'written', cause);
     }
   }
-}
-
-/** Makes the file names in the folder durable. */
-async function syncFolder(folder: string): Promise<void> {
-  if (process.platform === 'win32') return;
-  await using handle = await open(folder);
-  await handle.sync();
 }
 
 /** Remote callers read this message, so it has the error's code instead of its text with the path. */

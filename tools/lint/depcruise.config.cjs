@@ -58,7 +58,7 @@ const ALLOWED = {
 };
 
 // nkeys.ts uses node:crypto, but its signatures depend only on its arguments.
-const PURE = '^src/(std/(?!(system|nkeys)\\.ts)|core/|auth/policy/|wire/)';
+const PURE = '^src/(std/(?!(system|files|nkeys)\\.ts)|core/|auth/policy/|wire/)';
 
 const direction = Object.entries(ALLOWED).map(([folder, allowed]) => ({
   name: `imports-of-${folder.replaceAll('/', '-')}`,

@@ -106,7 +106,7 @@ export default ts.config(
   },
   {
     files: PURE,
-    ignores: [SYSTEM],
+    ignores: [SYSTEM, 'src/std/files.ts'],
     rules: {
       'no-restricted-globals': noGlobals([...CLOCK, ...RANDOM, ...ENVIRONMENT]),
       'no-restricted-syntax': ['error', ...CURRENT_DATE],

@@ -1,7 +1,8 @@
 import { randomBytes } from 'node:crypto';
-import { mkdir, open, readdir, realpath, rename, rm, stat, writeFile } from 'node:fs/promises';
+import { mkdir, readdir, realpath, rm, stat, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { HubError, messageOf } from '../../std/errors.ts';
+import { renameFile, syncFolder } from '../../std/files.ts';
 
 const BACKUP_NAME = /^agenthub-\d{8}T\d{6}\.\d{3}Z\.backup$/;
 const PARTIAL_NAME = /^agenthub-.*\.backup\.[0-9a-f]{8}\.partial$/;
@@ -16,14 +17,11 @@ export async function writeAtomically(path: string, chunks: AsyncIterable<Uint8A
   const partial = `${target}.${randomBytes(4).toString('hex')}.partial`;
   try {
     await writeFile(partial, chunks, { flag: 'wx', mode: 0o600, flush: true });
-    await rename(partial, target);
+    await renameFile(partial, target);
   } finally {
     await rm(partial, { force: true });
   }
-  // Windows can't sync a folder.
-  if (process.platform === 'win32') return;
-  await using folder = await open(dirname(target));
-  await folder.sync();
+  await syncFolder(dirname(target));
 }
 
 /** Creates the folder, deletes what killed backups have left in it, and returns the path for a new backup. */

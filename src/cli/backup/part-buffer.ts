@@ -17,7 +17,9 @@ export class PartBuffer implements AsyncDisposable {
 
   async clear(): Promise<void> {
     this.#extents = [];
-    await this.#spool?.truncate();
+    // Windows can't truncate a file that is open for appending.
+    await this.#spool?.close();
+    this.#spool = undefined;
   }
 
   async add({ body, position }: Frame): Promise<void> {

@@ -1,13 +1,14 @@
 import { existsSync, readdirSync, statSync } from 'node:fs';
-import { type FileHandle, open, rename, rm } from 'node:fs/promises';
+import { type FileHandle, open, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Done } from '../../std/done.ts';
 import { HubError } from '../../std/errors.ts';
+import { renameFile, syncFolder } from '../../std/files.ts';
 import { logClosedError } from '../append-errors.ts';
 import { checkBlobName, damagedBlob } from '../blob-errors.ts';
 import type { BlobGroup, BlobId, BlobInfo, BlobWriter } from '../blob-store.ts';
 import { diskFullError, isFull } from './disk-full.ts';
-import { FILE_MODE, makeFolder, skipBytes, syncFolder } from './files.ts';
+import { FILE_MODE, makeFolder, skipBytes } from './files.ts';
 import type { StorageBlobs, StorageError } from './storage.ts';
 
 /** The folder of all blobs, in the folder of the log. */
@@ -152,7 +153,7 @@ export class DiskBlobs implements StorageBlobs {
     await handle.datasync();
     blob.handle = undefined;
     await handle.close();
-    await rename(this.#path(id) + UNCOMMITTED_SUFFIX, this.#path(id));
+    await renameFile(this.#path(id) + UNCOMMITTED_SUFFIX, this.#path(id));
     blob.isCommitted = true;
     await syncFolder(join(this.#root, String(id.group)));
   }

@@ -16,10 +16,11 @@ import {
 import { open as openFile, readdir as listFolder, realpath } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { HubError } from '../../std/errors.ts';
+import { syncFolder } from '../../std/files.ts';
 import { BLOBS_FOLDER, DiskBlobs } from './disk-blobs.ts';
 import { DiskReserve, RESERVE_FILE } from './disk-reserve.ts';
 import { DiskSpace } from './disk-space.ts';
-import { FILE_MODE, makeFolder, makePrivate, skipBytes, syncFolder } from './files.ts';
+import { FILE_MODE, makeFolder, makePrivate, skipBytes } from './files.ts';
 import { type FolderLock, lockFolder } from './lock.ts';
 import { decodeHeader, END_FILE, HEADER_BYTES, segmentNumber } from './segment.ts';
 import type { Done, Storage, StorageError, StoredFile, WritableFile } from './storage.ts';

@@ -1,5 +1,5 @@
-import { chmodSync, lstatSync } from 'node:fs';
-import { mkdir, open } from 'node:fs/promises';
+import { chmodSync, existsSync, lstatSync } from 'node:fs';
+import { mkdir } from 'node:fs/promises';
 import { dirname } from 'node:path';
 
 /** The mode of new files: owner-only, because the log contains payloads. */
@@ -19,13 +19,6 @@ export function makePrivate(path: string): void {
   } catch {
     // Only the owner can change a mode, and some file systems have none. The file stays usable.
   }
-}
-
-/** Makes the file names in a folder durable. */
-export async function syncFolder(path: string): Promise<void> {
-  if (process.platform === 'win32') return;
-  await using folder = await open(path);
-  await folder.sync();
 }
 
 /**
@@ -49,7 +42,8 @@ async function makeOne(path: string): Promise<Error | undefined> {
     return undefined;
   } catch (error) {
     const { code } = error as NodeJS.ErrnoException;
-    if (code === 'EEXIST') return undefined;
+    // Windows reports EPERM for the root of a drive.
+    if (code === 'EEXIST' || (code === 'EPERM' && existsSync(path))) return undefined;
     if (code === 'ENOENT') return error as Error;
     throw error;
   }

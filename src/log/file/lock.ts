@@ -1,6 +1,7 @@
-import { randomBytes, randomUUID } from 'node:crypto';
+import { hash, randomBytes, randomUUID } from 'node:crypto';
+import { once } from 'node:events';
 import { existsSync } from 'node:fs';
-import { type FileHandle, open, readdir, readFile, unlink, writeFile } from 'node:fs/promises';
+import { type FileHandle, open, readdir, readFile, realpath, unlink, writeFile } from 'node:fs/promises';
 import { connect, createServer, type Server } from 'node:net';
 import { hostname } from 'node:os';
 import { join } from 'node:path';
@@ -14,6 +15,16 @@ export interface FolderLock {
   release(): Promise<void>;
 }
 
+/** The means of locking that a system has. */
+interface LockOptions {
+  /** Whether to try Unix sockets. */
+  readonly sockets?: boolean;
+  /** The start of the names of pipes, if the system frees such a name when its process ends. */
+  readonly pipePrefix?: string;
+}
+
+const SYSTEM_OPTIONS: LockOptions =
+  process.platform === 'win32' ? { pipePrefix: '\\\\.\\pipe\\' } : { sockets: true };
 const SOCKET_PREFIX = 'lock-';
 const LOCK_FILE = 'lock.json';
 /** The longest path of a socket that all systems accept. */
@@ -34,11 +45,12 @@ const NO_SOCKETS = new Set(['EPERM', 'EACCES', 'EINVAL', 'ENOSYS', 'ENOTSUP', 'E
  * Locks `folder` until this process exits or crashes. The lock works between all processes on a machine, in any
  * container, but not between machines that mount the same network volume.
  *
- * If the folder can't hold sockets, or `options.sockets` is false, a lock file is used instead.
+ * The lock is a socket in the folder, or a named pipe on Windows. If the folder can't hold sockets, it is a lock file.
  *
  * @throws HubError `conflict` if another process holds the lock.
  */
-export async function lockFolder(folder: string, options = { sockets: true }): Promise<FolderLock> {
+export async function lockFolder(folder: string, options = SYSTEM_OPTIONS): Promise<FolderLock> {
+  if (options.pipePrefix !== undefined) return lockByPipe(folder, options.pipePrefix);
   const lock = options.sockets ? await lockBySocket(folder) : undefined;
   return lock ?? lockByFile(folder);
 }
@@ -55,11 +67,7 @@ async function lockBySocket(folder: string): Promise<FolderLock | undefined> {
   const own = `${SOCKET_PREFIX}${randomBytes(8).toString('hex')}`;
   const directory = await openDirectory(folder);
   const base = directory === undefined ? folder : `/proc/self/fd/${directory.fd}`;
-  const server = createServer((socket) => {
-    socket.on('error', () => {});
-    // A client that never disconnects would keep the server from closing.
-    socket.end(`process ${process.pid} on ${hostname()}`, () => socket.destroy());
-  });
+  const server = holderServer();
   const release = async (): Promise<void> => {
     if (server.listening) await new Promise((resolve) => server.close(resolve));
     await unlink(join(folder, own)).catch(() => {});
@@ -86,6 +94,33 @@ async function lockBySocket(folder: string): Promise<FolderLock | undefined> {
   return { release };
 }
 
+/**
+ * Locks with a pipe whose name is derived from the folder's path. A lock file would not do on Windows, which reuses
+ * process ids so soon that a dead holder often seems alive.
+ */
+async function lockByPipe(folder: string, prefix: string): Promise<FolderLock> {
+  const name = `${prefix}agenthub-${hash('sha256', await realpath(folder))}`;
+  const server = holderServer().unref();
+  try {
+    await once(server.listen(name), 'listening');
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code !== 'EADDRINUSE') throw error;
+    throw inUseError(folder, (await probeHolder(name)) ?? 'another process');
+  }
+  // A failure to accept a probe does not affect the lock.
+  server.on('error', () => {});
+  return { release: () => new Promise((resolve) => server.close(() => resolve())) };
+}
+
+/** A server that tells each client the name of this process. */
+function holderServer(): Server {
+  return createServer((socket) => {
+    socket.on('error', () => {});
+    // A client that never disconnects would keep the server from closing.
+    socket.end(`process ${process.pid} on ${hostname()}`, () => socket.destroy());
+  });
+}
+
 /** Opens the folder to get a short path for its sockets, however long its own path is. This requires /proc. */
 async function openDirectory(folder: string): Promise<FileHandle | undefined> {
   return existsSync('/proc/self/fd') ? open(folder, 'r') : undefined;
@@ -93,8 +128,7 @@ async function openDirectory(folder: string): Promise<FileHandle | undefined> {
 
 /** Makes `server` listen at `path`. Returns false if Unix sockets are not supported there. */
 function listen(server: Server, path: string): Promise<boolean> {
-  if (process.platform === 'win32' || Buffer.byteLength(path) > MAX_SOCKET_PATH)
-    return Promise.resolve(false);
+  if (Buffer.byteLength(path) > MAX_SOCKET_PATH) return Promise.resolve(false);
   return new Promise((resolve, reject) => {
     server.on('error', (error: NodeJS.ErrnoException) => {
       if (NO_SOCKETS.has(error.code ?? '')) resolve(false);

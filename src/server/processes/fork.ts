@@ -13,9 +13,10 @@ const MAIN = fileURLToPath(
  * connections round-robin. The children are killed when it exits.
  */
 export function createSpawner(): Spawn {
+  // Not the default on Windows, and `setupPrimary` freezes it.
+  cluster.schedulingPolicy = cluster.SCHED_RR;
   // Configurations contain values that JSON can't represent.
   cluster.setupPrimary({ exec: MAIN, args: [], serialization: 'advanced' });
-  cluster.schedulingPolicy = cluster.SCHED_RR;
   process.once('exit', () => {
     for (const worker of Object.values(cluster.workers ?? {})) worker?.process.kill('SIGKILL');
   });

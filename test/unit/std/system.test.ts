@@ -1,4 +1,5 @@
 import { describe, expect, test } from '@jest/globals';
+import { renameFile } from '../../../src/std/files.ts';
 import { systemClock, systemRandom } from '../../../src/std/system.ts';
 
 const WEEKS_MS = 5 * 7 * 24 * 60 * 60 * 1000;
@@ -74,4 +75,23 @@ describe('systemRandom', () => {
     expect(tokens.every((token) => /^[0-9a-f]{32}$/.test(token))).toBe(true);
     expect(new Set(tokens).size).toBe(100);
   });
+});
+
+test.each([
+  { platform: 'win32', code: 'EPERM', failures: 3, calls: 4, outcome: 'renamed' },
+  { platform: 'win32', code: 'EBUSY', failures: Infinity, calls: 40, outcome: 'EBUSY' },
+  { platform: 'win32', code: 'ENOENT', failures: 1, calls: 1, outcome: 'ENOENT' },
+  { platform: 'linux', code: 'EPERM', failures: 1, calls: 1, outcome: 'EPERM' },
+])('renameFile on $platform, after $failures times $code: $outcome', async (row) => {
+  const { platform, code, failures } = row;
+  let calls = 0;
+  const rename = async () => {
+    if (++calls <= failures) throw Object.assign(new Error(code), { code });
+  };
+  const clock = { ...systemClock, after: (_ms, run) => systemClock.after(0, run) };
+  const outcome = await renameFile('a', 'b', { platform, clock, rename }).then(
+    () => 'renamed',
+    (error) => error.code,
+  );
+  expect({ outcome, calls }).toEqual({ outcome: row.outcome, calls: row.calls });
 });

@@ -119,6 +119,20 @@ describe('the lock of a folder', () => {
     await new Promise((resolve) => mute.close(resolve));
   });
 
+  test('a named pipe, as on Windows, has one holder for each folder, under any path', async () => {
+    // Like the names of pipes, those of Linux's abstract sockets are exclusive and end with their process.
+    const options = { pipePrefix: '\0' };
+    const inner = join(folder, 'inner');
+    await mkdir(inner);
+    const locks = [await lockFolder(folder, options), await lockFolder(inner, options)];
+    await expect(lockFolder(`${inner}/..`, options)).rejects.toMatchObject({
+      code: 'conflict',
+      message: expect.stringContaining(`in use by process ${process.pid}`),
+    });
+    for (const lock of locks) await lock.release();
+    await (await lockFolder(folder, options)).release();
+  });
+
   describe('without sockets', () => {
     const options = { sockets: false };
 
