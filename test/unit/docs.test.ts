@@ -107,7 +107,8 @@ describe('the documentation', () => {
   test('every documented metric exists', () => {
     const metrics = new Set(read('docs/reference/metrics.md').match(/\b(agenthub|process|nodejs)_\w+/g));
     const named = /\b((?:agenthub|process|nodejs)_\w+)/g;
-    expect(unknown(named, (metric) => metrics.has(metric))).toEqual([]);
+    const pytestFixture = 'agenthub_broker';
+    expect(unknown(named, (name) => metrics.has(name) || name === pytestFixture)).toEqual([]);
   });
 
   const roundTrips = (): Map<string, string[]> =>

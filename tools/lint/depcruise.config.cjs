@@ -157,7 +157,7 @@ module.exports = {
       comment: 'Examples show what a user of the package can write.',
       severity: 'error',
       from: { path: '^examples/' },
-      to: { path: '^src/', pathNot: '^src/client/([^/]+/)?index\\.ts$' },
+      to: { path: '^src/', pathNot: ['^src/client/index\\.ts$', '^src/client/[^/]+/index\\.ts$'] },
     },
     {
       name: 'the-main-entry-loads-no-subpath',
