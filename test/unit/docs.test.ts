@@ -4,6 +4,7 @@ import { describe, expect, test } from '@jest/globals';
 import { parse } from 'yaml';
 import { configKeys } from '../../src/config/keys.ts';
 import { EXCERPT_PAGES } from '../support/manual/examples.ts';
+import { TUTORIAL_TEXT, tutorialFile } from '../support/manual/tutorial.ts';
 
 const ROOT = join(import.meta.dirname, '../..');
 const INDEX = 'docs/README.md';
@@ -75,6 +76,11 @@ describe('the documentation', () => {
       return programs.some((program) => parts.every((part) => program.includes(part)));
     };
     expect(blocks.filter((code) => !isExcerpt(code))).toEqual([]);
+  });
+
+  test("the tutorial has at most 1,500 words, and its agent is the README's example", () => {
+    expect(TUTORIAL_TEXT.split(/\s+/).length).toBeLessThanOrEqual(1500);
+    expect(read('README.md')).toContain(`\`\`\`python\n${tutorialFile('support.py')}\`\`\``);
   });
 
   test('every documented make target exists', () => {

@@ -1,7 +1,9 @@
 /** The images that only some tests need. Each function returns an archive for `KubeCluster.loadImage`. */
 import { execFileSync } from 'node:child_process';
-import { cpSync, globSync, readFileSync } from 'node:fs';
+import { cpSync, globSync, readFileSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
+import { TUTORIAL } from '../manual/examples.ts';
+import { tutorialFile } from '../manual/tutorial.ts';
 import { AGENTHUB_CONFIG, archive, base, placeApplication, unlessWritten } from './images.ts';
 import type { ImageConfig } from './oci.ts';
 import { copyIntoLayer, placeLibraries, placeProgram, writeImage } from './oci.ts';
@@ -28,24 +30,38 @@ export function kedaImage(folder: string): Promise<string> {
   });
 }
 
-/** `localhost/summarizer:1`, like examples/kubernetes/Dockerfile, but with the Python of this machine. */
+/** `localhost/summarizer:1`, like examples/kubernetes/Dockerfile. */
 export function summarizerImage(): Promise<string> {
   const agent = join(ROOT, 'examples/kubernetes/summarizer.py');
+  const command = { Entrypoint: ['python', '-m', 'agenthub', 'run'], Cmd: ['summarizer:app'] };
+  return pythonImage('summarizer', agent, { 'summarizer.py': readFileSync(agent, 'utf8') }, command);
+}
+
+/** `localhost/support:1`, like the Dockerfile of the tutorial. */
+export function tutorialImage(): Promise<string> {
+  const dockerfile = tutorialFile('Dockerfile');
+  const names = /^COPY (.+) \.\/$/m.exec(dockerfile)![1].split(' ');
+  const files = Object.fromEntries(names.map((name) => [name, tutorialFile(name)]));
+  const command = { Entrypoint: JSON.parse(/^ENTRYPOINT (.+)/m.exec(dockerfile)![1]) };
+  return pythonImage('support', join(ROOT, TUTORIAL), files, command);
+}
+
+/** An image with the Python of this machine, the SDK, and these files, which come from `source`. */
+function pythonImage(
+  name: string,
+  source: string,
+  files: Record<string, string>,
+  command: Pick<ImageConfig, 'Entrypoint' | 'Cmd'>,
+): Promise<string> {
   const sdk = join(ROOT, 'packages/python');
-  const sources = [agent, ...globSync([`${sdk}/{*.toml,agenthub/**/*.py}`, `${ROOT}/proto/**/*.proto`])];
-  return image('summarizer', '1', sources, (layer) => {
+  const sources = [source, ...globSync([`${sdk}/{*.toml,agenthub/**/*.py}`, `${ROOT}/proto/**/*.proto`])];
+  return image(name, '1', sources, (layer) => {
     base(layer);
     placePython(layer);
     python('-m', 'pip', 'install', '--quiet', '--target', join(layer, 'app'), sdk);
-    copyIntoLayer(layer, { '/app/summarizer.py': agent });
+    for (const [file, text] of Object.entries(files)) writeFileSync(join(layer, 'app', file), text);
     for (const extension of globSync(`${layer}/**/*.so`)) placeLibraries(layer, extension);
-    return {
-      Entrypoint: ['python', '-m', 'agenthub', 'run'],
-      Cmd: ['summarizer:app'],
-      WorkingDir: '/app',
-      Env: ['PATH=/usr/local/bin:/bin'],
-      User: USER,
-    };
+    return { ...command, WorkingDir: '/app', Env: ['PATH=/usr/local/bin:/bin'], User: USER };
   });
 }
 

@@ -29,6 +29,8 @@ const PAGES = ['README.md', 'docs/{start,guides}/*.md', 'docs/reference/{typescr
 export const TUTORIAL = 'docs/start/tutorial.md';
 /** Their code needs a framework. So each block is an excerpt of a program in `examples`, which `make e2e` runs. */
 export const EXCERPT_PAGES = ['docs/frameworks/*.md', 'docs/guides/chat.md'];
+/** The first line of a block that is a file of the tutorial. */
+export const FILE_NAME = /^# ([\w.]+)\n/;
 const BLOCK = /^```(\w+)\n(.*?)^```$/gms;
 const ADJACENT_BLOCKS = /(?:^```\w+\n.*?^```\n+)+/gms;
 
@@ -44,7 +46,7 @@ function examplesOn(page: string, text: string, language: Language): Example[] {
     const blocks = [...group[0].matchAll(BLOCK)];
     const output = blocks.find(([, fence]) => fence === 'text')?.[2] ?? '';
     return blocks
-      .filter(([, fence]) => fence === language)
+      .filter(([, fence, code]) => fence === language && !FILE_NAME.test(code))
       .map(({ 2: code = '', index }) => {
         const name = `${page}:${text.slice(0, group.index + index).split('\n').length}`;
         return { name, kind: kindOf(name, code, output), code, output };
