@@ -1,0 +1,74 @@
+"""What the wrappers of models, tools and sessions share."""
+
+import asyncio
+import contextlib
+import threading
+from collections import Counter
+from collections.abc import Callable
+from contextvars import ContextVar
+from typing import Any
+from weakref import WeakKeyDictionary, ref
+
+from agenthub._base.errors import StepMisuse
+from agenthub._base.event_loops import running_loop
+from agenthub._workers.job import Job
+
+# For each step and agent of a job: the task or thread that has made each call, or None if the call has ended.
+CALLERS: WeakKeyDictionary[Job, dict[tuple[str, str], list[object]]] = WeakKeyDictionary()
+LOCK = threading.Lock()
+
+current_recording: ContextVar["Recording | None"] = ContextVar("agenthub.current_recording", default=None)
+
+
+class Recording:
+    """The steps of one call of the runner. Their keys begin with the first agent's name, and `#2` in its second call."""
+
+    def __init__(self, job: Job, agent_name: str) -> None:
+        self.job = job
+        self.outer = outer if (outer := current_recording.get()) and outer.job is job else None
+        """The recording whose tool, guardrail or hook has made the call."""
+        self.is_guarded = False
+        """Whether output guardrails apply to the current agent."""
+        self._counts: Counter[str] = Counter()
+        name, step_key = self.outer.key(agent_name) if self.outer else agent_name, ""
+        with contextlib.suppress(StepMisuse):
+            step_key = job.step_key
+        # A weak reference, because a task refers to its job.
+        caller = ref(asyncio.current_task() if running_loop() else threading.current_thread())
+        with LOCK:
+            self._callers = CALLERS.setdefault(job, {}).setdefault((step_key, name), [])
+            # The order of the calls is the same in every run only if one task or thread makes them.
+            if any(each not in (None, caller) for each in self._callers):
+                raise StepMisuse(
+                    f"concurrent branches run the agent {agent_name!r}, so a later run could mix up their steps: "
+                    "give each branch an `agent.clone(name=...)`, or put each branch into a step with its own key"
+                )
+            self._index = len(self._callers)
+            self._callers.append(caller)
+        self._prefix: str = f"{name}#{self._index + 1}" if self._index else name
+
+    def key(self, call_id: object) -> str:
+        """The SDK refuses a call id that is repeated within a run, but another run may use the same id."""
+        return f"{self._prefix}/{call_id}"
+
+    async def step(self, name: str, function: Callable[[], object], call_id: str = "") -> Any:
+        self._counts[name] += 1
+        return await self.job.step(name, function, key=self.key(call_id or self._counts[name]), result=object)
+
+    def end(self) -> None:
+        self._callers[self._index] = None
+
+
+class Proxy:
+    """Has the class and the attributes of its target, because the SDK treats its own classes specially."""
+
+    def __init__(self, target: Any, recording: Recording) -> None:
+        self.target, self.recording = target, recording
+
+    @property  # type: ignore[misc]
+    def __class__(self) -> Any:
+        return self.target.__class__
+
+    def __getattr__(self, name: str) -> Any:
+        # While a proxy is being copied, it has no target.
+        return getattr(object.__getattribute__(self, "target"), name)
