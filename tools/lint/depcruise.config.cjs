@@ -182,7 +182,16 @@ module.exports = {
       name: 'src-needs-no-development-package',
       severity: 'error',
       from: { path: '^(src|operator)/' },
-      to: { dependencyTypes: ['npm-dev', 'npm-no-pkg', 'npm-unknown'], dependencyTypesNot: ['type-only'] },
+      to: {
+        dependencyTypes: ['npm-dev', 'npm-no-pkg', 'npm-unknown'],
+        dependencyTypesNot: ['type-only', 'npm-peer'],
+      },
+    },
+    {
+      name: 'only-its-adapter-needs-the-ai-sdk',
+      severity: 'error',
+      from: { path: '^(src|operator)/', pathNot: '^src/client/ai-sdk/' },
+      to: { dependencyTypes: ['npm-peer'], dependencyTypesNot: ['type-only'] },
     },
     {
       name: 'everything-resolves',
