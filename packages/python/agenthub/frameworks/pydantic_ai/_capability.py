@@ -9,7 +9,13 @@ from typing import Any
 
 from pydantic_ai import AgentRunResult, DeferredToolRequests, DeferredToolResults, RunContext, UserError
 from pydantic_ai.agent import AbstractAgent, EventStreamHandler
-from pydantic_ai.capabilities import AbstractCapability, CapabilityOrdering, HandleDeferredToolCalls, WrapRunHandler
+from pydantic_ai.capabilities import (
+    AbstractCapability,
+    CapabilityOrdering,
+    CombinedCapability,
+    HandleDeferredToolCalls,
+    WrapRunHandler,
+)
 from pydantic_ai.durable_exec import JSON_CODEC, BaseDurabilityCapability, DurabilityEngineSpec, replay_scope
 from pydantic_ai.models import Model
 from pydantic_ai.tools import AgentDepsT
@@ -21,6 +27,8 @@ from agenthub.frameworks.pydantic_ai import _waits
 from agenthub.frameworks.pydantic_ai._backend import StepBackend
 from agenthub.frameworks.pydantic_ai._names import UNNAMED, names_of
 from agenthub.frameworks.pydantic_ai._streaming import EmittingModel
+
+RUN_MODEL_ID = "agenthub-run-model"
 
 # How many agent runs enclose the caller. An agent that runs inside a tool has a depth above 1.
 run_depth: ContextVar[int] = ContextVar("agenthub.pydantic_ai.run_depth", default=0)
@@ -63,14 +71,39 @@ class AgentHubDurability(BaseDurabilityCapability[AgentDepsT]):
     ) -> None:
         super().__init__(name=name, models=models, event_stream_handler=event_stream_handler)
         self._is_streaming = stream
+        self._given_models = dict(models or {})
+        self._given_handler = event_stream_handler
+        self.agent_model: object = None
+        """The model that the agent was built with."""
+
+    def register_model(self, model_id: str, model: Model) -> None:
+        super().register_model(model_id, model)
+        self._given_models[model_id] = model
 
     def for_agent(self, agent: AbstractAgent[AgentDepsT, Any]) -> AbstractCapability[AgentDepsT]:
-        if self.name or agent.name:
-            return super().for_agent(agent)
-        # Not the name that the first run infers from a variable, which depends on the caller.
         named = copy.copy(self)
-        named.name = UNNAMED
-        return named.for_agent(agent)
+        # Not the name that the first run infers from a variable, which depends on the caller.
+        named.name = self.name or agent.name or UNNAMED
+        named.agent_model = agent.model
+        return super(AgentHubDurability, named).for_agent(agent)
+
+    async def for_run(self, ctx: RunContext[AgentDepsT]) -> AbstractCapability[AgentDepsT]:
+        """Registers the model of this run, because steps run in its process.
+
+        Otherwise Pydantic AI would refuse an instance from `run` or `override`, and would build a model that has a
+        name again for each step, with a new connection.
+        """
+        agent, model = self.agent, ctx.model
+        if not self.in_durable_context or agent is None or not isinstance(model, Model):
+            return self
+        if any(model is each for each in (self.agent_model, *self._given_models.values())):
+            return self
+        # A copy, so that concurrent runs don't share their models.
+        own, models = copy.copy(self), self._given_models | {ctx.model_id or RUN_MODEL_ID: model}
+        BaseDurabilityCapability.__init__(own, name=self.name, models=models, event_stream_handler=self._given_handler)
+        bound = own.for_agent(agent)
+        # The agent already has the capabilities that `for_agent` may add before this one.
+        return bound.capabilities[-1] if isinstance(bound, CombinedCapability) else bound
 
     def get_ordering(self) -> CapabilityOrdering:
         # The agent's own handlers decide first, and the task's caller gets the approvals that remain.

@@ -74,12 +74,14 @@ async def emit(text: str) -> None:
 
 
 def can_stream(model: Model) -> bool:
-    """False also for a subclass that overrides only `request`, because a stream would bypass that override."""
+    """Whether a stream gives the same response as a request.
+
+    A stream bypasses a subclass that overrides only `request`. In a stream, a `FallbackModel` does not judge the
+    response, and does not fall back after the first event.
+    """
     defining = next(kind for kind in type(model).__mro__ if {"request", "request_stream"} & vars(kind).keys())
-    if "request_stream" not in vars(defining):
+    if "request_stream" not in vars(defining) or isinstance(model, FallbackModel):
         return False
     if isinstance(model, WrapperModel):
         return can_stream(model.wrapped)
-    if isinstance(model, FallbackModel):
-        return all(map(can_stream, model.models))
     return not isinstance(model, FunctionModel) or model.stream_function is not None

@@ -1,4 +1,7 @@
-"""Pydantic AI's own suite for durable engines, against a real broker. Every cell is `supported`."""
+"""Pydantic AI's own suite for durable engines, against a real broker. Every cell is `supported`.
+
+DBOS declares exceptions only for the cases of Pydantic AI Harness, a separate package that this suite does not run.
+"""
 
 import asyncio
 import importlib.util
