@@ -112,9 +112,9 @@ operator-test-oldest: install kube-apiserver .tools/bin/kube-apiserver-oldest ##
 obs-test: install nats-server prometheus ## Test alerts and dashboards with a real Prometheus, on a cluster with faults
 	@$(OWN) exec $(JEST) --testPathIgnorePatterns=/node_modules/ --runInBand -- test/obs
 
-bench-compare: install nats-server ## Compare with Celery, taskiq, BullMQ, RabbitMQ and JetStream, which it downloads: make bench-compare ONLY=round-trips ARGS=--quick
+bench-compare: install nats-server ## Compare with DBOS, Celery, taskiq, BullMQ, RabbitMQ and JetStream, which it downloads: make bench-compare ONLY=round-trips ARGS=--quick
 	@tools/compare/install.sh
-	@$(OWN) exec node test/bench/main.ts --only "$${ONLY:-round-trips,compare}" $(ARGS)
+	@$(OWN) exec node test/bench/main.ts --only "$${ONLY:-pydantic-ai,round-trips,compare}" $(ARGS)
 
 bench: install console chromium nats-server redis-server tools/compare/node_modules/.installed releases .tools/a2a-1/installed ## Run the benchmarks (an hour) and write docs/benchmarks: make bench ONLY=native ARGS=--quick
 	@$(if $(findstring backlog,$(or $(ONLY),backlog))$(findstring steps,$(ONLY)),tools/compare/install.sh)

@@ -28,6 +28,7 @@ import { latency } from './measure/latency.ts';
 import { memory } from './measure/memory.ts';
 import { moves } from './measure/moves.ts';
 import { native } from './measure/native.ts';
+import { pydanticAi } from './measure/pydantic-ai.ts';
 import { rate } from './measure/rate.ts';
 import { release } from './measure/release.ts';
 import { roundTrips } from './measure/round-trips.ts';
@@ -55,6 +56,7 @@ const MEASUREMENTS: Readonly<
   'cost-limit': { title: 'Use of a limit on cost under overload', run: costLimit },
   streams: { title: 'Output streams', run: streams },
   steps: { title: 'Durable steps, compared with DBOS', run: steps },
+  'pydantic-ai': { title: 'A Pydantic AI agent, compared with DBOS', run: pydanticAi },
   a2a: { title: 'A2A calls to a mailbox', run: a2a },
   'a2a-servers': { title: 'Streams of an A2A server behind a mailbox', run: a2aServers },
   history: { title: 'Overhead of the history, and search', run: history },
@@ -80,7 +82,7 @@ const MEASUREMENTS: Readonly<
 };
 
 /** Run by `make bench-compare` only, because they need what tools/compare/install.sh installs. */
-const COMPARISONS = ['round-trips', 'compare'];
+const COMPARISONS = ['pydantic-ai', 'round-trips', 'compare'];
 
 const ROOT = fileURLToPath(new URL('../..', import.meta.url));
 /** The folder of the published pages. */

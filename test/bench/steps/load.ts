@@ -14,10 +14,12 @@ export interface Figures {
   readonly cpuUs: number;
 }
 
-/** The loads of python/main.py, with their options and results. DBOS has only `loop`. */
+/** The loads of python/main.py, with their options and results. DBOS has only the first two. */
 interface Loads {
   /** Keeps `tasks` tasks of `steps` steps running. `pool` is the number of database connections. */
   loop(options: Span & { tasks: number; steps: number; threads: boolean; pool?: number }): Figures;
+  /** Keeps `tasks` runs of a Pydantic AI agent going. The figures are those of a run. */
+  pydantic_ai(options: Span & { tasks: number; pool: number }): Figures;
   /** Keeps `tasks` tasks without steps running. */
   plain(options: Span & { tasks: number }): Figures;
   /** Runs one task after the other, and returns the milliseconds of each step of each task. */

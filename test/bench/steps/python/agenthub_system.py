@@ -68,6 +68,21 @@ async def plain(hub: Hub, options: Options):
 
 
 @with_hub
+async def pydantic_ai(hub: Hub, options: Options):
+    # Imported here, so that the other loads don't have the framework on their heap.
+    from bench_agent import create_run, measure
+
+    from agenthub.frameworks.pydantic_ai import AgentHubDurability
+
+    async def agent(task, job):
+        return await run()
+
+    run = create_run(AgentHubDurability())
+    hub.work(MAILBOX, agent, concurrency=options["tasks"])
+    return await measure(options, lambda: hub.request(MAILBOX))
+
+
+@with_hub
 async def growth(hub: Hub, options: Options):
     async def agent(task, job):
         times = []

@@ -31,13 +31,17 @@ async def agent_async(steps):
         await answer_async()
 
 
-def loop(options: Options):
-    global meter
+def launch(options: Options):
     url = f"postgresql://postgres@127.0.0.1:{options['port']}/bench"
     DBOS(
         config={"name": "bench", "system_database_url": url, "sys_db_pool_size": options["pool"], "log_level": "ERROR"}
     )
     DBOS.launch()
+
+
+def loop(options: Options):
+    global meter
+    launch(options)
     meter = Meter(options)
 
     def repeat(_):
@@ -51,3 +55,16 @@ def loop(options: Options):
         uvloop.run(keep_running(options, meter, lambda: agent_async(options["steps"])))
     DBOS.destroy()
     return meter.figures()
+
+
+def pydantic_ai(options: Options):
+    # Imported here, so that the other load does not have the framework on its heap.
+    from bench_agent import create_run, look_up, measure
+    from pydantic_ai.durable_exec.dbos import DBOSDurability
+
+    # DBOS records the call of a tool only if the tool is a step.
+    run = DBOS.workflow()(create_run(DBOSDurability(), tool=DBOS.step()(look_up)))
+    launch(options)
+    figures = uvloop.run(measure(options, run))
+    DBOS.destroy()
+    return figures
