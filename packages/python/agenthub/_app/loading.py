@@ -1,6 +1,7 @@
 """Imports the app that a target such as `support:app` or `agents/support.py` names."""
 
 import importlib
+import os
 import sys
 import traceback
 from dataclasses import dataclass
@@ -30,11 +31,18 @@ def parse_target(text: str) -> Target:
         source, attribute = text, "app"
     if attribute.isidentifier():
         if source.endswith(".py"):
-            file = Path(source).absolute()
-            return Target(file.parent, file.stem, attribute, file)
+            return target_of_file(Path(os.path.abspath(source)), attribute)
         if all(part.replace("-", "_").isidentifier() for part in source.split(".")):
             return Target(Path.cwd(), source, attribute)
     raise CommandError(f"{text!r} names no app: write module:app, package.module:app or path/file.py:app")
+
+
+def target_of_file(file: Path, attribute: str) -> Target:
+    """A file in a package is imported as a module of that package, so that it can import the other modules."""
+    folder, names = file.parent, [] if file.stem == "__init__" else [file.stem]
+    while folder.name.isidentifier() and (folder / "__init__.py").is_file():
+        folder, names = folder.parent, [folder.name, *names]
+    return Target(folder, ".".join(names) or file.stem, attribute, file)
 
 
 def load_app(target: Target) -> App:

@@ -214,6 +214,24 @@ def test_a_target_is_a_module_or_a_file(text, module, attribute, file):
     assert parse_target(text) == Target(file.parent if file else Path.cwd(), module, attribute, file)
 
 
+@pytest.mark.parametrize(
+    ("path", "folder", "module"),
+    [
+        ("src/shop/agents/support.py", "src", "shop.agents.support"),
+        ("src/shop/agents/../support.py", "src", "shop.support"),
+        ("src/shop/__init__.py", "src", "shop"),
+        ("src/shop/scripts/support.py", "src/shop/scripts", "support"),
+        ("my-project/support.py", "my-project", "support"),
+    ],
+)
+def test_a_file_in_a_package_is_a_module_of_that_package(tmp_path, path, folder, module):
+    for package in "src/shop", "src/shop/agents", "my-project":
+        (tmp_path / package).mkdir(parents=True)
+        (tmp_path / package / "__init__.py").touch()
+    target = parse_target(str(tmp_path / path))
+    assert (target.folder, target.module) == (tmp_path / folder, module)
+
+
 @pytest.mark.parametrize("text", ["", ":app", "support:", ".support:app", "agents/support:app", "support:create()"])
 def test_a_malformed_target_is_refused(text):
     with pytest.raises(CommandError, match="names no app: write module:app"):
