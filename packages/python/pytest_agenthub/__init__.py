@@ -4,7 +4,6 @@ Pytest loads it in every project that has the SDK installed. So it is outside th
 fixtures import the SDK and gRPC.
 """
 
-import os
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
@@ -12,9 +11,6 @@ import pytest
 
 if TYPE_CHECKING:
     from agenthub.testing import Harness, LocalBroker
-
-# The variables that configure a `Hub`.
-CLIENT_VARIABLES = "AGENTHUB_CLIENT_", "AGENTHUB_BROKER_"
 
 
 @pytest.fixture(scope="session")
@@ -32,11 +28,11 @@ def agenthub(agenthub_broker: "LocalBroker") -> Iterator["Harness"]:
 
     The test has its own namespace, to which `Hub()` connects too.
     """
+    from agenthub._connection.settings import local_environment
     from agenthub.testing import Harness
 
     with pytest.MonkeyPatch.context() as patch, Harness(agenthub_broker.address) as harness:
-        for name in [name for name in os.environ if name.startswith(CLIENT_VARIABLES)]:
-            patch.delenv(name)
-        patch.setenv("AGENTHUB_CLIENT_HOST", harness.address)
+        for name, value in local_environment(harness.address).items():
+            patch.setenv(name, value)
         patch.setenv("AGENTHUB_CLIENT_NAMESPACE", harness.namespace)
         yield harness

@@ -18,6 +18,12 @@ Environment = Mapping[str, str]
 
 # In the order of the arguments of `grpc.ssl_channel_credentials`.
 TLS_FILES = "AGENTHUB_CLIENT_CA_FILE", "AGENTHUB_CLIENT_KEY_FILE", "AGENTHUB_CLIENT_CERT_FILE"
+# All variables that select a broker, or secure the connection to it.
+CONNECTION_VARIABLES = (
+    *("AGENTHUB_CLIENT_HOST", "AGENTHUB_CLIENT_PORT", "AGENTHUB_BROKER_ADDR", "AGENTHUB_BROKER_PORT"),
+    *("AGENTHUB_CLIENT_TOKEN", "AGENTHUB_CLIENT_TOKEN_FILE"),
+    *("AGENTHUB_CLIENT_TLS", "AGENTHUB_CLIENT_SERVER_NAME", *TLS_FILES),
+)
 # A Kubernetes Service named agenthub-broker sets AGENTHUB_BROKER_PORT=tcp://10.0.0.7:50051 in every pod.
 SERVICE_LINK = re.compile("(tcp|udp|sctp)://")
 
@@ -59,6 +65,14 @@ def resolve_settings(
         if namespace is None
         else checked_name(namespace, "namespace"),
     )
+
+
+def local_environment(address: str) -> dict[str, str]:
+    """The variables with which `Hub()` reaches a local broker, which has neither tokens nor TLS.
+
+    A variable that must not apply is empty instead of deleted, because `load_dotenv()` sets each missing variable.
+    """
+    return dict.fromkeys(CONNECTION_VARIABLES, "") | {"AGENTHUB_CLIENT_HOST": address}
 
 
 def value_of(env: Environment, variable: str) -> str:

@@ -91,6 +91,21 @@ def test_it_survives_a_syntax_error_and_a_killed_worker(dev, source, mailbox, tm
     assert program.output.count("started worker") == 4
 
 
+DOTENV = """
+import os
+os.environ["AGENTHUB_CLIENT_TOKEN"]
+os.environ.setdefault("AGENTHUB_CLIENT_TLS", "true")
+os.environ.setdefault("AGENTHUB_CLIENT_TOKEN_FILE", "/nonexistent")
+"""
+
+
+def test_the_settings_for_another_broker_are_ignored_except_for_the_namespace(dev, source, mailbox):
+    source.write_text(DOTENV + source.read_text())
+    program, _ = dev(AGENTHUB_CLIENT_TOKEN="secret", AGENTHUB_CLIENT_NAMESPACE="acme")
+    with Hub(program.address, namespace="acme") as hub:
+        assert hub.request(f"{mailbox}-own-hub").result(TIMEOUT_S).text() == "one"
+
+
 def test_ctrl_c_ends_all_processes_and_keeps_the_tasks(dev, mailbox, tmp_path):
     program, hub = dev("--grace=10m")
     with urlopen(f"{program.url}healthz") as response:

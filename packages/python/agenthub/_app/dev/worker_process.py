@@ -13,6 +13,7 @@ from agenthub._app.app import HubOptions
 from agenthub._app.exits import FAILED, CommandError
 from agenthub._app.runner import Runner, RunOptions
 from agenthub._base.logs import log
+from agenthub._connection.settings import local_environment
 
 # The exit code of a worker that would fail again with the same source. It is `EX_CONFIG`, which Windows lacks.
 NEEDS_CHANGE = 78
@@ -55,10 +56,8 @@ def work(options: RunOptions, address: str, receive: Callable[[], int]) -> None:
     with contextlib.suppress(OSError):
         sys.stdin = open(0, closefd=False)  # noqa: SIM115 - it stays open.
     # Also a `Hub()` that the app creates itself must reach this broker, and no other one.
-    for name in [name for name in os.environ if name.startswith(("AGENTHUB_CLIENT_", "AGENTHUB_BROKER_"))]:
-        del os.environ[name]
-    os.environ["AGENTHUB_CLIENT_HOST"] = address
-    local = HubOptions(address=address, token="", tls=False, namespace="", durability=None)
+    os.environ.update(local_environment(address))
+    local = HubOptions(address=address, token="", tls=False, durability=None)
     runner = Runner(dataclasses.replace(options, hub=options.hub | local))
     threading.Thread(target=pass_on_stops, args=[receive, runner], daemon=True).start()
     try:
