@@ -58,7 +58,7 @@ def signature_of(function: Callable[..., object], local_names: Mapping[str, Any]
     except TypeError as error:
         raise TypeError(f"{EXPECTED}; {error}") from None
     taken = resolve(positional[0].annotation)
-    if taken is Job:
+    if taken is Job or (taken is Parameter.empty and positional[0].name == "job"):
         raise TypeError(f"{EXPECTED}; its first parameter is the job")
     returned = result_within(resolve(signature.return_annotation), function)
     read = plain_reader(taken)

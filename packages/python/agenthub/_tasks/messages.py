@@ -93,7 +93,11 @@ class Message(Payload):
 
     def __getattr__(self, name: str) -> Any:
         # Fields are converted when they are read, because most handlers read only the payload.
-        value = getattr(self.fields, name)
+        try:
+            value = getattr(self.fields, name)
+        except AttributeError:
+            # The message of protobuf is only the name.
+            raise AttributeError(f"{type(self).__name__!r} object has no attribute {name!r}") from None
         if isinstance(value, (str, bytes)):
             if not value and name == "payload" and (ref := payload_ref(self.fields)):
                 raise LargePayloadError(f"the payload is an upload of {ref.size} bytes: read it with `open()`")

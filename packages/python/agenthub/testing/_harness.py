@@ -119,6 +119,8 @@ class Harness:
         timeout_s: float | None = DEFAULT_TIMEOUT_S,
         **fields: Unpack[TaskFields],
     ) -> TaskRun:
+        if unknown := sorted(fields.keys() - RunOptions.__optional_keys__):
+            raise TypeError(f"there is no option {unknown[0]}; the options are {', '.join(RunOptions.__annotations__)}")
         app = app_of(handlers, mailbox)
         script = Script(answers, {} if inputs is None else inputs)
         if crash_after is not None and (type(crash_after) is not int or crash_after < 1):

@@ -299,13 +299,21 @@ def test_a_mistake_fails_the_test_and_leaves_no_task_for_the_next_run(agenthub, 
         ({"inputs": ["card"]}, "inputs must be a dict"),
         ({"crash_after": 0}, "crash_after must be the number of a step"),
         ({"crash_after": True}, "crash_after must be the number of a step"),
-        ({"crash": 1}, "crash=1"),
+        ({"answer": [True]}, "there is no option answer; the options are .*budget, answers"),
         ({"answers": lambda question: int(question.text())}, "invalid literal"),
     ],
 )
 def test_an_invalid_option_is_named(agenthub, options, message):
     with pytest.raises((TypeError, ValueError), match=message):
         agenthub.run(ask, "type:a", **options)
+
+
+def test_a_forgotten_await_is_named_instead_of_the_invalid_result(agenthub):
+    async def refund(task, job) -> Refund:
+        return {"euros": job.step("plan", lambda: 40)}
+
+    result = agenthub.run(refund, "type:a", check=False).result
+    assert result.error.startswith("job.step('plan') was never awaited") and result.attempts == 1
 
 
 def test_a_failure_has_the_tracebacks_of_the_handler_and_its_sub_task(agenthub):

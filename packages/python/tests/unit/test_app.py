@@ -123,6 +123,8 @@ def test_the_job_is_an_optional_second_parameter(parameters, takes_job):
         ("def handle()", "it must take the input"),
         ("def handle(*args)", "it must take the input"),
         ("def handle(job: Job)", "its first parameter is the job"),
+        ("def handle(job)", "its first parameter is the job"),
+        ("def handle(job, text)", "its first parameter is the job"),
         ("def handle(text: str, count: int)", "missing a required argument: 'count'"),
         ("def handle(text, job, more)", "missing a required argument: 'more'"),
         ("def handle(text, *, job)", "as its second parameter; missing a required"),

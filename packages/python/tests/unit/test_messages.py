@@ -19,6 +19,11 @@ def test_a_typed_message_declares_only_fields_of_its_protobuf_message(kind):
     assert isinstance(kind(fields()), Message)
 
 
+def test_a_task_that_is_mistaken_for_its_payload_names_its_type():
+    with pytest.raises(AttributeError, match="'Task' object has no attribute 'upper'"):
+        Task(task_pb2.Task()).upper()
+
+
 @pytest.mark.parametrize(
     "enum",
     [

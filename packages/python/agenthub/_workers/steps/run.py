@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from agenthub._base.abort import Aborted
-from agenthub._base.errors import HubError, PermanentError, StepMisuse, Suspended
+from agenthub._base.errors import HubError, InvalidOutput, PermanentError, StepMisuse, Suspended
 from agenthub._base.event_loops import running_loop
 from agenthub._base.futures import HubFuture
 from agenthub._base.threads import Threads
@@ -196,7 +196,8 @@ class Run:
                 self.output.add_step(step)
         if self._fatal:
             raise StepMisuse(self._fatal)
-        if error is None and self.suspension is None:
+        # A forgotten `await` also makes a result invalid.
+        if (error is None or isinstance(error, InvalidOutput)) and self.suspension is None:
             self._root.check_awaited()
 
     def _stop_waiting(self) -> None:
