@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from inspect import Parameter
 from typing import Any
 
-from agenthub._payloads.schemas import SchemaName, is_model, is_type, json_schema_of
+from agenthub._payloads.schemas import SchemaName, is_json, is_model, is_type, json_schema_of
 from agenthub._payloads.upload import Upload
 from agenthub._steps.inference import result_within
 from agenthub._tasks.messages import Payload, Task
@@ -113,7 +113,7 @@ def unchanged(value: object) -> object:
 
 def text_of(task: Task) -> str:
     """The payload as text. A client that sends only JSON sends text as a JSON string."""
-    if task.content_type.partition(";")[0] == "application/json":
+    if is_json(task.content_type):
         with contextlib.suppress(ValueError):
             if isinstance(value := task.json(), str):
                 return value

@@ -1,5 +1,6 @@
 """Validation and JSON Schemas from types. Pydantic is imported only for a type that is no Pydantic model."""
 
+import codecs
 import json
 from collections.abc import Mapping
 from typing import Any, Literal, NewType, get_origin
@@ -75,10 +76,18 @@ def is_text_type(kind: Any) -> bool:
     return isinstance(schema, Mapping) and schema.get("type") == "string"
 
 
+def is_json(content_type: str) -> bool:
+    """Whether the media type is that of JSON. HTTP clients may add a charset, and may use upper case."""
+    return content_type.partition(";")[0].strip().lower() == "application/json"
+
+
 def parse_input(model: Any, payload: bytes) -> Any:
-    """Raises PermanentError, because a retry would get the same payload. An empty payload is null, as in `json()`."""
+    """Raises PermanentError, because a retry would get the same payload.
+
+    As in `json()`, an empty payload is null, and a byte order mark is skipped.
+    """
     try:
-        return model.model_validate_json(payload or b"null")
+        return model.model_validate_json(payload.removeprefix(codecs.BOM_UTF8) or b"null")
     except ValueError as error:
         raise PermanentError(f"invalid input: {describe_problems(error)}") from None
 

@@ -13,7 +13,7 @@ from agenthub._base.abort import Aborted
 from agenthub._base.errors import RetryLater
 from agenthub._base.event_loops import call_on_loop, running_loop
 from agenthub._base.logs import log
-from agenthub._payloads.schemas import Schema, dump_output, is_text_type, model_of, parse_input
+from agenthub._payloads.schemas import Schema, dump_output, is_json, is_text_type, model_of, parse_input
 from agenthub._tasks.messages import Task
 from agenthub._workers.annotations import warn_unless_task_expected
 from agenthub._workers.emitting import emitting, is_async
@@ -53,7 +53,7 @@ def typed(handler: Callable[[Any, Job], object], input: Schema | None, output: S
 
     def parse(task: Task) -> object:
         # The SDKs send a string as text, not as JSON.
-        is_text = takes_text and task.content_type != "application/json"
+        is_text = takes_text and not is_json(task.content_type)
         parsed = parse_input(input_model, json.dumps(task.text()).encode() if is_text else task.payload)
         return parsed if input_model is input else parsed.root
 

@@ -97,6 +97,16 @@ def test_other_types_of_strings_take_text_too(app, mailbox, kind, payload, recei
     assert run(app, lambda hub: hub.request(mailbox, payload)).json() == [received]
 
 
+@pytest.mark.parametrize("kind", [str, Literal["yes", "no"]])
+def test_a_json_string_loses_its_quotes_however_its_content_type_is_spelled(app, mailbox, kind):
+    @app.handler(mailbox)
+    def echo(value: kind):
+        return [value]
+
+    content_type = "Application/JSON ; charset=utf-8"
+    assert run(app, lambda hub: hub.request(mailbox, b'"yes"', content_type=content_type)).json() == ["yes"]
+
+
 def plain(data: bytes) -> bytes:
     return data + b"!"
 

@@ -44,6 +44,10 @@ def test_an_empty_payload_is_null():
     assert input_error(Booking, b"") == "invalid input: Input should be an object"
 
 
+def test_a_byte_order_mark_is_skipped():
+    assert parse_input(RootModel[int], "7".encode("utf-8-sig")).root == 7
+
+
 def test_an_input_error_names_each_field_without_its_value():
     assert input_error(Booking, b'{"seats": {"row a": "secret"}}') == (
         'invalid input: day: Field required; seats["row a"]: Input should be a valid integer'
