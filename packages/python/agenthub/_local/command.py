@@ -20,7 +20,10 @@ def find_command(env: Mapping[str, str]) -> list[str]:
             return [path]
         raise BrokerStartError(f"{VARIABLE} must be the path of the agenthub command, but {given!r} is not executable")
     if importlib.util.find_spec(SERVER_PACKAGE):
-        return list(importlib.import_module(SERVER_PACKAGE).command())
+        try:
+            return list(importlib.import_module(SERVER_PACKAGE).command())
+        except FileNotFoundError as error:
+            raise BrokerStartError(str(error)) from None
     if path := shutil.which("agenthub", path=env.get("PATH")):
         return [path]
     raise BrokerStartError(

@@ -6,6 +6,7 @@ import subprocess
 import sys
 import types
 from importlib.machinery import ModuleSpec
+from unittest.mock import Mock
 from urllib.request import urlopen
 
 import pytest
@@ -71,6 +72,10 @@ def test_the_command_comes_from_the_variable_the_server_package_or_the_path(monk
     assert find_command(on_path) == ["node", "main.js"]
     with pytest.raises(BrokerStartError, match="AGENTHUB_COMMAND must be .* '/nonexistent'"):
         find_command({"AGENTHUB_COMMAND": "/nonexistent"})
+
+    server.command = Mock(side_effect=FileNotFoundError("AgentHub needs Node"))
+    with pytest.raises(BrokerStartError, match="AgentHub needs Node"):
+        find_command(on_path)
 
     monkeypatch.setitem(sys.modules, server.__name__, None)
     assert find_command(on_path) == [command]
