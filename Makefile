@@ -298,7 +298,7 @@ console/dist/index.html: $(CONSOLE_SOURCES) console/node_modules/.installed | in
 PYTHON_SDK := examples/python/install.sh $(wildcard packages/python/*.* proto/*/*.proto proto/*/*/*.proto)
 
 WHEEL_SOURCES := package.json package-lock.json $(wildcard tsconfig*.json) $(CONSOLE_SOURCES) $(PYTHON_SDK) \
-  $(shell find src packages/server packages/python/agenthub \( -name __pycache__ -o -path '*/python/agenthub/v1' \) -prune -o -print)
+  $(shell find src packages/server packages/python/{,pytest_}agenthub \( -name __pycache__ -o -path '*/python/agenthub/v1' \) -prune -o -print)
 
 .tools/wheels/built: $(WHEEL_SOURCES) | install console-packages
 	@echo 'Building the Python wheels.'
