@@ -396,6 +396,7 @@ class Hub(ABC):
         states: Iterable[ListedState] = (),
         type: str = "",
         requester: str = "",
+        context_id: str = "",
         include_task: bool = False,
         page_size: int = 0,
     ) -> Listing[TaskInfo]:
@@ -409,6 +410,7 @@ class Hub(ABC):
             states=browse.state_names(states),
             type=type,
             requester=requester,
+            context_id=context_id,
             include_task=include_task,
             page_size=page_size,
         )

@@ -73,6 +73,8 @@ export interface TaskQuery {
   readonly states?: readonly Exclude<TaskState, 'unknown'>[] | undefined;
   readonly type?: string | undefined;
   readonly requester?: string | undefined;
+  /** Only the tasks of this conversation. */
+  readonly contextId?: string | undefined;
   /** Tasks per page, at most 1000. */
   readonly pageSize?: number | undefined;
   /** Whether to include the tasks themselves, with their payloads. */
@@ -85,6 +87,7 @@ export const QUERY = optionNames<TaskQuery>({
   states: true,
   type: true,
   requester: true,
+  contextId: true,
   pageSize: true,
   includeTask: true,
 });
@@ -248,6 +251,7 @@ export async function* listAllTasks(
     mailbox: name(mailbox, 'mailbox'),
     type: name(type, 'type'),
     requester: name(requester, 'requester'),
+    contextId: name(query.contextId ?? '', 'contextId'),
     pageSize: count(Number(pageSize), 'pageSize'),
     includeTask,
     states: [...states].map(stateNumber),

@@ -232,6 +232,8 @@ describe('inspection', () => {
     expect(odd).toMatchObject({ id: 'task-7', state: 'queued', requester: 'planner', task: { type: 'odd' } });
     expect(await hub.getTask({ id: 'task-9' })).toMatchObject({ mailbox: 'pile', state: 'queued' });
     expect(await hub.getTask({ id: 'task-9', mailbox: 'elsewhere' })).toBeUndefined();
+    await hub.publish({ to: 'pile', id: 'turn', contextId: 'thread' });
+    expect(await all(hub.listTasks({ contextId: 'thread' }))).toMatchObject([{ id: 'turn' }]);
   });
 });
 

@@ -22,7 +22,7 @@ def test_get_task_returns_state_cause_payload_and_kept_result(hub, mailbox):
 
 def test_list_tasks_filters_and_reads_all_pages_with_and_without_asyncio(hub, mailbox):
     tasks = [task(mailbox, id=name) for name in "abcde"]
-    hub.publish_batch([*tasks, task(mailbox, id="later", delay_s=600)]).result(TIMEOUT_S)
+    hub.publish_batch([*tasks, task(mailbox, id="later", delay_s=600, context_id="thread")]).result(TIMEOUT_S)
     hub.publish(mailbox, id="a").result(TIMEOUT_S)
 
     async def queued():
@@ -30,6 +30,7 @@ def test_list_tasks_filters_and_reads_all_pages_with_and_without_asyncio(hub, ma
 
     assert asyncio.run(queued()) == list("abcde")
     assert [each.id for each in hub.list_tasks(mailbox, page_size=2)] == [*"abcde", "later"]
+    assert [each.id for each in hub.list_tasks(mailbox, context_id="thread")] == ["later"]
     with pytest.raises(ValueError, match="states must be a list"):
         hub.list_tasks(states="dead")
 
