@@ -1,0 +1,6 @@
+"""The back end of the AI SDK's `useChat`, as an ASGI application."""
+
+from agenthub.chat._request import Message, Turn
+from agenthub.chat._route import ChatRoute
+
+__all__ = ["ChatRoute", "Message", "Turn"]

@@ -1,0 +1,63 @@
+"""Follows the events of a turn for one response."""
+
+import math
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+from agenthub._tasks.events import StreamEvent
+from agenthub.chat._http import Write
+from agenthub.chat._parts import tool_call_in
+from agenthub.chat._reply import NOT_STORED, Reply
+from agenthub.chat._tasks import ChatTasks
+
+
+@dataclass(frozen=True)
+class Reading:
+    """The turn that a response is about."""
+
+    task_id: str
+    decisions: Mapping[int, bool] = field(default_factory=dict)
+    """Whether the user has approved, by the event number of the question."""
+    has_ended: bool = False
+    """Set if a page resumes a turn that has ended."""
+
+
+async def relay(tasks: ChatTasks, reading: Reading, reply: Reply, write: Write) -> None:
+    """Writes the chunks of a turn until it ends or needs an approval, and passes the user's decisions to the task."""
+    # The page gets the events that it has seen as one update, so that its text does not flicker.
+    seen = math.inf if reading.has_ended else max(reading.decisions, default=0)
+    has_started, is_first = seen == 0, True
+    if has_started:
+        await write(reply.start())
+
+    async with tasks.events(reading.task_id) as events:
+        async for event in events:
+            if not has_started and is_first and event.kind == "end" and event.incomplete:
+                # The page has the only copy of the text.
+                if not reading.has_ended:
+                    await write([{"type": "error", "errorText": NOT_STORED}])
+                return
+            is_first = False
+            chunks, is_last = reply.add(event), event.kind == "end"
+            if is_approval := asks_for_approval(event):
+                if (decision := reading.decisions.get(event.number)) is not None:
+                    await tasks.answer(reading.task_id, event.number, decision)
+                else:
+                    is_last = await tasks.is_open(reading.task_id, event.number)
+                if not is_last and event.kind == "subtask_question":
+                    chunks += reply.decide(event.number, await tasks.decision_on(event))
+            # The decision on the task's own approval is a later event.
+            has_caught_up = event.number >= seen and not (is_approval and event.kind == "question")
+            if has_started:
+                await write(chunks)
+            elif is_last or has_caught_up:
+                await write(reply.start())
+                has_started = True
+            if is_last:
+                break
+    await write(reply.finish())
+
+
+def asks_for_approval(event: StreamEvent) -> bool:
+    question = event.question if event.kind == "subtask_question" else event
+    return question.kind == "question" and tool_call_in(question.content) is not None

@@ -1,0 +1,100 @@
+"""The calls to the broker that start, find and stop the turns of a chat."""
+
+import asyncio
+from collections.abc import AsyncGenerator, Iterator
+from contextlib import aclosing, contextmanager
+
+from grpc import StatusCode
+
+from agenthub._base.errors import HubError
+from agenthub._hub import Hub
+from agenthub._queries.browse import ListedState
+from agenthub._tasks.events import StreamEvent, SubtaskQuestionEvent
+from agenthub._tasks.fields import TaskFields
+from agenthub.chat._parts import is_approval
+from agenthub.chat._request import NewTurn, is_turn_of
+
+# The fields of a turn's task that a back end can't choose.
+RESERVED_FIELDS = ("id", "context_id", "serial_key", "if_busy", "retain", "repeat")
+UNFINISHED: tuple[ListedState, ...] = ("queued", "delayed", "running", "suspended")
+# Without a broker, a publish would wait forever.
+PUBLISH_TIMEOUT_S = 30
+
+
+class ChatTasks:
+    """The tasks of the chats in one mailbox. All state is at the broker, so any replica can serve any chat."""
+
+    def __init__(self, hub: Hub, mailbox: str) -> None:
+        self._hub = hub
+        self._mailbox = mailbox
+
+    async def start(self, new: NewTurn, payload: object, fields: TaskFields) -> None:
+        """Publishes a turn, which cancels the unfinished turns of its chat. The broker drops a repeated one."""
+        key = new.conversation
+        own = TaskFields(id=new.task_id, context_id=key, serial_key=key, if_busy="interrupt", retain=True)
+        try:
+            async with asyncio.timeout(PUBLISH_TIMEOUT_S):
+                await self._hub.publish(self._mailbox, payload, **(fields | own))
+        except TimeoutError:
+            raise HubError("the broker has not acknowledged the task", StatusCode.DEADLINE_EXCEEDED) from None
+
+    async def unfinished(self, conversation: str) -> list[str]:
+        """The ids of the unfinished turns, oldest first."""
+        tasks = self._hub.list_tasks(self._mailbox, states=UNFINISHED, context_id=conversation)
+        turns = [task async for task in tasks if is_turn_of(conversation, task.id)]
+        return [task.id for task in sorted(turns, key=lambda task: task.accepted_at_ms)]
+
+    async def last_ended(self, conversation: str) -> str | None:
+        """The id of the turn that has ended last; None if there is none, or the history is off."""
+        with ignoring(StatusCode.FAILED_PRECONDITION):
+            records = self._hub.search(self._mailbox, context_id=conversation, id_prefix=conversation, page_size=1)
+            async for record in records:
+                if is_turn_of(conversation, record.task.id):
+                    return record.task.id
+        return None
+
+    async def stop(self, conversation: str) -> None:
+        """Cancels the unfinished turns."""
+        for id in await self.unfinished(conversation):
+            await self._hub.cancel(self._mailbox, id)
+
+    def events(self, id: str) -> aclosing[AsyncGenerator[StreamEvent, None]]:
+        """The events of a turn, from the first one."""
+        return aclosing(aiter(self._hub.events(self._mailbox, id)))
+
+    async def is_open(self, id: str, question: int) -> bool:
+        """Whether a question still waits. Its answer may be the next event, so only the task's state is conclusive."""
+        task = await self._hub.get_task(self._mailbox, id)
+        asked = (task.question, *task.subtask_questions) if task else ()
+        return any(each and each.number == question for each in asked)
+
+    async def answer(self, id: str, question: int, is_approved: bool) -> None:
+        """Answers an approval, unless it has an answer or its task has ended."""
+        with ignoring(StatusCode.FAILED_PRECONDITION, StatusCode.NOT_FOUND):
+            # `on_question` uses the same id, so only the first answer counts.
+            await self._hub.answer(self._mailbox, id, is_approved, id=f"question-{question}", question=question)
+
+    async def decision_on(self, asked: SubtaskQuestionEvent) -> bool | None:
+        """Reads from a sub-task's events how its closed question was answered; None if they can't be read."""
+        question, was_asked = asked.question, False
+        with ignoring(StatusCode.PERMISSION_DENIED, StatusCode.NOT_FOUND):
+            async with aclosing(aiter(self._hub.events(asked.mailbox, asked.task_id))) as events:
+                async for event in events:
+                    if was_asked and event.kind == "input":
+                        return is_approval(event.content)
+                    if event.kind != "question":
+                        continue
+                    # A sub-task that runs again after a replay has lost its earlier events.
+                    if event.at_ms > question.at_ms:
+                        return None
+                    was_asked = event.at_ms == question.at_ms and event.content.payload == question.content.payload
+        return False if was_asked else None
+
+
+@contextmanager
+def ignoring(*codes: StatusCode) -> Iterator[None]:
+    try:
+        yield
+    except HubError as error:
+        if error.code not in codes:
+            raise

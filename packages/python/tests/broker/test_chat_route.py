@@ -1,0 +1,85 @@
+"""What is particular to ASGI. test/e2e/use-chat.test.ts has the behaviour that all SDKs share."""
+
+import asyncio
+import json
+
+import pytest
+from waiting import TIMEOUT_S
+
+from agenthub import App
+from agenthub.chat import ChatRoute
+
+BODY = json.dumps({"id": "c", "messages": [{"id": "m", "role": "user", "parts": [{"type": "text", "text": "Hi"}]}]})
+POST = {"type": "http", "method": "POST", "path": "/", "headers": [(b"content-type", b"application/json")]}
+
+
+async def user(scope):
+    return "ann"
+
+
+async def post(route, *, leave_at=None, raises=False):
+    """Sends the body in two pieces, and returns the status and the text. The browser leaves when it gets `leave_at`."""
+    incoming, sent = asyncio.Queue(), []
+    incoming.put_nowait({"type": "http.request", "body": BODY[:9].encode(), "more_body": True})
+    incoming.put_nowait({"type": "http.request", "body": BODY[9:].encode()})
+
+    async def send(message):
+        sent.append(message)
+        if leave_at and leave_at in message.get("body", b""):
+            if raises:
+                raise ConnectionResetError
+            incoming.put_nowait({"type": "http.disconnect"})
+
+    await asyncio.wait_for(route(POST, incoming.get, send), TIMEOUT_S)
+    return sent[0]["status"], b"".join(each["body"] for each in sent[1:]).decode()
+
+
+def test_a_route_uses_the_hub_of_an_app_that_starts_later(address, mailbox):
+    app = App(address=address)
+    route = ChatRoute(app, mailbox, user=user)
+
+    @app.handler(mailbox)
+    async def greet(text: str) -> str:
+        return f"{text} there"
+
+    async def main():
+        async with app:
+            return await post(route)
+
+    status, text = asyncio.run(main())
+    assert (status, '"delta":"Hi there"' in text, text.endswith("data: [DONE]\n\n")) == (200, True, True)
+
+
+@pytest.mark.parametrize("raises", [False, True])
+def test_a_browser_that_leaves_ends_the_response_but_not_the_task(hub, mailbox, raises):
+    async def main():
+        await post(ChatRoute(hub, mailbox, user=user), leave_at=b'"start"', raises=raises)
+        return asyncio.all_tasks() - {asyncio.current_task()}
+
+    assert asyncio.run(main()) == set()
+    assert [task.state for task in hub.list_tasks(mailbox)] == ["queued"]
+
+
+def test_a_refusal_by_the_broker_is_logged_and_not_shown(hub, caplog):
+    route = ChatRoute(hub, "dead:letters", user=user)
+    assert asyncio.run(post(route)) == (503, "The assistant is not available. Try again later.")
+    assert "a chat request" in caplog.text
+
+
+def test_a_user_must_be_a_string(hub, mailbox):
+    with pytest.raises(TypeError, match="must return a string, not dict"):
+        asyncio.run(post(ChatRoute(hub, mailbox, user=lambda scope: {"id": 7})))
+
+
+@pytest.mark.parametrize(
+    ("options", "error"),
+    [
+        ({"user": "ann"}, "user must be a function"),
+        ({"max_body_bytes": 0}, "max_body_bytes must be"),
+        ({"fields": {"serial_key": "k"}}, "serial_key can't be set"),
+        ({"fields": {"budgte": 7}}, "did you mean budget"),
+    ],
+)
+def test_invalid_options_are_refused_at_once(options, error):
+    with pytest.raises(ValueError, match=error):
+        ChatRoute(App(), "type:chat", **{"user": user} | options)

@@ -1,0 +1,61 @@
+/** Follows the events of a turn for one response. */
+import type { QuestionEvent, StreamEvent, SubtaskQuestionEvent } from '../events/stream-event.ts';
+import type { Chunk } from './parts.ts';
+import { toolCallIn } from './parts.ts';
+import type { Reply } from './reply.ts';
+import { NOT_STORED } from './reply.ts';
+import type { ChatTasks } from './tasks.ts';
+
+/** The turn that a response is about. */
+export interface Reading {
+  readonly taskId: string;
+  /** Whether the user has approved, by the event number of the question. */
+  readonly decisions?: ReadonlyMap<number, boolean>;
+  /** Set if a page resumes a turn that has ended. */
+  readonly hasEnded?: boolean;
+}
+
+/** Yields the chunks of a turn until it ends or needs an approval, and passes the user's decisions to the task. */
+export async function* relay(
+  tasks: ChatTasks,
+  { taskId, decisions = new Map(), hasEnded = false }: Reading,
+  reply: Reply,
+  signal: AbortSignal,
+): AsyncGenerator<Chunk[], undefined> {
+  // The page gets the events that it has seen as one update, so that its text does not flicker.
+  const seen = hasEnded ? Infinity : [...decisions.keys()].reduce((a, b) => Math.max(a, b), 0);
+  let hasStarted = seen === 0;
+  let isFirst = true;
+  if (hasStarted) yield reply.start();
+
+  for await (const event of tasks.events(taskId, signal)) {
+    if (!hasStarted && isFirst && event.kind === 'end' && event.incomplete) {
+      // The page has the only copy of the text.
+      if (!hasEnded) yield [{ type: 'error', errorText: NOT_STORED }];
+      return;
+    }
+    isFirst = false;
+    const chunks = reply.add(event);
+    let isLast = event.kind === 'end';
+    const isApproval = asksForApproval(event);
+    if (isApproval) {
+      const decision = decisions.get(event.number);
+      if (decision !== undefined) await tasks.answer(taskId, event.number, decision);
+      else isLast = await tasks.isOpen(taskId, event.number);
+      if (!isLast && event.kind === 'subtaskQuestion')
+        chunks.push(...reply.decide(event.number, await tasks.decisionOn(event, signal)));
+    }
+    // The decision on the task's own approval is a later event.
+    const hasCaughtUp = event.number >= seen && !(isApproval && event.kind === 'question');
+    if (hasStarted) yield chunks;
+    else if (isLast || hasCaughtUp) yield reply.start();
+    hasStarted ||= hasCaughtUp;
+    if (isLast) break;
+  }
+  yield reply.finish();
+}
+
+function asksForApproval(event: StreamEvent): event is QuestionEvent | SubtaskQuestionEvent {
+  const isQuestion = event.kind === 'question' || event.kind === 'subtaskQuestion';
+  return isQuestion && toolCallIn(event.content) !== undefined;
+}

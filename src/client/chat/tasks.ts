@@ -1,0 +1,122 @@
+/** The calls to the broker that start, find and stop the turns of a chat. */
+import { HubError } from '../../std/errors.ts';
+import type { SubtaskQuestionEvent } from '../events/stream-event.ts';
+import type { Hub } from '../hub.ts';
+import type { Payload, TaskInput } from '../messages.ts';
+import { isApproval } from './parts.ts';
+import type { NewTurn } from './request.ts';
+import { isTurnOf } from './request.ts';
+
+/** The fields of a turn's task that a back end can't choose. */
+export const RESERVED_FIELDS = [
+  'to',
+  'capability',
+  'id',
+  'payload',
+  'contextId',
+  'serialKey',
+  'ifBusy',
+  'retain',
+  'repeat',
+] as const;
+
+/** Further fields of each turn's task, such as `budget` or `maxAttempts`. */
+export type TurnFields = Omit<TaskInput, (typeof RESERVED_FIELDS)[number]>;
+
+/** The tasks of the chats in one mailbox. All state is at the broker, so any replica of a back end can serve any chat. */
+export class ChatTasks {
+  private readonly hub: Hub;
+  private readonly mailbox: string;
+
+  constructor(hub: Hub, mailbox: string) {
+    this.hub = hub;
+    this.mailbox = mailbox;
+  }
+
+  /** Publishes a turn, which cancels the unfinished turns of its chat. The broker drops a repeated one. */
+  async start({ taskId: id, conversation }: NewTurn, payload: Payload, fields: TurnFields): Promise<void> {
+    const keys = { contextId: conversation, serialKey: conversation, ifBusy: 'interrupt' } as const;
+    await this.hub.publish({
+      requester: '',
+      ...fields,
+      ...keys,
+      to: this.mailbox,
+      id,
+      payload,
+      retain: true,
+    });
+  }
+
+  /** The ids of the unfinished turns, oldest first. */
+  async unfinished(conversation: string): Promise<string[]> {
+    const states = ['queued', 'delayed', 'running', 'suspended'] as const;
+    const tasks = this.hub.listTasks({ mailbox: this.mailbox, contextId: conversation, states });
+    const turns = (await Array.fromAsync(tasks)).filter(({ id }) => isTurnOf(conversation, id));
+    return turns.sort((a, b) => a.acceptedAtMs - b.acceptedAtMs).map(({ id }) => id);
+  }
+
+  /** The id of the turn that has ended last; undefined if there is none, or the history is off. */
+  async lastEnded(conversation: string): Promise<string | undefined> {
+    const filters = { mailbox: this.mailbox, contextId: conversation, idPrefix: conversation, pageSize: 1 };
+    try {
+      for await (const { task } of this.hub.search(filters))
+        if (isTurnOf(conversation, task.id)) return task.id;
+    } catch (error) {
+      if (!hasCode(error, 'precondition')) throw error;
+    }
+    return undefined;
+  }
+
+  /** Cancels the unfinished turns. */
+  async stop(conversation: string): Promise<void> {
+    for (const id of await this.unfinished(conversation))
+      await this.hub.cancel({ mailbox: this.mailbox, id });
+  }
+
+  /** The events of a turn, from the first one. */
+  events(id: string, signal: AbortSignal): ReturnType<Hub['events']> {
+    return this.hub.events({ mailbox: this.mailbox, id }, { signal });
+  }
+
+  /** Whether a question still waits. Its answer may be the next event, so only the state of the task is conclusive. */
+  async isOpen(id: string, question: number): Promise<boolean> {
+    const task = await this.hub.getTask({ mailbox: this.mailbox, id });
+    return [task?.question, ...(task?.subtaskQuestions ?? [])].some((open) => open?.number === question);
+  }
+
+  /** Answers an approval, unless it has an answer or its task has ended. */
+  async answer(id: string, question: number, isApproved: boolean): Promise<void> {
+    try {
+      // `onQuestion` uses the same id, so only the first answer counts.
+      await this.hub.answer({ mailbox: this.mailbox, id }, isApproved, {
+        id: `question-${question}`,
+        question,
+      });
+    } catch (error) {
+      if (!hasCode(error, 'precondition', 'not_found')) throw error;
+    }
+  }
+
+  /** Reads from a sub-task's events how its closed question was answered; undefined if they can't be read. */
+  async decisionOn(asked: SubtaskQuestionEvent, signal: AbortSignal): Promise<boolean | undefined> {
+    let wasAsked = false;
+    try {
+      for await (const event of this.hub.events(asked.subtask, { signal })) {
+        if (wasAsked && event.kind === 'input') return isApproval(event.content);
+        if (event.kind !== 'question') continue;
+        // A sub-task that runs again after a replay has lost its earlier events.
+        if (event.atMs > asked.atMs) return undefined;
+        wasAsked =
+          event.atMs === asked.atMs && Buffer.compare(event.content.payload, asked.content.payload) === 0;
+      }
+    } catch (error) {
+      if (!hasCode(error, 'permission', 'not_found')) throw error;
+    }
+    return wasAsked ? false : undefined;
+  }
+}
+
+/** Whether the error is a HubError with one of these codes. */
+export function hasCode(error: unknown, ...codes: HubError['code'][]): error is HubError {
+  return error instanceof HubError && codes.includes(error.code);
+}
