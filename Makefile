@@ -62,14 +62,14 @@ packages: install console-packages .tools/wheels/built ## Build the npm packages
 # Building the API server takes minutes, so it is built only if the selected tests need it.
 KUBE_FOR_TESTS := $(if $(TESTS),$(if $(findstring operator,$(TESTS))$(findstring chart,$(TESTS)),kube-apiserver),kube-apiserver)
 
-test: install console lint-tools nats-server nginx chromium releases .tools/node-20/installed $(KUBE_FOR_TESTS) ## Run the checks and all tests, or some of them: make test TESTS=test/unit
+test: install console chat-page-packages lint-tools nats-server nginx chromium releases .tools/node-20/installed $(KUBE_FOR_TESTS) ## Run the checks and all tests, or some of them: make test TESTS=test/unit
 	@$(OWN) exec node $(wordlist 2,3,$(JEST)) tools/test.ts $(TESTS)
 
 e2e: ## Run the long suites that make test leaves out, or some of them: make e2e TESTS=test/e2e/install
 	@$(MAKE) --keep-going --jobs=1 e2e-suites $(if $(TESTS),,e2e-types e2e-sim operator-test-oldest)
 	@echo 'All long suites pass.'
 
-e2e-suites: install console nats-server nginx chromium .tools/bin/nats-server-2.10 prometheus releases release-tools \
+e2e-suites: install console chat-page nats-server nginx chromium .tools/bin/nats-server-2.10 prometheus releases release-tools \
   .tools/wheels/built .tools/chat/installed .tools/compare/python/installed $(PYTHON_TOOLS) $(FRAMEWORKS:%=.tools/%/installed) \
   $(ADAPTERS:%=.tools/%/installed) $(KUBE_FOR_TESTS)
 	@$(OWN) exec $(JEST) --config test/e2e/jest.config.js $(TESTS)
@@ -91,7 +91,7 @@ types-%: .tools/python/linters .tools/%/installed
 e2e-sim:
 	@$(MAKE) sim SEEDS=long
 
-check: install lint-tools console-packages ## Check types, style, formatting, imports, unused code and generated files
+check: install lint-tools console-packages chat-page-packages ## Check types, style, formatting, imports, unused code and generated files
 	@$(MAKE) --keep-going --jobs=2 --output-sync=target types lint formatted imports unused protos generated python go workflows
 	@echo 'All checks pass.'
 
@@ -193,7 +193,7 @@ console: console/dist/index.html ## Build the web console, if its sources have c
 generate: install lint-tools ## Regenerate code from proto/, and docs and the console's API types from the code
 	@$(call write-generated,.)
 
-format: install lint-tools console-packages .tools/python/linters ## Format the code and apply automatic lint fixes
+format: install lint-tools console-packages chat-page-packages .tools/python/linters ## Format the code and apply automatic lint fixes
 	@$(OWN) prettier --log-level warn --write .
 	@$(OWN) $(LINT)/eslint -c tools/lint/eslint.config.js --no-error-on-unmatched-pattern --fix $(LINTED)
 	@$(RUFF) check --quiet --fix $(PYTHON_CODE)
@@ -201,17 +201,18 @@ format: install lint-tools console-packages .tools/python/linters ## Format the 
 	@gofmt -w $(GO_CODE)
 
 clean: ## Remove installed and built files, but keep broker data
-	@rm -rf node_modules console/node_modules console/dist tools/lint/node_modules tools/compare/node_modules .tools dist packages/client/dist coverage packages/python/agenthub/v1
+	@rm -rf node_modules console/node_modules console/dist $(CHAT_PAGE)/node_modules $(CHAT_PAGE)/dist tools/lint/node_modules tools/compare/node_modules .tools dist packages/client/dist coverage packages/python/agenthub/v1
 
 # The parts of `make check`. Linters cover all code; type checkers leave out the tests.
 .PHONY: types lint formatted imports unused protos generated python go workflows
 
-types: install console-packages
+types: install console-packages chat-page-packages
 	@echo '· types: tsc'
 	@$(OWN) tsc -p .
 	@$(OWN) tsc -p console
+	@$(OWN) tsc -p $(CHAT_PAGE)
 
-lint: install lint-tools console-packages
+lint: install lint-tools console-packages chat-page-packages
 	@echo '· lint: eslint'
 	@$(OWN) $(LINT)/eslint -c tools/lint/eslint.config.js --no-error-on-unmatched-pattern --max-warnings=0 \
 	  --cache --cache-location $(CACHE)/eslint/ $(LINTED)
@@ -220,11 +221,11 @@ formatted: install
 	@echo '· formatted: prettier (make format fixes it)'
 	@$(OWN) prettier --log-level warn --check --cache .
 
-imports: install lint-tools console-packages
+imports: install lint-tools console-packages chat-page-packages
 	@echo '· imports: dependency-cruiser'
 	@$(OWN) $(LINT)/depcruise --config tools/lint/depcruise.config.cjs $(CODE)
 
-unused: install console-packages
+unused: install console-packages chat-page-packages
 	@echo '· unused: knip'
 	@$(OWN) knip --no-progress --no-config-hints
 
@@ -294,6 +295,22 @@ CONSOLE_SOURCES := $(shell find console/src) console/index.html console/vite.con
 console/dist/index.html: $(CONSOLE_SOURCES) console/node_modules/.installed | install
 	@echo 'Building the console.'
 	@$(OWN) console/node_modules/.bin/vite build console --logLevel warn
+
+.PHONY: chat-page chat-page-packages
+CHAT_PAGE := examples/chat/page
+chat-page: $(CHAT_PAGE)/dist/index.html
+chat-page-packages: $(CHAT_PAGE)/node_modules/.installed
+
+$(CHAT_PAGE)/node_modules/.installed: $(CHAT_PAGE)/package.json $(CHAT_PAGE)/package-lock.json
+	@echo 'Installing the packages of the chat page.'
+	@$(NPM_INSTALL) --prefix $(CHAT_PAGE)
+	@touch $@
+
+CHAT_PAGE_SOURCES := $(shell find $(CHAT_PAGE)/src) $(CHAT_PAGE)/index.html $(CHAT_PAGE)/vite.config.ts
+
+$(CHAT_PAGE)/dist/index.html: $(CHAT_PAGE_SOURCES) $(CHAT_PAGE)/node_modules/.installed | install
+	@echo 'Building the chat page.'
+	@$(OWN) $(CHAT_PAGE)/node_modules/.bin/vite build $(CHAT_PAGE) --logLevel warn
 
 PYTHON_SDK := examples/python/install.sh $(wildcard packages/python/*.* proto/*/*.proto proto/*/*/*.proto)
 

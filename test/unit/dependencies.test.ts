@@ -73,9 +73,12 @@ describe("the console's packages", () => {
   });
 });
 
-test.each(['.', 'console', 'tools/lint'])('the lock file in %s names no registry', (folder) => {
-  expect(read(`${folder}/package-lock.json`)).not.toMatch(/"resolved": "https?:/);
-});
+test.each(['.', 'console', 'examples/chat/page', 'tools/lint'])(
+  'the lock file in %s names no registry',
+  (folder) => {
+    expect(read(`${folder}/package-lock.json`)).not.toMatch(/"resolved": "https?:/);
+  },
+);
 
 describe('the Kubernetes client library', () => {
   const folder = `node_modules/${KUBERNETES_CLIENT}`;

@@ -113,7 +113,7 @@ export default ts.config(
     },
   },
   {
-    files: ['console/src/**/*.{ts,tsx}'],
+    files: ['{console,examples/chat/page}/src/**/*.{ts,tsx}'],
     extends: [reactHooks.configs.flat.recommended],
     rules: { 'no-restricted-syntax': ['error', ...RAW_HTML] },
   },
