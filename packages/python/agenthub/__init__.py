@@ -1,7 +1,8 @@
 """The Python SDK of AgentHub, a message broker for AI agents.
 
-`App` and `Hub` are the entry points. The other exports are their arguments, return values and exceptions. `agenthub.v1`
-has the generated protobuf modules. All other modules are private.
+`App` holds the handlers of a program, and `Hub` is a connection. The other exports are their arguments, return values
+and exceptions. The public modules are `agenthub.chat`, `agenthub.frameworks`, `agenthub.testing`, and `agenthub.v1`
+with the generated protobuf code.
 
 PYTEST_DONT_REWRITE: otherwise pytest warns if this package was imported before the plugin of its distribution.
 """
