@@ -42,7 +42,7 @@ ask: install .tools/python/installed ## Run a demo in which Python agents answer
 	@$(OWN) exec node examples/ask.ts .tools/python/bin/python \
 	  "$${QUESTION:-What happens to a task if its worker dies?}" $${INPUT:+"$$INPUT"}
 
-chat: install .tools/chat/installed ## Run a chat page that streams from a small local model, or from yours: make chat LLM_URL=… LLM_MODEL=…
+chat: install console chat-page .tools/chat/installed ## Chat with a support agent, on a scripted model or on yours: make chat LLM_URL=… LLM_MODEL=…
 	@$(OWN) exec node examples/chat.ts .tools/chat/bin/python
 
 serve: install console ## Run a broker until Ctrl-C: make serve ARGS="--port 6000"
@@ -246,7 +246,7 @@ python: .tools/python/linters
 	@$(RUFF) format --quiet --check $(PYTHON_CODE)
 	@.tools/python/bin/mypy --no-error-summary --cache-dir $(CACHE)/mypy --config-file $(PYTHON_RULES) \
 	  --exclude agenthub/frameworks/ packages/python/agenthub packages/python/pytest_agenthub packages/python/tests/static_types.py \
-	  packages/server/agenthub_server examples/python examples/kubernetes
+	  packages/server/agenthub_server examples/chat/backend.py examples/python examples/kubernetes
 
 go:
 	@echo '· go: gofmt, go vet (make format fixes some of it)'
@@ -329,8 +329,8 @@ WHEEL_SOURCES := package.json package-lock.json $(wildcard tsconfig*.json) $(CON
 	@examples/python/install.sh $(@D) $<
 	@touch $@
 
-.tools/chat/installed: examples/python/chat-requirements.txt $(PYTHON_SDK)
-	@echo 'Installing packages for the chat worker: a minute the first time.'
+.tools/chat/installed: examples/chat/requirements.txt $(PYTHON_SDK)
+	@echo 'Installing packages for the chat: a minute the first time.'
 	@examples/python/install.sh $(@D) $<
 	@touch $@
 

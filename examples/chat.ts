@@ -1,58 +1,88 @@
-/** `make chat`: a chat page whose answers come token by token from a Python agent with a language model. */
+/** `make chat`: starts a broker, the back end of a chat page, and a worker with the support agent. */
+import type { ChildProcessByStdio } from 'node:child_process';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtemp, rm } from 'node:fs/promises';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { join, resolve } from 'node:path';
+import { createInterface } from 'node:readline';
+import type { Readable } from 'node:stream';
 import { startBroker } from '../src/client/testing/index.ts';
-import { chatBackend } from './chat/backend.ts';
-import { run, say } from './crew/program.ts';
+import { scriptedModel } from './chat/scripted-model.ts';
+import { run, say, UsageError } from './crew/program.ts';
 
-const WORKER = join(import.meta.dirname, 'python/chat.py');
+const BACKEND = ['uvicorn', 'backend:api', '--port=0', '--no-access-log'];
+const WORKER = ['agenthub', 'run', 'with_pydantic_ai:app', '--log-level=warning'];
 
-async function main(python = 'python3'): Promise<void> {
+type Child = ChildProcessByStdio<null, null, Readable>;
+
+async function main(python = '.tools/chat/bin/python'): Promise<void> {
   await using open = new AsyncDisposableStack();
   const stop = new AbortController();
-  open.defer(() => stop.abort());
   for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => stop.abort());
   const stopped = once(stop.signal, 'abort');
 
-  // The backend listens first, because the broker must be told the origin of the page.
-  const server = createServer().listen(0, '127.0.0.1');
-  open.defer(() => server.close().closeAllConnections());
-  await once(server, 'listening');
-  const origin = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
-
-  const data = await mkdtemp(join(tmpdir(), 'agenthub-chat-'));
-  open.defer(() => rm(data, { recursive: true, force: true }));
+  const model = await modelVariables(open);
   // With a short grace period, the task of a killed worker is soon delivered again.
-  const broker = await startBroker({
-    dataDir: data,
-    flags: ['--http-cors-origins', origin, '--session-grace-ms', '500ms'],
-  });
-  // `failed` has the error of a broker that has ended early.
-  open.defer(() => broker.stop().catch(() => {}));
-  server.on('request', chatBackend(origin, broker.url));
+  const broker = open.use(await startBroker({ flags: ['--session-grace-ms=500ms'] }));
+  open.defer(() => stop.abort());
 
-  say(`Chat at ${origin} and reload the page during an answer. Ctrl-C ends the demo.`);
-  if (!process.env['LLM_URL']) say('On the first run, the worker downloads its model (270 MB).');
-  await Promise.race([stopped, broker.failed, keepWorkerRunning(python, broker.address, stop.signal)]);
+  // The user's own AGENTHUB_* variables describe another broker.
+  const inherited = Object.entries(process.env).filter(([name]) => !name.startsWith('AGENTHUB_'));
+  const env = { ...Object.fromEntries(inherited), ...model, AGENTHUB_BROKER_ADDR: broker.address };
+  const start = (folder: string, module: string[]): Child =>
+    spawn(resolve(python), ['-m', ...module], {
+      cwd: join(import.meta.dirname, folder),
+      env,
+      stdio: ['ignore', 'ignore', 'pipe'],
+      signal: stop.signal,
+      // The tasks end with the broker, so a graceful stop would only delay the exit.
+      killSignal: 'SIGKILL',
+    });
+
+  say(`Console at ${broker.url}`);
+  await Promise.race([
+    stopped,
+    broker.failed,
+    runBackend(start('chat', BACKEND)),
+    keepWorkerRunning(() => start('support', WORKER)),
+  ]);
 }
 
-/** Starts a new worker whenever the last one is killed. Rejects if a worker exits by itself. */
-async function keepWorkerRunning(python: string, address: string, stop: AbortSignal): Promise<void> {
-  for (let number = 1; !stop.aborted; number++) {
-    const name = `worker-${number}`;
-    const worker = spawn(python, [WORKER, address, name], {
-      stdio: ['ignore', 'ignore', 'inherit'],
-      signal: stop,
-    });
+/** The environment variables that select the agent's model: the one at LLM_URL, or else a scripted one. */
+async function modelVariables(open: AsyncDisposableStack): Promise<NodeJS.ProcessEnv> {
+  const { LLM_URL, LLM_MODEL, LLM_KEY } = process.env;
+  if (LLM_URL && !LLM_MODEL) throw new UsageError('With LLM_URL, also set LLM_MODEL to the name of a model.');
+  // The client requires a key, although local servers ignore it.
+  if (LLM_URL) return { OPENAI_BASE_URL: LLM_URL, OPENAI_API_KEY: LLM_KEY || 'none' };
+
+  const server = createServer(scriptedModel).listen(0, '127.0.0.1');
+  open.defer(() => server.close().closeAllConnections());
+  await once(server, 'listening');
+  const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}/v1`;
+  return { OPENAI_BASE_URL: url, OPENAI_API_KEY: 'none', LLM_MODEL: 'scripted', no_proxy: '127.0.0.1' };
+}
+
+/** Prints the URL of the page, which Uvicorn logs. Rejects when the back end exits. */
+async function runBackend(backend: Child): Promise<never> {
+  createInterface(backend.stderr).on('line', (line) => {
+    const url = /running on (http\S+)/.exec(line)?.[1];
+    if (url) say(`Chat at ${url} and reload the page during an answer. Ctrl-C ends the demo.`);
+    else if (!line.startsWith('INFO:')) process.stderr.write(`${line}\n`);
+  });
+  await once(backend, 'close');
+  throw new Error('The back end has exited; see its error above.');
+}
+
+/** Starts a new worker whenever the last one is killed or stopped. Rejects if a worker fails. */
+async function keepWorkerRunning(start: () => Child): Promise<never> {
+  for (;;) {
+    const worker = start();
+    worker.stderr.pipe(process.stderr, { end: false });
     await once(worker, 'spawn');
-    say(`Started ${name}. Kill it during an answer, and the answer starts over: kill -9 ${worker.pid!}`);
-    const [code] = (await once(worker, 'exit')) as [number | null];
-    if (code !== null) throw new Error(`${name} has exited with code ${code}; see its error above.`);
+    say(`Started a worker. Kill it during an answer, and another one continues: kill -9 ${worker.pid!}`);
+    const [code] = (await once(worker, 'close')) as [number | null];
+    if (code) throw new Error(`The worker has exited with code ${code}; see its error above.`);
   }
 }
 
