@@ -13,6 +13,7 @@ from langgraph.types import Command
 from agenthub._base.errors import RetryLater, StepMisuse
 from agenthub._base.event_loops import running_loop
 from agenthub._workers.job import Job
+from agenthub.frameworks._keys import state_of
 from agenthub.frameworks.langchain._keys import Keys
 from agenthub.frameworks.langchain._listener import Listener
 from agenthub.frameworks.langchain._results import Results
@@ -43,7 +44,7 @@ class Call(Listener):
             )
         # After a checkpoint, earlier calls are not passed again, so their number can't tell equal ids apart.
         self.node_task = execution.task_id if execution and self.is_in_turn else ""
-        self.keys = Keys.of(job, get_config().get("metadata", {}).get("lc_agent_name", ""))
+        self.keys = state_of(job, get_config().get("metadata", {}).get("lc_agent_name", ""), Keys)
         self.commands: list[Command[Any]] = []
         """The state updates of the middleware inside the step, which a later run does not call."""
         self._results = Results(types, state["messages"])

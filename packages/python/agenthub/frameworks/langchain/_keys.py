@@ -2,20 +2,14 @@
 
 import contextlib
 import threading
-import weakref
 from collections.abc import Iterator, Sequence
 
 from langchain_core.messages import BaseMessage, ToolCall, ToolMessage
 
-from agenthub._base.digests import digest
 from agenthub._base.errors import StepMisuse
-from agenthub._workers.job import Job
-
-# Some providers put signatures into the ids of tool calls, and a key has at most 256 bytes.
-MAX_ID_BYTES = 200
+from agenthub.frameworks._keys import UniqueKeys
 
 LOCK = threading.Lock()
-KEYS: weakref.WeakKeyDictionary[Job, dict[tuple[str, str], "Keys"]] = weakref.WeakKeyDictionary()
 
 
 class Keys:
@@ -24,20 +18,11 @@ class Keys:
     def __init__(self, agent: str) -> None:
         self.suffix = agent and f":{agent}"
         """What the names or keys of the agent's steps end with."""
-        self._used: set[str] = set()
+        self._keys = UniqueKeys()
         self._expected: list[tuple[ToolCall, str]] = []
         self._is_calling_model = False
         # For each model call, the id of the first message, which identifies the invocation of the agent.
         self._invocations: list[str | None] = []
-
-    @staticmethod
-    def of(job: Job, agent: str) -> "Keys":
-        try:
-            outer_step = job.step_key
-        except StepMisuse:
-            outer_step = ""
-        with LOCK:
-            return KEYS.setdefault(job, {}).setdefault((outer_step, agent), Keys(agent))
 
     @contextlib.contextmanager
     def model_call(self, history: Sequence[BaseMessage]) -> Iterator[None]:
@@ -72,11 +57,4 @@ class Keys:
             return found[1]
 
     def _unused(self, call_id: str | None) -> str:
-        first = f"{call_id or 'call'}{self.suffix}"
-        key = first = digest(first) if len(first.encode()) > MAX_ID_BYTES else first
-        number = 1
-        while key in self._used:
-            number += 1
-            key = f"{first}#{number}"
-        self._used.add(key)
-        return key
+        return self._keys.next(f"{call_id or 'call'}{self.suffix}")

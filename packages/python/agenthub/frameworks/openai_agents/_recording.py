@@ -1,23 +1,26 @@
 """What the wrappers of models, tools and sessions share."""
 
 import asyncio
-import contextlib
 import threading
 from collections import Counter
 from collections.abc import Callable
 from contextvars import ContextVar
 from typing import Any
-from weakref import WeakKeyDictionary, ref
+from weakref import ref
 
 from agenthub._base.errors import StepMisuse
 from agenthub._base.event_loops import running_loop
 from agenthub._workers.job import Job
+from agenthub.frameworks._keys import bounded_key, state_of
 
-# For each step and agent of a job: the task or thread that has made each call, or None if the call has ended.
-CALLERS: WeakKeyDictionary[Job, dict[tuple[str, str], list[object]]] = WeakKeyDictionary()
 LOCK = threading.Lock()
 
 current_recording: ContextVar["Recording | None"] = ContextVar("agenthub.current_recording", default=None)
+
+
+def no_callers(_agent: str) -> list[object]:
+    """The list gets the task or thread that has made each call of the agent, or None if the call has ended."""
+    return []
 
 
 class Recording:
@@ -30,13 +33,11 @@ class Recording:
         self.is_guarded = False
         """Whether output guardrails apply to the current agent."""
         self._counts: Counter[str] = Counter()
-        name, step_key = self.outer.key(agent_name) if self.outer else agent_name, ""
-        with contextlib.suppress(StepMisuse):
-            step_key = job.step_key
+        name = self.outer.key(agent_name) if self.outer else agent_name
+        self._callers = state_of(job, name, no_callers)
         # A weak reference, because a task refers to its job.
         caller = ref(asyncio.current_task() if running_loop() else threading.current_thread())
         with LOCK:
-            self._callers = CALLERS.setdefault(job, {}).setdefault((step_key, name), [])
             # The order of the calls is the same in every run only if one task or thread makes them.
             if any(each not in (None, caller) for each in self._callers):
                 raise StepMisuse(
@@ -49,7 +50,7 @@ class Recording:
 
     def key(self, call_id: object) -> str:
         """The SDK refuses a call id that is repeated within a run, but another run may use the same id."""
-        return f"{self._prefix}/{call_id}"
+        return bounded_key(f"{self._prefix}/{call_id}")
 
     async def step(self, name: str, function: Callable[[], object], call_id: str = "") -> Any:
         self._counts[name] += 1

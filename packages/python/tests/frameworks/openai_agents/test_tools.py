@@ -43,6 +43,14 @@ def test_two_approvals_in_one_turn_are_asked_in_order_and_a_refusal_reaches_the_
     assert "tool:refund a/second" in stream.steps
 
 
+def test_a_call_id_may_be_longer_than_a_key(run):
+    refund, refunds = refund_tool(needs_approval=True)
+    model = model_of(call("refund", "signature" * 100, euros=4), "Done.")
+    stream = run(running(Agent("a", model=model, tools=[refund])), True)
+    assert (stream.output, amounts(refunds)) == ("Done.", [4])
+    assert f"tool:refund {stream.questions[0]['toolCallId']}" in stream.steps
+
+
 def test_a_refused_call_stays_refused_if_the_policy_changes(run, handler_of):
     decisions = [True, False, False]
 
