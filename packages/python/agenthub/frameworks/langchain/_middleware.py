@@ -113,7 +113,7 @@ class ToolSteps(Middleware):
             return handler(request)
         call, tool = Call(job, request.state, self._types), request.tool_call
         key = call.keys.take(tool, call.node_task)
-        if self._needs_approval(call, request) and not ask(call, tool, key):
+        if self._needs_approval(call, request, key) and not ask(call, tool, key):
             return refusal(tool)
         return call.step(step_name(request), lambda: handler(request), key)
 
@@ -122,21 +122,30 @@ class ToolSteps(Middleware):
             return await handler(request)
         call, tool = Call(job, request.state, self._types), request.tool_call
         key = call.keys.take(tool, call.node_task)
-        if self._needs_approval(call, request):
+        is_needed = self._needs_approval(call, request, key)
+        if is_needed if isinstance(is_needed, bool) else await is_needed:
             answer = ask(call, tool, key)
             if not (answer if call.is_in_turn else await answer):
                 return refusal(tool)
         return await call.astep(step_name(request), lambda: handler(request), key)
 
-    def _needs_approval(self, call: Call, request: ToolCallRequest) -> bool:
+    def _needs_approval(self, call: Call, request: ToolCallRequest, key: str) -> Any:
+        """A bool or, on an event loop, perhaps a coroutine for one."""
         name = request.tool_call["name"]
         rules = [rule for each in self._approvals if (rule := each.interrupt_on.get(name))]
-        rules = [rule for rule in rules if not (when := rule.get("when")) or when(request)]
-        if any(not {"approve", "reject"} <= set(rule["allowed_decisions"]) for rule in rules):
-            raise StepMisuse(f"the approval of {name!r} is yes or no: allow the decisions 'approve' and 'reject'")
-        if rules and call.is_nested and not call.is_in_turn:
-            raise StepMisuse(f"an agent inside a tool can't ask for the approval of {name!r}: make it a sub-task")
-        return bool(rules)
+
+        def decide() -> bool:
+            applying = [rule for rule in rules if not (when := rule.get("when")) or when(request)]
+            if any(not {"approve", "reject"} <= set(rule["allowed_decisions"]) for rule in applying):
+                raise StepMisuse(f"the approval of {name!r} is yes or no: allow the decisions 'approve' and 'reject'")
+            if applying and call.is_nested and not call.is_in_turn:
+                raise StepMisuse(f"an agent inside a tool can't ask for the approval of {name!r}: make it a sub-task")
+            return bool(applying)
+
+        # If `when` decided differently in a later run, a refused call would be executed.
+        if any(rule.get("when") for rule in rules) and not call.is_in_turn:
+            return call.job.step(f"needs-approval:{name}", decide, key=key)
+        return decide()
 
 
 def step_name(request: ToolCallRequest) -> str:

@@ -131,10 +131,24 @@ def test_each_approval_decides_its_own_call_although_the_ids_are_equal(hub, meth
         {"type": "tool-approval", "tool": "refund", "toolCallId": key, "arguments": {"euros": euros}}
         for key, euros in [("call_0", 40), ("call_0#2", 50), ("call_0#4", 40)]
     ]
-    assert sorted(each.key for each in outcome.steps if each.key) == ["call_0", "call_0#3", "call_0#4"]
+    assert sorted(each.key for each in outcome.steps if each.name == "tool:refund") == [
+        "call_0",
+        "call_0#3",
+        "call_0#4",
+    ]
     assert sorted(euros for euros, _ in refunds) == [1, 40, 40]
     assert len({key for _, key in refunds}) == 3
     assert [status for status, _ in tool_results(states[-1])] == ["success", "error", "success", "success"]
+
+
+@both_kinds
+def test_a_refused_call_is_not_executed_although_its_rule_no_longer_applies(hub, method):
+    refunds, questions = [], []
+    rule = {"allowed_decisions": ["approve", "reject"], "when": lambda request: not questions}
+    model = model_of(reply("", call("refund", euros=40)), reply("Done."))
+    agent = create_agent(model, [refunding(refunds)], middleware=durable([HumanInTheLoopMiddleware({"refund": rule})]))
+    outcome = run(hub, handler_of(agent, method, []), lambda question: bool(questions.append(question)))
+    assert (outcome.value, len(questions), refunds) == ("Done.", 1, [])
 
 
 def test_an_approval_per_call_covers_the_changes_of_earlier_middleware(hub):
