@@ -2236,9 +2236,11 @@ type Welcome struct {
 	Durability Durability `protobuf:"varint,5,opt,name=durability,proto3,enum=agenthub.v1.Durability" json:"durability,omitempty"`
 	Limits     *Limits    `protobuf:"bytes,6,opt,name=limits,proto3" json:"limits,omitempty"`
 	// The broker's id, version and feature level.
-	Broker        string `protobuf:"bytes,7,opt,name=broker,proto3" json:"broker,omitempty"`
-	Version       string `protobuf:"bytes,8,opt,name=version,proto3" json:"version,omitempty"`
-	Level         uint32 `protobuf:"varint,9,opt,name=level,proto3" json:"level,omitempty"`
+	Broker  string `protobuf:"bytes,7,opt,name=broker,proto3" json:"broker,omitempty"`
+	Version string `protobuf:"bytes,8,opt,name=version,proto3" json:"version,omitempty"`
+	Level   uint32 `protobuf:"varint,9,opt,name=level,proto3" json:"level,omitempty"`
+	// The namespace of the session. Empty for the default one, and below feature level 4.
+	Namespace     string `protobuf:"bytes,10,opt,name=namespace,proto3" json:"namespace,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2334,6 +2336,13 @@ func (x *Welcome) GetLevel() uint32 {
 		return x.Level
 	}
 	return 0
+}
+
+func (x *Welcome) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
 }
 
 // The broker's limits, so that clients can stay within them.
@@ -2947,7 +2956,7 @@ const file_agenthub_v1_session_proto_rawDesc = "" +
 	" \x01(\v2\x16.agenthub.v1.HeartbeatR\theartbeat\x122\n" +
 	"\tin_flight\x18\v \x01(\v2\x15.agenthub.v1.InFlightR\binFlight\x12\x18\n" +
 	"\agoodbye\x18\f \x01(\bR\agoodbye\x12-\n" +
-	"\x05write\x18\r \x03(\v2\x17.agenthub.v1.WriteBatchR\x05write\"\xae\x02\n" +
+	"\x05write\x18\r \x03(\v2\x17.agenthub.v1.WriteBatchR\x05write\"\xcc\x02\n" +
 	"\aWelcome\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\x12\x18\n" +
@@ -2960,7 +2969,9 @@ const file_agenthub_v1_session_proto_rawDesc = "" +
 	"\x06limits\x18\x06 \x01(\v2\x13.agenthub.v1.LimitsR\x06limits\x12\x16\n" +
 	"\x06broker\x18\a \x01(\tR\x06broker\x12\x18\n" +
 	"\aversion\x18\b \x01(\tR\aversion\x12\x14\n" +
-	"\x05level\x18\t \x01(\rR\x05level\"\x8c\x02\n" +
+	"\x05level\x18\t \x01(\rR\x05level\x12\x1c\n" +
+	"\tnamespace\x18\n" +
+	" \x01(\tR\tnamespace\"\x8c\x02\n" +
 	"\x06Limits\x12\x1d\n" +
 	"\n" +
 	"task_bytes\x18\x01 \x01(\rR\ttaskBytes\x12\x1f\n" +

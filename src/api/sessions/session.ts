@@ -253,6 +253,7 @@ export class Session implements LocalSession, ClientFrameVisitor {
         broker: broker.id,
         version: settings.version,
         level: FEATURE_LEVEL,
+        namespace: this.namespace,
       },
     });
     this.announcedLevel = FEATURE_LEVEL;

@@ -87,6 +87,7 @@ class Link:
         self._last_frame_at = time.monotonic()
         self.limits = session_pb2.Limits()
         self.level, self.version = 0, ""
+        self.last_welcome = session_pb2.Welcome()
         self.cluster_level = 0
         """The lowest level of all brokers, which is below `level` during a rolling upgrade."""
         self.welcomed = False
@@ -172,7 +173,7 @@ class Link:
 
     def welcome(self, welcome: session_pb2.Welcome) -> None:
         """Records that a broker has accepted the connection. Called with the lock held."""
-        self.welcomed = True
+        self.welcomed, self.last_welcome = True, welcome
         self.proxy_cuts.connected(welcome.broker, resumed=welcome.resumed)
         self.limits = self.outgoing.limits = welcome.limits
         self.level = self.cluster_level = welcome.level

@@ -275,5 +275,10 @@ class Job(StepMethods):
         return checked_content(self._session.link, value, name)
 
 
+def namespace_of(job: Job) -> str:
+    """The namespace of the job's task, as users write it. Only the broker knows it, because a credential implies it."""
+    return job._session.link.last_welcome.namespace or "default"  # noqa: SLF001 - not public, so not a method.
+
+
 # It stays set after the handler has ended, so that a branch that still runs gets an error instead of unrecorded calls.
 job_of_context: contextvars.ContextVar[Job | None] = contextvars.ContextVar("agenthub.job", default=None)

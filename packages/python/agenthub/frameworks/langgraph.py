@@ -6,6 +6,7 @@ The graph's checkpointer has the state, and the task's journal has the output an
 import contextlib
 import functools
 import itertools
+import urllib.parse
 import uuid
 from collections.abc import AsyncGenerator, Callable
 from typing import Any, TypedDict, cast
@@ -20,7 +21,7 @@ from langgraph.types import Command, StateSnapshot
 
 from agenthub._base.errors import PermanentError, StepMisuse
 from agenthub._workers.current import current_job
-from agenthub._workers.job import Job
+from agenthub._workers.job import Job, namespace_of
 from agenthub.frameworks.langchain._listener import Listener
 
 __all__ = ["run_turn"]
@@ -47,9 +48,10 @@ class Position(TypedDict, total=False):
 async def run_turn(graph: Graph, input: Any, config: RunnableConfig | None = None, *, context: Any = None) -> Any:
     """Runs a graph that has a checkpointer for the task of the current handler, and returns the graph's final state.
 
-    The thread is the task's serial key; a task without one gets a new thread. A later run of the handler continues at
-    the thread's checkpoint, so the thread gets `input` only once. Each `interrupt` becomes a `Job.ask`. The text of AI
-    messages is emitted, and tokens are reported as cost. `config` and `context` are those of `ainvoke`.
+    The thread is `<namespace>/<mailbox>/<serial key>`; a task without a serial key gets a new thread. A later run of
+    the handler continues at the thread's checkpoint, so the thread gets `input` only once. Each `interrupt` becomes a
+    `Job.ask`. The text of AI messages is emitted, and tokens are reported as cost. `config` and `context` are those of
+    `ainvoke`.
     """
     job, config = current_job(), config or {}
     if graph.checkpointer in (None, False, True):
@@ -61,7 +63,7 @@ async def run_turn(graph: Graph, input: Any, config: RunnableConfig | None = Non
         raise StepMisuse("tasks must not use a thread concurrently: send the task with the thread as its serial key")
 
     async def begin() -> dict[str, Any]:
-        own: RunnableConfig = {"configurable": {"thread_id": thread or job.task.serial_key or job.step_key}}
+        own: RunnableConfig = {"configurable": {"thread_id": thread or thread_of(job)}}
         checkpoint = checkpoint_of((await graph.aget_state(own)).config)
         return {"config": own | {"metadata": {TURN: job.step_key}}, "checkpoint": checkpoint}
 
@@ -78,6 +80,12 @@ async def run_turn(graph: Graph, input: Any, config: RunnableConfig | None = Non
             advance = functools.partial(turn.advance, position, answer)
             position = await job.step(name, advance, key=next(keys), result=object)
     return (await turn.state_at(position["checkpoint"])).values
+
+
+def thread_of(job: Job) -> str:
+    """A serial key is unique only within its mailbox, but mailboxes and namespaces may share a checkpointer."""
+    mailbox = urllib.parse.quote(job.task.to, safe=":@")
+    return f"{namespace_of(job)}/{mailbox}/{job.task.serial_key or job.step_key}"
 
 
 class Turn:

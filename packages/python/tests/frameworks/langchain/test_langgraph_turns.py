@@ -13,7 +13,7 @@ from langgraph.types import interrupt
 from pydantic import Field
 from scripted import TOKENS, asking, call, model_of, reply, run
 
-from agenthub import PermanentError, current_job
+from agenthub import Hub, PermanentError, current_job
 from agenthub.frameworks.langchain import durable
 from agenthub.frameworks.langgraph import run_turn
 
@@ -71,6 +71,10 @@ def graph_of(*nodes, checkpointer=None, **options):
     return graph.add_edge(START, "n0").compile(checkpointer, **options)
 
 
+def chat_in(mailbox):
+    return {"configurable": {"thread_id": f"default/{mailbox}/chat"}}
+
+
 def counting():
     numbers = itertools.count(1)
     return lambda question: next(numbers)
@@ -91,7 +95,7 @@ def test_a_death_at_any_write_changes_neither_the_thread_nor_the_answers_nor_the
     assert outcome.cost == 2 * TOKENS
 
 
-def test_a_crash_after_the_end_runs_nothing_again_and_the_next_turn_has_the_history(hub):
+def test_a_crash_after_the_end_runs_nothing_again_and_the_next_turn_has_the_history(hub, mailbox):
     graph = graph_of(saying("Hi."), checkpointer=InMemorySaver())
 
     async def handler(task, job):
@@ -101,10 +105,10 @@ def test_a_crash_after_the_end_runs_nothing_again_and_the_next_turn_has_the_hist
         return texts_of(state)
 
     for turns in (1, 2):
-        outcome = run(hub, handler, serial_key="chat")
+        outcome = run(hub, handler, mailbox=mailbox, serial_key="chat")
         assert (outcome.value, outcome.text, outcome.cost) == (["Hello", "Hi."] * turns, "Hi.", TOKENS)
     assert [each.name for each in outcome.steps] == ["thread", "node:__start__", "node:n0"]
-    assert texts_of(graph.get_state({"configurable": {"thread_id": "chat"}}).values) == outcome.value
+    assert texts_of(graph.get_state(chat_in(mailbox)).values) == outcome.value
     assert run(hub, handler).value == ["Hello", "Hi."]
 
 
@@ -182,9 +186,9 @@ def test_an_agent_with_a_checkpointer_asks_for_approvals_and_has_a_key_for_each_
 
 
 @pytest.mark.parametrize(("answer", "ending"), [(..., "cancelled"), (True, "failed")])
-def test_the_turn_after_an_unfinished_one_has_a_result_for_each_tool_call(hub, answer, ending):
+def test_the_turn_after_an_unfinished_one_has_a_result_for_each_tool_call(hub, mailbox, answer, ending):
     agent = shop_agent(keys := [], PermanentError("the shop is closed"))
-    assert run(hub, handler_of(agent), lambda question: answer, serial_key="chat").result.outcome == ending
+    assert run(hub, handler_of(agent), lambda question: answer, mailbox, serial_key="chat").result.outcome == ending
     keys.clear()
 
     def results_of(state):
@@ -193,7 +197,7 @@ def test_the_turn_after_an_unfinished_one_has_a_result_for_each_tool_call(hub, a
             for each in state["messages"]
         ]
 
-    outcome = run(hub, handler_of(agent, "Never mind", results_of), serial_key="chat")
+    outcome = run(hub, handler_of(agent, "Never mind", results_of), mailbox=mailbox, serial_key="chat")
     assert outcome.value == ["human", "ai", ["a", "success"], ["b", "error"], ["c", "error"], "human", "ai"]
     assert (outcome.text, outcome.questions, keys) == ("All right.", [], [])
 
@@ -212,16 +216,23 @@ def test_steps_in_nodes_keep_their_results_although_earlier_nodes_are_skipped(hu
     assert run(hub, handler_of(graph)).value == ["Hello", "a", "b"]
 
 
-def test_a_task_does_not_continue_a_thread_that_another_turn_has_continued(hub):
+def test_a_task_does_not_continue_a_thread_that_another_turn_has_continued(hub, mailbox):
     graph = graph_of(lambda state: {"messages": [str(interrupt("Sure?"))]}, checkpointer=InMemorySaver())
 
     def answer_late(question):
-        asyncio.run(graph.ainvoke(asking("Other"), {"configurable": {"thread_id": "chat"}}))
+        asyncio.run(graph.ainvoke(asking("Other"), chat_in(mailbox)))
         return True
 
-    outcome = run(hub, handler_of(graph), answer_late, serial_key="chat")
+    outcome = run(hub, handler_of(graph), answer_late, mailbox, serial_key="chat")
     assert "a later task has continued the thread" in outcome.result.error
-    assert graph.get_state({"configurable": {"thread_id": "chat"}}).interrupts
+    assert graph.get_state(chat_in(mailbox)).interrupts
+
+
+def test_equal_serial_keys_in_other_mailboxes_and_namespaces_are_other_threads(hub, address, mailbox):
+    graph = graph_of(saying("Hi."), checkpointer=InMemorySaver())
+    with Hub(address, namespace="acme") as tenant:
+        for text, client, to in ("a", hub, mailbox), ("b", hub, f"{mailbox}-2"), ("c", tenant, mailbox):
+            assert run(client, handler_of(graph, text), mailbox=to, serial_key="chat").value == [text, "Hi."]
 
 
 def test_concurrent_graphs_have_their_own_steps(hub):
