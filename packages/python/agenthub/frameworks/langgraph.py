@@ -16,17 +16,15 @@ from langchain_core.runnables import RunnableConfig
 from langchain_core.runnables.config import merge_configs
 from langgraph.constants import START
 from langgraph.errors import GraphRecursionError, is_invalid_resume
-from langgraph.pregel import Pregel
 from langgraph.types import Command, StateSnapshot
 
 from agenthub._base.errors import PermanentError, StepMisuse
 from agenthub._workers.current import current_job
 from agenthub._workers.job import Job, namespace_of
+from agenthub.frameworks.langchain._checkpoints import Graph, with_whole_writes
 from agenthub.frameworks.langchain._listener import Listener
 
 __all__ = ["run_turn"]
-
-Graph = Pregel[Any, Any, Any, Any]
 
 # The key in the metadata of a checkpoint that names the turn that has written it.
 TURN = "agenthub_turn"
@@ -68,11 +66,11 @@ async def run_turn(graph: Graph, input: Any, config: RunnableConfig | None = Non
         return {"config": own | {"metadata": {TURN: job.step_key}}, "checkpoint": checkpoint}
 
     begun = await job.step("thread", begin)
-    turn = Turn(job, graph, input, merge_configs(config, begun["config"]), context)
+    config = merge_configs(config, begun["config"])
     position, answer = Position(checkpoint=begun["checkpoint"], nodes=[START]), None
     # With keys, the steps of several graphs in one handler can't be confused.
     keys = (f"{begun['config']['metadata'][TURN][:8]}:{number}" for number in itertools.count(1))
-    async with contextlib.aclosing(turn):
+    async with with_whole_writes(graph) as copy, contextlib.aclosing(Turn(job, copy, input, config, context)) as turn:
         while position["nodes"]:
             if interrupt := position.get("interrupt"):
                 answer = await job.ask(interrupt["value"], answer=interrupt["schema"])

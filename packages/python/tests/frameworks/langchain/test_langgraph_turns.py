@@ -235,6 +235,43 @@ def test_equal_serial_keys_in_other_mailboxes_and_namespaces_are_other_threads(h
             assert run(client, handler_of(graph, text), mailbox=to, serial_key="chat").value == [text, "Hi."]
 
 
+@pytest.mark.parametrize("cancelled_write", [1, 2, 3, None])
+def test_a_cancelled_turn_leaves_no_write_unfinished(hub, cancelled_write):
+    log, turns = [], []
+
+    class SlowSaver(InMemorySaver):
+        async def aput(self, *arguments):
+            return await self.write(self.put, arguments)
+
+        async def aput_writes(self, *arguments):
+            return await self.write(self.put_writes, arguments)
+
+        async def write(self, store, arguments):
+            log.append("begin")
+            if log.count("begin") == cancelled_write:
+                turns[0].cancel()
+            await pass_loop(100)
+            log.append("commit")
+            return store(*arguments)
+
+    async def pass_loop(times):
+        for _ in range(times):
+            await asyncio.sleep(0)
+
+    async def node(state):
+        turns[0].cancel()
+        await asyncio.Event().wait()
+
+    async def handler(task, job):
+        turns.append(asyncio.create_task(run_turn(graph_of(node, checkpointer=SlowSaver()), asking())))
+        await asyncio.wait(turns)
+        at_end = list(log)
+        await pass_loop(1000)
+        return [turns[0].cancelled(), at_end.count("begin") - at_end.count("commit"), log[len(at_end) :]]
+
+    assert run(hub, handler).value == [True, 0, []]
+
+
 def test_concurrent_graphs_have_their_own_steps(hub):
     graphs = [graph_of(saying(text), checkpointer=InMemorySaver()) for text in "ab"]
 

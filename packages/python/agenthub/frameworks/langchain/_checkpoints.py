@@ -1,0 +1,45 @@
+"""Keeps the writes of a checkpointer within a turn."""
+
+import asyncio
+import contextlib
+import copy
+import functools
+from collections.abc import AsyncIterator, Callable, Coroutine
+from typing import Any
+
+from langgraph.pregel import Pregel
+
+Graph = Pregel[Any, Any, Any, Any]
+Write = Callable[..., Coroutine[Any, Any, Any]]
+
+
+@contextlib.asynccontextmanager
+async def with_whole_writes(graph: Graph) -> AsyncIterator[Graph]:
+    """A copy of the graph whose writes end before the block does, also after a cancellation.
+
+    A cancelled graph may cut a write off, or write in the background while its caller closes the connection. With
+    SQLite, the open transaction then locks the database for all other tasks.
+    """
+    pending: set[asyncio.Task[Any]] = set()
+    has_ended = False
+
+    def whole(write: Write) -> Write:
+        @functools.wraps(write)
+        async def run(*args: Any, **kwargs: Any) -> Any:
+            if has_ended:
+                raise asyncio.CancelledError
+            pending.add(task := asyncio.create_task(write(*args, **kwargs)))
+            task.add_done_callback(pending.discard)
+            return await asyncio.shield(task)
+
+        return run
+
+    original: Any = graph.checkpointer
+    checkpointer = copy.copy(original)
+    checkpointer.aput, checkpointer.aput_writes = whole(original.aput), whole(original.aput_writes)
+    try:
+        yield graph.copy({"checkpointer": checkpointer})
+    finally:
+        has_ended = True
+        if pending:
+            await asyncio.wait(pending)
