@@ -34,7 +34,7 @@ async function start(handler: (context: TaskContext) => unknown, fields: Partial
 
 /** Reads a task to its end, and gives each question the next answer. */
 async function follow(stream: TaskStream, answers: unknown[] = []) {
-  const questions: any[] = [];
+  const questions = [];
   for await (const event of stream) {
     if (event.kind === 'question') {
       questions.push(event.content.json());
@@ -57,7 +57,7 @@ async function follow(stream: TaskStream, answers: unknown[] = []) {
 const run = async (handler: (context: TaskContext) => unknown, ...answers: unknown[]) =>
   follow(await start(handler), answers);
 
-const toolOf = (execute: (input: any, options: any) => unknown, settings = {}) =>
+const toolOf = (execute: (input, options) => unknown, settings = {}) =>
   tool({ inputSchema: z.looseObject({}), execute, ...settings });
 
 const never = () => new Promise(() => {});
@@ -83,7 +83,7 @@ const prompt = 'Hello';
 const stopWhen = isStepCount(9);
 
 /** The ways to run an agent. Each returns its result, whose fields may be promises. */
-const WAYS: [string, (settings: any) => any][] = [
+const WAYS = [
   ['generateText', (settings) => generateText({ prompt, stopWhen, ...settings })],
   ['streamText', (settings) => streamText({ prompt, stopWhen, ...settings })],
   ['ToolLoopAgent.generate', (settings) => new ToolLoopAgent(settings).generate({ prompt })],
@@ -91,8 +91,7 @@ const WAYS: [string, (settings: any) => any][] = [
 ];
 
 describe.each(WAYS)('%s', (_name, begin) => {
-  const answer = async (context: TaskContext, settings: any) =>
-    (await begin(durable(context, settings))).text;
+  const answer = async (context: TaskContext, settings) => (await begin(durable(context, settings))).text;
 
   test('records its calls, emits its text without reasoning, and reports its tokens', async () => {
     const model = scriptedModel(
@@ -130,18 +129,18 @@ describe.each(WAYS)('%s', (_name, begin) => {
       [{ type: 'response-metadata', id: 'given', timestamp: new Date(5) }, 'Do', 'ne.'],
     );
     const now = jest.fn(() => ({ at: new Date(7), link: new URL('https://example.test/a') }));
-    const seen: any[] = [];
+    const seen = [];
     const { text, cost } = await run(async (context) => {
       const steps = await (await begin(durable(context, { model, tools: { now: toolOf(now) } }))).steps;
       seen.push(
-        steps.map(({ response: { id, timestamp, messages }, usage, toolResults, sources }: any) => {
+        steps.map(({ response: { id, timestamp, messages }, usage, toolResults, sources }) => {
           return {
             id,
             timestamp,
             messages,
             usage,
             sources,
-            outputs: toolResults.map((one: any) => one.output),
+            outputs: toolResults.map((one) => one.output),
           };
         }),
       );
@@ -167,7 +166,7 @@ describe.each(WAYS)('%s', (_name, begin) => {
 
   test('asks for two approvals of one turn, and runs only the approved call', async () => {
     const model = scriptedModel([call('pay', { euros: 1 }, 'a'), call('pay', { euros: 2 }, 'b')], ['Done.']);
-    const pay = jest.fn(({ euros }: any) => `paid ${euros}`);
+    const pay = jest.fn(({ euros }) => `paid ${euros}`);
     const settings = { model, tools: { pay: toolOf(pay) }, toolApproval: { pay: 'user-approval' } };
     expect(await run((context) => answer(context, settings), false, 'true')).toMatchObject({
       result: 'Done.',
@@ -199,7 +198,7 @@ describe.each(WAYS)('%s', (_name, begin) => {
     );
     const keys = new Set<string>();
     const pay = toolOf(({ n }) => keys.add(toolStep().idempotencyKey) && `paid ${n}`, {
-      needsApproval: ({ n }: any) => n > 1,
+      needsApproval: ({ n }) => n > 1,
     });
     const { steps, questions } = await run(
       (context) => answer(context, { model, tools: { pay } }),
@@ -220,7 +219,7 @@ describe.each(WAYS)('%s', (_name, begin) => {
     [
       'an error part',
       () =>
-        jest.fn(() => ['Done.']).mockReturnValueOnce(['Do', { type: 'error', error: { code: 1 } }] as any),
+        jest.fn(() => ['Done.']).mockReturnValueOnce(['Do', { type: 'error', error: { code: 1 } }] as never),
     ],
   ])('fails the attempt after %s, and continues at that call', async (_what, lastTurn) => {
     const model = scriptedModel(['First. ', call('look')], lastTurn());
@@ -354,12 +353,12 @@ describe.each(WAYS)('%s', (_name, begin) => {
 });
 
 describe('settings', () => {
-  const answer = async (context: TaskContext, settings: any) =>
+  const answer = async (context: TaskContext, settings) =>
     (await generateText(durable(context, { prompt, stopWhen, ...settings }))).text;
 
   test.each([
-    ['a function for all tools', { toolApproval: ({ toolCall }: any) => statusOf(toolCall.input) }],
-    ['a function for one tool', { toolApproval: { pay: (input: any) => statusOf(input) } }],
+    ['a function for all tools', { toolApproval: ({ toolCall }) => statusOf(toolCall.input) }],
+    ['a function for one tool', { toolApproval: { pay: (input) => statusOf(input) } }],
   ])('an approval may be decided by %s', async (_what, settings) => {
     const model = scriptedModel(
       [1, 50, 900].map((euros) => call('pay', { euros }, `c${euros}`)),
@@ -372,7 +371,7 @@ describe('settings', () => {
     expect(toolOutputsOf(model)).toContainEqual({ type: 'execution-denied', reason: 'too much' });
   });
 
-  function statusOf({ euros }: any) {
+  function statusOf({ euros }) {
     if (euros > 100) return { type: 'denied', reason: 'too much' };
     return euros > 10 ? { type: 'user-approval' } : undefined;
   }
@@ -383,7 +382,7 @@ describe('settings', () => {
       const agent = new ToolLoopAgent(
         durable(context, {
           model: scriptedModel(),
-          prepareCall: (given: any) => ({
+          prepareCall: (given) => ({
             ...given,
             tools: { look: toolOf(() => 1) },
             prepareStep: () => ({ model }),
@@ -402,7 +401,7 @@ describe('settings', () => {
         yield* ['counting', 'counted'];
       }),
       draw: toolOf(() => Uint8Array.of(1, 2), {
-        toModelOutput: ({ output }: any) => ({ type: 'text', value: output.join() }),
+        toModelOutput: ({ output }) => ({ type: 'text', value: output.join() }),
       }),
     };
     expect(await run((context) => answer(context, { model, tools }))).toMatchObject({ text: 'Done.' });
@@ -429,7 +428,7 @@ describe('settings', () => {
   );
 
   test('durable() and toolStep() say what they need', () => {
-    expect(() => durable({} as any, { model: scriptedModel() })).toThrow('second argument of a handler');
+    expect(() => durable({} as never, { model: scriptedModel() })).toThrow('second argument of a handler');
     expect(toolStep).toThrow('only in a tool');
   });
 

@@ -44,7 +44,7 @@ export class ResponseBuilder {
   private addToBlock(part: BlockPart): void {
     const type = part.type.startsWith('text') ? 'text' : 'reasoning';
     const id = `${type}:${part.id}`;
-    const block = this.openBlocks.get(id) ?? ({ type, text: '' } as Block);
+    const block: Block = this.openBlocks.get(id) ?? { type, text: '' };
     if (!this.openBlocks.has(id)) this.content.push(block);
     this.openBlocks.set(id, block);
     if ('delta' in part) block.text += part.delta;
