@@ -3,6 +3,8 @@
 from collections.abc import Coroutine
 from typing import Any
 
+from agenthub._steps.ids import StepIds
+from agenthub._tasks.content import Content, encode_content
 from agenthub._workers.job import Job
 
 
@@ -12,6 +14,18 @@ def approve(job: Job, tool: str, call_id: str, arguments: object) -> Coroutine[A
     As with `Job.ask`, the call blocks in a thread, and returns the answer itself.
     """
     return job.ask(approval_question(tool, call_id, arguments), answer=bool)
+
+
+def is_answered(job: Job, tool: str, call_id: str, arguments: object) -> bool:
+    """Whether `approve` would return the answer that an earlier run has got. Reads only the loaded journal."""
+    run = job._open_run()  # noqa: SLF001 - not public, so not a method.
+    if not run.journal.waits or run.scope().id:
+        return False
+    try:
+        question = encode_content(approval_question(tool, call_id, arguments), "question")
+    except TypeError:
+        return False
+    return StepIds().ask(Content(question)) in run.journal.waits
 
 
 def approval_question(tool: str, call_id: str, arguments: object) -> dict[str, object]:

@@ -7,14 +7,25 @@ from dataclasses import replace
 from datetime import datetime
 from typing import Any
 
-from pydantic_ai import AgentRunResult, DeferredToolRequests, DeferredToolResults, RunContext, UserError
+from pydantic_ai import (
+    AgentRunResult,
+    DeferredToolRequests,
+    DeferredToolResults,
+    RunContext,
+    ToolCallPart,
+    ToolDefinition,
+    ToolDenied,
+    UserError,
+)
 from pydantic_ai.agent import AbstractAgent, EventStreamHandler
 from pydantic_ai.capabilities import (
     AbstractCapability,
     CapabilityOrdering,
     CombinedCapability,
     HandleDeferredToolCalls,
+    ValidatedToolArgs,
     WrapRunHandler,
+    WrapToolExecuteHandler,
 )
 from pydantic_ai.durable_exec import JSON_CODEC, BaseDurabilityCapability, DurabilityEngineSpec, replay_scope
 from pydantic_ai.models import Model
@@ -22,7 +33,7 @@ from pydantic_ai.tools import AgentDepsT
 
 from agenthub._base.errors import Suspended
 from agenthub._workers.current import current_job, running_job
-from agenthub.frameworks._approvals import approve
+from agenthub.frameworks._approvals import approve, is_answered
 from agenthub.frameworks.pydantic_ai import _waits
 from agenthub.frameworks.pydantic_ai._backend import StepBackend
 from agenthub.frameworks.pydantic_ai._names import UNNAMED, names_of
@@ -136,15 +147,39 @@ class AgentHubDurability(BaseDurabilityCapability[AgentDepsT]):
     ) -> DeferredToolResults | None:
         if not self.in_durable_context or not requests.approvals:
             return None
-        names, approvals = names_of(self.name), {}
-        for call in requests.approvals:
-            key = names.next_call_key(call.tool_call_id)
-            # The model's arguments are the same in every run. The validated ones may have a random default.
-            is_approved = await approve(current_job(), call.tool_name, key, call.args_as_dict())
-            if is_approved:
-                names.reserve_call_key(call.tool_call_id, key)
-            approvals[call.tool_call_id] = is_approved
+        approvals = {call.tool_call_id: await self._ask_for_approval(call) for call in requests.approvals}
         return requests.build_results(approvals=approvals)
+
+    async def wrap_tool_execute(
+        self,
+        ctx: RunContext[AgentDepsT],
+        *,
+        call: ToolCallPart,
+        tool_def: ToolDefinition,
+        args: ValidatedToolArgs,
+        handler: WrapToolExecuteHandler,
+    ) -> Any:
+        """Keeps a refusal in force, even if the rule that has required the approval decides differently in this run."""
+        if not self.in_durable_context:
+            return await handler(args)
+        names, call_id = names_of(self.name), call.tool_call_id
+        has_answer = not names.is_approved(call_id) and is_answered(
+            current_job(), call.tool_name, names.upcoming_call_key(call_id), call.args_as_dict()
+        )
+        if has_answer and not await self._ask_for_approval(call):
+            return ToolDenied()
+        try:
+            return await super().wrap_tool_execute(ctx, call=call, tool_def=tool_def, args=args, handler=handler)
+        finally:
+            names.forget_approval(call_id)
+
+    async def _ask_for_approval(self, call: ToolCallPart) -> bool:
+        names = names_of(self.name)
+        key = names.next_call_key(call.tool_call_id)
+        # The model's arguments are the same in every run. The validated ones may have a random default.
+        if is_approved := await approve(current_job(), call.tool_name, key, call.args_as_dict()):
+            names.reserve_call_key(call.tool_call_id, key)
+        return is_approved
 
     async def get_run_start_time(self, run_id: str) -> datetime | None:
         return await _waits.start_time(self.name) if self.in_durable_context else None

@@ -71,16 +71,31 @@ class StepNames:
         """A key that no other tool call has. Some providers repeat their ids in every turn."""
         return self._next_key("tool", call_id)
 
+    def upcoming_call_key(self, call_id: str) -> str:
+        """The key that `next_call_key` would return."""
+        return self._key("tool", call_id)
+
+    def is_approved(self, call_id: str) -> bool:
+        return call_id in self._approved
+
+    def forget_approval(self, call_id: str) -> None:
+        """For a tool that has run without a step."""
+        self._approved.pop(call_id, None)
+
     def reserve_call_key(self, call_id: str, key: str) -> None:
         """Makes the step of an approved call use the key that its question has named."""
         self._approved[call_id] = key
 
     def _next_key(self, group: str, call_id: str) -> str:
+        key = self._key(group, call_id)
+        self._uses[group, call_id] += 1
+        return key
+
+    def _key(self, group: str, call_id: str) -> str:
         key = f"{self._agent}/{call_id}" if self._agent else call_id
         if not key or "#" in key or len(key.encode()) > MAX_ID_BYTES:
             key = digest(key)
-        self._uses[group, key] += 1
-        return key if (use := self._uses[group, key]) == 1 else f"{key}#{use}"
+        return f"{key}#{uses + 1}" if (uses := self._uses[group, call_id]) else key
 
 
 def name_of(operation: DurableOperationId, tool: str) -> str:

@@ -162,6 +162,23 @@ def test_a_tool_that_raises_approval_required_runs_again_after_the_approval(run,
     assert ended.labels() == ["model", "tool:refund a", "tool:refund a#2", "model", "after"]
 
 
+@pytest.mark.parametrize(("answer", "result"), [(False, "The tool call was denied."), (True, "refunded 40")])
+def test_an_answer_holds_if_a_later_run_no_longer_requires_the_approval(run, refund, refunds, answer, result):
+    decisions = iter([True])
+    tools = FunctionToolset([refund.function], id="shop").approval_required(lambda *_: next(decisions, False))
+    model = Script([call("refund", "a", euros=40)], ["Done."])
+    ended = run(answering(durable(model, toolsets=[tools]), crash=True), answers=[answer])
+    assert (ended.output, ended.questions, model.last_tool_results()) == ("Done.", [approval("a", 40)], [result])
+    assert refunds == [40] * answer
+
+
+def test_a_refusal_holds_if_a_handler_of_the_agent_approves_in_a_later_run(run, refund, refunds):
+    declines = iter([None])
+    rule = HandleDeferredToolCalls(lambda ctx, requests: next(declines, requests.build_results(approve_all=True)))
+    agent = durable(Script([call("refund", "a", euros=40)], ["Done."]), rule, tools=[refund])
+    assert (run(answering(agent), answers=[False]).output, refunds) == ("Done.", [])
+
+
 def test_run_stream_asks_for_an_approval(run, refund, refunds):
     agent = durable(Script([call("refund", "a", euros=40)], ["Done."]), tools=[refund])
 
