@@ -1,5 +1,5 @@
 /** The chat back end of the TypeScript SDK. test/e2e/use-chat.test.ts runs the same behaviour on Python's. */
-import { readFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fromJson } from '@bufbuild/protobuf';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
@@ -14,13 +14,14 @@ import type { Hub } from '../../src/client/index.ts';
 import { connect } from '../../src/client/index.ts';
 import { StreamEventSchema } from '../../src/wire/gen/agenthub/v1/stream_pb.ts';
 import { brokers, TestBroker } from '../support/brokers/broker.ts';
+import { until } from '../support/inbox.ts';
 import { chatBehaviour, SETTINGS } from './chat/behaviour.ts';
 import { API, Page, partsOf } from './chat/page.ts';
 
 const VECTORS = JSON.parse(readFileSync(join(import.meta.dirname, 'chat/vectors.json'), 'utf8'));
 
 /** The chunks of a whole response, as a browser decodes them. */
-function chunksFor(events): any[] {
+function chunksFor(events) {
   const reply = new Reply('T', ({ error }) => `shown: ${error}`);
   const chunks = reply.start();
   for (const [index, json] of events.entries()) {
@@ -88,8 +89,8 @@ describe('chatHandler', () => {
   const { start } = brokers();
   let hub: Hub;
 
-  const hubOf = ({ embedded }: TestBroker) =>
-    connect({ address: `127.0.0.1:${embedded.grpcPort}`, env: {}, logger: false });
+  const hubOf = ({ embedded }: TestBroker, token?: string) =>
+    connect({ address: `127.0.0.1:${embedded.grpcPort}`, token, env: {}, logger: false });
   const pageOf = (handler) => new Page((url, init) => handler(new Request(url, init)));
   const user = () => 'ann';
 
@@ -142,6 +143,34 @@ describe('chatHandler', () => {
     await page.sendMessage({ text: 'Hi' });
     expect(page.error).toMatchObject({ statusCode: 503, message: expect.stringContaining('not available') });
     expect(errors).toMatchObject([{ code: 'cancelled' }]);
+  });
+
+  test('with an access policy, needs only the documented permissions', async () => {
+    const policyFile = join(broker.dir, 'policy.yaml');
+    const rules = [
+      { who: ['token:web'], publish: ['type:a'], read: ['type:a'], manage: ['type:a'] },
+      { who: ['loopback'], be: ['*'], publish: ['*'], work: ['*'] },
+    ];
+    writeFileSync(policyFile, JSON.stringify({ rules }));
+    const token = 'the-token-of-the-back-end';
+    const tokensFile = join(broker.dir, 'tokens');
+    writeFileSync(tokensFile, `${token} web\n`);
+    const guarded = await start({ auth: { policyFile, tokensFile } });
+    await using workers = await hubOf(guarded);
+    await using web = await hubOf(guarded, token);
+    await workers.work('type:a', async (_task, { request }) => (await request({ to: 'type:b' })).text());
+    await workers.work('type:b', (_task, { ask }) =>
+      ask({ type: 'tool-approval', tool: 't', toolCallId: 'c' }),
+    );
+    const page = pageOf(chatHandler(web, { to: 'type:a', user }));
+    await page.sendMessage({ text: 'Hi' });
+    await page.sendMessage({ text: 'Again' });
+    await page.resumeStream();
+    await page.decide(true);
+    await until(() => page.turnState === 'succeeded' || page.error !== undefined);
+    await page.resumeStream();
+    // The back end may not read the sub-task, so the answered approval is gone.
+    expect([page.answer, page.error]).toEqual([['true'], undefined]);
   });
 
   test('without a history, answers turns, and a resume leaves the page its text', async () => {

@@ -59,8 +59,9 @@ export function chatBehaviour(setup: () => { hub: Hub; backEnd: BackEnd }): void
   async function reload(page: Page): Promise<Page> {
     await page.stop();
     const next = new Page(fetchAs(), page.id, structuredClone(page.messages));
-    void next.resumeStream();
-    await until(() => next.status !== 'ready');
+    let hasEnded = false;
+    void next.resumeStream().then(() => (hasEnded = true));
+    await until(() => hasEnded || next.status !== 'ready');
     return next;
   }
 
@@ -294,7 +295,10 @@ export function chatBehaviour(setup: () => { hub: Hub; backEnd: BackEnd }): void
   });
 
   test('a browser can neither read nor answer another question', async () => {
-    await hub.work(mailbox, async (_task, { ask }) => `The clerk says ${await ask('Is this fraud?')}.`);
+    await hub.work(
+      mailbox,
+      async (_task, { ask }) => `The clerk says ${String(await ask('Is this fraud?'))}.`,
+    );
     const page = new Page(fetchAs());
     void page.sendMessage({ text: 'Refund it.' });
     await until(() => page.turnState === 'waiting');
