@@ -1,5 +1,6 @@
 """Observes the model calls inside a step."""
 
+import concurrent.futures
 import contextlib
 import functools
 from collections.abc import Iterator
@@ -22,7 +23,6 @@ class Listener(BaseCallbackHandler):
     """Reports the tokens of all model calls as cost, and emits their text while `is_streaming` is set."""
 
     run_inline = True
-    # After an abort, `emit` raises, which ends the call.
     raise_error = True
 
     def __init__(self, job: Job, *, is_turn: bool = False) -> None:
@@ -44,6 +44,9 @@ class Listener(BaseCallbackHandler):
             current_listener.reset(token)
 
     def on_llm_new_token(self, token: Any, *, chunk: Any = None, tags: list[str] | None = None, **_: Any) -> None:
+        # ChatOpenAI reads with `asyncio.wait_for`, which loses a cancellation that arrives with a token in Python 3.11.
+        if self.job.aborted.is_set():
+            raise concurrent.futures.CancelledError("the task was aborted")
         if self.is_streaming and TAG_NOSTREAM not in (tags or ()) and chunk and chunk.text:
             self.has_streamed = True
             self.job.emit(str(chunk.text))

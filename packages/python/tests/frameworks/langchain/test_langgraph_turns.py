@@ -1,4 +1,5 @@
 import asyncio
+import contextlib
 import itertools
 import operator
 from typing import Annotated
@@ -270,6 +271,19 @@ def test_a_cancelled_turn_leaves_no_write_unfinished(hub, cancelled_write):
         return [turns[0].cancelled(), at_end.count("begin") - at_end.count("commit"), log[len(at_end) :]]
 
     assert run(hub, handler).value == [True, 0, []]
+
+
+def test_a_model_call_that_has_lost_its_cancellation_ends_at_the_next_token(hub, mailbox):
+    model, replies = model_of(reply("One two.")), []
+
+    async def node(state):
+        with contextlib.suppress(asyncio.CancelledError):
+            hub.cancel(mailbox, current_job().task.id)
+            await asyncio.Event().wait()
+        replies.extend([chunk async for chunk in model.astream(state["messages"])])
+
+    outcome = run(hub, handler_of(graph_of(node, checkpointer=InMemorySaver())), mailbox=mailbox)
+    assert (outcome.result.outcome, len(model.prompts), replies) == ("cancelled", 1, [])
 
 
 def test_concurrent_graphs_have_their_own_steps(hub):
