@@ -43,10 +43,11 @@ const support = {
 const policy = { model, instructions: shop.POLICY_PROMPT };
 
 const hub = await connect();
+process.on('SIGTERM', () => void hub.close());
 
 await hub.work('type:support', async (task, context) => {
-  const agent = new ToolLoopAgent(durable(context, support));
-  return (await agent.generate({ prompt: task.text() })).text;
+  const result = await new ToolLoopAgent(durable(context, support)).generate({ prompt: task.text() });
+  return result.text;
 });
 
 await hub.work('type:policy', async (task, context) => {

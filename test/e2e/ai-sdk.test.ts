@@ -190,6 +190,14 @@ describe.each(WAYS)('%s', (_name, begin) => {
     expect({ text, texts }).toEqual({ text: 'First. Done.', texts: ['Done.'] });
   });
 
+  test('does not execute a refused call, although its policy has changed', async () => {
+    const pay = jest.fn(() => 'paid');
+    const tools = { pay: toolOf(pay, { needsApproval: jest.fn(() => false).mockReturnValueOnce(true) }) };
+    const model = scriptedModel([call('pay')], ['Done.']);
+    expect((await run((context) => answer(context, { model, tools }), false)).result).toBe('Done.');
+    expect(pay).not.toHaveBeenCalled();
+  });
+
   test('keeps apart the calls that repeat an id, within a turn and across turns', async () => {
     const model = scriptedModel(
       [call('pay', { n: 1 }), call('pay', { n: 2 })],
@@ -205,7 +213,7 @@ describe.each(WAYS)('%s', (_name, begin) => {
       true,
       true,
     );
-    expect(steps.filter((step) => step !== 'model').sort()).toEqual(
+    expect(steps.filter((step) => step.startsWith('tool:')).sort()).toEqual(
       ['call_0', 'call_0#2', 'call_0#3'].map((key) => `tool:pay ${key}`),
     );
     expect(questions.map(({ toolCallId }) => toolCallId)).toEqual(['call_0#2', 'call_0#3']);
@@ -367,7 +375,7 @@ describe('settings', () => {
     const tools = { pay: toolOf(() => 'paid', { needsApproval: true }) };
     const { steps, questions } = await run((context) => answer(context, { model, tools, ...settings }), true);
     expect(questions).toMatchObject([{ arguments: { euros: 50 } }]);
-    expect(steps.toSorted()).toEqual(['model', 'model', 'tool:pay c1', 'tool:pay c50']);
+    expect(steps.filter((step) => step.startsWith('tool:')).sort()).toEqual(['tool:pay c1', 'tool:pay c50']);
     expect(toolOutputsOf(model)).toContainEqual({ type: 'execution-denied', reason: 'too much' });
   });
 
@@ -439,11 +447,12 @@ describe('settings', () => {
     const stream = await start((context) => answer(context, { model, tools: { ask: toolOf(ask) } }), {
       budget: 2 * TOKENS,
     });
-    expect(await follow(stream)).toMatchObject({ text: 'Done.', cost: 4 * TOKENS });
-    expect(toolOutputsOf(model)).toMatchObject([
-      { value: 'Inner.' },
-      { value: expect.stringContaining('budget') },
-    ]);
+    expect(await follow(stream)).toMatchObject({
+      result: expect.stringMatching(/^failed: .*budget/),
+      text: '',
+      cost: 3 * TOKENS,
+    });
+    expect(toolOutputsOf(model)).toMatchObject([{ value: 'Inner.' }]);
   });
 
   test('an agent after a finished step with another agent finds its own steps', async () => {

@@ -7,6 +7,7 @@ import { refusal } from './agent.ts';
 type Context = Record<string, unknown>;
 type ToolCall = Pick<ai.ToolCallPart, 'toolName' | 'toolCallId' | 'input'>;
 type ToolPolicy = ai.SingleToolApprovalFunction<unknown, Context, Context>;
+type Decision = () => ToolApprovalStatus | PromiseLike<ToolApprovalStatus>;
 
 /** The setting `toolApproval`. */
 export type ToolApproval =
@@ -17,36 +18,44 @@ export type ToolApproval =
 export function askingApproval(agent: Agent, tools: ToolSet, given: ToolApproval = {}): ToolApproval {
   const executed = new Map(Object.entries(tools).filter(([, tool]) => tool.execute !== undefined));
   if (typeof given === 'function') {
-    return async (options) => {
-      const status = await given(options);
-      return executed.has(options.toolCall.toolName) ? decide(agent, options.toolCall, status) : status;
-    };
+    return (options) =>
+      executed.has(options.toolCall.toolName)
+        ? decide(agent, options.toolCall, () => given(options))
+        : given(options);
   }
   const policies = new Map(Object.entries(given));
   for (const [toolName, tool] of executed) {
     const policy = policies.get(toolName) ?? policyOf(tool);
-    policies.set(toolName, async (input, options) => {
-      const status = typeof policy === 'function' ? await policy(input, options) : policy;
-      return decide(agent, { toolName, toolCallId: options.toolCallId, input }, status);
+    policies.set(toolName, (input, options) => {
+      const call = { toolName, toolCallId: options.toolCallId, input };
+      return decide(agent, call, typeof policy === 'function' ? () => policy(input, options) : policy);
     });
   }
   return Object.fromEntries(policies);
 }
 
-function policyOf({ needsApproval }: ToolSet[string]): ToolPolicy {
-  return async (input, { toolCallId, messages, toolContext: context }) => {
-    const isNeeded =
-      typeof needsApproval === 'function'
-        ? await needsApproval(input as never, { toolCallId, messages, context })
-        : needsApproval;
-    return isNeeded ? 'user-approval' : 'not-applicable';
-  };
+function policyOf({ needsApproval }: ToolSet[string]): ToolApprovalStatus | ToolPolicy {
+  const statusOf = (isNeeded = false): ToolApprovalStatus => (isNeeded ? 'user-approval' : 'not-applicable');
+  if (typeof needsApproval !== 'function') return statusOf(needsApproval);
+  return async (input, { toolCallId, messages, toolContext: context }) =>
+    statusOf(await needsApproval(input, { toolCallId, messages, context }));
 }
 
 /** Every call passes here in the order of the response, so its key is the same in every run. */
-async function decide(agent: Agent, call: ToolCall, status: ToolApprovalStatus): Promise<ToolApprovalStatus> {
+async function decide(
+  agent: Agent,
+  call: ToolCall,
+  policy: ToolApprovalStatus | Decision,
+): Promise<ToolApprovalStatus> {
   const { toolName: tool, input } = call;
   const toolCallId = agent.reserveKey(call.toolCallId, input);
+  // If a function decided differently in a later run, a refused call would be executed.
+  const status =
+    typeof policy === 'function'
+      ? await agent.job.step(`needs-approval:${tool}`, async () => (await policy()) ?? 'not-applicable', {
+          key: toolCallId,
+        })
+      : policy;
   if ((typeof status === 'object' ? status?.type : status) !== 'user-approval') return status;
   if (agent.job.scope.depth > 0)
     throw refusal(

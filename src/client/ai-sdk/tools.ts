@@ -57,10 +57,15 @@ async function run(agent: Agent, name: string, tool: Tool, input: unknown, call:
     );
     return fromStored(stored);
   } catch (error) {
-    if (!(error instanceof StepError) || error.type === 'PermanentError') return new Interruption(error);
+    if (!isForModel(error)) return new Interruption(error);
     // The model reads the name and the message, which must be the same in every run.
     throw Object.assign(new Error(error.message, { cause: error.cause }), { name: error.type });
   }
+}
+
+/** A permanent error, such as a spent budget, must end the agent. After a failed sub-task, the model may find another way. */
+function isForModel(error: unknown): error is StepError {
+  return error instanceof StepError && (!error.permanent || error.type === 'TaskFailedError');
 }
 
 /** The output of a generator is the last value that it yields. */
