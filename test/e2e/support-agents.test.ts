@@ -3,8 +3,8 @@ import { randomUUID } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from '@jest/globals';
-import type { Hub, TaskStream } from '../../src/client/index.ts';
-import { connect } from '../../src/client/index.ts';
+import type { Hub, TaskInput, TaskStream } from '../../src/client/index.ts';
+import { Admin, connect } from '../../src/client/index.ts';
 import { TestBroker } from '../support/brokers/broker.ts';
 import { CliProcess } from '../support/brokers/serve.ts';
 import type { Site } from '../support/browser/browser.ts';
@@ -18,6 +18,7 @@ const EXAMPLES = join(import.meta.dirname, '../../examples/support');
 const QUESTION = 'The teapot of order A-17 is broken.';
 const BEFORE_APPROVAL = 'Let me look at your order. I can refund your teapot. ';
 const REFUNDED = 'The money is on its way.';
+const REFUSED = 'I may not refund this order.';
 const UNDISTURBED: Call[] = ['plan', 'orders', 'policy', 'decide', 'refunds', 'answer'];
 
 /** The file of each agent, and the Python environment that runs it. Node runs a file without one. */
@@ -30,7 +31,13 @@ const AGENTS: [file: string, environment: string][] = [
 ];
 
 describe.each(AGENTS)('%s', (file, environment) => {
-  const broker = new TestBroker({ session: { graceMs: '100ms' }, delivery: { backoffInitialMs: 1 } });
+  const grpc = { port: 0 };
+  const broker = new TestBroker({
+    grpc,
+    data: { log: 'file' },
+    session: { graceMs: '100ms' },
+    delivery: { backoffInitialMs: 1 },
+  });
   let services: SupportServices;
   let site: Site;
   let hub: Hub;
@@ -54,49 +61,55 @@ describe.each(AGENTS)('%s', (file, environment) => {
     worker = new CliProcess([], env, command);
   }
 
-  /** Rejects with the worker's log if the worker exits by itself. */
+  /** Rejects with the worker's log if the worker fails. Replaces a worker that was killed or stopped. */
   async function whileWorking<T>(work: Promise<T>): Promise<T> {
     for (;;) {
       const outcome = await Promise.race([work.then((value) => ({ value })), worker.ended]);
       if ('value' in outcome) return outcome.value;
-      if (outcome.signal !== 'SIGKILL') throw new Error(`the worker has exited: ${outcome.stderr}`);
+      if (outcome.signal !== 'SIGKILL' && outcome.code !== 0)
+        throw new Error(`the worker has exited: ${outcome.stderr}`);
       startWorker();
     }
   }
 
-  /** Sends the customer's question, and answers each approval. */
-  async function converse(isApproved = true, onStart?: (stream: TaskStream) => void) {
+  /** Sends the customer's question, in a new conversation. */
+  function send(fields: Partial<TaskInput> = {}): TaskStream {
     const conversation = randomUUID();
-    const stream = hub.stream({
-      to: 'type:support',
-      payload: QUESTION,
-      contextId: conversation,
-      serialKey: conversation,
-    });
-    onStart?.(stream);
-    const questions: unknown[] = [];
-    for await (const event of stream) {
-      if (event.kind === 'question') {
-        questions.push(event.content.json());
-        await hub.answer(stream, isApproved);
-      }
-      if (event.kind !== 'end') continue;
-      if (event.result.outcome !== 'succeeded') throw new Error(`${event.result.error}\n${worker.stderr}`);
-      const { tasks } = await hub.taskTree(stream);
-      return { text: stream.text, result: event.result.text(), questions, cost: tasks[0].totalCost };
-    }
-    throw new Error('the stream has no end');
+    const task = { to: 'type:support', payload: QUESTION, contextId: conversation, serialKey: conversation };
+    return hub.stream({ ...task, ...fields });
   }
 
-  const approvalOf = (euros: number) => ({
+  /** Reads a task to its end, and answers each approval. `result` has the error of a task that has not succeeded. */
+  function converse(stream = send(), isApproved = true) {
+    async function read() {
+      const questions: unknown[] = [];
+      for await (const event of stream) {
+        if (event.kind === 'question' || event.kind === 'subtaskQuestion') {
+          questions.push(event.content.json());
+          await hub.answer(stream, isApproved);
+        }
+        if (event.kind !== 'end') continue;
+        const { outcome, error } = event.result;
+        const result = outcome === 'succeeded' ? event.result.text() : `${outcome}: ${error}`;
+        const { tasks } = await hub.taskTree(stream);
+        return { text: stream.text, result, questions, cost: tasks[0].totalCost };
+      }
+      throw new Error('the stream has no end');
+    }
+    return whileWorking(read());
+  }
+
+  const approvalOf = (euros: number, orderId = 'A-17') => ({
     type: 'tool-approval',
     tool: 'refund',
     toolCallId: expect.any(String),
-    arguments: { order_id: 'A-17', euros },
+    arguments: { order_id: orderId, euros },
   });
 
   beforeAll(async () => {
     await broker.start();
+    // The worker must find the broker after a restart.
+    grpc.port = broker.embedded.grpcPort;
     site = await startSite((request, response) => services.listener(request, response));
     hub = await connect({ address: address(), env: {}, logger: false });
     startWorker();
@@ -121,7 +134,7 @@ describe.each(AGENTS)('%s', (file, environment) => {
   });
 
   test('streams its text, asks for the approval, and reports its tokens', async () => {
-    expect(await whileWorking(converse())).toEqual({
+    expect(await converse()).toEqual({
       text: BEFORE_APPROVAL + REFUNDED,
       result: REFUNDED,
       questions: [approvalOf(40)],
@@ -131,16 +144,85 @@ describe.each(AGENTS)('%s', (file, environment) => {
   });
 
   test('tells the model about a refusal, and does not call the tool', async () => {
-    const { result } = await whileWorking(converse(false));
-    expect(result).toBe('I may not refund this order.');
+    const { result } = await converse(send(), false);
+    expect(result).toBe(REFUSED);
     expect(services.refunds).toEqual([]);
   });
 
   test('continues at the model call that has failed', async () => {
     services.refuse('answer', 500);
-    const { text, cost } = await whileWorking(converse());
+    const { text, cost } = await converse();
     expect({ text, cost }).toEqual({ text: BEFORE_APPROVAL + REFUNDED, cost: services.tokens });
     expect(services.calls.toSorted()).toEqual([...UNDISTURBED, 'answer'].sort());
+  });
+
+  test('continues a replayed dead letter at the model call that has failed', async () => {
+    services.refuse('decide', 400);
+    const stream = send({ maxAttempts: 1 });
+    expect((await converse(stream)).result).toMatch(/^failed: .*refused/);
+    await hub.call(Admin.method.replayDeadLetters, { mailbox: stream.mailbox, taskIds: [stream.id] });
+    expect(await converse(hub.events(stream))).toMatchObject({
+      text: BEFORE_APPROVAL + REFUNDED,
+      cost: services.tokens,
+    });
+    expect(services.calls.toSorted()).toEqual([...UNDISTURBED, 'decide'].sort());
+  });
+
+  test.each<Call>(['decide', 'policy', 'refunds'])('stops at a cancellation in the call %s', async (call) => {
+    const hung = services.hangIn(call);
+    const stream = send();
+    const conversation = converse(stream);
+    const resume = await hung;
+    await hub.cancel(stream);
+    expect((await conversation).result).toMatch(/^cancelled/);
+    await until(() => services.openRequests === 0);
+    resume();
+    expect(services.calls).not.toContain('answer');
+  });
+
+  test('fails when the budget has no room for its sub-task', async () => {
+    expect((await converse(send({ budget: 1 }))).result).toMatch(/^failed: .*task\.budget/);
+    expect(services.calls).not.toContain('decide');
+  });
+
+  test('as a sub-task, gets its approval from the root', async () => {
+    await hub.work('type:front-desk', async (_task, { request }) =>
+      (await request({ to: 'type:support', payload: QUESTION })).text(),
+    );
+    expect(await converse(send({ to: 'type:front-desk' }))).toMatchObject({
+      result: REFUNDED,
+      questions: [approvalOf(40)],
+      cost: services.tokens,
+    });
+  });
+
+  test('keeps concurrent tasks apart', async () => {
+    const [approved, refused] = await Promise.all([converse(), converse(send(), false)]);
+    expect([approved.text, refused.text]).toEqual([BEFORE_APPROVAL + REFUNDED, BEFORE_APPROVAL + REFUSED]);
+    expect(approved.questions).toEqual(services.refunds.map(({ euros }) => approvalOf(euros)));
+    expect(approved.cost + refused.cost).toBe(services.tokens);
+  });
+
+  test('keeps a result of 1 MB, and any characters in text and arguments', async () => {
+    services.order = 'ü'.repeat(500_000);
+    const suffix = (services.suffix = 'ü😀\0\u2028');
+    expect(await converse()).toMatchObject({
+      text: BEFORE_APPROVAL + suffix + REFUNDED,
+      questions: [approvalOf(40, `A-17${suffix}`)],
+    });
+    expect(services.refunds).toMatchObject([{ order_id: `A-17${suffix}` }]);
+    expect(services.toolResults.includes(services.order)).toBe(true);
+  });
+
+  test('outlasts a restart of the broker in a model call', async () => {
+    const hung = services.hangIn('decide');
+    const conversation = converse();
+    const resume = await hung;
+    await broker.restart();
+    resume();
+    expect((await conversation).text).toBe(BEFORE_APPROVAL + REFUNDED);
+    // The call is repeated if the worker reconnects after the grace period.
+    expect(services.calls.filter((call) => call !== 'decide')).toHaveLength(UNDISTURBED.length - 1);
   });
 
   test('repeats no finished call after kill -9 in a model call, in a tool and in the final answer', async () => {
@@ -150,16 +232,15 @@ describe.each(AGENTS)('%s', (file, environment) => {
       ['refunds', BEFORE_APPROVAL],
       ['answer', `${BEFORE_APPROVAL}The money is`],
     ]);
-    const killInEachCall = (stream: TaskStream) => {
-      for (const [call, text] of kills) {
-        void services.hangIn(call).then(async () => {
-          await until(() => stream.text === text);
-          worker.signal('SIGKILL');
-        });
-      }
-    };
+    const stream = send();
+    for (const [call, text] of kills) {
+      void services.hangIn(call).then(async () => {
+        await until(() => stream.text === text);
+        worker.signal('SIGKILL');
+      });
+    }
 
-    expect(await whileWorking(converse(true, killInEachCall))).toEqual({
+    expect(await converse(stream)).toEqual({
       text: BEFORE_APPROVAL + REFUNDED,
       result: REFUNDED,
       questions: [approvalOf(41)],
@@ -170,5 +251,16 @@ describe.each(AGENTS)('%s', (file, environment) => {
     expect(services.refunds).toEqual([refund, refund]);
     expect(refund.key).not.toBe('');
     expect(services.userMessages).toEqual(Array(5).fill([QUESTION]));
+  });
+
+  test('finishes its tool after SIGTERM, and needs no second attempt', async () => {
+    const hung = services.hangIn('refunds');
+    const conversation = converse(send({ maxAttempts: 1 }));
+    const resume = await hung;
+    const ended = worker.end('SIGTERM');
+    resume();
+    expect((await conversation).result).toBe(REFUNDED);
+    expect(await ended).toMatchObject({ code: 0 });
+    expect(services.calls.toSorted()).toEqual(UNDISTURBED.toSorted());
   });
 });

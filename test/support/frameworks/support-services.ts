@@ -21,23 +21,35 @@ export class SupportServices {
   readonly userMessages: (readonly string[])[] = [];
   /** The tokens of the finished model calls. */
   tokens = 0;
-  private readonly hangs = new Map<Call, () => void>();
+  /** The results of the tools in the last prompt of the support agent. */
+  toolResults: readonly string[] = [];
+  /** The model requests that their client has not ended yet. */
+  openRequests = 0;
+  /** What the shop says about the order. */
+  order = 'One teapot.';
+  /** What the model appends to its text and to the order's id when it decides. */
+  suffix = '';
+  private readonly hangs = new Map<Call, (resume: () => void) => void>();
   private readonly refusals = new Map<Call, number>();
 
   /** Serves the model below `/v1`, and the shop at all other paths. */
   readonly listener: RequestListener = (request, response) => {
-    if (request.url!.startsWith('/v1/')) return this.model(request, response);
+    if (request.url!.startsWith('/v1/')) {
+      this.openRequests++;
+      response.on('close', () => this.openRequests--);
+      return this.model(request, response);
+    }
     void json(request).then(async (body) => {
       const call = request.url!.slice(1) as Call;
       this.calls.push(call);
       if (call === 'refunds') this.refunds.push(body as Refund);
       await this.pauseOf(call)?.();
-      response.end(call === 'refunds' ? `Refunded ${(body as Refund).euros} euros.` : 'One teapot.');
+      response.end(call === 'refunds' ? `Refunded ${(body as Refund).euros} euros.` : this.order);
     });
   };
 
-  /** Makes the next such call hang forever, a streamed one after half of its text. Resolves when the call hangs. */
-  hangIn(call: Call): Promise<void> {
+  /** Makes the next such call hang, a streamed one after half of its text. Then resolves with a function that resumes it. */
+  hangIn(call: Call): Promise<() => void> {
     return new Promise((resolve) => this.hangs.set(call, resolve));
   }
 
@@ -50,6 +62,7 @@ export class SupportServices {
     const call = callOf(prompt);
     this.calls.push(call);
     if (call !== 'policy') this.userMessages.push(prompt.user);
+    if (call !== 'policy') this.toolResults = prompt.tool;
     const status = this.refusals.get(call);
     if (this.refusals.delete(call)) return { status };
     const onFinished = (tokens: number) => (this.tokens += tokens);
@@ -71,8 +84,8 @@ export class SupportServices {
       case 'decide': {
         // Like a real model, this one decides differently when it is called again.
         const euros = 39 + this.calls.filter((earlier) => earlier === call).length;
-        const calls = [{ name: 'refund', arguments: { order_id: 'A-17', euros } }];
-        return { text: 'I can refund your teapot. ', calls };
+        const calls = [{ name: 'refund', arguments: { order_id: `A-17${this.suffix}`, euros } }];
+        return { text: `I can refund your teapot. ${this.suffix}`, calls };
       }
       default: {
         const isRefunded = prompt.tool.at(-1)!.includes('Refunded');
@@ -81,10 +94,10 @@ export class SupportServices {
     }
   }
 
-  private pauseOf(call: Call): (() => Promise<never>) | undefined {
+  private pauseOf(call: Call): (() => Promise<void>) | undefined {
     const hung = this.hangs.get(call);
     this.hangs.delete(call);
-    return hung && (() => new Promise(() => hung()));
+    return hung && (() => new Promise((resume) => hung(resume)));
   }
 }
 
