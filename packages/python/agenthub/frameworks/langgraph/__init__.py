@@ -21,8 +21,8 @@ from langgraph.types import Command, StateSnapshot
 from agenthub._base.errors import PermanentError, StepMisuse
 from agenthub._workers.current import current_job
 from agenthub._workers.job import Job, namespace_of
-from agenthub.frameworks.langchain._checkpoints import Graph, with_whole_writes
 from agenthub.frameworks.langchain._listener import Listener
+from agenthub.frameworks.langgraph._checkpoints import Graph, with_whole_writes
 
 __all__ = ["run_turn"]
 
