@@ -46,6 +46,11 @@ class UniqueKeys:
         self._uses: Counter[str] = Counter()
 
     def next(self, call_id: str) -> str:
+        key = self.peek(call_id)
+        self._uses[call_id] += 1
+        return key
+
+    def peek(self, call_id: str) -> str:
+        """The key that `next` would return."""
         key = digest(call_id) if "#" in call_id else bounded_key(call_id)
-        self._uses[key] += 1
-        return key if (use := self._uses[key]) == 1 else f"{key}#{use}"
+        return f"{key}#{uses + 1}" if (uses := self._uses[call_id]) else key

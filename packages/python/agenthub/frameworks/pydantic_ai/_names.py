@@ -1,9 +1,8 @@
 """Gives each operation of an agent a step name and a key that are the same in every run of the handler."""
 
-from collections import Counter
+from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import contextmanager
-from weakref import WeakKeyDictionary
 
 from pydantic_ai.durable_exec import (
     CapabilityOperationId,
@@ -19,17 +18,12 @@ from pydantic_ai.durable_exec import (
     ToolsetValidateToolArgumentsId,
 )
 
-from agenthub._base.digests import digest
 from agenthub._base.errors import StepMisuse
 from agenthub._workers.current import current_job
-from agenthub._workers.job import Job
-from agenthub._workers.steps.arguments import MAX_NAME_BYTES
-from agenthub._workers.steps.scope import Scope, current_scope
+from agenthub.frameworks._keys import UniqueKeys, state_of
 
 # Pydantic AI requires a name for a durable agent. This one does not appear in steps.
 UNNAMED = "agent"
-# Leaves room for a suffix such as `#2`.
-MAX_ID_BYTES = MAX_NAME_BYTES - 16
 
 
 class StepNames:
@@ -37,7 +31,7 @@ class StepNames:
 
     def __init__(self, agent: str) -> None:
         self._agent = "" if agent == UNNAMED else agent
-        self._uses: Counter[tuple[str, str]] = Counter()
+        self._keys: defaultdict[str, UniqueKeys] = defaultdict(UniqueKeys)
         self._approved: dict[str, str] = {}
         self._is_running = False
 
@@ -65,15 +59,15 @@ class StepNames:
         name = name_of(operation, tool)
         if isinstance(operation, ToolsetCallToolId):
             return name, self._approved.pop(call_id, "") or self.next_call_key(call_id)
-        return (name, self._next_key(name, call_id)) if call_id else (self.counted(name), "")
+        return (name, self._keys[name].next(self._qualified(call_id))) if call_id else (self.counted(name), "")
 
     def next_call_key(self, call_id: str) -> str:
         """A key that no other tool call has. Some providers repeat their ids in every turn."""
-        return self._next_key("tool", call_id)
+        return self._keys["tool"].next(self._qualified(call_id))
 
     def upcoming_call_key(self, call_id: str) -> str:
         """The key that `next_call_key` would return."""
-        return self._key("tool", call_id)
+        return self._keys["tool"].peek(self._qualified(call_id))
 
     def is_approved(self, call_id: str) -> bool:
         return call_id in self._approved
@@ -86,16 +80,8 @@ class StepNames:
         """Makes the step of an approved call use the key that its question has named."""
         self._approved[call_id] = key
 
-    def _next_key(self, group: str, call_id: str) -> str:
-        key = self._key(group, call_id)
-        self._uses[group, call_id] += 1
-        return key
-
-    def _key(self, group: str, call_id: str) -> str:
-        key = f"{self._agent}/{call_id}" if self._agent else call_id
-        if not key or "#" in key or len(key.encode()) > MAX_ID_BYTES:
-            key = digest(key)
-        return f"{key}#{uses + 1}" if (uses := self._uses[group, call_id]) else key
+    def _qualified(self, call_id: str) -> str:
+        return f"{self._agent}/{call_id}" if self._agent else call_id
 
 
 def name_of(operation: DurableOperationId, tool: str) -> str:
@@ -125,10 +111,6 @@ def name_of(operation: DurableOperationId, tool: str) -> str:
     return type(operation).__name__
 
 
-names_by_job: WeakKeyDictionary[Job, dict[tuple[Scope | None, str], StepNames]] = WeakKeyDictionary()
-
-
 def names_of(agent: str) -> StepNames:
     """The names of the agent in the innermost running step, or else in the running handler."""
-    names, place = names_by_job.setdefault(current_job(), {}), (current_scope.get(), agent)
-    return names.get(place) or names.setdefault(place, StepNames(agent))
+    return state_of(current_job(), agent, StepNames)
