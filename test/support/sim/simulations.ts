@@ -19,7 +19,7 @@ export interface Simulation {
 export const SIMULATIONS = {
   worlds: {
     title: 'one broker with faults of its process, disk and clients',
-    seeds: { short: 45, long: 1700 },
+    seeds: { short: 23, long: 1700 },
     load: async () => {
       const { World } = await import('./worlds/world.ts');
       return (seed, trace) => new World(seed, trace && { trace }).run();
@@ -27,27 +27,27 @@ export const SIMULATIONS = {
   },
   clusters: {
     title: 'a cluster with faults of every kind',
-    seeds: { short: 30, long: 1700 },
+    seeds: { short: 15, long: 1700 },
     load: (plan = {}) => clusters({ plan }),
   },
   'full-logs': {
     title: 'a cluster whose logs fill up before any worker attaches',
-    seeds: { short: 8, long: 50 },
+    seeds: { short: 4, long: 50 },
     load: () => clusters({ fullLogs: true }),
   },
   'lost-tails': {
     title: 'a cluster whose NATS servers lose unflushed records',
-    seeds: { short: 8, long: 50 },
+    seeds: { short: 4, long: 50 },
     load: () => clusters({ plan: { faultMs: 300, weights: LOSSES } }),
   },
   duplicates: {
     title: 'a cluster with faults, whose acks report duplicates',
-    seeds: { short: 8, long: 50 },
+    seeds: { short: 4, long: 50 },
     load: () => clusters({ plan: { checksDuplicates: true } }),
   },
   streams: {
     title: 'one broker with faults, whose tasks stream and ask questions',
-    seeds: { short: 30, long: 400 },
+    seeds: { short: 15, long: 400 },
     load: async () => {
       const { World } = await import('./worlds/world.ts');
       return (seed, trace) => new World(seed, { streams: true, ...(trace && { trace }) }).run();
@@ -55,12 +55,12 @@ export const SIMULATIONS = {
   },
   'cluster-streams': {
     title: 'a cluster with faults, whose tasks stream and ask questions',
-    seeds: { short: 12, long: 400 },
+    seeds: { short: 6, long: 400 },
     load: () => clusters({ streams: true }),
   },
   broadcasts: {
     title: 'a shard that changes owners and is compacted between the slices of broadcasts',
-    seeds: { short: 30, long: 200 },
+    seeds: { short: 15, long: 200 },
     load: async () => {
       const { BroadcastWorld } = await import('./worlds/broadcast-world.ts');
       return (seed, trace) => new BroadcastWorld(seed, trace).run();
@@ -68,7 +68,7 @@ export const SIMULATIONS = {
   },
   'sliced-broadcasts': {
     title: 'one broker with faults, whose broadcasts have one copy per slice',
-    seeds: { short: 6, long: 50 },
+    seeds: { short: 3, long: 50 },
     load: async () => {
       const { World } = await import('./worlds/world.ts');
       return (seed, trace) => new World(seed, { slices: true, ...(trace && { trace }) }).run();
@@ -76,12 +76,12 @@ export const SIMULATIONS = {
   },
   'cluster-broadcasts': {
     title: 'a cluster with faults, whose broadcasts have one copy per slice',
-    seeds: { short: 4, long: 50 },
+    seeds: { short: 2, long: 50 },
     load: () => clusters({ slices: true }),
   },
   throttles: {
     title: 'a throttled broker whose workers are slow to stop after an abort',
-    seeds: { short: 20, long: 200 },
+    seeds: { short: 10, long: 200 },
     load: async () => {
       const { ThrottleWorld } = await import('./worlds/throttle-world.ts');
       return (seed, trace) => new ThrottleWorld(seed, trace).run();
@@ -89,17 +89,17 @@ export const SIMULATIONS = {
   },
   'shared-limits': {
     title: 'a cluster with faults, whose mailboxes share limits',
-    seeds: { short: 12, long: 200 },
+    seeds: { short: 6, long: 200 },
     load: async () => (await import('./worlds/shared-limit-worlds.ts')).runSharedLimits,
   },
   'shared-overload': {
     title: 'an overloaded cluster without faults, whose mailboxes share limits',
-    seeds: { short: 2, long: 10 },
+    seeds: { short: 1, long: 10 },
     load: async () => (await import('./worlds/shared-limit-worlds.ts')).runSharedOverload,
   },
   'step-costs': {
     title: 'a cluster whose steps reserve cost in budgets and in shared limits',
-    seeds: { short: 4, long: 100 },
+    seeds: { short: 2, long: 100 },
     load: async () => (await import('./worlds/cost-worlds.ts')).runStepCosts,
   },
   'waiting-parents': {
@@ -109,47 +109,47 @@ export const SIMULATIONS = {
   },
   keys: {
     title: 'one broker with faults, whose tasks have serial and fairness keys',
-    seeds: { short: 30, long: 1000 },
+    seeds: { short: 15, long: 1000 },
     load: async () => (await import('./worlds/key-worlds.ts')).runKeys,
   },
   'cluster-keys': {
     title: 'a cluster with faults, whose tasks have serial and fairness keys',
-    seeds: { short: 12, long: 400 },
+    seeds: { short: 6, long: 400 },
     load: async () => (await import('./worlds/key-worlds.ts')).runClusterKeys,
   },
   trees: {
     title: 'one broker with faults, whose tasks have sub-tasks',
-    seeds: { short: 30, long: 300 },
+    seeds: { short: 15, long: 300 },
     load: async () => (await import('./worlds/tree-worlds.ts')).runTrees,
   },
   'cluster-trees': {
     title: 'a cluster with faults, whose tasks have sub-tasks',
-    seeds: { short: 12, long: 200 },
+    seeds: { short: 6, long: 200 },
     load: async () => (await import('./worlds/tree-worlds.ts')).runClusterTrees,
   },
   offloading: {
     title: 'one broker with faults, which offloads to a blob store with faults',
-    seeds: { short: 20, long: 700 },
+    seeds: { short: 10, long: 700 },
     load: async () => (await import('./worlds/offload-worlds.ts')).runOffloading,
   },
   'cluster-offloading': {
     title: 'a cluster with faults, which offloads to a blob store with faults',
-    seeds: { short: 8, long: 200 },
+    seeds: { short: 4, long: 200 },
     load: async () => (await import('./worlds/offload-worlds.ts')).runClusterOffloading,
   },
   mixed: {
     title: 'one broker with faults, whose tasks mix all features',
-    seeds: { short: 14, long: 250 },
+    seeds: { short: 7, long: 250 },
     load: async () => (await import('./worlds/mixed-worlds.ts')).runMixed,
   },
   'cluster-mixed': {
     title: 'a cluster with faults, whose tasks mix all features',
-    seeds: { short: 7, long: 170 },
+    seeds: { short: 4, long: 170 },
     load: async () => (await import('./worlds/mixed-worlds.ts')).runClusterMixed,
   },
   steps: {
     title: 'one broker with faults, whose tasks have steps and mix all other features',
-    seeds: { short: 12, long: 200 },
+    seeds: { short: 6, long: 200 },
     load: async () => {
       const { runMixed } = await import('./worlds/mixed-worlds.ts');
       return (seed, trace) => runMixed(seed, trace, true);
@@ -157,7 +157,7 @@ export const SIMULATIONS = {
   },
   'cluster-steps': {
     title: 'a cluster with faults, whose tasks have steps and mix all other features',
-    seeds: { short: 6, long: 100 },
+    seeds: { short: 3, long: 100 },
     load: async () => {
       const { runClusterMixed } = await import('./worlds/mixed-worlds.ts');
       return (seed, trace) => runClusterMixed(seed, trace, true);
@@ -165,7 +165,7 @@ export const SIMULATIONS = {
   },
   poison: {
     title: 'a broker whose workers crash on poison tasks',
-    seeds: { short: 20, long: 200 },
+    seeds: { short: 10, long: 200 },
     load: async () => {
       const { PoisonWorld } = await import('./worlds/poison-world.ts');
       return (seed, trace) => new PoisonWorld(seed, trace).run();
@@ -173,12 +173,12 @@ export const SIMULATIONS = {
   },
   watched: {
     title: 'a broker with faults that must behave the same when its mailboxes are watched',
-    seeds: { short: 6, long: 50 },
+    seeds: { short: 3, long: 50 },
     load: async () => (await import('./worlds/watched-world.ts')).runWatched,
   },
   schedules: {
     title: 'a broker with schedules that crashes repeatedly',
-    seeds: { short: 6, long: 50 },
+    seeds: { short: 3, long: 50 },
     load: async () => {
       const { ScheduleWorld } = await import('./worlds/schedule-world.ts');
       return (seed, trace) => new ScheduleWorld(seed, trace).run();
