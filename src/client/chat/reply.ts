@@ -60,7 +60,7 @@ export class Reply {
       case 'step':
         return this.endStep(event);
       case 'attempt':
-        return this.beginAttempt();
+        return [...this.withdrawQuestion(), ...this.beginAttempt()];
       case 'question':
         this.lastQuestion = event.number;
         return [...this.dropExpected(), ...this.endTexts(), ...this.ask(event.number, event.content, false)];
@@ -126,6 +126,12 @@ export class Reply {
     if (part?.step !== step || part.deltas[this.repeated] !== delta) return false;
     if (++this.repeated === part.deltas.length) this.expect(this.expected.slice(1));
     return true;
+  }
+
+  /** A question has no answer if its task has expired. After a replay of the dead letter, the handler asks anew. */
+  private withdrawQuestion(): Chunk[] {
+    const unanswered = this.tools.filter(({ state, isOfSubtask }) => state === 'requested' && !isOfSubtask);
+    return [...this.remove(unanswered), ...this.close(this.lastQuestion)];
   }
 
   /** Keeps the text of the finished steps, and the text outside steps before them. */

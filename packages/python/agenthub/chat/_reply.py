@@ -51,7 +51,7 @@ class Reply:
             case "step":
                 return self._end_step(event)
             case "attempt":
-                return self._begin_attempt()
+                return self._withdraw_question() + self._begin_attempt()
             case "question":
                 self._last_question = event.number
                 return self._drop_expected() + self._end_texts() + self._ask(event.number, event.content, False)
@@ -112,6 +112,11 @@ class Reply:
         if self._repeated == len(part.deltas):
             self._expect(self._expected[1:])
         return True
+
+    def _withdraw_question(self) -> list[Chunk]:
+        """A question has no answer if its task has expired. After a replay of the dead letter, the handler asks anew."""
+        unanswered = [part for part in self._tools() if part.state == "requested" and not part.is_of_subtask]
+        return self._remove(unanswered) + self._close(self._last_question)
 
     def _begin_attempt(self) -> list[Chunk]:
         """Keeps the text of the finished steps, and the text outside steps before them."""
