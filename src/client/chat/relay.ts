@@ -9,7 +9,7 @@ import type { ChatTasks } from './tasks.ts';
 /** The turn that a response is about. */
 export interface Reading {
   readonly taskId: string;
-  /** Whether the user has approved, by the event number of the question. */
+  /** Set if a page continues its answer: whether the user has approved, by the event number of the question. */
   readonly decisions?: ReadonlyMap<number, boolean>;
   /** Set if a page resumes a turn that has ended. */
   readonly hasEnded?: boolean;
@@ -18,13 +18,14 @@ export interface Reading {
 /** Yields the chunks of a turn until it ends or needs an approval, and passes the user's decisions to the task. */
 export async function* relay(
   tasks: ChatTasks,
-  { taskId, decisions = new Map(), hasEnded = false }: Reading,
+  { taskId, decisions, hasEnded = false }: Reading,
   reply: Reply,
   signal: AbortSignal,
 ): AsyncGenerator<Chunk[], undefined> {
   // The page gets the events that it has seen as one update, so that its text does not flicker.
-  const seen = hasEnded ? Infinity : [...decisions.keys()].reduce((a, b) => Math.max(a, b), 0);
-  let hasStarted = seen === 0;
+  const seen = hasEnded ? Infinity : [...(decisions?.keys() ?? [])].reduce((a, b) => Math.max(a, b), 0);
+  // A start clears the page's answer, so it waits for an event if the broker may have forgotten the task.
+  let hasStarted = !hasEnded && decisions === undefined;
   let isFirst = true;
   if (hasStarted) yield reply.start();
 
@@ -39,7 +40,7 @@ export async function* relay(
     let isLast = event.kind === 'end';
     const isApproval = asksForApproval(event);
     if (isApproval) {
-      const decision = decisions.get(event.number);
+      const decision = decisions?.get(event.number);
       if (decision !== undefined) await tasks.answer(taskId, event.number, decision);
       else isLast = await tasks.isOpen(taskId, event.number);
       if (!isLast && event.kind === 'subtaskQuestion')

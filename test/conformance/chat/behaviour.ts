@@ -330,11 +330,14 @@ export function chatBehaviour(setup: () => { hub: Hub; backEnd: BackEnd }): void
     expect(await stateOf(taskOf(page))).toBe('suspended');
   });
 
-  test('an approval for a task that the broker has forgotten gets an error, and leaves the page its text', async () => {
+  test.each([
+    ['an approval', (page: Page) => page.decide(true)],
+    ['a request to continue', (page: Page) => page.sendMessage()],
+  ])('%s for a forgotten task gets an error, and leaves the page its text', async (_, send) => {
     await workOnRefunds();
     const page = await ask();
     mailbox = 'type:elsewhere';
-    await page.decide(true);
+    await send(page);
     await until(() => page.status === 'error');
     expect([page.error!.message, page.answer[0]]).toEqual([
       'The answer is no longer stored.',

@@ -2,7 +2,7 @@
 
 import math
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
 from agenthub._tasks.events import StreamEvent
 from agenthub.chat._http import Write
@@ -16,17 +16,19 @@ class Reading:
     """The turn that a response is about."""
 
     task_id: str
-    decisions: Mapping[int, bool] = field(default_factory=dict)
-    """Whether the user has approved, by the event number of the question."""
+    decisions: Mapping[int, bool] | None = None
+    """Set if a page continues its answer: whether the user has approved, by the event number of the question."""
     has_ended: bool = False
     """Set if a page resumes a turn that has ended."""
 
 
 async def relay(tasks: ChatTasks, reading: Reading, reply: Reply, write: Write) -> None:
     """Writes the chunks of a turn until it ends or needs an approval, and passes the user's decisions to the task."""
+    decisions = reading.decisions or {}
     # The page gets the events that it has seen as one update, so that its text does not flicker.
-    seen = math.inf if reading.has_ended else max(reading.decisions, default=0)
-    has_started, is_first = seen == 0, True
+    seen = math.inf if reading.has_ended else max(decisions, default=0)
+    # A start clears the page's answer, so it waits for an event if the broker may have forgotten the task.
+    has_started, is_first = not reading.has_ended and reading.decisions is None, True
     if has_started:
         await write(reply.start())
 
@@ -40,7 +42,7 @@ async def relay(tasks: ChatTasks, reading: Reading, reply: Reply, write: Write) 
             is_first = False
             chunks, is_last = reply.add(event), event.kind == "end"
             if is_approval := asks_for_approval(event):
-                if (decision := reading.decisions.get(event.number)) is not None:
+                if (decision := decisions.get(event.number)) is not None:
                     await tasks.answer(reading.task_id, event.number, decision)
                 else:
                     is_last = await tasks.is_open(reading.task_id, event.number)
