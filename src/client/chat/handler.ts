@@ -127,15 +127,13 @@ class ChatHandler {
   private async post(request: Request, user: string): Promise<Response> {
     const { payload = (turn) => turn.text, fields = {}, maxBodyBytes = MAX_BODY_BYTES } = this.options;
     const post = parsePost(user, await readJson(request, maxBodyBytes), systemRandom.token(16));
-    if (post.kind === 'new') await this.tasks.start(post, await payload(post.turn), fields);
-    return this.stream(request, post);
+    if (post.kind === 'continue') return this.stream(request, post);
+    return this.stream(request, { taskId: await this.tasks.start(post, await payload(post.turn), fields) });
   }
 
   private async resume(request: Request, conversation: string): Promise<Response> {
-    const unfinished = (await this.tasks.unfinished(conversation)).at(-1);
-    if (unfinished !== undefined) return this.stream(request, { taskId: unfinished });
-    const ended = await this.tasks.lastEnded(conversation);
-    return ended === undefined ? emptyResponse() : this.stream(request, { taskId: ended, hasEnded: true });
+    const latest = await this.tasks.latest(conversation);
+    return latest === undefined ? emptyResponse() : this.stream(request, latest);
   }
 
   private stream(request: Request, reading: Reading): Response {

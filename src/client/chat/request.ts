@@ -25,6 +25,8 @@ export interface Turn {
 export interface NewTurn {
   readonly kind: 'new';
   readonly taskId: string;
+  /** For an edit: an unused id, because an earlier version of the message may have had the same text. */
+  readonly unusedId: string | undefined;
   readonly conversation: string;
   readonly turn: Turn;
 }
@@ -99,7 +101,9 @@ export function parsePost(user: string, body: unknown, nonce: string): NewTurn |
   const replaced = messageId !== '' && named === undefined ? messageId : nonce;
   const version = trigger === 'regenerate-message' ? replaced : '';
   const turn = { user, chatId: body['id'] as string, text, messages: messages.flatMap(plainMessageOf) };
-  return { kind: 'new', taskId: `${conversation}-${idOf([last.id, text, version])}`, conversation, turn };
+  const taskIdOf = (each: string): string => `${conversation}-${idOf([last.id, text, each])}`;
+  const unusedId = messageId === last.id ? taskIdOf(nonce) : undefined;
+  return { kind: 'new', taskId: taskIdOf(version), unusedId, conversation, turn };
 }
 
 function messagesIn(value: unknown): UiMessage[] {

@@ -33,30 +33,36 @@ export class ChatTasks {
     this.mailbox = mailbox;
   }
 
-  /** Publishes a turn, which cancels the unfinished turns of its chat. The broker drops a repeated one. */
-  async start({ taskId: id, conversation }: NewTurn, payload: Payload, fields: TurnFields): Promise<void> {
+  /** Publishes a turn, which cancels the unfinished turns of its chat, and returns its id. A repeated one is dropped. */
+  async start(turn: NewTurn, payload: Payload, fields: TurnFields): Promise<string> {
+    const { taskId, unusedId, conversation } = turn;
     const keys = { contextId: conversation, serialKey: conversation, ifBusy: 'interrupt' } as const;
-    await this.hub.publish({
-      requester: '',
-      ...fields,
-      ...keys,
-      to: this.mailbox,
-      id,
-      payload,
-      retain: true,
-    });
+    const task = { requester: '', ...fields, ...keys, to: this.mailbox, payload, retain: true };
+    const { duplicate } = await this.hub.publish({ ...task, id: taskId });
+    if (unusedId === undefined || duplicate !== true) return taskId;
+    // An edit is a repeated request only if no other turn has followed.
+    const latest = await this.latest(conversation);
+    if (latest === undefined || latest.taskId === taskId) return taskId;
+    await this.hub.publish({ ...task, id: unusedId });
+    return unusedId;
+  }
+
+  /** The latest turn; undefined if there is none, or if it has ended and the history is off. */
+  async latest(conversation: string): Promise<{ taskId: string; hasEnded: boolean } | undefined> {
+    const unfinished = (await this.unfinished(conversation)).at(-1);
+    const taskId = unfinished ?? (await this.lastEnded(conversation));
+    return taskId === undefined ? undefined : { taskId, hasEnded: unfinished === undefined };
   }
 
   /** The ids of the unfinished turns, oldest first. */
-  async unfinished(conversation: string): Promise<string[]> {
+  private async unfinished(conversation: string): Promise<string[]> {
     const states = ['queued', 'delayed', 'running', 'suspended'] as const;
     const tasks = this.hub.listTasks({ mailbox: this.mailbox, contextId: conversation, states });
     const turns = (await Array.fromAsync(tasks)).filter(({ id }) => isTurnOf(conversation, id));
     return turns.sort((a, b) => a.acceptedAtMs - b.acceptedAtMs).map(({ id }) => id);
   }
 
-  /** The id of the turn that has ended last; undefined if there is none, or the history is off. */
-  async lastEnded(conversation: string): Promise<string | undefined> {
+  private async lastEnded(conversation: string): Promise<string | undefined> {
     const filters = { mailbox: this.mailbox, contextId: conversation, idPrefix: conversation, pageSize: 1 };
     try {
       for await (const { task } of this.hub.search(filters))

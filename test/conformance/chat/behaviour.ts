@@ -220,6 +220,19 @@ export function chatBehaviour(setup: () => { hub: Hub; backEnd: BackEnd }): void
     expect(page.answer).toEqual(['run 5']);
   });
 
+  test('an edit back to an earlier text runs again, but a repeated edit does not', async () => {
+    let runs = 0;
+    await hub.work(mailbox, (task) => `${task.text()} ${++runs}`);
+    const page = await ask('A');
+    const answers = [];
+    for (const text of ['B', 'B', 'A']) {
+      await page.sendMessage({ text, messageId: page.messages[0].id });
+      answers.push(...page.answer);
+    }
+    await page.resumeStream();
+    expect([answers, page.messages.length]).toEqual([['B 2', 'B 2', 'A 3'], 2]);
+  });
+
   test.each([
     [true, [REFUNDED, 'Refunded.'], [40]],
     [false, [DENIED, 'Refused.'], []],

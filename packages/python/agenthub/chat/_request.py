@@ -39,6 +39,8 @@ class NewTurn:
     """A request to start a turn."""
 
     task_id: str
+    unused_id: str | None
+    """For an edit: an unused id, because an earlier version of the message may have had the same text."""
     conversation: str
     turn: Turn
 
@@ -100,7 +102,12 @@ def parse_post(user: str, body: object, nonce: str) -> NewTurn | Continuation:
         return continuation_of(conversation, continued)
     text = new_text_of(last)
     turn = Turn(user, body["id"], text, plain_messages_of(messages))
-    return NewTurn(f"{conversation}-{digest(well_formed(last['id']), text, well_formed(version))}", conversation, turn)
+
+    def task_id_of(each: str) -> str:
+        return f"{conversation}-{digest(well_formed(last['id']), text, well_formed(each))}"
+
+    unused_id = task_id_of(nonce) if message_id == last["id"] else None
+    return NewTurn(task_id_of(version), unused_id, conversation, turn)
 
 
 def messages_in(value: object) -> list[UiMessage]:

@@ -117,17 +117,14 @@ class ChatRoute:
         if method == "DELETE":
             await tasks.stop(conversation)
             return None
-        if unfinished := await tasks.unfinished(conversation):
-            return Reading(unfinished[-1])
-        ended = await tasks.last_ended(conversation)
-        return Reading(ended, has_ended=True) if ended else None
+        latest = await tasks.latest(conversation)
+        return Reading(latest.task_id, has_ended=latest.has_ended) if latest else None
 
     async def _post(self, exchange: Exchange, tasks: ChatTasks, user: str) -> Reading:
         post = parse_post(user, await exchange.read_json(self._max_body_bytes), uuid.uuid4().hex)
         if isinstance(post, Continuation):
             return Reading(post.task_id, post.decisions)
-        await tasks.start(post, await resolved(self._payload(post.turn)), self._fields)
-        return Reading(post.task_id)
+        return Reading(await tasks.start(post, await resolved(self._payload(post.turn)), self._fields))
 
     async def _relay(self, tasks: ChatTasks, reading: Reading, write: Write) -> None:
         try:

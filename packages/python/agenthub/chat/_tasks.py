@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import AsyncGenerator, Iterator
 from contextlib import aclosing, contextmanager
+from typing import NamedTuple
 
 from grpc import StatusCode
 
@@ -21,6 +22,11 @@ UNFINISHED: tuple[ListedState, ...] = ("queued", "delayed", "running", "suspende
 PUBLISH_TIMEOUT_S = 30
 
 
+class Latest(NamedTuple):
+    task_id: str
+    has_ended: bool
+
+
 class ChatTasks:
     """The tasks of the chats in one mailbox. All state is at the broker, so any replica can serve any chat."""
 
@@ -28,24 +34,42 @@ class ChatTasks:
         self._hub = hub
         self._mailbox = mailbox
 
-    async def start(self, new: NewTurn, payload: object, fields: TaskFields) -> None:
-        """Publishes a turn, which cancels the unfinished turns of its chat. The broker drops a repeated one."""
+    async def start(self, new: NewTurn, payload: object, fields: TaskFields) -> str:
+        """Publishes a turn, which cancels the chat's unfinished turns, and returns its id. A repeated one is dropped."""
         key = new.conversation
-        own = TaskFields(id=new.task_id, context_id=key, serial_key=key, if_busy="interrupt", retain=True)
+        fields = fields | TaskFields(context_id=key, serial_key=key, if_busy="interrupt", retain=True)
+        is_duplicate = await self._publish(new.task_id, payload, fields)
+        if not (new.unused_id and is_duplicate):
+            return new.task_id
+        # An edit is a repeated request only if no other turn has followed.
+        latest = await self.latest(new.conversation)
+        if not latest or latest.task_id == new.task_id:
+            return new.task_id
+        await self._publish(new.unused_id, payload, fields)
+        return new.unused_id
+
+    async def _publish(self, id: str, payload: object, fields: TaskFields) -> bool | None:
+        """Returns whether the id was in use, or None if that is unknown."""
         try:
             async with asyncio.timeout(PUBLISH_TIMEOUT_S):
-                await self._hub.publish(self._mailbox, payload, **(fields | own))
+                return (await self._hub.publish(self._mailbox, payload, **(fields | TaskFields(id=id)))).duplicate
         except TimeoutError:
             raise HubError("the broker has not acknowledged the task", StatusCode.DEADLINE_EXCEEDED) from None
 
-    async def unfinished(self, conversation: str) -> list[str]:
+    async def latest(self, conversation: str) -> Latest | None:
+        """The latest turn; None if there is none, or if it has ended and the history is off."""
+        if unfinished := await self._unfinished(conversation):
+            return Latest(unfinished[-1], has_ended=False)
+        ended = await self._last_ended(conversation)
+        return Latest(ended, has_ended=True) if ended else None
+
+    async def _unfinished(self, conversation: str) -> list[str]:
         """The ids of the unfinished turns, oldest first."""
         tasks = self._hub.list_tasks(self._mailbox, states=UNFINISHED, context_id=conversation)
         turns = [task async for task in tasks if is_turn_of(conversation, task.id)]
         return [task.id for task in sorted(turns, key=lambda task: task.accepted_at_ms)]
 
-    async def last_ended(self, conversation: str) -> str | None:
-        """The id of the turn that has ended last; None if there is none, or the history is off."""
+    async def _last_ended(self, conversation: str) -> str | None:
         with ignoring(StatusCode.FAILED_PRECONDITION):
             records = self._hub.search(self._mailbox, context_id=conversation, id_prefix=conversation, page_size=1)
             async for record in records:
@@ -55,7 +79,7 @@ class ChatTasks:
 
     async def stop(self, conversation: str) -> None:
         """Cancels the unfinished turns."""
-        for id in await self.unfinished(conversation):
+        for id in await self._unfinished(conversation):
             await self._hub.cancel(self._mailbox, id)
 
     def events(self, id: str) -> aclosing[AsyncGenerator[StreamEvent, None]]:
