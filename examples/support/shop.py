@@ -5,7 +5,7 @@ import json
 import os
 from urllib.request import Request, urlopen
 
-MODEL = os.environ.get("LLM_MODEL") or "gpt-6.1-terra"
+MODEL = os.environ.get("LLM_MODEL") or "gpt-5.4-mini"
 SUPPORT_PROMPT = "You support the customers of a shop. Look up the order and ask about the policy before you refund."
 POLICY_PROMPT = "You know the policy of a shop: damaged goods are refunded in full within 30 days. Answer briefly."
 

@@ -1,6 +1,6 @@
 /** The prompts of the support agent, and the shop's API. Without SHOP_URL, the shop is simulated. */
 
-export const MODEL = process.env['LLM_MODEL'] || 'gpt-6.1-terra';
+export const MODEL = process.env['LLM_MODEL'] || 'gpt-5.4-mini';
 export const SUPPORT_PROMPT =
   'You support the customers of a shop. Look up the order and ask about the policy before you refund.';
 export const POLICY_PROMPT =
