@@ -17,9 +17,9 @@ def approve(job: Job, tool: str, call_id: str, arguments: object) -> Coroutine[A
 
 
 def is_answered(job: Job, tool: str, call_id: str, arguments: object) -> bool:
-    """Whether `approve` would return the answer that an earlier run has got. Reads only the loaded journal."""
+    """Whether an earlier run has got an answer to this approval. Reads only the loaded journal."""
     run = job._open_run()  # noqa: SLF001 - not public, so not a method.
-    if not run.journal.waits or run.scope().id:
+    if not run.journal.waits:
         return False
     try:
         question = encode_content(approval_question(tool, call_id, arguments), "question")

@@ -21,7 +21,7 @@ from langgraph.types import Command, interrupt
 
 from agenthub._base.errors import StepMisuse
 from agenthub._workers.current import running_job
-from agenthub.frameworks._approvals import approval_question, approve
+from agenthub.frameworks._approvals import approval_question, approve, is_answered
 from agenthub.frameworks.langchain._calls import Call, wrapping_signals
 from agenthub.frameworks.langchain._listener import current_listener
 
@@ -143,9 +143,11 @@ class ToolSteps(Middleware):
             return bool(applying)
 
         # If `when` decided differently in a later run, a refused call would be executed.
-        if any(rule.get("when") for rule in rules) and not call.is_in_turn:
-            return call.job.step(f"needs-approval:{name}", decide, key=key)
-        return decide()
+        if not any(rule.get("when") for rule in rules):
+            return decide()
+        if call.is_in_turn:
+            return is_answered(call.job, name, key, request.tool_call["args"]) or decide()
+        return call.job.step(f"needs-approval:{name}", decide, key=key)
 
 
 def step_name(request: ToolCallRequest) -> str:

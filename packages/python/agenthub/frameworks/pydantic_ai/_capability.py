@@ -33,6 +33,7 @@ from pydantic_ai.tools import AgentDepsT
 
 from agenthub._base.errors import Suspended
 from agenthub._workers.current import current_job, running_job
+from agenthub._workers.steps.scope import current_scope
 from agenthub.frameworks._approvals import approve, is_answered
 from agenthub.frameworks.pydantic_ai import _waits
 from agenthub.frameworks.pydantic_ai._backend import StepBackend
@@ -163,7 +164,8 @@ class AgentHubDurability(BaseDurabilityCapability[AgentDepsT]):
         if not self.in_durable_context:
             return await handler(args)
         names, call_id = names_of(self.name), call.tool_call_id
-        has_answer = not names.is_approved(call_id) and is_answered(
+        can_ask = current_scope.get() is None and not names.is_approved(call_id)
+        has_answer = can_ask and is_answered(
             current_job(), call.tool_name, names.upcoming_call_key(call_id), call.args_as_dict()
         )
         if has_answer and not await self._ask_for_approval(call):

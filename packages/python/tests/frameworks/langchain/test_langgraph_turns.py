@@ -186,6 +186,21 @@ def test_an_agent_with_a_checkpointer_asks_for_approvals_and_has_a_key_for_each_
     ]
 
 
+def test_a_refused_call_is_not_executed_although_its_rule_no_longer_applies(hub):
+    refunds, questions = [], []
+
+    async def refund(euros: int) -> None:
+        """Refunds."""
+        refunds.append(euros)
+
+    rule = {"allowed_decisions": ["approve", "reject"], "when": lambda request: not questions}
+    middleware = durable([HumanInTheLoopMiddleware({"refund": rule})])
+    model = model_of(reply("", call("refund", euros=40)), reply("Done."))
+    agent = create_agent(model, [refund], middleware=middleware, checkpointer=InMemorySaver())
+    outcome = run(hub, handler_of(agent), lambda question: bool(questions.append(question)))
+    assert (outcome.text, len(questions), refunds) == ("Done.", 1, [])
+
+
 @pytest.mark.parametrize(("answer", "ending"), [(..., "cancelled"), (True, "failed")])
 def test_the_turn_after_an_unfinished_one_has_a_result_for_each_tool_call(hub, mailbox, answer, ending):
     agent = shop_agent(keys := [], PermanentError("the shop is closed"))
