@@ -84,6 +84,7 @@ SOURCES_openai-agents := packages/python/agenthub/frameworks/openai_agents* exam
 SOURCES_langchain := packages/python/agenthub/frameworks/lang* examples/support/with_lang*.py
 
 types-%: .tools/python/linters .tools/%/installed
+	@grep ^types- tools/lint/requirements.txt | xargs .tools/$*/bin/pip install --quiet --disable-pip-version-check
 	@.tools/python/bin/mypy --no-error-summary --cache-dir $(CACHE)/mypy-$* --config-file $(PYTHON_RULES) \
 	  --python-executable .tools/$*/bin/python $(SOURCES_$*)
 
