@@ -445,7 +445,7 @@ describe('settings', () => {
     const ask = async () => (await toolStep().context.request({ to: 'type:expert' })).text();
     const model = scriptedModel([call('ask')], [call('ask')], ['Done.']);
     const stream = await start((context) => answer(context, { model, tools: { ask: toolOf(ask) } }), {
-      budget: 2 * TOKENS,
+      budget: 3 * TOKENS,
     });
     expect(await follow(stream)).toMatchObject({
       result: expect.stringMatching(/^failed: .*budget/),

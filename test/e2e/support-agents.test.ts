@@ -2,7 +2,7 @@
 import { randomUUID } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterAll, beforeAll, beforeEach, describe, expect, test } from '@jest/globals';
+import { afterAll, beforeAll, beforeEach, describe, expect, jest, test } from '@jest/globals';
 import type { Hub, TaskInput, TaskStream } from '../../src/client/index.ts';
 import { Admin, connect } from '../../src/client/index.ts';
 import { TestBroker } from '../support/brokers/broker.ts';
@@ -29,6 +29,9 @@ const AGENTS: [file: string, environment: string][] = [
   ['with_langgraph.py', 'langchain'],
   ['with-ai-sdk.ts', ''],
 ];
+
+// An agent that fails never reaches the call for which a test waits.
+jest.setTimeout(120_000);
 
 describe.each(AGENTS)('%s', (file, environment) => {
   const grpc = { port: 0 };
@@ -183,6 +186,15 @@ describe.each(AGENTS)('%s', (file, environment) => {
   test('fails when the budget has no room for its sub-task', async () => {
     expect((await converse(send({ budget: 1 }))).result).toMatch(/^failed: .*task\.budget/);
     expect(services.calls).not.toContain('decide');
+  });
+
+  test('calls the model no more once the budget is spent', async () => {
+    await converse();
+    const budget = services.tokens - services.lastTokens;
+    services = new SupportServices();
+    expect((await converse(send({ budget }))).result).toMatch(/^failed: .*task\.budget/);
+    expect(services.calls).toContain('decide');
+    expect(services.calls).not.toContain('answer');
   });
 
   test('as a sub-task, gets its approval from the root', async () => {

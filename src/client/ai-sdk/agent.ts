@@ -15,6 +15,9 @@ interface Calls {
   running?: AbortSignal | undefined;
 }
 
+/** The tokens of a call are unknown before it. With any estimate, the call is subject to the budget and the throttles. */
+const NOMINAL_ESTIMATE = { cost: 1 };
+
 /** By scope, because a later run skips the calls inside a finished step. */
 const callsByScope = new WeakMap<Scope, Map<string, Calls>>();
 
@@ -45,7 +48,7 @@ export class Agent {
     calls.running = signal;
     calls.reservedKeys.clear();
     try {
-      return await this.job.step(this.id === '' ? 'model' : `model:${this.id}`, body);
+      return await this.job.step(this.id === '' ? 'model' : `model:${this.id}`, body, NOMINAL_ESTIMATE);
     } finally {
       if (calls.running === signal) calls.running = undefined;
     }

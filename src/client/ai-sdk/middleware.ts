@@ -59,6 +59,8 @@ async function respond(
   }
 
   const stored = await agent.modelStep(number, abortSignal, async () => {
+    // Otherwise a call that fails would count with the estimate.
+    job.reportCost(0);
     const { request, response, ...result } = await (emitsText || listener
       ? readStream()
       : withRetries(maxRetries, abortSignal, () => model.doGenerate(options)));

@@ -21,6 +21,7 @@ export class SupportServices {
   readonly userMessages: (readonly string[])[] = [];
   /** The tokens of the finished model calls. */
   tokens = 0;
+  lastTokens = 0;
   /** The results of the tools in the last prompt of the support agent. */
   toolResults: readonly string[] = [];
   /** The model requests that their client has not ended yet. */
@@ -65,7 +66,7 @@ export class SupportServices {
     if (call !== 'policy') this.toolResults = prompt.tool;
     const status = this.refusals.get(call);
     if (this.refusals.delete(call)) return { status };
-    const onFinished = (tokens: number) => (this.tokens += tokens);
+    const onFinished = (tokens: number) => (this.tokens += this.lastTokens = tokens);
     return { ...this.reply(call, prompt), pause: this.pauseOf(call), onFinished };
   });
 

@@ -14,6 +14,7 @@ from agenthub._base.errors import RetryLater, StepMisuse
 from agenthub._base.event_loops import running_loop
 from agenthub._workers.job import Job
 from agenthub.frameworks._keys import state_of
+from agenthub.frameworks._steps import record
 from agenthub.frameworks.langchain._keys import Keys
 from agenthub.frameworks.langchain._listener import Listener
 from agenthub.frameworks.langchain._results import Results
@@ -50,6 +51,7 @@ class Call(Listener):
         self._results = Results(types, state["messages"])
 
     def step(self, name: str, function: Callable[[], object], key: str = "") -> Any:
+        """Only the step of a tool has a key."""
         if running_loop():
             raise StepMisuse("`invoke` and `stream` block the event loop: in a coroutine, use `ainvoke` or `astream`")
 
@@ -58,7 +60,7 @@ class Call(Listener):
                 return self._stored(name, function())
 
         with self._unwrapping_signals(name):
-            return self._results.load(self.job.step(name, body, key=key))
+            return self._results.load(record(self.job, name, body, key, calls_model=not key))
 
     async def astep(self, name: str, function: Callable[[], Awaitable[object]], key: str = "") -> Any:
         async def body() -> Any:
@@ -66,7 +68,7 @@ class Call(Listener):
                 return self._stored(name, await function())
 
         with self._unwrapping_signals(name):
-            return self._results.load(await self.job.step(name, body, key=key))
+            return self._results.load(await record(self.job, name, body, key, calls_model=not key))
 
     def _stored(self, name: str, result: object) -> Any:
         try:

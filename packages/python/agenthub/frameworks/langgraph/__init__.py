@@ -21,6 +21,7 @@ from langgraph.types import Command, StateSnapshot
 from agenthub._base.errors import PermanentError, StepMisuse
 from agenthub._workers.current import current_job
 from agenthub._workers.job import Job, namespace_of
+from agenthub.frameworks._steps import record
 from agenthub.frameworks.langchain._listener import Listener
 from agenthub.frameworks.langgraph._checkpoints import Graph, with_whole_writes
 
@@ -76,7 +77,7 @@ async def run_turn(graph: Graph, input: Any, config: RunnableConfig | None = Non
                 answer = await job.ask(interrupt["value"], answer=interrupt["schema"])
             name = f"node:{'+'.join(dict.fromkeys(position['nodes']))}"[:60]
             advance = functools.partial(turn.advance, position, answer)
-            position = await job.step(name, advance, key=next(keys), result=object)
+            position = await record(job, name, advance, next(keys), calls_model=True)
     return (await turn.state_at(position["checkpoint"])).values
 
 

@@ -12,6 +12,7 @@ from agenthub._base.errors import StepMisuse
 from agenthub._base.event_loops import running_loop
 from agenthub._workers.job import Job
 from agenthub.frameworks._keys import bounded_key, state_of
+from agenthub.frameworks._steps import record
 
 LOCK = threading.Lock()
 
@@ -54,7 +55,8 @@ class Recording:
 
     async def step(self, name: str, function: Callable[[], object], call_id: str = "") -> Any:
         self._counts[name] += 1
-        return await self.job.step(name, function, key=self.key(call_id or self._counts[name]), result=object)
+        key = self.key(call_id or self._counts[name])
+        return await record(self.job, name, function, key, calls_model=name == "model")
 
     def end(self) -> None:
         self._callers[self._index] = None

@@ -84,7 +84,7 @@ class StepOperation(BoundDurableOperation[Params, Wire, Result]):
             if isinstance(params, ModelRequestParams) and (timeout := timeout_of(params)):
                 payload = await step_with_recorded_timeout(name, key, body, timeout, params)
             else:
-                payload = await step_with_original_errors(name, key, body)
+                payload = await step_with_original_errors(name, key, body, calls_model=is_paid)
         finally:
             record_durable_unit(executed=has_run)
         return operation.result_codec.load(payload)
@@ -133,5 +133,5 @@ async def step_with_recorded_timeout(
             raise timeout from None
 
     with recording:
-        payload = await step_with_original_errors(name, key, timed_body)
+        payload = await step_with_original_errors(name, key, timed_body, calls_model=True)
     return payload

@@ -16,6 +16,7 @@ from agenthub._tasks.failures import classify, is_cancellation, is_suspension
 from agenthub._tasks.step_errors import StepError
 from agenthub._workers.current import current_job
 from agenthub._workers.steps.outcomes import message_of, shortened
+from agenthub.frameworks._steps import record
 
 # The whole message has at most 8 KiB, and the body of an HTTP error may be a web page.
 TEXT_BYTES = 1000
@@ -24,7 +25,9 @@ VALUE_BYTES = 400
 RETRY_HEADER = "x-should-retry"
 
 
-async def step_with_original_errors(name: str, key: str, body: Callable[[], Awaitable[object]]) -> Any:
+async def step_with_original_errors(
+    name: str, key: str, body: Callable[[], Awaitable[object]], *, calls_model: bool = False
+) -> Any:
     """Like `Job.step`. Raises `StepError` only for a recorded exception that can't be rebuilt."""
     original: Exception | None = None
 
@@ -41,7 +44,7 @@ async def step_with_original_errors(name: str, key: str, body: Callable[[], Awai
             raise StepError(name, type(error).__name__, recorded_message(error), is_permanent) from error
 
     try:
-        return await current_job().step(name, recording_body, key=key, result=object)
+        return await record(current_job(), name, recording_body, key, calls_model=calls_model)
     except StepError as error:
         failure = error
     if (raised := original or rebuilt(failure.message)) is None:
