@@ -45,7 +45,7 @@ async function saveAndReload(file: string): Promise<void> {
 
 function terminal(command: string): CliProcess {
   const env = { ...user.env, ...(address && { AGENTHUB_CLIENT_HOST: address }) };
-  return new CliProcess([], env as Record<string, string>, ['bash', '-c', `cd "$0" && ${command}`, folder]);
+  return new CliProcess([], env, ['bash', '-c', `cd "$0" && ${command}`, folder]);
 }
 
 async function outputOf(command: string): Promise<string> {

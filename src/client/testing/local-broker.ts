@@ -43,8 +43,10 @@ export async function startBroker(options: BrokerOptions = {}): Promise<LocalBro
     dataDir === undefined
       ? ['--data-log=memory']
       : ['--data-log=file', `--data-dir=${text(dataDir, 'dataDir')}`];
+  // eslint-disable-next-line no-restricted-properties -- `startBroker` is the composition root of this module
+  const { env } = process;
   // The last occurrence of a flag wins.
-  const broker = new BrokerProcess([...storage, ...DEFAULT_FLAGS, ...flags, ...LOOPBACK_FLAGS], process.env);
+  const broker = new BrokerProcess([...storage, ...DEFAULT_FLAGS, ...flags, ...LOOPBACK_FLAGS], env);
   const { grpc, http, durability } = await broker.ready();
   const stop = (): Promise<void> => broker.stop();
   return {
