@@ -5,7 +5,6 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { describe, expect, test } from '@jest/globals';
-import { connect } from '../../src/client/index.ts';
 import { brokers } from '../support/brokers/broker.ts';
 import { preparePython } from '../support/clients/python.ts';
 
@@ -13,7 +12,7 @@ const python = await preparePython();
 const { start } = brokers();
 
 describe('the Python SDK', () => {
-  test("the wheel has the broker's version, and runs the example in the README", async () => {
+  test("the wheel has the broker's version, and runs the example in its README", async () => {
     const folder = mkdtempSync(join(tmpdir(), 'agenthub-wheel-'));
     const build = ['-m', 'pip', 'wheel', '--quiet', '--no-deps', '--wheel-dir', folder, 'packages/python'];
     await promisify(execFile)(python.path, build);
@@ -23,14 +22,12 @@ describe('the Python SDK', () => {
     expect(readFileSync(join(folder, wheel), 'latin1')).toContain('.dist-info/licenses/LICENSE');
 
     const address = `localhost:${(await start()).embedded.grpcPort}`;
-    const hub = await connect({ address, agent: 'reader' });
-    await hub.work({ capability: 'summarize' }, (task) => ({ summary: task.text().split('. ')[0] }));
-    const [, example = ''] = /^```python\n([\s\S]*?)^```/m.exec(readFileSync('README.md', 'utf8')) ?? [];
+    const readme = readFileSync('packages/python/README.md', 'utf8');
+    const [, example = ''] = /^```python\n([\s\S]*?)^```/m.exec(readme) ?? [];
     // Takes precedence over the installed package.
     const found = `import sys; sys.path.insert(0, "${join(folder, wheel)}")\n`;
     const { stdout } = await python.evaluate(found + example.replace('localhost:50051', address));
-    expect(stdout).toBe("{'summary': 'Agents send each other tasks.'}\n");
-    await hub.close();
+    expect(stdout).toBe('HELLO\n');
     rmSync(folder, { recursive: true });
   });
 

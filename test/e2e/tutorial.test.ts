@@ -60,7 +60,7 @@ async function typing(answer: string, command: string): Promise<string> {
 }
 
 test('the tutorial works up to the section about Kubernetes, which test/kube runs', async () => {
-  // python-package.test.ts runs this command, which builds the wheels again.
+  // wheels.test.ts lets pip build both packages from their sources, as this command does.
   const installation = /^pip install .*'/m.exec(next('sh'))![0];
   expect(readFileSync('docs/start/install.md', 'utf8')).toContain(`${installation}\n`);
 
