@@ -1,12 +1,13 @@
 """Runs handlers through a broker, for one test."""
 
 import asyncio
+import contextlib
 import contextvars
 import math
 import threading
 import uuid
 from collections.abc import Callable
-from functools import partial
+from functools import cached_property, partial
 from typing import Self, Unpack
 
 from agenthub._app.app import App, HubOptions
@@ -54,14 +55,22 @@ class Harness:
         self.address = address
         self.namespace = f"test-{uuid.uuid4().hex}"
         self._connection = HubOptions(address=address, namespace=self.namespace, token="", tls=False, durability=None)
-        self._hub = Hub(**self._connection)
+        self._closing = contextlib.ExitStack()
         self._running = threading.Lock()
 
     def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_: object) -> None:
-        self._hub.close(0)
+        self._closing.close()
+
+    @cached_property
+    def _hub(self) -> Hub:
+        # Not earlier, because fixtures and tests set variables first. While gRPC connects, its native threads read the
+        # environment, and a concurrent change can crash the process.
+        hub = Hub(**self._connection)
+        self._closing.callback(hub.close, 0)
+        return hub
 
     def run(
         self, app: App | Callable[..., object], mailbox: str, payload: object = None, **options: Unpack[RunOptions]

@@ -401,3 +401,9 @@ def test_an_app_that_is_running_is_refused(agenthub):
 
     with pytest.raises(RuntimeError, match="the app is running already"):
         asyncio.run(async_test())
+
+
+def test_nothing_connects_while_fixtures_may_change_the_environment(agenthub_broker):
+    before = set(threading.enumerate())
+    with Harness(agenthub_broker.address):
+        assert set(threading.enumerate()) <= before
