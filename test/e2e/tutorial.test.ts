@@ -87,6 +87,8 @@ test('the tutorial works up to the section about Kubernetes, which test/kube run
   const calls = dev.stdout.match(/^calling the model|^paying 40 euros with the key [^;]+/gm)!;
   const payment = calls.at(-1);
   expect(calls).toEqual([...Array(3).fill('calling the model'), payment, payment]);
+  const task = /^(\S+) +type:support/m.exec(await outputOf('agenthub task search'))![1];
+  expect(await outputOf(`agenthub task get ${task} --mailbox type:support`)).toMatch(/assess.*ask.*refund/s);
 
   saveNext('test_support.py');
   expect(await outputOf(next('sh'))).toContain('1 passed');

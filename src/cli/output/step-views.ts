@@ -46,7 +46,9 @@ export function stepRows(steps: readonly ListedStep[]): StepRow[] {
     const below = inOrder(inner.get(step.id) ?? []).map((row) => ({ ...row, level: row.level + 1 }));
     inner.delete(step.id);
     const outerId = step.id.slice(0, Math.max(0, step.id.lastIndexOf('/')));
-    inner.getOrInsert(outerId, []).push([{ step, level: 0 }, ...below]);
+    const branches = inner.get(outerId) ?? [];
+    branches.push([{ step, level: 0 }, ...below]);
+    inner.set(outerId, branches);
   }
   return inOrder([...inner.values()].flat());
 }
