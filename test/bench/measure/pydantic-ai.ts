@@ -21,14 +21,17 @@ steps: five calls of a model that answers at once, and five calls of a tool that
 the tool twice.
 
 On AgentHub, a run is a request: its time includes publishing the task, delivering it and returning its result. The model is
-streamed, and its answer is stored as output. DBOS calls its workflow directly, without a queue, and does not stream. The broker
-and PostgreSQL flush every commit, as in [durable steps](steps.md). Versions: ${versions.join(', ')}.`;
+streamed, and its answer is stored as output. Before each model call, the worker asks the broker whether the budget and the token
+limits allow the call. DBOS calls its workflow directly, without a queue, a stream or a limit. Most of either time is CPU time
+of Python.
+
+The broker and PostgreSQL flush every commit, as in [durable steps](steps.md). Versions: ${versions.join(', ')}.`;
 
 /** Measures runs of a Pydantic AI agent, here and on DBOS. */
 export async function pydanticAi(rig: Rig): Promise<Report> {
   const packages = ['pydantic-ai-slim', 'dbos', 'psycopg', 'uvloop'];
   const versions = [postgresVersion(), ...pythonVersions(PYTHON, packages)];
-  const count = rig.quick ? 1 : 3;
+  const count = rig.quick ? 1 : 5;
   const span = { warmMs: 2000, measureMs: 3000 };
   const turns: Turns = { agenthub: [], dbos: [] };
   const measure = async (system: Target['system'], port: number): Promise<void> => {
