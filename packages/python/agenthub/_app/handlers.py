@@ -59,7 +59,7 @@ def handler_of(
 ) -> AppHandler:
     """Checks everything that needs no broker. Raises TypeError or ValueError."""
     if unknown := sorted(options.keys() - HandlerOptions.__optional_keys__):
-        raise TypeError(f"there is no option {unknown[0]}; the options are {', '.join(HandlerOptions.__annotations__)}")
+        raise TypeError(f"unknown option {unknown[0]}; the options are {', '.join(HandlerOptions.__annotations__)}")
     if not callable(function):
         raise TypeError("it must be a function")
     signature = signature_of(function, local_names)

@@ -129,7 +129,7 @@ class Harness:
         **fields: Unpack[TaskFields],
     ) -> TaskRun:
         if unknown := sorted(fields.keys() - RunOptions.__optional_keys__):
-            raise TypeError(f"there is no option {unknown[0]}; the options are {', '.join(RunOptions.__annotations__)}")
+            raise TypeError(f"unknown option {unknown[0]}; the options are {', '.join(RunOptions.__annotations__)}")
         app = app_of(handlers, mailbox)
         script = Script(answers, {} if inputs is None else inputs)
         if crash_after is not None and (type(crash_after) is not int or crash_after < 1):

@@ -299,7 +299,7 @@ def test_a_mistake_fails_the_test_and_leaves_no_task_for_the_next_run(agenthub, 
         ({"inputs": ["card"]}, "inputs must be a dict"),
         ({"crash_after": 0}, "crash_after must be the number of a step"),
         ({"crash_after": True}, "crash_after must be the number of a step"),
-        ({"answer": [True]}, "there is no option answer; the options are .*budget, answers"),
+        ({"answer": [True]}, "unknown option answer; the options are .*budget, answers"),
         ({"answers": lambda question: int(question.text())}, "invalid literal"),
     ],
 )

@@ -176,7 +176,7 @@ def test_the_description_is_the_option_or_the_docstring_of_a_function():
 @pytest.mark.parametrize(
     ("options", "message"),
     [
-        ({"concurency": 1}, "there is no option concurency"),
+        ({"concurency": 1}, "unknown option concurency"),
         ({"concurrency": -1}, "concurrency must be an integer"),
         ({"tags": "one"}, "tags must be a list of strings"),
         ({"types": "one"}, "types must be a list of strings"),
