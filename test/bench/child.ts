@@ -49,6 +49,10 @@ export class Child<Interface extends Calls<Interface>> {
     });
   }
 
+  get pid(): number {
+    return this.process.pid!;
+  }
+
   /** Calls one of the functions that the script has passed to {@link serveCalls}. */
   call<Name extends keyof Interface & string>(
     name: Name,

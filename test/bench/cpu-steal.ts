@@ -12,11 +12,12 @@ export function measureCpuSteal(): () => number {
   };
 }
 
-/** In ticks since the start of the machine: https://man7.org/linux/man-pages/man5/proc_stat.5.html */
-function processorTime(): { readonly all: number; readonly withheld: number } {
-  if (!existsSync('/proc/stat')) return { all: 0, withheld: 0 };
+/** The CPU time of all cores, in ticks since the start of the machine: https://man7.org/linux/man-pages/man5/proc_stat.5.html */
+export function processorTime(): { readonly all: number; readonly idle: number; readonly withheld: number } {
+  if (!existsSync('/proc/stat')) return { all: 0, idle: 0, withheld: 0 };
   const [line = ''] = readFileSync('/proc/stat', 'utf8').split('\n');
   // user, nice, system, idle, iowait, irq, softirq, steal; the guest fields that follow are included in user and nice.
   const times = line.trim().split(/\s+/).slice(1, 9).map(Number);
-  return { all: times.reduce((sum, time) => sum + time, 0), withheld: times[7] ?? 0 };
+  const [, , , idle = 0, iowait = 0, , , withheld = 0] = times;
+  return { all: times.reduce((sum, time) => sum + time, 0), idle: idle + iowait, withheld };
 }

@@ -8,19 +8,27 @@ export async function withNats<T>(
 ): Promise<T> {
   const port = await freePort();
   const nats = await NatsServer.start({ ...options, more: `http: "127.0.0.1:${port}"` });
-  try {
-    return await use(nats, `http://127.0.0.1:${port}/varz`);
-  } finally {
-    await nats.remove();
-  }
+  return removingAfter([nats], () => use(nats, `http://127.0.0.1:${port}/varz`));
 }
 
 /** Runs `use` with a new cluster of three NATS servers. */
-export async function withThreeNats<T>(use: (servers: readonly NatsServer[]) => Promise<T>): Promise<T> {
-  const servers = await NatsServer.cluster(3, { maxStore: 2 ** 32 });
+export async function withThreeNats<T>(
+  use: (servers: readonly NatsServer[]) => Promise<T>,
+  options: Pick<NatsServerOptions, 'folder' | 'maxStore'> = {},
+): Promise<T> {
+  const servers = await NatsServer.cluster(3, { maxStore: 2 ** 32, ...options });
+  return removingAfter(servers, () => use(servers));
+}
+
+/** Removes the servers after `use`. If a signal ends this process before that, they are killed. */
+async function removingAfter<T>(servers: readonly NatsServer[], use: () => Promise<T>): Promise<T> {
+  const kill = (): void => servers.forEach((server) => void server.kill());
+  // Before the handler that removes their folder.
+  process.prependOnceListener('exit', kill);
   try {
-    return await use(servers);
+    return await use();
   } finally {
+    process.off('exit', kill);
     await Promise.all(servers.map((server) => server.remove()));
   }
 }
