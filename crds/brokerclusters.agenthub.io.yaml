@@ -65,7 +65,7 @@ spec:
                     description: Name of a Secret.
                 replicas:
                   default: 3
-                  description: Number of brokers in the pool without rules; `kubectl scale` sets it. With autoscaling.mode Auto it is only the initial number.
+                  description: Number of brokers in the default pool; `kubectl scale` sets it. With autoscaling.mode Auto it is only the initial number.
                   type: integer
                   minimum: 0
                   maximum: 256
@@ -118,7 +118,7 @@ spec:
                         description: Name of the pool. Its pods are named `<cluster>-<pool>-<number>`.
                       rules:
                         default: []
-                        description: Placement rules for the mailboxes of this pool. The first matching rule applies, in the order of pools and rules. The pool without rules takes all other mailboxes.
+                        description: "Placement rules for the mailboxes of this pool. The first matching rule applies, in the order of pools and rules. The default pool takes all other mailboxes: it is the pool called `default`, or the pool without rules."
                         maxItems: 256
                         type: array
                         items:
@@ -168,11 +168,11 @@ spec:
                               minLength: 1
                               maxLength: 256
                             spread:
-                              description: Number of partitions of each matching task type, so that a busy type can use several shards. There is no ordering across partitions.
-                              type: integer
+                              description: "Number of partitions of each matching task type, so that a busy type can use several brokers. `auto`: one for each shard of the pool. There is no ordering across partitions, and a throttle counts per partition unless it is shared."
+                              x-kubernetes-int-or-string: true
+                              pattern: ^auto$
                               minimum: 1
                               maximum: 256
-                              format: int32
                           description: "A rule for mailboxes: exactly one of agents, range, region and taskTypes."
                           x-kubernetes-validations:
                             - rule: "[has(self.agents), has(self.range), has(self.taskTypes), has(self.region)].filter(m, m).size() == 1"
@@ -181,7 +181,7 @@ spec:
                               message: "spread is for rules with taskTypes only: an agent has one mailbox"
                               fieldPath: .spread
                       replicas:
-                        description: "Brokers of this pool, unless autoscaling decides. For the pool without rules, set `spec.replicas` instead. Default: minReplicas."
+                        description: "Brokers of this pool, unless autoscaling decides. For the default pool, set `spec.replicas` instead. Default: minReplicas."
                         type: integer
                         minimum: 0
                         maximum: 256
@@ -298,14 +298,11 @@ spec:
                       - rule: self.minReplicas <= self.maxReplicas
                         message: minReplicas must not be greater than maxReplicas
                         fieldPath: .minReplicas
-                      - rule: "!has(self.replicas) || self.rules.size() > 0"
-                        message: the number of brokers of the pool without rules is spec.replicas; set that
+                      - rule: "!has(self.replicas) || !(self.name == 'default' || self.rules.size() == 0)"
+                        message: the number of brokers of the default pool is spec.replicas; set that
                         fieldPath: .replicas
                       - rule: self.name != 'nats'
                         message: "a pool can't be called nats: the cluster's NATS servers use that name; choose another name"
-                        fieldPath: .name
-                      - rule: self.name != 'default' || self.rules.size() == 0
-                        message: "a pool with rules can't be called default: brokers use that name for the pool without rules"
                         fieldPath: .name
                       - rule: has(self.shards) == has(oldSelf.shards) && (!has(self.shards) || self.shards == oldSelf.shards)
                         message: "shards of a pool can't be changed: the layout of its log depends on them; create another pool and move the rules there"
@@ -1129,7 +1126,7 @@ spec:
                         memory: 256Mi
                       limits:
                         memory: 512Mi
-                  description: The pod that keeps the search index of ended tasks. It has the image and the scheduling constraints of the pool without rules.
+                  description: The pod that keeps the search index of ended tasks. It has the image and the scheduling constraints of the default pool.
                   type: object
                   properties:
                     enabled:
@@ -1762,13 +1759,13 @@ spec:
                 - rule: self.pools.all(p, self.pools.exists_one(q, q.name == p.name))
                   message: two pools have the same name; rename one
                   fieldPath: .pools
-                - rule: self.pools.exists_one(p, p.rules.size() == 0)
-                  message: "exactly one pool must have no rules: it takes the mailboxes that no rule matches"
+                - rule: self.pools.exists_one(p, (p.name == 'default' || p.rules.size() == 0))
+                  message: "exactly one pool must have no rules or be called default: it takes the mailboxes that no rule matches"
                   fieldPath: .pools
                 - rule: "self.pools.all(p, p.maxReplicas * p.workers <= (has(p.shards) ? p.shards : self.shards))"
                   message: "maxReplicas of a pool, times its workers, must not be greater than its shards: brokers without a shard would be idle; lower maxReplicas or workers, or create a cluster with more shards"
                   fieldPath: .pools
-                - rule: "self.autoscaling.mode == 'Auto' || self.pools.all(p, p.rules.size() > 0 || self.replicas * p.workers <= (has(p.shards) ? p.shards : self.shards))"
+                - rule: "self.autoscaling.mode == 'Auto' || self.pools.all(p, !(p.name == 'default' || p.rules.size() == 0) || self.replicas * p.workers <= (has(p.shards) ? p.shards : self.shards))"
                   message: "replicas, times the workers of the pool, must not be greater than the number of shards: brokers without a shard would be idle"
                   fieldPath: .replicas
                 - rule: "!has(self.nats.managed) || self.durability.replicas <= self.nats.managed.servers"
@@ -1786,8 +1783,8 @@ spec:
                 - rule: "!has(self.backup) || has(self.backup.clientCertificate) || !has(self.tls) || !has(self.tls.clientCa) || (has(self.auth.clientCertificates) && !self.auth.clientCertificates.required)"
                   message: "the brokers require client certificates: set backup.clientCertificate to a Secret with a certificate that tls.clientCa has signed"
                   fieldPath: .backup
-                - rule: oldSelf.pools.all(o, o.rules.size() > 0 || self.pools.exists(p, p.name == o.name && p.rules.size() == 0))
-                  message: "the pool without rules must stay: move mailboxes by giving other pools rules"
+                - rule: oldSelf.pools.all(o, !(o.name == 'default' || o.rules.size() == 0) || self.pools.exists(p, p.name == o.name && (p.name == 'default' || p.rules.size() == 0)))
+                  message: "the default pool must stay, and can have rules only if it is called default: move mailboxes by giving other pools rules"
                   fieldPath: .pools
             status:
               type: object
@@ -1826,10 +1823,10 @@ spec:
                 replicas:
                   type: integer
                   minimum: 0
-                  description: Broker pods of the pool without rules, for the scale subresource.
+                  description: Broker pods of the default pool, for the scale subresource.
                   format: int64
                 selector:
-                  description: Label selector of the pods of the pool without rules, for the scale subresource.
+                  description: Label selector of the pods of the default pool, for the scale subresource.
                   type: string
                 agents:
                   type: integer

@@ -42,7 +42,10 @@ function* inner(path: string, field: StructuralSchema): Generator<Row> {
 }
 
 function typeOf(schema: StructuralSchema): string {
-  if (schema['x-kubernetes-int-or-string'] === true) return 'quantity';
+  if (schema['x-kubernetes-int-or-string'] === true) {
+    const word = /^\^(\w+)\$$/.exec(String(schema['pattern']))?.[1];
+    return word === undefined ? 'quantity' : `\`${word}\` or integer`;
+  }
   if (schema.type === 'array')
     return `list of ${schema.items === undefined ? 'anything' : typeOf(schema.items)}`;
   if (schema.enum !== undefined) return schema.enum.map((value) => `\`${String(value)}\``).join(', ');

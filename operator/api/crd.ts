@@ -119,11 +119,13 @@ function rewrite(zod: z.core.$ZodType, json: StructuralSchema): void {
     json['x-kubernetes-preserve-unknown-fields'] = true;
   }
   if (Array.isArray(json['anyOf'])) {
-    // The only unions in these schemas are quantities.
-    const text = (json['anyOf'] as StructuralSchema[]).find(({ type }) => type === 'string');
+    // All unions in these schemas are of an integer and a string, which has a pattern or is a single word.
+    const [integer, text] = json['anyOf'] as [StructuralSchema, StructuralSchema];
     delete json['anyOf'];
     json['x-kubernetes-int-or-string'] = true;
-    if (text?.['pattern'] !== undefined) json['pattern'] = text['pattern'];
+    json['pattern'] = text['pattern'] ?? `^${String(text.enum?.[0])}$`;
+    if (integer['minimum'] !== undefined && integer['minimum'] !== Number.MIN_SAFE_INTEGER)
+      Object.assign(json, { minimum: integer['minimum'], maximum: integer['maximum'] });
   }
   if (json.type === 'integer') {
     if (json['minimum'] === Number.MIN_SAFE_INTEGER) delete json['minimum'];

@@ -14,7 +14,7 @@ import { autoscaling } from './spec/autoscaling.ts';
 import { backup } from './spec/backup.ts';
 import { expose } from './spec/expose.ts';
 import { resources } from './spec/pods.ts';
-import { MAX_REPLICAS, MAX_SHARDS, pool } from './spec/pool.ts';
+import { isDefaultPool, MAX_REPLICAS, MAX_SHARDS, pool } from './spec/pool.ts';
 import { durability, nats } from './spec/storage.ts';
 
 const drain = section(
@@ -81,7 +81,7 @@ const indexer = section(
       'Requests and limits of the indexer container.',
     ),
   },
-  'The pod that keeps the search index of ended tasks. It has the image and the scheduling constraints of the pool without rules.',
+  'The pod that keeps the search index of ended tasks. It has the image and the scheduling constraints of the default pool.',
 );
 
 const monitored = (what: string) =>
@@ -206,7 +206,7 @@ export const specSchema = withRules(
         .max(MAX_REPLICAS)
         .default(3)
         .describe(
-          'Number of brokers in the pool without rules; `kubectl scale` sets it. With autoscaling.mode Auto it is only the initial number.',
+          'Number of brokers in the default pool; `kubectl scale` sets it. With autoscaling.mode Auto it is only the initial number.',
         ),
       shards: immutable(
         z
@@ -289,8 +289,9 @@ export const specSchema = withRules(
     fieldPath: '.pools',
   },
   {
-    rule: 'self.pools.exists_one(p, p.rules.size() == 0)',
-    message: 'exactly one pool must have no rules: it takes the mailboxes that no rule matches',
+    rule: `self.pools.exists_one(p, ${isDefaultPool('p')})`,
+    message:
+      'exactly one pool must have no rules or be called default: it takes the mailboxes that no rule matches',
     fieldPath: '.pools',
   },
   {
@@ -300,7 +301,7 @@ export const specSchema = withRules(
     fieldPath: '.pools',
   },
   {
-    rule: "self.autoscaling.mode == 'Auto' || self.pools.all(p, p.rules.size() > 0 || self.replicas * p.workers <= (has(p.shards) ? p.shards : self.shards))",
+    rule: `self.autoscaling.mode == 'Auto' || self.pools.all(p, !${isDefaultPool('p')} || self.replicas * p.workers <= (has(p.shards) ? p.shards : self.shards))`,
     message:
       'replicas, times the workers of the pool, must not be greater than the number of shards: brokers without a shard would be idle',
     fieldPath: '.replicas',
@@ -336,8 +337,9 @@ export const specSchema = withRules(
     fieldPath: '.backup',
   },
   {
-    rule: 'oldSelf.pools.all(o, o.rules.size() > 0 || self.pools.exists(p, p.name == o.name && p.rules.size() == 0))',
-    message: 'the pool without rules must stay: move mailboxes by giving other pools rules',
+    rule: `oldSelf.pools.all(o, !${isDefaultPool('o')} || self.pools.exists(p, p.name == o.name && ${isDefaultPool('p')}))`,
+    message:
+      'the default pool must stay, and can have rules only if it is called default: move mailboxes by giving other pools rules',
     fieldPath: '.pools',
   },
 );

@@ -131,11 +131,11 @@ export const statusSchema = z
     ready: z.string().optional().describe('Ready and desired brokers: `3/3`.'),
     brokers: count('Broker pods, of all pools.').optional(),
     desiredBrokers: count('Desired brokers, of all pools.').optional(),
-    replicas: count('Broker pods of the pool without rules, for the scale subresource.').optional(),
+    replicas: count('Broker pods of the default pool, for the scale subresource.').optional(),
     selector: z
       .string()
       .optional()
-      .describe('Label selector of the pods of the pool without rules, for the scale subresource.'),
+      .describe('Label selector of the pods of the default pool, for the scale subresource.'),
     agents: count('Connected agents, as of the last change of this status.').optional(),
     tasksPerSecond: count('Tasks accepted per second, as of the last change of this status.').optional(),
     load: z.string().optional().describe('Load of the busiest broker, as of the last change of this status.'),

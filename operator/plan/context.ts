@@ -183,14 +183,12 @@ export function labels(
   };
 }
 
-/** The pool for mailboxes that match no rule. CRD validation ensures that exactly one pool has no rules. */
+/** The pool for mailboxes that match no rule. CRD validation ensures that there is exactly one. */
 export function defaultPool({ spec }: BrokerCluster): PoolSpec {
-  return spec.pools.find(({ rules }) => rules.length === 0) ?? spec.pools[0]!;
+  return spec.pools.find(({ name, rules }) => name === DEFAULT_POOL || rules.length === 0) ?? spec.pools[0]!;
 }
 
-/**
- * The name by which brokers know a pool. The pool without rules is their default pool, whatever its name in the spec.
- */
+/** The name by which brokers know a pool. They call the default pool `default`, whatever its name in the spec. */
 export function brokerPool(cluster: BrokerCluster, pool: PoolSpec): string {
   return pool.name === defaultPool(cluster).name ? DEFAULT_POOL : pool.name;
 }

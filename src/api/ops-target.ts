@@ -1,4 +1,4 @@
-import type { PlacementRules } from '../core/placement/rules.ts';
+import type { RequestedRules } from '../core/placement/rules.ts';
 import type { Capacity } from '../wire/documents/capacity.ts';
 import type { DrainStatus, Health } from '../wire/documents/health.ts';
 import type { PlacementDocument } from '../wire/documents/placement-document.ts';
@@ -17,6 +17,6 @@ export interface OpsTarget {
   /** `change` rejects if the rules are invalid or outdated. */
   readonly placement: {
     read(): PlacementDocument | Promise<PlacementDocument>;
-    change(rules: PlacementRules): Promise<PlacementDocument>;
+    change(rules: RequestedRules): Promise<PlacementDocument>;
   };
 }

@@ -1,5 +1,5 @@
 import type { AccessControl, Caller } from '../auth/access-control.ts';
-import type { PlacementRules } from '../core/placement/rules.ts';
+import type { RequestedRules } from '../core/placement/rules.ts';
 import { promised } from '../std/done.ts';
 import type { Logger, LogLevel, LogThreshold } from '../std/logger.ts';
 import type { CallInfo } from '../transport/call-info.ts';
@@ -68,7 +68,7 @@ export class OpsApi {
   }
 
   /** Replaces the placement rules. */
-  setPlacement(call: CallInfo, read: ReadInput<PlacementRules>): Promise<PlacementDocument> {
+  setPlacement(call: CallInfo, read: ReadInput<RequestedRules>): Promise<PlacementDocument> {
     return this.#command(call, 'setPlacement', async () =>
       this.#options.target.placement.change(await read()),
     );

@@ -13,7 +13,7 @@ spec:
     - name: documents
       rules:
         - taskTypes: 'ocr-*'
-          spread: 4
+          spread: auto
       resources:
         requests: { cpu: '1', memory: 4Gi }
         limits: { memory: 4Gi }

@@ -5,7 +5,12 @@ metadata:
   name: hub
 spec:
   replicas: 3
-  pools: [{ name: default, minReplicas: 3, maxReplicas: 8 }]
+  pools:
+    - name: default
+      minReplicas: 3
+      maxReplicas: 8
+      # Name your busy capabilities here, so that each can use all brokers.
+      rules: [{ taskTypes: 'ocr-*', spread: auto }]
   durability: { replicas: 3, sync: always }
   tls: { secretName: hub-tls }
   auth:

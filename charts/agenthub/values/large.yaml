@@ -14,6 +14,9 @@ cluster:
       - name: default
         minReplicas: 3
         maxReplicas: 16
+        # Name your busy capabilities here, so that each can use all brokers. These rules replace any that were set with
+        # `agenthub placement set`.
+        rules: [{ taskTypes: 'ocr-*', spread: auto }]
         topology: { strict: true, spread: [kubernetes.io/hostname] }
         resources:
           requests: { cpu: '1', memory: 2Gi }

@@ -1,4 +1,5 @@
 import { z } from 'zod';
+import { MAX_SPREAD } from '../../../src/core/placement/rules.ts';
 import { passThrough, withRules } from '../schema.ts';
 import { BROKER_RESOURCES, resources, topology } from './pods.ts';
 
@@ -10,6 +11,11 @@ const MAX_WORKERS = 16;
 
 const ONE_MATCHER =
   '[has(self.agents), has(self.range), has(self.taskTypes), has(self.region)].filter(m, m).size() == 1';
+
+/** A CEL expression for whether the pool in a variable takes the mailboxes that no rule matches. */
+export function isDefaultPool(variable: string): string {
+  return `(${variable}.name == 'default' || ${variable}.rules.size() == 0)`;
+}
 
 const rule = withRules(
   z
@@ -47,12 +53,10 @@ const rule = withRules(
         .describe('Agents whose id ends with `@<region>`.'),
       taskTypes: z.string().min(1).max(256).optional().describe('A glob for task types: `ocr-*`.'),
       spread: z
-        .int()
-        .min(1)
-        .max(256)
+        .union([z.int().min(1).max(MAX_SPREAD), z.literal('auto')])
         .optional()
         .describe(
-          'Number of partitions of each matching task type, so that a busy type can use several shards. There is no ordering across partitions.',
+          'Number of partitions of each matching task type, so that a busy type can use several brokers. `auto`: one for each shard of the pool. There is no ordering across partitions, and a throttle counts per partition unless it is shared.',
         ),
     })
     .describe('A rule for mailboxes: exactly one of agents, range, region and taskTypes.'),
@@ -82,7 +86,7 @@ export const pool = withRules(
         .max(256)
         .default([])
         .describe(
-          'Placement rules for the mailboxes of this pool. The first matching rule applies, in the order of pools and rules. The pool without rules takes all other mailboxes.',
+          'Placement rules for the mailboxes of this pool. The first matching rule applies, in the order of pools and rules. The default pool takes all other mailboxes: it is the pool called `default`, or the pool without rules.',
         ),
       replicas: z
         .int()
@@ -90,7 +94,7 @@ export const pool = withRules(
         .max(MAX_REPLICAS)
         .optional()
         .describe(
-          'Brokers of this pool, unless autoscaling decides. For the pool without rules, set `spec.replicas` instead. Default: minReplicas.',
+          'Brokers of this pool, unless autoscaling decides. For the default pool, set `spec.replicas` instead. Default: minReplicas.',
         ),
       minReplicas: z
         .int()
@@ -134,18 +138,13 @@ export const pool = withRules(
     fieldPath: '.minReplicas',
   },
   {
-    rule: '!has(self.replicas) || self.rules.size() > 0',
-    message: 'the number of brokers of the pool without rules is spec.replicas; set that',
+    rule: `!has(self.replicas) || !${isDefaultPool('self')}`,
+    message: 'the number of brokers of the default pool is spec.replicas; set that',
     fieldPath: '.replicas',
   },
   {
     rule: "self.name != 'nats'",
     message: "a pool can't be called nats: the cluster's NATS servers use that name; choose another name",
-    fieldPath: '.name',
-  },
-  {
-    rule: "self.name != 'default' || self.rules.size() == 0",
-    message: "a pool with rules can't be called default: brokers use that name for the pool without rules",
     fieldPath: '.name',
   },
   {

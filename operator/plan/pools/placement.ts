@@ -1,5 +1,6 @@
 import { isDeepStrictEqual } from 'node:util';
-import type { PlacementRule, PlacementRules } from '../../../src/core/placement/rules.ts';
+import { resolveRules } from '../../../src/core/placement/requested-rules.ts';
+import type { PlacementRules, RequestedRule } from '../../../src/core/placement/rules.ts';
 import { DEFAULT_POOL } from '../../../src/core/placement/pools.ts';
 import type { PlacementDocument } from '../../../src/wire/documents/placement-document.ts';
 import type { BrokerCluster } from '../../api/brokercluster.ts';
@@ -25,13 +26,16 @@ export interface PlacementPlan {
 }
 
 /**
- * Whether the operator manages the placement rules. It does not if the cluster has never had more than one pool, so
- * that manually set rules are kept.
+ * Whether the operator manages the placement rules. It does from the first rule in the spec until the brokers have
+ * dropped the last one. Otherwise, manually set rules are kept.
  */
 export function managesPlacement(cluster: BrokerCluster, children: readonly KubeObject[]): boolean {
-  const { spec, status } = cluster;
+  return cluster.status.placement !== undefined || needsPlacement(cluster, children);
+}
+
+function needsPlacement(cluster: BrokerCluster, children: readonly KubeObject[]): boolean {
   return (
-    spec.pools.length > 1 || status.placement !== undefined || orphanedSets(cluster, children).length > 0
+    cluster.spec.pools.some(({ rules }) => rules.length > 0) || orphanedSets(cluster, children).length > 0
   );
 }
 
@@ -53,26 +57,27 @@ export function planPlacement(
   const neverStarted = new Set(
     absent.filter((pool) => isScaledToZero(cluster, pool)).map(({ name }) => name),
   );
-  const rules = desiredRules(cluster).filter(({ pool }) => !neverStarted.has(pool));
   const blockers = shardCountMismatches(cluster, known);
-  const kept = { version: known.version, rules: known.rules.length };
-  if (isDeepStrictEqual(known.rules, rules) && known.defaultPool === DEFAULT_POOL) {
-    const over = cluster.spec.pools.length === 1 && orphanedSets(cluster, children).length === 0;
-    return {
-      change: undefined,
-      blockers,
-      inForce: true,
-      pending: undefined,
-      status: over ? undefined : kept,
-    };
-  }
   const awaited = absent.map(({ name }) => name).filter((name) => !neverStarted.has(name));
   if (awaited.length > 0) {
     const pending = `the placement rules wait for the first broker of pool ${formatList(awaited)}`;
     return { ...nothing, blockers, inForce: false, pending };
   }
+  const rules = desiredRules(cluster).filter(({ pool }) => !neverStarted.has(pool));
+  // Resolved here, to compare them with the stored rules, and because brokers before release 0.3.0 refuse `auto`.
+  const desired = resolveRules({ version: known.version, defaultPool: DEFAULT_POOL, rules }, known.pools);
+  const kept = { version: known.version, rules: known.rules.length };
+  if (isDeepStrictEqual(known.rules, desired.rules) && known.defaultPool === DEFAULT_POOL) {
+    return {
+      change: undefined,
+      blockers,
+      inForce: true,
+      pending: undefined,
+      status: needsPlacement(cluster, children) ? kept : undefined,
+    };
+  }
   return {
-    change: { version: known.version, defaultPool: DEFAULT_POOL, rules },
+    change: desired,
     blockers,
     inForce: false,
     pending: 'sending the placement rules to the brokers',
@@ -86,10 +91,10 @@ function isScaledToZero({ spec }: BrokerCluster, { replicas }: PoolSpec): boolea
 }
 
 /** The rules of all pools, in the brokers' format and in the order of the spec. */
-export function desiredRules(cluster: BrokerCluster): readonly PlacementRule[] {
+export function desiredRules(cluster: BrokerCluster): readonly RequestedRule[] {
   return cluster.spec.pools.flatMap((spec) => {
     const pool = brokerPool(cluster, spec);
-    return spec.rules.map(({ agents, range, region, taskTypes, spread }): PlacementRule => {
+    return spec.rules.map(({ agents, range, region, taskTypes, spread }): RequestedRule => {
       if (agents !== undefined) return { pool, agents };
       if (range !== undefined) {
         const { prefix, first, last } = range;

@@ -2921,7 +2921,10 @@ type PlacementRule struct {
 	Match isPlacementRule_Match `protobuf_oneof:"match"`
 	// The number of partitions of each matching capability. There is no order between partitions. Only with `task_types`;
 	// 0 means 1.
-	Spread        uint32 `protobuf:"varint,6,opt,name=spread,proto3" json:"spread,omitempty"`
+	Spread uint32 `protobuf:"varint,6,opt,name=spread,proto3" json:"spread,omitempty"`
+	// `spread: auto`: one partition for each shard of the pool, at most 256. Only in requests, and instead of `spread`;
+	// responses have the number in `spread`. Brokers before release 0.3.0 ignore this field.
+	AutoSpread    bool `protobuf:"varint,7,opt,name=auto_spread,json=autoSpread,proto3" json:"auto_spread,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3011,6 +3014,13 @@ func (x *PlacementRule) GetSpread() uint32 {
 		return x.Spread
 	}
 	return 0
+}
+
+func (x *PlacementRule) GetAutoSpread() bool {
+	if x != nil {
+		return x.AutoSpread
+	}
+	return false
 }
 
 type isPlacementRule_Match interface {
@@ -4056,7 +4066,7 @@ const file_agenthub_v1_admin_proto_rawDesc = "" +
 	"AgentRange\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x14\n" +
 	"\x05first\x18\x02 \x01(\x04R\x05first\x12\x12\n" +
-	"\x04last\x18\x03 \x01(\x04R\x04last\"\xca\x01\n" +
+	"\x04last\x18\x03 \x01(\x04R\x04last\"\xeb\x01\n" +
 	"\rPlacementRule\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12/\n" +
 	"\x05range\x18\x02 \x01(\v2\x17.agenthub.v1.AgentRangeH\x00R\x05range\x12\x18\n" +
@@ -4064,7 +4074,9 @@ const file_agenthub_v1_admin_proto_rawDesc = "" +
 	"\x06region\x18\x04 \x01(\tH\x00R\x06region\x12\x1f\n" +
 	"\n" +
 	"task_types\x18\x05 \x01(\tH\x00R\ttaskTypes\x12\x16\n" +
-	"\x06spread\x18\x06 \x01(\rR\x06spreadB\a\n" +
+	"\x06spread\x18\x06 \x01(\rR\x06spread\x12\x1f\n" +
+	"\vauto_spread\x18\a \x01(\bR\n" +
+	"autoSpreadB\a\n" +
 	"\x05match\"\xa3\x01\n" +
 	"\tPlacement\x12'\n" +
 	"\x05pools\x18\x01 \x03(\v2\x11.agenthub.v1.PoolR\x05pools\x12\x18\n" +

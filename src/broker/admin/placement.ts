@@ -1,6 +1,6 @@
-import type { PlacementRules } from '../../core/placement/rules.ts';
+import { resolveRules } from '../../core/placement/requested-rules.ts';
+import type { RequestedRules } from '../../core/placement/rules.ts';
 import { succeeded } from '../../std/done.ts';
-import { HubError } from '../../std/errors.ts';
 import type { PlacementDocument } from '../../wire/documents/placement-document.ts';
 import type { Broker } from '../broker.ts';
 
@@ -22,22 +22,15 @@ export function placementOf({ cluster, shardMap }: PlacementBroker): PlacementDo
 }
 
 /**
- * Replaces the placement rules, and returns the new placement. `rules.version` is the version that they replace.
+ * Replaces the placement rules, and returns the new placement. `requested.version` is the version to replace.
  *
  * @throws HubError `invalid` if the rules name an unknown pool, `aborted` if they were changed in the meantime.
  */
 export async function changePlacement(
   broker: PlacementBroker,
-  rules: PlacementRules,
+  requested: RequestedRules,
 ): Promise<PlacementDocument> {
-  const known = placementOf(broker).pools.map(({ name }) => name);
-  const check = (pool: string, field: string): void => {
-    if (known.includes(pool)) return;
-    const message = `${field}: there is no pool ${pool}; there are ${known.join(', ')}`;
-    throw new HubError('invalid', `${message}. A pool is created by its first broker`, { field });
-  };
-  check(rules.defaultPool, 'placement.defaultPool');
-  rules.rules.forEach(({ pool }, index) => check(pool, `placement.rules[${index}].pool`));
+  const rules = resolveRules(requested, placementOf(broker).pools);
   await succeeded((done) => broker.cluster.place(rules, done));
   return placementOf(broker);
 }

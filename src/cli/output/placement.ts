@@ -1,10 +1,9 @@
-import type { PlacementRules } from '../../core/placement/rules.ts';
 import type { Placement } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import { readRules } from '../../wire/native/placement.ts';
 
 /** Placement as JSON: the document that `placement set` accepts, and the pools. */
 export function placementView(placement: Placement) {
-  const rules: PlacementRules = readRules(placement);
+  const rules = readRules(placement);
   const pools = placement.pools.map(({ name, firstShard, shards, brokers }) => ({
     name,
     firstShard,

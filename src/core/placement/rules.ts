@@ -12,7 +12,7 @@ export interface AgentRange {
 }
 
 /** Places mailboxes in a pool. Exactly one of the other properties selects them. */
-export type PlacementRule =
+export type PlacementRule<Spread = number> =
   | { readonly pool: string; readonly range: AgentRange }
   /** A glob over whole agent ids, including the region. */
   | { readonly pool: string; readonly agents: string }
@@ -22,17 +22,23 @@ export type PlacementRule =
    * A glob over task types. `spread` splits each matching capability into that many partitions, which may live in
    * different shards and have no order between them. Default 1.
    */
-  | { readonly pool: string; readonly taskTypes: string; readonly spread?: number };
+  | { readonly pool: string; readonly taskTypes: string; readonly spread?: Spread };
 
 /** Which mailbox lives in which pool: one document for the whole cluster. */
-export interface PlacementRules {
+export interface PlacementRules<Spread = number> {
   /** Increases by one with every change. */
   readonly version: number;
   /** The pool for mailboxes that no rule matches. */
   readonly defaultPool: string;
   /** In order of precedence: the first matching rule applies. */
-  readonly rules: readonly PlacementRule[];
+  readonly rules: readonly PlacementRule<Spread>[];
 }
+
+/** A rule as users write it: `spread` may also be `auto`, for one partition in each shard of the pool. */
+export type RequestedRule = PlacementRule<number | 'auto'>;
+
+/** Rules as users write them. They are stored with a number in place of each `auto`. */
+export type RequestedRules = PlacementRules<number | 'auto'>;
 
 /** Where the rules place a mailbox. */
 export interface Placement {
@@ -43,6 +49,9 @@ export interface Placement {
 
 /** The maximum number of partitions of a capability. */
 export const MAX_SPREAD = 256;
+
+/** The error message for an invalid `spread`. */
+export const INVALID_SPREAD = `must be auto, or an integer from 1 to ${MAX_SPREAD}`;
 
 const MAX_RULES = 10_000;
 const POOL_NAME = /^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$/;
@@ -150,7 +159,7 @@ export function withoutPartition(mailbox: string): string {
  *
  * @throws HubError `invalid`, naming the property: `placement.rules[2].range.last`.
  */
-export function checkPlacementRules(document: PlacementRules): void {
+export function checkPlacementRules(document: RequestedRules): void {
   const { version, defaultPool, rules } = document;
   checkInteger(version, 0, Number.MAX_SAFE_INTEGER, 'placement.version');
   checkPool(defaultPool, 'placement.defaultPool');
@@ -160,7 +169,7 @@ export function checkPlacementRules(document: PlacementRules): void {
   rules.forEach((rule, index) => checkRule(rule, `placement.rules[${index}]`));
 }
 
-function checkRule(rule: PlacementRule, field: string): void {
+function checkRule(rule: RequestedRule, field: string): void {
   checkPool(rule.pool, `${field}.pool`);
   const matchers = ['range', 'agents', 'region', 'taskTypes'].filter((member) => member in rule);
   if (matchers.length !== 1) {
@@ -173,7 +182,7 @@ function checkRule(rule: PlacementRule, field: string): void {
     checkName(rule.agents, `${field}.agents`);
   } else if ('taskTypes' in rule) {
     checkName(rule.taskTypes, `${field}.taskTypes`);
-    if (rule.spread !== undefined) checkInteger(rule.spread, 1, MAX_SPREAD, `${field}.spread`);
+    if (rule.spread !== undefined) checkSpread(rule.spread, `${field}.spread`);
   } else if ('region' in rule) {
     checkName(rule.region, `${field}.region`);
     if (rule.region.includes('@')) throw invalid(`${field}.region`, 'must not contain "@"');
@@ -186,6 +195,11 @@ function checkRule(rule: PlacementRule, field: string): void {
     checkInteger(first, 0, Number.MAX_SAFE_INTEGER, `${field}.range.first`);
     checkInteger(last, first, Number.MAX_SAFE_INTEGER, `${field}.range.last`);
   }
+}
+
+function checkSpread(spread: number | 'auto', field: string): void {
+  if (spread === 'auto' || (Number.isInteger(spread) && spread >= 1 && spread <= MAX_SPREAD)) return;
+  throw invalid(field, INVALID_SPREAD);
 }
 
 function checkPool(pool: string, field: string): void {

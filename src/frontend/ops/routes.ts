@@ -7,7 +7,7 @@ import { textIn } from '../../std/text.ts';
 import type { HttpRequest, Route, Routes } from '../../transport/http/route.ts';
 import { json } from '../../transport/http/route.ts';
 import { writeCapacity } from '../../wire/documents/capacity.ts';
-import { readPlacement } from '../../wire/documents/cluster-documents.ts';
+import { readRequestedRules } from '../../wire/documents/cluster-documents.ts';
 import type { HealthCheck } from '../../wire/documents/health.ts';
 import { writePlacementDocument } from '../../wire/documents/placement-document.ts';
 import { healthDocument } from './health-document.ts';
@@ -34,7 +34,9 @@ export function opsRoutes(ops: OpsApi): Routes {
   const placement: Route = {
     GET: async ({ caller }) => ({ status: 200, body: writePlacementDocument(await ops.placement(caller())) }),
     PUT: async (request) => {
-      const changed = await ops.setPlacement(request.caller(), () => readText(request).then(readPlacement));
+      const changed = await ops.setPlacement(request.caller(), () =>
+        readText(request).then(readRequestedRules),
+      );
       return { status: 200, body: writePlacementDocument(changed) };
     },
   };

@@ -1,7 +1,7 @@
 /** The entry point of a child process of `--workers`, started by the primary process only. */
 import { apiHandler } from '../http.ts';
 import { createLogger } from '../logger.ts';
-import type { PlacementRules } from '../../core/placement/rules.ts';
+import type { RequestedRules } from '../../core/placement/rules.ts';
 import type { BrokerProcess } from '../server.ts';
 import { startBroker } from '../server.ts';
 import type { OpsTarget } from '../../api/ops-target.ts';
@@ -94,7 +94,7 @@ async function stop(): Promise<void> {
   process.exit(0);
 }
 
-async function respond(id: number, method: ChildMethod, rules: PlacementRules | undefined): Promise<void> {
+async function respond(id: number, method: ChildMethod, rules: RequestedRules | undefined): Promise<void> {
   try {
     if (broker === undefined) throw new HubError('unavailable', 'this worker is not ready yet');
     sendToPrimary({ kind: 'answer', id, value: await handlersOf(broker.opsTarget, rules)[method]() });
@@ -105,7 +105,7 @@ async function respond(id: number, method: ChildMethod, rules: PlacementRules | 
 
 function handlersOf(
   { health, metrics, capacity, drain, placement }: OpsTarget,
-  rules: PlacementRules | undefined,
+  rules: RequestedRules | undefined,
 ): { readonly [Q in ChildMethod]: () => ChildResponses[Q] | Promise<ChildResponses[Q]> } {
   return {
     health,

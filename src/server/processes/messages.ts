@@ -1,5 +1,5 @@
 import type { Config } from '../../config/schema.ts';
-import type { PlacementRules } from '../../core/placement/rules.ts';
+import type { RequestedRules } from '../../core/placement/rules.ts';
 import type { ErrorCode } from '../../std/errors.ts';
 import { HubError } from '../../std/errors.ts';
 import type { LogLevel } from '../../std/logger.ts';
@@ -41,7 +41,7 @@ export type ToChild =
       readonly id: number;
       readonly question: ChildMethod;
       /** Only for `place`. */
-      readonly rules?: PlacementRules | undefined;
+      readonly rules?: RequestedRules | undefined;
     }
   | { readonly kind: 'logLevel'; readonly level: LogLevel }
   | { readonly kind: 'stop' };

@@ -1,4 +1,4 @@
-import type { PlacementRules } from '../../core/placement/rules.ts';
+import type { RequestedRules } from '../../core/placement/rules.ts';
 import type { Config } from '../../config/schema.ts';
 import { backoff } from '../../std/backoff.ts';
 import type { Clock, Random, Timer } from '../../std/clock.ts';
@@ -135,7 +135,7 @@ export class Supervisor {
   request<Q extends ChildMethod>(
     index: number,
     method: Q,
-    rules?: PlacementRules,
+    rules?: RequestedRules,
   ): Promise<ChildResponses[Q]> {
     const child = this.children[index - 1];
     if (child?.state !== 'ready') {

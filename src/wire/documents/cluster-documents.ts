@@ -1,7 +1,7 @@
 import { z } from 'zod';
 import type { Assignment } from '../../core/placement/assignment.ts';
-import type { PlacementRules } from '../../core/placement/rules.ts';
-import { checkPlacementRules } from '../../core/placement/rules.ts';
+import type { PlacementRules, RequestedRules } from '../../core/placement/rules.ts';
+import { checkPlacementRules, INVALID_SPREAD } from '../../core/placement/rules.ts';
 import type { Pools } from '../../core/placement/pools.ts';
 import { DEFAULT_POOL } from '../../core/placement/pools.ts';
 import { readDocument } from './json.ts';
@@ -45,6 +45,12 @@ const PlacementSchema = z.strictObject({
   version: z.number().default(0),
   defaultPool: z.string().default(DEFAULT_POOL),
   rules: z.array(RuleSchema).readonly(),
+});
+
+const RequestedRulesSchema = PlacementSchema.extend({
+  rules: z.array(
+    RuleSchema.extend({ spread: z.union([z.number(), z.literal('auto')], INVALID_SPREAD).optional() }),
+  ),
 });
 
 const AssignmentSchema = z.object({
@@ -146,6 +152,13 @@ export function writePlacement(rules: PlacementRules): string {
 /** @throws HubError `invalid` if the text does not contain valid placement rules; it names the property. */
 export function readPlacement(text: string): PlacementRules {
   const rules = readDocument('placement', PlacementSchema, text) as PlacementRules;
+  checkPlacementRules(rules);
+  return rules;
+}
+
+/** Like {@link readPlacement}, for rules that a user has written. */
+export function readRequestedRules(text: string): RequestedRules {
+  const rules = readDocument('placement', RequestedRulesSchema, text) as RequestedRules;
   checkPlacementRules(rules);
   return rules;
 }

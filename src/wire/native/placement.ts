@@ -1,8 +1,13 @@
 import type { MessageInitShape } from '@bufbuild/protobuf';
-import type { PlacementRule, PlacementRules } from '../../core/placement/rules.ts';
+import type {
+  PlacementRule,
+  PlacementRules,
+  RequestedRule,
+  RequestedRules,
+} from '../../core/placement/rules.ts';
 import { checkPlacementRules } from '../../core/placement/rules.ts';
 import { DEFAULT_POOL } from '../../core/placement/pools.ts';
-import { HubError } from '../../std/errors.ts';
+import { invalid } from '../../std/errors.ts';
 import type { PlacementRule as RuleMessage } from '../gen/agenthub/v1/admin_pb.ts';
 import type { PlacementRuleSchema } from '../gen/agenthub/v1/admin_pb.ts';
 
@@ -19,7 +24,7 @@ export function writeRules({ version, defaultPool, rules }: PlacementRules) {
 }
 
 /** @throws HubError `invalid` if the rules are invalid, naming the property. */
-export function readRules({ version, defaultPool, rules }: RulesMessage): PlacementRules {
+export function readRules({ version, defaultPool, rules }: RulesMessage): RequestedRules {
   const read = {
     version: Number(version),
     defaultPool: defaultPool === '' ? DEFAULT_POOL : defaultPool,
@@ -40,8 +45,10 @@ function writeRule(rule: PlacementRule): MessageInitShape<typeof PlacementRuleSc
   return { pool, match: { case: 'range', value: { prefix, first: BigInt(first), last: BigInt(last) } } };
 }
 
-function readRule({ pool, match, spread }: RuleMessage, index: number): PlacementRule {
-  const split = spread === 0 ? {} : { spread };
+function readRule({ pool, match, spread, autoSpread }: RuleMessage, index: number): RequestedRule {
+  const field = `placement.rules[${index}]`;
+  if (autoSpread && spread !== 0) throw invalid(field, 'must not have both spread and auto_spread');
+  const split = autoSpread ? { spread: 'auto' as const } : spread === 0 ? {} : { spread };
   switch (match.case) {
     case 'range': {
       const { prefix, first, last } = match.value;
@@ -53,11 +60,7 @@ function readRule({ pool, match, spread }: RuleMessage, index: number): Placemen
       return { pool, region: match.value, ...split };
     case 'taskTypes':
       return { pool, taskTypes: match.value, ...split };
-    case undefined: {
-      const field = `placement.rules[${index}]`;
-      throw new HubError('invalid', `${field}: must have one of range, agents, region, task_types`, {
-        field,
-      });
-    }
+    case undefined:
+      throw invalid(field, 'must have one of range, agents, region, task_types');
   }
 }

@@ -264,6 +264,29 @@ describe('two pools', () => {
     expect((await run('set', file)).stderr).toMatch(/changed meanwhile/);
     writeFileSync(file, 'rules: [{pool: mars, agents: "*"}]');
     expect((await run('set', file)).stderr).toMatch(/no pool mars/);
+    writeFileSync(file, 'rules: [{pool: mars, taskTypes: ocr, spread: auto}]');
+    expect((await run('set', file)).stderr).toMatch(/no pool mars/);
+    writeFileSync(file, 'rules: [{pool: default, taskTypes: ocr, spread: all}]');
+    expect((await run('set', file)).stderr).toMatch(/spread: must be auto, or an integer from 1 to 256/);
+    writeFileSync(file, 'rules: [{pool: eu-west, taskTypes: ocr, spread: auto}]');
+    const stored = JSON.parse((await run('set', file, '-o', 'json')).stdout);
+    expect(stored.rules).toEqual([{ pool: 'eu-west', taskTypes: 'ocr', spread: 2 }]);
+
+    const auto = { pool: 'default', match: { case: 'taskTypes', value: 'ocr' }, autoSpread: true } as const;
+    const version = BigInt(stored.version);
+    await expect(
+      one.call(Admin.method.setPlacement, { version, rules: [{ ...auto, spread: 2 }] }),
+    ).rejects.toThrow(/both spread and auto_spread/);
+    const { placement } = await one.call(Admin.method.setPlacement, { version, rules: [auto] });
+    expect(placement!.rules).toMatchObject([{ spread: 4, autoSpread: false }]);
+    const overHttp = await fetch(`http://127.0.0.1:${one.embedded.httpPort}/placement`, {
+      method: 'PUT',
+      body: JSON.stringify({
+        version: stored.version + 1,
+        rules: [{ pool: 'eu-west', taskTypes: 'ocr', spread: 'auto' }],
+      }),
+    });
+    expect(await overHttp.json()).toMatchObject({ rules: [{ spread: 2 }] });
   });
 
   test('workers, watchers and GetTask cover all partitions of a partitioned capability', async () => {

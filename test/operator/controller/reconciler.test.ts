@@ -102,6 +102,7 @@ describe('the API server', () => {
         { range: { prefix: 'agents_', first: 1, last: 1000 } },
         { agents: 'b-*' },
         { taskTypes: 'ocr*', spread: 4 },
+        { taskTypes: 'chat', spread: 'auto' },
         { region: 'eu-west' },
       ),
     ],
@@ -196,6 +197,19 @@ describe('the API server', () => {
       /must not end with a digit/,
     ],
     ['spread of agents', second({ agents: 'a', spread: 2 }), /spread is for rules with taskTypes only/],
+    ['a spread of 0', second({ taskTypes: 'a', spread: 0 }), /spread.* greater than or equal to 1/],
+    ['a spread of 257', second({ taskTypes: 'a', spread: 257 }), /spread.* less than or equal to 256/],
+    ['a misspelled spread', second({ taskTypes: 'a', spread: 'Auto' }), /spread.* should match '\^auto\$'/],
+    [
+      'a pool called default beside a pool without rules',
+      { pools: [{ name: 'default', rules: [{ agents: 'a' }] }, { name: 'other' }] },
+      /exactly one pool must have no rules or be called default/,
+    ],
+    [
+      'replicas of a default pool with rules',
+      pool({ replicas: 2, rules: [{ agents: 'a' }] }),
+      /is spec\.replicas/,
+    ],
     ['replicas of the default pool in two places', pool({ replicas: 2 }), /is spec\.replicas; set that/],
     [
       'more workers than there are shards for',
@@ -285,7 +299,7 @@ describe('the API server', () => {
       { nats: { managed: { servers: 5 } } },
       /can't be changed: a NATS cluster/,
     ],
-    ['the default pool', {}, { pools: [{ name: 'other' }] }, /the pool without rules must stay/],
+    ['the default pool', {}, { pools: [{ name: 'other' }] }, /the default pool must stay/],
     [
       'durability.replicas to a lower value',
       {},

@@ -1,4 +1,4 @@
-import type { PlacementRule } from '../../../core/placement/rules.ts';
+import type { RequestedRule } from '../../../core/placement/rules.ts';
 import { Admin } from '../../../wire/gen/agenthub/v1/admin_pb.ts';
 import type { Cli } from '../../cli.ts';
 import type { Command } from '../../command.ts';
@@ -49,7 +49,7 @@ export function addPlacementGet(placement: Command, cli: Cli): void {
     });
 }
 
-function described(rule: PlacementRule): { what: string; spread: string } {
+function described(rule: RequestedRule): { what: string; spread: string } {
   if ('agents' in rule) return { what: `agents ${rule.agents}`, spread: '' };
   if ('region' in rule) return { what: `agents *@${rule.region}`, spread: '' };
   if ('taskTypes' in rule) return { what: `type:${rule.taskTypes}`, spread: `${rule.spread ?? 1}` };

@@ -1,7 +1,8 @@
 import { documentIn } from '../../../config/document.ts';
 import { readText } from '../../../config/read-text.ts';
+import { hasOnlyNumbers, resolveRules } from '../../../core/placement/requested-rules.ts';
 import { HubError } from '../../../std/errors.ts';
-import { readPlacement } from '../../../wire/documents/cluster-documents.ts';
+import { readRequestedRules } from '../../../wire/documents/cluster-documents.ts';
 import { Admin } from '../../../wire/gen/agenthub/v1/admin_pb.ts';
 import { writeRules } from '../../../wire/native/placement.ts';
 import type { Cli } from '../../cli.ts';
@@ -25,12 +26,19 @@ export function addPlacementSet(placement: Command, cli: Cli): void {
         "printf 'rules: [{pool: eu-west, region: eu-west}]' > rules.yaml",
         'an example: agents such as `planner@eu-west` are placed in the pool eu-west',
       ],
+      [
+        "printf 'rules: [{pool: default, taskTypes: ocr, spread: auto}]' > rules.yaml",
+        'an example: the capability `ocr` gets one partition in each shard, so that all brokers can serve it',
+      ],
     )
     .action(async (file: string) => {
       const document = read(file);
       using broker = cli.caller(command);
-      const { version = (await broker.call(Admin.method.getPlacement, {})).placement!.version } = document;
-      const rules = readPlacement(JSON.stringify({ ...document, version: Number(version) }));
+      const current = async () => (await broker.call(Admin.method.getPlacement, {})).placement!;
+      const { version = (await current()).version } = document;
+      const requested = readRequestedRules(JSON.stringify({ ...document, version: Number(version) }));
+      // Resolved here, because a broker before release 0.3.0 would ignore `auto_spread`.
+      const rules = hasOnlyNumbers(requested) ? requested : resolveRules(requested, (await current()).pools);
       const view = placementView(
         (await broker.call(Admin.method.setPlacement, writeRules(rules))).placement!,
       );

@@ -26,7 +26,7 @@ const SPEC = {
   ],
 };
 const ONE_POOL = { ...SPEC, pools: [{ name: 'default' }] };
-const DESIRED_RULES = desiredRules(cluster(SPEC));
+const DESIRED_RULES = desiredRules(cluster(SPEC)) as PlacementDocument['rules'];
 const POOLS = [
   { name: 'default', firstShard: 0, shards: 4, brokers: 1 },
   { name: 'ocr', firstShard: 4, shards: 2, brokers: 1 },
@@ -119,11 +119,43 @@ describe('the placement rules', () => {
     expect(condition(unreported, 'Progressing')).toMatchObject({ status: 'True', reason: 'Placing' });
   });
 
-  test('are kept if they were set manually and there has never been a second pool', () => {
+  test('are kept if they were set manually and the spec has none', () => {
     const byHand = known([{ pool: 'default', taskTypes: 'hot', spread: 8 }], POOLS.slice(0, 1));
     const planned = plan(snapshot(ONE_POOL, { pods: { default: PODS.default }, placement: byHand }));
     expect(planned.place).toBeUndefined();
     expect(planned.status.placement).toBeUndefined();
+  });
+
+  test.each([
+    [4, 4],
+    [1, 1],
+    [1024, 256],
+  ])('turn auto in a single pool of %i shards into %i partitions, and are sent once', (shards, spread) => {
+    const rules = [{ taskTypes: 'ocr', spread: 'auto' }];
+    const single = cluster({ ...SPEC, shards, pools: [{ name: 'default', rules }] });
+    const pools = [{ ...POOLS[0]!, shards }];
+    const { change } = planPlacement(single, [], known([], pools));
+    expect(change?.rules).toEqual([{ pool: 'default', taskTypes: 'ocr', spread }]);
+    expect(planPlacement(single, [], known(change!.rules, pools))).toMatchObject({
+      change: undefined,
+      inForce: true,
+      status: { version: 7, rules: 1 },
+    });
+  });
+
+  test('take auto from the shards that a pool has, also if the spec disagrees', () => {
+    const ocr = { ...SPEC.pools[1], rules: [{ taskTypes: 'ocr', spread: 'auto' }] };
+    const two = cluster({ ...SPEC, pools: [SPEC.pools[0], ocr] });
+    expect(planPlacement(two, [], known([], POOLS.slice(0, 1))).change).toBeUndefined();
+    const { change } = planPlacement(two, [], known([], [POOLS[0]!, { ...POOLS[1]!, shards: 8 }]));
+    expect(change?.rules).toEqual([{ pool: 'ocr', taskTypes: 'ocr', spread: 8 }]);
+  });
+
+  test('are removed with the last rule of a single pool', () => {
+    const single = cluster(ONE_POOL, { status: { placement: { version: 7, rules: 1 } } });
+    const split = known([{ pool: 'default', taskTypes: 'ocr', spread: 4 }]);
+    expect(planPlacement(single, [], split).change?.rules).toEqual([]);
+    expect(planPlacement(single, [], known([])).status).toBeUndefined();
   });
 
   test('call the pool without rules default, whatever its name in the spec', () => {
