@@ -131,6 +131,14 @@ export class Client {
     return publishTask((batch, done) => this.publish(batch, done), task, options);
   }
 
+  /**
+   * Makes the id that a front end has generated name a suggested partition, if the mailbox is split. The id must start
+   * with 12 random hexadecimal digits.
+   */
+  namePartition(mailbox: string, generatedId: string): string {
+    return this.#services.publisher.namePartition(this.#caller, mailbox, generatedId);
+  }
+
   /** Stores a large payload, and resolves when it is durable. It is deleted unless a task or a result refers to it soon. */
   uploadPayload(upload: Upload): Promise<PayloadRef> {
     return this.#services.payloads.upload(upload, this.#caller).catch((error) => this.#rethrow(error));

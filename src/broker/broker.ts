@@ -18,11 +18,13 @@ import { idKey } from '../std/hash/id-hash.ts';
 import type { Logger } from '../std/logger.ts';
 import { TextCache } from '../wire/codec/text-cache.ts';
 import type { CancelOutcome } from '../wire/gen/agenthub/v1/session_pb.ts';
-import { taskHash } from '../wire/native/tasks/task-scan.ts';
+import { NO_KEYS } from '../wire/native/tasks/task-keys.ts';
+import { partitionOfTask } from '../wire/native/tasks/task-partition.ts';
 import type { MailboxLimits } from './ingress/capacity.ts';
 import { CapacityTracker } from './ingress/capacity.ts';
 import { Ingress } from './ingress/ingress.ts';
 import { MemoryWatermark } from './ingress/memory-watermark.ts';
+import { PartitionAdvisor } from './ingress/partition-advisor.ts';
 import type { Intake, TaskTraces } from './ingress/tracing.ts';
 import { KeyMigration } from './key-migration.ts';
 import { LayoutFollower } from './layout.ts';
@@ -159,6 +161,7 @@ export class Broker {
   readonly router: Router;
   /** How full the shards are, here and on other brokers. */
   readonly capacity: CapacityTracker;
+  readonly advisor: PartitionAdvisor;
   readonly history: History;
   readonly streamLimits: StreamLimits;
   /** These reach the tasks of all brokers. */
@@ -238,6 +241,7 @@ export class Broker {
       taskBytes: options.limits.taskBytes,
       batchTasks: options.limits.batchTasks,
       level: () => cluster.level,
+      namePartition: (mailbox, id) => this.advisor.name(mailbox, id),
       createChild: (child, done) => this.childCreator.create(child, done),
       checkDuplicates: (shard, entries, done) => this.duplicateReporter.check(shard, entries, done),
       checkRejections: (shard, tasks, done) => this.rejectionCheck.check(shard, tasks, done),
@@ -313,6 +317,12 @@ export class Broker {
       shards: this.shards,
       limits: options.limits,
       memory: this.memory,
+    });
+    this.advisor = new PartitionAdvisor({
+      ...parts,
+      shards: this.shards,
+      capacity: this.capacity,
+      throttles: this.throttles,
     });
     this.maintenance = new MaintenanceScheduler({
       ...parts,
@@ -610,10 +620,10 @@ export class Broker {
     return this.shardMap.shardOf(mailbox);
   }
 
-  /** The mailbox that holds the task with this id: `mailbox`, or one of its partitions. */
+  /** The mailbox that holds the task with this id: `mailbox`, or one of its partitions unless the task has a key. */
   mailboxOf(mailbox: string, id: string): string {
     if (this.shardMap.isPlain) return mailbox;
-    return this.shardMap.partitionOf(mailbox, taskHash(idKey(this.log.generation), mailbox, id)[1]!);
+    return partitionOfTask(this.shardMap, idKey(this.log.generation), { mailbox, id, keys: NO_KEYS });
   }
 
   /** The owner of a mailbox, if it is on this broker. */

@@ -40,7 +40,14 @@ import type { Transport, UnaryMethod } from './connection/link.ts';
 import type { Mailbox } from './mailboxes.ts';
 import { nameOf, taskMailboxName, typesOf } from './mailboxes.ts';
 import type { Cancellation, OutgoingTask, Payload, ReceivedTask, TaskInput, TaskResult } from './messages.ts';
-import { cancellationOf, durabilityNumber, checkSupported, fieldsOf, TaskProgress } from './messages.ts';
+import {
+  cancellationOf,
+  durabilityNumber,
+  checkSupported,
+  fieldsOf,
+  mailboxOf,
+  TaskProgress,
+} from './messages.ts';
 import type { BatchOutcome, RetryPredicate, TaskHandle } from './publishing/publisher.ts';
 import { RegistryClient } from './queries/registry.ts';
 import type { JsonSchema, Schema } from './values/schema.ts';
@@ -90,7 +97,7 @@ const LISTEN = optionNames<Pick<WorkOptions, 'types' | 'agent'>>({ types: true, 
 const WATCH = optionNames<Pick<WorkOptions, 'types'>>({ types: true });
 
 /** Options of a {@link Hub}. */
-export interface HubOptions extends Omit<SessionOptions, 'onProgress' | 'onTakenOver'> {
+export interface HubOptions extends Omit<SessionOptions, 'onProgress'> {
   /** The default requester of tasks and name of workers; empty: none. */
   readonly agent: string;
   /** Timeout of unary calls, in milliseconds. */
@@ -115,9 +122,6 @@ export class Hub implements AsyncDisposable {
   private readonly registry: RegistryClient;
   private readonly inboxes = new Map<string, Inbox>();
   private readonly workers = new Set<Worker | BatchWorker | Watcher>();
-  /** Makes task ids unique to this connection. */
-  private prefix: string;
-  private published = 0;
   /** The most recent caller-chosen task ids. */
   private readonly chosenIds = new BoundedCache<true>(MAX_CHOSEN_IDS);
   private readonly requests: Requests;
@@ -133,8 +137,6 @@ export class Hub implements AsyncDisposable {
 
   constructor(transport: Transport, options: HubOptions) {
     this.options = options;
-    const newPrefix = (): string => `${options.random.token(8)}-`;
-    this.prefix = newPrefix();
     const changed = guarded(options.logger, 'onStateChange', options.onStateChange);
     this.session = new Session(transport, {
       ...options,
@@ -146,8 +148,6 @@ export class Hub implements AsyncDisposable {
         changed(state, why);
       },
       onProgress: (progress) => this.progressed(progress),
-      // A clone of this process generates the same ids, so the broker would drop our tasks as duplicates.
-      onTakenOver: () => (this.prefix = newPrefix()),
     });
     const { session } = this;
     const waitWarnings = new WaitWarnings({ ...options, session, lookUp: (task) => this.getTask(task) });
@@ -689,7 +689,7 @@ export class Hub implements AsyncDisposable {
   private prepareTask(task: TaskInput, idOf?: IdDerivation): OutgoingTask {
     checkIsTask(task);
     const { agent } = this.options;
-    const id = task.id || this.prefix + (this.published++).toString(36);
+    const id = task.id || this.session.taskIds.next(mailboxOf(task));
     if (task.id) this.chosenIds.set(id, true);
     const outgoing = fieldsOf(task, id, agent);
     checkSupported(outgoing, this.featureLevel);
@@ -706,7 +706,7 @@ export class Hub implements AsyncDisposable {
 
   /** The agent that gets the results: the given one, that of the connection, or a name unique to the connection. */
   private requester(agent: string | undefined): string {
-    return agent || this.options.agent || `${GENERATED_NAME_PREFIX}${this.prefix.slice(0, -1)}`;
+    return agent || this.options.agent || `${GENERATED_NAME_PREFIX}${this.session.taskIds.token}`;
   }
 
   private agentFor({ agent }: Pick<WorkOptions, 'agent'>): string {
@@ -714,7 +714,7 @@ export class Hub implements AsyncDisposable {
   }
 
   private readonly isOwn = (taskId: string): boolean =>
-    taskId.startsWith(this.prefix) || this.chosenIds.get(taskId) === true;
+    this.session.taskIds.isOwn(taskId) || this.chosenIds.get(taskId) === true;
 
   private inbox(agent: string): Inbox {
     let inbox = this.inboxes.get(agent);

@@ -31,6 +31,8 @@ export interface LoadReport {
   readonly draining?: boolean | undefined;
   /** Full mailboxes with the limit that they have reached; at most a thousand. */
   readonly full: readonly (readonly [shard: number, mailbox: string, limit: string])[];
+  /** Partitions with a backlog, for which no broker should suggest more tasks; '' stands for all of a shard. */
+  readonly crowded?: readonly (readonly [shard: number, partition: string])[] | undefined;
   /** Number of agents' mailboxes with an attachment, by shard; shards without any are left out. */
   readonly recipients: readonly (readonly [shard: number, count: number])[];
   /** The same for namespaces other than the default one; undefined if there are none. */

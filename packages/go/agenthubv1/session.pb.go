@@ -2631,6 +2631,73 @@ func (x *GoAway) GetDraining() bool {
 	return false
 }
 
+// The partitions of a split capability that the ids which the client generates should name, so that the tasks stay on
+// this broker. An id names a partition with the suffix `~p<number>`, if it starts with 12 lower-case hexadecimal digits
+// and otherwise has only ASCII letters, digits, `-` and `_`. A client may ignore suggestions.
+//
+// A suggestion replaces the previous one for its mailbox, and ends with the connection.
+type PartitionSuggestion struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Mailbox string                 `protobuf:"bytes,1,opt,name=mailbox,proto3" json:"mailbox,omitempty"`
+	// Consecutive ids name these in turn. If the list is empty, ids name no partition.
+	Partitions []uint32 `protobuf:"varint,2,rep,packed,name=partitions,proto3" json:"partitions,omitempty"`
+	// How many ids may use the suggestion. The broker renews it while the client publishes.
+	Ids           uint32 `protobuf:"varint,3,opt,name=ids,proto3" json:"ids,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PartitionSuggestion) Reset() {
+	*x = PartitionSuggestion{}
+	mi := &file_agenthub_v1_session_proto_msgTypes[32]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PartitionSuggestion) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PartitionSuggestion) ProtoMessage() {}
+
+func (x *PartitionSuggestion) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_session_proto_msgTypes[32]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PartitionSuggestion.ProtoReflect.Descriptor instead.
+func (*PartitionSuggestion) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{32}
+}
+
+func (x *PartitionSuggestion) GetMailbox() string {
+	if x != nil {
+		return x.Mailbox
+	}
+	return ""
+}
+
+func (x *PartitionSuggestion) GetPartitions() []uint32 {
+	if x != nil {
+		return x.Partitions
+	}
+	return nil
+}
+
+func (x *PartitionSuggestion) GetIds() uint32 {
+	if x != nil {
+		return x.Ids
+	}
+	return 0
+}
+
 type ServerFrame struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
 	Welcome      *Welcome               `protobuf:"bytes,1,opt,name=welcome,proto3" json:"welcome,omitempty"`
@@ -2648,14 +2715,16 @@ type ServerFrame struct {
 	// The feature level that all brokers support, or 0 if there is no news. Sent with a `Welcome` whose `level` is higher, as
 	// during a rolling upgrade. Sent again when it has risen, before the next delivery or with the next heartbeat. What needs
 	// `Welcome.level` 4 also needs this level to be 4.
-	ClusterLevel  uint32 `protobuf:"varint,13,opt,name=cluster_level,json=clusterLevel,proto3" json:"cluster_level,omitempty"`
+	ClusterLevel uint32 `protobuf:"varint,13,opt,name=cluster_level,json=clusterLevel,proto3" json:"cluster_level,omitempty"`
+	// Sent to a session that publishes to a split capability, once all brokers have feature level 4.
+	Suggestions   []*PartitionSuggestion `protobuf:"bytes,14,rep,name=suggestions,proto3" json:"suggestions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ServerFrame) Reset() {
 	*x = ServerFrame{}
-	mi := &file_agenthub_v1_session_proto_msgTypes[32]
+	mi := &file_agenthub_v1_session_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2667,7 +2736,7 @@ func (x *ServerFrame) String() string {
 func (*ServerFrame) ProtoMessage() {}
 
 func (x *ServerFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_session_proto_msgTypes[32]
+	mi := &file_agenthub_v1_session_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2680,7 +2749,7 @@ func (x *ServerFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerFrame.ProtoReflect.Descriptor instead.
 func (*ServerFrame) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{32}
+	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ServerFrame) GetWelcome() *Welcome {
@@ -2772,6 +2841,13 @@ func (x *ServerFrame) GetClusterLevel() uint32 {
 		return x.ClusterLevel
 	}
 	return 0
+}
+
+func (x *ServerFrame) GetSuggestions() []*PartitionSuggestion {
+	if x != nil {
+		return x.Suggestions
+	}
+	return nil
 }
 
 var File_agenthub_v1_session_proto protoreflect.FileDescriptor
@@ -2998,7 +3074,13 @@ const file_agenthub_v1_session_proto_rawDesc = "" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x1f\n" +
 	"\vdeadline_ms\x18\x03 \x01(\rR\n" +
 	"deadlineMs\x12\x1a\n" +
-	"\bdraining\x18\x04 \x01(\bR\bdraining\"\x87\x05\n" +
+	"\bdraining\x18\x04 \x01(\bR\bdraining\"a\n" +
+	"\x13PartitionSuggestion\x12\x18\n" +
+	"\amailbox\x18\x01 \x01(\tR\amailbox\x12\x1e\n" +
+	"\n" +
+	"partitions\x18\x02 \x03(\rR\n" +
+	"partitions\x12\x10\n" +
+	"\x03ids\x18\x03 \x01(\rR\x03ids\"\xcb\x05\n" +
 	"\vServerFrame\x12.\n" +
 	"\awelcome\x18\x01 \x01(\v2\x14.agenthub.v1.WelcomeR\awelcome\x121\n" +
 	"\battached\x18\x02 \x03(\v2\x15.agenthub.v1.AttachedR\battached\x128\n" +
@@ -3015,7 +3097,8 @@ const file_agenthub_v1_session_proto_rawDesc = "" +
 	" \x01(\bR\flistInFlight\x12,\n" +
 	"\ago_away\x18\v \x01(\v2\x13.agenthub.v1.GoAwayR\x06goAway\x122\n" +
 	"\twrite_ack\x18\f \x03(\v2\x15.agenthub.v1.WriteAckR\bwriteAck\x12#\n" +
-	"\rcluster_level\x18\r \x01(\rR\fclusterLevel*\x88\x01\n" +
+	"\rcluster_level\x18\r \x01(\rR\fclusterLevel\x12B\n" +
+	"\vsuggestions\x18\x0e \x03(\v2 .agenthub.v1.PartitionSuggestionR\vsuggestions*\x88\x01\n" +
 	"\n" +
 	"Durability\x12\x1a\n" +
 	"\x16DURABILITY_UNSPECIFIED\x10\x00\x12\x15\n" +
@@ -3048,75 +3131,76 @@ func file_agenthub_v1_session_proto_rawDescGZIP() []byte {
 }
 
 var file_agenthub_v1_session_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_agenthub_v1_session_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
+var file_agenthub_v1_session_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
 var file_agenthub_v1_session_proto_goTypes = []any{
-	(Durability)(0),        // 0: agenthub.v1.Durability
-	(SlotChange)(0),        // 1: agenthub.v1.SlotChange
-	(CancelOutcome)(0),     // 2: agenthub.v1.CancelOutcome
-	(*Refusal)(nil),        // 3: agenthub.v1.Refusal
-	(*Hello)(nil),          // 4: agenthub.v1.Hello
-	(*Attach)(nil),         // 5: agenthub.v1.Attach
-	(*Detach)(nil),         // 6: agenthub.v1.Detach
-	(*Publish)(nil),        // 7: agenthub.v1.Publish
-	(*PublishAck)(nil),     // 8: agenthub.v1.PublishAck
-	(*AssignedId)(nil),     // 9: agenthub.v1.AssignedId
-	(*Recipients)(nil),     // 10: agenthub.v1.Recipients
-	(*Delivery)(nil),       // 11: agenthub.v1.Delivery
-	(*Settlement)(nil),     // 12: agenthub.v1.Settlement
-	(*Completed)(nil),      // 13: agenthub.v1.Completed
-	(*Failed)(nil),         // 14: agenthub.v1.Failed
-	(*Released)(nil),       // 15: agenthub.v1.Released
-	(*Suspension)(nil),     // 16: agenthub.v1.Suspension
-	(*Write)(nil),          // 17: agenthub.v1.Write
-	(*WriteBatch)(nil),     // 18: agenthub.v1.WriteBatch
-	(*WriteAck)(nil),       // 19: agenthub.v1.WriteAck
-	(*Settle)(nil),         // 20: agenthub.v1.Settle
-	(*SettleAck)(nil),      // 21: agenthub.v1.SettleAck
-	(*Extend)(nil),         // 22: agenthub.v1.Extend
-	(*ProgressUpdate)(nil), // 23: agenthub.v1.ProgressUpdate
-	(*CancelCall)(nil),     // 24: agenthub.v1.CancelCall
-	(*CancelAnswer)(nil),   // 25: agenthub.v1.CancelAnswer
-	(*Window)(nil),         // 26: agenthub.v1.Window
-	(*Heartbeat)(nil),      // 27: agenthub.v1.Heartbeat
-	(*InFlight)(nil),       // 28: agenthub.v1.InFlight
-	(*ClientFrame)(nil),    // 29: agenthub.v1.ClientFrame
-	(*Welcome)(nil),        // 30: agenthub.v1.Welcome
-	(*Limits)(nil),         // 31: agenthub.v1.Limits
-	(*Attached)(nil),       // 32: agenthub.v1.Attached
-	(*Abort)(nil),          // 33: agenthub.v1.Abort
-	(*GoAway)(nil),         // 34: agenthub.v1.GoAway
-	(*ServerFrame)(nil),    // 35: agenthub.v1.ServerFrame
-	nil,                    // 36: agenthub.v1.Completed.HeadersEntry
-	(*Task)(nil),           // 37: agenthub.v1.Task
-	(*Result)(nil),         // 38: agenthub.v1.Result
-	(*PayloadRef)(nil),     // 39: agenthub.v1.PayloadRef
-	(*Content)(nil),        // 40: agenthub.v1.Content
-	(*StepPart)(nil),       // 41: agenthub.v1.StepPart
-	(*Step)(nil),           // 42: agenthub.v1.Step
-	(*Progress)(nil),       // 43: agenthub.v1.Progress
+	(Durability)(0),             // 0: agenthub.v1.Durability
+	(SlotChange)(0),             // 1: agenthub.v1.SlotChange
+	(CancelOutcome)(0),          // 2: agenthub.v1.CancelOutcome
+	(*Refusal)(nil),             // 3: agenthub.v1.Refusal
+	(*Hello)(nil),               // 4: agenthub.v1.Hello
+	(*Attach)(nil),              // 5: agenthub.v1.Attach
+	(*Detach)(nil),              // 6: agenthub.v1.Detach
+	(*Publish)(nil),             // 7: agenthub.v1.Publish
+	(*PublishAck)(nil),          // 8: agenthub.v1.PublishAck
+	(*AssignedId)(nil),          // 9: agenthub.v1.AssignedId
+	(*Recipients)(nil),          // 10: agenthub.v1.Recipients
+	(*Delivery)(nil),            // 11: agenthub.v1.Delivery
+	(*Settlement)(nil),          // 12: agenthub.v1.Settlement
+	(*Completed)(nil),           // 13: agenthub.v1.Completed
+	(*Failed)(nil),              // 14: agenthub.v1.Failed
+	(*Released)(nil),            // 15: agenthub.v1.Released
+	(*Suspension)(nil),          // 16: agenthub.v1.Suspension
+	(*Write)(nil),               // 17: agenthub.v1.Write
+	(*WriteBatch)(nil),          // 18: agenthub.v1.WriteBatch
+	(*WriteAck)(nil),            // 19: agenthub.v1.WriteAck
+	(*Settle)(nil),              // 20: agenthub.v1.Settle
+	(*SettleAck)(nil),           // 21: agenthub.v1.SettleAck
+	(*Extend)(nil),              // 22: agenthub.v1.Extend
+	(*ProgressUpdate)(nil),      // 23: agenthub.v1.ProgressUpdate
+	(*CancelCall)(nil),          // 24: agenthub.v1.CancelCall
+	(*CancelAnswer)(nil),        // 25: agenthub.v1.CancelAnswer
+	(*Window)(nil),              // 26: agenthub.v1.Window
+	(*Heartbeat)(nil),           // 27: agenthub.v1.Heartbeat
+	(*InFlight)(nil),            // 28: agenthub.v1.InFlight
+	(*ClientFrame)(nil),         // 29: agenthub.v1.ClientFrame
+	(*Welcome)(nil),             // 30: agenthub.v1.Welcome
+	(*Limits)(nil),              // 31: agenthub.v1.Limits
+	(*Attached)(nil),            // 32: agenthub.v1.Attached
+	(*Abort)(nil),               // 33: agenthub.v1.Abort
+	(*GoAway)(nil),              // 34: agenthub.v1.GoAway
+	(*PartitionSuggestion)(nil), // 35: agenthub.v1.PartitionSuggestion
+	(*ServerFrame)(nil),         // 36: agenthub.v1.ServerFrame
+	nil,                         // 37: agenthub.v1.Completed.HeadersEntry
+	(*Task)(nil),                // 38: agenthub.v1.Task
+	(*Result)(nil),              // 39: agenthub.v1.Result
+	(*PayloadRef)(nil),          // 40: agenthub.v1.PayloadRef
+	(*Content)(nil),             // 41: agenthub.v1.Content
+	(*StepPart)(nil),            // 42: agenthub.v1.StepPart
+	(*Step)(nil),                // 43: agenthub.v1.Step
+	(*Progress)(nil),            // 44: agenthub.v1.Progress
 }
 var file_agenthub_v1_session_proto_depIdxs = []int32{
-	37, // 0: agenthub.v1.Publish.tasks:type_name -> agenthub.v1.Task
+	38, // 0: agenthub.v1.Publish.tasks:type_name -> agenthub.v1.Task
 	0,  // 1: agenthub.v1.Publish.durability:type_name -> agenthub.v1.Durability
 	0,  // 2: agenthub.v1.PublishAck.durability:type_name -> agenthub.v1.Durability
 	3,  // 3: agenthub.v1.PublishAck.refused:type_name -> agenthub.v1.Refusal
 	9,  // 4: agenthub.v1.PublishAck.assigned:type_name -> agenthub.v1.AssignedId
 	10, // 5: agenthub.v1.PublishAck.recipients:type_name -> agenthub.v1.Recipients
-	37, // 6: agenthub.v1.Delivery.task:type_name -> agenthub.v1.Task
-	38, // 7: agenthub.v1.Delivery.result:type_name -> agenthub.v1.Result
+	38, // 6: agenthub.v1.Delivery.task:type_name -> agenthub.v1.Task
+	39, // 7: agenthub.v1.Delivery.result:type_name -> agenthub.v1.Result
 	13, // 8: agenthub.v1.Settlement.completed:type_name -> agenthub.v1.Completed
 	14, // 9: agenthub.v1.Settlement.failed:type_name -> agenthub.v1.Failed
 	15, // 10: agenthub.v1.Settlement.released:type_name -> agenthub.v1.Released
-	36, // 11: agenthub.v1.Completed.headers:type_name -> agenthub.v1.Completed.HeadersEntry
-	39, // 12: agenthub.v1.Completed.payload_ref:type_name -> agenthub.v1.PayloadRef
+	37, // 11: agenthub.v1.Completed.headers:type_name -> agenthub.v1.Completed.HeadersEntry
+	40, // 12: agenthub.v1.Completed.payload_ref:type_name -> agenthub.v1.PayloadRef
 	16, // 13: agenthub.v1.Released.suspension:type_name -> agenthub.v1.Suspension
-	40, // 14: agenthub.v1.Suspension.question:type_name -> agenthub.v1.Content
-	40, // 15: agenthub.v1.Suspension.state:type_name -> agenthub.v1.Content
-	40, // 16: agenthub.v1.Write.chunks:type_name -> agenthub.v1.Content
-	40, // 17: agenthub.v1.Write.state:type_name -> agenthub.v1.Content
+	41, // 14: agenthub.v1.Suspension.question:type_name -> agenthub.v1.Content
+	41, // 15: agenthub.v1.Suspension.state:type_name -> agenthub.v1.Content
+	41, // 16: agenthub.v1.Write.chunks:type_name -> agenthub.v1.Content
+	41, // 17: agenthub.v1.Write.state:type_name -> agenthub.v1.Content
 	1,  // 18: agenthub.v1.Write.slot:type_name -> agenthub.v1.SlotChange
-	41, // 19: agenthub.v1.Write.parts:type_name -> agenthub.v1.StepPart
-	42, // 20: agenthub.v1.Write.steps:type_name -> agenthub.v1.Step
+	42, // 19: agenthub.v1.Write.parts:type_name -> agenthub.v1.StepPart
+	43, // 20: agenthub.v1.Write.steps:type_name -> agenthub.v1.Step
 	17, // 21: agenthub.v1.WriteBatch.writes:type_name -> agenthub.v1.Write
 	3,  // 22: agenthub.v1.WriteAck.refused:type_name -> agenthub.v1.Refusal
 	12, // 23: agenthub.v1.Settle.settlements:type_name -> agenthub.v1.Settlement
@@ -3144,16 +3228,17 @@ var file_agenthub_v1_session_proto_depIdxs = []int32{
 	21, // 45: agenthub.v1.ServerFrame.settle_ack:type_name -> agenthub.v1.SettleAck
 	33, // 46: agenthub.v1.ServerFrame.abort:type_name -> agenthub.v1.Abort
 	11, // 47: agenthub.v1.ServerFrame.delivery:type_name -> agenthub.v1.Delivery
-	43, // 48: agenthub.v1.ServerFrame.progress:type_name -> agenthub.v1.Progress
+	44, // 48: agenthub.v1.ServerFrame.progress:type_name -> agenthub.v1.Progress
 	25, // 49: agenthub.v1.ServerFrame.cancel:type_name -> agenthub.v1.CancelAnswer
 	27, // 50: agenthub.v1.ServerFrame.heartbeat:type_name -> agenthub.v1.Heartbeat
 	34, // 51: agenthub.v1.ServerFrame.go_away:type_name -> agenthub.v1.GoAway
 	19, // 52: agenthub.v1.ServerFrame.write_ack:type_name -> agenthub.v1.WriteAck
-	53, // [53:53] is the sub-list for method output_type
-	53, // [53:53] is the sub-list for method input_type
-	53, // [53:53] is the sub-list for extension type_name
-	53, // [53:53] is the sub-list for extension extendee
-	0,  // [0:53] is the sub-list for field type_name
+	35, // 53: agenthub.v1.ServerFrame.suggestions:type_name -> agenthub.v1.PartitionSuggestion
+	54, // [54:54] is the sub-list for method output_type
+	54, // [54:54] is the sub-list for method input_type
+	54, // [54:54] is the sub-list for extension type_name
+	54, // [54:54] is the sub-list for extension extendee
+	0,  // [0:54] is the sub-list for field type_name
 }
 
 func init() { file_agenthub_v1_session_proto_init() }
@@ -3176,7 +3261,7 @@ func file_agenthub_v1_session_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_agenthub_v1_session_proto_rawDesc), len(file_agenthub_v1_session_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   34,
+			NumMessages:   35,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -34,6 +34,7 @@ import { FrameSender, RESUMED } from './frame-sender.ts';
 import { SessionLeases } from './leases.ts';
 import { SessionPublishes } from './publishes.ts';
 import { SessionSettlements } from './settlements.ts';
+import { SessionSuggestions } from './suggestions.ts';
 import type { TaskLookup } from '../tasks/lookup.ts';
 import type { NamespaceQuota } from '../quotas/namespace-quotas.ts';
 import { Traffic } from './traffic.ts';
@@ -114,6 +115,7 @@ export class Session implements LocalSession, ClientFrameVisitor {
   private readonly leases: SessionLeases;
   private readonly publishes: SessionPublishes;
   private readonly settlements: SessionSettlements;
+  private readonly suggestions: SessionSuggestions;
   private readonly tasks = new Traffic();
   /** Attachments whose deliveries were held back because the connection was full. */
   private readonly blocked = new Set<number>();
@@ -141,9 +143,11 @@ export class Session implements LocalSession, ClientFrameVisitor {
     ));
     const abort = (lease: Uint8Array, reason: string): void => this.sendAbort(lease, reason);
     const leases = (this.leases = new SessionLeases({ session: this, broker, tokens, abort }));
+    const suggestions = (this.suggestions = new SessionSuggestions(broker, sender));
     const context = {
       origin: this.session,
       traffic: this.tasks,
+      suggestions,
       reads: (agent: string) => attachments.reads(agent),
     };
     this.publishes = new SessionPublishes({ context, publisher, auth, sender, clock });
@@ -227,6 +231,7 @@ export class Session implements LocalSession, ClientFrameVisitor {
     this.opening = { hasHello: false, attachments: new Set(), isComplete: hello.attachmentsComplete };
     this.blocked.clear();
     this.leases.reconnected();
+    this.suggestions.reset();
     this.frameReceived(options.clock.now());
     this.incarnation = hello.incarnation;
     this.readsPayloadRefs = hello.readsPayloadRefs;
@@ -556,6 +561,7 @@ export class Session implements LocalSession, ClientFrameVisitor {
     if (leases.disagree(inFlight, hash)) sender.send({ listInFlight: true });
     sender.send({ heartbeat: { inFlight: leases.count, hash: leases.hash } });
     this.announceLevel();
+    this.suggestions.refresh();
   }
 
   inFlight({ leases }: InFlight): void {

@@ -13,13 +13,13 @@ import type { TaskLookup } from './lookup.ts';
 
 /** Publishes batches for all front ends, with the caller's permissions, namespace and quotas. */
 export class Publisher {
-  private readonly broker: Pick<Broker, 'log'>;
+  private readonly broker: Pick<Broker, 'log' | 'advisor'>;
   private readonly quotas: Quotas;
   private readonly payloads: Pick<Payloads, 'claim'>;
   private readonly lookup: Pick<TaskLookup, 'checkScheduleChange'>;
 
   constructor(
-    broker: Pick<Broker, 'log'>,
+    broker: Pick<Broker, 'log' | 'advisor'>,
     quotas: Quotas,
     payloads: Pick<Payloads, 'claim'>,
     lookup: Pick<TaskLookup, 'checkScheduleChange'>,
@@ -65,12 +65,17 @@ export class Publisher {
     done({ durability: durabilityOf(log.durability), refused, details: undefined });
   }
 
+  /** See `Client.namePartition`. */
+  namePartition({ names }: Caller, mailbox: string, generatedId: string): string {
+    return this.broker.advisor.name(names.qualify(mailbox, 'task.to'), generatedId);
+  }
+
   /** Charges the batch to the principal, and returns the function that passes the batch to the ingress. */
   private prepare(
     caller: Caller,
     permissions: Permissions,
     { bytes, tasks, checked, metadata }: Batch,
-    { origin, reads, traffic, guard }: SessionContext & Partial<Pick<PublishContext, 'guard'>>,
+    { origin, reads, traffic, suggestions, guard }: SessionContext & Partial<Pick<PublishContext, 'guard'>>,
     done: (outcome: PublishOutcome) => void,
   ): () => void {
     const { names } = caller;
@@ -101,6 +106,7 @@ export class Publisher {
       origin,
       reads,
       traffic,
+      suggestions,
       ack,
       assigned: (index, id) => ((details ??= {}).assigned ??= []).push({ index, id }),
       recipients: (index, count) => ((details ??= {}).recipients ??= []).push({ index, count }),
@@ -144,7 +150,7 @@ interface AckDetails {
 }
 
 /** What the ingress needs to know about the session that publishes. */
-export type SessionContext = Pick<PublishContext, 'origin' | 'reads' | 'traffic'>;
+export type SessionContext = Pick<PublishContext, 'origin' | 'reads' | 'traffic' | 'suggestions'>;
 
 const NO_SESSION: SessionContext = { origin: '' };
 const AUTHORIZED = { ...NO_SESSION, guard: () => undefined };

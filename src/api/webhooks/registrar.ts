@@ -51,7 +51,10 @@ export class Registrar implements WebhookClient {
     options: Pick<PublishTaskOptions, 'durability'> = {},
   ): Promise<PublishedTask> {
     const { store, random } = this.#enabled();
-    const name = { mailbox: task.to, taskId: task.id || random.token(12) };
+    const name = {
+      mailbox: task.to,
+      taskId: task.id || this.#client.namePartition(task.to, random.token(12)),
+    };
     this.#authorizePublish(task, name);
     const subscription = this.#subscriptionOf(webhook, {
       ...name,

@@ -1,4 +1,5 @@
 import type { Cluster, LoadReport } from '../../cluster/cluster.ts';
+import { parsePartition } from '../../core/placement/rules.ts';
 import type { ShardMap } from '../../core/placement/shard-map.ts';
 import { DEFAULT_NAMESPACE, namespaceOf } from '../../core/namespace.ts';
 import type { Log } from '../../log/log.ts';
@@ -16,6 +17,12 @@ const OVERFLOW = 2;
 
 /** A limit is near when this share of what it allows is used. */
 export const NEAR_SHARE = 0.75;
+
+/** A partition is crowded when its backlog has reached this share of a limit. */
+const BACKLOG_SHARE = 1 / 16;
+
+/** All partitions of a shard are crowded when events take this share of their quota. */
+const EVENTS_SHARE = 1 / 4;
 
 /** Stands for the pending task records of a shard among the full mailboxes. No mailbox can have this name. */
 const RECORDS = '\nrecords';
@@ -140,6 +147,26 @@ export class CapacityTracker {
     );
   }
 
+  /**
+   * Whether new tasks should go to other partitions, if their publisher has the choice. That is the case long before
+   * this one is full, so that a capability can use the limits of all its partitions.
+   */
+  isCrowded(shard: number, partition: string): boolean {
+    const { shards, cluster } = this.options;
+    if (this.logFull(shard, 0) ?? this.full(shard, partition)) return true;
+    const owner = shards.owner(shard);
+    if (owner) return hasManyEvents(owner) || this.hasBacklog(owner, owner.state.mailboxes.find(partition));
+    const claim = cluster.claim(shard);
+    const crowded = (claim && cluster.loadReport(claim.broker)?.crowded) ?? [];
+    return crowded.some(([of, name]) => of === shard && (name === '' || name === partition));
+  }
+
+  /** How many tasks of that size make a partition in the shard crowded. */
+  backlogTasks(shard: number, taskBytes: number): number {
+    const { tasks, bytes } = this.backlogLimits(shard);
+    return Math.ceil(Math.min(tasks, bytes / taskBytes));
+  }
+
   /** Number of agents of the namespace that have an attachment in the shard. */
   recipients(shard: number, namespace: string): number {
     const { shards, cluster } = this.options;
@@ -156,7 +183,7 @@ export class CapacityTracker {
   }
 
   /** The part of the load report that other brokers need to accept tasks for this broker's shards. */
-  loadReport(): Pick<LoadReport, 'full' | 'recipients' | 'recipientsOf'> {
+  loadReport(): Pick<LoadReport, 'full' | 'crowded' | 'recipients' | 'recipientsOf'> {
     const full: (readonly [number, string, string])[] = [];
     const counts: (readonly [number, number])[] = [];
     const recipientsOf: (readonly [number, string, number])[] = [];
@@ -181,7 +208,39 @@ export class CapacityTracker {
           full.push([owner.shard, mailbox, reached]);
       }
     }
-    return { full, recipients: counts, ...(recipientsOf.length === 0 ? {} : { recipientsOf }) };
+    const crowded = this.crowdedPartitions().take(MAX_REPORTED_FULL).toArray();
+    return {
+      full,
+      recipients: counts,
+      ...(crowded.length === 0 ? {} : { crowded }),
+      ...(recipientsOf.length === 0 ? {} : { recipientsOf }),
+    };
+  }
+
+  private *crowdedPartitions(): Generator<readonly [shard: number, partition: string]> {
+    const { shards, shardMap } = this.options;
+    if (shardMap.isPlain) return;
+    for (const owner of shards.owners) {
+      const { shard, state } = owner;
+      const { tasks, bytes } = this.backlogLimits(shard);
+      if (hasManyEvents(owner)) yield [shard, ''];
+      else if (state.tasks.count >= tasks || state.bytes >= bytes) {
+        for (const [name, id] of state.mailboxes.entries())
+          if (this.hasBacklog(owner, id) && parsePartition(name)) yield [shard, name];
+      }
+    }
+  }
+
+  private hasBacklog({ shard, state: { mailboxes } }: Owner, id: number): boolean {
+    const { tasks, bytes } = this.backlogLimits(shard);
+    return id >= 0 && (mailboxes.queued[id]! >= tasks || mailboxes.bytes[id]! >= bytes);
+  }
+
+  /** The backlog from which a partition in the shard is crowded. */
+  private backlogLimits(shard: number): { readonly tasks: number; readonly bytes: number } {
+    const { limits, log } = this.options;
+    const bytes = Math.min(limits.mailboxBytes, log.usage(shard).limit);
+    return { tasks: limits.mailboxDepth * BACKLOG_SHARE, bytes: bytes * BACKLOG_SHARE };
   }
 
   /** Mailboxes that may have reached a limit. */
@@ -203,4 +262,8 @@ export class CapacityTracker {
     const what = mailbox === '' ? 'the owner of its shard' : `the mailbox ${mailbox}`;
     return reached && limitReached(reached[2], `${what} is full; add workers`, 1000);
   }
+}
+
+function hasManyEvents({ streams }: Owner): boolean {
+  return streams.quota.fill >= EVENTS_SHARE;
 }

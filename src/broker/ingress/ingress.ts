@@ -1,5 +1,6 @@
 import { checkRepeat } from '../../core/cron.ts';
 import { DEFAULT_NAMESPACE, isIn, qualified } from '../../core/namespace.ts';
+import { namedPartition } from '../../core/placement/partition-id.ts';
 import type { ShardMap } from '../../core/placement/shard-map.ts';
 import type { OutboxMessage } from '../../core/shard/outbox.ts';
 import { Flag, Kind } from '../../core/shard/task-table.ts';
@@ -9,7 +10,7 @@ import type { Done } from '../../std/done.ts';
 import { HubError, limitReached, toHubError } from '../../std/errors.ts';
 import type { IdKey } from '../../std/hash/id-hash.ts';
 import { idKey } from '../../std/hash/id-hash.ts';
-import { textOf } from '../../wire/codec/bytes.ts';
+import { asBuffer, textOf } from '../../wire/codec/bytes.ts';
 import { decode } from '../../wire/codec/decode.ts';
 import type { PayloadRef, Task } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { BusyPolicy, TaskSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
@@ -25,7 +26,8 @@ import {
   withId,
   taskHash,
 } from '../../wire/native/tasks/task-scan.ts';
-import { partitionWord } from '../../wire/native/tasks/task-keys.ts';
+import { partitionKey } from '../../wire/native/tasks/task-keys.ts';
+import { partitionOfTask } from '../../wire/native/tasks/task-partition.ts';
 import { SCHEDULE_VERSION, sessionWords, STREAMS_VERSION, versionOf } from '../../wire/records/entry.ts';
 import type { TaskAppenderOptions } from './appender.ts';
 import { TaskAppender } from './appender.ts';
@@ -96,6 +98,8 @@ export interface IngressOptions extends TaskAppenderOptions {
   readonly batchTasks: number;
   /** The feature level of the cluster, see `Cluster.level`. */
   readonly level: () => number;
+  /** Makes an id that the ingress has generated name a suggested partition of the mailbox, if there is one. */
+  readonly namePartition: (mailbox: string, id: string) => string;
   /** Adds a sub-task to its tree, whose root's owner sends it to its shard. */
   readonly createChild: (child: PublishedChild, done: Done<ChildStatus>) => void;
 }
@@ -141,8 +145,10 @@ export interface PublishContext {
    */
   readonly refusal?: ((index: number, isSubtask?: boolean) => HubError | undefined) | undefined;
   readonly ack: BatchAck;
-  /** Counts the shard of each task. */
+  /** Counts the shard of each task, unless its id names a partition: such tasks follow their publisher. */
   readonly traffic?: { record(shard: number): void } | undefined;
+  /** Is told of each task for a split capability whose publisher could choose the partition. */
+  readonly suggestions?: { record(mailbox: string, taskBytes: number): void } | undefined;
   /** Called for each task without an id, with the id that it was assigned. */
   readonly assigned: (index: number, id: string) => void;
   /** Called for each broadcast, with the number of recipients. */
@@ -327,11 +333,14 @@ export class Ingress {
       cancels && context.restrictions?.mayManage(scan.mailbox) === false
         ? withCancelsOwnOnly(bytes, start, end)
         : undefined;
-    if (scan.idEnd === scan.idStart) {
-      const id = this.assignId();
+    const id = scan.idEnd === scan.idStart ? this.assignId() : undefined;
+    if (id !== undefined) {
       task = task ? withId(task, 0, task.length, id) : withId(bytes, start, end, id);
       context.assigned(index, id);
     }
+    if (this.options.shardMap.isSplit(scan.mailbox))
+      this.readdress(id ?? textOf(asBuffer(bytes), scan.idStart, scan.idEnd), end - start, context);
+    else if (scan.head.kind !== Kind.broadcast) context.traffic?.record(this.shard);
     if (task) this.route(task, 0, task.length, index, context, limit);
     else this.route(bytes, start, end, index, context, limit);
   }
@@ -379,7 +388,8 @@ export class Ingress {
   /** Generates an id for the current task, and sets its hash. */
   private assignId(): string {
     const { head, mailbox } = this.scan;
-    const id = `${this.idPrefix}-${(this.assignedIds++).toString(36)}`;
+    const plain = `${this.idPrefix}-${(this.assignedIds++).toString(36)}`;
+    const id = this.isFreeToChoose ? this.options.namePartition(mailbox, plain) : plain;
     taskHash(this.key, mailbox, id, head.hash);
     return id;
   }
@@ -395,8 +405,7 @@ export class Ingress {
   ): void {
     const { scan } = this;
     if (scan.head.kind === Kind.broadcast) return this.broadcast(bytes, start, end, index, context, limit);
-    const shard = this.resolveShard();
-    context.traffic?.record(shard);
+    const { shard } = this;
     const full = limit ?? this.full(shard, scan.mailbox) ?? this.recordsFull(shard);
     // A republished schedule may have changed, so don't acknowledge it as a duplicate.
     if (full && scan.head.kind === Kind.schedule) throw full;
@@ -440,18 +449,24 @@ export class Ingress {
     });
   }
 
-  /** Returns the shard of the current task, and readdresses the task to a partition if its capability is split. */
-  private resolveShard(): number {
-    const { scan } = this;
-    const { shardMap } = this.options;
-    if (shardMap.isPlain) return shardMap.shardOfHash(scan.mailbox, scan.mailboxHash);
-    const { hash } = scan.head;
-    const mailbox = shardMap.partitionOf(scan.mailbox, partitionWord(scan.keys, hash[1]!));
-    if (mailbox !== scan.mailbox) {
-      hash[0] = rehashed(hash[0]!, scan.mailbox, mailbox);
-      scan.mailbox = mailbox;
-    }
-    return shardMap.shardOf(mailbox);
+  /** Readdresses the current task, whose capability is split, to its partition. */
+  private readdress(id: string, taskBytes: number, { traffic, suggestions }: PublishContext): void {
+    const { scan, isFreeToChoose } = this;
+    const { mailbox, keys, head } = scan;
+    scan.mailbox = partitionOfTask(this.options.shardMap, this.key, { mailbox, id, keys });
+    head.hash[0] = rehashed(head.hash[0]!, mailbox, scan.mailbox);
+    if (isFreeToChoose) suggestions?.record(mailbox, taskBytes);
+    if (!isFreeToChoose || namedPartition(id) === undefined) traffic?.record(this.shard);
+  }
+
+  /** Whether the current task should follow a suggestion. A key decides by itself, and the id of a sub-task is derived. */
+  private get isFreeToChoose(): boolean {
+    return partitionKey(this.scan.keys) === '' && !this.scan.parent;
+  }
+
+  /** The shard of the current task. A partition has no hash in the scan, but then the map is not plain and needs none. */
+  private get shard(): number {
+    return this.options.shardMap.shardOfHash(this.scan.mailbox, this.scan.mailboxHash);
   }
 
   /** Like {@link route}, for every shard that may have recipients. */

@@ -18,12 +18,14 @@ import { Flag, Kind } from '../../core/shard/task-table.ts';
 import { HubError, invalid } from '../../std/errors.ts';
 import type { IdKey } from '../../std/hash/id-hash.ts';
 import { hashId } from '../../std/hash/id-hash.ts';
+import { asBuffer, textOf } from '../../wire/codec/bytes.ts';
 import { TextCache } from '../../wire/codec/text-cache.ts';
 import { FEATURE_LEVEL } from '../../wire/feature-level.ts';
 import type { ImportedTask } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import type { Result } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { ResultSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
-import { partitionWord, readTaskKeys } from '../../wire/native/tasks/task-keys.ts';
+import { readTaskKeys } from '../../wire/native/tasks/task-keys.ts';
+import { partitionOfTask } from '../../wire/native/tasks/task-partition.ts';
 import {
   checkAddress,
   MAX_DATE_MS,
@@ -98,7 +100,8 @@ export class TaskImporter {
     const named = isCopy ? task.mailbox : scan.mailbox;
     if (isBroadcast(named) || named.startsWith(DEAD) || named.startsWith(REPLY))
       throw invalid('mailbox', 'must be that of an agent or a capability');
-    const mailbox = shardMap.partitionOf(named, partitionWord(scan.keys, head.hash[1]!));
+    const id = textOf(asBuffer(body), scan.idStart, scan.idEnd);
+    const mailbox = partitionOfTask(shardMap, this.key, { mailbox: named, id, keys: scan.keys });
     const hash = Uint32Array.from(head.hash);
     hash[0] = rehashed(hash[0]!, scan.mailbox, mailbox);
     const words = sessionWords(task.sessionId);
@@ -130,12 +133,9 @@ export class TaskImporter {
     checkAddress(bareName(to), 'result.to');
     if (isBroadcast(to) || !isIn(namespaceOf(task.mailbox), to))
       throw invalid('result.to', 'must be an agent or a capability in the namespace of its mailbox');
-    const hash = taskHash(this.key, to, taskId);
-    const mailbox = this.shardMap.partitionOf(
-      to,
-      partitionWord(readTaskKeys(body, 0, body.length), hash[1]!),
-    );
-    hash[0] = rehashed(hash[0]!, to, mailbox);
+    const keys = readTaskKeys(body, 0, body.length);
+    const mailbox = partitionOfTask(this.shardMap, this.key, { mailbox: to, id: taskId, keys });
+    const hash = taskHash(this.key, mailbox, taskId);
     const entry = entryOf(task, Kind.result, resultHead(hash), hash, deadLetterInfoOf(task), body);
     return { mailbox: keptMailbox(mailbox), type, entry };
   }

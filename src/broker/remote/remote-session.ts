@@ -50,6 +50,10 @@ export class RemoteSession implements RegisteredSession {
     this.incarnation = incarnation;
   }
 
+  get gateway(): string {
+    return this.link.peer;
+  }
+
   get connected(): boolean {
     return !this.closed;
   }

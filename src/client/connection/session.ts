@@ -27,6 +27,7 @@ import { Pacer } from '../workers/pacer.ts';
 import { ProxyCutDetector } from './proxy-cuts.ts';
 import type { PublisherLimits } from '../publishing/publisher.ts';
 import { Publisher } from '../publishing/publisher.ts';
+import { TaskIds } from '../publishing/task-ids.ts';
 import { Settler } from '../workers/settler.ts';
 import { Transfers } from '../transfers/transfers.ts';
 import { explained, unreachable } from './unreachable.ts';
@@ -59,8 +60,6 @@ export interface SessionOptions {
   readonly logger: Logger;
   readonly onStateChange: (state: SessionState, why: HubError | undefined) => void;
   readonly onProgress: (progress: Progress) => void;
-  /** Called when another client has taken over the session id, so that a new session begins. */
-  readonly onTakenOver: () => void;
 }
 
 interface PendingOpen {
@@ -100,6 +99,7 @@ const FATAL_CODES = new Set<HubError['code']>(['unauthenticated', 'permission', 
 export class Session implements ServerFrameVisitor {
   readonly leases = new Leases();
   readonly publisher: Publisher;
+  readonly taskIds: TaskIds;
   readonly settler: Settler;
   readonly attachments: Attachments;
   readonly cancelCalls: CancelCalls;
@@ -158,6 +158,7 @@ export class Session implements ServerFrameVisitor {
     this.sendBuffer = new SendBuffer(clock, () => this.collectOutgoing());
     this.proxyCuts = new ProxyCutDetector(clock, logger);
     this.publisher = new Publisher(this.sendBuffer, this.proxyCuts, clock, random, options.publisher);
+    this.taskIds = new TaskIds(random);
     this.leaseUpdates = new LeaseUpdates(this.sendBuffer, logger);
     this.settler = new Settler(this.sendBuffer, this.leases, this.leaseUpdates, clock, logger);
     this.writes = new WriteSender(this.sendBuffer, this.leases, clock);
@@ -287,6 +288,7 @@ export class Session implements ServerFrameVisitor {
     const { welcome, goAway } = frame;
     if (welcome !== undefined) this.onWelcome(welcome);
     if (frame.clusterLevel > 0) this.writes.clusterLevel = frame.clusterLevel;
+    for (const suggestion of frame.suggestions) this.taskIds.suggested(suggestion);
     for (const attached of frame.attached) this.attachments.attached(attached);
     this.abort(frame.abort);
     for (const progress of frame.progress) this.options.onProgress(progress);
@@ -446,7 +448,8 @@ export class Session implements ServerFrameVisitor {
     if (!isTaken && FATAL_CODES.has(why.code) && !isFailedRedirect) return this.failPermanently(why);
     if (isTaken) {
       this.id = '';
-      this.options.onTakenOver();
+      // A clone of this process generates the same ids, so the broker would drop our tasks as duplicates.
+      this.taskIds.renewToken();
     }
     const { clock, random, logger } = this.options;
     const now = clock.now();
@@ -489,6 +492,7 @@ export class Session implements ServerFrameVisitor {
     this.refusals = [];
     this.sendBuffer.close();
     this.attachments.disconnected();
+    this.taskIds.forgetSuggestions();
   }
 
   private terminate(why: HubError): void {

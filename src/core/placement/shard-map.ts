@@ -104,7 +104,12 @@ export class ShardMap {
     return partitions.length > 0 ? partitions : [mailbox];
   }
 
-  /** The partition that receives a task, given one word of the task's id hash. */
+  /** Whether the mailbox is a capability with several partitions. */
+  isSplit(mailbox: string): boolean {
+    return this.plainShards === 0 && this.locate(mailbox).partitions.length > 0;
+  }
+
+  /** The partition that a non-negative integer selects. For the partition of a task, see `partitionOfTask`. */
   partitionOf(mailbox: string, word: number): string {
     if (this.plainShards > 0) return mailbox;
     const { partitions } = this.locate(mailbox);

@@ -20,6 +20,8 @@ import type { TaskName } from '../../core/task-name.ts';
 export interface BrokerClient extends UnaryCaller {
   readonly state: SessionState;
   publish(task: TaskInput & { readonly id: string }): Promise<Pick<TaskHandle, 'duplicate'>>;
+  /** Makes a generated id name a suggested partition. Without this method, the id is hashed. */
+  namePartition?(mailbox: string, generatedId: string): string;
   cancel(task: TaskRef): Promise<Cancellation>;
   getTask(
     task: TaskRef & { readonly includeResult?: boolean; readonly includeHistory?: boolean },

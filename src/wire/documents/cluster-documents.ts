@@ -66,6 +66,10 @@ const LoadReportSchema = z
     tasksPerSecond: z.number().nonnegative(),
     draining: z.boolean().optional(),
     full: z.array(z.tuple([count, z.string(), z.string()]).readonly()).readonly(),
+    crowded: z
+      .array(z.tuple([count, z.string()]).readonly())
+      .readonly()
+      .optional(),
     recipients: z.array(z.tuple([count, count]).readonly()).readonly(),
     recipientsOf: z
       .array(z.tuple([count, name, count]).readonly())

@@ -52,6 +52,7 @@ export const MAPPED_FIELDS: Readonly<Record<string, Readonly<Record<string, 'nam
   'agenthub.v1.AttemptFailure': { error: 'words' },
   'agenthub.v1.Refusal': { message: 'words' },
   'agenthub.v1.Attach': { mailbox: 'name', agent: 'name' },
+  'agenthub.v1.PartitionSuggestion': { mailbox: 'name' },
   'agenthub.v1.CancelCall': { mailbox: 'name' },
   'agenthub.v1.Abort': { reason: 'words' },
   'agenthub.v1.Task': { to: 'name', requester: 'name' },

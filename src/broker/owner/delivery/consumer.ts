@@ -21,6 +21,8 @@ export interface Sink {
   readonly incarnation: number;
   /** The client's self-reported name, for display. */
   readonly client: string;
+  /** The broker that the client is connected to, unless it is this one. */
+  readonly gateway?: string;
   /** Whether the client can download large payloads. Default: false. */
   readonly readsPayloadRefs?: boolean;
   /** Whether the client's workers can continue a task that has steps. Default: false. */

@@ -1,6 +1,7 @@
 import type { ShardMap } from '../../../core/placement/shard-map.ts';
 import type { IdKey } from '../../../std/hash/id-hash.ts';
 import { broadcastMailboxFor } from '../../../core/namespace.ts';
+import { namedPartition } from '../../../core/placement/partition-id.ts';
 import { parsePartition } from '../../../core/placement/rules.ts';
 import { capabilityMailbox, sourceMailbox } from '../../../core/mailbox-name.ts';
 import { movingKeyHash } from '../../../core/shard/moving-keys.ts';
@@ -11,8 +12,8 @@ import { Flag, Kind, NONE, State } from '../../../core/shard/task-table.ts';
 import { scheduleOf } from '../../../core/cron.ts';
 import type { Clock, Timer } from '../../../std/clock.ts';
 import { entryHash, entryKind } from '../../../wire/records/entry.ts';
-import { rehashed, taskHash } from '../../../wire/native/tasks/task-scan.ts';
-import { partitionWord } from '../../../wire/native/tasks/task-keys.ts';
+import { rehashed } from '../../../wire/native/tasks/task-scan.ts';
+import { partitionOfTask } from '../../../wire/native/tasks/task-partition.ts';
 import { NO_BYTES } from '../../../wire/native/frames/delivery.ts';
 import { asFailedResult } from '../../../wire/records/offloaded.ts';
 import { movedEntry } from '../../../wire/records/moved-entry.ts';
@@ -27,7 +28,7 @@ import type { EventWriter } from '../streams/event-writer.ts';
 import type { TreeWriter } from '../trees/tree-writer.ts';
 import { addresseeOf, entryOf, fieldsOf, keysOf } from './task-fields.ts';
 import { PendingTransition, type Uncommitted } from '../log/uncommitted.ts';
-import { RETURN_LEVEL } from '../../../wire/feature-level.ts';
+import { RETURN_LEVEL, SUGGESTION_LEVEL } from '../../../wire/feature-level.ts';
 import { decodeExtensions, encodeExtensions, snapshotOf } from '../../../wire/records/task-snapshot.ts';
 
 /** Time between two steps, in milliseconds. */
@@ -301,7 +302,7 @@ export class Migrator {
 
   /** Where the task should be, if not here. */
   private destination(slot: number): { readonly mailbox: string; readonly shard: number } | undefined {
-    const { state, shardMap, shard: here, idKey } = this.options;
+    const { state, shardMap, shard: here, idKey, level } = this.options;
     const { tasks, mailboxes } = state;
     if (tasks.kind[slot] === Kind.broadcast || tasks.kind[slot] === Kind.treeMessage) return undefined;
     const name = mailboxes.name(tasks.mailbox[slot]!);
@@ -312,10 +313,13 @@ export class Migrator {
       if (part || shardMap.partitions(mailbox).length > 1) {
         const { id, to } = fieldsOf(state, slot);
         // The mailbox is a partition, unless the publisher addressed that name itself.
-        if (part && to === part.base) mailbox = part.base;
+        const named = part && to === part.base ? part.base : mailbox;
+        // A broker of release 0.2.0 would hash the id, and send the task back.
+        const isDisputed = level() < SUGGESTION_LEVEL && namedPartition(id) !== undefined;
         // A run stays in the partition of its schedule, which has to see when the run ends.
-        const hash = taskHash(idKey, mailbox, scheduleOf(id));
-        mailbox = shardMap.partitionOf(mailbox, partitionWord(keysOf(state, slot), hash[1]!));
+        const task = { mailbox: named, id: scheduleOf(id), keys: keysOf(state, slot) };
+        if (!isDisputed || !shardMap.partitions(named).includes(mailbox))
+          mailbox = partitionOfTask(shardMap, idKey, task);
       }
     }
     mailbox = prefix + mailbox;

@@ -75,6 +75,10 @@ export class ApiBroker implements BrokerClient {
     return { duplicate: details?.duplicates?.includes(0) };
   }
 
+  namePartition(mailbox: string, generatedId: string): string {
+    return this.#client.namePartition(mailbox, generatedId);
+  }
+
   async cancel({ id: taskId, mailbox = '' }: TaskRef): Promise<Cancellation> {
     const { outcome } = await this.#client.cancelTask(create(CancelTaskRequestSchema, { taskId, mailbox }));
     return cancellationOf(outcome);

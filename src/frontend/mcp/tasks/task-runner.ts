@@ -38,7 +38,7 @@ export class TaskRunner<Broker extends BrokerClient = BrokerClient> {
   /** Publishes a task, and returns its id. */
   async publish(broker: Broker, task: ToolTask): Promise<string> {
     if (task.to === BROADCAST) throw invalid('agent', 'a broadcast has no result; name one agent');
-    const id = newTaskId(task.to);
+    const id = newTaskId(task.to, (generated) => broker.namePartition?.(task.to, generated) ?? generated);
     await broker.publish({ ...task, id, retain: true });
     return id;
   }

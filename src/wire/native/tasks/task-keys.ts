@@ -69,15 +69,20 @@ export function keyFlags({ serialKey, ifBusy, fairnessKey, affinityKey }: TaskKe
   );
 }
 
-/** The number that selects the partition of a task: the hash of its serial or affinity key, or else `idWord`. */
-export function partitionWord({ serialKey, affinityKey }: TaskKeys, idWord: number): number {
-  const key = serialKey || affinityKey;
+/** The key that selects the partition of a task; '' if its id does. */
+export function partitionKey({ serialKey, affinityKey }: TaskKeys): string {
+  return serialKey || affinityKey;
+}
+
+/** The number that selects the partition of a task: the hash of its {@link partitionKey}, or else `idWord`. */
+export function partitionWord(keys: TaskKeys, idWord: number): number {
+  const key = partitionKey(keys);
   return key === '' ? idWord : mix(fnv1aText(key)) >>> 0;
 }
 
 /** Appends a field to a serialized result, so that the result has the same {@link partitionWord} as its task. */
-export function writePartitionKey(writer: ByteWriter, { serialKey, affinityKey }: TaskKeys): void {
-  const key = serialKey || affinityKey;
+export function writePartitionKey(writer: ByteWriter, keys: TaskKeys): void {
+  const key = partitionKey(keys);
   if (key === '') return;
   writer.varint((KeyField.serialKey << 3) | 2);
   writer.varint(Buffer.byteLength(key));

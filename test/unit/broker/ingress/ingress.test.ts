@@ -51,6 +51,7 @@ class IngressHarness {
     taskBytes: 10_000,
     batchTasks: 3,
     level: () => this.level,
+    namePartition: (_mailbox, id) => id,
     checkDuplicates: (_shard, { indexes }, answer) => this.checks.push({ indexes, answer }),
     capacity: {
       logFull: () => undefined,
