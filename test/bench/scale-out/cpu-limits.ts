@@ -1,11 +1,16 @@
 import { existsSync, mkdirSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs';
+import { getPriority } from 'node:os';
 import { join } from 'node:path';
+import { UnsupportedError } from '../unsupported.ts';
 
 /**
  * The period of a limit. A process that has used its quota is paused until the next period. With the 100 ms of
  * Kubernetes and a small quota, these pauses would dominate; with 20 ms, the process resembles one on a slower core.
  */
 export const PERIOD_US = 20_000;
+
+/** A process that is exiting can't be moved, and keeps its cgroup busy for a moment. */
+const REMOVAL = { attempts: 500, pauseMs: 10 };
 
 /** The folder of a cgroup in the hierarchy that has the CPU controller. */
 export interface Cgroup {
@@ -34,28 +39,30 @@ export class CpuLimits implements Disposable {
   private hasEnabledController = false;
   private readonly onExit = (): void => this[Symbol.dispose]();
 
-  /** @throws Error if this process can't limit others. */
+  /** @throws UnsupportedError if the system has no CPU controller. */
   constructor() {
     const read = (name: string): string => (existsSync(name) ? readFileSync(name, 'utf8') : '');
     const parent = findCpuCgroup(read('/proc/self/cgroup'), read('/proc/self/mountinfo'));
-    if (parent === undefined) throw new Error('CPU limits need Linux with the CPU controller of cgroups');
+    if (parent === undefined)
+      throw new UnsupportedError('CPU limits need Linux with the CPU controller of cgroups');
     this.parent = parent;
     process.once('exit', this.onExit);
   }
 
-  /** Moves the process into a new cgroup without a limit. @throws Error if that is not permitted. */
+  /** Moves the process into a new cgroup without a limit. @throws UnsupportedError if that is not permitted. */
   add(pid: number): void {
     const { version, path } = this.parent;
     const group = join(path, `agenthub-bench-${pid}`);
     try {
       mkdirSync(group);
       this.groups.set(pid, group);
-      if (version === 1) writeFileSync(join(group, 'cpu.cfs_period_us'), `${PERIOD_US}`);
-      else this.enableController(group);
+      if (version === 2) this.enableController(group);
+      for (const [file, value] of Object.entries(settingsOf(version)))
+        writeFileSync(join(group, file), `${value}`);
       writeFileSync(join(group, 'cgroup.procs'), `${pid}`);
     } catch (error) {
       const delegate = 'systemd-run --user --scope -p Delegate=cpu make bench ONLY=scale-out';
-      throw new Error(
+      throw new UnsupportedError(
         `no permission to limit CPU time in a cgroup below ${path} (${(error as Error).message}). ` +
           `Run as root, outside a container or in a privileged one${version === 2 ? `, or run: ${delegate}` : ''}`,
         { cause: error },
@@ -76,14 +83,7 @@ export class CpuLimits implements Disposable {
   [Symbol.dispose](): void {
     process.off('exit', this.onExit);
     const { path } = this.parent;
-    for (const [pid, group] of this.groups) {
-      try {
-        writeFileSync(join(path, 'cgroup.procs'), `${pid}`);
-      } catch {
-        // The process has ended, or was never moved. Otherwise the removal fails.
-      }
-      rmdirSync(group);
-    }
+    for (const [pid, group] of this.groups) remove(group, pid, path);
     this.groups.clear();
     if (this.hasEnabledController) writeFileSync(join(path, 'cgroup.subtree_control'), '-cpu');
     this.hasEnabledController = false;
@@ -95,5 +95,32 @@ export class CpuLimits implements Disposable {
     if (existsSync(join(group, 'cpu.max'))) return;
     writeFileSync(join(this.parent.path, 'cgroup.subtree_control'), '+cpu');
     this.hasEnabledController = true;
+  }
+}
+
+/**
+ * The settings of a new cgroup. Its weight replaces the niceness of its process, so it must match the niceness of this
+ * process. Otherwise NATS and the clients would starve the brokers under `nice -n -10 make bench`.
+ */
+function settingsOf(version: Cgroup['version']): Record<string, number> {
+  const niceness = getPriority();
+  if (version === 2) return { 'cpu.weight.nice': niceness };
+  return { 'cpu.cfs_period_us': PERIOD_US, 'cpu.shares': Math.round(1024 * 1.25 ** -niceness) };
+}
+
+/** Moves the process to the cgroup `parent`, and removes `group`. It is synchronous, because it may run at exit. */
+function remove(group: string, pid: number, parent: string): void {
+  for (let attempt = 1; ; attempt++) {
+    try {
+      return rmdirSync(group);
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code !== 'EBUSY' || attempt === REMOVAL.attempts) throw error;
+    }
+    try {
+      writeFileSync(join(parent, 'cgroup.procs'), `${pid}`);
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code !== 'ESRCH') throw error;
+    }
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, REMOVAL.pauseMs);
   }
 }
