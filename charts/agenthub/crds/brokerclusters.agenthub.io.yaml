@@ -709,7 +709,7 @@ spec:
                           format: int32
                         cpuPercent:
                           default: 70
-                          description: "CPU per broker, in percent of its request, or of one core if it has none. 0: ignored."
+                          description: "CPU per broker, in percent of its request, or of one core if it has none. A higher target still adds brokers at 90 % of the CPU limit, or of one core for each process. 0: ignored."
                           type: integer
                           minimum: 0
                           maximum: 1000

@@ -51,7 +51,7 @@ export const autoscaling = withRules(
             .max(1000)
             .default(70)
             .describe(
-              'CPU per broker, in percent of its request, or of one core if it has none. 0: ignored.',
+              'CPU per broker, in percent of its request, or of one core if it has none. A higher target still adds brokers at 90 % of the CPU limit, or of one core for each process. 0: ignored.',
             ),
           memoryPercent: z
             .int()

@@ -1,4 +1,5 @@
 import { assign } from '../../../src/core/placement/assignment.ts';
+import { evenOut } from '../../../src/core/placement/shard-moves.ts';
 
 /** The shards of a pool, with their loads and owners. */
 export interface ShardDistribution {
@@ -8,16 +9,18 @@ export interface ShardDistribution {
   readonly owners: readonly string[];
   /** The ids of all brokers. The last one is removed first. */
   readonly brokers: readonly string[];
+  /** Whether the brokers move shards by their load. Otherwise they only even out the numbers of shards. */
+  readonly balancesLoad: boolean;
 }
 
 /**
- * The load of the busiest broker if there were `count` brokers. Simulates {@link assign}, which balances the number of
- * shards rather than their load, and moves as few as possible.
+ * The load of the busiest broker if there were `count` brokers. Simulates the coordinator: {@link assign} evens out the
+ * numbers of shards with as few moves as possible, and {@link evenOut} their load.
  *
  * A shard above `max` overloads any broker. It is ignored unless its broker has a second such shard, which could move.
  */
 export function busiestLoad(
-  { loads, owners, brokers }: ShardDistribution,
+  { loads, owners, brokers, balancesLoad }: ShardDistribution,
   count: number,
   max = Infinity,
 ): number {
@@ -27,7 +30,8 @@ export function busiestLoad(
     (_, index) => brokers[index] ?? `~${String(index).padStart(5, '0')}`,
   );
   const members = ids.map((id) => ({ id, version: '', draining: false }));
-  const next = assign({ owners, pins: {} }, members, { shards: loads.length });
+  const assigned = assign({ owners, pins: {} }, members, { shards: loads.length });
+  const next = balancesLoad ? evenOut(assigned, ids, loads) : assigned;
   const loadByBroker = new Map<string, number>();
   const hot = new Map<string, number[]>();
   next.owners.forEach((owner, shard) => {

@@ -230,7 +230,8 @@ function decide(
     autoscaling.mode === 'Recommend'
       ? initial
       : (previous?.desired ?? set?.spec?.replicas ?? Math.max(minReplicas, Math.min(maxReplicas, initial)));
-  const { cpu = pool.resources.limits?.['cpu'] ?? 1 } = pool.resources.requests ?? {};
+  const limit = pool.resources.limits?.['cpu'];
+  const { cpu = limit ?? 1 } = pool.resources.requests ?? {};
   return decideScale({
     now,
     spec: autoscaling,
@@ -240,6 +241,8 @@ function decide(
       shards: shardsOf(cluster, pool),
       workers,
       cpuCores: parseQuantity(cpu) ?? 1,
+      // Kubernetes reads a limit of 0 as none.
+      cpuLimit: parseQuantity(limit ?? 0) || undefined,
     },
     current,
     brokers: pods

@@ -10,8 +10,8 @@ import type { PodView, PodProblem } from '../pod-view.ts';
 import type { PoolPlan } from '../pools/pool.ts';
 import { missedDeadline, NOT_READY } from '../pools/rollout.ts';
 import type { Rollout } from '../pools/rollout.ts';
-import type { HotShard } from '../autoscale/recommender.ts';
-import { formatNumber, pluralize, formatList } from '../format.ts';
+import type { HotShard } from '../autoscale/metrics.ts';
+import { pluralize, formatList } from '../format.ts';
 
 /** The input of all conditions. Their messages must avoid volatile values, because each change is a status write. */
 export interface ConditionInput {
@@ -337,23 +337,23 @@ function neverReported(pods: readonly PodView[]): readonly string[] {
 }
 
 /** Whether the load of a single shard exceeds the target of a broker. */
-export function shardHot({ cluster, pools }: ConditionInput): ConditionResult {
+export function shardHot({ pools }: ConditionInput): ConditionResult {
   const type = 'ShardHot';
   const shards = pools.flatMap(({ scale }) => scale?.hot ?? []);
   const hot = shards.map(({ shard }) => String(shard));
   if (hot.length === 0) {
     return { type, status: 'False', reason: 'Even', message: 'no shard exceeds the target of one broker' };
   }
-  const target = formatNumber(cluster.spec.autoscaling.targets.tasksPerSecond);
+  const target = [...new Set(shards.map((shard) => shard.target))].join(' or ');
   const [which, theirs] =
     hot.length === 1
-      ? [`shard ${hot[0]} alone gets`, 'its']
-      : [`shards ${formatList(hot)} each get`, 'their'];
+      ? [`shard ${hot[0]} alone has`, 'its']
+      : [`shards ${formatList(hot)} each have`, 'their'];
   const mailboxes = shards.flatMap(busiestMailbox).slice(0, MAX_HOT_MAILBOXES);
   const cause = mailboxes.length === 0 ? '' : ` (${mailboxes.join('; ')})`;
   const message =
-    `${which} more than ${target} tasks/s${cause}, and more brokers don't help: give ${theirs} busiest task type a ` +
-    `rule with spread, or ${theirs} agents a pool of their own`;
+    `${which} more than ${target}${cause}, and more brokers don't help: give ${theirs} busiest task type a ` +
+    `rule with spread: auto, or ${theirs} agents a pool of their own`;
   return { type, status: 'True', reason: 'AboveTarget', message };
 }
 

@@ -1,4 +1,5 @@
 import { z } from 'zod';
+import { MAX_SPREAD } from '../../core/placement/rules.ts';
 import { HubError } from '../../std/errors.ts';
 import { parse } from './json.ts';
 
@@ -24,6 +25,12 @@ const shard = {
     .optional()
     .describe(
       'The mailbox that gets the most of these tasks, if it gets over a quarter; a sampled estimate.',
+    ),
+  partitions: z
+    .array(z.object({ number: count, spread: count.min(1).max(MAX_SPREAD), share }))
+    .optional()
+    .describe(
+      'The partitions that get these tasks: the number of each, the spread of its capability, and its share of the tasks; a sampled estimate.',
     ),
 };
 

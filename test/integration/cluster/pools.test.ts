@@ -5,6 +5,7 @@ import type { Hub } from '../../../src/client/index.ts';
 import { connect, PermanentError } from '../../../src/client/index.ts';
 import type { PlacementRule } from '../../../src/core/placement/rules.ts';
 import { silent } from '../../../src/std/logger.ts';
+import { readCapacity } from '../../../src/wire/documents/capacity.ts';
 import { Admin } from '../../../src/wire/gen/agenthub/v1/admin_pb.ts';
 import { Broker } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { EventBus, TaskStatus } from '../../../src/wire/gen/eventbus/eventbus_pb.ts';
@@ -328,6 +329,19 @@ describe('two pools', () => {
     await requester.request(slow, { onProgress: ({ message }) => void received.push(message) });
     expect(received).toEqual(['thinking']);
     expect([...seen].sort()).toEqual([...ids, ...ids.map((id) => `again ${id}`)].sort());
+  });
+
+  test('the capacity report says which tasks of a shard are for partitions', async () => {
+    const cluster = await twoPools();
+    await applyRules(cluster, { pool: 'eu-west', taskTypes: 'ocr', spread: 2 });
+    const owner = cluster.brokers[2]!;
+    const hub = await hubOf(owner);
+    await hub.publishBatch(Array.from({ length: 40 }, (_, id) => ({ to: 'type:ocr', id: `${id}` })));
+    const report = await fetch(`http://127.0.0.1:${owner.embedded.httpPort}/capacity`);
+    const partitions = readCapacity(await report.text()).shards.flatMap((shard) => shard.partitions ?? []);
+    expect(partitions.toSorted((a, b) => a.number - b.number)).toEqual(
+      [0, 1].map((number) => ({ number, spread: 2, share: expect.closeTo(1) })),
+    );
   });
 
   test('commands that name a partitioned capability find the tasks and dead letters of all partitions', async () => {

@@ -71,8 +71,8 @@ test('the generated Secrets have the names and keys that the docs use to move a 
 });
 
 test.each([
-  [[3], 'shard 3 alone gets more than 50,000 tasks/s'],
-  [[0, 3, 4], 'shards 0, 3 and 4 each get more than 50,000 tasks/s'],
+  [[3], 'shard 3 alone has more than 50,000 tasks/s'],
+  [[0, 3, 4], 'shards 0, 3 and 4 each have more than 50,000 tasks/s'],
 ])('ShardHot names the hot shards %j', (hot, message) => {
   const shards = hot.map((number) => shard(number, 60_000));
   const pods = { default: [pod(0, { reports: brokerReports('a', { shards }) })] };

@@ -1,5 +1,5 @@
 import { decideScale } from '../../../operator/plan/autoscale/recommender.ts';
-import type { ScaleInput } from '../../../operator/plan/autoscale/recommender.ts';
+import type { ScaleInput } from '../../../operator/plan/autoscale/pool-load.ts';
 import type { ScalingStatus } from '../../../operator/api/status.ts';
 import { assign, UNASSIGNED } from '../../../src/core/placement/assignment.ts';
 import type { Capacity } from '../../../src/wire/documents/capacity.ts';

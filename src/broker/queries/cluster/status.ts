@@ -2,6 +2,7 @@ import type { LoadReport } from '../../../cluster/cluster.ts';
 import { bareName, DEFAULT_NAMESPACE, namespaceOf } from '../../../core/namespace.ts';
 import type { LoadMetrics } from '../../../core/placement/load.ts';
 import { loadScore } from '../../../core/placement/load.ts';
+import { parsePartition } from '../../../core/placement/rules.ts';
 import { Rate } from '../../../obs/instruments.ts';
 import type { ProcessProbe } from '../../../obs/process.ts';
 import type { Clock } from '../../../std/clock.ts';
@@ -108,6 +109,13 @@ export class BrokerStatus {
 
   private shardCapacity(owner: OwnerView): Capacity['shards'][number] {
     const { shard, state } = owner;
+    const traffic = this.sampleTraffic(owner);
+    const partitions = traffic.shares().flatMap(({ mailbox, share }) => {
+      const partition = parsePartition(mailbox);
+      if (partition === undefined) return [];
+      const { length: spread } = this.options.broker.shardMap.partitions(partition.base);
+      return [{ number: partition.number, spread, share }];
+    });
     const fields = {
       shard,
       queued: state.tasks.count,
@@ -116,8 +124,9 @@ export class BrokerStatus {
       ...memoryOf(state),
       offloadedBytes: state.offloaded.bytes,
       tasksPerSecond: this.shardRate(shard),
+      ...(partitions.length > 0 && { partitions }),
     };
-    const busiest = this.sampleTraffic(owner).busiest();
+    const busiest = traffic.busiest();
     if (busiest === undefined) return fields;
     const [name, namespace] = [bareName(busiest), namespaceOf(busiest)];
     return { ...fields, busiestMailbox: namespace === DEFAULT_NAMESPACE ? { name } : { name, namespace } };

@@ -49,6 +49,14 @@ export class MailboxTraffic {
     for (const [name, count] of this.#arrivals) if (count > max) [busiest, max] = [name, count];
     return busiest;
   }
+
+  /** The mailboxes with recent arrivals, each with its share of them. */
+  shares(): { readonly mailbox: string; readonly share: number }[] {
+    return [...this.#arrivals].map(([mailbox, count]) => ({
+      mailbox,
+      share: Math.min(1, count / this.#total),
+    }));
+  }
 }
 
 /** The mailbox of each of the newest tasks that arrived after the record `afterSequence`. */

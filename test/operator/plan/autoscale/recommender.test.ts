@@ -1,13 +1,11 @@
 import { describe, expect, test } from '@jest/globals';
 import fc from 'fast-check';
 import { decideScale } from '../../../../operator/plan/autoscale/recommender.ts';
-import type {
-  BrokerLoad,
-  ScaleDecision,
-  ScaleInput,
-} from '../../../../operator/plan/autoscale/recommender.ts';
+import type { BrokerLoad, ScaleInput } from '../../../../operator/plan/autoscale/pool-load.ts';
+import type { ScaleDecision } from '../../../../operator/plan/autoscale/recommender.ts';
 import type { ScalingStatus } from '../../../../operator/api/status.ts';
 import { formatTime } from '../../../../operator/plan/format.ts';
+import type { Capacity } from '../../../../src/wire/documents/capacity.ts';
 import { capacity, cluster, shard, START } from '../support.ts';
 
 const SHARDS = 16;
@@ -242,7 +240,7 @@ describe('scaling by shard load', () => {
   test('reports a single hot shard, and adds no brokers for it', () => {
     const loads = [5000, ...Array<number>(15).fill(100)];
     const decision = decide({ spec, current: 2, brokers: withShards(2, loads) });
-    expect(decision.hot).toEqual([{ shard: 0, tasksPerSecond: 5000 }]);
+    expect(decision.hot).toEqual([{ shard: 0, target: '1,000 tasks/s' }]);
     expect(decision.replicas).toBe(2);
   });
 
@@ -307,6 +305,87 @@ describe('scaling by shard load', () => {
       expect(decide({ spec, current: 8, brokers }).replicas).toBe(replicas);
     },
   );
+});
+
+describe('a broker is added only if that can help', () => {
+  const spec = { targets: only({ cpuPercent: 70 }) };
+  const limited = { cpuCores: 0.2, cpuLimit: 0.2 };
+
+  /** Brokers that use these shares of their limit. `busy` has the tasks per second of shards, and their spread. */
+  function brokersAt(
+    shares: readonly number[],
+    busy: Readonly<Record<number, number | [number, number]>>,
+    differs: Partial<Capacity> = {},
+  ): BrokerLoad[] {
+    return withShards(shares.length, Array<number>(SHARDS).fill(0)).map((broker, index) => {
+      const shards = broker.document!.shards.map((each) => {
+        const [tasksPerSecond, spread] = [busy[each.shard] ?? 0].flat() as [number, number?];
+        const partitions = spread === undefined ? [] : [{ number: each.shard, spread, share: 1 }];
+        return { ...each, tasksPerSecond, partitions };
+      });
+      const cpu = shares[index]! * limited.cpuLimit;
+      return { ...broker, document: { ...broker.document!, featureLevel: 4, cpu, shards, ...differs } };
+    });
+  }
+  const others = (load: number) => Object.fromEntries([...Array(SHARDS).keys()].map((each) => [each, load]));
+
+  test.each<[string, number[], Parameters<typeof brokersAt>[1], number, number[]]>([
+    ['one unsplit capability', [1], { 0: 500 }, 1, [0]],
+    ['one unsplit capability, and a broker that relays', [1, 0.7], { 0: 500 }, 2, [0]],
+    ['one unsplit capability, and a saturated relay', [1, 1], { 0: 500 }, 3, [0]],
+    ['a hot shard on each broker', [1, 1, 1], { 0: 500, 1: 500, 2: 500 }, 3, [0, 1, 2]],
+    ['a hot shard, and idle brokers', [1, 0, 0], { 0: 500 }, 2, [0]],
+    ['a large shard beside small ones', [0.8, 0.2], { ...others(10), 0: 400 }, 2, []],
+    ['two busy shards on one broker', [1], { 0: 250, 1: 250 }, 2, []],
+    ['three busy shards on two brokers', [1, 0.5], { 0: 250, 2: 250, 1: 250 }, 3, []],
+    ['two busy shards that the brokers can separate', [1, 0], { 0: 250, 2: 250 }, 2, []],
+    ['three busy shards that two brokers could not hold', [0.45, 0.45, 0.45], { 0: 9, 1: 9, 2: 9 }, 3, []],
+    ['a split capability on one broker', [1], { 0: [500, 16] }, 2, []],
+    ['a split capability with one busy partition each', [1, 1], { 0: [500, 16], 1: [500, 16] }, 3, []],
+    ['a split capability that fewer brokers can serve', [0.3, 0.3], { 0: [99, 16], 1: [99, 16] }, 1, []],
+    ['four partitions on two brokers', [1, 1], { 0: [500, 4], 1: [500, 4] }, 4, []],
+    ['two partitions on two brokers', [1, 1], { 0: [500, 2], 1: [500, 2] }, 2, [0, 1]],
+    ['CPU time that few tasks do not explain', [1], { 0: 1 }, 2, []],
+  ])('%s', (_, shares, busy, replicas, hot) => {
+    const decision = decide({
+      spec,
+      pool: limited,
+      current: shares.length,
+      brokers: brokersAt(shares, busy),
+    });
+    expect([decision.replicas, decision.hot.map(({ shard }) => shard)]).toEqual([replicas, hot]);
+  });
+
+  test('the reason names the hot shard as the limit', () => {
+    const { reason, hot } = decide({ spec, pool: limited, current: 1, brokers: brokersAt([1], { 0: 500 }) });
+    expect(reason).toMatch(/^stays at 1: .*more brokers can't relieve a hot shard$/);
+    expect(hot).toEqual([{ shard: 0, target: '0.14 cores of CPU' }]);
+  });
+
+  test('brokers that do not balance by load are not expected to', () => {
+    const brokers = brokersAt([1, 0], { 0: 250, 2: 250 }, { featureLevel: 3 });
+    expect(decide({ spec, pool: limited, current: 2, brokers }).replicas).toBeGreaterThan(2);
+  });
+
+  test('a partition above the target for tasks is not hot while it can be divided', () => {
+    const brokers = brokersAt([0, 0], { 0: [2000, 16], 1: [2000, 16] });
+    const decision = decide({ spec: { targets: only({ tasksPerSecond: 1000 }) }, current: 2, brokers });
+    expect(decision).toMatchObject({ replicas: 4, hot: [] });
+  });
+
+  test('a backlog behind slow workers or slow NATS adds no broker', () => {
+    const waiting = { backlog: 1e6, oldestTaskAgeSeconds: 600, activeTasks: 5000 };
+    const brokers = brokersAt([0.5, 0.5], { 0: [200, 16], 1: [200, 16] }, waiting);
+    expect(decide({ pool: limited, current: 2, brokers }).replicas).toBe(2);
+  });
+
+  test.each<[string, object, number, number]>([
+    ['the limit', { cpuCores: 0.1, cpuLimit: 0.2 }, 300, 0.19],
+    ['one core', { cpuCores: 2 }, 70, 0.95],
+  ])('saturated brokers scale up although the target is above %s', (_, pool, cpuPercent, cpu) => {
+    const brokers = brokersAt([1, 1], { 0: [500, 16], 1: [500, 16] }, { cpu });
+    expect(decide({ spec: { targets: only({ cpuPercent }) }, pool, current: 2, brokers }).replicas).toBe(3);
+  });
 });
 
 describe('scaling behavior', () => {

@@ -1,0 +1,197 @@
+import type { Capacity } from '../../../src/wire/documents/capacity.ts';
+import { formatNumber } from '../format.ts';
+import type { PoolLoad, ScaleInput } from './pool-load.ts';
+import { maxBrokers } from './pool-load.ts';
+import { busiestLoad } from './shard-balance.ts';
+import type { ShardReport } from './shard-loads.ts';
+
+/** A scaling metric: its current value, its target, and the replica count that it needs. */
+export interface Metric {
+  readonly name: 'tasksPerSecond' | 'agents' | 'cpu' | 'memory';
+  readonly current: string;
+  readonly target: string;
+  readonly replicas: number;
+}
+
+/** A metric, with an explanation for users. */
+export interface ExplainedMetric {
+  readonly metric: Metric;
+  readonly why: string;
+}
+
+/** A shard whose load alone exceeds the target of a broker. */
+export interface HotShard {
+  readonly shard: number;
+  /** The target that it exceeds, with its unit. */
+  readonly target: string;
+  /** Absent if no mailbox dominates the shard, or its broker is too old to report it. */
+  readonly mailbox?: ShardReport['busiestMailbox'];
+}
+
+/** From this share of the CPU that a broker can use, the pool grows whatever its target for CPU is. */
+const SATURATION = 0.9;
+/** The load of the busiest broker may exceed the target up to this multiple of its largest shard. */
+const LARGEST_SHARD_MARGIN = 1.25;
+/** Brokers from this feature level move shards by their load. */
+const LOAD_BALANCING_LEVEL = 4;
+
+/** The replica count that each target needs. There must be at least one report. */
+export function computeMetrics(input: ScaleInput, view: PoolLoad): readonly ExplainedMetric[] {
+  const { tasksPerSecond, agents, cpuPercent, memoryPercent } = input.spec.targets;
+  const { documents } = view;
+  const highWater = Math.min(...documents.map(({ memoryHighWater }) => memoryHighWater));
+  const metrics: ExplainedMetric[] = [];
+  const addAverage = (name: Metric['name'], target: number, of: (document: Capacity) => number): void => {
+    if (target <= 0) return;
+    const total = sum(documents.map(of));
+    const replicas = replicasForTotal(total, target, documents.length, view.missing, input);
+    metrics.push(
+      explain({ name, value: total / documents.length, target, replicas }, 'each broker has', input),
+    );
+  };
+  if (tasksPerSecond > 0) {
+    const { peak, replicas } = replicasForShards(view.shards.tasksPerSecond, tasksPerSecond, input, view);
+    const measured = { name: 'tasksPerSecond', value: peak, target: tasksPerSecond, replicas } as const;
+    metrics.push(explain(measured, 'the busiest broker handles', input));
+  }
+  addAverage('agents', agents * (input.pool.workers ?? 1), ({ activeAgents }) => activeAgents);
+  if (cpuPercent > 0) metrics.push(cpuMetric(input, view));
+  addAverage('memory', (memoryPercent / 100) * highWater, ({ memory }) => memory);
+  return metrics;
+}
+
+/** The shards that exceed the target for tasks or for CPU on any broker. */
+export function hotShards(input: ScaleInput, { shards }: PoolLoad): readonly HotShard[] {
+  const targets = [
+    ['tasksPerSecond', input.spec.targets.tasksPerSecond],
+    ['cpu', cpuTarget(input, 1)],
+  ] as const;
+  return shards.reports.flatMap((report, position) => {
+    const exceeded = targets.find(([name, target]) => target > 0 && shards[name][position]! > target);
+    if (report === undefined || exceeded === undefined) return [];
+    const { shard, busiestMailbox: mailbox } = report;
+    const { show, unit } = FORMATS[exceeded[0]];
+    return [{ shard, target: `${show(exceeded[1])} ${unit}`, ...(mailbox && { mailbox }) }];
+  });
+}
+
+/**
+ * Keeps the average CPU usage within the target, and also that of the shards on the busiest broker. What a hot shard
+ * uses beyond the target adds no brokers, because they could not take it over. It still prevents a scale-down.
+ */
+function cpuMetric(input: ScaleInput, view: PoolLoad): ExplainedMetric {
+  const { current, pool } = input;
+  const { warm, expected, shards } = view;
+  const [target, processTarget] = [cpuTarget(input, pool.workers ?? 1), cpuTarget(input, 1)];
+  const replicasFor = (total: number): number =>
+    replicasForTotal(total, target, warm.length, expected - warm.length, input);
+  const total = sum(warm.map(({ cpu }) => cpu));
+  const excess = sum(shards.cpu.map((cpu) => Math.max(0, cpu - processTarget)));
+  const forTotal = replicasFor(total);
+  const replicas = Math.min(forTotal, Math.max(current, replicasFor(total - excess)));
+  const busiest = replicasForShards(shards.cpu, processTarget, input, view);
+  if (busiest.replicas > replicas) {
+    const measured = { value: busiest.peak, target: processTarget, replicas: busiest.replicas };
+    return explain({ name: 'cpu', ...measured }, 'the shards of the busiest broker use', input);
+  }
+  const value = warm.length === 0 ? 0 : total / warm.length;
+  const { metric, why } = explain({ name: 'cpu', value, target, replicas }, 'each broker has', input);
+  return { metric, why: replicas < forTotal ? `${why}; more brokers can't relieve a hot shard` : why };
+}
+
+/**
+ * The target for that many processes of one pod, in cores. A process uses about one core at most, and a pod no more
+ * than its limit, so a higher target would never be exceeded.
+ */
+function cpuTarget({ spec, pool }: ScaleInput, processes: number): number {
+  const usable = Math.min(processes, pool.cpuLimit ?? Infinity);
+  const highest = (SATURATION * usable) / (1 + spec.tolerancePercent / 100);
+  return Math.min((spec.targets.cpuPercent / 100) * pool.cpuCores, highest);
+}
+
+/**
+ * The replica count for a metric that adds up across brokers. Brokers without a report count as idle when scaling up,
+ * and as being at the target when scaling down.
+ */
+function replicasForTotal(
+  total: number,
+  target: number,
+  known: number,
+  missing: number,
+  { spec, current }: ScaleInput,
+): number {
+  if (known === 0) return current;
+  const tolerance = spec.tolerancePercent / 100;
+  const ratio = total / (known * target);
+  const assumed = ratio < 1 ? total + missing * target : total;
+  const pessimistic = assumed / ((known + missing) * target);
+  if (Math.abs(1 - pessimistic) <= tolerance || ratio < 1 !== pessimistic < 1) return current;
+  const replicas = Math.max(1, Math.ceil(assumed / target));
+  // Brokers that are being removed still report. A low average load must not cause a scale-up.
+  return pessimistic < 1 ? Math.min(current, replicas) : Math.max(current, replicas);
+}
+
+/**
+ * The smallest replica count at which the shards of the busiest broker stay within the target, and their load at the
+ * current count. A hot shard exceeds the target on any broker, so it only requires that its broker has no second one.
+ */
+function replicasForShards(
+  loads: readonly number[],
+  target: number,
+  { spec, pool, current }: ScaleInput,
+  { documents, shards: { reports, owners }, ids, missing }: PoolLoad,
+): { readonly peak: number; readonly replicas: number } {
+  const tolerance = spec.tolerancePercent / 100;
+  const { workers = 1 } = pool;
+  const balancesLoad = documents.every(({ featureLevel = 0 }) => featureLevel >= LOAD_BALANCING_LEVEL);
+  // It would take many brokers, and gain little, to remove the last small shards from beside a large one.
+  const allowed = Math.max(
+    target,
+    LARGEST_SHARD_MARGIN * Math.max(0, ...loads.filter((load) => load <= target)),
+  );
+  const peakLoad = (count: number, ofUnreported = 0): number => {
+    const assumed = loads.map((load, position) => (reports[position] ? load : Math.max(load, ofUnreported)));
+    return busiestLoad({ loads: assumed, owners, brokers: ids, balancesLoad }, count * workers, target);
+  };
+  const peak = peakLoad(current);
+  let replicas = current;
+  if (peak > allowed * (1 + tolerance)) {
+    while (replicas < maxBrokers(pool) && peakLoad(replicas) > allowed) replicas++;
+  } else if (peak < allowed * (1 - tolerance)) {
+    // Assume that the owners of unreported shards are at the target.
+    const unreported = reports.filter((report) => report === undefined).length;
+    const each = Math.min(target, (Math.max(1, missing) * workers * target) / unreported);
+    while (replicas > 1 && peakLoad(replicas - 1, each) <= allowed) replicas--;
+  }
+  return { peak, replicas };
+}
+
+const FORMATS: Readonly<Record<Metric['name'], { show: (value: number) => string; unit: string }>> = {
+  tasksPerSecond: { show: formatNumber, unit: 'tasks/s' },
+  agents: { show: formatNumber, unit: 'agents' },
+  cpu: { show: (cores) => `${cores.toFixed(2)} cores`, unit: 'of CPU' },
+  memory: { show: (bytes) => `${Math.round(bytes / 2 ** 20)} MiB`, unit: 'of memory' },
+};
+
+function explain(
+  {
+    name,
+    value,
+    target,
+    replicas,
+  }: { name: Metric['name']; value: number; target: number; replicas: number },
+  subject: string,
+  { current }: ScaleInput,
+): ExplainedMetric {
+  const { show, unit } = FORMATS[name];
+  const needed = replicas === 1 ? 'one broker is' : `${replicas} brokers are`;
+  const conclusion = replicas === current ? '' : `; ${needed} needed`;
+  return {
+    metric: { name, current: show(value), target: show(target), replicas },
+    why: `${subject} ${show(value)} ${unit}, target ${show(target)}${conclusion}`,
+  };
+}
+
+function sum(values: readonly number[]): number {
+  return values.reduce((total, value) => total + value, 0);
+}
