@@ -171,6 +171,7 @@ func (s *session) sendHello(l *link) {
 		frame.Attach = append(frame.Attach, each.spec)
 	}
 	s.link = l
+	s.taskIDs.forgetSuggestions()
 	l.send(frame)
 }
 
@@ -217,6 +218,9 @@ func (s *session) handleFrame(l *link, frame *pb.ServerFrame) {
 		s.welcomed(l, frame.Welcome)
 	}
 	s.clusterLevel = cmp.Or(frame.ClusterLevel, s.clusterLevel)
+	for _, each := range frame.Suggestions {
+		s.taskIDs.suggested(each)
+	}
 	for _, each := range frame.Attached {
 		s.attached(each)
 	}

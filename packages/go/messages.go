@@ -2,7 +2,6 @@ package agenthub
 
 import (
 	"cmp"
-	"crypto/rand"
 	"fmt"
 	"math"
 	"strings"
@@ -121,6 +120,9 @@ func (c *Client) taskMessage(task TaskInput) (*pb.Task, error) {
 		c.warnOnce("a task gets 255 attempts, because its MaxAttempts is above that limit: to retry without using attempts, "+
 			"return RetryLater", "to", task.To, "MaxAttempts", task.MaxAttempts)
 	}
+	if task.ID == "" {
+		task.ID = c.session.taskIDs.next(task.To)
+	}
 	return task.message()
 }
 
@@ -138,10 +140,6 @@ func (t TaskInput) message() (*pb.Task, error) {
 		if t.Type == t.To {
 			t.Type = ""
 		}
-	}
-	if t.ID == "" {
-		// An ID makes resending idempotent.
-		t.ID = rand.Text()
 	}
 	task := &pb.Task{
 		Id:          t.ID,

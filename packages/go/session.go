@@ -20,6 +20,7 @@ type session struct {
 	client    string
 	log       *slog.Logger
 	proxyCuts proxyCutDetector
+	taskIDs   taskIDs
 	// Closed when the session is over.
 	terminated chan struct{}
 

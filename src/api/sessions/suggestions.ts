@@ -27,7 +27,7 @@ export class SessionSuggestions {
     this.sender = sender;
   }
 
-  /** Call for each task whose id has selected a partition of the capability. */
+  /** Call for each task for a split capability. Those with a key count too, because their ids use up the suggestion. */
   record(mailbox: string, taskBytes: number): void {
     this.told ??= new Map();
     let told = this.told.get(mailbox);

@@ -147,7 +147,7 @@ export interface PublishContext {
   readonly ack: BatchAck;
   /** Counts the shard of each task, unless its id names a partition: such tasks follow their publisher. */
   readonly traffic?: { record(shard: number): void } | undefined;
-  /** Is told of each task for a split capability whose publisher could choose the partition. */
+  /** Is told of each task for a split capability. */
   readonly suggestions?: { record(mailbox: string, taskBytes: number): void } | undefined;
   /** Called for each task without an id, with the id that it was assigned. */
   readonly assigned: (index: number, id: string) => void;
@@ -455,7 +455,7 @@ export class Ingress {
     const { mailbox, keys, head } = scan;
     scan.mailbox = partitionOfTask(this.options.shardMap, this.key, { mailbox, id, keys });
     head.hash[0] = rehashed(head.hash[0]!, mailbox, scan.mailbox);
-    if (isFreeToChoose) suggestions?.record(mailbox, taskBytes);
+    suggestions?.record(mailbox, taskBytes);
     if (!isFreeToChoose || namedPartition(id) === undefined) traffic?.record(this.shard);
   }
 

@@ -2,6 +2,7 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from '@jest/globals';
+import { namedPartition } from '../../../src/core/placement/partition-id.ts';
 import type { TaskView } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { Broker, TaskState, WaitCause } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { TestBroker } from '../../support/brokers/broker.ts';
@@ -265,6 +266,39 @@ describe.each(Object.entries(DRIVERS))('the %s SDK', (_sdk, prepare) => {
       for (const child of children) {
         const { state } = await viewWhen(child, (view) => view.state >= TaskState.SUCCEEDED);
         expect(state).toBe(TaskState.CANCELLED);
+      }
+    });
+  });
+
+  describe('a split capability', () => {
+    test('generated ids name the suggested partition, as many as the suggestion allows', async () => {
+      // A suggestion is valid for a sixteenth of the depth.
+      const split = new TestBroker({ limits: { mailboxDepth: 64 } });
+      await split.start();
+      try {
+        const { shardMap } = split.broker;
+        const rules = [{ pool: 'default', taskTypes: '*', spread: 4 }];
+        shardMap.change({ ...shardMap.layout, rules: { version: 1, defaultPool: 'default', rules } });
+        const agent = await driver.connect(own('split'), { address: addressOf(split) });
+        const partitionsIn = async (to: string): Promise<string[]> => {
+          const tasks = await agent.listTasks({ mailbox: to, states: ['queued'], pageSize: 100 });
+          return tasks.map(({ id }) => `${namedPartition(id) ?? 'hashed'}`).sort();
+        };
+
+        await agent.publish({ task: { mailbox: 'type:batch', id: 'chosen' } });
+        await agent.publishBatch({ tasks: Array.from({ length: 6 }, () => ({ mailbox: 'type:batch' })) });
+        expect(await partitionsIn('type:batch')).toEqual(['0', '0', '0', '0', 'hashed', 'hashed', 'hashed']);
+
+        const task = { mailbox: 'type:single', steps: [answer(1)] };
+        await agent.publish({ task });
+        const ended = Promise.all([agent.request({ task }), agent.stream({ task })]);
+        await until(async () => (await partitionsIn(task.mailbox)).length === 3);
+        expect(await partitionsIn(task.mailbox)).toEqual(['0', '0', 'hashed']);
+        await agent.work({ mailbox: task.mailbox, concurrency: 4 });
+        expect(await ended).toMatchObject([{ value: 1 }, { events: [{ kind: 'end', value: 1 }] }]);
+        await agent.close({});
+      } finally {
+        await split.remove();
       }
     });
   });

@@ -7,7 +7,7 @@ import os
 import random
 import threading
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Iterator
 from typing import Any
 
 import grpc
@@ -90,6 +90,8 @@ class Link:
         self.last_welcome = session_pb2.Welcome()
         self.cluster_level = 0
         """The lowest level of all brokers, which is below `level` during a rolling upgrade."""
+        self.partitions: dict[str, Iterator[int]] = {}
+        """By mailbox, the partitions that the next generated ids should name, as the connected broker suggests."""
         self.welcomed = False
         """Whether a broker has accepted the current connection."""
         self.terminated = threading.Event()
@@ -181,6 +183,12 @@ class Link:
         self.heartbeat_s = welcome.heartbeat_ms / 1000
         self.session_id = welcome.session_id
 
+    def suggested(self, suggestion: session_pb2.PartitionSuggestion) -> None:
+        """Replaces the partitions of a mailbox."""
+        # A copy, because the field would keep the whole frame in memory.
+        partitions = list(suggestion.partitions)
+        self.partitions[suggestion.mailbox] = itertools.islice(itertools.cycle(partitions), suggestion.ids)
+
     def disconnect(self) -> None:
         """Ends the current connection. Unless the session has ended, `run` opens the next one."""
         self._channel.close()
@@ -254,7 +262,7 @@ class Link:
                 return None
             self.outgoing = SendQueue(self.numbers, self._durability)
             self.incarnation += 1
-            self.welcomed = False
+            self.welcomed, self.partitions = False, {}
             self._last_frame_at = time.monotonic()
             self._greet()
             self._channel.close()

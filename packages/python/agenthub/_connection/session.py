@@ -305,6 +305,8 @@ class Session:
             self._outbox.connected(self.link.outgoing)
         if frame.cluster_level:
             self.link.cluster_level = frame.cluster_level
+        for suggestion in frame.suggestions:
+            self.link.suggested(suggestion)
         for attached in frame.attached:
             attach = self.attachments.get(attached.attachment)
             if attach:

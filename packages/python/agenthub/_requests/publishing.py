@@ -70,10 +70,13 @@ class Publisher:
         self._overdue: HubFuture[PublishAck] | None = None
         self._has_warned_of_requester = False
 
-    def new_id(self) -> str:
-        """An id for a task that has none, which makes a resend idempotent."""
+    def new_id(self, mailbox: str) -> str:
+        """An id for a task that has none, which makes a resend idempotent. It names a partition if one is suggested."""
         # Processes that are restored from one snapshot share the generator's state until they have reconnected.
-        return f"{self._random.getrandbits(128) ^ time.time_ns():032x}"
+        generated = f"{self._random.getrandbits(128) ^ time.time_ns():032x}"
+        partitions = self._session.link.partitions.get(mailbox)
+        partition = next(partitions, None) if partitions else None
+        return generated if partition is None else f"{generated}~p{partition}"
 
     def reseed(self) -> None:
         """Seeds the generator of ids again. Called for each new connection."""
@@ -170,7 +173,7 @@ class Publisher:
     def _assign_id(self, task: task_pb2.Task) -> bool:
         """Generates the id if it is missing, and returns whether it was."""
         if is_missing := not task.id:
-            task.id = self.new_id()
+            task.id = self.new_id(task.to)
         return is_missing
 
     def _future_for(self, items: list[Item], span: Span) -> HubFuture[PublishAck]:

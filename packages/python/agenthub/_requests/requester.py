@@ -101,7 +101,7 @@ class Requester:
         For `feature`, see `Publisher.publish`.
         """
         id_is_generated = not task.id
-        task.id, task.requester = task.id or self._publisher.new_id(), self._agent
+        task.id, task.requester = task.id or self._publisher.new_id(task.to), self._agent
         key = task.to, task.id
         span = self._traces.request(task)
         request.sent_over(self._link)

@@ -74,7 +74,7 @@ class Sender:
 
     def stream(self, task: task_pb2.Task, payload: object) -> Stream:
         id_is_generated = not task.id
-        task.id, task.requester = task.id or self.publisher.new_id(), task.requester or self.agent
+        task.id, task.requester = task.id or self.publisher.new_id(task.to), task.requester or self.agent
         task.retain = task.no_reply = True
         publish = partial(self.publisher.publish, task, id_is_generated=id_is_generated, feature="task events")
         published = self._track_upload(task, payload).then(publish) if isinstance(payload, Upload) else publish()

@@ -346,9 +346,9 @@ def test_hubs_with_the_same_random_state_generate_different_ids_at_different_tim
     round_trip(other)
     other._sender.publisher._random.setstate(hub._sender.publisher._random.getstate())
     monkeypatch.setattr(time, "time_ns", lambda: 1)
-    first = hub._sender.publisher.new_id()
+    first = hub._sender.publisher.new_id("a")
     monkeypatch.setattr(time, "time_ns", lambda: 2)
-    assert other._sender.publisher.new_id() != first
+    assert other._sender.publisher.new_id("a") != first
 
 
 def test_hubs_with_the_same_random_state_and_clock_generate_different_ids_after_a_reconnect(hub, other, monkeypatch):
@@ -357,4 +357,4 @@ def test_hubs_with_the_same_random_state_and_clock_generate_different_ids_after_
     hub._link.disconnect()
     round_trip(hub)
     monkeypatch.setattr(time, "time_ns", lambda: 1)
-    assert hub._sender.publisher.new_id() != other._sender.publisher.new_id()
+    assert hub._sender.publisher.new_id("a") != other._sender.publisher.new_id("a")
