@@ -7,7 +7,7 @@ import os
 import random
 import threading
 import time
-from collections.abc import Callable, Iterable, Iterator, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
 import grpc
