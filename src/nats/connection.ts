@@ -126,6 +126,8 @@ function connectionOptions(access: NatsAccess, name: string): ConnectionOptions 
     pingInterval: PING_MS,
     maxPingOut: 2,
     maxReconnectAttempts: -1,
+    // Otherwise each request captures a stack trace.
+    noAsyncTraces: true,
     // The credentials may be corrected while the broker keeps trying.
     ignoreAuthErrorAbort: true,
     // Until the first connection is established; see `patchClient`.
