@@ -2,17 +2,22 @@ import { ChurnMap } from '../std/collections/churn-map.ts';
 import type { Clock, Random, Timer } from '../std/clock.ts';
 import { HubError, toHubError } from '../std/errors.ts';
 import type { Logger } from '../std/logger.ts';
+import { BUNDLE_LEVEL } from '../wire/feature-level.ts';
 import {
+  bundle,
   decodePeerResponse,
   decodePeerRequest,
   encodePeerResponse,
   encodePeerRequest,
+  unbundle,
 } from '../wire/peer/peer-message.ts';
 import type { Bus } from './bus.ts';
 import type { RpcHandler, Peers } from './peers.ts';
 
 /** The maximum size of a request or response. The rest of the 8 MiB is for the header. */
 const MAX_BYTES = 8 * 1024 * 1024 - 4096;
+/** The maximum size of a bundle of several messages. */
+const BUNDLE_BYTES = 64 * 1024;
 const EMPTY = Buffer.alloc(0);
 
 /** Options of {@link BusPeers}. */
@@ -23,6 +28,8 @@ export interface BusPeersOptions {
   readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;
+  /** The feature level of the cluster. */
+  readonly level: () => number;
 }
 
 interface PendingCall {
@@ -30,11 +37,21 @@ interface PendingCall {
   readonly done: (error: HubError | undefined, response: Buffer) => void;
 }
 
-/** RPC between brokers over a {@link Bus}, with one message each way. If either is lost, the call times out. */
+interface Outgoing {
+  readonly messages: Buffer[];
+  bytes: number;
+}
+
+/**
+ * RPC between brokers over a {@link Bus}. The requests of one tick for the same broker share a message, and so do the
+ * responses. If a message is lost, its calls time out.
+ */
 export class BusPeers implements Peers {
   private readonly options: BusPeersOptions;
   private readonly handlers = new Map<string, RpcHandler>();
   private readonly pending = new ChurnMap<number, PendingCall>();
+  /** The messages of this tick, by subject. */
+  private readonly outgoing = new ChurnMap<string, Outgoing>();
   /** Identifies this run of the process, so that responses to an earlier run are ignored. */
   private readonly start: number;
   private calls = 0;
@@ -44,8 +61,10 @@ export class BusPeers implements Peers {
     const { self, bus, random } = options;
     this.options = options;
     this.start = random.uint32();
-    bus.subscribe(`ask.${self}`, (message) => this.onRequest(message));
-    bus.subscribe(`answer.${self}`, (message) => this.onResponse(message));
+    const subscribe = (subject: string, onMessage: (message: Buffer) => void): void =>
+      void bus.subscribe(subject, (bytes) => this.read(bytes, unbundle)?.forEach(onMessage));
+    subscribe(`ask.${self}`, (message) => this.onRequest(message));
+    subscribe(`answer.${self}`, (message) => this.onResponse(message));
   }
 
   handle(method: string, handler: RpcHandler): void {
@@ -59,7 +78,7 @@ export class BusPeers implements Peers {
     timeoutMs: number,
     done: (error: HubError | undefined, response: Buffer) => void,
   ): void {
-    const { self, bus, clock } = this.options;
+    const { self, clock } = this.options;
     this.calls = (this.calls + 1) >>> 0;
     const { calls: call, start } = this;
     const error = this.checkSendable(broker, request);
@@ -69,7 +88,27 @@ export class BusPeers implements Peers {
       done(unavailable(`broker ${broker} did not respond within ${timeoutMs} ms; try again`), EMPTY);
     });
     this.pending.set(call, { timer, done });
-    bus.publish(`ask.${broker}`, encodePeerRequest({ start, call }, self, method, request));
+    this.send(`ask.${broker}`, encodePeerRequest({ start, call }, self, method, request));
+  }
+
+  private send(subject: string, message: Buffer): void {
+    const { clock, level } = this.options;
+    const maxBytes = level() >= BUNDLE_LEVEL ? BUNDLE_BYTES : 0;
+    const open = this.outgoing.get(subject);
+    if (open && open.bytes + message.length <= maxBytes) {
+      open.messages.push(message);
+      open.bytes += message.length;
+      return;
+    }
+    if (open) this.flush(subject);
+    else clock.soon(() => this.flush(subject));
+    this.outgoing.set(subject, { messages: [message], bytes: message.length });
+  }
+
+  private flush(subject: string): void {
+    const { messages } = this.outgoing.get(subject)!;
+    this.outgoing.delete(subject);
+    this.options.bus.publish(subject, bundle(messages));
   }
 
   /** Returns an error if the request can't be sent. */
@@ -88,10 +127,7 @@ export class BusPeers implements Peers {
       if (hasResponded) return;
       hasResponded = true;
       const long = response.length > MAX_BYTES ? tooLong('answer', response.length) : undefined;
-      this.options.bus.publish(
-        `answer.${request.caller}`,
-        encodePeerResponse(request, error ?? long, response),
-      );
+      this.send(`answer.${request.caller}`, encodePeerResponse(request, error ?? long, response));
     };
     const handler = this.handlers.get(request.method);
     if (!handler) {

@@ -86,7 +86,7 @@ export async function joinCluster(
       store,
       openCards: () => cards.open(),
       links: (gateway, owner) => new Links(parts, { edge: gateway, owner }),
-      peers: new BusPeers(parts),
+      peers: new BusPeers({ ...parts, level: () => cluster.level }),
       close: async () => {
         await leave(cluster);
         await Promise.all([store.close(), cards.close()]);

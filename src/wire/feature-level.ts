@@ -12,3 +12,6 @@ export const JOURNAL_LEVEL = 4;
 
 /** The feature level from which brokers suggest partitions. Release 0.2.0 hashes an id that names one. */
 export const SUGGESTION_LEVEL = 4;
+
+/** The feature level from which RPC messages between brokers travel in bundles, and responses name a task's partition. */
+export const BUNDLE_LEVEL = 4;

@@ -318,11 +318,12 @@ class ScatterGather<Request, Response> implements PendingCall {
 
   tick(now: number): void {
     const { cluster } = this.options.router.options;
-    for (const { broker } of new Set(this.inFlight.values())) {
+    for (const { broker } of this.inFlight.values()) {
       if (broker !== cluster.self && !cluster.isLive(broker)) this.brokerDied(broker);
       if (this.isDone) return;
     }
     // Calls in flight have their own timeout.
+    if (this.inFlight.size === this.remaining.size) return;
     const idle = [...this.remaining].find((shard) => !this.inFlight.has(shard));
     // The clock may have been set back.
     if (idle !== undefined && Math.abs(now - (this.waitingSince ?? now)) >= OWNER_TIMEOUT_MS)

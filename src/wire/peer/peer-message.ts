@@ -10,6 +10,10 @@ import { readError, writeError } from './error-record.ts';
  * its body. Strings are preceded by their length in 32 bits.
  */
 const VERSION = 1;
+/** The first byte of a bundle. The messages follow, each preceded by its length in 32 bits. */
+const BUNDLE = 2;
+
+const writer = new ByteWriter();
 
 /** Identifies an RPC at its caller: a random number chosen when the caller started, and a sequence number. */
 export interface Call {
@@ -37,8 +41,7 @@ export function encodePeerRequest(
   method: string,
   request: Uint8Array,
 ): Buffer {
-  const writer = new ByteWriter(64 + request.length);
-  begin(writer, start, call);
+  begin(start, call);
   writer.longText(caller);
   writer.longText(method);
   writer.bytes(request);
@@ -51,8 +54,7 @@ export function encodePeerResponse(
   error: HubError | undefined,
   response: Uint8Array,
 ): Buffer {
-  const writer = new ByteWriter(64 + response.length);
-  begin(writer, start, call);
+  begin(start, call);
   writer.u8(error ? 1 : 0);
   if (error) writeError(writer, error);
   else writer.bytes(response);
@@ -80,7 +82,28 @@ export function decodePeerResponse(message: Uint8Array): PeerResponse {
   return { start, call, error, response: rest(reader) };
 }
 
-function begin(writer: ByteWriter, start: number, call: number): void {
+/** Joins requests, or responses, into one message. A single one stays as it is. */
+export function bundle(messages: readonly Buffer[]): Buffer {
+  if (messages.length === 1) return messages[0]!;
+  writer.u8(BUNDLE);
+  for (const message of messages) {
+    writer.u32(message.length);
+    writer.bytes(message);
+  }
+  return writer.take();
+}
+
+/** The inverse of {@link bundle}. The results are views. @throws HubError `corrupt` if the bundle is truncated. */
+export function unbundle(message: Buffer): Buffer[] {
+  if (message[0] !== BUNDLE) return [message];
+  const reader = peerReader('a bundle of RPC messages', message);
+  const messages: Buffer[] = [];
+  reader.u8();
+  while (!reader.done) messages.push(message.subarray(reader.skip(reader.u32()), reader.at));
+  return messages;
+}
+
+function begin(start: number, call: number): void {
   writer.u8(VERSION);
   writer.u32(start);
   writer.u32(call);

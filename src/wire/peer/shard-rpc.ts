@@ -1,6 +1,8 @@
 import { peerReader } from '../codec/bounded-reader.ts';
 import { ByteWriter } from '../codec/bytes.ts';
 
+const writer = new ByteWriter();
+
 /** The body of an RPC request or response between brokers, with the shards that it concerns. */
 export interface ShardMessage {
   readonly shards: readonly number[];
@@ -9,7 +11,6 @@ export interface ShardMessage {
 
 /** Encodes a message as `u16 count | u16 shard … | body`, little-endian. */
 export function writeShardMessage(shards: readonly number[], body: Uint8Array): Buffer {
-  const writer = new ByteWriter(2 + 2 * shards.length + body.length);
   writer.u16(shards.length);
   for (const shard of shards) writer.u16(shard);
   writer.bytes(body);

@@ -93,7 +93,7 @@ export class Node {
       ...options.broker,
       cluster: this.cluster,
       links: (gateway, owner) => new Links(parts, { edge: gateway, owner }),
-      peers: new BusPeers(parts),
+      peers: new BusPeers({ ...parts, level: () => this.cluster.level }),
       history: options.history?.(processClock.steady),
       log: this.log,
       clock: processClock,

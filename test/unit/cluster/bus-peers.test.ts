@@ -16,6 +16,7 @@ type RpcOutcome = HubError | string;
 class Network implements Bus {
   readonly clock = new VirtualClock();
   connected = true;
+  level = 4;
   times = 1;
   longest = 0;
   published = 0;
@@ -28,6 +29,7 @@ class Network implements Bus {
       clock: this.clock,
       random: new SeededRandom(seed),
       logger: silent,
+      level: () => this.level,
     });
   }
 
@@ -110,6 +112,20 @@ describe('RPC between brokers', () => {
     network.clock.advance(2_000);
     expect(answers).toEqual(['first']);
     expect(network.published).toBe(1 + network.times);
+  });
+
+  test.each([
+    { level: 4, bytes: 10, messages: 2 },
+    { level: 4, bytes: 30_000, messages: 10 },
+    { level: 3, bytes: 10, messages: 20 },
+  ])('ten calls of $bytes bytes in one tick take $messages messages at level $level', (expected) => {
+    const { network, call } = pair();
+    network.level = expected.level;
+    const bodies = Array.from({ length: 10 }, (_, digit) => `${digit}`.repeat(expected.bytes));
+    const answers = bodies.map((body) => call('echo', body));
+    network.clock.advance(2);
+    expect(answers.flat()).toEqual(bodies);
+    expect(network.published).toBe(expected.messages);
   });
 
   test('a call fails with the error of the other broker', () => {

@@ -124,7 +124,7 @@ export class SimBroker {
         }),
       }),
       links: (gateway, owner) => new Links(parts, { edge: gateway, owner }),
-      peers: new BusPeers(parts),
+      peers: new BusPeers({ ...parts, level: () => this.broker.cluster.level }),
       log,
       clock,
       random,
