@@ -58,6 +58,7 @@ import { DuplicateReporter } from './tasks/duplicate-report.ts';
 import { EventReader } from './tasks/events.ts';
 import { TaskFinder } from './tasks/finder.ts';
 import { Inputs } from './tasks/inputs.ts';
+import { RecentPartitions } from './tasks/recent-partitions.ts';
 import { RecordReader } from './tasks/records.ts';
 import { RejectionCheck } from './tasks/rejection-check.ts';
 import { Reservations } from './tasks/reservations.ts';
@@ -164,6 +165,7 @@ export class Broker {
   readonly advisor: PartitionAdvisor;
   readonly history: History;
   readonly streamLimits: StreamLimits;
+  readonly recentPartitions = new RecentPartitions();
   /** These reach the tasks of all brokers. */
   readonly finder: TaskFinder;
   readonly events: EventReader;

@@ -1,9 +1,8 @@
 import type { Caller } from '../../auth/access-control.ts';
-import type { Broker } from '../../broker/broker.ts';
 import type { Scoped } from '../../broker/rpc/method.ts';
 import { nothing, raw, scoped } from '../../broker/rpc/method.ts';
 import type { BrokerRpc } from '../../broker/rpc/router.ts';
-import type { Reporter } from '../../broker/tasks/reports.ts';
+import type { Reporter, ReportsBroker } from '../../broker/tasks/reports.ts';
 import { ReportStatus, TaskReports } from '../../broker/tasks/reports.ts';
 import { BROADCAST, checkAgentId } from '../../core/mailbox-name.ts';
 import { qualified } from '../../core/namespace.ts';
@@ -19,7 +18,7 @@ const BROADCAST_TIMEOUT_MS = 2000;
 
 /** The dependencies of {@link SettleById}. */
 export interface SettleByIdOptions {
-  readonly broker: Pick<Broker, 'router' | 'progress' | 'shardMap' | 'shardOf' | 'mailboxOf' | 'servedHere'>;
+  readonly broker: ReportsBroker;
   readonly clock: Clock;
   /** The maximum size of a report, in bytes. */
   readonly taskBytes: number;

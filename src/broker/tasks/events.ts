@@ -27,13 +27,15 @@ import { LeaseRpc } from './lease-rpc.ts';
 import type { RecordReader } from './records.ts';
 import { loadPendingRecord } from './records.ts';
 import { loadResult } from './task-content.ts';
-import type { MailboxLocator, TaskCall, TaskResponse } from './task-rpc.ts';
+import type { MailboxLocator, TaskCall, TaskCallOptions, TaskResponse } from './task-rpc.ts';
 import { Presence, TaskRpc } from './task-rpc.ts';
 import type { Found } from './views.ts';
 import { resultOf } from './views.ts';
 
 /** How long a progress report waits for a later report or an event, in milliseconds. This limits a reader's pages. */
 const PROGRESS_DELAY_MS = 100;
+
+const writer = new ByteWriter();
 
 /** A page of events, and whose they are. */
 export interface EventsRead {
@@ -121,7 +123,7 @@ export class EventReader {
     task: TaskName,
     cursor: Cursor,
     done: Done<EventsRead | undefined>,
-    isExpected = cursor.after > 0,
+    { isExpected = cursor.after > 0, acceptsEnded = true }: TaskCallOptions = {},
   ): void {
     const onResponse: Done<TaskResponse<EventsRead>> = (error, response) => {
       if (error) return done(error, undefined);
@@ -136,11 +138,14 @@ export class EventReader {
           );
         // Both brokers may lack the first placement rules, under which another broker has accepted the task.
         const mayBeMissed = response.presence === Presence.unknown && !response.hasRules && !isExpected;
-        if (mayBeMissed) this.fetch(task, cursor, done, true);
+        // A kept result migrates, while the pending record of its task stays.
+        const mayBePending = response.presence === Presence.ended && response.hasRules && acceptsEnded;
+        if (mayBeMissed || mayBePending)
+          this.fetch(task, cursor, done, { isExpected: true, acceptsEnded: false });
         else done(undefined, response.value);
       });
     };
-    this.rpc.call(task, cursor, onResponse, isExpected);
+    this.rpc.call(task, cursor, onResponse, { isExpected, acceptsEnded });
   }
 
   private readLocally(call: TaskCall<Cursor>, done: Done<TaskResponse<EventsRead>>): void {
@@ -153,18 +158,22 @@ export class EventReader {
     const task = { mailbox: addresseeOf(owner.state, slot), id: call.id, requester };
     const respond = (page: EventPage): void =>
       done(undefined, { presence: Presence.here, value: { page, requester } });
-    const respondLive = (stream?: TaskStream): void => {
-      const page = livePage(stream, after, withResults);
+    const respondLive = (loaded?: TaskStream): void => {
+      const page = livePage(loaded, after, withResults);
       respond(progressAtMs === undefined ? page : page.withProgress(this.newProgress(task, progressAtMs)));
     };
-    if (!wait || after < (owner.state.streams.get(slot)?.count ?? 0))
-      return owner.offload.contents.loadEvents(slot, after, onValue(done, respondLive), withResults);
+    const load = (): void =>
+      owner.offload.contents.loadEvents(slot, after, onValue(done, respondLive), withResults);
+    const stream = owner.state.streams.get(slot);
+    if (!wait || after < (stream?.count ?? 0)) return load();
     const progressWait =
       progressAtMs === undefined ? undefined : this.waitForProgress(task, progressAtMs, respondLive);
     owner.streams.waiters.add(slot, {
       wake: (result) => {
         if (progressWait?.cancel() === false) return;
         if (result) respond(endedPage(undefined, { eventCount: 0, result, isResultComplete: true }, after));
+        // The same stream means that the slot still has the same task.
+        else if (stream && after < stream.count && stream === owner.state.streams.get(slot)) load();
         else this.readLocally({ ...call, argument: { ...call.argument, wait: false } }, done);
       },
       drop: () => void progressWait?.cancel(),
@@ -314,14 +323,13 @@ const READ_EVENTS: RpcMethod<Cursor, EventsRead> = {
   },
   response: {
     write({ page, requester }) {
-      const writer = new ByteWriter(page.bytes.length + 64);
       writer.u32(page.firstNumber);
       writer.u32(page.count);
       writer.u8(page.isLast ? 1 : 0);
       writer.u8(requester === undefined ? 0 : 1);
       writer.longText(requester ?? '');
       writer.bytes(page.bytes);
-      return writer.written();
+      return writer.take();
     },
     read(bytes) {
       const reader = peerReader('task events', bytes);

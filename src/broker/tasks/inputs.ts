@@ -95,7 +95,7 @@ export class Inputs {
         else done(taskNotFound(request), undefined);
       });
     };
-    rpc.call(task, request, onResponse, true);
+    rpc.call(task, request, onResponse, { isExpected: true });
   }
 
   private passOn(route: AnswerRoute, done: Done<SendInputResponse>): void {

@@ -52,7 +52,8 @@ export interface Reporter {
   readonly owns: (mailbox: string) => boolean;
 }
 
-type ReportsBroker = MailboxLocator & Pick<Broker, 'router' | 'progress' | 'servedHere'>;
+/** The parts of the broker that {@link TaskReports} uses. */
+export type ReportsBroker = MailboxLocator & Pick<Broker, 'router' | 'progress' | 'servedHere'>;
 
 /**
  * Passes results and progress that name a task id instead of a lease to the owner of the task.

@@ -9,6 +9,8 @@ import { scoped } from '../rpc/method.ts';
 /** What some shards know about a task. If several brokers respond, the highest value counts. */
 export const Presence = { unknown: 0, ended: 1, moving: 2, here: 3 } as const;
 
+const writer = new ByteWriter();
+
 /** A request to the owner of a task. */
 export interface TaskRequest<Argument> extends TaskName {
   /** The mailbox or partition that holds the task, according to the caller's placement rules. */
@@ -26,6 +28,8 @@ export interface TaskResponse<Value> {
   readonly value?: Value | undefined;
   /** Whether either broker has had placement rules. The other one may not have received them yet. */
   readonly hasRules?: boolean;
+  /** The number of the partition that holds the task. It implies placement rules, and needs `BUNDLE_LEVEL`. */
+  readonly foundIn?: number | undefined;
 }
 
 /** How the argument and the value of an RPC travel between brokers, together with what the search for the task needs. */
@@ -40,18 +44,18 @@ export interface TaskEnvelope<Argument, Value> {
  * The envelope for any argument and value. The request must have a mailbox.
  *
  * A request is `mailbox | id | partition | u8 has rules | argument`, each text preceded by its length in 32 bits. A
- * response is `u8 presence | u8 has rules | u8 has a value | value`.
+ * response is `u8 presence | u8 has rules | u8 has a value | value`. If `has rules` is 2, `u8 found in` precedes the value.
  */
 export function binaryEnvelope<Argument, Value>(): TaskEnvelope<Argument, Value> {
   return {
     level: STREAMS_VERSION,
     request: (codec) => ({
       write({ mailbox, id, partition, hasRules, argument }) {
-        const writer = new ByteWriter(256);
+        const body = codec.write(argument);
         for (const text of [mailbox, id, partition]) writer.longText(text);
         writer.u8(hasRules ? 1 : 0);
-        writer.bytes(codec.write(argument));
-        return writer.written();
+        writer.bytes(body);
+        return writer.take();
       },
       read(bytes) {
         const reader = peerReader('a request', bytes);
@@ -61,15 +65,18 @@ export function binaryEnvelope<Argument, Value>(): TaskEnvelope<Argument, Value>
       },
     }),
     response: (codec) => ({
-      write({ presence, hasRules, value }) {
-        const head = Buffer.of(presence, hasRules ? 1 : 0, value === undefined ? 0 : 1);
+      write({ presence, hasRules, foundIn, value }) {
+        const hasValue = value === undefined ? 0 : 1;
+        const head = Buffer.from(
+          foundIn === undefined ? [presence, hasRules ? 1 : 0, hasValue] : [presence, 2, hasValue, foundIn],
+        );
         return value === undefined ? head : Buffer.concat([head, codec.write(value)]);
       },
-      read: (bytes) => ({
-        presence: bytes[0]!,
-        hasRules: bytes[1] === 1,
-        value: bytes[2] === 1 ? codec.read(bytes.subarray(3)) : undefined,
-      }),
+      read(bytes) {
+        const foundIn = bytes[1] === 2 ? bytes[3] : undefined;
+        const value = bytes[2] === 1 ? codec.read(bytes.subarray(foundIn === undefined ? 3 : 4)) : undefined;
+        return { presence: bytes[0]!, hasRules: bytes[1] !== 0, foundIn, value };
+      },
     }),
   };
 }

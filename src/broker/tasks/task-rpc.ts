@@ -1,13 +1,17 @@
 import { capabilityMailbox } from '../../core/mailbox-name.ts';
 import { checkQualified } from '../../core/namespace.ts';
+import { MAX_SPREAD, parsePartition } from '../../core/placement/rules.ts';
 import type { TaskName } from '../../core/task-name.ts';
 import type { Done } from '../../std/done.ts';
+import { onValue } from '../../std/done.ts';
 import { toHubError } from '../../std/errors.ts';
+import { BUNDLE_LEVEL } from '../../wire/feature-level.ts';
 import { requireFeature } from '../feature-gate.ts';
 import { waitForAllEnds } from '../owner/log/read-barrier.ts';
 import type { Owner } from '../owner/owner.ts';
 import type { RpcMethod } from '../rpc/method.ts';
 import type { Router, ShardRpc } from '../rpc/router.ts';
+import type { RecentPartitions } from './recent-partitions.ts';
 import type { TaskEnvelope, TaskRequest, TaskResponse } from './task-envelope.ts';
 import { binaryEnvelope, Presence } from './task-envelope.ts';
 import type { Found } from './views.ts';
@@ -21,10 +25,12 @@ const RETRY_MS = 50;
 const TIMEOUT_MS = 3000;
 
 const CAPABILITY = capabilityMailbox('');
+const MOVING = { presence: Presence.moving, value: undefined };
 
 /** The part of the broker that knows where mailboxes are. */
 export interface MailboxLocator {
   readonly shardMap: { readonly neverHadRules: boolean };
+  readonly recentPartitions: RecentPartitions;
   mailboxOf(mailbox: string, id: string): string;
   shardOf(mailbox: string): number;
 }
@@ -47,6 +53,14 @@ export interface TaskRpcOptions<Argument, Value> {
   readonly envelope?: TaskEnvelope<Argument, Value>;
   /** See `Router.defineShardRpc`. The default is true. */
   readonly idempotent?: boolean;
+}
+
+/** What the caller of a {@link TaskRpc} knows and needs. */
+export interface TaskCallOptions {
+  /** The client has seen the task. If its owner has not, both brokers may lack the first placement rules. */
+  readonly isExpected?: boolean;
+  /** If the task has ended in the first shard, no other shard is asked, although one may still have its record. */
+  readonly acceptsEnded?: boolean;
 }
 
 /**
@@ -77,11 +91,13 @@ export class TaskRpc<Argument, Value> {
     );
   }
 
-  /**
-   * Calls the owner. The response is never `moving`. `isExpected` says that the client has seen the task: if the owner
-   * has not, both brokers may lack the first placement rules.
-   */
-  call(task: TaskName, argument: Argument, done: Done<TaskResponse<Value>>, isExpected = false): void {
+  /** Calls the owner. The response is never `moving`. */
+  call(
+    task: TaskName,
+    argument: Argument,
+    done: Done<TaskResponse<Value>>,
+    { isExpected = false, acceptsEnded = false }: TaskCallOptions = {},
+  ): void {
     const { broker } = this;
     const { mailbox, id } = task;
     try {
@@ -92,16 +108,21 @@ export class TaskRpc<Argument, Value> {
       return done(toHubError(error), undefined);
     }
     const hasRules = !broker.shardMap.neverHadRules;
-    const partition = broker.mailboxOf(mailbox, id);
+    const partition =
+      (hasRules ? broker.recentPartitions.get(task) : undefined) ?? broker.mailboxOf(mailbox, id);
     const request = { mailbox, id, partition, namespace: '', hasRules, argument };
     this.rpc.call(broker.shardOf(partition), request, (error, response) => {
       if (error) return done(error, undefined);
       const isMissing =
         isExpected && response.presence === Presence.unknown && mailbox.startsWith(CAPABILITY);
-      // Even if the task has ended here, its record may be pending in another shard.
-      if (response.presence === Presence.here || !(this.mayHaveMoved(response) || isMissing))
-        return done(undefined, response);
-      this.search({ ...request, hasRules: true }, () => true, done);
+      const isFound =
+        response.presence === Presence.here || (acceptsEnded && response.presence === Presence.ended);
+      if (isFound || !(this.mayHaveMoved(response) || isMissing)) return done(undefined, response);
+      const remember = (found: TaskResponse<Value>): void => {
+        broker.recentPartitions.set(task, found.foundIn);
+        done(undefined, found);
+      };
+      this.search({ ...request, hasRules: true }, () => true, onValue(done, remember));
     });
   }
 
@@ -163,12 +184,19 @@ export class TaskRpc<Argument, Value> {
     const { id, partition } = request;
     // The first rules may arrive while the handler waits.
     const hasRules = (): boolean => this.mayHaveMoved(request);
-    const find = (): Found | undefined => (hasRules() ? findInPartitions : findTaskIn)(owners, partition, id);
+    let foundIn: number | undefined;
+    const find = (): Found | undefined => {
+      if (!hasRules()) return findTaskIn(owners, partition, id);
+      const found = findInPartitions(owners, partition, id);
+      if (this.router.options.cluster.level >= BUNDLE_LEVEL) foundIn = partitionNumberOf(found);
+      return found;
+    };
     const call = { ...request, owners, find };
     const respond: Done<TaskResponse<Value>> = (error, response) => {
       if (error) return done(error, undefined);
       const isMoving = hasRules() && response.presence === Presence.unknown && isInOutbox(owners, request);
-      done(undefined, { ...(isMoving ? { presence: Presence.moving } : response), hasRules: hasRules() });
+      const { presence, value } = isMoving ? MOVING : response;
+      done(undefined, { presence, value, hasRules: hasRules(), foundIn });
     };
     handler(call, (error, response) => {
       if (error) return done(error, undefined);
@@ -177,4 +205,13 @@ export class TaskRpc<Argument, Value> {
       waitForAllEnds(owners, (logError) => (logError ? done(logError, undefined) : handler(call, respond)));
     });
   }
+}
+
+/** The number of the partition that holds a live task or a dead letter. */
+function partitionNumberOf(found: Found | undefined): number | undefined {
+  if (!found || !('slot' in found)) return undefined;
+  const { mailboxes, tasks } = found.owner.state;
+  const number = parsePartition(mailboxes.name(tasks.mailbox[found.slot]!))?.number;
+  // A publisher may address a partition with any number.
+  return number !== undefined && number < MAX_SPREAD ? number : undefined;
 }

@@ -9,6 +9,7 @@ import { Outcome } from '../../core/shard/state.ts';
 import { Flag, Kind, NONE, State } from '../../core/shard/task-table.ts';
 import type { TaskName } from '../../core/task-name.ts';
 import { HubError } from '../../std/errors.ts';
+import { fnv1aText } from '../../std/hash/fnv1a.ts';
 import type { Sliced } from '../../std/slices.ts';
 import { milliseconds } from '../../wire/codec/milliseconds.ts';
 import type { TaskView as ViewMessage, TaskViewSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
@@ -36,6 +37,11 @@ export interface ViewContext {
 }
 
 const CAPABILITY = capabilityMailbox('');
+/** What may follow the name of a capability: nothing, or the number of a partition. */
+const PARTITION_SUFFIXES = [
+  '',
+  ...Array.from({ length: MAX_SPREAD }, (_, n) => partition('', MAX_SPREAD, n)),
+];
 
 /**
  * A task that was found: live or a dead letter, or ended with an outcome (0 if the outcome is no longer known). `kept`
@@ -52,32 +58,40 @@ export type Found<O extends OwnerView = Owner> =
 export function findTaskIn(owners: readonly Owner[], mailbox: string, id: string): Found | undefined {
   checkTaskId(id);
   checkQualified(mailbox, 'mailbox');
-  const hash = new Uint32Array(4);
   // All shards of a cluster have the same key.
-  if (owners[0]) taskHash(owners[0].log.idKey, sourceMailbox(mailbox), id, hash);
+  return owners[0] && findHashIn(owners, taskHash(owners[0].log.idKey, sourceMailbox(mailbox), id));
+}
+
+function findHashIn(owners: readonly Owner[], hash: Uint32Array): Found | undefined {
   let ended: Found | undefined;
   for (const owner of owners) {
-    const { slot, outcome } = lookUp(owner.state, hash);
+    const entry = owner.state.dedup.findHash(hash);
+    if (entry < 0) continue;
+    const slot = owner.state.dedup.slot(entry);
     if (slot !== NONE && owner.state.isKept(slot))
       return { owner, outcome: keptResult(owner.state, slot).outcome, kept: slot };
     if (slot !== NONE) return { owner, slot };
-    if (outcome !== undefined && outcome !== Outcome.moved && outcome !== Outcome.rejected)
-      ended = { owner, outcome };
+    const outcome = owner.state.dedup.outcome(entry);
+    if (outcome !== Outcome.moved && outcome !== Outcome.rejected) ended = { owner, outcome };
   }
   return ended;
 }
 
 /**
- * Like {@link findTaskIn}, in all possible partitions of a capability: a task that is leased when the placement rules
- * change stays in its former partition.
+ * Like {@link findTaskIn}, in all possible partitions of a capability: a serial key chooses the partition instead of the
+ * id, and a task that is leased when the placement rules change stays in its former partition.
  */
 export function findInPartitions(owners: readonly Owner[], mailbox: string, id: string): Found | undefined {
   let ended = findTaskIn(owners, mailbox, id);
+  if (!owners[0] || (ended && 'slot' in ended)) return ended;
   const base = baseOf(mailbox);
-  if ((ended && 'slot' in ended) || !base.startsWith(CAPABILITY)) return ended;
-  const partitions = Array.from({ length: MAX_SPREAD }, (_, number) => partition(base, MAX_SPREAD, number));
-  for (const name of [base, ...partitions]) {
-    const found = findTaskIn(owners, name, id);
+  if (!base.startsWith(CAPABILITY)) return ended;
+  const hash = taskHash(owners[0].log.idKey, base, id);
+  const baseHash = fnv1aText(base);
+  const idWord = hash[0]! ^ baseHash;
+  for (const suffix of PARTITION_SUFFIXES) {
+    hash[0] = idWord ^ fnv1aText(suffix, 0, suffix.length, baseHash);
+    const found = findHashIn(owners, hash);
     if (!found || !('slot' in found)) ended ??= found;
     // A publisher may have addressed the name of a partition directly.
     else if (fieldsOf(found.owner.state, found.slot).to === base) return found;
@@ -107,14 +121,6 @@ export function isInOutbox(
 /** The routing key of the mailbox, without a partition suffix. */
 export function baseOf(mailbox: string): string {
   return withoutPartition(routingKey(mailbox));
-}
-
-/** The slot of a task by its id hash. If the task has ended, `NONE` and its outcome. */
-function lookUp({ dedup }: StateView, hash: Uint32Array): { slot: number; outcome: number | undefined } {
-  const entry = dedup.findHash(hash);
-  if (entry < 0) return { slot: NONE, outcome: undefined };
-  const slot = dedup.slot(entry);
-  return { slot, outcome: slot === NONE ? dedup.outcome(entry) : undefined };
 }
 
 /** What to search for. */

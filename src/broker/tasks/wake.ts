@@ -37,7 +37,7 @@ export class Waker {
       else if (response.presence === Presence.ended) done(new HubError('precondition', 'the task has ended'));
       else done(taskNotFound({ mailbox: task.mailbox, taskId: task.id }));
     };
-    this.rpc.call(task, undefined, onResponse, true);
+    this.rpc.call(task, undefined, onResponse, { isExpected: true });
   }
 
   private wakeLocally(call: TaskCall<undefined>, done: Done<TaskResponse<undefined>>): void {

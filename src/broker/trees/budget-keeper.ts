@@ -58,7 +58,7 @@ export class BudgetKeeper {
         if (error && error.code !== 'invalid') done(error, undefined);
         else done(undefined, response?.value === true);
       },
-      true,
+      { isExpected: true },
     );
   }
 }

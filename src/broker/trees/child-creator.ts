@@ -91,10 +91,12 @@ export class ChildCreator {
       const node = { mailbox: bareName(to), id, type, detached: parent.detached, shard, cost };
       const entry = childEntry(task, head, response.value);
       const root = { mailbox: qualified(namespace, rootMailbox), id: rootId };
-      this.addChild.call(root, { parent, depth, node, partition, entry, room }, onStatus, true);
+      this.addChild.call(root, { parent, depth, node, partition, entry, room }, onStatus, {
+        isExpected: true,
+      });
     };
     const parentName = { mailbox: qualified(namespace, parent.mailbox), id: parent.id };
-    this.getInherited.call(parentName, undefined, onInherited, true);
+    this.getInherited.call(parentName, undefined, onInherited, { isExpected: true });
   }
 
   private addLocally(

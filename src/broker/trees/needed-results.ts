@@ -52,7 +52,7 @@ export class NeededResults {
       (error, response) =>
         // An imported result may name a root that can't exist.
         error && error.code !== 'invalid' ? done(error, undefined) : done(undefined, response?.value ?? none),
-      true,
+      { isExpected: true },
     );
   }
 }

@@ -75,7 +75,7 @@ export class TreeUpdates {
     const onResponse: Done<Response> = (error, response) =>
       // An imported task may name a root or a descendant that can't exist.
       done(error?.code === 'invalid' ? undefined : error, response?.value);
-    this.rpc.call(task, message, onResponse, true);
+    this.rpc.call(task, message, onResponse, { isExpected: true });
   }
 
   private applyLocally(call: TaskCall<TreeMessage>, done: Done<Response>): void {

@@ -14,10 +14,10 @@ export function fnv1a(bytes: Uint8Array, start = 0, end = bytes.length): number 
 
 /**
  * The unsigned 32-bit FNV-1a hash of `text[start, end)` in UTF-8, computed without encoding the text. A lone surrogate
- * counts as U+FFFD, as in TextEncoder.
+ * counts as U+FFFD, as in TextEncoder. With the hash of a prefix, the result is the hash of both texts together.
  */
-export function fnv1aText(text: string, start = 0, end = text.length): number {
-  let hash = OFFSET_BASIS;
+export function fnv1aText(text: string, start = 0, end = text.length, prefixHash = OFFSET_BASIS): number {
+  let hash = prefixHash;
   for (let at = start; at < end; at++) {
     let code = text.charCodeAt(at);
     if (code < 0x80) {

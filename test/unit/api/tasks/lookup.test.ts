@@ -1,4 +1,4 @@
-import { expect, test } from '@jest/globals';
+import { expect, jest, test } from '@jest/globals';
 import { create } from '@bufbuild/protobuf';
 import { TaskLookup } from '../../../../src/api/tasks/lookup.ts';
 import type { GetTaskResponse } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
@@ -12,6 +12,7 @@ import { Policy } from '../../../../src/auth/policy/policy.ts';
 import { ANONYMOUS } from '../../../../src/auth/policy/principal.ts';
 import { Permissions } from '../../../../src/auth/policy/permissions.ts';
 import { UNRESTRICTED_CALLER } from '../../../support/brokers/api.ts';
+import type { SimBroker } from '../../../support/sim/fakes/sim-brokers.ts';
 import { SimBrokers } from '../../../support/sim/fakes/sim-brokers.ts';
 
 test.each([
@@ -63,6 +64,42 @@ test.each([
   expect(outcomes).toEqual(ids.map(() => CancelOutcome.CANCELLED));
   expect(worker.aborted).toHaveLength(12);
 });
+
+test.each([
+  { level: 4, calls: 1 },
+  { level: 3, calls: 3 },
+])(
+  'at level $level, a further read of a task with a serial key takes up to $calls calls',
+  ({ level, calls }) => {
+    const world = new SimBrokers(8, { level });
+    const [gateway, reader] = world.start('a', 'b', 'c');
+    const rules = [{ pool: 'default', taskTypes: 'chat', spread: 8 }];
+    gateway!.broker.cluster.place({ version: 0, defaultPool: 'default', rules }, () => {});
+    world.clock.advance(5000);
+    const tasks = Array.from({ length: 12 }, (_, index) => ({
+      id: `${index}`,
+      to: 'type:chat',
+      serialKey: `k${index}`,
+    }));
+    gateway!.connect({ hello: {} }).send({ publish: [{ batch: 1n, tasks }] });
+    world.clock.advance(100);
+
+    const mostCalls = ({ broker }: SimBroker): number => {
+      const call = jest.spyOn(broker.router.options.peers!, 'call');
+      const counts = tasks.map(({ id }) => {
+        const done = jest.fn();
+        call.mockClear();
+        broker.events.read({ mailbox: 'type:chat', id }, { after: 0, wait: false }, done);
+        world.clock.advance(100);
+        expect(done.mock.calls).toEqual([[undefined, expect.objectContaining({ requester: '' })]]);
+        return call.mock.calls.filter(([, method]) => method === 'ReadEvents').length;
+      });
+      return Math.max(...counts);
+    };
+    expect(mostCalls(reader!)).toBe(3);
+    expect(mostCalls(reader!)).toBe(calls);
+  },
+);
 
 const READER = Permissions.of(ANONYMOUS, Policy.read({ rules: [{ who: ['*'], read: ['type:*'] }] }, 'test'));
 

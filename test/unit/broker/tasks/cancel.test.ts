@@ -1,6 +1,7 @@
 import { expect, test } from '@jest/globals';
 import { Owner } from '../../../../src/broker/owner/owner.ts';
 import { Router } from '../../../../src/broker/rpc/router.ts';
+import { RecentPartitions } from '../../../../src/broker/tasks/recent-partitions.ts';
 import { Cancellations } from '../../../../src/broker/tasks/cancel.ts';
 import { MemoryLog } from '../../../../src/log/memory.ts';
 import { CancelOutcome } from '../../../../src/wire/gen/agenthub/v1/session_pb.ts';
@@ -21,6 +22,7 @@ test('a task that is in the log can be cancelled before its owner has read it', 
   const shards = { count: 1, owner: () => owner };
   const cancellations = new Cancellations(new Router({ cluster, peers: undefined, clock, shards }), {
     shardMap: { neverHadRules: true },
+    recentPartitions: new RecentPartitions(),
     mailboxOf: (mailbox) => mailbox,
     shardOf: () => 0,
   });
