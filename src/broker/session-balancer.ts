@@ -1,18 +1,29 @@
-import type { Member } from '../cluster/cluster.ts';
-import type { BrokerLoad, AffinityMode } from '../core/placement/session-affinity.ts';
-import { preferredBroker, overflow } from '../core/placement/session-affinity.ts';
+import type { LoadReport } from '../cluster/cluster.ts';
+import { BUSY } from '../core/placement/load.ts';
+import type { AffinityMode, SessionRole } from '../core/placement/session-affinity.ts';
+import { roleOf } from '../core/placement/session-affinity.ts';
+import type { BrokerLoad } from '../core/placement/session-moves.ts';
+import { isOverloaded, overflow, shedLoad, surplusWorkers } from '../core/placement/session-moves.ts';
 import type { Clock, Random } from '../std/clock.ts';
 import type { Broker } from './broker.ts';
 import type { LocalSession } from './sessions/registry.ts';
 
-/** The share of the movable sessions that is redirected at a time, so that they don't all reconnect at once. */
+/** The share of the sessions in question that is redirected at a time, so that they don't all reconnect at once. */
 const BATCH_SHARE = 0.1;
-/** The minimum time between two redirects of a session, in milliseconds. */
+/** This many sessions may always follow their owner at once. */
+const MIN_OWNER_BATCH = 20;
+/** The minimum time between two redirects of a session, in milliseconds, unless it follows a shard that has moved. */
 const COOLDOWN_MS = 30_000;
 /** The minimum age of a session before it is redirected, in milliseconds. */
 const MIN_AGE_MS = 2_000;
-/** This many tasks between two runs give a session as much affinity to a broker as one attachment. */
-const TASKS_PER_ATTACHMENT = 1000;
+/** How long a broker must be overloaded before sessions move, in milliseconds. Shards get their chance first. */
+const OVERLOAD_HOLD_MS = 5500;
+/** Evening out the number of sessions stops at this utilization, so that it never undoes a move by load. */
+const MAX_UTILIZATION_BY_COUNT = BUSY - 0.2;
+/** A session with more than this share of the broker's tasks is not moved to even out the number of sessions. */
+const MAX_SHARE_BY_COUNT = 0.1;
+/** The maximum number of split capabilities in a heartbeat. */
+const MAX_REPORTED_CAPABILITIES = 200;
 const REASON = 'another broker serves this session better';
 
 /** Options of {@link SessionBalancer}. */
@@ -23,101 +34,189 @@ export interface SessionBalancerOptions {
   readonly mode: AffinityMode;
 }
 
+interface Candidate {
+  readonly session: LocalSession;
+  readonly role: SessionRole;
+  readonly published: number;
+  readonly received: number;
+}
+
+/** A broker that sessions can be redirected to. */
+interface Peer extends BrokerLoad {
+  readonly address: string;
+}
+
 /**
- * Redirects sessions to the broker that serves them best: the owner of most of the mailboxes that they use, or a less
- * loaded one. This affects only performance, because everything works through any broker.
+ * Redirects sessions to the broker that serves them best, according to their {@link SessionRole}. This affects only
+ * performance, because everything works through any broker.
  */
 export class SessionBalancer {
   private readonly options: SessionBalancerOptions;
-  private readonly redirectedAt = new Map<string, number>();
+  private readonly redirects = new Map<string, { readonly to: string; readonly at: number }>();
+  private workers: LoadReport['workers'];
+  /** Since when this broker has been overloaded, with the same shards and without moving a session. */
+  private overload: { readonly since: number; readonly shards: Broker['owners'] } | undefined;
 
   constructor(options: SessionBalancerOptions) {
     this.options = options;
   }
 
-  /** Redirects some of the sessions that another broker would serve better. Call periodically. */
+  /** What the balancers of other brokers need to know, as of the last {@link rebalance}. */
+  loadReport(): Pick<LoadReport, 'workers'> {
+    return { workers: this.workers };
+  }
+
+  /** Redirects some of the sessions that another broker would serve better. Call every few seconds. */
   rebalance(): void {
     const { broker, clock, mode } = this.options;
     if (mode === 'stay' || broker.phase !== 'ready') return;
     const now = clock.now();
-    for (const [session, at] of this.redirectedAt)
-      if (now - at > COOLDOWN_MS) this.redirectedAt.delete(session);
-    const addresses = new Map(
-      broker.others().flatMap(({ id, address }) => (address === '' ? [] : [[id, address] as const])),
-    );
-    if (addresses.size === 0) return;
-    const movable = [...broker.sessions.values()].filter(
-      ({ connected, isPinned, session, startedAt }) =>
-        connected && !isPinned && !this.redirectedAt.has(session) && now - startedAt > MIN_AGE_MS,
-    );
-    const unaffiliated = mode === 'owner' ? this.redirectByAffinity(movable, addresses) : movable;
-    this.redirectByLoad(unaffiliated, addresses);
+    for (const [session, { at }] of this.redirects)
+      if (now - at > COOLDOWN_MS) this.redirects.delete(session);
+    const self = this.loadOf(broker.id);
+    const peers = broker
+      .others()
+      .flatMap(({ id, address }) => (address === '' ? [] : [{ ...this.loadOf(id), address }]));
+    if (peers.length === 0) return;
+    const sessions = [...broker.sessions.values()].filter(({ connected }) => connected);
+    if (mode !== 'owner') return this.evenOut(sessions, self, peers);
+    const candidates = sessions.map((session) => this.candidateOf(session));
+    this.followOwners(candidates, peers);
+    this.spreadWorkers(candidates, peers);
+    this.spreadFree(candidates, self, peers);
   }
 
-  /**
-   * Redirects sessions that have a stronger affinity to another broker. Returns the sessions with no affinity at all.
-   */
-  private redirectByAffinity(
-    sessions: readonly LocalSession[],
-    addresses: ReadonlyMap<string, string>,
-  ): LocalSession[] {
-    const unaffiliated: LocalSession[] = [];
-    const redirects: [LocalSession, string][] = [];
-    for (const session of sessions) {
-      const affinities = this.affinitiesOf(session);
-      const address = addresses.get(preferredBroker(this.options.broker.id, affinities) ?? '');
-      if (address !== undefined) redirects.push([session, address]);
-      else if (affinities.size === 0) unaffiliated.push(session);
+  /** Redirects sessions to the owner of their mailboxes, the busiest first. */
+  private followOwners(candidates: readonly Candidate[], peers: readonly Peer[]): void {
+    const byId = new Map(peers.map((peer) => [peer.id, peer]));
+    const moves = candidates.flatMap(({ session, role, published, received }) => {
+      const to = role.kind === 'bound' ? byId.get(role.broker) : undefined;
+      if (!to || !this.canMove(session) || this.redirects.get(session.session)?.to === to.id) return [];
+      return [{ session, to, tasks: published + received }];
+    });
+    moves.sort((a, b) => b.tasks - a.tasks);
+    for (const { session, to } of moves.slice(0, Math.max(MIN_OWNER_BATCH, batchSize(moves.length))))
+      this.redirect(session, to);
+  }
+
+  /** Evens out the workers of each split capability among the brokers that own its partitions. */
+  private spreadWorkers(candidates: readonly Candidate[], peers: readonly Peer[]): void {
+    const { broker, random } = this.options;
+    const { cluster, shardMap } = broker;
+    const workers = candidates.flatMap(({ session, role }) =>
+      role.kind === 'spread' ? [{ session, capability: role.capability }] : [],
+    );
+    const groups = [...Map.groupBy(workers, ({ capability }) => capability)];
+    groups.splice(MAX_REPORTED_CAPABILITIES);
+    this.workers = groups.map(([capability, group]) => [capability, group.length]);
+    for (const [capability, group] of groups) {
+      const owners = new Set(
+        shardMap
+          .partitions(capability)
+          .map((partition) => cluster.claim(shardMap.shardOf(partition))?.broker),
+      );
+      // A partition is between two owners, one of which may be this broker.
+      if (owners.has(undefined)) continue;
+      const others = peers.flatMap((peer) => {
+        const count = owners.has(peer.id)
+          ? reportedWorkers(cluster.loadReport(peer.id), capability)
+          : undefined;
+        return count === undefined ? [] : [{ peer, workers: count }];
+      });
+      const own = { workers: group.length, ownsPartition: owners.has(broker.id) };
+      const surplus = surplusWorkers(own, others, random.float());
+      if (!surplus) continue;
+      const movable = group.filter(({ session }) => this.isRested(session));
+      for (const { session } of movable.slice(0, surplus.count)) this.redirect(session, surplus.to.peer);
     }
-    for (const [session, address] of redirects.slice(0, batchSize(redirects.length)))
-      this.redirect(session, address);
-    return unaffiliated;
   }
 
-  /** Redirects some sessions to a less loaded broker. */
-  private redirectByLoad(sessions: readonly LocalSession[], addresses: ReadonlyMap<string, string>): void {
-    const { broker, random, mode } = this.options;
-    const others = broker.others().filter(({ id }) => addresses.has(id));
-    const excess = overflow(
-      mode,
-      this.loadOf(broker.id),
-      others.map(({ id }: Member) => this.loadOf(id)),
-    );
-    const address = excess && addresses.get(excess.to);
-    if (address === undefined) return;
-    const count = batchSize(Math.ceil(broker.sessions.size * excess!.share));
-    const from = Math.floor(random.float() * Math.max(1, sessions.length - count));
-    for (const session of sessions.slice(from, from + count)) this.redirect(session, address);
+  /** Spreads the sessions that any broker serves equally well: by load if this broker is overloaded, else by number. */
+  private spreadFree(candidates: readonly Candidate[], self: BrokerLoad, peers: readonly Peer[]): void {
+    const sum = (of: 'published' | 'received'): number => candidates.reduce((all, one) => all + one[of], 0);
+    // A task that is published and received here counts once, because it may take all its work with it.
+    const tasks = Math.max(1, sum('published'), sum('received'));
+    const free = candidates
+      .filter(({ session, role }) => role.kind === 'free' && this.isRested(session))
+      .map(({ session, published, received }) => ({ session, share: (published + received) / tasks }));
+    if (this.hasLongOverload(self, peers)) {
+      const shed = shedLoad(self, peers, free, this.options.random.float());
+      if (shed) {
+        for (const { session } of shed.sessions) this.redirect(session, shed.to);
+        this.overload = undefined;
+        return;
+      }
+    }
+    const quiet = free.filter(({ share }) => share <= MAX_SHARE_BY_COUNT).map(({ session }) => session);
+    const idle = peers.filter(({ utilization = 0 }) => utilization <= MAX_UTILIZATION_BY_COUNT);
+    this.evenOut(quiet, self, idle);
+  }
+
+  /** Records whether this broker is overloaded, and returns whether that has lasted long enough to move sessions. */
+  private hasLongOverload(self: BrokerLoad, peers: readonly Peer[]): boolean {
+    const { broker, clock } = this.options;
+    const now = clock.elapsed();
+    if (!peers.some((peer) => isOverloaded(self, peer))) this.overload = undefined;
+    else if (this.overload?.shards !== broker.owners) this.overload = { since: now, shards: broker.owners };
+    return now - (this.overload?.since ?? now) >= OVERLOAD_HOLD_MS;
+  }
+
+  /** Redirects some sessions to the broker with the fewest, or in the mode `capacity` with the lowest load score. */
+  private evenOut(sessions: readonly LocalSession[], self: BrokerLoad, peers: readonly Peer[]): void {
+    const { random, mode } = this.options;
+    const excess = overflow(mode, self, peers);
+    if (!excess) return;
+    const movable = sessions.filter((session) => this.isRested(session));
+    const count = batchSize(Math.ceil(self.sessions * excess.share));
+    const from = Math.floor(random.float() * Math.max(1, movable.length - count));
+    const to = peers.find(({ id }) => id === excess.to)!;
+    for (const session of movable.slice(from, from + count)) this.redirect(session, to);
   }
 
   private loadOf(id: string): BrokerLoad {
     const { broker } = this.options;
     const report = broker.cluster.loadReport(id);
     const sessions = id === broker.id ? broker.sessions.size : (report?.sessions ?? 0);
-    return { id, loadScore: report?.loadScore ?? 0, sessions };
+    return { id, loadScore: report?.loadScore ?? 0, utilization: report?.utilization, sessions };
   }
 
-  /** The session's affinity to each broker, from its attachments and its recent traffic. */
-  private affinitiesOf(session: LocalSession): Map<string, number> {
-    const { cluster } = this.options.broker;
-    const affinities = new Map<string, number>();
-    const add = (shard: number, weight: number): void => {
-      const broker = cluster.claim(shard)?.broker;
-      if (broker !== undefined) affinities.set(broker, (affinities.get(broker) ?? 0) + weight);
-    };
-    for (const { shard } of session.bindings()) add(shard, 1);
-    session.traffic().forEach((tasks, shard) => {
-      if (tasks >= TASKS_PER_ATTACHMENT) add(shard, tasks / TASKS_PER_ATTACHMENT);
+  private candidateOf(session: LocalSession): Candidate {
+    const { id, cluster } = this.options.broker;
+    const traffic = session.traffic();
+    const role = roleOf(session.bindings(), traffic, {
+      self: id,
+      ownerOf: (shard) => cluster.claim(shard)?.broker,
+      utilizationOf: (broker) => cluster.loadReport(broker)?.utilization ?? 0,
     });
-    return affinities;
+    const published = total(traffic.published) + traffic.publishedToSplit;
+    return { session, role, published, received: total(traffic.received) };
   }
 
-  private redirect(session: LocalSession, address: string): void {
-    this.redirectedAt.set(session.session, this.options.clock.now());
+  private canMove({ isPinned, startedAt }: LocalSession): boolean {
+    return !isPinned && this.options.clock.now() - startedAt > MIN_AGE_MS;
+  }
+
+  private isRested(session: LocalSession): boolean {
+    return this.canMove(session) && !this.redirects.has(session.session);
+  }
+
+  private redirect(session: LocalSession, { id, address }: Peer): void {
+    this.redirects.set(session.session, { to: id, at: this.options.clock.now() });
     session.goAway(REASON, 0, false, address);
   }
 }
 
+/** The workers of the capability at another broker; undefined if its report does not say. */
+function reportedWorkers(report: LoadReport | undefined, capability: string): number | undefined {
+  if (!report?.workers) return undefined;
+  const count = report.workers.find(([name]) => name === capability)?.[1];
+  return count ?? (report.workers.length < MAX_REPORTED_CAPABILITIES ? 0 : undefined);
+}
+
 function batchSize(count: number): number {
-  return count === 0 ? 0 : Math.max(1, Math.ceil(count * BATCH_SHARE));
+  return Math.ceil(count * BATCH_SHARE);
+}
+
+function total(counts: readonly number[]): number {
+  return counts.reduce((sum, count) => sum + count, 0);
 }

@@ -1,5 +1,6 @@
 import type { PlacementRules } from '../core/placement/rules.ts';
 import type { Layout } from '../core/placement/pools.ts';
+import type { WorkReport } from '../core/placement/shard-balancer.ts';
 import type { Epoch } from '../core/shard/state.ts';
 import type { HubError } from '../std/errors.ts';
 
@@ -20,8 +21,8 @@ export interface Member {
   readonly pool: string;
 }
 
-/** What a broker reports in each heartbeat, besides the shards that it serves. */
-export interface LoadReport {
+/** What a broker reports in each heartbeat, besides the shards that it serves. Release 0.2.0 sends no `WorkReport`. */
+export interface LoadReport extends Partial<WorkReport> {
   /** From 0 (idle) to 1 (full); see `core/placement/load.ts`. */
   readonly loadScore: number;
   readonly agents: number;
@@ -29,6 +30,8 @@ export interface LoadReport {
   readonly tasksPerSecond: number;
   /** Whether the broker is draining. This may be ahead of {@link Member.draining}, which comes from the store. */
   readonly draining?: boolean | undefined;
+  /** Number of worker sessions of each split capability; undefined if the broker does not spread them. */
+  readonly workers?: readonly (readonly [capability: string, count: number])[] | undefined;
   /** Full mailboxes with the limit that they have reached; at most a thousand. */
   readonly full: readonly (readonly [shard: number, mailbox: string, limit: string])[];
   /** Partitions with a backlog, for which no broker should suggest more tasks; '' stands for all of a shard. */
@@ -99,6 +102,8 @@ export interface Cluster {
    * only once the cluster has reached the record's feature level.
    */
   readonly level: number;
+  /** How many shards this broker has moved because of load while it was the coordinator. */
+  readonly loadMoves: number;
   /** All live brokers, including this one, ordered by id. */
   members(): readonly Member[];
   isLive(broker: string): boolean;

@@ -1,7 +1,12 @@
 import type { Assignment } from '../core/placement/assignment.ts';
 import { assignPools, sameAssignment } from '../core/placement/assignment.ts';
+import type { BalancedBroker, LoadMove } from '../core/placement/shard-balancer.ts';
+import { ShardBalancer } from '../core/placement/shard-balancer.ts';
+import { withMoves } from '../core/placement/shard-moves.ts';
+import type { Clock } from '../std/clock.ts';
 import type { Logger } from '../std/logger.ts';
 import type { Member } from './cluster.ts';
+import type { FailureDetector } from './failure-detector.ts';
 import type { MetadataCache } from './metadata-cache.ts';
 import { memberKey } from './metadata-cache.ts';
 import type { Store } from './store.ts';
@@ -11,17 +16,21 @@ export interface CoordinatorOptions {
   readonly self: string;
   readonly store: Store;
   readonly documents: MetadataCache;
+  readonly clock: Clock;
   readonly logger: Logger;
-  readonly isLive: (broker: string) => boolean;
+  readonly detector: Pick<FailureDetector, 'isLive' | 'loadReport'>;
 }
 
 /**
  * Maintains the cluster's documents: removes those of dead brokers, restores the layout, assigns shards to live
- * brokers, and records the feature level that all of them support. Only the oldest live member does this. If two
- * brokers both believe that they are the oldest, compare-and-set lets only one of them write.
+ * brokers, moves shards off busy ones, and records the feature level that all of them support. Only the oldest live
+ * member does this. If two brokers both believe that they are the oldest, compare-and-set lets only one of them write.
  */
 export class Coordinator {
+  /** How many shards this coordinator has moved because of load. */
+  loadMoves = 0;
   private readonly options: CoordinatorOptions;
+  private readonly balancer = new ShardBalancer();
   private readonly removing = new Set<string>();
   private proposing = false;
   private raising = false;
@@ -33,33 +42,66 @@ export class Coordinator {
 
   /** Makes the updates that are due. Call it after every change, and periodically. */
   reconcile(): void {
-    const { self, documents, isLive } = this.options;
+    const { self, documents, detector } = this.options;
     if (this.stopped || !documents.ready) return;
-    const members = [...documents.members.values()].map(({ member }) => member);
-    // A broker below the cluster's feature level is about to exit.
-    const eligible = members.filter(({ id, level }) => isLive(id) && level >= documents.level);
-    const live = eligible.sort(oldestFirst);
+    const members = this.members();
+    const live = this.liveMembers();
     if (live[0]?.id !== self) return;
-    for (const { id } of members) if (!isLive(id)) this.remove(id);
+    for (const { id } of members) if (!detector.isLive(id)) this.remove(id);
     this.raiseFeatureLevel(members);
     documents.restore();
     if (this.proposing) return;
-    const { assignment, revision, unreadable } = documents;
-    const next = assignPools(assignment, live, documents.layout);
-    if (revision === 0 || unreadable || !sameAssignment(assignment, next)) this.propose(next);
+    const { assignment, revision, unreadable, layout } = documents;
+    const next = assignPools(assignment, live, layout);
+    if (revision !== 0 && !unreadable && sameAssignment(assignment, next)) return;
+    this.propose(this.balancer.refine(assignment, next, this.balanced(live), layout.pools), []);
+  }
+
+  /** Observes the load of all brokers. The coordinator also moves the shards that are due. Call it periodically. */
+  balance(): void {
+    const { self, documents, clock } = this.options;
+    if (this.stopped || !documents.ready) return;
+    const { assignment, layout } = documents;
+    const live = this.liveMembers();
+    const now = clock.elapsed();
+    this.balancer.observe(now, assignment, this.balanced(live));
+    if (live[0]?.id !== self || this.proposing) return;
+    const moves = this.balancer.dueMoves(now, assignment.pins, layout.pools);
+    if (moves.length > 0) this.propose(withMoves(assignment, moves), moves);
   }
 
   stop(): void {
     this.stopped = true;
   }
 
-  private propose(next: Assignment): void {
+  private members(): Member[] {
+    return [...this.options.documents.members.values()].map(({ member }) => member);
+  }
+
+  /** The live brokers, oldest first. A broker below the cluster's feature level is left out: it is about to exit. */
+  private liveMembers(): Member[] {
+    const { documents, detector } = this.options;
+    return this.members()
+      .filter(({ id, level }) => detector.isLive(id) && level >= documents.level)
+      .sort(oldestFirst);
+  }
+
+  private balanced(live: readonly Member[]): BalancedBroker[] {
+    return live
+      .filter(({ draining }) => !draining)
+      .map(({ id, pool }) => ({ id, pool, report: this.options.detector.loadReport(id) }));
+  }
+
+  private propose(next: Assignment, moves: readonly LoadMove[]): void {
     const { documents, logger } = this.options;
     this.proposing = true;
     documents.propose(next, (error) => {
       if (!error) {
         this.proposing = false;
         logger.info({ revision: documents.revision }, 'shards are assigned');
+        for (const move of moves)
+          logger.info({ ...move }, 'a shard moves from a busy broker to a less busy one');
+        this.loadMoves += moves.length;
         return this.reconcile();
       }
       logger.debug({ error: error.message }, 'the assignment was not written');
@@ -74,9 +116,9 @@ export class Coordinator {
 
   /** Records the feature level that all brokers support, which permits records that older versions can't read. */
   private raiseFeatureLevel(members: readonly Member[]): void {
-    const { documents, logger, isLive } = this.options;
+    const { documents, logger, detector } = this.options;
     const level = Math.min(...members.map((member) => member.level));
-    if (this.raising || level <= documents.level || !members.every(({ id }) => isLive(id))) return;
+    if (this.raising || level <= documents.level || !members.every(({ id }) => detector.isLive(id))) return;
     this.raising = true;
     documents.raiseFeatureLevel(level, (error) => {
       this.raising = false;

@@ -6,6 +6,7 @@ import type { Assigned, Claim, Cluster, ClusterListener, Member } from './cluste
 
 /** A cluster of one: this broker always owns every shard. */
 export class LocalCluster implements Cluster {
+  readonly loadMoves = 0;
   readonly self: string;
   private readonly clock: Clock;
   private readonly member: Member;

@@ -135,8 +135,7 @@ export class Membership implements Cluster {
       refused: (error) => this.refused(error),
     });
     const { self, documents, detector } = this;
-    const isLive = (broker: string): boolean => detector.isLive(broker);
-    this.coordinator = new Coordinator({ self, store, documents, logger, isLive });
+    this.coordinator = new Coordinator({ self, store, documents, clock, logger, detector });
     this.handover = new Handover({
       self,
       bus,
@@ -151,6 +150,10 @@ export class Membership implements Cluster {
 
   get level(): number {
     return this.documents.level;
+  }
+
+  get loadMoves(): number {
+    return this.coordinator.loadMoves;
   }
 
   members(): readonly Member[] {
@@ -291,6 +294,7 @@ export class Membership implements Cluster {
     this.timer = this.clock.after(this.pulseMs, () => {
       this.registration.check(this.documents.members.get(this.self)?.revision);
       this.advance();
+      if (this.detector.isReachable) this.coordinator.balance();
       this.warnIfWaiting();
       this.scheduleTick();
     });

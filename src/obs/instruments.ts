@@ -115,24 +115,28 @@ export const OTHER = 'other';
 /** Reads closer together than this return the same rate, because a shorter interval is too noisy. */
 const MIN_INTERVAL_MS = 100;
 const WINDOW_MS = 10_000;
+/** The window of the rates that load balancing acts on, in milliseconds. */
+export const BALANCING_WINDOW_MS = 2000;
 
 /**
  * How fast a total grows, per second, as an exponentially weighted moving average that follows 63 % of a change
- * within `WINDOW_MS`. It does no work between reads; after a long pause it is the average since the last read. Time
+ * within `windowMs`. It does no work between reads; after a long pause it is the average since the last read. Time
  * before the first read has no weight, as in Adam's bias correction (https://arxiv.org/abs/1412.6980 §3), so that a
  * new rate isn't too low.
  */
 export class Rate {
   readonly #clock: Clock;
   readonly #total: () => number;
+  readonly #windowMs: number;
   #readAt: number;
   #readTotal: number;
   #weighted = 0;
   #weight = 0;
 
-  constructor(clock: Clock, total: () => number) {
+  constructor(clock: Clock, total: () => number, windowMs = WINDOW_MS) {
     this.#clock = clock;
     this.#total = total;
+    this.#windowMs = windowMs;
     this.#readAt = clock.now();
     this.#readTotal = total();
   }
@@ -142,7 +146,7 @@ export class Rate {
     const elapsed = now - this.#readAt;
     if (elapsed >= MIN_INTERVAL_MS) {
       const total = this.#total();
-      const kept = Math.exp(-elapsed / WINDOW_MS);
+      const kept = Math.exp(-elapsed / this.#windowMs);
       // The total may have been reset, as for a shard that moved away and back.
       const increase = total < this.#readTotal ? total : total - this.#readTotal;
       this.#weighted = this.#weighted * kept + (increase / elapsed) * 1000 * (1 - kept);

@@ -3,7 +3,8 @@ import type { PerformanceNodeEntry } from 'node:perf_hooks';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import type { Clock } from '../std/clock.ts';
-import { Histogram, Rate } from './instruments.ts';
+import { CpuQuota } from './cpu-quota.ts';
+import { BALANCING_WINDOW_MS, Histogram, Rate } from './instruments.ts';
 import { type Memory, MemoryInUse } from './memory-in-use.ts';
 import { PAUSE_BOUNDS } from './metric-definitions.ts';
 
@@ -36,6 +37,14 @@ export interface ProcessProbe {
   gcPauses(): Iterable<readonly [kind: string, pauses: Histogram]>;
 }
 
+/** How much of the CPU time that it may use a process uses. */
+export interface CpuProbe {
+  /** The cores that its cgroup allows; `Infinity` without a quota. */
+  cpuQuota(): number;
+  /** The larger of the event loop's utilization and the share of the quota in use, 0 to 1, averaged over about 2 s. */
+  utilization(): number;
+}
+
 /** Sampling interval of the event loop delay, in milliseconds. */
 const SAMPLE_MS = 10;
 /** Length of the window over which delays are collected, in milliseconds. */
@@ -47,13 +56,16 @@ const WINDOW_MS = 10_000;
  * This replaces prom-client's default metrics, which walk all open sockets and files on every scrape, report the
  * sampling period as lag of an idle loop, let two scrapers reset each other's lag, and can't be stopped.
  */
-export class NodeProcess implements ProcessProbe {
+export class NodeProcess implements ProcessProbe, CpuProbe {
   readonly startedAtSeconds = performance.timeOrigin / 1000;
   readonly #clock: Clock;
   readonly #inUse = new MemoryInUse();
   #gc: (() => void) | undefined;
   readonly #cpu: Rate;
   readonly #loopBusy: Rate;
+  readonly #recentCpu: Rate;
+  readonly #recentLoopBusy: Rate;
+  readonly #quota: CpuQuota;
   readonly #delays = monitorEventLoopDelay({ resolution: SAMPLE_MS });
   readonly #pauses = new Map<number, readonly [string, Histogram]>([
     [constants.NODE_PERFORMANCE_GC_MINOR, ['minor', new Histogram(PAUSE_BOUNDS)]],
@@ -69,7 +81,10 @@ export class NodeProcess implements ProcessProbe {
 
   constructor(clock: Clock) {
     this.#cpu = new Rate(clock, () => this.cpuSeconds());
-    this.#loopBusy = new Rate(clock, () => performance.eventLoopUtilization().active / 1000);
+    this.#loopBusy = new Rate(clock, loopBusySeconds);
+    this.#recentCpu = new Rate(clock, () => this.cpuSeconds(), BALANCING_WINDOW_MS);
+    this.#recentLoopBusy = new Rate(clock, loopBusySeconds, BALANCING_WINDOW_MS);
+    this.#quota = new CpuQuota(clock);
     this.#clock = clock;
     this.#windowFrom = clock.now();
     this.#delays.enable();
@@ -90,6 +105,15 @@ export class NodeProcess implements ProcessProbe {
 
   eventLoopUtilization(): number {
     return Math.min(1, this.#loopBusy.perSecond());
+  }
+
+  cpuQuota(): number {
+    return this.#quota.cores();
+  }
+
+  utilization(): number {
+    const ofQuota = this.#recentCpu.perSecond() / this.cpuQuota();
+    return Math.min(1, Math.max(ofQuota, this.#recentLoopBusy.perSecond()));
   }
 
   loopDelay(): Delay {
@@ -158,6 +182,10 @@ export class NodeProcess implements ProcessProbe {
     const { kind } = (entry as PerformanceNodeEntry).detail as { readonly kind: number };
     this.#pauses.get(kind)?.[1].observe(entry.duration / 1000);
   }
+}
+
+function loopBusySeconds(): number {
+  return performance.eventLoopUtilization().active / 1000;
 }
 
 /** How late a sampling timer was, in seconds, given the time since the previous one. */

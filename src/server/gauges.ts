@@ -95,6 +95,8 @@ export function gauges(sources: GaugeSources): Readonly<Record<GaugeName, GaugeS
     shardQueued: () => broker.owners.map(({ shard, state }) => [String(shard), state.tasks.count] as const),
     shardArrivals: () => broker.owners.map(({ shard, tasks }) => [String(shard), tasks.arrivals] as const),
     members: () => cluster.members().length,
+    utilization: () => status.utilization,
+    loadMoves: () => cluster.loadMoves,
     clockSkew: () => cluster.clockSkewMs() / 1000,
     links: () => broker.openLinks,
     logBytes: () => sum(ofShards((shard) => log.extent(shard).bytes)),

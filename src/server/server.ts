@@ -11,6 +11,7 @@ import { changePlacement, placementOf } from '../broker/admin/placement.ts';
 import { Broker } from '../broker/broker.ts';
 import { BrokerStatus } from '../broker/queries/cluster/status.ts';
 import { SessionBalancer } from '../broker/session-balancer.ts';
+import { WorkMeter } from '../broker/work-meter.ts';
 import type { Config } from '../config/schema.ts';
 import type { History } from '../history/history.ts';
 import { Exposition } from '../obs/exposition.ts';
@@ -144,6 +145,8 @@ export async function startBroker(
   const backend = await openBackend(config, logger, () => ({
     ...broker.capacity.loadReport(),
     ...status.load(),
+    ...workMeter.report(),
+    ...balancer.loadReport(),
     ...namespaceQuotas.loadReport(),
   }));
   open.defer(() => backend.close());
@@ -188,6 +191,8 @@ export async function startBroker(
       memoryBytes: config.limits.memoryHighWaterBytes,
     },
   });
+  const workMeter = new WorkMeter(broker, clock, () => probe.utilization());
+  const balancer = new SessionBalancer({ broker, clock, random, mode: config.cluster.sessions });
   const drain = drainOf(broker, config.stop.deadlineMs);
   const latencies = new RecentLatencies(clock, metrics);
   const api = new Api({
@@ -222,7 +227,7 @@ export async function startBroker(
     void failed.then(reject);
     broker.start(resolve);
   });
-  const stopHousekeeping = startHousekeeping(config, broker, latencies);
+  const stopHousekeeping = startHousekeeping(config, broker, balancer, latencies);
   tls?.start();
   nats.credentials?.watch(clock, logger);
   // The broker has joined its cluster, and must leave it even if listening fails, or others would wait for its shards.
@@ -365,11 +370,11 @@ function opsTargetOf(
  * stops the timer.
  */
 function startHousekeeping(
-  { cluster, session: { heartbeatMs } }: Config,
+  { session: { heartbeatMs } }: Config,
   broker: Broker,
+  balancer: SessionBalancer,
   latencies: RecentLatencies,
 ): () => void {
-  const balancer = new SessionBalancer({ broker, clock, random, mode: cluster.sessions });
   let next: Timer;
   const run = (): void => {
     latencies.snapshot();

@@ -1,3 +1,4 @@
+import type { SessionTraffic } from '../../core/placement/session-affinity.ts';
 import { HubError, toHubError } from '../../std/errors.ts';
 import type { Clock } from '../../std/clock.ts';
 import type { Broker } from '../../broker/broker.ts';
@@ -204,7 +205,7 @@ export class Session implements LocalSession, ClientFrameVisitor {
     return this.attachments.values();
   }
 
-  traffic(): readonly number[] {
+  traffic(): SessionTraffic {
     return this.tasks.take();
   }
 
@@ -386,7 +387,7 @@ export class Session implements LocalSession, ClientFrameVisitor {
     const { namespaceQuota } = this;
     const { attachment, lease } = delivery;
     if (lease) {
-      this.tasks.record(lease.shard);
+      if (!delivery.isResult) this.tasks.recordDelivery(lease.shard);
       delivery.lease = this.leases.add(lease);
     }
     const unreadable = this.readsPayloadRefs ? undefined : inlineDelivery(delivery);

@@ -4,6 +4,8 @@ import type { Binding } from '../../broker/sessions/binding.ts';
 import { createBinding } from '../../broker/sessions/binding.ts';
 import type { LocalSession } from '../../broker/sessions/registry.ts';
 import type { Delivery } from '../../wire/native/frames/delivery.ts';
+import type { SessionTraffic } from '../../core/placement/session-affinity.ts';
+import { NO_TRAFFIC } from '../../core/placement/session-affinity.ts';
 import { CreditWindow } from '../../core/credit.ts';
 import type { Clock, Timer } from '../../std/clock.ts';
 import { HubError } from '../../std/errors.ts';
@@ -167,8 +169,8 @@ export class Subscription implements LocalSession {
     return this.currentBindings;
   }
 
-  traffic(): readonly number[] {
-    return [];
+  traffic(): SessionTraffic {
+    return NO_TRAFFIC;
   }
 
   binding(attachment: number): Binding | undefined {

@@ -1,16 +1,35 @@
-/** Counts tasks by their shard. */
-export class Traffic {
-  private counts: number[] = [];
+import type { SessionTraffic } from '../../core/placement/session-affinity.ts';
+import { NO_TRAFFIC } from '../../core/placement/session-affinity.ts';
 
-  /** Counts a task of that shard. */
+/** Counts the tasks of a session. */
+export class Traffic {
+  private counts: { published: number[]; publishedToSplit: number; received: number[] } | undefined;
+
+  /** Counts a task that was published to that shard. */
   record(shard: number): void {
-    this.counts[shard] = (this.counts[shard] ?? 0) + 1;
+    const { published } = this.current();
+    published[shard] = (published[shard] ?? 0) + 1;
   }
 
-  /** Returns the number of tasks by shard since the last call. The array may have holes. */
-  take(): readonly number[] {
-    const { counts } = this;
-    if (counts.length > 0) this.counts = [];
+  /** Counts a task that was published to a split capability. */
+  recordSplit(): void {
+    this.current().publishedToSplit++;
+  }
+
+  /** Counts a task that was delivered from that shard. */
+  recordDelivery(shard: number): void {
+    const { received } = this.current();
+    received[shard] = (received[shard] ?? 0) + 1;
+  }
+
+  /** Returns the tasks since the last call. */
+  take(): SessionTraffic {
+    const { counts = NO_TRAFFIC } = this;
+    this.counts = undefined;
     return counts;
+  }
+
+  private current(): NonNullable<Traffic['counts']> {
+    return (this.counts ??= { published: [], publishedToSplit: 0, received: [] });
   }
 }

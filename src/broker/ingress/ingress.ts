@@ -145,8 +145,8 @@ export interface PublishContext {
    */
   readonly refusal?: ((index: number, isSubtask?: boolean) => HubError | undefined) | undefined;
   readonly ack: BatchAck;
-  /** Counts the shard of each task, unless its id names a partition: such tasks follow their publisher. */
-  readonly traffic?: { record(shard: number): void } | undefined;
+  /** Counts each task for the session balancer. */
+  readonly traffic?: { record(shard: number): void; recordSplit(): void } | undefined;
   /** Is told of each task for a split capability. */
   readonly suggestions?: { record(mailbox: string, taskBytes: number): void } | undefined;
   /** Called for each task without an id, with the id that it was assigned. */
@@ -159,6 +159,8 @@ export interface PublishContext {
 
 /** Accepts tasks: validates and authorizes them, finds their shard, checks its capacity, and has them appended. */
 export class Ingress {
+  /** The number of tasks whose id has named their partition, by shard. The array may have holes. */
+  readonly namedTasks: number[] = [];
   private readonly options: IngressOptions;
   private readonly appender: TaskAppender;
   private readonly refusals: Refusals;
@@ -456,7 +458,10 @@ export class Ingress {
     scan.mailbox = partitionOfTask(this.options.shardMap, this.key, { mailbox, id, keys });
     head.hash[0] = rehashed(head.hash[0]!, mailbox, scan.mailbox);
     suggestions?.record(mailbox, taskBytes);
-    if (!isFreeToChoose || namedPartition(id) === undefined) traffic?.record(this.shard);
+    traffic?.recordSplit();
+    if (!isFreeToChoose || namedPartition(id) === undefined) return;
+    const { shard } = this;
+    this.namedTasks[shard] = (this.namedTasks[shard] ?? 0) + 1;
   }
 
   /** Whether the current task should follow a suggestion. A key decides by itself, and the id of a sub-task is derived. */

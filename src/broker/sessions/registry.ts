@@ -1,3 +1,4 @@
+import type { SessionTraffic } from '../../core/placement/session-affinity.ts';
 import type { Counter, Labelled } from '../../obs/instruments.ts';
 import type { Clock, Timer } from '../../std/clock.ts';
 import { BoundedCache } from '../../std/collections/bounded-cache.ts';
@@ -38,8 +39,8 @@ export interface LocalSession extends RegisteredSession {
   readonly startedAt: number;
   /** Its attachments. */
   bindings(): Iterable<Binding>;
-  /** Number of tasks that it has sent and received since the last call, as a sparse array by shard. */
-  traffic(): readonly number[];
+  /** The tasks that it has published and received since the last call. */
+  traffic(): SessionTraffic;
   /** The attachment with this number. */
   binding(attachment: number): Binding | undefined;
   /** Called when a local or remote owner serves the attachment. May be called repeatedly. */

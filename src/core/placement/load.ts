@@ -1,3 +1,8 @@
+/** The utilization from which a broker gives work to others. Below it, an imbalance costs little. */
+export const BUSY = 0.6;
+/** The utilization from which a broker is likely to have more demand than it can serve. */
+export const SATURATED = 0.85;
+
 /** The current load of a broker. These fields are also in a capacity document (`wire/documents/capacity.ts`). */
 export interface LoadMetrics {
   readonly activeAgents: number;

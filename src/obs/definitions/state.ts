@@ -177,6 +177,20 @@ export const STATE_METRICS = {
     unit: 'seconds',
     help: 'How far the clock of this broker is behind the fastest clock of the other brokers; 0 if it is not behind.',
   },
+  utilization: {
+    name: 'agenthub_broker_utilization',
+    type: 'gauge',
+    labels: [],
+    unit: 'ratio',
+    help: 'The load by which shards and sessions are balanced: the larger of the event loop utilization and the share of the CPU quota in use, over about 2 s.',
+  },
+  loadMoves: {
+    name: 'agenthub_shard_load_moves_total',
+    type: 'counter',
+    labels: [],
+    unit: 'shards',
+    help: 'Busy shards that this broker, as the coordinator, has moved to a less busy broker.',
+  },
   shardQueued: {
     name: 'agenthub_shard_queued_tasks',
     type: 'gauge',

@@ -65,6 +65,16 @@ const LoadReportSchema = z
     sessions: count,
     tasksPerSecond: z.number().nonnegative(),
     draining: z.boolean().optional(),
+    utilization: z.number().min(0).max(1).exactOptional(),
+    shards: z
+      .array(z.tuple([count, count]).readonly())
+      .readonly()
+      .exactOptional(),
+    suggested: z.array(count).readonly().exactOptional(),
+    workers: z
+      .array(z.tuple([name, count]).readonly())
+      .readonly()
+      .optional(),
     full: z.array(z.tuple([count, z.string(), z.string()]).readonly()).readonly(),
     crowded: z
       .array(z.tuple([count, z.string()]).readonly())

@@ -4,7 +4,7 @@ import type { LoadMetrics } from '../../../core/placement/load.ts';
 import { loadScore } from '../../../core/placement/load.ts';
 import { parsePartition } from '../../../core/placement/rules.ts';
 import { Rate } from '../../../obs/instruments.ts';
-import type { ProcessProbe } from '../../../obs/process.ts';
+import type { CpuProbe, ProcessProbe } from '../../../obs/process.ts';
 import type { Clock } from '../../../std/clock.ts';
 import { milliseconds } from '../../../wire/codec/milliseconds.ts';
 import type { Capacity } from '../../../wire/documents/capacity.ts';
@@ -31,7 +31,7 @@ export interface FullLoad {
 /** The dependencies of a {@link BrokerStatus}. */
 export interface StatusOptions {
   readonly broker: Broker;
-  readonly process: ProcessProbe;
+  readonly process: ProcessProbe & CpuProbe;
   readonly clock: Clock;
   /** The number of open gRPC connections. */
   readonly connections: () => number;
@@ -57,6 +57,11 @@ export class BrokerStatus {
 
   get activeAgents(): number {
     return this.options.broker.sessions.agents;
+  }
+
+  /** See `CpuProbe.utilization`. */
+  get utilization(): number {
+    return this.options.process.utilization();
   }
 
   /** Computes the current totals over all mailboxes. */
@@ -166,7 +171,8 @@ export class BrokerStatus {
 
   private score(loadMetrics: LoadMetrics): number {
     const { agents, tasksPerSecond, memoryBytes } = this.options.full;
-    return loadScore(loadMetrics, { activeAgents: agents, tasksPerSecond, cpu: 1, memory: memoryBytes });
+    const cpu = Math.min(1, this.options.process.cpuQuota());
+    return loadScore(loadMetrics, { activeAgents: agents, tasksPerSecond, cpu, memory: memoryBytes });
   }
 
   /** The description of this broker for `DescribeCluster`. */

@@ -1,7 +1,8 @@
 import { describe, expect, test } from '@jest/globals';
 import fc from 'fast-check';
-import type { BrokerLoad } from '../../../../src/core/placement/session-affinity.ts';
-import { preferredBroker, overflow } from '../../../../src/core/placement/session-affinity.ts';
+import type { BrokerLoad } from '../../../../src/core/placement/session-moves.ts';
+import { overflow } from '../../../../src/core/placement/session-moves.ts';
+import { preferredBroker } from '../../../../src/core/placement/session-affinity.ts';
 
 describe('preferredBroker', () => {
   test.each([

@@ -1,0 +1,74 @@
+import type { WorkReport } from '../core/placement/shard-balancer.ts';
+import { BALANCING_WINDOW_MS, Rate } from '../obs/instruments.ts';
+import type { Clock } from '../std/clock.ts';
+import type { Broker } from './broker.ts';
+import type { Owner } from './owner/owner.ts';
+
+/** Rough CPU times in microseconds. They only weigh shards against each other; utilization is measured. */
+const RECORD_US = 40;
+const ARRIVAL_US = 4;
+const BYTE_US = 0.02;
+/** A new owner is reported after this many milliseconds, because its first moments are not typical. */
+const MIN_MEASURED_MS = 900;
+/** A shard counts as suggested if this share of its arrivals follows the suggestions of this broker. */
+const SUGGESTED_SHARE = 0.25;
+
+interface ShardRates {
+  readonly shard: number;
+  readonly since: number;
+  readonly work: Rate;
+  readonly arrivals: Rate;
+  readonly named: Rate;
+}
+
+/** Measures the work of a broker's shards, from counters that the path of a task keeps anyway. */
+export class WorkMeter {
+  private readonly broker: Pick<Broker, 'owners' | 'ingress'>;
+  private readonly clock: Clock;
+  private readonly utilization: () => number;
+  private readonly rates = new WeakMap<Owner, ShardRates>();
+
+  /** `utilization` returns {@link WorkReport.utilization}. */
+  constructor(broker: WorkMeter['broker'], clock: Clock, utilization: () => number) {
+    this.broker = broker;
+    this.clock = clock;
+    this.utilization = utilization;
+  }
+
+  /** The report for a heartbeat. */
+  report(): WorkReport {
+    const now = this.clock.elapsed();
+    const measured = this.broker.owners
+      .map((owner) => this.ratesOf(owner, now))
+      .filter(({ since }) => now - since >= MIN_MEASURED_MS);
+    return {
+      utilization: Math.round(this.utilization() * 100) / 100,
+      shards: measured.map(({ shard, work }) => [shard, Math.round(work.perSecond())]),
+      suggested: measured.filter(isSuggested).map(({ shard }) => shard),
+    };
+  }
+
+  private ratesOf(owner: Owner, now: number): ShardRates {
+    const { shard } = owner;
+    const rate = (total: () => number): Rate => new Rate(this.clock, total, BALANCING_WINDOW_MS);
+    const rates = this.rates.get(owner) ?? {
+      shard,
+      since: now,
+      work: rate(() => workOf(owner)),
+      arrivals: rate(() => owner.tasks.arrivals),
+      named: rate(() => this.broker.ingress.namedTasks[shard] ?? 0),
+    };
+    this.rates.set(owner, rates);
+    return rates;
+  }
+}
+
+/** Records and bytes cover what has no arrival of its own, such as output and steps. */
+function workOf({ state, tasks, log }: Owner): number {
+  return state.sequence * RECORD_US + tasks.arrivals * ARRIVAL_US + log.appliedBytes * BYTE_US;
+}
+
+/** A rate never returns to exactly 0, so less than one task per second does not count. */
+function isSuggested({ named, arrivals }: ShardRates): boolean {
+  return named.perSecond() > Math.max(1, SUGGESTED_SHARE * arrivals.perSecond());
+}
