@@ -5,6 +5,8 @@ const MIN_WINDOW = 5;
 const MAX_UNACKNOWLEDGED = 100;
 const DEFAULT_BOUND = 4096;
 const DEFAULT_SMOOTHING_MS = 5_000;
+/** How fast adaptive windows follow the speed of a worker: the time constant, in milliseconds. */
+const WORKER_SMOOTHING_MS = 500;
 
 /** The limits of a {@link CreditWindow}, and how fast it adapts. */
 export interface CreditOptions {
@@ -52,4 +54,46 @@ export class CreditWindow {
     const wanted = Math.ceil(this.average) + HEADROOM;
     return Math.max(MIN_WINDOW, Math.min(wanted, this.bound));
   }
+}
+
+/** The window of a worker, which adapts to the worker's speed. */
+export class AdaptiveWindow {
+  private readonly credit: CreditWindow;
+  private settled = 0;
+  private busyMs = 0;
+  private adaptedAt: number;
+
+  constructor(maxWindow: number, now: number) {
+    this.credit = creditOf(maxWindow);
+    this.adaptedAt = now;
+  }
+
+  /** Counts a task that has ended. Returns the new window. */
+  settledOne(window: number, tookMs: number, now: number): number {
+    this.settled++;
+    this.busyMs += tookMs;
+    const elapsed = now - this.adaptedAt;
+    // The clock was set back. Start over instead of waiting for it to catch up.
+    if (elapsed < 0) this.restart(now);
+    if (this.settled < window || elapsed <= 0) return window;
+    // Little's law. The result can't be much more than the window, unless the clock was set forward.
+    this.credit.observe(Math.min(this.busyMs / elapsed, 2 * window), now);
+    this.restart(now);
+    return this.credit.window;
+  }
+
+  private restart(now: number): void {
+    this.settled = 0;
+    this.busyMs = 0;
+    this.adaptedAt = now;
+  }
+}
+
+/** The window that a worker starts with if it requests `window`; 0 means adaptive. */
+export function initialWindow(window: number, maxWindow: number): number {
+  return window === 0 ? creditOf(maxWindow).window : Math.min(window, maxWindow);
+}
+
+function creditOf(bound: number): CreditWindow {
+  return new CreditWindow({ acknowledged: true, bound, smoothingMs: WORKER_SMOOTHING_MS });
 }

@@ -15,3 +15,6 @@ export const SUGGESTION_LEVEL = 4;
 
 /** The feature level from which RPC messages between brokers travel in bundles, and responses name a task's partition. */
 export const BUNDLE_LEVEL = 4;
+
+/** The feature level from which a worker has one window for all partitions, whose owners borrow credit over the links. */
+export const LENDING_LEVEL = 4;

@@ -3,9 +3,11 @@ import type { ConsumerSpec } from '../../broker/owner/delivery/consumer.ts';
 import type { Binding } from '../../broker/sessions/binding.ts';
 import { createBinding } from '../../broker/sessions/binding.ts';
 import type { LocalSession } from '../../broker/sessions/registry.ts';
+import type { SharedWindow } from '../../core/lending/shared-window.ts';
 import { bareName, checkQualified, isBroadcast } from '../../core/namespace.ts';
 import { checkAgentId, MAX_NAME_BYTES, replyMailbox } from '../../core/mailbox-name.ts';
 import { HubError, limitReached } from '../../std/errors.ts';
+import { LENDING_LEVEL } from '../../wire/feature-level.ts';
 import type { Attach } from '../../wire/gen/agenthub/v1/session_pb.ts';
 
 /** Shared by all attachments without filters, which are nearly all of them. */
@@ -36,6 +38,8 @@ interface Attachment {
   readonly mailbox: string;
   readonly spec: ConsumerSpec;
   window: number;
+  /** The window that its bindings share, if it is a worker of several partitions. */
+  shared: SharedWindow | undefined;
   bindings: Binding[];
   /** Bindings that no owner serves yet. */
   waiting: readonly Binding[];
@@ -54,6 +58,8 @@ export class Attachments {
   /** The client's attachment number for each binding number that the session assigned. */
   private readonly assignedNumbers = new Map<number, number>();
   private nextNumber = FIRST_ASSIGNED_NUMBER;
+  /** Whether a worker was bound to several partitions below {@link LENDING_LEVEL}. */
+  private hasDividedWindows = false;
   /** The number of attachments for each agent that the session hosts. */
   private readonly hosted = new Map<string, number>();
 
@@ -168,6 +174,7 @@ export class Attachments {
       mailbox,
       spec,
       window,
+      shared: undefined,
       bindings: [],
       waiting: NO_BINDINGS,
       attached,
@@ -194,13 +201,22 @@ export class Attachments {
     for (const attachment of this.attachments.values()) this.bind(attachment);
   }
 
+  /** Call periodically. Replaces divided windows by shared ones, once the feature level of the cluster allows that. */
+  followLevel(): void {
+    if (!this.hasDividedWindows || this.broker.cluster.level < LENDING_LEVEL) return;
+    this.hasDividedWindows = false;
+    this.rebind();
+  }
+
   /** Changes the window of an attachment, and delivers tasks for any new credit. */
   resize(number: number, window: number): void {
     const attachment = this.attachments.get(number);
     if (!attachment) return;
     attachment.window = window;
-    for (const binding of attachment.bindings) {
-      binding.window = share(window, attachment.bindings.length);
+    const { shared, bindings } = attachment;
+    shared?.resize(window);
+    for (const binding of bindings) {
+      binding.window = shared ? window : divide(window, bindings.length);
       this.broker.binder.resize(binding, this.session.session);
     }
   }
@@ -229,7 +245,11 @@ export class Attachments {
     const { broker } = this;
     const { mailbox, bindings: former, spec } = attachment;
     const partitions = broker.shardMap.partitions(mailbox);
+    const isSplit = partitions.length > 1 && !spec.listener;
+    const isShared = isSplit && broker.cluster.level >= LENDING_LEVEL;
+    this.hasDividedWindows ||= isSplit && !isShared;
     const fits = (binding: Binding): boolean =>
+      isShared === (binding.share !== undefined) &&
       partitions.length === former.length &&
       partitions.includes(binding.mailbox) &&
       binding.shard === broker.shardOf(binding.mailbox);
@@ -238,24 +258,35 @@ export class Attachments {
     for (const binding of former) if (!kept.includes(binding)) this.unbind(binding);
     attachment.bindings = kept;
     const missing = partitions.filter((partition) => !kept.some((binding) => binding.mailbox === partition));
+    attachment.shared = isShared
+      ? (attachment.shared ?? broker.binder.createWindow(attachment.window, spec.maxWindow))
+      : undefined;
     const fresh = missing.map((partition) => {
-      const number = this.bindings.has(spec.number) ? this.assignNumber(spec.number) : spec.number;
-      const window = share(attachment.window, partitions.length);
-      const maxWindow = share(spec.maxWindow, partitions.length);
-      // Nearly all attachments have a single binding, which can share the spec.
-      const isSame = number === spec.number && window === spec.window && maxWindow === spec.maxWindow;
       const binding = createBinding(
         partition,
         broker.shardOf(partition),
-        isSame ? spec : { ...spec, number, window, maxWindow },
+        this.specOf(attachment, partitions.length),
       );
-      this.bindings.set(number, binding);
+      this.bindings.set(binding.spec.number, binding);
       return binding;
     });
     // Spreading into a new array reserves room for 17 elements, and nearly all attachments have a single binding.
     attachment.bindings = kept.length === 0 ? fresh : [...kept, ...fresh];
     attachment.waiting = attachment.waiting.filter((binding) => kept.includes(binding)).concat(fresh);
     for (const binding of fresh) broker.binder.attach(binding, this.session);
+  }
+
+  /** The spec for a new binding of an attachment that has `bindingCount` of them. */
+  private specOf({ spec, window: whole, shared }: Attachment, bindingCount: number): ConsumerSpec {
+    // A share gets a new number, so that no report about a former binding counts for it.
+    if (shared)
+      return { ...spec, number: this.assignNumber(spec.number), window: whole, lender: shared.addShare() };
+    const number = this.bindings.has(spec.number) ? this.assignNumber(spec.number) : spec.number;
+    const window = divide(whole, bindingCount);
+    const maxWindow = divide(spec.maxWindow, bindingCount);
+    // Nearly all attachments have a single binding, which can use the same spec.
+    const isSame = number === spec.number && window === spec.window && maxWindow === spec.maxWindow;
+    return isSame ? spec : { ...spec, number, window, maxWindow };
   }
 
   private unbind(binding: Binding): void {
@@ -305,7 +336,7 @@ function count(numbers: Map<string, number>, name: string, by: number): void {
   else numbers.delete(name);
 }
 
-/** Divides a window among several bindings. 0 (adaptive) stays 0. */
-function share(window: number, bindingCount: number): number {
+/** Divides a window among bindings that can't share it. 0 (adaptive) stays 0. */
+function divide(window: number, bindingCount: number): number {
   return Math.ceil(window / bindingCount);
 }

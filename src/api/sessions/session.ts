@@ -561,6 +561,7 @@ export class Session implements LocalSession, ClientFrameVisitor {
     const { leases, sender } = this;
     if (leases.disagree(inFlight, hash)) sender.send({ listInFlight: true });
     sender.send({ heartbeat: { inFlight: leases.count, hash: leases.hash } });
+    this.attachments.followLevel();
     this.announceLevel();
     this.suggestions.refresh();
   }

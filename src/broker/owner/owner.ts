@@ -67,6 +67,8 @@ export class Owner {
     const queues: QueueGroup = (this.queues = new QueueGroup(options, state, log, {
       mark: (mailbox) => delivery.dispatcher.mark(mailbox),
       poll: (mailbox) => delivery.dispatcher.poll(mailbox),
+      unparkAndPoll: (mailbox) => delivery.dispatcher.unparkAndPoll(mailbox),
+      answered: (worker) => delivery.dispatcher.answered(worker),
       freed: (consumer) => delivery.dispatcher.markFor(consumer),
       reclaimed: (slot) => streams.watchBuffer.record(slot, TaskState.RUNNING),
       aborted: (slot) => trees.costs.aborted(slot),
@@ -265,6 +267,7 @@ export class Owner {
     subscriptions.add(consumer);
     audience.update(consumer.mailbox);
     leaseTable.windows.attach(consumer);
+    this.queues.partitions.attach(consumer);
     this.delivery.dispatcher.receiversChanged(consumer);
     this.resume(consumer);
     return consumer;
@@ -273,6 +276,7 @@ export class Owner {
   /** Removes the subscription, if it is still there. The session keeps its leases. */
   detach(consumer: Consumer): void {
     const { subscriptions, audience, leaseTable } = this.queues;
+    this.queues.partitions.detach(consumer);
     if (!leaseTable.detach(consumer)) return;
     subscriptions.remove(consumer);
     audience.update(consumer.mailbox);
@@ -286,6 +290,7 @@ export class Owner {
     if (this.phase !== 'serving') return;
     const { dispatcher } = this.delivery;
     this.queues.subscriptions.credited(consumer);
+    this.queues.partitions.resume(consumer);
     dispatcher.markFor(consumer);
     dispatcher.run(this.options.clock.now());
   }

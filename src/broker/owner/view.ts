@@ -13,6 +13,7 @@ import type { Owner } from './owner.ts';
 import type { Audience } from './queues/audience.ts';
 import type { Gate } from './queues/gate.ts';
 import type { LeaseTable } from './queues/lease-table.ts';
+import type { PartitionWorkers } from './queues/partition-workers.ts';
 import type { Throttling } from './queues/throttling.ts';
 import type { EventWaiters } from './streams/event-waiters.ts';
 import type { EventWriter } from './streams/event-writer.ts';
@@ -47,6 +48,7 @@ export interface OwnerView extends Only<
       Subscriptions<Consumer>,
       'nextId' | 'add' | 'remove' | 'credited' | 'choose'
     >;
+    readonly partitions: { of(mailbox: number): Only<PartitionWorkers, 'hasCandidate'> | undefined };
     readonly audience: Only<Audience, 'size' | 'namespaces'>;
     readonly leaseTable: LeaseTableView;
     readonly serialKeys: Only<SerialKeys, 'queueOf'>;

@@ -70,6 +70,7 @@ export class RelayClient implements LinkListener, OwnerHandler {
   /** Attaches at the owner of the shard, as soon as there is one. */
   attach(binding: Binding, session: LocalSession): void {
     const relayed = this.relayed(session);
+    relayed.cancelLoans(binding);
     this.ownerOf(binding.shard)?.attach(relayed, binding);
   }
 
@@ -239,7 +240,7 @@ export class RelayClient implements LinkListener, OwnerHandler {
     settle: (settlement: PendingSettlement) => void,
   ): void {
     const { shard } = owner;
-    for (const other of this.owners.values()) other.shards.delete(shard);
+    this.dropShard(shard);
     for (const { relayed, isLost } of this.takeEndedSessions(shard))
       owner.endSession(relayed.session.session, isLost);
     for (const session of sessions) {
@@ -257,7 +258,7 @@ export class RelayClient implements LinkListener, OwnerHandler {
   /** Sends the full report to the owner of the shard. A former local owner must have passed on its leases first. */
   private report(shard: number): void {
     const { cluster, serves } = this.options;
-    for (const owner of this.owners.values()) owner.shards.delete(shard);
+    this.dropShard(shard);
     const claim = cluster.claim(shard);
     const owner = claim && this.owners.get(claim.broker);
     if (!owner || serves(shard)) return;
@@ -274,8 +275,28 @@ export class RelayClient implements LinkListener, OwnerHandler {
     const bindings = [...relayed.session.bindings()].filter((binding) => binding.shard === shard);
     const isUnrelated = bindings.length === 0 && !relayed.boundShards.has(shard);
     if (isUnrelated && !relayed.leases.involves(shard)) return relayed.leases.reconciled(shard);
+    for (const binding of bindings) {
+      if (!binding.share) continue;
+      relayed.cancelLoans(binding);
+      // The owner may have had an earlier report, and must not use a loan from that time.
+      if (owner.knows(relayed)) owner.ops.detach(relayed.ref, binding.spec.number);
+    }
     owner.reconcile(relayed, shard, this.nextCall());
     for (const binding of bindings) owner.attach(relayed, binding);
+  }
+
+  /** Ignores the shard's remote owners until the next report. */
+  private dropShard(shard: number): void {
+    for (const owner of this.owners.values()) owner.dropShard(shard);
+    this.cancelLoans((one) => one === shard);
+  }
+
+  /** Cancels the loans to the owners of these shards, except those on this broker. */
+  private cancelLoans(isLost: (shard: number) => boolean): void {
+    for (const relayed of this.sessions.values()) {
+      for (const binding of relayed.session.bindings())
+        if (binding.consumers.length === 0 && isLost(binding.shard)) relayed.cancelLoans(binding);
+    }
   }
 
   /** Removes and returns the ended sessions that the next owner of the shard must be notified of. */
@@ -302,7 +323,10 @@ export class RelayClient implements LinkListener, OwnerHandler {
   drained(): void {}
 
   closed(link: Link): void {
-    if (this.owners.get(link.peer)?.link === link) this.owners.delete(link.peer);
+    const owner = this.owners.get(link.peer);
+    if (owner?.link !== link) return;
+    this.owners.delete(link.peer);
+    this.cancelLoans((shard) => owner.shards.has(shard));
   }
 
   /** The remote owner of the shard, if it has received the full report. */

@@ -71,6 +71,14 @@ export class RelayedLeases {
     return [...[...held.values()].map(copyLeaseId), ...claimed.filter(({ order }) => !held.has(order))];
   }
 
+  /** An upper bound of the leases in the binding's mailbox: those of its shard that are not known to be from another one. */
+  countFor({ shard, mailbox }: Binding): number {
+    const held = this.held.get(shard);
+    let count = this.claimed.get(shard)?.filter(({ order }) => !held?.has(order)).length ?? 0;
+    for (const { binding } of held?.values() ?? []) if (!binding || binding.mailbox === mailbox) count++;
+    return count;
+  }
+
   /** Whether leases have arrived in the shard, or the client has reported its leases there. */
   involves(shard: number): boolean {
     return this.held.has(shard) || this.claimed.has(shard);

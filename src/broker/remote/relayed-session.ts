@@ -3,6 +3,7 @@ import type { GatewayVisitor } from '../../wire/peer/gateway-ops.ts';
 import type { LeaseId } from '../../wire/native/frames/lease.ts';
 import type { Arrivals } from './relayed-leases.ts';
 import { RelayedLeases } from './relayed-leases.ts';
+import type { Binding } from '../sessions/binding.ts';
 import type { LocalSession } from '../sessions/registry.ts';
 
 /** Receives the acknowledgements of listener copies. */
@@ -33,6 +34,11 @@ export class RelayedSession {
   /** Removes the lease, and notifies the session if it held it. */
   end(lease: LeaseId): void {
     if (this.leases.end(lease)) this.session.leaseEnded(lease);
+  }
+
+  /** Cancels the loans of a binding whose owner can't deliver any more. The leases that have arrived keep their credit. */
+  cancelLoans(binding: Binding): void {
+    binding.share?.disconnect(this.leases.countFor(binding));
   }
 
   /**

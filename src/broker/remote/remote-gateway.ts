@@ -112,17 +112,29 @@ export class RemoteGateway implements GatewayVisitor {
     const owner = this.options.shards.owner(shard);
     // The gateway will report to the next owner of the shard.
     if (!remote || !owner) return;
-    if (!remote.bindings.has(number)) {
-      const types = new Set(attachment.types);
-      const taskIds = new Set(attachment.taskIds);
-      if (listener) remote.readsPayloadRefs = attachment.readsPayloadRefs === true;
-      else remote.readsJournals = attachment.readsJournals === true;
-      const spec = { sink: remote, number, agent, listener, window, maxWindow, attachedAt, types, taskIds };
-      const binding = createBinding(mailbox, shard, spec);
-      remote.bindings.set(number, binding);
-      bind(binding, owner);
-    }
+    // The gateway ignores the reports and requests of a borrower that precede this.
     this.ops.attached(ref, number);
+    if (remote.bindings.has(number)) return;
+    const types = new Set(attachment.types);
+    const taskIds = new Set(attachment.taskIds);
+    if (listener) remote.readsPayloadRefs = attachment.readsPayloadRefs === true;
+    else remote.readsJournals = attachment.readsJournals === true;
+    const lender = attachment.borrows ? remote.lenderOf(number) : undefined;
+    const spec = {
+      sink: remote,
+      number,
+      agent,
+      listener,
+      window,
+      maxWindow,
+      attachedAt,
+      types,
+      taskIds,
+      lender,
+    };
+    const binding = createBinding(mailbox, shard, spec);
+    remote.bindings.set(number, binding);
+    bind(binding, owner);
   }
 
   detach(ref: number, number: number): void {
@@ -136,6 +148,10 @@ export class RemoteGateway implements GatewayVisitor {
     if (!binding) return;
     binding.window = window;
     resize(binding, this.options.shards.owner(binding.shard));
+  }
+
+  lend(ref: number, number: number, count: number, isQueued: boolean): void {
+    this.remote(ref)?.bindings.get(number)?.consumers[0]?.borrower?.lend(count, isQueued);
   }
 
   pause(ref: number, paused: boolean): void {

@@ -1,5 +1,7 @@
 import { fromBinary } from '@bufbuild/protobuf';
 import type { Link } from '../../cluster/link.ts';
+import type { Backlog } from '../../core/lending/backlog.ts';
+import type { Share, Usage } from '../../core/lending/shared-window.ts';
 import type { Epoch } from '../../core/shard/state.ts';
 import type { HubError } from '../../std/errors.ts';
 import type { Delivery } from '../../wire/native/frames/delivery.ts';
@@ -11,6 +13,7 @@ import type { OwnerVisitor } from '../../wire/peer/owner-ops.ts';
 import { OwnerOpsReader } from '../../wire/peer/owner-ops.ts';
 import type { PendingSettlement, PendingSettlements, Settler } from './pending-settlements.ts';
 import type { RelayedSession } from './relayed-session.ts';
+import { RemotePartition } from './remote-partition.ts';
 import type { Binding } from '../sessions/binding.ts';
 
 /** Handles the operations that remote owners send. */
@@ -36,12 +39,25 @@ export class RemoteOwner implements OwnerVisitor, Settler {
   readonly shards = new Map<number, Epoch>();
   private readonly handler: OwnerHandler;
   private readonly sessions = new Set<RelayedSession>();
+  /** The backlogs of its partitions that have asked local workers for credit, by shard and mailbox. */
+  private readonly backlogs = new Map<number, Map<string, Backlog>>();
   private readonly reader = new OwnerOpsReader();
 
   constructor(link: Link, handler: OwnerHandler) {
     this.link = link;
     this.ops = new GatewayOps(link);
     this.handler = handler;
+  }
+
+  /** Ignores what it sends about the shard, until the shard is reported to it again. */
+  dropShard(shard: number): void {
+    this.shards.delete(shard);
+    this.backlogs.delete(shard);
+  }
+
+  /** The last backlog that it has announced for the partition. */
+  backlogOf(shard: number, mailbox: string): Backlog | undefined {
+    return this.backlogs.get(shard)?.get(mailbox);
   }
 
   // Outgoing operations
@@ -64,7 +80,7 @@ export class RemoteOwner implements OwnerVisitor, Settler {
     this.ops.session(ref, { id, incarnation, client });
   }
 
-  attach(relayed: RelayedSession, { spec, mailbox, shard, window }: Binding): void {
+  attach(relayed: RelayedSession, { spec, mailbox, shard, window, share }: Binding): void {
     const { number, agent, listener, maxWindow, attachedAt } = spec;
     const types = [...spec.types];
     const taskIds = [...spec.taskIds];
@@ -75,6 +91,7 @@ export class RemoteOwner implements OwnerVisitor, Settler {
       listener,
       readsPayloadRefs,
       readsJournals,
+      borrows: share !== undefined,
       window,
       maxWindow,
       attachedAt,
@@ -169,13 +186,37 @@ export class RemoteOwner implements OwnerVisitor, Settler {
   }
 
   attached(ref: number, attachment: number): void {
-    const session = this.handler.sessionByRef(ref)?.session;
-    const binding = session?.binding(attachment);
-    if (binding) session!.attached(binding);
+    const relayed = this.handler.sessionByRef(ref);
+    const binding = relayed?.session.binding(attachment);
+    if (!relayed || !binding) return;
+    if (this.shards.has(binding.shard)) binding.share?.connect(new RemotePartition(this, relayed, binding));
+    relayed.session.attached(binding);
+  }
+
+  ask(ref: number, attachment: number, wanted: number, maxLoad: number): void {
+    this.shareOf(ref, attachment)?.ask(wanted, maxLoad);
+  }
+
+  usage(ref: number, attachment: number, usage: Usage): void {
+    this.shareOf(ref, attachment)?.report(usage);
+  }
+
+  backlog(shard: number, mailbox: string, backlog: Backlog | undefined): void {
+    if (!this.shards.has(shard)) return;
+    const backlogs = this.backlogs.get(shard) ?? new Map<string, Backlog>();
+    this.backlogs.set(shard, backlogs);
+    if (backlog) backlogs.set(mailbox, backlog);
+    else backlogs.delete(mailbox);
   }
 
   replaced(ref: number, incarnation: number): void {
     const relayed = this.handler.sessionByRef(ref);
     if (relayed) this.handler.replaced(relayed, incarnation);
+  }
+
+  /** The share of a binding, unless its shard has another owner. */
+  private shareOf(ref: number, attachment: number): Share | undefined {
+    const binding = this.handler.sessionByRef(ref)?.session.binding(attachment);
+    return binding && this.shards.has(binding.shard) ? binding.share : undefined;
   }
 }

@@ -6,6 +6,7 @@ import { ProgressSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import type { LeaseId } from '../../wire/native/frames/lease.ts';
 import type { OwnerOps } from '../../wire/peer/owner-ops.ts';
 import type { Consumer, Progress } from '../owner/delivery/consumer.ts';
+import type { RemoteLender } from '../owner/queues/borrower.ts';
 import type { Binding } from '../sessions/binding.ts';
 import { resume, unbind } from '../sessions/binding.ts';
 import type { RegisteredSession } from '../sessions/registry.ts';
@@ -95,6 +96,16 @@ export class RemoteSession implements RegisteredSession {
   replaced(by: number): void {
     if (!this.closed) this.ops.replaced(this.ref, by);
     this.close();
+  }
+
+  /** The window of an attachment that borrows its credit from the gateway. */
+  lenderOf(attachment: number): RemoteLender {
+    const { ops, ref } = this;
+    return {
+      gateway: ops,
+      ask: (wanted, maxLoad) => ops.ask(ref, attachment, wanted, maxLoad),
+      report: (usage) => ops.usage(ref, attachment, usage),
+    };
   }
 
   /** Call when the gateway has acknowledged `count` copies. */

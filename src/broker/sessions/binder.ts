@@ -1,3 +1,4 @@
+import { SharedWindow } from '../../core/lending/shared-window.ts';
 import type { Clock } from '../../std/clock.ts';
 import type { HubError } from '../../std/errors.ts';
 import { toHubError } from '../../std/errors.ts';
@@ -39,6 +40,11 @@ export class Binder {
 
   // Requests from sessions
 
+  /** Creates the window for a worker's bindings to all partitions of a capability. A `window` of 0 means adaptive. */
+  createWindow(window: number, maxWindow: number): SharedWindow {
+    return new SharedWindow({ window, maxWindow, clock: this.clock });
+  }
+
   /** Attaches the session, and notifies it when an owner serves the attachment. */
   attach(binding: Binding, session: LocalSession): void {
     const owner = this.shards.owner(binding.shard);
@@ -49,6 +55,7 @@ export class Binder {
 
   /** Removes an attachment. */
   detach(binding: Binding, session: string): void {
+    binding.share?.disconnect(0);
     const owner = this.shards.owner(binding.shard);
     if (!owner) return this.relay.detach(binding, session);
     unbind(binding, owner);

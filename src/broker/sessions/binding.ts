@@ -1,3 +1,4 @@
+import { Share } from '../../core/lending/shared-window.ts';
 import { replyMailbox } from '../../core/mailbox-name.ts';
 import type { Consumer, ConsumerSpec } from '../owner/delivery/consumer.ts';
 import type { Owner } from '../owner/owner.ts';
@@ -9,6 +10,8 @@ export interface Binding {
   readonly spec: ConsumerSpec;
   /** The window that the client last requested; 0 means adaptive. */
   window: number;
+  /** At the gateway: its part of the window that the worker shares among all partitions, if it has such a window. */
+  readonly share: Share | undefined;
   /** The consumers at the owner, if that is local: one, and for results a second one at the session's reply queue. */
   consumers: readonly Consumer[];
   /** Number of unfinished tasks that remote owners have delivered through it. */
@@ -19,7 +22,8 @@ const NO_CONSUMERS: readonly Consumer[] = [];
 
 /** Creates a binding that no owner serves yet. */
 export function createBinding(mailbox: string, shard: number, spec: ConsumerSpec): Binding {
-  return { mailbox, shard, spec, window: spec.window, consumers: NO_CONSUMERS, relayed: 0 };
+  const share = spec.lender instanceof Share ? spec.lender : undefined;
+  return { mailbox, shard, spec, window: spec.window, share, consumers: NO_CONSUMERS, relayed: 0 };
 }
 
 /** Attaches the binding to a local owner. */

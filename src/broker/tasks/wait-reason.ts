@@ -58,7 +58,7 @@ export function waitOf(owner: OwnerView, slot: number, now: number): Wait | unde
     blockedBy: ready.isBlocked(slot) ? blockerOf(owner, slot) : '',
     workers: workers.length,
     willing: accepting.length,
-    credit: accepting.reduce((sum, { free }) => sum + free, 0),
+    credit: accepting.reduce((sum, { credit }) => sum + credit, 0),
     ...(untilMs > now ? { untilMs: milliseconds(untilMs) } : {}),
   };
 }
@@ -92,7 +92,7 @@ export function causeOf(owner: OwnerView, slot: number, now: number): WaitCause 
   if (ready.isBlocked(slot)) return WaitCause.SERIAL_KEY;
   if (!owner.delivery.dispatcher.canDeliver(now)) return WaitCause.OWNER;
   if (throttledFor(owner, slot, now) > 0) return WaitCause.THROTTLE;
-  const free = workers.filter((worker) => worker.free > 0 && isWilling(worker));
+  const free = workers.filter((worker) => worker.credit > 0 && isWilling(worker));
   if (free.length === 0) return WaitCause.CREDIT;
   const isSuspect = (tasks.flags[slot]! & Flag.suspect) !== 0;
   if (isSuspect && !free.some(({ session }) => owner.delivery.poisonDetector.accepts(session, now)))

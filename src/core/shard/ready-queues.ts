@@ -194,6 +194,11 @@ export class ReadyQueues {
     }
   }
 
+  /** Whether the tasks of each priority leave the mailbox in order of acceptance: none is parked, and none takes turns. */
+  isInOrder(mailbox: number): boolean {
+    return !this.parked.has(mailbox) && !this.fairTurns.covers(mailbox);
+  }
+
   /** The next task of the mailbox that is not parked, or `NONE`. The task is not removed. */
   peek(mailbox: number): number {
     if (this.count(mailbox) === 0) return NONE;

@@ -12,8 +12,8 @@ export interface Attachment {
   readonly filtered: boolean;
   readonly types: ReadonlySet<string>;
   /** The maximum number of tasks that it may hold at a time. */
-  window: number;
-  inFlight: number;
+  readonly window: number;
+  readonly inFlight: number;
   /** Its index among the workers or the listeners of its mailbox. Maintained by {@link Subscriptions}. */
   index: number;
   /**

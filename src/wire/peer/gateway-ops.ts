@@ -22,6 +22,7 @@ const Op = {
   taken: 12,
   moved: 13,
   write: 14,
+  lend: 15,
 } as const;
 
 /** Set in the `maxWindow` of a listener, which has no window, so that brokers of release 0.1.0 ignore it. */
@@ -29,6 +30,8 @@ const READS_PAYLOAD_REFS = 2 ** 31;
 
 /** The roles of an attachment. Brokers of releases 0.1.0 and 0.2.0 take every value but `listener` for a worker. */
 const Role = { worker: 0, listener: 1, journalWorker: 2 } as const;
+/** Added to the role of a worker that borrows its credit. */
+const BORROWS = 4;
 
 /** A session's attachment to a mailbox, as it is sent to the mailbox's owner. */
 export interface RelayedAttachment {
@@ -43,6 +46,8 @@ export interface RelayedAttachment {
   readonly readsPayloadRefs?: boolean;
   /** Only for a worker: whether it can continue a task that has steps. */
   readonly readsJournals?: boolean;
+  /** Only for a worker, from feature level 4 on: whether the owner must borrow credit from the gateway for each task. */
+  readonly borrows?: boolean;
   /** 0 means adaptive. */
   readonly window: number;
   readonly maxWindow: number;
@@ -72,6 +77,8 @@ export interface GatewayVisitor {
   detach(ref: number, number: number): void;
   /** Changes the window of an attachment; 0 means adaptive. */
   window(ref: number, number: number, window: number): void;
+  /** Responds to `OwnerVisitor.ask`, with credit for `count` tasks. `isQueued`: the request stays in force. */
+  lend(ref: number, number: number, count: number, isQueued: boolean): void;
   /** Pauses deliveries to the session, or resumes them. */
   pause(ref: number, paused: boolean): void;
   /** The gateway broker has reported all its attachments and leases in the shard to the owner of that epoch. */
@@ -114,9 +121,12 @@ export class GatewayOps extends OpsWriter {
     writer.longText(attachment.mailbox);
     writer.u16(attachment.shard);
     writer.longText(attachment.agent);
-    writer.u8(
-      attachment.listener ? Role.listener : attachment.readsJournals ? Role.journalWorker : Role.worker,
-    );
+    const role = attachment.listener
+      ? Role.listener
+      : attachment.readsJournals
+        ? Role.journalWorker
+        : Role.worker;
+    writer.u8(role + (attachment.borrows ? BORROWS : 0));
     writer.u32(attachment.window);
     writer.u32(attachment.maxWindow + (attachment.readsPayloadRefs ? READS_PAYLOAD_REFS : 0));
     this.texts(attachment.types);
@@ -135,6 +145,14 @@ export class GatewayOps extends OpsWriter {
     this.op(Op.window, ref);
     this.writer.u32(number);
     this.writer.u32(window);
+    this.end();
+  }
+
+  lend(ref: number, number: number, count: number, isQueued: boolean): void {
+    this.op(Op.lend, ref);
+    this.writer.u32(number);
+    this.writer.u32(count);
+    this.writer.u8(isQueued ? 1 : 0);
     this.end();
   }
 
@@ -240,6 +258,8 @@ export class GatewayOpsReader extends OpsReader<GatewayVisitor> {
         return visitor.detach(reader.u32(), reader.u32());
       case Op.window:
         return visitor.window(reader.u32(), reader.u32(), reader.u32());
+      case Op.lend:
+        return visitor.lend(reader.u32(), reader.u32(), reader.u32(), reader.u8() === 1);
       case Op.pause:
         return visitor.pause(reader.u32(), reader.u8() === 1);
       case Op.reported:
@@ -293,7 +313,8 @@ export class GatewayOpsReader extends OpsReader<GatewayVisitor> {
   }
 }
 
-function roleOf(role: number): Pick<RelayedAttachment, 'listener' | 'readsJournals'> {
+function roleOf(role: number): Pick<RelayedAttachment, 'listener' | 'readsJournals' | 'borrows'> {
+  if (role >= BORROWS) return { ...roleOf(role - BORROWS), borrows: true };
   return role === Role.journalWorker
     ? { listener: false, readsJournals: true }
     : { listener: role === Role.listener };

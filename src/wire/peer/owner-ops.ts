@@ -1,3 +1,5 @@
+import type { Backlog } from '../../core/lending/backlog.ts';
+import type { Usage } from '../../core/lending/shared-window.ts';
 import type { HubError } from '../../std/errors.ts';
 import { Delivery } from '../native/frames/delivery.ts';
 import { readError, writeError } from './error-record.ts';
@@ -19,7 +21,13 @@ const Op = {
   refused: 8,
   attached: 9,
   replaced: 10,
+  ask: 11,
+  usage: 12,
+  backlog: 13,
 } as const;
+
+/** The order in which a partition delivers its backlog. After `none`, the fields of the backlog are missing. */
+const Order = { none: 0, acceptance: 1, turns: 2 } as const;
 
 const Flag = { lease: 1, result: 2 } as const;
 
@@ -49,6 +57,12 @@ export interface OwnerVisitor {
   attached(ref: number, attachment: number): void;
   /** The owner knows a later incarnation of the session, so this one is no longer valid. */
   replaced(ref: number, incarnation: number): void;
+  /** See `Lender.ask`. Sent only for an attachment that borrows its credit, like {@link usage} and {@link backlog}. */
+  ask(ref: number, attachment: number, wanted: number, maxLoad: number): void;
+  /** See `Lender.report`. */
+  usage(ref: number, attachment: number, usage: Usage): void;
+  /** How urgent the requests of a partition are; `undefined` if it needs no credit from this gateway. */
+  backlog(shard: number, mailbox: string, backlog: Backlog | undefined): void;
 }
 
 /** Writes the operations of {@link OwnerVisitor} directly into the outgoing bytes. */
@@ -125,6 +139,39 @@ export class OwnerOps extends OpsWriter {
     this.writer.u32(incarnation);
     this.end();
   }
+
+  ask(ref: number, attachment: number, wanted: number, maxLoad: number): void {
+    this.op(Op.ask, ref);
+    this.writer.u32(attachment);
+    this.writer.u32(wanted);
+    this.writer.f64(maxLoad);
+    this.end();
+  }
+
+  usage(ref: number, attachment: number, { held, repaid, wanted, tookMs }: Usage): void {
+    const { writer } = this;
+    this.op(Op.usage, ref);
+    writer.u32(attachment);
+    writer.u32(held);
+    writer.u32(repaid);
+    writer.u32(wanted);
+    writer.f64(tookMs);
+    this.end();
+  }
+
+  backlog(shard: number, mailbox: string, backlog: Backlog | undefined): void {
+    const { writer } = this;
+    writer.u8(Op.backlog);
+    writer.u16(shard);
+    writer.longText(mailbox);
+    writer.u8(!backlog ? Order.none : backlog.takesTurns ? Order.turns : Order.acceptance);
+    if (backlog) {
+      writer.u8(backlog.priority);
+      writer.f64(backlog.since);
+      writer.u16(backlog.patienceMs);
+    }
+    this.end();
+  }
 }
 
 /** Reads what {@link OwnerOps} wrote. */
@@ -161,9 +208,28 @@ export class OwnerOpsReader extends OpsReader<OwnerVisitor> {
         return visitor.attached(reader.u32(), reader.u32());
       case Op.replaced:
         return visitor.replaced(reader.u32(), reader.u32());
+      case Op.ask:
+        return visitor.ask(reader.u32(), reader.u32(), reader.u32(), reader.f64());
+      case Op.usage:
+        return visitor.usage(reader.u32(), reader.u32(), {
+          held: reader.u32(),
+          repaid: reader.u32(),
+          wanted: reader.u32(),
+          tookMs: reader.f64(),
+        });
+      case Op.backlog:
+        return visitor.backlog(reader.u16(), reader.longText(), this.backlog());
       default:
         throw reader.corrupt(`has the unknown operation ${code}`);
     }
+  }
+
+  private backlog(): Backlog | undefined {
+    const { reader } = this;
+    const order = reader.u8();
+    if (order === Order.none) return undefined;
+    const takesTurns = order === Order.turns;
+    return { takesTurns, priority: reader.u8(), since: reader.f64(), patienceMs: reader.u16() };
   }
 
   private deliver(visitor: OwnerVisitor): void {

@@ -344,6 +344,31 @@ describe('two pools', () => {
     );
   });
 
+  test('workers with concurrency 1 hold one task each, whichever partitions have tasks', async () => {
+    const cluster = await start(server, 2, { shards: 4 });
+    await applyRules(cluster, { pool: 'default', taskTypes: 'ocr', spread: 4 });
+    const running: (() => void)[] = [];
+    for (const broker of cluster.brokers) {
+      const hub = await hubOf(broker);
+      await hub.work('type:ocr', () => new Promise<void>((end) => running.push(end)), {
+        concurrency: 1,
+        window: 1,
+      });
+    }
+    const requester = await hubOf(cluster.brokers[0], 'asker');
+    const results = Array.from({ length: 12 }, (_, index) =>
+      requester.request({ to: 'type:ocr', id: `${index}` }),
+    );
+    for (let left = results.length; left > 1; left--) {
+      await until(() => running.length === 2);
+      const held = cluster.brokers.reduce((sum, { broker }) => sum + broker.leases(), 0);
+      expect(held).toBe(2);
+      running.shift()!();
+    }
+    running.shift()!();
+    expect(await Promise.all(results)).toHaveLength(12);
+  });
+
   test('commands that name a partitioned capability find the tasks and dead letters of all partitions', async () => {
     const cluster = await twoPools();
     const [one, two] = cluster.brokers as [TestBroker, TestBroker];

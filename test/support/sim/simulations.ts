@@ -163,6 +163,14 @@ export const SIMULATIONS = {
       return (seed, trace) => runClusterMixed(seed, trace, true);
     },
   },
+  windows: {
+    title: 'a cluster with faults, whose workers share their windows among partitions',
+    seeds: { short: 4, long: 150 },
+    load: async () => {
+      const { WindowWorld } = await import('./worlds/window-world.ts');
+      return (seed, trace) => new WindowWorld(seed, trace).run();
+    },
+  },
   poison: {
     title: 'a broker whose workers crash on poison tasks',
     seeds: { short: 10, long: 200 },

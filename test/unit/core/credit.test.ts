@@ -1,6 +1,10 @@
 import { describe, expect, test } from '@jest/globals';
 import fc from 'fast-check';
 import { CreditWindow } from '../../../src/core/credit.ts';
+import type { Backlog } from '../../../src/core/lending/backlog.ts';
+import { isOutdated, LOCAL_LEAD_MS, mostUrgent, patienceOf } from '../../../src/core/lending/backlog.ts';
+import { SharedWindow } from '../../../src/core/lending/shared-window.ts';
+import { VirtualClock } from '../../support/clock.ts';
 
 const MINUTE = 60_000;
 
@@ -80,5 +84,150 @@ describe('CreditWindow', () => {
         }
       }),
     );
+  });
+});
+
+const BACKLOG: Backlog = { priority: 1, since: 1000, patienceMs: LOCAL_LEAD_MS, takesTurns: false };
+
+describe('the urgency of partitions', () => {
+  test.each<[string, Partial<Backlog>, Partial<Backlog>, string]>([
+    ['a remote task that is a little older', {}, { since: 600 }, 'local'],
+    ['a remote task that is older by more than the lead', {}, { since: 400 }, 'remote'],
+    ['a remote task with a close deadline', {}, { since: 900, patienceMs: patienceOf(200) }, 'remote'],
+    ['a later remote task of a higher priority', {}, { since: 9000, priority: 2 }, 'remote'],
+    ['an old remote task of a lower priority', {}, { since: 0, priority: 0 }, 'local'],
+    ['a later remote task whose turn it is', { takesTurns: true }, { since: 9000 }, 'remote'],
+    ['turns at a lower priority', {}, { priority: 0, takesTurns: true }, 'local'],
+  ])('%s', (_, local, remote, winner) => {
+    const contenders = {
+      remote: { isLocal: false, backlog: { ...BACKLOG, ...remote } },
+      local: { isLocal: true, backlog: { ...BACKLOG, ...local } },
+      empty: { isLocal: true, backlog: undefined },
+    };
+    expect(mostUrgent(['empty', 'remote', 'local'] as const, (name) => contenders[name])).toBe(winner);
+  });
+
+  test.each<[Partial<Backlog> | undefined, boolean]>([
+    [{}, false],
+    [{ since: 1100 }, false],
+    [{ since: 1200 }, true],
+    [{ since: 999 }, true],
+    [{ priority: 0 }, true],
+    [{ patienceMs: 10 }, true],
+    [{ takesTurns: true }, true],
+    [undefined, true],
+  ])('after the change %j, an announcement is outdated: %s', (change, expected) => {
+    expect(isOutdated(BACKLOG, change && { ...BACKLOG, ...change })).toBe(expected);
+  });
+});
+
+/** The owner of a partition, whose messages to and from the window are delayed until the test passes them on. */
+class ModelOwner {
+  readonly isLocal = false;
+  waiting = 0;
+  held = 0;
+  isAsking = false;
+  messages: { toWindow: (() => void)[]; toOwner: (() => void)[] } = { toWindow: [], toOwner: [] };
+  private readonly share;
+  private readonly delivered;
+
+  constructor(window: SharedWindow, delivered: () => void) {
+    this.share = window.addShare();
+    this.delivered = delivered;
+    this.replace();
+  }
+
+  get backlog() {
+    return this.waiting > 0 ? BACKLOG : undefined;
+  }
+
+  lend(count: number, isQueued: boolean) {
+    this.messages.toOwner.push(() => {
+      const used = Math.min(count, this.waiting);
+      this.waiting -= used;
+      this.held += used;
+      this.delivered();
+      this.isAsking &&= isQueued && this.waiting > 0;
+      this.report(count, NaN);
+      this.publish(0);
+    });
+  }
+
+  publish(count: number) {
+    this.waiting += count;
+    if (this.isAsking || this.waiting === 0) return;
+    this.isAsking = true;
+    const wanted = this.waiting;
+    this.messages.toWindow.push(() => this.share.ask(wanted, Infinity));
+  }
+
+  finish() {
+    if (this.held === 0) return;
+    this.held--;
+    this.report(0, 1);
+  }
+
+  /** A new owner takes over, and the messages in flight are lost. */
+  replace() {
+    this.messages = { toWindow: [], toOwner: [] };
+    this.isAsking = false;
+    this.share.disconnect(this.held);
+    this.share.connect(this);
+    this.publish(0);
+  }
+
+  private report(repaid: number, tookMs: number) {
+    const usage = { held: this.held, repaid, wanted: this.isAsking ? this.waiting : 0, tookMs };
+    this.messages.toWindow.push(() => this.share.report(usage));
+  }
+}
+
+describe('SharedWindow', () => {
+  const action = fc.constantFrom('publish', 'finish', 'replace', 'toWindow', 'toOwner', 'tick');
+  const steps = fc.array(fc.tuple(action, fc.nat(2), fc.integer({ min: 1, max: 4 })), { size: 'large' });
+
+  test('in any order of messages, leases stay within the window, and fill it once the messages have arrived', () => {
+    const property = fc.property(fc.integer({ min: 1, max: 8 }), steps, (size, steps) => {
+      const clock = new VirtualClock();
+      const window = new SharedWindow({ window: size, maxWindow: 100, clock });
+      const sum = (of: 'held' | 'waiting') => owners.reduce((total, owner) => total + owner[of], 0);
+      let most = 0;
+      const owners = [0, 1, 2].map(() => new ModelOwner(window, () => (most = Math.max(most, sum('held')))));
+      for (const [action, index, count] of steps) {
+        const owner = owners[index];
+        if (action === 'tick') clock.advance(1);
+        else if (action === 'toWindow' || action === 'toOwner')
+          for (const message of owner.messages[action].splice(0, count)) message();
+        else owner[action](count);
+      }
+      for (let round = 0; round < 30; round++) {
+        clock.advance(1);
+        for (const { messages } of owners)
+          for (const message of [...messages.toWindow.splice(0), ...messages.toOwner.splice(0)]) message();
+      }
+      expect(most).toBeLessThanOrEqual(size);
+      expect(sum('held')).toBe(Math.min(size, sum('held') + sum('waiting')));
+      expect(window.free).toBe(size - sum('held'));
+      expect(owners.flatMap(({ messages }) => [...messages.toWindow, ...messages.toOwner])).toEqual([]);
+    });
+    fc.assert(property, { seed: 1, numRuns: 200 });
+  });
+
+  test('a window has no credit until the leases of all partitions are counted', () => {
+    const window = new SharedWindow({ window: 5, maxWindow: 100, clock: new VirtualClock() });
+    const shares = [window.addShare(), window.addShare()];
+    shares[0].disconnect(1);
+    expect(window.free).toBe(0);
+    shares[1].disconnect(2);
+    expect(window.free).toBe(2);
+  });
+
+  test('a worker keeps up only while it has recently ended as many tasks as it holds', () => {
+    const clock = new VirtualClock();
+    const window = new SharedWindow({ window: 50, maxWindow: 100, clock });
+    const share = window.addShare();
+    share.connect({ isLocal: true, backlog: undefined, lend() {} });
+    for (let left = 20; left > 0; left--) share.report({ held: 10, repaid: 0, wanted: 0, tookMs: 5 });
+    expect([0, 1000, 2000].map((ms) => window.keepsUp(clock.now() + ms))).toEqual([true, true, false]);
   });
 });

@@ -1,12 +1,11 @@
 import type { MessageInitShape } from '@bufbuild/protobuf';
-import { CreditWindow } from '../../../core/credit.ts';
+import { AdaptiveWindow, initialWindow } from '../../../core/credit.ts';
+import type { Share } from '../../../core/lending/shared-window.ts';
 import type { Attachment } from '../../../core/shard/subscription.ts';
 import type { Delivery } from '../../../wire/native/frames/delivery.ts';
 import type { ProgressSchema } from '../../../wire/gen/agenthub/v1/task_pb.ts';
 import type { LeaseId } from '../../../wire/native/frames/lease.ts';
-
-/** How fast adaptive windows follow the speed of a worker: the time constant, in milliseconds. */
-const SMOOTHING_MS = 500;
+import type { Borrower, RemoteLender } from '../queues/borrower.ts';
 
 /**
  * The receiver of an owner's deliveries: a session whose client is connected to this broker or another one.
@@ -63,43 +62,8 @@ export interface ConsumerSpec {
   readonly maxWindow: number;
   /** Unix milliseconds. */
   readonly attachedAt: number;
-}
-
-/** A window that adapts to the worker's speed. */
-class AdaptiveWindow {
-  private readonly credit: CreditWindow;
-  private settled = 0;
-  private busyMs = 0;
-  private adaptedAt: number;
-
-  constructor({ maxWindow, attachedAt }: ConsumerSpec) {
-    this.credit = creditOf(maxWindow);
-    this.adaptedAt = attachedAt;
-  }
-
-  /** Counts a task that has ended. Returns the new window. */
-  settledOne(window: number, tookMs: number, now: number): number {
-    this.settled++;
-    this.busyMs += tookMs;
-    const elapsed = now - this.adaptedAt;
-    // The clock was set back. Start over instead of waiting for it to catch up.
-    if (elapsed < 0) this.restart(now);
-    if (this.settled < window || elapsed <= 0) return window;
-    // Little's law. The result can't be much more than the window, unless the clock was set forward.
-    this.credit.observe(Math.min(this.busyMs / elapsed, 2 * window), now);
-    this.restart(now);
-    return this.credit.window;
-  }
-
-  private restart(now: number): void {
-    this.settled = 0;
-    this.busyMs = 0;
-    this.adaptedAt = now;
-  }
-}
-
-function creditOf(bound: number): CreditWindow {
-  return new CreditWindow({ acknowledged: true, bound, smoothingMs: SMOOTHING_MS });
+  /** For the worker of a partition: the window that it shares with the other partitions. Default: it has its own. */
+  readonly lender?: Share | RemoteLender | undefined;
 }
 
 /** An attachment, as the owner of its mailbox sees it. */
@@ -125,6 +89,8 @@ export class Consumer implements Attachment {
   previous: this | undefined;
   /** Set when other listeners are ready for a copy and this one is not. `over` once they have waited long enough. */
   delay: { over: boolean } | undefined;
+  /** Set while the attachment borrows its credit from {@link ConsumerSpec.lender}. */
+  borrower: Borrower | undefined;
   /** The twin that stores the shared window and in-flight count. A separate object would cost memory per attachment. */
   private readonly primary: Consumer;
   private size = 0;
@@ -156,9 +122,9 @@ export class Consumer implements Attachment {
     return this.spec.types;
   }
 
-  /** The maximum number of tasks in flight, shared with the twin. */
+  /** The maximum number of tasks in flight, shared with the twin. A borrower has no credit beyond its loan. */
   get window(): number {
-    return this.primary.size;
+    return this.spec.lender ? this.held + (this.borrower?.loan ?? 0) : this.primary.size;
   }
 
   /** Sets the window that the client requests; 0 means adaptive. */
@@ -166,7 +132,7 @@ export class Consumer implements Attachment {
     const { primary, spec } = this;
     if (window === 0 && primary.adaptive !== false) return;
     primary.adaptive = window === 0;
-    primary.size = window === 0 ? creditOf(spec.maxWindow).window : Math.min(window, spec.maxWindow);
+    primary.size = initialWindow(window, spec.maxWindow);
   }
 
   get inFlight(): number {
@@ -174,7 +140,9 @@ export class Consumer implements Attachment {
   }
 
   set inFlight(tasks: number) {
+    const change = tasks - this.primary.held;
     this.primary.held = tasks;
+    this.borrower?.heldChanged(change);
   }
 
   /** The free credit, in tasks. */
@@ -182,12 +150,22 @@ export class Consumer implements Attachment {
     return Math.max(0, this.window - this.inFlight);
   }
 
+  /** The free credit, for display. For a remote borrower, it may include credit that other partitions use. */
+  get credit(): number {
+    const { borrower } = this;
+    if (!borrower) return this.free;
+    if (borrower.share) return borrower.share.window.free;
+    return borrower.request === 'queued' ? 0 : Math.max(0, this.size - this.held);
+  }
+
   /** Counts a task that ended `tookMs` after its delivery, and updates an adaptive window. */
   settledOne(tookMs: number, now: number): void {
     const { primary } = this;
     primary.held--;
+    if (this.borrower) return this.borrower.report(tookMs);
     if (primary.adaptive === false) return;
-    if (primary.adaptive === true) primary.adaptive = new AdaptiveWindow(this.spec);
+    const { maxWindow, attachedAt } = this.spec;
+    if (primary.adaptive === true) primary.adaptive = new AdaptiveWindow(maxWindow, attachedAt);
     primary.size = primary.adaptive.settledOne(primary.size, tookMs, now);
   }
 }

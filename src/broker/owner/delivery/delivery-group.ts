@@ -35,7 +35,7 @@ export class DeliveryGroup implements Lifecycle {
     state: ShardState,
     { logWriter, readBarrier, outboxRelay }: LogGroup,
     { contents, packReader }: OffloadGroup,
-    { ready, subscriptions, leaseTable, serialKeys, throttling }: QueueGroup,
+    { ready, subscriptions, leaseTable, partitions, serialKeys, throttling }: QueueGroup,
     { events, watchBuffer }: StreamGroup,
     { transitions }: TaskGroup,
   ) {
@@ -58,6 +58,7 @@ export class DeliveryGroup implements Lifecycle {
       ready,
       subscriptions,
       leaseTable,
+      partitions,
       throttling,
       transitions,
       events,

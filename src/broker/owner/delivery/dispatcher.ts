@@ -18,6 +18,8 @@ import type { Transitions } from '../tasks/transitions.ts';
 import { claimantOf, fieldsOf } from '../tasks/task-fields.ts';
 import type { Gate } from '../queues/gate.ts';
 import type { LeaseTable } from '../queues/lease-table.ts';
+import type { Eligible } from '../queues/partition-workers.ts';
+import type { Partitions } from '../queues/partitions.ts';
 import type { LogWriter } from '../log/log-writer.ts';
 import type { OutboxRelay } from '../log/outbox-relay.ts';
 import type { ReplyQueues } from './reply-queues.ts';
@@ -64,6 +66,7 @@ export interface DispatcherOptions {
   readonly subscriptions: Subscriptions<Consumer>;
   readonly replyQueues: ReplyQueues;
   readonly leaseTable: LeaseTable;
+  readonly partitions: Partitions;
   readonly transitions: Transitions;
   readonly events: EventWriter;
   readonly watchBuffer: WatchBuffer;
@@ -182,9 +185,17 @@ export class Dispatcher {
   }
 
   /** Like {@link poll}, including the parked tasks. */
-  private unparkAndPoll(mailbox: number): void {
+  unparkAndPoll(mailbox: number): void {
     this.wake(mailbox);
     this.run(this.options.clock.now());
+  }
+
+  /** Call when the worker has responded to a request for credit. Returns false if the shard can't deliver now. */
+  answered(worker: Consumer): boolean {
+    const { subscriptions, clock } = this.options;
+    subscriptions.credited(worker);
+    this.unparkAndPoll(worker.mailbox);
+    return this.canDeliver(clock.now());
   }
 
   /** Dispatches all mailboxes, after a change outside the shard. */
@@ -248,7 +259,7 @@ export class Dispatcher {
 
   private readonly dispatchFairly = (mailbox: number): void => {
     const { state, ready, scheduler } = this.options;
-    if (ready.count(mailbox) === 0) return;
+    if (ready.count(mailbox) === 0) return this.dispatch(mailbox);
     if (mailbox === this.served) {
       this.served = NONE;
       this.dispatch(mailbox);
@@ -265,6 +276,13 @@ export class Dispatcher {
   };
 
   private readonly dispatch = (mailbox: number): void => {
+    this.deliverReady(mailbox);
+    // If the round of its namespace is over, a partition keeps its loans for the next one.
+    if (this.sent <= this.maxBytes || this.options.ready.count(mailbox) === 0)
+      this.options.partitions.of(mailbox)?.dispatched();
+  };
+
+  private deliverReady(mailbox: number): void {
     const { state, ready, subscriptions, replyQueues, transitions, prefetcher } = this.options;
     if (ready.count(mailbox) === 0 || (this.held.size > 0 && this.held.has(mailbox))) return;
     const receivers = replyQueues.receiversOf(mailbox);
@@ -306,8 +324,7 @@ export class Dispatcher {
         const isSuspect = (state.tasks.flags[slot]! & Flag.suspect) !== 0;
         const eligible = this.eligibility(slot, isSuspect);
         // A task that no worker can take must not block the mailbox at the gate, request shared credit or be read.
-        const mayStart =
-          (gate === undefined && !isOffloaded) || subscriptions.hasFreeWorkerFor(receivers, type, eligible);
+        const mayStart = (gate === undefined && !isOffloaded) || this.hasWorkerFor(receivers, type, eligible);
         if (mayStart && gate?.allowsStart(cost, ready.count(mailbox), claimantOf(state, slot)) === false) {
           if (this.nextAt(gate, first) === slot) break;
           continue;
@@ -322,7 +339,7 @@ export class Dispatcher {
           continue;
         }
         if (isSuspect) this.pollLater(mailbox);
-        if (slot !== first || !subscriptions.hasFreeWorker(receivers)) break;
+        if (slot !== first || !this.hasOtherWorker(receivers)) break;
         ready.park(slot);
       } else if (state.hasSteps(slot)) {
         // A listener would end the task without running its remaining steps.
@@ -352,16 +369,33 @@ export class Dispatcher {
       else break;
       left -= 1 + RECEIVER_COST * (subscriptions.workers(receivers).length + listeners.length);
     }
-  };
+  }
+
+  /** Whether some worker that accepts the type and is `eligible` has credit, or may lend some. */
+  private hasWorkerFor(mailbox: number, type: string, eligible: Eligible): boolean {
+    const { subscriptions, partitions } = this.options;
+    return (
+      subscriptions.hasFreeWorkerFor(mailbox, type, eligible) ||
+      partitions.of(mailbox)?.hasCandidateFor(type, eligible) === true
+    );
+  }
+
+  /** Whether a later task may find a worker, although the first one has found none. */
+  private hasOtherWorker(mailbox: number): boolean {
+    const { subscriptions, partitions } = this.options;
+    if (subscriptions.hasFreeWorker(mailbox)) return true;
+    const partition = partitions.of(mailbox);
+    return partition !== undefined && !partition.isAwaiting && partition.hasCandidate;
+  }
 
   /** The task that is next at a gate: the first of its mailbox, or a sub-task that overtakes it at an exhausted limit. */
   private nextAt({ exhausted }: Gate, first: number): number {
-    const { state, ready, subscriptions } = this.options;
+    const { state, ready } = this.options;
     const { flags, mailbox, type } = state.tasks;
     if (!exhausted || flags[first]! & Flag.child) return first;
     const child = ready.peekChild(mailbox[first]!, (slot) => {
       const eligible = this.eligibility(slot, (flags[slot]! & Flag.suspect) !== 0);
-      return subscriptions.hasFreeWorkerFor(mailbox[slot]!, state.types.text(type[slot]!), eligible);
+      return this.hasWorkerFor(mailbox[slot]!, state.types.text(type[slot]!), eligible);
     });
     return child !== NONE && overtakes(claimantOf(state, child), claimantOf(state, first), exhausted)
       ? child
@@ -369,7 +403,7 @@ export class Dispatcher {
   }
 
   /** Which of the workers for its type may get the task; `undefined` if all may. */
-  private eligibility(slot: number, isSuspect: boolean): ((worker: Consumer) => boolean) | undefined {
+  private eligibility(slot: number, isSuspect: boolean): Eligible {
     if (this.options.state.hasSteps(slot)) return isSuspect ? this.acceptsSuspectsWithSteps : readsJournals;
     return isSuspect ? this.acceptsSuspects : undefined;
   }
@@ -379,16 +413,26 @@ export class Dispatcher {
     slot: number,
     mailbox: number,
     type: string,
-    eligible: ((worker: Consumer) => boolean) | undefined,
+    eligible: Eligible,
   ): Consumer | undefined {
-    const { subscriptions, affinity } = this.options;
+    const { subscriptions, partitions, affinity } = this.options;
     const key = affinity.keyOf(slot);
     const last = key === undefined ? undefined : affinity.workerOf(key, mailbox);
-    const fits = last && last.free > 0 && acceptsType(last, type) && eligible?.(last) !== false;
+    const fits = last && acceptsType(last, type) && eligible?.(last) !== false;
+    const preferred = fits ? this.prefer(last) : undefined;
+    if (preferred === 'wait') return undefined;
     const worker =
-      fits && this.hasCredit(last) ? last : subscriptions.choose(mailbox, type, this.hasCredit, eligible);
+      preferred ??
+      subscriptions.choose(mailbox, type, this.hasCredit, eligible) ??
+      partitions.of(mailbox)?.choose(type, eligible, this.now);
     if (worker && key !== undefined) affinity.remember(key, worker);
     return worker;
+  }
+
+  /** The worker, if it can take a task now; `wait` if it has been asked for credit. */
+  private prefer(worker: Consumer): Consumer | 'wait' | undefined {
+    if (worker.free > 0 && this.hasCredit(worker)) return worker;
+    return worker.borrower && this.options.partitions.of(worker.mailbox)!.prefer(worker.borrower);
   }
 
   /**

@@ -147,7 +147,8 @@ export class CreditWindows {
     if (!unassigned || !this.sessions.get(worker.session)?.consumers.has(worker)) return;
     unassigned.agent = worker.spec.agent;
     for (const slot of unassigned.slots) {
-      if (worker.free === 0) return;
+      // A shared window must learn of all leases, because other partitions would use their credit.
+      if (worker.free === 0 && !worker.spec.lender) return;
       this.removeUnassigned(slot);
       this.count(slot, worker);
     }

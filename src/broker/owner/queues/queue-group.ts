@@ -16,6 +16,8 @@ import { KeyScheduler } from './key-scheduler.ts';
 import { LeaseSlots } from './lease-slots.ts';
 import type { LeaseTableOptions } from './lease-table.ts';
 import { LeaseTable } from './lease-table.ts';
+import type { PartitionsOptions } from './partitions.ts';
+import { Partitions } from './partitions.ts';
 import { StepReservations } from './step-reservations.ts';
 import { Throttling } from './throttling.ts';
 
@@ -23,6 +25,7 @@ import { Throttling } from './throttling.ts';
 interface QueueCallbacks
   extends
     Pick<KeySchedulerOptions, 'mark' | 'poll'>,
+    Pick<PartitionsOptions, 'answered' | 'unparkAndPoll'>,
     Pick<LeaseTableOptions, 'freed' | 'reclaimed' | 'aborted' | 'ended'> {
   /** Gets the slots of the tasks whose timers have expired. */
   readonly timersFired: (slots: Iterable<number>) => void;
@@ -36,6 +39,7 @@ export class QueueGroup implements Lifecycle {
   readonly audience: Audience;
   readonly leaseTable: LeaseTable;
   readonly leaseSlots: LeaseSlots;
+  readonly partitions: Partitions;
   readonly abortedLeases: AbortedLeases;
   readonly serialKeys: SerialKeys;
   readonly keyScheduler: KeyScheduler;
@@ -55,7 +59,7 @@ export class QueueGroup implements Lifecycle {
     >,
     state: ShardState,
     { logWriter, uncommitted }: LogGroup,
-    { mark, poll, freed, reclaimed, aborted, ended, timersFired }: QueueCallbacks,
+    { mark, poll, unparkAndPoll, answered, freed, reclaimed, aborted, ended, timersFired }: QueueCallbacks,
   ) {
     const serialKeys = (this.serialKeys = new SerialKeys(state, (slot) => keysOf(state, slot).serialKey));
     const fairTurns = new FairTurns(state, (slot) => keysOf(state, slot));
@@ -91,6 +95,8 @@ export class QueueGroup implements Lifecycle {
         mark(state.tasks.mailbox[slot]!);
       },
     }));
+    const { windows } = leaseTable;
+    this.partitions = new Partitions({ ...options, state, ready, windows, answered, unparkAndPoll });
     this.audience = new Audience(state, subscriptions);
     this.keyScheduler = new KeyScheduler({
       ...options,
@@ -106,6 +112,10 @@ export class QueueGroup implements Lifecycle {
     this.throttling = new Throttling({ ...options, state, leaseTable, abortedLeases, poll });
     this.stepReservations = new StepReservations({ ...options, state, throttling: this.throttling, poll });
     this.leaseSlots = new LeaseSlots({ state, leaseTable, throttling: this.throttling, mark });
+  }
+
+  housekeep(): void {
+    this.partitions.repayAll();
   }
 
   stop(): void {

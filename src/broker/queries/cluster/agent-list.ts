@@ -59,14 +59,14 @@ export class AgentList {
 }
 
 function agentView(session: LocalSession, binding: Binding): AgentView {
-  const { spec, mailbox, consumers, relayed } = binding;
+  const { spec, mailbox, consumers, relayed, share } = binding;
   return create(AgentViewSchema, {
     agent: spec.agent,
     sessionId: session.session,
     client: session.client,
     mailbox,
     listener: spec.listener,
-    window: consumers[0]?.window ?? binding.window,
+    window: share?.window.size ?? consumers[0]?.window ?? binding.window,
     // The two consumers of a `reply:` mailbox share their count.
     inFlight: consumers[0]?.inFlight ?? relayed,
     types: [...spec.types],

@@ -1,4 +1,5 @@
 import { namespaceOf, TREE_MESSAGES_MAILBOX } from '../../../core/namespace.ts';
+import { parsePartition } from '../../../core/placement/rules.ts';
 import { Kind } from '../../../core/shard/task-table.ts';
 import type { Clock } from '../../../std/clock.ts';
 import { awaitSliced } from '../../../std/slices.ts';
@@ -66,7 +67,8 @@ function addMailbox(sum: MailboxTotals, load: ShardLoad, id: number, now: number
   sum.queued += queued;
   const seconds = (load.oldestMs(id, now) ?? 0) / 1000;
   sum.oldestSeconds = Math.max(sum.oldestSeconds, seconds);
-  if (owner.queues.subscriptions.hasFreeWorker(id)) sum.backlog += load.ready(id);
+  const { subscriptions, partitions } = owner.queues;
+  if (subscriptions.hasFreeWorker(id) || partitions.of(id)?.hasCandidate) sum.backlog += load.ready(id);
   const unserved = load.unserved(id);
   if (unserved === 0) return;
   sum.unserved += unserved;
@@ -137,13 +139,15 @@ export interface AttachmentTotals {
 /** Counts the attachments to all mailboxes of these owners. */
 export async function attached(owners: readonly OwnerView[], clock: TickClock): Promise<AttachmentTotals> {
   const sum: AttachmentTotals = { workers: 0, listeners: 0, usedCredit: 0, freeCredit: 0 };
-  const scan = scanOwners(owners, ({ queues }) => {
-    queues.subscriptions.forEach(({ listener, inFlight, free }) => {
+  const scan = scanOwners(owners, ({ state, queues }) => {
+    queues.subscriptions.forEach(({ listener, mailbox, borrower, inFlight, credit }) => {
       if (listener) sum.listeners++;
       else {
         sum.workers++;
         sum.usedCredit += inFlight;
-        sum.freeCredit += free;
+        // All partitions see the credit of a shared window, so only the first one reports it.
+        if (!borrower || parsePartition(state.mailboxes.name(mailbox))?.number === 0)
+          sum.freeCredit += credit;
       }
     });
   });

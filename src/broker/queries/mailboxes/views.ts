@@ -17,7 +17,7 @@ export function viewMailbox(load: ShardLoad, mailbox: string, now: number): Mail
     delayed: BigInt(load.delayed(id)),
     bytes: BigInt(load.mailboxes.bytes[id]!),
     listeners: subscriptions.listeners(id).length,
-    credit: subscriptions.workers(id).reduce((sum, { free }) => sum + free, 0),
+    credit: subscriptions.workers(id).reduce((sum, { credit }) => sum + credit, 0),
     oldestMs: BigInt(load.oldestMs(id, now) ?? 0),
   });
 }

@@ -7,6 +7,7 @@ import { SHARED_LIMIT_BUGS } from './shared-limit-bugs.ts';
 import { STEP_BUGS } from './step-bugs.ts';
 import { STREAM_BUGS } from './stream-bugs.ts';
 import { TREE_BUGS } from './tree-bugs.ts';
+import { WINDOW_BUGS } from './window-bugs.ts';
 
 /** All planted bugs, by subject and description. */
 export const BUGS = {
@@ -19,4 +20,5 @@ export const BUGS = {
   offloading: OFFLOAD_BUGS,
   'mixed features': MIXED_BUGS,
   steps: STEP_BUGS,
+  'shared windows': WINDOW_BUGS,
 };

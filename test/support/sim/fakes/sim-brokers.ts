@@ -7,6 +7,7 @@ import { Membership } from '../../../../src/cluster/membership.ts';
 import type { SessionAcceptor } from '../../../../src/api/sessions/acceptor.ts';
 import type { Caller } from '../../../../src/auth/access-control.ts';
 import type { Connection } from '../../../../src/api/sessions/acceptor.ts';
+import { Throttles } from '../../../../src/core/throttles.ts';
 import type { History } from '../../../../src/history/history.ts';
 import { NO_HISTORY } from '../../../../src/history/history.ts';
 import { MemoryLog } from '../../../../src/log/memory.ts';
@@ -30,11 +31,18 @@ type ClientFrameInit = MessageInitShape<typeof ClientFrameSchema>;
 /** The grace period of sessions, in milliseconds. */
 export const GRACE_MS = 10_000;
 
+/** Options of {@link SimBrokers}. */
+export type SimBrokersOptions = Partial<
+  Pick<SimBrokers, 'taskBytes' | 'namespaces' | 'level' | 'history' | 'cacheBytes' | 'throttles'> & {
+    seed: number;
+  }
+>;
+
 /** Complete brokers on one virtual clock and one log, with clients that the test drives. */
 export class SimBrokers {
-  readonly random = new SeededRandom(1);
+  readonly random: SeededRandom;
   readonly clock = new VirtualClock();
-  readonly bus = new SimBus(this.random);
+  readonly bus: SimBus;
   readonly brokers: SimBroker[] = [];
   readonly log: MemoryLog;
   readonly store: SimStore;
@@ -45,6 +53,7 @@ export class SimBrokers {
   readonly level: number;
   readonly history: History;
   readonly cacheBytes: number;
+  readonly throttles: Throttles;
 
   constructor(
     shards: number,
@@ -54,8 +63,13 @@ export class SimBrokers {
       level = 1,
       history = NO_HISTORY,
       cacheBytes = Infinity,
-    } = {},
+      throttles = Throttles.none,
+      seed = 1,
+    }: SimBrokersOptions = {},
   ) {
+    this.random = new SeededRandom(seed);
+    this.bus = new SimBus(this.random);
+    this.throttles = throttles;
     this.cacheBytes = cacheBytes;
     this.level = level;
     this.history = history;
@@ -103,7 +117,19 @@ export class SimBroker {
   readonly warnings: object[] = [];
 
   constructor(
-    { clock, random, bus, store, log, taskBytes, namespaces, level, history, cacheBytes }: SimBrokers,
+    {
+      clock,
+      random,
+      bus,
+      store,
+      log,
+      taskBytes,
+      namespaces,
+      level,
+      history,
+      cacheBytes,
+      throttles,
+    }: SimBrokers,
     id: string,
   ) {
     const parts = { bus: bus.end(id, clock), clock, random, logger: silent, self: id };
@@ -133,6 +159,7 @@ export class SimBroker {
       memory: () => 0,
       history,
       cacheBytes,
+      throttles: () => throttles,
       limits: {
         taskBytes,
         batchTasks: 100,
@@ -198,6 +225,8 @@ export class SimClient {
   ended = false;
   /** Whether it reads what it receives. */
   reads = true;
+  /** Called for each later frame. */
+  onFrame: (frame: ServerFrame) => void = () => {};
   private readonly connection: Connection;
 
   constructor(acceptor: SessionAcceptor, first: ClientFrameInit, caller: Caller) {
@@ -207,6 +236,7 @@ export class SimClient {
         busy: false,
         write: (frame) => {
           this.received.push(fromBinary(ServerFrameSchema, Buffer.from(frame)));
+          this.onFrame(this.received.at(-1)!);
           return this.reads;
         },
         end: (error) => {

@@ -9,6 +9,7 @@ import { AttachSchema } from '../../../../src/wire/gen/agenthub/v1/session_pb.ts
 test('a delivery in flight during a placement change reaches its original attachment', () => {
   let partitions = ['type:ocr~0', 'type:ocr~1'];
   const broker = {
+    cluster: { level: 3 },
     shardMap: { partitions: () => partitions },
     shardOf: () => 0,
     binder: { attach() {}, detach() {} },

@@ -79,6 +79,9 @@ const delivery = fc
     bytes,
   })
   .map((one) => ({ ...one, start: 0, end: one.bytes.length }));
+const usage = fc.record({ held: uint32, repaid: uint32, wanted: uint32, tookMs: fc.double() });
+const backlog = fc.record({ priority: fc.nat(4), since: moment, patienceMs: uint16, takesTurns: flag });
+
 function op<T extends unknown[]>(
   name: string,
   ...values: { [K in keyof T]: fc.Arbitrary<T[K]> }
@@ -90,8 +93,14 @@ const gatewayOperations = fc.array(
   fc.oneof(
     op('session', uint32, session),
     op('attach', uint32, attachment),
+    op(
+      'attach',
+      uint32,
+      attachment.map((one) => ({ ...one, listener: false, readsJournals: true, borrows: true })),
+    ),
     op('detach', uint32, uint32),
     op('window', uint32, uint32, uint32),
+    op('lend', uint32, uint32, uint32, flag),
     op('pause', uint32, flag),
     op('reported', uint16, fc.integer({ min: 0, max: 2 ** 48 - 1 }), uint32),
     op('settle', uint32, uint32, bytes),
@@ -116,6 +125,9 @@ const ownerOperations = fc.array(
     op('refused', uint32, hubError),
     op('attached', uint32, uint32),
     op('replaced', uint32, uint32),
+    op('ask', uint32, uint32, uint32, moment),
+    op('usage', uint32, uint32, usage),
+    op('backlog', uint16, longText, fc.option(backlog, { nil: undefined })),
   ),
   { maxLength: 12 },
 );
@@ -260,7 +272,7 @@ describe.each(SIDES)('the operations of $name', ({ inputs, encode, decode }) => 
   });
 
   test('an unknown operation is refused', () => {
-    for (const kind of [0, 14, 255])
+    for (const kind of [0, 16, 255])
       expect(attempt(() => decode(Buffer.alloc(100, kind), 0, 100, []))).toBe('corrupt');
   });
 });
