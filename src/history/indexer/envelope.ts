@@ -19,6 +19,9 @@ export type Envelope = Readonly<z.output<typeof schema>>;
 /** The header that holds the {@link Envelope}, as JSON. */
 export const ENVELOPE_HEADER = 'Agenthub-Summaries';
 
+/** A broker holds summaries back for at most this many milliseconds after it has sent a message, to send them together. */
+export const PACE_MS = 20;
+
 /** Parses the header; `undefined` if it is missing or malformed. */
 export function readEnvelope(text: string): Envelope | undefined {
   try {

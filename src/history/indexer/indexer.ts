@@ -12,9 +12,12 @@ import type { SummaryMessage } from './gap-tracker.ts';
 import { GapTracker } from './gap-tracker.ts';
 import { Progress } from './progress.ts';
 
+/** A group of messages takes no further ones once it has this size. */
+export const GROUP_BYTES = 2 * 2 ** 20;
+
 /** The stream of summaries, as the indexer reads it. */
 export interface SummarySource {
-  /** The sequence of the newest message; 0 if there is none. */
+  /** The sequence of the newest message, after the brokers had time to send what they hold back; 0 if there is none. */
   lastSequence(): Promise<number>;
   /**
    * Yields the messages stored since that Unix time in milliseconds, and then new ones, in groups that may be empty.
@@ -40,6 +43,8 @@ const CATCH_UP_MS = 2000;
  * early, because the clocks of NATS servers differ.
  */
 const CLOCK_SKEW_MS = 5000;
+/** How long messages are collected for one transaction if no query waits for them, in milliseconds. */
+const COLLECT_MS = 200;
 const RETRY = { initialMs: 100, maxMs: 2000 };
 
 /** Keeps a cluster's search index from the stream of summaries, and answers queries. */
@@ -52,6 +57,8 @@ export class Indexer {
   private readonly running: Promise<void>;
   /** The last sequence in the database, and the start of the period that later messages may cover. */
   private indexed = { sequence: 0, unreadSinceMs: 0 };
+  /** How many queries wait for messages. */
+  private waiting = 0;
 
   /** Starts reading where the database has stopped. An empty database is rebuilt from the whole stream. */
   constructor(options: IndexerOptions) {
@@ -90,7 +97,12 @@ export class Indexer {
   /** Waits briefly for the messages that the stream has now. Returns whether the database has them. */
   private async catchUp(): Promise<boolean> {
     const last = await this.options.source.lastSequence().catch(() => undefined);
-    return last !== undefined && this.progress.until(() => this.indexed.sequence >= last, CATCH_UP_MS);
+    if (last === undefined) return false;
+    this.waiting++;
+    this.progress.notify();
+    return this.progress
+      .until(() => this.indexed.sequence >= last, CATCH_UP_MS)
+      .finally(() => this.waiting--);
   }
 
   private async run(): Promise<void> {
@@ -117,6 +129,8 @@ export class Indexer {
       if (messages.length > 0) await this.index(tracker, messages);
       if (this.problem !== undefined) logger.info({ sequence: tracker.sequence }, 'indexing summaries');
       this.problem = undefined;
+      const isBehind = messages.reduce((bytes, { batch }) => bytes + batch.length, 0) >= GROUP_BYTES;
+      if (!isBehind) await this.progress.until(() => this.waiting > 0 || signal.aborted, COLLECT_MS);
     }
   }
 

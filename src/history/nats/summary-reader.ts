@@ -1,20 +1,22 @@
-import type { ConsumerConfig, JetStreamManager, Msg, NatsConnection } from 'nats';
+import type { ConsumerConfig, JetStreamManager, Msg, NatsConnection, StreamInfo } from 'nats';
 import { createInbox } from 'nats';
 import { inboxOf } from '../../nats/connection.ts';
 import { API, apiCode, fromNatsError } from '../../nats/errors.ts';
 import { handleControl, pushConsumer, pushMetadataOf, SILENCE_MS } from '../../nats/push-consumer.ts';
 import type { Clock } from '../../std/clock.ts';
+import { sleep } from '../../std/clock.ts';
 import { HubError } from '../../std/errors.ts';
-import { ENVELOPE_HEADER, readEnvelope } from '../indexer/envelope.ts';
+import { ENVELOPE_HEADER, PACE_MS, readEnvelope } from '../indexer/envelope.ts';
 import type { SummaryMessage } from '../indexer/gap-tracker.ts';
 import type { SummarySource } from '../indexer/indexer.ts';
+import { GROUP_BYTES } from '../indexer/indexer.ts';
 import { Progress } from '../indexer/progress.ts';
 import { historyNames } from './names.ts';
 
 /** The timeout of each request to JetStream, in milliseconds. */
 const REQUEST_MS = 2000;
-/** The size up to which messages are handed over together. */
-const GROUP_BYTES = 2 ** 20;
+/** For how many milliseconds after the newest message a broker may hold summaries back, with a margin for late timers. */
+const HELD_MS = PACE_MS + 10;
 
 /** Reads the stream of summaries with a push consumer. Flow control stops the server while the caller is busy. */
 export class SummaryReader implements SummarySource {
@@ -31,7 +33,11 @@ export class SummaryReader implements SummarySource {
   }
 
   async lastSequence(): Promise<number> {
-    const { state } = await this.request((jsm) => jsm.streams.info(this.stream));
+    const info = (): Promise<StreamInfo> => this.request((jsm) => jsm.streams.info(this.stream));
+    const first = await info();
+    const restMs = Math.min(HELD_MS, Date.parse(first.state.last_ts) + HELD_MS - Date.parse(first.ts!));
+    if (restMs > 0) await sleep(this.clock, restMs);
+    const { state } = restMs > 0 ? await info() : first;
     return state.messages === 0 ? 0 : state.last_seq;
   }
 
@@ -83,8 +89,7 @@ export class SummaryReader implements SummarySource {
         sequence: metadata.sequence,
         storedAtMs: Number(BigInt(metadata.storedAt) / 1_000_000n),
         envelope: readEnvelope(message.headers?.get(ENVELOPE_HEADER) ?? ''),
-        // Copied, because the data is a slice of a larger buffer, all of which would be sent to the SQLite thread.
-        batch: new Uint8Array(message.data),
+        batch: message.data,
       });
     }
     received.splice(0, taken);

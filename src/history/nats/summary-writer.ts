@@ -4,7 +4,7 @@ import type { Clock, Timer } from '../../std/clock.ts';
 import { messageOf } from '../../std/errors.ts';
 import type { Logger } from '../../std/logger.ts';
 import type { Envelope } from '../indexer/envelope.ts';
-import { ENVELOPE_HEADER } from '../indexer/envelope.ts';
+import { ENVELOPE_HEADER, PACE_MS } from '../indexer/envelope.ts';
 import { COMMIT_DELAY_MS } from '../indexer/gap-tracker.ts';
 import { Progress } from '../indexer/progress.ts';
 import { Overdraft } from '../overdraft.ts';
@@ -40,8 +40,8 @@ const RETRY_MS = 500;
 const CLOSE_MS = 2000;
 /** Summaries are skipped while this many bytes wait. */
 const QUEUE_BYTES = 16 * 2 ** 20;
-/** The size up to which summaries share a message. */
-const MESSAGE_BYTES = 256 * 1024;
+/** The size up to which summaries share a message: at least, and if NATS and the stream have room for four times as much. */
+const MESSAGE_BYTES = { min: 256 * 1024, max: 2 ** 20 };
 /** Room for headers below `max_payload`. */
 const HEADER_BYTES = 4096;
 
@@ -59,13 +59,13 @@ export class SummaryWriter {
   private queuedBytes = 0;
   private gap: Period | undefined;
   private messages = 0;
-  /** How many batches were queued, and how many of them are stored. */
+  private messageBytes = MESSAGE_BYTES.min;
+  /** How many batches were queued, how many of them are stored, and for how many a query waits. */
   private added = 0;
   private stored = 0;
+  private awaited = 0;
   private isFailing = false;
   private state: 'open' | 'closing' | 'closed' = 'open';
-  /** Ends the pause of {@link run}, if it is idle. */
-  private wake: (() => void) | undefined;
   private timer: Timer | undefined;
 
   constructor(options: SummaryWriterOptions) {
@@ -88,7 +88,7 @@ export class SummaryWriter {
       this.queuedBytes += bytes.length;
       this.added++;
     }
-    this.wake?.();
+    this.progress.notify();
   }
 
   /** Reports a period in which summaries were skipped. */
@@ -97,19 +97,21 @@ export class SummaryWriter {
       sinceMs: Math.min(sinceMs, this.gap?.sinceMs ?? Infinity),
       untilMs: Math.max(untilMs, this.gap?.untilMs ?? 0),
     };
-    this.wake?.();
+    this.progress.notify();
   }
 
   /** Resolves when all summaries added so far are stored, NATS fails, or `timeoutMs` has passed. */
   async flush(timeoutMs: number): Promise<void> {
     const { added } = this;
+    this.awaited = added;
+    this.progress.notify();
     await this.progress.until(() => this.stored >= added || this.isFailing, timeoutMs);
   }
 
   /** Sends the remaining summaries. If that fails, the indexer marks a gap, as for a killed broker. */
   async close(): Promise<void> {
     if (this.state === 'open') this.state = 'closing';
-    this.wake?.();
+    this.progress.notify();
     await this.progress.until(() => this.state === 'closed' || this.isFailing, CLOSE_MS);
     this.state = 'closed';
     this.timer?.cancel();
@@ -117,12 +119,13 @@ export class SummaryWriter {
 
   private async run(): Promise<void> {
     while (this.state !== 'closed') {
+      const sentAt = this.options.clock.elapsed();
       const message = this.nextMessage();
       while (!(await this.send(message))) await this.pause(RETRY_MS);
       this.stored += message.batches;
       if (message.envelope.intervalMs === 0) this.state = 'closed';
       this.progress.notify();
-      if (this.state === 'open' && this.queue.length === 0 && this.gap === undefined) await this.idle();
+      await this.nextTurn(sentAt);
     }
   }
 
@@ -130,7 +133,7 @@ export class SummaryWriter {
     const { queue, gap } = this;
     let count = 0;
     let size = 0;
-    while (count < queue.length && (count === 0 || size + queue[count]!.bytes.length <= MESSAGE_BYTES))
+    while (count < queue.length && (count === 0 || size + queue[count]!.bytes.length <= this.messageBytes))
       size += queue[count++]!.bytes.length;
     const addedAtMs = queue[0]?.addedAtMs ?? this.now();
     // Serialized protobuf messages can be concatenated, which joins their lists.
@@ -154,6 +157,7 @@ export class SummaryWriter {
     try {
       await streams.use('storing summaries of ended tasks', ({ nats, js, streamBytes }) => {
         const maxBytes = Math.min(nats.info?.max_payload ?? Infinity, streamBytes) - HEADER_BYTES;
+        this.messageBytes = Math.max(MESSAGE_BYTES.min, Math.min(MESSAGE_BYTES.max, maxBytes / 4));
         // Only a single summary with very large headers can exceed the limit.
         const fits = bytes.length <= maxBytes;
         if (!fits) this.skip({ sinceMs: addedAtMs - COMMIT_DELAY_MS, untilMs: addedAtMs });
@@ -174,13 +178,17 @@ export class SummaryWriter {
     }
   }
 
-  private async idle(): Promise<void> {
-    await new Promise<void>((resolve) => {
-      this.wake = resolve;
-      this.timer = this.options.clock.after(this.heartbeatMs, resolve);
-    });
-    this.wake = undefined;
-    this.timer?.cancel();
+  /** Waits until the next message is due. The last one was sent at `sentAt`, by `Clock.elapsed`. */
+  private async nextTurn(sentAt: number): Promise<void> {
+    const { progress, queue } = this;
+    const isUrgent = (): boolean =>
+      this.state !== 'open' || this.awaited > this.stored || this.queuedBytes >= this.messageBytes;
+    const restMs = sentAt + PACE_MS - this.options.clock.elapsed();
+    if (restMs > 0) await progress.until(isUrgent, restMs);
+    await progress.until(
+      () => this.state !== 'open' || queue.length > 0 || this.gap !== undefined,
+      this.heartbeatMs,
+    );
   }
 
   private pause(ms: number): Promise<void> {
@@ -192,14 +200,14 @@ export class SummaryWriter {
   }
 }
 
-/** Splits a batch between its summaries, into pieces that have at most {@link MESSAGE_BYTES} or a single summary. */
+/** Splits a batch between its summaries, into pieces that fit into any message, or have a single summary. */
 function* split(batch: Uint8Array): Generator<Uint8Array> {
   const reader = new BinaryReader(batch);
   let start = 0;
-  while (batch.length - start > MESSAGE_BYTES && reader.pos < reader.len) {
+  while (batch.length - start > MESSAGE_BYTES.min && reader.pos < reader.len) {
     const summaryStart = reader.pos;
     reader.skip(reader.tag()[1]);
-    if (reader.pos - start <= MESSAGE_BYTES || summaryStart === start) continue;
+    if (reader.pos - start <= MESSAGE_BYTES.min || summaryStart === start) continue;
     yield batch.subarray(start, summaryStart);
     start = summaryStart;
   }

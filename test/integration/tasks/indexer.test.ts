@@ -5,14 +5,17 @@ import { natsPermissions, natsPermissionsText } from '../../../operator/plan/nat
 import { configSchema } from '../../../src/config/schema.ts';
 import { DEFAULT_NAMESPACE } from '../../../src/core/namespace.ts';
 import type { SearchIndex } from '../../../src/history/history.ts';
+import { PACE_MS } from '../../../src/history/indexer/envelope.ts';
 import { NatsSearchIndex } from '../../../src/history/nats/search-index.ts';
 import { HistoryStreams } from '../../../src/history/nats/streams.ts';
+import { SummaryReader } from '../../../src/history/nats/summary-reader.ts';
 import { startIndexer } from '../../../src/server/indexer.ts';
 import { silent } from '../../../src/std/logger.ts';
 import { systemClock as clock, systemRandom } from '../../../src/std/system.ts';
 import type { SearchTasksResponse } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { SearchTasksRequestSchema } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { openStores, TestIndexer } from '../../support/brokers/cluster-history.ts';
+import { VirtualClock } from '../../support/clock.ts';
 import { until } from '../../support/inbox.ts';
 import { eventually, NatsFixtures } from '../../support/nats/fixtures.ts';
 import { NatsServer } from '../../support/nats/server.ts';
@@ -66,6 +69,42 @@ describe('queries to the indexer', () => {
     expect([idsOf(found), found.gaps]).toEqual([['b'], []]);
     expect(await index.get('type:ocr', 'unknown')).toBeUndefined();
     expect(server.log).not.toMatch(/violation/i);
+  });
+
+  test('a busy broker sends its summaries together, and the last ones without a query', async () => {
+    const { index, indexer, addBroker, prefix } = await cluster();
+    await indexer.start();
+    const began = performance.now();
+    const busy = await addBroker();
+    for (let id = 0; id < 200; id++) {
+      add(busy.index, { id: `${id}` });
+      await new Promise(setImmediate);
+    }
+    await until(async () => (await index.get('type:ocr', '199')) !== undefined);
+    const { state } = await (await streamsOf(shared)).info(`${prefix}-summaries`);
+    expect(state.messages).toBeLessThanOrEqual(3 + (performance.now() - began) / (PACE_MS - 2));
+  });
+
+  test.each([
+    ['waits for the summaries that a broker may hold back after a recent message', 5, 2],
+    ['does not wait if the stream is idle', 1000, 1],
+  ])('a query %s', async (_, ageMs, expected) => {
+    const virtual = new VirtualClock();
+    const [began, ts, last_ts] = [
+      virtual.elapsed(),
+      new Date(ageMs).toISOString(),
+      new Date(0).toISOString(),
+    ];
+    const lastSequence = () => (virtual.elapsed() > began ? 2 : 1);
+    const info = async () => ({ ts, state: { messages: 1, last_ts, last_seq: lastSequence() } });
+    const reading = new SummaryReader(
+      { jetstreamManager: async () => ({ streams: { info } }) },
+      'p',
+      virtual,
+    ).lastSequence();
+    await new Promise(setImmediate);
+    virtual.advance(2 * PACE_MS);
+    expect(await reading).toBe(expected);
   });
 
   test('an invalid search is rejected as invalid, with its field', async () => {
