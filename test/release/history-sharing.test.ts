@@ -1,4 +1,7 @@
+import { readdirSync } from 'node:fs';
+import { join } from 'node:path';
 import { expect, test } from '@jest/globals';
+import { HISTORY_FILE } from '../../src/history/sqlite/service.ts';
 import { poll } from './polling.ts';
 import type { BrokerProcess } from './sandbox.ts';
 import { Sandbox, TIMEOUT_MS } from './sandbox.ts';
@@ -42,17 +45,28 @@ test(
     };
     const old = await sandbox.serve(release.cli, ...flags);
     await end(old, 'quiet', 'letter', String.raw`{"name": "M\u00fcller"}`);
+    await end(old, 'quiet', 'book', `${'x'.repeat(8000)} written by the release`);
     await flood(old, 100, 5);
     await old.stop('SIGTERM');
 
     const upgraded = await sandbox.serve(CURRENT.cli, ...flags);
+    await end(upgraded, 'quiet', 'sequel', `${'x'.repeat(8000)} written after the upgrade`);
     await flood(upgraded, 200, 70);
+    expect(await search(upgraded, 'quiet', 'text=written')).toEqual(['sequel', 'book']);
     expect(await search(upgraded, 'loud', 'idPrefix=10')).toEqual([]);
     expect(await search(upgraded, 'quiet', 'text=MÜLLER&ignoreCase=true')).toEqual(['letter']);
     await upgraded.stop('SIGTERM');
 
     const rolledBack = await sandbox.serve(release.cli, ...flags);
     expect(await search(rolledBack, 'quiet', 'text=name')).toEqual(['letter']);
+    expect(await search(rolledBack, 'quiet', 'idPrefix=sequel')).toEqual(['sequel']);
+    await flood(rolledBack, 300, 70);
+    await rolledBack.stop('SIGTERM');
+
+    // The release has evicted the summaries that were in files.
+    const again = await sandbox.serve(CURRENT.cli, ...flags);
+    expect(await search(again, 'loud', 'idPrefix=369&text=xxx')).toEqual(['369']);
+    expect(readdirSync(join(sandbox.dir, `${HISTORY_FILE}-summaries`))).toEqual([]);
   },
   TIMEOUT_MS,
 );

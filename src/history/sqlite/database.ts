@@ -20,8 +20,9 @@ const SQLITE_NOTADB = 26;
 export class Database {
   /** How many pages the tables may use. The caller deletes rows beyond that, and then calls {@link shrink}. */
   readonly maxUsedPages: number;
+  /** `undefined` for a database in memory. */
+  readonly path: string | undefined;
   private readonly connection: DatabaseSync;
-  private readonly path: string | undefined;
   private readonly maxBytes: number;
   private readonly statements = new Map<string, StatementSync>();
 
@@ -84,9 +85,13 @@ export class Database {
     }
   }
 
-  /** Returns space to the file system, if unused pages or the write-ahead log exceed their share of the size limit. */
-  shrink(): void {
-    const isOversized = this.pragma('page_count') * PAGE_BYTES > this.maxBytes * (1 - RESERVE);
+  /**
+   * Returns space to the file system, if unused pages or the write-ahead log exceed their share of the size limit.
+   *
+   * @param otherPages what other files take of the size limit
+   */
+  shrink(otherPages: number): void {
+    const isOversized = (this.pragma('page_count') + otherPages) * PAGE_BYTES > this.maxBytes * (1 - RESERVE);
     if (isOversized) this.connection.exec('PRAGMA incremental_vacuum');
     if (isOversized || this.walBytes() > this.maxBytes * RESERVE)
       this.connection.exec('PRAGMA wal_checkpoint(TRUNCATE)');

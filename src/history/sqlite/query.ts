@@ -29,17 +29,17 @@ export interface Query {
 /** The filters that compare a whole field. */
 export const EXACT_FIELDS = ['id', 'contextId', 'requester', 'executor', 'mailbox', 'type'] as const;
 
-/** Returns a test of summaries against the filters of the query, other than those on time. */
-export function testOf(query: Query): (summary: Summary) => Verdict {
+/** Returns a test of summaries against the text of the query. */
+export function textTestOf(query: Query): (summary: Summary) => Verdict {
   const text = query.text === undefined ? undefined : new TextMatcher(query.text, query.ignoreCase ?? false);
   return (summary) => {
-    if (!hasFields(summary, query)) return 'mismatch';
     if (!text || summary.texts.some((bytes) => text.matches(bytes))) return 'match';
-    return summary.missingBytes > 0 ? 'unknown' : 'mismatch';
+    return summary.payloadBytes < summary.fullPayloadBytes ? 'unknown' : 'mismatch';
   };
 }
 
-function hasFields(summary: Summary, query: Query): boolean {
+/** Whether a summary passes the filters of the query, other than those on time and text. */
+export function hasFields(summary: Summary, query: Query): boolean {
   const { idPrefix, headers, outcomes } = query;
   return (
     summary.namespace === query.namespace &&

@@ -10,6 +10,9 @@ export interface StoredRecord {
   readonly record: Uint8Array;
 }
 
+/** A record, or only the key of one that was dropped. */
+export type Replacement = Omit<StoredRecord, 'record'> & Partial<StoredRecord>;
+
 const DELETE_OLDEST = 'DELETE FROM records WHERE sequence = (SELECT min(sequence) FROM records)';
 /** The approximate size of a row, with its keys in the indexes. */
 const ROW_BYTES = 'length(record) + 200';
@@ -62,17 +65,16 @@ export class RecordTable implements SharedTable {
     return { records, rest };
   }
 
-  /** Stores a record in place of any other with its key. */
-  put({ mailbox, id, record }: StoredRecord, nowMs: number): void {
-    const sql = 'REPLACE INTO records (mailbox, id, stored_ms, record) VALUES (?, ?, ?, ?)';
-    this.countingPages(() => this.database.run(sql, mailbox, id, nowMs, record));
-  }
-
-  /** Deletes a record, if it exists. */
-  delete(mailbox: string, id: string): void {
-    this.countingPages(() =>
-      this.database.run('DELETE FROM records WHERE mailbox = ? AND id = ?', mailbox, id),
-    );
+  /** Stores each record in place of any other with its key. Without a `record`, only deletes the other one. */
+  put(records: readonly Replacement[], nowMs: number): void {
+    const { database } = this;
+    const replace = 'REPLACE INTO records (mailbox, id, stored_ms, record) VALUES (?, ?, ?, ?)';
+    this.countingPages(() => {
+      for (const { mailbox, id, record } of records) {
+        if (record) database.run(replace, mailbox, id, nowMs, record);
+        else database.run('DELETE FROM records WHERE mailbox = ? AND id = ?', mailbox, id);
+      }
+    });
   }
 
   /** Whether the oldest record was stored before `sinceMs`. */

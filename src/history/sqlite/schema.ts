@@ -3,6 +3,11 @@ export const SCHEMA_VERSION = 1;
 
 /** The key of a summary is the time at which its task ended, followed by this many bits for its serial number. */
 export const SERIAL_BITS = 20;
+export const MAX_SERIAL = 2 ** SERIAL_BITS - 1;
+/** The key for two parameters: a time and a serial number. */
+export const KEY = `((? << ${SERIAL_BITS}) | ?)`;
+/** The summaries between two keys, which have the same time. */
+export const AT_ONE_TIME = `FROM summaries WHERE key BETWEEN ${KEY} AND ${KEY}`;
 
 /** The tables of a new database. The classes that use them explain them. */
 export const SCHEMA = `
@@ -50,8 +55,8 @@ export const SCHEMA = `
 `;
 
 /*
- * The following parts are derived from the tables, and are added when a file is opened. Release 0.2.0 can use a file that
- * has them, so they need no new version.
+ * The following parts are added when a file is opened. Release 0.2.0 can use a file that has them, so they need no new
+ * version.
  */
 
 /** Tells the namespaces of records apart: `acme␟` for `acme␟planner` and `type:acme␟ocr`, and empty for the default. */
@@ -69,3 +74,15 @@ export const SHARES = `
     bytes INTEGER NOT NULL,
     PRIMARY KEY (segment, namespace)
   ) STRICT, WITHOUT ROWID`;
+
+/** See `SummaryFiles`. The second table has one row. */
+export const SUMMARY_FILES = [
+  `CREATE TABLE IF NOT EXISTS summary_files (
+    id INTEGER PRIMARY KEY,
+    segment INTEGER NOT NULL,
+    namespace TEXT NOT NULL,
+    bytes INTEGER NOT NULL
+  ) STRICT`,
+  'CREATE INDEX IF NOT EXISTS summary_files_by_share ON summary_files (segment, namespace)',
+  'CREATE TABLE IF NOT EXISTS summary_file_pages AS SELECT 0 AS pages',
+];

@@ -2,8 +2,7 @@ import type { Clock } from '../../std/clock.ts';
 import type { SummaryKey } from '../history.ts';
 import { MAX_PAGE_BYTES } from '../history.ts';
 import type { Query } from './query.ts';
-import { testOf } from './query.ts';
-import { readSummary } from './summary.ts';
+import { textTestOf } from './query.ts';
 import type { ScanStep } from './summary-table.ts';
 
 /** How long a search runs before it lets writes through, in milliseconds. */
@@ -23,7 +22,7 @@ export interface Page {
 
 /** Collects one page of matches from a scan, in bounded time, and without blocking the thread for long. */
 export async function collectPage(scan: Iterable<ScanStep>, query: Query, clock: Clock): Promise<Page> {
-  const test = testOf(query);
+  const test = textTestOf(query);
   const summaries: Uint8Array[] = [];
   let bytes = 0;
   let partlySearched = 0;
@@ -32,13 +31,13 @@ export async function collectPage(scan: Iterable<ScanStep>, query: Query, clock:
   let slices = 0;
   let sliceEnd = clock.elapsed() + SLICE_MS;
   for (const { summary, endedMs, serial } of scan) {
-    const verdict = summary && test(readSummary(summary));
+    const verdict = summary && test(summary);
     if (verdict === 'unknown') partlySearched++;
     if (summary && verdict === 'match') {
       if (untilLastMatch && (summaries.length === query.limit || bytes >= MAX_PAGE_BYTES))
         return untilLastMatch;
-      summaries.push(summary);
-      bytes += summary.length;
+      summaries.push(summary.bytes);
+      bytes += summary.bytes.length;
       untilLastMatch = { summaries, next: { endedMs, serial }, partlySearched };
     }
     if (clock.elapsed() < sliceEnd) continue;

@@ -13,6 +13,7 @@ import type { RecordPage, RecordRange, RecordStore } from '../history.ts';
 import { pageToken } from '../history.ts';
 import type { StoredRecord } from './record-table.ts';
 import { lookupQuery, searchQuery } from './request.ts';
+import { SharedBuffers } from './shared-buffers.ts';
 import type { IndexUpdate, StoreSettings } from './store.ts';
 import { StoreThread } from './thread.ts';
 
@@ -31,6 +32,7 @@ interface PendingPut extends StoredRecord {
 /** Task records and the search index in one SQLite database, which a worker thread reads and writes. */
 export class SqliteHistory implements RecordStore {
   private readonly thread: StoreThread;
+  private readonly buffers = new SharedBuffers();
   private readonly puts: PendingPut[] = [];
   private committing: Promise<void> | undefined;
 
@@ -79,7 +81,7 @@ export class SqliteHistory implements RecordStore {
    * @throws HubError `unavailable`; then nothing was stored.
    */
   append(update: IndexUpdate): Promise<{ readonly cpuMs: number }> {
-    return this.thread.call('append', { ...update, batches: update.batches.map(withOwnBuffer) });
+    return this.buffers.lend(update.batches, (batches) => this.thread.call('append', { ...update, batches }));
   }
 
   /** The position of the last {@link append}, or `undefined` if the database is new. */
@@ -121,15 +123,21 @@ export class SqliteHistory implements RecordStore {
   private async commitRecords(): Promise<void> {
     while (this.puts.length > 0) {
       const group = this.nextGroup();
-      const records = group.map(({ mailbox, id, record }) => ({
-        mailbox,
-        id,
-        record: withOwnBuffer(record),
-      }));
-      const error = await this.thread.call('putRecords', records).then(() => undefined, toHubError);
+      const error = await this.putRecords(group).then(() => undefined, toHubError);
       for (const { done } of group) done(error);
     }
     this.committing = undefined;
+  }
+
+  private putRecords(group: readonly StoredRecord[]): Promise<void> {
+    return this.buffers.lend(
+      group.map(({ record }) => record),
+      (copies) =>
+        this.thread.call(
+          'putRecords',
+          group.map(({ mailbox, id }, at) => ({ mailbox, id, record: copies[at]! })),
+        ),
+    );
   }
 
   private nextGroup(): PendingPut[] {
@@ -138,9 +146,4 @@ export class SqliteHistory implements RecordStore {
       bytes += this.puts[count]!.record.length;
     return this.puts.splice(0, count);
   }
-}
-
-/** Sending a view to a thread would copy the whole buffer behind the view. */
-function withOwnBuffer(bytes: Uint8Array): Uint8Array {
-  return bytes.length === bytes.buffer.byteLength ? bytes : new Uint8Array(bytes);
 }

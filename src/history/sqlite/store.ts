@@ -10,8 +10,7 @@ import type { SharedTable } from './eviction.ts';
 import { evictions } from './eviction.ts';
 import { GapTable } from './gap-table.ts';
 import type { Query } from './query.ts';
-import { testOf } from './query.ts';
-import type { StoredRecord } from './record-table.ts';
+import type { Replacement, StoredRecord } from './record-table.ts';
 import { RecordTable } from './record-table.ts';
 import type { Page } from './search.ts';
 import { collectPage } from './search.ts';
@@ -33,7 +32,7 @@ export interface StoreSettings {
   /** An existing folder; `undefined` keeps the history in memory. */
   readonly dir: string | undefined;
   readonly maxAgeMs: number;
-  /** Limits the database together with its write-ahead log. */
+  /** Limits the database together with its write-ahead log and the files of large summaries. */
   readonly maxBytes: number;
   /** Whether records are flushed to disk (fsync) before they are acknowledged. */
   readonly flushRecords: boolean;
@@ -99,16 +98,18 @@ export class Store {
   putRecords(records: readonly StoredRecord[]): void {
     const { logger, flushRecords } = this.options;
     const maxBytes = this.maxRecordPages * TRIMMED_SHARE * PAGE_BYTES * (1 - RECORD_OVERHEAD);
-    const put = (stored: StoredRecord): void => {
+    const admit = (stored: StoredRecord): Replacement => {
       const { mailbox, id, record } = stored;
-      if (record.length <= maxBytes) return this.records.put(stored, this.now());
+      if (record.length <= maxBytes) return stored;
       logger.warn(
         { mailbox, task: id, bytes: record.length },
         'a task record is too large for history.maxBytes, and was dropped',
       );
-      this.records.delete(mailbox, id);
+      return { mailbox, id };
     };
-    this.database.transaction(() => records.forEach(put), { flush: flushRecords });
+    this.database.transaction(() => this.records.put(records.map(admit), this.now()), {
+      flush: flushRecords,
+    });
   }
 
   /** The serialized record with this key. */
@@ -142,11 +143,10 @@ export class Store {
     );
   }
 
-  /** The newest match of a query that has few candidates. */
+  /** The newest match of a query that has few candidates, and no text. */
   find(query: Query): Uint8Array | undefined {
-    const test = testOf(query);
     for (const { summary } of this.summaries.scan(this.withinRetention(query)))
-      if (summary !== undefined && test(readSummary(summary)) === 'match') return summary;
+      if (summary !== undefined) return summary.bytes;
     return undefined;
   }
 
@@ -174,8 +174,8 @@ export class Store {
       });
     }
     this.evict(records, () => records.pages / this.maxRecordPages, RECORDS_PER_DELETE);
-    this.evict(summaries, () => database.usedPages / database.maxUsedPages, 1);
-    database.shrink();
+    this.evict(summaries, () => (database.usedPages + summaries.filePages) / database.maxUsedPages, 1);
+    database.shrink(summaries.filePages);
   }
 
   /** Makes room in a table, if its `fill` exceeds 1. */

@@ -2,47 +2,41 @@ import type { SummaryKey } from '../history.ts';
 import type { Database } from './database.ts';
 import type { SharedTable } from './eviction.ts';
 import type { Query } from './query.ts';
-import { SERIAL_BITS } from './schema.ts';
+import { hasFields } from './query.ts';
+import { AT_ONE_TIME, KEY, MAX_SERIAL } from './schema.ts';
+import type { Segment } from './segment-writer.ts';
+import { SegmentWriter } from './segment-writer.ts';
 import { ShareTable } from './share-table.ts';
+import { decodeStub } from './stub.ts';
 import type { Summary } from './summary.ts';
 import { readSummary } from './summary.ts';
+import { SummaryFiles } from './summary-files.ts';
 import type { Condition } from './terms.ts';
-import { addSharedTerms, conditionsOf, idTerm, namespaceTerm, termPrefixes } from './terms.ts';
-
-const MAX_SERIAL = 2 ** SERIAL_BITS - 1;
-const KEY = `((? << ${SERIAL_BITS}) | ?)`;
-const SERIAL = `key & ${MAX_SERIAL}`;
+import { conditionsOf, namespaceTerm, termPrefixes } from './terms.ts';
 
 /** A segment takes no newer summaries once it has reached one of these limits. */
 const SEGMENT = { count: 32_768, bytes: 32 * 1024 * 1024, spanMs: 3_600_000 };
 /** With low limits, a segment is at most this share of the history. */
 const SEGMENT_SHARE = 1 / 32;
-/** The approximate size of a posting, without its term. */
-const POSTING_BYTES = 20;
 
 /** How many times, and how many summaries of one time, a scan reads at once. */
 const TIMES_PER_READ = 512;
 const SUMMARIES_PER_READ = 64;
 
-const INSERT_SUMMARY = `INSERT INTO summaries VALUES (${KEY}, ?)`;
 const SELECT_SEGMENTS = 'SELECT since_ms AS sinceMs, newest_ms AS newestMs, count, bytes FROM segments';
 /** No UTF-8 text contains the byte 0xff. Unlike LIKE, a range has no special characters. The prefix is given twice. */
 const HAS_PREFIX = "term >= ? AND term < (? || x'ff')";
-const AT_ONE_TIME = `FROM summaries WHERE key BETWEEN ${KEY} AND ${KEY}`;
-const SELECT_COPY = `SELECT 1 ${AT_ONE_TIME} AND summary = ?`;
-const SELECT_LAST_SERIAL = `SELECT ${SERIAL} AS serial ${AT_ONE_TIME} ORDER BY key DESC LIMIT 1`;
-const SELECT_SUMMARIES = `SELECT ${SERIAL} AS serial, summary ${AT_ONE_TIME} ORDER BY key DESC LIMIT ${SUMMARIES_PER_READ}`;
+const SELECT_SUMMARIES = `SELECT key & ${MAX_SERIAL} AS serial, summary ${AT_ONE_TIME} ORDER BY key DESC LIMIT ${SUMMARIES_PER_READ}`;
 
-/** A step of a scan: a candidate, or only the key that the scan has reached. */
+/** A step of a scan: a summary that passes all filters but the text, or only the key that the scan has reached. */
 export interface ScanStep extends SummaryKey {
-  readonly summary?: Uint8Array;
+  readonly summary?: Summary | undefined;
 }
 
-interface Segment {
-  readonly sinceMs: number;
-  newestMs: number;
-  count: number;
-  bytes: number;
+interface Row {
+  readonly serial: number;
+  /** A summary, or its stub. */
+  readonly summary: Uint8Array;
 }
 
 /**
@@ -54,23 +48,33 @@ interface Segment {
  * Postings are sorted by segment first. A segment covers the time from its start to the start of the next one. So
  * inserts of random ids touch few pages however large the table is, and the oldest tasks are deleted as one range. In
  * return, a search for a rare term probes every segment.
+ *
+ * The row of a large summary is a stub, which points into the {@link SummaryFiles}.
  */
 export class SummaryTable implements SharedTable {
   private readonly database: Database;
   private readonly shares: ShareTable;
+  private readonly files: SummaryFiles | undefined;
   private readonly segmentBytes: number;
   private readonly segmentSpanMs: number;
 
   constructor(database: Database, limits: { readonly maxBytes: number; readonly maxAgeMs: number }) {
     this.database = database;
     this.shares = new ShareTable(database);
+    if (database.path !== undefined) this.files = new SummaryFiles(database, `${database.path}-summaries`);
     this.segmentBytes = Math.min(SEGMENT.bytes, limits.maxBytes * SEGMENT_SHARE);
     this.segmentSpanMs = Math.min(SEGMENT.spanMs, limits.maxAgeMs * SEGMENT_SHARE);
   }
 
-  /** Brings the shares of the namespaces up to date. */
+  /** Brings the shares of the namespaces and the files up to date. */
   setUp(): void {
     this.shares.setUp();
+    this.files?.setUp();
+  }
+
+  /** The space that the files of large summaries take, in database pages. */
+  get filePages(): number {
+    return this.files?.pages ?? 0;
   }
 
   /** When the last task of the oldest segment ended; `undefined` if the table is empty. */
@@ -81,7 +85,17 @@ export class SummaryTable implements SharedTable {
   /** Adds summaries, which may be in any order, and older than those in the table. Exact copies are ignored. */
   insert(summaries: readonly Summary[]): void {
     const byTime = [...Map.groupBy(summaries, ({ endedMs }) => endedMs)].sort(([a], [b]) => a - b);
-    for (const [endedMs, group] of byTime) this.insertAt(endedMs, group);
+    const { database, shares, files } = this;
+    for (let next = 0; next < byTime.length;) {
+      const segment = this.segmentFor(byTime[next]![0]);
+      const endMs = this.startAfter(segment);
+      const writer = new SegmentWriter({ database, shares, files }, segment);
+      const fits = ([endedMs]: (typeof byTime)[number]): boolean =>
+        endedMs < endMs && this.takes(segment, endedMs);
+      while (next < byTime.length && fits(byTime[next]!)) writer.add(...byTime[next++]!);
+      writer.finish();
+      this.save(segment);
+    }
   }
 
   /** Deletes the summaries and postings of the oldest segment, which must exist. */
@@ -124,56 +138,32 @@ export class SummaryTable implements SharedTable {
       if (found === undefined || found.newestMs < sinceMs) return;
       const segment = found.sinceMs;
       const times = selectTimes.all({ segment, sinceMs, highestMs }, ...terms) as { endedMs: number }[];
-      for (const { endedMs } of times)
-        yield* this.summariesAt(endedMs, endedMs === top.endedMs ? top.serial : MAX_SERIAL);
+      for (const { endedMs } of times) {
+        for (const row of this.rowsAt(endedMs, endedMs === top.endedMs ? top.serial : MAX_SERIAL))
+          yield { endedMs, serial: row.serial, summary: this.candidateIn(row, query) };
+      }
       const isLastRead = times.length < TIMES_PER_READ;
       if (isLastRead) yield { endedMs: segment, serial: 0 };
       highestMs = (isLastRead ? segment : times.at(-1)!.endedMs) - 1;
     }
   }
 
-  private *summariesAt(endedMs: number, highestSerial: number): Generator<Required<ScanStep>> {
+  private *rowsAt(endedMs: number, highestSerial: number): Generator<Row> {
     for (let highest = highestSerial; highest >= 0;) {
-      type Row = { serial: number; summary: Uint8Array };
       const rows = this.database.all<Row>(SELECT_SUMMARIES, endedMs, 0, endedMs, highest);
-      for (const { serial, summary } of rows) yield { endedMs, serial, summary };
+      yield* rows;
       if (rows.length < SUMMARIES_PER_READ) return;
       highest = rows.at(-1)!.serial - 1;
     }
   }
 
-  private insertAt(endedMs: number, summaries: readonly Summary[]): void {
-    const { database } = this;
-    const segment = this.segmentFor(endedMs);
-    const last = database.get<{ serial: number }>(SELECT_LAST_SERIAL, endedMs, 0, endedMs, MAX_SERIAL);
-    let serial = last?.serial ?? -1;
-    const byNamespace = new Map<string, { readonly terms: Set<string>; bytes: number }>();
-    for (const summary of summaries) {
-      const id = idTerm(summary);
-      const isNewId = this.addPosting(segment, id, endedMs);
-      if (!isNewId && database.get(SELECT_COPY, endedMs, 0, endedMs, MAX_SERIAL, summary.bytes)) continue;
-      database.run(INSERT_SUMMARY, endedMs, ++serial, summary.bytes);
-      const added = byNamespace.get(summary.namespace) ?? { terms: new Set<string>(), bytes: 0 };
-      byNamespace.set(summary.namespace, added);
-      addSharedTerms(summary, added.terms);
-      added.bytes += summary.bytes.length + POSTING_BYTES + id.length;
-      segment.count++;
-    }
-    for (const [namespace, added] of byNamespace) {
-      for (const term of added.terms) {
-        this.addPosting(segment, term, endedMs);
-        added.bytes += POSTING_BYTES + term.length;
-      }
-      this.shares.add(segment.sinceMs, namespace, added.bytes);
-      segment.bytes += added.bytes;
-    }
-    segment.newestMs = Math.max(segment.newestMs, endedMs);
-    this.save(segment);
-  }
-
-  /** Returns whether the posting is new. */
-  private addPosting({ sinceMs }: Segment, term: string, endedMs: number): boolean {
-    return this.database.run('INSERT OR IGNORE INTO postings VALUES (?, ?, ?)', sinceMs, term, endedMs) > 0;
+  /** The summary of a row, if it has the fields that the query asks for. */
+  private candidateIn(row: Row, query: Query): Summary | undefined {
+    const summary = readSummary(row.summary);
+    if (!hasFields(summary, query)) return undefined;
+    if (!summary.isStub) return summary;
+    const { rest, place } = decodeStub(summary.bytes);
+    return readSummary(this.files?.read(place) ?? rest);
   }
 
   private save({ sinceMs, newestMs, count, bytes }: Segment): void {
@@ -192,6 +182,7 @@ export class SummaryTable implements SharedTable {
     database.run('DELETE FROM postings WHERE segment = ?', sinceMs);
     database.run('DELETE FROM segments WHERE since_ms = ?', sinceMs);
     this.shares.deleteSegment(sinceMs);
+    this.files?.deleteSegment(sinceMs);
   }
 
   /** Deletes the summaries and postings of one namespace, and returns the number of summaries. */
@@ -200,13 +191,14 @@ export class SummaryTable implements SharedTable {
     const times = 'SELECT ended_ms AS endedMs FROM postings WHERE segment = ? AND term = ?';
     let count = 0;
     for (const { endedMs } of database.all<{ endedMs: number }>(times, sinceMs, namespaceTerm(namespace))) {
-      for (const { serial, summary } of this.summariesAt(endedMs, MAX_SERIAL)) {
+      for (const { serial, summary } of this.rowsAt(endedMs, MAX_SERIAL)) {
         if (readSummary(summary).namespace === namespace)
           count += database.run(`DELETE FROM summaries WHERE key = ${KEY}`, endedMs, serial);
       }
     }
     for (const prefix of termPrefixes(namespace))
       database.run(`DELETE FROM postings WHERE segment = ? AND ${HAS_PREFIX}`, sinceMs, prefix, prefix);
+    this.files?.deleteShare(sinceMs, namespace);
     return count;
   }
 
@@ -224,15 +216,25 @@ export class SummaryTable implements SharedTable {
     this.database.run('UPDATE postings SET segment = ? WHERE segment = ?', merged.sinceMs, segment.sinceMs);
     this.database.run('DELETE FROM segments WHERE since_ms = ?', segment.sinceMs);
     this.shares.move(segment.sinceMs, merged.sinceMs);
+    this.files?.move(segment.sinceMs, merged.sinceMs);
     return merged;
   }
 
-  /** Segments never overlap, so a late summary joins the segment of its time, even a full one. */
   private segmentFor(endedMs: number): Segment {
     const segment = this.segmentAt(endedMs);
-    if (segment !== undefined && (endedMs <= segment.newestMs || this.canExtend(segment, endedMs)))
-      return segment;
+    if (segment !== undefined && this.takes(segment, endedMs)) return segment;
     return { sinceMs: endedMs, newestMs: endedMs, count: 0, bytes: 0 };
+  }
+
+  /** Segments never overlap, so a late summary joins the segment of its time, even a full one. */
+  private takes(segment: Segment, endedMs: number): boolean {
+    return endedMs <= segment.newestMs || this.canExtend(segment, endedMs);
+  }
+
+  /** When the next segment begins. */
+  private startAfter({ sinceMs }: Segment): number {
+    const sql = 'SELECT min(since_ms) AS startMs FROM segments WHERE since_ms > ?';
+    return this.database.get<{ startMs: number | null }>(sql, sinceMs)!.startMs ?? Infinity;
   }
 
   /** The latest segment that begins at or before this time. */

@@ -21,8 +21,12 @@ export interface Summary {
   readonly headers: Map<string, string>;
   /** Where text is searched: the two payloads and the error. */
   readonly texts: Buffer[];
-  /** How much of the two payloads `texts` lacks, because they are truncated, uploaded or omitted. */
-  missingBytes: number;
+  /** How much of the two payloads `texts` has. */
+  payloadBytes: number;
+  /** The size of the two payloads before they were truncated, uploaded or omitted. */
+  fullPayloadBytes: number;
+  /** Whether this is only the stub of a summary; see `stub.ts`. */
+  isStub: boolean;
 }
 
 const RECORDS = { records: 1 } as const;
@@ -30,6 +34,14 @@ const RECORD = { task: 2, result: 3, payloadBytes: 6, resultBytes: 7 } as const;
 const TASK = { id: 1, to: 2, type: 3, requester: 4, headers: 12, contextId: 13, payload: 14 } as const;
 const RESULT = { outcome: 5, executor: 6, payload: 7, error: 9, finishedAtMs: 11 } as const;
 const MAP_ENTRY = { key: 1, value: 2 } as const;
+
+/** The number of the payload's field, for each field of a record that has a payload. */
+export const PAYLOAD_FIELDS: ReadonlyMap<number, number> = new Map([
+  [RECORD.task, TASK.payload],
+  [RECORD.result, RESULT.payload],
+]);
+/** The field that ends a stub. `agenthub.v1.TaskRecord` has no field with this number. */
+export const PLACE_FIELD = 2047;
 
 /**
  * Reads the searchable fields of a serialized `agenthub.v1.TaskRecord`. Decoding the whole message would take longer
@@ -51,13 +63,17 @@ export function readSummary(record: Uint8Array): Summary {
     endedMs: 0,
     headers: new Map(),
     texts: [],
-    missingBytes: 0,
+    payloadBytes: 0,
+    fullPayloadBytes: 0,
+    isStub: false,
   };
   for (const field = scan(summary.bytes); field.next();) {
     if (field.field === RECORD.task) readTask(nested(field, 'task'), summary);
     else if (field.field === RECORD.result) readResult(nested(field, 'result'), summary);
-    else if (field.field === RECORD.payloadBytes) summary.missingBytes += numberOf(field, 'payload_bytes');
-    else if (field.field === RECORD.resultBytes) summary.missingBytes += numberOf(field, 'result_bytes');
+    else if (field.field === RECORD.payloadBytes)
+      summary.fullPayloadBytes += numberOf(field, 'payload_bytes');
+    else if (field.field === RECORD.resultBytes) summary.fullPayloadBytes += numberOf(field, 'result_bytes');
+    else if (field.field === PLACE_FIELD) summary.isStub = true;
   }
   if (summary.endedMs >= MAX_TIME_MS) throw malformed('finished_at_ms is out of range', 'finished_at_ms');
   summary.namespace = namespaceOf(summary.mailbox);
@@ -114,10 +130,11 @@ function readResult(field: Scanner, summary: Summary): void {
 function readPayload(field: Scanner, summary: Summary): void {
   const payload = bytesOf(summary.bytes, field, 'payload');
   summary.texts.push(payload);
-  summary.missingBytes -= payload.length;
+  summary.payloadBytes += payload.length;
 }
 
-function scan(bytes: Uint8Array, start = 0, end = bytes.length): Scanner {
+/** A new scanner for the message in `bytes[start, end)`. */
+export function scan(bytes: Uint8Array, start = 0, end = bytes.length): Scanner {
   const scanner = new Scanner();
   scanner.open(bytes, start, end);
   return scanner;

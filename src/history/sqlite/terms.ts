@@ -5,7 +5,7 @@ import type { Summary } from './summary.ts';
 
 /*
  * A term is the searchable form of one field of a summary: its kind, its namespace and its value. Terms only select
- * candidates, which `testOf` then checks, so two values may have the same term. Terms are part of the file format.
+ * candidates, which `hasFields` then checks, so two values may have the same term. Terms are part of the file format.
  */
 
 const KINDS = {

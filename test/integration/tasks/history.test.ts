@@ -53,9 +53,10 @@ async function recordsStored(httpAddress: string, count: number): Promise<void> 
 
 const httpOf = (broker: TestBroker) => `127.0.0.1:${broker.embedded.httpPort}`;
 const historyFiles = (dir: string) =>
-  readdirSync(dir)
+  readdirSync(dir, { recursive: true, encoding: 'utf8' })
     .filter((name) => name.startsWith(HISTORY_FILE))
-    .map((name) => join(dir, name));
+    .map((name) => join(dir, name))
+    .filter((path) => statSync(path).isFile());
 
 test('after a restart, the history has the output and summaries of ended tasks, and no gap', async () => {
   const broker = await start(ON_DISK);

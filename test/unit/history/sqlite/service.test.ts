@@ -1,14 +1,25 @@
-import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import {
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  truncateSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
-import { create } from '@bufbuild/protobuf';
-import { afterEach, beforeEach, expect, test } from '@jest/globals';
+import { create, fromBinary } from '@bufbuild/protobuf';
+import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
 import { qualified } from '../../../../src/core/namespace.ts';
 import { lookupQuery, searchQuery } from '../../../../src/history/sqlite/request.ts';
 import { HISTORY_FILE, StoreService } from '../../../../src/history/sqlite/service.ts';
 import { SearchTasksRequestSchema } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
+import { TaskRecordSchema } from '../../../../src/wire/gen/agenthub/v1/stream_pb.ts';
 import { VirtualClock } from '../../../support/clock.ts';
+import type { SummaryFields } from '../../../support/fixtures/summaries.ts';
 import { batchOf, summary } from '../../../support/fixtures/summaries.ts';
 
 const MIB = 2 ** 20;
@@ -55,7 +66,11 @@ const put = (id: string, bytes = 10) =>
   service.putRecords([{ mailbox: 'type:ocr', id, record: Buffer.alloc(bytes, id) }]);
 const hasRecord = (id: string) => service.getRecord('type:ocr', id) !== undefined;
 const hasSummary = (id: string) => service.find(lookupQuery('type:ocr', id)) !== undefined;
-const folderBytes = () => readdirSync(dir).reduce((sum, name) => sum + statSync(join(dir, name)).size, 0);
+const filesOf = (folder: string) =>
+  readdirSync(folder, { recursive: true, withFileTypes: true })
+    .filter((entry) => entry.isFile())
+    .map(({ parentPath, name }) => join(parentPath, name));
+const folderBytes = () => filesOf(dir).reduce((sum, path) => sum + statSync(path).size, 0);
 
 function addSummaries(ids: string[]): void {
   const records = ids.map((id) => summary({ id, endedMs: clock.now(), payload: 'x'.repeat(2000) }));
@@ -179,6 +194,86 @@ test('expired tasks are hidden at once, and an idle store deletes them', () => {
   clock.advance(60_000);
   clock.set(-HOUR / 2);
   expect([hasRecord('expired-task'), hasSummary('expired-task')]).toEqual([false, false]);
+});
+
+describe('large summaries', () => {
+  const large = (id: string, fields: SummaryFields = {}) =>
+    summary({ id, endedMs: clock.now(), payload: `<${id}>`.repeat(500), result: 'answer', ...fields });
+  const add = (...records: ReturnType<typeof summary>[]) =>
+    service.append({ batches: [batchOf(records)], gaps: [] });
+  const found = (id: string, mailbox = 'type:ocr') =>
+    fromBinary(TaskRecordSchema, service.find(lookupQuery(mailbox, id))!);
+  const summaryFiles = () => filesOf(`${file}-summaries`);
+  const copiesOf = (id: string) =>
+    filesOf(dir).reduce((sum, path) => sum + readFileSync(path, 'latin1').split(`<${id}>`).length - 1, 0) /
+    500;
+  const search = async (text: string) => {
+    const { summaries, partlySearched } = await service.search(
+      searchQuery('', create(SearchTasksRequestSchema, { text })),
+    );
+    clock.advance(0);
+    return [summaries.length, partlySearched];
+  };
+
+  test('are stored once, also if they are added twice or late, in files that only their owner can read', async () => {
+    const [a, b, late] = [large('a'), large('b'), large('late', { endedMs: clock.now() - 1 })];
+    const other = large('a', { payload: '<x>'.repeat(500) });
+    add(a, a, b);
+    await reopen();
+    add(b, other, late);
+    expect(['a', 'b', 'late'].map((id) => found(id))).toEqual([other, b, late]);
+    expect([await search('answer'), await search('<a>')]).toEqual([
+      [4, 0],
+      [1, 0],
+    ]);
+    expect(['a', 'b', 'x', 'late'].map(copiesOf)).toEqual([1, 1, 1, 1]);
+    expect(summaryFiles().map((path) => statSync(path).mode & 0o777)).toEqual([0o600, 0o600]);
+  });
+
+  test.each([
+    ['missing', (path: string) => rmSync(path)],
+    ['truncated', (path: string) => truncateSync(path, 100)],
+    ['zeroed', (path: string) => writeFileSync(path, readFileSync(path).fill(0))],
+  ])('lose only their payloads if their file is %s, and a search says so', async (_, damage) => {
+    const lost = large('lost', { headers: { tenant: 'acme' } });
+    add(lost);
+    damage(summaryFiles()[0]);
+    await reopen();
+    add(large('later'));
+    lost.task!.payload = lost.result!.payload = new Uint8Array();
+    expect([found('lost'), found('later')]).toEqual([lost, large('later')]);
+    expect(await search('answer')).toEqual([1, 1]);
+  });
+
+  test('leave no bytes behind after a failed transaction or a crash', async () => {
+    const others = ['b', 'c'].map((id) => large(id, { mailbox: qualified(id, 'type:ocr') }));
+    add(large('a'));
+    // The third file can't be created.
+    mkdirSync(`${file}-summaries/3`);
+    for (let attempt = 0; attempt < 2; attempt++)
+      expect(() => add(large('failed'), ...others)).toThrow('EISDIR');
+    expect([hasSummary('failed'), copiesOf('failed'), copiesOf('b')]).toEqual([false, 1, 1]);
+    await reopen();
+    expect(['a', 'failed', 'b'].map(copiesOf)).toEqual([1, 0, 0]);
+    add(...others);
+    expect(found('c', qualified('c', 'type:ocr'))).toEqual(others[1]);
+  });
+
+  test('of a small namespace stay whole while segments are evicted and merged, and expire with their files', () => {
+    const quiet = Array.from({ length: 40 }, (_, round) => {
+      const record = large(`${round}`);
+      add(
+        record,
+        summary({ mailbox: qualified('loud', 'a'), endedMs: clock.now(), payload: 'x'.repeat(50_000) }),
+      );
+      clock.advance(1);
+      expect(folderBytes()).toBeLessThanOrEqual(MIB);
+      return record;
+    });
+    expect(quiet.map(({ task }) => found(task!.id))).toEqual(quiet);
+    clock.advance(HOUR + 60_000);
+    expect(summaryFiles()).toEqual([]);
+  });
 });
 
 test('gaps are merged, and a search reports those that overlap its time', async () => {
