@@ -5,8 +5,8 @@ import { sleep } from '../../std/clock.ts';
 import type { HubError } from '../../std/errors.ts';
 import { toHubError } from '../../std/errors.ts';
 import { asBuffer } from '../../wire/codec/bytes.ts';
-import { decode } from '../../wire/codec/decode.ts';
-import { ReadEventsRequestSchema, ReadEventsResponseSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import { ReadEventsRequestSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import { readEventsResponse } from '../../wire/native/streams/events-response.ts';
 import { unlessAborted } from '../../std/timeout.ts';
 import { nextResponse } from '../connection/link.ts';
 import { isTransient } from '../failures.ts';
@@ -98,7 +98,7 @@ export class EventReader {
   }
 
   private eventsOf(response: Uint8Array): StreamEvent[] {
-    const { events, firstNumber } = decode(ReadEventsResponseSchema, response);
+    const { events, firstNumber } = readEventsResponse(response);
     this.failures = 0;
     this.hasResponded = true;
     const known: StreamEvent[] = [];

@@ -1,8 +1,8 @@
 import { create, toBinary } from '@bufbuild/protobuf';
 import { toHubError } from '../../std/errors.ts';
 import { asBuffer } from '../../wire/codec/bytes.ts';
-import { decode } from '../../wire/codec/decode.ts';
-import { ReadEventsRequestSchema, ReadEventsResponseSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import { ReadEventsRequestSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import { readEventsResponse } from '../../wire/native/streams/events-response.ts';
 import { STREAMS_LEVEL } from '../connection/feature-level.ts';
 import type { EventCall } from '../connection/link.ts';
 import { nextResponse } from '../connection/link.ts';
@@ -51,7 +51,7 @@ export class ProgressReaders {
       if (signal.aborted) return;
       call = link.readEvents(asBuffer(toBinary(ReadEventsRequestSchema, request)));
       for (let response; (response = await nextResponse(call, clock, SILENCE_MS));) {
-        const { progress } = decode(ReadEventsResponseSchema, response);
+        const { progress } = readEventsResponse(response);
         // The broker, or the owner of the task, is older than release 0.3.0.
         if (progress === undefined) return this.decline();
         if (progress.updatedAtMs !== 0n) onProgress(new TaskProgress(progress));

@@ -1,7 +1,7 @@
 // Imported because the global `Buffer` is a getter, which is called at each use.
 import { Buffer } from 'node:buffer';
 
-const text = new TextDecoder();
+const text = new TextDecoder('utf-8', { ignoreBOM: true });
 /** The bytes reserved for the length of a message, as a varint. They are enough for 2^28 bytes. */
 const LENGTH_BYTES = 4;
 const MAX_POOLED_BYTES = 1024;

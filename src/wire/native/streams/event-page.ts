@@ -1,12 +1,13 @@
 import type { MessageInitShape } from '@bufbuild/protobuf';
-import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
+import { create, toBinary } from '@bufbuild/protobuf';
 import { EventKind } from '../../../core/shard/event-kinds.ts';
 import { TaskStream } from '../../../core/shard/task-streams.ts';
 import { ByteWriter } from '../../codec/bytes.ts';
-import type { ReadEventsResponse } from '../../gen/agenthub/v1/broker_pb.ts';
 import { ReadEventsResponseSchema } from '../../gen/agenthub/v1/broker_pb.ts';
 import type { StreamEvent } from '../../gen/agenthub/v1/stream_pb.ts';
 import type { Progress, ProgressSchema } from '../../gen/agenthub/v1/task_pb.ts';
+import type { EventsResponse } from './events-response.ts';
+import { readEventsResponse } from './events-response.ts';
 import { writeWithoutResults } from './step-events.ts';
 import { appendEvents, writeEvent, writeField } from './stream-events.ts';
 import type { RecordParts } from './task-record.ts';
@@ -29,7 +30,7 @@ export class EventPage {
   readonly isLast: boolean;
   /** A serialized `agenthub.v1.ReadEventsResponse`. */
   readonly bytes: Buffer;
-  #decoded: ReadEventsResponse | undefined;
+  #decoded: EventsResponse | undefined;
   #encoded: { readonly encode: PageEncoder; readonly bytes: Buffer } | undefined;
 
   constructor(firstNumber: number, count: number, isLast: boolean, bytes: Buffer) {
@@ -62,8 +63,8 @@ export class EventPage {
     return this.#encoded.bytes;
   }
 
-  #decode(): ReadEventsResponse {
-    return (this.#decoded ??= fromBinary(ReadEventsResponseSchema, this.bytes));
+  #decode(): EventsResponse {
+    return (this.#decoded ??= readEventsResponse(this.bytes));
   }
 }
 

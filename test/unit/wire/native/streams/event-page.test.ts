@@ -1,10 +1,13 @@
 import { create, toBinary } from '@bufbuild/protobuf';
 import { expect, test } from '@jest/globals';
+import fc from 'fast-check';
 import { TaskStream } from '../../../../../src/core/shard/task-streams.ts';
 import { ByteWriter } from '../../../../../src/wire/codec/bytes.ts';
-import { Outcome, ResultSchema } from '../../../../../src/wire/gen/agenthub/v1/task_pb.ts';
+import { ReadEventsResponseSchema } from '../../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
+import { ContentSchema, Outcome, ResultSchema } from '../../../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import type { EventPage } from '../../../../../src/wire/native/streams/event-page.ts';
 import { endedPage, livePage } from '../../../../../src/wire/native/streams/event-page.ts';
+import { readEventsResponse } from '../../../../../src/wire/native/streams/events-response.ts';
 import { appendEvents, encodeEvent } from '../../../../../src/wire/native/streams/stream-events.ts';
 
 const result = toBinary(ResultSchema, create(ResultSchema, { outcome: Outcome.SUCCEEDED }));
@@ -55,4 +58,37 @@ test('a page has at most 1 MiB of events, or a single larger one', () => {
   const pageAfter = (after: number): string =>
     shown(endedPage(stream, { eventCount: 4, result, isResultComplete: true }, after));
   expect([0, 2, 3].map(pageAfter)).toEqual(['1:a 2:b', '3:c', '4:d 5:end last']);
+});
+
+test('the handwritten reader returns what was encoded, for all fields of a chunk', () => {
+  const text = fc.oneof(fc.string({ unit: 'grapheme' }), fc.constant('\uFEFFmarked'));
+  const content = {
+    value: fc.oneof(
+      fc.record({ case: fc.constantFrom('text', 'json'), value: text }),
+      fc.record({ case: fc.constant('data'), value: fc.uint8Array() }),
+      fc.constant({ case: undefined }),
+    ),
+    contentType: text,
+    step: text,
+    repeated: fc.boolean(),
+  };
+  expect(ContentSchema.members.map(({ localName }) => localName)).toEqual(Object.keys(content));
+  const event = fc.oneof(
+    fc.record({ case: fc.constant('output'), value: fc.record(content) }),
+    fc.record({ case: fc.constant('attempt'), value: fc.record({ attempt: fc.nat() }) }),
+    fc.constant({ case: undefined }),
+  );
+  const response = fc.record({
+    events: fc.array(fc.record({ event })),
+    firstNumber: fc.nat(),
+    progress: fc.option(fc.record({ percent: fc.nat(100) }), { nil: undefined }),
+  });
+  fc.assert(
+    fc.property(response, (fields) => {
+      const message = create(ReadEventsResponseSchema, fields as never);
+      const { events, firstNumber, progress } = message;
+      const bytes = toBinary(ReadEventsResponseSchema, message);
+      expect(readEventsResponse(bytes)).toEqual({ events, firstNumber, progress });
+    }),
+  );
 });
