@@ -240,6 +240,7 @@ export class Broker {
     this.ingress = new Ingress({
       ...parts,
       textCache,
+      recentPartitions: this.recentPartitions,
       taskBytes: options.limits.taskBytes,
       batchTasks: options.limits.batchTasks,
       level: () => cluster.level,

@@ -1,6 +1,7 @@
 import { checkRepeat } from '../../core/cron.ts';
 import { DEFAULT_NAMESPACE, isIn, qualified } from '../../core/namespace.ts';
 import { namedPartition } from '../../core/placement/partition-id.ts';
+import { parsePartition } from '../../core/placement/rules.ts';
 import type { ShardMap } from '../../core/placement/shard-map.ts';
 import type { OutboxMessage } from '../../core/shard/outbox.ts';
 import { Flag, Kind } from '../../core/shard/task-table.ts';
@@ -39,6 +40,7 @@ import type { ImportedEntry } from './task-importer.ts';
 import type { KnownIdsQuery } from './refusals.ts';
 import { Refusals } from './refusals.ts';
 import { MAX_TASK_WITH_EVENTS_BYTES } from '../owner/streams/stream-limits.ts';
+import type { RecentPartitions } from '../tasks/recent-partitions.ts';
 import { featureRefusal, requireFeature } from '../feature-gate.ts';
 
 /** How many bytes a task may grow when its addressee and requester are qualified with their namespace. */
@@ -93,6 +95,8 @@ export interface IngressOptions extends TaskAppenderOptions {
   /** Shared with the owners. */
   readonly textCache: TextCache;
   readonly shardMap: ShardMap;
+  /** Learns the partitions of tasks with keys, because a publisher usually reads its task through the same broker. */
+  readonly recentPartitions: RecentPartitions;
   readonly capacity: Capacity;
   readonly taskBytes: number;
   readonly batchTasks: number;
@@ -459,6 +463,8 @@ export class Ingress {
     head.hash[0] = rehashed(head.hash[0]!, mailbox, scan.mailbox);
     suggestions?.record(mailbox, taskBytes);
     traffic?.recordSplit();
+    if (partitionKey(keys) !== '')
+      this.options.recentPartitions.set({ mailbox, id }, parsePartition(scan.mailbox)?.number);
     if (!isFreeToChoose || namedPartition(id) === undefined) return;
     const { shard } = this;
     this.namedTasks[shard] = (this.namedTasks[shard] ?? 0) + 1;

@@ -96,6 +96,7 @@ test.each([
       });
       return Math.max(...counts);
     };
+    expect(mostCalls(gateway!)).toBe(1);
     expect(mostCalls(reader!)).toBe(3);
     expect(mostCalls(reader!)).toBe(calls);
   },

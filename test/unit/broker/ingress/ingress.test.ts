@@ -42,6 +42,7 @@ class IngressHarness {
   recipients = [0, 0];
   exact = [true, true];
   readonly ingress = new Ingress({
+    recentPartitions: new RecentPartitions(),
     log: this.log,
     shardMap: ShardMap.plain(2),
     clock: this.clock,
