@@ -12,6 +12,8 @@ const BYTE_US = 0.02;
 const MIN_MEASURED_MS = 900;
 /** A shard counts as suggested if this share of its arrivals follows the suggestions of this broker. */
 const SUGGESTED_SHARE = 0.25;
+/** A broker is low on memory when it needs this share of its high-water mark. */
+const LOW_MEMORY_FILL = 0.9;
 
 interface ShardRates {
   readonly shard: number;
@@ -23,7 +25,7 @@ interface ShardRates {
 
 /** Measures the work of a broker's shards, from counters that the path of a task keeps anyway. */
 export class WorkMeter {
-  private readonly broker: Pick<Broker, 'owners' | 'ingress'>;
+  private readonly broker: Pick<Broker, 'owners' | 'ingress' | 'memory'>;
   private readonly clock: Clock;
   private readonly utilization: () => number;
   private readonly rates = new WeakMap<Owner, ShardRates>();
@@ -45,6 +47,7 @@ export class WorkMeter {
       utilization: Math.round(this.utilization() * 100) / 100,
       shards: measured.map(({ shard, work }) => [shard, Math.round(work.perSecond())]),
       suggested: measured.filter(isSuggested).map(({ shard }) => shard),
+      isLowOnMemory: this.broker.memory.fill >= LOW_MEMORY_FILL,
     };
   }
 

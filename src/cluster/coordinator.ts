@@ -63,10 +63,9 @@ export class Coordinator {
     if (this.stopped || !documents.ready) return;
     const { assignment, layout } = documents;
     const live = this.liveMembers();
-    const now = clock.elapsed();
-    this.balancer.observe(now, assignment, this.balanced(live));
+    this.balancer.observe(clock.elapsed(), assignment, this.balanced(live));
     if (live[0]?.id !== self || this.proposing) return;
-    const moves = this.balancer.dueMoves(now, assignment.pins, layout.pools);
+    const moves = this.balancer.dueMoves(assignment.pins, layout.pools);
     if (moves.length > 0) this.propose(withMoves(assignment, moves), moves);
   }
 

@@ -57,6 +57,11 @@ export class MemoryWatermark {
     collect();
   }
 
+  /** The memory that is needed, as a share of the watermark. */
+  get fill(): number {
+    return this.needed / this.options.mark;
+  }
+
   /** The error if the watermark is exceeded. */
   exceeded(): HubError | undefined {
     const { mark } = this.options;

@@ -8,14 +8,16 @@ import { bestMove, evenOut, holdingsOf, involves, MAX_SHIFT, pairUp } from './sh
 /** How long an imbalance must last before a shard moves, in milliseconds: at a saturated broker, and at a busy one. */
 const SATURATED_HOLD_MS = 4000;
 const BUSY_HOLD_MS = 20_000;
+/** A longer time between two observations counts as this many milliseconds, because nothing is known about it. */
+const MAX_STEP_MS = 1000;
 /** How long a broker's utilization takes to reflect a shard that it has gained or lost, in milliseconds. */
 const SETTLE_MS = 3000;
 /** The minimum time between two moves of a shard, in milliseconds. */
-export const REST_MS = 60_000;
+const REST_MS = 60_000;
 /** A broker gives shards only to brokers whose utilization is this much lower. */
 const MIN_UTILIZATION_GAP = 0.15;
-/** A broker with this load score gets no shard, because it may be short of memory. */
-const FULL_SCORE = 0.9;
+/** A saturated broker gives a shard to one with less than this share of its work, whatever that one's utilization. */
+const IDLE_SHARE = 0.1;
 /** A saturated broker has more demand than work, so the gap to its target is larger than it seems. */
 const SATURATED_MAX_SHIFT = 0.9;
 /** A shard with less work is not worth a move. */
@@ -31,14 +33,16 @@ export interface WorkReport {
   readonly shards: readonly (readonly [shard: number, work: number])[];
   /** The shards that get many tasks only because this broker suggests their partitions. A move would not take these along. */
   readonly suggested: readonly number[];
+  /** Such a broker gets no further shard because of load. */
+  readonly isLowOnMemory: boolean;
 }
 
 /** A live broker that is not draining. */
 export interface BalancedBroker {
   readonly id: string;
   readonly pool: string;
-  /** Undefined before its first heartbeat. Release 0.2.0 reports only `loadScore`. */
-  readonly report: (Partial<WorkReport> & { readonly loadScore: number }) | undefined;
+  /** Undefined before its first heartbeat. Release 0.2.0 reports none of the fields. */
+  readonly report: Partial<WorkReport> | undefined;
 }
 
 /** A move, with the utilization of its brokers as the reason. */
@@ -51,7 +55,7 @@ export interface LoadMove extends ShardMove {
 interface Measured extends Holding {
   readonly pool: string;
   readonly utilization: number;
-  readonly isFull: boolean;
+  readonly isLowOnMemory: boolean;
   /** Since when it has had these shards. */
   readonly since: number;
 }
@@ -73,13 +77,17 @@ export class ShardBalancer {
   private readonly work: number[] = [];
   private suggested: ReadonlySet<number> = new Set();
   private readonly movedAt: number[] = [];
-  /** Since when a move could have relieved each broker. */
-  private readonly imbalancedSince = new Map<string, number>();
+  /** For how long a move could have relieved each broker, in milliseconds. */
+  private readonly imbalancedMs = new Map<string, number>();
+  private now = 0;
+  private stepMs = 0;
 
-  /** Takes in the current reports. Call about once a second. */
+  /** Takes in the current reports. Call once per heartbeat interval. */
   observe(now: number, { owners }: Assignment, brokers: readonly BalancedBroker[]): void {
+    this.stepMs = Math.min(MAX_STEP_MS, now - this.now);
+    this.now = now;
     const present = new Set(brokers.map(({ id }) => id));
-    const isEstablished = (id = ''): boolean => present.has(id) && this.isSettled(id, now);
+    const isEstablished = (id = ''): boolean => present.has(id) && this.isSettled(id);
     owners.forEach((owner, shard) => {
       // A shard that has moved because a broker joined or left may move again at once.
       const former = this.owners[shard];
@@ -88,16 +96,15 @@ export class ShardBalancer {
     this.owners = owners;
     this.brokers = brokers;
     this.readReports();
-    this.measure(now);
+    this.measure();
   }
 
   /** The moves that are due under the observed assignment, at most one per broker. Call after each {@link observe}. */
-  dueMoves(now: number, pins: Assignment['pins'], pools: Pools): LoadMove[] {
+  dueMoves(pins: Assignment['pins'], pools: Pools): LoadMove[] {
     const stays = (shard: number): boolean =>
-      this.isPinned(shard, pins) || this.isResting(shard, now) || this.isSuggested(shard);
-    for (const id of this.imbalancedSince.keys()) if (!this.measured.has(id)) this.imbalancedSince.delete(id);
+      this.isPinned(shard, pins) || this.isResting(shard) || this.suggested.has(shard);
     return pools
-      .flatMap((pool) => this.dueMovesIn(pool, now, stays))
+      .flatMap((pool) => this.dueMovesIn(pool, stays))
       .map((move) => ({
         ...move,
         fromUtilization: this.measured.get(move.from)!.utilization,
@@ -140,8 +147,8 @@ export class ShardBalancer {
     }
   }
 
-  private measure(now: number): void {
-    const { owners, brokers, measured: before } = this;
+  private measure(): void {
+    const { owners, brokers, now, measured: before } = this;
     const ids = brokers.map(({ id }) => id);
     this.measured = new Map();
     holdingsOf(owners, ids, this.work).forEach((holding, index) => {
@@ -150,12 +157,14 @@ export class ShardBalancer {
       if (!report.shards.every(([shard]) => owners[shard] === id)) return;
       const former = before.get(id);
       const since = former?.shards.join() === holding.shards.join() ? former.since : now;
-      const { utilization, loadScore } = report;
-      this.measured.set(id, { ...holding, pool, utilization, isFull: loadScore >= FULL_SCORE, since });
+      const { utilization, isLowOnMemory = false } = report;
+      this.measured.set(id, { ...holding, pool, utilization, isLowOnMemory, since });
     });
+    for (const id of this.imbalancedMs.keys())
+      if ((this.measured.get(id)?.since ?? now) === now) this.imbalancedMs.delete(id);
   }
 
-  private dueMovesIn(pool: Pool, now: number, stays: (shard: number) => boolean): ShardMove[] {
+  private dueMovesIn(pool: Pool, stays: (shard: number) => boolean): ShardMove[] {
     // The default pool also serves the shards of abandoned pools, which `assignPools` counts apart.
     const idlestFirst = [...this.measured.values()]
       .filter((broker) => broker.pool === pool.name)
@@ -166,12 +175,12 @@ export class ShardBalancer {
     const minWork = MIN_EXPLAINED * workPerUtilization(idlestFirst);
     const due = idlestFirst.toReversed().filter((broker) => {
       const isImbalanced =
-        this.isBusy(broker) &&
+        broker.utilization >= BUSY &&
         workPerUtilization([broker]) >= minWork &&
         idlestFirst.some((target) => find(broker, target) !== undefined);
-      return this.hasLasted(broker, isImbalanced, now);
+      return this.hasLasted(broker, isImbalanced);
     });
-    const targets = idlestFirst.filter(({ id }) => this.isSettled(id, now));
+    const targets = idlestFirst.filter(({ id }) => this.isSettled(id));
     return pairUp(due, targets, find);
   }
 
@@ -180,46 +189,44 @@ export class ShardBalancer {
     target: Measured,
     isAllowed: (move: ShardMove) => boolean,
   ): ShardMove | undefined {
-    if (target.isFull || target.utilization > source.utilization - MIN_UTILIZATION_GAP) return undefined;
+    const isSaturated = source.utilization >= SATURATED;
+    // Relaying can saturate a broker that has no busy shard, because its batches stay small.
+    const hasRoom =
+      target.utilization <= source.utilization - MIN_UTILIZATION_GAP ||
+      (isSaturated && target.work < IDLE_SHARE * source.work);
+    if (!hasRoom || target.isLowOnMemory) return undefined;
     // Work is only an estimate. If the target's utilization shows that its work is cheaper, it has room for more.
     const work = Math.min(target.work, target.utilization * workPerUtilization([source]));
-    const maxShift = source.utilization >= SATURATED ? SATURATED_MAX_SHIFT : MAX_SHIFT;
+    const maxShift = isSaturated ? SATURATED_MAX_SHIFT : MAX_SHIFT;
     return bestMove(source, { ...target, work }, { work: this.work, isAllowed, maxShift });
   }
 
   /** Records whether the broker is imbalanced, and returns whether that has lasted long enough for a move. */
-  private hasLasted({ id, utilization, since }: Measured, isImbalanced: boolean, now: number): boolean {
+  private hasLasted({ id, utilization }: Measured, isImbalanced: boolean): boolean {
     if (!isImbalanced) {
-      this.imbalancedSince.delete(id);
+      this.imbalancedMs.delete(id);
       return false;
     }
-    const start = Math.max(since, this.imbalancedSince.get(id) ?? now);
-    this.imbalancedSince.set(id, start);
-    return now - start >= (utilization >= SATURATED ? SATURATED_HOLD_MS : BUSY_HOLD_MS);
+    const before = this.imbalancedMs.get(id);
+    const lastedMs = before === undefined ? 0 : before + this.stepMs;
+    this.imbalancedMs.set(id, lastedMs);
+    return lastedMs >= (utilization >= SATURATED ? SATURATED_HOLD_MS : BUSY_HOLD_MS);
   }
 
-  private isBusy({ utilization }: Measured): boolean {
-    return utilization >= BUSY;
-  }
-
-  private isSettled(id: string, now: number): boolean {
-    return now - (this.measured.get(id)?.since ?? now) >= SETTLE_MS;
+  private isSettled(id: string): boolean {
+    return this.now - (this.measured.get(id)?.since ?? this.now) >= SETTLE_MS;
   }
 
   private isWorthMoving(shard: number): boolean {
-    return (this.work[shard] ?? 0) >= MIN_WORK && !this.isSuggested(shard);
+    return (this.work[shard] ?? 0) >= MIN_WORK && !this.suggested.has(shard);
   }
 
   private isPinned(shard: number, pins: Assignment['pins']): boolean {
     return pins[shard] !== undefined;
   }
 
-  private isResting(shard: number, now: number): boolean {
-    return now - (this.movedAt[shard] ?? -Infinity) < REST_MS;
-  }
-
-  private isSuggested(shard: number): boolean {
-    return this.suggested.has(shard);
+  private isResting(shard: number): boolean {
+    return this.now - (this.movedAt[shard] ?? -Infinity) < REST_MS;
   }
 }
 

@@ -71,6 +71,7 @@ const LoadReportSchema = z
       .readonly()
       .exactOptional(),
     suggested: z.array(count).readonly().exactOptional(),
+    isLowOnMemory: z.boolean().exactOptional(),
     workers: z
       .array(z.tuple([name, count]).readonly())
       .readonly()

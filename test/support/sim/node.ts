@@ -1,9 +1,11 @@
 import { Broker } from '../../../src/broker/broker.ts';
 import { SessionBalancer } from '../../../src/broker/session-balancer.ts';
+import { WorkMeter } from '../../../src/broker/work-meter.ts';
 import { BusPeers } from '../../../src/cluster/bus-peers.ts';
 import { Links } from '../../../src/cluster/links.ts';
 import { Membership } from '../../../src/cluster/membership.ts';
 import type { AffinityMode } from '../../../src/core/placement/session-affinity.ts';
+import type { WorkReport } from '../../../src/core/placement/shard-balancer.ts';
 import type { SessionSettings } from '../../../src/api/sessions/session.ts';
 import { FEATURE_LEVEL } from '../../../src/wire/feature-level.ts';
 import { Session } from '../../../src/api/sessions/session.ts';
@@ -39,6 +41,8 @@ export interface NodeOptions {
   readonly blobs?: ProcessOptions['blobs'];
   readonly session: SessionSettings;
   readonly affinity: AffinityMode;
+  /** Replaces the measured work in a heartbeat. Default: the broker reports a utilization of 0. */
+  readonly work?: ((broker: string, measured: WorkReport) => WorkReport) | undefined;
   /** The delay of messages to and from the log, in milliseconds, and whether the next one is lost. */
   readonly logDelayMs: () => number;
   readonly logLoss: () => boolean;
@@ -61,6 +65,7 @@ export class Node {
   private readonly options: NodeOptions;
   private readonly acceptor: SessionAcceptor;
   private readonly balancer: SessionBalancer;
+  private readonly workMeter: WorkMeter;
   private readonly connections = new Set<SimConnection>();
 
   constructor(options: NodeOptions) {
@@ -112,6 +117,7 @@ export class Node {
       maxSessions: 1000,
     });
     this.balancer = new SessionBalancer({ broker, clock: processClock, random, mode: options.affinity });
+    this.workMeter = new WorkMeter(broker, processClock, () => 0);
     broker.start(() => this.watch());
   }
 
@@ -196,7 +202,10 @@ export class Node {
 
   private load() {
     const { sessions } = this.broker;
+    const measured = this.workMeter.report();
     return {
+      ...(this.options.work?.(this.id, measured) ?? measured),
+      ...this.balancer.loadReport(),
       ...(this.broker.phase === 'draining' ? { draining: true } : {}),
       loadScore: Math.min(1, sessions.size / 10),
       agents: sessions.agents,

@@ -45,6 +45,11 @@ export const SIMULATIONS = {
     seeds: { short: 4, long: 50 },
     load: () => clusters({ plan: { checksDuplicates: true } }),
   },
+  'load-moves': {
+    title: 'a cluster with faults, whose shards move because of load',
+    seeds: { short: 2, long: 30 },
+    load: async () => (await import('./worlds/load-world.ts')).runLoadMoves,
+  },
   streams: {
     title: 'one broker with faults, whose tasks stream and ask questions',
     seeds: { short: 15, long: 400 },

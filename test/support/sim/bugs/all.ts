@@ -1,6 +1,7 @@
 import { BROKER_BUGS } from './broker-bugs.ts';
 import { CLUSTER_BUGS } from './cluster-bugs.ts';
 import { KEY_BUGS } from './key-bugs.ts';
+import { LOAD_BUGS } from './load-bugs.ts';
 import { MIXED_BUGS } from './mixed-bugs.ts';
 import { OFFLOAD_BUGS } from './offload-bugs.ts';
 import { SHARED_LIMIT_BUGS } from './shared-limit-bugs.ts';
@@ -13,6 +14,7 @@ import { WINDOW_BUGS } from './window-bugs.ts';
 export const BUGS = {
   'one broker': BROKER_BUGS,
   'a cluster': CLUSTER_BUGS,
+  'load balancing': LOAD_BUGS,
   streams: STREAM_BUGS,
   keys: KEY_BUGS,
   'shared limits': SHARED_LIMIT_BUGS,

@@ -33,6 +33,7 @@ import type { Grant } from '../checkers/grants.ts';
 import { watchGrants } from '../checkers/grants.ts';
 import type { LookupResult, TaskHistory } from '../checkers/ledger.ts';
 import { InvariantViolation, Ledger } from '../checkers/ledger.ts';
+import type { NodeOptions } from '../node.ts';
 import { Node } from '../node.ts';
 import { Offloading } from '../offloading.ts';
 import { ReplicatedLog } from '../fakes/replicated-log.ts';
@@ -51,6 +52,7 @@ export interface ClusterWorldOptions extends Omit<WorldOptions, 'startMs'> {
   readonly fullLogs?: boolean;
   /** Overrides parts of the plan. */
   readonly plan?: Partial<ClusterPlan>;
+  readonly work?: NodeOptions['work'];
 }
 
 const MAX_ATTEMPTS = 3;
@@ -245,7 +247,8 @@ export class ClusterWorld implements StreamEnvironment {
     });
   }
 
-  private fault(): void {
+  /** Injects a fault of a kind that the plan allows. */
+  fault(): void {
     const { weights } = this.plan;
     const sum = FAULTS.reduce((total, fault) => total + weights[fault], 0);
     let at = this.random.float() * sum;
@@ -348,6 +351,7 @@ export class ClusterWorld implements StreamEnvironment {
       store,
       log,
       affinity: plan.affinity,
+      work: this.options.work,
       history: (processClock) => (this.streamTraffic ?? this.options.workload)?.store.open(processClock),
       logDelayMs: () => random.float() * (random.chance(0.02) ? 10 * plan.logMs : plan.logMs),
       logLoss: () => !this.faultsStopped && plan.logLoss > 0 && random.chance(plan.logLoss),
@@ -1037,7 +1041,7 @@ export class ClusterWorld implements StreamEnvironment {
   }
 
   /** Runs until `done`. The timeout restarts whenever `left` reaches a new minimum. */
-  private until(what: string, done: () => boolean, timeoutMs = CONVERGENCE_MS, left = () => 0): void {
+  until(what: string, done: () => boolean, timeoutMs = CONVERGENCE_MS, left = () => 0): void {
     let fewest = Infinity;
     let end = 0;
     while (!done()) {
