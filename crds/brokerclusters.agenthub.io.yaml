@@ -2097,7 +2097,7 @@ spec:
                       - desired
                     description: One pool.
                 conditions:
-                  description: Ready, Available, Progressing, Degraded, ScalingActive, CapacityStale, ShardHot, Draining, BackupFailed.
+                  description: Ready, Available, Progressing, Degraded, ScalingActive, CapacityStale, ShardHot, ThrottlePerPartition, Draining, BackupFailed.
                   x-kubernetes-list-type: map
                   x-kubernetes-list-map-keys:
                     - type

@@ -167,7 +167,7 @@ export const statusSchema = z
       .array(conditionSchema)
       .optional()
       .describe(
-        'Ready, Available, Progressing, Degraded, ScalingActive, CapacityStale, ShardHot, Draining, BackupFailed.',
+        'Ready, Available, Progressing, Degraded, ScalingActive, CapacityStale, ShardHot, ThrottlePerPartition, Draining, BackupFailed.',
       )
       .meta({ 'x-kubernetes-list-type': 'map', 'x-kubernetes-list-map-keys': ['type'] }),
   })

@@ -97,6 +97,6 @@ export const OPERATOR_METRICS = {
     type: 'gauge',
     labels: ['namespace', 'cluster', 'condition'],
     unit: '',
-    help: '1 while a condition of the BrokerCluster is True, else 0: Ready, Available, Progressing, Degraded, ScalingActive, CapacityStale, ShardHot, Draining, BackupFailed.',
+    help: '1 while a condition of the BrokerCluster is True, else 0: Ready, Available, Progressing, Degraded, ScalingActive, CapacityStale, ShardHot, ThrottlePerPartition, Draining, BackupFailed.',
   },
 } as const satisfies Record<string, MetricSpec>;

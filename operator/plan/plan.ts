@@ -172,6 +172,7 @@ export function plan(snapshot: Snapshot): Plan {
     backup: backupState(context, snapshot.backupJobs ?? [], Object.values(snapshot.pods).flat()),
     rotating: rotation?.waits,
     placement,
+    throttleWarnings: snapshot.placement?.warnings ?? [],
     leaving: orphanedPools.map(({ pool }) => pool),
     former: snapshot.former ?? [],
     blockers: [

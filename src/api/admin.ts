@@ -6,6 +6,9 @@ import type { BulkOperations } from '../broker/admin/bulk-operations.ts';
 import type { PodDrain } from '../broker/admin/drain.ts';
 import { moveShard, unpinShard } from '../broker/admin/pins.ts';
 import { changePlacement, placementOf } from '../broker/admin/placement.ts';
+import { throttleWarnings } from '../broker/admin/throttle-warnings.ts';
+import { parseLimit } from '../config/throttle.ts';
+import { SplitCapabilities } from '../core/placement/split-capabilities.ts';
 import type { Broker } from '../broker/broker.ts';
 import { requireFeature } from '../broker/feature-gate.ts';
 import type { AgentList } from '../broker/queries/cluster/agent-list.ts';
@@ -104,7 +107,7 @@ export class AdminClient {
       `${mailboxes}=${limits.join()}`,
       async (namespace) => {
         const throttle = await this.#services.controls.setThrottle(namespace, mailboxes, limits);
-        return create(SetThrottleResponseSchema, { throttle: throttleMessage(throttle) });
+        return create(SetThrottleResponseSchema, { throttle: this.#throttleMessages([throttle])[0]! });
       },
     );
   }
@@ -119,7 +122,7 @@ export class AdminClient {
   listThrottles(request: pb.ListThrottlesRequest): Promise<pb.ListThrottlesResponse> {
     return this.#query('listThrottles', request, ({ namespace }) =>
       create(ListThrottlesResponseSchema, {
-        throttles: this.#services.controls.throttles(namespace).map(throttleMessage),
+        throttles: this.#throttleMessages(this.#services.controls.throttles(namespace)),
       }),
     );
   }
@@ -267,11 +270,25 @@ export class AdminClient {
   #require(operation: Operation, mailbox?: string): void {
     requireOperation(this.#caller, operation, mailbox);
   }
+
+  #throttleMessages(throttles: readonly StoredThrottle[]): pb.Throttle[] {
+    const splits = new SplitCapabilities(this.#services.broker.shardMap.layout.rules);
+    return throttles.map(({ mailboxes, limits }) => {
+      const parsed = limits
+        .flatMap((text) => parseLimit(text) ?? [])
+        .map((limit) => ({ mailboxes, ...limit }));
+      return create(ThrottleSchema, {
+        mailboxes,
+        limits: [...limits],
+        warnings: throttleWarnings(parsed, splits),
+      });
+    });
+  }
 }
 
 /** What all admin clients of a broker share. */
 export interface AdminServices {
-  readonly broker: Pick<Broker, 'cluster' | 'shards' | 'shardMap'>;
+  readonly broker: Pick<Broker, 'cluster' | 'shards' | 'shardMap' | 'throttles'>;
   readonly mailboxes: MailboxList;
   readonly agents: AgentList;
   readonly shards: ShardViews;
@@ -286,10 +303,6 @@ export interface AdminServices {
 /** The name of an operation in the policy and the audit log. */
 type Operation = keyof typeof pb.Admin.method;
 
-function throttleMessage({ mailboxes, limits }: StoredThrottle): pb.Throttle {
-  return create(ThrottleSchema, { mailboxes, limits: [...limits] });
-}
-
-function placementMessage({ pools, ...rules }: PlacementDocument): pb.Placement {
-  return create(PlacementSchema, { ...writeRules(rules), pools: [...pools] });
+function placementMessage({ pools, warnings = [], ...rules }: PlacementDocument): pb.Placement {
+  return create(PlacementSchema, { ...writeRules(rules), pools: [...pools], warnings: [...warnings] });
 }

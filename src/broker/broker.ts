@@ -101,6 +101,8 @@ export interface BrokerOptions {
    * always up to date.
    */
   readonly refreshThrottles?: ((done: () => void) => void) | undefined;
+  /** Called when the broker has applied new pools or placement rules. */
+  readonly layoutChanged?: (() => void) | undefined;
   /** How long an aborted handler counts against a throttle at most, in milliseconds. Default: 10 s. */
   readonly abortGraceMs?: number;
   readonly retention: Retention;
@@ -451,6 +453,7 @@ export class Broker {
     // The other owners scan when they start delivering.
     for (const owner of this.owners) if (owner.isDelivering) owner.tasks.migrator.scanAll();
     this.keyMigration.layoutChanged();
+    this.options.layoutChanged?.();
     this.becomeReady();
   }
 

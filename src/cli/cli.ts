@@ -148,7 +148,8 @@ export class Cli {
     return { address: brokerTargets(loaded).join(','), token, namespace, tls: tlsOf(client) };
   }
 
-  private warnOnce(message: string): void {
+  /** Prints a warning, unless it was printed before. */
+  warnOnce(message: string): void {
     if (!this.warned.has(message)) warn(this.terminal.stderr, message);
     this.warned.add(message);
   }

@@ -585,7 +585,7 @@ export class Hub implements AsyncDisposable {
   /** Limits each mailbox that matches a glob. The limits replace those that were set for the same glob. */
   async setThrottle(mailboxes: Mailbox, limits: ThrottleLimit | readonly ThrottleLimit[]): Promise<Throttle> {
     this.checkControlsLevel();
-    return setThrottle(this, nameOf(mailboxes), limits);
+    return setThrottle(this, nameOf(mailboxes), limits, this.options.logger);
   }
 
   /** Removes the throttle that was set for exactly this glob, and returns whether there was one. */

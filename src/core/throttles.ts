@@ -64,6 +64,8 @@ export class Throttles {
   readonly empty: boolean;
   /** The throttles for all namespaces. */
   readonly configured: readonly Throttle[];
+  /** The configured throttles, and those of each namespace. */
+  readonly all: readonly Throttle[];
   private readonly common: ThrottleIndex;
   private readonly namespaces = new Map<string, { index: ThrottleIndex; paused: ReadonlySet<string> }>();
 
@@ -74,10 +76,13 @@ export class Throttles {
     this.empty = configured.length === 0 && namespaces.size === 0;
     this.configured = configured;
     this.common = new ThrottleIndex(configured);
+    const all = [...configured];
     for (const [namespace, { throttles, paused }] of namespaces) {
-      const index = new ThrottleIndex(throttles.map((throttle) => ({ ...throttle, namespace })));
-      this.namespaces.set(namespace, { index, paused: new Set(paused) });
+      const own = throttles.map((throttle) => ({ ...throttle, namespace }));
+      this.namespaces.set(namespace, { index: new ThrottleIndex(own), paused: new Set(paused) });
+      all.push(...own);
     }
+    this.all = all;
   }
 
   /**

@@ -8,6 +8,7 @@ import { accessWarnings } from '../auth/warnings.ts';
 import type { BrokerDrain, PodOptions } from '../broker/admin/drain.ts';
 import { drainOf } from '../broker/admin/drain.ts';
 import { changePlacement, placementOf } from '../broker/admin/placement.ts';
+import { ThrottleWarningLog } from '../broker/admin/throttle-warnings.ts';
 import { Broker } from '../broker/broker.ts';
 import { BrokerStatus } from '../broker/queries/cluster/status.ts';
 import { SessionBalancer } from '../broker/session-balancer.ts';
@@ -311,7 +312,9 @@ function createBroker(config: Config, parts: BrokerParts): Broker {
   const { backend, history, metrics, controls, auth, probe, logger, fail } = parts;
   const throttles = withControls(parts.throttles, controls);
   const { log, clusterHandle, traces } = backend;
-  const broker = new Broker({
+  const warnings = new ThrottleWarningLog(logger);
+  const logWarnings = (): void => warnings.update(throttles.current().all, broker.shardMap.layout.rules);
+  const broker: Broker = new Broker({
     cluster: clusterHandle.cluster,
     links: clusterHandle.links,
     peers: clusterHandle.peers,
@@ -325,6 +328,7 @@ function createBroker(config: Config, parts: BrokerParts): Broker {
     limits: config.limits,
     delivery: config.delivery,
     throttles: throttles.current,
+    layoutChanged: logWarnings,
     // The copy of a single broker is always current.
     refreshThrottles: clusterHandle.peers && ((done) => controls.whenFresh(done)),
     retention: config.retention,
@@ -340,7 +344,10 @@ function createBroker(config: Config, parts: BrokerParts): Broker {
     nearQuota: parts.nearQuota,
     failed: fail,
   });
-  throttles.watch(() => broker.redispatch());
+  throttles.watch(() => {
+    broker.redispatch();
+    logWarnings();
+  });
   auth.watch(() => {
     for (const session of broker.sessions.values()) session.reauthorize();
   });

@@ -6,7 +6,7 @@ import type { Query } from './queries.ts';
 import { namespaceVariable } from './variables.ts';
 
 const HEALTHY = 'Ready|Available';
-const UNHEALTHY = 'Degraded|CapacityStale|ShardHot';
+const UNHEALTHY = 'Degraded|CapacityStale|ShardHot|ThrottlePerPartition';
 
 const clusters = scope('namespace=~"$namespace"');
 // The controller's metrics have the namespace of the operator's pod, so `$namespace` must not filter them.

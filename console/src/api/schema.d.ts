@@ -1468,6 +1468,8 @@ export interface components {
             mailboxes: string;
             /** @description Concurrency limits such as `5`, and rate limits such as `60/1m`. */
             limits: string[];
+            /** @description One for each limit that counts per partition, because it is not shared and matches a split capability. */
+            warnings?: string[];
         };
     };
     responses: never;

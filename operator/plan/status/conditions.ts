@@ -31,6 +31,8 @@ export interface ConditionInput {
     readonly pending: string | undefined;
     readonly status: BrokerClusterStatus['placement'];
   };
+  /** The brokers' warnings about throttles. Known only if the operator manages the placement rules. */
+  readonly throttleWarnings: readonly string[];
   /** Pools that were removed from the spec, but still have brokers. */
   readonly leaving: readonly string[];
   /** Remaining objects of a deleted cluster with the same name. */
@@ -44,6 +46,7 @@ const NODE_LOST = 'NodeLost';
 export const POD_LOST = 'PodLost';
 /** The maximum number of hot mailboxes in a message. */
 const MAX_HOT_MAILBOXES = 5;
+const MAX_THROTTLE_WARNINGS = 3;
 
 /** The state of the managed NATS servers. */
 export interface NatsState {
@@ -363,6 +366,16 @@ function busiestMailbox({ shard, mailbox }: HotShard): readonly string[] {
   return [`the busiest mailbox of shard ${shard} is ${JSON.stringify(mailbox.name)}${namespace}`];
 }
 
+/** Whether a throttle that is not shared matches a split capability. */
+export function throttlePerPartition({ throttleWarnings }: ConditionInput): ConditionResult {
+  const type = 'ThrottlePerPartition';
+  if (throttleWarnings.length === 0) {
+    return { type, status: 'False', reason: 'None', message: 'no throttle is known to count per partition' };
+  }
+  const message = throttleWarnings.slice(0, MAX_THROTTLE_WARNINGS).join('. ');
+  return { type, status: 'True', reason: 'NotShared', message };
+}
+
 /** Whether a broker is being drained. */
 export function draining({ pools }: ConditionInput): ConditionResult {
   const type = 'Draining';
@@ -398,8 +411,15 @@ function ready(results: ConditionResults): ConditionResult {
 
 /** Evaluates all conditions. */
 export function evaluateConditions(input: ConditionInput): ConditionResults {
-  const results = [available, progressing, degraded, scalingActive, capacityStale, shardHot, draining].map(
-    (evaluate) => evaluate(input),
-  );
+  const results = [
+    available,
+    progressing,
+    degraded,
+    scalingActive,
+    capacityStale,
+    shardHot,
+    throttlePerPartition,
+    draining,
+  ].map((evaluate) => evaluate(input));
   return [ready(results), ...results, ...(input.backup === undefined ? [] : [input.backup.condition])];
 }

@@ -52,7 +52,10 @@ export function eventsOf(input: ConditionInput, next: BrokerClusterStatus): read
     if (type === 'Degraded' && status === 'True' && reason !== POD_LOST) record('Warning', reason, message);
     if (type === 'Degraded' && status === 'False' && previous?.status === 'True')
       record('Normal', 'Recovered', 'the cluster is no longer degraded');
-    if (['CapacityStale', 'ShardHot', 'BackupFailed'].includes(type) && status === 'True')
+    if (
+      ['CapacityStale', 'ShardHot', 'ThrottlePerPartition', 'BackupFailed'].includes(type) &&
+      status === 'True'
+    )
       record('Warning', type, message);
     if (type === 'Available' && status === 'True') record('Normal', 'Available', message);
     if (type === 'Available' && status === 'False' && previous?.status === 'True')

@@ -10,6 +10,7 @@ export type ConditionType =
   | 'ScalingActive'
   | 'CapacityStale'
   | 'ShardHot'
+  | 'ThrottlePerPartition'
   | 'Draining'
   | 'BackupFailed';
 

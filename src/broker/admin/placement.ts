@@ -1,13 +1,15 @@
 import { resolveRules } from '../../core/placement/requested-rules.ts';
 import type { RequestedRules } from '../../core/placement/rules.ts';
+import { SplitCapabilities } from '../../core/placement/split-capabilities.ts';
 import { succeeded } from '../../std/done.ts';
 import type { PlacementDocument } from '../../wire/documents/placement-document.ts';
 import type { Broker } from '../broker.ts';
+import { throttleWarnings } from './throttle-warnings.ts';
 
-type PlacementBroker = Pick<Broker, 'cluster' | 'shardMap'>;
+type PlacementBroker = Pick<Broker, 'cluster' | 'shardMap' | 'throttles'>;
 
-/** The pools with their broker counts, and the rules that assign mailboxes to pools. */
-export function placementOf({ cluster, shardMap }: PlacementBroker): PlacementDocument {
+/** The pools with their broker counts, the rules that assign mailboxes to pools, and warnings about them. */
+export function placementOf({ cluster, shardMap, throttles }: PlacementBroker): PlacementDocument {
   const { pools, rules } = cluster.layout() ?? shardMap.layout;
   const members = cluster.members();
   return {
@@ -18,6 +20,7 @@ export function placementOf({ cluster, shardMap }: PlacementBroker): PlacementDo
       shards,
       brokers: members.filter(({ pool }) => pool === name).length,
     })),
+    warnings: throttleWarnings(throttles().all, new SplitCapabilities(rules)),
   };
 }
 

@@ -12,16 +12,25 @@ const DocumentSchema = z.object({
   defaultPool: z.string(),
   rules: z.array(z.unknown()),
   pools: z.array(PoolSchema).readonly(),
+  warnings: z.array(z.string()).readonly().optional(),
 });
 
 /** The pools and the placement rules, as served at `/placement`. */
 export interface PlacementDocument extends PlacementRules {
   readonly pools: readonly Readonly<z.output<typeof PoolSchema>>[];
+  /** About throttles that count per partition. Brokers before release 0.3.0 omit them. */
+  readonly warnings?: readonly string[] | undefined;
 }
 
 /** Writes the document as JSON. */
-export function writePlacementDocument({ version, defaultPool, rules, pools }: PlacementDocument): string {
-  return JSON.stringify({ version, defaultPool, rules, pools });
+export function writePlacementDocument({
+  version,
+  defaultPool,
+  rules,
+  pools,
+  warnings,
+}: PlacementDocument): string {
+  return JSON.stringify({ version, defaultPool, rules, pools, warnings });
 }
 
 /**
@@ -30,6 +39,6 @@ export function writePlacementDocument({ version, defaultPool, rules, pools }: P
  * @throws HubError `invalid` if the text is not such a document, or has rules that this version does not know.
  */
 export function readPlacementDocument(text: string): PlacementDocument {
-  const { pools, version, defaultPool, rules } = readDocument('placement document', DocumentSchema, text);
-  return { ...readPlacement(JSON.stringify({ version, defaultPool, rules })), pools };
+  const { version, defaultPool, rules, ...rest } = readDocument('placement document', DocumentSchema, text);
+  return { ...readPlacement(JSON.stringify({ version, defaultPool, rules })), ...rest };
 }

@@ -369,6 +369,37 @@ describe('two pools', () => {
     expect(await Promise.all(results)).toHaveLength(12);
   });
 
+  test('a throttle that counts per partition causes a warning, whether it or the rule comes first', async () => {
+    const cluster = await start(server, 1, { shards: 4 });
+    const [one] = cluster.brokers as [TestBroker];
+    const address = `127.0.0.1:${one.embedded.grpcPort}`;
+    const warningsOf = async (...args: string[]) => {
+      const { code, stderr } = await new TestTerminal().run(...args, '--broker', address);
+      expect(code).toBe(0);
+      return stderr;
+    };
+    const warning = /throttle type:o\*=5 counts per partition.* 4 partitions of type:ocr .*"5 shared NAME"/;
+    expect(await warningsOf('throttle', 'set', 'type:o*', '5')).toBe('');
+    const file = join(one.dir, 'rules.yaml');
+    writeFileSync(file, 'rules: [{pool: default, taskTypes: ocr, spread: auto}]');
+    expect(await warningsOf('placement', 'set', file)).toMatch(warning);
+    expect(await warningsOf('placement', 'get')).toMatch(warning);
+    expect(await warningsOf('throttle', 'list')).toMatch(warning);
+    expect(await warningsOf('throttle', 'set', 'type:o*', '5 shared ocr')).toBe('');
+    expect(await warningsOf('placement', 'get')).toBe('');
+    expect(await warningsOf('throttle', 'set', 'type:o*', '5')).toMatch(warning);
+
+    const logged: string[] = [];
+    await using hub = await connect({ address, logger: { ...silent, warn: (_, text) => logged.push(text) } });
+    await hub.setThrottle('type:o*', 5);
+    const warnings = [expect.stringMatching(warning)];
+    expect(logged).toEqual(warnings);
+    const get = async (path: string) =>
+      (await fetch(`http://127.0.0.1:${one.embedded.httpPort}${path}`)).json();
+    expect(await get('/v1/throttles')).toMatchObject({ throttles: [{ warnings }] });
+    expect(await get('/placement')).toMatchObject({ warnings });
+  });
+
   test('commands that name a partitioned capability find the tasks and dead letters of all partitions', async () => {
     const cluster = await twoPools();
     const [one, two] = cluster.brokers as [TestBroker, TestBroker];

@@ -260,6 +260,7 @@ describe('a new cluster', () => {
       ScalingActive: 'False',
       CapacityStale: 'False',
       ShardHot: 'False',
+      ThrottlePerPartition: 'False',
       Draining: 'False',
     });
   });

@@ -6,8 +6,10 @@ import { request } from '../../api/request.ts';
 import { ConfirmDialog } from '../../components/action.tsx';
 import { openDialog } from '../../components/dialog.tsx';
 import { Loaded } from '../../components/loaded.tsx';
+import { Notice } from '../../components/notice.tsx';
 import { Panel } from '../../components/page.tsx';
 import { Table } from '../../components/table.tsx';
+import { escapeBidi } from '../../format.ts';
 
 /** The throttles that were set at run time. Nothing is shown if there are none. */
 export function Throttles(): ReactNode {
@@ -29,7 +31,18 @@ export function Throttles(): ReactNode {
               { label: 'Mailboxes', kind: 'main', cell: ({ mailboxes }) => <bdi>{mailboxes}</bdi> },
               {
                 label: 'Limits',
-                cell: ({ limits }) => limits.map((limit) => <div key={limit}>{limit}</div>),
+                cell: ({ limits, warnings = [] }) => (
+                  <>
+                    {limits.map((limit) => (
+                      <div key={limit}>{limit}</div>
+                    ))}
+                    {warnings.map((warning) => (
+                      <Notice key={warning} tone="warning">
+                        Warning: {escapeBidi(warning)}.
+                      </Notice>
+                    ))}
+                  </>
+                ),
               },
               mayEdit && {
                 label: 'Actions',
@@ -62,11 +75,12 @@ function ThrottleDialog({ mailboxes }: { readonly mailboxes: string }): ReactNod
         ? `Removed the throttle of ${mailboxes}.`
         : `No throttle was set for ${mailboxes} at run time.`;
     }
-    const { limits } = await request('put', '/v1/throttles/{mailboxes}', {
+    const { limits, warnings = [] } = await request('put', '/v1/throttles/{mailboxes}', {
       path: { mailboxes },
       query: { limit },
     });
-    return `Throttled ${mailboxes} to ${limits.join(', ')}.`;
+    const notes = warnings.map((warning) => ` Warning: ${warning}.`);
+    return `Throttled ${mailboxes} to ${limits.join(', ')}.${notes.join('')}`;
   };
   const removes = limit.length === 0 && (current.length > 0 || !enabled);
   return (

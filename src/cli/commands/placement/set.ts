@@ -39,9 +39,9 @@ export function addPlacementSet(placement: Command, cli: Cli): void {
       const requested = readRequestedRules(JSON.stringify({ ...document, version: Number(version) }));
       // Resolved here, because a broker before release 0.3.0 would ignore `auto_spread`.
       const rules = hasOnlyNumbers(requested) ? requested : resolveRules(requested, (await current()).pools);
-      const view = placementView(
-        (await broker.call(Admin.method.setPlacement, writeRules(rules))).placement!,
-      );
+      const changed = (await broker.call(Admin.method.setPlacement, writeRules(rules))).placement!;
+      for (const warning of changed.warnings) cli.warnOnce(warning);
+      const view = placementView(changed);
       const fields = { version: view.version, rules: view.rules.length, 'default pool': view.defaultPool };
       cli.output(command).item(view, fields);
     });
