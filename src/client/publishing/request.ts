@@ -134,7 +134,6 @@ export class Request {
       // The result could not be received.
       if (hasGeneratedId) this.cancel(error.message).catch(() => {});
     });
-    if (!hasGeneratedId) this.verifyTask();
   }
 
   /** Waits for the result. Rejects as `Hub.request` does. */
@@ -171,6 +170,7 @@ export class Request {
     this.mayBeKept ||= duplicate === true;
     this.deps.responder?.run().catch((error: unknown) => this.answeringFailed(error));
     if (duplicate === false || !this.isWanted) return;
+    this.lostResultDetector.begin();
     if (this.task.parent !== undefined) this.deps.inbox.claim(this.task.to, this.task.id);
     // A kept result may be there already. If this fails, the next poll tries again.
     if (this.mayBeKept) this.lookUp().catch(() => {});

@@ -1,4 +1,4 @@
-import { describe, expect, test } from '@jest/globals';
+import { describe, expect, jest, test } from '@jest/globals';
 import type { MessageInitShape } from '@bufbuild/protobuf';
 import type { TaskResult } from '../../../../src/client/messages.ts';
 import type { Hub } from '../../../../src/client/hub.ts';
@@ -480,6 +480,19 @@ describe('Hub.request', () => {
     });
     await broker.close(hub);
     expect(broker.clock.pending).toBe(0);
+  });
+
+  test('a request that has created its task under a chosen id makes no lookup at first', async () => {
+    const broker = new FakeBroker();
+    const hub = await broker.connected();
+    const call = jest.spyOn(broker.link, 'call');
+    broker.autoReplies.published = false;
+    void (await requested(broker, hub, 'a'));
+    const { batch } = broker.link.frames.flatMap(({ publish }) => publish)[0]!;
+    broker.link.send({ publishAck: [{ batch, created: [0] }] });
+    await broker.pass(9_000);
+    expect(call).not.toHaveBeenCalled();
+    await broker.close(hub);
   });
 
   test("concurrent task lookups are limited, so that thousands of requests don't overload the broker", async () => {
