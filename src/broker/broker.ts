@@ -486,7 +486,7 @@ export class Broker {
     this.binder.shardServed(owner);
     this.sharedLimits.shardServed(owner);
     this.sessions.beginRecovery(owner.state.sessions.values());
-    owner.delivery.dispatcher.pause(this.paused);
+    owner.pause(this.paused);
     const { refreshThrottles = (done) => done() } = this.options;
     let awaited = 2;
     const deliverWhenReady = (): void => {
@@ -524,7 +524,7 @@ export class Broker {
     this.enter('ready');
     this.cluster.drain(false);
     this.paused = false;
-    for (const owner of this.owners) owner.delivery.dispatcher.pause(false);
+    for (const owner of this.owners) owner.pause(false);
     // Clients that were told to drain no longer publish on their connections, so make them reconnect.
     for (const session of this.sessions.values()) session.goAway('the drain was cancelled', 0, false, '');
   }
@@ -588,7 +588,7 @@ export class Broker {
   /** Stops all deliveries. */
   pause(): void {
     this.paused = true;
-    for (const owner of this.owners) owner.delivery.dispatcher.pause(true);
+    for (const owner of this.owners) owner.pause(true);
   }
 
   /** Number of leases that sessions hold. */
@@ -603,7 +603,10 @@ export class Broker {
 
   /** Whether nothing waits to be written to the log. */
   get settled(): boolean {
-    return this.ingress.waitingBytes === 0 && this.owners.every((owner) => owner.log.logWriter.idle);
+    return (
+      this.ingress.waitingBytes === 0 &&
+      this.owners.every(({ log, tasks }) => log.logWriter.idle && !tasks.migrator.hasResultsToMove)
+    );
   }
 
   /** Stops at once. Acknowledged data is in the log; everything else is lost. */

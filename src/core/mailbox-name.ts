@@ -45,6 +45,11 @@ export function replyMailbox(agent: string, session?: string): string {
   return session === undefined ? REPLY + agent : REPLY + agent + SESSION_MARK + session;
 }
 
+/** Whether the mailbox is the reply queue of one session. */
+export function isReplyQueue(mailbox: string): boolean {
+  return mailbox.startsWith(REPLY) && mailbox.includes(SESSION_MARK);
+}
+
 /** The mailbox that all workers for a task type share. */
 export function capabilityMailbox(taskType: string): string {
   return TYPE + taskType;

@@ -10,6 +10,9 @@ export const RETURN_LEVEL = 4;
 /** The feature level of steps, waits, named inputs and the questions of descendants. Release 0.2.0 can't read them. */
 export const JOURNAL_LEVEL = 4;
 
+/** The feature level of direct results, which are delivered from the shard of their task. Release 0.2.0 skips them. */
+export const DIRECT_RESULTS_LEVEL = 4;
+
 /** The feature level from which brokers suggest partitions. Release 0.2.0 hashes an id that names one. */
 export const SUGGESTION_LEVEL = 4;
 

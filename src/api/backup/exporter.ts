@@ -14,9 +14,9 @@ import type { BackupSources } from './sources.ts';
 
 /**
  * One more than the number of times that a task can change its shard under the same placement rules: it migrates, its
- * end goes to the root of its tree, and its result goes to the requester.
+ * end goes to the root of its tree, and its result goes to the requester. A direct result is one more move, within a shard.
  */
-const PASSES = 4;
+const PASSES = 5;
 /** How long a call skips empty pages, in milliseconds. */
 const SKIP_MS = 500;
 

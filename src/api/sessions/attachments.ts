@@ -7,7 +7,7 @@ import type { SharedWindow } from '../../core/lending/shared-window.ts';
 import { bareName, checkQualified, isBroadcast } from '../../core/namespace.ts';
 import { checkAgentId, MAX_NAME_BYTES, replyMailbox } from '../../core/mailbox-name.ts';
 import { HubError, limitReached } from '../../std/errors.ts';
-import { LENDING_LEVEL } from '../../wire/feature-level.ts';
+import { DIRECT_RESULTS_LEVEL, LENDING_LEVEL } from '../../wire/feature-level.ts';
 import type { Attach } from '../../wire/gen/agenthub/v1/session_pb.ts';
 
 /** Shared by all attachments without filters, which are nearly all of them. */
@@ -32,6 +32,19 @@ export const FIRST_ASSIGNED_NUMBER = 2 ** 31;
 /** How many numbers of removed bindings are remembered, because deliveries in flight may still refer to them. */
 const MAX_REMOVED_NUMBERS = 1000;
 
+/** The maximum number of bindings for direct results in a session. The results from further shards take the outbox. */
+const MAX_DIRECT_BINDINGS = 256;
+/** A binding for direct results is removed after this many heartbeat intervals without a task for its shard. */
+const DIRECT_IDLE_INTERVALS = 6;
+
+const REPLY = replyMailbox('');
+
+/** Binds an attachment to the session's reply queue in a shard that the session publishes to. */
+interface DirectBinding {
+  readonly binding: Binding;
+  idleIntervals: number;
+}
+
 /** An attachment of the client. It has one binding for each partition of its mailbox. */
 interface Attachment {
   readonly number: number;
@@ -44,6 +57,8 @@ interface Attachment {
   /** Bindings that no owner serves yet. */
   waiting: readonly Binding[];
   attached: (() => void) | undefined;
+  /** For a reply mailbox: the further bindings, by shard. */
+  direct: Map<number, DirectBinding> | undefined;
 }
 
 /** The attachments of a session, by the numbers that its client chose. */
@@ -63,8 +78,9 @@ export class Attachments {
   /** The number of attachments for each agent that the session hosts. */
   private readonly hosted = new Map<string, number>();
 
-  /** The number of attachments for each `reply:` mailbox. */
-  private readonly replies = new Map<string, number>();
+  /** The attachments that receive results, by agent. */
+  private readonly readers = new Map<string, readonly Attachment[]>();
+  private directBindings = 0;
 
   /** The callback runs before the session hosts another agent, and throws HubError if a quota forbids that. */
   constructor(broker: Broker, session: LocalSession, limits: AttachmentLimits, onNewAgent: () => void) {
@@ -91,7 +107,40 @@ export class Attachments {
 
   /** Whether the session receives the results of that agent. */
   reads(agent: string): boolean {
-    return this.replies.size > 0 && this.replies.has(replyMailbox(agent));
+    return this.readers.size > 0 && this.readers.has(agent);
+  }
+
+  /** Call when the session publishes a task to the shard, so that the shard's owner can deliver the result itself. */
+  awaitResult(agent: string, shard: number): void {
+    for (const attachment of this.readers.get(agent) ?? []) {
+      const direct = attachment.direct?.get(shard);
+      if (direct) direct.idleIntervals = 0;
+      else if (shard !== attachment.bindings[0]!.shard) this.bindDirect(attachment, agent, shard);
+    }
+  }
+
+  /** Call once per heartbeat interval. Removes the idle bindings for direct results. */
+  expireDirect(): void {
+    if (this.directBindings === 0) return;
+    for (const attachment of [...this.readers.values()].flat()) {
+      for (const direct of attachment.direct?.values() ?? [])
+        if (++direct.idleIntervals > DIRECT_IDLE_INTERVALS) this.unbindDirect(attachment, direct.binding);
+    }
+  }
+
+  /** How many deliveries the client may hold in an attachment; `undefined` if there is no such attachment. */
+  windowOf(number: number): number | undefined {
+    const window = this.attachments.get(number)?.window;
+    return window === undefined ? undefined : Math.min(window || Infinity, this.limits.maxWindow);
+  }
+
+  /** Gives each owner of a reply mailbox's attachment the smallest window, or the client's window again. */
+  throttle(number: number, isThrottled: boolean): void {
+    const attachment = this.attachments.get(number);
+    if (!attachment) return;
+    const window = isThrottled ? 1 : attachment.window;
+    for (const binding of [...attachment.bindings, ...directBindingsOf(attachment)])
+      this.setWindow(binding, window);
   }
 
   /** A copy of the list of attachments, so that the caller may remove some while iterating. */
@@ -178,9 +227,10 @@ export class Attachments {
       bindings: [],
       waiting: NO_BINDINGS,
       attached,
+      direct: undefined,
     };
     this.attachments.set(attachment, created);
-    if (receivesResults(created)) count(this.replies, mailbox, 1);
+    if (receivesResults(created)) this.changeReaders(mailbox, (readers) => [...readers, created]);
     this.bind(created);
   }
 
@@ -219,6 +269,7 @@ export class Attachments {
       binding.window = shared ? window : divide(window, bindings.length);
       this.broker.binder.resize(binding, this.session.session);
     }
+    for (const binding of directBindingsOf(attachment)) this.setWindow(binding, window);
   }
 
   remove(number: number): void {
@@ -226,7 +277,9 @@ export class Attachments {
     if (!known) return;
     this.attachments.delete(number);
     for (const binding of known.bindings) this.unbind(binding);
-    if (receivesResults(known)) count(this.replies, known.mailbox, -1);
+    for (const binding of directBindingsOf(known)) this.unbindDirect(known, binding);
+    if (receivesResults(known))
+      this.changeReaders(known.mailbox, (readers) => readers.filter((other) => other !== known));
     count(this.hosted, known.spec.agent, -1);
   }
 
@@ -237,7 +290,8 @@ export class Attachments {
     this.bindings.clear();
     this.assignedNumbers.clear();
     this.hosted.clear();
-    this.replies.clear();
+    this.readers.clear();
+    this.directBindings = 0;
   }
 
   /** Creates the bindings that the attachment needs under the current placement, and removes the obsolete ones. */
@@ -295,6 +349,38 @@ export class Attachments {
     this.broker.binder.detach(binding, this.session.session);
   }
 
+  private bindDirect(attachment: Attachment, agent: string, shard: number): void {
+    const { broker, session } = this;
+    if (this.directBindings === MAX_DIRECT_BINDINGS || broker.cluster.level < DIRECT_RESULTS_LEVEL) return;
+    const number = this.assignNumber(attachment.number);
+    const spec = { ...attachment.spec, number, window: attachment.window };
+    const binding = createBinding(replyMailbox(agent, session.session), shard, spec);
+    (attachment.direct ??= new Map()).set(shard, { binding, idleIntervals: 0 });
+    this.directBindings++;
+    this.bindings.set(number, binding);
+    broker.binder.attach(binding, session);
+  }
+
+  private unbindDirect(attachment: Attachment, binding: Binding): void {
+    attachment.direct!.delete(binding.shard);
+    if (attachment.direct!.size === 0) attachment.direct = undefined;
+    this.directBindings--;
+    this.unbind(binding);
+  }
+
+  private setWindow(binding: Binding, window: number): void {
+    if (binding.window === window) return;
+    binding.window = window;
+    this.broker.binder.resize(binding, this.session.session);
+  }
+
+  private changeReaders(mailbox: string, change: (readers: readonly Attachment[]) => Attachment[]): void {
+    const agent = mailbox.slice(REPLY.length);
+    const readers = change(this.readers.get(agent) ?? []);
+    if (readers.length > 0) this.readers.set(agent, readers);
+    else this.readers.delete(agent);
+  }
+
   private assignNumber(attachment: number): number {
     const number = this.nextNumber++;
     this.assignedNumbers.set(number, attachment);
@@ -326,7 +412,11 @@ function checkFilter(types: readonly string[]): void {
 }
 
 function receivesResults({ mailbox, spec }: Pick<Attachment, 'mailbox' | 'spec'>): boolean {
-  return mailbox.startsWith('reply:') && !spec.listener;
+  return mailbox.startsWith(REPLY) && !spec.listener;
+}
+
+function directBindingsOf({ direct }: Attachment): readonly Binding[] {
+  return direct ? Array.from(direct.values(), ({ binding }) => binding) : NO_BINDINGS;
 }
 
 /** Adds `by` to the count for that name. Names with a count of 0 are removed. */

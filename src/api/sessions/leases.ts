@@ -7,6 +7,7 @@ import { HubError } from '../../std/errors.ts';
 import type { LeaseId } from '../../wire/native/frames/lease.ts';
 import { Lease, leaseBytes, leaseHash, copyLeaseId } from '../../wire/native/frames/lease.ts';
 import { LeaseDigest } from './lease-digest.ts';
+import type { ResultWindows } from './result-windows.ts';
 import type { LeaseTokens } from './lease-token.ts';
 
 /** A snapshot of the leases that the client should hold, taken when it is asked to list them. */
@@ -15,6 +16,8 @@ interface LeaseSnapshot {
   readonly byShard: readonly (Deliveries | undefined)[];
   /** The relay's logical time of the snapshot. */
   readonly after: number;
+  /** The results that were waiting for credit. The client may get them after it has made its list. */
+  readonly waiting: readonly LeaseId[];
 }
 
 const NONE: Deliveries = new Map();
@@ -25,6 +28,8 @@ export interface SessionLeasesOptions {
   readonly broker: Broker;
   /** Masks leases, so that the client can't forge any. */
   readonly tokens: LeaseTokens;
+  /** Returns the windows for results, if the session has recently had a result. */
+  readonly results: () => Pick<ResultWindows, 'waitingLeases' | 'has'> | undefined;
   /** Tells the client to abort a lease, which is given in its masked form. */
   readonly abort: (lease: Uint8Array, reason: string) => void;
 }
@@ -95,18 +100,24 @@ export class SessionLeases {
   disagree(count: number, hash: number): boolean {
     // One request at a time: the response to an earlier request would not include later deliveries.
     if (!this.digest.disagrees(count, hash) || this.snapshot) return false;
-    const { session, broker } = this.options;
+    const { session, broker, results } = this.options;
     const { shards, relay } = broker;
     const byShard = Array.from({ length: shards.count }, (_, shard) =>
       shards.owner(shard)?.queues.leaseTable.deliveriesTo(session.session),
     );
-    this.snapshot = { byShard, after: relay.now };
+    this.snapshot = { byShard, after: relay.now, waiting: results()?.waitingLeases() ?? [] };
     return true;
   }
 
   /** Handles the list that the client was asked for. */
   listed(leases: readonly Uint8Array[]): void {
-    if (this.snapshot) this.reconcile(leases, this.snapshot);
+    const { snapshot } = this;
+    if (!snapshot) return;
+    const results = this.options.results();
+    const waiting = snapshot.waiting
+      .filter((lease) => results?.has(lease))
+      .map((lease) => this.bytesOf(lease));
+    this.reconcile([...leases, ...waiting], snapshot);
     this.snapshot = undefined;
   }
 

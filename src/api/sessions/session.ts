@@ -34,6 +34,7 @@ import type { Transport } from './frame-sender.ts';
 import { FrameSender, RESUMED } from './frame-sender.ts';
 import { SessionLeases } from './leases.ts';
 import { SessionPublishes } from './publishes.ts';
+import { ResultWindows } from './result-windows.ts';
 import { SessionSettlements } from './settlements.ts';
 import { SessionSuggestions } from './suggestions.ts';
 import type { TaskLookup } from '../tasks/lookup.ts';
@@ -120,6 +121,8 @@ export class Session implements LocalSession, ClientFrameVisitor {
   private readonly tasks = new Traffic();
   /** Attachments whose deliveries were held back because the connection was full. */
   private readonly blocked = new Set<number>();
+  /** Exists only while results arrive, because most sessions are idle. */
+  private results: ResultWindows | undefined;
   private opening: Opening | undefined;
   private lastFrameAt = 0;
   /** The number of {@link checkAlive} calls since the last frame. */
@@ -143,13 +146,15 @@ export class Session implements LocalSession, ClientFrameVisitor {
       quotas.addAgent(auth.caller),
     ));
     const abort = (lease: Uint8Array, reason: string): void => this.sendAbort(lease, reason);
-    const leases = (this.leases = new SessionLeases({ session: this, broker, tokens, abort }));
+    const results = (): ResultWindows | undefined => this.results;
+    const leases = (this.leases = new SessionLeases({ session: this, broker, tokens, abort, results }));
     const suggestions = (this.suggestions = new SessionSuggestions(broker, sender));
     const context = {
       origin: this.session,
       traffic: this.tasks,
       suggestions,
       reads: (agent: string) => attachments.reads(agent),
+      awaitsResult: (agent: string, shard: number) => attachments.awaitResult(agent, shard),
     };
     this.publishes = new SessionPublishes({ context, publisher, auth, sender, clock });
     const { taskBytes } = settings;
@@ -264,6 +269,7 @@ export class Session implements LocalSession, ClientFrameVisitor {
     });
     this.announcedLevel = FEATURE_LEVEL;
     this.announceLevel();
+    this.releaseUnsent(this.results?.dropAllWaiting());
     if (resumed) this.leases.resumed(hello.inFlight);
     this.reauthorize();
   }
@@ -356,6 +362,8 @@ export class Session implements LocalSession, ClientFrameVisitor {
       this.close(new HubError('deadline', 'heartbeat timeout; reconnect'));
     if (this.connected) this.auth.check(now, this);
     this.sender.trim();
+    this.attachments.expireDirect();
+    if (this.results?.isEmpty) this.results = undefined;
   }
 
   reauthorize(): void {
@@ -384,15 +392,28 @@ export class Session implements LocalSession, ClientFrameVisitor {
   }
 
   deliver(delivery: Delivery): void {
+    const { attachment, lease, isResult } = delivery;
+    if (attachment >= FIRST_ASSIGNED_NUMBER) delivery.attachment = this.attachments.numberOf(attachment);
+    if (!isResult || !lease || this.resultWindows().admit(delivery, lease)) this.send(delivery);
+  }
+
+  private resultWindows(): ResultWindows {
+    return (this.results ??= new ResultWindows({
+      attachments: this.attachments,
+      clock: this.options.clock,
+      send: (delivery) => this.send(delivery),
+    }));
+  }
+
+  private send(delivery: Delivery): void {
     const { namespaceQuota } = this;
-    const { attachment, lease } = delivery;
+    const { lease } = delivery;
     if (lease) {
       if (!delivery.isResult) this.tasks.recordDelivery(lease.shard);
       delivery.lease = this.leases.add(lease);
     }
     const unreadable = this.readsPayloadRefs ? undefined : inlineDelivery(delivery);
     if (unreadable) return this.withhold(lease, unreadablePayload(unreadable));
-    if (attachment >= FIRST_ASSIGNED_NUMBER) delivery.attachment = this.attachments.numberOf(attachment);
     if (!namespaceQuota.names.isDefault) {
       const { bytes, start, end, isResult } = delivery;
       delivery.bytes = namespaceQuota.names.unqualifyBody(bytes, start, end, isResult);
@@ -414,16 +435,22 @@ export class Session implements LocalSession, ClientFrameVisitor {
     this.options.clock.soon(() => this.settlements.fail(masked, error));
   }
 
+  /** Releases the results that have waited for credit in vain. */
+  private releaseUnsent(leases: readonly LeaseId[] = []): void {
+    for (const lease of leases) this.leases.add(lease);
+    for (const lease of leases) this.settlements.release(this.leases.bytesOf(lease));
+  }
+
   private get acceptsDeliveries(): boolean {
     return !this.opening && this.sender.hasRoom;
   }
 
   leaseKept(lease: LeaseId): void {
-    this.leases.add(lease);
+    if (!this.results?.kept(lease)) this.leases.add(lease);
   }
 
   leaseEnded(lease: LeaseId): void {
-    this.leases.remove(lease);
+    if (!this.results?.ended(lease)) this.leases.remove(lease);
   }
 
   abort(lease: LeaseId, reason: string): void {
@@ -463,6 +490,7 @@ export class Session implements LocalSession, ClientFrameVisitor {
       const refusal = this.auth.refusal(attach);
       if (refusal) this.auth.caller.refuse(refusal);
       this.attachments.add(attach, this.options.clock.now(), respond);
+      this.results?.resized(attachment);
     } catch (error) {
       respond(refusalOf(0, toHubError(error)));
     }
@@ -475,6 +503,7 @@ export class Session implements LocalSession, ClientFrameVisitor {
   private removeAttachment(attachment: number): void {
     this.attachments.remove(attachment);
     this.blocked.delete(attachment);
+    this.releaseUnsent(this.results?.remove(attachment));
   }
 
   publish(
@@ -555,6 +584,7 @@ export class Session implements LocalSession, ClientFrameVisitor {
 
   window({ attachment, window }: Window): void {
     this.attachments.resize(attachment, window);
+    this.results?.resized(attachment);
   }
 
   heartbeat({ inFlight, hash }: Heartbeat): void {

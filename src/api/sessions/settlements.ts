@@ -104,6 +104,12 @@ export class SessionSettlements {
     this.processOne(toBinary(SettlementSchema, create(SettlementSchema, { lease, verdict })), item);
   }
 
+  /** Releases a masked lease that the client never had. */
+  release(lease: Uint8Array): void {
+    const verdict = { case: 'released', value: {} } as const;
+    this.processOne(toBinary(SettlementSchema, create(SettlementSchema, { lease, verdict })), undefined);
+  }
+
   /** Calls back, at once if possible, when no settlement waits for the check of its upload. Replaces an earlier callback. */
   afterClaims(callback: () => void): void {
     if (this.claims === 0) callback();

@@ -75,7 +75,14 @@ export class Publisher {
     caller: Caller,
     permissions: Permissions,
     { bytes, tasks, checked, metadata }: Batch,
-    { origin, reads, traffic, suggestions, guard }: SessionContext & Partial<Pick<PublishContext, 'guard'>>,
+    {
+      origin,
+      reads,
+      awaitsResult,
+      traffic,
+      suggestions,
+      guard,
+    }: SessionContext & Partial<Pick<PublishContext, 'guard'>>,
     done: (outcome: PublishOutcome) => void,
   ): () => void {
     const { names } = caller;
@@ -105,6 +112,7 @@ export class Publisher {
       metadata,
       origin,
       reads,
+      awaitsResult,
       traffic,
       suggestions,
       ack,
@@ -150,7 +158,10 @@ interface AckDetails {
 }
 
 /** What the ingress needs to know about the session that publishes. */
-export type SessionContext = Pick<PublishContext, 'origin' | 'reads' | 'traffic' | 'suggestions'>;
+export type SessionContext = Pick<
+  PublishContext,
+  'origin' | 'reads' | 'awaitsResult' | 'traffic' | 'suggestions'
+>;
 
 const NO_SESSION: SessionContext = { origin: '' };
 const AUTHORIZED = { ...NO_SESSION, guard: () => undefined };

@@ -1,6 +1,6 @@
 import { create } from '@bufbuild/protobuf';
 import { checkGroupKey } from '../../core/dead-letter-group.ts';
-import { deadMailbox } from '../../core/mailbox-name.ts';
+import { deadMailbox, replyMailbox } from '../../core/mailbox-name.ts';
 import { refusalOf } from '../../obs/internal-errors.ts';
 import type { Clock } from '../../std/clock.ts';
 import { promised } from '../../std/done.ts';
@@ -83,7 +83,7 @@ export class BulkOperations {
       throw invalid('mailbox', 'group and until_ms select only dead letters; name "dead:<mailbox>"');
     this.checkFilters(request);
     const responses = [
-      ...(await this.purgeFormerShards(request)),
+      ...(await this.purgeOtherShards(request)),
       ...(await this.callPartitions(this.purgeRpc, request)),
     ];
     const purged = responses.reduce((sum, response) => sum + response.purged, 0n);
@@ -109,11 +109,12 @@ export class BulkOperations {
     });
   }
 
-  private async purgeFormerShards(
+  private async purgeOtherShards(
     request: pb.PurgeMailboxRequest,
   ): Promise<readonly pb.PurgeMailboxResponse[]> {
     const { broker } = this;
-    if (broker.shardMap.neverHadRules || broker.cluster.level < RETURN_LEVEL) return [];
+    const isInOneShard = broker.shardMap.neverHadRules && !request.mailbox.startsWith(replyMailbox(''));
+    if (isInOneShard || broker.cluster.level < RETURN_LEVEL) return [];
     await promised((done) => broker.migrations.afterMigration(request.mailbox, done));
     const { responses } = await promised<PartialResponses<pb.PurgeMailboxResponse>>((done) =>
       this.purgeHeldBackRpc.callAvailable(request, done),

@@ -134,6 +134,8 @@ export interface PublishContext {
   readonly origin: string;
   /** Whether the session reads the results of this agent. Default: true. */
   readonly reads?: ((requester: string) => boolean) | undefined;
+  /** Called with the shard of each task whose result goes to the session. */
+  readonly awaitsResult?: ((requester: string, shard: number) => void) | undefined;
   /** The namespace that all names in the tasks must belong to. */
   readonly namespace: string;
   /** Authorizes each task. Returns an error if the publisher may not publish the task. */
@@ -413,6 +415,8 @@ export class Ingress {
     if (scan.head.kind === Kind.broadcast) return this.broadcast(bytes, start, end, index, context, limit);
     const { shard } = this;
     const full = limit ?? this.full(shard, scan.mailbox) ?? this.recordsFull(shard);
+    if (!full && (scan.head.flags & (Flag.wantsResult | Flag.shared)) === Flag.wantsResult)
+      context.awaitsResult?.(scan.requester, shard);
     // A republished schedule may have changed, so don't acknowledge it as a duplicate.
     if (full && scan.head.kind === Kind.schedule) throw full;
     const duplicates = context.duplicates?.isChecked(index) ? context.duplicates : undefined;

@@ -62,6 +62,7 @@ export class Owner {
     const log = (this.log = new LogGroup(options, state, {
       leaseTag: (lease) => queues.leaseTable.tagOf(lease),
       fenced: (error) => this.stop(error),
+      isServed: (queue) => delivery.replyQueues.isServed(queue),
     }));
     const offload = (this.offload = new OffloadGroup(options, state, log));
     const queues: QueueGroup = (this.queues = new QueueGroup(options, state, log, {
@@ -89,6 +90,7 @@ export class Owner {
       queues,
       streams,
       trees,
+      { isAwaited: (slot) => delivery.replyQueues.isAwaited(slot) },
     ));
     const delivery: DeliveryGroup = (this.delivery = new DeliveryGroup(
       options,
@@ -282,7 +284,16 @@ export class Owner {
     audience.update(consumer.mailbox);
     // If this was the last worker, listeners get the tasks that were waiting for a worker.
     if (!subscriptions.hasWorkers(consumer.mailbox)) this.delivery.dispatcher.wake(consumer.mailbox);
-    this.state.mailboxes.release(consumer.mailbox);
+    const { mailboxes } = this.state;
+    if (mailboxes.isReplyQueue(consumer.mailbox) && mailboxes.queued[consumer.mailbox]! > 0)
+      this.tasks.migrator.reconsiderResults();
+    mailboxes.release(consumer.mailbox);
+  }
+
+  /** Pauses or resumes deliveries. A pause sends the direct results through the outbox. */
+  pause(paused: boolean): void {
+    this.delivery.dispatcher.pause(paused);
+    this.tasks.migrator.reconsiderResults();
   }
 
   /** Call when the consumer can accept more: its window has grown, or its sink is ready again. */

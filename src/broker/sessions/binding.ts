@@ -1,5 +1,5 @@
 import { Share } from '../../core/lending/shared-window.ts';
-import { replyMailbox } from '../../core/mailbox-name.ts';
+import { isReplyQueue, replyMailbox } from '../../core/mailbox-name.ts';
 import type { Consumer, ConsumerSpec } from '../owner/delivery/consumer.ts';
 import type { Owner } from '../owner/owner.ts';
 
@@ -12,7 +12,7 @@ export interface Binding {
   window: number;
   /** At the gateway: its part of the window that the worker shares among all partitions, if it has such a window. */
   readonly share: Share | undefined;
-  /** The consumers at the owner, if that is local: one, and for results a second one at the session's reply queue. */
+  /** The consumers at the owner, if that is local: one, and with a reply mailbox a second one at the session's queue. */
   consumers: readonly Consumer[];
   /** Number of unfinished tasks that remote owners have delivered through it. */
   relayed: number;
@@ -31,7 +31,7 @@ export function bind(binding: Binding, owner: Owner): void {
   const { mailbox } = binding;
   const spec =
     binding.window === binding.spec.window ? binding.spec : { ...binding.spec, window: binding.window };
-  const hasReplyQueue = mailbox.startsWith('reply:') && !spec.listener;
+  const hasReplyQueue = mailbox.startsWith('reply:') && !spec.listener && !isReplyQueue(mailbox);
   // Attach the reply queue first: other sessions get the contents of a queue whose session is not attached.
   const queue =
     hasReplyQueue && owner.attach(replyMailbox(mailbox.slice('reply:'.length), spec.sink.session), spec);

@@ -1,4 +1,4 @@
-import { deadMailbox } from '../../core/mailbox-name.ts';
+import { deadMailbox, isReplyQueue } from '../../core/mailbox-name.ts';
 import { checkQualified } from '../../core/namespace.ts';
 import { Kind, MAX_DELIVERIES, State } from '../../core/shard/task-table.ts';
 import type { Clock } from '../../std/clock.ts';
@@ -44,7 +44,10 @@ export function purge(
   );
 }
 
-/** Like {@link purge}, for the tasks that wait in a former shard of their mailbox, behind one that is running there. */
+/**
+ * Like {@link purge}, for what waits outside the shard of its mailbox: direct results, and the tasks behind one that is running
+ * in a former shard.
+ */
 export function purgeHeldBack(
   owners: readonly Owner[],
   clock: Clock,
@@ -56,11 +59,13 @@ export function purgeHeldBack(
   for (const owner of owners) {
     const { state } = owner;
     const { migrator, transitions } = owner.tasks;
-    for (const slot of migrator.heldBack()) {
-      const isWaiting = state.tasks.kind[slot] === Kind.task && state.tasks.state[slot] !== State.dead;
+    const isWaitingTask = (slot: number): boolean =>
+      state.tasks.kind[slot] === Kind.task && state.tasks.state[slot] !== State.dead;
+    const slots = [...migrator.heldBack().filter(isWaitingTask), ...migrator.directResults()];
+    for (const slot of slots) {
       const isSelected =
-        addresseeOf(state, slot) === mailbox && (ids.size === 0 || ids.has(fieldsOf(state, slot).id));
-      if (isWaiting && isSelected && transitions.purge(slot, clock.now())) count++;
+        belongsTo(addresseeOf(state, slot), mailbox) && (ids.size === 0 || ids.has(fieldsOf(state, slot).id));
+      if (isSelected && transitions.purge(slot, clock.now())) count++;
     }
   }
   for (const owner of owners)
@@ -111,12 +116,8 @@ function applyToMatching(
   const { logWriter } = owner.log;
   const { tasks, mailboxes } = state;
   const ids = new Set(taskIds);
-  const replyQueuePrefix = `${mailbox}#`;
   const found: { slot: number; order: number; tag: number }[] = [];
-  const isHere = (slot: number): boolean => {
-    const name = mailboxes.name(tasks.mailbox[slot]!);
-    return name === mailbox || (name.startsWith(replyQueuePrefix) && mailbox.startsWith('reply:'));
-  };
+  const isHere = (slot: number): boolean => belongsTo(mailboxes.name(tasks.mailbox[slot]!), mailbox);
   const visit = (_owner: Owner, slot: number): void => {
     if (!isHere(slot) || tasks.state[slot] === State.leased) return;
     if (ids.size === 0 ? tasks.kind[slot] !== Kind.schedule : ids.has(fieldsOf(state, slot).id))
@@ -150,6 +151,11 @@ function applyToMatching(
     if (slot !== undefined) visit(owner, slot);
   }
   applyToFound();
+}
+
+/** Whether `name` is the mailbox, or one of its reply queues. */
+function belongsTo(name: string, mailbox: string): boolean {
+  return name === mailbox || (isReplyQueue(name) && name.startsWith(`${mailbox}#`));
 }
 
 /** Checked right before the change, because a dead letter may be replayed and fail again during the scan. */

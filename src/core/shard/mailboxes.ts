@@ -25,13 +25,19 @@ export class Mailboxes {
   private references = new Uint32Array(0);
   private roles = new Uint8Array(0);
   private inDefaultNamespace = new Uint8Array(0);
+  private replyQueues = 0;
   private readonly sizeByNamespace = new Map<string, number>();
 
   get size(): number {
     return this.ids.size;
   }
 
-  /** The number of mailboxes of a namespace other than the default one. */
+  /** The number of mailboxes that count against their limit. Reply queues don't, because a session has one in many shards. */
+  get limitedSize(): number {
+    return this.ids.size - this.replyQueues;
+  }
+
+  /** The part of {@link limitedSize} that belongs to a namespace other than the default one. */
   sizeOf(namespace: string): number {
     return this.sizeByNamespace.get(namespace) ?? 0;
   }
@@ -116,7 +122,8 @@ export class Mailboxes {
   }
 
   private count(id: number, change: number): void {
-    if (this.inDefaultNamespace[id]) return;
+    if (this.isReplyQueue(id)) this.replyQueues += change;
+    if (this.isReplyQueue(id) || this.inDefaultNamespace[id]) return;
     const namespace = this.namespace(id);
     const size = this.sizeOf(namespace) + change;
     if (size > 0) this.sizeByNamespace.set(namespace, size);

@@ -232,6 +232,11 @@ export class ShardState {
     return this.tasks.state[slot] === State.dead && this.tasks.kind[slot] === Kind.result;
   }
 
+  /** Whether the slot holds a direct result, see `Flag.direct`. */
+  isDirect(slot: number): boolean {
+    return this.tasks.kind[slot] === Kind.result && (this.tasks.flags[slot]! & Flag.direct) !== 0;
+  }
+
   /** Whether the task has steps, so that only a worker that reads its journal may get it. */
   hasSteps(slot: number): boolean {
     return this.streams.get(slot)?.journal.hasSteps === true;
@@ -261,7 +266,7 @@ export class ShardState {
     return entry >= 0 && this.dedup.slot(entry) === NONE && this.dedup.outcome(entry) === outcome;
   }
 
-  /** Adds a task from a copy that the owner wrote, without checking for a duplicate. */
+  /** Adds a copy or a direct entry that the owner wrote, without checking for a duplicate. */
   adopt(incoming: IncomingTask): number {
     const slot = this.insert(incoming);
     if (this.dedupRestored) this.registerId(slot, incoming.a, incoming.b, incoming.c, incoming.d);

@@ -6,6 +6,12 @@ export const NONE = 0xffffffff;
 /** The maximum number of tasks per record. It lets sequence number and index fit into one exact 53-bit number. */
 export const MAX_RECORD_TASKS = 8192;
 
+/**
+ * The index of the first direct entry in an owner's record. The copies of broadcasts have the lower indexes, and must keep
+ * them in a reader that skips direct entries.
+ */
+export const FIRST_DIRECT_INDEX = MAX_RECORD_TASKS / 2;
+
 /** The highest delivery number of a task, which has 16 bits in a lease. */
 export const MAX_DELIVERIES = 0xffff;
 
@@ -23,6 +29,8 @@ export const Kind = { task: 0, result: 1, broadcast: 2, moved: 3, schedule: 4, t
 export const Flag = {
   /** The requester wants the result. */
   wantsResult: 1,
+  /** The same bit in a result: the result has not passed through the outbox, and waits for one session. */
+  direct: 1,
   /** The task has a deadline. */
   deadline: 2,
   /** The task must not be delivered before a certain time. */

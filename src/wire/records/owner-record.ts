@@ -58,7 +58,7 @@ export interface TaskEnding {
   /** When its last worker received it, in Unix milliseconds; 0 if no worker holds it. */
   readonly startedAt: number;
   /**
-   * A serialized `agenthub.v1.Result`. `undefined` means the one that the preceding `post` sends, because a large result
+   * A serialized `agenthub.v1.Result`. `undefined` means the one that the preceding `post` or `direct` has, because a large result
    * fits into a record only once.
    */
   readonly result: Uint8Array | undefined;
@@ -101,6 +101,8 @@ export interface OwnerOperations {
   fanout(mailboxes: readonly string[], type: string, entry: Uint8Array): void;
   copy(task: CopiedTask, entry: Uint8Array): void;
   post(message: OutboxMessageFields): void;
+  /** Adds an entry to a mailbox of this shard, without the outbox. It is not checked for a duplicate. */
+  direct(mailbox: string, type: string, entry: Uint8Array): void;
   forwarded(destination: number, upTo: number): void;
   /** The task was delivered through a service without acknowledgements. A result may follow. */
   expect(id: string, mailbox: string, type: string, requester: string): void;
@@ -141,6 +143,12 @@ const MARKS_SHIFT = 24;
 const SLOT_MASK = 0x3fff_ffff;
 /** Likewise, the highest bit of the slot marks a lease that resumes. */
 const RESUMES = 0x8000_0000;
+
+/**
+ * A `direct` operation is stored as a `post` with this number. Release 0.2.0 takes that for a message that it has already
+ * forwarded, so a single broker can return to that release.
+ */
+const DIRECT_NUMBER = 0;
 
 const Op = {
   lease: 1,
@@ -310,6 +318,10 @@ export class OwnerRecordWriter implements OwnerOperations {
     this.entry(entry);
   }
 
+  direct(mailbox: string, type: string, entry: Uint8Array): void {
+    this.post({ destination: 0, number: DIRECT_NUMBER, mailbox, type, entry });
+  }
+
   private entry(entry: Uint8Array): void {
     this.version = Math.max(this.version, versionOf(entry));
     this.writer.bytes(entry);
@@ -324,6 +336,11 @@ export class OwnerRecordWriter implements OwnerOperations {
     if (head.kind === Kind.treeMessage) this.version = Math.max(this.version, STREAMS_VERSION);
     this.outboxEntryAt = beginEntry(this.writer, 0, 0, head);
     return this.writer;
+  }
+
+  /** Like {@link beginPost}, for a {@link direct} entry. */
+  beginDirect(mailbox: string, type: string, head: EntryHead): ByteWriter {
+    return this.beginPost(0, DIRECT_NUMBER, mailbox, type, head);
   }
 
   endPost(): void {
@@ -607,15 +624,13 @@ export function readOwner(bytes: Uint8Array, cache: TextCache, visitor: OwnerOpe
         visitor.copy({ ...task, ...readSnapshotTail(reader) }, entry());
         break;
       }
-      case Op.post:
-        visitor.post({
-          destination: reader.u16(),
-          number: reader.f64(),
-          mailbox: name(),
-          type: name(),
-          entry: entry(),
-        });
+      case Op.post: {
+        const destination = reader.u16();
+        const number = reader.f64();
+        if (number === DIRECT_NUMBER) visitor.direct(name(), name(), entry());
+        else visitor.post({ destination, number, mailbox: name(), type: name(), entry: entry() });
         break;
+      }
       case Op.forwarded:
         visitor.forwarded(reader.u16(), reader.f64());
         break;

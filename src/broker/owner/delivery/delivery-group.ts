@@ -41,7 +41,12 @@ export class DeliveryGroup implements Lifecycle {
   ) {
     const poll = (mailbox: number): void => this.dispatcher.poll(mailbox);
     this.poisonDetector = options.poisonDetector;
-    this.replyQueues = new ReplyQueues({ ...options, state, subscriptions });
+    this.replyQueues = new ReplyQueues({
+      ...options,
+      state,
+      subscriptions,
+      dispatcher: () => this.dispatcher,
+    });
     this.prefetcher = new Prefetcher({
       ...options,
       state,

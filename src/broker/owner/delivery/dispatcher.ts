@@ -93,13 +93,14 @@ export interface DispatcherOptions {
 export class Dispatcher {
   /** True between {@link open} and {@link close}. */
   isOpen = false;
+  /** Set by {@link pause}. */
+  isPaused = false;
   private readonly options: DispatcherOptions;
   /** Mailboxes that may have something to deliver. */
   private readonly dirty = new DirtySet();
   /** Mailboxes whose deliveries are on hold, see {@link holdUntilRequeued}. */
   private readonly held = new Set<number>();
   private readonly delivery = new Delivery();
-  private isPaused = false;
   private running = false;
   /** Caches `options.deliveryBlocked()` for one run. The call takes 0.2 µs. */
   private deliveryBlocked: boolean | undefined;

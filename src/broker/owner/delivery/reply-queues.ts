@@ -1,8 +1,12 @@
 import type { ShardState } from '../../../core/shard/state.ts';
 import type { Subscriptions } from '../../../core/shard/subscription.ts';
+import type { Clock } from '../../../std/clock.ts';
 import type { Consumer } from './consumer.ts';
 
 const NO_QUEUES: ReadonlySet<number> = new Set();
+
+/** How long a direct result waits for credit of its session, in milliseconds. */
+const DIRECT_WAIT_MS = 1000;
 
 /** Options of {@link ReplyQueues}. */
 export interface ReplyQueuesOptions {
@@ -10,11 +14,15 @@ export interface ReplyQueuesOptions {
   readonly subscriptions: Subscriptions<Consumer>;
   /** Whether the session is disconnected but may still resume. */
   readonly isAway: (session: string) => boolean;
+  readonly dispatcher: () => { readonly isOpen: boolean; readonly isPaused: boolean };
+  readonly clock: Clock;
 }
 
 /**
  * The reply queues of a shard, each of which holds the results for one session. When that session has ended or stopped
  * reading results, its queue is an orphan, and other sessions of the agent receive the results.
+ *
+ * A queue may exist in several shards. Outside the shard of the agent's reply mailbox, it has only direct results.
  */
 export class ReplyQueues {
   private readonly options: ReplyQueuesOptions;
@@ -40,6 +48,29 @@ export class ReplyQueues {
     const queues = this.queues.get(base);
     if (queues) queues.add(mailbox);
     else this.queues.set(base, new Set([mailbox]));
+  }
+
+  /** Whether this is the name of a reply queue whose session is attached to it, and gets deliveries. */
+  isServed(name: string): boolean {
+    const { state, subscriptions, dispatcher } = this.options;
+    const queue = state.mailboxes.find(name);
+    if (queue < 0 || !state.mailboxes.isReplyQueue(queue)) return false;
+    return subscriptions.hasWorkers(queue) && !dispatcher().isPaused;
+  }
+
+  /**
+   * Whether a direct result that has no lease should stay for its session. A session that has yet to report its leases may
+   * hold the result, and could not settle it after a move.
+   */
+  isAwaited(slot: number): boolean {
+    const { state, subscriptions, isAway, dispatcher, clock } = this.options;
+    const { isOpen, isPaused } = dispatcher();
+    if (!isOpen) return true;
+    if (isPaused) return false;
+    const queue = state.tasks.mailbox[slot]!;
+    if (!subscriptions.hasWorkers(queue)) return isAway(sessionOf(state.mailboxes.name(queue)));
+    // The clock may have been set back.
+    return Math.abs(clock.now() - state.tasks.accepted[slot]!) < DIRECT_WAIT_MS;
   }
 
   /** The reply queues that belong to this reply mailbox. */
@@ -73,7 +104,7 @@ export class ReplyQueues {
     if (!mailboxes.isReplyQueue(mailbox) || subscriptions.hasWorkers(mailbox)) return mailbox;
     const name = mailboxes.name(mailbox);
     const base = mailboxes.find(baseOf(name));
-    if (base < 0 || isAway(name.slice(name.indexOf('#') + 1))) return mailbox;
+    if (base < 0 || isAway(sessionOf(name))) return mailbox;
     const orphans = this.orphans.get(base);
     if (orphans) orphans.add(mailbox);
     else this.orphans.set(base, new Set([mailbox]));
@@ -90,6 +121,11 @@ export class ReplyQueues {
     this.orphans.delete(mailbox);
     return orphans;
   }
+}
+
+/** The session that a reply queue belongs to. */
+function sessionOf(queue: string): string {
+  return queue.slice(queue.indexOf('#') + 1);
 }
 
 /** The reply mailbox that a reply queue belongs to. */

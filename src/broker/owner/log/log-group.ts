@@ -7,6 +7,7 @@ import type { GroupOptions } from '../options.ts';
 import type { LogWriterOptions } from './log-writer.ts';
 import { LogWriter } from './log-writer.ts';
 import { OutboxRelay } from './outbox-relay.ts';
+import type { OutboxWriterOptions } from './outbox-writer.ts';
 import { OutboxWriter } from './outbox-writer.ts';
 import { ReadBarrier } from './read-barrier.ts';
 import { Replayer } from './replay.ts';
@@ -30,7 +31,11 @@ export class LogGroup implements Lifecycle {
   constructor(
     options: GroupOptions<'log' | 'shardMap' | 'textCache' | 'groupCommit' | 'forward' | 'level'>,
     state: ShardState,
-    { leaseTag, fenced }: Pick<LogWriterOptions, 'leaseTag' | 'fenced'>,
+    {
+      leaseTag,
+      fenced,
+      isServed,
+    }: Pick<LogWriterOptions & OutboxWriterOptions, 'leaseTag' | 'fenced' | 'isServed'>,
   ) {
     this.idKey = idKey(options.log.generation);
     this.replayer = new Replayer(state, options.textCache, this.idKey);
@@ -38,7 +43,7 @@ export class LogGroup implements Lifecycle {
     const applied = (): number => state.ownerSequence;
     const logWriter = new LogWriter({ ...options, leaseTag, applied, fenced });
     this.logWriter = logWriter;
-    this.outbox = new OutboxWriter({ ...options, state, logWriter });
+    this.outbox = new OutboxWriter({ ...options, state, logWriter, isServed });
     this.outboxRelay = new OutboxRelay({ ...options, state, logWriter });
   }
 

@@ -1,4 +1,5 @@
 import type { Epoch } from '../../../core/shard/state.ts';
+import { FIRST_DIRECT_INDEX } from '../../../core/shard/task-table.ts';
 import type { Timer } from '../../../std/clock.ts';
 import type { FencedAppendsOptions } from './fenced-appends.ts';
 import { FencedAppends } from './fenced-appends.ts';
@@ -7,7 +8,10 @@ import { PendingLeases } from './pending-leases.ts';
 import type { GroupCommitWindow } from './group-commit.ts';
 import { OwnerRecordWriter } from '../../../wire/records/owner-record.ts';
 
-/** A record is sealed once it has about this many bytes. */
+/**
+ * A record is sealed once it has about this many bytes. A direct entry takes more than 48, so a record has fewer of them than
+ * it can index.
+ */
 const RECORD_BYTES = 192 * 1024;
 /** Leases are written when they are this old, in milliseconds. Most tasks have ended by then. */
 const LEASE_MS = 20;
@@ -22,8 +26,6 @@ const MAX_COMBINED_BYTES = 6 * 1024 * 1024;
 const MAX_BACKLOG_BYTES = 16 * 1024 * 1024;
 /** Maximum number of leases in one record. */
 const MAX_LEASES = 16_384;
-/** Maximum number of broadcast copies in one record, slightly below the number of tasks that a record can index. */
-const MAX_FANOUT_TASKS = 8000;
 
 /** Called when a transition is committed, or when it is known that it never will be. */
 export type Waiter = () => void;
@@ -136,7 +138,7 @@ export class LogWriter {
 
   /** Reserves room for this many broadcast copies, sealing the current record if necessary. */
   reserve(copies: number): void {
-    if (this.fannedOut + copies > MAX_FANOUT_TASKS || this.batch.record.length > RECORD_BYTES) this.seal();
+    if (this.fannedOut + copies > FIRST_DIRECT_INDEX || this.batch.record.length > RECORD_BYTES) this.seal();
     this.fannedOut += copies;
   }
 

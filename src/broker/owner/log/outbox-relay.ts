@@ -56,6 +56,11 @@ export class OutboxRelay {
     return bytes;
   }
 
+  /** Whether the last append to the destination has failed. */
+  isFailing(destination: number): boolean {
+    return this.failing.has(destination);
+  }
+
   /** Marks a destination as having new messages, which the next {@link run} sends in one batch. */
   mark(destination: number): void {
     this.dirty.add(destination);

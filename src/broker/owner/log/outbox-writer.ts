@@ -1,11 +1,12 @@
 import type { ShardMap } from '../../../core/placement/shard-map.ts';
+import type { Random } from '../../../std/clock.ts';
 import { mix } from '../../../std/hash/murmur3.ts';
 import { keptMailbox, replyMailbox, sourceMailbox } from '../../../core/mailbox-name.ts';
 import { TREE_MESSAGES_MAILBOX } from '../../../core/namespace.ts';
 import type { ShardState } from '../../../core/shard/state.ts';
 import { Flag, Kind, NONE } from '../../../core/shard/task-table.ts';
 import { ByteWriter } from '../../../wire/codec/bytes.ts';
-import { JOURNAL_LEVEL } from '../../../wire/feature-level.ts';
+import { DIRECT_RESULTS_LEVEL, JOURNAL_LEVEL } from '../../../wire/feature-level.ts';
 import { ResultFieldsScan } from '../../../wire/native/tasks/task-scan.ts';
 import {
   encodeEntry,
@@ -52,11 +53,15 @@ export interface OutboxWriterOptions {
   readonly textCache: TextCache;
   /** The feature level of the cluster. */
   readonly level: () => number;
+  readonly random: Random;
+  /** Whether a session can take results from the reply queue with this name in this shard. */
+  readonly isServed: (queue: string) => boolean;
 }
 
 /**
  * The writing side of a shard's transactional outbox: adds results, tasks and tree messages to the log, and
- * stores kept results. Messages are numbered per destination, so that the destination accepts each only once.
+ * stores kept results. Messages are numbered per destination, so that the destination accepts each only once. A result
+ * whose session waits in this shard is a direct entry instead, and enters the outbox only if the session does not take it.
  */
 export class OutboxWriter {
   private readonly options: OutboxWriterOptions;
@@ -91,7 +96,7 @@ export class OutboxWriter {
     output: ResultPayload | undefined,
     report?: TreeReport,
   ): boolean {
-    const { state, logWriter, shardMap, textCache } = this.options;
+    const { state, logWriter, textCache } = this.options;
     const { tasks, types, batches } = state;
     const now = outcome.finishedAtMs;
     if (!this.wantsResult(slot)) {
@@ -116,10 +121,18 @@ export class OutboxWriter {
           type,
           now,
         )
-      : this.begin(Kind.result, shardMap.shardOfBytes(reply, to), to, type, now);
+      : this.beginResult(reply, to, type, now);
     writeResult(writer, record, fields, outcome, output);
     logWriter.record.endPost();
     return true;
+  }
+
+  /** Begins a result for the reply mailbox or reply queue `to`, whose name is also available as `bytes`. */
+  private beginResult(bytes: Uint8Array, to: string, type: string, now: number): ByteWriter {
+    const { shardMap, isServed, level } = this.options;
+    return isServed(to) && level() >= DIRECT_RESULTS_LEVEL
+      ? this.beginDirect(Kind.result, to, type)
+      : this.begin(Kind.result, shardMap.shardOfBytes(bytes, to), to, type, now);
   }
 
   /** Whether the requester wants a result. */
@@ -223,6 +236,16 @@ export class OutboxWriter {
     hash[2] = number % 0x1_0000_0000;
     hash[3] = Math.floor(number / 0x1_0000_0000);
     return logWriter.record.beginPost(destination, number, mailbox, type, this.head);
+  }
+
+  /** Like {@link begin}, for an entry that stays in this shard. It has no number to derive an id from. */
+  private beginDirect(kind: number, mailbox: string, type: string): ByteWriter {
+    const { logWriter, random } = this.options;
+    const { head } = this;
+    head.kind = kind;
+    head.deadline = 0;
+    for (let word = 0; word < head.hash.length; word++) head.hash[word] = random.uint32();
+    return logWriter.record.beginDirect(mailbox, type, head);
   }
 
   /**

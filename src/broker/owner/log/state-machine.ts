@@ -2,7 +2,16 @@ import type { IncomingTask, DeadLetterReason } from '../../../core/shard/state.t
 import type { IdKey } from '../../../std/hash/id-hash.ts';
 import { broadcastMailboxFor } from '../../../core/namespace.ts';
 import { outranks, type ShardState } from '../../../core/shard/state.ts';
-import { Flag, ENTRY_FLAGS, Kind, NONE, orderOf, sequenceOf, State } from '../../../core/shard/task-table.ts';
+import {
+  FIRST_DIRECT_INDEX,
+  Flag,
+  ENTRY_FLAGS,
+  Kind,
+  NONE,
+  orderOf,
+  sequenceOf,
+  State,
+} from '../../../core/shard/task-table.ts';
 import type { Subject } from '../../../log/log.ts';
 import { HubError } from '../../../std/errors.ts';
 import { ByteReader } from '../../../wire/codec/bytes.ts';
@@ -129,7 +138,9 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
   private typeIds: number[] = [];
   /** Number of tasks that the current owner record has fanned out so far. */
   private fanoutCount = 0;
-  /** The entry of the latest outbox message in the current record. */
+  /** Number of direct entries in the current owner record so far. */
+  private directCount = 0;
+  /** The latest outbox message or direct entry in the current record. */
   private posted: Uint8Array | undefined;
   /** The parts of the checkpoint that is being applied. */
   private readonly parts = new CheckpointParts();
@@ -221,6 +232,7 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
     this.now = head.now;
     this.latest = Math.max(this.latest, head.now);
     this.fanoutCount = 0;
+    this.directCount = 0;
     readOwner(this.bytes, this.textCache, this);
   }
 
@@ -457,6 +469,23 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
     this.listener.posted(destination);
   }
 
+  direct(mailbox: string, type: string, bytes: Uint8Array): void {
+    const { incoming, state } = this;
+    this.openOwnerBatch();
+    this.readEntry(bytes);
+    if (incoming.kind === Kind.result) incoming.flags |= Flag.direct;
+    incoming.order = orderOf(this.sequence, FIRST_DIRECT_INDEX + this.directCount++);
+    incoming.tag = this.tag;
+    incoming.batch = this.batch;
+    incoming.mailbox = state.mailboxes.acquire(mailbox);
+    incoming.type = state.types.acquire(type);
+    const slot = state.adopt(incoming);
+    state.mailboxes.release(incoming.mailbox);
+    state.types.release(incoming.type);
+    this.posted = bytes;
+    this.listener.arrived(slot);
+  }
+
   forwarded(destination: number, upTo: number): void {
     this.state.outbox.forwarded(destination, upTo);
   }
@@ -587,7 +616,7 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
   }
 }
 
-/** The serialized result that an outbox message carries. */
+/** The serialized result that an outbox message or a direct entry carries. */
 function resultIn(entry: Uint8Array): Uint8Array {
   const body = entryBody(entry, 0);
   return entryKind(entry, 0) === Kind.treeMessage ? readTreeMessage(body).result : body;

@@ -24,6 +24,7 @@ import { damageMessage } from '../offload/task-contents.ts';
 import type { Transitions } from './transitions.ts';
 import type { KeyScheduler } from '../queues/key-scheduler.ts';
 import type { LogWriter } from '../log/log-writer.ts';
+import type { OutboxRelay } from '../log/outbox-relay.ts';
 import type { EventWriter } from '../streams/event-writer.ts';
 import type { TreeWriter } from '../trees/tree-writer.ts';
 import { addresseeOf, entryOf, fieldsOf, keysOf } from './task-fields.ts';
@@ -60,8 +61,11 @@ export interface MigratorOptions {
   readonly trees: TreeWriter;
   readonly contents: TaskContents;
   readonly logWriter: LogWriter;
+  readonly outboxRelay: OutboxRelay;
   readonly keyScheduler: KeyScheduler;
   readonly serialKeys: SerialKeys;
+  /** Whether a direct result that has no lease should stay for its session. */
+  readonly isAwaited: (slot: number) => boolean;
   /** The feature level of the cluster. */
   readonly level: () => number;
 }
@@ -69,6 +73,8 @@ export interface MigratorOptions {
 /**
  * Migrates tasks, results and dead letters to the shards that the placement rules assign to their mailboxes, in order
  * of acceptance. A leased task stays until it is requeued. So do the later tasks of its serial key.
+ *
+ * A direct result that its session does not take migrates too, even within this shard, and becomes an ordinary result.
  */
 export class Migrator {
   private readonly options: MigratorOptions;
@@ -77,12 +83,19 @@ export class Migrator {
   private position = 0;
   /** Orders of tasks that wait for {@link reconsider}. */
   private deferred: number[] = [];
+  /** Orders of direct results that wait for {@link reconsiderResults}. Most have ended by then. */
+  private awaited: number[] = [];
   private timer: Timer | undefined;
   private closed = false;
   private isLoading = false;
 
   constructor(options: MigratorOptions) {
     this.options = options;
+  }
+
+  /** Whether direct results are about to enter the outbox. */
+  get hasResultsToMove(): boolean {
+    return this.directResultsAmong(this.unscanned()).length > 0;
   }
 
   /** Whether tasks are still to be checked, or have left and may not be in the log of their new shard yet. */
@@ -99,10 +112,13 @@ export class Migrator {
   /** Scans all tasks. Call after a takeover and when the rules change. */
   scanAll(): void {
     const { state, shardMap } = this.options;
-    if (shardMap.neverHadRules) return;
+    const { neverHadRules } = shardMap;
+    if (neverHadRules && state.resultBytes === 0) return;
     const { tasks } = state;
     const orders: number[] = [];
-    for (const slot of tasks.slots()) orders.push(tasks.order[slot]!);
+    for (const slot of tasks.slots())
+      if (!neverHadRules || state.isDirect(slot)) orders.push(tasks.order[slot]!);
+    this.awaited = [];
     this.waiting = [...Float64Array.from(orders).sort()];
     this.position = 0;
     this.scheduleStep();
@@ -110,8 +126,10 @@ export class Migrator {
 
   /** Checks a task that has arrived, been requeued or been dead-lettered. */
   consider(slot: number): void {
-    if (this.options.shardMap.neverHadRules || !this.destination(slot)) return;
-    this.waiting.push(this.options.state.tasks.order[slot]!);
+    const { state, shardMap } = this.options;
+    if (state.isDirect(slot) ? this.keepsResult(slot) : shardMap.neverHadRules || !this.destination(slot))
+      return;
+    this.waiting.push(state.tasks.order[slot]!);
     this.scheduleStep();
   }
 
@@ -131,11 +149,37 @@ export class Migrator {
     this.scheduleStep();
   }
 
+  /** Checks the direct results that were awaited. Those with a lease are checked when they are requeued. */
+  reconsiderResults(): void {
+    const { state } = this.options;
+    const { awaited } = this;
+    this.awaited = [];
+    for (const order of awaited) {
+      const slot = state.at(order);
+      if (slot !== NONE && this.isFree(slot)) this.consider(slot);
+    }
+  }
+
   /** The slots of the tasks that belong elsewhere, and are leased or wait for another task. */
   heldBack(): number[] {
     return this.deferred
       .map((order) => this.options.state.at(order))
       .filter((slot) => this.isMisplaced(slot));
+  }
+
+  /** The slots of the direct results that have no lease, and of some others. A slot may occur twice. */
+  directResults(): number[] {
+    return this.directResultsAmong([...this.awaited, ...this.unscanned()]);
+  }
+
+  private directResultsAmong(orders: readonly number[]): number[] {
+    const { state } = this.options;
+    return orders.map((order) => state.at(order)).filter((slot) => slot !== NONE && state.isDirect(slot));
+  }
+
+  /** The orders that are still to be checked, including that of a task that is being loaded. */
+  private unscanned(): number[] {
+    return this.waiting.slice(this.isLoading ? Math.max(0, this.position - 1) : this.position);
   }
 
   /** The serial keys and the runs of schedules that have yet to migrate, as `movingKeyHash` values. */
@@ -186,12 +230,14 @@ export class Migrator {
   }
 
   private step(): void {
-    const { state, logWriter } = this.options;
+    const { state, logWriter, outboxRelay } = this.options;
     let scanned = 0;
     let moved = 0;
     let bytes = 0;
-    if (state.outbox.size > MAX_OUTBOX_SIZE || state.outbox.bytes + logWriter.sealedBytes > MAX_OUTBOX_BYTES)
-      return this.scheduleStep();
+    if (outboxRelay.drainingBytes + logWriter.sealedBytes > MAX_OUTBOX_BYTES) return this.scheduleStep();
+    // A shard that refuses its messages must not hold up the results for other shards.
+    const movesOnlyResults =
+      state.outbox.size > MAX_OUTBOX_SIZE || state.outbox.bytes + logWriter.sealedBytes > MAX_OUTBOX_BYTES;
     while (
       this.position < this.waiting.length &&
       scanned < MAX_SCANNED &&
@@ -199,7 +245,9 @@ export class Migrator {
       bytes < MAX_MOVED_BYTES
     ) {
       scanned++;
-      const slot = state.at(this.waiting[this.position++]!);
+      const slot = state.at(this.waiting[this.position]!);
+      if (movesOnlyResults && slot !== NONE && !state.isDirect(slot)) break;
+      this.position++;
       if (slot === NONE || !this.mayMove(slot)) continue;
       if (state.offloadedOf(slot)) return this.loadAndMove(slot);
       moved++;
@@ -218,6 +266,7 @@ export class Migrator {
   /** Whether the task belongs elsewhere, and can move now. Defers it if it can't. */
   private mayMove(slot: number): boolean {
     const { state, events, trees, keyScheduler } = this.options;
+    if (state.isDirect(slot)) return this.isFree(slot) && !this.keepsResult(slot);
     if (!this.destination(slot)) return false;
     const mustWait =
       !this.isFree(slot) ||
@@ -227,6 +276,14 @@ export class Migrator {
       keyScheduler.isBehindAnother(slot);
     if (mustWait) this.deferred.push(state.tasks.order[slot]!);
     return !mustWait;
+  }
+
+  /** Whether a direct result stays for now. Defers it if so. */
+  private keepsResult(slot: number): boolean {
+    const { state, isAwaited, outboxRelay } = this.options;
+    const stays = isAwaited(slot) || outboxRelay.isFailing(this.destination(slot)!.shard);
+    if (stays) this.awaited.push(state.tasks.order[slot]!);
+    return stays;
   }
 
   /** The mailboxes that may have tasks to migrate, as `movingKeyHash` values. */
@@ -324,7 +381,7 @@ export class Migrator {
     }
     mailbox = prefix + mailbox;
     const shard = shardMap.shardOf(mailbox);
-    return shard === here && mailbox === name ? undefined : { mailbox, shard };
+    return shard === here && mailbox === name && !state.isDirect(slot) ? undefined : { mailbox, shard };
   }
 
   private move(slot: number, { entry, extensions }: WholeTask): void {
@@ -339,10 +396,12 @@ export class Migrator {
       hash[0] = rehashed(hash[0]!, from, sourceMailbox(mailbox));
     const isMarked =
       tasks.flags[slot]! & Flag.serial && tasks.kind[slot] === Kind.task && level() >= RETURN_LEVEL;
+    const snapshot = snapshotOf(state, slot);
     const task = {
       kind: tasks.kind[slot]!,
       priority: tasks.priority[slot]!,
-      ...snapshotOf(state, slot),
+      ...snapshot,
+      flags: state.isDirect(slot) ? snapshot.flags & ~Flag.direct : snapshot.flags,
       extensions: isMarked ? withMigratedFlag(extensions) : extensions,
     };
     const message = {

@@ -12,6 +12,7 @@ import { BusyPolicies } from './busy-policies.ts';
 import { DeadLetterIndex } from './dead-letter-index.ts';
 import { EndedTasks } from './ended-tasks.ts';
 import { FailureWriter } from './failure-writer.ts';
+import type { MigratorOptions } from './migrator.ts';
 import { Migrator } from './migrator.ts';
 import { Schedules } from './schedules.ts';
 import { SummaryBatcher } from './summary-batcher.ts';
@@ -49,11 +50,12 @@ export class TaskGroup implements Lifecycle {
       | 'recoveryGraceUntil'
     >,
     state: ShardState,
-    { idKey, logWriter, outbox, uncommitted }: LogGroup,
+    { idKey, logWriter, outbox, outboxRelay, uncommitted }: LogGroup,
     { contents }: OffloadGroup,
     { leaseTable, timers, audience, serialKeys, keyScheduler }: QueueGroup,
     { quota, events, waiters, watchBuffer }: StreamGroup,
     { writer: trees, questions }: TreeGroup,
+    { isAwaited }: Pick<MigratorOptions, 'isAwaited'>,
   ) {
     const failures = new FailureWriter({ ...options, state, logWriter, quota });
     const summaries = new SummaryBatcher({ ...options, logWriter });
@@ -123,8 +125,10 @@ export class TaskGroup implements Lifecycle {
       trees,
       contents,
       logWriter,
+      outboxRelay,
       keyScheduler,
       serialKeys,
+      isAwaited,
     });
     this.endedTasks = endedTasks;
     this.timers = timers;
@@ -140,6 +144,7 @@ export class TaskGroup implements Lifecycle {
 
   housekeep(): void {
     this.migrator.reconsider();
+    this.migrator.reconsiderResults();
   }
 
   leave(): void {

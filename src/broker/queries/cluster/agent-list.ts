@@ -1,4 +1,5 @@
 import { create } from '@bufbuild/protobuf';
+import { isReplyQueue, replyMailbox, routingKey } from '../../../core/mailbox-name.ts';
 import { bareName, isIn } from '../../../core/namespace.ts';
 import { milliseconds } from '../../../wire/codec/milliseconds.ts';
 import type {
@@ -46,7 +47,7 @@ export class AgentList {
     for (const session of this.broker.sessions.values()) {
       for (const binding of session.bindings()) {
         const { agent, number: attachment } = binding.spec;
-        if (page.endsBefore(agent)) continue;
+        if (page.endsBefore(agent) || isReplyQueue(binding.mailbox)) continue;
         if (!isIn(namespace, agent) || !bareName(agent).startsWith(request.prefix)) continue;
         page.offer(agentKey({ agent, sessionId: session.session, attachment }), () =>
           agentView(session, binding),
@@ -59,7 +60,7 @@ export class AgentList {
 }
 
 function agentView(session: LocalSession, binding: Binding): AgentView {
-  const { spec, mailbox, consumers, relayed, share } = binding;
+  const { spec, mailbox, consumers, share } = binding;
   return create(AgentViewSchema, {
     agent: spec.agent,
     sessionId: session.session,
@@ -67,14 +68,27 @@ function agentView(session: LocalSession, binding: Binding): AgentView {
     mailbox,
     listener: spec.listener,
     window: share?.window.size ?? consumers[0]?.window ?? binding.window,
-    // The two consumers of a `reply:` mailbox share their count.
-    inFlight: consumers[0]?.inFlight ?? relayed,
+    inFlight: inFlightOf(binding) + directResultsOf(session, binding),
     types: [...spec.types],
     peer: session.peer,
     connected: session.connected,
     attachedAtMs: milliseconds(spec.attachedAt),
     attachment: spec.number,
   });
+}
+
+function inFlightOf({ consumers, relayed }: Binding): number {
+  // The two consumers of a `reply:` mailbox share their count.
+  return consumers[0]?.inFlight ?? relayed;
+}
+
+/** For the binding of a reply mailbox: the results that its session holds from other shards. */
+function directResultsOf(session: LocalSession, { mailbox, spec }: Binding): number {
+  if (!mailbox.startsWith('reply:') || spec.listener) return 0;
+  const queue = replyMailbox(routingKey(mailbox), session.session);
+  let count = 0;
+  for (const other of session.bindings()) if (other.mailbox === queue) count += inFlightOf(other);
+  return count;
 }
 
 function agentKey({

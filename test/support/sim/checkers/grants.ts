@@ -6,7 +6,7 @@ import { entryOf } from '../../../../src/broker/owner/tasks/task-fields.ts';
 import type { PackRange } from '../../../../src/core/shard/packs.ts';
 import type { ShardState } from '../../../../src/core/shard/state.ts';
 import { Kind } from '../../../../src/core/shard/task-table.ts';
-import { entryBodyStart } from '../../../../src/wire/records/entry.ts';
+import { entryBodyStart, entryHash } from '../../../../src/wire/records/entry.ts';
 import { LeaseTokens } from '../../../../src/api/sessions/lease-token.ts';
 import type { LeaseId } from '../../../../src/wire/native/frames/lease.ts';
 import { LEASE_BYTES, writeLease } from '../../../../src/wire/native/frames/lease.ts';
@@ -32,6 +32,8 @@ export interface Grant {
   readonly isOvertaking: boolean;
   /** Undefined for a result. */
   readonly task: ReadTaskFields | undefined;
+  /** For a result: the hash of its id, which it keeps when it migrates, and whether it is a direct one. */
+  readonly result: { readonly id: string; readonly isDirect: boolean } | undefined;
 }
 
 let watcher: ((grant: Grant) => void) | undefined;
@@ -95,6 +97,7 @@ LeaseTable.prototype.grant = function (
       session: worker.session,
       isOvertaking,
       task: isResult ? undefined : reader.read(body, from, bytes.length),
+      result: isResult ? { id: entryHash(bytes, 0).join(), isDirect: state.isDirect(slot) } : undefined,
     });
   }
   return lease;

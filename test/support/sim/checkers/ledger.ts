@@ -226,6 +226,10 @@ export class Ledger implements Observer {
   private readonly heldLeases = new Map<string, HeldLease>();
   /** Names of tasks and results that were completed. */
   private readonly done = new Set<string>();
+  /** The names of the direct results that have not been delivered after a migration, by id. */
+  private readonly directResults = new Map<string, string>();
+  /** The names that migrated results had as direct results. */
+  private readonly formerNames = new Map<string, string>();
   /** Attachments that have received something in the current frame. */
   private readonly crediting = new Set<number>();
   /** All leases that brokers have ever granted. */
@@ -677,11 +681,12 @@ export class Ledger implements Observer {
       if (mailbox !== `reply:${result.requester}`)
         throw new InvariantViolation('a result was delivered to the wrong requester');
       this.named.set(name, this.historyOfResult(result));
-      this.resultSeen(result, name).received = true;
+      this.resultSeen(result, this.formerNames.get(name) ?? name).received = true;
     }
     // The session has moved to another connection, or the lease came from a former owner.
     if (sessionState.connection !== connection || this.voids.has(lease)) return;
-    const heldLease = this.heldLeases.get(name);
+    const formerName = this.formerNames.get(name) ?? '';
+    const heldLease = this.heldLeases.get(name) ?? this.heldLeases.get(formerName);
     // The broker may have voided a lease that was just reported. And a task that has run for too long may go to another
     // worker before its holder, at another broker, is notified.
     const late = this.cluster.lagMs > 0 && (task?.maxRunMs ?? 0) > 0;
@@ -689,7 +694,7 @@ export class Ledger implements Observer {
       heldLease &&
       !late &&
       this.isHolderHealthy(heldLease) &&
-      !this.mayPresumeLost(heldLease, delivered.shard)
+      !this.mayPresumeLost(heldLease, shardOfLease(heldLease.lease))
     ) {
       throw new InvariantViolation(
         `${name} is delivered to ${connection.session} while the healthy ${heldLease.session} holds it`,
@@ -701,8 +706,7 @@ export class Ledger implements Observer {
       session: connection.session,
       // Results in a reply queue count for no attachment once theirs is removed.
       mailbox: result ? '' : mailbox,
-      // When a link is renewed, the owner does not learn by which attachment they were delivered.
-      attachment: result && this.cluster.lagMs > 0 ? 0 : delivered.attachment,
+      attachment: delivered.attachment,
       since: this.now,
       connection,
       listedAt: 0,
@@ -757,6 +761,7 @@ export class Ledger implements Observer {
     this.guard(() => {
       const { name, task, mailbox } = grant;
       this.issued.add(grant.lease);
+      this.trackResult(grant);
       if (this.cluster.isVoid(grant)) {
         this.voids.add(grant.lease);
         this.count('void');
@@ -770,9 +775,24 @@ export class Ledger implements Observer {
         }
         return;
       }
-      if (this.done.has(name)) throw new InvariantViolation(`${name} was done, and is delivered again`);
+      if (this.done.has(name) || this.done.has(this.formerNames.get(name) ?? ''))
+        throw new InvariantViolation(`${name} was done, and is delivered again`);
       if (task) this.checkGrant(this.historyOf(task, mailbox), grant);
     });
+  }
+
+  /** A direct result may migrate once, and is the same result under its new name. */
+  private trackResult({ name, result }: Grant): void {
+    if (!result) return;
+    const formerName = this.directResults.get(result.id);
+    if (result.isDirect) {
+      this.count('direct results');
+      this.directResults.set(result.id, name);
+    } else if (formerName !== undefined && !this.formerNames.has(name)) {
+      this.count('direct results that migrated after a delivery');
+      this.directResults.delete(result.id);
+      this.formerNames.set(name, formerName);
+    }
   }
 
   private checkGrant(history: TaskHistory, grant: Grant): void {
@@ -1178,6 +1198,8 @@ export class Ledger implements Observer {
   /** A shard has a new owner, which may not know all leases of the former one. */
   ownerChanged(): void {
     this.firsts.clear();
+    // The results that a former owner has delivered count in no window.
+    for (const heldLease of this.heldLeases.values()) if (heldLease.mailbox === '') heldLease.attachment = 0;
     for (const history of this.histories.values()) history.lastDelivery = 0;
   }
 

@@ -242,7 +242,14 @@ const copied = fc.record({
   session,
   deadLetter,
 });
-const outboxMessage = fc.record({ destination: uint16, number: time, mailbox: text, type: text, entry });
+const outboxNumber = time.filter((number) => number !== 0);
+const outboxMessage = fc.record({
+  destination: uint16,
+  number: outboxNumber,
+  mailbox: text,
+  type: text,
+  entry,
+});
 
 /** Any operation of an owner. Runs of the same operation are frequent, as in production. */
 const call: fc.Arbitrary<Call> = fc.oneof(
@@ -284,6 +291,7 @@ const call: fc.Arbitrary<Call> = fc.oneof(
   fc.tuple(fc.constant('fanout' as const), fc.array(text, { maxLength: 4 }), text, entry),
   fc.tuple(fc.constant('copy' as const), copied, entry),
   fc.tuple(fc.constant('post' as const), outboxMessage),
+  fc.tuple(fc.constant('direct' as const), text, text, entry),
   fc.tuple(fc.constant('forwarded' as const), uint16, time),
   fc.tuple(fc.constant('expect' as const), text, text, text, text),
   fc.tuple(fc.constant('resolved' as const), text, text, fc.integer({ min: 0, max: 5 })),

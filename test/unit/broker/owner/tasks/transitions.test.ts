@@ -79,6 +79,7 @@ class TransitionsFixture {
     ended: () => {},
   });
   readonly outbox = new OutboxWriter({
+    isServed: () => false,
     shard: 0,
     shardMap: ShardMap.plain(SHARDS),
     state: this.state,
