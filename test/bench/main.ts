@@ -52,7 +52,7 @@ const MEASUREMENTS: Readonly<
   latency: { title: 'Single-task latency', run: latency },
   rate: { title: 'Latency under load', run: rate },
   keys: { title: 'Serial keys and fair turns', run: keys },
-  trees: { title: 'Cancellation of sub-task trees', run: trees },
+  trees: { title: 'Sub-tasks', run: trees },
   'cost-limit': { title: 'Use of a limit on cost under overload', run: costLimit },
   streams: { title: 'Output streams', run: streams },
   steps: { title: 'Durable steps, compared with DBOS', run: steps },

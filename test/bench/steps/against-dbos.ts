@@ -5,7 +5,7 @@ import type { Rig } from '../rig.ts';
 import { PYTHON } from '../round-trips/program.ts';
 import type { Figures, Target } from './load.ts';
 import { runLoad } from './load.ts';
-import type { Part } from './part.ts';
+import type { Part } from '../part.ts';
 import { postgresVersion, withPostgres } from './postgres.ts';
 
 const TASKS = 200;

@@ -1,7 +1,7 @@
 import { median, short } from '../figures.ts';
 import type { Rig } from '../rig.ts';
 import { runLoad } from './load.ts';
-import type { Part } from './part.ts';
+import type { Part } from '../part.ts';
 
 const [FEW, MANY] = [100, 1000];
 /** How many steps on each side of a step count for its time. */

@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { short } from '../figures.ts';
 import type { Rig, RunningBroker } from '../rig.ts';
 import { runLoad } from './load.ts';
-import type { Part } from './part.ts';
+import type { Part } from '../part.ts';
 
 const TASK_BYTES = 1_000_000;
 /** The disk holds the steps, and a log that is not compacted yet. By default, the broker takes two thirds of the disk. */

@@ -7,7 +7,7 @@ import { extractRevision } from '../revisions.ts';
 import type { Rig } from '../rig.ts';
 import { sessionThroughput, withVersion } from '../versions.ts';
 import { runLoad } from './load.ts';
-import type { Part } from './part.ts';
+import type { Part } from '../part.ts';
 
 const SDK = 'packages/python/agenthub';
 const LOADS = { sessions: 'session throughput', python: 'Python round trips' } as const;

@@ -1,0 +1,23 @@
+import type { Report } from './report.ts';
+import type { Rig } from './rig.ts';
+
+/** The share of one measurement in a page that has several. */
+export type Part = Pick<Report, 'text' | 'results' | 'tables' | 'raw'>;
+
+/** Runs the parts whose names `--match` selects, and joins them in the order of `parts`. */
+export async function measureParts(
+  rig: Rig,
+  parts: Readonly<Record<string, (rig: Rig) => Promise<Part>>>,
+): Promise<Report> {
+  const measured = new Map<string, Part>();
+  for (const [name, measure] of Object.entries(parts))
+    if (name.includes(rig.match)) measured.set(name, await measure(rig));
+  const all = [...measured.values()];
+  return {
+    text: all.flatMap(({ text }) => text.trim() || []).join('\n\n'),
+    results: all.flatMap(({ results }) => results),
+    tables: all.flatMap(({ tables }) => tables),
+    charts: [],
+    raw: Object.fromEntries([...measured].map(([name, { raw }]) => [name, raw])),
+  };
+}
