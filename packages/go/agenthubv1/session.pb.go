@@ -2453,7 +2453,11 @@ type Attached struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Attachment uint32                 `protobuf:"varint,1,opt,name=attachment,proto3" json:"attachment,omitempty"`
 	// Set if the attachment was refused, or removed because it is no longer authorized. It does not exist then.
-	Refusal       *Refusal `protobuf:"bytes,2,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	Refusal *Refusal `protobuf:"bytes,2,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	// The mailbox has no throttle. So a handler may continue before its `SLOT_CHANGE_ACQUIRE` is acknowledged, and a step
+	// needs no `ReserveCost` unless its task has a budget. The broker sends `Attached` again when this changes. The value
+	// ends with the attachment and with the connection.
+	Unthrottled   bool `protobuf:"varint,3,opt,name=unthrottled,proto3" json:"unthrottled,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2500,6 +2504,13 @@ func (x *Attached) GetRefusal() *Refusal {
 		return x.Refusal
 	}
 	return nil
+}
+
+func (x *Attached) GetUnthrottled() bool {
+	if x != nil {
+		return x.Unthrottled
+	}
+	return false
 }
 
 // Tells the client to stop working on a lease: the task was cancelled, has expired, or was delivered to another worker.
@@ -3060,12 +3071,13 @@ const file_agenthub_v1_session_proto_rawDesc = "" +
 	"\vchunk_bytes\x18\x06 \x01(\rR\n" +
 	"chunkBytes\x12!\n" +
 	"\fstream_bytes\x18\a \x01(\rR\vstreamBytes\x12#\n" +
-	"\rpayload_bytes\x18\b \x01(\x04R\fpayloadBytes\"Z\n" +
+	"\rpayload_bytes\x18\b \x01(\x04R\fpayloadBytes\"|\n" +
 	"\bAttached\x12\x1e\n" +
 	"\n" +
 	"attachment\x18\x01 \x01(\rR\n" +
 	"attachment\x12.\n" +
-	"\arefusal\x18\x02 \x01(\v2\x14.agenthub.v1.RefusalR\arefusal\"5\n" +
+	"\arefusal\x18\x02 \x01(\v2\x14.agenthub.v1.RefusalR\arefusal\x12 \n" +
+	"\vunthrottled\x18\x03 \x01(\bR\vunthrottled\"5\n" +
 	"\x05Abort\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\fR\x05lease\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\"w\n" +

@@ -12,9 +12,8 @@ import { HubError, limitReached, toHubError } from '../../std/errors.ts';
 import type { IdKey } from '../../std/hash/id-hash.ts';
 import { idKey } from '../../std/hash/id-hash.ts';
 import { asBuffer, textOf } from '../../wire/codec/bytes.ts';
-import { decode } from '../../wire/codec/decode.ts';
-import type { PayloadRef, Task } from '../../wire/gen/agenthub/v1/task_pb.ts';
-import { BusyPolicy, TaskSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
+import type { PayloadRef } from '../../wire/gen/agenthub/v1/task_pb.ts';
+import { BusyPolicy } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import type { EntryHead } from '../../wire/records/entry.ts';
 import type { TextCache } from '../../wire/codec/text-cache.ts';
 import type { Ranges } from '../../wire/native/frames/client-frame.ts';
@@ -29,6 +28,8 @@ import {
 } from '../../wire/native/tasks/task-scan.ts';
 import { partitionKey } from '../../wire/native/tasks/task-keys.ts';
 import { partitionOfTask } from '../../wire/native/tasks/task-partition.ts';
+import type { ReadTaskFields } from '../../wire/native/tasks/task.ts';
+import { TaskReader } from '../../wire/native/tasks/task.ts';
 import { SCHEDULE_VERSION, sessionWords, STREAMS_VERSION, versionOf } from '../../wire/records/entry.ts';
 import type { TaskAppenderOptions } from './appender.ts';
 import { TaskAppender } from './appender.ts';
@@ -72,7 +73,9 @@ export interface Capacity {
 
 /** A valid and authorized sub-task. */
 export interface PublishedChild {
-  readonly task: Task;
+  /** The serialized task, as it was published. */
+  readonly task: Buffer;
+  readonly fields: ReadTaskFields;
   readonly head: EntryHead;
   /** The mailbox or partition that it goes to, and the shard of that. */
   readonly partition: string;
@@ -176,6 +179,7 @@ export class Ingress {
   private assignedIds = 0;
   /** Bytes of the sub-tasks that are being created. */
   private childBytes = 0;
+  private readonly childReader = new TaskReader();
   /** For the default namespace. It refuses qualified names, which is why other namespaces have their own scan. */
   private readonly bareScan: TaskScan;
   private qualifiedScan: TaskScan | undefined;
@@ -441,9 +445,10 @@ export class Ingress {
   ): void {
     const { head, mailbox } = this.scan;
     // The scan and the bytes are reused.
-    const task = decode(TaskSchema, new Uint8Array(bytes));
+    const task = Buffer.from(bytes);
     const child = {
       task,
+      fields: this.childReader.read(task, 0, task.length),
       head: { ...head, hash: head.hash.slice() },
       partition: mailbox,
       shard,

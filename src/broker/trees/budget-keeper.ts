@@ -1,12 +1,11 @@
 import { z } from 'zod';
 import { stepRefusal } from '../../core/shard/tree-limits.ts';
-import type { Done } from '../../std/done.ts';
 import { HubError } from '../../std/errors.ts';
 import type { Owner } from '../owner/owner.ts';
 import { fieldsOf } from '../owner/tasks/task-fields.ts';
 import type { BudgetUpdate } from '../owner/trees/budget-updates.ts';
 import type { RpcMethod } from '../rpc/method.ts';
-import { json } from '../rpc/method.ts';
+import { json, nothing } from '../rpc/method.ts';
 import type { Router } from '../rpc/router.ts';
 import type { MailboxLocator } from '../tasks/task-rpc.ts';
 import { Presence, TaskRpc } from '../tasks/task-rpc.ts';
@@ -14,7 +13,7 @@ import { withLiveTask } from './live-task.ts';
 
 const taskName = z.object({ mailbox: z.string(), id: z.string() });
 
-const UPDATE_BUDGET: RpcMethod<BudgetUpdate, boolean> = {
+const UPDATE_BUDGET: RpcMethod<BudgetUpdate, undefined> = {
   name: 'UpdateBudget',
   request: json(
     'update of a budget',
@@ -27,37 +26,33 @@ const UPDATE_BUDGET: RpcMethod<BudgetUpdate, boolean> = {
       isLate: z.boolean(),
     }),
   ),
-  response: json('response to an update of a budget', z.boolean()),
+  response: nothing,
 };
 
 /** Counts the cost of running descendants in the budget of their root, whichever broker owns the root. */
 export class BudgetKeeper {
-  private readonly rpc: TaskRpc<BudgetUpdate, boolean>;
+  private readonly rpc: TaskRpc<BudgetUpdate, undefined>;
 
   constructor(router: Router, broker: MailboxLocator) {
     this.rpc = new TaskRpc(router, broker, UPDATE_BUDGET, (call, done) =>
       withLiveTask(call, done, (owner, slot) => {
         const { budget } = fieldsOf(owner.state, slot);
-        if (budget === 0 && !call.argument.isLate)
-          return done(undefined, { presence: Presence.here, value: false });
+        if (budget === 0 && !call.argument.isLate) return done(undefined, { presence: Presence.here });
         const error = apply(owner, slot, call.argument);
         // Also confirms that no later owner knows more of the tree.
         owner.log.logWriter.confirm(() =>
-          error ? done(error, undefined) : done(undefined, { presence: Presence.here, value: true }),
+          error ? done(error, undefined) : done(undefined, { presence: Presence.here }),
         );
       }),
     );
   }
 
   /** See `UpdateBudget`. A root that has ended or can't exist has no budget: its descendants are being cancelled. */
-  update(update: BudgetUpdate, done: Done<boolean>): void {
+  update(update: BudgetUpdate, done: (error: HubError | undefined) => void): void {
     this.rpc.call(
       update.root,
       update,
-      (error, response) => {
-        if (error && error.code !== 'invalid') done(error, undefined);
-        else done(undefined, response?.value === true);
-      },
+      (error, _response) => done(error?.code === 'invalid' ? undefined : error),
       { isExpected: true },
     );
   }

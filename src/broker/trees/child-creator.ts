@@ -4,8 +4,6 @@ import type { Clock } from '../../std/clock.ts';
 import type { Done } from '../../std/done.ts';
 import { toHubError } from '../../std/errors.ts';
 import { ByteReader, ByteWriter } from '../../wire/codec/bytes.ts';
-import type { Task } from '../../wire/gen/agenthub/v1/task_pb.ts';
-import { TaskSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { readTaskName, writeTaskName } from '../../wire/records/tree-message.ts';
 import type { ChildStatus, PublishedChild } from '../ingress/ingress.ts';
 import { Room } from '../ingress/ingress.ts';
@@ -13,12 +11,13 @@ import { waitForAllEnds } from '../owner/log/read-barrier.ts';
 import type { NewChild } from '../owner/trees/tree-writer.ts';
 import { parentEnded } from '../owner/trees/tree-writer.ts';
 import type { Codec } from '../rpc/method.ts';
-import { message, nothing } from '../rpc/method.ts';
+import { nothing } from '../rpc/method.ts';
 import type { Router } from '../rpc/router.ts';
 import type { MailboxLocator, TaskCall, TaskResponse } from '../tasks/task-rpc.ts';
 import { Presence, TaskRpc } from '../tasks/task-rpc.ts';
 import { EarlierSubtasks } from './earlier-subtasks.ts';
-import { childEntry, inheritedFrom } from './inheritance.ts';
+import type { Inherited } from './inheritance.ts';
+import { childEntry, inheritedCodec, inheritedFrom } from './inheritance.ts';
 import { withLiveTask } from './live-task.ts';
 
 /** How many creations begin in one turn of the event loop. A whole batch of 10,000 would delay heartbeats. */
@@ -40,7 +39,7 @@ interface Progress {
  */
 export class ChildCreator {
   private readonly clock: Clock;
-  private readonly getInherited: TaskRpc<undefined, Task>;
+  private readonly getInherited: TaskRpc<undefined, Inherited>;
   private readonly addChild: TaskRpc<AddChild, ChildStatus>;
   private readonly earlier: EarlierSubtasks;
   /** The creations that have not begun, in order of arrival. */
@@ -52,7 +51,7 @@ export class ChildCreator {
     this.getInherited = new TaskRpc(
       router,
       broker,
-      { name: 'GetInherited', request: nothing, response: message(TaskSchema) },
+      { name: 'GetInherited', request: nothing, response: inheritedCodec },
       (call, done) =>
         withLiveTask(call, done, (owner, slot) =>
           done(undefined, { presence: Presence.here, value: inheritedFrom(owner, slot) }),
@@ -77,19 +76,20 @@ export class ChildCreator {
     for (const begin of some) begin();
   }
 
-  private begin({ task, head, partition, shard, room }: PublishedChild, done: Done<ChildStatus>): void {
-    const { to, id, type, cost } = task;
-    const parent = task.parent!;
+  private begin(child: PublishedChild, done: Done<ChildStatus>): void {
+    const { fields, partition, shard, room } = child;
+    const { to, id, type, cost = 0 } = fields;
+    const parent = fields.parent!;
     const namespace = namespaceOf(to);
     const onStatus: Done<TaskResponse<ChildStatus>> = (error, response) => {
       if (response?.value) done(undefined, response.value);
       else done(error ?? parentEnded(parent), undefined);
     };
-    const onInherited: Done<TaskResponse<Task>> = (error, response) => {
+    const onInherited: Done<TaskResponse<Inherited>> = (error, response) => {
       if (!response?.value) return done(error ?? parentEnded(parent), undefined);
-      const { rootMailbox, rootId, depth } = response.value.parent!;
+      const { rootMailbox, rootId, depth } = response.value.parent;
       const node = { mailbox: bareName(to), id, type, detached: parent.detached, shard, cost };
-      const entry = childEntry(task, head, response.value);
+      const entry = childEntry(child, response.value);
       const root = { mailbox: qualified(namespace, rootMailbox), id: rootId };
       this.addChild.call(root, { parent, depth, node, partition, entry, room }, onStatus, {
         isExpected: true,

@@ -1,72 +1,120 @@
-import { create, toBinary } from '@bufbuild/protobuf';
 import { bareName } from '../../core/namespace.ts';
 import { Flag } from '../../core/shard/task-table.ts';
-import { decode } from '../../wire/codec/decode.ts';
-import { milliseconds } from '../../wire/codec/milliseconds.ts';
-import type { Task } from '../../wire/gen/agenthub/v1/task_pb.ts';
-import { Priority, TaskParentSchema, TaskSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
-import { levelOf, priorityOf } from '../../wire/native/tasks/task-scan.ts';
+import { ByteWriter } from '../../wire/codec/bytes.ts';
+import { writeNumberField, writeTextField } from '../../wire/codec/fields.ts';
+import { Scanner } from '../../wire/codec/scanner.ts';
+import { Priority } from '../../wire/gen/agenthub/v1/task_pb.ts';
+import type { ParentFields } from '../../wire/native/tasks/task-parent.ts';
+import { EMPTY_PARENT, writeParent } from '../../wire/native/tasks/task-parent.ts';
+import { levelOf, priorityOf, TaskField } from '../../wire/native/tasks/task-scan.ts';
+import type { ReadTaskFields } from '../../wire/native/tasks/task.ts';
+import { TaskReader, writeHeaders } from '../../wire/native/tasks/task.ts';
 import { TRACEPARENT, TRACESTATE } from '../../wire/native/tasks/trace-context.ts';
-import type { EntryHead } from '../../wire/records/entry.ts';
-import { encodeEntry, entryBody } from '../../wire/records/entry.ts';
+import { beginEntry, endEntry } from '../../wire/records/entry.ts';
+import type { PublishedChild } from '../ingress/ingress.ts';
+import { addresseeOf, bodyOf } from '../owner/tasks/task-fields.ts';
 import type { OwnerView } from '../owner/view.ts';
-import { addresseeOf, parentOf } from '../owner/tasks/task-fields.ts';
+import type { Codec } from '../rpc/method.ts';
 
 /** W3C Trace Context requires passing on headers of this many characters. */
 const MAX_TRACE_HEADER = 512;
 
-/** What the children of the task in this slot inherit, as a task with only these fields. */
-export function inheritedFrom({ state, queues }: OwnerView, slot: number): Task {
-  const { tasks, batches } = state;
-  const { id, contextId, headers } = decode(
-    TaskSchema,
-    entryBody(batches.bytes(tasks.batch[slot]!), tasks.offset[slot]!),
-  );
+/** The fields that a task passes on to its children. */
+export interface Inherited extends Pick<ReadTaskFields, 'contextId' | 'headers' | 'priority' | 'deadlineMs'> {
+  readonly parent: ParentFields;
+}
+
+const reader = new TaskReader();
+const writer = new ByteWriter();
+
+/** An `agenthub.v1.Task` with only these fields. */
+export const inheritedCodec: Codec<Inherited> = {
+  write(inherited) {
+    writer.clear();
+    writeInherited(inherited);
+    return writer.take();
+  },
+  read(bytes) {
+    const { contextId, headers, priority, deadlineMs, parent = EMPTY_PARENT } = readTask(bytes);
+    return { contextId, headers, priority, deadlineMs, parent };
+  },
+};
+
+/** What the children of the task in this slot inherit. */
+export function inheritedFrom({ state, queues }: OwnerView, slot: number): Inherited {
+  const { tasks } = state;
+  const { id, contextId, headers, budget = 0, parent } = readTask(bodyOf(state, slot));
   const mailbox = bareName(addresseeOf(state, slot));
-  const above = parentOf(state, slot);
-  const { rootMailbox, rootId, replays } =
+  const above = tasks.flags[slot]! & Flag.child ? parent : undefined;
+  const { rootMailbox, rootId, replays, noBudget } =
     above && !above.detached
       ? above
-      : { rootMailbox: mailbox, rootId: id, replays: state.streams.get(slot)?.ledger?.replays ?? 0 };
+      : {
+          rootMailbox: mailbox,
+          rootId: id,
+          replays: state.streams.get(slot)?.ledger?.replays ?? 0,
+          noBudget: budget === 0,
+        };
   const trace = Object.entries(headers).filter(
     ([name, value]) => (name === TRACEPARENT || name === TRACESTATE) && value.length <= MAX_TRACE_HEADER,
   );
   // An SDK without steps can't say that it answers the child itself, and its callers expect no question then.
   const holder = queues.leaseTable.consumer(slot);
   const answersQuestions = holder !== undefined && holder.sink.readsJournals !== true;
-  return create(TaskSchema, {
+  const depth = (above?.depth ?? 0) + 1;
+  return {
     contextId,
     headers: Object.fromEntries(trace),
     priority: priorityOf(tasks.priority[slot]!),
-    deadlineMs: tasks.flags[slot]! & Flag.deadline ? milliseconds(tasks.deadline[slot]!) : 0n,
-    parent: { mailbox, id, rootMailbox, rootId, replays, answersQuestions, depth: (above?.depth ?? 0) + 1 },
-  });
+    deadlineMs: tasks.flags[slot]! & Flag.deadline ? Math.floor(tasks.deadline[slot]!) : 0,
+    parent: { mailbox, id, detached: false, rootMailbox, rootId, depth, answersQuestions, replays, noBudget },
+  };
 }
 
-/** The entry of a published sub-task with what it inherits. `head` is that of the task as it was published. */
-export function childEntry(task: Task, head: EntryHead, inherited: Task): Buffer {
-  const { detached } = task.parent!;
-  const answersQuestions = task.parent!.answersQuestions || inherited.parent!.answersQuestions;
-  const child = {
-    ...task,
-    contextId: task.contextId || inherited.contextId,
-    headers: TRACEPARENT in task.headers ? task.headers : { ...task.headers, ...inherited.headers },
-    priority: task.priority === Priority.UNSPECIFIED ? inherited.priority : task.priority,
-    // Its parent has got its failure, and its tree does not expect a second end.
-    noReplay: task.noReplay || !detached,
-    parent: create(TaskParentSchema, { ...inherited.parent!, detached, answersQuestions }),
-  };
-  const parentDeadline = detached ? 0 : Number(inherited.deadlineMs);
+/** The entry of a published sub-task with what it inherits. The bytes of its other fields are copied. */
+export function childEntry({ task, fields: own, head }: PublishedChild, inherited: Inherited): Buffer {
+  const parent = own.parent!;
+  const { detached } = parent;
+  const inheritsPriority = own.priority === Number(Priority.UNSPECIFIED);
+  const parentDeadline = detached ? 0 : inherited.deadlineMs;
   const inheritsDeadline = parentDeadline > 0 && (head.deadline === 0 || parentDeadline < head.deadline);
-  return encodeEntry(
-    {
-      ...head,
-      priority: levelOf(child.priority),
-      deadline: inheritsDeadline ? parentDeadline : head.deadline,
-    },
-    toBinary(
-      TaskSchema,
-      inheritsDeadline ? { ...child, deadlineMs: inherited.deadlineMs, ttlMs: 0n } : child,
-    ),
-  );
+  writer.clear();
+  const at = beginEntry(writer, 0, 0, {
+    ...head,
+    priority: inheritsPriority ? levelOf(inherited.priority) : head.priority,
+    deadline: inheritsDeadline ? parentDeadline : head.deadline,
+  });
+  copyExcept(task, [TaskField.parent, ...(inheritsDeadline ? [TaskField.deadline, TaskField.ttl] : [])]);
+  const answersQuestions = parent.answersQuestions || inherited.parent.answersQuestions;
+  writeInherited({
+    contextId: own.contextId === '' ? inherited.contextId : '',
+    headers: TRACEPARENT in own.headers ? {} : inherited.headers,
+    priority: inheritsPriority ? inherited.priority : 0,
+    deadlineMs: inheritsDeadline ? parentDeadline : 0,
+    parent: { ...inherited.parent, detached, answersQuestions },
+  });
+  // Its parent has got its failure, and its tree does not expect a second end.
+  writeNumberField(writer, TaskField.noReplay, !detached);
+  endEntry(writer, at);
+  return writer.take();
+}
+
+function readTask(bytes: Uint8Array): ReadTaskFields {
+  return reader.read(bytes, 0, bytes.length);
+}
+
+/** In protobuf, the last value of a field wins, so these replace the task's own. */
+function writeInherited({ contextId, headers, priority, deadlineMs, parent }: Inherited): void {
+  writeNumberField(writer, TaskField.priority, priority);
+  writeNumberField(writer, TaskField.deadline, deadlineMs);
+  writeHeaders(writer, (TaskField.headers << 3) | 2, headers);
+  writeTextField(writer, TaskField.context, contextId);
+  writeParent(writer, parent);
+}
+
+function copyExcept(task: Uint8Array, fields: readonly number[]): void {
+  const scanner = new Scanner();
+  scanner.open(task, 0, task.length);
+  for (let from = 0; scanner.next(); from = scanner.at)
+    if (!fields.includes(scanner.field)) writer.bytes(task, from, scanner.at);
 }

@@ -1,4 +1,5 @@
-import type { ParentFields } from '../../wire/native/tasks/task.ts';
+import type { ParentFields } from '../../wire/native/tasks/task-parent.ts';
+import { EMPTY_PARENT } from '../../wire/native/tasks/task-parent.ts';
 import { checkOptionNames, invalidField, name, optionNames } from '../checks.ts';
 
 /** The unfinished task of which a new task is a sub-task. */
@@ -28,12 +29,10 @@ const PARENT = optionNames<ParentInput>({ mailbox: true, id: true, detached: tru
 export function parentFieldsOf(parent: ParentInput): ParentFields {
   checkOptionNames(parent, PARENT, 'task.parent');
   return {
+    ...EMPTY_PARENT,
     mailbox: required(parent.mailbox, 'task.parent.mailbox'),
     id: required(parent.id, 'task.parent.id'),
     detached: parent.detached === true,
-    rootMailbox: '',
-    rootId: '',
-    depth: 0,
   };
 }
 

@@ -1,35 +1,58 @@
 import { create, toBinary } from '@bufbuild/protobuf';
-import type { LedgerChange } from '../../core/shard/tree-ledger.ts';
+import type { LedgerChange, TreeNode } from '../../core/shard/tree-ledger.ts';
+import { ByteWriter } from '../codec/bytes.ts';
 import { decode } from '../codec/decode.ts';
+import { readBytesField, writeBytesField } from '../codec/fields.ts';
 import { milliseconds } from '../codec/milliseconds.ts';
-import { TreeLedgerSchema, TreeNodeSchema } from '../gen/agenthub/v1/stream_pb.ts';
+import { Scanner } from '../codec/scanner.ts';
+import { TreeLedgerSchema } from '../gen/agenthub/v1/stream_pb.ts';
 import type { Outcome } from '../gen/agenthub/v1/task_pb.ts';
-import { accountMessage, accountOf, runningMessage, runningOf } from './cost-account.ts';
+import { accountMessage, accountOf } from './cost-account.ts';
+import { readTreeNode, writeTreeNode } from './tree-node.ts';
+
+/** The number of the field `nodes`. Each sub-task changes its node twice, so nodes have a codec of their own. */
+const NODES = 2;
+
+type RootFields = Omit<LedgerChange, 'nodes'>;
+
+const ledgerWriter = new ByteWriter();
+const fieldWriter = new ByteWriter();
 
 /** Serializes a ledger, or a change of one, as an `agenthub.v1.TreeLedger`. */
-export function encodeLedger({
-  reportedCost,
-  account,
-  nodes,
-  earlier,
-  firstAcceptedAt = 0,
-  replays = 0,
-  routedInputs,
-}: LedgerChange): Uint8Array {
+export function encodeLedger(change: LedgerChange): Uint8Array {
+  ledgerWriter.clear();
+  if (hasRootFields(change)) ledgerWriter.bytes(encodeRootFields(change));
+  for (const node of change.nodes) {
+    fieldWriter.clear();
+    writeTreeNode(fieldWriter, node);
+    writeBytesField(ledgerWriter, NODES, fieldWriter.written());
+  }
+  return ledgerWriter.take();
+}
+
+/** The inverse of {@link encodeLedger}. @throws HubError `invalid` if the bytes are malformed. */
+export function decodeLedger(bytes: Uint8Array): LedgerChange {
+  const nodes: TreeNode[] = [];
+  const scanner = new Scanner();
+  fieldWriter.clear();
+  scanner.open(bytes, 0, bytes.length);
+  for (let from = 0; scanner.next(); from = scanner.at) {
+    if (scanner.field === NODES) nodes.push(readTreeNode(readBytesField(scanner, 'nodes')));
+    else fieldWriter.bytes(bytes, from, scanner.at);
+  }
+  return fieldWriter.length === 0 ? { nodes } : { ...decodeRootFields(fieldWriter.written()), nodes };
+}
+
+function hasRootFields(fields: RootFields): boolean {
+  const { reportedCost, account, earlier, firstAcceptedAt, routedInputs, replays = 0 } = fields;
+  return (reportedCost ?? account ?? earlier ?? firstAcceptedAt ?? routedInputs) !== undefined || replays > 0;
+}
+
+function encodeRootFields(fields: RootFields): Uint8Array {
+  const { reportedCost, account, earlier, firstAcceptedAt = 0, replays = 0, routedInputs } = fields;
   const message = create(TreeLedgerSchema, {
     ...(reportedCost === undefined ? {} : { reportedCost: BigInt(reportedCost) }),
     ...(account && { account: accountMessage(account) }),
-    nodes: nodes.map(({ cost, running, acceptedAt, startedAt, finishedAt, ...node }) =>
-      create(TreeNodeSchema, {
-        ...node,
-        outcome: node.outcome as Outcome,
-        cost: BigInt(cost),
-        ...(running && { running: runningMessage(running) }),
-        acceptedAtMs: milliseconds(acceptedAt),
-        startedAtMs: milliseconds(startedAt),
-        finishedAtMs: milliseconds(finishedAt),
-      }),
-    ),
     earlier: Array.from(earlier ?? [], ([nameHash, outcome]) => ({ nameHash, outcome: outcome as Outcome })),
     firstAcceptedAtMs: milliseconds(firstAcceptedAt),
     replays,
@@ -38,34 +61,13 @@ export function encodeLedger({
   return toBinary(TreeLedgerSchema, message);
 }
 
-/** The inverse of {@link encodeLedger}. @throws HubError `invalid` if the bytes are malformed. */
-export function decodeLedger(bytes: Uint8Array): LedgerChange {
-  const { reportedCost, account, nodes, earlier, firstAcceptedAtMs, replays, routedInputs } = decode(
+function decodeRootFields(bytes: Uint8Array): RootFields {
+  const { reportedCost, account, earlier, firstAcceptedAtMs, replays, routedInputs } = decode(
     TreeLedgerSchema,
     bytes,
   );
   return {
     reportedCost: reportedCost === undefined ? undefined : Number(reportedCost),
-    nodes: nodes.map((node) => ({
-      number: node.number,
-      parent: node.parent,
-      mailbox: node.mailbox,
-      id: node.id,
-      type: node.type,
-      detached: node.detached,
-      shard: node.shard,
-      cost: Number(node.cost),
-      costReported: node.costReported,
-      outcome: node.outcome,
-      acceptedAt: Number(node.acceptedAtMs),
-      startedAt: Number(node.startedAtMs),
-      finishedAt: Number(node.finishedAtMs),
-      ...(node.replays > 0 && { replays: node.replays }),
-      ...(node.questionNumber > 0 && { questionNumber: node.questionNumber }),
-      ...(node.questionEvent > 0 && { questionEvent: node.questionEvent }),
-      ...(node.keepsResult && { keepsResult: true }),
-      ...(node.running && { running: runningOf(node.running) }),
-    })),
     ...(account && { account: accountOf(account) }),
     ...(replays > 0 && { replays }),
     ...(routedInputs.length > 0 && {

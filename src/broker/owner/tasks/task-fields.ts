@@ -17,7 +17,7 @@ import {
   taskPayloadBytes,
   writeTaskRecord,
 } from '../../../wire/native/streams/task-record.ts';
-import type { TaskParent } from '../../../wire/gen/agenthub/v1/task_pb.ts';
+import type { ParentFields } from '../../../wire/native/tasks/task-parent.ts';
 import { readTaskParent } from '../../../wire/native/tasks/task-parent.ts';
 import type { ResultOutcome } from '../../../wire/native/tasks/result.ts';
 import { readFailure } from '../../../wire/records/failure-text.ts';
@@ -50,7 +50,7 @@ export function keysOf(state: StateView, slot: number): TaskKeys {
 }
 
 /** Decodes the parent of the task in this slot, if it is a sub-task. */
-export function parentOf(state: StateView, slot: number): TaskParent | undefined {
+export function parentOf(state: StateView, slot: number): ParentFields | undefined {
   if ((state.tasks.flags[slot]! & Flag.child) === 0) return undefined;
   const task = bodyOf(state, slot);
   return readTaskParent(task, 0, task.length);

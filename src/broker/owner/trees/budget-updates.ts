@@ -4,18 +4,14 @@ import type { ShardState } from '../../../core/shard/state.ts';
 import { NONE } from '../../../core/shard/task-table.ts';
 import { backoff } from '../../../std/backoff.ts';
 import type { Clock, Random } from '../../../std/clock.ts';
-import { BoundedCache } from '../../../std/collections/bounded-cache.ts';
-import type { Done } from '../../../std/done.ts';
 import type { HubError } from '../../../std/errors.ts';
+import { mayHaveBudget } from '../../../wire/native/tasks/task-parent.ts';
 import type { LogWriter } from '../log/log-writer.ts';
 import type { LeaseTable } from '../queues/lease-table.ts';
 import { addresseeOf, fieldsOf, parentOf } from '../tasks/task-fields.ts';
 import type { TreeMember } from './membership.ts';
 import { memberOf } from './membership.ts';
 import type { TreeWriter } from './tree-writer.ts';
-
-/** How many sub-tasks an owner remembers to have no budget. */
-const MAX_UNBUDGETED = 10_000;
 
 /** Tells the root of a tree what a descendant costs. */
 export interface BudgetUpdate extends TreeMember {
@@ -26,8 +22,8 @@ export interface BudgetUpdate extends TreeMember {
   readonly isLate: boolean;
 }
 
-/** Applies an update at the root's owner. Idempotent. `done` gets whether the tree has a budget, once that is committed. */
-export type UpdateBudget = (update: BudgetUpdate, done: Done<boolean>) => void;
+/** Applies an update at the root's owner. Idempotent. `done` is called when the update is committed. */
+export type UpdateBudget = (update: BudgetUpdate, done: (error: HubError | undefined) => void) => void;
 
 /** Options of {@link BudgetUpdates}. */
 export interface BudgetUpdatesOptions {
@@ -46,8 +42,6 @@ export interface BudgetUpdatesOptions {
  */
 export class BudgetUpdates {
   private readonly options: BudgetUpdatesOptions;
-  /** The sub-tasks whose roots have no budget, by order. */
-  private readonly unbudgeted = new BoundedCache<true>(MAX_UNBUDGETED);
   private isClosed = false;
 
   constructor(options: BudgetUpdatesOptions) {
@@ -56,8 +50,7 @@ export class BudgetUpdates {
 
   /** Whether the task may count against the budget of an ancestor while it runs. A detached one has its own budget. */
   isNeeded(slot: number): boolean {
-    const { state } = this.options;
-    return parentOf(state, slot)?.detached === false && !this.unbudgeted.get(state.tasks.order[slot]!);
+    return mayHaveBudget(0, parentOf(this.options.state, slot));
   }
 
   /** Call when the account of a task has changed. */
@@ -71,21 +64,19 @@ export class BudgetUpdates {
       state.at(order) !== NONE &&
       !leaseTable.hasEnded(slot) &&
       writer.ledgerOf(slot)?.account?.version === update.running.version;
-    logWriter.after(() => this.repeat(order, update, isCurrent));
+    logWriter.after(() => this.repeat(update, isCurrent));
   }
 
   /** Like {@link send}, once, for an account with a new step that has added `needed`. The error may be a refusal. */
   ask(slot: number, needed: number, done: (error: HubError | undefined) => void): void {
-    const { state, logWriter } = this.options;
-    const order = state.tasks.order[slot]!;
     const update = this.updateOf(slot, needed);
-    logWriter.after(() => this.call(order, update, done));
+    this.options.logWriter.after(() => this.call(update, done));
   }
 
   /** Sends the whole cost of a sub-task that has ended. */
-  sendLate(order: number, member: TreeMember, reported: number): void {
+  sendLate(member: TreeMember, reported: number): void {
     const running = { reported, reserved: 0, version: 0 };
-    this.repeat(order, { ...member, running, needed: 0, isLate: true }, () => true);
+    this.repeat({ ...member, running, needed: 0, isLate: true }, () => true);
   }
 
   close(): void {
@@ -102,21 +93,20 @@ export class BudgetUpdates {
     };
   }
 
-  private repeat(order: number, update: BudgetUpdate, isCurrent: () => boolean, attempt = 1): void {
+  private repeat(update: BudgetUpdate, isCurrent: () => boolean, attempt = 1): void {
     const { clock, random } = this.options;
     if (!isCurrent()) return;
-    this.call(order, update, (error) => {
+    this.call(update, (error) => {
       if (!error) return;
       const delayMs = backoff(attempt, { initialMs: 50, maxMs: 2000 }, random.float());
-      clock.after(delayMs, () => this.repeat(order, update, isCurrent, attempt + 1));
+      clock.after(delayMs, () => this.repeat(update, isCurrent, attempt + 1));
     });
   }
 
   /** A closed owner does not call back: the router then repeats the worker's call at the next owner. */
-  private call(order: number, update: BudgetUpdate, done: (error: HubError | undefined) => void): void {
+  private call(update: BudgetUpdate, done: (error: HubError | undefined) => void): void {
     if (this.isClosed) return;
-    this.options.updateBudget(update, (error, hasBudget) => {
-      if (hasBudget === false) this.unbudgeted.set(order, true);
+    this.options.updateBudget(update, (error) => {
       if (!this.isClosed) done(error);
     });
   }

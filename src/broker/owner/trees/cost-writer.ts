@@ -140,7 +140,7 @@ export class CostWriter {
     const slot = state.find(order, tag, lease.slot);
     if (slot !== NONE && !leaseTable.hasEnded(slot)) return this.report(slot, lease, cost);
     const { member, otherCost } = aborted;
-    if (member) logWriter.after(() => updates.sendLate(order, member, otherCost + cost));
+    if (member) logWriter.after(() => updates.sendLate(member, otherCost + cost));
   }
 
   /** Completes what a former owner may have left undone. Call when sessions have reported their leases. */

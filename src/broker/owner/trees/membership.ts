@@ -1,6 +1,6 @@
 import { bareName, namespaceOf, qualified } from '../../../core/namespace.ts';
 import type { TaskName } from '../../../core/task-name.ts';
-import type { TaskParent } from '../../../wire/gen/agenthub/v1/task_pb.ts';
+import type { ParentFields } from '../../../wire/native/tasks/task-parent.ts';
 import type { TreeName } from '../../../wire/records/tree-message.ts';
 
 /** A sub-task and its tree. */
@@ -12,7 +12,7 @@ export interface TreeMember extends TreeName {
 export function memberOf(
   mailbox: string,
   id: string,
-  { rootMailbox, rootId, replays }: TaskParent,
+  { rootMailbox, rootId, replays }: ParentFields,
 ): TreeMember {
   const root = { mailbox: qualified(namespaceOf(mailbox), rootMailbox), id: rootId };
   return { root, replays, task: { mailbox: bareName(mailbox), id } };
@@ -20,9 +20,9 @@ export function memberOf(
 
 /** Whether a task with this parent belongs to the tree, and was not created after a later replay of the root. */
 export function isInTree(
-  parent: TaskParent | undefined,
+  parent: ParentFields | undefined,
   { root, replays = 0 }: TreeName,
-): parent is TaskParent {
+): parent is ParentFields {
   return (
     parent?.rootId === root.id && parent.rootMailbox === bareName(root.mailbox) && parent.replays <= replays
   );

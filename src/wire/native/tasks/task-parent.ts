@@ -1,43 +1,111 @@
-import { create, mergeFromBinary, toBinary } from '@bufbuild/protobuf';
-import { invalid, messageOf } from '../../../std/errors.ts';
 import type { ByteWriter } from '../../codec/bytes.ts';
+import { readNumberField, readTextField, writeNumberField, writeTextField } from '../../codec/fields.ts';
 import { Scanner } from '../../codec/scanner.ts';
-import type { TaskParent } from '../../gen/agenthub/v1/task_pb.ts';
-import { TaskParentSchema } from '../../gen/agenthub/v1/task_pb.ts';
 
 /** The numbers of the fields of `agenthub.v1.Task` that concern its tree. */
 export const TreeField = { parent: 29, budget: 30 } as const;
 
-const scanner = new Scanner();
+/** The fields of an `agenthub.v1.TaskParent`. */
+export interface ParentFields {
+  readonly mailbox: string;
+  readonly id: string;
+  readonly detached: boolean;
+  readonly rootMailbox: string;
+  readonly rootId: string;
+  readonly depth: number;
+  readonly answersQuestions: boolean;
+  readonly replays: number;
+  readonly noBudget: boolean;
+}
+
+/** The defaults of all fields. */
+export const EMPTY_PARENT: ParentFields = {
+  mailbox: '',
+  id: '',
+  detached: false,
+  rootMailbox: '',
+  rootId: '',
+  depth: 0,
+  answersQuestions: false,
+  replays: 0,
+  noBudget: false,
+};
+
+const Field = {
+  mailbox: 1,
+  id: 2,
+  detached: 3,
+  rootMailbox: 4,
+  rootId: 5,
+  depth: 6,
+  answersQuestions: 7,
+  replays: 8,
+  noBudget: 9,
+} as const;
+
+const NAME = 'task.parent';
+
+const taskScanner = new Scanner();
+const parentScanner = new Scanner();
 
 /**
  * Reads the parent of the serialized task in `bytes[start, end)`, if it has one.
  *
  * @throws HubError `invalid` if the task is malformed.
  */
-export function readTaskParent(bytes: Uint8Array, start: number, end: number): TaskParent | undefined {
-  let parent: TaskParent | undefined;
-  scanner.open(bytes, start, end);
+export function readTaskParent(bytes: Uint8Array, start: number, end: number): ParentFields | undefined {
+  let parent: ParentFields | undefined;
+  taskScanner.open(bytes, start, end);
+  while (taskScanner.next())
+    if (taskScanner.field === TreeField.parent) parent = readParentField(taskScanner, parent);
+  taskScanner.close();
+  return parent;
+}
+
+/**
+ * Reads the current field of a task as its parent. Absent fields come from `before`, because protobuf merges repeated
+ * occurrences. Throws like {@link readTaskParent}.
+ */
+export function readParentField(task: Scanner, before = EMPTY_PARENT): ParentFields {
+  const scanner = parentScanner;
+  const parent = { ...before };
+  task.expectBytes(NAME);
+  scanner.open(task.bytes, task.start, task.stop);
   while (scanner.next()) {
-    if (scanner.field !== TreeField.parent) continue;
-    scanner.expectBytes('task.parent');
-    parent ??= create(TaskParentSchema);
-    try {
-      mergeFromBinary(TaskParentSchema, parent, bytes.subarray(scanner.start, scanner.stop));
-    } catch (error) {
-      throw invalid('task.parent', `is malformed: ${messageOf(error)}`);
-    }
+    const { field } = scanner;
+    if (field === Field.mailbox) parent.mailbox = readTextField(scanner, NAME);
+    else if (field === Field.id) parent.id = readTextField(scanner, NAME);
+    else if (field === Field.detached) parent.detached = readNumberField(scanner, NAME) !== 0;
+    else if (field === Field.rootMailbox) parent.rootMailbox = readTextField(scanner, NAME);
+    else if (field === Field.rootId) parent.rootId = readTextField(scanner, NAME);
+    else if (field === Field.depth) parent.depth = readNumberField(scanner, NAME) >>> 0;
+    else if (field === Field.answersQuestions) parent.answersQuestions = readNumberField(scanner, NAME) !== 0;
+    else if (field === Field.replays) parent.replays = readNumberField(scanner, NAME) >>> 0;
+    else if (field === Field.noBudget) parent.noBudget = readNumberField(scanner, NAME) !== 0;
   }
   scanner.close();
   return parent;
 }
 
-/** Appends the root of a sub-task to its kept result, where {@link readTaskParent} finds it. */
-export function writeRootOf(writer: ByteWriter, { rootMailbox, rootId }: TaskParent): void {
-  const root = toBinary(TaskParentSchema, create(TaskParentSchema, { rootMailbox, rootId }));
+/** Appends a parent to a serialized task. */
+export function writeParent(writer: ByteWriter, parent: ParentFields): void {
   writer.varint((TreeField.parent << 3) | 2);
-  writer.varint(root.length);
-  writer.bytes(root);
+  const length = writer.reserveLength();
+  writeTextField(writer, Field.mailbox, parent.mailbox);
+  writeTextField(writer, Field.id, parent.id);
+  writeNumberField(writer, Field.detached, parent.detached);
+  writeTextField(writer, Field.rootMailbox, parent.rootMailbox);
+  writeTextField(writer, Field.rootId, parent.rootId);
+  writeNumberField(writer, Field.depth, parent.depth);
+  writeNumberField(writer, Field.answersQuestions, parent.answersQuestions);
+  writeNumberField(writer, Field.replays, parent.replays);
+  writeNumberField(writer, Field.noBudget, parent.noBudget);
+  writer.setLength(length);
+}
+
+/** Appends the root of a sub-task to its kept result, where {@link readTaskParent} finds it. */
+export function writeRootOf(writer: ByteWriter, { rootMailbox, rootId }: ParentFields): void {
+  writeParent(writer, { ...EMPTY_PARENT, rootMailbox, rootId });
 }
 
 /** Like {@link readTaskParent}, for a task that has not been validated. A malformed task has no parent. */
@@ -47,4 +115,9 @@ export function hasParent(bytes: Uint8Array, start: number, end: number): boolea
   } catch {
     return false;
   }
+}
+
+/** Whether a budget may limit the steps of a task: its own, or that of its root. */
+export function mayHaveBudget(budget: number, parent: ParentFields | undefined): boolean {
+  return budget > 0 || (parent !== undefined && !parent.detached && !parent.noBudget);
 }

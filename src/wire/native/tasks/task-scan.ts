@@ -7,7 +7,7 @@ import { Flag, Kind } from '../../../core/shard/task-table.ts';
 import type { Repeat } from '../../../core/cron.ts';
 import { HubError } from '../../../std/errors.ts';
 import { ByteWriter, textOf } from '../../codec/bytes.ts';
-import type { PayloadRef, Priority, TaskParent } from '../../gen/agenthub/v1/task_pb.ts';
+import type { PayloadRef, Priority } from '../../gen/agenthub/v1/task_pb.ts';
 import { BusyPolicy } from '../../gen/agenthub/v1/task_pb.ts';
 import { entryHead } from '../../records/entry.ts';
 import { checkEntry, checkUtf8, Scanner } from '../../codec/scanner.ts';
@@ -15,6 +15,7 @@ import { OptionScan } from './option-scan.ts';
 import type { TaskKeys } from './task-keys.ts';
 import { KeyField, keyFlags, NO_KEYS, readTaskKeys } from './task-keys.ts';
 import { MAX_COST } from './task-options.ts';
+import type { ParentFields } from './task-parent.ts';
 import { readTaskParent, TreeField } from './task-parent.ts';
 import { TRACEPARENT, TRACESTATE } from './trace-context.ts';
 import type { TextCache } from '../../codec/text-cache.ts';
@@ -57,7 +58,7 @@ const LEVEL = [1, 0, 1, 2, 3, 4];
 const PRIORITY: readonly Priority[] = [1, 2, 3, 4, 5];
 
 /** The level of an `agenthub.v1.Priority`. */
-export function levelOf(priority: Priority): number {
+export function levelOf(priority: number): number {
   return LEVEL[priority]!;
 }
 
@@ -84,7 +85,7 @@ export class TaskScan {
   ttl = 0;
   retain = false;
   keys: TaskKeys = NO_KEYS;
-  parent: TaskParent | undefined;
+  parent: ParentFields | undefined;
   payloadRef: PayloadRef | undefined;
   /** Set only for a schedule. Not validated here, see `checkRepeat`. */
   repeat: Repeat = NO_REPEAT;
@@ -296,7 +297,7 @@ export class TaskScan {
   }
 
   /** Reads the parent of the task, and sets its flag. Throws if the other fields are incompatible with a parent. */
-  private readParent(bytes: Uint8Array, start: number, end: number): TaskParent {
+  private readParent(bytes: Uint8Array, start: number, end: number): ParentFields {
     const { head } = this;
     const parent = readTaskParent(bytes, start, end)!;
     checkAddress(parent.mailbox, 'task.parent.mailbox');

@@ -5,8 +5,10 @@ import { decode } from '../../codec/decode.ts';
 import { Scanner } from '../../codec/scanner.ts';
 import { TextCache } from '../../codec/text-cache.ts';
 import type { Continuation, PayloadRef } from '../../gen/agenthub/v1/task_pb.ts';
-import { ContinuationSchema, PayloadRefSchema, TaskParentSchema } from '../../gen/agenthub/v1/task_pb.ts';
+import { ContinuationSchema, PayloadRefSchema } from '../../gen/agenthub/v1/task_pb.ts';
 import { writePayloadRef } from './payload-ref.ts';
+import type { ParentFields } from './task-parent.ts';
+import { readParentField, writeParent } from './task-parent.ts';
 
 /** The scheduling keys of an `agenthub.v1.Task`, and their options. */
 export interface KeyFields {
@@ -16,17 +18,6 @@ export interface KeyFields {
   readonly fairnessKey: string;
   readonly fairnessWeight: number;
   readonly affinityKey: string;
-}
-
-/** The fields of an `agenthub.v1.TaskParent`. The broker sets the root and the depth. */
-export interface ParentFields {
-  readonly mailbox: string;
-  readonly id: string;
-  readonly detached: boolean;
-  readonly rootMailbox: string;
-  readonly rootId: string;
-  readonly depth: number;
-  readonly answersQuestions?: boolean | undefined;
 }
 
 /** The fields of an `agenthub.v1.Task`. Those that are 0 or empty are not written. */
@@ -111,19 +102,6 @@ export function writeTask(writer: ByteWriter, task: TaskFields): void {
   if (task.parent !== undefined) writeParent(writer, task.parent);
   number(writer, 0xf0, task.budget ?? 0);
   if (task.payloadRef !== undefined) writePayloadRef(writer, task.payloadRef);
-}
-
-function writeParent(writer: ByteWriter, parent: ParentFields): void {
-  writer.varint(0xea);
-  const length = writer.reserveLength();
-  text(writer, 0x0a, parent.mailbox);
-  text(writer, 0x12, parent.id);
-  number(writer, 0x18, parent.detached ? 1 : 0);
-  text(writer, 0x22, parent.rootMailbox);
-  text(writer, 0x2a, parent.rootId);
-  number(writer, 0x30, parent.depth);
-  number(writer, 0x38, parent.answersQuestions ? 1 : 0);
-  writer.setLength(length);
 }
 
 function writeRepeat(writer: ByteWriter, { cron, timeZone }: Repeat): void {
@@ -285,8 +263,7 @@ export class TaskReader {
           cost = task.value;
           break;
         case 29:
-          task.expectBytes('task');
-          parent = decode(TaskParentSchema, bytes.subarray(task.start, task.stop));
+          parent = readParentField(task, parent);
           break;
         case 30:
           task.expectVarint('task');

@@ -1,6 +1,10 @@
+import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import { expect, test } from '@jest/globals';
 import { Flag, Kind } from '../../../../src/core/shard/task-table.ts';
 import { ByteWriter } from '../../../../src/wire/codec/bytes.ts';
+import { TreeLedgerSchema } from '../../../../src/wire/gen/agenthub/v1/stream_pb.ts';
+import { TaskParentSchema, TaskSchema } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
+import { EMPTY_PARENT, readTaskParent, writeParent } from '../../../../src/wire/native/tasks/task-parent.ts';
 import {
   encodeEntry,
   entryFlags,
@@ -9,6 +13,7 @@ import {
   versionOf,
 } from '../../../../src/wire/records/entry.ts';
 import { decodeExtensions, encodeExtensions } from '../../../../src/wire/records/task-snapshot.ts';
+import { decodeLedger, encodeLedger } from '../../../../src/wire/records/tree-ledger.ts';
 import { readTreeMessage, writeTreeMessage } from '../../../../src/wire/records/tree-message.ts';
 
 const root = { mailbox: 'a', id: 'r' };
@@ -62,4 +67,65 @@ test('a ledger and a released slot match their golden bytes', () => {
   const golden = '02 14000000 0100000002000000 0300 04000000 0500 06000000 07 00000000 06 02000000 0807';
   expect(bytes.toString('hex')).toBe(golden.replaceAll(' ', ''));
   expect(decodeExtensions(bytes)).toEqual(extensions);
+});
+
+test('a ledger is the same for its own codec and for the generated one', () => {
+  const node = {
+    number: 1,
+    parent: 0,
+    mailbox: 'type:ü',
+    id: 'i'.repeat(256),
+    type: '',
+    detached: false,
+    shard: 0,
+    cost: 0,
+    costReported: false,
+    outcome: 0,
+  };
+  const full = {
+    ...node,
+    ...{ number: 300, parent: 2, type: 't', detached: true, shard: 15, costReported: true, outcome: 3 },
+    ...{ replays: 4, questionNumber: 5, questionEvent: 6, keepsResult: true },
+  };
+  const times = { acceptedAt: 1e12, startedAt: 2e12, finishedAt: 3e12 };
+  const running = { reported: 7, reserved: 8, version: 9 };
+  const ledger = {
+    reportedCost: 0,
+    replays: 2,
+    nodes: [
+      { ...node, acceptedAt: 0, startedAt: 0, finishedAt: 0 },
+      { ...full, ...times, cost: 2 ** 40, running },
+    ],
+  };
+  const message = fromBinary(TreeLedgerSchema, encodeLedger(ledger));
+  expect(message).toMatchObject({ reportedCost: 0n, replays: 2 });
+  expect(message.nodes[1]).toMatchObject({
+    ...full,
+    cost: 2n ** 40n,
+    acceptedAtMs: BigInt(1e12),
+    startedAtMs: BigInt(2e12),
+    finishedAtMs: BigInt(3e12),
+    running: { reported: 7n, reserved: 8n, version: 9 },
+  });
+  expect(decodeLedger(toBinary(TreeLedgerSchema, message))).toEqual(ledger);
+});
+
+test.each([
+  ['a name that is not UTF-8', '1203 1a01ff'],
+  ['a number as a text', '1203 0a0101'],
+  ['a truncated node', '1205 0801'],
+])('a ledger with %s is invalid', (_, hex) => {
+  expect(() => decodeLedger(Buffer.from(hex.replaceAll(' ', ''), 'hex'))).toThrow(/malformed/);
+});
+
+test('the parent of a task is the same for its own codec and for the generated one, also if it occurs twice', () => {
+  const names = { mailbox: 'a', id: 'ü', rootMailbox: 'b', rootId: 'r'.repeat(256) };
+  const parent = { ...names, detached: true, depth: 3, answersQuestions: true, replays: 4, noBudget: true };
+  const writer = new ByteWriter();
+  writeParent(writer, parent);
+  writeParent(writer, { ...EMPTY_PARENT, id: 'last' });
+  const bytes = writer.written();
+  expect(fromBinary(TaskSchema, bytes).parent).toEqual(create(TaskParentSchema, { ...parent, id: 'last' }));
+  expect(readTaskParent(bytes, 0, bytes.length)).toEqual({ ...parent, id: 'last' });
+  expect(Object.keys(EMPTY_PARENT)).toEqual(TaskParentSchema.fields.map(({ localName }) => localName));
 });

@@ -49,7 +49,8 @@ function fieldsOf(message: Task): TaskFields {
     delayMs: Number(delayMs),
     ttlMs: Number(ttlMs),
   };
-  return { ...rest, ...times, budget: Number(message.budget) };
+  const parent = message.parent && { ...message.parent, $typeName: undefined };
+  return { ...rest, ...times, parent, budget: Number(message.budget) };
 }
 
 function written(fields: TaskFields): Buffer {
