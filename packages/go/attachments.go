@@ -22,6 +22,8 @@ type attachment struct {
 	ready chan struct{}
 	// Whether a policy change has revoked the permission.
 	denied bool
+	// The connection whose broker says that the mailbox has no throttle, or nil.
+	unthrottledOn *link
 	// Closed when there will be no more deliveries, because of err.
 	terminated chan struct{}
 	err        error
@@ -34,6 +36,11 @@ func (a *attachment) accepted() bool {
 	default:
 		return false
 	}
+}
+
+// unthrottled reports whether the connected broker says that the mailbox of the attachment has no throttle.
+func (s *session) unthrottled(a *attachment) bool {
+	return s.link != nil && a.unthrottledOn == s.link
 }
 
 // attach subscribes to a mailbox. The attachment's channels report the outcome.
@@ -61,7 +68,7 @@ func (s *session) detach(a *attachment, why error) {
 		return
 	}
 	delete(s.attachments, a.spec.Attachment)
-	a.err = why
+	a.err, a.unthrottledOn = why, nil
 	close(a.terminated)
 	s.changed.Broadcast()
 	s.link.send(&pb.ClientFrame{Detach: []*pb.Detach{{Attachment: a.spec.Attachment}}})
@@ -71,6 +78,10 @@ func (s *session) attached(attached *pb.Attached) {
 	a := s.attachments[attached.Attachment]
 	if a == nil {
 		return
+	}
+	a.unthrottledOn = nil
+	if attached.Unthrottled {
+		a.unthrottledOn = s.link
 	}
 	if attached.Refusal == nil {
 		if !a.accepted() {

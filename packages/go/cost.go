@@ -36,6 +36,15 @@ func (t *Task) ReportCostContext(ctx context.Context, cost int64) error {
 	return nil
 }
 
+// mayLimitCost reports whether a budget or a throttle may apply, so that a step must reserve its estimate.
+func (j *job) mayLimitCost() bool {
+	task := j.delivery.GetTask()
+	sharesBudget := task.GetParent() != nil && !task.Parent.Detached && !task.Parent.NoBudget
+	j.session.mu.Lock()
+	defer j.session.mu.Unlock()
+	return task.GetBudget() > 0 || sharesBudget || !j.session.unthrottled(j.lease.attachment)
+}
+
 // reserveCost blocks until the broker has reserved the estimate of a step.
 func (j *job) reserveCost(ctx context.Context, stepID string, estimate int64) error {
 	for {

@@ -118,7 +118,7 @@ func (c stepCall) replay(step *scope, recorded *recordedStep) error {
 // execute runs the body, and records its outcome.
 func (c stepCall) execute(ctx context.Context, step *scope) (err error) {
 	j := step.job
-	if c.Cost > 0 {
+	if c.Cost > 0 && j.mayLimitCost() {
 		if err := j.reserveCost(ctx, step.id, c.Cost); err != nil {
 			return unrecordedError{err}
 		}

@@ -53,7 +53,8 @@ func (j *job) endWait() {
 	defer cancel()
 	w.interrupt = cancel
 	number := j.output.changeSlot(pb.SlotChange_SLOT_CHANGE_ACQUIRE)
-	if j.output.awaitStored(ctx, number) != nil || ctx.Err() != nil {
+	// Only a throttle can refuse the slot.
+	if !s.unthrottled(j.lease.attachment) && j.output.awaitStored(ctx, number) != nil || ctx.Err() != nil {
 		return
 	}
 	if granted := j.slot.take(&j.slot.pool.resuming); granted != nil {

@@ -83,6 +83,27 @@ func TestOnlyTheLastRequestTakesASlotAndWaitsForTheThrottle(t *testing.T) {
 	}
 }
 
+func TestHandlerOfAnUnthrottledMailboxResumesBeforeTheAck(t *testing.T) {
+	b, client := startScripted(t)
+	handler := b.deliver(client, 1)[0]
+	attached := &pb.Attached{Attachment: handler.job.delivery.Attachment, Unthrottled: true}
+	b.outgoing <- &pb.ServerFrame{Attached: []*pb.Attached{attached}}
+	stop, ended := handler.startRequest()
+	b.expectRelease()
+	// Its ack follows the news.
+	saved := make(chan error)
+	go func() { saved <- handler.Save(t.Context(), "state") }()
+	b.answerWrite(b.nextWrite())
+	if err := <-saved; err != nil {
+		t.Fatal(err)
+	}
+	stop()
+	if err := <-ended; !errors.Is(err, context.Canceled) || !handler.hasSlot() {
+		t.Error(err, handler.hasSlot())
+	}
+	b.nextAcquire()
+}
+
 func TestNewRequestInterruptsTheWaitForASlot(t *testing.T) {
 	b, client := startScripted(t)
 	handler := b.deliver(client, 1)[0]

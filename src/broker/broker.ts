@@ -206,6 +206,8 @@ export class Broker {
   /** The brokers to which this one keeps a link as a gateway. */
   private linked: ReadonlySet<string> = new Set();
   private paused = false;
+  /** The throttles that the sessions know. */
+  private announcedThrottles: Throttles;
   private readonly watchers: ((phase: Phase) => void)[] = [];
 
   constructor(options: BrokerOptions) {
@@ -216,6 +218,7 @@ export class Broker {
     this.log = log;
     this.startedAt = clock.now();
     this.throttles = options.throttles ?? (() => Throttles.none);
+    this.announcedThrottles = this.throttles();
     this.shardMap = ShardMap.plain(log.shards);
     const textCache = new TextCache();
     const parts = { cluster, log, shardMap: this.shardMap, clock, random, metrics };
@@ -529,8 +532,11 @@ export class Broker {
     for (const session of this.sessions.values()) session.goAway('the drain was cancelled', 0, false, '');
   }
 
-  /** Tries again to deliver waiting tasks, after something outside the shards has changed. */
-  redispatch(): void {
+  /** Call after each change of {@link throttles}. Tells the workers, and tries again to deliver waiting tasks. */
+  throttlesChanged(): void {
+    const before = this.announcedThrottles;
+    this.announcedThrottles = this.throttles();
+    for (const session of this.sessions.values()) session.throttlesChanged?.(before);
     for (const owner of this.owners) owner.delivery.dispatcher.pollAll();
   }
 

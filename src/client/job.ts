@@ -115,6 +115,8 @@ export interface JobDependencies extends StreamDependencies {
   readonly mailbox: string;
   readonly subtaskSender: SubtaskSender;
   readonly waitingHandlers: WaitingHandlers;
+  /** Whether the mailbox is known to have no throttle. */
+  readonly isUnthrottled: () => boolean;
 }
 
 /** A running task. */
@@ -128,6 +130,8 @@ export class Job implements TaskContext {
   readonly requestCount: number;
   /** The task, once it has been decoded. */
   task: ReceivedTask | undefined;
+  /** Whether a budget may limit the task's steps. */
+  mayHaveBudget = true;
   /** The span, if the task is traced. */
   processing: Processing | undefined;
   /** Frees the slot if the handler does not return after an abort. */
@@ -326,6 +330,7 @@ export class Job implements TaskContext {
         writer: this.openWriter(),
         span: this.processing,
         reportCost: (cost) => this.addCost(cost),
+        mayLimitCost: () => this.mayHaveBudget || !this.deps.isUnthrottled(),
         isSuspended: () => this.suspension !== undefined,
         suspend: (suspension) => (this.suspension ??= suspension),
         endHandler: () => (this.hasEnded = true),
@@ -343,6 +348,7 @@ export class Job implements TaskContext {
         delivery: this.delivery,
         trace: this.processing?.context,
         logger: this.deps.logger,
+        isUnthrottled: this.deps.isUnthrottled,
         checkRunning: (method: string): void => this.checkRunning(method),
         writer: (): LeaseWriter => this.openWriter(),
         step: () => (this.run?.scope.depth ? this.run.scope : undefined),

@@ -99,6 +99,11 @@ export class Throttles {
     return found.length === 0 && !paused ? undefined : { paused, limits: found };
   }
 
+  /** Whether the mailbox has limits or is paused. */
+  applyTo(mailbox: string): boolean {
+    return this.of(mailbox) !== undefined;
+  }
+
   /** The qualified names of the paused mailboxes of a namespace. */
   pausedIn(namespace: string): string[] {
     return [...(this.namespaces.get(namespace)?.paused ?? [])].map((name) => qualified(namespace, name));

@@ -345,7 +345,7 @@ function createBroker(config: Config, parts: BrokerParts): Broker {
     failed: fail,
   });
   throttles.watch(() => {
-    broker.redispatch();
+    broker.throttlesChanged();
     logWarnings();
   });
   auth.watch(() => {

@@ -144,7 +144,7 @@ export class Attachments {
   }
 
   /** A copy of the list of attachments, so that the caller may remove some while iterating. */
-  all(): readonly Pick<Attachment, 'number' | 'mailbox' | 'spec'>[] {
+  all(): readonly Pick<Attachment, 'number' | 'mailbox' | 'spec' | 'attached'>[] {
     return [...this.attachments.values()];
   }
 

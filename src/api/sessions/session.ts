@@ -1,5 +1,6 @@
 import type { SessionTraffic } from '../../core/placement/session-affinity.ts';
 import { HubError, toHubError } from '../../std/errors.ts';
+import type { Throttles } from '../../core/throttles.ts';
 import type { Clock } from '../../std/clock.ts';
 import type { Broker } from '../../broker/broker.ts';
 import type { Consumer, Progress } from '../../broker/owner/delivery/consumer.ts';
@@ -19,7 +20,6 @@ import type {
   Hello,
   InFlight,
   ProgressUpdate,
-  Refusal,
   Window,
 } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import type { LeaseId } from '../../wire/native/frames/lease.ts';
@@ -376,6 +376,19 @@ export class Session implements LocalSession, ClientFrameVisitor {
     }
   }
 
+  throttlesChanged(before: Throttles): void {
+    const throttles = this.broker.throttles();
+    for (const { number, mailbox, attached } of this.attachments.all()) {
+      // An attachment that awaits its first response gets the new value with it.
+      if (!attached && before.applyTo(mailbox) !== throttles.applyTo(mailbox))
+        this.sendAttached(number, mailbox);
+    }
+  }
+
+  private sendAttached(attachment: number, mailbox: string): void {
+    this.sender.send({ attached: [{ attachment, unthrottled: !this.broker.throttles().applyTo(mailbox) }] });
+  }
+
   /** Records the arrival of a frame. */
   frameReceived(now: number): void {
     this.lastFrameAt = now;
@@ -481,18 +494,18 @@ export class Session implements LocalSession, ClientFrameVisitor {
     const listed = this.opening?.attachments;
     const isFirst = listed?.has(attachment) === false;
     listed?.add(attachment);
-    const respond = (refusal?: Refusal): void =>
-      this.sender.send({ attached: [refusal ? { attachment, refusal } : { attachment }] });
     try {
       this.namespaceQuota.names.qualifyMessage(attach);
       // A reconnecting client has reused the number, so the previous attachment is obsolete.
       if (isFirst && !this.attachments.has(attach)) this.removeAttachment(attachment);
       const refusal = this.auth.refusal(attach);
       if (refusal) this.auth.caller.refuse(refusal);
-      this.attachments.add(attach, this.options.clock.now(), respond);
+      this.attachments.add(attach, this.options.clock.now(), () =>
+        this.sendAttached(attachment, attach.mailbox),
+      );
       this.results?.resized(attachment);
     } catch (error) {
-      respond(refusalOf(0, toHubError(error)));
+      this.sender.send({ attached: [{ attachment, refusal: refusalOf(0, toHubError(error)) }] });
     }
   }
 

@@ -1,5 +1,6 @@
 import type { SessionTraffic } from '../../core/placement/session-affinity.ts';
 import type { Counter, Labelled } from '../../obs/instruments.ts';
+import type { Throttles } from '../../core/throttles.ts';
 import type { Clock, Timer } from '../../std/clock.ts';
 import { BoundedCache } from '../../std/collections/bounded-cache.ts';
 import type { Sink } from '../owner/delivery/consumer.ts';
@@ -49,6 +50,8 @@ export interface LocalSession extends RegisteredSession {
   rebind(): void;
   /** Drops what the client is no longer authorized for, after a change of permissions. */
   reauthorize(): void;
+  /** Tells the client which of its mailboxes have got or lost their throttles, if its protocol can. */
+  throttlesChanged?(before: Throttles): void;
   /** Asks the client to reconnect: at this address, or if it is '', elsewhere or later. */
   goAway(reason: string, deadlineMs: number, draining: boolean, address: string): void;
   /** Closes the connection if it seems to be dead. */

@@ -44,6 +44,7 @@ export class ChildCreator {
   private readonly earlier: EarlierSubtasks;
   /** The creations that have not begun, in order of arrival. */
   private readonly waiting: (() => void)[] = [];
+  private begunInTick = 0;
 
   constructor(router: Router, broker: MailboxLocator) {
     this.clock = router.options.clock;
@@ -67,13 +68,21 @@ export class ChildCreator {
 
   /** Calls `done` when the sub-task is in the log of its shard, or is refused. */
   create(child: PublishedChild, done: Done<ChildStatus>): void {
-    if (this.waiting.push(() => this.begin(child, done)) === 1) this.clock.soon(() => this.beginSome());
+    this.waiting.push(() => this.begin(child, done));
+    this.beginSome();
   }
 
+  /** Begins at once, so that the new node shares its record with the write by which the parent gives up its slot. */
   private beginSome(): void {
-    const some = this.waiting.splice(0, MAX_PER_TICK);
-    if (this.waiting.length > 0) this.clock.soon(() => this.beginSome());
-    for (const begin of some) begin();
+    while (this.waiting.length > 0 && this.begunInTick < MAX_PER_TICK) {
+      if (this.begunInTick++ === 0) this.clock.soon(() => this.nextTick());
+      this.waiting.shift()!();
+    }
+  }
+
+  private nextTick(): void {
+    this.begunInTick = 0;
+    this.beginSome();
   }
 
   private begin(child: PublishedChild, done: Done<ChildStatus>): void {

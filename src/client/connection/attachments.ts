@@ -36,6 +36,8 @@ export interface Attachment {
 interface State extends Attachment {
   /** Whether the attachment was sent on the current connection. */
   isSent: boolean;
+  /** See `Attached.unthrottled`. */
+  isUnthrottled: boolean;
   retry: Timer | undefined;
   /** Whether a policy change has revoked the permission. */
   isDenied: boolean;
@@ -64,6 +66,11 @@ export class Attachments {
     return this.states.get(number);
   }
 
+  /** Whether the connected broker says that the mailbox of this attachment has no throttle. */
+  isUnthrottled({ number }: Attachment): boolean {
+    return this.states.get(number)?.isUnthrottled === true;
+  }
+
   /** Subscribes. `attached` resolves when the broker accepts, and rejects if it refuses. */
   attach(spec: AttachmentSpec, receiver: Receiver): { attachment: Attachment; attached: Promise<void> } {
     const { promise: attached, resolve, reject } = Promise.withResolvers<void>();
@@ -72,6 +79,7 @@ export class Attachments {
       spec,
       receiver,
       isSent: false,
+      isUnthrottled: false,
       retry: undefined,
       isDenied: false,
       pendingAttach: { resolve, reject },
@@ -109,11 +117,12 @@ export class Attachments {
   }
 
   /** Handles the broker's response to `attach`. */
-  attached({ attachment, refusal }: Attached): void {
+  attached({ attachment, refusal, unthrottled }: Attached): void {
     const state = this.states.get(attachment);
     // It was detached while the first frame of this connection was on its way.
     if (state === undefined && refusal === undefined) return this.sendDetach(attachment);
     if (state === undefined) return;
+    state.isUnthrottled = unthrottled;
     if (refusal === undefined) {
       state.pendingAttach?.resolve();
       state.pendingAttach = undefined;
@@ -154,7 +163,7 @@ export class Attachments {
 
   /** Called when the connection is lost. */
   disconnected(): void {
-    for (const state of this.states.values()) state.isSent = false;
+    for (const state of this.states.values()) state.isSent = state.isUnthrottled = false;
   }
 
   /** Called when a new connection is ready: sends the attachments that were added after its first frame. */

@@ -22,6 +22,8 @@ export interface RunHost extends HeldTask {
   readonly writer: LeaseWriter;
   readonly span: Processing | undefined;
   readonly reportCost: (cost: number) => void;
+  /** Whether a budget or a throttle may apply, so that a step must reserve its estimate. */
+  readonly mayLimitCost: () => boolean;
   readonly isSuspended: () => boolean;
   /** Sets how the task is settled, unless it is already suspended. */
   readonly suspend: (suspension: Suspension) => void;

@@ -61,7 +61,7 @@ export function step(
     if (run.endsMuting(call.step.id, recorded !== undefined)) await run.unmute();
     if (recorded !== undefined) return replay(run, call, recorded);
     run.checkCanBegin(outer);
-    if (call.estimate > 0) {
+    if (call.estimate > 0 && run.host.mayLimitCost()) {
       await reserveCost(call.step.id, call.estimate, run.host, run.deps);
       run.checkCanWrite();
     }

@@ -72,6 +72,8 @@ export interface ParentJob {
   readonly delivery: Delivery;
   readonly trace: Context | undefined;
   readonly logger: Logger;
+  /** Whether the mailbox is known to have no throttle. */
+  readonly isUnthrottled: () => boolean;
   /** @throws HubError `precondition` if the handler has ended. */
   readonly checkRunning: (method: string) => void;
   readonly writer: () => LeaseWriter;
@@ -274,12 +276,14 @@ export class Subtasks {
 
   private acquireSlot(writer: LeaseWriter): Promise<void> {
     const resumption = (this.resumption = Promise.withResolvers());
-    writer.changeSlot(SlotChange.ACQUIRE).then(
-      () => {
-        if (this.resumption === resumption) this.waitingHandlers.requestSlot(this.job.delivery, this.resume);
-      },
-      (error: Error) => this.abort(error),
-    );
+    const requestSlot = (): void => {
+      if (this.resumption === resumption) this.waitingHandlers.requestSlot(this.job.delivery, this.resume);
+    };
+    const stored = writer.changeSlot(SlotChange.ACQUIRE);
+    stored.catch((error: Error) => this.abort(error));
+    // Only a throttle can refuse the slot.
+    if (this.job.isUnthrottled() && !writer.hasStopped) requestSlot();
+    else stored.then(requestSlot, () => {});
     return resumption.promise;
   }
 

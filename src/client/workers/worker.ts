@@ -2,6 +2,7 @@ import { ChurnMap } from '../../std/collections/churn-map.ts';
 import { HubError } from '../../std/errors.ts';
 import type { Clock, Timer } from '../../std/clock.ts';
 import type { Suspension, TaskOutput } from '../../wire/native/frames/client-batch.ts';
+import { mayHaveBudget } from '../../wire/native/tasks/task-parent.ts';
 import { TaskReader } from '../../wire/native/tasks/task.ts';
 import type { Attachment } from '../connection/attachments.ts';
 import type { BlockedWorkers, ObservedWorker } from './blocked-workers.ts';
@@ -180,7 +181,9 @@ export class TaskWorker implements Worker, Receiver, ObservedWorker {
     this.clock = clock;
     this.logger = logger;
     this.traces = traces;
-    this.jobDeps = { ...options, mailbox, waitingHandlers: this.waitingHandlers };
+    const isUnthrottled = (): boolean =>
+      this.attachment !== undefined && session.attachments.isUnthrottled(this.attachment);
+    this.jobDeps = { ...options, mailbox, waitingHandlers: this.waitingHandlers, isUnthrottled };
     this.blockedWorkers = blockedWorkers;
     this.end = Promise.withResolvers();
     this.closed = this.end.promise;
@@ -334,6 +337,7 @@ export class TaskWorker implements Worker, Receiver, ObservedWorker {
       const fields = this.reader.read(delivery.frame, delivery.start, delivery.end);
       const task = new ReceivedTask(fields, delivery.acceptedAtMs, this.session.transfers);
       job.task = task;
+      job.mayHaveBudget = mayHaveBudget(fields.budget ?? 0, fields.parent);
       job.processing = this.traces?.process(task, delivery.attempt);
       const loading = fields.continuation && job.resume(fields.continuation);
       value = loading ? loading.then(() => this.callHandler(task, job)) : this.callHandler(task, job);

@@ -1,5 +1,6 @@
 /** Steps and waits, as all SDKs share them. Each scenario runs once for the driver of each SDK. */
-import { afterAll, beforeAll, beforeEach, describe, expect, test } from '@jest/globals';
+import { afterAll, beforeAll, beforeEach, describe, expect, jest, test } from '@jest/globals';
+import { Reservations } from '../../../src/broker/tasks/reservations.ts';
 import { Admin } from '../../../src/wire/gen/agenthub/v1/admin_pb.ts';
 import { Broker } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { TestBroker } from '../../support/brokers/broker.ts';
@@ -304,6 +305,24 @@ describe.each(SDKS)('the %s SDK', (sdk) => {
     });
     expect((await agent.steps(task)).map(({ cost }) => cost)).toEqual([7, 30, 31, 62]);
     expect(runsOf('expensive')).toEqual([0]);
+  });
+
+  test('the steps of a tree reserve their estimates only under a budget or a throttle', async () => {
+    using reserve = jest.spyOn(Reservations.prototype, 'reserve');
+    const estimated = { ...step('estimated'), cost: 1 };
+    const steps: Step[] = [estimated, { do: 'delegate', task: { mailbox, steps: [estimated] } }];
+    const reservationsOf = async (limits: { budget?: number } = {}): Promise<number> => {
+      reserve.mockClear();
+      expect(await agent.request({ task: { mailbox, steps, ...limits } })).toMatchObject({
+        outcome: 'succeeded',
+      });
+      return reserve.mock.calls.length;
+    };
+    expect([await reservationsOf(), await reservationsOf({ budget: 10 })]).toEqual([0, 2]);
+    await broker.call(Admin.method.setThrottle, { mailboxes: mailbox, limits: ['10 cost'] });
+    expect(await reservationsOf()).toBe(2);
+    await broker.call(Admin.method.removeThrottle, { mailboxes: mailbox });
+    expect(await reservationsOf()).toBe(0);
   });
 
   test('a descendant is answered at the root unless its parent answers, and can inherit the fairness key', async () => {

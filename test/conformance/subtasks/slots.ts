@@ -43,7 +43,6 @@ export function testSlots(fixture: SubtasksFixture): void {
 
   test('a parent whose sub-task has ended continues only when the throttle has a free slot', async () => {
     const { requester, workers, parent, child } = await fixture.scene();
-    await requester.setThrottle(parent, 1);
     const { handler, runs } = heldHandler();
     let hasContinued = false;
     await workers.work(child, handler);
@@ -55,6 +54,8 @@ export function testSlots(fixture: SubtasksFixture): void {
     });
     const result = requester.request({ to: parent });
     const subtask = await runs.next();
+    // The worker has to learn of it while its handler waits.
+    await requester.setThrottle(parent, 1);
     await requester.publish({ to: parent, id: 'other' });
     const other = await runs.next();
     subtask.finish();

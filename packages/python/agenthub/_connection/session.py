@@ -77,6 +77,8 @@ class Session:
         self.attachments: dict[int, session_pb2.Attach] = {}
         # For each attachment that was accepted once: why it is denied now, or ''.
         self._denied: dict[int, str] = {}
+        # The attachments whose mailboxes have no throttle, according to the current connection.
+        self._unthrottled: set[int] = set()
         self.closing = False
         # When the grace period of the latest `close` ends, on the monotonic clock.
         self._grace_end = 0.0
@@ -162,7 +164,12 @@ class Session:
         self.attachments[attach.attachment] = attach
         self.link.send_frame(attach=[attach])
 
+    def is_unthrottled(self, attachment: int) -> bool:
+        """Whether the broker says that the mailbox of this attachment has no throttle."""
+        return attachment in self._unthrottled
+
     def detach(self, attachment: int) -> None:
+        self._unthrottled.discard(attachment)
         if self.attachments.pop(attachment, None):
             self.link.send_frame(detach=[session_pb2.Detach(attachment=attachment)])
         self._hooks.detached(attachment)
@@ -271,6 +278,7 @@ class Session:
     def _greet(self) -> None:
         self._hooks.connecting()
         self._outbox.disconnected()
+        self._unthrottled.clear()
         hello = session_pb2.Hello(
             session_id=self.link.session_id,
             incarnation=self.link.incarnation,
@@ -310,6 +318,7 @@ class Session:
         for attached in frame.attached:
             attach = self.attachments.get(attached.attachment)
             if attach:
+                (self._unthrottled.add if attached.unthrottled else self._unthrottled.discard)(attached.attachment)
                 self._attached(attach, attached.refusal)
         for acks in frame.publish_ack, frame.settle_ack, frame.write_ack, frame.cancel:
             for ack in acks:

@@ -22,10 +22,11 @@ class LocalSlot:
 class Slot:
     """The slot of one handler, at the broker and in its worker. Call all methods with the lock of the session held."""
 
-    def __init__(self, local: LocalSlot, output: Output, aborted: Aborted) -> None:
+    def __init__(self, local: LocalSlot, output: Output, aborted: Aborted, is_unthrottled: Callable[[], bool]) -> None:
         self._local = local
         self._output = output
         self._aborted = aborted
+        self._is_unthrottled = is_unthrottled
         self._waits: set[object] = set()
         # Whether the slot was released after the handler had returned.
         self._is_given_up = False
@@ -64,8 +65,9 @@ class Slot:
             if not self._waits:
                 acquired = self._acquired = running_future()
                 written = self._output.change_slot(session_pb2.SLOT_CHANGE_ACQUIRE)
-                # If the write fails, the handler continues all the same, and `Output.finish` fails its task.
-                on_done(written, lambda _: self._acquire_locally(acquired))
+                # Only a throttle can refuse the slot. If the write fails, the handler continues all the same, and
+                # `Output.finish` fails its task.
+                on_done(READY if self._is_unthrottled() else written, lambda _: self._acquire_locally(acquired))
         return self._acquired or READY
 
     def close(self) -> None:

@@ -219,7 +219,8 @@ class Worker:
 
     def _create_subtasks(self, attempt: Attempt, span: Span, output: Output) -> Subtasks:
         local = LocalSlot(partial(self._release_slot, attempt), partial(self._acquire_slot, attempt))
-        return Subtasks(self._sender, attempt.delivery, attempt.aborted, Slot(local, output, attempt.aborted), span)
+        slot = Slot(local, output, attempt.aborted, partial(self._session.is_unthrottled, attempt.delivery.attachment))
+        return Subtasks(self._sender, attempt.delivery, attempt.aborted, slot, span)
 
     def _abandon(self, attempt: Attempt) -> None:
         """Requeues the task without using an attempt."""

@@ -18,7 +18,9 @@ class Lease:
         self.aborted = Aborted()
         self.output = Output(self, b"lease", self.aborted)
         self.resumes = []
-        self.slot = Slot(LocalSlot(self.resumes.clear, self.resumes.append), self.output, self.aborted)
+        self.is_unthrottled = False
+        local = LocalSlot(self.resumes.clear, self.resumes.append)
+        self.slot = Slot(local, self.output, self.aborted, lambda: self.is_unthrottled)
         self.changes = []
         self.unanswered = []
 
@@ -39,6 +41,15 @@ def lease():
     lease.slot.begin_wait("a")
     lease.acknowledge_all()
     return lease
+
+
+def test_without_a_throttle_the_last_wait_needs_only_a_local_slot(lease):
+    lease.is_unthrottled = True
+    continues = lease.slot.end_wait("a")
+    assert not continues.done()
+    lease.resumes.pop()()
+    assert continues.done()
+    assert (lease.changes, len(lease.unanswered)) == ([RELEASE, ACQUIRE], 1)
 
 
 def test_the_last_wait_ends_after_the_ack_and_then_a_local_slot(lease):

@@ -1,7 +1,7 @@
 import { describe, expect, test } from '@jest/globals';
 import type { Handler, Hub, TaskContext, TaskInput, Worker } from '../../../../src/client/index.ts';
 import { SubtaskIds } from '../../../../src/client/workers/subtask-ids.ts';
-import { ERRORS } from '../../../../src/std/errors.ts';
+import { ERRORS, HubError } from '../../../../src/std/errors.ts';
 import { silent } from '../../../../src/std/logger.ts';
 import { SlotChange } from '../../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import type { Task } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
@@ -10,6 +10,7 @@ import { PROBE_MS } from '../../../../src/client/workers/start-gate.ts';
 import { FakeBroker, leaseNo } from '../../../support/brokers/fake-broker.ts';
 
 const CHILD = { to: 'child' };
+const BROKEN = new HubError('unavailable', 'the connection broke');
 const NO_SLOT = { code: ERRORS.exhausted.grpc, message: 'no free slot', retryAfterMs: 50 };
 
 /** A worker with one slot. Each task runs until the test finishes it. */
@@ -236,6 +237,25 @@ describe('the slot of a waiting handler', () => {
     await worker.finish(0);
     expect(worker.started).toEqual(['t1', 't2', 't3']);
   });
+
+  test.each([
+    ['has no throttle', () => {}, true],
+    ['has got a throttle', ({ link }: FakeBroker) => link.send({ attached: [{ attachment: 1 }] }), false],
+    ['may have got one since a reconnect', ({ link }: FakeBroker) => link.break(BROKEN), false],
+  ])(
+    "whether a handler continues before the broker's ack, if its mailbox %s",
+    async (_, change, continues) => {
+      const worker = await TestWorker.start();
+      worker.broker.link.send({ attached: [{ attachment: 1, unthrottled: true }] });
+      const stop = new AbortController();
+      const request = await worker.request(CHILD, { signal: stop.signal });
+      await worker.ackWrite();
+      change(worker.broker);
+      stop.abort();
+      await worker.broker.settle();
+      expect(request.outcome !== undefined).toBe(continues);
+    },
+  );
 
   test('only the request that ends last waits for the slot', async () => {
     const worker = await TestWorker.start();

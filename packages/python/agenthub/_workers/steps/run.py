@@ -52,6 +52,7 @@ class Run:
         self.delivery = options.delivery
         self.traces = options.traces
         self.aborted = options.aborted
+        self._session = options.session
         self.link = options.session.link
         self.lock = options.session.lock
         self.calls = LeaseCalls(self.link, options.mailbox, options.delivery, options.aborted)
@@ -117,6 +118,12 @@ class Run:
             self.journal.muted_until.clear()
         scope.begin_call()
         return True
+
+    def may_limit_cost(self) -> bool:
+        """Whether a budget or a throttle may apply, so that a step must reserve its estimate."""
+        task = self.delivery.task
+        shares_budget = task.HasField("parent") and not task.parent.detached and not task.parent.no_budget
+        return task.budget > 0 or shares_budget or not self._session.is_unthrottled(self.delivery.attachment)
 
     def check_can_record(self, runner: Runner) -> None:
         """Raises if the outcome of a step would be lost. A cancellation also ends a loop that catches errors."""

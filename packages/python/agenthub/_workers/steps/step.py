@@ -66,7 +66,7 @@ class Step:
         if not is_admitted:
             raise await run.suspended(runner)
         try:
-            if self._estimate:
+            if self._estimate and run.may_limit_cost():
                 await runner.call_blocking(
                     partial(run.calls.reserve, self._id, self._estimate, lambda: scope.is_cancelled)
                 )
