@@ -44,6 +44,7 @@ interface Candidate {
 /** A broker that sessions can be redirected to. */
 interface Peer extends BrokerLoad {
   readonly address: string;
+  readonly pool: string;
 }
 
 /**
@@ -76,14 +77,19 @@ export class SessionBalancer {
     const self = this.loadOf(broker.id);
     const peers = broker
       .others()
-      .flatMap(({ id, address }) => (address === '' ? [] : [{ ...this.loadOf(id), address }]));
+      .flatMap(({ id, address, pool }) => (address === '' ? [] : [{ ...this.loadOf(id), address, pool }]));
     if (peers.length === 0) return;
     const sessions = [...broker.sessions.values()].filter(({ connected }) => connected);
     if (mode !== 'owner') return this.evenOut(sessions, self, peers);
     const candidates = sessions.map((session) => this.candidateOf(session));
     this.followOwners(candidates, peers);
     this.spreadWorkers(candidates, peers);
-    this.spreadFree(candidates, self, peers);
+    const pool = broker.cluster.members().find(({ id }) => id === broker.id)?.pool;
+    this.spreadFree(
+      candidates,
+      self,
+      peers.filter((peer) => peer.pool === pool),
+    );
   }
 
   /** Redirects sessions to the owner of their mailboxes, the busiest first. */
@@ -131,7 +137,7 @@ export class SessionBalancer {
     }
   }
 
-  /** Spreads the sessions that any broker serves equally well: by load if this broker is overloaded, else by number. */
+  /** Spreads the free sessions within the pool: by load if this broker is overloaded, otherwise by number. */
   private spreadFree(candidates: readonly Candidate[], self: BrokerLoad, peers: readonly Peer[]): void {
     const sum = (of: 'published' | 'received'): number => candidates.reduce((all, one) => all + one[of], 0);
     // A task that is published and received here counts once, because it may take all its work with it.
@@ -148,7 +154,8 @@ export class SessionBalancer {
       }
     }
     const quiet = free.filter(({ share }) => share <= MAX_SHARE_BY_COUNT).map(({ session }) => session);
-    const idle = peers.filter(({ utilization = 0 }) => utilization <= MAX_UTILIZATION_BY_COUNT);
+    // Release 0.2.0 reports no utilization, and would send a requester back to the owner of its reply mailbox.
+    const idle = peers.filter(({ utilization = 1 }) => utilization <= MAX_UTILIZATION_BY_COUNT);
     this.evenOut(quiet, self, idle);
   }
 

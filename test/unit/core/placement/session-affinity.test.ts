@@ -154,6 +154,13 @@ describe('the session balancers of a cluster', () => {
     expect(model.run(100)).toBe(0);
   });
 
+  test('requesters stay in their pool', () => {
+    const model = new SessionModel(2);
+    model.pools[1] = 'gpu';
+    model.connect(20, 0, { load: 0.05 });
+    expect(model.run(20)).toBe(0);
+  });
+
   test('requesters wait while the shards of their broker change', () => {
     const model = new SessionModel(2);
     model.connect(2, 0, { load: 0.5 });
