@@ -11,7 +11,7 @@ export function clusterSection() {
     sessions: key(
       oneOf('owner', 'capacity', 'round-robin', 'stay'),
       'owner',
-      'Where to direct SDK sessions, if brokers have addresses: `owner`: to the broker that owns most of their mailboxes. `capacity`: to the least loaded one. `round-robin`: evenly to all. `stay`: never redirect them.',
+      'Where to direct SDK sessions, if brokers have addresses: `owner`: workers to the brokers that own their mailboxes, and requesters away from busy brokers. `capacity`: to the least loaded one. `round-robin`: evenly to all. `stay`: never redirect them.',
     ),
     pool: key(poolName, 'default', 'Pool of this broker. Placement rules assign mailboxes to pools.'),
     poolShards: key(
