@@ -32,8 +32,11 @@ export interface Link {
    * is true again.
    */
   readonly ready: boolean;
-  /** Call after writing an operation. Everything written in an event-loop iteration is sent at its end. */
-  touch(): void;
+  /**
+   * Call after writing an operation. Everything written in an event-loop iteration is sent at its end. An operation that
+   * `mayWait` causes no message of its own, unless no other operation follows within 20 ms.
+   */
+  touch(mayWait?: boolean): void;
   /** Sends what was written, and closes both ends. The gateway broker opens another link if it still needs one. */
   close(): void;
 }
@@ -95,7 +98,7 @@ export class LinkEndpoint implements Link {
 
   private ackOwed = false;
   private ackBytes = 0;
-  private ackTimer = false;
+  private hasTimer = false;
 
   private receivedAt = 0;
   /** The tick of the last acknowledgement, or of the first unacknowledged frame if that was later. */
@@ -122,8 +125,9 @@ export class LinkEndpoint implements Link {
     return this.state !== 'closed';
   }
 
-  touch(): void {
+  touch(mayWait = false): void {
     if (this.writer.length > FLUSH_BYTES) this.flush();
+    else if (mayWait) this.sendLater();
     else if (!this.scheduled) {
       this.scheduled = true;
       this.options.clock.soon(() => {
@@ -278,10 +282,16 @@ export class LinkEndpoint implements Link {
     if (this.state !== 'open') return;
     this.ackOwed = true;
     if (this.ackBytes >= ACK_BYTES) return this.sendControl(LinkKind.ack);
-    if (this.ackTimer) return;
-    this.ackTimer = true;
+    this.sendLater();
+  }
+
+  /** Sends the operations and the acknowledgement that no other frame has carried after {@link ACK_MS}. */
+  private sendLater(): void {
+    if (this.hasTimer) return;
+    this.hasTimer = true;
     this.options.clock.after(ACK_MS, () => {
-      this.ackTimer = false;
+      this.hasTimer = false;
+      this.flush();
       if (this.ackOwed && this.state === 'open') this.sendControl(LinkKind.ack);
     });
   }

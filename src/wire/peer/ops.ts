@@ -6,8 +6,8 @@ import { BoundedReader } from '../codec/bounded-reader.ts';
 /** The destination of operations. */
 export interface OpsSink {
   readonly writer: ByteWriter;
-  /** Called when an operation is complete. */
-  touch(): void;
+  /** Called when an operation is complete. `mayWait`: it should travel with a later one. */
+  touch(mayWait?: boolean): void;
 }
 
 /** Writes the session relay protocol between brokers: a sequence of operations, each a code and its fields. */
@@ -37,8 +37,8 @@ export class OpsWriter {
     this.writer.bytes(bytes, start, end);
   }
 
-  protected end(): void {
-    this.sink.touch();
+  protected end(mayWait = false): void {
+    this.sink.touch(mayWait);
   }
 }
 

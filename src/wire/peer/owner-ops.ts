@@ -92,7 +92,8 @@ export class OwnerOps extends OpsWriter {
   ended(ref: number, lease: LeaseId): void {
     this.op(Op.ended, ref);
     this.lease(lease);
-    this.end();
+    // No client waits for this, and `settled` usually follows after one commit.
+    this.end(true);
   }
 
   kept(ref: number, lease: LeaseId): void {

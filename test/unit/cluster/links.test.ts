@@ -105,12 +105,12 @@ class End implements LinkListener {
     return this.lives.at(-1)!;
   }
 
-  send(value: number, padding = 0): void {
+  send(value: number, padding = 0, mayWait = false): void {
     const { writer } = this.link!;
     writer.u32(value);
     writer.u32(padding);
     writer.claim(padding);
-    this.link!.touch();
+    this.link!.touch(mayWait);
   }
 }
 
@@ -181,6 +181,18 @@ describe('a link', () => {
     expect(near.gateway.got).toEqual(numbers(1, 50).map((value) => -value >>> 0));
     expect(network.count(LinkKind.data, 'edge')).toBe(1);
     expect(network.count(LinkKind.data, 'owner')).toBe(1);
+  });
+
+  test('an operation that may wait travels with the next one, or alone after 20 ms', () => {
+    const { clock, network, near, far } = pair();
+    far.owner.send(1, 0, true);
+    clock.advance(5);
+    far.owner.send(2);
+    clock.advance(5);
+    expect([near.gateway.got, network.count(LinkKind.data)]).toEqual([[1, 2], 1]);
+    far.owner.send(3, 0, true);
+    clock.advance(21);
+    expect(near.gateway.got).toEqual([1, 2, 3]);
   });
 
   test('a link flushes immediately when a message grows too large', () => {
