@@ -332,10 +332,8 @@ export class Attachments {
 
   /** The spec for a new binding of an attachment that has `bindingCount` of them. */
   private specOf({ spec, window: whole, shared }: Attachment, bindingCount: number): ConsumerSpec {
-    // A share gets a new number, so that no report about a former binding counts for it.
-    if (shared)
-      return { ...spec, number: this.assignNumber(spec.number), window: whole, lender: shared.addShare() };
     const number = this.bindings.has(spec.number) ? this.assignNumber(spec.number) : spec.number;
+    if (shared) return { ...spec, number, window: whole, lender: shared.addShare() };
     const window = divide(whole, bindingCount);
     const maxWindow = divide(spec.maxWindow, bindingCount);
     // Nearly all attachments have a single binding, which can use the same spec.
