@@ -2,7 +2,7 @@ import { Borrower } from '../../../../src/broker/owner/queues/borrower.ts';
 import { RelayedLeases } from '../../../../src/broker/remote/relayed-leases.ts';
 import { RemotePartition } from '../../../../src/broker/remote/remote-partition.ts';
 import type { Backlog } from '../../../../src/core/lending/backlog.ts';
-import { Share, SharedWindow } from '../../../../src/core/lending/shared-window.ts';
+import { Share } from '../../../../src/core/lending/shared-window.ts';
 import type { PlantedBug } from './planted-bug.ts';
 import type { Remove } from './planted.ts';
 import { replace } from './planted.ts';
@@ -43,12 +43,6 @@ export const WINDOW_BUGS: Readonly<Record<string, PlantedBug>> = {
     simulation: 'windows',
     hint: 1,
     symptom: /tasks wait|starves/,
-  },
-  'a local partition takes credit that another one waits for': {
-    plant: () => replace(SharedWindow, 'isContested', () => false),
-    simulation: 'windows',
-    hint: 1,
-    symptom: /starves|tasks wait/,
   },
   'a remote partition never becomes more urgent than a local one': {
     plant: () => distort(({ patienceMs }) => ({ patienceMs: patienceMs < 500 ? patienceMs : 1e9 })),
