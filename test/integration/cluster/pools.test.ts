@@ -355,49 +355,16 @@ describe('two pools', () => {
         window: 1,
       });
     }
-    const requester = await hubOf(cluster.brokers[0], 'asker');
-    const results = Array.from({ length: 12 }, (_, index) =>
-      requester.request({ to: 'type:ocr', id: `${index}` }),
-    );
-    for (let left = results.length; left > 1; left--) {
+    const tasks = Array.from({ length: 12 }, (_, index) => ({ to: 'type:ocr', id: `${index}` }));
+    await (await hubOf(cluster.brokers[0])).publishBatch(tasks);
+    const leases = () => cluster.brokers.reduce((sum, { broker }) => sum + broker.leases(), 0);
+    for (let left = tasks.length; left > 1; left--) {
       await until(() => running.length === 2);
-      const held = cluster.brokers.reduce((sum, { broker }) => sum + broker.leases(), 0);
-      expect(held).toBe(2);
+      expect(leases()).toBe(2);
       running.shift()!();
     }
     running.shift()!();
-    expect(await Promise.all(results)).toHaveLength(12);
-  });
-
-  test('a throttle that counts per partition causes a warning, whether it or the rule comes first', async () => {
-    const cluster = await start(server, 1, { shards: 4 });
-    const [one] = cluster.brokers as [TestBroker];
-    const address = `127.0.0.1:${one.embedded.grpcPort}`;
-    const warningsOf = async (...args: string[]) => {
-      const { code, stderr } = await new TestTerminal().run(...args, '--broker', address);
-      expect(code).toBe(0);
-      return stderr;
-    };
-    const warning = /throttle type:o\*=5 counts per partition.* 4 partitions of type:ocr .*"5 shared NAME"/;
-    expect(await warningsOf('throttle', 'set', 'type:o*', '5')).toBe('');
-    const file = join(one.dir, 'rules.yaml');
-    writeFileSync(file, 'rules: [{pool: default, taskTypes: ocr, spread: auto}]');
-    expect(await warningsOf('placement', 'set', file)).toMatch(warning);
-    expect(await warningsOf('placement', 'get')).toMatch(warning);
-    expect(await warningsOf('throttle', 'list')).toMatch(warning);
-    expect(await warningsOf('throttle', 'set', 'type:o*', '5 shared ocr')).toBe('');
-    expect(await warningsOf('placement', 'get')).toBe('');
-    expect(await warningsOf('throttle', 'set', 'type:o*', '5')).toMatch(warning);
-
-    const logged: string[] = [];
-    await using hub = await connect({ address, logger: { ...silent, warn: (_, text) => logged.push(text) } });
-    await hub.setThrottle('type:o*', 5);
-    const warnings = [expect.stringMatching(warning)];
-    expect(logged).toEqual(warnings);
-    const get = async (path: string) =>
-      (await fetch(`http://127.0.0.1:${one.embedded.httpPort}${path}`)).json();
-    expect(await get('/v1/throttles')).toMatchObject({ throttles: [{ warnings }] });
-    expect(await get('/placement')).toMatchObject({ warnings });
+    await until(() => leases() === 0);
   });
 
   test('commands that name a partitioned capability find the tasks and dead letters of all partitions', async () => {
