@@ -32,6 +32,7 @@ import { pydanticAi } from './measure/pydantic-ai.ts';
 import { rate } from './measure/rate.ts';
 import { release } from './measure/release.ts';
 import { roundTrips } from './measure/round-trips.ts';
+import { scaleOut } from './measure/scale-out.ts';
 import { steps } from './measure/steps.ts';
 import { streams } from './measure/streams.ts';
 import { trees } from './measure/trees.ts';
@@ -40,6 +41,7 @@ import { safety } from './measure/safety.ts';
 import type { RunInfo, Report, Result } from './report.ts';
 import { page, resultTable } from './report.ts';
 import { Rig } from './rig.ts';
+import { UnsupportedError } from './unsupported.ts';
 
 /** The measurements by name, in the order in which they run. */
 const MEASUREMENTS: Readonly<
@@ -70,6 +72,7 @@ const MEASUREMENTS: Readonly<
   broadcast: { title: 'Latency during a broadcast', run: broadcast },
   growth: { title: 'CPU per task by number of agents and backlog', run: growth },
   cluster: { title: 'Clusters on JetStream', run: cluster },
+  'scale-out': { title: 'Throughput by number of brokers', run: scaleOut },
   durable: { title: 'Latency and recovery on JetStream', run: durable },
   workers: { title: 'Several broker processes in a pod', run: workers },
   moves: { title: 'Shard moves and broker failover', run: moves },
@@ -107,7 +110,7 @@ const { values } = parseArgs({
 });
 
 // Runs the exit handlers, which stop the servers.
-for (const signal of ['SIGINT', 'SIGTERM'] as const)
+for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const)
   process.once(signal, () => process.exit(128 + constants.signals[signal]));
 
 await main();
@@ -141,7 +144,9 @@ async function main(): Promise<void> {
       if (report.incomplete === true) process.exitCode = 1;
     } catch (error) {
       // One failure must not discard the rest of a long run.
-      console.error(`The measurement ${name} failed:`, error);
+      if (error instanceof UnsupportedError)
+        console.error(`The measurement ${name} can't run here: ${error.message}`);
+      else console.error(`The measurement ${name} failed:`, error);
       process.exitCode = 1;
     }
   }

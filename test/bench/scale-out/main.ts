@@ -9,7 +9,9 @@ import type { WorkloadName } from './workloads.ts';
 import { WORKLOADS } from './workloads.ts';
 
 const options = new Command('node test/bench/scale-out/main.ts')
-  .description('Measures one cluster of the scale-out benchmark, and prints its figures every two seconds')
+  .description(
+    'Measures one cluster of the scale-out benchmark, and prints its figures for every two seconds',
+  )
   .option('--brokers <n>', 'size of the cluster', within(1, 16), 4)
   .addOption(new Option('--workload <name>').choices(Object.keys(WORKLOADS)).default('requests'))
   .option('--capabilities <n>', 'number of busy capabilities', within(1, 8), 1)
@@ -50,28 +52,38 @@ const folder = mkdtempSync(join(tmpdir(), 'agenthub-scale-out-'));
 process.once('exit', () => rmSync(folder, { recursive: true, force: true, maxRetries: 3 }));
 if (options.profile !== undefined) mkdirSync(options.profile, { recursive: true });
 
-await using testbed = await Testbed.start({
-  ...options,
-  checkout: resolve(options.checkout),
-  folder,
-  onInterval: (figures) => console.log(`${Math.round(performance.now() / 1000)} s: ${describe(figures)}`),
-});
-const measured = await testbed.run(
+await using testbed = await Testbed.start({ ...options, checkout: resolve(options.checkout), folder });
+const { figures: measured, intervals } = await testbed.run(
   { ...options, spread: options.spread, replicas: options.replicas === '3' ? 3 : 1 },
   { warmMs: options.warm * 1000, settleMs: options.settle * 1000, measureMs: options.seconds * 1000 },
 );
+for (const interval of intervals) console.log(describe(interval));
 console.log(`\nLast ${options.seconds} s: ${describe(measured)}`);
 console.log(`Shards: ${measured.shards.map((shards) => shards.join(',')).join(' | ')}`);
 
 function describe(figures: Figures): string {
-  const { perSecond, busy, brokersUs, natsUs, clientsUs, idle, sessions, moves, warnings } = figures;
+  const {
+    perSecond,
+    latencyMs,
+    busy,
+    brokersUs,
+    natsUs,
+    clientsUs,
+    probeUs,
+    idle,
+    sessions,
+    moves,
+    warnings,
+  } = figures;
   const percent = (share: number): number => Math.round(share * 100);
   return [
     `${short(perSecond)}/s`,
+    `p50 ${short(latencyMs)} ms`,
     `busy ${busy.map(percent).join(' ')} %`,
     `µs per operation: brokers ${short(brokersUs)}, NATS ${short(natsUs)}, clients ${short(clientsUs)}`,
     `sessions ${sessions.join(' ')}`,
     `moves ${moves}`,
+    `fixed loop ${short(probeUs)} µs`,
     `machine idle ${percent(idle)} %`,
     ...warnings,
   ].join('; ');

@@ -14,7 +14,7 @@ export const SHAPE = {
 } as const;
 
 /** The clients grow with the cluster, so that a perfect cluster of n brokers does n times the work of one. */
-export const CLIENTS_PER_BROKER = { webServers: 2, workers: 4, slotsPerWorker: 64 } as const;
+export const CLIENTS_PER_BROKER = { webServers: 2, workers: 4 } as const;
 
 const ID_LENGTH = 10;
 const PROMPT = promptOf(SHAPE.promptKb).slice(ID_LENGTH);
@@ -27,8 +27,11 @@ type Handler = (task: ReceivedTask, context: TaskContext) => unknown;
 
 /** What users do, and how workers answer. */
 export interface Workload {
-  /** The operations in flight per broker: enough to saturate a broker. */
-  readonly inFlight: number;
+  /**
+   * The operations in flight per core that saturate a single broker, and the brokers of a cluster. With more, an
+   * operation would wait in queues for longer than a measurement takes.
+   */
+  readonly usersPerCore: { readonly single: number; readonly cluster: number };
   /** The handler of the capabilities that users call. */
   readonly handler: Handler;
   /** The handler of {@link TOOLS}, if the workload has sub-tasks. */
@@ -39,12 +42,17 @@ export interface Workload {
 
 /** The workloads by name. */
 export const WORKLOADS = {
-  requests: { inFlight: 128, handler: answer, run: request },
-  streams: { inFlight: 128, handler: streamAnswer, run: readStream },
-  turns: { inFlight: 96, handler: turn, toolHandler: answer, run: readStream },
+  requests: { usersPerCore: { single: 1024, cluster: 1024 }, handler: answer, run: request },
+  streams: { usersPerCore: { single: 512, cluster: 384 }, handler: streamAnswer, run: readStream },
+  turns: { usersPerCore: { single: 384, cluster: 224 }, handler: turn, toolHandler: answer, run: readStream },
 } as const satisfies Record<string, Workload>;
 
 export type WorkloadName = keyof typeof WORKLOADS;
+
+/** The operations in flight for each broker. `limit` is its CPU limit, in cores. */
+export function usersPerBroker(workload: WorkloadName, brokers: number, limit: number): number {
+  return Math.round(WORKLOADS[workload].usersPerCore[brokers === 1 ? 'single' : 'cluster'] * limit);
+}
 
 /** The id of the operation with this number. */
 export function operationId(number: number): string {

@@ -11,6 +11,8 @@ import { serveCalls } from '../../child.ts';
  * whose timers would take a large part of a small CPU limit.
  */
 let server: Server.RunningServer | undefined;
+/** The latest stopped broker. V8 would discard the compiled code of a class together with its last object. */
+const retained: Server.RunningServer[] = [];
 let warnings: string[] = [];
 const inspector = new Session();
 
@@ -30,8 +32,6 @@ const calls = {
     const { checkout, flags } = options;
     const { loadConfig } = (await import(join(checkout, 'src/config/load.ts'))) as typeof Config;
     const { startServer } = (await import(join(checkout, 'src/server/server.ts'))) as typeof Server;
-    // Frees the previous broker.
-    globalThis.gc?.();
     warnings = [];
     server = await startServer(loadConfig({ env: {}, flags }).config, logger);
     void server.failed.then((error) => {
@@ -40,8 +40,8 @@ const calls = {
     });
   },
   async stop(): Promise<void> {
-    await server?.stop();
-    server = undefined;
+    await server!.stop();
+    retained[0] = server!;
   },
   status(): BrokerStatus {
     const { owners, sessions } = server!.broker;
