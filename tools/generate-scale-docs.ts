@@ -1,84 +1,68 @@
 import { mkdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { significant } from '../src/cli/output/format.ts';
+import { median } from '../test/bench/figures.ts';
+import type { ScaleOutData } from '../test/bench/scale-out/page.ts';
+import type { Row, RowKey } from '../test/bench/scale-out/rows.ts';
+import { findRow } from '../test/bench/scale-out/rows.ts';
+import type { Figures } from '../test/bench/scale-out/samples.ts';
 import { churns } from '../test/support/fixtures/churn.ts';
+import { loadOutcomes } from '../test/support/fixtures/load-model.ts';
 
+/** The size of the simulated clusters. */
 const BROKERS = 100;
-const AGENTS = 1_000_000;
-const TASKS_PER_SECOND = 1_000_000;
-const HEARTBEATS_PER_SECOND = 2;
-/** The maximum utilization of a core, which leaves room for bursts. */
+const SIMULATED_SHARDS = 512;
+const CONVERSATIONS = [500, 2000, 10_000, 50_000];
+const TURNS_PER_MINUTE = 2;
+/** The planned utilization of a core, which leaves room for bursts. */
 const BUSY = 0.6;
-const MIB = 2 ** 20;
+/** The size of the measured cluster from which the estimates are computed. */
+const MEASURED_BROKERS = 4;
+const HEARTBEATS_PER_SECOND = 2;
 
-/** The inputs of the model, and their sources. */
-interface Costs {
-  /** The brokers' CPU time for a task, in microseconds. */
-  readonly taskUs: number;
-  /** The CPU time of NATS for a task, in microseconds. */
-  readonly natsUs: number;
-  /** Messages to NATS per task. */
-  readonly messages: number;
-  /** Memory of an attached agent, and of an idle broker. */
-  readonly agentBytes: number;
-  readonly brokerBytes: number;
-  /** CPU time for a heartbeat from another broker, at the broker and at NATS, in microseconds. */
-  readonly heartbeatUs: number;
-  readonly heartbeatNatsUs: number;
-  readonly from: readonly string[];
-}
-
-interface Spread {
-  readonly brokers: number;
-  readonly brokersUs: number;
-  readonly natsUs: number;
-  readonly messages: number;
-  readonly rest: {
-    readonly received: number;
-    readonly sent: number;
-    readonly brokersMs: number;
-    readonly natsMs: number;
-    readonly rssBytes: number;
-  };
-}
-
-async function measured<T>(name: string): Promise<{ raw: T; date: string; machine: string }> {
-  const file = new URL(`../docs/benchmarks/${name}.json`, import.meta.url);
-  return JSON.parse(await readFile(file, 'utf8')) as { raw: T; date: string; machine: string };
-}
-
-const cluster = await measured<{ readonly spread: readonly Spread[] }>('cluster');
-const memory = await measured<{ readonly agent: { readonly rss: number } }>('memory');
-const { spread } = cluster.raw;
-const largest = spread.at(-1)!;
-
-const costs: Costs = {
-  taskUs: largest.brokersUs,
-  natsUs: largest.natsUs,
-  messages: largest.messages,
-  agentBytes: memory.raw.agent.rss,
-  brokerBytes: largest.rest.rssBytes,
-  heartbeatUs: 50,
-  heartbeatNatsUs: 5,
-  from: [
-    `CPU time and messages per task, and the memory of a broker: [measured](../benchmarks/cluster.md) with ${largest.brokers} brokers on ${cluster.machine}, ${cluster.date}`,
-    `Resident memory per agent in a shared session: [measured](../benchmarks/memory.md), ${memory.date}`,
-    'A heartbeat from another broker: 50 µs at the receiving broker and 5 µs at NATS, **assumed** from the cost of a few kB of JSON',
-  ],
+const file = new URL('../docs/benchmarks/scale-out.json', import.meta.url);
+const { raw, machine, date } = JSON.parse(await readFile(file, 'utf8')) as {
+  raw: ScaleOutData;
+  machine: string;
+  date: string;
 };
+const { shape } = raw;
 
-/** What a cluster of `brokers` needs, according to the model. */
-function model(brokers: number, agents: number, tasksPerSecond: number) {
-  const received = HEARTBEATS_PER_SECOND * brokers;
-  const heartbeatShare = (received * costs.heartbeatUs) / 1e6;
+/** What one operation of a row costs. */
+interface Cost {
+  /** The operations per second for each core of the brokers. */
+  readonly perBrokerCore: number;
+  /** CPU time in milliseconds. */
+  readonly natsMs: number;
+  readonly clientsMs: number;
+}
+
+function costOf({ brokers, limit, runs }: Row): Cost {
+  // The time that the brokers of a cluster leave unused is a cost of their imbalance.
+  const perCore = ({ perSecond, brokersUs }: Figures): number =>
+    brokers === 1 ? 1e6 / brokersUs : perSecond / (brokers * limit);
   return {
-    coreShare: (tasksPerSecond * costs.taskUs) / 1e6 / brokers + heartbeatShare,
-    heartbeatShare,
-    natsCores: (tasksPerSecond * costs.natsUs) / 1e6 + (received * brokers * costs.heartbeatNatsUs) / 1e6,
-    natsMessages: tasksPerSecond * costs.messages,
-    heartbeatMessages: received * brokers,
-    memoryMiB: (costs.brokerBytes + (agents / brokers) * costs.agentBytes) / MIB,
+    perBrokerCore: median(runs.map(perCore)),
+    natsMs: median(runs.map(({ natsUs }) => natsUs)) / 1000,
+    clientsMs: median(runs.map(({ clientsUs }) => clientsUs)) / 1000,
   };
+}
+
+function measured(key: RowKey): Cost {
+  const row = findRow(raw.rows, key);
+  if (row === undefined)
+    throw new Error(`scale-out.json lacks the row ${key.join(', ')}; run: make bench ONLY=scale-out`);
+  return costOf(row);
+}
+
+const oneReplica = measured(['turns', MEASURED_BROKERS]);
+const threeReplicas = measured(['replicatedTurns', MEASURED_BROKERS]);
+const singleBroker = measured(['wholeCore', 1]);
+const requests = measured(['requests', MEASURED_BROKERS]);
+
+/** The conversations that a broker with one core serves at the planned utilization. */
+function conversationsPerBroker({ perBrokerCore }: Cost): number {
+  return (perBrokerCore * BUSY * 60) / TURNS_PER_MINUTE;
 }
 
 function table(head: readonly string[], rows: readonly (readonly string[])[]): string {
@@ -86,59 +70,66 @@ function table(head: readonly string[], rows: readonly (readonly string[])[]): s
   return [line(head), line(head.map(() => '---')), ...rows.map(line)].join('\n');
 }
 
-function modelTable(): string {
-  const rows = [1, 8, 25, BROKERS, 200].map((brokers) => {
-    const tasks = (TASKS_PER_SECOND / BROKERS) * brokers;
-    const agents = (AGENTS / BROKERS) * brokers;
-    const { coreShare, heartbeatShare, natsCores, natsMessages, heartbeatMessages, memoryMiB } = model(
-      brokers,
-      agents,
-      tasks,
-    );
+function sizingTable(): string {
+  const rows = CONVERSATIONS.map((conversations) => {
+    const turnsPerSecond = (conversations * TURNS_PER_MINUTE) / 60;
+    const needs = (cost: Cost): string[] => [
+      `${Math.ceil(conversations / conversationsPerBroker(cost))}`,
+      (Math.ceil(((turnsPerSecond * cost.natsMs) / 1000 / BUSY) * 10) / 10).toFixed(1),
+    ];
     return [
-      `${brokers}`,
-      significant(agents),
-      significant(tasks),
-      `${significant(coreShare * 100)} %`,
-      `${significant(heartbeatShare * 100)} %`,
-      significant(natsCores),
-      significant(natsMessages),
-      significant(heartbeatMessages),
-      significant(memoryMiB),
+      significant(conversations),
+      significant(turnsPerSecond),
+      ...needs(oneReplica),
+      ...needs(threeReplicas),
     ];
   });
   return table(
     [
-      'brokers',
-      'agents',
-      'tasks/s',
-      'CPU per broker',
-      'of which heartbeats',
-      'NATS cores',
-      'NATS messages/s for tasks',
-      'NATS messages/s for heartbeats',
-      'memory per broker, MiB',
+      'conversations',
+      'turns/s',
+      'brokers, one replica',
+      'NATS cores, one replica',
+      'brokers, three replicas',
+      'NATS cores, three replicas',
     ],
     rows,
   );
 }
 
-/** Compares the model with the measurements of small idle clusters. */
-function checkTable(): string {
+function costTable(): string {
+  const costs: readonly (readonly [string, Cost])[] = [
+    ['a turn, one replica', oneReplica],
+    ['a turn, three replicas', threeReplicas],
+    ['a turn on a single broker with a whole core', singleBroker],
+    ['a request without steps, sub-tasks and chunks', requests],
+  ];
+  return table(
+    ['operation', 'per second and broker core', 'CPU of NATS, ms', 'CPU of TypeScript clients, ms'],
+    costs.map(([name, { perBrokerCore, natsMs, clientsMs }]) => [
+      name,
+      ...[perBrokerCore, natsMs, clientsMs].map((value) => significant(value)),
+    ]),
+  );
+}
+
+function loadTable(): string {
+  const percent = (share: number): string => `${Math.round(share * 100)} %`;
   return table(
     [
-      'brokers',
-      'messages/s from NATS, measured',
-      'heartbeats/s, model',
-      'CPU per broker, ms/s, measured',
-      'CPU for heartbeats, ms/s, model',
+      'load',
+      'busiest broker, by count',
+      'by load',
+      'demand served, by count',
+      'by load',
+      'moves',
+      'last move, s',
     ],
-    spread.map(({ brokers, rest }) => [
-      `${brokers}`,
-      significant(rest.sent),
-      significant(HEARTBEATS_PER_SECOND * brokers * brokers),
-      significant(rest.brokersMs / brokers),
-      significant(model(brokers, 0, 0).heartbeatShare * 1000),
+    loadOutcomes(BROKERS, SIMULATED_SHARDS).map(({ name, busiest, served, moves, lastMoveAt }) => [
+      name,
+      ...[busiest.byCount, busiest.byLoad, served.byCount, served.byLoad].map(percent),
+      `${moves}`,
+      moves === 0 ? '–' : `${lastMoveAt}`,
     ]),
   );
 }
@@ -160,48 +151,61 @@ function churnTable(shards: number): string {
   );
 }
 
-const { coreShare, memoryMiB } = model(BROKERS, AGENTS, TASKS_PER_SECOND);
-const needed = Math.ceil(
-  (TASKS_PER_SECOND * costs.taskUs) / 1e6 / (BUSY - model(BROKERS, 0, 0).heartbeatShare),
-);
+const brokersPerNatsCore = 1000 / (threeReplicas.perBrokerCore * threeReplicas.natsMs);
 
 const page = `# Scalability
 
 <!-- Written by tools/generate-scale-docs.ts from docs/benchmarks and the code; make generate writes it again. -->
 
-No cluster of ${BROKERS} brokers has been run. This page estimates its resources with a simple model, based on measurements of
-small clusters, and shows how the shard assignment code behaves at that size.
+This page estimates the brokers and NATS cores for a number of concurrent conversations, and says what limits a cluster first.
+The estimates come from the [scale-out benchmark](../benchmarks/scale-out.md), whose largest cluster has ${Math.max(...raw.rows.map(({ brokers }) => brokers))} brokers. Larger
+clusters have only been simulated.
 
-## Model
+## Brokers and NATS cores
 
-- **CPU.** A task has a fixed cost, wherever its publisher's gateway broker, its shard owner and its worker's gateway broker run.
-  A broker is one process and uses one core, which should be at most ${BUSY * 100} % busy.
-- **NATS.** Tasks travel in batches, so messages per task fall as load rises. Every broker receives the heartbeats of every
-  broker ${HEARTBEATS_PER_SECOND} times per second (\`cluster.pulseMs\`), which makes ${HEARTBEATS_PER_SECOND} N² messages per second.
-- **Memory.** Agents are spread evenly over the brokers. Queued tasks need additional memory, up to
-  \`limits.memoryHighWaterBytes\`.
-- **Shards.** A shard has one owner, and can use at most one core. Configure at least as many shards as brokers, preferably four
-  times as many. Partition a capability that needs more than one core with \`spread\` in its placement rule.
-- **Not modelled:** TLS, large payloads, the network, cores shared with other programs, and JetStream replicas. Each replica
-  repeats the cost of a record for NATS, and three servers are not enough for more than a few hundred streams.
+A conversation has ${TURNS_PER_MINUTE} turns a minute. A turn is a task with a prompt of ${shape.promptKb} KB, ${shape.steps} [steps](../guides/steps.md), ${shape.subtasks}
+[sub-tasks](../guides/subtasks.md), and ${shape.chunks} [chunks](../guides/streams.md) that a web server reads. The capabilities have
+[\`spread: auto\`](pools.md#partitions). Each broker has one core, and brokers and NATS are ${BUSY * 100} % busy.
 
-Inputs:
+${sizingTable()}
 
-${costs.from.map((line) => `- ${line}.`).join('\n')}
+NATS cores are the sum over all servers. Add one broker, so that the others can take over when a broker fails.
 
-## Estimates
+Partitions cost CPU time, because fewer tasks share a commit, and more of them are relayed between brokers. Up to about
+${significant(conversationsPerBroker(singleBroker))} conversations, a single broker without partitions is enough.
 
-${modelTable()}
+## Costs
 
-With ${significant(AGENTS)} agents and ${significant(TASKS_PER_SECOND)} tasks per second, each of ${BROKERS} brokers is ${significant(coreShare * 100)} % busy and uses ${significant(memoryMiB)} MiB without a
-backlog. At ${BUSY * 100} % utilization, ${needed} brokers would carry the same tasks. Heartbeat traffic grows with the square of the number of
-brokers. Beyond 300 brokers, raise \`cluster.pulseMs\` and \`cluster.deadAfterMs\` together, at the price of slower failure detection.
+These medians were measured on ${machine}, on ${date}. Unless a row says otherwise, the cluster had ${MEASURED_BROKERS} saturated brokers.
 
-## Comparison with measurements
+${costTable()}
 
-The measurements include all work of idle brokers, and the model only their heartbeats, so the model must not exceed them.
+- **For other work**, compare the turn with the request. The difference is the cost of the steps, sub-tasks and chunks. If a
+  model emits hundreds of tokens in a turn, join them into a few chunks a second.
+- **The estimates are linear.** Compare the sizes in the benchmark to see how the cost of a turn grows with the cluster.
+- **The measured brokers had a fraction of a core.** Heartbeats and timers take a smaller share of a whole core.
+- **Not included:** TLS, the network, the indexer, and \`sync_interval: always\`.
 
-${checkTable()}
+## What limits first
+
+| limit | where it applies | sign | remedy |
+| --- | --- | --- | --- |
+| the core of one broker | A capability without partitions has one owner, however many brokers there are. | \`agenthub_event_loop_utilization\` is high on one broker | [\`spread: auto\`](pools.md#partitions) |
+| the cores of all brokers | Each broker of a cluster adds ${significant(conversationsPerBroker(threeReplicas))} conversations, with three replicas. | the same, on all brokers | more brokers |
+| the number of shards | Each broker needs a shard. The default of 16 shards is enough for ${significant(16 * conversationsPerBroker(threeReplicas))} conversations. | brokers without shards | more [\`shards\`](tuning.md#sizing), or another [pool](pools.md) |
+| the cores of NATS | With three replicas, NATS needs one core for every ${significant(brokersPerNatsCore)} saturated brokers. | latency rises while brokers are not busy | more cores or servers for NATS |
+| the disks of NATS | Every replica stores each prompt, step, chunk and result. Three servers with three replicas each write everything. | the same | faster [volumes](nats.md#disk-space), or more servers |
+| heartbeats | N brokers receive ${HEARTBEATS_PER_SECOND} N² heartbeats a second: ${significant(HEARTBEATS_PER_SECOND * BROKERS ** 2)} with ${BROKERS} brokers. | CPU time of idle brokers | raise \`cluster.pulseMs\` and \`cluster.deadAfterMs\` together |
+
+Memory depends on the backlog and the [number of agents](../benchmarks/memory.md), and little on the rate of turns.
+
+## Balancing the load of ${BROKERS} brokers
+
+A simulation runs the coordinator's [load balancing](cluster.md#load-balancing) on ${SIMULATED_SHARDS} shards for four minutes, and compares it with equal numbers of shards
+(**by count**). A fifth of the shards has most of the load, reports of load vary by 10 %, and a handover takes two seconds.
+**Busiest broker** is the demand for that broker at the end, relative to its capacity.
+
+${loadTable()}
 
 ## Shard assignment with ${BROKERS} brokers
 
