@@ -1,5 +1,6 @@
 import type { Cluster } from '../../cluster/cluster.ts';
 import { withPartition } from '../../core/placement/partition-id.ts';
+import { poolOf } from '../../core/placement/pools.ts';
 import type { ShardMap } from '../../core/placement/shard-map.ts';
 import type { Distribution, PartitionOwner } from '../../core/placement/suggestion.ts';
 import { NO_DISTRIBUTION, partitionsOf, rebalanced, withOwners } from '../../core/placement/suggestion.ts';
@@ -85,7 +86,8 @@ export class PartitionAdvisor {
 
   private refresh(advice: Advice, mailbox: string, now: number): void {
     const { cluster, random } = this.options;
-    const owners = this.needsAllPartitions(mailbox) ? [] : this.ownersOf(mailbox);
+    const owners =
+      this.isThrottledPerPartition(mailbox) || this.isBunched(mailbox) ? [] : this.ownersOf(mailbox);
     advice.refreshedAt = now;
     advice.distribution = withOwners(advice.distribution, cluster.self, owners);
     if (owners.length > 0 && now - advice.rebalancedAt >= REBALANCE_MS) {
@@ -98,9 +100,23 @@ export class PartitionAdvisor {
   }
 
   /** Each partition has the full limit of a throttle that is not shared, so using fewer partitions would lower the sum. */
-  private needsAllPartitions(mailbox: string): boolean {
+  private isThrottledPerPartition(mailbox: string): boolean {
     const limits = this.options.throttles().of(mailbox)?.limits ?? [];
     return limits.some(({ shared }) => shared === undefined);
+  }
+
+  /**
+   * Whether some brokers own several partitions while others in the pool own none. Hashed ids then load all these shards,
+   * so that balancing separates them if that is needed.
+   */
+  private isBunched(mailbox: string): boolean {
+    const { shardMap, cluster } = this.options;
+    const shards = shardMap.partitions(mailbox).map((name) => shardMap.shardOf(name));
+    const brokers = (some: readonly number[]): number =>
+      new Set(some.flatMap((shard) => cluster.claim(shard)?.broker ?? [])).size;
+    const pool = poolOf(shardMap.layout.pools, shards[0]!)!;
+    const all = Array.from({ length: pool.shards }, (_, index) => pool.first + index);
+    return brokers(shards) < Math.min(shards.length, brokers(all));
   }
 
   /** Each broker with its first partition that has room. All gateways choose the same one, which keeps batches large. */
@@ -113,8 +129,10 @@ export class PartitionAdvisor {
       const shard = shardMap.shardOf(name);
       const broker = cluster.claim(shard)?.broker;
       if (broker === undefined || owners.has(broker) || capacity.isCrowded(shard, name)) continue;
-      const { loadScore: load = 0, draining = false } = cluster.loadReport(broker) ?? {};
-      if (!draining) owners.set(broker, { broker, partition, load, hasWorkers: withWorkers.has(broker) });
+      const report = cluster.loadReport(broker);
+      const load = report?.utilization ?? 0;
+      if (!report?.draining)
+        owners.set(broker, { broker, partition, load, hasWorkers: withWorkers.has(broker) });
     }
     return [...owners.values()];
   }
