@@ -134,6 +134,8 @@ export class Client {
   /**
    * Makes the id that a front end has generated name a suggested partition, if the mailbox is split. The id must start
    * with 12 random hexadecimal digits.
+   *
+   * @throws HubError `invalid` if no task can be published to that name.
    */
   namePartition(mailbox: string, generatedId: string): string {
     return this.#services.publisher.namePartition(this.#caller, mailbox, generatedId);

@@ -40,14 +40,7 @@ import type { Transport, UnaryMethod } from './connection/link.ts';
 import type { Mailbox } from './mailboxes.ts';
 import { nameOf, taskMailboxName, typesOf } from './mailboxes.ts';
 import type { Cancellation, OutgoingTask, Payload, ReceivedTask, TaskInput, TaskResult } from './messages.ts';
-import {
-  cancellationOf,
-  durabilityNumber,
-  checkSupported,
-  fieldsOf,
-  mailboxOf,
-  TaskProgress,
-} from './messages.ts';
+import { cancellationOf, durabilityNumber, checkSupported, fieldsOf, TaskProgress } from './messages.ts';
 import type { BatchOutcome, RetryPredicate, TaskHandle } from './publishing/publisher.ts';
 import { RegistryClient } from './queries/registry.ts';
 import type { JsonSchema, Schema } from './values/schema.ts';
@@ -689,9 +682,8 @@ export class Hub implements AsyncDisposable {
   private prepareTask(task: TaskInput, idOf?: IdDerivation): OutgoingTask {
     checkIsTask(task);
     const { agent } = this.options;
-    const id = task.id || this.session.taskIds.next(mailboxOf(task));
-    if (task.id) this.chosenIds.set(id, true);
-    const outgoing = fieldsOf(task, id, agent);
+    if (task.id) this.chosenIds.set(task.id, true);
+    const outgoing = fieldsOf(task, this.session.taskIds, agent);
     checkSupported(outgoing, this.featureLevel);
     if (idOf === undefined) return outgoing;
     if (outgoing.upload === undefined) return this.withDerivedId(outgoing, idOf);

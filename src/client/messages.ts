@@ -431,8 +431,16 @@ export interface OutgoingTask extends TaskFields {
   readonly deriveId?: (task: OutgoingTask) => OutgoingTask;
 }
 
-/** Validates a task, and converts it for the protocol. @throws HubError `invalid`, naming the field. */
-export function fieldsOf(task: TaskInput, id: string, requester: string): OutgoingTask {
+/**
+ * Validates a task, and converts it for the protocol. `ids` gives it an id if it has none.
+ *
+ * @throws HubError `invalid`, naming the field.
+ */
+export function fieldsOf(
+  task: TaskInput,
+  ids: { next(mailbox: string): string },
+  requester: string,
+): OutgoingTask {
   checkOptionNames(task, TASK, 'task');
   if (task.payload instanceof Content)
     throw invalidField('task.payload', 'is a received content; give its text(), its json() or its payload');
@@ -448,7 +456,7 @@ export function fieldsOf(task: TaskInput, id: string, requester: string): Outgoi
   checkHeaders(headers, 'task.headers');
   // A literal, because a loop over the table of options would slow down every publish.
   const outgoing = {
-    id: name(id, 'task.id'),
+    id: name(task.id || ids.next(to), 'task.id'),
     to,
     type: name(task.type ?? capabilityOf(to), 'task.type'),
     requester: taskRequester,

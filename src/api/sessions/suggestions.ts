@@ -2,7 +2,7 @@ import type { Broker } from '../../broker/broker.ts';
 import type { FrameSender } from './frame-sender.ts';
 
 /** A session that publishes to more split capabilities gets no suggestions for the further ones. */
-const MAX_CAPABILITIES = 1000;
+const MAX_CAPABILITIES = 100;
 /** The most ids that one suggestion is valid for. */
 const MAX_IDS = 10_000;
 

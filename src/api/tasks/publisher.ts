@@ -7,6 +7,7 @@ import { durabilityOf, durabilityRefusal } from '../../broker/ingress/durability
 import type { CallMetadata, PublishContext } from '../../broker/ingress/ingress.ts';
 import type { Durability } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import type { Ranges } from '../../wire/native/frames/client-frame.ts';
+import { checkAddress } from '../../wire/native/tasks/task-scan.ts';
 import type { Payloads } from '../payloads/payloads.ts';
 import type { Quotas } from '../quotas/quotas.ts';
 import type { TaskLookup } from './lookup.ts';
@@ -67,6 +68,8 @@ export class Publisher {
 
   /** See `Client.namePartition`. */
   namePartition({ names }: Caller, mailbox: string, generatedId: string): string {
+    // The shard map caches the name.
+    checkAddress(mailbox, 'task.to');
     return this.broker.advisor.name(names.qualify(mailbox, 'task.to'), generatedId);
   }
 

@@ -60,7 +60,7 @@ export class ApiBroker implements BrokerClient {
   /** Publishes a task whose result goes to no reply mailbox, because no session would take it from there. */
   async publish(task: TaskInput & { readonly id: string }): Promise<Pick<TaskHandle, 'duplicate'>> {
     const client = this.#client;
-    const fields = fieldsOf(task, task.id, this.#requester);
+    const fields = fieldsOf(task, { next: () => task.id }, this.#requester);
     if (task.retain) client.requireOutputAccess(fields.to, fields.requester);
     const writer = new ByteWriter();
     writeTask(writer, { ...fields, noReply: true });

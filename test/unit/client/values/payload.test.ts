@@ -95,7 +95,7 @@ test.each<[string, object]>([
   ['task.headers.a\ufffd', { headers: { 'a\ud83d': 'b' } }],
   ['task.contentType', { contentType: '\ud83d' }],
 ])('a task is refused if %s would not arrive as given: %j', (field, task) => {
-  expect(() => fieldsOf({ to: 'x', ...task }, 'id', '')).toThrow(
+  expect(() => fieldsOf({ to: 'x', ...task }, { next: () => 'id' }, '')).toThrow(
     expect.objectContaining({ code: 'invalid', field }),
   );
 });

@@ -73,7 +73,7 @@ function inputOf(values: Values): TaskInput {
 }
 
 function viaSdk(values: Values) {
-  return fieldsOf({ to: 'x', ...inputOf(values) }, 'a', 'me');
+  return fieldsOf({ to: 'x', ...inputOf(values) }, { next: () => 'a' }, 'me');
 }
 
 function viaCli(values: Values): TaskInput {
