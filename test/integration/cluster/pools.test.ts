@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, describe, expect, test } from '@jest/globals';
 import type { Hub } from '../../../src/client/index.ts';
 import { connect, PermanentError } from '../../../src/client/index.ts';
+import { namedPartition } from '../../../src/core/placement/partition-id.ts';
 import type { PlacementRule } from '../../../src/core/placement/rules.ts';
 import { silent } from '../../../src/std/logger.ts';
 import { readCapacity } from '../../../src/wire/documents/capacity.ts';
@@ -11,8 +12,8 @@ import { Broker } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { EventBus, TaskStatus } from '../../../src/wire/gen/eventbus/eventbus_pb.ts';
 import { writeRules } from '../../../src/wire/native/placement.ts';
 import type { TestBroker } from '../../support/brokers/broker.ts';
-import type { TestCluster } from '../../support/brokers/cluster.ts';
-import { clusters } from '../../support/brokers/cluster.ts';
+import { clusters, TestCluster } from '../../support/brokers/cluster.ts';
+import { WebhookReceiver, webhookSecret } from '../../support/clients/webhook-receiver.ts';
 import { until } from '../../support/inbox.ts';
 import { NatsServer } from '../../support/nats/server.ts';
 import { TestTerminal } from '../../support/brokers/terminal.ts';
@@ -329,6 +330,47 @@ describe('two pools', () => {
     await requester.request(slow, { onProgress: ({ message }) => void received.push(message) });
     expect(received).toEqual(['thinking']);
     expect([...seen].sort()).toEqual([...ids, ...ids.map((id) => `again ${id}`)].sort());
+  });
+
+  test('the ids that front ends generate name a partition of their broker', async () => {
+    const receiver = new WebhookReceiver();
+    await receiver.start();
+    const cluster = new TestCluster(server, {
+      webhooks: { allow: [receiver.origin], secrets: [webhookSecret()] },
+    });
+    try {
+      const broker = await cluster.add();
+      await applyRules(cluster, { pool: 'default', taskTypes: 'ocr', spread: 4 });
+      const hub = await hubOf(broker);
+      const ids: string[] = [];
+      await hub.work('type:ocr', ({ id }) => `task ${ids.push(id)}`);
+      const post = async (path: string, body = '{}') => {
+        const headers = { 'content-type': 'application/json', accept: 'application/json, text/event-stream' };
+        const response = await fetch(`http://127.0.0.1:${broker.embedded.httpPort}${path}`, {
+          method: 'POST',
+          body,
+          headers: path === '/mcp' ? headers : {},
+        });
+        return response.text();
+      };
+      const tasks = '/v1/mailboxes/type:ocr/tasks';
+      expect(await post(`${tasks}?wait=10000`)).toContain('task 1');
+      await post(`${tasks}/${ids[0]}/rerun`, '');
+      await post(`${tasks}?callback=${receiver.origin}`);
+      await until(() => ids.length === 3);
+      const callTool = (name: string, args: object) =>
+        post(
+          '/mcp',
+          JSON.stringify({ jsonrpc: '2.0', id: 1, method: 'tools/call', params: { name, arguments: args } }),
+        );
+      expect(await callTool('ask_agent', { agent: 'type:ocr', task: 'x' })).toContain('task 4');
+      expect(await callTool('get_result', { task_id: ids[3] })).toContain('task 4');
+      expect(ids.map(namedPartition)).toEqual([0, 0, 0, 0]);
+      await hub.close();
+    } finally {
+      await cluster.remove();
+      receiver.close();
+    }
   });
 
   test('the capacity report says which tasks of a shard are for partitions', async () => {

@@ -122,6 +122,11 @@ export const SIMULATIONS = {
     seeds: { short: 6, long: 400 },
     load: async () => (await import('./worlds/key-worlds.ts')).runClusterKeys,
   },
+  partitions: {
+    title: 'a cluster with faults, whose clients publish to suggested partitions',
+    seeds: { short: 3, long: 60 },
+    load: async () => (await import('./worlds/partition-worlds.ts')).runPartitions,
+  },
   trees: {
     title: 'one broker with faults, whose tasks have sub-tasks',
     seeds: { short: 15, long: 300 },

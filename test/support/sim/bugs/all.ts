@@ -4,6 +4,7 @@ import { KEY_BUGS } from './key-bugs.ts';
 import { LOAD_BUGS } from './load-bugs.ts';
 import { MIXED_BUGS } from './mixed-bugs.ts';
 import { OFFLOAD_BUGS } from './offload-bugs.ts';
+import { PARTITION_BUGS } from './partition-bugs.ts';
 import { SHARED_LIMIT_BUGS } from './shared-limit-bugs.ts';
 import { STEP_BUGS } from './step-bugs.ts';
 import { STREAM_BUGS } from './stream-bugs.ts';
@@ -17,6 +18,7 @@ export const BUGS = {
   'load balancing': LOAD_BUGS,
   streams: STREAM_BUGS,
   keys: KEY_BUGS,
+  partitions: PARTITION_BUGS,
   'shared limits': SHARED_LIMIT_BUGS,
   'sub-tasks': TREE_BUGS,
   offloading: OFFLOAD_BUGS,

@@ -257,6 +257,8 @@ export class Ledger implements Observer {
   private readonly fair = new Set<string>();
   /** Mailboxes that have moved since the beginning. */
   private readonly scattered = new Set<string>();
+  /** Mailboxes that may have several partitions. */
+  private readonly partitioned = new Set<string>();
   private backAt = Infinity;
   /** When the log last lost its tail. */
   private lostAt = -Infinity;
@@ -870,7 +872,7 @@ export class Ledger implements Observer {
       const sessionState = this.sessions.get(session);
       const attached = sessionState?.attachments.get(attachment);
       // Each partition gets at least one task, whatever the window.
-      const partitioned = this.scattered.has(sessionState?.mailboxes.get(attachment) ?? '');
+      const partitioned = this.partitioned.has(sessionState?.mailboxes.get(attachment) ?? '');
       if (attached && !partitioned) this.checkCredit(session, attachment, attached);
     }
     this.crediting.clear();
@@ -1208,12 +1210,18 @@ export class Ledger implements Observer {
     for (const history of this.histories.values()) history.reaches = [];
   }
 
-  /** These mailboxes move. Brokers learn of it one after the other. */
-  scatter(mailboxes: readonly string[]): void {
+  /** These mailboxes have partitions, between which there is no order. */
+  split(mailboxes: readonly string[]): void {
     for (const mailbox of mailboxes) {
-      this.scattered.add(mailbox);
+      this.partitioned.add(mailbox);
       this.unordered.add(mailbox);
     }
+  }
+
+  /** These mailboxes move. Brokers learn of it one after the other. */
+  scatter(mailboxes: readonly string[]): void {
+    this.split(mailboxes);
+    for (const mailbox of mailboxes) this.scattered.add(mailbox);
     for (const history of this.histories.values())
       history.scattered ||= this.scattered.has(history.fields.to);
   }

@@ -115,6 +115,8 @@ export class SimBroker {
   readonly store: SimStoreEnd;
   /** The warnings that its session acceptor has logged. */
   readonly warnings: object[] = [];
+  /** What it reports to the other brokers. */
+  utilization = 0;
 
   constructor(
     {
@@ -144,6 +146,7 @@ export class SimBroker {
           ...this.broker.capacity.loadReport(),
           ...namespaceQuotas.loadReport(),
           loadScore: 0,
+          utilization: this.utilization,
           agents: 0,
           sessions: 0,
           tasksPerSecond: 0,

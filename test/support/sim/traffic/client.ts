@@ -1,5 +1,7 @@
 import { fromBinary } from '@bufbuild/protobuf';
 import type { TaskFields } from '../../../../src/wire/native/tasks/task.ts';
+import { TaskIds } from '../../../../src/client/publishing/task-ids.ts';
+import { namedPartition } from '../../../../src/core/placement/partition-id.ts';
 import type { Clock, Timer } from '../../../../src/std/clock.ts';
 import { PublishWriter, SettleWriter } from '../../../../src/wire/native/frames/client-batch.ts';
 import { encodeFrame } from '../../../../src/wire/native/frames/client-frame.ts';
@@ -54,6 +56,8 @@ export interface ClientBehavior {
   readonly streamBytes?: number;
   /** Whether it asks which of its tasks are duplicates. Default: false. */
   readonly checksDuplicates?: boolean;
+  /** Whether the ids of its new tasks name the suggested partitions. Default: false. */
+  readonly followsSuggestions?: boolean;
   /** Whether it says that it can continue tasks with steps. Default: false. */
   readonly readsJournals?: boolean;
 }
@@ -131,6 +135,7 @@ export class SimClient implements ClientEnd {
     number,
     Batch & { readonly answered: (refusal: Refusal | undefined) => void }
   >();
+  private readonly taskIds: TaskIds | undefined;
   private connection: SimConnection | undefined;
   private welcomed = false;
   private session = '';
@@ -157,6 +162,7 @@ export class SimClient implements ClientEnd {
     this.name = name;
     this.behavior = behavior;
     this.world = world;
+    if (behavior.followsSuggestions) this.taskIds = new TaskIds(world.random);
     for (const subscription of behavior.subscriptions) {
       this.attachments.set(++this.numbers, { subscription, window: subscription.window });
     }
@@ -327,6 +333,8 @@ export class SimClient implements ClientEnd {
   private control(frame: ServerFrame): void {
     if (frame.welcome) this.welcome(frame.welcome);
     for (const { lease } of frame.abort) this.aborted(leaseText(lease));
+    // Unlike an SDK, it keeps them after a reconnect, so they may name any partition.
+    for (const suggestion of frame.suggestions) this.taskIds?.suggested(suggestion);
     for (const { call } of frame.cancel) this.cancels.delete(Number(call));
     for (const { batch, refused } of frame.writeAck) {
       const write = this.writes.get(Number(batch));
@@ -571,11 +579,18 @@ export class SimClient implements ClientEnd {
   private publish(): void {
     const { random, ledger } = this.world;
     const tasks = Array.from({ length: 1 + random.below(5) }, () => {
-      const task = this.world.generateTask();
+      const task = this.withSuggestedId(this.world.generateTask());
       ledger.publishing(task.fields, task.nonce);
       return task;
     });
     this.publishBatch(tasks);
+  }
+
+  /** Replaces the id of a new task, if the broker has suggested a partition. */
+  private withSuggestedId({ fields, nonce }: GeneratedTask): GeneratedTask {
+    const isNew = fields.id === `t${nonce.slice(1)}`;
+    const id = (isNew && this.taskIds?.next(fields.to)) || '';
+    return { fields: namedPartition(id) === undefined ? fields : { ...fields, id }, nonce };
   }
 
   /** Sends tasks that the ledger knows, and again on each new connection until the broker answers. */

@@ -16,6 +16,11 @@ export const MAILBOXES: readonly string[] = [...AGENTS, ...CAPABILITIES.map((typ
 
 const EVERY_SECOND = { cron: '* * * * * *', timeZone: '' };
 
+/** Whether the id is that of a task from {@link Traffic}. Other ids belong to a workload, or were assigned by a broker. */
+export function isTrafficId(id: string): boolean {
+  return id.startsWith('t') || /^[\da-f]{16}-\w+~p/.test(id);
+}
+
 /** The parameters from which a {@link Traffic} is generated. */
 export interface TrafficOptions {
   readonly clock: Clock;
@@ -60,9 +65,10 @@ export class Traffic {
       this.options.offloading && random.chance(0.8) ? random.token(8).repeat(64 + random.below(128)) : '';
     const payload = `${nonce} ${'.'.repeat(padding)}${filler}`;
     const known = random.chance(0.1) ? this.pick() : undefined;
-    // The runs of a task that repeats are published by brokers alone, and other prefixes belong to a workload.
+    // The runs of a task that repeats are published by brokers alone.
     if (
-      known?.id.startsWith('t') &&
+      known &&
+      isTrafficId(known.id) &&
       !known.copy &&
       !known.fields.repeat &&
       !known.id.includes('@') &&

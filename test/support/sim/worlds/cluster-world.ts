@@ -8,18 +8,23 @@ import { findTaskIn, resultOf, viewTask } from '../../../../src/broker/tasks/vie
 import { BatchAck } from '../../../../src/broker/ingress/batch-ack.ts';
 import { DEFAULT_POOL } from '../../../../src/core/placement/pools.ts';
 import { capabilityMailbox, sourceMailbox } from '../../../../src/core/mailbox-name.ts';
+import { scheduleOf } from '../../../../src/core/cron.ts';
 import type { Epoch } from '../../../../src/core/shard/state.ts';
 import { outranks } from '../../../../src/core/shard/state.ts';
 import { State } from '../../../../src/core/shard/task-table.ts';
 import type { Subject } from '../../../../src/log/log.ts';
 import { DURABILITY } from '../../../../src/log/log.ts';
 import type { HubError } from '../../../../src/std/errors.ts';
+import { idKey } from '../../../../src/std/hash/id-hash.ts';
 import type { Logger } from '../../../../src/std/logger.ts';
 import { ByteWriter } from '../../../../src/wire/codec/bytes.ts';
+import { writePlacement } from '../../../../src/wire/documents/cluster-documents.ts';
 import { Ranges } from '../../../../src/wire/native/frames/client-frame.ts';
 import { readOwnerHead } from '../../../../src/wire/records/owner-record.ts';
 import { refusalOf } from '../../../../src/wire/native/status.ts';
 import { writeTask } from '../../../../src/wire/native/tasks/task.ts';
+import { NO_KEYS } from '../../../../src/wire/native/tasks/task-keys.ts';
+import { partitionOfTask } from '../../../../src/wire/native/tasks/task-partition.ts';
 import { VirtualClock } from '../../clock.ts';
 import { SeededRandom } from '../../random.ts';
 import { SimBus } from '../fakes/sim-bus.ts';
@@ -42,7 +47,7 @@ import { observeAll, Shadows } from '../checkers/shadows.ts';
 import type { StreamEnvironment } from '../traffic/stream-environment.ts';
 import { StreamTraffic } from '../traffic/stream-traffic.ts';
 import { StreamingClient } from '../traffic/streaming-client.ts';
-import { CAPABILITIES, MAILBOXES, REPLIES, Traffic } from '../traffic/traffic.ts';
+import { CAPABILITIES, isTrafficId, MAILBOXES, REPLIES, Traffic } from '../traffic/traffic.ts';
 import type { WorldOptions } from './world.ts';
 import { ABORT_GRACE_MS, IDLE_MS } from './world.ts';
 
@@ -50,6 +55,8 @@ import { ABORT_GRACE_MS, IDLE_MS } from './world.ts';
 export interface ClusterWorldOptions extends Omit<WorldOptions, 'startMs'> {
   /** No client works until the faults have stopped, and the logs are small, so that they fill up. */
   readonly fullLogs?: boolean;
+  /** The number of partitions that the capabilities have from the start. Clients then follow suggestions. */
+  readonly spread?: number;
   /** Overrides parts of the plan. */
   readonly plan?: Partial<ClusterPlan>;
   readonly work?: NodeOptions['work'];
@@ -208,11 +215,26 @@ export class ClusterWorld implements StreamEnvironment {
     if (options.streams)
       this.streamTraffic = new StreamTraffic(this, this.traffic, SLOWDOWN, options.maxLogBytes !== undefined);
     this.trace(() => JSON.stringify(plan));
+    if (options.spread !== undefined) this.split(options.spread);
     for (let index = 0; index < plan.brokers; index++) this.addHost();
     for (let index = 0; index < plan.clients; index++) {
       const { checksDuplicates } = plan;
-      this.addClient(`client ${index}`, { ...this.traffic.drawBehavior(), checksDuplicates });
+      const followsSuggestions = options.spread !== undefined;
+      this.addClient(`client ${index}`, {
+        ...this.traffic.drawBehavior(),
+        checksDuplicates,
+        followsSuggestions,
+      });
     }
+  }
+
+  /** Stores placement rules before any broker starts, so that no task ever has to move. */
+  private split(spread: number): void {
+    const rules = CAPABILITIES.map((taskTypes) => ({ pool: DEFAULT_POOL, taskTypes, spread }));
+    const document = writePlacement({ version: 1, defaultPool: DEFAULT_POOL, rules });
+    // Twice, so that a stale read returns the same rules.
+    for (let count = 0; count < 2; count++) this.store.write('placement', document);
+    this.ledger.split(CAPABILITIES.map(capabilityMailbox));
   }
 
   /** Runs the simulation, from the first publish to the last check. @throws InvariantViolation */
@@ -716,7 +738,7 @@ export class ClusterWorld implements StreamEnvironment {
     const name = owner.state.mailboxes.name(owner.state.tasks.mailbox[slot]!);
     const mailbox = sourceMailbox(name).replace(/~\d+$/, '');
     const { id } = fieldsOf(owner.state, slot);
-    return id.startsWith('t') ? this.ledger.find(mailbox, id) : undefined;
+    return isTrafficId(id) ? this.ledger.find(mailbox, id) : undefined;
   }
 
   private busDelay(): number {
@@ -971,9 +993,10 @@ export class ClusterWorld implements StreamEnvironment {
     this.ledger.checkLookup(history, this.lookUpAt(found, history));
   }
 
-  private currentOwner({ fields: { to } }: TaskHistory): { node: Node; owner: Owner } | undefined {
+  private currentOwner(history: TaskHistory): { node: Node; owner: Owner } | undefined {
     for (const [node, owner] of this.serving()) {
-      if (owner.shard === node.broker.shardOf(to) && this.isCurrent(owner)) return { node, owner };
+      if (owner.shard === node.broker.shardOf(partitionAt(node, history)) && this.isCurrent(owner))
+        return { node, owner };
     }
     return undefined;
   }
@@ -987,7 +1010,7 @@ export class ClusterWorld implements StreamEnvironment {
       for (let partition = 0; partition < MAX_PARTITIONS; partition++)
         found ??= findTaskIn(owners, `${to}~${partition}`, id);
       found ??= findTaskIn(owners, to, id);
-    } else found = findTaskIn([owner], to, id);
+    } else found = findTaskIn([owner], partitionAt(node, history), id);
     if (!found) return undefined;
     const { state } = viewTask(node.broker, found, id, to, node.processClock.now(), false);
     return { state: state!, result: this.offloading?.keptResult(found) ?? resultOf(found) };
@@ -1161,6 +1184,16 @@ export class ClusterWorld implements StreamEnvironment {
   trace(line: () => string): void {
     this.options.trace?.(`${(this.clock.now() - 1_000_000_000_000).toFixed(3).padStart(9)} ${line()}`);
   }
+}
+
+/** The mailbox or partition of a task, under the placement rules that the broker has. */
+function partitionAt({ broker: { shardMap, log } }: Node, { fields }: TaskHistory): string {
+  const keys = { ...NO_KEYS, serialKey: fields.serialKey ?? '', affinityKey: fields.affinityKey ?? '' };
+  return partitionOfTask(shardMap, idKey(log.generation), {
+    mailbox: fields.to,
+    id: scheduleOf(fields.id),
+    keys,
+  });
 }
 
 /** The private state of `Membership`, for checks only. */

@@ -1,0 +1,218 @@
+import { create, toBinary } from '@bufbuild/protobuf';
+import { describe, expect, jest, test } from '@jest/globals';
+import { TaskImporter } from '../../../../src/broker/ingress/task-importer.ts';
+import { TaskIds } from '../../../../src/client/publishing/task-ids.ts';
+import { namedPartition } from '../../../../src/core/placement/partition-id.ts';
+import { DEFAULT_POOL } from '../../../../src/core/placement/pools.ts';
+import { Throttles } from '../../../../src/core/throttles.ts';
+import { idKey } from '../../../../src/std/hash/id-hash.ts';
+import { FEATURE_LEVEL } from '../../../../src/wire/feature-level.ts';
+import { ImportedTaskSchema } from '../../../../src/wire/gen/agenthub/v1/admin_pb.ts';
+import { CancelOutcome } from '../../../../src/wire/gen/agenthub/v1/session_pb.ts';
+import { ResultSchema, TaskSchema } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
+import { NamespaceMapper } from '../../../../src/wire/native/namespace-mapper.ts';
+import { UNRESTRICTED_CALLER } from '../../../support/brokers/api.ts';
+import type { SimBroker } from '../../../support/sim/fakes/sim-brokers.ts';
+import { SimBrokers } from '../../../support/sim/fakes/sim-brokers.ts';
+
+const OCR = 'type:ocr';
+
+/** The brokers `a` and `b`, with one partition of {@link OCR} in each of four shards. */
+function start({ spread = 4, ...options } = {}) {
+  const cluster = new SimBrokers(4, { level: FEATURE_LEVEL, ...options });
+  const [a, b] = cluster.start('a', 'b') as [SimBroker, SimBroker];
+  const setSpread = (count: number): void => {
+    const { version } = a.broker.shardMap.layout.rules;
+    const rules = [{ pool: DEFAULT_POOL, taskTypes: 'ocr', spread: count }];
+    a.broker.cluster.place({ version, defaultPool: DEFAULT_POOL, rules }, () => {});
+    cluster.clock.advance(2000);
+  };
+  setSpread(spread);
+  /** The brokers of the partitions that `gateway` suggests. */
+  const suggestedBy = (gateway: SimBroker): string[] => {
+    const owners = gateway.broker.advisor.suggest(OCR).map((at) => cluster.ownerOf(`${OCR}~${at}`).broker.id);
+    return [...new Set(owners)].sort();
+  };
+  /** The number of tasks in each mailbox that has any. */
+  const queued = (): Record<string, number> =>
+    Object.fromEntries(
+      cluster.brokers
+        .flatMap(({ broker }) => broker.owners)
+        .flatMap(({ state: { mailboxes } }) =>
+          [...mailboxes.entries()].map(([name, id]) => [name, mailboxes.queued[id]!] as const),
+        )
+        .filter(([, count]) => count > 0),
+    );
+  /** A client that generates ids as the SDK does. */
+  const connect = (gateway: SimBroker, caller = UNRESTRICTED_CALLER) => {
+    const client = gateway.connect({ hello: {} }, caller);
+    const ids = new TaskIds(cluster.random);
+    let read = 0;
+    const publish = (tasks: readonly object[]) => {
+      for (const frame of client.received.slice(read)) frame.suggestions.forEach((one) => ids.suggested(one));
+      read = client.received.length;
+      const sent = tasks.map((task) => ({ id: ids.next(OCR), to: OCR, ...task }));
+      client.send({ publish: [{ tasks: sent, checkDuplicates: [0] }] });
+      cluster.clock.advance(50);
+      return { ids: sent.map(({ id }) => id), ack: client.received.flatMap((one) => one.publishAck).at(-1)! };
+    };
+    return { client, publish, suggestions: () => client.received.flatMap((frame) => frame.suggestions) };
+  };
+  return { cluster, a, b, setSpread, suggestedBy, queued, connect };
+}
+
+describe('a generated id', () => {
+  test('names a partition of its gateway, where any broker finds the task and recognizes a repeat', () => {
+    const { cluster, a, b, queued, connect } = start();
+    const [near, far] = [connect(a), connect(b)];
+    near.publish([{ to: OCR, ttlMs: 1n }]);
+    const [id] = near.publish([{}]).ids as [string];
+    const partition = `${OCR}~${namedPartition(id)}`;
+    expect(cluster.ownerOf(partition)).toBe(a);
+    expect(far.publish([{ id }]).ack.duplicates).toEqual([0]);
+    expect(queued()[partition]).toBe(1);
+    expect(b.broker.mailboxOf(OCR, id)).toBe(partition);
+    far.client.send({ cancel: [{ call: 1n, mailbox: OCR, taskId: id }] });
+    cluster.clock.advance(50);
+    expect(far.client.received.flatMap(({ cancel }) => cancel)).toMatchObject([
+      { outcome: CancelOutcome.CANCELLED },
+    ]);
+    expect(near.suggestions()).toHaveLength(1);
+  });
+
+  test('of the broker names a partition at once, unless the task has a key', () => {
+    const { a, connect } = start();
+    const { assigned } = connect(a).publish([{ id: '' }, { id: '', serialKey: 'k' }]).ack;
+    expect(assigned.map(({ id }) => namedPartition(id))).toEqual([
+      a.broker.advisor.suggest(OCR)[0],
+      undefined,
+    ]);
+  });
+
+  test('does not override a serial key', () => {
+    const { a, queued, connect } = start();
+    connect(a).publish([0, 1, 2, 3].map((at) => ({ id: `0123456789ab~p${at}`, serialKey: 'k' })));
+    expect(Object.values(queued())).toEqual([4]);
+  });
+
+  test('that names a missing partition selects one by its remainder, in a publish, a migration and an import', () => {
+    const { a, b, setSpread, queued, connect } = start();
+    const id = '0123456789ab~p7';
+    connect(a).publish([{ id }]);
+    for (const [spread, mailbox] of [
+      [4, `${OCR}~3`],
+      [3, `${OCR}~1`],
+      [1, OCR],
+    ] as const) {
+      setSpread(spread);
+      expect(connect(b).publish([{ id }]).ack.duplicates).toEqual([0]);
+      expect(queued()).toEqual({ [mailbox]: 1 });
+      const importer = new TaskImporter(idKey('another log'), a.broker.shardMap);
+      const task = {
+        case: 'task',
+        value: toBinary(TaskSchema, create(TaskSchema, { id, to: OCR })),
+      } as const;
+      const result = toBinary(ResultSchema, create(ResultSchema, { taskId: id, to: OCR }));
+      const kept = { deadReason: 'retention', content: { case: 'result', value: result } } as const;
+      const imported = [{ content: task }, kept].map((one) =>
+        importer.convert(create(ImportedTaskSchema, { mailbox: OCR, ...one })),
+      );
+      expect(imported.map((entry) => entry.mailbox)).toEqual([mailbox, `dead:reply:${mailbox}`]);
+    }
+  });
+
+  test('stays where an older broker has put it, until all brokers are upgraded', () => {
+    const { cluster, a, b, queued, connect } = start({ level: 3 });
+    const hashed = jest.spyOn(a.broker.shardMap, 'partitionOf').mockReturnValueOnce(`${OCR}~2`);
+    const client = connect(a);
+    client.publish([{ id: '0123456789ab~p1' }]);
+    hashed.mockRestore();
+    cluster.clock.advance(3000);
+    expect(queued()).toEqual({ [`${OCR}~2`]: 1 });
+    expect(client.suggestions()).toEqual([]);
+    expect(namedPartition(connect(b).publish([{ id: '' }]).ack.assigned[0]!.id)).toBeUndefined();
+  });
+});
+
+describe('a gateway', () => {
+  test('names the mailbox without its namespace', () => {
+    const { a, connect } = start();
+    const tenant = connect(a, { ...UNRESTRICTED_CALLER, names: NamespaceMapper.of('acme') });
+    tenant.publish([{}]);
+    expect(tenant.suggestions()).toMatchObject([{ mailbox: OCR, partitions: [expect.any(Number)] }]);
+  });
+
+  test('follows the workers, and tells an idle session with the next heartbeat', () => {
+    const { cluster, a, b, suggestedBy, connect } = start();
+    const publisher = connect(a);
+    publisher.publish([{}]);
+    const work = (broker: SimBroker): void => {
+      broker.connect({ hello: {}, attach: [{ attachment: 1, mailbox: OCR }] });
+      cluster.clock.advance(500);
+    };
+    work(b);
+    expect([suggestedBy(a), suggestedBy(b)]).toEqual([['b'], ['b']]);
+    publisher.client.send({ heartbeat: {} });
+    cluster.clock.advance(50);
+    expect(publisher.suggestions().at(-1)!.partitions).toEqual(b.broker.advisor.suggest(OCR));
+    work(a);
+    expect([suggestedBy(a), suggestedBy(b)]).toEqual([['a'], ['b']]);
+  });
+
+  test('gives a part of its tasks away while it is overloaded', () => {
+    const { cluster, a, suggestedBy } = start();
+    const after = (utilization: number): string[] => {
+      a.utilization = utilization;
+      cluster.clock.advance(3000);
+      return suggestedBy(a);
+    };
+    expect([after(0.8), after(0.8), after(1), after(0.8), after(0.2)]).toEqual([
+      ['a'],
+      ['a'],
+      ['a', 'b'],
+      ['a', 'b'],
+      ['a'],
+    ]);
+  });
+
+  test('avoids the partitions of a broker that drains', () => {
+    const { cluster, a, b, suggestedBy } = start();
+    expect(suggestedBy(a)).toEqual(['a']);
+    a.broker.drain();
+    cluster.clock.advance(3000);
+    expect([suggestedBy(a), suggestedBy(b)]).toEqual([['b'], ['b']]);
+  });
+
+  test('suggests nothing while one broker owns all partitions, and another has other shards', () => {
+    const { cluster, a, b, suggestedBy } = start({ spread: 2 });
+    const pin = (...owners: string[]): void => {
+      const first = a.broker.shardOf(`${OCR}~0`);
+      owners.forEach((owner, at) => {
+        a.broker.cluster.move((first + at) % 4, owner, () => {});
+        cluster.clock.advance(1500);
+      });
+    };
+    pin('a', 'a', 'b', 'b');
+    expect([suggestedBy(a), suggestedBy(b)]).toEqual([[], []]);
+    pin('a', 'b');
+    expect([suggestedBy(a), suggestedBy(b)]).toEqual([['a'], ['b']]);
+  });
+
+  test.each([
+    ['for each partition', {}, []],
+    ['that is shared', { shared: 'model' }, ['a']],
+  ])('with a throttle %s', (_, limit, suggested) => {
+    const throttles = new Throttles([{ mailboxes: 'type:*', max: 5, perMs: 0, ...limit }]);
+    const { a, suggestedBy } = start({ throttles });
+    expect(suggestedBy(a)).toEqual(suggested);
+  });
+
+  test('lets a backlog use the depth of all partitions', () => {
+    const { a, queued, connect } = start();
+    const { publish } = connect(a);
+    const tasks = Array.from({ length: 50 }, () => ({}));
+    while (publish(tasks).ack.refused.length === 0);
+    // Each of the four partitions holds 1000 tasks.
+    expect(Object.values(queued()).reduce((sum, count) => sum + count)).toBeGreaterThan(3400);
+  });
+});
