@@ -32,6 +32,8 @@ export function natsPermissions(prefix: string, shards?: number): NatsPermission
       `$KV.${prefix}-cluster.>`,
       // The storage limits and usage of the account.
       '$JS.API.INFO',
+      // Fast reads of backlogs and large payloads.
+      `$JS.API.DIRECT.GET.${prefix}-blobs`,
       ...streams.flatMap((stream) => [
         ...STREAM_CALLS.map((call) => `$JS.API.${call}.${stream}`),
         `$JS.API.CONSUMER.CREATE.${stream}`,

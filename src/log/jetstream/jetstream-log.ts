@@ -168,7 +168,7 @@ export class JetStreamLog implements Log {
     this.streams = streams.map((info, shard) => new StreamView(options.prefix, shard, info));
     const { clock, account, maxBytes } = this;
     // Blobs share the connection of the other bulk transfers, so that they delay neither appends nor deliveries.
-    const stream = new BlobStream(replaying, options);
+    const stream = new BlobStream(replaying, options, options.logger);
     this.blobs = hasBlobs ? new JetStreamBlobs({ stream, clock, account, maxBytes }) : undefined;
     this.appender = new Appender({
       ...writing,

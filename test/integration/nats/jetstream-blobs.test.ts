@@ -136,6 +136,48 @@ test('small reads of the same chunk fetch it once', async () => {
   expect(connections.get('replaying')!.stats().inBytes).toBeLessThan(MIB / 2);
 });
 
+describe('direct reads', () => {
+  /** Opens a log, and returns a function that reads the pack and tells how many bytes arrived for each of its bytes. */
+  async function reader(url: string, logger = recordingLogger().logger) {
+    const connections = new Map<string, NatsConnection>();
+    const log = await fixtures.log(url, {
+      logger,
+      metrics: { add: (role, nats) => void connections.set(role, nats) },
+    });
+    const received = () => connections.get('replaying')!.stats().inBytes;
+    const read = async () => {
+      const before = received();
+      expect((await readBlob(log, PACK, 0, MIB)).equals(BYTES)).toBe(true);
+      return ((received() - before) / MIB).toFixed(1);
+    };
+    return { log, read };
+  }
+
+  test('the leader serves a stream without direct reads, and a starting broker turns them on', async () => {
+    const { url } = await fixtures.server();
+    const first = await reader(url);
+    await writeBlob(first.log, PACK, BYTES);
+    expect(await first.read()).toBe('1.0');
+    const { streams } = await (await fixtures.client(url)).jetstreamManager();
+    await streams.update('t-blobs', { allow_direct: false });
+    expect(await first.read()).toBe('1.3');
+    expect(await (await reader(url)).read()).toBe('1.0');
+  });
+
+  test.each([
+    ['1.0', /^$/, []],
+    ['1.3', /DIRECT/, [expect.stringContaining('publish to $JS.API.DIRECT.GET.t-blobs')]],
+  ])(
+    'a read takes %s times its size if the user lacks the permissions %p',
+    async (size, missing, warnings) => {
+      const { logger, lines } = recordingLogger();
+      const { log, read } = await reader((await restrictedServer('', missing)).url, logger);
+      await writeBlob(log, PACK, BYTES);
+      expect([await read(), await read(), lines]).toEqual([size, size, warnings]);
+    },
+  );
+});
+
 describe('failures', () => {
   test('a lost chunk makes only its own range corrupt', async () => {
     const { url } = await fixtures.server();

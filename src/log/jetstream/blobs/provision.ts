@@ -69,7 +69,7 @@ export async function provisionBlobStream(jsm: JetStreamManager, plan: StreamsPl
     num_replicas: plan.replicas,
     max_msgs_per_subject: MAX_MSGS_PER_SUBJECT,
     duplicate_window: nanos(DUPLICATE_WINDOW_MS),
-    allow_direct: false,
+    allow_direct: true,
     metadata: { 'agenthub.format': '1' },
   };
   // A limit reserves storage, and the streams of the shards have already reserved the room for their packs.
@@ -91,8 +91,10 @@ async function upgradeBlobStream(jsm: JetStreamManager, plan: StreamsPlan): Prom
     const { config } = await hedged(plan.clock, () => jsm.streams.info(stream));
     const replicas = Math.max(config.num_replicas, plan.replicas);
     const limit = config.max_bytes < 0 ? -1 : Math.max(config.max_bytes, requiredLimit(plan));
-    if (replicas > config.num_replicas || limit > config.max_bytes)
-      await jsm.streams.update(stream, { ...config, num_replicas: replicas, max_bytes: limit });
+    const wanted = { ...config, num_replicas: replicas, max_bytes: limit, allow_direct: true };
+    if (replicas > config.num_replicas || limit > config.max_bytes) await jsm.streams.update(stream, wanted);
+    // Release 0.2.0 creates the stream without direct reads. They are optional, so a failure must not stop writes.
+    else if (!config.allow_direct) await jsm.streams.update(stream, wanted).catch(() => undefined);
     return true;
   } catch (error) {
     if (apiCode(error) === API.noStream) return false;

@@ -3,10 +3,12 @@ import { headers } from 'nats';
 import { API, apiCode, fromNatsError } from '../../../nats/errors.ts';
 import { sleep } from '../../../std/clock.ts';
 import { HubError } from '../../../std/errors.ts';
+import type { Logger } from '../../../std/logger.ts';
 import { logClosedError } from '../../append-errors.ts';
 import { ByteSemaphore } from '../../byte-semaphore.ts';
 import type { StreamsPlan } from '../provision.ts';
 import type { JetStreamConnection } from '../reader.ts';
+import { DirectReads } from './direct-reads.ts';
 import type { SubjectCounts } from './layout.ts';
 import { BlobLayout, CHUNK_BYTES } from './layout.ts';
 import { provisionBlobStream } from './provision.ts';
@@ -33,12 +35,19 @@ export class BlobStream {
   readonly layout: BlobLayout;
   readonly #link: JetStreamConnection;
   readonly #plan: StreamsPlan;
+  readonly #direct: DirectReads;
   readonly #reads = new ByteSemaphore(IN_FLIGHT_BYTES);
   readonly #writes = new ByteSemaphore(IN_FLIGHT_BYTES);
   #provisioned: Promise<void> | undefined;
 
-  constructor(link: JetStreamConnection, plan: StreamsPlan) {
+  constructor(link: JetStreamConnection, plan: StreamsPlan, logger: Logger) {
     this.layout = new BlobLayout(plan.prefix);
+    this.#direct = new DirectReads({
+      nats: link.nats,
+      stream: this.layout.stream,
+      clock: plan.clock,
+      logger,
+    });
     this.#link = link;
     this.#plan = plan;
   }
@@ -67,6 +76,8 @@ export class BlobStream {
    */
   get(subject: string, seq?: number): Promise<Buffer | undefined> {
     return this.#retry('reading from', this.#reads, async () => {
+      const direct = seq === undefined ? undefined : await this.#direct.get(subject, seq);
+      if (direct) return direct;
       const query = seq === undefined ? { last_by_subj: subject } : { seq };
       const found = await this.#api<{ message: { subject: string; data?: string } }>('MSG.GET', query);
       // A stream reuses the sequence numbers that it has lost in a power failure.
