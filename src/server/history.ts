@@ -51,6 +51,7 @@ async function openLocalHistory({ data, history }: Config, logger: Logger): Prom
     maxAgeMs: history.maxAgeMs,
     maxBytes,
     flushRecords,
+    clock,
     logger,
   });
   const cpuShare = Math.min(1, availableParallelism() * INDEX_CPU_SHARE);

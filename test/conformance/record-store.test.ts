@@ -3,9 +3,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { SqliteHistory } from '../../src/history/sqlite/sqlite-history.ts';
 import { silent } from '../../src/std/logger.ts';
+import { systemClock as clock } from '../../src/std/system.ts';
 import { describeRecordStore } from './record-store.ts';
 
-const OPTIONS = { maxAgeMs: 3_600_000, maxBytes: 32 * 2 ** 20, flushRecords: true, logger: silent };
+const OPTIONS = { maxAgeMs: 3_600_000, maxBytes: 32 * 2 ** 20, flushRecords: true, clock, logger: silent };
 
 describeRecordStore('on SQLite in memory', async () => {
   const store = await SqliteHistory.open({ ...OPTIONS, dir: undefined });

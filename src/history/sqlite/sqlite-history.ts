@@ -1,4 +1,6 @@
 import { create } from '@bufbuild/protobuf';
+import type { Clock } from '../../std/clock.ts';
+import { sleep } from '../../std/clock.ts';
 import type { Done } from '../../std/done.ts';
 import { whenSettled } from '../../std/done.ts';
 import type { HubError } from '../../std/errors.ts';
@@ -19,9 +21,12 @@ import { StoreThread } from './thread.ts';
 
 /** A group commit takes no further records once it has this size. */
 const GROUP_BYTES = 8 * 1024 * 1024;
+/** The least time between the starts of two group commits, in milliseconds. A commit costs as much as ten records. */
+const PACE_MS = 20;
 
 /** The options of {@link SqliteHistory.open}. */
 export interface SqliteHistoryOptions extends StoreSettings {
+  readonly clock: Clock;
   readonly logger: Logger;
 }
 
@@ -32,6 +37,7 @@ interface PendingPut extends StoredRecord {
 /** Task records and the search index in one SQLite database, which a worker thread reads and writes. */
 export class SqliteHistory implements RecordStore {
   private readonly thread: StoreThread;
+  private readonly clock: Clock;
   private readonly buffers = new SharedBuffers();
   private readonly puts: PendingPut[] = [];
   private committing: Promise<void> | undefined;
@@ -41,7 +47,7 @@ export class SqliteHistory implements RecordStore {
    *
    * @throws HubError `precondition` if a later release wrote the file.
    */
-  static async open({ logger, ...settings }: SqliteHistoryOptions): Promise<SqliteHistory> {
+  static async open({ clock, logger, ...settings }: SqliteHistoryOptions): Promise<SqliteHistory> {
     const thread = new StoreThread(settings, logger);
     try {
       // A database in memory needs no check, so its thread starts with the first use.
@@ -54,11 +60,12 @@ export class SqliteHistory implements RecordStore {
       }
       logger.warn({ error: error.message }, "the history can't be opened yet");
     }
-    return new SqliteHistory(thread);
+    return new SqliteHistory(thread, clock);
   }
 
-  private constructor(thread: StoreThread) {
+  private constructor(thread: StoreThread, clock: Clock) {
     this.thread = thread;
+    this.clock = clock;
   }
 
   put(mailbox: string, id: string, record: Uint8Array, done: (error: HubError | undefined) => void): void {
@@ -119,12 +126,16 @@ export class SqliteHistory implements RecordStore {
     await this.thread.close();
   }
 
-  /** The records that arrive during one commit form the next. */
+  /** The records that arrive during one commit and the pause after it form the next. Meanwhile their shards serve them. */
   private async commitRecords(): Promise<void> {
-    while (this.puts.length > 0) {
+    const { clock, puts } = this;
+    while (puts.length > 0) {
+      const nextAt = clock.elapsed() + PACE_MS;
       const group = this.nextGroup();
+      const isBehind = puts.length > 0;
       const error = await this.putRecords(group).then(() => undefined, toHubError);
       for (const { done } of group) done(error);
+      if (!isBehind && clock.elapsed() < nextAt) await sleep(clock, nextAt - clock.elapsed());
     }
     this.committing = undefined;
   }

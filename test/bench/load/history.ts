@@ -3,6 +3,7 @@ import type { MessageInitShape } from '@bufbuild/protobuf';
 import { Broker, connect } from '../../../src/client/index.ts';
 import { SqliteHistory } from '../../../src/history/sqlite/sqlite-history.ts';
 import { silent } from '../../../src/std/logger.ts';
+import { systemClock as clock } from '../../../src/std/system.ts';
 import type { SearchTasksRequestSchema } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { TaskState } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { Outcome } from '../../../src/wire/gen/agenthub/v1/task_pb.ts';
@@ -42,7 +43,7 @@ export const FILTERS: Readonly<Record<string, (firstMs: number) => Request>> = {
 /** Writes the summaries of that many tasks into a data folder. Returns the time at which the first one ended. */
 export async function fillHistory(dir: string, tasks: number): Promise<number> {
   const limits = { maxAgeMs: 24 * 3_600_000, maxBytes: 2 ** 30 };
-  const history = await SqliteHistory.open({ ...limits, dir, flushRecords: false, logger: silent });
+  const history = await SqliteHistory.open({ ...limits, dir, flushRecords: false, clock, logger: silent });
   const firstMs = Date.now() - tasks;
   let writing: Promise<unknown> | undefined;
   for (let first = 0; first < tasks; first += BATCH) {

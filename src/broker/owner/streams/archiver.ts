@@ -145,6 +145,6 @@ export class Archiver {
   private release({ mailbox, id, sequence }: RecordId): void {
     const { logWriter } = this.options;
     logWriter.record.archived(mailbox, id, sequence);
-    logWriter.touch();
+    logWriter.touchLater();
   }
 }

@@ -1,4 +1,4 @@
-import { expect, test } from '@jest/globals';
+import { expect, jest, test } from '@jest/globals';
 import { streamLimitsOf } from '../../../../../src/broker/owner/streams/stream-limits.ts';
 import { Owner } from '../../../../../src/broker/owner/owner.ts';
 import { findTaskIn } from '../../../../../src/broker/tasks/views.ts';
@@ -62,7 +62,7 @@ class ArchiverFixture {
 
   respond(error?: HubError): void {
     for (const { done } of this.puts.splice(0)) done(error);
-    this.clock.advance(10);
+    this.clock.advance(30);
   }
 
   wait(seconds: number): void {
@@ -70,7 +70,7 @@ class ArchiverFixture {
       this.clock.advance(1000);
       this.owner.housekeep();
     }
-    this.clock.advance(10);
+    this.clock.advance(30);
   }
 }
 
@@ -153,4 +153,16 @@ test('while the pending records of one namespace fill the quota, other namespace
   expect(refused()).toEqual([true, false]);
   while (quota.fill < 1.5) fixture.end(`${count++}`);
   expect(refused()).toEqual([true, true]);
+});
+
+test('the release of a stored record joins the next record of the log', () => {
+  const fixture = new ArchiverFixture();
+  fixture.end('a');
+  const append = jest.spyOn(fixture.log, 'append');
+  fixture.puts.shift()!.done(undefined);
+  fixture.end('b');
+  expect([fixture.pending, append.mock.calls.map(([, { subject }]) => subject)]).toEqual([
+    ['b'],
+    ['tasks', 'owner'],
+  ]);
 });
