@@ -38,7 +38,7 @@ export async function backlog(rig: Rig): Promise<Report> {
     row('Bytes written per byte, while it rests', (run) => times(Math.max(0, run.restWrites))),
     row('Draining, relative to reading the files', (run) => times(run.coldRate / run.readRate)),
     row('Draining, relative to draining from memory', (run) => times(run.coldRate / run.memoryRate)),
-    row('Draining, relative to RabbitMQ', (run) => times(run.coldRate / rabbitMq)),
+    row('Draining, relative to RabbitMQ, goal ≥ 0.8 ×', (run) => times(run.coldRate / rabbitMq)),
   ];
   const names = runs.map(({ log }) => LOGS[log]);
   return {

@@ -2,6 +2,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { Broker, connect } from '../../../src/client/index.ts';
 import { median, short, spread } from '../figures.ts';
+import { roundTripOverhead } from '../history/overhead.ts';
 import { fillHistory, FILTERS, RARE_TASKS, searchTimes } from '../load/history.ts';
 import type { Span } from '../load/meter.ts';
 import { openLoad } from '../load/open.ts';
@@ -17,8 +18,6 @@ const SHAPE = standardShape(agents(16));
 const STEADY_MAX_BYTES = '32MiB';
 
 const TEXT = `
-One broker on the file log.
-
 - **Saturated**: the load of [session throughput](native.md), with and without \`history.enabled\`, in alternating order. The
   index caps its CPU time, and skips the tasks beyond that. The ratio is the median of the ratios within each turn.
 - **A tenth of the rate**: one open loop, as in [latency under load](rate.md), at a tenth of the saturated rate with history.
@@ -35,6 +34,7 @@ interface Saturated extends Run {
 
 /** Measures what the history costs plain tasks, and how the time of a search grows with the history. */
 export async function history(rig: Rig): Promise<Report> {
+  const roundTrips = await roundTripOverhead(rig);
   const [turns, steadyMs, sizes] = rig.quick
     ? [1, 4000, [10_000, 100_000]]
     : [3, 20_000, [100_000, 1_000_000]];
@@ -55,8 +55,9 @@ export async function history(rig: Rig): Promise<Report> {
   const growth = (name: string): number => large[name]! / small[name]!;
   const names = Object.keys(FILTERS);
   return {
-    text: TEXT + timing(turns, span),
+    text: `One broker, on the file log unless stated otherwise.\n${roundTrips.text}${TEXT}${timing(turns, span)}`,
     results: [
+      ...roundTrips.results,
       { name: 'Session throughput with history', value: `${ratio.toFixed(2)} × without` },
       {
         name: `Tasks missing from the index after ${steadyMs / 1000} s at a tenth of that rate`,
@@ -68,6 +69,7 @@ export async function history(rig: Rig): Promise<Report> {
       },
     ],
     tables: [
+      ...roundTrips.tables,
       {
         title: 'Saturated broker',
         columns: ['history', 'tasks/s', 'range', 'server CPU, µs/task', 'tasks indexed'],
@@ -89,7 +91,8 @@ export async function history(rig: Rig): Promise<Report> {
       },
     ],
     charts: [],
-    raw: { runs, steady, small, large },
+    raw: { roundTrips: roundTrips.raw, runs, steady, small, large },
+    incomplete: roundTrips.incomplete === true,
   };
 }
 
