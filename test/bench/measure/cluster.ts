@@ -173,18 +173,7 @@ export async function cluster(rig: Rig): Promise<Report> {
         })),
       },
     ],
-    raw: {
-      ...Object.fromEntries(runs),
-      ...safer,
-      spread: SPREAD.map((count) => ({
-        brokers: count,
-        brokersUs: of(spreadName(count), 'brokersUs'),
-        natsUs: of(spreadName(count), 'natsUs'),
-        messages: of(spreadName(count), 'messages'),
-        perSecond: of(spreadName(count), 'perSecond'),
-        rest: medianIdleCost(runs.get(spreadName(count)) ?? []),
-      })),
-    },
+    raw: { ...Object.fromEntries(runs), ...safer },
   };
 }
 

@@ -18,7 +18,7 @@ const MARGIN = 0.08;
 
 const FULL: Method = {
   rounds: 3,
-  compileMs: 60_000,
+  compileMs: 45_000,
   warmMs: 1500,
   settleMs: 3000,
   rebalanceMs: 18_000,

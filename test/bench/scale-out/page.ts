@@ -13,6 +13,9 @@ import { CLIENTS_PER_BROKER, SHAPE, usersPerBroker } from './workloads.ts';
 /** The share of the machine that must stay idle, so that the limits decide the throughput, and not the machine. */
 export const MIN_IDLE = 0.2;
 
+/** The busiest broker of a saturated cluster uses at least this share of its limit. */
+const SATURATED = 0.9;
+
 /** How often and how long the rows are measured. Times are in milliseconds. */
 export interface Method extends Phases {
   readonly rounds: number;
@@ -43,12 +46,14 @@ export function reportOf(measured: readonly Row[], method: Method, limit: number
   const rows = measured.toSorted(
     (a, b) => keys.indexOf(a.scenario) - keys.indexOf(b.scenario) || a.brokers - b.brokers,
   );
+  const limited = rows.filter((row) => row.limit === limit);
   return {
     text: methodText(method, limit),
     results: [
       ...goalResults(rows),
       ...natsResults(rows),
-      ...idleResults(rows.filter((row) => row.limit === limit)),
+      ...idleResults(limited),
+      ...unsaturatedResults(limited),
     ],
     tables: [throughputTable(rows), costTable(rows), ...warningTables(rows)],
     charts: [chartOf(rows)],
@@ -122,6 +127,16 @@ function idleResults(rows: readonly Row[]): Result[] {
   const warning =
     idle < MIN_IDLE ? `; below ${percent(MIN_IDLE)} %, so the machine may have limited the throughput` : '';
   return [{ name: 'Idle share of the machine in the busiest row', value: `${percent(idle)} %${warning}` }];
+}
+
+/** An unsaturated row understates its cluster, and so improves the ratios against it. */
+function unsaturatedResults(rows: readonly Row[]): Result[] {
+  const unsaturated = rows.filter(
+    ({ runs }) => median(runs.map(({ busy }) => Math.max(...busy))) < SATURATED,
+  );
+  if (unsaturated.length === 0) return [];
+  const value = unsaturated.map((row) => labelOf(row).join(' on ')).join('; ');
+  return [{ name: `Rows in which no broker was ${percent(SATURATED)} % busy`, value }];
 }
 
 function throughputTable(rows: readonly Row[]): Table {

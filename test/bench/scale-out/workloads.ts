@@ -44,7 +44,7 @@ export interface Workload {
 export const WORKLOADS = {
   requests: { usersPerCore: { single: 1024, cluster: 1024 }, handler: answer, run: request },
   streams: { usersPerCore: { single: 512, cluster: 384 }, handler: streamAnswer, run: readStream },
-  turns: { usersPerCore: { single: 384, cluster: 224 }, handler: turn, toolHandler: answer, run: readStream },
+  turns: { usersPerCore: { single: 512, cluster: 288 }, handler: turn, toolHandler: answer, run: readStream },
 } as const satisfies Record<string, Workload>;
 
 export type WorkloadName = keyof typeof WORKLOADS;

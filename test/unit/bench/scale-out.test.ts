@@ -74,6 +74,10 @@ describe('the report', () => {
     ]);
   });
 
+  test('names the rows whose load has saturated no broker', () => {
+    expect(resultsOf([row('turns', 2, [10], 0.25, [0.5, 0.8])])).toContain('agent turns on 2');
+  });
+
   test('says if the machine was too busy', () => {
     expect(resultsOf([row('turns', 6, [10], 0.1)])).toEqual([expect.stringMatching(/^10 %; below 20 %/)]);
   });
@@ -91,7 +95,12 @@ function sample(atMs: number, shardsByBroker: number[][]): Sample {
   };
 }
 
-function row(scenario: Row['scenario'], brokers: number, rates: number[], idle = 0.25): Row {
+function row(scenario: Row['scenario'], brokers: number, rates: number[], idle = 0.25, busy = [1]): Row {
   const figures = figuresOf([sample(0, [[0]]), sample(1000, [[0]])], [{ fromMs: 0, toMs: 1 }], 0.2);
-  return { scenario, brokers, limit: 0.2, runs: rates.map((perSecond) => ({ ...figures, perSecond, idle })) };
+  return {
+    scenario,
+    brokers,
+    limit: 0.2,
+    runs: rates.map((perSecond) => ({ ...figures, perSecond, idle, busy })),
+  };
 }
