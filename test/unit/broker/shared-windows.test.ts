@@ -129,6 +129,19 @@ describe('quick tasks', () => {
     expect(job.worker).toBeDefined();
   });
 
+  test('a task from before the clock was set back is not overtaken by all later ones', () => {
+    const { world, a, b } = setUp();
+    world.clock.set(3_600_000);
+    const [job] = world.publish(b, 1);
+    world.pass(0);
+    world.clock.set(-3_600_000);
+    world.publish(a, 20, { workMs: 50 });
+    world.pass(50);
+    world.addWorker(a, 1);
+    world.pass(200);
+    expect(job.worker).toBeDefined();
+  });
+
   test('a second tenant, whose deliveries wait for their rounds, fills a remote window', () => {
     const caller = { ...UNRESTRICTED_CALLER, names: NamespaceMapper.of('acme') };
     const { world, a, b, held } = setUp({}, caller);

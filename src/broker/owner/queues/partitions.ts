@@ -1,5 +1,5 @@
 import type { Backlog } from '../../../core/lending/backlog.ts';
-import { patienceOf } from '../../../core/lending/backlog.ts';
+import { LOCAL_LEAD_MS, patienceOf } from '../../../core/lending/backlog.ts';
 import type { ReadyQueues } from '../../../core/shard/ready-queues.ts';
 import type { ShardState } from '../../../core/shard/state.ts';
 import type { Balance } from '../../../core/shard/subscription.ts';
@@ -82,7 +82,7 @@ export class Partitions {
   }
 
   private backlogOf(mailbox: number, previous: Backlog | undefined): Backlog | undefined {
-    const { state, ready } = this.options;
+    const { state, ready, clock } = this.options;
     if (ready.count(mailbox) === 0) return undefined;
     const slot = ready.peek(mailbox);
     // All tasks are parked.
@@ -93,7 +93,8 @@ export class Partitions {
       priority: priority[slot]!,
       since,
       patienceMs: patienceOf(flags[slot]! & Flag.deadline ? deadline[slot]! - since : Infinity),
-      takesTurns: !ready.isInOrder(mailbox),
+      // After the clock was set back, the task would seem younger than all others for a long time.
+      takesTurns: !ready.isInOrder(mailbox) || since > clock.now() + LOCAL_LEAD_MS,
     };
   }
 }
