@@ -12,7 +12,7 @@ export interface Backlog {
   readonly since: number;
   /** A worker of another broker prefers the tasks of its own broker that were accepted at most this much later. */
   readonly patienceMs: number;
-  /** Whether the partition does not deliver in order of acceptance, so that {@link since} says nothing about its other tasks. */
+  /** Whether {@link since} does not tell how long its tasks have waited, for example because they have fairness keys. */
   readonly takesTurns: boolean;
 }
 

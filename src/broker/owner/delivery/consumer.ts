@@ -90,7 +90,7 @@ export class Consumer implements Attachment {
   /** Set when other listeners are ready for a copy and this one is not. `over` once they have waited long enough. */
   delay: { over: boolean } | undefined;
   /** Set while the attachment borrows its credit from {@link ConsumerSpec.lender}. */
-  borrower: Borrower | undefined;
+  borrower: Borrower<Consumer> | undefined;
   /** The twin that stores the shared window and in-flight count. A separate object would cost memory per attachment. */
   private readonly primary: Consumer;
   private size = 0;

@@ -2,7 +2,6 @@ import type { Backlog } from '../../../core/lending/backlog.ts';
 import type { Debtor, Lender } from '../../../core/lending/shared-window.ts';
 import { Share } from '../../../core/lending/shared-window.ts';
 import type { Attachment } from '../../../core/shard/subscription.ts';
-import type { Consumer } from '../delivery/consumer.ts';
 
 /** The mailbox number of all borrowers, because each partition has rotations of its own. */
 export const GROUP_MAILBOX = 0;
@@ -22,19 +21,19 @@ export interface RemoteLender extends Lender {
 export type Request = 'none' | 'asked' | 'probe' | 'queued';
 
 /** The partition that a {@link Borrower} belongs to. */
-export interface BorrowingPartition {
+export interface BorrowingPartition<Worker extends Attachment> {
   readonly backlog: Backlog | undefined;
   /** Called with each response of the worker's window. */
-  lent(borrower: Borrower, count: number, isQueued: boolean): void;
+  lent(borrower: Borrower<Worker>, count: number, isQueued: boolean): void;
 }
 
 /**
  * A worker of a partition whose window is at its gateway: the owner's loan and request. As an {@link Attachment}, it has credit
  * while the owner may ask the worker.
  */
-export class Borrower implements Attachment, Debtor {
+export class Borrower<Worker extends Attachment> implements Attachment, Debtor {
   readonly id: number;
-  readonly consumer: Consumer;
+  readonly consumer: Worker;
   readonly lender: Share | RemoteLender;
   /** The lender, if the worker is on this broker. */
   readonly share: Share | undefined;
@@ -50,9 +49,14 @@ export class Borrower implements Attachment, Debtor {
   loan = 0;
   /** The whole loan. */
   private borrowed = 0;
-  private readonly partition: BorrowingPartition;
+  private readonly partition: BorrowingPartition<Worker>;
 
-  constructor(id: number, consumer: Consumer, lender: Share | RemoteLender, partition: BorrowingPartition) {
+  constructor(
+    id: number,
+    consumer: Worker,
+    lender: Share | RemoteLender,
+    partition: BorrowingPartition<Worker>,
+  ) {
     this.id = id;
     this.consumer = consumer;
     this.lender = lender;

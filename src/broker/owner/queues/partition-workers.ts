@@ -14,6 +14,8 @@ const PROBE_SHARE = 1 / 2;
 /** With more ready tasks than this, no task waits for a response from the worker that had its key. */
 const MAX_DELAYED_BY_AFFINITY = 16;
 
+type Member = Borrower<Consumer>;
+
 /** Which workers may get a task; `undefined` if all may. */
 export type Eligible = ((worker: Consumer) => boolean) | undefined;
 
@@ -35,7 +37,7 @@ export interface PartitionWorkersOptions {
 /** The workers of this broker, or those of all other brokers. */
 interface Group {
   /** Its rotation has the workers without a request. */
-  readonly workers: Subscriptions<Borrower>;
+  readonly workers: Subscriptions<Member>;
   /** The number of workers whose request is not queued. */
   open: number;
 }
@@ -47,11 +49,11 @@ interface Group {
  * A full worker queues the request, and is not asked again until it has responded. So the cost of a task does not grow with the
  * number of workers.
  */
-export class PartitionWorkers implements BorrowingPartition {
+export class PartitionWorkers implements BorrowingPartition<Consumer> {
   private readonly options: PartitionWorkersOptions;
   private readonly local: Group;
   private readonly remote: Group = { workers: new Subscriptions('round-robin'), open: 0 };
-  private readonly loans = new Set<Borrower>();
+  private readonly loans = new Set<Member>();
   /** The number of requests at each gateway that has any. */
   private readonly gateways = new Map<LendingGateway, number>();
   private announced: Backlog | undefined;
@@ -100,7 +102,7 @@ export class PartitionWorkers implements BorrowingPartition {
   }
 
   /** Removes a worker without a report, because its gateway cancels the loan and the request by itself. */
-  remove(borrower: Borrower): void {
+  remove(borrower: Member): void {
     const group = this.groupOf(borrower);
     this.setRequest(borrower, 'none');
     group.workers.remove(borrower);
@@ -110,7 +112,7 @@ export class PartitionWorkers implements BorrowingPartition {
   }
 
   /** Call when the worker's session can accept deliveries again. */
-  resume(borrower: Borrower): void {
+  resume(borrower: Member): void {
     this.groupOf(borrower).workers.credited(borrower);
   }
 
@@ -144,7 +146,7 @@ export class PartitionWorkers implements BorrowingPartition {
   }
 
   /** Like {@link choose}, for the worker that had the task's key last. Returns `wait` if the task should wait for its response. */
-  prefer(borrower: Borrower): Consumer | 'wait' | undefined {
+  prefer(borrower: Member): Consumer | 'wait' | undefined {
     if (borrower.request === 'queued' || !this.isReady(borrower)) return undefined;
     const window = borrower.share?.window;
     if (window?.free === 0) return undefined;
@@ -154,7 +156,7 @@ export class PartitionWorkers implements BorrowingPartition {
     return 'wait';
   }
 
-  lent(borrower: Borrower, count: number, isQueued: boolean): void {
+  lent(borrower: Member, count: number, isQueued: boolean): void {
     if (borrower.consumer.borrower !== borrower) return;
     if (count > 0) {
       borrower.borrow(count);
@@ -181,10 +183,10 @@ export class PartitionWorkers implements BorrowingPartition {
     this.loans.clear();
   }
 
-  private readonly isReady = ({ consumer }: Borrower): boolean => this.options.isReady(consumer);
+  private readonly isReady = ({ consumer }: Member): boolean => this.options.isReady(consumer);
 
   /** Whether a local worker has credit. Queues a request if its window is full. */
-  private readonly hasCreditOrQueue = (borrower: Borrower): boolean => {
+  private readonly hasCreditOrQueue = (borrower: Member): boolean => {
     if (!this.isReady(borrower)) return false;
     const share = borrower.share!;
     if (share.window.free > 0) return true;
@@ -193,7 +195,7 @@ export class PartitionWorkers implements BorrowingPartition {
     return false;
   };
 
-  private queuedSize(borrower: Borrower, waiting: number): number {
+  private queuedSize(borrower: Member, waiting: number): number {
     return Math.ceil(waiting / this.groupOf(borrower).workers.workers(GROUP_MAILBOX).length);
   }
 
@@ -203,14 +205,14 @@ export class PartitionWorkers implements BorrowingPartition {
     return true;
   }
 
-  private take(borrower: Borrower): Consumer {
+  private take(borrower: Member): Consumer {
     borrower.share!.take();
     borrower.borrow(1);
     this.loans.add(borrower);
     return borrower.consumer;
   }
 
-  private ask(borrower: Borrower, wanted: number, maxLoad = Infinity): void {
+  private ask(borrower: Member, wanted: number, maxLoad = Infinity): void {
     const { lender } = borrower;
     if ('gateway' in lender) {
       this.announce();
@@ -232,7 +234,7 @@ export class PartitionWorkers implements BorrowingPartition {
   }
 
   /** Changes the request of a worker, and all sums over requests. */
-  private setRequest(borrower: Borrower, request: Request, wanted = 0): void {
+  private setRequest(borrower: Member, request: Request, wanted = 0): void {
     const { lender, request: former } = borrower;
     this.countRequest(borrower, -1);
     borrower.request = request;
@@ -247,18 +249,18 @@ export class PartitionWorkers implements BorrowingPartition {
     if (this.announced) this.tell(gateway, undefined);
   }
 
-  private countRequest(borrower: Borrower, sign: number): void {
+  private countRequest(borrower: Member, sign: number): void {
     if (borrower.request === 'queued') this.groupOf(borrower).open -= sign;
     if (!borrower.isAwaited) return;
     this.awaited += sign;
     this.expected += sign * borrower.wanted;
   }
 
-  private groupOf({ isLocal }: Borrower): Group {
+  private groupOf({ isLocal }: Member): Group {
     return isLocal ? this.local : this.remote;
   }
 }
 
-function forBorrowers(eligible: Eligible): ((borrower: Borrower) => boolean) | undefined {
+function forBorrowers(eligible: Eligible): ((borrower: Member) => boolean) | undefined {
   return eligible && (({ consumer }) => eligible(consumer));
 }
