@@ -21,3 +21,6 @@ export const BUNDLE_LEVEL = 4;
 
 /** The feature level from which a worker has one window for all partitions, whose owners borrow credit over the links. */
 export const LENDING_LEVEL = 4;
+
+/** The level from which the owner of a parent creates its sub-task, in a single call from the gateway. */
+export const CREATE_CHILD_LEVEL = 4;

@@ -77,6 +77,7 @@ export class TaskListener implements StateListener {
     ready.rebuild(now, (slot) => timers.due(slot, since));
     for (const slot of tasks.slots()) {
       if (tasks.kind[slot] === Kind.result) replyQueues.track(tasks.mailbox[slot]!);
+      if (this.trees.messages.withholds(slot)) ready.remove(slot);
       if (tasks.kind[slot] === Kind.broadcast) timers.after(slot, graceMs);
       else if (tasks.kind[slot] === Kind.treeMessage) this.trees.messages.add(slot);
       else if (tasks.state[slot] === State.leased) {
@@ -136,7 +137,20 @@ export class TaskListener implements StateListener {
     else this.queues.timers.due(slot);
   }
 
+  /** The root of a sub-task has counted its end, so its result is not withheld any more. */
+  released(slot: number, now: number): void {
+    const { state } = this;
+    const { dispatcher } = this.delivery;
+    const isIdle = this.log.uncommitted.transition[slot] === PendingTransition.none;
+    // A former owner may have delivered the result.
+    if (!isIdle || state.tasks.state[slot] !== State.queued || !isDue(state, slot, now)) return;
+    this.makeReady(slot);
+    if (dispatcher.isPaused) this.tasks.migrator.reconsiderResults();
+    dispatcher.run(now);
+  }
+
   private makeReady(slot: number): void {
+    if (this.trees.messages.withholds(slot)) return;
     this.queues.ready.add(slot);
     this.delivery.dispatcher.mark(this.state.tasks.mailbox[slot]!);
     this.queues.timers.expiry(slot);

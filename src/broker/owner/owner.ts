@@ -80,7 +80,7 @@ export class Owner {
       ledgerBytes: (slot) => trees.writer.ledgerOf(slot)?.bytes ?? 0,
     }));
     const trees: TreeGroup = (this.trees = new TreeGroup(options, state, log, queues, streams, {
-      finish: (slot, now) => tasks.transitions.finishSilently(slot, Outcome.delivered, now),
+      release: (slot, now) => this.listener.released(slot, now),
     }));
     const tasks: TaskGroup = (this.tasks = new TaskGroup(
       options,
@@ -90,7 +90,7 @@ export class Owner {
       queues,
       streams,
       trees,
-      { isAwaited: (slot) => delivery.replyQueues.isAwaited(slot) },
+      { isAwaited: (slot) => trees.messages.withholds(slot) || delivery.replyQueues.isAwaited(slot) },
     ));
     const delivery: DeliveryGroup = (this.delivery = new DeliveryGroup(
       options,

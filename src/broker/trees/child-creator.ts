@@ -3,18 +3,17 @@ import { CANCELLED } from '../../core/shard/tree-ledger.ts';
 import type { Clock } from '../../std/clock.ts';
 import type { Done } from '../../std/done.ts';
 import { toHubError } from '../../std/errors.ts';
-import { ByteReader, ByteWriter } from '../../wire/codec/bytes.ts';
-import { readTaskName, writeTaskName } from '../../wire/records/tree-message.ts';
+import { CREATE_CHILD_LEVEL } from '../../wire/feature-level.ts';
 import type { ChildStatus, PublishedChild } from '../ingress/ingress.ts';
 import { Room } from '../ingress/ingress.ts';
 import { waitForAllEnds } from '../owner/log/read-barrier.ts';
-import type { NewChild } from '../owner/trees/tree-writer.ts';
 import { parentEnded } from '../owner/trees/tree-writer.ts';
-import type { Codec } from '../rpc/method.ts';
 import { nothing } from '../rpc/method.ts';
 import type { Router } from '../rpc/router.ts';
 import type { MailboxLocator, TaskCall, TaskResponse } from '../tasks/task-rpc.ts';
 import { Presence, TaskRpc } from '../tasks/task-rpc.ts';
+import type { AddChild } from './child-codecs.ts';
+import { addChildCodec, publishedChildCodec, statusCodec } from './child-codecs.ts';
 import { EarlierSubtasks } from './earlier-subtasks.ts';
 import type { Inherited } from './inheritance.ts';
 import { childEntry, inheritedCodec, inheritedFrom } from './inheritance.ts';
@@ -23,7 +22,7 @@ import { withLiveTask } from './live-task.ts';
 /** How many creations begin in one turn of the event loop. A whole batch of 10,000 would delay heartbeats. */
 const MAX_PER_TICK = 100;
 
-type AddChild = NewChild & Pick<PublishedChild, 'room'>;
+const EXPECTED = { isExpected: true };
 
 /** What has happened since a call to add a sub-task arrived. */
 interface Progress {
@@ -34,11 +33,14 @@ interface Progress {
 }
 
 /**
- * Creates sub-tasks in two calls: the parent's owner says what the sub-task inherits, and the root's owner adds it to the
- * tree and sends it to its shard.
+ * Creates sub-tasks: the parent's owner adds what the sub-task inherits, and the root's owner adds the sub-task to the tree
+ * and sends it to its shard. Usually these owners are the same.
  */
 export class ChildCreator {
   private readonly clock: Clock;
+  private readonly router: Router;
+  private readonly createChild: TaskRpc<PublishedChild, ChildStatus>;
+  /** Replaces {@link createChild} below its feature level. */
   private readonly getInherited: TaskRpc<undefined, Inherited>;
   private readonly addChild: TaskRpc<AddChild, ChildStatus>;
   private readonly earlier: EarlierSubtasks;
@@ -49,6 +51,18 @@ export class ChildCreator {
   constructor(router: Router, broker: MailboxLocator) {
     this.clock = router.options.clock;
     this.earlier = new EarlierSubtasks(router);
+    this.router = router;
+    this.createChild = new TaskRpc(
+      router,
+      broker,
+      { name: 'CreateChild', request: publishedChildCodec, response: statusCodec },
+      (call, done) =>
+        withLiveTask(call, done, (owner, slot) =>
+          this.addToTree(call.argument, inheritedFrom(owner, slot), (error, value) =>
+            error ? done(error, undefined) : done(undefined, { presence: Presence.here, value }),
+          ),
+        ),
+    );
     this.getInherited = new TaskRpc(
       router,
       broker,
@@ -86,26 +100,29 @@ export class ChildCreator {
   }
 
   private begin(child: PublishedChild, done: Done<ChildStatus>): void {
+    const { to, parent } = child.fields;
+    const name = { mailbox: qualified(namespaceOf(to), parent!.mailbox), id: parent!.id };
+    if (this.router.options.cluster.level >= CREATE_CHILD_LEVEL)
+      return this.createChild.call(name, child, unlessEnded(child, done), EXPECTED);
+    const onInherited: Done<Inherited> = (error, inherited) =>
+      error ? done(error, undefined) : this.addToTree(child, inherited, done);
+    this.getInherited.call(name, undefined, unlessEnded(child, onInherited), EXPECTED);
+  }
+
+  private addToTree(child: PublishedChild, inherited: Inherited, done: Done<ChildStatus>): void {
     const { fields, partition, shard, room } = child;
     const { to, id, type, cost = 0 } = fields;
     const parent = fields.parent!;
-    const namespace = namespaceOf(to);
-    const onStatus: Done<TaskResponse<ChildStatus>> = (error, response) => {
-      if (response?.value) done(undefined, response.value);
-      else done(error ?? parentEnded(parent), undefined);
-    };
-    const onInherited: Done<TaskResponse<Inherited>> = (error, response) => {
-      if (!response?.value) return done(error ?? parentEnded(parent), undefined);
-      const { rootMailbox, rootId, depth } = response.value.parent;
-      const node = { mailbox: bareName(to), id, type, detached: parent.detached, shard, cost };
-      const entry = childEntry(child, response.value);
-      const root = { mailbox: qualified(namespace, rootMailbox), id: rootId };
-      this.addChild.call(root, { parent, depth, node, partition, entry, room }, onStatus, {
-        isExpected: true,
-      });
-    };
-    const parentName = { mailbox: qualified(namespace, parent.mailbox), id: parent.id };
-    this.getInherited.call(parentName, undefined, onInherited, { isExpected: true });
+    const { rootMailbox, rootId, depth } = inherited.parent;
+    const node = { mailbox: bareName(to), id, type, detached: parent.detached, shard, cost };
+    const entry = childEntry(child, inherited);
+    const root = { mailbox: qualified(namespaceOf(to), rootMailbox), id: rootId };
+    this.addChild.call(
+      root,
+      { parent, depth, node, partition, entry, room },
+      unlessEnded(child, done),
+      EXPECTED,
+    );
   }
 
   private addLocally(
@@ -160,42 +177,10 @@ export class ChildCreator {
   }
 }
 
-/** The fields in the order in which they are written here. The entry takes the rest. */
-const addChildCodec: Codec<AddChild> = {
-  write({ parent, depth, partition, room, node, entry }) {
-    const writer = new ByteWriter(entry.length + 256);
-    writeTaskName(writer, parent);
-    writer.u32(depth);
-    writer.text(partition);
-    writer.u8(room);
-    writeTaskName(writer, node);
-    writer.text(node.type);
-    writer.u8(node.detached ? 1 : 0);
-    writer.u16(node.shard);
-    writer.u32(node.cost);
-    writer.bytes(entry);
-    return writer.written();
-  },
-  read(bytes) {
-    const reader = new ByteReader(bytes);
-    return {
-      parent: readTaskName(reader),
-      depth: reader.u32(),
-      partition: reader.text(),
-      room: reader.u8() as Room,
-      node: {
-        ...readTaskName(reader),
-        type: reader.text(),
-        detached: reader.u8() === 1,
-        shard: reader.u16(),
-        cost: reader.u32(),
-      },
-      entry: bytes.subarray(reader.at),
-    };
-  },
-};
-
-const statusCodec: Codec<ChildStatus> = {
-  write: (status) => Buffer.from(status),
-  read: (bytes) => bytes.toString() as ChildStatus,
-};
+/** Passes on the value of a call to the parent or the root of a sub-task. A task that has ended responds without one. */
+function unlessEnded<Value>({ fields }: PublishedChild, done: Done<Value>): Done<TaskResponse<Value>> {
+  return (error, response) => {
+    if (response?.value) done(undefined, response.value);
+    else done(error ?? parentEnded(fields.parent!), undefined);
+  };
+}

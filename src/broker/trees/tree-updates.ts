@@ -88,9 +88,12 @@ export class TreeUpdates {
       return afterApplied(found.owner, () => this.applyLocally(call, done));
     }
     // An ended task needs no search in other shards, which every descendant of an ended root would repeat.
+    const respond = (): void => done(undefined, { presence: Presence.here });
     const notLive: Done<Response> = (error, response) => {
       if (error) done(error, undefined);
-      else done(undefined, response.presence === Presence.ended ? { presence: Presence.here } : response);
+      else if (response.presence !== Presence.ended) done(undefined, response);
+      else if (found) afterConfirmed(found.owner, respond);
+      else respond();
     };
     withLiveTask(call, notLive, (owner, slot) => this.applyTo(owner, slot, message, done));
   }
@@ -110,8 +113,9 @@ export class TreeUpdates {
       owner.tasks.transitions.cancel(slot, message.reason, now);
     const value = message.kind === 'ended' ? resultStatus(owner, slot, message) : undefined;
     const respond = (): void => done(undefined, { presence: Presence.here, value });
+    if (message.kind === 'ended') afterConfirmed(owner, respond);
     // The sender of an answer must not find its question still open.
-    if (message.kind === 'question') afterApplied(owner, respond);
+    else if (message.kind === 'question') afterApplied(owner, respond);
     else owner.settled(respond);
   }
 }
@@ -119,6 +123,14 @@ export class TreeUpdates {
 /** Calls back when the owner's state has all that the owner has written so far. */
 function afterApplied({ log: { logWriter, readBarrier } }: Owner, callback: () => void): void {
   logWriter.after(() => readBarrier.waitFor(logWriter.written, callback));
+}
+
+/**
+ * Like {@link afterApplied}, and only if no later owner exists. A report may come from another shard, and a later owner may
+ * have added its sub-task, or replayed its root.
+ */
+function afterConfirmed({ log: { logWriter, readBarrier } }: Owner, callback: () => void): void {
+  logWriter.confirm(() => readBarrier.waitFor(logWriter.written, callback));
 }
 
 /** Whether the task has ended or is about to, and has steps, so that a replay would keep its ledger. */

@@ -1,7 +1,6 @@
 import { Flag, ENTRY_FLAGS, Kind } from '../../core/shard/task-table.ts';
 import { HubError } from '../../std/errors.ts';
-import type { ByteReader } from '../codec/bytes.ts';
-import { asBuffer, ByteWriter } from '../codec/bytes.ts';
+import { asBuffer, ByteReader, ByteWriter } from '../codec/bytes.ts';
 import { payloadRefIn } from '../native/tasks/payload-ref.ts';
 
 /**
@@ -79,6 +78,17 @@ export function encodeEntry(head: EntryHead, body: Uint8Array): Buffer {
   const writer = new ByteWriter(ENTRY_HEADER + 16 + body.length);
   writeEntry(writer, 0, 0, head, body, 0, body.length);
   return writer.take();
+}
+
+/** The head of an encoded entry. */
+export function readEntryHead(entry: Uint8Array): EntryHead {
+  const reader = new ByteReader(entry);
+  const fields = new Entry();
+  fields.read(reader, 0);
+  const { kind, priority, flags, deadline, notBefore } = fields;
+  const origin = { originHigh: reader.u32At(28), originLow: reader.u32At(32) };
+  const maxAttempts = entryMaxAttempts(entry, 0);
+  return { kind, priority, flags, maxAttempts, hash: entryHash(entry, 0), ...origin, deadline, notBefore };
 }
 
 /** Writes an entry with the given name indexes, and with the envelope in `body[start, end)`. */

@@ -4,6 +4,7 @@ import { mix } from '../../../std/hash/murmur3.ts';
 import { keptMailbox, replyMailbox, sourceMailbox } from '../../../core/mailbox-name.ts';
 import { TREE_MESSAGES_MAILBOX } from '../../../core/namespace.ts';
 import type { ShardState } from '../../../core/shard/state.ts';
+import { Outcome } from '../../../core/shard/state.ts';
 import { Flag, Kind, NONE } from '../../../core/shard/task-table.ts';
 import { ByteWriter } from '../../../wire/codec/bytes.ts';
 import { DIRECT_RESULTS_LEVEL, JOURNAL_LEVEL } from '../../../wire/feature-level.ts';
@@ -87,7 +88,7 @@ export class OutboxWriter {
   }
 
   /**
-   * Sends the result of a task to its requester. That of a sub-task goes with the `report` to its root first. Returns
+   * Sends the result of a task to its requester. That of a sub-task waits until its root has the `report`. Returns
    * false if the requester wants no result.
    */
   sendResult(
@@ -115,12 +116,7 @@ export class OutboxWriter {
     const to = textCache.get(reply, 0, reply.length);
     const type = types.text(tasks.type[slot]!);
     const writer = report
-      ? this.beginTreeMessage(
-          report.destination,
-          { ...report.message, recipient: to.slice(REPLY.length) },
-          type,
-          now,
-        )
+      ? this.beginReportedResult(report, to, type, now)
       : this.beginResult(reply, to, type, now);
     writeResult(writer, record, fields, outcome, output);
     logWriter.record.endPost();
@@ -129,10 +125,32 @@ export class OutboxWriter {
 
   /** Begins a result for the reply mailbox or reply queue `to`, whose name is also available as `bytes`. */
   private beginResult(bytes: Uint8Array, to: string, type: string, now: number): ByteWriter {
-    const { shardMap, isServed, level } = this.options;
-    return isServed(to) && level() >= DIRECT_RESULTS_LEVEL
+    return this.isDirect(to)
       ? this.beginDirect(Kind.result, to, type)
-      : this.begin(Kind.result, shardMap.shardOfBytes(bytes, to), to, type, now);
+      : this.begin(Kind.result, this.options.shardMap.shardOfBytes(bytes, to), to, type, now);
+  }
+
+  /**
+   * Writes the report of a sub-task, and begins its result. A direct result follows its report, see `TreeMessages.withholds`.
+   * Any other travels in the report. So does every failure, because the root decides whether it is still valid.
+   */
+  private beginReportedResult(
+    { destination, message }: TreeReport,
+    to: string,
+    type: string,
+    now: number,
+  ): ByteWriter {
+    if (message.outcome !== Outcome.succeeded || !this.isDirect(to))
+      return this.beginTreeMessage(destination, { ...message, recipient: to.slice(REPLY.length) }, type, now);
+    writeTreeMessage(this.beginDirect(Kind.treeMessage, TREE_MESSAGES_MAILBOX, ''), message);
+    this.options.logWriter.record.endPost();
+    return this.beginDirect(Kind.result, to, type);
+  }
+
+  /** Whether a result for this reply mailbox or reply queue can stay in this shard. */
+  private isDirect(to: string): boolean {
+    const { isServed, level } = this.options;
+    return isServed(to) && level() >= DIRECT_RESULTS_LEVEL;
   }
 
   /** Whether the requester wants a result. */

@@ -24,17 +24,17 @@ export class TreeGroup implements Lifecycle {
   constructor(
     options: GroupOptions<'log' | 'shardMap' | 'treeLimits' | 'applyTreeMessage' | 'updateBudget' | 'level'>,
     state: ShardState,
-    { logWriter, outbox }: LogGroup,
+    { logWriter, outbox, uncommitted }: LogGroup,
     { leaseTable }: QueueGroup,
     { quota, events }: StreamGroup,
-    { finish }: Pick<TreeMessagesOptions, 'finish'>,
+    { release }: Pick<TreeMessagesOptions, 'release'>,
   ) {
     this.writer = new TreeWriter({ ...options, state, logWriter, outbox, leaseTable, quota, events });
     this.questions = new QuestionWriter({ ...options, state, outbox, events, trees: this.writer });
     const parts = { ...options, state, logWriter, leaseTable, writer: this.writer };
     this.budgetUpdates = new BudgetUpdates(parts);
     this.costs = new CostWriter({ ...parts, updates: this.budgetUpdates });
-    this.messages = new TreeMessages({ ...options, state, outbox, finish });
+    this.messages = new TreeMessages({ ...parts, outbox, uncommitted, release });
   }
 
   deliver(): void {

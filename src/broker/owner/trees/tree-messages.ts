@@ -1,11 +1,16 @@
 import type { ShardState } from '../../../core/shard/state.ts';
-import { NONE } from '../../../core/shard/task-table.ts';
+import { Outcome } from '../../../core/shard/state.ts';
+import { Kind, NONE } from '../../../core/shard/task-table.ts';
 import { backoff } from '../../../std/backoff.ts';
 import type { Clock, Random } from '../../../std/clock.ts';
 import type { HubError } from '../../../std/errors.ts';
 import type { TreeMessage } from '../../../wire/records/tree-message.ts';
 import { readTreeMessage } from '../../../wire/records/tree-message.ts';
+import type { LogWriter } from '../log/log-writer.ts';
 import type { OutboxWriter } from '../log/outbox-writer.ts';
+import type { Uncommitted } from '../log/uncommitted.ts';
+import { PendingTransition } from '../log/uncommitted.ts';
+import type { LeaseTable } from '../queues/lease-table.ts';
 import { bodyOf } from '../tasks/task-fields.ts';
 
 /** How long a requester has to take a `provisional` result, in milliseconds. */
@@ -28,16 +33,19 @@ export type ApplyTreeMessage = (
 export interface TreeMessagesOptions {
   readonly state: ShardState;
   readonly outbox: OutboxWriter;
-  /** Removes an applied message from the shard. */
-  readonly finish: (slot: number, now: number) => void;
+  readonly logWriter: LogWriter;
+  readonly uncommitted: Uncommitted;
+  readonly leaseTable: LeaseTable;
+  /** Delivers a result that was withheld. */
+  readonly release: (slot: number, now: number) => void;
   readonly applyTreeMessage: ApplyTreeMessage;
   readonly clock: Clock;
   readonly random: Random;
 }
 
 /**
- * Processes the tree messages that have arrived in a shard. A message stays in the log, like a task, until it has been
- * applied. The result in a message is passed on only then, so a parent that has the result also finds its cost.
+ * Processes the tree messages of a shard. A message stays in the log, like a task, until it has been applied. The result in
+ * a message, or behind it, goes to its requester only then, so a parent that has the result also finds its cost.
  */
 export class TreeMessages {
   private readonly options: TreeMessagesOptions;
@@ -53,6 +61,17 @@ export class TreeMessages {
     const { state, clock } = this.options;
     // Deferred, because the owner is in the middle of a record.
     if (this.waiting.push(state.tasks.order[slot]!) === 1) clock.soon(() => this.run());
+  }
+
+  /** Whether the slot holds a direct result that follows the report of its sub-task, and the root may lack that report. */
+  withholds(slot: number): boolean {
+    const { state, uncommitted } = this.options;
+    const report = state.isDirect(slot) ? state.at(state.tasks.order[slot]! - 1) : NONE;
+    return (
+      report !== NONE &&
+      state.tasks.kind[report] === Kind.treeMessage &&
+      uncommitted.transition[report] === PendingTransition.none
+    );
   }
 
   open(): void {
@@ -72,7 +91,7 @@ export class TreeMessages {
   }
 
   private process(order: number, attempt: number): void {
-    const { state, outbox, finish, applyTreeMessage, clock, random } = this.options;
+    const { state, outbox, logWriter, applyTreeMessage, clock, random } = this.options;
     const { tasks, types } = state;
     const slot = state.at(order);
     if (!this.isOpen || slot === NONE) return;
@@ -87,8 +106,22 @@ export class TreeMessages {
       if (message.kind === 'ended' && message.recipient !== '' && status !== 'obsolete') {
         const deadline = status === 'provisional' ? now + PROVISIONAL_MS : 0;
         outbox.sendEncodedResult(message.recipient, types.text(tasks.type[slot]!), result, now, deadline);
-      }
-      finish(slot, now);
+        this.finish(slot, now);
+        logWriter.touch();
+      } else this.finish(slot, now);
     });
+  }
+
+  /** Removes an applied message. That needs no commit of its own, because a message may be applied twice. */
+  private finish(slot: number, now: number): void {
+    const { state, logWriter, uncommitted, leaseTable, release } = this.options;
+    const { order, tag } = state.tasks;
+    const next = state.at(order[slot]! + 1);
+    const releases = next !== NONE && this.withholds(next);
+    logWriter.record.finish(order[slot]!, tag[slot]!, slot, Outcome.delivered);
+    logWriter.touchLater();
+    uncommitted.transition[slot] = PendingTransition.ending;
+    leaseTable.release(slot, now);
+    if (releases) release(next, now);
   }
 }

@@ -2,8 +2,10 @@ import { LeaseSlots } from '../../../../src/broker/owner/queues/lease-slots.ts';
 import { Gate } from '../../../../src/broker/owner/queues/gate.ts';
 import type { TreeReport } from '../../../../src/broker/owner/log/outbox-writer.ts';
 import { OutboxWriter } from '../../../../src/broker/owner/log/outbox-writer.ts';
+import { TaskListener } from '../../../../src/broker/owner/listener.ts';
 import { Owner } from '../../../../src/broker/owner/owner.ts';
 import type { OwnerOptions } from '../../../../src/broker/owner/options.ts';
+import { TreeMessages } from '../../../../src/broker/owner/trees/tree-messages.ts';
 import { TreeWriter } from '../../../../src/broker/owner/trees/tree-writer.ts';
 import { ROOT, TreeLedger } from '../../../../src/core/shard/tree-ledger.ts';
 import type { ResultOutcome } from '../../../../src/wire/native/tasks/result.ts';
@@ -87,7 +89,33 @@ export const TREE_BUGS: Readonly<Record<string, PlantedBug>> = {
     hint: 1,
     symptom: /has a result before the ledger has its cost/,
   },
+  'a direct result is not withheld until the ledger has its cost': {
+    plant: () => replace(TreeMessages, 'withholds', () => false),
+    simulation: 'trees',
+    hint: 1,
+    symptom: /has a result before the ledger has its cost/,
+  },
+  'a new owner does not withhold results': {
+    plant: forgetWithholding,
+    simulation: 'cluster-trees',
+    hint: 33,
+    symptom: /has a result before the ledger has its cost/,
+  },
 };
+
+/** Makes the results in the log deliverable at a takeover, whether or not their reports have been applied. */
+function forgetWithholding(): Remove {
+  return together(
+    replace(TaskListener, 'restore', (_, original, args) => {
+      const remove = replace(TreeMessages, 'withholds', () => false);
+      original(...args);
+      remove();
+    }),
+    replace<Pick<Owner, 'queues'>, [number]>(TaskListener, 'released', ({ queues }, original, args) => {
+      if (!queues.ready.has(args[0])) original(...args);
+    }),
+  );
+}
 
 /** Applies cancellations by RPC once they are committed, instead of sending them through the outbox behind their tasks. */
 function cancelDirectly(): Remove {

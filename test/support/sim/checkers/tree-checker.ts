@@ -1,14 +1,15 @@
 import { fromBinary } from '@bufbuild/protobuf';
 import type { StateListener } from '../../../../src/broker/owner/log/state-machine.ts';
 import { NO_LISTENER } from '../../../../src/broker/owner/log/state-machine.ts';
-import { fieldsOf, parentOf } from '../../../../src/broker/owner/tasks/task-fields.ts';
+import type { LeaseTableOptions } from '../../../../src/broker/owner/queues/lease-table.ts';
+import { LeaseTable } from '../../../../src/broker/owner/queues/lease-table.ts';
+import { bodyOf, fieldsOf, parentOf } from '../../../../src/broker/owner/tasks/task-fields.ts';
 import { Outcome, ShardState } from '../../../../src/core/shard/state.ts';
 import { Kind } from '../../../../src/core/shard/task-table.ts';
 import type { TreeLedger, TreeNode } from '../../../../src/core/shard/tree-ledger.ts';
 import { ResultSchema } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
-import { entryBody } from '../../../../src/wire/records/entry.ts';
 import type { Remove } from '../bugs/planted.ts';
-import { replace } from '../bugs/planted.ts';
+import { replace, together } from '../bugs/planted.ts';
 import type { TreeTask } from '../traffic/tree-task.ts';
 import type { TreeTraffic } from '../traffic/tree-traffic.ts';
 
@@ -47,13 +48,24 @@ export class TreeChecker {
     };
   }
 
-  /** Observes the outcomes of tasks, which listeners don't get, until the result is called. */
+  /** Observes the outcomes of tasks, which listeners don't get, and the deliveries of results, until the result is called. */
   watch(): Remove {
-    return replace<ShardState, [number, number]>(ShardState, 'finish', (state, original, [slot, outcome]) => {
-      if (outcome !== Outcome.moved && this.states.includes(state))
-        this.ended(this.taskAt(state, slot), outcome);
-      return original(slot, outcome);
-    });
+    return together(
+      replace<ShardState, [number, number]>(ShardState, 'finish', (state, original, [slot, outcome]) => {
+        if (outcome !== Outcome.moved && this.states.includes(state))
+          this.ended(this.taskAt(state, slot), outcome);
+        return original(slot, outcome);
+      }),
+      replace<{ options: LeaseTableOptions }, [number]>(
+        LeaseTable,
+        'grant',
+        ({ options }, original, args) => {
+          const task = this.taskOfResult(options.state, args[0]);
+          if (task) this.checkCounted(task);
+          return original(...args);
+        },
+      ),
+    );
   }
 
   /** Call when all is quiet. @throws InvariantViolation */
@@ -76,14 +88,7 @@ export class TreeChecker {
   }
 
   private arrived(state: ShardState, slot: number): void {
-    const { tasks, batches } = state;
-    if (tasks.kind[slot] === Kind.result) {
-      const { taskId } = fromBinary(
-        ResultSchema,
-        entryBody(batches.bytes(tasks.batch[slot]!), tasks.offset[slot]!),
-      );
-      return this.resultArrived(this.traffic.tasks.get(taskId));
-    }
+    if (state.tasks.kind[slot] === Kind.result) return this.resultArrived(state, slot);
     const task = this.taskAt(state, slot);
     if (!task) return;
     this.check(task, !task.exists, 'exists twice');
@@ -98,9 +103,15 @@ export class TreeChecker {
     );
   }
 
-  private resultArrived(task: TreeTask | undefined): void {
+  private resultArrived(state: ShardState, slot: number): void {
+    const task = this.taskOfResult(state, slot);
     if (!task) return;
     this.check(task, task.results++ <= task.replays, 'has a second result');
+    // A direct result is withheld instead.
+    if (!state.isDirect(slot)) this.checkCounted(task);
+  }
+
+  private checkCounted(task: TreeTask): void {
     // A ledger ends with its root.
     if (task.parent?.root.outcome === 0 && task.parent.root.members.includes(task))
       this.check(task, task.node!.outcome !== 0, 'has a result before the ledger has its cost');
@@ -156,6 +167,12 @@ export class TreeChecker {
   private taskAt(state: ShardState, slot: number): TreeTask | undefined {
     return state.tasks.kind[slot] === Kind.task
       ? this.traffic.tasks.get(fieldsOf(state, slot).id)
+      : undefined;
+  }
+
+  private taskOfResult(state: ShardState, slot: number): TreeTask | undefined {
+    return state.tasks.kind[slot] === Kind.result
+      ? this.traffic.tasks.get(fromBinary(ResultSchema, bodyOf(state, slot)).taskId)
       : undefined;
   }
 

@@ -1,0 +1,68 @@
+import { describe, expect, jest, test } from '@jest/globals';
+import { JOURNAL_LEVEL } from '../../../src/wire/feature-level.ts';
+import { SlotChange } from '../../../src/wire/gen/agenthub/v1/session_pb.ts';
+import { Outcome } from '../../../src/wire/gen/agenthub/v1/task_pb.ts';
+import { SimBrokers } from '../../support/sim/fakes/sim-brokers.ts';
+
+/** Longer than all timers and messages of a request together. */
+const COMMIT_MS = 200;
+const ROOT = { mailbox: 'lead', id: 'root' };
+
+/** A session that holds the root at its owner, and one that works on `tool`. Each append takes {@link COMMIT_MS} from then on. */
+function setUp(brokers: readonly string[]) {
+  const world = new SimBrokers(6, { level: JOURNAL_LEVEL });
+  const { clock, log } = world;
+  world.start(...brokers);
+  const owner = world.ownerOf(ROOT.mailbox);
+  const parent = owner.connect({
+    hello: { incarnation: 1 },
+    attach: [
+      { attachment: 1, mailbox: ROOT.mailbox, window: 1 },
+      { attachment: 2, mailbox: 'reply:lead', window: 10 },
+    ],
+  });
+  const worker = (world.otherThan(owner) ?? owner).connect({
+    hello: { incarnation: 1 },
+    attach: [{ attachment: 1, mailbox: 'tool', window: 1 }],
+  });
+  parent.send({ publish: [{ batch: 1n, tasks: [{ id: ROOT.id, to: ROOT.mailbox }] }] });
+  clock.advance(100);
+  const append = log.append.bind(log);
+  jest
+    .spyOn(log, 'append')
+    .mockImplementation((...args) => void clock.after(COMMIT_MS, () => append(...args)));
+
+  /** Returns how many commits follow each other until the result arrives. */
+  function commitsOf(kind: 'request' | 'sub-task'): number {
+    const task = { id: 'call', to: 'tool', requester: 'lead' };
+    const { lease } = parent.deliveries[0];
+    const start = clock.now();
+    worker.onFrame = ({ delivery }) => {
+      const settlements = delivery.map(({ lease }) => ({ lease }));
+      if (delivery.length > 0) clock.soon(() => worker.send({ settle: [{ batch: 1n, settlements }] }));
+    };
+    if (kind === 'request') parent.send({ publish: [{ batch: 2n, tasks: [task] }] });
+    else {
+      // In the order of the Python SDK.
+      parent.send({ write: [{ batch: 2n, writes: [{ lease, number: 1, slot: SlotChange.RELEASE }] }] });
+      parent.send({ publish: [{ batch: 3n, tasks: [{ ...task, keepResult: true, parent: ROOT }] }] });
+    }
+    world.until(() => parent.deliveries.length === 2);
+    return Math.floor((clock.now() - start) / COMMIT_MS);
+  }
+  return { owner, commitsOf };
+}
+
+describe.each([[['a']], [['a', 'b', 'c']]])('on the brokers %j', (brokers) => {
+  test('a request waits for two commits', () => {
+    expect(setUp(brokers).commitsOf('request')).toBe(2);
+  });
+
+  test('a sub-task waits for four commits, the last of which counts its end at the root', () => {
+    const { owner, commitsOf } = setUp(brokers);
+    expect(commitsOf('sub-task')).toBe(4);
+    const { state } = owner.broker.servedHere(ROOT.mailbox);
+    const nodes = [...state.tasks.slots()].flatMap((slot) => state.streams.get(slot)?.ledger?.nodes ?? []);
+    expect(nodes).toMatchObject([{ id: 'call', outcome: Outcome.SUCCEEDED }]);
+  });
+});
