@@ -30,13 +30,12 @@ interface Window {
 /** A result that an owner has leased to the session. */
 interface LeasedResult {
   readonly window: Window;
+  readonly lease: LeaseId;
   /** Set while the result waits for credit. */
-  delivery: LeasedDelivery | undefined;
-  /** Whether the lease has ended while the result waited. */
+  delivery: Delivery | undefined;
+  /** Whether the lease has ended. {@link ResultWindows.kept} may undo that. */
   hasEnded: boolean;
 }
-
-type LeasedDelivery = Delivery & { readonly lease: LeaseId };
 
 /**
  * Enforces the windows of a session's attachments to reply mailboxes.
@@ -51,6 +50,8 @@ export class ResultWindows {
   private readonly windows = new Map<number, Window>();
   /** By shard and order. */
   private readonly leased = new Map<number, ChurnMap<number, LeasedResult>>();
+  /** The results whose leases have ended since the last delivery. They are still in {@link leased}. */
+  private recentlyEnded: LeasedResult[] = [];
   private waitingBytes = 0;
 
   constructor(options: ResultWindowsOptions) {
@@ -59,6 +60,7 @@ export class ResultWindows {
 
   /** Whether the session has no lease of a result. */
   get isEmpty(): boolean {
+    this.forgetEnded();
     return this.leased.values().every(({ size }) => size === 0);
   }
 
@@ -69,9 +71,11 @@ export class ResultWindows {
     if (size === undefined) return true;
     // A new owner delivers a task again without knowing the former lease.
     this.ended(lease);
+    this.forgetEnded();
     const window = this.windowOf(delivery.attachment);
     const hasCredit = window.held < size && window.waiting.length === 0;
-    const result = { window, delivery: hasCredit ? undefined : copyOf(delivery, lease), hasEnded: false };
+    const copy = hasCredit ? undefined : copyOf(delivery);
+    const result = { window, lease: copyLeaseId(lease), delivery: copy, hasEnded: false };
     this.leasedIn(lease.shard).set(lease.order, result);
     if (hasCredit) {
       window.held++;
@@ -89,13 +93,11 @@ export class ResultWindows {
   /** Call when any lease has ended. Returns true if its result was waiting here, so that the client never had the lease. */
   ended(lease: LeaseId): boolean {
     const result = this.find(lease);
-    if (!result) return false;
+    if (!result || result.hasEnded) return false;
     const { window, delivery } = result;
-    if (delivery) result.hasEnded = true;
-    else {
-      this.leasedIn(lease.shard).delete(lease.order);
-      window.held--;
-    }
+    result.hasEnded = true;
+    this.recentlyEnded.push(result);
+    if (!delivery) window.held--;
     this.scheduleFlush(window);
     return delivery !== undefined;
   }
@@ -106,9 +108,10 @@ export class ResultWindows {
    */
   kept(lease: LeaseId): boolean {
     const result = this.find(lease);
-    if (result?.delivery?.lease.delivery !== lease.delivery) return false;
+    if (result?.lease.delivery !== lease.delivery) return false;
+    if (result.hasEnded && !result.delivery) result.window.held++;
     result.hasEnded = false;
-    return true;
+    return result.delivery !== undefined;
   }
 
   /** Call when the window of an attachment may have grown. */
@@ -164,21 +167,33 @@ export class ResultWindows {
     window.waiting = [];
     for (const result of waiting) {
       const delivery = result.delivery!;
-      const { lease } = delivery;
       if (!result.hasEnded && window.held >= size) {
         window.waiting.push(result);
         continue;
       }
       this.waitingBytes -= delivery.end;
       result.delivery = undefined;
-      if (!result.hasEnded) {
+      if (result.hasEnded) this.forget(result);
+      else {
         window.held++;
+        delivery.lease = result.lease;
         send(delivery);
-      } else if (this.find(lease) === result) this.leasedIn(lease.shard).delete(lease.order);
+      }
     }
     if (!window.isThrottled || window.waiting.length > 0) return;
     window.isThrottled = false;
     attachments.throttle(window.attachment, false);
+  }
+
+  private forgetEnded(): void {
+    if (this.recentlyEnded.length === 0) return;
+    for (const result of this.recentlyEnded) if (result.hasEnded) this.forget(result);
+    this.recentlyEnded = [];
+  }
+
+  private forget(result: LeasedResult): void {
+    const { lease } = result;
+    if (this.find(lease) === result) this.leasedIn(lease.shard).delete(lease.order);
   }
 
   private find({ shard, order }: LeaseId): LeasedResult | undefined {
@@ -202,16 +217,11 @@ export class ResultWindows {
 }
 
 function leasesOf(waiting: readonly LeasedResult[]): LeaseId[] {
-  return waiting.flatMap(({ delivery, hasEnded }) => (hasEnded ? [] : [delivery!.lease]));
+  return waiting.flatMap(({ lease, hasEnded }) => (hasEnded ? [] : [lease]));
 }
 
-/** The delivery and its lease are reused, and a view of its bytes would keep a whole record in memory. */
-function copyOf(delivery: Delivery, lease: LeaseId): LeasedDelivery {
+/** The delivery is reused, and a view of its bytes would keep a whole record in memory. */
+function copyOf(delivery: Delivery): Delivery {
   const bytes = Buffer.from(delivery.bytes.subarray(delivery.start, delivery.end));
-  return Object.assign(new Delivery(), delivery, {
-    lease: copyLeaseId(lease),
-    bytes,
-    start: 0,
-    end: bytes.length,
-  });
+  return Object.assign(new Delivery(), delivery, { bytes, start: 0, end: bytes.length });
 }

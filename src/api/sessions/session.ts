@@ -448,7 +448,7 @@ export class Session implements LocalSession, ClientFrameVisitor {
     this.options.clock.soon(() => this.settlements.fail(masked, error));
   }
 
-  /** Releases the results that have waited for credit in vain. */
+  /** Releases results that were waiting for credit, and that the client will not get. */
   private releaseUnsent(leases: readonly LeaseId[] = []): void {
     for (const lease of leases) this.leases.add(lease);
     for (const lease of leases) this.settlements.release(this.leases.bytesOf(lease));

@@ -286,7 +286,7 @@ export class Owner {
     if (!subscriptions.hasWorkers(consumer.mailbox)) this.delivery.dispatcher.wake(consumer.mailbox);
     const { mailboxes } = this.state;
     if (mailboxes.isReplyQueue(consumer.mailbox) && mailboxes.queued[consumer.mailbox]! > 0)
-      this.tasks.migrator.reconsiderResults();
+      this.tasks.migrator.sessionLeft();
     mailboxes.release(consumer.mailbox);
   }
 

@@ -85,6 +85,8 @@ export class Migrator {
   private deferred: number[] = [];
   /** Orders of direct results that wait for {@link reconsiderResults}. Most have ended by then. */
   private awaited: number[] = [];
+  /** Whether the next step begins with {@link reconsiderResults}. */
+  private hasSessionLeft = false;
   private timer: Timer | undefined;
   private closed = false;
   private isLoading = false;
@@ -153,11 +155,19 @@ export class Migrator {
   reconsiderResults(): void {
     const { state } = this.options;
     const { awaited } = this;
+    this.hasSessionLeft = false;
     this.awaited = [];
     for (const order of awaited) {
       const slot = state.at(order);
       if (slot !== NONE && this.isFree(slot)) this.consider(slot);
     }
+  }
+
+  /** Call when a session has left its reply queue. Many sessions may leave at once, so they share one check. */
+  sessionLeft(): void {
+    if (this.awaited.length === 0) return;
+    this.hasSessionLeft = true;
+    this.scheduleStep();
   }
 
   /** The slots of the tasks that belong elsewhere, and are leased or wait for another task. */
@@ -167,7 +177,7 @@ export class Migrator {
       .filter((slot) => this.isMisplaced(slot));
   }
 
-  /** The slots of the direct results that have no lease, and of some others. A slot may occur twice. */
+  /** The slots of all direct results without a lease. The list may include leased results, and a slot may occur twice. */
   directResults(): number[] {
     return this.directResultsAmong([...this.awaited, ...this.unscanned()]);
   }
@@ -234,6 +244,7 @@ export class Migrator {
     let scanned = 0;
     let moved = 0;
     let bytes = 0;
+    if (this.hasSessionLeft) this.reconsiderResults();
     if (outboxRelay.drainingBytes + logWriter.sealedBytes > MAX_OUTBOX_BYTES) return this.scheduleStep();
     // A shard that refuses its messages must not hold up the results for other shards.
     const movesOnlyResults =
