@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { expect, test } from '@jest/globals';
 import { HISTORY_FILE } from '../../src/history/sqlite/service.ts';
 import { Sandbox, TIMEOUT_MS } from './sandbox.ts';
-import { CURRENT, RELEASES } from './versions.ts';
+import { CURRENT, LEVEL_3_RELEASES, RELEASES } from './versions.ts';
 
 test.each(RELEASES)(
   'after a rollback, $name starts on a data folder with a history, and has its plain tasks',
@@ -20,6 +20,27 @@ test.each(RELEASES)(
     const reader = await CURRENT.connect(rolledBack.grpc, 'reader');
     const task = await reader.getTask({ mailbox: 'planner', id: 'queued' }).finally(() => reader.close());
     expect(task?.state).toBe('queued');
+  },
+  TIMEOUT_MS,
+);
+
+test.each(LEVEL_3_RELEASES)(
+  'after a rollback, $name delivers the unread result of a closed session, and none that was acknowledged',
+  async (release) => {
+    await using sandbox = new Sandbox();
+    const upgraded = await sandbox.serve(CURRENT.cli, '--data-dir', sandbox.dir);
+    const requester = await CURRENT.connect(upgraded.grpc, 'asker');
+    await requester.work('planner', () => 'a plan');
+    await requester.request({ to: 'planner', id: 'read', retain: true });
+    await requester.publish({ to: 'planner', id: 'unread' });
+    await requester.request({ to: 'planner', id: 'later' });
+    await requester.close();
+    await upgraded.stop('SIGTERM');
+
+    const rolledBack = await sandbox.serve(release.cli, '--data-dir', sandbox.dir);
+    await using reader = await CURRENT.connect(rolledBack.grpc, 'asker');
+    const first = await reader.results()[Symbol.asyncIterator]().next();
+    expect(first.value).toMatchObject({ taskId: 'unread', outcome: 'succeeded' });
   },
   TIMEOUT_MS,
 );

@@ -5,6 +5,7 @@ import { LOAD_BUGS } from './load-bugs.ts';
 import { MIXED_BUGS } from './mixed-bugs.ts';
 import { OFFLOAD_BUGS } from './offload-bugs.ts';
 import { PARTITION_BUGS } from './partition-bugs.ts';
+import { RESULT_BUGS } from './result-bugs.ts';
 import { SHARED_LIMIT_BUGS } from './shared-limit-bugs.ts';
 import { STEP_BUGS } from './step-bugs.ts';
 import { STREAM_BUGS } from './stream-bugs.ts';
@@ -16,6 +17,7 @@ export const BUGS = {
   'one broker': BROKER_BUGS,
   'a cluster': CLUSTER_BUGS,
   'load balancing': LOAD_BUGS,
+  results: RESULT_BUGS,
   streams: STREAM_BUGS,
   keys: KEY_BUGS,
   partitions: PARTITION_BUGS,

@@ -93,7 +93,7 @@ type Level3Operation = 'events' | 'suspend' | 'resume' | 'retain' | 'copyRecord'
 
 /** One of each operation. A new operation needs a new feature level, and its own golden bytes. */
 const LEVEL_1: Readonly<
-  Record<Exclude<keyof OwnerOperations, 'repeat' | Level3Operation>, readonly unknown[]>
+  Record<Exclude<keyof OwnerOperations, 'repeat' | 'direct' | Level3Operation>, readonly unknown[]>
 > = {
   checkpoint: [Buffer.from('a checkpoint'), 0, 1],
   lease: [SESSION, FIRST, 9, 4, false],
@@ -302,6 +302,17 @@ describe('records of feature level 3', () => {
 
   test('an unknown extension stops the reader, which would otherwise lose it', () => {
     expect(() => decodeExtensions(Buffer.of(99, 0, 0, 0, 0))).toThrow(/later version/);
+  });
+});
+
+describe('records of feature level 4', () => {
+  test('a direct entry has the bytes of a post with the number 0, which release 0.2.0 skips', () => {
+    const writer = new OwnerRecordWriter();
+    const finish = () => writer.finishRecord(1, { revision: 1, counter: 1 }, 1, false);
+    writer.direct('reply:asker', 'plan', ENTRY);
+    const direct = finish();
+    writer.post({ destination: 0, number: 0, mailbox: 'reply:asker', type: 'plan', entry: ENTRY });
+    expect(direct).toEqual(finish());
   });
 });
 
