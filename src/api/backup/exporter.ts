@@ -13,8 +13,8 @@ import { CURSOR } from './cursor.ts';
 import type { BackupSources } from './sources.ts';
 
 /**
- * One more than the number of times that a task can change its shard under the same placement rules: it migrates, its
- * end goes to the root of its tree, and its result goes to the requester. A direct result is one more move, within a shard.
+ * One more than the number of times that a task can become a new entry under the same placement rules: it migrates, its
+ * end goes to the root of its tree, it becomes a direct result, and that result goes to the requester's shard.
  */
 const PASSES = 5;
 /** How long a call skips empty pages, in milliseconds. */
