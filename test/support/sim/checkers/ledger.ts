@@ -257,8 +257,6 @@ export class Ledger implements Observer {
   private readonly fair = new Set<string>();
   /** Mailboxes that have moved since the beginning. */
   private readonly scattered = new Set<string>();
-  /** Mailboxes that may have several partitions. */
-  private readonly partitioned = new Set<string>();
   private backAt = Infinity;
   /** When the log last lost its tail. */
   private lostAt = -Infinity;
@@ -871,9 +869,9 @@ export class Ledger implements Observer {
     for (const attachment of this.crediting) {
       const sessionState = this.sessions.get(session);
       const attached = sessionState?.attachments.get(attachment);
-      // Each partition gets at least one task, whatever the window.
-      const partitioned = this.partitioned.has(sessionState?.mailboxes.get(attachment) ?? '');
-      if (attached && !partitioned) this.checkCredit(session, attachment, attached);
+      // After a change of the rules, the leases of the former partitions take no credit.
+      const hasMoved = this.scattered.has(sessionState?.mailboxes.get(attachment) ?? '');
+      if (attached && !hasMoved) this.checkCredit(session, attachment, attached);
     }
     this.crediting.clear();
   }
@@ -1212,10 +1210,7 @@ export class Ledger implements Observer {
 
   /** These mailboxes have partitions, between which there is no order. */
   split(mailboxes: readonly string[]): void {
-    for (const mailbox of mailboxes) {
-      this.partitioned.add(mailbox);
-      this.unordered.add(mailbox);
-    }
+    for (const mailbox of mailboxes) this.unordered.add(mailbox);
   }
 
   /** These mailboxes move. Brokers learn of it one after the other. */
