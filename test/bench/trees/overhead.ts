@@ -7,7 +7,7 @@ import { HEAP_OPTION } from '../rig.ts';
 import type { Batch, TreeLoadCalls } from './load.ts';
 
 const SETUP = { mailboxes: 4, requestBytes: 8192, answerBytes: 2048 };
-const BUSY = { parents: 32, requests: 40, pauseMs: 1 };
+const BUSY = { parents: 32, requests: 25, pauseMs: 1 };
 const IDLE = { parents: 1, requests: 20, pauseMs: 10 };
 const WARM_UP_ROUNDS = 2;
 
