@@ -224,6 +224,11 @@ export class Ingress {
     }
   }
 
+  /** Counts a task that follows its publisher instead of its shard, see {@link namedTasks}. */
+  countNamed(shard: number): void {
+    this.namedTasks[shard] = (this.namedTasks[shard] ?? 0) + 1;
+  }
+
   /** Appends messages from the outbox of the shard `source` to the log of `destination`. */
   forward(
     destination: number,
@@ -474,9 +479,7 @@ export class Ingress {
     traffic?.recordSplit();
     if (partitionKey(keys) !== '')
       this.options.recentPartitions.set({ mailbox, id }, parsePartition(scan.mailbox)?.number);
-    if (!isFreeToChoose || namedPartition(id) === undefined) return;
-    const { shard } = this;
-    this.namedTasks[shard] = (this.namedTasks[shard] ?? 0) + 1;
+    if (isFreeToChoose && namedPartition(id) !== undefined) this.countNamed(this.shard);
   }
 
   /** Whether the current task should follow a suggestion. A key decides by itself, and the id of a sub-task is derived. */

@@ -3,7 +3,13 @@ import { withPartition } from '../../core/placement/partition-id.ts';
 import { poolOf } from '../../core/placement/pools.ts';
 import type { ShardMap } from '../../core/placement/shard-map.ts';
 import type { Distribution, PartitionOwner } from '../../core/placement/suggestion.ts';
-import { NO_DISTRIBUTION, partitionsOf, rebalanced, withOwners } from '../../core/placement/suggestion.ts';
+import {
+  NO_DISTRIBUTION,
+  partitionsOf,
+  rebalanced,
+  SHARES,
+  withOwners,
+} from '../../core/placement/suggestion.ts';
 import type { Throttles } from '../../core/throttles.ts';
 import type { Clock, Random } from '../../std/clock.ts';
 import { BoundedCache } from '../../std/collections/bounded-cache.ts';
@@ -35,8 +41,8 @@ interface Advice {
   partitions: readonly number[];
   refreshedAt: number;
   rebalancedAt: number;
-  /** How many ids this broker has generated for the capability. */
-  ids: number;
+  /** For how many tasks this broker has chosen the partition itself. */
+  tasks: number;
 }
 
 /**
@@ -62,8 +68,16 @@ export class PartitionAdvisor {
   /** Makes an id that this broker has generated name a suggested partition, if there is one. */
   name(mailbox: string, generatedId: string): string {
     const advice = this.adviceFor(mailbox);
-    const number = advice?.partitions[advice.ids++ % advice.partitions.length];
+    const number = advice?.partitions[advice.tasks++ % advice.partitions.length];
     return number === undefined ? generatedId : withPartition(generatedId, number);
+  }
+
+  /** Whether the next task for the capability should stay in this local partition, as a suggested one would. */
+  mayStay(mailbox: string, partition: string): boolean {
+    const { cluster, capacity, shardMap } = this.options;
+    const advice = this.adviceFor(mailbox);
+    const broker = advice?.distribution.shares[advice.tasks++ % SHARES];
+    return broker === cluster.self && !capacity.isCrowded(shardMap.shardOf(partition), partition);
   }
 
   private adviceFor(mailbox: string): Advice | undefined {
@@ -75,7 +89,7 @@ export class PartitionAdvisor {
       partitions: NONE,
       refreshedAt: -Infinity,
       rebalancedAt: now,
-      ids: 0,
+      tasks: 0,
     };
     if (now - advice.refreshedAt >= REFRESH_MS) {
       this.refresh(advice, mailbox, now);

@@ -25,6 +25,7 @@ import type { ImportedTask } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import type { Result } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { ResultSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { readTaskKeys } from '../../wire/native/tasks/task-keys.ts';
+import { readTaskParent } from '../../wire/native/tasks/task-parent.ts';
 import { partitionOfTask } from '../../wire/native/tasks/task-partition.ts';
 import {
   checkAddress,
@@ -101,7 +102,12 @@ export class TaskImporter {
     if (isBroadcast(named) || named.startsWith(DEAD) || named.startsWith(REPLY))
       throw invalid('mailbox', 'must be that of an agent or a capability');
     const id = textOf(asBuffer(body), scan.idStart, scan.idEnd);
-    const mailbox = partitionOfTask(shardMap, this.key, { mailbox: named, id, keys: scan.keys });
+    const mailbox = partitionOfTask(shardMap, this.key, {
+      mailbox: named,
+      id,
+      keys: scan.keys,
+      placement: scan.parent?.placement,
+    });
     const hash = Uint32Array.from(head.hash);
     hash[0] = rehashed(hash[0]!, scan.mailbox, mailbox);
     const words = sessionWords(task.sessionId);
@@ -134,7 +140,8 @@ export class TaskImporter {
     if (isBroadcast(to) || !isIn(namespaceOf(task.mailbox), to))
       throw invalid('result.to', 'must be an agent or a capability in the namespace of its mailbox');
     const keys = readTaskKeys(body, 0, body.length);
-    const mailbox = partitionOfTask(this.shardMap, this.key, { mailbox: to, id: taskId, keys });
+    const placement = readTaskParent(body, 0, body.length)?.placement;
+    const mailbox = partitionOfTask(this.shardMap, this.key, { mailbox: to, id: taskId, keys, placement });
     const hash = taskHash(this.key, mailbox, taskId);
     const entry = entryOf(task, Kind.result, resultHead(hash), hash, deadLetterInfoOf(task), body);
     return { mailbox: keptMailbox(mailbox), type, entry };

@@ -14,6 +14,9 @@ import type { MailboxLocator, TaskCall, TaskResponse } from '../tasks/task-rpc.t
 import { Presence, TaskRpc } from '../tasks/task-rpc.ts';
 import type { AddChild } from './child-codecs.ts';
 import { addChildCodec, publishedChildCodec, statusCodec } from './child-codecs.ts';
+import type { PlacementBroker } from './child-placement.ts';
+import { ChildPlacement } from './child-placement.ts';
+import type { EarlierSubtask } from './earlier-subtasks.ts';
 import { EarlierSubtasks } from './earlier-subtasks.ts';
 import type { Inherited } from './inheritance.ts';
 import { childEntry, inheritedCodec, inheritedFrom } from './inheritance.ts';
@@ -30,6 +33,8 @@ interface Progress {
   readonly isCurrent?: boolean;
   /** Whether an earlier sub-task with the same id has given it up; unset until its shard was asked. */
   readonly isIdFree?: boolean;
+  /** The sub-task, addressed to the shard of its root, if the earlier one keeps its id there. */
+  readonly beside?: AddChild | undefined;
 }
 
 /**
@@ -44,13 +49,15 @@ export class ChildCreator {
   private readonly getInherited: TaskRpc<undefined, Inherited>;
   private readonly addChild: TaskRpc<AddChild, ChildStatus>;
   private readonly earlier: EarlierSubtasks;
+  private readonly placement: ChildPlacement;
   /** The creations that have not begun, in order of arrival. */
   private readonly waiting: (() => void)[] = [];
   private begunInTick = 0;
 
-  constructor(router: Router, broker: MailboxLocator) {
+  constructor(router: Router, broker: MailboxLocator & PlacementBroker) {
     this.clock = router.options.clock;
     this.earlier = new EarlierSubtasks(router);
+    this.placement = new ChildPlacement(broker);
     this.router = router;
     this.createChild = new TaskRpc(
       router,
@@ -133,7 +140,8 @@ export class ChildCreator {
     const { argument: child } = call;
     const respond = (value: ChildStatus): void => done(undefined, { presence: Presence.here, value });
     withLiveTask(call, done, (owner, slot) => {
-      const { mailbox, id, shard } = child.node;
+      const { mailbox, id } = child.node;
+      const root = { mailbox: call.mailbox, id: call.id, owner, slot };
       const ledger = owner.trees.writer.ledgerOf(slot);
       const known = ledger?.find(mailbox, id);
       const runsAgain = known && ledger?.runsAgain(known) && progress.isIdFree !== false;
@@ -147,18 +155,18 @@ export class ChildCreator {
       const outcome = known ? known.outcome || CANCELLED : ledger?.earlierOutcome(mailbox, id);
       if (outcome !== undefined && progress.isIdFree === undefined) {
         const task = {
-          partition: child.partition,
           id,
           root: { mailbox: call.mailbox, id: call.id },
           outcome,
           replays: known?.replays ?? 0,
         };
-        return this.earlier.freeId(shard, task, (error, isIdFree) =>
-          error ? done(error, undefined) : this.addLocally(call, done, { ...progress, isIdFree }),
+        return this.freeId(child, this.placement.besideRoot(child, root), task, (error, freed) =>
+          error ? done(error, undefined) : this.addLocally(call, done, { ...progress, ...freed }),
         );
       }
+      const placed = outcome === undefined ? this.placement.choose(child, root) : (progress.beside ?? child);
       try {
-        if (!owner.trees.writer.addChild(slot, child, child.room === Room.overdraft, this.clock.now()))
+        if (!owner.trees.writer.addChild(slot, placed, child.room === Room.overdraft, this.clock.now()))
           return respond('unknown');
       } catch (error) {
         if (progress.isCurrent) return done(toHubError(error), undefined);
@@ -169,10 +177,26 @@ export class ChildCreator {
             : this.addLocally(call, done, { ...progress, isCurrent: true }),
         );
       }
+      this.placement.added(placed, child.partition, root);
       owner.afterForwarded(
-        () => [shard],
+        () => [placed.node.shard],
         () => respond('created'),
       );
+    });
+  }
+
+  /** Frees the id of an earlier sub-task, which may be in the partition of its id or `beside` its root. */
+  private freeId(
+    child: AddChild,
+    beside: AddChild | undefined,
+    task: Omit<EarlierSubtask, 'partition'>,
+    done: Done<Progress>,
+  ): void {
+    const { node, partition } = beside ?? child;
+    this.earlier.freeId(node.shard, { ...task, partition }, (error, isIdFree) => {
+      if (error) done(error, undefined);
+      else if (isIdFree && beside) this.freeId(child, undefined, task, done);
+      else done(undefined, { isIdFree, beside });
     });
   }
 }

@@ -5,12 +5,12 @@ import { writeNumberField, writeTextField } from '../../wire/codec/fields.ts';
 import { Scanner } from '../../wire/codec/scanner.ts';
 import { Priority } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import type { ParentFields } from '../../wire/native/tasks/task-parent.ts';
-import { EMPTY_PARENT, writeParent } from '../../wire/native/tasks/task-parent.ts';
-import { levelOf, priorityOf, TaskField } from '../../wire/native/tasks/task-scan.ts';
+import { EMPTY_PARENT, readTaskParent, writeParent } from '../../wire/native/tasks/task-parent.ts';
+import { levelOf, priorityOf, rehashed, TaskField } from '../../wire/native/tasks/task-scan.ts';
 import type { ReadTaskFields } from '../../wire/native/tasks/task.ts';
 import { TaskReader, writeHeaders } from '../../wire/native/tasks/task.ts';
 import { TRACEPARENT, TRACESTATE } from '../../wire/native/tasks/trace-context.ts';
-import { beginEntry, endEntry } from '../../wire/records/entry.ts';
+import { beginEntry, endEntry, entryBody, readEntryHead } from '../../wire/records/entry.ts';
 import type { PublishedChild } from '../ingress/ingress.ts';
 import { addresseeOf, bodyOf } from '../owner/tasks/task-fields.ts';
 import type { OwnerView } from '../owner/view.ts';
@@ -67,7 +67,7 @@ export function inheritedFrom({ state, queues }: OwnerView, slot: number): Inher
     headers: Object.fromEntries(trace),
     priority: priorityOf(tasks.priority[slot]!),
     deadlineMs: tasks.flags[slot]! & Flag.deadline ? Math.floor(tasks.deadline[slot]!) : 0,
-    parent: { mailbox, id, detached: false, rootMailbox, rootId, depth, answersQuestions, replays, noBudget },
+    parent: { ...EMPTY_PARENT, mailbox, id, rootMailbox, rootId, depth, answersQuestions, replays, noBudget },
   };
 }
 
@@ -95,6 +95,19 @@ export function childEntry({ task, fields: own, head }: PublishedChild, inherite
   });
   // Its parent has got its failure, and its tree does not expect a second end.
   writeNumberField(writer, TaskField.noReplay, !detached);
+  endEntry(writer, at);
+  return writer.take();
+}
+
+/** The entry of a sub-task for the partition `from`, readdressed to the partition `to`, which has that number. */
+export function placedEntry(entry: Uint8Array, from: string, to: string, number: number): Buffer {
+  const head = readEntryHead(entry);
+  const task = entryBody(entry, 0);
+  head.hash[0] = rehashed(head.hash[0]!, from, to);
+  writer.clear();
+  const at = beginEntry(writer, 0, 0, head);
+  copyExcept(task, [TaskField.parent]);
+  writeParent(writer, { ...readTaskParent(task, 0, task.length)!, placement: number + 1 });
   endEntry(writer, at);
   return writer.take();
 }

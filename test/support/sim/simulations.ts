@@ -137,6 +137,11 @@ export const SIMULATIONS = {
     seeds: { short: 6, long: 200 },
     load: async () => (await import('./worlds/tree-worlds.ts')).runClusterTrees,
   },
+  'partitioned-trees': {
+    title: 'a cluster with faults, whose sub-tasks stay in the shards of their roots',
+    seeds: { short: 2, long: 40 },
+    load: async () => (await import('./worlds/tree-worlds.ts')).runPartitionedTrees,
+  },
   offloading: {
     title: 'one broker with faults, which offloads to a blob store with faults',
     seeds: { short: 10, long: 700 },

@@ -27,7 +27,7 @@ import type { LogWriter } from '../log/log-writer.ts';
 import type { OutboxRelay } from '../log/outbox-relay.ts';
 import type { EventWriter } from '../streams/event-writer.ts';
 import type { TreeWriter } from '../trees/tree-writer.ts';
-import { addresseeOf, entryOf, fieldsOf, keysOf } from './task-fields.ts';
+import { addresseeOf, entryOf, fieldsOf, keysOf, placementOf } from './task-fields.ts';
 import { PendingTransition, type Uncommitted } from '../log/uncommitted.ts';
 import { RETURN_LEVEL, SUGGESTION_LEVEL } from '../../../wire/feature-level.ts';
 import { decodeExtensions, encodeExtensions, snapshotOf } from '../../../wire/records/task-snapshot.ts';
@@ -385,7 +385,12 @@ export class Migrator {
         // A broker of release 0.2.0 would hash the id, and send the task back.
         const isDisputed = level() < SUGGESTION_LEVEL && namedPartition(id) !== undefined;
         // A run stays in the partition of its schedule, which has to see when the run ends.
-        const task = { mailbox: named, id: scheduleOf(id), keys: keysOf(state, slot) };
+        const task = {
+          mailbox: named,
+          id: scheduleOf(id),
+          keys: keysOf(state, slot),
+          placement: placementOf(state, slot),
+        };
         if (!isDisputed || !shardMap.partitions(named).includes(mailbox))
           mailbox = partitionOfTask(shardMap, idKey, task);
       }

@@ -56,6 +56,13 @@ export function parentOf(state: StateView, slot: number): ParentFields | undefin
   return readTaskParent(task, 0, task.length);
 }
 
+/** `TaskParent.placement` of the sub-task in this slot, or of the sub-task whose result the slot keeps; otherwise 0. */
+export function placementOf(state: StateView, slot: number): number {
+  if ((state.tasks.flags[slot]! & Flag.child) === 0 && !state.isKept(slot)) return 0;
+  const body = bodyOf(state, slot);
+  return readTaskParent(body, 0, body.length)?.placement ?? 0;
+}
+
 /** The task in this slot, as it competes for a limit on cost before its delivery. */
 export function claimantOf({ tasks }: StateView, slot: number): Claimant {
   return { rank: tasks.flags[slot]! & Flag.child ? Rank.child : Rank.root, priority: tasks.priority[slot]! };

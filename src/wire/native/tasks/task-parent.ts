@@ -16,6 +16,7 @@ export interface ParentFields {
   readonly answersQuestions: boolean;
   readonly replays: number;
   readonly noBudget: boolean;
+  readonly placement: number;
 }
 
 /** The defaults of all fields. */
@@ -29,6 +30,7 @@ export const EMPTY_PARENT: ParentFields = {
   answersQuestions: false,
   replays: 0,
   noBudget: false,
+  placement: 0,
 };
 
 const Field = {
@@ -41,6 +43,7 @@ const Field = {
   answersQuestions: 7,
   replays: 8,
   noBudget: 9,
+  placement: 10,
 } as const;
 
 const NAME = 'task.parent';
@@ -82,6 +85,7 @@ export function readParentField(task: Scanner, before = EMPTY_PARENT): ParentFie
     else if (field === Field.answersQuestions) parent.answersQuestions = readNumberField(scanner, NAME) !== 0;
     else if (field === Field.replays) parent.replays = readNumberField(scanner, NAME) >>> 0;
     else if (field === Field.noBudget) parent.noBudget = readNumberField(scanner, NAME) !== 0;
+    else if (field === Field.placement) parent.placement = readNumberField(scanner, NAME) >>> 0;
   }
   scanner.close();
   return parent;
@@ -100,12 +104,13 @@ export function writeParent(writer: ByteWriter, parent: ParentFields): void {
   writeNumberField(writer, Field.answersQuestions, parent.answersQuestions);
   writeNumberField(writer, Field.replays, parent.replays);
   writeNumberField(writer, Field.noBudget, parent.noBudget);
+  writeNumberField(writer, Field.placement, parent.placement);
   writer.setLength(length);
 }
 
-/** Appends the root of a sub-task to its kept result, where {@link readTaskParent} finds it. */
-export function writeRootOf(writer: ByteWriter, { rootMailbox, rootId }: ParentFields): void {
-  writeParent(writer, { ...EMPTY_PARENT, rootMailbox, rootId });
+/** Appends the root and the placement of a sub-task to its kept result, where {@link readTaskParent} finds them. */
+export function writeRootOf(writer: ByteWriter, { rootMailbox, rootId, placement }: ParentFields): void {
+  writeParent(writer, { ...EMPTY_PARENT, rootMailbox, rootId, placement });
 }
 
 /** Like {@link readTaskParent}, for a task that has not been validated. A malformed task has no parent. */

@@ -11,11 +11,14 @@ export interface PartitionedTask {
   readonly mailbox: string;
   readonly id: string;
   readonly keys: TaskKeys;
+  /** `TaskParent.placement` of a stored sub-task. Never taken from a publisher. */
+  readonly placement?: number | undefined;
 }
 
 /**
  * The mailbox that holds a task: one of the partitions if its capability is split, otherwise the mailbox itself. A serial
- * or affinity key selects the partition. Without a key, the id does: by the number that it names, or by its hash.
+ * or affinity key selects the partition. Without a key, the placement of a sub-task does, or else the id: by the number
+ * that it names, or by its hash.
  *
  * All brokers must agree on the result, or a repeated publish would create a second task. So the result does not depend
  * on the feature level, which brokers learn at different times.
@@ -23,9 +26,9 @@ export interface PartitionedTask {
 export function partitionOfTask(
   shardMap: ShardMap,
   key: IdKey,
-  { mailbox, id, keys }: PartitionedTask,
+  { mailbox, id, keys, placement = 0 }: PartitionedTask,
 ): string {
   if (!shardMap.isSplit(mailbox)) return mailbox;
-  const idWord = namedPartition(id) ?? taskHash(key, mailbox, id)[1]!;
+  const idWord = placement > 0 ? placement - 1 : (namedPartition(id) ?? taskHash(key, mailbox, id)[1]!);
   return shardMap.partitionOf(mailbox, partitionWord(keys, idWord));
 }

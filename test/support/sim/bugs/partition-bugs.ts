@@ -1,7 +1,11 @@
 import type { IngressOptions } from '../../../../src/broker/ingress/ingress.ts';
 import { Ingress } from '../../../../src/broker/ingress/ingress.ts';
 import { Migrator } from '../../../../src/broker/owner/tasks/migrator.ts';
+import type { AddChild } from '../../../../src/broker/trees/child-codecs.ts';
+import { ChildCreator } from '../../../../src/broker/trees/child-creator.ts';
 import { namedPartition } from '../../../../src/core/placement/partition-id.ts';
+import type { TreeNode } from '../../../../src/core/shard/tree-ledger.ts';
+import { TreeLedger } from '../../../../src/core/shard/tree-ledger.ts';
 import { NO_KEYS } from '../../../../src/wire/native/tasks/task-keys.ts';
 import type { TaskScan } from '../../../../src/wire/native/tasks/task-scan.ts';
 import type { PlantedBug } from './planted-bug.ts';
@@ -32,6 +36,24 @@ export const PARTITION_BUGS: Readonly<Record<string, PlantedBug>> = {
     simulation: 'partitions',
     hint: 1,
     symptom: /~p\d+ .*(accepted twice|as new twice)/,
+  },
+  'a root recognizes a repeated sub-task only in the shard of its id': {
+    plant: () =>
+      replace<ChildCreator, [{ argument: AddChild }]>(ChildCreator, 'addLocally', (_, original, args) => {
+        const { id, shard } = args[0].argument.node;
+        const restore = replace(TreeLedger, 'find', (_ledger, find, name) => {
+          const node = find(...name) as TreeNode | undefined;
+          return node?.id === id && node.shard !== shard ? undefined : node;
+        });
+        try {
+          original(...args);
+        } finally {
+          restore();
+        }
+      }),
+    simulation: 'partitioned-trees',
+    hint: 1,
+    symptom: /by mistake/,
   },
   'an id that names a partition takes precedence over the serial key': {
     plant: () =>

@@ -985,12 +985,17 @@ export class ClusterWorld implements StreamEnvironment {
   }
 
   lookUp(history: TaskHistory): void {
-    if (history.scattered) return;
+    if (this.mayBeAnywhere(history)) return;
     const found = this.currentOwner(history);
     // The owner may not have applied everything that was acknowledged, or may have applied lost records.
     if (!found || this.owners[found.owner.shard]!.sawLostRecords === true) return;
     if (found.owner.state.sequence !== this.log.extent(found.owner.shard).last) return;
     this.ledger.checkLookup(history, this.lookUpAt(found, history));
+  }
+
+  /** Whether the partition of a task is unknown, because the rules have changed, or its root has chosen it. */
+  private mayBeAnywhere({ scattered, fields }: TaskHistory): boolean {
+    return scattered || (this.options.spread !== undefined && fields.parent !== undefined);
   }
 
   private currentOwner(history: TaskHistory): { node: Node; owner: Owner } | undefined {
@@ -1002,10 +1007,9 @@ export class ClusterWorld implements StreamEnvironment {
   }
 
   private lookUpAt({ node, owner }: { node: Node; owner: Owner }, history: TaskHistory): LookupResult {
-    const { fields, scattered } = history;
-    const { to, id } = fields;
+    const { to, id } = history.fields;
     let found: Found | undefined;
-    if (scattered) {
+    if (this.mayBeAnywhere(history)) {
       const owners = [...this.serving()].map(([, one]) => one);
       for (let partition = 0; partition < MAX_PARTITIONS; partition++)
         found ??= findTaskIn(owners, `${to}~${partition}`, id);

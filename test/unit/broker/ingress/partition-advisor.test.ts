@@ -1,7 +1,10 @@
 import { create, toBinary } from '@bufbuild/protobuf';
 import { describe, expect, jest, test } from '@jest/globals';
 import { TaskImporter } from '../../../../src/broker/ingress/task-importer.ts';
+import type { Owner } from '../../../../src/broker/owner/owner.ts';
+import { findInPartitions } from '../../../../src/broker/tasks/views.ts';
 import { TaskIds } from '../../../../src/client/publishing/task-ids.ts';
+import { idOf } from '../../../../src/client/workers/subtask-ids.ts';
 import { namedPartition } from '../../../../src/core/placement/partition-id.ts';
 import { DEFAULT_POOL } from '../../../../src/core/placement/pools.ts';
 import { Throttles } from '../../../../src/core/throttles.ts';
@@ -131,6 +134,91 @@ describe('a generated id', () => {
     expect(queued()).toEqual({ [`${OCR}~2`]: 1 });
     expect(client.suggestions()).toEqual([]);
     expect(namedPartition(connect(b).publish([{ id: '' }]).ack.assigned[0]!.id)).toBeUndefined();
+  });
+});
+
+describe('a sub-task', () => {
+  /** A root that a worker at `a` holds. Its sub-tasks go to the same capability, and wait there. */
+  function startTree(options = {}) {
+    const world = start(options);
+    const { cluster, a, connect } = world;
+    const publisher = connect(a);
+    const id = `0123456789ab~p${[0, 1, 2, 3].find((at) => cluster.ownerOf(`${OCR}~${at}`) === a)}`;
+    const worker = a.connect({ hello: {}, attach: [{ attachment: 1, mailbox: OCR, window: 1 }] });
+    publisher.publish([{ id }]);
+    cluster.clock.advance(500);
+    const children = (count: number, fields = {}) =>
+      Array.from({ length: count }, (_, at) => ({
+        id: idOf([`${at}`]),
+        parent: { mailbox: OCR, id },
+        ...fields,
+      }));
+    return { ...world, publisher, worker, id, children, home: `${OCR}~${namedPartition(id)}` };
+  }
+
+  test('stays in the shard of its root, where any broker finds it and recognizes a repeat', () => {
+    const { cluster, b, connect, queued, publisher, children, home } = startTree();
+    const tasks = children(8);
+    publisher.publish(tasks);
+    const far = connect(b);
+    expect(far.publish(tasks).ack).toMatchObject({ duplicates: [0], refused: [] });
+    cluster.clock.advance(3000);
+    expect(queued()).toEqual({ [home]: 8 });
+    far.client.send({
+      cancel: tasks.map(({ id }, at) => ({ call: BigInt(at + 1), mailbox: OCR, taskId: id })),
+    });
+    cluster.clock.advance(500);
+    expect(queued()).toEqual({});
+  });
+
+  test('keeps its result there', () => {
+    const { cluster, queued, publisher, children, home, a } = startTree();
+    const tasks = children(8, { keepResult: true, requester: 'eve' });
+    publisher.publish(tasks);
+    for (const { id } of tasks) a.broker.cancel(OCR, id, '', () => {});
+    cluster.clock.advance(3000);
+    expect(queued()).toEqual({ [`dead:reply:${home}`]: 8, 'reply:eve': 8 });
+  });
+
+  test('runs again after a replay of its root', () => {
+    const { cluster, a, queued, publisher, worker, children, id } = startTree();
+    const tasks = children(8, { keepResult: true, requester: 'eve' });
+    publisher.publish(tasks);
+    const verdict = { case: 'failed', value: { error: 'no' } } as const;
+    const settlements = [{ lease: worker.deliveries[0]!.lease, verdict }];
+    worker.send({ detach: [{ attachment: 1 }], settle: [{ batch: 1n, settlements }] });
+    cluster.clock.advance(500);
+    const { owner, slot } = findInPartitions(a.broker.owners, OCR, id) as { owner: Owner; slot: number };
+    owner.tasks.transitions.redrive(slot, cluster.clock.now());
+    cluster.clock.advance(500);
+    expect(publisher.publish(tasks).ack).toMatchObject({ created: [0], refused: [] });
+    cluster.clock.advance(500);
+    const counts = Object.entries(queued()).filter(([name]) => name.includes(OCR));
+    expect(counts.filter(([name]) => name.startsWith('dead:'))).toEqual([]);
+    expect(counts.reduce((sum, [, count]) => sum + count, 0)).toBe(9);
+  });
+
+  test.each([
+    ['in a wide tree', 60, {}],
+    [
+      'with a throttle for each partition',
+      15,
+      { throttles: new Throttles([{ mailboxes: '*', max: 5, perMs: 0 }]) },
+    ],
+    ['before all brokers are upgraded', 15, { level: 3 }],
+  ])('is hashed %s', (_, count, options) => {
+    const { queued, publisher, children } = startTree(options);
+    publisher.publish(children(count));
+    expect(Object.keys(queued()).length).toBeGreaterThan(2);
+  });
+
+  test('with a chosen id is hashed, whatever placement its publisher claims', () => {
+    const { a, cluster, queued, publisher, id } = startTree();
+    const ids = ['a', 'b', 'c', 'd', 'e', 'f'];
+    publisher.publish(ids.map((chosen) => ({ id: chosen, parent: { mailbox: OCR, id, placement: 1 } })));
+    cluster.clock.advance(3000);
+    const hashed = Map.groupBy(ids, (chosen) => a.broker.mailboxOf(OCR, chosen));
+    expect(queued()).toEqual(Object.fromEntries([...hashed].map(([name, some]) => [name, some.length])));
   });
 });
 

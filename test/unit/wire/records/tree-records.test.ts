@@ -120,7 +120,15 @@ test.each([
 
 test('the parent of a task is the same for its own codec and for the generated one, also if it occurs twice', () => {
   const names = { mailbox: 'a', id: 'ü', rootMailbox: 'b', rootId: 'r'.repeat(256) };
-  const parent = { ...names, detached: true, depth: 3, answersQuestions: true, replays: 4, noBudget: true };
+  const parent = {
+    ...names,
+    detached: true,
+    depth: 3,
+    answersQuestions: true,
+    replays: 4,
+    placement: 5,
+    noBudget: true,
+  };
   const writer = new ByteWriter();
   writeParent(writer, parent);
   writeParent(writer, { ...EMPTY_PARENT, id: 'last' });
