@@ -22,7 +22,7 @@ export const TREE_BUGS: Readonly<Record<string, PlantedBug>> = {
   'a cancellation overtakes its sub-task': {
     plant: cancelDirectly,
     simulation: 'trees',
-    hint: 4,
+    hint: 3,
     symptom: /timed out waiting until all is done: .* in (gus|hal|type:rare) is queued/,
   },
   'a detached sub-task is cancelled with its root': {
@@ -31,7 +31,7 @@ export const TREE_BUGS: Readonly<Record<string, PlantedBug>> = {
         number === ROOT ? nodes.filter(({ outcome }) => outcome === 0) : original(number),
       ),
     simulation: 'trees',
-    hint: 4,
+    hint: 12,
     symptom: /is no orphan/,
   },
   'a reservation is never returned': {
@@ -62,7 +62,7 @@ export const TREE_BUGS: Readonly<Record<string, PlantedBug>> = {
   'a released slot is forgotten at a takeover': {
     plant: () => replace(LeaseSlots, 'restore', () => {}),
     simulation: 'trees',
-    hint: 17,
+    hint: 4,
     symptom: /timed out waiting until all is done: .* holds [1-9]/,
   },
   'a handler continues without a free slot': {
@@ -72,7 +72,7 @@ export const TREE_BUGS: Readonly<Record<string, PlantedBug>> = {
         return true;
       }),
     simulation: 'trees',
-    hint: 2,
+    hint: 4,
     symptom: /a handler continues while/,
   },
   'a result is passed on before the ledger has its cost': {
@@ -92,7 +92,7 @@ export const TREE_BUGS: Readonly<Record<string, PlantedBug>> = {
   'a direct result is not withheld until the ledger has its cost': {
     plant: () => replace(TreeMessages, 'withholds', () => false),
     simulation: 'trees',
-    hint: 1,
+    hint: 2,
     symptom: /has a result before the ledger has its cost/,
   },
   'a new owner does not withhold results': {

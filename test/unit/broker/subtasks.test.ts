@@ -1,7 +1,7 @@
 import { describe, expect, jest, test } from '@jest/globals';
 import { JOURNAL_LEVEL } from '../../../src/wire/feature-level.ts';
 import { SlotChange } from '../../../src/wire/gen/agenthub/v1/session_pb.ts';
-import { Outcome } from '../../../src/wire/gen/agenthub/v1/task_pb.ts';
+import { Outcome, Priority } from '../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { SimBrokers } from '../../support/sim/fakes/sim-brokers.ts';
 
 /** Longer than all timers and messages of a request together. */
@@ -64,5 +64,35 @@ describe.each([[['a']], [['a', 'b', 'c']]])('on the brokers %j', (brokers) => {
     const { state } = owner.broker.servedHere(ROOT.mailbox);
     const nodes = [...state.tasks.slots()].flatMap((slot) => state.streams.get(slot)?.ledger?.nodes ?? []);
     expect(nodes).toMatchObject([{ id: 'call', outcome: Outcome.SUCCEEDED }]);
+  });
+});
+
+test.each([3, 4])('at feature level %i, a sub-task inherits from a parent on another broker', (level) => {
+  const world = new SimBrokers(6, { level });
+  world.start('a', 'b');
+  const client = world.otherThan(world.ownerOf(ROOT.mailbox)).connect({
+    hello: { incarnation: 1 },
+    attach: [{ attachment: 1, mailbox: 'tool', window: 1 }],
+  });
+  const inherited = {
+    contextId: 'chat',
+    priority: Priority.HIGH,
+    deadlineMs: BigInt(Math.floor(world.clock.now()) + 60_000),
+    headers: { tracestate: 'a=b' },
+  };
+  client.send({
+    publish: [{ batch: 1n, tasks: [{ id: ROOT.id, to: ROOT.mailbox, budget: 9n, ...inherited }] }],
+  });
+  world.clock.advance(100);
+  const own = { id: 'call', to: 'tool', maxAttempts: 2, payload: Buffer.from('x') };
+  const forged = { ...ROOT, rootId: 'other', replays: 7, noBudget: true };
+  client.send({ publish: [{ batch: 2n, tasks: [{ ...own, ttlMs: 90_000n, parent: forged }] }] });
+  world.until(() => client.deliveries.length === 1);
+  expect(client.deliveries[0].task).toMatchObject({
+    ...own,
+    ...inherited,
+    ttlMs: 0n,
+    noReplay: true,
+    parent: { ...ROOT, rootMailbox: ROOT.mailbox, rootId: ROOT.id, depth: 1, replays: 0, noBudget: false },
   });
 });
