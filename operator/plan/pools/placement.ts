@@ -7,7 +7,7 @@ import type { BrokerCluster } from '../../api/brokercluster.ts';
 import type { KubeObject } from '../../api/object.ts';
 import type { PoolSpec } from '../../api/spec.ts';
 import type { BrokerClusterStatus } from '../../api/status.ts';
-import { brokerPool, shardsOf } from '../context.ts';
+import { brokerPool, defaultPool, shardsOf } from '../context.ts';
 import { orphanedSets } from './orphaned.ts';
 import type { Blocker } from '../status/conditions.ts';
 import { pluralize, formatList } from '../format.ts';
@@ -49,7 +49,9 @@ export function planPlacement(
   const nothing = { change: undefined, blockers: [], status: status.placement };
   if (!managesPlacement(cluster, children)) return { ...nothing, inForce: true, pending: undefined };
   if (known === undefined) {
-    return { ...nothing, inForce: false, pending: 'no broker has reported its placement rules yet' };
+    const isStopped = cluster.spec.pools.every((pool) => isScaledToZero(cluster, pool));
+    const pending = isStopped ? undefined : 'no broker has reported its placement rules yet';
+    return { ...nothing, inForce: false, pending };
   }
   const existing = new Set(known.pools.map(({ name }) => name));
   const absent = cluster.spec.pools.filter((pool) => !existing.has(brokerPool(cluster, pool)));
@@ -86,7 +88,9 @@ export function planPlacement(
 }
 
 /** Whether the pool is scaled to zero. */
-function isScaledToZero({ spec }: BrokerCluster, { replicas }: PoolSpec): boolean {
+function isScaledToZero(cluster: BrokerCluster, pool: PoolSpec): boolean {
+  const { spec } = cluster;
+  const replicas = pool.name === defaultPool(cluster).name ? spec.replicas : pool.replicas;
   return replicas === 0 && spec.autoscaling.mode !== 'Auto';
 }
 

@@ -122,6 +122,12 @@ describe('the placement rules', () => {
     expect(condition(planned, 'Ready')).toMatchObject({ status: 'True' });
   });
 
+  test('are not awaited while the cluster is scaled to zero', () => {
+    const pools = [{ name: 'default', rules: [{ taskTypes: 'ocr', spread: 'auto' }] }];
+    const planned = plan(snapshot({ ...SPEC, replicas: 0, pools }));
+    expect(condition(planned, 'Progressing')).toMatchObject({ status: 'False' });
+  });
+
   test('are not changed while no broker responds', () => {
     const unreported = plan(snapshot(SPEC, { children: INITIAL_PLAN.apply, pods: PODS }));
     expect(unreported.place).toBeUndefined();
