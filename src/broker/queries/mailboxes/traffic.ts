@@ -3,7 +3,7 @@ import { sequenceOf } from '../../../core/shard/task-table.ts';
 
 /** The part of a shard's owner that {@link MailboxTraffic} reads. */
 export interface SampledShard {
-  readonly state: Pick<StateView, 'tasks' | 'mailboxes' | 'sequence'>;
+  readonly state: Pick<StateView, 'tasks' | 'mailboxes' | 'sequence' | 'isDirect'>;
   /** The number of tasks and results that have arrived. */
   readonly arrivals: number;
 }
@@ -33,9 +33,10 @@ export class MailboxTraffic {
     this.#previous = { time: now, sequence: state.sequence, arrivals };
     const retained = Math.exp((previous.time - now) / WINDOW_MS);
     const added = arrivals - previous.arrivals;
-    this.#total = this.#total * retained + added;
     for (const [name, count] of this.#arrivals) this.#arrivals.set(name, count * retained);
     const names = added > 0 ? newestMailboxes(state, previous.sequence) : [];
+    // An empty sample says nothing about the shares.
+    this.#total = this.#total * retained + (names.length > 0 ? added : 0);
     for (const name of names)
       this.#arrivals.set(name, (this.#arrivals.get(name) ?? 0) + added / names.length);
     const min = Math.max(1, this.#total) * MIN_TRACKED_SHARE;
@@ -59,12 +60,16 @@ export class MailboxTraffic {
   }
 }
 
-/** The mailbox of each of the newest tasks that arrived after the record `afterSequence`. */
-function newestMailboxes({ tasks, mailboxes }: SampledShard['state'], afterSequence: number): string[] {
+/**
+ * The mailbox of each of the newest tasks that arrived after the record `afterSequence`. Direct results are omitted,
+ * because they are in this shard only as long as their tasks are sent here.
+ */
+function newestMailboxes(state: SampledShard['state'], afterSequence: number): string[] {
+  const { tasks, mailboxes } = state;
   const names: string[] = [];
   for (let slot = tasks.newest; slot >= 0 && slot > tasks.newest - SAMPLE_SLOTS; slot--) {
     const mailbox = tasks.mailbox[slot]!;
-    if (sequenceOf(tasks.order[slot]!) > afterSequence && mailboxes.has(mailbox))
+    if (sequenceOf(tasks.order[slot]!) > afterSequence && mailboxes.has(mailbox) && !state.isDirect(slot))
       names.push(mailboxes.name(mailbox));
   }
   return names;

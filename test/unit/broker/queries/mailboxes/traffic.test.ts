@@ -6,12 +6,17 @@ import { SeededRandom } from '../../../../support/random.ts';
 
 const HEARTBEAT_MS = 500;
 
-let shard: { state: { tasks: TaskTable; mailboxes: Mailboxes; sequence: number }; arrivals: number };
+let shard: {
+  state: { tasks: TaskTable; mailboxes: Mailboxes; sequence: number; isDirect(slot: number): boolean };
+  arrivals: number;
+};
 let traffic: MailboxTraffic;
 let now: number;
 
 beforeEach(() => {
-  shard = { state: { tasks: new TaskTable(), mailboxes: new Mailboxes(), sequence: 0 }, arrivals: 0 };
+  const [tasks, mailboxes] = [new TaskTable(), new Mailboxes()];
+  const isDirect = (slot: number) => mailboxes.name(tasks.mailbox[slot]!).startsWith('reply:');
+  shard = { state: { tasks, mailboxes, sequence: 0, isDirect }, arrivals: 0 };
   traffic = new MailboxTraffic();
   now = 0;
 });
@@ -70,4 +75,13 @@ test('a sample skips ended tasks whose mailbox no longer exists', () => {
   mailboxes.release(mailboxes.find('gone'));
   traffic.sample(shard, now);
   expect(traffic.busiest()).toBe('hot');
+});
+
+test('direct results count for the mailboxes of the tasks, also if a sample finds only results', () => {
+  const random = new SeededRandom(1);
+  for (let round = 0; round < 5; round++) {
+    run(1, () => (random.chance(0.5) ? 'type:ocr~3' : 'reply:web#1'));
+    run(1, () => 'reply:web#1');
+  }
+  expect(traffic.shares()).toEqual([{ mailbox: 'type:ocr~3', share: expect.closeTo(1) }]);
 });
