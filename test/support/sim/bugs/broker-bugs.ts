@@ -98,7 +98,7 @@ export const BROKER_BUGS: Readonly<Record<string, PlantedBug>> = {
   'the log is truncated past a result that was not forwarded': {
     plant: () => replace(Outbox, 'oldest', () => Infinity),
     simulation: 'worlds',
-    hint: 26,
+    hint: 5,
   },
   'the log is truncated past a live task': {
     plant: () => replace(RetainedRecords, 'oldest', () => NONE),
@@ -240,7 +240,7 @@ export const BROKER_BUGS: Readonly<Record<string, PlantedBug>> = {
         Object.assign(self, { options: { ...self.options, forward } });
       }),
     simulation: 'worlds',
-    hint: 10,
+    hint: 15,
   },
   'a task that is copied forward loses its attempts': {
     plant: () =>

@@ -1318,6 +1318,8 @@ export class Ledger implements Observer {
       copy = new TaskHistory({ ...history.fields, to: mailbox }, true, history.scattered);
       copy.purgeRequested = history.purgeRequested;
       copy.receivedAt = history.receivedAt;
+      // A backup may have the result of a copy that expired at its source, where no client saw the copy or the result.
+      copy.rejected = history.isRestored && history.rejected;
       copy.broadcast = history;
       this.histories.set(key, copy);
     }
