@@ -186,7 +186,8 @@ export class LogWriter {
    * leases, so that it does not cost a commit of its own.
    */
   touchLater(): void {
-    this.touchIn(LEASE_MS);
+    if (this.batch.record.length > RECORD_BYTES) this.touch();
+    else this.touchIn(LEASE_MS);
   }
 
   /** Whether writes wait for the group commit window. A quiet shard never waits, however busy the others are. */

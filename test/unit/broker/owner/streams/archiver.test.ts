@@ -166,3 +166,13 @@ test('the release of a stored record joins the next record of the log', () => {
     ['tasks', 'owner'],
   ]);
 });
+
+test('held records that expire together are released in records of the usual size', () => {
+  const fixture = new ArchiverFixture({ records: undefined });
+  for (let count = 0; count < 2000; count++) fixture.end(String(count).padEnd(250, '-'));
+  fixture.clock.advance(60_000);
+  const append = jest.spyOn(fixture.log, 'append');
+  fixture.wait(1);
+  expect(fixture.pending).toEqual([]);
+  expect(Math.max(...append.mock.calls.map(([, { bytes }]) => bytes.length))).toBeLessThan(200 * 1024);
+});
