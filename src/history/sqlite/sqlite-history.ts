@@ -23,6 +23,8 @@ import { StoreThread } from './thread.ts';
 const GROUP_BYTES = 8 * 1024 * 1024;
 /** The least time between the starts of two group commits, in milliseconds. A commit costs as much as ten records. */
 const PACE_MS = 20;
+/** No pause follows a group of this many records. A shard has few writes in flight, so the pause would limit its rate. */
+const LARGE_GROUP = 128;
 
 /** The options of {@link SqliteHistory.open}. */
 export interface SqliteHistoryOptions extends StoreSettings {
@@ -132,7 +134,7 @@ export class SqliteHistory implements RecordStore {
     while (puts.length > 0) {
       const nextAt = clock.elapsed() + PACE_MS;
       const group = this.nextGroup();
-      const isBehind = puts.length > 0;
+      const isBehind = puts.length > 0 || group.length >= LARGE_GROUP;
       const error = await this.putRecords(group).then(() => undefined, toHubError);
       for (const { done } of group) done(error);
       if (!isBehind && clock.elapsed() < nextAt) await sleep(clock, nextAt - clock.elapsed());
