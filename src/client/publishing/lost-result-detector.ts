@@ -47,6 +47,14 @@ export class LostResultDetector {
     this.scheduleCheck(FIRST_CHECK_MS, false);
   }
 
+  /**
+   * Like {@link begin}, for a task that the request has created under a caller-chosen id. Its result is pushed unless it is
+   * purged or discarded, so the first check is in a minute.
+   */
+  beginLate(): void {
+    if (!this.cancelled && !this.timer) this.scheduleCheck(MAX_INTERVAL_MS, false);
+  }
+
   /** Ends the checks. Called when the request has ended. */
   cancel(): void {
     this.cancelled = true;

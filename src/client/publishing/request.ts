@@ -169,6 +169,7 @@ export class Request {
     this.awaitsPush = duplicate === false;
     this.mayBeKept ||= duplicate === true;
     this.deps.responder?.run().catch((error: unknown) => this.answeringFailed(error));
+    if (duplicate === false && this.task.hasChosenId) this.lostResultDetector.beginLate();
     if (duplicate === false || !this.isWanted) return;
     this.lostResultDetector.begin();
     if (this.task.parent !== undefined) this.deps.inbox.claim(this.task.to, this.task.id);

@@ -495,6 +495,22 @@ describe('Hub.request', () => {
     await broker.close(hub);
   });
 
+  test('a request that has created its task under a chosen id fails if the task is purged', async () => {
+    const broker = new FakeBroker();
+    const hub = await broker.connected();
+    broker.autoReplies.published = false;
+    const [request] = await requested(broker, hub, 'a');
+    const failed = jest.fn();
+    request!.catch(failed);
+    const { batch } = broker.link.frames.flatMap(({ publish }) => publish)[0]!;
+    broker.link.send({ publishAck: [{ batch, created: [0] }] });
+    broker.link.answer = { task: { taskId: 'a', state: TaskState.CANCELLED } };
+    await broker.pass(100_000);
+    expect(failed).toHaveBeenCalledWith(expect.objectContaining({ code: 'conflict' }));
+    await broker.close(hub);
+    expect(broker.clock.pending).toBe(0);
+  });
+
   test("concurrent task lookups are limited, so that thousands of requests don't overload the broker", async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
