@@ -65,8 +65,8 @@ export class Page<T> {
 }
 
 /**
- * Merges the pages that several brokers returned for the same request into one. The items of each are sorted by key,
- * and no item occurs twice.
+ * Merges the pages that several brokers returned for the same request into one. The items of each are sorted by key.
+ * Items with the same key stay on one page, because the next page begins after that key.
  */
 export function mergedPage<T>(
   pages: readonly { readonly items: readonly T[]; readonly nextPageToken: string }[],
@@ -75,8 +75,8 @@ export function mergedPage<T>(
 ): { readonly items: T[]; readonly nextPageToken: string } {
   const keyed = pages.flatMap(({ items }) => items.map((item) => ({ key: keyOf(item), item })));
   keyed.sort(byKey);
-  const page = keyed.slice(0, pageSize(request.pageSize));
-  const last = page.at(-1);
+  const last = keyed.slice(0, pageSize(request.pageSize)).at(-1);
+  const page = keyed.filter(({ key }) => key <= last!.key);
   const more = keyed.length > page.length || pages.some(({ nextPageToken }) => nextPageToken !== '');
   return { items: page.map(({ item }) => item), nextPageToken: last && more ? tokenOf(last.key) : '' };
 }

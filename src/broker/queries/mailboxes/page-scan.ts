@@ -51,6 +51,10 @@ export function* findMailboxPage(
       if (owner.state.mailboxes.find(name) < 0) offer(owner, name, 0);
   for (const found of first.finish()) page.offer(mailboxKey(request, found.name, found.held), () => found);
   const { items, nextPageToken } = page.finish();
+  // A reply queue may be in several shards, and the next page begins after its name.
+  const last = fullestFirst ? undefined : items.at(-1);
+  for (const owner of owners)
+    if (last && owner.state.mailboxes.find(last.name) >= 0) items.push({ ...last, owner });
   // A mailbox that was deleted and created again during the scan may have been found twice.
   const distinct = new Map(items.map((found) => [`${found.owner.shard} ${found.name}`, found]));
   return { items: [...distinct.values()], nextPageToken };

@@ -1,7 +1,11 @@
 import { create } from '@bufbuild/protobuf';
 import { describe, expect, test } from '@jest/globals';
 import { BulkOperations } from '../../../../../src/broker/admin/bulk-operations.ts';
-import { PurgeMailboxRequestSchema } from '../../../../../src/wire/gen/agenthub/v1/admin_pb.ts';
+import { MailboxList } from '../../../../../src/broker/queries/mailboxes/list.ts';
+import {
+  ListMailboxesRequestSchema,
+  PurgeMailboxRequestSchema,
+} from '../../../../../src/wire/gen/agenthub/v1/admin_pb.ts';
 import type { SimClient } from '../../../../support/sim/fakes/sim-brokers.ts';
 import { SimBrokers } from '../../../../support/sim/fakes/sim-brokers.ts';
 
@@ -270,6 +274,23 @@ describe.each(['the owner of the tasks', 'another broker'] as const)(
         world.clock.advance(5);
       }
       expect(purged).toBe(2n);
+    });
+
+    test('a page of mailboxes that ends with a reply queue counts its results in all shards', async () => {
+      const { world, mailboxes, request } = setUpDirect({ window: 1 });
+      const [list] = world.brokers.map(({ broker }) => new MailboxList(broker, world.clock));
+      request(times(3, mailboxes));
+      world.clock.advance(3000);
+      let counts: bigint[] | undefined;
+      const page = create(ListMailboxesRequestSchema, { prefix: 'reply:ann#', pageSize: 1 });
+      void list
+        .list({ namespace: '', request: page })
+        .then((response) => (counts = response.mailboxes.map(({ queued, running }) => queued + running)));
+      for (let step = 0; step < 100 && counts === undefined; step++) {
+        await Promise.resolve();
+        world.clock.advance(5);
+      }
+      expect(counts).toEqual([9n]);
     });
 
     test('the bindings of a session that has stopped publishing are removed', () => {
