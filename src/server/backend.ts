@@ -14,7 +14,7 @@ import { MemoryLog } from '../log/memory.ts';
 import { NatsCredentials } from '../nats/credentials.ts';
 import { NatsMetrics } from '../nats/metrics.ts';
 import type { Logger } from '../std/logger.ts';
-import { packageVersion, systemClock as clock, systemRandom as random } from '../std/system.ts';
+import { packageVersion, brokerClock as clock, systemRandom as random } from '../std/system.ts';
 import { withRetry } from './retry.ts';
 import { openSpans } from './tracing.ts';
 

@@ -6,7 +6,7 @@ import { NatsSearchIndex } from '../history/nats/search-index.ts';
 import { HistoryStreams } from '../history/nats/streams.ts';
 import { messageOf, toHubError } from '../std/errors.ts';
 import type { Logger } from '../std/logger.ts';
-import { systemClock as clock } from '../std/system.ts';
+import { brokerClock as clock } from '../std/system.ts';
 import type { Backend } from './backend.ts';
 
 /** The stores of a cluster's history. Both are `undefined` if NATS refuses their streams. */

@@ -14,7 +14,7 @@ import type { Store } from '../cluster/store.ts';
 import type { Config } from '../config/schema.ts';
 import type { NatsAccess } from '../nats/connection.ts';
 import type { Logger } from '../std/logger.ts';
-import { systemClock as clock, systemRandom as random } from '../std/system.ts';
+import { brokerClock as clock, systemRandom as random } from '../std/system.ts';
 
 /** The cluster of this broker, and its connections to others. A single broker has neither links nor peers. */
 export interface ClusterHandle {

@@ -24,7 +24,7 @@ import type { Timer } from '../std/clock.ts';
 import { sleep } from '../std/clock.ts';
 import type { HubError } from '../std/errors.ts';
 import type { Logger, LogThreshold } from '../std/logger.ts';
-import { stopwatch, systemClock as clock, systemRandom as random } from '../std/system.ts';
+import { stopwatch, brokerClock as clock, systemRandom as random } from '../std/system.ts';
 import type { GrpcServer } from '../transport/grpc/server.ts';
 import type { CertificateReloader } from '../transport/tls/reloader.ts';
 import type { AuthSetup } from './auth.ts';

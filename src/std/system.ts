@@ -18,6 +18,12 @@ const LIMITS = '/proc/self/limits';
  */
 export const systemClock: Clock = createSystemClock();
 
+/**
+ * The clock of a broker, which runs all `soon` callbacks of one tick in a single immediate. Node.js runs microtasks after
+ * each immediate, and the NATS client writes to its socket in a microtask, so each immediate would cost a system call.
+ */
+export const brokerClock: Clock = { ...systemClock, soon: createTickQueue() };
+
 /** A cryptographically strong random number generator. */
 export const systemRandom: Random = createSystemRandom();
 
@@ -62,6 +68,18 @@ function createSystemClock(): Clock {
     soon(run) {
       setImmediate(run);
     },
+  };
+}
+
+function createTickQueue(): Clock['soon'] {
+  let queue: (() => void)[] = [];
+  const runAll = (): void => {
+    const callbacks = queue;
+    queue = [];
+    for (const run of callbacks) run();
+  };
+  return (run) => {
+    if (queue.push(run) === 1) setImmediate(runAll);
   };
 }
 
