@@ -693,7 +693,7 @@ export class Hub implements AsyncDisposable {
   private withDerivedId(outgoing: OutgoingTask, idOf: IdDerivation): OutgoingTask {
     const derivedId = idOf(outgoing);
     this.chosenIds.set(derivedId, true);
-    return { ...outgoing, id: derivedId, hasChosenId: true };
+    return { ...outgoing, id: derivedId, hasChosenId: true, hasDerivedId: true };
   }
 
   /** The agent that gets the results: the given one, that of the connection, or a name unique to the connection. */

@@ -425,6 +425,8 @@ function repeatOf(repeat: Repetition): TaskFields['repeat'] {
 export interface OutgoingTask extends TaskFields {
   /** Whether the caller chose the id, which may then be in use already. */
   readonly hasChosenId: boolean;
+  /** Whether the id was derived from the parent, so that no task of another tree has it. */
+  readonly hasDerivedId?: boolean;
   /** The payload, if it has yet to be uploaded. */
   readonly upload?: Upload | undefined;
   /** Gives a sub-task its id after the upload, because the id depends on the checksum. */

@@ -169,7 +169,11 @@ export class Request {
     this.awaitsPush = duplicate === false;
     this.mayBeKept ||= duplicate === true;
     this.deps.responder?.run().catch((error: unknown) => this.answeringFailed(error));
-    if (duplicate === false && this.task.hasChosenId) this.lostResultDetector.beginLate();
+    if (duplicate === false && this.task.hasChosenId) {
+      // A sub-task is reported as new if its tree lacks it, although another task in its mailbox may have its id.
+      if (this.task.parent !== undefined && !this.task.hasDerivedId) this.lostResultDetector.begin();
+      else this.lostResultDetector.beginLate();
+    }
     if (duplicate === false || !this.isWanted) return;
     this.lostResultDetector.begin();
     if (this.task.parent !== undefined) this.deps.inbox.claim(this.task.to, this.task.id);
