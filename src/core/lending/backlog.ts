@@ -5,8 +5,12 @@ const LIFETIME_SHARE = 1 / 4;
 /** How far the time of an announced backlog may be behind, as a share of its patience. */
 const TOLERANCE = 1 / 4;
 
+/** The priority of a backlog whose next task depends on the worker. It is outside the range of task priorities. */
+export const UNKNOWN_PRIORITY = 255;
+
 /** How urgently a partition needs a worker, judged by its next task. */
 export interface Backlog {
+  /** The task's priority, or {@link UNKNOWN_PRIORITY}. */
   readonly priority: number;
   /** When the task was accepted, in Unix milliseconds. */
   readonly since: number;
@@ -42,7 +46,8 @@ export interface Contender {
 
 /**
  * Chooses the partition that a worker serves next: the highest priority, and then the earliest task, with a lead for local
- * partitions. If a partition of that priority takes turns, the first candidate of that priority wins instead.
+ * partitions. If a partition of that priority takes turns, the first candidate of that priority wins instead. A
+ * partition of {@link UNKNOWN_PRIORITY} takes turns with those of the highest priority, so that neither side starves.
  *
  * @param candidates ordered by their last turn
  */
@@ -52,6 +57,7 @@ export function mostUrgent<T>(
 ): T | undefined {
   let priority = -1;
   let first: T | undefined;
+  let firstUnknown: T | undefined;
   let earliest: T | undefined;
   let earliestAt = Infinity;
   let takesTurns = false;
@@ -59,9 +65,14 @@ export function mostUrgent<T>(
     const contender = contenderOf(candidate);
     const backlog = contender?.backlog;
     if (!backlog || backlog.priority < priority) continue;
+    if (backlog.priority === UNKNOWN_PRIORITY) {
+      firstUnknown ??= candidate;
+      first ??= candidate;
+      continue;
+    }
     if (backlog.priority > priority) {
       priority = backlog.priority;
-      first = candidate;
+      first = firstUnknown ?? candidate;
       earliestAt = Infinity;
       takesTurns = false;
     }
@@ -71,5 +82,5 @@ export function mostUrgent<T>(
     earliestAt = at;
     earliest = candidate;
   }
-  return takesTurns ? first : earliest;
+  return takesTurns || firstUnknown !== undefined ? first : earliest;
 }

@@ -194,9 +194,14 @@ export class ReadyQueues {
     }
   }
 
-  /** Whether the tasks of each priority leave the mailbox in order of acceptance: none is parked, and none takes turns. */
-  isInOrder(mailbox: number): boolean {
-    return !this.parked.has(mailbox) && !this.fairTurns.covers(mailbox);
+  /** Whether the mailbox has tasks that {@link peek} skips. */
+  hasParked(mailbox: number): boolean {
+    return this.parked.has(mailbox);
+  }
+
+  /** Whether the tasks of the mailbox are ordered by their fairness keys instead of their acceptance. */
+  takesTurns(mailbox: number): boolean {
+    return this.fairTurns.covers(mailbox);
   }
 
   /** The next task of the mailbox that is not parked, or `NONE`. The task is not removed. */

@@ -165,6 +165,17 @@ test('a task that no worker accepts neither blocks other types nor causes traffi
   expect(linkBytes(world, 6000)).toBeLessThanOrEqual(1.2 * idle);
 });
 
+test('a task that waits for the only worker of its type does not starve beside an idle worker of another type', () => {
+  const { world, a, b } = setUp();
+  world.addWorker(a, 1, ['png']);
+  world.addWorker(a, 1, ['pdf']);
+  world.publish(b, 20, { type: 'png', workMs: 50 });
+  world.pass(20);
+  const [job] = world.publish(a, 1, { type: 'png' });
+  world.pass(200);
+  expect(job.worker).toBeDefined();
+});
+
 test('a throttled partition leaves the credit to others', () => {
   const throttles = new Throttles([{ mailboxes: CAPABILITY, max: 1, perMs: 0 }]);
   const { world, a, b, c } = setUp({ throttles });

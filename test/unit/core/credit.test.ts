@@ -2,7 +2,13 @@ import { describe, expect, test } from '@jest/globals';
 import fc from 'fast-check';
 import { CreditWindow } from '../../../src/core/credit.ts';
 import type { Backlog } from '../../../src/core/lending/backlog.ts';
-import { isOutdated, LOCAL_LEAD_MS, mostUrgent, patienceOf } from '../../../src/core/lending/backlog.ts';
+import {
+  isOutdated,
+  LOCAL_LEAD_MS,
+  mostUrgent,
+  patienceOf,
+  UNKNOWN_PRIORITY,
+} from '../../../src/core/lending/backlog.ts';
 import { SharedWindow } from '../../../src/core/lending/shared-window.ts';
 import { VirtualClock } from '../../support/clock.ts';
 
@@ -98,6 +104,8 @@ describe('the urgency of partitions', () => {
     ['an old remote task of a lower priority', {}, { since: 0, priority: 0 }, 'local'],
     ['a later remote task whose turn it is', { takesTurns: true }, { since: 9000 }, 'remote'],
     ['turns at a lower priority', {}, { priority: 0, takesTurns: true }, 'local'],
+    ['an unknown priority whose turn it is', { priority: 4 }, { priority: UNKNOWN_PRIORITY }, 'remote'],
+    ['an unknown priority that has had its turn', { priority: UNKNOWN_PRIORITY }, { priority: 0 }, 'remote'],
   ])('%s', (_, local, remote, winner) => {
     const contenders = {
       remote: { isLocal: false, backlog: { ...BACKLOG, ...remote } },

@@ -26,8 +26,8 @@ export interface PartitionWorkersOptions {
   readonly balance: Balance;
   /** The number of tasks that may be delivered now. */
   readonly waiting: () => number;
-  /** The current backlog, given the previous one. */
-  readonly backlog: (previous: Backlog | undefined) => Backlog | undefined;
+  /** The current backlog; `undefined` if no task is ready. */
+  readonly backlog: () => Backlog | undefined;
   /** Whether the worker's session can accept a delivery. If not, {@link PartitionWorkers.resume} follows later. */
   readonly isReady: (worker: Consumer) => boolean;
   /** Dispatches the partition after a response. Returns false if the shard can't deliver now. */
@@ -57,7 +57,6 @@ export class PartitionWorkers implements BorrowingPartition<Consumer> {
   /** The number of requests at each gateway that has any. */
   private readonly gateways = new Map<LendingGateway, number>();
   private announced: Backlog | undefined;
-  private latest: Backlog | undefined;
   /** The number of requests that wait for their responses, and the sum of their sizes. */
   private awaited = 0;
   private expected = 0;
@@ -88,7 +87,7 @@ export class PartitionWorkers implements BorrowingPartition<Consumer> {
   }
 
   get backlog(): Backlog | undefined {
-    return (this.latest = this.options.backlog(this.latest));
+    return this.options.backlog();
   }
 
   /** Adds a worker, and reports the leases that it already holds. */

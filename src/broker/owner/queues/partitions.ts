@@ -1,14 +1,17 @@
 import type { Backlog } from '../../../core/lending/backlog.ts';
-import { LOCAL_LEAD_MS, patienceOf } from '../../../core/lending/backlog.ts';
+import { LOCAL_LEAD_MS, patienceOf, UNKNOWN_PRIORITY } from '../../../core/lending/backlog.ts';
 import type { ReadyQueues } from '../../../core/shard/ready-queues.ts';
 import type { ShardState } from '../../../core/shard/state.ts';
 import type { Balance } from '../../../core/shard/subscription.ts';
-import { Flag, NONE } from '../../../core/shard/task-table.ts';
+import { Flag } from '../../../core/shard/task-table.ts';
 import type { Clock } from '../../../std/clock.ts';
 import type { Consumer } from '../delivery/consumer.ts';
 import type { CreditWindows } from './credit-windows.ts';
 import type { PartitionWorkersOptions } from './partition-workers.ts';
 import { PartitionWorkers } from './partition-workers.ts';
+
+/** The backlog of a partition in which some tasks wait for other workers than the rest. */
+const PARKED_BACKLOG: Backlog = { priority: UNKNOWN_PRIORITY, since: 0, patienceMs: 0, takesTurns: true };
 
 /** Options of {@link Partitions}. */
 export interface PartitionsOptions extends Pick<PartitionWorkersOptions, 'answered'> {
@@ -71,7 +74,7 @@ export class Partitions {
       balance,
       answered,
       waiting: () => ready.count(mailbox),
-      backlog: (previous) => this.backlogOf(mailbox, previous),
+      backlog: () => this.backlogOf(mailbox),
       isReady: (worker) => {
         windows.fill(worker);
         return worker.sink.ready(worker);
@@ -81,12 +84,11 @@ export class Partitions {
     return workers;
   }
 
-  private backlogOf(mailbox: number, previous: Backlog | undefined): Backlog | undefined {
+  private backlogOf(mailbox: number): Backlog | undefined {
     const { state, ready, clock } = this.options;
     if (ready.count(mailbox) === 0) return undefined;
+    if (ready.hasParked(mailbox)) return PARKED_BACKLOG;
     const slot = ready.peek(mailbox);
-    // All tasks are parked.
-    if (slot === NONE) return { priority: 0, since: 0, patienceMs: 0, ...previous, takesTurns: true };
     const { priority, accepted, deadline, flags } = state.tasks;
     const since = accepted[slot]!;
     return {
@@ -94,7 +96,7 @@ export class Partitions {
       since,
       patienceMs: patienceOf(flags[slot]! & Flag.deadline ? deadline[slot]! - since : Infinity),
       // After the clock was set back, the task would seem younger than all others for a long time.
-      takesTurns: !ready.isInOrder(mailbox) || since > clock.now() + LOCAL_LEAD_MS,
+      takesTurns: ready.takesTurns(mailbox) || since > clock.now() + LOCAL_LEAD_MS,
     };
   }
 }
