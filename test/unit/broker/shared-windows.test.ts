@@ -190,6 +190,30 @@ test('a throttled partition leaves the credit to others', () => {
   expect([...worker.held.values()].map(({ id }) => id)).toEqual([other.id, jobs[1].id]);
 });
 
+test('a partition keeps its turn while it asks for a shared limit', () => {
+  const throttles = new Throttles([{ mailboxes: CAPABILITY, max: 100, perMs: 0, shared: 'api' }]);
+  const { world, a, c } = setUp({ throttles });
+  world.addWorker(c, 1);
+  const earlier = world.publish(a, 6, { workMs: 400 });
+  world.pass(1000);
+  world.publish(c, 6, { workMs: 400 });
+  world.pass(1300);
+  expect(earlier.filter(({ worker }) => !worker)).toEqual([]);
+});
+
+test('a shared limit below the window lets the tasks of all partitions run one by one', () => {
+  const throttles = new Throttles([{ mailboxes: CAPABILITY, max: 1, perMs: 0, shared: 'api' }]);
+  const { world, a, b, c, held } = setUp({ throttles });
+  const worker = world.addWorker(a, 3);
+  const jobs = [b, c].flatMap((owner) => world.publish(owner, 2));
+  for (let left = jobs.length; left > 0; left--) {
+    world.pass(200);
+    expect(held()).toEqual([1]);
+    worker.finish();
+  }
+  expect(jobs.filter(({ isDone }) => !isDone)).toEqual([]);
+});
+
 test('a changed window applies to all partitions together', () => {
   const { world, a, held } = setUp();
   const worker = world.addWorker(a, 2);

@@ -278,10 +278,15 @@ export class Dispatcher {
 
   private readonly dispatch = (mailbox: number): void => {
     this.deliverReady(mailbox);
-    // If the round of its namespace is over, a partition keeps its loans for the next one.
-    if (this.sent <= this.maxBytes || this.options.ready.count(mailbox) === 0)
-      this.options.partitions.of(mailbox)?.dispatched();
+    this.options.partitions.of(mailbox)?.dispatched(this.continuesSoon(mailbox));
   };
+
+  /** Whether the mailbox waits only for the next round of its namespace, or for a response about a shared limit. */
+  private continuesSoon(mailbox: number): boolean {
+    const { ready, throttling } = this.options;
+    if (ready.count(mailbox) === 0) return false;
+    return this.sent > this.maxBytes || throttling.gate(mailbox)?.awaitsGrant === true;
+  }
 
   private deliverReady(mailbox: number): void {
     const { state, ready, subscriptions, replyQueues, transitions, prefetcher } = this.options;

@@ -113,6 +113,11 @@ export class Gate {
     return isAllowed;
   }
 
+  /** Whether a task waits for the first response about a shared limit, which usually takes one round trip. */
+  get awaitsGrant(): boolean {
+    return this.meters.values().some(({ credit }) => credit?.awaitsResponse);
+  }
+
   /** Counts a delivery. With a slot, the task runs until {@link ended}. */
   start(cost: number, slot?: number): void {
     const now = this.options.clock.elapsed();

@@ -168,18 +168,22 @@ export class PartitionWorkers implements BorrowingPartition<Consumer> {
     if (!this.options.answered(borrower.consumer)) this.dispatched();
   }
 
-  /** Call after each dispatch of the partition. Repays the loans, and tells the gateways about the backlog. */
-  dispatched(): void {
+  /**
+   * Call after each dispatch of the partition. Repays the loans, and tells the gateways about the backlog. A dispatch that
+   * `continuesSoon` keeps the loans that are not used up, because the partition would otherwise lose its turn each time.
+   */
+  dispatched(continuesSoon = false): void {
     const waiting = this.options.waiting();
     if (waiting === 0) this.misses = this.declined = 0;
     if (this.gateways.size > 0) this.announce();
     if (this.loans.size === 0) return;
     for (const borrower of this.loans) {
+      if (continuesSoon && borrower.loan > 0) continue;
       const wanted = borrower.loan > 0 ? 0 : this.queuedSize(borrower, waiting);
       if (borrower.request === 'queued') this.setRequest(borrower, wanted > 0 ? 'queued' : 'none', wanted);
       borrower.repay();
+      this.loans.delete(borrower);
     }
-    this.loans.clear();
   }
 
   private readonly isReady = ({ consumer }: Member): boolean => this.options.isReady(consumer);

@@ -53,6 +53,11 @@ export class SharedCredit {
     this.options = options;
   }
 
+  /** Whether a request lacks credit, and has not been refused yet. The mailbox is dispatched after the response. */
+  get awaitsResponse(): boolean {
+    return this.needs > 0 && !this.isWaiting && !this.covers(this.needs);
+  }
+
   /** Whether there is credit for this amount. If not, asks for enough to start up to `tasks` such tasks. */
   request(amount: number, tasks: number, claimant = ANY_ROOT): boolean {
     const isNew = !this.isWaiting || claimant.rank !== this.claimant.rank;
