@@ -12,7 +12,7 @@ import type { LocalSession } from './sessions/registry.ts';
 const BATCH_SHARE = 0.1;
 /** This many sessions may always follow their owner at once. */
 const MIN_OWNER_BATCH = 20;
-/** The minimum time between two redirects of a session, in milliseconds, unless it follows a shard that has moved. */
+/** The minimum time between two redirects of a session, in milliseconds, unless the broker's shards have changed. */
 const COOLDOWN_MS = 30_000;
 /** The minimum age of a session before it is redirected, in milliseconds. */
 const MIN_AGE_MS = 2_000;
@@ -41,6 +41,12 @@ interface Candidate {
   readonly received: number;
 }
 
+/** A time on the monotonic clock, and the shards that this broker served then. */
+interface Moment {
+  readonly at: number;
+  readonly shards: Broker['owners'];
+}
+
 /** A broker that sessions can be redirected to. */
 interface Peer extends BrokerLoad {
   readonly address: string;
@@ -53,10 +59,11 @@ interface Peer extends BrokerLoad {
  */
 export class SessionBalancer {
   private readonly options: SessionBalancerOptions;
-  private readonly redirects = new Map<string, { readonly to: string; readonly at: number }>();
+  /** The last redirect of each session, for {@link COOLDOWN_MS}. */
+  private readonly redirects = new Map<string, Moment>();
   private workers: LoadReport['workers'];
   /** Since when this broker has been overloaded, with the same shards and without moving a session. */
-  private overload: { readonly since: number; readonly shards: Broker['owners'] } | undefined;
+  private overload: Moment | undefined;
 
   constructor(options: SessionBalancerOptions) {
     this.options = options;
@@ -71,7 +78,7 @@ export class SessionBalancer {
   rebalance(): void {
     const { broker, clock, mode } = this.options;
     if (mode === 'stay' || broker.phase !== 'ready') return;
-    const now = clock.now();
+    const now = clock.elapsed();
     for (const [session, { at }] of this.redirects)
       if (now - at > COOLDOWN_MS) this.redirects.delete(session);
     const self = this.loadOf(broker.id);
@@ -94,10 +101,11 @@ export class SessionBalancer {
 
   /** Redirects sessions to the owner of their mailboxes, the busiest first. */
   private followOwners(candidates: readonly Candidate[], peers: readonly Peer[]): void {
+    const { owners } = this.options.broker;
     const byId = new Map(peers.map((peer) => [peer.id, peer]));
     const moves = candidates.flatMap(({ session, role, published, received }) => {
       const to = role.kind === 'bound' ? byId.get(role.broker) : undefined;
-      if (!to || !this.canMove(session) || this.redirects.get(session.session)?.to === to.id) return [];
+      if (!to || !this.canMove(session) || this.redirects.get(session.session)?.shards === owners) return [];
       return [{ session, to, tasks: published + received }];
     });
     moves.sort((a, b) => b.tasks - a.tasks);
@@ -164,8 +172,8 @@ export class SessionBalancer {
     const { broker, clock } = this.options;
     const now = clock.elapsed();
     if (!peers.some((peer) => isOverloaded(self, peer))) this.overload = undefined;
-    else if (this.overload?.shards !== broker.owners) this.overload = { since: now, shards: broker.owners };
-    return now - (this.overload?.since ?? now) >= OVERLOAD_HOLD_MS;
+    else if (this.overload?.shards !== broker.owners) this.overload = { at: now, shards: broker.owners };
+    return now - (this.overload?.at ?? now) >= OVERLOAD_HOLD_MS;
   }
 
   /** Redirects some sessions to the broker with the fewest, or in the mode `capacity` with the lowest load score. */
@@ -207,8 +215,9 @@ export class SessionBalancer {
     return this.canMove(session) && !this.redirects.has(session.session);
   }
 
-  private redirect(session: LocalSession, { id, address }: Peer): void {
-    this.redirects.set(session.session, { to: id, at: this.options.clock.now() });
+  private redirect(session: LocalSession, { address }: Peer): void {
+    const { broker, clock } = this.options;
+    this.redirects.set(session.session, { at: clock.elapsed(), shards: broker.owners });
     session.goAway(REASON, 0, false, address);
   }
 }

@@ -109,10 +109,17 @@ describe('the session balancers of a cluster', () => {
     const model = new SessionModel(3);
     model.connect(10, 0, { mailbox: 'clerk' });
     for (const owner of [1, 0, 2]) {
-      model.owners[0] = owner;
+      model.moveShard(0, owner);
       model.run(1);
       expect(model.sessions[owner]).toBe(10);
     }
+  });
+
+  test('a worker whose tasks come in bursts from several brokers leaves each one once in 30 s', () => {
+    const model = new SessionModel(3);
+    const bursts = [1, 0, 2, 0, 1, 0, 2, 0, 1, 0].values();
+    model.connect(1, 0, { mailbox: 'clerk', received: () => [0, 0, 0].with(bursts.next().value!, 50) });
+    expect(model.run(10)).toBe(2);
   });
 
   test('a client that does not follow is redirected once in 30 s', () => {
