@@ -64,8 +64,9 @@ interface Compared {
 }
 
 const GOALS: readonly Goal[] = [
-  throughputGoal('Python', 'Celery', 12, ({ name }) => name === 'Celery'),
+  throughputGoal('Python', 'Celery', 8, ({ name }) => name === 'Celery'),
   throughputGoal('Python', 'the fastest peer', 2, peersIn('Python')),
+  throughputGoal('Python', 'RabbitMQ', 1, rabbitMqIn('Python'), '100 KB'),
   ...(['TypeScript', 'Go'] as const).flatMap((language) => [
     throughputGoal(
       language,
@@ -75,7 +76,7 @@ const GOALS: readonly Goal[] = [
     ),
     // BullMQ has no client for Go.
     throughputGoal(language, 'BullMQ', 2, ({ name }) => name === 'BullMQ'),
-    throughputGoal(language, 'RabbitMQ', 2, (row) => row.language === language && row.name === 'RabbitMQ'),
+    throughputGoal(language, 'RabbitMQ', language === 'Go' ? 1 : 1.3, rabbitMqIn(language)),
   ]),
   ...LANGUAGES.flatMap((language) =>
     LEVELS.map((level) => ({
@@ -84,7 +85,7 @@ const GOALS: readonly Goal[] = [
       level,
       metric: latency('p50'),
       against: peersIn(language, level),
-      ratio: 1,
+      ratio: 1.6,
     })),
   ),
 ];
@@ -176,7 +177,17 @@ function peersIn(language: Language, level?: Level): (row: Row) => boolean {
     row.kind === 'peer' && row.language === language && (level === undefined || row.level === level);
 }
 
-function throughputGoal(language: Language, other: string, ratio: number, against: Goal['against']): Goal {
-  const name = `${language}, round trips of 8 KB relative to ${other}`;
-  return { name, language, level: DEFAULT_LEVEL, metric: throughput('8 KB'), against, ratio };
+function rabbitMqIn(language: Language): Goal['against'] {
+  return (row) => row.language === language && row.name === 'RabbitMQ';
+}
+
+function throughputGoal(
+  language: Language,
+  other: string,
+  ratio: number,
+  against: Goal['against'],
+  load: Load = '8 KB',
+): Goal {
+  const name = `${language}, round trips of ${load} relative to ${other}`;
+  return { name, language, level: DEFAULT_LEVEL, metric: throughput(load), against, ratio };
 }

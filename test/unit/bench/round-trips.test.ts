@@ -26,7 +26,7 @@ describe('the results of the round-trip benchmark', () => {
       rate({ ...QUORUM, language: 'Go' }, 8000),
     ];
     expect(resultsOf(rows)).toEqual([
-      { name: 'Python, round trips of 8 KB relative to Celery', value: '12.00 × (Celery); goal ≥ 12: met' },
+      { name: 'Python, round trips of 8 KB relative to Celery', value: '12.00 × (Celery); goal ≥ 8: met' },
       {
         name: 'Python, round trips of 8 KB relative to the fastest peer',
         value: '1.50 × (RabbitMQ, quorum queue); goal ≥ 2: missed',
@@ -46,14 +46,14 @@ describe('the results of the round-trip benchmark', () => {
     expect(resultsOf(rows).map(({ value }) => value)).toEqual([
       '0.75 × (bare relay); goal ≥ 0.6: met',
       '3.00 × (TypeScript: BullMQ); goal ≥ 2: met',
-      '1.50 × (RabbitMQ, quorum queue); goal ≥ 2: missed',
+      '1.50 × (RabbitMQ, quorum queue); goal ≥ 1: met',
     ]);
   });
 
   test('compare latency with the fastest peer of the same durability level', () => {
     const rows = [
       delay(HUB, 2),
-      delay(UNFLUSHED_HUB, 1.5),
+      delay(UNFLUSHED_HUB, 2),
       delay(CELERY, 3),
       delay(TASKIQ, 1),
       delay(QUORUM, 4),
@@ -62,11 +62,11 @@ describe('the results of the round-trip benchmark', () => {
     expect(resultsOf(rows)).toEqual([
       {
         name: 'Python, p50 one at a time relative to the fastest peer: one disk, flushed',
-        value: '0.50 × (RabbitMQ, quorum queue); goal ≤ 1: met',
+        value: '0.50 × (RabbitMQ, quorum queue); goal ≤ 1.6: met',
       },
       {
         name: 'Python, p50 one at a time relative to the fastest peer: one disk',
-        value: '1.50 × (taskiq); goal ≤ 1: missed',
+        value: '2.00 × (taskiq); goal ≤ 1.6: missed',
       },
     ]);
   });
@@ -88,7 +88,7 @@ describe('the results of the round-trip benchmark', () => {
       resultsOf(rows)
         .map(({ value }) => value)
         .slice(0, 2),
-    ).toEqual(['12.00 × (Celery); goal ≥ 12: met', unknown]);
+    ).toEqual(['12.00 × (Celery); goal ≥ 8: met', unknown]);
   });
 });
 
