@@ -96,8 +96,9 @@ export class TaskRpc<Argument, Value> {
     task: TaskName,
     argument: Argument,
     done: Done<TaskResponse<Value>>,
-    { isExpected = false, acceptsEnded = false }: TaskCallOptions = {},
+    options: TaskCallOptions = {},
   ): void {
+    const { isExpected = false, acceptsEnded = false } = options;
     const { broker } = this;
     const { mailbox, id } = task;
     try {
@@ -118,6 +119,7 @@ export class TaskRpc<Argument, Value> {
       const isFound =
         response.presence === Presence.here || (acceptsEnded && response.presence === Presence.ended);
       if (isFound || !(this.mayHaveMoved(response) || isMissing)) return done(undefined, response);
+      if (this.rememberLocal(task, partition)) return this.call(task, argument, done, options);
       const remember = (found: TaskResponse<Value>): void => {
         broker.recentPartitions.set(task, found.foundIn);
         done(undefined, found);
@@ -135,6 +137,19 @@ export class TaskRpc<Argument, Value> {
   ): void {
     const hasRules = !this.broker.shardMap.neverHadRules;
     this.search({ mailbox: '', id, partition: '', namespace, hasRules, argument }, isWanted, done);
+  }
+
+  /**
+   * Returns whether this broker has the task in another partition than the one that was asked, and remembers that partition.
+   * A handler usually runs at the broker of its task, so its calls need no search.
+   */
+  private rememberLocal(task: TaskName, asked: string): boolean {
+    const { shards } = this.router.options;
+    const owners = Array.from({ length: shards.count }, (_, shard) => shards.owner(shard) ?? []).flat();
+    const number = partitionNumberOf(findInPartitions(owners, asked, task.id));
+    if (number === undefined || this.broker.shardMap.neverHadRules) return false;
+    this.broker.recentPartitions.set(task, number);
+    return this.broker.recentPartitions.get(task) !== asked;
   }
 
   /** Asks all shards. They respond at different times, so a task that moves in between takes a second round. */

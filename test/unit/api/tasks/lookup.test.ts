@@ -1,6 +1,7 @@
 import { expect, jest, test } from '@jest/globals';
 import { create } from '@bufbuild/protobuf';
 import { TaskLookup } from '../../../../src/api/tasks/lookup.ts';
+import { findInPartitions } from '../../../../src/broker/tasks/views.ts';
 import type { GetTaskResponse } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import {
   GetTaskRequestSchema,
@@ -72,7 +73,7 @@ test.each([
   'at level $level, a further read of a task with a serial key takes up to $calls calls',
   ({ level, calls }) => {
     const world = new SimBrokers(8, { level });
-    const [gateway, reader] = world.start('a', 'b', 'c');
+    const [gateway, reader, owner] = world.start('a', 'b', 'c');
     const rules = [{ pool: 'default', taskTypes: 'chat', spread: 8 }];
     gateway!.broker.cluster.place({ version: 0, defaultPool: 'default', rules }, () => {});
     world.clock.advance(5000);
@@ -84,9 +85,9 @@ test.each([
     gateway!.connect({ hello: {} }).send({ publish: [{ batch: 1n, tasks }] });
     world.clock.advance(100);
 
-    const mostCalls = ({ broker }: SimBroker): number => {
+    const mostCalls = ({ broker }: SimBroker, read = tasks): number => {
       const call = jest.spyOn(broker.router.options.peers!, 'call');
-      const counts = tasks.map(({ id }) => {
+      const counts = read.map(({ id }) => {
         const done = jest.fn();
         call.mockClear();
         broker.events.read({ mailbox: 'type:chat', id }, { after: 0, wait: false }, done);
@@ -97,6 +98,8 @@ test.each([
       return Math.max(...counts);
     };
     expect(mostCalls(gateway!)).toBe(1);
+    const owned = tasks.filter(({ id }) => findInPartitions(owner!.broker.owners, 'type:chat', id));
+    expect(mostCalls(owner!, owned)).toBe(1);
     expect(mostCalls(reader!)).toBe(3);
     expect(mostCalls(reader!)).toBe(calls);
   },
