@@ -15,8 +15,8 @@ import { Presence, TaskRpc } from '../tasks/task-rpc.ts';
 import type { AddChild } from './child-codecs.ts';
 import { addChildCodec, publishedChildCodec, statusCodec } from './child-codecs.ts';
 import type { PlacementBroker } from './child-placement.ts';
-import { ChildPlacement } from './child-placement.ts';
-import type { EarlierSubtask } from './earlier-subtasks.ts';
+import { ChildPlacement, readdressed } from './child-placement.ts';
+import type { Address } from './earlier-subtasks.ts';
 import { EarlierSubtasks } from './earlier-subtasks.ts';
 import type { Inherited } from './inheritance.ts';
 import { childEntry, inheritedCodec, inheritedFrom } from './inheritance.ts';
@@ -31,10 +31,10 @@ const EXPECTED = { isExpected: true };
 interface Progress {
   /** The owner has read its log to the end. */
   readonly isCurrent?: boolean;
-  /** Whether an earlier sub-task with the same id has given it up; unset until its shard was asked. */
-  readonly isIdFree?: boolean;
-  /** The sub-task, addressed to the shard of its root, if the earlier one keeps its id there. */
-  readonly beside?: AddChild | undefined;
+  /** The shards were asked to free the id of an earlier sub-task. */
+  readonly hasAsked?: boolean;
+  /** Where a task keeps the id nevertheless. */
+  readonly keptAt?: Address | undefined;
 }
 
 /**
@@ -144,7 +144,7 @@ export class ChildCreator {
       const root = { mailbox: call.mailbox, id: call.id, owner, slot };
       const ledger = owner.trees.writer.ledgerOf(slot);
       const known = ledger?.find(mailbox, id);
-      const runsAgain = known && ledger?.runsAgain(known) && progress.isIdFree !== false;
+      const runsAgain = known && ledger?.runsAgain(known) && !progress.keptAt;
       if (known && !runsAgain)
         return owner.afterForwarded(
           () => [known.shard],
@@ -153,18 +153,21 @@ export class ChildCreator {
       if (child.room === Room.none) return respond('unknown');
       // The end of the root has cancelled a sub-task whose own end is not reported yet.
       const outcome = known ? known.outcome || CANCELLED : ledger?.earlierOutcome(mailbox, id);
-      if (outcome !== undefined && progress.isIdFree === undefined) {
+      if (outcome !== undefined && !progress.hasAsked) {
         const task = {
           id,
           root: { mailbox: call.mailbox, id: call.id },
           outcome,
           replays: known?.replays ?? 0,
         };
-        return this.freeId(child, this.placement.besideRoot(child, root), task, (error, freed) =>
-          error ? done(error, undefined) : this.addLocally(call, done, { ...progress, ...freed }),
+        return this.earlier.freeId(this.placement.addressesOf(child, root), task, (error, keptAt) =>
+          error
+            ? done(error, undefined)
+            : this.addLocally(call, done, { ...progress, hasAsked: true, keptAt }),
         );
       }
-      const placed = outcome === undefined ? this.placement.choose(child, root) : (progress.beside ?? child);
+      const placed =
+        outcome === undefined ? this.placement.choose(child, root) : readdressed(child, progress.keptAt);
       try {
         if (!owner.trees.writer.addChild(slot, placed, child.room === Room.overdraft, this.clock.now()))
           return respond('unknown');
@@ -182,21 +185,6 @@ export class ChildCreator {
         () => [placed.node.shard],
         () => respond('created'),
       );
-    });
-  }
-
-  /** Frees the id of an earlier sub-task, which may be in the partition of its id or `beside` its root. */
-  private freeId(
-    child: AddChild,
-    beside: AddChild | undefined,
-    task: Omit<EarlierSubtask, 'partition'>,
-    done: Done<Progress>,
-  ): void {
-    const { node, partition } = beside ?? child;
-    this.earlier.freeId(node.shard, { ...task, partition }, (error, isIdFree) => {
-      if (error) done(error, undefined);
-      else if (isIdFree && beside) this.freeId(child, undefined, task, done);
-      else done(undefined, { isIdFree, beside });
     });
   }
 }

@@ -1,9 +1,11 @@
+import type { Cluster } from '../../cluster/cluster.ts';
 import { namespaceOf, qualified } from '../../core/namespace.ts';
 import { namedPartition } from '../../core/placement/partition-id.ts';
 import { parsePartition } from '../../core/placement/rules.ts';
 import type { ShardMap } from '../../core/placement/shard-map.ts';
 import { Flag } from '../../core/shard/task-table.ts';
 import type { TaskName } from '../../core/task-name.ts';
+import { SUGGESTION_LEVEL } from '../../wire/feature-level.ts';
 import { partitionKey } from '../../wire/native/tasks/task-keys.ts';
 import { entryFlags } from '../../wire/records/entry.ts';
 import type { Ingress } from '../ingress/ingress.ts';
@@ -13,6 +15,7 @@ import type { Owner } from '../owner/owner.ts';
 import { keysOf } from '../owner/tasks/task-fields.ts';
 import type { RecentPartitions } from '../tasks/recent-partitions.ts';
 import type { AddChild } from './child-codecs.ts';
+import type { Address } from './earlier-subtasks.ts';
 import { placedEntry } from './inheritance.ts';
 
 /** About this many unfinished descendants may be in the shard of their root. A wider tree needs all shards. */
@@ -23,6 +26,7 @@ const DERIVED_ID = /^[\da-f]{32}$/;
 
 /** The parts of the broker that {@link ChildPlacement} needs. */
 export interface PlacementBroker {
+  readonly cluster: Pick<Cluster, 'level'>;
   readonly shardMap: ShardMap;
   readonly advisor: Pick<PartitionAdvisor, 'mayStay'>;
   readonly ingress: Pick<Ingress, 'countNamed'>;
@@ -46,35 +50,38 @@ export class ChildPlacement {
     this.broker = broker;
   }
 
-  /**
-   * The sub-task, readdressed to the shard of its root. `undefined` if it is there already, or must stay in the partition
-   * of its key or its id.
-   */
-  besideRoot(child: AddChild, root: LiveRoot): AddChild | undefined {
-    const { shardMap } = this.broker;
-    const { node, entry } = child;
-    const { shard } = root.owner;
-    const mailbox = mailboxOf(child, root);
-    if (node.shard === shard || node.detached || !shardMap.isSplit(mailbox)) return undefined;
-    if (entryFlags(entry, 0) & (Flag.serial | Flag.affinity) || !this.isDerived(node.id)) return undefined;
-    const partitions = shardMap.partitions(mailbox);
-    const number = partitions.findIndex((name) => shardMap.shardOf(name) === shard);
-    if (number < 0) return undefined;
-    const partition = partitions[number]!;
-    const placed = placedEntry(entry, child.partition, partition, number);
-    return { ...child, node: { ...node, shard }, partition, entry: placed };
-  }
-
   /** Chooses the partition of a sub-task whose id the tree has never used. */
   choose(child: AddChild, root: LiveRoot): AddChild {
     const { shardMap, advisor } = this.broker;
+    const { shard, trees } = root.owner;
     const mailbox = mailboxOf(child, root);
-    if (child.room !== Room.enough || !shardMap.isSplit(mailbox)) return child;
+    if (child.node.shard === shard || child.room !== Room.enough || !this.mayMove(child, mailbox))
+      return child;
+    if (child.node.detached || !this.isDerived(child.node.id)) return child;
+    const partitions = shardMap.partitions(mailbox);
     // Roots in fewer shards would leave the other partitions unused.
-    if (shardMap.partitions(root.mailbox).length < shardMap.partitions(mailbox).length) return child;
-    if (root.owner.trees.writer.ledgerOf(root.slot)?.nodes.at(-MAX_BESIDE_ROOT)?.outcome === 0) return child;
-    const beside = this.besideRoot(child, root);
-    return beside && advisor.mayStay(mailbox, beside.partition) ? beside : child;
+    if (shardMap.partitions(root.mailbox).length < partitions.length) return child;
+    if (trees.writer.ledgerOf(root.slot)?.nodes.at(-MAX_BESIDE_ROOT)?.outcome === 0) return child;
+    const partition = partitions.find((name) => shardMap.shardOf(name) === shard);
+    return partition !== undefined && advisor.mayStay(mailbox, partition)
+      ? readdressed(child, { partition, shard })
+      : child;
+  }
+
+  /**
+   * Where an earlier sub-task with the same id may be, beginning with the partition of the id. The shard of the root does
+   * not tell, because the placement rules may have changed since.
+   */
+  addressesOf(child: AddChild, root: TaskName): Address[] {
+    const { shardMap } = this.broker;
+    const mailbox = mailboxOf(child, root);
+    const others = this.mayMove(child, mailbox) ? shardMap.partitions(mailbox) : [];
+    return [
+      { partition: child.partition, shard: child.node.shard },
+      ...others
+        .filter((partition) => partition !== child.partition)
+        .map((partition) => ({ partition, shard: shardMap.shardOf(partition) })),
+    ];
   }
 
   /** Call when a sub-task has been added to its tree, with the partition that it was published for. */
@@ -90,9 +97,24 @@ export class ChildPlacement {
       ingress.countNamed(shard);
   }
 
+  /** Whether the sub-task can be in another partition than the one that it was published for. */
+  private mayMove({ entry }: AddChild, mailbox: string): boolean {
+    const { shardMap, cluster } = this.broker;
+    const hasKey = (entryFlags(entry, 0) & (Flag.serial | Flag.affinity)) !== 0;
+    return !hasKey && shardMap.isSplit(mailbox) && cluster.level >= SUGGESTION_LEVEL;
+  }
+
   private isDerived(id: string): boolean {
     return DERIVED_ID.test(id);
   }
+}
+
+/** The sub-task, addressed to another partition of its capability, if one is given. */
+export function readdressed(child: AddChild, to: Address | undefined): AddChild {
+  if (!to || to.partition === child.partition) return child;
+  const { partition, shard } = to;
+  const entry = placedEntry(child.entry, child.partition, partition, parsePartition(partition)!.number);
+  return { ...child, node: { ...child.node, shard }, partition, entry };
 }
 
 function mailboxOf({ node }: AddChild, root: TaskName): string {

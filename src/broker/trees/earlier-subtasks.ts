@@ -1,6 +1,7 @@
 import { z } from 'zod';
 import { State } from '../../core/shard/task-table.ts';
 import type { Done } from '../../std/done.ts';
+import { allOf, onValue } from '../../std/done.ts';
 import { HubError } from '../../std/errors.ts';
 import { PendingTransition } from '../owner/log/uncommitted.ts';
 import type { Owner } from '../owner/owner.ts';
@@ -14,7 +15,7 @@ import { findTaskIn } from '../tasks/views.ts';
 const RETRY_MS = 200;
 
 const REQUEST = z.object({
-  /** The mailbox or partition that the new sub-task goes to. */
+  /** The mailbox or partition that may have the earlier sub-task. */
   partition: z.string(),
   id: z.string(),
   root: z.object({ mailbox: z.string(), id: z.string() }),
@@ -25,7 +26,13 @@ const REQUEST = z.object({
 });
 
 /** A sub-task of a root's run before its replay. */
-export type EarlierSubtask = z.infer<typeof REQUEST>;
+type EarlierSubtask = z.infer<typeof REQUEST>;
+
+/** A mailbox or a partition, and its shard. */
+export interface Address {
+  readonly partition: string;
+  readonly shard: number;
+}
 
 /** Whether the id is free. Brokers without steps always respond with no bytes. */
 const isFreeCodec: Codec<boolean> = {
@@ -53,9 +60,22 @@ export class EarlierSubtasks {
     });
   }
 
-  /** Calls `done` with true when the id can be published again in that shard, or with false if a task keeps the id. */
-  freeId(shard: number, task: EarlierSubtask, done: Done<boolean>): void {
-    this.rpc.call(shard, task, done);
+  /** Frees the id at all these addresses. Calls `done` with the first one at which a task keeps the id, if any. */
+  freeId(
+    addresses: readonly Address[],
+    task: Omit<EarlierSubtask, 'partition'>,
+    done: Done<Address | undefined>,
+  ): void {
+    allOf<Address, boolean>(
+      addresses,
+      ({ partition, shard }, freed) => this.rpc.call(shard, { ...task, partition }, freed),
+      onValue(done, (areFree) =>
+        done(
+          undefined,
+          addresses.find((_, at) => !areFree[at]),
+        ),
+      ),
+    );
   }
 }
 

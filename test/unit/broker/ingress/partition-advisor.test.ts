@@ -143,7 +143,9 @@ describe('a sub-task', () => {
     const world = start(options);
     const { cluster, a, connect } = world;
     const publisher = connect(a);
-    const id = `0123456789ab~p${[0, 1, 2, 3].find((at) => cluster.ownerOf(`${OCR}~${at}`) === a)}`;
+    const number = [0, 1, 2, 3].find((at) => cluster.ownerOf(`${OCR}~${at}`) === a)!;
+    // With three partitions, the root and its sub-tasks are in different ones.
+    const id = `0123456789ab~p${number + 4}`;
     const worker = a.connect({ hello: {}, attach: [{ attachment: 1, mailbox: OCR, window: 1 }] });
     publisher.publish([{ id }]);
     cluster.clock.advance(500);
@@ -153,7 +155,7 @@ describe('a sub-task', () => {
         parent: { mailbox: OCR, id },
         ...fields,
       }));
-    return { ...world, publisher, worker, id, children, home: `${OCR}~${namedPartition(id)}` };
+    return { ...world, publisher, worker, id, children, home: `${OCR}~${number}` };
   }
 
   test('stays in the shard of its root, where any broker finds it and recognizes a repeat', () => {
@@ -180,15 +182,17 @@ describe('a sub-task', () => {
     expect(queued()).toEqual({ [`dead:reply:${home}`]: 8, 'reply:eve': 8 });
   });
 
-  test('runs again after a replay of its root', () => {
-    const { cluster, a, queued, publisher, worker, children, id } = startTree();
+  test.each([4, 3])('runs again after a replay of its root, with %d partitions by then', (spread) => {
+    const { cluster, setSpread, queued, publisher, worker, children, id } = startTree();
     const tasks = children(8, { keepResult: true, requester: 'eve' });
     publisher.publish(tasks);
     const verdict = { case: 'failed', value: { error: 'no' } } as const;
     const settlements = [{ lease: worker.deliveries[0]!.lease, verdict }];
     worker.send({ detach: [{ attachment: 1 }], settle: [{ batch: 1n, settlements }] });
     cluster.clock.advance(500);
-    const { owner, slot } = findInPartitions(a.broker.owners, OCR, id) as { owner: Owner; slot: number };
+    setSpread(spread);
+    const owners = cluster.brokers.flatMap(({ broker }) => broker.owners);
+    const { owner, slot } = findInPartitions(owners, OCR, id) as { owner: Owner; slot: number };
     owner.tasks.transitions.redrive(slot, cluster.clock.now());
     cluster.clock.advance(500);
     expect(publisher.publish(tasks).ack).toMatchObject({ created: [0], refused: [] });
