@@ -32,6 +32,9 @@ func (b *scriptedBroker) expectRelease() {
 		frame := b.next(func(frame *pb.ClientFrame) bool { return frame.Write != nil || frame.Publish != nil })
 		if frame.Publish != nil {
 			published = true
+			if child := frame.Publish[0].Tasks[0]; child.Parent.PrivateId != (child.Requester != "") {
+				b.t.Error("a request has a private ID, and a publish has none:", child)
+			}
 			b.acknowledge(&pb.PublishAck{Batch: frame.Publish[0].Batch, Created: []uint32{0}})
 			continue
 		}

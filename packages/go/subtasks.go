@@ -44,6 +44,7 @@ func (t *Task) Request(ctx context.Context, input TaskInput, options *SubtaskOpt
 	j := t.job
 	child.Requester, child.KeepResult = j.client.agent, true
 	child.Parent.AnswersQuestions = options.OnQuestion != nil
+	child.Parent.PrivateId = true
 	waits, err := j.beginWait()
 	if err != nil {
 		return nil, err

@@ -641,7 +641,9 @@ type TaskParent struct {
 	// Set by the broker: the root has no budget. Brokers of release 0.2.0 don't set it.
 	NoBudget bool `protobuf:"varint,9,opt,name=no_budget,json=noBudget,proto3" json:"no_budget,omitempty"`
 	// Set by the broker: 1 plus the number of the sub-task's partition, if that was chosen to be in the shard of the root.
-	Placement     uint32 `protobuf:"varint,10,opt,name=placement,proto3" json:"placement,omitempty"`
+	Placement uint32 `protobuf:"varint,10,opt,name=placement,proto3" json:"placement,omitempty"`
+	// Only this parent publishes the sub-task's id. The tree then deduplicates the id, so the broker may choose the partition.
+	PrivateId     bool `protobuf:"varint,11,opt,name=private_id,json=privateId,proto3" json:"private_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -744,6 +746,13 @@ func (x *TaskParent) GetPlacement() uint32 {
 		return x.Placement
 	}
 	return 0
+}
+
+func (x *TaskParent) GetPrivateId() bool {
+	if x != nil {
+		return x.PrivateId
+	}
+	return false
 }
 
 // A chunk of output, a question, an input or a saved state.
@@ -1471,7 +1480,7 @@ const file_agenthub_v1_task_proto_rawDesc = "" +
 	"PayloadRef\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\x12\x16\n" +
-	"\x06sha256\x18\x03 \x01(\fR\x06sha256\"\xa6\x02\n" +
+	"\x06sha256\x18\x03 \x01(\fR\x06sha256\"\xc5\x02\n" +
 	"\n" +
 	"TaskParent\x12\x18\n" +
 	"\amailbox\x18\x01 \x01(\tR\amailbox\x12\x0e\n" +
@@ -1484,7 +1493,9 @@ const file_agenthub_v1_task_proto_rawDesc = "" +
 	"\areplays\x18\b \x01(\rR\areplays\x12\x1b\n" +
 	"\tno_budget\x18\t \x01(\bR\bnoBudget\x12\x1c\n" +
 	"\tplacement\x18\n" +
-	" \x01(\rR\tplacement\"\xa7\x01\n" +
+	" \x01(\rR\tplacement\x12\x1d\n" +
+	"\n" +
+	"private_id\x18\v \x01(\bR\tprivateId\"\xa7\x01\n" +
 	"\aContent\x12\x14\n" +
 	"\x04text\x18\x01 \x01(\tH\x00R\x04text\x12\x14\n" +
 	"\x04json\x18\x02 \x01(\tH\x00R\x04json\x12\x14\n" +

@@ -7,7 +7,8 @@ import { Flag } from '../../core/shard/task-table.ts';
 import type { TaskName } from '../../core/task-name.ts';
 import { SUGGESTION_LEVEL } from '../../wire/feature-level.ts';
 import { partitionKey } from '../../wire/native/tasks/task-keys.ts';
-import { entryFlags } from '../../wire/records/entry.ts';
+import { readTaskParent } from '../../wire/native/tasks/task-parent.ts';
+import { entryBody, entryFlags } from '../../wire/records/entry.ts';
 import type { Ingress } from '../ingress/ingress.ts';
 import { Room } from '../ingress/ingress.ts';
 import type { PartitionAdvisor } from '../ingress/partition-advisor.ts';
@@ -20,9 +21,6 @@ import { placedEntry } from './inheritance.ts';
 
 /** About this many unfinished descendants may be in the shard of their root. A wider tree needs all shards. */
 const MAX_BESIDE_ROOT = 16;
-
-/** The form of the ids that SDKs derive from the parent. No other tree, and no plain task, has such an id. */
-const DERIVED_ID = /^[\da-f]{32}$/;
 
 /** The parts of the broker that {@link ChildPlacement} needs. */
 export interface PlacementBroker {
@@ -57,7 +55,7 @@ export class ChildPlacement {
     const mailbox = mailboxOf(child, root);
     if (child.node.shard === shard || child.room !== Room.enough || !this.mayMove(child, mailbox))
       return child;
-    if (child.node.detached || !this.isDerived(child.node.id)) return child;
+    if (child.node.detached || !this.hasPrivateId(child)) return child;
     const partitions = shardMap.partitions(mailbox);
     // Roots in fewer shards would leave the other partitions unused.
     if (shardMap.partitions(root.mailbox).length < partitions.length) return child;
@@ -104,8 +102,10 @@ export class ChildPlacement {
     return !hasKey && shardMap.isSplit(mailbox) && cluster.level >= SUGGESTION_LEVEL;
   }
 
-  private isDerived(id: string): boolean {
-    return DERIVED_ID.test(id);
+  /** Any other id may also be published outside the tree, and only the partition of the id would recognize that. */
+  private hasPrivateId({ entry }: AddChild): boolean {
+    const task = entryBody(entry, 0);
+    return readTaskParent(task, 0, task.length)!.privateId;
   }
 }
 

@@ -159,8 +159,9 @@ export class Subtasks {
     this.checkNotStopped();
     checkOptionNames(options, REQUEST);
     const { input, idOf, trace } = this.childOf(task, options);
-    let child = this.sender.prepareRequest({ ...input, keepResult: true }, options, idOf);
-    if (options.onQuestion) child = { ...child, parent: { ...child.parent!, answersQuestions: true } };
+    const prepared = this.sender.prepareRequest({ ...input, keepResult: true }, options, idOf);
+    const answersQuestions = options.onQuestion !== undefined;
+    const child = { ...prepared, parent: { ...prepared.parent!, answersQuestions, privateId: true } };
     // The connection calls it, and what it emits must belong to the caller's step.
     const onProgress = options.onProgress && AsyncLocalStorage.bind(options.onProgress);
     const request = new AbortController();

@@ -59,6 +59,7 @@ class Subtasks:
         """Publishes the child, and gives up the slot until the request has ended."""
         threads = self._sender.threads
         child.parent.answers_questions = on_question is not None
+        child.parent.private_id = True
         with self._sending(child, payload, key, step_id) as upload:
             callback = None if on_progress is None else ProgressCallback(on_progress, threads)
             existed_before = partial(self._existed_before, child) if self._is_retry else None

@@ -17,6 +17,7 @@ export interface ParentFields {
   readonly replays: number;
   readonly noBudget: boolean;
   readonly placement: number;
+  readonly privateId: boolean;
 }
 
 /** The defaults of all fields. */
@@ -31,6 +32,7 @@ export const EMPTY_PARENT: ParentFields = {
   replays: 0,
   noBudget: false,
   placement: 0,
+  privateId: false,
 };
 
 const Field = {
@@ -44,6 +46,7 @@ const Field = {
   replays: 8,
   noBudget: 9,
   placement: 10,
+  privateId: 11,
 } as const;
 
 const NAME = 'task.parent';
@@ -86,6 +89,7 @@ export function readParentField(task: Scanner, before = EMPTY_PARENT): ParentFie
     else if (field === Field.replays) parent.replays = readNumberField(scanner, NAME) >>> 0;
     else if (field === Field.noBudget) parent.noBudget = readNumberField(scanner, NAME) !== 0;
     else if (field === Field.placement) parent.placement = readNumberField(scanner, NAME) >>> 0;
+    else if (field === Field.privateId) parent.privateId = readNumberField(scanner, NAME) !== 0;
   }
   scanner.close();
   return parent;
@@ -105,6 +109,7 @@ export function writeParent(writer: ByteWriter, parent: ParentFields): void {
   writeNumberField(writer, Field.replays, parent.replays);
   writeNumberField(writer, Field.noBudget, parent.noBudget);
   writeNumberField(writer, Field.placement, parent.placement);
+  writeNumberField(writer, Field.privateId, parent.privateId);
   writer.setLength(length);
 }
 

@@ -32,8 +32,8 @@ export function runPartitionedTrees(seed: number, trace?: Trace): void {
   const plan = { ...drawn, weights, shards: 4, checksDuplicates: seed % 2 === 0, dedupCapacity: MANY_IDS };
   const world = new ClusterWorld(seed, { workload: trees, spread: 4, plan, ...(trace && { trace }) });
   const restore = together(
-    // These ids are derived from the parent too, but are readable.
-    replace(ChildPlacement, 'isDerived', () => true),
+    // Only their parents publish these ids.
+    replace(ChildPlacement, 'hasPrivateId', () => true),
     // Any choice must be safe, and the few workers are usually elsewhere.
     replace(PartitionAdvisor, 'mayStay', () => random.chance(0.8)),
   );

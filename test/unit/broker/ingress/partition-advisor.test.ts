@@ -152,7 +152,7 @@ describe('a sub-task', () => {
     const children = (count: number, fields = {}) =>
       Array.from({ length: count }, (_, at) => ({
         id: idOf([`${at}`]),
-        parent: { mailbox: OCR, id },
+        parent: { mailbox: OCR, id, privateId: true },
         ...fields,
       }));
     return { ...world, publisher, worker, id, children, home: `${OCR}~${number}` };
@@ -214,6 +214,14 @@ describe('a sub-task', () => {
     const { queued, publisher, children } = startTree(options);
     publisher.publish(children(count));
     expect(Object.keys(queued()).length).toBeGreaterThan(2);
+  });
+
+  test('with a chosen id that looks like a derived one is deduplicated by its mailbox', () => {
+    const { queued, publisher, children, id } = startTree();
+    const tasks = children(8, { parent: { mailbox: OCR, id } });
+    publisher.publish(tasks);
+    publisher.publish(tasks.map((task) => ({ id: task.id })));
+    expect(Object.values(queued()).reduce((sum, count) => sum + count)).toBe(8);
   });
 
   test('with a chosen id is hashed, whatever placement its publisher claims', () => {

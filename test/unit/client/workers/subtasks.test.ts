@@ -180,7 +180,7 @@ describe('context.request', () => {
     const worker = await TestWorker.start();
     await worker.request(CHILD, { key: 'k', detached: true });
     const id = new SubtaskIds('w', 't1', 7).next({ ...CHILD, type: '', payload: '' }, 'k');
-    const parent = { mailbox: 'w', id: 't1', detached: true };
+    const parent = { mailbox: 'w', id: 't1', detached: true, privateId: true };
     expect(worker.children).toMatchObject([
       { id, parent, keepResult: true, requester: 'planner', priority: 0 },
     ]);

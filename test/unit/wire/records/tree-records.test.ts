@@ -127,6 +127,7 @@ test('the parent of a task is the same for its own codec and for the generated o
     answersQuestions: true,
     replays: 4,
     placement: 5,
+    privateId: true,
     noBudget: true,
   };
   const writer = new ByteWriter();
