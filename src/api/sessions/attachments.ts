@@ -5,10 +5,12 @@ import { createBinding } from '../../broker/sessions/binding.ts';
 import type { LocalSession } from '../../broker/sessions/registry.ts';
 import type { SharedWindow } from '../../core/lending/shared-window.ts';
 import { bareName, checkQualified, isBroadcast } from '../../core/namespace.ts';
-import { checkAgentId, MAX_NAME_BYTES, replyMailbox } from '../../core/mailbox-name.ts';
+import { checkAgentId, MAX_NAME_BYTES } from '../../core/mailbox-name.ts';
 import { HubError, limitReached } from '../../std/errors.ts';
-import { DIRECT_RESULTS_LEVEL, LENDING_LEVEL } from '../../wire/feature-level.ts';
+import { LENDING_LEVEL } from '../../wire/feature-level.ts';
 import type { Attach } from '../../wire/gen/agenthub/v1/session_pb.ts';
+import { BindingTable, FIRST_ASSIGNED_NUMBER } from './binding-table.ts';
+import { DirectBindings } from './direct-bindings.ts';
 
 /** Shared by all attachments without filters, which are nearly all of them. */
 const NO_FILTER: ReadonlySet<string> = new Set();
@@ -23,28 +25,6 @@ export interface AttachmentLimits {
   readonly maxWindow: number;
 }
 
-/**
- * Binding numbers from this value on are assigned by the session, not by the client, because an attachment to a
- * partitioned mailbox has several bindings.
- */
-export const FIRST_ASSIGNED_NUMBER = 2 ** 31;
-
-/** How many numbers of removed bindings are remembered, because deliveries in flight may still refer to them. */
-const MAX_REMOVED_NUMBERS = 1000;
-
-/** The maximum number of bindings for direct results in a session. The results from further shards take the outbox. */
-const MAX_DIRECT_BINDINGS = 256;
-/** A binding for direct results is removed after this many heartbeat intervals without a task for its shard. */
-const DIRECT_IDLE_INTERVALS = 6;
-
-const REPLY = replyMailbox('');
-
-/** Binds an attachment to the session's reply queue in a shard that the session publishes to. */
-interface DirectBinding {
-  readonly binding: Binding;
-  idleIntervals: number;
-}
-
 /** An attachment of the client. It has one binding for each partition of its mailbox. */
 interface Attachment {
   readonly number: number;
@@ -57,30 +37,22 @@ interface Attachment {
   /** Bindings that no owner serves yet. */
   waiting: readonly Binding[];
   attached: (() => void) | undefined;
-  /** For a reply mailbox: the further bindings, by shard. */
-  direct: Map<number, DirectBinding> | undefined;
 }
 
 /** The attachments of a session, by the numbers that its client chose. */
 export class Attachments {
+  /** The further bindings of the attachments that receive results. */
+  readonly direct: DirectBindings;
   private readonly broker: Broker;
   private readonly session: LocalSession;
   private readonly limits: AttachmentLimits;
   private readonly onNewAgent: () => void;
   private readonly attachments = new Map<number, Attachment>();
-  /** Bindings by the numbers that owners know. */
-  private readonly bindings = new Map<number, Binding>();
-  /** The client's attachment number for each binding number that the session assigned. */
-  private readonly assignedNumbers = new Map<number, number>();
-  private nextNumber = FIRST_ASSIGNED_NUMBER;
+  private readonly bindings: BindingTable;
   /** Whether a worker was bound to several partitions below {@link LENDING_LEVEL}. */
   private hasDividedWindows = false;
   /** The number of attachments for each agent that the session hosts. */
   private readonly hosted = new Map<string, number>();
-
-  /** The attachments that receive results, by agent. */
-  private readonly readers = new Map<string, readonly Attachment[]>();
-  private directBindings = 0;
 
   /** The callback runs before the session hosts another agent, and throws HubError if a quota forbids that. */
   constructor(broker: Broker, session: LocalSession, limits: AttachmentLimits, onNewAgent: () => void) {
@@ -88,6 +60,8 @@ export class Attachments {
     this.session = session;
     this.limits = limits;
     this.onNewAgent = onNewAgent;
+    this.bindings = new BindingTable(broker, session);
+    this.direct = new DirectBindings(broker, session, this.bindings);
   }
 
   /** The number of agents that the session hosts. */
@@ -102,30 +76,7 @@ export class Attachments {
 
   /** The client's number for the attachment that a binding belongs to. */
   numberOf(binding: number): number {
-    return this.assignedNumbers.get(binding) ?? binding;
-  }
-
-  /** Whether the session receives the results of that agent. */
-  reads(agent: string): boolean {
-    return this.readers.size > 0 && this.readers.has(agent);
-  }
-
-  /** Call when the session publishes a task to the shard, so that the shard's owner can deliver the result itself. */
-  awaitResult(agent: string, shard: number): void {
-    for (const attachment of this.readers.get(agent) ?? []) {
-      const direct = attachment.direct?.get(shard);
-      if (direct) direct.idleIntervals = 0;
-      else if (shard !== attachment.bindings[0]!.shard) this.bindDirect(attachment, agent, shard);
-    }
-  }
-
-  /** Call once per heartbeat interval. Removes the idle bindings for direct results. */
-  expireDirect(): void {
-    if (this.directBindings === 0) return;
-    for (const attachment of [...this.readers.values()].flat()) {
-      for (const direct of attachment.direct?.values() ?? [])
-        if (++direct.idleIntervals > DIRECT_IDLE_INTERVALS) this.unbindDirect(attachment, direct.binding);
-    }
+    return this.bindings.numberOf(binding);
   }
 
   /** How many deliveries the client may hold in an attachment; `undefined` if there is no such attachment. */
@@ -139,8 +90,8 @@ export class Attachments {
     const attachment = this.attachments.get(number);
     if (!attachment) return;
     const window = isThrottled ? 1 : attachment.window;
-    for (const binding of [...attachment.bindings, ...directBindingsOf(attachment)])
-      this.setWindow(binding, window);
+    for (const binding of [...attachment.bindings, ...this.direct.of(attachment)])
+      this.bindings.setWindow(binding, window);
   }
 
   /** A copy of the list of attachments, so that the caller may remove some while iterating. */
@@ -227,10 +178,9 @@ export class Attachments {
       bindings: [],
       waiting: NO_BINDINGS,
       attached,
-      direct: undefined,
     };
     this.attachments.set(attachment, created);
-    if (receivesResults(created)) this.changeReaders(mailbox, (readers) => [...readers, created]);
+    this.direct.add(created);
     this.bind(created);
   }
 
@@ -269,29 +219,24 @@ export class Attachments {
       binding.window = shared ? window : divide(window, bindings.length);
       this.broker.binder.resize(binding, this.session.session);
     }
-    for (const binding of directBindingsOf(attachment)) this.setWindow(binding, window);
+    for (const binding of this.direct.of(attachment)) this.bindings.setWindow(binding, window);
   }
 
   remove(number: number): void {
     const known = this.attachments.get(number);
     if (!known) return;
     this.attachments.delete(number);
-    for (const binding of known.bindings) this.unbind(binding);
-    for (const binding of directBindingsOf(known)) this.unbindDirect(known, binding);
-    if (receivesResults(known))
-      this.changeReaders(known.mailbox, (readers) => readers.filter((other) => other !== known));
+    for (const binding of known.bindings) this.bindings.remove(binding);
+    this.direct.remove(known);
     count(this.hosted, known.spec.agent, -1);
   }
 
   /** Removes all attachments. */
   clear(): void {
-    for (const binding of this.bindings.values()) this.broker.binder.detach(binding, this.session.session);
-    this.attachments.clear();
     this.bindings.clear();
-    this.assignedNumbers.clear();
+    this.direct.clear();
+    this.attachments.clear();
     this.hosted.clear();
-    this.readers.clear();
-    this.directBindings = 0;
   }
 
   /** Creates the bindings that the attachment needs under the current placement, and removes the obsolete ones. */
@@ -309,7 +254,7 @@ export class Attachments {
       binding.shard === broker.shardOf(binding.mailbox);
     const kept = former.filter(fits);
     if (former.length > 0 && kept.length === partitions.length) return;
-    for (const binding of former) if (!kept.includes(binding)) this.unbind(binding);
+    for (const binding of former) if (!kept.includes(binding)) this.bindings.remove(binding);
     attachment.bindings = kept;
     const missing = partitions.filter((partition) => !kept.some((binding) => binding.mailbox === partition));
     attachment.shared = isShared
@@ -321,7 +266,7 @@ export class Attachments {
         broker.shardOf(partition),
         this.specOf(attachment, partitions.length),
       );
-      this.bindings.set(binding.spec.number, binding);
+      this.bindings.add(binding);
       return binding;
     });
     // Spreading into a new array reserves room for 17 elements, and nearly all attachments have a single binding.
@@ -332,61 +277,13 @@ export class Attachments {
 
   /** The spec for a new binding of an attachment that has `bindingCount` of them. */
   private specOf({ spec, window: whole, shared }: Attachment, bindingCount: number): ConsumerSpec {
-    const number = this.bindings.has(spec.number) ? this.assignNumber(spec.number) : spec.number;
+    const number = this.bindings.get(spec.number) ? this.bindings.assignNumber(spec.number) : spec.number;
     if (shared) return { ...spec, number, window: whole, lender: shared.addShare() };
     const window = divide(whole, bindingCount);
     const maxWindow = divide(spec.maxWindow, bindingCount);
     // Nearly all attachments have a single binding, which can use the same spec.
     const isSame = number === spec.number && window === spec.window && maxWindow === spec.maxWindow;
     return isSame ? spec : { ...spec, number, window, maxWindow };
-  }
-
-  private unbind(binding: Binding): void {
-    const { number } = binding.spec;
-    this.bindings.delete(number);
-    this.broker.binder.detach(binding, this.session.session);
-  }
-
-  private bindDirect(attachment: Attachment, agent: string, shard: number): void {
-    const { broker, session } = this;
-    if (this.directBindings === MAX_DIRECT_BINDINGS || broker.cluster.level < DIRECT_RESULTS_LEVEL) return;
-    const number = this.assignNumber(attachment.number);
-    const spec = { ...attachment.spec, number, window: attachment.window };
-    const binding = createBinding(replyMailbox(agent, session.session), shard, spec);
-    (attachment.direct ??= new Map()).set(shard, { binding, idleIntervals: 0 });
-    this.directBindings++;
-    this.bindings.set(number, binding);
-    broker.binder.attach(binding, session);
-  }
-
-  private unbindDirect(attachment: Attachment, binding: Binding): void {
-    attachment.direct!.delete(binding.shard);
-    if (attachment.direct!.size === 0) attachment.direct = undefined;
-    this.directBindings--;
-    this.unbind(binding);
-  }
-
-  private setWindow(binding: Binding, window: number): void {
-    if (binding.window === window) return;
-    binding.window = window;
-    this.broker.binder.resize(binding, this.session.session);
-  }
-
-  private changeReaders(mailbox: string, change: (readers: readonly Attachment[]) => Attachment[]): void {
-    const agent = mailbox.slice(REPLY.length);
-    const readers = change(this.readers.get(agent) ?? []);
-    if (readers.length > 0) this.readers.set(agent, readers);
-    else this.readers.delete(agent);
-  }
-
-  private assignNumber(attachment: number): number {
-    const number = this.nextNumber++;
-    this.assignedNumbers.set(number, attachment);
-    for (const former of this.assignedNumbers.keys()) {
-      if (this.assignedNumbers.size <= this.bindings.size + MAX_REMOVED_NUMBERS) break;
-      if (!this.bindings.has(former)) this.assignedNumbers.delete(former);
-    }
-    return number;
   }
 
   private host(agent: string): void {
@@ -407,14 +304,6 @@ function checkFilter(types: readonly string[]): void {
   if (types.length <= MAX_TYPES && types.every((type) => Buffer.byteLength(type) <= MAX_NAME_BYTES)) return;
   const message = `types must be at most ${MAX_TYPES} names of at most ${MAX_NAME_BYTES} bytes`;
   throw new HubError('invalid', message, { field: 'types' });
-}
-
-function receivesResults({ mailbox, spec }: Pick<Attachment, 'mailbox' | 'spec'>): boolean {
-  return mailbox.startsWith(REPLY) && !spec.listener;
-}
-
-function directBindingsOf({ direct }: Attachment): readonly Binding[] {
-  return direct ? Array.from(direct.values(), ({ binding }) => binding) : NO_BINDINGS;
 }
 
 /** Adds `by` to the count for that name. Names with a count of 0 are removed. */

@@ -23,7 +23,8 @@ import type {
   Window,
 } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import type { LeaseId } from '../../wire/native/frames/lease.ts';
-import { Attachments, FIRST_ASSIGNED_NUMBER } from './attachments.ts';
+import { Attachments } from './attachments.ts';
+import { FIRST_ASSIGNED_NUMBER } from './binding-table.ts';
 import type { Caller } from '../../auth/access-control.ts';
 import { SessionAuth } from './session-auth.ts';
 import { durabilityOf } from '../../broker/ingress/durability.ts';
@@ -153,8 +154,8 @@ export class Session implements LocalSession, ClientFrameVisitor {
       origin: this.session,
       traffic: this.tasks,
       suggestions,
-      reads: (agent: string) => attachments.reads(agent),
-      awaitsResult: (agent: string, shard: number) => attachments.awaitResult(agent, shard),
+      reads: (agent: string) => attachments.direct.reads(agent),
+      awaitsResult: (agent: string, shard: number) => attachments.direct.awaitResult(agent, shard),
     };
     this.publishes = new SessionPublishes({ context, publisher, auth, sender, clock });
     const { taskBytes } = settings;
@@ -362,7 +363,7 @@ export class Session implements LocalSession, ClientFrameVisitor {
       this.close(new HubError('deadline', 'heartbeat timeout; reconnect'));
     if (this.connected) this.auth.check(now, this);
     this.sender.trim();
-    this.attachments.expireDirect();
+    this.attachments.direct.expire();
     if (this.results?.isEmpty) this.results = undefined;
   }
 
