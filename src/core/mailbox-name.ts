@@ -50,6 +50,11 @@ export function isReplyQueue(mailbox: string): boolean {
   return mailbox.startsWith(REPLY) && mailbox.includes(SESSION_MARK);
 }
 
+/** The session that a reply queue belongs to. */
+export function sessionOfQueue(queue: string): string {
+  return queue.slice(queue.indexOf(SESSION_MARK) + 1);
+}
+
 /** The mailbox that all workers for a task type share. */
 export function capabilityMailbox(taskType: string): string {
   return TYPE + taskType;

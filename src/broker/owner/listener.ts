@@ -145,7 +145,7 @@ export class TaskListener implements StateListener {
     // A former owner may have delivered the result.
     if (!isIdle || state.tasks.state[slot] !== State.queued || !isDue(state, slot, now)) return;
     this.makeReady(slot);
-    if (dispatcher.isPaused) this.tasks.migrator.reconsiderResults();
+    if (dispatcher.isPaused) this.tasks.awaitedResults.reconsider();
     dispatcher.run(now);
   }
 

@@ -90,7 +90,7 @@ export class Owner {
       queues,
       streams,
       trees,
-      { isAwaited: (slot) => trees.messages.withholds(slot) || delivery.replyQueues.isAwaited(slot) },
+      { dispatcher: () => delivery.dispatcher },
     ));
     const delivery: DeliveryGroup = (this.delivery = new DeliveryGroup(
       options,
@@ -284,16 +284,14 @@ export class Owner {
     audience.update(consumer.mailbox);
     // If this was the last worker, listeners get the tasks that were waiting for a worker.
     if (!subscriptions.hasWorkers(consumer.mailbox)) this.delivery.dispatcher.wake(consumer.mailbox);
-    const { mailboxes } = this.state;
-    if (mailboxes.isReplyQueue(consumer.mailbox) && mailboxes.queued[consumer.mailbox]! > 0)
-      this.tasks.migrator.sessionLeft();
-    mailboxes.release(consumer.mailbox);
+    this.tasks.awaitedResults.detached(consumer.mailbox);
+    this.state.mailboxes.release(consumer.mailbox);
   }
 
   /** Pauses or resumes deliveries. A pause sends the direct results through the outbox. */
   pause(paused: boolean): void {
     this.delivery.dispatcher.pause(paused);
-    this.tasks.migrator.reconsiderResults();
+    this.tasks.awaitedResults.reconsider();
   }
 
   /** Call when the consumer can accept more: its window has grown, or its sink is ready again. */

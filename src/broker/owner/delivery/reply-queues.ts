@@ -1,12 +1,9 @@
+import { sessionOfQueue } from '../../../core/mailbox-name.ts';
 import type { ShardState } from '../../../core/shard/state.ts';
 import type { Subscriptions } from '../../../core/shard/subscription.ts';
-import type { Clock } from '../../../std/clock.ts';
 import type { Consumer } from './consumer.ts';
 
 const NO_QUEUES: ReadonlySet<number> = new Set();
-
-/** How long a direct result waits for credit of its session, in milliseconds. */
-const DIRECT_WAIT_MS = 1000;
 
 /** Options of {@link ReplyQueues}. */
 export interface ReplyQueuesOptions {
@@ -14,8 +11,7 @@ export interface ReplyQueuesOptions {
   readonly subscriptions: Subscriptions<Consumer>;
   /** Whether the session is disconnected but may still resume. */
   readonly isAway: (session: string) => boolean;
-  readonly dispatcher: () => { readonly isOpen: boolean; readonly isPaused: boolean };
-  readonly clock: Clock;
+  readonly dispatcher: () => { readonly isPaused: boolean };
 }
 
 /**
@@ -58,21 +54,6 @@ export class ReplyQueues {
     return subscriptions.hasWorkers(queue) && !dispatcher().isPaused;
   }
 
-  /**
-   * Whether a direct result that has no lease should stay for its session. A session that has yet to report its leases may
-   * hold the result, and could not settle it after a move.
-   */
-  isAwaited(slot: number): boolean {
-    const { state, subscriptions, isAway, dispatcher, clock } = this.options;
-    const { isOpen, isPaused } = dispatcher();
-    if (!isOpen) return true;
-    if (isPaused) return false;
-    const queue = state.tasks.mailbox[slot]!;
-    if (!subscriptions.hasWorkers(queue)) return isAway(sessionOf(state.mailboxes.name(queue)));
-    // The clock may have been set back.
-    return Math.abs(clock.now() - state.tasks.accepted[slot]!) < DIRECT_WAIT_MS;
-  }
-
   /** The reply queues that belong to this reply mailbox. */
   of(mailbox: number): ReadonlySet<number> {
     if (this.queues.size === 0) return NO_QUEUES;
@@ -104,7 +85,7 @@ export class ReplyQueues {
     if (!mailboxes.isReplyQueue(mailbox) || subscriptions.hasWorkers(mailbox)) return mailbox;
     const name = mailboxes.name(mailbox);
     const base = mailboxes.find(baseOf(name));
-    if (base < 0 || isAway(sessionOf(name))) return mailbox;
+    if (base < 0 || isAway(sessionOfQueue(name))) return mailbox;
     const orphans = this.orphans.get(base);
     if (orphans) orphans.add(mailbox);
     else this.orphans.set(base, new Set([mailbox]));
@@ -121,11 +102,6 @@ export class ReplyQueues {
     this.orphans.delete(mailbox);
     return orphans;
   }
-}
-
-/** The session that a reply queue belongs to. */
-function sessionOf(queue: string): string {
-  return queue.slice(queue.indexOf('#') + 1);
 }
 
 /** The reply mailbox that a reply queue belongs to. */

@@ -21,6 +21,7 @@ import type { Done } from '../../../std/done.ts';
 import type { HubError } from '../../../std/errors.ts';
 import type { TaskContents, WholeTask } from '../offload/task-contents.ts';
 import { damageMessage } from '../offload/task-contents.ts';
+import type { AwaitedResults } from './awaited-results.ts';
 import type { Transitions } from './transitions.ts';
 import type { KeyScheduler } from '../queues/key-scheduler.ts';
 import type { LogWriter } from '../log/log-writer.ts';
@@ -64,8 +65,7 @@ export interface MigratorOptions {
   readonly outboxRelay: OutboxRelay;
   readonly keyScheduler: KeyScheduler;
   readonly serialKeys: SerialKeys;
-  /** Whether a direct result that has no lease should stay for its session. */
-  readonly isAwaited: (slot: number) => boolean;
+  readonly awaitedResults: AwaitedResults;
   /** The feature level of the cluster. */
   readonly level: () => number;
 }
@@ -83,10 +83,6 @@ export class Migrator {
   private position = 0;
   /** Orders of tasks that wait for {@link reconsider}. */
   private deferred: number[] = [];
-  /** Orders of direct results that wait for {@link reconsiderResults}. Most have ended by then. */
-  private awaited: number[] = [];
-  /** Whether the next step begins with {@link reconsiderResults}. */
-  private hasSessionLeft = false;
   private timer: Timer | undefined;
   private closed = false;
   private isLoading = false;
@@ -113,14 +109,14 @@ export class Migrator {
 
   /** Scans all tasks. Call after a takeover and when the rules change. */
   scanAll(): void {
-    const { state, shardMap } = this.options;
+    const { state, shardMap, awaitedResults } = this.options;
     const { neverHadRules } = shardMap;
     if (neverHadRules && state.resultBytes === 0) return;
     const { tasks } = state;
     const orders: number[] = [];
     for (const slot of tasks.slots())
       if (!neverHadRules || state.isDirect(slot)) orders.push(tasks.order[slot]!);
-    this.awaited = [];
+    awaitedResults.clear();
     this.waiting = [...Float64Array.from(orders).sort()];
     this.position = 0;
     this.scheduleStep();
@@ -128,8 +124,8 @@ export class Migrator {
 
   /** Checks a task that has arrived, been requeued or been dead-lettered. */
   consider(slot: number): void {
-    const { state, shardMap } = this.options;
-    if (state.isDirect(slot) ? this.keepsResult(slot) : shardMap.neverHadRules || !this.destination(slot))
+    const { state, shardMap, awaitedResults } = this.options;
+    if (state.isDirect(slot) ? awaitedResults.keeps(slot) : shardMap.neverHadRules || !this.destination(slot))
       return;
     this.waiting.push(state.tasks.order[slot]!);
     this.scheduleStep();
@@ -151,23 +147,12 @@ export class Migrator {
     this.scheduleStep();
   }
 
-  /** Checks the direct results that were awaited. Those with a lease are checked when they are requeued. */
-  reconsiderResults(): void {
-    const { state } = this.options;
-    const { awaited } = this;
-    this.hasSessionLeft = false;
-    this.awaited = [];
-    for (const order of awaited) {
-      const slot = state.at(order);
+  /** Checks the tasks with these orders. Those with a lease are checked when they are requeued. */
+  recheck(orders: readonly number[]): void {
+    for (const order of orders) {
+      const slot = this.options.state.at(order);
       if (slot !== NONE && this.isFree(slot)) this.consider(slot);
     }
-  }
-
-  /** Call when a session has left its reply queue. Many sessions may leave at once, so they share one check. */
-  sessionLeft(): void {
-    if (this.awaited.length === 0) return;
-    this.hasSessionLeft = true;
-    this.scheduleStep();
   }
 
   /** The slots of the tasks that belong elsewhere, and are leased or wait for another task. */
@@ -179,7 +164,7 @@ export class Migrator {
 
   /** The slots of all direct results without a lease. The list may include leased results, and a slot may occur twice. */
   directResults(): number[] {
-    return this.directResultsAmong([...this.awaited, ...this.unscanned()]);
+    return this.directResultsAmong([...this.options.awaitedResults.orders, ...this.unscanned()]);
   }
 
   private directResultsAmong(orders: readonly number[]): number[] {
@@ -231,7 +216,8 @@ export class Migrator {
     this.timer?.cancel();
   }
 
-  private scheduleStep(ms = STEP_MS): void {
+  /** Schedules the next step, unless a step is scheduled or a task is being loaded. */
+  scheduleStep(ms = STEP_MS): void {
     if (this.closed || this.isLoading) return;
     this.timer ??= this.options.clock.after(ms, () => {
       this.timer = undefined;
@@ -240,11 +226,11 @@ export class Migrator {
   }
 
   private step(): void {
-    const { state, logWriter, outboxRelay } = this.options;
+    const { state, logWriter, outboxRelay, awaitedResults } = this.options;
     let scanned = 0;
     let moved = 0;
     let bytes = 0;
-    if (this.hasSessionLeft) this.reconsiderResults();
+    awaitedResults.beforeStep();
     if (outboxRelay.drainingBytes + logWriter.sealedBytes > MAX_OUTBOX_BYTES) return this.scheduleStep();
     // A shard that refuses its messages must not hold up the results for other shards.
     const movesOnlyResults =
@@ -276,8 +262,8 @@ export class Migrator {
 
   /** Whether the task belongs elsewhere, and can move now. Defers it if it can't. */
   private mayMove(slot: number): boolean {
-    const { state, events, trees, keyScheduler } = this.options;
-    if (state.isDirect(slot)) return this.isFree(slot) && !this.keepsResult(slot);
+    const { state, events, trees, keyScheduler, awaitedResults } = this.options;
+    if (state.isDirect(slot)) return this.isFree(slot) && !awaitedResults.keeps(slot);
     if (!this.destination(slot)) return false;
     const mustWait =
       !this.isFree(slot) ||
@@ -287,14 +273,6 @@ export class Migrator {
       keyScheduler.isBehindAnother(slot);
     if (mustWait) this.deferred.push(state.tasks.order[slot]!);
     return !mustWait;
-  }
-
-  /** Whether a direct result stays for now. Defers it if so. */
-  private keepsResult(slot: number): boolean {
-    const { state, isAwaited, outboxRelay } = this.options;
-    const stays = isAwaited(slot) || outboxRelay.isFailing(this.destination(slot)!.shard);
-    if (stays) this.awaited.push(state.tasks.order[slot]!);
-    return stays;
   }
 
   /** The mailboxes that may have tasks to migrate, as `movingKeyHash` values. */

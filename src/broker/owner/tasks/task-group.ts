@@ -7,12 +7,13 @@ import type { GroupOptions } from '../options.ts';
 import type { QueueGroup } from '../queues/queue-group.ts';
 import type { StreamGroup } from '../streams/stream-group.ts';
 import type { TreeGroup } from '../trees/tree-group.ts';
+import type { AwaitedResultsOptions } from './awaited-results.ts';
+import { AwaitedResults } from './awaited-results.ts';
 import { Broadcasts } from './broadcasts.ts';
 import { BusyPolicies } from './busy-policies.ts';
 import { DeadLetterIndex } from './dead-letter-index.ts';
 import { EndedTasks } from './ended-tasks.ts';
 import { FailureWriter } from './failure-writer.ts';
-import type { MigratorOptions } from './migrator.ts';
 import { Migrator } from './migrator.ts';
 import { Schedules } from './schedules.ts';
 import { SummaryBatcher } from './summary-batcher.ts';
@@ -29,6 +30,7 @@ export class TaskGroup implements Lifecycle {
   readonly busyPolicies: BusyPolicies;
   readonly schedules: Schedules;
   readonly broadcasts: Broadcasts;
+  readonly awaitedResults: AwaitedResults;
   readonly migrator: Migrator;
   /** Number of tasks and results that have arrived. */
   arrivals = 0;
@@ -44,6 +46,7 @@ export class TaskGroup implements Lifecycle {
       | 'level'
       | 'deliveryBlocked'
       | 'poisonDetector'
+      | 'isAway'
       | 'isKeyMoving'
       | 'pacer'
       | 'graceMs'
@@ -52,10 +55,10 @@ export class TaskGroup implements Lifecycle {
     state: ShardState,
     { idKey, logWriter, outbox, outboxRelay, uncommitted }: LogGroup,
     { contents }: OffloadGroup,
-    { leaseTable, timers, audience, serialKeys, keyScheduler }: QueueGroup,
+    { leaseTable, timers, audience, serialKeys, keyScheduler, subscriptions }: QueueGroup,
     { quota, events, waiters, watchBuffer }: StreamGroup,
-    { writer: trees, questions }: TreeGroup,
-    { isAwaited }: Pick<MigratorOptions, 'isAwaited'>,
+    { writer: trees, questions, messages }: TreeGroup,
+    { dispatcher }: Pick<AwaitedResultsOptions, 'dispatcher'>,
   ) {
     const failures = new FailureWriter({ ...options, state, logWriter, quota });
     const summaries = new SummaryBatcher({ ...options, logWriter });
@@ -115,6 +118,16 @@ export class TaskGroup implements Lifecycle {
       uncommitted,
       timers,
     });
+    this.awaitedResults = new AwaitedResults({
+      ...options,
+      state,
+      subscriptions,
+      outboxRelay,
+      dispatcher,
+      isWithheld: (slot) => messages.withholds(slot),
+      recheck: (orders) => this.migrator.recheck(orders),
+      scheduleStep: () => this.migrator.scheduleStep(),
+    });
     this.migrator = new Migrator({
       ...options,
       idKey,
@@ -128,7 +141,7 @@ export class TaskGroup implements Lifecycle {
       outboxRelay,
       keyScheduler,
       serialKeys,
-      isAwaited,
+      awaitedResults: this.awaitedResults,
     });
     this.endedTasks = endedTasks;
     this.timers = timers;
@@ -144,7 +157,7 @@ export class TaskGroup implements Lifecycle {
 
   housekeep(): void {
     this.migrator.reconsider();
-    this.migrator.reconsiderResults();
+    this.awaitedResults.reconsider();
   }
 
   leave(): void {

@@ -1,6 +1,6 @@
 import { ResultWindows } from '../../../../src/api/sessions/result-windows.ts';
-import { ReplyQueues } from '../../../../src/broker/owner/delivery/reply-queues.ts';
 import { PendingTransition } from '../../../../src/broker/owner/log/uncommitted.ts';
+import { AwaitedResults } from '../../../../src/broker/owner/tasks/awaited-results.ts';
 import type { MigratorOptions } from '../../../../src/broker/owner/tasks/migrator.ts';
 import { Migrator } from '../../../../src/broker/owner/tasks/migrator.ts';
 import { Transitions } from '../../../../src/broker/owner/tasks/transitions.ts';
@@ -11,7 +11,7 @@ import { replace, together } from './planted.ts';
 /** Bugs in the path of direct results. */
 export const RESULT_BUGS: Readonly<Record<string, PlantedBug>> = {
   'a direct result waits for a session that has ended': {
-    plant: () => replace(ReplyQueues, 'isAwaited', () => true),
+    plant: () => replace(AwaitedResults, 'isAwaited', () => true),
     simulation: 'worlds',
     hint: 14,
   },
@@ -34,7 +34,7 @@ export const RESULT_BUGS: Readonly<Record<string, PlantedBug>> = {
   'a direct result migrates while its session holds it': {
     plant: () =>
       together(
-        replace(ReplyQueues, 'isAwaited', () => false),
+        replace(AwaitedResults, 'isAwaited', () => false),
         replace<{ options: MigratorOptions }, [number]>(
           Migrator,
           'isFree',
