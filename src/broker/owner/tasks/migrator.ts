@@ -70,6 +70,12 @@ export interface MigratorOptions {
   readonly level: () => number;
 }
 
+/** The orders of tasks that may have to move, and how many of them have been checked. */
+interface Candidates {
+  orders: number[];
+  position: number;
+}
+
 /**
  * Migrates tasks, results and dead letters to the shards that the placement rules assign to their mailboxes, in order
  * of acceptance. A leased task stays until it is requeued. So do the later tasks of its serial key.
@@ -78,9 +84,10 @@ export interface MigratorOptions {
  */
 export class Migrator {
   private readonly options: MigratorOptions;
-  /** Orders of tasks that may have to move, and how many of them have been scanned. */
-  private waiting: number[] = [];
-  private position = 0;
+  /** Everything but direct results. */
+  private readonly waiting: Candidates = { orders: [], position: 0 };
+  /** Direct results, which must not wait behind tasks for a shard that refuses its messages. */
+  private readonly results: Candidates = { orders: [], position: 0 };
   /** Orders of tasks that wait for {@link reconsider}. */
   private deferred: number[] = [];
   private timer: Timer | undefined;
@@ -93,7 +100,7 @@ export class Migrator {
 
   /** Whether direct results are about to enter the outbox. */
   get hasResultsToMove(): boolean {
-    return this.directResultsAmong(this.unscanned()).length > 0;
+    return this.directResultsAmong(this.uncheckedResults()).length > 0;
   }
 
   /** Whether tasks are still to be checked, or have left and may not be in the log of their new shard yet. */
@@ -113,21 +120,23 @@ export class Migrator {
     const { neverHadRules } = shardMap;
     if (neverHadRules && state.resultBytes === 0) return;
     const { tasks } = state;
-    const orders: number[] = [];
-    for (const slot of tasks.slots())
-      if (!neverHadRules || state.isDirect(slot)) orders.push(tasks.order[slot]!);
+    const [results, others]: [number[], number[]] = [[], []];
+    for (const slot of tasks.slots()) {
+      if (state.isDirect(slot)) results.push(tasks.order[slot]!);
+      else if (!neverHadRules) others.push(tasks.order[slot]!);
+    }
     awaitedResults.clear();
-    this.waiting = [...Float64Array.from(orders).sort()];
-    this.position = 0;
+    restart(this.results, [...Float64Array.from(results).sort()]);
+    restart(this.waiting, [...Float64Array.from(others).sort()]);
     this.scheduleStep();
   }
 
   /** Checks a task that has arrived, been requeued or been dead-lettered. */
   consider(slot: number): void {
     const { state, shardMap, awaitedResults } = this.options;
-    if (state.isDirect(slot) ? awaitedResults.keeps(slot) : shardMap.neverHadRules || !this.destination(slot))
-      return;
-    this.waiting.push(state.tasks.order[slot]!);
+    const isDirect = state.isDirect(slot);
+    if (isDirect ? awaitedResults.keeps(slot) : shardMap.neverHadRules || !this.destination(slot)) return;
+    (isDirect ? this.results : this.waiting).orders.push(state.tasks.order[slot]!);
     this.scheduleStep();
   }
 
@@ -142,7 +151,7 @@ export class Migrator {
   /** Checks the tasks that were migrated here, and those that had to wait. */
   reconsider(): void {
     if (this.deferred.length === 0) return;
-    this.waiting = this.waiting.concat(this.deferred);
+    this.waiting.orders = this.waiting.orders.concat(this.deferred);
     this.deferred = [];
     this.scheduleStep();
   }
@@ -164,7 +173,7 @@ export class Migrator {
 
   /** The slots of all direct results without a lease. The list may include leased results, and a slot may occur twice. */
   directResults(): number[] {
-    return this.directResultsAmong([...this.options.awaitedResults.orders, ...this.unscanned()]);
+    return this.directResultsAmong([...this.options.awaitedResults.orders, ...this.uncheckedResults()]);
   }
 
   private directResultsAmong(orders: readonly number[]): number[] {
@@ -172,20 +181,22 @@ export class Migrator {
     return orders.map((order) => state.at(order)).filter((slot) => slot !== NONE && state.isDirect(slot));
   }
 
-  /** The orders that are still to be checked, including that of a task that is being loaded. */
-  private unscanned(): number[] {
-    return this.waiting.slice(this.isLoading ? Math.max(0, this.position - 1) : this.position);
+  /** The orders of the direct results that are still to be checked, including one that is being loaded. */
+  private uncheckedResults(): number[] {
+    const { orders, position } = this.results;
+    return orders.slice(this.isLoading ? Math.max(0, position - 1) : position);
   }
 
   /** The serial keys and the runs of schedules that have yet to migrate, as `movingKeyHash` values. */
   movingKeys(): number[] {
     const { state, serialKeys } = this.options;
+    const { orders, position } = this.waiting;
     // The task before the position may be loading.
-    const from = Math.max(0, this.position - 1);
+    const from = Math.max(0, position - 1);
     const slots =
-      this.waiting.length - from + this.deferred.length > MAX_MOVING_KEYS
+      orders.length - from + this.deferred.length > MAX_MOVING_KEYS
         ? serialKeys.holders()
-        : [...this.waiting.slice(from), ...this.deferred].map((order) => state.at(order));
+        : [...orders.slice(from), ...this.deferred].map((order) => state.at(order));
     const hashes = new Set<number>();
     for (const slot of slots) {
       if (!this.isMisplaced(slot)) continue;
@@ -232,28 +243,23 @@ export class Migrator {
     let bytes = 0;
     awaitedResults.beforeStep();
     if (outboxRelay.drainingBytes + logWriter.sealedBytes > MAX_OUTBOX_BYTES) return this.scheduleStep();
-    // A shard that refuses its messages must not hold up the results for other shards.
-    const movesOnlyResults =
+    const isOutboxFull =
       state.outbox.size > MAX_OUTBOX_SIZE || state.outbox.bytes + logWriter.sealedBytes > MAX_OUTBOX_BYTES;
-    while (
-      this.position < this.waiting.length &&
-      scanned < MAX_SCANNED &&
-      moved < MAX_MOVED &&
-      bytes < MAX_MOVED_BYTES
-    ) {
-      scanned++;
-      const slot = state.at(this.waiting[this.position]!);
-      if (movesOnlyResults && slot !== NONE && !state.isDirect(slot)) break;
-      this.position++;
-      if (slot === NONE || !this.mayMove(slot)) continue;
-      if (state.offloadedOf(slot)) return this.loadAndMove(slot);
-      moved++;
-      bytes += state.bytesOf(slot);
-      this.move(slot, { entry: entryOf(state, slot), extensions: snapshotOf(state, slot).extensions });
+    for (const candidates of [this.results, this.waiting]) {
+      while (candidates.position < candidates.orders.length) {
+        if (scanned++ >= MAX_SCANNED || moved >= MAX_MOVED || bytes >= MAX_MOVED_BYTES)
+          return this.scheduleStep();
+        const slot = state.at(candidates.orders[candidates.position]!);
+        if (isOutboxFull && candidates === this.waiting && slot !== NONE) return this.scheduleStep();
+        candidates.position++;
+        if (slot === NONE || !this.mayMove(slot)) continue;
+        if (state.offloadedOf(slot)) return this.loadAndMove(slot, candidates);
+        moved++;
+        bytes += state.bytesOf(slot);
+        this.move(slot, { entry: entryOf(state, slot), extensions: snapshotOf(state, slot).extensions });
+      }
+      restart(candidates, []);
     }
-    if (this.position < this.waiting.length) return this.scheduleStep();
-    this.waiting = [];
-    this.position = 0;
   }
 
   private isMisplaced(slot: number): boolean {
@@ -291,7 +297,7 @@ export class Migrator {
   }
 
   /** Packs belong to their shard, so an offloaded task is read first. Later tasks wait for it, to keep their order. */
-  private loadAndMove(slot: number): void {
+  private loadAndMove(slot: number, candidates: Candidates): void {
     const { state, contents, clock } = this.options;
     const [order, kind] = [state.tasks.order[slot]!, state.tasks.kind[slot]];
     const encodedState = (): Uint8Array => snapshotOf(state, slot).extensions ?? NO_BYTES;
@@ -304,7 +310,7 @@ export class Migrator {
         state.tasks.kind[slot] === kind &&
         Buffer.compare(before, encodedState()) === 0;
       if (!isSame || (error && error.code !== 'corrupt')) {
-        this.waiting.splice(this.position, 0, order);
+        candidates.orders.splice(candidates.position, 0, order);
         return this.scheduleStep(error ? RETRY_MS : STEP_MS);
       }
       if (this.mayMove(slot)) {
@@ -406,6 +412,11 @@ export class Migrator {
     };
     transitions.migrate(slot, Outcome.moved, message, clock.now());
   }
+}
+
+function restart(candidates: Candidates, orders: number[]): void {
+  candidates.orders = orders;
+  candidates.position = 0;
 }
 
 function withMigratedFlag(encoded: Uint8Array | undefined): Uint8Array {

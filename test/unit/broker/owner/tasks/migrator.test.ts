@@ -1,10 +1,15 @@
-import { describe, expect, test } from '@jest/globals';
+import { describe, expect, jest, test } from '@jest/globals';
 import fc from 'fast-check';
+import type { Sink } from '../../../../../src/broker/owner/delivery/consumer.ts';
 import type { PlacementRule } from '../../../../../src/core/placement/rules.ts';
+import { Kind } from '../../../../../src/core/shard/task-table.ts';
+import { HubError } from '../../../../../src/std/errors.ts';
 import { CancelOutcome } from '../../../../../src/wire/gen/agenthub/v1/session_pb.ts';
 
 import type { Found } from '../../../../support/fixtures/pools-fixture.ts';
 import { POOLS, SHARDS, PoolsFixture } from '../../../../support/fixtures/pools-fixture.ts';
+
+const SESSION = '0123456789abcdef';
 
 const RULES: readonly (readonly PlacementRule[])[] = [
   [],
@@ -13,6 +18,21 @@ const RULES: readonly (readonly PlacementRule[])[] = [
   [{ pool: 'other', taskTypes: 'ocr', spread: 3 }],
   [{ pool: 'default', taskTypes: 'ocr', spread: 2 }],
 ];
+
+/** Attaches a session of ann, which takes no deliveries, to its reply queue in a shard. */
+function attachReplyQueue({ owners }: PoolsFixture, shard: number) {
+  return owners[shard]!.attach(`reply:ann#${SESSION}`, {
+    sink: { session: SESSION, ready: () => false } as unknown as Sink,
+    number: 1,
+    listener: false,
+    types: new Set(),
+    taskIds: new Set(),
+    agent: 'ann',
+    window: 1,
+    maxWindow: 1,
+    attachedAt: 0,
+  });
+}
 
 describe('migration', () => {
   test('tasks migrate with their order, deadlines and dead letters, and are deduplicated in both shards', () => {
@@ -73,6 +93,43 @@ describe('migration', () => {
       pools.settle();
       expect(pools.tasks).toEqual([]);
     }
+  });
+
+  test('an abandoned result does not wait behind tasks whose new shard refuses them', () => {
+    const pools = new PoolsFixture();
+    const { ingress, clock, ownerMap } = pools;
+    const owner = pools.owners[ownerMap.shardOf('planner')]!;
+    const clerk = ['a', 'b'].find((name) => ownerMap.shardOf(name) === owner.shard)!;
+    const forward = ingress.forward.bind(ingress);
+    const forwarding = jest.spyOn(ingress, 'forward').mockImplementation((shard, source, messages, done) => {
+      if (shard < 2) forward(shard, source, messages, done);
+      else clock.soon(() => done(new HubError('unavailable', 'the shard has no leader')));
+    });
+    for (let batch = 0; batch < 5; batch++)
+      pools.publish(
+        ...Array.from({ length: 920 }, (_, index) => ({ to: 'planner', id: `${batch}-${index}` })),
+      );
+    pools.applyRules([{ pool: 'other', agents: 'planner' }], true);
+    clock.advance(200);
+    const session = attachReplyQueue(pools, owner.shard);
+    pools.origin = SESSION;
+    pools.publish({ to: clerk, id: 'asked', requester: 'ann' });
+    pools.complete('asked');
+    clock.advance(20);
+    const results = () =>
+      pools.owners.flatMap(({ shard, state }) =>
+        [...state.tasks.slots()]
+          .filter((slot) => state.tasks.kind[slot] === Kind.result)
+          .map((slot) => ({ shard, isDirect: state.isDirect(slot) })),
+      );
+    expect(results()).toEqual([{ shard: owner.shard, isDirect: true }]);
+    owner.detach(session);
+    clock.advance(100);
+    expect(results()).toEqual([{ shard: ownerMap.shardOf('reply:ann'), isDirect: false }]);
+    expect(owner.state.mailboxes.queued[owner.state.mailboxes.find('planner')]).toBe(100);
+    forwarding.mockRestore();
+    pools.settle();
+    expect(pools.owners[ownerMap.shardOf('planner')]!.state.tasks.count).toBe(4600);
   });
 
   test('reconsidering a very large number of migrated tasks does not overflow the stack', () => {
