@@ -96,7 +96,7 @@ export class CapacityTracker {
     if (!owner) return this.reportedFull(shard, mailbox);
     const { mailboxes, tasks, bytes } = owner.state;
     const hasRoom = tasks.count < limits.mailboxDepth && bytes < limits.mailboxBytes;
-    const usage = { limit: limits.mailboxes / shardMap.poolSize(shard), total: mailboxes.limitedSize };
+    const usage = { limit: limits.mailboxes / shardMap.poolSize(shard), total: mailboxes.countedSize };
     if (hasRoom && !isCrowded(usage, 1)) return undefined;
     const id = mailboxes.find(mailbox);
     if (id < 0) {
@@ -132,7 +132,7 @@ export class CapacityTracker {
     const { taken, limit } = log.usage(shard);
     if (taken > limit * (1 - RESERVED_SHARE) * NEAR_SHARE) return this.limitKey;
     if (memory.needed > limits.memoryHighWaterBytes * NEAR_SHARE) return 'limits.memoryHighWaterBytes';
-    const mailboxes = (shards.owner(shard)?.state.mailboxes.limitedSize ?? 0) * shardMap.poolSize(shard);
+    const mailboxes = (shards.owner(shard)?.state.mailboxes.countedSize ?? 0) * shardMap.poolSize(shard);
     return mailboxes > limits.mailboxes * NEAR_SHARE ? 'limits.mailboxes' : undefined;
   }
 

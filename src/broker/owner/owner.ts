@@ -1,3 +1,4 @@
+import type { Layout } from '../../core/placement/pools.ts';
 import { RecentDuplicates } from '../../core/shard/recent-duplicates.ts';
 import type { Epoch } from '../../core/shard/state.ts';
 import { Outcome, outranks, ShardState } from '../../core/shard/state.ts';
@@ -53,11 +54,15 @@ export class Owner {
   private reading: ReadHandle | undefined;
   private phase: 'following' | 'serving' | 'leaving' | 'stopped' = 'following';
   private epoch: Epoch = { revision: 0, counter: 0 };
+  /** The placement under which the mailboxes were counted. */
+  private countedLayout: Layout;
 
   constructor(options: OwnerOptions) {
     this.options = options;
     this.shard = options.shard;
-    const state = (this.state = new ShardState(options.log.shards, options.dedupCapacity));
+    this.countedLayout = options.shardMap.layout;
+    const isHome = (replyQueue: string): boolean => options.shardMap.shardOf(replyQueue) === this.shard;
+    const state = (this.state = new ShardState(options.log.shards, options.dedupCapacity, isHome));
     // A group is built from the groups above it. The callbacks are its only way to the groups below it.
     const log = (this.log = new LogGroup(options, state, {
       leaseTag: (lease) => queues.leaseTable.tagOf(lease),
@@ -169,6 +174,9 @@ export class Owner {
   /** Does the work that no event triggers. Call about once a second while serving. */
   housekeep(): void {
     for (const group of this.groups) group.housekeep?.();
+    const { layout } = this.options.shardMap;
+    if (layout !== this.countedLayout) this.state.mailboxes.recount();
+    this.countedLayout = layout;
   }
 
   /** Flushes all transitions and pending leases, then stops, so that the next owner can continue. */

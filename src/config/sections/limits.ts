@@ -68,7 +68,7 @@ export function limitsSection(memoryBytes: number) {
       mailboxes: key(
         count(1, 100_000_000),
         '1000000',
-        'Mailboxes that are not empty, or have workers or listeners. Reply queues are not counted.',
+        'Mailboxes that are not empty, or have workers or listeners.',
       ),
       mailboxDepth: key(count(1, 100_000_000), '10000000', 'Tasks queued in one mailbox.'),
       mailboxBytes: key(size(MIB, UNBOUNDED), '1024GiB', 'Bytes queued in one mailbox.'),

@@ -1,9 +1,9 @@
 import { grown } from '../../std/collections/typed-array.ts';
-import { deadMailbox, keptMailbox } from '../mailbox-name.ts';
+import { deadMailbox, isReplyQueue, keptMailbox } from '../mailbox-name.ts';
 import { DEFAULT_NAMESPACE, isBroadcast, isIn, namespaceOf } from '../namespace.ts';
 
 /** The kind of a mailbox. Derived from the name once, because reading the name usually misses the CPU cache. */
-const Role = { tasks: 0, reply: 1, replyQueue: 2, kept: 3, dead: 4, broadcast: 5 } as const;
+const Role = { tasks: 0, reply: 1, replyQueue: 2, queuePart: 3, kept: 4, dead: 5, broadcast: 6 } as const;
 
 const DEAD = deadMailbox('');
 const KEPT = keptMailbox('');
@@ -25,19 +25,25 @@ export class Mailboxes {
   private references = new Uint32Array(0);
   private roles = new Uint8Array(0);
   private inDefaultNamespace = new Uint8Array(0);
-  private replyQueues = 0;
+  private queueParts = 0;
   private readonly sizeByNamespace = new Map<string, number>();
+  private readonly isHome: (replyQueue: string) => boolean;
+
+  /** `isHome` tells whether this shard has the reply mailbox that a reply queue belongs to. */
+  constructor(isHome: (replyQueue: string) => boolean = () => true) {
+    this.isHome = isHome;
+  }
 
   get size(): number {
     return this.ids.size;
   }
 
-  /** The number of mailboxes that count against their limit. Reply queues don't, because a session has one in many shards. */
-  get limitedSize(): number {
-    return this.ids.size - this.replyQueues;
+  /** The number of mailboxes for reports and limits, in which a reply queue counts only in its home shard. */
+  get countedSize(): number {
+    return this.ids.size - this.queueParts;
   }
 
-  /** The part of {@link limitedSize} that belongs to a namespace other than the default one. */
+  /** The share of {@link countedSize} that belongs to a namespace other than the default one. */
   sizeOf(namespace: string): number {
     return this.sizeByNamespace.get(namespace) ?? 0;
   }
@@ -60,7 +66,12 @@ export class Mailboxes {
 
   /** Whether the mailbox is the reply queue of a single session. */
   isReplyQueue(id: number): boolean {
-    return this.roles[id] === Role.replyQueue;
+    return this.roles[id] === Role.replyQueue || this.roles[id] === Role.queuePart;
+  }
+
+  /** Whether the mailbox is a reply queue outside its home shard, the shard of its agent's reply mailbox. */
+  isQueuePart(id: number): boolean {
+    return this.roles[id] === Role.queuePart;
   }
 
   /** Whether the mailbox holds kept results. */
@@ -96,7 +107,7 @@ export class Mailboxes {
       if (id >= this.queued.length) this.grow();
       this.names[id] = name;
       this.ids.set(name, id);
-      this.roles[id] = roleOf(name);
+      this.roles[id] = this.roleOf(name);
       this.inDefaultNamespace[id] = Number(isIn(DEFAULT_NAMESPACE, name));
       this.count(id, 1);
     }
@@ -117,13 +128,30 @@ export class Mailboxes {
     this.free.push(id);
   }
 
+  /** Call when the placement has changed, which may change the home shards of reply queues. */
+  recount(): void {
+    for (let id = 0; id < this.end; id++) {
+      if (!this.isReplyQueue(id) || !this.has(id)) continue;
+      this.count(id, -1);
+      this.roles[id] = this.roleOf(this.name(id));
+      this.count(id, 1);
+    }
+  }
+
   *entries(): IterableIterator<[string, number]> {
     yield* this.ids;
   }
 
+  private roleOf(name: string): number {
+    if (isReplyQueue(name)) return this.isHome(name) ? Role.replyQueue : Role.queuePart;
+    if (name.startsWith('reply:')) return Role.reply;
+    if (name.startsWith(DEAD)) return name.startsWith(KEPT) ? Role.kept : Role.dead;
+    return isBroadcast(name) ? Role.broadcast : Role.tasks;
+  }
+
   private count(id: number, change: number): void {
-    if (this.isReplyQueue(id)) this.replyQueues += change;
-    if (this.isReplyQueue(id) || this.inDefaultNamespace[id]) return;
+    if (this.isQueuePart(id)) this.queueParts += change;
+    if (this.isQueuePart(id) || this.inDefaultNamespace[id]) return;
     const namespace = this.namespace(id);
     const size = this.sizeOf(namespace) + change;
     if (size > 0) this.sizeByNamespace.set(namespace, size);
@@ -140,10 +168,4 @@ export class Mailboxes {
     this.roles = grown(this.roles, size);
     this.inDefaultNamespace = grown(this.inDefaultNamespace, size);
   }
-}
-
-function roleOf(name: string): number {
-  if (name.startsWith('reply:')) return name.includes('#') ? Role.replyQueue : Role.reply;
-  if (name.startsWith(DEAD)) return name.startsWith(KEPT) ? Role.kept : Role.dead;
-  return isBroadcast(name) ? Role.broadcast : Role.tasks;
 }

@@ -29,7 +29,7 @@ export interface StateView extends Only<
   | 'offloadedOf'
 > {
   readonly tasks: Without<ShardState['tasks'], 'allocate' | 'free'>;
-  readonly mailboxes: Without<ShardState['mailboxes'], 'acquire' | 'retain' | 'release'>;
+  readonly mailboxes: Without<ShardState['mailboxes'], 'acquire' | 'retain' | 'release' | 'recount'>;
   readonly types: Without<ShardState['types'], 'acquire' | 'retain' | 'release'>;
   readonly sessions: Without<ShardState['sessions'], 'acquire' | 'retain' | 'release'>;
   readonly streams: Only<ShardState['streams'], 'get' | 'bytes' | 'offloadableBytes'>;

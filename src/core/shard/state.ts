@@ -94,7 +94,7 @@ export function outranks(b: Epoch, a: Epoch): boolean {
  */
 export class ShardState {
   readonly tasks = new TaskTable();
-  readonly mailboxes = new Mailboxes();
+  readonly mailboxes: Mailboxes;
   readonly batches = new RetainedRecords();
   readonly packs = new PackUsage();
   readonly offloaded = new OffloadedEntries(this.packs);
@@ -146,7 +146,8 @@ export class ShardState {
 
   private leaseHead = new Uint32Array(0);
 
-  constructor(shards: number, dedupCapacity?: number) {
+  constructor(shards: number, dedupCapacity?: number, isHome?: (replyQueue: string) => boolean) {
+    this.mailboxes = new Mailboxes(isHome);
     this.outbox = new Outbox(shards);
     this.dedup = new Dedup(dedupCapacity);
   }

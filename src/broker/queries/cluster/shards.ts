@@ -72,7 +72,7 @@ export class ShardViews {
         lag: BigInt(Math.max(0, last - state.sequence)),
         bytes: BigInt(bytes),
         tasks: BigInt(state.tasks.count),
-        mailboxes: BigInt(state.mailboxes.size),
+        mailboxes: BigInt(state.mailboxes.countedSize),
         tasksPerSecond: status.shardRate(shard),
         outbox: BigInt(state.outbox.size),
         assigned: broker.cluster.assigned(shard)?.broker ?? '',

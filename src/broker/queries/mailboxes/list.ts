@@ -1,9 +1,11 @@
 import { create } from '@bufbuild/protobuf';
+import { isReplyQueue } from '../../../core/mailbox-name.ts';
 import type { Throttles } from '../../../core/throttles.ts';
 import type { Clock } from '../../../std/clock.ts';
 import { BoundedCache } from '../../../std/collections/bounded-cache.ts';
 import type { Done } from '../../../std/done.ts';
 import { runSliced } from '../../../std/slices.ts';
+import { DIRECT_RESULTS_LEVEL } from '../../../wire/feature-level.ts';
 import type {
   ListMailboxesRequest,
   ListMailboxesResponse,
@@ -65,13 +67,41 @@ export class MailboxList {
     if (request.tasksOnly || request.contains !== '')
       requireFeature(this.broker.cluster.level, STREAMS_VERSION);
     const { responses, missingPools } = await this.broker.migrations.countAtOwners(this.rpc, scoped);
-    const pages = responses.map(({ mailboxes: items, nextPageToken }) => ({ items, nextPageToken }));
-    const keyOf = ({ mailbox, queued, running, suspended }: MailboxView): string =>
-      mailboxKey(request, mailbox, Number(queued + running + suspended));
-    const { items, nextPageToken } = mergedPage(pages, keyOf, request);
-    const mailboxes = mergeViews(items, (mailbox) => this.broker.shardMap.shardOf(mailbox));
+    const { mailboxes, nextPageToken } = this.merge(responses, request);
     await addSharedUsage(this.broker, namespace, mailboxes);
     return create(ListMailboxesResponseSchema, { mailboxes, nextPageToken, missingPools });
+  }
+
+  /** Merges the pages of the brokers, and the parts of each mailbox. */
+  private merge(
+    responses: readonly ListMailboxesResponse[],
+    request: ListMailboxesRequest,
+  ): Pick<ListMailboxesResponse, 'mailboxes' | 'nextPageToken'> {
+    const shardOf = (mailbox: string): number => this.broker.shardMap.shardOf(mailbox);
+    const keyOf = ({ mailbox, queued, running, suspended }: MailboxView): string =>
+      mailboxKey(request, mailbox, Number(queued + running + suspended));
+    const ranksHomeOnly = this.ranksHomeOnly(request);
+    const isRanked = ({ mailbox, shard }: MailboxView): boolean =>
+      !ranksHomeOnly || !isReplyQueue(mailbox) || shard === shardOf(mailbox);
+    const pages = responses.map(({ mailboxes, nextPageToken }) => ({
+      items: mailboxes.filter(isRanked),
+      nextPageToken,
+    }));
+    const { items, nextPageToken } = mergedPage(pages, keyOf, request);
+    const listed = new Set(items.map(({ mailbox }) => mailbox));
+    const parts = responses.flatMap(({ mailboxes }) =>
+      mailboxes.filter((view) => !isRanked(view) && listed.has(view.mailbox)),
+    );
+    const mailboxes = mergeViews([...items, ...parts], shardOf);
+    return { mailboxes: mailboxes.sort((a, b) => (keyOf(a) < keyOf(b) ? -1 : 1)), nextPageToken };
+  }
+
+  /**
+   * Whether only the results in its home shard decide the page of a reply queue. No broker knows the sum of all parts, and
+   * parts of different sizes would be on different pages.
+   */
+  private ranksHomeOnly({ fullestFirst }: ListMailboxesRequest): boolean {
+    return fullestFirst && this.broker.cluster.level >= DIRECT_RESULTS_LEVEL;
   }
 
   private listOrReuse(
@@ -106,6 +136,7 @@ export class MailboxList {
       owners,
       Map.groupBy(paused, (name) => broker.shardMap.shardOf(name)),
       scoped,
+      this.ranksHomeOnly(scoped.request),
     );
     runSliced(clock, scan, (error, page) => {
       if (error) return done(error, undefined);

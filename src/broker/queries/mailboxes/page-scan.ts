@@ -6,6 +6,10 @@ import type { OwnerView } from '../../owner/view.ts';
 import type { Scoped } from '../../rpc/method.ts';
 import { Page, pageSize } from '../page.ts';
 import { scanMailboxes } from '../scan.ts';
+import type { ShardLoad } from '../shard-load.ts';
+
+/** The maximum number of parts of reply queues that a broker adds to a page. */
+const MAX_QUEUE_PARTS = 1000;
 
 /** A mailbox that was found. */
 export interface FoundMailbox {
@@ -24,16 +28,21 @@ export interface MailboxPage {
 /**
  * Finds one page of the mailboxes of these shards, including the paused ones that are empty. Most mailboxes are ruled
  * out by one comparison, before any filter or allocation.
+ *
+ * If `ranksHomeOnly` is set, the parts of reply queues outside their home shards have no place in the order. The fullest
+ * parts are added to every page, because the page of another broker may have their queues.
  */
 export function* findMailboxPage(
   owners: readonly OwnerView[],
   pausedByShard: ReadonlyMap<number, readonly string[]>,
   scoped: Scoped<ListMailboxesRequest>,
+  ranksHomeOnly: boolean,
 ): Sliced<MailboxPage> {
   const { request } = scoped;
   const { fullestFirst } = request;
   const page = new Page<FoundMailbox>(request);
   const first = new TopList<FoundMailbox>(pageSize(request.pageSize) + 1, compare);
+  const parts = new TopList<FoundMailbox>(MAX_QUEUE_PARTS, compare);
   const matches = filterOf(scoped);
   const offer = (owner: OwnerView, name: string, held: number): void => {
     const { bound } = first;
@@ -43,7 +52,12 @@ export function* findMailboxPage(
       first.offer({ owner, name, held });
   };
   yield* scanMailboxes(owners, (load, id) => {
-    const held = fullestFirst ? load.queued(id) + load.running(id) + load.suspended(id) : 0;
+    if (load.mailboxes.isQueuePart(id)) {
+      const part = { owner: load.owner, name: load.mailboxes.name(id), held: heldIn(load, id) };
+      if (part.held === 0 || !matches(part.name)) return;
+      if (ranksHomeOnly) return parts.offer(part);
+    }
+    const held = fullestFirst ? heldIn(load, id) : 0;
     if (held >= (first.bound?.held ?? 0)) offer(load.owner, load.mailboxes.name(id), held);
   });
   for (const owner of owners)
@@ -55,9 +69,14 @@ export function* findMailboxPage(
   const last = fullestFirst ? undefined : items.at(-1);
   for (const owner of owners)
     if (last && owner.state.mailboxes.find(last.name) >= 0) items.push({ ...last, owner });
+  items.push(...parts.finish());
   // A mailbox that was deleted and created again during the scan may have been found twice.
   const distinct = new Map(items.map((found) => [`${found.owner.shard} ${found.name}`, found]));
   return { items: [...distinct.values()], nextPageToken };
+}
+
+function heldIn(load: ShardLoad, id: number): number {
+  return load.queued(id) + load.running(id) + load.suspended(id);
 }
 
 /** The key by which mailboxes are sorted. */

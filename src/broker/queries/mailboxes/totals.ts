@@ -58,7 +58,7 @@ export async function mailboxTotals(
 function addMailbox(sum: MailboxTotals, load: ShardLoad, id: number, now: number): void {
   const { mailboxes, owner } = load;
   const queued = load.queued(id);
-  sum.mailboxes++;
+  if (!mailboxes.isQueuePart(id)) sum.mailboxes++;
   sum.queuedBytes += mailboxes.bytes[id]!;
   sum.suspended += load.suspended(id);
   sum.active += load.running(id);
@@ -142,6 +142,8 @@ export async function attached(owners: readonly OwnerView[], clock: TickClock): 
   const scan = scanOwners(owners, ({ state, queues }) => {
     queues.subscriptions.forEach(({ listener, mailbox, borrower, inFlight, credit }) => {
       if (listener) sum.listeners++;
+      // A direct binding extends an attachment that counts in the home shard.
+      else if (state.mailboxes.isQueuePart(mailbox)) sum.usedCredit += inFlight;
       else {
         sum.workers++;
         sum.usedCredit += inFlight;

@@ -2,6 +2,7 @@ import { create } from '@bufbuild/protobuf';
 import { describe, expect, test } from '@jest/globals';
 import { BulkOperations } from '../../../../../src/broker/admin/bulk-operations.ts';
 import { MailboxList } from '../../../../../src/broker/queries/mailboxes/list.ts';
+import { attached, mailboxTotals } from '../../../../../src/broker/queries/mailboxes/totals.ts';
 import {
   ListMailboxesRequestSchema,
   PurgeMailboxRequestSchema,
@@ -41,6 +42,18 @@ function setUp(where: 'owner' | 'gateway') {
 }
 
 const countOf = ({ deliveries }: SimClient): number => deliveries.length;
+
+/** Runs the world until the promise is resolved. */
+async function resolved<T>({ clock }: SimBrokers, promise: Promise<T>): Promise<T> {
+  let outcome: { value: T } | undefined;
+  void promise.then((value) => (outcome = { value }));
+  for (let step = 0; step < 100 && !outcome; step++) {
+    await Promise.resolve();
+    clock.advance(5);
+  }
+  if (!outcome) throw new Error('the promise is not resolved within 500 ms');
+  return outcome.value;
+}
 
 describe.each(['owner', 'gateway'] as const)('the reply queue of a session at the %s', (where) => {
   test('results go to another session of the agent when their session stops reading them', () => {
@@ -266,31 +279,43 @@ describe.each(['the owner of the tasks', 'another broker'] as const)(
       const [bulk] = world.brokers.map(({ broker }) => new BulkOperations(broker, world.clock));
       request(times(3, mailboxes.slice(0, 1)));
       world.clock.advance(100);
-      let purged: bigint | undefined;
       const purging = bulk.purge(create(PurgeMailboxRequestSchema, { mailbox: 'reply:ann' }));
-      void purging.then((response) => (purged = response.purged));
-      for (let step = 0; step < 100 && purged === undefined; step++) {
-        await Promise.resolve();
-        world.clock.advance(5);
-      }
+      const { purged } = await resolved(world, purging);
       expect(purged).toBe(2n);
     });
 
-    test('a page of mailboxes that ends with a reply queue counts its results in all shards', async () => {
-      const { world, mailboxes, request } = setUpDirect({ window: 1 });
-      const [list] = world.brokers.map(({ broker }) => new MailboxList(broker, world.clock));
-      request(times(3, mailboxes));
-      world.clock.advance(3000);
-      let counts: bigint[] | undefined;
-      const page = create(ListMailboxesRequestSchema, { prefix: 'reply:ann#', pageSize: 1 });
-      void list
-        .list({ namespace: '', request: page })
-        .then((response) => (counts = response.mailboxes.map(({ queued, running }) => queued + running)));
-      for (let step = 0; step < 100 && counts === undefined; step++) {
-        await Promise.resolve();
-        world.clock.advance(5);
-      }
-      expect(counts).toEqual([9n]);
+    test.each([
+      { order: 'name', fullestFirst: false },
+      { order: 'size', fullestFirst: true },
+    ])(
+      'pages by $order list a reply queue once, with its results in all shards',
+      async ({ fullestFirst }) => {
+        const { world, mailboxes, request } = setUpDirect({ window: 1 });
+        const [list] = world.brokers.map(({ broker }) => new MailboxList(broker, world.clock));
+        request(times(3, mailboxes));
+        world.clock.advance(3000);
+        const counts: bigint[] = [];
+        let pageToken = '';
+        do {
+          const fields = { prefix: 'reply:ann', pageSize: 1, pageToken, fullestFirst };
+          const listing = list.list({ namespace: '', request: create(ListMailboxesRequestSchema, fields) });
+          const page = await resolved(world, listing);
+          counts.push(...page.mailboxes.map(({ queued, running }) => queued + running));
+          pageToken = page.nextPageToken;
+        } while (pageToken !== '');
+        expect(counts).toEqual(fullestFirst ? [9n, 0n] : [0n, 9n]);
+      },
+    );
+
+    test.each([3, 4])('at level %d, a reply queue counts as one mailbox with one worker', async (level) => {
+      const { world, mailboxes, request, owners } = setUpDirect({ level });
+      request(mailboxes);
+      world.clock.advance(100);
+      const totals = await resolved(world, mailboxTotals(owners(), world.clock));
+      const { workers } = await resolved(world, attached(owners(), world.clock));
+      const limited = owners().reduce((sum, { state }) => sum + state.mailboxes.countedSize, 0);
+      // Three capabilities, the reply mailbox and the reply queue.
+      expect([totals.mailboxes, limited, workers]).toEqual([5, 5, 5]);
     });
 
     test('the bindings of a session that has stopped publishing are removed', () => {

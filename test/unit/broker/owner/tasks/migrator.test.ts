@@ -132,6 +132,19 @@ describe('migration', () => {
     expect(pools.owners[ownerMap.shardOf('planner')]!.state.tasks.count).toBe(4600);
   });
 
+  test('a reply queue counts against the limits of its new home shard after the rules change', () => {
+    const pools = new PoolsFixture();
+    for (let shard = 0; shard < SHARDS; shard++) attachReplyQueue(pools, shard);
+    const countingShards = () =>
+      pools.owners.flatMap(({ shard, state }) => (state.mailboxes.countedSize > 0 ? [shard] : []));
+    const former = pools.ownerMap.shardOf('reply:ann');
+    expect(countingShards()).toEqual([former]);
+    pools.applyRules([{ pool: 'other', agents: 'ann' }], true);
+    for (const owner of pools.owners) owner.housekeep();
+    expect(countingShards()).toEqual([pools.ownerMap.shardOf('reply:ann')]);
+    expect(countingShards()).not.toEqual([former]);
+  });
+
   test('reconsidering a very large number of migrated tasks does not overflow the stack', () => {
     const pools = new PoolsFixture();
     pools.publish({ to: 'planner', id: 'a' });
