@@ -49,7 +49,7 @@ export const MIXED_BUGS: Readonly<Record<string, PlantedBug>> = {
   'a new task does not wait for the migrating tasks of its key': {
     plant: () => replace(KeyMigration, 'isMoving', () => false),
     simulation: 'cluster-mixed',
-    hint: 87,
+    hint: 3,
     symptom: /is delivered before the end of .*, which/,
   },
   'a restore forgets the attempts': {
@@ -70,7 +70,7 @@ export const MIXED_BUGS: Readonly<Record<string, PlantedBug>> = {
         }),
       ),
     simulation: 'cluster-mixed',
-    hint: 11,
+    hint: 9,
     symptom: /arrives changed: stream/,
   },
   'a replayed root keeps its former tree': {
