@@ -19,7 +19,7 @@ cluster:
         maxReplicas: 32
         # Name your busy capabilities here, so that each can use all brokers. These rules replace any that were set with
         # `agenthub placement set`.
-        rules: [{ taskTypes: 'ocr-*', spread: auto }]
+        # rules: [{ taskTypes: 'ocr-*', spread: auto }]
         topology: { strict: true, spread: [kubernetes.io/hostname] }
         resources:
           requests: { cpu: 1500m, memory: 4Gi }

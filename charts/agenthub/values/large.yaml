@@ -16,7 +16,7 @@ cluster:
         maxReplicas: 16
         # Name your busy capabilities here, so that each can use all brokers. These rules replace any that were set with
         # `agenthub placement set`.
-        rules: [{ taskTypes: 'ocr-*', spread: auto }]
+        # rules: [{ taskTypes: 'ocr-*', spread: auto }]
         topology: { strict: true, spread: [kubernetes.io/hostname] }
         resources:
           requests: { cpu: '1', memory: 2Gi }
