@@ -84,7 +84,7 @@ export const BROKER_BUGS: Readonly<Record<string, PlantedBug>> = {
   'leases are not released when their session dies': {
     plant: () => replace(Owner, 'endSession', () => undefined),
     simulation: 'worlds',
-    hint: 3,
+    hint: 1,
   },
   'a stale incarnation is accepted': {
     plant: () =>
@@ -93,7 +93,7 @@ export const BROKER_BUGS: Readonly<Record<string, PlantedBug>> = {
         self.incarnation = -1;
       }),
     simulation: 'worlds',
-    hint: 7,
+    hint: 3,
   },
   'the log is truncated past a result that was not forwarded': {
     plant: () => replace(Outbox, 'oldest', () => Infinity),
@@ -151,7 +151,7 @@ export const BROKER_BUGS: Readonly<Record<string, PlantedBug>> = {
         Reflect.deleteProperty(record, 'copy');
       }),
     simulation: 'worlds',
-    hint: 5,
+    hint: 14,
   },
   'the ring of known ids is not in the checkpoint': {
     plant: () =>
@@ -334,7 +334,7 @@ export const BROKER_BUGS: Readonly<Record<string, PlantedBug>> = {
         original(mailboxes.slice(1), ...rest),
       ),
     simulation: 'worlds',
-    hint: 3,
+    hint: 4,
   },
   'redriven dead letters keep their attempts': {
     plant: () =>
@@ -345,7 +345,7 @@ export const BROKER_BUGS: Readonly<Record<string, PlantedBug>> = {
         if (slot !== NONE) self.state.tasks.attempts[slot] = attempts;
       }),
     simulation: 'worlds',
-    hint: 3,
+    hint: 4,
   },
   'a pending broadcast is dropped after a restart': {
     plant: () =>
@@ -356,7 +356,7 @@ export const BROKER_BUGS: Readonly<Record<string, PlantedBug>> = {
           self.options.transitions.finishSilently(slot, Outcome.delivered, 0),
       ),
     simulation: 'worlds',
-    hint: 32,
+    hint: 7,
   },
   'the outcomes of tasks are lost in a truncation': {
     plant: () =>
@@ -383,12 +383,12 @@ export const BROKER_BUGS: Readonly<Record<string, PlantedBug>> = {
   'leases are never written': {
     plant: () => replace(LogWriter, 'lease', () => undefined),
     simulation: 'worlds',
-    hint: 1,
+    hint: 2,
   },
   'a late resume is logged as a new delivery': {
     plant: () => replace(StateMachine, 'lease', (_, original, args) => original(...args.slice(0, 4), false)),
     simulation: 'worlds',
-    hint: 30,
+    hint: 46,
   },
   'a late resume reclaims a task that its session had released': {
     plant: () =>
@@ -397,7 +397,7 @@ export const BROKER_BUGS: Readonly<Record<string, PlantedBug>> = {
         self.tasks.flags[args[0]]! |= Flag.lost;
       }),
     simulation: 'worlds',
-    hint: 1,
+    hint: 2,
   },
   'a worker gets all suspects at once': {
     plant: () => replace(PoisonDetector, 'accepts', () => true),

@@ -73,7 +73,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
         original(bytes, undefined, ...rest),
       ),
     simulation: 'clusters',
-    hint: 1,
+    hint: 2,
     plan: only({ pause: 3, isolation: 1, partition: 1 }, { logMs: 20 }),
   },
   'copies of old tasks are not fenced': {
@@ -91,7 +91,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
       );
     },
     simulation: 'clusters',
-    hint: 4,
+    hint: 10,
     plan: only(
       { pause: 3, isolation: 1, partition: 1 },
       { logMs: 20, garbageBytes: 256, maintenanceMs: 100 },
@@ -103,7 +103,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
         passed(),
       ),
     simulation: 'clusters',
-    hint: 2,
+    hint: 11,
     plan: only(
       { crash: 1 },
       {
@@ -148,7 +148,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
   'leases are forgotten when their shard moves': {
     plant: () => replace(RelayedLeases, 'inShard', () => []),
     simulation: 'clusters',
-    hint: 5,
+    hint: 1,
   },
   'leases of local sessions are forgotten when their owner is replaced': {
     plant: () => replace(RelayClient, 'adoptLease', () => undefined),
@@ -176,7 +176,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
         replace(RelayClient, 'reintroduce', () => undefined),
       ),
     simulation: 'clusters',
-    hint: 9,
+    hint: 27,
     plan: only(
       { cut: 3, partition: 2, noise: 1 },
       { faultPhaseMs: 6000, faultMs: 100, latencyMs: 20, affinity: 'stay' },
@@ -222,7 +222,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
         },
       ),
     simulation: 'clusters',
-    hint: 1,
+    hint: 2,
     plan: only({ partition: 1, pause: 1 }),
   },
   'a gap in the frames of a link is not detected': {
@@ -240,7 +240,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
         },
       ),
     simulation: 'clusters',
-    hint: 9,
+    hint: 8,
   },
   'a settlement is not sent again after its link broke': {
     plant: () => {
@@ -256,7 +256,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
       );
     },
     simulation: 'clusters',
-    hint: 1,
+    hint: 8,
   },
   'a publish is acknowledged before the log has stored it': {
     plant: () =>
@@ -274,7 +274,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
         },
       ),
     simulation: 'clusters',
-    hint: 18,
+    hint: 12,
   },
   'a result is in the log before the end of its task': {
     plant: () =>
@@ -387,7 +387,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
   'an owner that was suspended delivers from its stale state': {
     plant: () => replace(OwnershipCheck, 'confirmed', () => true),
     simulation: 'clusters',
-    hint: 6,
+    hint: 1,
     plan: only({ pause: 1 }),
   },
 };

@@ -22,7 +22,7 @@ export const KEY_BUGS: Readonly<Record<string, PlantedBug>> = {
         ({ options }, original, [slot]) => options.state.tasks.state[slot] !== State.leased && original(slot),
       ),
     simulation: 'cluster-keys',
-    hint: 10,
+    hint: 4,
     symptom: /is delivered while \S+ is held/,
   },
   'a key is never freed after an abort': {
@@ -32,19 +32,19 @@ export const KEY_BUGS: Readonly<Record<string, PlantedBug>> = {
         return () => NONE;
       }),
     simulation: 'keys',
-    hint: 4,
+    hint: 5,
     symptom: /timed out waiting until all is done/,
   },
   'a key is freed while its aborted handler is running': {
     plant: () => replace(KeyScheduler, 'aborted', () => {}),
     simulation: 'keys',
-    hint: 2,
+    hint: 11,
     symptom: /is delivered while the aborted/,
   },
   'a fairness key is starved, because a delivery does not use up a turn': {
     plant: () => replace(FairTurns, 'remove', (_, original, [slot]) => original(slot, false)),
     simulation: 'keys',
-    hint: 2,
+    hint: 1,
     symptom: /is starved/,
   },
   'an interrupt cancels nothing': {
@@ -53,7 +53,7 @@ export const KEY_BUGS: Readonly<Record<string, PlantedBug>> = {
         policy === BusyPolicy.INTERRUPT ? undefined : original(slot, policy, now),
       ),
     simulation: 'keys',
-    hint: 2,
+    hint: 3,
     symptom: /should have cancelled it/,
   },
   'a task that replaces also interrupts': {

@@ -30,7 +30,7 @@ export const MIXED_BUGS: Readonly<Record<string, PlantedBug>> = {
   'sub-tasks wait for room that only they can make': {
     plant: () => replace(Overdraft, 'allows', () => false),
     simulation: 'mixed',
-    hint: 19,
+    hint: 20,
     symptom: NEVER_ENDS,
   },
   'a replayed dead letter waits for a later task that has not started': {
@@ -43,7 +43,7 @@ export const MIXED_BUGS: Readonly<Record<string, PlantedBug>> = {
         },
       ),
     simulation: 'keys',
-    hint: 5,
+    hint: 7,
     symptom: /is delivered before the end of the earlier/,
   },
   'a new task does not wait for the migrating tasks of its key': {
@@ -58,7 +58,7 @@ export const MIXED_BUGS: Readonly<Record<string, PlantedBug>> = {
         original({ ...task, attempts: 0 }),
       ),
     simulation: 'mixed',
-    hint: 4,
+    hint: 6,
     symptom: /arrives changed: attempts/,
   },
   'a migration loses the ledger of a root': {

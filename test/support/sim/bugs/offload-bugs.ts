@@ -64,7 +64,7 @@ export const OFFLOAD_BUGS: Readonly<Record<string, PlantedBug>> = {
         };
       }),
     simulation: 'offloading',
-    hint: 5,
+    hint: 3,
     symptom: /(is|are) lost|should be chunk|event \d+ is "/,
   },
   'a task migrates without its payload': {
@@ -123,13 +123,13 @@ export const OFFLOAD_BUGS: Readonly<Record<string, PlantedBug>> = {
         store.unpin();
       }),
     simulation: 'offloading',
-    hint: 16,
+    hint: 38,
     symptom: MISSING_PACK,
   },
   'a pack is deleted although a pending task record needs it': {
     plant: () => replace(PendingRecords, 'set', (_, original, [record, batch]) => original(record, batch)),
     simulation: 'offloading',
-    hint: 3,
+    hint: 5,
     symptom: MISSING_PACK,
   },
   'a former owner deletes the packs of its successor': {
@@ -140,7 +140,7 @@ export const OFFLOAD_BUGS: Readonly<Record<string, PlantedBug>> = {
         original();
       }),
     simulation: 'cluster-offloading',
-    hint: 39,
+    hint: 3,
     symptom: MISSING_PACK,
   },
   'the packs of a former process are never found': {
@@ -164,7 +164,7 @@ export const OFFLOAD_BUGS: Readonly<Record<string, PlantedBug>> = {
   'one wrong read counts as damage': {
     plant: () => replace(PackReader, 'readRun', (_, original, [run]) => original(run, true)),
     simulation: 'offloading',
-    hint: 13,
+    hint: 2,
     symptom: FALSE_DAMAGE,
   },
   'a failed read counts as damage': {

@@ -28,7 +28,7 @@ export const STREAM_BUGS: Readonly<Record<string, PlantedBug>> = {
         (request) => request instanceof SettlementScan && request.verdict === Verdict.completed,
       ),
     simulation: 'streams',
-    hint: 2,
+    hint: 6,
     symptom: /follows a question without an answer|from a former lease/,
   },
   'a chunk that is sent again is stored twice': {
@@ -63,7 +63,7 @@ export const STREAM_BUGS: Readonly<Record<string, PlantedBug>> = {
         original(...args);
       }),
     simulation: 'cluster-streams',
-    hint: 1,
+    hint: 3,
     symptom: /the reference state|event \d+ is|lost/,
   },
   'a migration leaves a gap in the events': {

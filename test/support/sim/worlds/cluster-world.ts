@@ -1139,7 +1139,9 @@ export class ClusterWorld implements StreamEnvironment {
     for (const history of ledger.histories.values()) {
       if (history.fields.to === '*') ledger.closeBroadcast(history);
       if (history.id === '' || history.fields.to === '*') continue;
-      ledger.close(history, this.lookUpAt(this.currentOwner(history)!, history));
+      const owner = this.currentOwner(history);
+      if (!owner) throw new InvariantViolation(`no broker serves the shard of ${history.fields.to}`);
+      ledger.close(history, this.lookUpAt(owner, history));
     }
   }
 
