@@ -14,6 +14,11 @@ const BATCH_SHARE = 0.1;
 const MIN_OWNER_BATCH = 20;
 /** The minimum time between two redirects of a session, in milliseconds, unless the broker's shards have changed. */
 const COOLDOWN_MS = 30_000;
+/**
+ * The cooldown of a session that has ignored its redirect, as SDKs do with an unreachable address, and the Python and Go
+ * SDKs up to release 0.2.0 with every address. Otherwise such sessions would use up every batch.
+ */
+const IGNORED_COOLDOWN_MS = 600_000;
 /** The minimum age of a session before it is redirected, in milliseconds. */
 const MIN_AGE_MS = 2_000;
 /** How long a broker must be overloaded before sessions move, in milliseconds. Shards get their chance first. */
@@ -47,6 +52,11 @@ interface Moment {
   readonly shards: Broker['owners'];
 }
 
+interface Redirect extends Moment {
+  /** The incarnation that was asked to reconnect. */
+  readonly incarnation: number;
+}
+
 /** A broker that sessions can be redirected to. */
 interface Peer extends BrokerLoad {
   readonly address: string;
@@ -60,7 +70,7 @@ interface Peer extends BrokerLoad {
 export class SessionBalancer {
   private readonly options: SessionBalancerOptions;
   /** The last redirect of each session, for {@link COOLDOWN_MS}. */
-  private readonly redirects = new Map<string, Moment>();
+  private readonly redirects = new Map<string, Redirect>();
   private workers: LoadReport['workers'];
   /** Since when this broker has been overloaded, with the same shards and without moving a session. */
   private overload: Moment | undefined;
@@ -76,11 +86,9 @@ export class SessionBalancer {
 
   /** Redirects some of the sessions that another broker would serve better. Call every few seconds. */
   rebalance(): void {
-    const { broker, clock, mode } = this.options;
+    const { broker, mode } = this.options;
     if (mode === 'stay' || broker.phase !== 'ready') return;
-    const now = clock.elapsed();
-    for (const [session, { at }] of this.redirects)
-      if (now - at > COOLDOWN_MS) this.redirects.delete(session);
+    this.endCooldowns();
     const self = this.loadOf(broker.id);
     const peers = broker
       .others()
@@ -97,6 +105,16 @@ export class SessionBalancer {
       self,
       peers.filter((peer) => peer.pool === pool),
     );
+  }
+
+  private endCooldowns(): void {
+    const { broker, clock } = this.options;
+    const now = clock.elapsed();
+    for (const [id, { at, incarnation }] of this.redirects) {
+      const session = broker.sessions.get(id);
+      const wasIgnored = session?.connected === true && session.incarnation === incarnation;
+      if (now - at > (wasIgnored ? IGNORED_COOLDOWN_MS : COOLDOWN_MS)) this.redirects.delete(id);
+    }
   }
 
   /** Redirects sessions to the owner of their mailboxes, the busiest first. */
@@ -217,7 +235,8 @@ export class SessionBalancer {
 
   private redirect(session: LocalSession, { address }: Peer): void {
     const { broker, clock } = this.options;
-    this.redirects.set(session.session, { at: clock.elapsed(), shards: broker.owners });
+    const { incarnation } = session;
+    this.redirects.set(session.session, { at: clock.elapsed(), shards: broker.owners, incarnation });
     session.goAway(REASON, 0, false, address);
   }
 }

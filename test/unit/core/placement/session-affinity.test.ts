@@ -122,11 +122,19 @@ describe('the session balancers of a cluster', () => {
     expect(model.run(10)).toBe(2);
   });
 
-  test('a client that does not follow is redirected once in 30 s', () => {
+  test('a client that does not follow is redirected once in ten minutes', () => {
     const model = new SessionModel(2);
     model.connect(1, 1, { mailbox: 'clerk', follows: false });
-    model.run(10);
-    expect(model.redirects).toBe(1);
+    expect([model.run(200), model.run(200)]).toEqual([1, 1]);
+  });
+
+  test.each(['clerk', 'type:ocr'])('workers of %s that do not follow hold back no others', (mailbox) => {
+    const model = new SessionModel(2);
+    model.connect(300, 1, { mailbox, follows: false });
+    model.connect(5, 1, { mailbox });
+    model.connect(240, 0, { mailbox });
+    model.run(30);
+    expect(model.sessions).toEqual([245, 300]);
   });
 
   test.each([1, 2, 3])(
