@@ -165,10 +165,11 @@ func (c *Client) Close() error {
 
 // Invoke implements [grpc.ClientConnInterface], for generated stubs. A refusal is an [*Error].
 func (c *Client) Invoke(ctx context.Context, method string, args, reply any, options ...grpc.CallOption) error {
-	l, err := c.session.connected(ctx)
+	l, err := c.session.beginCall(ctx)
 	if err != nil {
 		return err
 	}
+	defer l.calls.Done()
 	var trailer metadata.MD
 	err = l.conn.Invoke(l.outgoing(ctx), method, args, reply, append(options, grpc.Trailer(&trailer))...)
 	if err != nil {
@@ -179,9 +180,14 @@ func (c *Client) Invoke(ctx context.Context, method string, args, reply any, opt
 
 // NewStream implements [grpc.ClientConnInterface], for generated stubs.
 func (c *Client) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, options ...grpc.CallOption) (grpc.ClientStream, error) {
-	l, err := c.session.connected(ctx)
+	l, err := c.session.beginCall(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return l.conn.NewStream(l.outgoing(ctx), desc, method, options...)
+	done := sync.OnceFunc(l.calls.Done)
+	stream, err := l.conn.NewStream(l.outgoing(ctx), desc, method, append(options, grpc.OnFinish(func(error) { done() }))...)
+	if err != nil {
+		done()
+	}
+	return stream, err
 }

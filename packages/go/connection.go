@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"maps"
 	"runtime"
@@ -27,13 +26,12 @@ const (
 	// How long to wait between attempts to connect. The session is lost after ten seconds.
 	initialBackoff = 100 * time.Millisecond
 	maxBackoff     = 2 * time.Second
-	// The share of a draining broker's deadline that may be used to finish running tasks.
-	drainShare = 0.8
 )
 
 var (
 	errHeartbeatTimeout = errors.New("no heartbeat from the broker in time")
 	errGoAway           = errors.New("the broker has asked to reconnect")
+	errRedirectFailed   = errors.New("a redirect has failed")
 )
 
 // run reconnects until ctx is done, the session is closed, or the broker refuses it permanently.
@@ -72,7 +70,7 @@ func (s *session) run(ctx context.Context) {
 		if s.proxyCuts.disconnected(err) {
 			// The next attempt shows whether the proxy or the broker is at fault.
 			s.log.Debug("reconnecting to AgentHub", "error", err)
-		} else if text := err.Error(); !logged[text] && !errors.Is(err, errGoAway) {
+		} else if text := err.Error(); !logged[text] && err != errGoAway && err != errRedirectFailed {
 			logged[text] = true
 			s.log.Warn("reconnecting to AgentHub", "error", err)
 		}
@@ -91,37 +89,46 @@ var fatalCodes = map[codes.Code]bool{
 }
 
 // runConnection connects, and handles incoming frames until the connection ends.
-func (s *session) runConnection(ctx context.Context, failures int) (welcomed bool, err error) {
-	ctx, cancel := context.WithCancelCause(ctx)
+func (s *session) runConnection(running context.Context, failures int) (welcomed bool, err error) {
+	ctx, cancel := context.WithCancelCause(running)
 	defer cancel(nil)
 	s.mu.Lock()
-	address := s.next
+	redirect := s.next
 	// A redirect is tried once; after that the configured addresses apply again.
 	s.next = ""
 	s.mu.Unlock()
+	l := &link{disconnect: func() { cancel(errGoAway) }, wake: make(chan struct{}, 1)}
 	defer func() {
-		if address != "" && !welcomed {
-			// Hide the error's type: a refusal at a redirect address may not come from a broker, so it is not fatal.
-			err = fmt.Errorf("%s: %s", address, err)
-		}
 		s.mu.Lock()
-		defer s.mu.Unlock()
+		if redirect != "" && !welcomed {
+			s.avoid(redirect, err)
+			// A refusal at a redirect address may not come from a broker, so it is not fatal.
+			err = errRedirectFailed
+		}
 		s.link, s.lastError = nil, err
+		s.mu.Unlock()
+		if err == errGoAway {
+			go s.closeAfterCalls(running, l)
+		} else if l.conn != nil {
+			l.conn.Close()
+		}
 	}()
-	conn, outgoing, err := s.dialer.dial(ctx, address, failures)
-	if err != nil {
+	if l.conn, l.outgoing, err = s.dialer.dial(ctx, redirect, failures); err != nil {
 		return false, err
 	}
-	defer conn.Close()
-	watchdog := time.AfterFunc(time.Duration(min(failures+1, maxDialTimeoutFactor))*dialTimeout, func() { cancel(errHeartbeatTimeout) })
+	timeout := dialTimeout
+	// A failed redirect must leave time to resume the session at a configured address.
+	if redirect == "" {
+		timeout *= time.Duration(min(failures+1, maxDialTimeoutFactor))
+	}
+	watchdog := time.AfterFunc(timeout, func() { cancel(errHeartbeatTimeout) })
 	defer watchdog.Stop()
-	stream, err := pb.NewBrokerClient(conn).Connect(outgoing(ctx))
+	stream, err := pb.NewBrokerClient(l.conn).Connect(l.outgoing(ctx))
 	if err != nil {
 		return false, cmp.Or(context.Cause(ctx), error(statusError(err, nil)))
 	}
-	l := &link{conn: conn, outgoing: outgoing, disconnect: func() { cancel(errGoAway) }, wake: make(chan struct{}, 1)}
 	l.batcher.inFlight = map[uint64][]*call{}
-	l.readers = newReaderPool(func() (*grpc.ClientConn, error) { return s.dialer.open(conn.Target()) })
+	l.readers = newReaderPool(func() (*grpc.ClientConn, error) { return s.dialer.open(l.conn.Target()) })
 	defer l.readers.close()
 	s.sendHello(l)
 	written := make(chan struct{})
@@ -144,7 +151,7 @@ func (s *session) runConnection(ctx context.Context, failures int) (welcomed boo
 			return l.welcomed, cmp.Or(context.Cause(ctx), error(statusError(err, stream.Trailer())))
 		}
 		s.mu.Lock()
-		s.handleFrame(l, frame)
+		s.handleFrame(ctx, l, frame)
 		watchdog.Reset(3 * s.heartbeat)
 		s.mu.Unlock()
 	}
@@ -213,7 +220,7 @@ func (s *session) write(ctx context.Context, l *link, stream pb.Broker_ConnectCl
 }
 
 // handleFrame handles a frame from the broker.
-func (s *session) handleFrame(l *link, frame *pb.ServerFrame) {
+func (s *session) handleFrame(ctx context.Context, l *link, frame *pb.ServerFrame) {
 	if frame.Welcome != nil {
 		s.welcomed(l, frame.Welcome)
 	}
@@ -255,7 +262,7 @@ func (s *session) handleFrame(l *link, frame *pb.ServerFrame) {
 		l.send(&pb.ClientFrame{InFlight: &pb.InFlight{Leases: s.leases()}})
 	}
 	if frame.GoAway != nil {
-		s.handleGoAway(l, frame.GoAway)
+		s.handleGoAway(ctx, l, frame.GoAway)
 	}
 	if l.draining && len(s.held) == 0 && !s.settling() {
 		l.disconnect()
@@ -271,8 +278,9 @@ func (s *session) welcomed(l *link, welcome *pb.Welcome) {
 	for _, each := range s.held {
 		if !welcome.Resumed {
 			s.drop(each, errors.New("the session has expired at the broker"))
-		} else if left := time.Until(each.until); left > 0 {
+		} else if left := max(time.Until(each.until), 0); left > 0 || each.restartsLimit {
 			// The extension may have been lost with the connection.
+			each.restartsLimit = false
 			l.send(&pb.ClientFrame{Extend: []*pb.Extend{{Lease: each.id, RunMs: milliseconds(left)}}})
 		}
 	}
@@ -282,22 +290,4 @@ func (s *session) welcomed(l *link, welcome *pb.Welcome) {
 	s.writer.resend()
 	s.resendCosts()
 	s.changed.Broadcast()
-}
-
-func (s *session) handleGoAway(l *link, away *pb.GoAway) {
-	if !away.Draining {
-		// A redirect for rebalancing is ignored, because its address may be unreachable from here.
-		if away.Address == "" {
-			l.disconnect()
-		}
-		return
-	}
-	s.next = away.Address
-	if away.Address != "" {
-		l.disconnect()
-		return
-	}
-	// There may be no other broker, so finish running tasks first.
-	l.draining = true
-	time.AfterFunc(time.Duration(float64(away.DeadlineMs)*drainShare)*time.Millisecond, l.disconnect)
 }

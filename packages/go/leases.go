@@ -23,6 +23,8 @@ type lease struct {
 	taskID string
 	// The end of the last time limit extension.
 	until time.Time
+	// Whether the last extension was 0, and has not been sent again.
+	restartsLimit bool
 	// Whether the broker has aborted the lease, and waits for the work to stop before it frees the throttle slot and
 	// the serial key.
 	aborted bool
@@ -184,7 +186,7 @@ func (s *session) extend(held *lease, by time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.held[string(held.id)] == held {
-		held.until = time.Now().Add(by)
+		held.until, held.restartsLimit = time.Now().Add(by), by == 0
 		s.link.send(&pb.ClientFrame{Extend: []*pb.Extend{{Lease: held.id, RunMs: milliseconds(by)}}})
 	}
 }

@@ -2,6 +2,7 @@ package agenthub
 
 import (
 	"context"
+	"sync"
 
 	"google.golang.org/grpc"
 
@@ -21,6 +22,8 @@ type link struct {
 	draining bool
 	frames   []*pb.ClientFrame
 	batcher  batcher
+	// The calls on conn that may finish after a redirect.
+	calls sync.WaitGroup
 }
 
 func (l *link) send(frame *pb.ClientFrame) {

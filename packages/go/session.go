@@ -37,8 +37,10 @@ type session struct {
 	heartbeat           time.Duration
 	// Why there is no connection.
 	lastError error
-	// The redirect address from a draining broker.
+	// The redirect address for the next connection.
 	next string
+	// Redirect addresses that were unreachable or have refused the session, and until when to avoid them.
+	avoidedUntil map[string]time.Time
 	// closing: Close was called, so no worker may start. saidGoodbye: the goodbye was sent.
 	closing, saidGoodbye bool
 	// The latest end of a stopped worker's grace period.
@@ -66,16 +68,17 @@ type session struct {
 
 func newSession(dialer dialer, client string, log *slog.Logger) *session {
 	s := &session{
-		dialer:      dialer,
-		client:      client,
-		log:         log,
-		proxyCuts:   proxyCutDetector{log: log},
-		terminated:  make(chan struct{}),
-		heartbeat:   3 * time.Second,
-		attachments: map[uint32]*attachment{},
-		held:        map[string]*lease{},
-		calls:       map[uint64]*call{},
-		costWrites:  map[uint64]*lease{},
+		dialer:       dialer,
+		client:       client,
+		log:          log,
+		proxyCuts:    proxyCutDetector{log: log},
+		terminated:   make(chan struct{}),
+		heartbeat:    3 * time.Second,
+		attachments:  map[uint32]*attachment{},
+		held:         map[string]*lease{},
+		calls:        map[uint64]*call{},
+		costWrites:   map[uint64]*lease{},
+		avoidedUntil: map[string]time.Time{},
 	}
 	s.changed = sync.NewCond(&s.mu)
 	s.writer = writer{session: s, inFlight: map[uint64][]*output{}}
@@ -106,6 +109,21 @@ func (s *session) await(ctx context.Context, ready func() bool) error {
 func (s *session) connected(ctx context.Context) (*link, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	return s.awaitLink(ctx)
+}
+
+// beginCall waits for a connection, which a redirect does not close before the caller has called l.calls.Done.
+func (s *session) beginCall(ctx context.Context) (l *link, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if l, err = s.awaitLink(ctx); err == nil {
+		l.calls.Add(1)
+	}
+	return l, err
+}
+
+// awaitLink is connected for a caller that holds s.mu.
+func (s *session) awaitLink(ctx context.Context) (*link, error) {
 	err := s.await(ctx, func() bool { return s.link != nil && s.link.welcomed })
 	if err != nil && s.err == nil && s.lastError != nil {
 		err = fmt.Errorf("%w (%w)", s.lastError, err)

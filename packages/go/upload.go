@@ -154,10 +154,11 @@ func extentOf(reader io.Reader) (seeker io.Seeker, start, size int64) {
 
 // uploadOnce makes one call. After an error it cancels the call, so that the broker stores no partial payload.
 func (s *session) uploadOnce(ctx context.Context, reader io.Reader, header *pb.UploadPayloadRequest) (*pb.PayloadRef, error) {
-	l, err := s.connected(ctx)
+	l, err := s.beginCall(ctx)
 	if err != nil {
 		return nil, err
 	}
+	defer l.calls.Done()
 	if err := s.requireUploads(); err != nil {
 		return nil, err
 	}
