@@ -1,5 +1,7 @@
 """The connections of a session: dialing, reconnecting and unary calls."""
 
+import contextlib
+import dataclasses
 import itertools
 import logging
 import math
@@ -8,6 +10,7 @@ import random
 import threading
 import time
 from collections.abc import Callable, Iterable, Iterator
+from functools import partial
 from typing import Any
 
 import grpc
@@ -16,6 +19,8 @@ from agenthub._base.arguments import invalid
 from agenthub._base.errors import HubError, is_proxy_error, rpc_error, unsupported
 from agenthub._base.event_loops import OneWakeUp
 from agenthub._base.logs import log
+from agenthub._base.threads import start_timer
+from agenthub._connection.channel import Channel
 from agenthub._connection.proxy_cuts import ProxyCutDetector
 from agenthub._connection.route import Route
 from agenthub._connection.send_queue import SendQueue
@@ -41,6 +46,11 @@ FIRST_HEARTBEAT_S = 3.0
 # How long a unary call may take, including the wait for a connection, and the pause between its tries, in seconds.
 CALL_S = 30
 CALL_PAUSE_S = 0.25
+
+# How long a redirect address has to welcome the session. The rest of the grace period is for the configured addresses.
+REDIRECT_MS = 5000
+# How long a redirect address is avoided after it was unreachable or has refused the session, in seconds.
+AVOID_S = 600
 
 
 class Link:
@@ -70,12 +80,17 @@ class Link:
         # Shuffled, to spread clients over the brokers.
         self._addresses = itertools.cycle(random.sample(settings.addresses, len(settings.addresses)))
         self.route = Route(settings.addresses[0])
-        self._channel = self.route.dial()
+        self._channel = Channel(self.route)
         # Why the last connection has ended.
         self._last_error = ""
         self.proxy_cuts = ProxyCutDetector()
-        # The redirect address from a draining broker, and the deadline for disconnecting from that broker.
+        # The redirect address for the next connection, and the deadline for leaving a draining broker.
         self._redirect, self._drain_deadline = "", math.inf
+        # Whether the current connection ends because its broker has asked for that.
+        self._is_leaving = False
+        # Set while the session waits for the welcome at a redirect address.
+        self._redirect_timer: threading.Timer | None = None
+        self._avoided_until: dict[str, float] = {}
         self.lock = threading.Condition()
         """The lock of the session. It also guards the state of the workers and the requests."""
         self.numbers = itertools.count(1)
@@ -93,7 +108,7 @@ class Link:
         self.partitions: dict[str, Iterator[int]] = {}
         """By mailbox, the partitions that the next generated ids should name, as the connected broker suggests."""
         self.welcomed = False
-        """Whether a broker has accepted the current connection."""
+        """Whether a broker has accepted the current connection, and the session is not leaving that broker."""
         self.terminated = threading.Event()
         """Set when the session has ended. No connection follows."""
         self.error: Exception | None = None
@@ -138,6 +153,16 @@ class Link:
         self.wait_connected(CALL_S)
         self.require_journals(feature)
 
+    @contextlib.contextmanager
+    def calling(self, method: Callable[[], Callable[..., Any]], wait_s: float) -> Iterator[Callable[..., Any]]:
+        """Waits for a connection, and gives `method()` with the metadata. A redirect does not interrupt the block."""
+        with contextlib.ExitStack() as stack:
+            with self.lock:
+                self.wait_connected(wait_s)
+                stack.enter_context(self._channel.in_use())
+                bound = partial(method(), metadata=self.metadata)
+            yield bound
+
     def call(
         self, method: Callable[[], Callable[..., Any]], request: object, feature: str = "", retry_s: float = CALL_S
     ) -> Any:
@@ -148,14 +173,14 @@ class Link:
         self.check_process()
         started = time.monotonic()
         while True:
-            self.wait_connected(started + CALL_S - time.monotonic())
-            self.require(feature)
-            try:
-                return method()(request, metadata=self.metadata, timeout=CALL_S)
-            except grpc.RpcError as error:
-                failure = rpc_error(error)
-            except ValueError:
-                failure = HubError("the connection has ended", grpc.StatusCode.UNAVAILABLE)
+            with self.calling(method, started + CALL_S - time.monotonic()) as call:
+                self.require(feature)
+                try:
+                    return call(request, timeout=CALL_S)
+                except grpc.RpcError as error:
+                    failure = rpc_error(error)
+                except ValueError:
+                    failure = HubError("the connection has ended", grpc.StatusCode.UNAVAILABLE)
             transient = failure.code in (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.CANCELLED)
             if not transient or time.monotonic() > started + retry_s:
                 raise failure
@@ -176,6 +201,9 @@ class Link:
     def welcome(self, welcome: session_pb2.Welcome) -> None:
         """Records that a broker has accepted the connection. Called with the lock held."""
         self.welcomed, self.last_welcome = True, welcome
+        if self._redirect_timer:
+            self._redirect_timer.cancel()
+            self._redirect_timer = None
         self.proxy_cuts.connected(welcome.broker, resumed=welcome.resumed)
         self.limits = self.outgoing.limits = welcome.limits
         self.level = self.cluster_level = welcome.level
@@ -193,18 +221,45 @@ class Link:
         """Ends the current connection. Unless the session has ended, `run` opens the next one."""
         self._channel.close()
 
-    def drain(self, go_away: session_pb2.GoAway) -> None:
-        """Plans to leave a draining broker. Called with the lock held."""
-        # If the broker names no other broker, there may be none, so running tasks finish first.
-        wait_s = 0 if go_away.address else 0.8 * go_away.deadline_ms / 1000
-        self._redirect, self._drain_deadline = go_away.address, time.monotonic() + wait_s
+    def go_away(self, go_away: session_pb2.GoAway) -> None:
+        """Leaves the broker as it asks. Called with the lock held."""
+        address = go_away.address
+        is_avoided = time.monotonic() < self._avoided_until.get(address, -math.inf)
+        if go_away.draining and not address:
+            # There may be no other broker, so running tasks finish first.
+            self._drain_deadline = time.monotonic() + 0.8 * go_away.deadline_ms / 1000
+        elif go_away.draining or not address:
+            self._leave("" if is_avoided else address)
+        elif not is_avoided:
+            threading.Thread(target=self._move_if_reachable, args=[self.route, address], daemon=True).start()
+
+    def _move_if_reachable(self, origin: Route, address: str) -> None:
+        """Keeps the connection until the address has responded. A client behind a proxy may reach no broker directly."""
+        with contextlib.closing(Channel(dataclasses.replace(origin, address=address))) as channel:
+            is_reachable = channel.responds()
+        with self.lock:
+            if not is_reachable:
+                self._avoid(address)
+            elif self.route is origin and not self.terminated.is_set():
+                self._leave(address)
+
+    def _leave(self, redirect: str = "") -> None:
+        """Ends the stream of the session, and lets the other calls of its channel finish. Called with the lock held."""
+        if not self._is_leaving:
+            self._is_leaving, self.welcomed, self._redirect = True, False, redirect
+            self._stream.cancel()
+
+    def _avoid(self, address: str) -> None:
+        self._avoided_until[address] = time.monotonic() + AVOID_S
+        log.debug("a redirect to %s can't be followed", address)
 
     def check_broker(self, *, has_tasks: bool) -> None:
         """Leaves a broker that is silent, or that drains and need not be waited for. Called with the lock held."""
         now = time.monotonic()
-        must_leave = now > self._drain_deadline or (self._drain_deadline < math.inf and not has_tasks)
-        if must_leave or now - self._last_frame_at > 3 * self.heartbeat_s:
+        if now - self._last_frame_at > 3 * self.heartbeat_s:
             self.disconnect()
+        elif now > self._drain_deadline or (self._drain_deadline < math.inf and not has_tasks):
+            self._leave()
 
     def run(self) -> None:
         """Connects, reads frames and reconnects, until the session has ended or a broker refuses it."""
@@ -220,27 +275,37 @@ class Link:
             except grpc.RpcError as error:
                 if self.terminated.is_set():
                     return
-                is_draining = self._drain_deadline < math.inf
-                was_reset = self.proxy_cuts.disconnected("" if is_draining else error.details() or "")
-                # Log each error once, because an outage may last for hours.
-                if self._last_error != (message := f"{error.code().name}: {error.details()}"):
-                    self._last_error = message
-                    # After a reset, the next attempt shows whether the proxy or the broker is at fault.
-                    level = logging.DEBUG if was_reset else logging.WARNING
-                    log.log(level, "the connection to %s has ended: %s", self.route.address, message)
-                failure = rpc_error(error)
-                expired = self.welcomed and error.code() == grpc.StatusCode.UNAUTHENTICATED
-                if error.code() == grpc.StatusCode.ABORTED or failure.field == "hello.session_id":
-                    # Another client has taken over the session id, so begin a new session.
-                    self.session_id = ""
-                elif error.code() in FATAL_CODES and not expired and not is_proxy_error(error):
-                    self.error = failure
+                # A refusal at a redirect address may not come from a broker, so it is not fatal.
+                if self._is_leaving or self._redirect_timer:
+                    self.proxy_cuts.disconnected("")
+                    log.debug("the connection to %s has ended: %s", self.route.address, error.details())
+                elif refusal := self._handle_failure(error):
+                    self.error = refusal
                     return
             finally:
                 # Ends the gRPC thread that waits for outgoing frames.
                 self.outgoing.put(None)
             self.terminated.wait(pause * random.uniform(0.5, 1))
             pause = min(2 * pause, 5)
+
+    def _handle_failure(self, error: grpc.RpcError) -> HubError | None:
+        """Logs why a connection has ended. Returns the error if it must end the session."""
+        is_draining = self._drain_deadline < math.inf
+        was_reset = self.proxy_cuts.disconnected("" if is_draining else error.details() or "")
+        # Log each error once, because an outage may last for hours.
+        if self._last_error != (message := f"{error.code().name}: {error.details()}"):
+            self._last_error = message
+            # After a reset, the next attempt shows whether the proxy or the broker is at fault.
+            level = logging.DEBUG if was_reset else logging.WARNING
+            log.log(level, "the connection to %s has ended: %s", self.route.address, message)
+        failure = rpc_error(error)
+        expired = self.welcomed and error.code() == grpc.StatusCode.UNAUTHENTICATED
+        if error.code() == grpc.StatusCode.ABORTED or failure.field == "hello.session_id":
+            # Another client has taken over the session id, so begin a new session.
+            self.session_id = ""
+        elif error.code() in FATAL_CODES and not expired and not is_proxy_error(error):
+            return failure
+        return None
 
     def _current_credentials(self) -> tuple[str, grpc.ChannelCredentials | None]:
         while not self.terminated.is_set():
@@ -265,24 +330,39 @@ class Link:
             self.welcomed, self.partitions = False, {}
             self._last_frame_at = time.monotonic()
             self._greet()
-            self._channel.close()
+            self._end_connection()
             metadata = {"authorization": token and f"Bearer {token}", "agenthub-namespace": self._settings.namespace}
             metadata["agenthub-reads-payload-refs"] = "1"
             self.metadata = tuple((name, value) for name, value in metadata.items() if value)
             address = self._redirect or next(self._addresses)
             self.route = Route(address, credentials, self._settings.server_name, self.metadata)
-            self._channel = self.route.dial()
+            self._channel = Channel(self.route)
+            if self._redirect:
+                self._redirect_timer = start_timer(REDIRECT_MS, self._channel.close)
             # A redirect is tried once; after that the configured addresses apply again.
             self._redirect, self._drain_deadline = "", math.inf
-            self.broker = broker_pb2_grpc.BrokerStub(self._channel)
-            self.admin = admin_pb2_grpc.AdminStub(self._channel)
-            self.registry = registry_pb2_grpc.RegistryStub(self._channel)
-            self.payloads = payload_pb2_grpc.PayloadsStub(self._channel)
+            channel = self._channel.raw
+            self.broker = broker_pb2_grpc.BrokerStub(channel)
+            self.admin = admin_pb2_grpc.AdminStub(channel)
+            self.registry = registry_pb2_grpc.RegistryStub(channel)
+            self.payloads = payload_pb2_grpc.PayloadsStub(channel)
             # Unlike the stub, this takes frames that are serialized already.
-            connect: grpc.StreamStreamMultiCallable[bytes, session_pb2.ServerFrame] = self._channel.stream_stream(
+            connect: grpc.StreamStreamMultiCallable[bytes, session_pb2.ServerFrame] = channel.stream_stream(
                 "/agenthub.v1.Broker/Connect", None, session_pb2.ServerFrame.FromString
             )
-            return connect(self._counted(self.outgoing.frames()), metadata=self.metadata)
+            self._stream = connect(self._counted(self.outgoing.frames()), metadata=self.metadata)
+            return self._stream
+
+    def _end_connection(self) -> None:
+        """Cleans up after a connection whose stream has ended."""
+        if self._is_leaving:
+            threading.Thread(target=self._channel.close_after_calls, args=[self.terminated], daemon=True).start()
+        else:
+            self._channel.close()
+        if self._redirect_timer:
+            self._redirect_timer.cancel()
+            self._avoid(self.route.address)
+        self._is_leaving, self._redirect_timer = False, None
 
     def _counted(self, frames: Iterator[bytes]) -> Iterator[bytes]:
         for frame in frames:

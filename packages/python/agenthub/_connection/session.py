@@ -9,6 +9,7 @@ import time
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Any, cast
+from weakref import WeakKeyDictionary
 
 import grpc
 
@@ -84,6 +85,8 @@ class Session:
         self._grace_end = 0.0
         # The held leases, each with the event that is set when it is lost.
         self.held: dict[bytes, Aborted] = {}
+        # When the last extension of a lease ends, on the monotonic clock. None if it has restarted the task's own limit.
+        self._extended_until: WeakKeyDictionary[Aborted, float | None] = WeakKeyDictionary()
         self._outbox = Outbox(self.link.require, self.later)
         # Unary calls that `close` waits for.
         self._unfinished: set[HubFuture[Any]] = set()
@@ -176,9 +179,21 @@ class Session:
 
     def extend(self, lease: bytes, seconds: float) -> None:
         """Restarts the time limit of a task that has one. 0 stands for the task's own limit."""
-        self.link.send_frame(
-            extend=[session_pb2.Extend(lease=lease, run_ms=int(min(max(seconds * 1000, 0), MAX_UINT32)))]
-        )
+        run_ms = int(min(max(seconds * 1000, 0), MAX_UINT32))
+        with self.lock:
+            if aborted := self.held.get(lease):
+                self._extended_until[aborted] = time.monotonic() + run_ms / 1000 if run_ms else None
+            self.link.send_frame(extend=[session_pb2.Extend(lease=lease, run_ms=run_ms)])
+
+    def _extend_again(self) -> None:
+        """Repeats the extensions, which may have been lost with the connection."""
+        for lease, aborted in self.held.items():
+            until = self._extended_until.pop(aborted, 0.0)
+            if until is None:
+                # Only once, because each repetition gives the task more time.
+                self.link.send_frame(extend=[session_pb2.Extend(lease=lease)])
+            elif (left_s := until - time.monotonic()) > 0:
+                self.extend(lease, left_s)
 
     def send_reliably(self, item: Item) -> None:
         """Sends an item, and resends it on each new connection until it is answered. Called with the lock held."""
@@ -310,6 +325,7 @@ class Session:
             self.link.welcome(frame.welcome)
             if not frame.welcome.resumed:
                 self.abort(list(self.held))
+            self._extend_again()
             self._outbox.connected(self.link.outgoing)
         if frame.cluster_level:
             self.link.cluster_level = frame.cluster_level
@@ -332,8 +348,8 @@ class Session:
                 self._hooks.delivered(delivery)
             else:  # The delivery raced with the detach.
                 self.release(delivery.lease)
-        if frame.go_away.draining:
-            self.link.drain(frame.go_away)
+        if frame.HasField("go_away"):
+            self.link.go_away(frame.go_away)
         if frame.list_in_flight:
             self.link.send_frame(in_flight=session_pb2.InFlight(leases=self._leases()))
         self.lock.notify_all()

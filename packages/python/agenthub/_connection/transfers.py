@@ -5,7 +5,7 @@ import hashlib
 import queue
 import threading
 import time
-from collections.abc import Callable, Generator, Iterable
+from collections.abc import Callable, Generator, Iterable, Iterator
 from concurrent.futures import CancelledError
 from typing import Any
 
@@ -37,6 +37,10 @@ class Interrupted(Exception):
         self.retry_after_s = retry_after_s
 
 
+class NotStarted(Interrupted):
+    """There was no connection for a call, so the call has read nothing."""
+
+
 class Transfer:
     """The consecutive calls of one upload or download. It raises CancelledError once `is_cancelled()` is true."""
 
@@ -64,7 +68,7 @@ class Transfer:
                 with contextlib.closing(source.chunks()) as chunks:
                     return self._send(header, chunks)
             except Interrupted as interrupted:
-                if not source.can_repeat:
+                if not source.can_repeat and not isinstance(interrupted, NotStarted):
                     interrupted.error.add_note("the upload is not retried, because its source can't be read again")
                     if interrupted.error.code == grpc.StatusCode.RESOURCE_EXHAUSTED and (is_result or parent_mailbox):
                         # An accepted task can't end without this upload, so a lack of room must not use its attempts.
@@ -100,27 +104,26 @@ class Transfer:
             room.release()
             return requests.get()
 
-        call = self._start(lambda stub: stub.UploadPayload.future, iter(take, None))
         try:
-            call.add_done_callback(lambda _: room.release())
-            requests.put(header)
-            hashed, size = hashlib.sha256(), 0
-            for chunk in chunks:
-                while not room.acquire(timeout=CALL_PAUSE_S):
+            with self._start(lambda: self._link.payloads.UploadPayload.future, iter(take, None)) as call:
+                call.add_done_callback(lambda _: room.release())
+                requests.put(header)
+                hashed, size = hashlib.sha256(), 0
+                for chunk in chunks:
+                    while not room.acquire(timeout=CALL_PAUSE_S):
+                        self._check_cancelled()
                     self._check_cancelled()
-                self._check_cancelled()
-                hashed.update(chunk)
-                size += len(chunk)
-                if call.done():
-                    break
-                requests.put(payload_pb2.UploadPayloadRequest(chunk=chunk))
-            requests.put(None)
-            if error := call.exception():
-                raise failure_of(error)
-            ref: task_pb2.PayloadRef = call.result().ref
+                    hashed.update(chunk)
+                    size += len(chunk)
+                    if call.done():
+                        break
+                    requests.put(payload_pb2.UploadPayloadRequest(chunk=chunk))
+                requests.put(None)
+                if error := call.exception():
+                    raise failure_of(error)
+                ref: task_pb2.PayloadRef = call.result().ref
         finally:
-            # In this order, because the end of the requests would make the broker store a partial payload.
-            call.cancel()
+            # After the call was cancelled, because the end of the requests would make the broker store a partial payload.
             requests.put(None)
         verify(ref, size, hashed.digest())
         self._check_cancelled()
@@ -128,27 +131,29 @@ class Transfer:
 
     def _receive(self, ref: task_pb2.PayloadRef, offset: int) -> Generator[bytes, None, None]:
         request = payload_pb2.DownloadPayloadRequest(ref=ref, offset=offset)
-        call = self._start(lambda stub: stub.DownloadPayload, request)
         try:
-            for response in call:
-                self._check_cancelled()
-                yield response.chunk
+            with self._start(lambda: self._link.payloads.DownloadPayload, request) as call:
+                for response in call:
+                    self._check_cancelled()
+                    yield response.chunk
         except grpc.RpcError as error:
             raise failure_of(error) from None
-        finally:
-            call.cancel()
 
-    def _start(self, method: Callable[[Any], Any], request: object) -> Any:
+    @contextlib.contextmanager
+    def _start(self, method: Callable[[], Callable[..., Any]], request: object) -> Iterator[Any]:
+        """Starts a call, and cancels it at the end of the block."""
         self._check_cancelled()
-        try:
-            self._link.wait_connected(CALL_PAUSE_S)
-            return method(self._link.payloads)(request, metadata=self._link.metadata)
-        except HubError as error:
-            if self._link.terminated.is_set():
-                raise
-            raise Interrupted(error) from None
-        except ValueError:
-            raise Interrupted(HubError("the connection has ended", grpc.StatusCode.UNAVAILABLE)) from None
+        with contextlib.ExitStack() as stack:
+            try:
+                call = stack.enter_context(self._link.calling(method, CALL_PAUSE_S))(request)
+            except HubError as error:
+                if self._link.terminated.is_set():
+                    raise
+                raise NotStarted(error) from None
+            except ValueError:
+                raise NotStarted(HubError("the connection has ended", grpc.StatusCode.UNAVAILABLE)) from None
+            stack.callback(call.cancel)
+            yield call
 
     def _back_off(self, interrupted: Interrupted) -> None:
         if interrupted.error.code == grpc.StatusCode.RESOURCE_EXHAUSTED:

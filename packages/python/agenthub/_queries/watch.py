@@ -61,11 +61,10 @@ class Watch:
                 raise link.error
             return True
         self._pause = PAUSE_S
-        if not link.welcomed:
-            return False
         try:
-            found = link.broker.WatchTasks(self._request, metadata=link.metadata, timeout=10)
-        except ValueError:  # The connection has just ended.
+            with link.calling(lambda: link.broker.WatchTasks, wait_s=0) as call:
+                found = call(self._request, timeout=10)
+        except (ValueError, RuntimeError):  # There is no connection, or the session has just ended.
             return False
         except grpc.RpcError as error:
             if error.code() in FATAL_CODES:
