@@ -2,6 +2,7 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from '@jest/globals';
+import type { LocalSession } from '../../../src/broker/sessions/registry.ts';
 import { namedPartition } from '../../../src/core/placement/partition-id.ts';
 import type { TaskView } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { Broker, TaskState, WaitCause } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
@@ -9,6 +10,7 @@ import { TestBroker } from '../../support/brokers/broker.ts';
 import { until } from '../../support/inbox.ts';
 import { freePort } from '../../support/nats/server.ts';
 import { startNginx } from '../../support/network/nginx.ts';
+import type { Proxy } from '../../support/network/proxy.ts';
 import { startProxy } from '../../support/network/proxy.ts';
 import type { Agent, Command } from './driver.ts';
 import { Driver, DRIVERS } from './driver.ts';
@@ -577,6 +579,77 @@ describe.each(Object.entries(DRIVERS))('the %s SDK', (_sdk, prepare) => {
       );
       await proxied.kill();
       expect(cutWarnings(proxied)).toEqual([]);
+    });
+  });
+
+  describe('redirects', () => {
+    /** Another address of the broker, and an address that refuses the session for its lack of a token. */
+    let other: Proxy;
+    let refusing: Proxy;
+
+    const sessionOf = ({ name }: Agent): LocalSession =>
+      [...broker.broker.sessions.values()].find((session) =>
+        [...session.bindings()].some((binding) => [name, `reply:${name}`].includes(binding.mailbox)),
+      )!;
+    const redirect = (session: LocalSession, address: string): void =>
+      session.goAway('balance', 0, false, address);
+
+    /** Runs a request whose handler is in a step during `disturb`. Expects one attempt, and an empty log. */
+    async function expectUndisturbed(disturb: (session: LocalSession) => Promise<void>): Promise<void> {
+      const logged = driver.stderr.length;
+      await worker.work({ mailbox: worker.name, concurrency: 1 });
+      const output: Step = { do: 'output', chunks: [{ text: 'so far' }] };
+      const body = [output, emit(own('started')), awaitGate(own('gate'))];
+      const steps: Step[] = [{ do: 'step', name: 'slow', steps: body }, answer(42)];
+      const task = { mailbox: worker.name, id: 'moving' };
+      const ended = requester.request({ task: { ...task, steps } });
+      await driver.event(own('started'));
+      const read = requester.events(task);
+      await driver.event(`${requester.name}: event 1`);
+      await Promise.all([worker, requester].map((agent) => disturb(sessionOf(agent))));
+      await worker.openGate({ name: own('gate') });
+      expect(await ended).toMatchObject({ outcome: 'succeeded', attempts: 1, value: 42 });
+      expect((await read).events.map(({ kind }) => kind)).toEqual(['attempt', 'output', 'step', 'end']);
+      expect(driver.events.filter((event) => event === own('started'))).toHaveLength(1);
+      expect(driver.stderr.slice(logged)).toBe('');
+    }
+
+    beforeAll(async () => {
+      other = await startProxy(broker.embedded.grpcPort);
+      refusing = await startProxy(secured.embedded.grpcPort);
+    });
+
+    afterAll(() => Promise.all([other.close(), refusing.close()]));
+
+    test('a session moves to the address with its task, its request and its reader', async () => {
+      await expectUndisturbed(async (session) => {
+        redirect(session, other.address);
+        await until(() => other.carries(session.peer));
+      });
+    });
+
+    test('a session reconnects if there is no address', async () => {
+      await expectUndisturbed(async (session) => {
+        redirect(session, '');
+        await until(() => session.incarnation === 2);
+      });
+    });
+
+    test('a refusal at the address is not fatal, and the address is avoided', async () => {
+      const sessions: LocalSession[] = [];
+      await expectUndisturbed(async (session) => {
+        sessions.push(session);
+        redirect(session, refusing.address);
+        await until(() => session.incarnation === 3);
+      });
+      const { accepted } = refusing;
+      for (const session of sessions) {
+        redirect(session, refusing.address);
+        redirect(session, other.address);
+        await until(() => other.carries(session.peer));
+        expect(session.incarnation).toBe(4);
+      }
+      expect(refusing.accepted).toBe(accepted);
     });
   });
 

@@ -4,6 +4,10 @@ import { connect, createServer } from 'node:net';
 /** A TCP proxy between a client and a broker, which injects network faults. */
 export interface Proxy {
   readonly address: string;
+  /** The number of connections so far. */
+  readonly accepted: number;
+  /** Whether the connection that the server sees coming from this `host:port` passes through the proxy. */
+  carries(peer: string): boolean;
   /** Breaks all connections. New ones can be made at once. */
   cut(): void;
   /** Breaks all connections, and refuses new ones until it is called with `false`. */
@@ -17,7 +21,9 @@ export interface Proxy {
 export async function startProxy(port: number): Promise<Proxy> {
   const pairs = new Set<readonly [Socket, Socket]>();
   let refuses = false;
+  let accepted = 0;
   const server = createServer((near) => {
+    accepted++;
     if (refuses) return void near.destroy();
     const far = connect(port, '127.0.0.1');
     const pair = [near, far] as const;
@@ -41,6 +47,10 @@ export async function startProxy(port: number): Promise<Proxy> {
   };
   return {
     address: `127.0.0.1:${(server.address() as AddressInfo).port}`,
+    get accepted() {
+      return accepted;
+    },
+    carries: (peer) => [...pairs].some(([, far]) => peer.endsWith(`:${far.localPort}`)),
     cut,
     shut(isRefusing) {
       refuses = isRefusing;
