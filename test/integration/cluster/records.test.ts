@@ -5,7 +5,7 @@ import { qualified } from '../../../src/core/namespace.ts';
 import type { ClusterHistory } from '../../../src/server/cluster-history.ts';
 import { promised, succeeded } from '../../../src/std/done.ts';
 import type { Logger } from '../../../src/std/logger.ts';
-import { systemClock } from '../../../src/std/system.ts';
+import { brokerClock } from '../../../src/std/system.ts';
 import { describeRecordStore } from '../../conformance/record-store.ts';
 import { openStores } from '../../support/brokers/cluster-history.ts';
 import { until } from '../../support/inbox.ts';
@@ -194,7 +194,7 @@ describe('records of several namespaces on NATS', () => {
     await put(stores, 'a', 'kept', QUIET);
     await flood([stores], LOUD, 40, 16_000);
     expect(await get(stores, 'a', QUIET)).toBeDefined();
-    const later = jest.spyOn(systemClock, 'now').mockReturnValue(Date.now() + 3_600_001);
+    const later = jest.spyOn(brokerClock, 'now').mockReturnValue(Date.now() + 3_600_001);
     const expired = await get(stores, 'a', QUIET).finally(() => later.mockRestore());
     expect(expired).toBeUndefined();
   });
