@@ -63,13 +63,13 @@ export class TimerQueue {
     const wait = Math.min(Math.max(0, at - this.clock.now()), MAX_WAIT_MS);
     this.timer = this.clock.after(wait, () => {
       this.timerAt = Infinity;
-      this.fire(this.due());
+      // The time is read first, so that every slot is also due by any time that `fire` reads.
+      this.fire(this.due(this.clock.now()));
       this.arm();
     });
   }
 
-  private *due(): Generator<number> {
-    const now = this.clock.now();
+  private *due(now: number): Generator<number> {
     for (let left = MAX_BATCH; left > 0 && this.heap.peekKey() <= now; left--) yield this.heap.pop();
   }
 }
