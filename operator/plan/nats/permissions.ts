@@ -32,8 +32,7 @@ export function natsPermissions(prefix: string, shards?: number): NatsPermission
       `$KV.${prefix}-cluster.>`,
       // The storage limits and usage of the account.
       '$JS.API.INFO',
-      // Fast reads of backlogs and large payloads.
-      `$JS.API.DIRECT.GET.${prefix}-blobs`,
+      directGet(prefix),
       ...streams.flatMap((stream) => [
         ...STREAM_CALLS.map((call) => `$JS.API.${call}.${stream}`),
         `$JS.API.CONSUMER.CREATE.${stream}`,
@@ -45,6 +44,17 @@ export function natsPermissions(prefix: string, shards?: number): NatsPermission
     ],
     subscribe: [`${prefix}.b.>`, `_INBOX.${prefix}.>`],
   };
+}
+
+/** The permissions without which brokers can't work. */
+export function essentialPermissions(prefix: string): NatsPermissions {
+  const { publish, subscribe } = natsPermissions(prefix);
+  return { publish: publish.filter((subject) => subject !== directGet(prefix)), subscribe };
+}
+
+/** The subject that makes reads of backlogs and large payloads faster. */
+function directGet(prefix: string): string {
+  return `$JS.API.DIRECT.GET.${prefix}-blobs`;
 }
 
 /** The permissions as text for the server configuration: the value of `permissions`. */

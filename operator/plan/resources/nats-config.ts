@@ -1,5 +1,6 @@
 import type { Context } from '../context.ts';
 import { nameOf, NATS_PORTS, NATS_PREFIX } from '../context.ts';
+import type { NatsPermissions } from '../nats/permissions.ts';
 import { natsPermissions, natsPermissionsText } from '../nats/permissions.ts';
 import { natsDisk } from '../nats/volumes.ts';
 import { parseQuantity } from '../quantity.ts';
@@ -40,12 +41,15 @@ export function natsConfig(context: Context): Child {
 
 /**
  * The configuration file of the servers, in which `$NAMES` are environment variables. It contains only public keys, and
- * gives the brokers' user minimal permissions. Any change to this text restarts all servers.
+ * gives the brokers' user minimal permissions. A change to this text restarts all servers, see `natsRevision`.
  *
  * The account limit is the storage of the servers that hold one stream, because a single stream holds all offloaded
  * tasks. Clients can read the account limit but not the server limits, so brokers use it to decide when to refuse tasks.
  */
-export function natsConfigText({ cluster, natsKeys, natsVolumes = [] }: Context): string {
+export function natsConfigText(
+  { cluster, natsKeys, natsVolumes = [] }: Context,
+  permissions = natsPermissions(NATS_PREFIX),
+): string {
   const { durability, nats } = cluster.spec;
   const store = Math.floor(natsDisk(cluster, natsVolumes) * STORE_SHARE);
   const { limits, requests } = nats.managed?.resources ?? {};
@@ -79,7 +83,7 @@ ${tls}accounts {
   AGENTHUB {
     jetstream { max_file: ${store * servers}${memoryStore > 0 ? `, max_memory: ${memoryStore * servers}` : ''} }
     users: [
-${brokerUsers(natsKeys)}
+${brokerUsers(natsKeys, permissions)}
     ]
   }
   SYS {
@@ -110,8 +114,8 @@ ${tls}}
 }
 
 /** The brokers' users. During a rotation there are two, in an order that does not depend on its progress. */
-function brokerUsers(keys: Context['natsKeys']): string {
+function brokerUsers(keys: Context['natsKeys'], permissions: NatsPermissions): string {
   const users = [keys?.current, keys?.next, keys?.former].filter((key) => key !== undefined).sort();
-  const permissions = natsPermissionsText(natsPermissions(NATS_PREFIX), '      ');
-  return users.map((key) => `      { nkey: ${key}, permissions: ${permissions} }`).join('\n');
+  const text = natsPermissionsText(permissions, '      ');
+  return users.map((key) => `      { nkey: ${key}, permissions: ${text} }`).join('\n');
 }

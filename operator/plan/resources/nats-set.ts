@@ -1,6 +1,17 @@
-import { IMAGE, labels, nameOf, NATS_PORTS, podPatches, RESTART, REVISION, selector } from '../context.ts';
+import {
+  IMAGE,
+  labels,
+  nameOf,
+  NATS_PORTS,
+  NATS_PREFIX,
+  podPatches,
+  RESTART,
+  REVISION,
+  selector,
+} from '../context.ts';
 import type { Context } from '../context.ts';
 import { fingerprint } from './hash.ts';
+import { essentialPermissions } from '../nats/permissions.ts';
 import { NATS_VOLUME } from '../nats/volumes.ts';
 import { strategicMerge } from './strategic-merge.ts';
 import { parseQuantity } from '../quantity.ts';
@@ -97,7 +108,8 @@ export function natsRevision(context: Context, managed: Managed): string {
   const { resources, topology, podTemplate } = managed;
   return fingerprint({
     image: images.nats,
-    config: natsConfigText(context),
+    // An optional permission waits for the next restart, because an operator upgrade must replace no pods.
+    config: natsConfigText(context, essentialPermissions(NATS_PREFIX)),
     certificate: context.natsCertificate,
     servers: { resources, topology, podTemplate },
     patches: podPatches(cluster, nameOf.nats(cluster)),
