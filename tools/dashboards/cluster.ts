@@ -142,6 +142,18 @@ export const cluster: Dashboard = dashboard({
           'A broker uses one core, and is saturated above 80 %.',
           perBroker(series('agenthub_event_loop_utilization')),
         ),
+        timeSeries(
+          'Utilization for load balancing',
+          'percentunit',
+          'The busy share of the event loop or of the CPU quota. Above 60 %, shards and sessions may move.',
+          perBroker(series('agenthub_broker_utilization')),
+        ),
+        timeSeries(
+          'Shard moves by load',
+          'short',
+          'A steady load causes none.',
+          perBroker(increase('agenthub_shard_load_moves_total')),
+        ),
         timeSeries('CPU cores', 'short', 'In use by each broker.', perBroker(series('agenthub_cpu_cores'))),
         timeSeries(
           'Memory',
