@@ -196,8 +196,9 @@ describe('a request for an id that another session may have published', () => {
     result.catch(() => (hasEnded = true));
     const failed = { taskId: 'a', to: 'x', outcome: Outcome.FAILED };
     broker.link.answer = { task: { state: TaskState.DEAD }, result: failed };
-    await broker.pass(1_500);
-    expect([broker.link.calls.length, hasEnded]).toEqual([1, false]);
+    await broker.pass(61_000);
+    const lookups = broker.link.calls.filter(({ includeResult }) => includeResult);
+    expect([lookups.length, hasEnded]).toEqual([1, false]);
     // If no result is pushed, the next lookup ends the request.
     await broker.pass(30_000);
     await expect(result).rejects.toMatchObject({ result: { outcome: 'failed' } });

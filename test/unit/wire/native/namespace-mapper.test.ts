@@ -63,7 +63,7 @@ BackupItem.controls BackupItem.card BackupItem.damage PayloadPart.mailbox
 Content.step Input.name Suspension.step Suspension.schema Suspension.input_name StepPart.step Step.id Step.name Step.key
 StepError.type StepError.message Question.step Question.schema Question.input_name SubtaskQuestion.mailbox
 SubtaskQuestion.task_id Wait.step Wait.input_name ReadJournalRequest.task_id HeldLease.session_id ReserveCostRequest.step
-WakeTaskRequest.task_id SendInputRequest.name
+WakeTaskRequest.task_id SendInputRequest.name Throttle.warnings Placement.warnings
 `;
 
 describe('mapping of messages', () => {
