@@ -390,7 +390,10 @@ export class SimClient implements ClientEnd {
     this.heartbeatTimer = clock.after(this.heartbeatMs, () => {
       if (++this.missedHeartbeats > MAX_MISSED_HEARTBEATS) return this.closed();
       if (this.open.length > 0) this.settleOpen();
-      this.unchanged = true;
+      // The broker may defer a suspension, and then still counts its lease.
+      this.unchanged = ![...this.settles.values()].some(({ items }) =>
+        items.some(({ deferred }) => deferred),
+      );
       this.unanswered++;
       const heartbeat = { inFlight: this.held.size, hash: this.hash() };
       this.send(encodeFrame({ heartbeat }), { kind: 'other' });
