@@ -1,3 +1,4 @@
+from contextlib import nullcontext
 from types import SimpleNamespace
 
 import grpc
@@ -41,13 +42,15 @@ class LinkWithoutIndexer:
     """Its broker refuses each search. Its time passes only in the pauses between the tries."""
 
     call = link.Link.call
-    metadata = ()
 
     def __init__(self):
         self.now = 0
         self.broker = SimpleNamespace(SearchTasks=self.refuse)
         self.terminated = SimpleNamespace(wait=self.pause)
-        self.check_process = self.wait_connected = self.require = lambda *_: None
+        self.check_process = self.require = lambda *_: None
+
+    def calling(self, method, timeout_s):
+        return nullcontext(method())
 
     def refuse(self, request, **options):
         metadata = grpc.aio.Metadata()
