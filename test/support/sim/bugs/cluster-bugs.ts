@@ -337,7 +337,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
           (self.options.cluster.self.startsWith('b1') && !self.options.shardMap.neverHadRules) || original(),
       ),
     simulation: 'clusters',
-    hint: 7,
+    hint: 1,
     plan: only({ rules: 1 }, { faultPhaseMs: 3000 }),
   },
   'tasks are not migrated when the placement rules change': {
