@@ -41,6 +41,8 @@ export class TaskStream implements AsyncIterable<StreamEvent> {
   private readonly published: Promise<unknown> | undefined;
   private lastNumber: number;
   private joined = '';
+  /** The text chunks after {@link joined}. A string that grew chunk by chunk would keep an object for each one. */
+  private readonly chunks: string[] = [];
   /** The length of the text at the last question. A retry discards only the text after that. */
   private keptLength = 0;
   private isReading = false;
@@ -73,6 +75,7 @@ export class TaskStream implements AsyncIterable<StreamEvent> {
 
   /** The text chunks that the loop has received, joined, without those of failed attempts. */
   get text(): string {
+    this.joinChunks();
     return this.joined;
   }
 
@@ -106,6 +109,7 @@ export class TaskStream implements AsyncIterable<StreamEvent> {
           yield event;
           if (event.kind === 'end') return;
         }
+        this.joinChunks();
       }
       this.checkNotAborted();
     } finally {
@@ -117,9 +121,13 @@ export class TaskStream implements AsyncIterable<StreamEvent> {
 
   private apply(event: StreamEvent): void {
     this.lastNumber = event.number;
-    if (event.kind === 'output' && event.content.kind === 'text') this.joined += event.content.text();
-    else if (event.kind === 'question') this.keptLength = this.joined.length;
-    else if (event.kind === 'attempt') this.joined = this.joined.slice(0, this.keptLength);
+    if (event.kind === 'output' && event.content.kind === 'text') this.chunks.push(event.content.text());
+    else if (event.kind === 'question') this.keptLength = this.text.length;
+    else if (event.kind === 'attempt') this.joined = this.text.slice(0, this.keptLength);
+  }
+
+  private joinChunks(): void {
+    this.joined += this.chunks.splice(0).join('');
   }
 
   private checkNotAborted(): void {

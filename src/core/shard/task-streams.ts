@@ -212,18 +212,20 @@ export class TaskStream implements StreamPosition {
     if (this.offloaded?.state) this.offloaded = events && { events, state: undefined };
   }
 
-  /** Appends the event in `source[start, end)`. */
-  append(kind: number, source: Uint8Array, start: number, end: number): void {
+  /** Appends serialized events with one copy. `scan` must report the kind of each event, and where it ends in `events`. */
+  append(events: Uint8Array, scan: (onEvent: (kind: number, end: number) => void) => void): void {
     const at = this.endOf(this.count);
-    const length = at + end - start;
-    advance(this, kind);
-    const index = this.count - this.base;
-    if (length > this.buffer.length) this.buffer = grown(this.buffer, 2 * length);
-    if (index === this.ends.length) this.ends = grown(this.ends, 4 * index);
-    this.buffer.set(source.subarray(start, end), at);
-    this.ends[index] = length;
-    if (kind === EventKind.input || kind === EventKind.earlyInput) this.inputs.push(this.count);
-    else if (kind === EventKind.step || kind === EventKind.stepPart) this.hasResults = true;
+    if (at + events.length > this.buffer.length)
+      this.buffer = grown(this.buffer, at + Math.max(at, events.length));
+    this.buffer.set(events, at);
+    scan((kind, end) => {
+      advance(this, kind);
+      const index = this.count - this.base;
+      if (index === this.ends.length) this.ends = grown(this.ends, 4 * index);
+      this.ends[index] = at + end;
+      if (kind === EventKind.input || kind === EventKind.earlyInput) this.inputs.push(this.count);
+      else if (kind === EventKind.step || kind === EventKind.stepPart) this.hasResults = true;
+    });
   }
 
   /** A view of the events after the number `after`, up to and including `last`. Default: all that are in memory. */

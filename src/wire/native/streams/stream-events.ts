@@ -57,10 +57,11 @@ export function writeNumber(writer: ByteWriter, field: number, value: number): v
 
 /** Appends a list of events to a stream. */
 export function appendEvents(stream: TaskStream, events: Uint8Array): void {
-  scanner.open(events, 0, events.length);
-  for (let at = 0; scanner.next(); at = scanner.at)
-    stream.append(events[scanner.start]! >>> 3, events, at, scanner.at);
-  scanner.close();
+  stream.append(events, (onEvent) => {
+    scanner.open(events, 0, events.length);
+    while (scanner.next()) onEvent(events[scanner.start]! >>> 3, scanner.at);
+    scanner.close();
+  });
 }
 
 /** Validates and decodes a list of events that is not empty and has no end. @throws Error */

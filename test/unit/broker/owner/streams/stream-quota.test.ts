@@ -16,7 +16,9 @@ function verdict({
 }): string {
   const streams = new TaskStreams((slot) => 'ab'[slot]!);
   for (const [slot, bytes] of [a, b].entries())
-    streams.update(slot, (stream) => stream.append(EventKind.output, new Uint8Array(bytes), 0, bytes));
+    streams.update(slot, (stream) =>
+      stream.append(new Uint8Array(bytes), (onEvent) => onEvent(EventKind.output, bytes)),
+    );
   const quota = new StreamQuota({
     shard: 0,
     log: { usage: () => ({ limit: logBytes }), shared: shards > 1, shards },
