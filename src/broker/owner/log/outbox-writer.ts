@@ -10,7 +10,8 @@ import { ByteWriter } from '../../../wire/codec/bytes.ts';
 import { DIRECT_RESULTS_LEVEL, JOURNAL_LEVEL } from '../../../wire/feature-level.ts';
 import { ResultFieldsScan } from '../../../wire/native/tasks/task-scan.ts';
 import {
-  encodeEntry,
+  beginEntry,
+  endEntry,
   entryBodyStart,
   entryHead,
   entryHash,
@@ -71,6 +72,7 @@ export class OutboxWriter {
   private readonly head = resultHead();
   private readonly fields = new ResultFieldsScan();
   private readonly address = new ByteWriter(512);
+  private readonly keptEntry = new ByteWriter(512);
 
   constructor(options: OutboxWriterOptions) {
     this.options = options;
@@ -172,11 +174,15 @@ export class OutboxWriter {
     const { tasks, mailboxes, types, batches } = state;
     if (!this.fields.keepResult || tasks.flags[slot]! & Flag.once) return;
     const record = batches.bytes(tasks.batch[slot]!);
-    const encoded = new ByteWriter(256);
+    const { keptEntry: encoded } = this;
+    const head = entryHead(Kind.result, tasks.priority[slot]!, entryHash(record, tasks.offset[slot]!));
+    encoded.clear();
+    const at = beginEntry(encoded, 0, 0, head);
     writeResult(encoded, record, this.fields, resultOutcome, output);
     writePartitionKey(encoded, keysOf(state, slot));
     const parent = parentOf(state, slot);
     if (parent && this.options.level() >= JOURNAL_LEVEL) writeRootOf(encoded, parent);
+    endEntry(encoded, at);
     logWriter.record.copy(
       {
         order: tasks.order[slot]!,
@@ -193,10 +199,7 @@ export class OutboxWriter {
         session: '',
         deadLetter: { ...KEPT, at: resultOutcome.finishedAtMs },
       },
-      encodeEntry(
-        entryHead(Kind.result, tasks.priority[slot]!, entryHash(record, tasks.offset[slot]!)),
-        encoded.written(),
-      ),
+      encoded.written(),
     );
   }
 

@@ -104,10 +104,11 @@ export class TreeWriter {
     if (replays > 0 && readTaskParent(body, 0, body.length)?.replays !== replays)
       throw parentEnded(child.parent);
     this.fields.read(body, 0, body.length);
+    const { id, to, cost, budget } = fieldsOf(state, slot);
     const node = {
       ...child.node,
       number: ledger.nodes.length + 1,
-      parent: this.numberOfParent(slot, ledger, child.parent),
+      parent: numberOfParent({ mailbox: addresseeOf(state, slot), id }, ledger, child.parent),
       costReported: false,
       outcome: 0,
       acceptedAt: now,
@@ -117,13 +118,12 @@ export class TreeWriter {
       ...(this.fields.keepResult && level() >= JOURNAL_LEVEL && { keepsResult: true }),
     };
     const roomBytes = events.maxLedgerBytes(slot);
-    const root = { ...fieldsOf(state, slot), ledger, roomBytes };
-    const refusal = treeRefusal(root, node, child.depth, treeLimits);
+    const refusal = treeRefusal({ cost, budget, ledger, roomBytes }, node, child.depth, treeLimits);
     if (refusal) throw refusal;
     events.checkLedgerRoom(slot, nodeBytes(node));
     quota.checkKeepingUp(slot);
     if (isOverLimit || quota.isFull(slot)) {
-      const mailbox = qualified(namespaceOf(root.to), node.mailbox);
+      const mailbox = qualified(namespaceOf(to), node.mailbox);
       const task = {
         mailbox,
         id: node.id,
@@ -249,14 +249,6 @@ export class TreeWriter {
     logWriter.record.events(order[slot]!, tag[slot]!, slot, { ledger: encodeLedger(change) });
   }
 
-  private numberOfParent(slot: number, ledger: TreeLedger, parent: TaskName): number {
-    const root = this.nameOf(slot);
-    if (parent.id === root.id && parent.mailbox === bareName(root.mailbox)) return ROOT;
-    const node = ledger.find(parent.mailbox, parent.id);
-    if (node?.outcome !== 0) throw parentEnded(parent);
-    return node.number;
-  }
-
   private cancelOrphans(slot: number, number: number, reason: string, now: number): void {
     this.cancel(slot, this.ledgerOf(slot)?.orphansOf(number) ?? [], reason, now);
   }
@@ -265,6 +257,13 @@ export class TreeWriter {
     const { state } = this.options;
     return { mailbox: addresseeOf(state, slot), id: fieldsOf(state, slot).id };
   }
+}
+
+function numberOfParent(root: TaskName, ledger: TreeLedger, parent: TaskName): number {
+  if (parent.id === root.id && parent.mailbox === bareName(root.mailbox)) return ROOT;
+  const node = ledger.find(parent.mailbox, parent.id);
+  if (node?.outcome !== 0) throw parentEnded(parent);
+  return node.number;
 }
 
 function qualifiedTaskOf({ root, task }: TaskEnded): TaskName {
