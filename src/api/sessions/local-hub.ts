@@ -17,7 +17,8 @@ export async function connectLocally(
 ): Promise<Hub> {
   const open = (_address: string, events: LinkEvents): Link => localLink(openSession, peer, events, clock);
   const hub = new Hub(
-    { open },
+    // An in-process session is never redirected.
+    { open, probe: (_address, _timeoutMs, done) => clock.after(0, () => done(false)) },
     {
       address: 'this broker',
       agent: '',

@@ -1,7 +1,7 @@
 import type { DescMessage, MessageShape } from '@bufbuild/protobuf';
 import type { ChannelOptions, Client, ClientDuplexStream, ServiceError } from '@grpc/grpc-js';
 import { Metadata } from '@grpc/grpc-js';
-import type { Clock } from '../../std/clock.ts';
+import type { Clock, Timer } from '../../std/clock.ts';
 import { HubError, toHubError } from '../../std/errors.ts';
 import { Broker } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { READS_PAYLOAD_REFS } from '../../wire/native/tasks/payload-ref.ts';
@@ -9,6 +9,7 @@ import { serviceDefinition } from '../../wire/native/service.ts';
 import { errorOf } from '../../wire/native/status.ts';
 import type { TlsOptions } from './dial.ts';
 import { callOnce, dial } from './dial.ts';
+import { checkHealth } from './health-check.ts';
 import { EventChannels } from '../events/event-channels.ts';
 import type { EventCall, Link, LinkEvents, Transport, UnaryMethod } from './link.ts';
 
@@ -54,10 +55,22 @@ export class GrpcTransport implements Transport {
   }
 
   open(address: string, events: LinkEvents): Link {
-    const { clock, token, namespace, tls } = this.options;
-    const newClient = (): Client =>
-      dial(address, typeof tls === 'function' ? this.reloadTls(tls) : tls, this.channel);
-    return new GrpcLink(newClient, { token, namespace }, clock, events);
+    const { clock, token, namespace } = this.options;
+    return new GrpcLink(() => this.dial(address), { token, namespace }, clock, events);
+  }
+
+  probe(address: string, timeoutMs: number, done: (isReachable: boolean) => void): Timer {
+    const { clock } = this.options;
+    try {
+      return checkHealth(this.dial(address), clock.now() + timeoutMs, done);
+    } catch {
+      return clock.after(0, () => done(false));
+    }
+  }
+
+  private dial(address: string): Client {
+    const { tls } = this.options;
+    return dial(address, typeof tls === 'function' ? this.reloadTls(tls) : tls, this.channel);
   }
 
   /** Loads the TLS options. If that fails, as during a certificate rotation, uses the previous ones. */

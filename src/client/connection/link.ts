@@ -1,5 +1,5 @@
 import type { DescMessage, DescMethod, MessageShape } from '@bufbuild/protobuf';
-import type { Clock } from '../../std/clock.ts';
+import type { Clock, Timer } from '../../std/clock.ts';
 import type { HubError } from '../../std/errors.ts';
 import type { UploadPayloadRequest, UploadPayloadResponse } from '../../wire/gen/agenthub/v1/payload_pb.ts';
 
@@ -93,4 +93,6 @@ export interface LinkEvents {
 /** Opens connections; implemented in `grpc.ts`. */
 export interface Transport {
   open(address: string, events: LinkEvents): Link;
+  /** Checks that a server at the address responds in time. `done` is not called after `cancel`. */
+  probe(address: string, timeoutMs: number, done: (isReachable: boolean) => void): Timer;
 }

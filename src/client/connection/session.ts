@@ -136,6 +136,8 @@ export class Session implements ServerFrameVisitor {
   /** Runs until the next dial, the timeout of a dial, or the next heartbeat. */
   private timer: Timer | undefined;
   private drainTimer: Timer | undefined;
+  /** The check of the last redirect address. */
+  private probe: Timer | undefined;
   private isHeartbeatDue = false;
   /** Heartbeats since the last frame from the broker. */
   private missedHeartbeats = 0;
@@ -235,6 +237,7 @@ export class Session implements ServerFrameVisitor {
   /** Ends the session permanently. The broker redelivers its tasks to other workers. */
   async close(): Promise<void> {
     const { link } = this;
+    this.probe?.cancel();
     if (link !== undefined && this.welcome !== undefined) {
       await new Promise<void>((resolve) => {
         const timer = this.options.clock.after(GOODBYE_TIMEOUT_MS, resolve);
@@ -340,10 +343,13 @@ export class Session implements ServerFrameVisitor {
 
   private goAway({ reason, address, deadlineMs, draining }: GoAway): void {
     const isAvoided = this.options.clock.now() < (this.avoidedUntil.get(address) ?? 0);
-    // Ignore a rebalancing redirect to an unreachable broker.
-    if (isAvoided && !draining) return;
-    this.redirectAddress = isAvoided ? '' : address;
     const why = new HubError('unavailable', `the broker asks to reconnect: ${reason}`);
+    this.probe?.cancel();
+    if (address !== '' && !draining) {
+      if (!isAvoided) this.moveIfReachable(address, why);
+      return;
+    }
+    this.redirectAddress = isAvoided ? '' : address;
     // Leases move with the session, so it can reconnect at once. But if a draining broker names no other broker, settle
     // as much as possible first.
     if (!draining || address !== '') return this.reconnect(why);
@@ -352,6 +358,19 @@ export class Session implements ServerFrameVisitor {
     this.drainTimer?.cancel();
     this.drainTimer = this.options.clock.after(deadlineMs * DRAIN_SHARE, () => this.reconnect(why));
     this.reconnectIfDrained();
+  }
+
+  /** Keeps the connection until the address has responded. A client behind a proxy may reach no broker directly. */
+  private moveIfReachable(address: string, why: HubError): void {
+    this.probe = this.transport.probe(address, this.options.dialMs, (isReachable) => {
+      if (!isReachable) return this.avoid(address);
+      this.redirectAddress = address;
+      this.reconnect(why);
+    });
+  }
+
+  private avoid(address: string): void {
+    this.avoidedUntil.set(address, this.options.clock.now() + UNREACHABLE_MS);
   }
 
   private reconnectIfDrained(): void {
@@ -454,7 +473,7 @@ export class Session implements ServerFrameVisitor {
     const { clock, random, logger } = this.options;
     const now = clock.now();
     if (isFailedRedirect) {
-      this.avoidedUntil.set(this.redirectAddress, now + UNREACHABLE_MS);
+      this.avoid(this.redirectAddress);
       this.redirectAddress = '';
     } else this.failures++;
     let wait = Math.max(why.retryAfterMs ?? 0, backoff(this.failures, RECONNECT, random.float()));
@@ -484,6 +503,7 @@ export class Session implements ServerFrameVisitor {
   private disconnect(): void {
     this.timer?.cancel();
     this.drainTimer?.cancel();
+    this.probe?.cancel();
     this.link?.destroy();
     this.link = undefined;
     this.welcome = undefined;

@@ -1,3 +1,6 @@
+import { once } from 'node:events';
+import type { AddressInfo, Socket } from 'node:net';
+import { createServer } from 'node:net';
 import { afterAll, afterEach, beforeAll, describe, expect, jest, test } from '@jest/globals';
 import { SessionBalancer } from '../../../src/broker/session-balancer.ts';
 import type { Hub } from '../../../src/client/index.ts';
@@ -70,6 +73,21 @@ describe('three brokers', () => {
     }
     await until(() => seen.length >= sent.length);
     expect([...seen].sort()).toEqual([...sent].sort());
+  });
+
+  test('a session keeps working while the address of a redirect does not respond', async () => {
+    const [broker] = (await start(server, 1, { shards: 2 })).brokers as [TestBroker];
+    const silent = createServer().listen(0, '127.0.0.1');
+    await once(silent, 'listening');
+    const hub = await hubOf(broker);
+    await hub.work('clerk', (task) => task.text());
+    const [session] = broker.broker.sessions.values().filter(({ isPinned }) => !isPinned);
+    session!.goAway('balance', 0, false, `127.0.0.1:${(silent.address() as AddressInfo).port}`);
+    const [probe] = (await once(silent, 'connection')) as [Socket];
+    silent.close();
+    const { state } = hub;
+    const result = await hub.request({ to: 'clerk', payload: 'still here' }).finally(() => probe.destroy());
+    expect([state, result.text(), session!.incarnation]).toEqual(['connected', 'still here', 1]);
   });
 
   test('an in-process session stays at its broker, although a remote session of the same mailbox is redirected', async () => {

@@ -209,6 +209,9 @@ export class FakeBroker implements Transport {
   readonly clock = new VirtualClock();
   readonly links: FakeLink[] = [];
   readonly states: SessionState[] = [];
+  /** The addresses whose probes time out, and all that were probed. */
+  readonly unreachable = new Set<string>();
+  readonly probed: string[] = [];
   readonly autoReplies: AutoReplies = {
     welcome: true,
     resumed: true,
@@ -226,6 +229,12 @@ export class FakeBroker implements Transport {
     const link = new FakeLink(address, events, (frame, on) => this.answer(frame, on));
     this.links.push(link);
     return link;
+  }
+
+  probe(address: string, timeoutMs: number, done: (isReachable: boolean) => void) {
+    const isReachable = !this.unreachable.has(address);
+    this.probed.push(address);
+    return this.clock.after(isReachable ? 1 : timeoutMs, () => done(isReachable));
   }
 
   /** The newest connection. */

@@ -310,7 +310,7 @@ describe('liveness', () => {
     );
     broker.link.send({
       delivery: [{ attachment: 1, lease: leaseNo(1), task: {} }],
-      goAway: { reason: 'another one is better', address: 'broker:2' },
+      goAway: { reason: 'stopping', address: 'broker:2', draining: true },
     });
     await broker.pass(1_000);
     expect(await asked).toBeUndefined();
@@ -404,7 +404,7 @@ describe('liveness', () => {
 });
 
 describe('GoAway', () => {
-  test('a redirect is followed at once, and the leases move with the session', async () => {
+  test('a redirect is followed, and the leases move with the session', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const worker = hub.work('planner', never);
@@ -423,7 +423,39 @@ describe('GoAway', () => {
     expect(broker.link.address).toBe('broker:1');
   });
 
-  test('a redirect to an unreachable address is followed only once', async () => {
+  test('the session stays connected if the address is unreachable, and checks it again after ten minutes', async () => {
+    const broker = new FakeBroker();
+    await broker.connected();
+    const elsewhere = { goAway: { reason: 'balance', address: 'pod-7.inside:1' } };
+    broker.unreachable.add('pod-7.inside:1');
+    for (const pauseMs of [6_000, 600_000]) {
+      broker.link.send(elsewhere);
+      await broker.pass(pauseMs);
+    }
+    expect(broker.probed).toHaveLength(1);
+    expect(broker.states).toEqual(['connected']);
+    broker.unreachable.clear();
+    broker.link.send(elsewhere);
+    await broker.pass(1_000);
+    expect(broker.link.address).toBe('pod-7.inside:1');
+  });
+
+  test.each([
+    ['the connection breaks', ({ link }: FakeBroker) => link.break(broken())],
+    ['the broker drains', ({ link }: FakeBroker) => link.send({ goAway: { draining: true } })],
+    ['the client closes', (_: FakeBroker, hub: Hub) => void hub.close()],
+  ])('a redirect is dropped if %s while its address is checked', async (_, interrupt) => {
+    const broker = new FakeBroker();
+    const hub = await broker.connected();
+    broker.link.send({ goAway: { reason: 'balance', address: 'other:2' } });
+    interrupt(broker, hub);
+    await broker.settle();
+    await broker.pass(2_000);
+    expect(broker.probed).toEqual(['other:2']);
+    expect(broker.links.map(({ address }) => address)).not.toContain('other:2');
+  });
+
+  test('a redirect to an address that breaks the connection is followed only once', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const elsewhere = { goAway: { reason: 'balance', address: 'pod-7.inside:1' } };
