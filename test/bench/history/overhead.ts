@@ -31,7 +31,9 @@ export async function roundTripOverhead(rig: Rig): Promise<Omit<Report, 'charts'
   with and without \`history.enabled\`, take ${turns} turns of ${short(tasks)} each, after a warm-up of ${short(warmUp)}. \`history.maxBytes\` is
   ${HISTORY_MIB} MiB, so the index also evicts after a full warm-up. A turn ends when a search has found its last task. The CPU time is that of all
   threads of the broker, and on JetStream also of the indexer and of one NATS server. Afterwards a search by text must return every
-  measured task, with its whole request and answer.`,
+  measured task, with its whole request and answer. The index stores all 10 KB of a task. So the kernel's write and the two SQLite
+  rows already cost more than the goal allows. On JetStream the bytes also pass through NATS, and the buffers of the NATS client
+  cause full garbage collections in the indexer.`,
     results: comparisons.map(({ log, turns: { on, off }, missing }) => ({
       name: `CPU time of a round trip with every task indexed, against no history, ${LOGS[log]} (goal ≤ 1.2 ×)`,
       value: `${(totalOf(on) / totalOf(off)).toFixed(2)} ×; ${missing} of ${short(turns * tasks)} tasks missing`,

@@ -18,7 +18,8 @@ settings, no history and no memory limit. JetStream has three brokers and one NA
   10 KB a second, which are completed. The writes of the same traffic on empty brokers are subtracted.
 - **Draining** is by one worker that verifies each checksum, after the files were evicted from the page cache. Draining from
   memory is measured with a fifth of the tasks and a \`data.cacheBytes\` that holds them. RabbitMQ has a durable lazy queue,
-  \`amqplib\`, and the same tasks and window.
+  \`amqplib\`, and the same tasks and window. CPU limits draining from JetStream: NATS reads each payload, and the broker's NATS
+  client copies it into growing buffers, which cause full garbage collections. A longer read-ahead does not help.
 `;
 
 /** Measures memory, recovery, writes and draining with a backlog that is much larger than the cache. */

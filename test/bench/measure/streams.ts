@@ -42,9 +42,9 @@ chunk that a reader has received.
 - **Memory**: one broker runs tasks with 20 chunks of 1,000 bytes; a tenth of them have a reader. It is measured when the history
   has stored all of them, after a garbage collection. _Objects and buffers_ is what V8 and Node count as live on the main thread.
 
-On two cores, CPU limits both loads with ${short(STREAMS)} streams. In the first, the reader needs the most, for decoding and garbage
-collection. In the second, the broker's main thread is saturated, because it both stores the chunks and writes them to the sockets.
-Redis and its SSE server divide a similar total between two processes.
+On two cores, CPU limits both loads with ${short(STREAMS)} streams. In the first, the broker, the writer and the reader need similar
+shares, and no function dominates a profile. In the second, the broker's main thread is saturated, because it both stores the
+chunks and writes them to the sockets. Redis and its SSE server divide a similar total between two processes.
 `;
 
 /** Measures output streams beside Redis Streams and a bare server of server-sent events. */
@@ -84,7 +84,7 @@ export async function streams(rig: Rig): Promise<Report> {
     text: method(chunks, redis) + timing(turns, span).replace('Each load', 'Each latency'),
     results: [
       resultOf(
-        `Chunks a second over ${short(STREAMS)} streams, writer to reader`,
+        `Chunks a second over ${short(STREAMS)} streams, writer to reader (goal ≥ 2 ×)`,
         throughput,
         'perSecond',
         '',

@@ -46,6 +46,10 @@ use hiredis.
   in 3.10 classic queues flush too, but deliver first, and also confirm a request that the worker has acknowledged.
 - **bare relay**, the ceiling: a grpc-js server forwards frames between two bidirectional streams, and neither decodes nor stores
   them. Its clients do the same JSON work, and put pending messages into one frame.
+
+CPU limits the throughput of AgentHub. In TypeScript, the history takes about a quarter of all CPU time, and V8 is still compiling
+during the measurement. In Python at 100 KB, the standard library's JSON takes over half of the requester's time. Other sizes of
+frames and flow-control windows are no faster. A single request waits for two flushes, because the answer is stored too.
 `.trim();
 }
 

@@ -16,7 +16,8 @@ const method = (rounds: number): string => `
 sub-tasks with \`context.request\`. Parents and requests are spread over ${SETUP.mailboxes} capabilities each. CPU time is that of all brokers,
 for ${BUSY.parents} parents at a time with ${BUSY.requests} requests each. Latency is measured with one parent, which pauses for ${IDLE.pauseMs} ms before each request.
 Each figure is the median of ${rounds} rounds, in which the two kinds alternate. In the cluster, each of three NATS servers has a replica, and the
-two workers are connected to different brokers.
+two workers are connected to different brokers. A sub-task needs twice the [commits](../internals/architecture.md#sub-task-trees) of a
+request, and also a node in its tree, a report and a kept result. That limits the ratio of CPU time: no part dominates a profile.
 `;
 
 interface Figures {
