@@ -4,7 +4,7 @@ import { FileLog } from '../../../src/log/file/file-log.ts';
 import { silent } from '../../../src/std/logger.ts';
 import { systemClock } from '../../../src/std/system.ts';
 import { Broker } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
-import { OwnerRecordWriter } from '../../../src/wire/records/owner-record.ts';
+import { OwnerRecordWriter } from '../../../src/wire/records/owner-record-writer.ts';
 import { brokers } from '../../support/brokers/broker.ts';
 
 const hub = brokers();

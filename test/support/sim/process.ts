@@ -1,5 +1,5 @@
 import { Broker } from '../../../src/broker/broker.ts';
-import type { BrokerOptions } from '../../../src/broker/broker.ts';
+import type { BrokerOptions } from '../../../src/broker/broker-options.ts';
 import { LocalCluster } from '../../../src/cluster/local.ts';
 import type { SessionSettings } from '../../../src/api/sessions/session.ts';
 import { FEATURE_LEVEL } from '../../../src/wire/feature-level.ts';

@@ -1,7 +1,7 @@
 import type { PendingReply } from '../../../core/shard/pending-replies.ts';
 import type { ShardState } from '../../../core/shard/state.ts';
 import { ByteReader, ByteWriter } from '../../../wire/codec/bytes.ts';
-import type { CheckpointPart } from '../../../wire/records/owner-record.ts';
+import type { CheckpointPart } from '../../../wire/records/owner-record-reader.ts';
 
 /**
  * The state that truncation would lose, as of a sequence number: the deduplication window, undropped duplicates, the

@@ -2,7 +2,7 @@ import type { ShardState } from '../../../core/shard/state.ts';
 import { NONE, sequenceOf } from '../../../core/shard/task-table.ts';
 import type { Extent, Log } from '../../../log/log.ts';
 import type { Clock } from '../../../std/clock.ts';
-import type { OwnerRecordWriter } from '../../../wire/records/owner-record.ts';
+import type { OwnerRecordWriter } from '../../../wire/records/owner-record-writer.ts';
 import { ByteWriter } from '../../../wire/codec/bytes.ts';
 import { checkpointBytes as sizeOfCheckpoint, writeCheckpoint } from './checkpoint.ts';
 import type { Owner } from '../owner.ts';

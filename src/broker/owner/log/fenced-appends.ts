@@ -6,7 +6,7 @@ import { backoff } from '../../../std/backoff.ts';
 import type { Clock, Random } from '../../../std/clock.ts';
 import { type HubError, retryable } from '../../../std/errors.ts';
 import type { Logger } from '../../../std/logger.ts';
-import type { OwnerRecordWriter } from '../../../wire/records/owner-record.ts';
+import type { OwnerRecordWriter } from '../../../wire/records/owner-record-writer.ts';
 
 /** One in this many attempts is logged, which is at most every ten seconds. */
 const LOG_EVERY_ATTEMPTS = 60;

@@ -6,7 +6,7 @@ import { FencedAppends } from './fenced-appends.ts';
 import type { PendingLease } from './pending-leases.ts';
 import { PendingLeases } from './pending-leases.ts';
 import type { GroupCommitWindow } from './group-commit.ts';
-import { OwnerRecordWriter } from '../../../wire/records/owner-record.ts';
+import { OwnerRecordWriter } from '../../../wire/records/owner-record-writer.ts';
 
 /**
  * A record is sealed once it has about this many bytes. A direct entry takes more than 48, so a record has fewer of them than

@@ -3,7 +3,7 @@ import { outranks, type ShardState } from '../../../core/shard/state.ts';
 import { Kind, NONE } from '../../../core/shard/task-table.ts';
 import type { Subject } from '../../../log/log.ts';
 import type { HubError } from '../../../std/errors.ts';
-import { checkpointOf, readOwnerHead } from '../../../wire/records/owner-record.ts';
+import { checkpointOf, readOwnerHead } from '../../../wire/records/owner-record-reader.ts';
 import type { TextCache } from '../../../wire/codec/text-cache.ts';
 import type { Checkpoint } from './checkpoint.ts';
 import { CheckpointParts, readCheckpoint } from './checkpoint.ts';

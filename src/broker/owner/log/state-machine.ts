@@ -19,13 +19,13 @@ import { isSameSchedule, rehashed, taskHash } from '../../../wire/native/tasks/t
 import { Entry, entryBody, entryHash, entryKind, entryLength } from '../../../wire/records/entry.ts';
 import { readMoved } from '../../../wire/records/moved-entry.ts';
 import type {
-  CheckpointPart,
   CopiedTask,
   OwnerOperations,
   OutboxMessageFields,
   TaskEnding,
 } from '../../../wire/records/owner-record.ts';
-import { readOwner, readOwnerHead } from '../../../wire/records/owner-record.ts';
+import type { CheckpointPart } from '../../../wire/records/owner-record-reader.ts';
+import { readOwner, readOwnerHead } from '../../../wire/records/owner-record-reader.ts';
 import type { TasksVisitor } from '../../../wire/records/tasks-record.ts';
 import { readTasks } from '../../../wire/records/tasks-record.ts';
 import type { TextCache } from '../../../wire/codec/text-cache.ts';

@@ -3,7 +3,7 @@ import type { PackRange } from '../../../core/shard/packs.ts';
 import { MIN_OFFLOAD_BYTES, rangeKey, rangesOf } from '../../../core/shard/packs.ts';
 import type { ShardState } from '../../../core/shard/state.ts';
 import { withoutPayload } from '../../../wire/records/offloaded.ts';
-import type { OwnerRecordWriter } from '../../../wire/records/owner-record.ts';
+import type { OwnerRecordWriter } from '../../../wire/records/owner-record-writer.ts';
 import type { Extensions } from '../../../wire/records/task-snapshot.ts';
 import { encodeExtensions, extensionsOf } from '../../../wire/records/task-snapshot.ts';
 import { copiedTask, entryOf } from '../tasks/task-fields.ts';

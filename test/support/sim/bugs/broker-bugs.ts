@@ -34,7 +34,7 @@ import { HubError } from '../../../../src/std/errors.ts';
 import { Entry } from '../../../../src/wire/records/entry.ts';
 import { TaskScan } from '../../../../src/wire/native/tasks/task-scan.ts';
 import type { CopiedTask } from '../../../../src/wire/records/owner-record.ts';
-import { OwnerRecordWriter } from '../../../../src/wire/records/owner-record.ts';
+import { OwnerRecordWriter } from '../../../../src/wire/records/owner-record-writer.ts';
 import { TappedLog } from '../checkers/shadows.ts';
 import type { PlantedBug } from './planted-bug.ts';
 import { replace } from './planted.ts';

@@ -29,7 +29,7 @@ import { NONE } from '../../../../src/core/shard/task-table.ts';
 import type { LogReader } from '../../../../src/log/log.ts';
 import { LinkKind } from '../../../../src/wire/peer/link-frame.ts';
 import type { RelayedSession } from '../../../../src/wire/peer/gateway-ops.ts';
-import { OwnerRecordWriter } from '../../../../src/wire/records/owner-record.ts';
+import { OwnerRecordWriter } from '../../../../src/wire/records/owner-record-writer.ts';
 import type { ClusterPlan, Fault } from '../worlds/cluster-plan.ts';
 import { FAULTS, MANY_IDS } from '../worlds/cluster-plan.ts';
 import type { PlantedBug } from './planted-bug.ts';

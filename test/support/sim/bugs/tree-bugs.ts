@@ -10,7 +10,7 @@ import { TreeWriter } from '../../../../src/broker/owner/trees/tree-writer.ts';
 import { ROOT, TreeLedger } from '../../../../src/core/shard/tree-ledger.ts';
 import type { ResultOutcome } from '../../../../src/wire/native/tasks/result.ts';
 import type { CopiedTask } from '../../../../src/wire/records/owner-record.ts';
-import { OwnerRecordWriter } from '../../../../src/wire/records/owner-record.ts';
+import { OwnerRecordWriter } from '../../../../src/wire/records/owner-record-writer.ts';
 import { decodeExtensions, encodeExtensions } from '../../../../src/wire/records/task-snapshot.ts';
 import type { TaskEnded, TreeMessage } from '../../../../src/wire/records/tree-message.ts';
 import type { PlantedBug } from './planted-bug.ts';

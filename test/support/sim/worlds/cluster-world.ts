@@ -20,7 +20,7 @@ import type { Logger } from '../../../../src/std/logger.ts';
 import { ByteWriter } from '../../../../src/wire/codec/bytes.ts';
 import { writePlacement } from '../../../../src/wire/documents/cluster-documents.ts';
 import { Ranges } from '../../../../src/wire/native/frames/client-frame.ts';
-import { readOwnerHead } from '../../../../src/wire/records/owner-record.ts';
+import { readOwnerHead } from '../../../../src/wire/records/owner-record-reader.ts';
 import { refusalOf } from '../../../../src/wire/native/status.ts';
 import { writeTask } from '../../../../src/wire/native/tasks/task.ts';
 import { NO_KEYS } from '../../../../src/wire/native/tasks/task-keys.ts';

@@ -1,4 +1,5 @@
-import type { Broker, BrokerLimits } from '../../../../src/broker/broker.ts';
+import type { Broker } from '../../../../src/broker/broker.ts';
+import type { BrokerLimits } from '../../../../src/broker/broker-options.ts';
 import { fieldsOf } from '../../../../src/broker/owner/tasks/task-fields.ts';
 import { findTaskIn, resultOf, viewTask } from '../../../../src/broker/tasks/views.ts';
 import { BatchAck } from '../../../../src/broker/ingress/batch-ack.ts';

@@ -3,7 +3,7 @@ import type { Sink } from '../../../../src/broker/owner/delivery/consumer.ts';
 import { fieldsOf } from '../../../../src/broker/owner/tasks/task-fields.ts';
 import { Owner } from '../../../../src/broker/owner/owner.ts';
 import { MemoryLog } from '../../../../src/log/memory.ts';
-import { OwnerRecordWriter } from '../../../../src/wire/records/owner-record.ts';
+import { OwnerRecordWriter } from '../../../../src/wire/records/owner-record-writer.ts';
 import { VirtualClock } from '../../../support/clock.ts';
 import { ownerOptions } from '../../../support/fixtures/owner.ts';
 import { taskBytes, taskRecord } from '../../../support/tasks.ts';

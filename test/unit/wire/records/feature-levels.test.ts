@@ -5,12 +5,8 @@ import { Flag, Kind, orderOf } from '../../../../src/core/shard/task-table.ts';
 import { encodeEntry, versionOf } from '../../../../src/wire/records/entry.ts';
 import type { Entry, EntryHead } from '../../../../src/wire/records/entry.ts';
 import type { OwnerOperations } from '../../../../src/wire/records/owner-record.ts';
-import {
-  checkpointOf,
-  OwnerRecordWriter,
-  readOwner,
-  readOwnerHead,
-} from '../../../../src/wire/records/owner-record.ts';
+import { checkpointOf, readOwner, readOwnerHead } from '../../../../src/wire/records/owner-record-reader.ts';
+import { OwnerRecordWriter } from '../../../../src/wire/records/owner-record-writer.ts';
 import { readTasks, TasksRecordWriter } from '../../../../src/wire/records/tasks-record.ts';
 import { Entry as EntryReader } from '../../../../src/wire/records/entry.ts';
 import { TextCache } from '../../../../src/wire/codec/text-cache.ts';

@@ -13,7 +13,8 @@ import {
   entryOrigin,
   sessionWords,
 } from '../../../../src/wire/records/entry.ts';
-import { OwnerRecordWriter, readOwner, readOwnerHead } from '../../../../src/wire/records/owner-record.ts';
+import { readOwner, readOwnerHead } from '../../../../src/wire/records/owner-record-reader.ts';
+import { OwnerRecordWriter } from '../../../../src/wire/records/owner-record-writer.ts';
 import { readTasks, RECORD_BYTES, TasksRecordWriter } from '../../../../src/wire/records/tasks-record.ts';
 import { TextCache } from '../../../../src/wire/codec/text-cache.ts';
 import { bytes, text, time } from '../arbitrary.ts';

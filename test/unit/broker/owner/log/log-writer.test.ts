@@ -3,7 +3,7 @@ import { LogWriter } from '../../../../../src/broker/owner/log/log-writer.ts';
 import { GroupCommitWindow } from '../../../../../src/broker/owner/log/group-commit.ts';
 import type { HubError } from '../../../../../src/std/errors.ts';
 import { silent } from '../../../../../src/std/logger.ts';
-import { readOwnerHead } from '../../../../../src/wire/records/owner-record.ts';
+import { readOwnerHead } from '../../../../../src/wire/records/owner-record-reader.ts';
 import { VirtualClock } from '../../../../support/clock.ts';
 import { HeldLog, operations } from '../../../../support/fixtures/held-log.ts';
 import { SeededRandom } from '../../../../support/random.ts';

@@ -7,7 +7,7 @@ import { ShardState } from '../../../../../src/core/shard/state.ts';
 import { Kind } from '../../../../../src/core/shard/task-table.ts';
 import { encodeEntry, type EntryHead } from '../../../../../src/wire/records/entry.ts';
 import { taskHash } from '../../../../../src/wire/native/tasks/task-scan.ts';
-import { OwnerRecordWriter } from '../../../../../src/wire/records/owner-record.ts';
+import { OwnerRecordWriter } from '../../../../../src/wire/records/owner-record-writer.ts';
 import { TasksRecordWriter } from '../../../../../src/wire/records/tasks-record.ts';
 import { TextCache } from '../../../../../src/wire/codec/text-cache.ts';
 import { History } from '../../../../support/fixtures/history.ts';

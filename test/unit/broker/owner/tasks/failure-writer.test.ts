@@ -5,7 +5,8 @@ import { ShardState } from '../../../../../src/core/shard/state.ts';
 import { TextCache } from '../../../../../src/wire/codec/text-cache.ts';
 import { decodeFailures } from '../../../../../src/wire/records/failure-list.ts';
 import type { OwnerOperations } from '../../../../../src/wire/records/owner-record.ts';
-import { OwnerRecordWriter, readOwner } from '../../../../../src/wire/records/owner-record.ts';
+import { readOwner } from '../../../../../src/wire/records/owner-record-reader.ts';
+import { OwnerRecordWriter } from '../../../../../src/wire/records/owner-record-writer.ts';
 import { addFailures } from '../../../../../src/wire/records/task-snapshot.ts';
 
 const STACK = 's'.repeat(2000);
