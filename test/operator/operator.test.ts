@@ -286,10 +286,9 @@ describe('the operator, on a real API server', () => {
     await eventually(() => operator.leading && operator.depth === 0);
     const before = { writes: writes(), asked: workloads.capacityCalls };
     const end = clock.now() + 600_000;
-    await eventually(() => clock.now() >= end, 60_000);
+    // A busy machine needs more than ten minutes of that clock for so many polls.
+    await eventually(() => clock.now() >= end && workloads.capacityCalls > before.asked + 100, 120_000);
     expect(writes()).toBe(before.writes);
-    // Several hundred polls of three brokers; a busy machine manages fewer.
-    expect(workloads.capacityCalls).toBeGreaterThan(before.asked + 100);
   }, 180_000);
 
   test('starts the indexer when brokers of release 0.1.0 are upgraded, and removes it when it is disabled', async () => {
