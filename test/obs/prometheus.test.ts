@@ -22,6 +22,7 @@ const MAY_BE_ZERO: Readonly<Record<string, readonly string[]>> = {
   'agenthub-broker': ['Apply lag', 'Offloaded payloads', 'Offloading errors'],
   'agenthub-cluster': [
     'Draining',
+    'Shard moves by load',
     'Process restarts',
     'Denied calls',
     'Broken connections',
