@@ -34,6 +34,8 @@ spec:
 const SECONDS = 10;
 /** How many measurements new brokers get to compile their code, and to take over sessions. */
 const MAX_MEASUREMENTS = 36;
+/** The gain must last for this many measurements in a row. */
+const SUSTAINED = 3;
 const MIN_GAIN = 1.5;
 
 let cluster: KubeCluster;
@@ -76,13 +78,14 @@ test('a rising load on one capability adds brokers, which raise the throughput, 
 
   const needed = MIN_GAIN * Math.max(...withOne);
   const withThree: number[] = [];
-  while (withThree.length < MAX_MEASUREMENTS && Math.max(...withThree) <= needed)
+  const sustained = () => Math.min(...withThree.slice(-SUSTAINED));
+  while (withThree.length < SUSTAINED || (withThree.length < MAX_MEASUREMENTS && sustained() <= needed))
     withThree.push(await load.throughput(SECONDS));
   console.info('results per second', {
     withOne: withOne.map(Math.round),
     withThree: withThree.map(Math.round),
   });
-  expect(Math.max(...withThree)).toBeGreaterThan(needed);
+  expect(sustained()).toBeGreaterThan(needed);
 
   expect(await load.finish()).toBeGreaterThan(0);
   expect(await hub.kubectl('get', 'events', '--field-selector=reason=ShardHot', '--no-headers')).toBe('');
