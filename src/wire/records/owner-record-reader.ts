@@ -55,7 +55,7 @@ function readPart(reader: ByteReader, code: number): CheckpointPart {
 }
 
 /**
- * Calls `visitor` for each operation in the record, in order. `cache` interns the names in outbox messages.
+ * Calls `visitor` for each operation in the record, in order. `cache` interns the names of mailboxes and types.
  *
  * @throws HubError `precondition` at an unknown operation.
  */

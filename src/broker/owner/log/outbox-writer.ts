@@ -201,6 +201,8 @@ export class OutboxWriter {
       },
       encoded.written(),
     );
+    // Releases the buffer of a large result.
+    encoded.clear();
   }
 
   /** Like {@link keepResult}, for a dead letter, whose failure was sent when its task ended. */

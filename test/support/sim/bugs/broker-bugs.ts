@@ -141,11 +141,13 @@ export const BROKER_BUGS: Readonly<Record<string, PlantedBug>> = {
       replace(OutboxWriter, 'keepResult', (self: Internals, original, args) => {
         const { logWriter } = self.options;
         const { record } = logWriter;
-        record.copy = (task, entry) =>
+        record.copy = (task, entry) => {
+          const kept = Buffer.from(entry);
           logWriter.after(() => {
-            logWriter.record.copy(task, entry);
+            logWriter.record.copy(task, kept);
             logWriter.touch();
           });
+        };
         original(...args);
         // Uncovers the method of the prototype.
         Reflect.deleteProperty(record, 'copy');
