@@ -5,6 +5,8 @@ import type { Contender } from '../round-trips/contenders.ts';
 import { CONTENDERS } from '../round-trips/contenders.ts';
 import { reportOf } from '../round-trips/page.ts';
 import { GO_MODULE, PYTHON } from '../round-trips/program.ts';
+import { medianRows, rangeTable, ROUNDS } from '../round-trips/rounds.ts';
+import type { Row } from '../round-trips/rows.ts';
 import { fullNameOf } from '../round-trips/rows.ts';
 import { runContenders } from '../round-trips/run.ts';
 
@@ -33,19 +35,21 @@ export async function roundTrips(rig: Rig): Promise<Report> {
   })).filter(({ loads }) => loads.length > 0);
   if (wanted.length === 0)
     throw new Error(`--match ${rig.match} selects nothing; names look like "Go: AgentHub: 8 KB"`);
-  const rows = await runContenders(wanted, {
-    folder,
-    quick,
-    showProgress: (contender, step) =>
+  const rounds: Row[][] = [];
+  for (let round = 1; round <= (quick ? 1 : ROUNDS); round++) {
+    const showProgress = (contender: Contender, step: string): void =>
       rig.showProgress(
-        `${wanted.indexOf(contender) + 1} of ${wanted.length}: ${fullNameOf(contender)}: ${step}`,
-      ),
-  });
+        `round ${round}, ${wanted.indexOf(contender) + 1} of ${wanted.length}: ${fullNameOf(contender)}: ${step}`,
+      );
+    rounds.push(await runContenders(wanted, { folder, quick, showProgress }));
+  }
+  const rows = medianRows(rounds);
   for (const row of rows) if (row.failure !== undefined) console.error(`${fullNameOf(row)}: ${row.failure}`);
   const versions = [
     ...peerVersions(),
     ...pythonVersions(PYTHON, PYTHON_PACKAGES),
     ...goVersions(GO_MODULE, GO_PACKAGES),
   ];
-  return reportOf(rows, versions, quick);
+  const report = reportOf(rows, versions, quick);
+  return quick ? report : { ...report, tables: [...report.tables, rangeTable(rounds)] };
 }

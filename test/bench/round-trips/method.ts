@@ -1,4 +1,5 @@
 import type { Table } from '../report.ts';
+import { ROUNDS } from './rounds.ts';
 import type { Load } from './rows.ts';
 import { durationsOf, IN_FLIGHT, LOADS } from './rows.ts';
 import { MAX_STEAL, TRIES } from './steal.ts';
@@ -14,7 +15,8 @@ export function methodOf(quick: boolean): string {
 A requester process sends a chat request as JSON, and waits for a JSON answer of ${ANSWER_KB} KB from a worker process. Both sides serialize
 and parse with the standard library, and the requester checks that each answer belongs to its request. The worker does nothing else.
 
-Each row is one run with a new worker and a new server; only the two RabbitMQ rows of a language share a server. Servers and
+A full run has ${ROUNDS} rounds, each of which measures every row once. Each load shows the figures of its round with the median
+throughput, and the last table has the ranges. Each row gets a new worker and a new server; only the two RabbitMQ rows of a language share a server. Servers and
 clients share the cores and the disk of one machine. Each load starts when the server is idle, and has a warm-up and a measured
 time: ${durations.join(', ')}.
 

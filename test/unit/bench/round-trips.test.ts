@@ -1,6 +1,7 @@
 import { describe, expect, test } from '@jest/globals';
 import { reportOf } from '../../bench/round-trips/page.ts';
 import { lossesOf, resultsOf } from '../../bench/round-trips/ratios.ts';
+import { medianRows, rangeTable } from '../../bench/round-trips/rounds.ts';
 import type { Entry, Figures, Row } from '../../bench/round-trips/rows.ts';
 import { leastDisturbed } from '../../bench/round-trips/steal.ts';
 import { answerOf, promptOf } from '../../bench/round-trips/templates.ts';
@@ -12,6 +13,22 @@ const CELERY: Entry = { language: 'Python', name: 'Celery', kind: 'peer', level:
 const TASKIQ: Entry = { ...CELERY, name: 'taskiq' };
 const QUORUM: Entry = { ...CELERY, name: 'RabbitMQ', variant: 'quorum queue', level: FLUSHED };
 const RELAY: Entry = { language: 'Python', name: 'bare relay', kind: 'ceiling', level: 'no storage' };
+
+describe('the rounds of the round-trip benchmark', () => {
+  const rounds = [
+    [rate(HUB, 900), rate(CELERY, 100)],
+    [rate(HUB, 500), failed(CELERY)],
+    [rate(HUB, 600), rate(CELERY, 200)],
+  ];
+
+  test('give the median, and keep a failure of any round', () => {
+    expect(medianRows(rounds)).toEqual([rate(HUB, 600), failed(CELERY)]);
+  });
+
+  test('give the range of each load that was measured', () => {
+    expect(rangeTable(rounds).rows[0]).toEqual(['Python: AgentHub', '–', '500 – 900', '–', '–']);
+  });
+});
 
 describe('the results of the round-trip benchmark', () => {
   test('compare the throughput of default AgentHub with the fastest peer of any level in its language', () => {
