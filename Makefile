@@ -117,7 +117,7 @@ bench-compare: install nats-server ## Compare with DBOS, Celery, taskiq, BullMQ,
 	@tools/compare/install.sh
 	@$(OWN) exec node test/bench/main.ts --only "$${ONLY:-pydantic-ai,round-trips,compare}" $(ARGS)
 
-bench: install console chromium nats-server redis-server tools/compare/node_modules/.installed releases .tools/a2a-1/installed ## Run the benchmarks (about 100 minutes) and write docs/benchmarks: make bench ONLY=native ARGS=--quick
+bench: install console chromium nats-server redis-server tools/compare/node_modules/.installed releases .tools/a2a-1/installed ## Run the benchmarks (over an hour) and write docs/benchmarks: make bench ONLY=native ARGS=--quick
 	@$(if $(findstring backlog,$(or $(ONLY),backlog))$(findstring steps,$(ONLY)),tools/compare/install.sh)
 	@$(OWN) exec node test/bench/main.ts $${ONLY:+--only "$$ONLY"} $(ARGS)
 
