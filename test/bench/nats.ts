@@ -1,5 +1,6 @@
 import type { NatsServerOptions } from '../support/nats/server.ts';
-import { freePort, NatsServer } from '../support/nats/server.ts';
+import { NatsServer } from '../support/nats/server.ts';
+import { freePort } from '../support/network/ports.ts';
 
 /** Runs `use` with a new NATS server. `monitor` is the URL of its counters. */
 export async function withNats<T>(

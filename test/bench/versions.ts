@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Version } from '../release/versions.ts';
 import { COMPILED } from '../support/brokers/serve.ts';
-import { freePort } from '../support/nats/server.ts';
+import { freePort } from '../support/network/ports.ts';
 import { Daemon } from './compare/daemon.ts';
 import type { Span } from './load/meter.ts';
 import { agents, standardShape } from './load/shapes.ts';

@@ -5,7 +5,7 @@ import { afterAll, expect, test } from '@jest/globals';
 import { AgentGroup } from '../support/load/agent-group.ts';
 import { until } from '../support/inbox.ts';
 import { Ledger } from '../support/load/ledger.ts';
-import { freePort } from '../support/nats/server.ts';
+import { freePort } from '../support/network/ports.ts';
 import { SeededRandom } from '../support/random.ts';
 import { ServeProcess } from '../support/brokers/serve.ts';
 import { SOAK_MS, soak } from '../support/load/soak.ts';

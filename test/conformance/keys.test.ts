@@ -1,6 +1,6 @@
 import { describe } from '@jest/globals';
 import type { Settings } from '../support/brokers/broker.ts';
-import { freePort } from '../support/nats/server.ts';
+import { freePort } from '../support/network/ports.ts';
 import { oneBroker, threeBrokers } from './deployment.ts';
 import { testBusyPolicies } from './keys/busy-policies.ts';
 import { testFairTurns } from './keys/fair-turns.ts';

@@ -1,7 +1,7 @@
 /** The web console in Chromium, at one broker. `make console` builds it. The full form is test/e2e/console.test.ts. */
 import { describe, jest } from '@jest/globals';
 import { oneBroker } from '../conformance/deployment.ts';
-import { freePort } from '../support/nats/server.ts';
+import { freePort } from '../support/network/ports.ts';
 import { testHosting } from './hosting.ts';
 import { describeScreens } from './screens.ts';
 import { testSignIn } from './sign-in.ts';

@@ -8,7 +8,7 @@ import { openEventSource, sharedBrowser, startSite } from '../support/browser/br
 import { expectResumption } from '../support/clients/event-source-resumption.ts';
 import { publishWithToken } from '../support/clients/http-task.ts';
 import { until } from '../support/inbox.ts';
-import { freePort } from '../support/nats/server.ts';
+import { freePort } from '../support/network/ports.ts';
 import { startHttpNginx } from '../support/network/nginx.ts';
 import { startProxy } from '../support/network/proxy.ts';
 

@@ -14,7 +14,7 @@ import { TestBroker } from '../support/brokers/broker.ts';
 import type { Site } from '../support/browser/browser.ts';
 import { startSite } from '../support/browser/browser.ts';
 import { Inbox, until } from '../support/inbox.ts';
-import { freePort } from '../support/nats/server.ts';
+import { freePort } from '../support/network/ports.ts';
 import { CliProcess } from '../support/brokers/serve.ts';
 
 const ROOT = join(import.meta.dirname, '../..');

@@ -4,7 +4,8 @@ import { join } from 'node:path';
 import { expect, test } from '@jest/globals';
 import { Authority, MountedSecret } from '../support/access/authority.ts';
 import { eventsIn, HttpClient, replyOf } from '../support/clients/http-api.ts';
-import { freePort, NatsServer } from '../support/nats/server.ts';
+import { NatsServer } from '../support/nats/server.ts';
+import { freePort } from '../support/network/ports.ts';
 import { ServeProcess } from '../support/brokers/serve.ts';
 
 const POLICY = `rules: [{ who: ['cert:ann'], be: [ann], publish: [planner], admin: [describeCluster] }]`;

@@ -6,7 +6,7 @@ import { alertRules } from '../../operator/plan/resources/alerts.ts';
 import { connect } from '../../src/client/index.ts';
 import { dashboardNamed, panelNamed, panelsOf } from '../support/obs/dashboards.ts';
 import { until } from '../support/inbox.ts';
-import { freePort } from '../support/nats/server.ts';
+import { freePort } from '../support/network/ports.ts';
 import { Prometheus } from '../support/obs/prometheus.ts';
 import { ServeProcess } from '../support/brokers/serve.ts';
 import { DashboardView } from './dashboard-view.ts';

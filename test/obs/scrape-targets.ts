@@ -14,7 +14,8 @@ import { Broker as BrokerDescriptor } from '../../src/wire/gen/agenthub/v1/broke
 import { ClientFrameSchema } from '../../src/wire/gen/agenthub/v1/session_pb.ts';
 import { serviceDefinition } from '../../src/wire/native/service.ts';
 import { CERTIFICATE, KEY } from '../support/access/certificate.ts';
-import { freePort, NatsServer } from '../support/nats/server.ts';
+import { NatsServer } from '../support/nats/server.ts';
+import { freePort } from '../support/network/ports.ts';
 import type { Job } from '../support/obs/prometheus.ts';
 import { CliProcess, ServeProcess } from '../support/brokers/serve.ts';
 import { WebhookReceiver, webhookSecret } from '../support/clients/webhook-receiver.ts';

@@ -3,7 +3,7 @@ import type { Hub } from '../../src/client/index.ts';
 import { Admin } from '../../src/client/index.ts';
 import { DRIVERS } from '../conformance/sdk/driver.ts';
 import { until } from '../support/inbox.ts';
-import { freePort } from '../support/nats/server.ts';
+import { freePort } from '../support/network/ports.ts';
 import { convergenceProblems } from '../support/brokers/convergence.ts';
 import { FeatureData } from './feature-data.ts';
 import { FEATURES } from './features.ts';

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { connect } from 'nats';
-import { freePort } from '../../support/nats/server.ts';
+import { freePort } from '../../support/network/ports.ts';
 import { COMPILED } from '../../support/brokers/serve.ts';
 import { HEAP_OPTION } from '../rig.ts';
 import { Daemon } from './daemon.ts';

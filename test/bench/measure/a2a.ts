@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { freePort } from '../../support/nats/server.ts';
+import { freePort } from '../../support/network/ports.ts';
 import type { A2ACalls } from '../a2a/main.ts';
 import { Child } from '../child.ts';
 import { median, short } from '../figures.ts';

@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { readCapacity } from '../../../src/wire/documents/capacity.ts';
-import { freePort } from '../../support/nats/server.ts';
+import { freePort } from '../../support/network/ports.ts';
 import { ServeProcess } from '../../support/brokers/serve.ts';
 import { median, short } from '../figures.ts';
 import type { BatchLoad } from '../load/batches.ts';

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import type { NatsServer } from '../../support/nats/server.ts';
-import { freePort } from '../../support/nats/server.ts';
+import { freePort } from '../../support/network/ports.ts';
 import { Child } from '../child.ts';
 import { processorTime } from '../cpu-steal.ts';
 import { onReplicas, withNats, withThreeNats } from '../nats.ts';

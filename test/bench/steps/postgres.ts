@@ -1,7 +1,7 @@
 import { execFileSync } from 'node:child_process';
 import { chmodSync, chownSync, existsSync, mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { freePort } from '../../support/nats/server.ts';
+import { freePort } from '../../support/network/ports.ts';
 
 /** Where tools/compare/install.sh unpacks Debian's packages. */
 const DEBIAN = join(import.meta.dirname, '../../../.tools/compare/root');

@@ -1,6 +1,6 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { freePort } from '../../support/nats/server.ts';
+import { freePort } from '../../support/network/ports.ts';
 import { Daemon } from '../compare/daemon.ts';
 import { packageOf } from '../compare/load/packages.ts';
 

@@ -2,7 +2,8 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { CliProcess, ServeProcess } from '../../support/brokers/serve.ts';
-import { freePort, NatsServer } from '../../support/nats/server.ts';
+import { NatsServer } from '../../support/nats/server.ts';
+import { freePort } from '../../support/network/ports.ts';
 import type { Report } from './protocol.ts';
 import { roundLine } from './protocol.ts';
 

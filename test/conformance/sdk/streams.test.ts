@@ -2,7 +2,7 @@
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from '@jest/globals';
 import { TestBroker } from '../../support/brokers/broker.ts';
 import { until } from '../../support/inbox.ts';
-import { freePort } from '../../support/nats/server.ts';
+import { freePort } from '../../support/network/ports.ts';
 import { startProxy } from '../../support/network/proxy.ts';
 import type { Agent } from './driver.ts';
 import { Driver, DRIVERS } from './driver.ts';

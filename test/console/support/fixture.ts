@@ -6,7 +6,7 @@ import type { Browser, Page } from 'playwright-core';
 import type { Deployment } from '../../conformance/deployment.ts';
 import type { Settings } from '../../support/brokers/broker.ts';
 import { launchChromium } from '../../support/browser/browser.ts';
-import { freePort } from '../../support/nats/server.ts';
+import { freePort } from '../../support/network/ports.ts';
 import { Namespace } from './namespace.ts';
 import { fragmentOf, signIn, watch } from './page.ts';
 import type { User } from './users.ts';

@@ -31,7 +31,7 @@ import { brokers, TestBroker } from '../../support/brokers/broker.ts';
 import type { Reply } from '../../support/clients/http-api.ts';
 import { follow, HttpClient } from '../../support/clients/http-api.ts';
 import { until } from '../../support/inbox.ts';
-import { freePort } from '../../support/nats/server.ts';
+import { freePort } from '../../support/network/ports.ts';
 import { startHttpNginx } from '../../support/network/nginx.ts';
 
 const V1 = { 'a2a-version': '1.0', 'content-type': 'application/json' };

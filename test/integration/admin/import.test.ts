@@ -11,7 +11,8 @@ import type { TaskView } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { Broker } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { natsPermissions, natsPermissionsText } from '../../../operator/plan/nats/permissions.ts';
 import { until } from '../../support/inbox.ts';
-import { freePort, NatsServer } from '../../support/nats/server.ts';
+import { NatsServer } from '../../support/nats/server.ts';
+import { freePort } from '../../support/network/ports.ts';
 import { CliProcess, ServeProcess } from '../../support/brokers/serve.ts';
 import { TOKENS } from '../../support/access/namespace-isolation.ts';
 

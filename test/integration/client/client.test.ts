@@ -7,7 +7,7 @@ import { connect, PermanentError, RetryLater } from '../../../src/client/index.t
 import type { TestBroker } from '../../support/brokers/broker.ts';
 import { brokers } from '../../support/brokers/broker.ts';
 import { CERTIFICATE, KEY } from '../../support/access/certificate.ts';
-import { freePort } from '../../support/nats/server.ts';
+import { freePort } from '../../support/network/ports.ts';
 import { startProxy } from '../../support/network/proxy.ts';
 import type { Proxy } from '../../support/network/proxy.ts';
 

@@ -20,7 +20,8 @@ import type { Outcome } from '../../support/fixtures/log-reader.ts';
 import { append, owner, readAll, Recorder, tasks } from '../../support/fixtures/log-reader.ts';
 import { natsOperator } from '../../support/nats/jwt.ts';
 import type { NatsServerOptions } from '../../support/nats/server.ts';
-import { freePort, NatsServer } from '../../support/nats/server.ts';
+import { NatsServer } from '../../support/nats/server.ts';
+import { freePort } from '../../support/network/ports.ts';
 import { startProxy } from '../../support/network/proxy.ts';
 
 /** The methods of a key, which the package does not type. */

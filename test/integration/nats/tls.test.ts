@@ -14,7 +14,7 @@ import { Authority } from '../../support/access/authority.ts';
 import { until } from '../../support/inbox.ts';
 import { NatsFixtures } from '../../support/nats/fixtures.ts';
 import type { NatsServer } from '../../support/nats/server.ts';
-import { freePort } from '../../support/nats/server.ts';
+import { freePort } from '../../support/network/ports.ts';
 
 const fixtures = new NatsFixtures();
 const authority = new Authority();

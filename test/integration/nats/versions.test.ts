@@ -8,7 +8,7 @@ import { streamName, tasksSubject } from '../../../src/log/jetstream/provision.t
 import { append, tasks } from '../../support/fixtures/log-reader.ts';
 import { NatsFixtures, recordingLogger, streamNames } from '../../support/nats/fixtures.ts';
 import type { NatsServer } from '../../support/nats/server.ts';
-import { freePort } from '../../support/nats/server.ts';
+import { freePort } from '../../support/network/ports.ts';
 
 const fixtures = new NatsFixtures();
 

@@ -6,7 +6,7 @@ import { expect, test } from '@jest/globals';
 import { loadConfig } from '../../../src/config/load.ts';
 import { startServer } from '../../../src/server/server.ts';
 import { silent } from '../../../src/std/logger.ts';
-import { freePort } from '../../support/nats/server.ts';
+import { freePort } from '../../support/network/ports.ts';
 
 test.each(['grpc-port', 'http-port', 'http-private-port'])(
   'a broker whose %s is in use releases everything that it had opened',

@@ -14,7 +14,7 @@ import { FakeWorkloads } from '../../support/operator/fake-workloads.ts';
 import { KubeApiServer } from '../../support/operator/kube-apiserver.ts';
 import { kubeClient } from '../../support/operator/kube-client.ts';
 import { CUSTOM_RESOURCE_DEFINITION } from '../../support/operator/kube-objects.ts';
-import { freePort } from '../../support/nats/server.ts';
+import { freePort } from '../../support/network/ports.ts';
 
 const NAMESPACE = { apiVersion: 'v1', kind: 'Namespace', plural: 'namespaces', namespaced: false };
 const MAIN = join(import.meta.dirname, '../../../operator/main.ts');

@@ -3,7 +3,7 @@ import { systemRandom } from '../../../src/std/system.ts';
 import type { Settings } from './broker.ts';
 import { TestBroker } from './broker.ts';
 import type { NatsServer } from '../nats/server.ts';
-import { freePort } from '../nats/server.ts';
+import { freePort } from '../network/ports.ts';
 
 /** Starts clusters of brokers in this process, and removes them after each test. */
 export function clusters(): {

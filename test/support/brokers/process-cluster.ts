@@ -3,7 +3,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Backend } from '../network/balancer.ts';
 import { TestIndexer } from './cluster-history.ts';
-import { freePort, NatsServer } from '../nats/server.ts';
+import { NatsServer } from '../nats/server.ts';
+import { freePort } from '../network/ports.ts';
 import { ServeProcess } from './serve.ts';
 
 /** Three broker processes, their NATS server and an indexer. A broker keeps its name and its ports when it starts again. */

@@ -11,9 +11,9 @@ import {
   statSync,
   writeFileSync,
 } from 'node:fs';
-import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { freePort } from '../network/ports.ts';
 
 const TOOLS = `${import.meta.dirname}/../../../.tools/bin`;
 
@@ -197,26 +197,5 @@ export class NatsServer {
   async remove(): Promise<void> {
     await this.kill();
     rmSync(this.dir, { recursive: true, force: true });
-  }
-}
-
-/** Below the range of ephemeral ports, so that the port of a restarting server stays free. */
-const PORTS = { first: 10_000, last: 32_000, apart: 8 };
-let nextPort =
-  PORTS.first + PORTS.apart * Math.floor((Math.random() * (PORTS.last - PORTS.first)) / PORTS.apart);
-
-/** Reserves a free port, and the seven after it. */
-export async function freePort(): Promise<number> {
-  for (;;) {
-    const port = nextPort;
-    nextPort = port + PORTS.apart < PORTS.last ? port + PORTS.apart : PORTS.first;
-    const server = createServer();
-    const free = await new Promise<boolean>((resolve) => {
-      server.once('error', () => resolve(false));
-      server.listen(port, '127.0.0.1', () => resolve(true));
-    });
-    if (!free) continue;
-    await new Promise((resolve) => server.close(resolve));
-    return port;
   }
 }

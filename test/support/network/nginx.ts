@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { delimiter, join } from 'node:path';
-import { freePort } from '../nats/server.ts';
+import { freePort } from './ports.ts';
 
 /** A running nginx. */
 export interface Nginx {

@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { stringify } from 'yaml';
 import { until } from '../inbox.ts';
-import { freePort } from '../nats/server.ts';
+import { freePort } from '../network/ports.ts';
 
 const BINARY = `${import.meta.dirname}/../../../.tools/bin/prometheus`;
 

@@ -8,7 +8,7 @@ import { tmpdir } from 'node:os';
 import { basename, join, resolve as resolvePath } from 'node:path';
 import { json } from 'node:stream/consumers';
 import { CERTIFICATE, KEY } from '../access/certificate.ts';
-import { freePort } from '../nats/server.ts';
+import { freePort } from '../network/ports.ts';
 
 const TOOLS = `${import.meta.dirname}/../../../.tools/bin`;
 const ETCD = join(TOOLS, 'etcd');
