@@ -1,9 +1,9 @@
+/** test/e2e/conformance.test.ts has the same tests for one broker on NATS. */
 import { describeBehaviour, SETTINGS } from './behaviour.ts';
 import { testLargestSizes } from './behaviour-sizes.ts';
-import { oneBroker, oneBrokerOnNats, threeBrokers } from './deployment.ts';
+import { oneBroker, threeBrokers } from './deployment.ts';
 
 describeBehaviour('one broker', () => oneBroker(SETTINGS));
-describeBehaviour('one broker on NATS', () => oneBrokerOnNats(SETTINGS));
 describeBehaviour('three brokers', () => threeBrokers(SETTINGS));
 
 testLargestSizes('one broker', () => oneBroker({ data: { log: 'file' } }));
