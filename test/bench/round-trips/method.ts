@@ -50,8 +50,9 @@ use hiredis.
   them. Its clients do the same JSON work, and put pending messages into one frame.
 
 CPU limits the throughput of AgentHub. In TypeScript, the history takes about a quarter of all CPU time, and V8 is still compiling
-during the measurement. In Python at 100 KB, the standard library's JSON takes over half of the requester's time. Other sizes of
-frames and flow-control windows are no faster. A single request waits for two flushes, because the answer is stored too.
+during the measurement. In Python, the standard library's JSON takes over a quarter of the interpreter's time at 8 KB, and over half
+of the requester's time at 100 KB. At 8 KB the rest is spread over many functions, and the broker needs about a third of all CPU time.
+Other sizes of frames and flow-control windows are no faster. A single request waits for two flushes, because the answer is stored too.
 `.trim();
 }
 
