@@ -183,6 +183,7 @@ ${costTable()}
 - **For other work**, compare the turn with the request. The difference is the cost of the steps, sub-tasks and chunks. If a
   model emits hundreds of tokens in a turn, join them into a few chunks a second.
 - **The estimates are linear.** Compare the sizes in the benchmark to see how the cost of a turn grows with the cluster.
+- **The costs vary by a third or more between runs** on one virtual machine. Confirm an estimate with your own load.
 - **The measured brokers had a fraction of a core.** Heartbeats and timers take a smaller share of a whole core.
 - **Not included:** TLS, the network, the indexer, and \`sync_interval: always\`.
 
