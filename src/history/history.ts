@@ -1,6 +1,6 @@
 import type { ScrubStatus } from '../core/erasure/scrub.ts';
 import type { Sweep, SweepPage } from '../core/erasure/sweep.ts';
-import { noFindings } from '../core/erasure/sweep.ts';
+import { NOTHING_SWEPT } from '../core/erasure/sweep.ts';
 import type { Done } from '../std/done.ts';
 import type { HubError } from '../std/errors.ts';
 import { invalid } from '../std/errors.ts';
@@ -24,7 +24,7 @@ export const NO_HISTORY: History = {
   index: undefined,
   eraser: {
     flush: () => Promise.resolve(),
-    sweep: () => Promise.resolve({ findings: noFindings() }),
+    sweep: () => Promise.resolve(NOTHING_SWEPT),
     scrub: () => Promise.resolve({}),
   },
   storesPayloads: () => true,
@@ -36,7 +36,7 @@ export interface HistoryEraser {
   /** Resolves when the records and summaries that this broker has queued are in the stores. */
   flush(): Promise<void>;
   /** Sweeps one page of the records, and then of the summaries. The first page has the cursor ''. */
-  sweep(sweep: Sweep, cursor: string): Promise<SweepPage>;
+  sweep(sweeps: readonly Sweep[], cursor: string): Promise<SweepPage>;
   /** Removes the bytes of all that was deleted before the first call with this id. Later calls report on that work. */
   scrub(id: string): Promise<ScrubStatus>;
 }

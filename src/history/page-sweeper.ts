@@ -1,32 +1,32 @@
-import type { Findings, Item, Sweep } from '../core/erasure/sweep.ts';
-import { Sweeper } from '../core/erasure/sweep.ts';
+import type { Item, Sweep, Swept } from '../core/erasure/sweep.ts';
+import { Sweeper } from '../core/erasure/sweeper.ts';
 import { itemOfRecord } from '../wire/erasure/items.ts';
 
 /** A page is full at any of these limits. They stand for about 20 ms of work. */
 const MAX_PAGE = { items: 1536, bytes: 8 * 2 ** 20, erased: 256, found: 4096 };
 
-/** Judges the records or summaries of one page of a sweep. */
+/** Judges the records or summaries of one page of a scan. */
 export class PageSweeper {
   private readonly sweeper: Sweeper;
   private items = 0;
   private bytes = 0;
 
-  constructor(sweep: Sweep) {
-    this.sweeper = new Sweeper(sweep);
+  constructor(sweeps: readonly Sweep[]) {
+    this.sweeper = new Sweeper(sweeps);
   }
 
-  get findings(): Findings {
-    return this.sweeper.findings;
+  get swept(): Swept {
+    return this.sweeper.swept;
   }
 
   /** Whether the page should end. */
   get isFull(): boolean {
-    const { erased, tasks, blobs } = this.findings;
+    const { erased, found } = this.sweeper;
     return (
       this.items >= MAX_PAGE.items ||
       this.bytes >= MAX_PAGE.bytes ||
       erased >= MAX_PAGE.erased ||
-      tasks.length + blobs.length >= MAX_PAGE.found
+      found >= MAX_PAGE.found
     );
   }
 

@@ -5,5 +5,5 @@ import { proveErasure } from '../support/erasure/proof.ts';
 test('one broker erases by header, conversation and task, despite kill -9', () =>
   proveErasure({ brokers: 1, selectors: ['header', 'conversation', 'task'] }));
 
-test('three brokers on three NATS servers erase by header, despite kill -9', () =>
-  proveErasure({ brokers: 3, selectors: ['header'] }));
+test('three brokers on three NATS servers erase in the same ways, despite kill -9', () =>
+  proveErasure({ brokers: 3, selectors: ['header', 'conversation', 'task'] }));

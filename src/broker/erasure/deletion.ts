@@ -1,11 +1,10 @@
 import { Recorded } from '../../core/erasure/recorded.ts';
-import type { Sweep, SweepPage } from '../../core/erasure/sweep.ts';
 import { noFindings } from '../../core/erasure/sweep.ts';
 import type { Clock } from '../../std/clock.ts';
 import type { ErasureDocument } from '../../wire/documents/erasure-document.ts';
 import type { ErasureDocuments } from './erasure-documents.ts';
 import type { FindingBlobs } from './finding-blobs.ts';
-import type { SweepPacer } from './sweep-pacer.ts';
+import type { Scanner, SweepStores } from './scanner.ts';
 
 /** How many blobs one call erases. */
 const BLOB_BATCH = 1000;
@@ -13,21 +12,12 @@ const BLOB_BATCH = 1000;
 const LOST_FINDINGS =
   'a part of the list of erased tasks was lost, so some of their sub-tasks, results or uploads may remain';
 
-/** A store that can be swept. */
-export interface SweptStore {
-  sweep(sweep: Sweep, cursor: string): Promise<SweepPage>;
-}
-
 /** The dependencies of a {@link Deletion}. */
 export interface DeletionOptions {
-  readonly shards: SweptStore;
-  readonly history: SweptStore;
-  /** Resolves when no broker has records or summaries that are on their way to the history. */
-  readonly flushHistory: () => Promise<void>;
+  readonly scanner: Pick<Scanner, 'share'>;
   readonly uploads: { erase(blobs: readonly string[]): Promise<void> };
   readonly documents: ErasureDocuments;
   readonly blobs: Pick<FindingBlobs, 'read' | 'write'>;
-  readonly pacer: SweepPacer;
   readonly clock: Clock;
   /** For tests: the digests in one sweep. */
   readonly sweepDigests?: number;
@@ -52,23 +42,26 @@ export class Deletion {
 
   /** Sweeps all stores until none has anything of the erasure. Resolves with whether the first round has found nothing. */
   async run(): Promise<boolean> {
-    let erasure = await this.#load();
     let rounds = 0;
-    for (let isClean = false; !isClean && erasure.progress; rounds++) {
-      const erased = await this.#round(erasure, erasure.progress);
-      isClean = erased === 0 && !this.#hasUnsaved;
-      // Once all schedules are cancelled, further tasks are new data, which could keep the erasure busy forever.
-      erasure = await this.#save(rounds > 0 || isClean);
-    }
+    const { isDryRun } = await this.#options.scanner.share(async (sweepStores) => {
+      let erasure = await this.#load();
+      for (let isClean = false; !isClean && erasure.progress; rounds++) {
+        const erased = await this.#round(erasure, erasure.progress, sweepStores);
+        isClean = erased === 0 && !this.#hasUnsaved;
+        // Once all schedules are cancelled, further tasks are new data, which could keep the erasure busy forever.
+        erasure = await this.#save(rounds > 0 || isClean);
+      }
+      return erasure;
+    });
     const { blobs } = this.#recorded;
-    for (let at = 0; at < blobs.length && !erasure.isDryRun; at += BLOB_BATCH)
+    for (let at = 0; at < blobs.length && !isDryRun; at += BLOB_BATCH)
       await this.#options.uploads.erase(blobs.slice(at, at + BLOB_BATCH));
     return rounds <= 1;
   }
 
-  /** What users should know about the tasks that were found. */
-  get warnings(): string[] {
-    const count = this.#recorded.withKeptParent;
+  /** What users should know about the tasks that were found, given that the `others` delete their tasks too. */
+  warnings(others: readonly Deletion[] = []): string[] {
+    const count = this.#recorded.withKeptParent(others.map((other) => other.#recorded));
     if (count === 0) return [];
     const tasks = count === 1 ? '1 sub-task has' : `${count} sub-tasks have`;
     return [`${tasks} a parent that is not erased, and that keeps the results and questions it has received`];
@@ -101,27 +94,17 @@ export class Deletion {
   async #round(
     { namespace, isDryRun, deletedAtMs }: ErasureDocument,
     { selector, untilMs }: Progress,
+    sweepStores: SweepStores,
   ): Promise<number> {
-    const { shards, history, flushHistory } = this.#options;
     let erased = 0;
     for (const recorded of this.#recorded.lists()) {
-      const sweep = { namespace, selector, untilMs, deletedAtMs, recorded, deletes: !isDryRun };
-      // In the direction in which data moves.
-      erased += await this.#sweep(shards, sweep);
-      await flushHistory();
-      erased += await this.#sweep(history, sweep);
-    }
-    return erased;
-  }
-
-  async #sweep(store: SweptStore, sweep: Sweep): Promise<number> {
-    let erased = 0;
-    for (let cursor: string | undefined = ''; cursor !== undefined;) {
-      const from: string = cursor;
-      const { findings, next } = await this.#options.pacer.run(() => store.sweep(sweep, from));
-      this.#recorded.add(findings, this.#unsaved);
-      erased += findings.erased;
-      cursor = next;
+      await sweepStores(
+        { namespace, selector, untilMs, deletedAtMs, recorded, deletes: !isDryRun },
+        (findings) => {
+          this.#recorded.add(findings, this.#unsaved);
+          erased += findings.erased;
+        },
+      );
     }
     return erased;
   }

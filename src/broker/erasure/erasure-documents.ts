@@ -42,6 +42,12 @@ export class ErasureDocuments {
       .sort((a, b) => a.createdAtMs - b.createdAtMs);
   }
 
+  /** The copies of a namespace, and the erasures that this broker is creating there. */
+  inNamespace(namespace: string): ErasureDocument[] {
+    const unstored = [...this.#creating].filter(({ id }) => !this.#copies.has(id));
+    return [...this.all(), ...unstored].filter((erasure) => erasure.namespace === namespace);
+  }
+
   /** Reads an erasure from the store. Like all methods, it rejects with the errors of the store. */
   async get(id: string): Promise<ErasureDocument | undefined> {
     const stored = await read(this.#store, PREFIX + id);
@@ -51,9 +57,7 @@ export class ErasureDocuments {
 
   /** Also rejects with `exhausted` if the namespace has too many erasures. */
   async create(erasure: ErasureDocument): Promise<void> {
-    const unstored = [...this.#creating].filter(({ id }) => !this.#copies.has(id));
-    const others = [...this.all(), ...unstored].filter(({ namespace }) => namespace === erasure.namespace);
-    requireRoom(others, erasure.createdAtMs);
+    requireRoom(this.inNamespace(erasure.namespace), erasure.createdAtMs);
     this.#creating.add(erasure);
     try {
       const { after } = await update(this.#store, PREFIX + erasure.id, () => JSON.stringify(erasure));

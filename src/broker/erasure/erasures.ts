@@ -63,7 +63,7 @@ export class Erasures {
     const { cluster } = broker;
     const shards = new ShardErasure(broker, clock);
     const history: RunnerOptions['history'] & RunnerOptions['scrubbed'][number] = {
-      sweep: (sweep, cursor) => broker.history.eraser.sweep(sweep, cursor),
+      sweep: (sweeps, cursor) => broker.history.eraser.sweep(sweeps, cursor),
       scrub: (id) => broker.history.eraser.scrub(id),
     };
     this.#options = options;
@@ -103,6 +103,9 @@ export class Erasures {
         "erasures need the store for large payloads; the broker's log says why it is off",
       );
     const now = Math.floor(clock.now());
+    // A scan hashes each item once for each salt, so unfinished erasures share theirs.
+    const unfinished = this.#documents.inNamespace(request.namespace).find(({ progress }) => progress);
+    const salt = unfinished?.progress?.selector.salt ?? random.token(16);
     const erasure: ErasureDocument = {
       ...request,
       id: random.token(ID_BYTES),
@@ -113,7 +116,7 @@ export class Erasures {
       createdAtMs: now,
       dueAtMs: now + DUE_MS,
       warnings: [],
-      progress: { selector: hashSelector(selector, random.token(16)), untilMs: 0, parts: [] },
+      progress: { selector: hashSelector(selector, salt), untilMs: 0, parts: [] },
     };
     await this.#documents.create(erasure);
     return erasure;
@@ -145,7 +148,7 @@ export class Erasures {
   }
 }
 
-/** Defines the RPC behind `DeletionOptions.flushHistory`. */
+/** Defines the RPC behind `ScannerOptions.flushHistory`. */
 function defineFlush(broker: Pick<Broker, 'router' | 'history'>): () => Promise<void> {
   const rpc = broker.router.defineBrokerRpc(FLUSH_HISTORY, (_request, done) =>
     whenSettled(

@@ -1,5 +1,4 @@
 import type { ScrubStatus } from '../../core/erasure/scrub.ts';
-import { BLOB_LISTING } from '../../core/erasure/sweep.ts';
 import type { Random } from '../../std/clock.ts';
 import { sleep } from '../../std/clock.ts';
 import { messageOf } from '../../std/errors.ts';
@@ -10,6 +9,8 @@ import type { DeletionOptions } from './deletion.ts';
 import { Deletion } from './deletion.ts';
 import type { FindingBlobs } from './finding-blobs.ts';
 import { expired } from './limits.ts';
+import type { ScannerOptions } from './scanner.ts';
+import { Scanner } from './scanner.ts';
 import { SweepPacer } from './sweep-pacer.ts';
 
 /** The pauses before a failed step is repeated, and between two questions to a scrub, in milliseconds. */
@@ -17,7 +18,7 @@ const RETRY_MS = 1000;
 const POLL_MS = 250;
 
 /** The dependencies of an {@link ErasureRunner}. */
-export interface RunnerOptions extends Omit<DeletionOptions, 'pacer'> {
+export interface RunnerOptions extends Omit<DeletionOptions, 'scanner'>, ScannerOptions {
   /** The stores that hold bytes of deleted data. Each is scrubbed after the one before it. */
   readonly scrubbed: readonly { scrub(id: string): Promise<ScrubStatus> }[];
   readonly blobs: Pick<FindingBlobs, 'read' | 'write' | 'delete'>;
@@ -29,37 +30,51 @@ export interface RunnerOptions extends Omit<DeletionOptions, 'pacer'> {
 }
 
 /**
- * Takes the erasures of a cluster through their states. It deletes for one erasure of each namespace at a time, and scrubs
- * once for all erasures that wait for it. Every step can be repeated, so two runners at once do no harm.
+ * Takes the erasures of a cluster through their states. It deletes for one batch of erasures of each namespace at a time,
+ * and scrubs once for all erasures that wait for it. Every step can be repeated, so two runners at once do no harm.
  */
 export class ErasureRunner {
-  readonly #options: RunnerOptions & DeletionOptions;
+  readonly #options: RunnerOptions;
+  readonly #scanner: Scanner;
   readonly #stopped = new AbortController();
   readonly #deletions = new Map<string, Deletion>();
-  /** The keys of the work in progress. */
-  readonly #running = new Set<string>();
+  /** The ids of the erasures in each work in progress, by the key of the work. */
+  readonly #running = new Map<string, readonly string[]>();
   readonly #reportedOverdue = new Set<string>();
 
   constructor(options: RunnerOptions) {
-    this.#options = {
-      ...options,
-      pacer: new SweepPacer(options.clock, options.utilization, this.#stopped.signal),
-    };
+    this.#options = options;
+    this.#scanner = new Scanner(
+      options,
+      new SweepPacer(options.clock, options.utilization, this.#stopped.signal),
+    );
   }
 
   /** Starts the work that the erasures wait for. Call after each change, and about once a second. */
   poll(): void {
     const { documents, clock, logger } = this.#options;
     const erasures = documents.all();
-    for (const { id, namespace, state, dueAtMs, waitingFor } of erasures) {
-      if (state === 'deleting') this.#start(`delete ${namespace}`, [id], () => this.#delete(id));
+    for (const { id, state, dueAtMs, waitingFor } of erasures) {
       if (state === 'done') this.#deletions.delete(id);
       else if (clock.now() > dueAtMs && !this.#reportedOverdue.has(id)) {
         this.#reportedOverdue.add(id);
         logger.error({ erasure: id, waitingFor }, 'an erasure is overdue');
       }
     }
-    const scrubbing = erasures.filter(({ state }) => state === 'scrubbing').map(({ id }) => id);
+    const deleting = erasures.filter(({ state }) => state === 'deleting');
+    for (const [namespace, waiting] of Map.groupBy(deleting, (erasure) => erasure.namespace)) {
+      const batch = batchOf(waiting);
+      this.#start(
+        `delete ${namespace}`,
+        batch.map(({ id }) => id),
+        () => this.#delete(batch),
+      );
+    }
+    // A scrub waits until the whole batch has left its state, or the rest of the batch would need another scrub.
+    const busy = new Set([...this.#running.values()].flat());
+    const scrubbing = erasures
+      .filter(({ id, state }) => state === 'scrubbing' && !busy.has(id))
+      .map(({ id }) => id);
     if (scrubbing.length > 0) this.#start('scrub', scrubbing, () => this.#scrub(scrubbing));
     const old = expired(erasures, clock.now());
     if (old.length > 0) this.#start('remove', [], () => this.#remove(old));
@@ -72,7 +87,7 @@ export class ErasureRunner {
   /** Repeats the work until it succeeds. Meanwhile the status of these erasures has the error. */
   #start(key: string, ids: readonly string[], work: () => Promise<void>): void {
     if (this.#running.has(key) || this.#stopped.signal.aborted) return;
-    this.#running.add(key);
+    this.#running.set(key, ids);
     void work()
       .catch((error: unknown) => this.#pauseAfterFailure(ids, error))
       .then(() => {
@@ -93,50 +108,49 @@ export class ErasureRunner {
     await sleep(clock, RETRY_MS, signal);
   }
 
-  async #delete(id: string): Promise<void> {
-    const deletion = this.#deletionOf(id);
-    await deletion.run();
-    await this.#advance(id, deletion.warnings, ({ state, isDryRun }, now) => {
-      if (state !== 'deleting') return {};
-      return isDryRun ? done(now) : { state: 'scrubbing', deletedAtMs: now };
-    });
+  /**
+   * The erasures leave their state together. One of them may delete a task before another has recorded it, and then only the
+   * first one finds the descendants of that task.
+   */
+  async #delete(batch: readonly ErasureDocument[]): Promise<void> {
+    await allFinished(batch.map(({ id }) => this.#deletionOf(id).run()));
+    const deleting = batch.filter(({ isDryRun }) => !isDryRun).map(({ id }) => this.#deletionOf(id));
+    await allFinished(
+      batch.map(({ id }) =>
+        this.#advance(id, this.#deletionOf(id).warnings(deleting), ({ state, isDryRun }, now) => {
+          if (state !== 'deleting') return {};
+          return isDryRun ? done(now) : { state: 'scrubbing', deletedAtMs: now };
+        }),
+      ),
+    );
   }
 
   async #scrub(ids: readonly string[]): Promise<void> {
     const { scrubbed, uploads, blobs, random } = this.#options;
     const scrub = random.token(8);
     const warnings: string[] = [];
-    await uploads.releaseEvicted(() => this.#listHistoryBlobs());
+    await uploads.releaseEvicted(() => this.#scanner.listHistoryBlobs());
     for (const store of scrubbed) warnings.push(...(await this.#awaitScrub(ids, () => store.scrub(scrub))));
     await this.#setWaitingFor(ids, 'a last search for its tasks');
-    const finished = new Set<string>();
-    for (const id of ids) {
-      const deletion = this.#deletionOf(id);
-      try {
-        // What has arrived late is deleted now, and its bytes need the next scrub.
-        if (!(await deletion.run())) continue;
-        await this.#advance(id, [...deletion.warnings, ...warnings], (_erasure, now) => done(now));
-        finished.add(id);
-      } catch (error) {
-        // The cause may concern only this erasure, such as a full shard that its results wait for.
-        await this.#pauseAfterFailure([id], error);
-        this.#stopped.signal.throwIfAborted();
-      }
-    }
-    await blobs.delete(finished);
+    const isDone = await Promise.all(ids.map((id) => this.#confirm(id, warnings)));
+    this.#stopped.signal.throwIfAborted();
+    await blobs.delete(new Set(ids.filter((_, index) => isDone[index])));
   }
 
-  async #listHistoryBlobs(): Promise<Set<string>> {
-    const { history, flushHistory, pacer } = this.#options;
-    const blobs = new Set<string>();
-    await flushHistory();
-    for (let cursor: string | undefined = ''; cursor !== undefined;) {
-      const from: string = cursor;
-      const { findings, next } = await pacer.run(() => history.sweep(BLOB_LISTING, from));
-      for (const blob of findings.blobs) blobs.add(blob);
-      cursor = next;
+  /** Ends a scrubbed erasure unless a last search finds something. Resolves with whether it has ended, and never rejects. */
+  async #confirm(id: string, warnings: readonly string[]): Promise<boolean> {
+    const deletion = this.#deletionOf(id);
+    try {
+      const isClean = await deletion.run();
+      // What has arrived late is deleted now, and its bytes need the next scrub.
+      if (isClean) await this.#advance(id, warnings, (_erasure, now) => done(now));
+      else await this.#advance(id, deletion.warnings(), () => ({}));
+      return isClean;
+    } catch (error) {
+      // The cause may concern only this erasure, such as a full shard that its results wait for.
+      await this.#pauseAfterFailure([id], error);
+      return false;
     }
-    return blobs;
   }
 
   /** Returns the warnings of the scrub. An error does not end the wait, because a new scrub would repeat all work. */
@@ -179,11 +193,27 @@ export class ErasureRunner {
   }
 
   #deletionOf(id: string): Deletion {
-    if (!this.#deletions.has(id)) this.#deletions.set(id, new Deletion(id, this.#options));
+    if (!this.#deletions.has(id))
+      this.#deletions.set(id, new Deletion(id, { ...this.#options, scanner: this.#scanner }));
     return this.#deletions.get(id)!;
   }
 }
 
 function done(now: number): Partial<ErasureDocument> {
   return { state: 'done', doneAtMs: now, progress: undefined };
+}
+
+/**
+ * The erasures that a namespace runs together. Of those with the same selector, it takes the oldest, because each would hold
+ * the list of the same tasks in memory.
+ */
+function batchOf(deleting: readonly ErasureDocument[]): ErasureDocument[] {
+  const bySelector = Map.groupBy(deleting, ({ progress }) => progress?.selector.digest);
+  return Array.from(bySelector.values(), ([oldest]) => oldest!);
+}
+
+/** Like `Promise.all`, but rejects only when all work has ended, so that a retry never runs beside it. */
+async function allFinished(work: readonly Promise<unknown>[]): Promise<void> {
+  await Promise.allSettled(work);
+  await Promise.all(work);
 }

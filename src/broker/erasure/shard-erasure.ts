@@ -17,8 +17,8 @@ export class ShardErasure {
   }
 
   /** See {@link ShardSweeps.page}. */
-  sweep(sweep: Sweep, cursor: string): Promise<SweepPage> {
-    return promised((done) => this.#sweeps.page(sweep, cursor, done));
+  sweep(sweeps: readonly Sweep[], cursor: string): Promise<SweepPage> {
+    return promised((done) => this.#sweeps.page(sweeps, cursor, done));
   }
 
   /** See {@link ShardScrubs.poll}. */

@@ -1,4 +1,5 @@
-import type { Item, Sweeper } from '../../core/erasure/sweep.ts';
+import type { Item } from '../../core/erasure/sweep.ts';
+import type { Sweeper } from '../../core/erasure/sweeper.ts';
 import { withoutPartition } from '../../core/placement/rules.ts';
 import type { EndedRecord } from '../../core/shard/pending-records.ts';
 import type { ShardState } from '../../core/shard/state.ts';
@@ -14,14 +15,12 @@ import { addresseeOf, bodyOf, entryOf } from '../owner/tasks/task-fields.ts';
 /** The work between two turns of the event loop, and in one page. Visiting a small item is one unit, of about 10 µs. */
 const SLICE_WORK = 150;
 const PAGE_WORK = 2000;
-/** The work of an entry that is only skipped, and of each header or ledger node of an item. */
+/** The work of an entry that is only skipped, and of each header, ledger node or finding of an item. */
 const SKIP_WORK = 0.01;
 const DIGEST_WORK = 0.3;
 
-/** Visits what the local shards hold for one page of a sweep, and deletes what the sweeper selects. */
+/** Visits what the local shards hold for one page of a scan, and deletes what the sweeper selects. */
 export class ShardScan {
-  /** Set if a deletion waits for a shard that refuses messages. */
-  blocked: string | undefined;
   readonly #sweeper: Sweeper;
   readonly #clock: Clock;
   #work = 0;
@@ -51,16 +50,20 @@ export class ShardScan {
     }
   }
 
-  /** Visits the outbox. Its messages are numbered, so they can be deleted only at their destination. */
-  *outbox(owner: Owner): Sliced<void> {
+  /**
+   * Visits the outbox. Its messages are numbered, so they can be deleted only at their destination.
+   *
+   * @param reportsBlocked whether to report a deletion that waits for a shard that refuses messages
+   */
+  *outbox(owner: Owner, reportsBlocked: boolean): Sliced<void> {
     const { outbox } = owner.state;
     for (let destination = 0; destination < outbox.shards; destination++) {
       for (const { entry, mailbox } of [...outbox.pending(destination)]) {
-        if (
-          this.#visit(itemOfEntry(entry, mailbox, this.#clock.now())) &&
-          owner.log.outboxRelay.isFailing(destination)
-        )
-          this.blocked = `shard ${destination} is full or unavailable, and refuses messages of shard ${owner.shard}`;
+        const blocked =
+          reportsBlocked && owner.log.outboxRelay.isFailing(destination)
+            ? `shard ${destination} is full or unavailable, and refuses messages of shard ${owner.shard}`
+            : undefined;
+        this.#visit(itemOfEntry(entry, mailbox, this.#clock.now()), blocked);
         yield* this.#pause(owner);
       }
     }
@@ -110,9 +113,13 @@ export class ShardScan {
     yield* this.#pause(owner);
   }
 
-  #visit(item: Item | undefined): boolean {
-    this.#work += 1 + (item ? DIGEST_WORK * (item.headers.length + item.nodes.length) : 0);
-    return item !== undefined && this.#sweeper.visit(item);
+  #visit(item: Item | undefined, blocked?: string): boolean {
+    this.#work++;
+    if (!item) return false;
+    const { found } = this.#sweeper;
+    const deletes = this.#sweeper.visit(item, blocked);
+    this.#work += DIGEST_WORK * (item.headers.length + item.nodes.length + this.#sweeper.found - found);
+    return deletes;
   }
 
   /** Ends the slice if it is full. @throws HubError `unavailable` if the owner has stopped meanwhile. */

@@ -1,14 +1,13 @@
 import { z } from 'zod';
-import type { Findings, Sweep, SweepPage } from '../../core/erasure/sweep.ts';
-import { Sweeper } from '../../core/erasure/sweep.ts';
+import type { Findings, Sweep, SweepPage, Swept } from '../../core/erasure/sweep.ts';
+import { Sweeper } from '../../core/erasure/sweeper.ts';
 import type { Clock } from '../../std/clock.ts';
 import type { Done } from '../../std/done.ts';
 import { allOf, onValue } from '../../std/done.ts';
-import { HubError } from '../../std/errors.ts';
 import type { Sliced } from '../../std/slices.ts';
 import { runSliced } from '../../std/slices.ts';
 import { itemOfName } from '../../wire/erasure/items.ts';
-import { FINDINGS, SWEEP } from '../../wire/erasure/sweep.ts';
+import { SWEEPS, SWEPT } from '../../wire/erasure/sweep.ts';
 import type { Broker } from '../broker.ts';
 import { waitForAllEnds } from '../owner/log/read-barrier.ts';
 import type { Owner } from '../owner/owner.ts';
@@ -40,13 +39,8 @@ const CURSOR = z.object({ pass: z.number(), positions: z.array(POSITION) });
 type Cursor = z.infer<typeof CURSOR>;
 const CURSOR_CODEC = json('cursor', CURSOR);
 
-const REQUEST = z.object({ sweep: SWEEP, cursor: CURSOR });
-const RESPONSE = z.object({
-  findings: FINDINGS,
-  positions: z.array(POSITION),
-  /** See `ShardScan.blocked`. */
-  blocked: z.string().optional(),
-});
+const REQUEST = z.object({ sweeps: SWEEPS, cursor: CURSOR });
+const RESPONSE = SWEPT.extend({ positions: z.array(POSITION) });
 type Request = z.infer<typeof REQUEST>;
 type Response = z.infer<typeof RESPONSE>;
 
@@ -55,14 +49,14 @@ const SWEEP_SHARDS = {
   request: json('sweep', REQUEST),
   response: json('findings', RESPONSE),
 };
-const FORGET_ERASED = { name: 'ForgetErased', request: json('sweep', SWEEP), response: nothing };
+const FORGET_ERASED = { name: 'ForgetErased', request: json('sweeps', SWEEPS), response: nothing };
 
 /** Sweeps the shards of all brokers. The brokers work on a page in parallel, and keep nothing between pages. */
 export class ShardSweeps {
   readonly #broker: Broker;
   readonly #clock: Clock;
   readonly #sweepRpc: ShardRpc<Request, Response>;
-  readonly #forgetRpc: BrokerRpc<Sweep, undefined>;
+  readonly #forgetRpc: BrokerRpc<readonly Sweep[], undefined>;
 
   constructor(broker: Broker, clock: Clock) {
     const { router } = broker;
@@ -71,32 +65,34 @@ export class ShardSweeps {
     this.#sweepRpc = router.defineShardRpc(SWEEP_SHARDS, true, (request, owners, done) =>
       this.#sweepLocally(request, owners, done),
     );
-    this.#forgetRpc = router.defineBrokerRpc(FORGET_ERASED, (sweep, done) =>
-      runSliced(clock, this.#forget(sweep), done),
+    this.#forgetRpc = router.defineBrokerRpc(FORGET_ERASED, (sweeps, done) =>
+      runSliced(clock, this.#forget(sweeps), done),
     );
   }
 
   /**
-   * Sweeps the next page, and calls `done` when its deletions are committed. A whole sweep visits everything that the shards
-   * held at its start, unless that has left for the history. What is in transit counts as erased, but stays for a later sweep.
+   * Sweeps the next page, and calls `done` when its deletions are committed. A whole scan visits everything that the shards
+   * held at its start, unless that has left for the history. What is in transit counts as erased, but stays for a later scan.
    *
-   * The error is `unavailable` if a shard has no owner, or if such an item can't reach its shard.
+   * The error is `unavailable` if a shard has no owner.
    */
-  page(sweep: Sweep, encoded: string, done: Done<SweepPage>): void {
+  page(sweeps: readonly Sweep[], encoded: string, done: Done<SweepPage>): void {
     const cursor = encoded === '' ? { pass: 1, positions: [] } : CURSOR_CODEC.read(Buffer.from(encoded));
     this.#sweepRpc.callAll(
-      { sweep, cursor },
+      { sweeps, cursor },
       onValue(done, (responses) => {
-        const findings = merged(responses.map((response) => response.findings));
+        const swept = {
+          findings: sweeps.map((_, index) => merged(responses.map(({ findings }) => findings[index]!))),
+          visited: responses.reduce((sum, { visited }) => sum + visited, 0),
+        };
         const next = nextCursor(
           cursor.pass,
           responses.flatMap(({ positions }) => positions),
         );
-        const blocked = responses.find((response) => response.blocked !== undefined)?.blocked;
-        if (blocked !== undefined) done(new HubError('unavailable', blocked), undefined);
-        else if (next) done(undefined, { findings, next: JSON.stringify(next) });
-        else if (sweep.deletes) this.#forgetEverywhere(sweep, findings, done);
-        else done(undefined, { findings });
+        const deleting = sweeps.filter(({ deletes }) => deletes);
+        if (next) done(undefined, { ...swept, next: JSON.stringify(next) });
+        else if (deleting.length > 0) this.#forgetEverywhere(deleting, swept, done);
+        else done(undefined, swept);
       }),
     );
   }
@@ -109,8 +105,8 @@ export class ShardSweeps {
     });
   }
 
-  *#scan({ sweep, cursor }: Request, owners: readonly Owner[]): Sliced<Response> {
-    const sweeper = new Sweeper(sweep);
+  *#scan({ sweeps, cursor }: Request, owners: readonly Owner[]): Sliced<Response> {
+    const sweeper = new Sweeper(sweeps);
     const scan = new ShardScan(sweeper, this.#clock);
     const isLastPass = cursor.pass === PASSES;
     const before = new Map(cursor.positions.map((position) => [position.shard, position]));
@@ -121,27 +117,28 @@ export class ShardSweeps {
       const next = isDone ? undefined : yield* scan.entries(owner, from, until);
       positions.push({ shard, from: next ?? until + 1, until, isDone: next === undefined });
       if (isDone || next !== undefined) continue;
-      yield* scan.outbox(owner);
+      // Reported last, because the deletions before may make room.
+      yield* scan.outbox(owner, isLastPass);
       if (isLastPass) yield* scan.remains(owner);
     }
-    // Reported last, because the deletions before may make room.
-    return { findings: sweeper.findings, positions, blocked: isLastPass ? scan.blocked : undefined };
+    return { ...sweeper.swept, positions };
   }
 
-  #forgetEverywhere(sweep: Sweep, findings: Findings, done: Done<SweepPage>): void {
-    this.#forgetRpc.callEach(sweep, FORGET_TIMEOUT_MS, (responses) => {
+  #forgetEverywhere(sweeps: readonly Sweep[], swept: Swept, done: Done<SweepPage>): void {
+    this.#forgetRpc.callEach(sweeps, FORGET_TIMEOUT_MS, (responses) => {
       const error = responses.find((response) => response.error)?.error;
       if (error) done(error, undefined);
-      else done(undefined, { findings });
+      else done(undefined, swept);
     });
   }
 
   /** Clears the caches from which an API could return data of a task that no shard has any more. */
-  *#forget(sweep: Sweep): Sliced<undefined> {
+  *#forget(sweeps: readonly Sweep[]): Sliced<undefined> {
     const { owners, progress } = this.#broker;
-    const sweeper = new Sweeper(sweep);
+    const sweeper = new Sweeper(sweeps);
     // Most of these events lack the fields by which a sweep selects their task.
-    for (const { streams } of owners) streams.watchBuffer.clear(sweep.namespace);
+    for (const namespace of new Set(sweeps.map((sweep) => sweep.namespace)))
+      for (const { streams } of owners) streams.watchBuffer.clear(namespace);
     for (const [index, task] of progress.cachedTasks().entries()) {
       if (sweeper.visit(itemOfName(task))) progress.forget(task);
       if ((index + 1) % PROGRESS_SLICE === 0) yield;
@@ -168,6 +165,6 @@ function merged(all: readonly Findings[]): Findings {
     items: all.flatMap(({ items }) => items),
     blobs: all.flatMap(({ blobs }) => blobs),
     erased: all.reduce((sum, { erased }) => sum + erased, 0),
-    visited: all.reduce((sum, { visited }) => sum + visited, 0),
+    blocked: all.find(({ blocked }) => blocked !== undefined)?.blocked,
   };
 }

@@ -31,8 +31,8 @@ export class SweepPacer {
       startedAt = clock.elapsed();
       return sweep();
     });
-    const pause = ({ findings }: SweepPage): Promise<void> => {
-      const workMs = Math.min(clock.elapsed() - startedAt, findings.visited * MAX_ITEM_MS, MAX_PAGE_MS);
+    const pause = ({ visited }: SweepPage): Promise<void> => {
+      const workMs = Math.min(clock.elapsed() - startedAt, visited * MAX_ITEM_MS, MAX_PAGE_MS);
       return sleep(clock, workMs * PAUSE_FACTOR * this.#utilization(), this.#signal);
     };
     this.#turn = page.then(pause, () => {});

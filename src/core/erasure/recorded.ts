@@ -2,8 +2,8 @@ import { digestList } from './digest.ts';
 import type { Findings, FoundTask } from './sweep.ts';
 import { noFindings } from './sweep.ts';
 
-/** The digests in one sweep, which must fit into a message between brokers. */
-const SWEEP_DIGESTS = 50_000;
+/** The digests in the sweeps of one scan, which must fit into a message between brokers. */
+export const SCAN_DIGESTS = 50_000;
 
 /** All that the sweeps of one erasure have found, each thing once. */
 export class Recorded {
@@ -12,7 +12,7 @@ export class Recorded {
   readonly #blobs = new Set<string>();
   readonly #sweepDigests: number;
 
-  constructor(sweepDigests = SWEEP_DIGESTS) {
+  constructor(sweepDigests = SCAN_DIGESTS) {
     this.#sweepDigests = sweepDigests;
   }
 
@@ -25,9 +25,10 @@ export class Recorded {
     return this.#count(({ isUnfinished }) => isUnfinished === true);
   }
 
-  /** The sub-tasks whose parent does not belong to the erasure. */
-  get withKeptParent(): number {
-    return this.#count(({ parent }) => parent !== undefined && !this.#tasks.has(parent));
+  /** The sub-tasks whose parent belongs neither to this erasure nor to one of the others. */
+  withKeptParent(others: readonly Recorded[]): number {
+    const all = [this, ...others];
+    return this.#count(({ parent }) => parent !== undefined && !all.some((one) => one.#tasks.has(parent)));
   }
 
   get blobs(): readonly string[] {

@@ -17,7 +17,7 @@ export type Selector =
 /** A {@link Selector} without its values. */
 export interface HashedSelector {
   readonly kind: SelectorKind;
-  /** The key of all digests of the erasure. */
+  /** The key of all digests of the erasure. Other erasures of its namespace may have the same key. */
   readonly salt: string;
   readonly digest: string;
 }

@@ -1,7 +1,7 @@
 import { create } from '@bufbuild/protobuf';
 import type { ScrubStatus } from '../../core/erasure/scrub.ts';
 import type { Sweep, SweepPage } from '../../core/erasure/sweep.ts';
-import { noFindings } from '../../core/erasure/sweep.ts';
+import { NOTHING_SWEPT } from '../../core/erasure/sweep.ts';
 import { backoff } from '../../std/backoff.ts';
 import type { Clock, Random } from '../../std/clock.ts';
 import { HubError, messageOf } from '../../std/errors.ts';
@@ -122,10 +122,10 @@ export class Indexer {
    * See `HistoryEraser.sweep`. Pages are empty until the index has read the sequence `through`, because NATS may have
    * delivered an earlier message before the erasure deleted it.
    */
-  async sweep(sweep: Sweep, cursor: string, through: number): Promise<SweepPage> {
+  async sweep(sweeps: readonly Sweep[], cursor: string, through: number): Promise<SweepPage> {
     const before = this.indexed.sequence;
-    if (await this.reach(through)) return await this.options.database.sweep(sweep, cursor);
-    if (this.indexed.sequence > before) return { findings: noFindings(), next: cursor };
+    if (await this.reach(through)) return await this.options.database.sweep(sweeps, cursor);
+    if (this.indexed.sequence > before) return { ...NOTHING_SWEPT, next: cursor };
     throw new HubError('unavailable', this.problem ?? 'the indexer does not advance');
   }
 

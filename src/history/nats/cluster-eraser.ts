@@ -1,6 +1,6 @@
 import type { ScrubStatus } from '../../core/erasure/scrub.ts';
-import type { Findings, Sweep, SweepPage } from '../../core/erasure/sweep.ts';
-import { noFindings } from '../../core/erasure/sweep.ts';
+import type { Sweep, SweepPage, Swept } from '../../core/erasure/sweep.ts';
+import { NOTHING_SWEPT } from '../../core/erasure/sweep.ts';
 import type { Clock } from '../../std/clock.ts';
 import type { Logger } from '../../std/logger.ts';
 import type { HistoryEraser } from '../history.ts';
@@ -56,8 +56,7 @@ interface IndexPosition extends Attendance {
   readonly swept: readonly string[];
 }
 
-interface Step {
-  readonly findings: Findings;
+interface Step extends Swept {
   readonly next: Position | undefined;
 }
 
@@ -83,19 +82,20 @@ export class ClusterEraser implements HistoryEraser {
     await Promise.all(this.options.queues.map((queue) => queue.flush()));
   }
 
-  sweep(sweep: Sweep, cursor: string): Promise<SweepPage> {
+  sweep(sweeps: readonly Sweep[], cursor: string): Promise<SweepPage> {
     const { streams } = this.options;
     return streams.use('erasing from the history', async (open) => {
-      if (cursor === '' && sweep.deletes) await allowReplacements(open.jsm, streams.names);
+      if (cursor === '' && sweeps.some(({ deletes }) => deletes))
+        await allowReplacements(open.jsm, streams.names);
       const position: Position =
         cursor === ''
           ? { sinceMs: (await loadMark(open.jsm, streams.names)).nowMs, deletions: 0, store: 'records' }
           : (JSON.parse(cursor) as Position);
-      const { findings, next } =
+      const step =
         position.store === 'indexes'
-          ? await this.sweepIndexes(open, sweep, position)
-          : await this.sweepStream(open, sweep, position);
-      return { findings, next: next && JSON.stringify(next) };
+          ? await this.sweepIndexes(open, sweeps, position)
+          : await this.sweepStream(open, sweeps, position);
+      return { ...step, next: step.next && JSON.stringify(step.next) };
     });
   }
 
@@ -107,10 +107,10 @@ export class ClusterEraser implements HistoryEraser {
     this.walker.close();
   }
 
-  private async sweepStream(open: OpenStreams, sweep: Sweep, position: Position): Promise<Step> {
+  private async sweepStream(open: OpenStreams, sweeps: readonly Sweep[], position: Position): Promise<Step> {
     const { clock, streams } = this.options;
     const { names } = streams;
-    const page = new PageSweeper(sweep);
+    const page = new PageSweeper(sweeps);
     const deleter = new MessageDeleter(open.jsm, position.deletions);
     const isRecords = position.store === 'records';
     const visitor = isRecords
@@ -118,18 +118,18 @@ export class ClusterEraser implements HistoryEraser {
       : summaryVisitor(page, { open, names, deleter, clock });
     const walk = await this.walker.walk(open, visitor, position.walk);
     const store = walk ? position.store : isRecords ? 'summaries' : 'indexes';
-    return { findings: page.findings, next: { ...position, deletions: deleter.count, store, walk } };
+    return { ...page.swept, next: { ...position, deletions: deleter.count, store, walk } };
   }
 
-  private async sweepIndexes(open: OpenStreams, sweep: Sweep, position: Position): Promise<Step> {
+  private async sweepIndexes(open: OpenStreams, sweeps: readonly Sweep[], position: Position): Promise<Step> {
     const { indexes, sinceMs, deletions } = position;
-    const at = (next: IndexPosition, findings = noFindings()): Step => ({
-      findings,
+    const at = (next: IndexPosition, swept = NOTHING_SWEPT): Step => ({
+      ...swept,
       next: { ...position, indexes: next },
     });
     if (indexes === undefined) {
       const attendance = await this.roster.attendance(open);
-      if (attendance === 'again') return { findings: noFindings(), next: position };
+      if (attendance === 'again') return { ...NOTHING_SWEPT, next: position };
       return at({ ...attendance, cursor: '', swept: [] });
     }
     const {
@@ -146,14 +146,15 @@ export class ClusterEraser implements HistoryEraser {
         sweptSinceMs: sinceMs,
         leftBytes: MessageDeleter.leftBytes(deletions),
       };
-      if (sweep.deletes) await advanceMark(open.jsm, this.options.streams.names, update);
-      return { findings: noFindings(), next: undefined };
+      if (sweeps.some(({ deletes }) => deletes))
+        await advanceMark(open.jsm, this.options.streams.names, update);
+      return { ...NOTHING_SWEPT, next: undefined };
     }
-    const page = await this.roster.sweep(open, index, { sweep, cursor, through });
+    const page = await this.roster.sweep(open, index, { sweeps, cursor, through });
     if (page === 'again') return at(indexes);
     if (page === 'absent') return at({ ...indexes, present: later, cursor: '' });
-    if (page.next !== undefined) return at({ ...indexes, cursor: page.next }, page.findings);
-    return at({ ...indexes, present: later, cursor: '', swept: [...swept, index] }, page.findings);
+    if (page.next !== undefined) return at({ ...indexes, cursor: page.next }, page);
+    return at({ ...indexes, present: later, cursor: '', swept: [...swept, index] }, page);
   }
 
   private async scrubAll(id: string): Promise<string[]> {

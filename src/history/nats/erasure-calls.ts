@@ -2,14 +2,14 @@ import type { Msg, NatsConnection } from 'nats';
 import { z } from 'zod';
 import { fromNatsError } from '../../nats/errors.ts';
 import type { HubError } from '../../std/errors.ts';
-import { SWEEP } from '../../wire/erasure/sweep.ts';
+import { SWEEPS } from '../../wire/erasure/sweep.ts';
 import type { Indexer } from '../indexer/indexer.ts';
 import { respond } from './exchange.ts';
 import type { HistoryNames } from './names.ts';
 
 const callSchema = z.discriminatedUnion('method', [
   z.object({ method: z.literal('identify') }),
-  z.object({ method: z.literal('sweep'), sweep: SWEEP, cursor: z.string(), through: z.number() }),
+  z.object({ method: z.literal('sweep'), sweeps: SWEEPS, cursor: z.string(), through: z.number() }),
   z.object({ method: z.literal('scrub'), id: z.string() }),
 ]);
 
@@ -49,7 +49,7 @@ async function answer(indexer: Erasable, request: Msg): Promise<Uint8Array> {
   if (call.method === 'identify') return Buffer.from(await indexer.identify());
   const result =
     call.method === 'sweep'
-      ? await indexer.sweep(call.sweep, call.cursor, call.through)
+      ? await indexer.sweep(call.sweeps, call.cursor, call.through)
       : await indexer.scrub(call.id);
   return Buffer.from(JSON.stringify(result));
 }

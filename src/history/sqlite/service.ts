@@ -81,10 +81,10 @@ export class StoreService {
     return result;
   }
 
-  async sweep(sweep: Sweep, cursor: string): Promise<SweepPage> {
+  async sweep(sweeps: readonly Sweep[], cursor: string): Promise<SweepPage> {
     // This module loads generated code, which would delay every start of the thread.
     const { PageSweeper } = await import('../page-sweeper.ts');
-    return this.withStore((store) => store.sweep(new PageSweeper(sweep), cursor));
+    return this.withStore((store) => store.sweep(new PageSweeper(sweeps), cursor));
   }
 
   /** Does a step of a scrub, and returns whether the scrub is complete. */

@@ -144,8 +144,8 @@ export class SqliteHistory implements RecordStore {
   }
 
   /** See `HistoryEraser.sweep`. */
-  sweep(sweep: Sweep, cursor: string): Promise<SweepPage> {
-    return this.thread.call('sweep', sweep, cursor);
+  sweep(sweeps: readonly Sweep[], cursor: string): Promise<SweepPage> {
+    return this.thread.call('sweep', sweeps, cursor);
   }
 
   /** See `HistoryEraser.scrub`. */

@@ -172,7 +172,8 @@ export class Store {
       const key = this.summaries.sweep(page, before);
       return key && pageToken(key);
     };
-    return { next: this.database.transaction(sweep, { flush: true }), findings: page.findings };
+    const next = this.database.transaction(sweep, { flush: true });
+    return { ...page.swept, next };
   }
 
   /** Does a step in removing the bytes of deleted data from the files, and returns whether they are gone. */

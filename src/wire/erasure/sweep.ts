@@ -10,16 +10,18 @@ export const HASHED_SELECTOR = z.object({
   digest: z.string(),
 });
 
-/** A {@link Sweep} in JSON. */
-export const SWEEP: z.ZodType<Sweep> = z.object({
-  namespace: z.string(),
-  selector: HASHED_SELECTOR,
-  untilMs: z.number(),
-  deletedAtMs: z.number().optional(),
-  recorded: z.string(),
-  deletes: z.boolean(),
-  listsBlobs: z.boolean().optional(),
-});
+/** The {@link Sweep}s of one scan in JSON. */
+export const SWEEPS: z.ZodType<readonly Sweep[]> = z.array(
+  z.object({
+    namespace: z.string(),
+    selector: HASHED_SELECTOR,
+    untilMs: z.number(),
+    deletedAtMs: z.number().optional(),
+    recorded: z.string(),
+    deletes: z.boolean(),
+    listsBlobs: z.boolean().optional(),
+  }),
+);
 
 /** {@link Findings} in JSON. */
 export const FINDINGS: z.ZodType<Findings> = z.object({
@@ -29,11 +31,14 @@ export const FINDINGS: z.ZodType<Findings> = z.object({
   items: z.array(z.string()),
   blobs: z.array(z.string()),
   erased: z.number(),
-  visited: z.number(),
+  blocked: z.string().optional(),
 });
 
+/** A `Swept` in JSON. */
+export const SWEPT = z.object({ findings: z.array(FINDINGS).readonly(), visited: z.number() });
+
 /** A {@link SweepPage} in JSON. */
-export const SWEEP_PAGE: z.ZodType<SweepPage> = z.object({ findings: FINDINGS, next: z.string().optional() });
+export const SWEEP_PAGE: z.ZodType<SweepPage> = SWEPT.extend({ next: z.string().optional() });
 
 /** A {@link ScrubStatus} in JSON. */
 export const SCRUB_STATUS: z.ZodType<ScrubStatus> = z.object({

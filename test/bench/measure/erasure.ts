@@ -12,6 +12,8 @@ import type { Rig } from '../rig.ts';
 
 const LOGS = { file: 'file log', jetstream: 'JetStream' } as const;
 const USERS = 100;
+/** The users that the last turn erases at once. */
+const BATCH = 90;
 const IN_FLIGHT = 128;
 const HISTORY_MIB = 64;
 const FULL = { turns: 3, backlog: 2000, warmUpMs: 10_000, restMs: 6000 };
@@ -20,8 +22,9 @@ const QUICK = { turns: 1, backlog: 200, warmUpMs: 2000, restMs: 1000 };
 const REQUEST = randomBytes(750).toString('base64');
 const BACKLOG_BYTES = 50_000;
 
-/** One erasure under load. */
+/** Erasures that start together, under load. */
 interface Turn {
+  readonly erasures: number;
   readonly tasks: number;
   readonly deletedMs: number;
   readonly doneMs: number;
@@ -38,22 +41,31 @@ export async function erasure(rig: Rig): Promise<Report> {
   const ratios = (turns: Turn[], stage: keyof Turn['rates']): number[] =>
     turns.map(({ rates }) => rates[stage] / rates.without);
   const mean = (values: number[]): number => values.reduce((sum, value) => sum + value, 0) / values.length;
+  const batchTime = (turns: Turn[]): number =>
+    turns.at(-1)!.doneMs / mean(turns.slice(0, -1).map(({ doneMs }) => doneMs));
   return {
     text: `
 One broker has a backlog of ${short(plan.backlog)} tasks of ${BACKLOG_BYTES / 1000} KB, which belong to ${USERS} users, and a full history of ${HISTORY_MIB} MiB. On JetStream,
 one NATS server and the indexer run on the same machine. A client keeps ${IN_FLIGHT} requests of 1 KB in flight, which saturates the machine.
-In each of ${plan.turns} turns, one user is erased by a header. The ratio divides the rate of round trips until the erasure is done by
-the rate in the ${plan.restMs / 1000} s before and after it. The erased tasks are spread over the whole backlog, so the scrub rewrites about half of
-its packs. A larger history or backlog makes an erasure longer in proportion.`,
-    results: runs.map(({ log, turns }) => ({
-      name: `Throughput of other traffic during an erasure, ${log} (goal ≥ 0.8 ×)`,
-      value: `${mean(ratios(turns, 'during')).toFixed(2)} × (${spread(ratios(turns, 'during'))})`,
-    })),
+In each of ${plan.turns} turns, one user is erased by a header. A last turn starts the erasures of ${BATCH} users at once. The throughput
+divides the rate of round trips until a turn is done by the rate in the ${plan.restMs / 1000} s before and after it. A user's tasks are spread over the
+whole backlog, so the scrub rewrites about half of its packs. A larger history or backlog makes an erasure longer in proportion.`,
+    results: runs.flatMap(({ log, turns }) => [
+      {
+        name: `Throughput of other traffic during an erasure, ${log} (goal ≥ 0.8 ×)`,
+        value: `${mean(ratios(turns, 'during')).toFixed(2)} × (${spread(ratios(turns, 'during'))})`,
+      },
+      {
+        name: `Time of ${BATCH} erasures at once against one, ${log}`,
+        value: `${batchTime(turns).toFixed(1)} ×`,
+      },
+    ]),
     tables: [
       {
-        title: 'Each erasure',
+        title: 'Each turn',
         columns: [
           'log',
+          'erasures',
           'tasks',
           'deleted after, s',
           'done after, s',
@@ -62,9 +74,9 @@ its packs. A larger history or backlog makes an erasure longer in proportion.`,
           'while scrubbing',
         ],
         rows: runs.flatMap(({ log, turns }) =>
-          turns.map(({ tasks, deletedMs, doneMs, rates }) => [
+          turns.map(({ erasures, tasks, deletedMs, doneMs, rates }) => [
             log,
-            ...[tasks, deletedMs / 1000, doneMs / 1000, rates.without].map((value) => short(value)),
+            ...[erasures, tasks, deletedMs / 1000, doneMs / 1000, rates.without].map((value) => short(value)),
             ...[rates.deleting, rates.scrubbing].map((rate) => `${(rate / rates.without).toFixed(2)} ×`),
           ]),
         ),
@@ -95,13 +107,19 @@ async function measure(rig: Rig, log: keyof typeof LOGS): Promise<Turn[]> {
   await sleep(plan.warmUpMs);
   const turns: Turn[] = [];
   let before = await load.during(() => sleep(plan.restMs));
-  for (let user = 0; user < plan.turns; user++) {
-    rig.showProgress(`${LOGS[log]}: erasure ${user + 1} of ${plan.turns}`);
-    const deleting = await load.during(() => hub.erase({ header: { name: 'user', value: `${user}` } }));
-    const scrubbing = await load.during(() => hub.waitForErasure(deleting.value.id));
+  for (let turn = 0; turn <= plan.turns; turn++) {
+    rig.showProgress(`${LOGS[log]}: turn ${turn + 1} of ${plan.turns + 1}`);
+    const users = Array.from({ length: turn < plan.turns ? 1 : BATCH }, (_, index) => `${turn + index}`);
+    const deleting = await load.during(() =>
+      Promise.all(users.map((value) => hub.erase({ header: { name: 'user', value } }))),
+    );
+    const scrubbing = await load.during(() =>
+      Promise.all(deleting.value.map(({ id }) => hub.waitForErasure(id))),
+    );
     const after = await load.during(() => sleep(plan.restMs));
     turns.push({
-      tasks: scrubbing.value.tasks,
+      erasures: users.length,
+      tasks: scrubbing.value.reduce((sum, { tasks }) => sum + tasks, 0),
       deletedMs: deleting.ms,
       doneMs: deleting.ms + scrubbing.ms,
       rates: {

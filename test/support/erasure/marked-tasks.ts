@@ -7,8 +7,6 @@ export interface Person {
   /** The prefix of the ids. */
   readonly name: string;
   readonly marker: string;
-  /** Whether the person has only a suspended task, a waiting tree and a task with a webhook. */
-  readonly hasFewTasks?: boolean;
 }
 
 const UPLOAD_BYTES = 600_000;
@@ -86,7 +84,6 @@ export async function publishMarked(
   const { name, marker } = person;
   const published = new Map<string, string>();
   const add = async (kind: string, to: string, state: string, fields: Partial<TaskInput> = {}) => {
-    if (person.hasFewTasks && !['saves', 'tree-waits'].includes(kind)) return;
     const id = `${name}-${kind}`;
     // Nobody reads the results of this requester, so they wait in its mailbox.
     await hub.publish({ ...markedFields(person), requester: 'absent', to, id, ...fields });

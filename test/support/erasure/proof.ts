@@ -67,7 +67,7 @@ export async function proveErasure({ brokers, selectors }: ProofOptions): Promis
   const kept = await publish(KEPT);
   const erased = [];
   for (const name of selectors) {
-    const person = { name, marker: `${ERASED}${name}`, hasFewTasks: name === 'task' };
+    const person = { name, marker: `${ERASED}${name}` };
     const published = await publish(person);
     erased.push({ published, selectors: SELECTORS[name](person, published) });
   }

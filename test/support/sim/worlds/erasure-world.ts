@@ -9,7 +9,7 @@ import type { ScrubStatus } from '../../../../src/core/erasure/scrub.ts';
 import type { HashedSelector } from '../../../../src/core/erasure/selector.ts';
 import { hashSelector } from '../../../../src/core/erasure/selector.ts';
 import type { Findings, Sweep, SweepPage } from '../../../../src/core/erasure/sweep.ts';
-import { Sweeper } from '../../../../src/core/erasure/sweep.ts';
+import { Sweeper } from '../../../../src/core/erasure/sweeper.ts';
 import { DEFAULT_POOL } from '../../../../src/core/placement/pools.ts';
 import { rangesOf } from '../../../../src/core/shard/packs.ts';
 import type { ShardState } from '../../../../src/core/shard/state.ts';
@@ -201,20 +201,20 @@ export class ErasureWorld implements ErasureEnvironment {
     const found: Findings[] = [];
     for (let cursor: string | undefined = ''; cursor !== undefined;) {
       const from: string = cursor;
-      const page: SweepPage = this.call(({ sweeps }, done) => sweeps.page(sweep, from, done));
-      found.push(page.findings);
+      const page: SweepPage = this.call(({ sweeps }, done) => sweeps.page([sweep], from, done));
+      found.push(...page.findings);
       cursor = page.next;
     }
     return found;
   }
 
   private sweepRecords(sweep: Sweep): Findings {
-    const sweeper = new Sweeper(sweep);
+    const sweeper = new Sweeper([sweep]);
     const puts = new Set(this.working.flatMap((host) => [...host.puts]));
     // Like `HistoryEraser.flush`.
     this.until(() => this.working.every((host) => host.puts.isDisjointFrom(puts)));
     this.records.deleteIf((record) => sweeper.visit(itemOfRecord(record)));
-    return sweeper.findings;
+    return sweeper.swept.findings[0]!;
   }
 
   private scrub(): void {

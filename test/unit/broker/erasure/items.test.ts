@@ -6,7 +6,7 @@ import { digestList } from '../../../../src/core/erasure/digest.ts';
 import type { Selector } from '../../../../src/core/erasure/selector.ts';
 import { hashSelector } from '../../../../src/core/erasure/selector.ts';
 import type { Item, Sweep } from '../../../../src/core/erasure/sweep.ts';
-import { Sweeper } from '../../../../src/core/erasure/sweep.ts';
+import { Sweeper } from '../../../../src/core/erasure/sweeper.ts';
 import { qualified, WEBHOOKS_NAMESPACE } from '../../../../src/core/namespace.ts';
 import { Kind } from '../../../../src/core/shard/task-table.ts';
 import { ByteWriter } from '../../../../src/wire/codec/bytes.ts';
@@ -56,10 +56,10 @@ function remaining(selector: Selector, items: Item[], more: Partial<Sweep>, size
         recorded,
         deletes: true,
       };
-      const sweeper = new Sweeper({ ...sweep, ...more });
+      const sweeper = new Sweeper([{ ...sweep, ...more }]);
       items = items.filter((item) => !sweeper.visit(item));
-      for (const digest of [...sweeper.findings.tasks.map((one) => one.digest), ...sweeper.findings.items])
-        known.add(digest);
+      const [findings] = sweeper.swept.findings;
+      for (const digest of [...findings.tasks.map((one) => one.digest), ...findings.items]) known.add(digest);
     }
   }
   return items.map((item) => item.task.id);

@@ -4,11 +4,17 @@ import { FindingBlobs } from '../../../../src/broker/erasure/finding-blobs.ts';
 import { expired, requireRoom } from '../../../../src/broker/erasure/limits.ts';
 import { SweepPacer } from '../../../../src/broker/erasure/sweep-pacer.ts';
 import { ErasureRunner } from '../../../../src/broker/erasure/runner.ts';
+import { Scanner } from '../../../../src/broker/erasure/scanner.ts';
 import { UploadStore } from '../../../../src/broker/payloads/upload-store.ts';
 import { LocalStore } from '../../../../src/cluster/local-store.ts';
+import { DIGEST_LENGTH } from '../../../../src/core/erasure/digest.ts';
+import { SCAN_DIGESTS } from '../../../../src/core/erasure/recorded.ts';
+import type { Selector } from '../../../../src/core/erasure/selector.ts';
 import { hashSelector } from '../../../../src/core/erasure/selector.ts';
 import type { Item } from '../../../../src/core/erasure/sweep.ts';
-import { noFindings, Sweeper } from '../../../../src/core/erasure/sweep.ts';
+import { BLOB_LISTING, NOTHING_SWEPT } from '../../../../src/core/erasure/sweep.ts';
+import { Sweeper } from '../../../../src/core/erasure/sweeper.ts';
+import { qualified } from '../../../../src/core/namespace.ts';
 import { MemoryLog } from '../../../../src/log/memory.ts';
 import { sleep } from '../../../../src/std/clock.ts';
 import { HubError } from '../../../../src/std/errors.ts';
@@ -53,6 +59,10 @@ const erasureOf = (fields: Partial<ErasureDocument> = {}): ErasureDocument => ({
   ...fields,
 });
 
+const erasureBy = (id: string, selector: Selector, fields: Partial<ErasureDocument> = {}, salt = 'salt') =>
+  erasureOf({ id, progress: { selector: hashSelector(selector, salt), untilMs: 0, parts: [] }, ...fields });
+const byId = (id: string): Selector => ({ kind: 'task', ...named(id) });
+
 /** Two stores of items, and a runner that can crash at any call. */
 class World {
   readonly clock = new VirtualClock();
@@ -62,7 +72,11 @@ class World {
   readonly uploads = new UploadStore(new MemoryLog({ shards: 1, clock: systemClock }));
   readonly documents = new ErasureDocuments(new LocalStore(), silent, () => this.#runner?.poll());
   /** Called after each page has taken effect, and before its findings return. */
-  afterPage = (_sweep): void => {};
+  afterPage = (_sweeps): void => {};
+  /** Why a shard can't delete an item. */
+  blocked = (_item: Item): string | undefined => undefined;
+  /** How often a sweep of the history has begun. */
+  scans = 0;
   onScrub = (): string | undefined => undefined;
   #runner: ErasureRunner | undefined;
   readonly #random = new SeededRandom(1);
@@ -103,6 +117,13 @@ class World {
     return this.documents.all()[0]!;
   }
 
+  /** Starts the erasures before the runner, and runs them all to their end. */
+  async runAll(erasures: ErasureDocument[]): Promise<ErasureDocument[]> {
+    for (const erasure of erasures) await this.documents.create(erasure);
+    await this.run(() => this.documents.all().every(({ state }) => state === 'done'));
+    return this.documents.all();
+  }
+
   async step(): Promise<void> {
     await new Promise(setImmediate);
     this.clock.advance(100);
@@ -110,13 +131,15 @@ class World {
 
   #swept(name: keyof World['stores']) {
     return {
-      sweep: async (sweep, cursor: string) => {
-        const sweeper = new Sweeper(sweep);
+      sweep: async (sweeps, cursor: string) => {
+        const sweeper = new Sweeper(sweeps);
+        const deletes = (one: Item) => sweeper.visit(one, this.blocked(one)) && !this.blocked(one);
+        if (name === 'history' && cursor === '') this.scans++;
         const rest = this.stores[name].map(({ task }) => task.id).filter((id) => id > cursor);
         const page = new Set(rest.sort().slice(0, 10));
-        this.stores[name] = this.stores[name].filter((one) => !(page.has(one.task.id) && sweeper.visit(one)));
-        await Promise.resolve(this.afterPage(sweep));
-        return { findings: sweeper.findings, next: rest.length > 10 ? [...page].at(-1) : undefined };
+        this.stores[name] = this.stores[name].filter((one) => !(page.has(one.task.id) && deletes(one)));
+        await Promise.resolve(this.afterPage(sweeps));
+        return { ...sweeper.swept, next: rest.length > 10 ? [...page].at(-1) : undefined };
       },
     };
   }
@@ -200,9 +223,10 @@ describe('erasures', () => {
     const world = new World();
     await world.documents.create(erasureOf({ id: 'e1', namespace: 'failing', state: 'scrubbing' }));
     await world.documents.create(erasureOf({ id: 'e2', state: 'scrubbing' }));
-    world.afterPage = ({ namespace }) => {
-      if (namespace === 'failing') throw new HubError('unavailable', 'shard 3 is full');
-    };
+    world.stores.shards = [
+      item('t', { task: { mailbox: qualified('failing', 'm'), id: 't' }, contextId: 'c' }),
+    ];
+    world.blocked = () => 'shard 3 is full';
     world.onScrub = () => (world.scrubs.size > 1 ? 'the second scrub' : undefined);
 
     await world.run(({ waitingFor }) => waitingFor === 'shard 3 is full');
@@ -265,6 +289,127 @@ describe('erasures', () => {
   });
 });
 
+describe('erasures at the same time', () => {
+  const inNamespace = (namespace: string, id: string) => ({ mailbox: qualified(namespace, 'm'), id });
+
+  test('a hundred erasures in four namespaces need at most one more scan and scrub than one', async () => {
+    const erase = async (count: number) => {
+      const world = new World();
+      const tasks = Array.from({ length: count }, (_, index) => inNamespace(`n${index % 4}`, `t${index}`));
+      world.stores.history = tasks.flatMap((task) => [
+        item('', { task }),
+        item('', { task: { ...task, id: `${task.id}-child` }, parent: task }),
+        item('', { task: { ...task, id: `${task.id}-other` } }),
+      ]);
+      const erasures = await world.runAll(
+        tasks.map((task, index) =>
+          erasureBy(task.id, { kind: 'task', ...task }, { namespace: `n${index % 4}` }, `salt-${index % 3}`),
+        ),
+      );
+      expect(erasures.map((erasure) => erasure.tasks)).toEqual(Array(count).fill(2));
+      expect(world.ids).toEqual(tasks.map(({ id }) => `${id}-other`).sort());
+      return { scans: world.scans, scrubs: world.scrubs.size };
+    };
+
+    const [one, hundred] = [await erase(1), await erase(100)];
+
+    expect(hundred.scans).toBeLessThanOrEqual(one.scans + 1);
+    expect(hundred.scrubs).toBeLessThanOrEqual(one.scrubs + 1);
+  });
+
+  test.each([1, 2, 3, 4, 5, 6, 7, 8])(
+    'seed %i: none reports its tasks as deleted while a descendant exists, despite crashes',
+    async (seed) => {
+      const random = new SeededRandom(seed);
+      const world = new World();
+      const chain = Array.from({ length: 12 }, (_, depth) => `t${depth}`);
+      for (const [depth, id] of chain.entries())
+        world.stores[random.chance(0.5) ? 'shards' : 'history'].push(
+          item(id, { parent: depth > 0 ? named(chain[depth - 1]!) : undefined }),
+        );
+      const selected = [3 + random.below(3), 0, random.below(12)].map((depth) => chain[depth]!);
+      const early: string[] = [];
+      let faults = 6;
+      world.afterPage = () => {
+        for (const { id, state } of world.documents.all()) {
+          const left = chain
+            .slice(chain.indexOf(selected[Number(id)]!))
+            .filter((one) => world.ids.includes(one));
+          if (state !== 'deleting' && left.length > 0) early.push(`${id} leaves ${left.join()}`);
+        }
+        if (faults === 0 || !random.chance(0.1)) return;
+        if (faults-- % 2 === 0) world.restart();
+        throw new HubError('unavailable', 'the response was lost');
+      };
+
+      await world.runAll(selected.map((id, index) => erasureBy(`${index}`, byId(id))));
+
+      expect([world.ids, early]).toEqual([[], []]);
+    },
+  );
+
+  test('a blocked erasure does not hold up another namespace', async () => {
+    const world = new World();
+    world.stores.shards = ['a', 'b'].map((name) =>
+      item('', { task: inNamespace(name, name), contextId: 'c' }),
+    );
+    world.blocked = ({ task }) => (task.id === 'a' ? 'shard 3 is full' : undefined);
+    for (const namespace of ['a', 'b']) await world.documents.create(erasureOf({ id: namespace, namespace }));
+
+    await world.run(() => world.documents.all()[1]!.state === 'done');
+
+    expect(world.documents.all()[0]).toMatchObject({ state: 'deleting', waitingFor: 'shard 3 is full' });
+    expect(world.ids).toEqual(['a']);
+  });
+
+  test('a dry run beside an erasure deletes nothing, and only an erased parent prevents the warning', async () => {
+    const world = new World();
+    world.stores.history = ['a', 'b'].flatMap((id) => [item(id), item(`${id}-child`, { parent: named(id) })]);
+
+    const erasures = await world.runAll([
+      ...['a-child', 'a', 'b-child'].map((id) => erasureBy(id, byId(id))),
+      erasureBy('b', byId('b'), { isDryRun: true }),
+    ]);
+
+    expect(world.ids).toEqual(['b']);
+    expect(erasures.map(({ warnings }) => warnings.length)).toEqual([0, 0, 1, 0]);
+  });
+
+  test('a repeated erasure waits for the first one', async () => {
+    const world = new World();
+    world.stores.history = [item('t')];
+
+    const erasures = await world.runAll([erasureBy('first', byId('t')), erasureBy('again', byId('t'))]);
+
+    expect(erasures.map(({ tasks }) => tasks)).toEqual([1, 0]);
+  });
+
+  test('sweeps that exceed one message take turns', async () => {
+    const scanned: string[][] = [];
+    const store = (note: (sweeps) => unknown) => ({
+      sweep: (sweeps) => (note(sweeps), Promise.resolve(NOTHING_SWEPT)),
+    });
+    const scanner = new Scanner(
+      {
+        shards: store((sweeps) => scanned.push(sweeps.map(({ namespace }) => namespace))),
+        history: store(() => {}),
+        flushHistory: () => Promise.resolve(),
+      },
+      new SweepPacer(systemClock, () => 0, new AbortController().signal),
+    );
+    const job = (namespace: string, digests: number) =>
+      scanner.share(async (sweepStores) => {
+        await Promise.resolve();
+        const sweep = { ...BLOB_LISTING, namespace, recorded: '-'.repeat(digests * DIGEST_LENGTH) };
+        for (let round = 0; round < 2; round++) await sweepStores(sweep, () => {});
+      });
+
+    await Promise.all([job('full', SCAN_DIGESTS), job('a', 1), job('b', SCAN_DIGESTS / 2)]);
+
+    expect(scanned).toEqual([['full'], ['a', 'b'], ['full'], ['a', 'b']]);
+  });
+});
+
 test.each([
   [0, 1000, 20],
   [0.5, 1000, 100],
@@ -280,7 +425,7 @@ test.each([
     const sweep = async () => {
       starts.push(clock.elapsed());
       await sleep(clock, 20);
-      return { findings: { ...noFindings(), visited } };
+      return { findings: [], visited };
     };
     void Promise.all([pacer.run(sweep), pacer.run(sweep)]);
     while (starts.length < 2) {

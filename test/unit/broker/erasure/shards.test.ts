@@ -82,15 +82,20 @@ class Fixture {
     const sweep = { namespace: '', selector: hashSelector(selector, 'salt'), untilMs: 0, recorded, deletes };
     const found = new Set<string>();
     let erased = 0;
+    let blocked: string | undefined;
     for (let cursor: string | undefined = ''; cursor !== undefined; afterPage()) {
       const from: string = cursor;
-      const { findings, next }: SweepPage = this.call((done) => this.parts[0].sweeps.page(sweep, from, done));
+      const {
+        findings: [findings],
+        next,
+      }: SweepPage = this.call((done) => this.parts[0].sweeps.page([sweep], from, done));
       for (const { digest } of findings.tasks) found.add(digest);
       for (const digest of [...found, ...findings.items]) this.recorded.add(digest);
       erased += findings.erased;
+      blocked ??= findings.blocked;
       cursor = next;
     }
-    return { found: found.size, erased };
+    return { found: found.size, erased, blocked };
   }
 
   erase(selector?: Selector): void {
@@ -223,7 +228,7 @@ test('a sweep and a scrub name the shard that refuses an erased result', () => {
   fixture.work();
   fixture.sweep();
   const shard = broker.shardOf(`reply:${requester}`);
-  expect(() => fixture.sweep()).toThrow(`shard ${shard} is full or unavailable`);
+  expect(fixture.sweep().blocked).toContain(`shard ${shard} is full or unavailable`);
   expect(fixture.scrub().waitingFor).toContain(`shard ${shard}, which is full or unavailable`);
   full.mockRestore();
   world.clock.advance(2000);
