@@ -18,11 +18,19 @@ const COMPRESSED_TURNS = 10;
 const MAX_CALLS_AHEAD = INITIAL_STREAMS + FREE_TURNS + 10;
 /** The name of this limit in the log and in the metrics. It has no configuration key. */
 const LIMIT = 'unauthenticated';
+/**
+ * The resets that any connection may cause at once, and the time after which it may cause another one. Node destroys a
+ * connection at 1,000 resets plus 33 a second. The margin is for resets that cross their call's answer, which Node hides.
+ */
+const FREE_RESETS = 500;
+const RESET_MS = 40;
 
 /** What the budgets of a port share. */
 export interface BudgetContext {
   /** The concurrent calls of a connection once its budget is lifted. */
   readonly maxConcurrentStreams: number;
+  /** Whether any credentials are configured. If not, each budget is lifted from the start. */
+  readonly hasCredentials: boolean;
   readonly admission: Admission;
   readonly clock: Clock;
   readonly reporter: LimitReporter;
@@ -44,26 +52,35 @@ export interface CallTurns {
  * cancelling its calls, gets GOAWAY, and its next connections wait for {@link Admission}.
  *
  * The first authenticated call lifts the budget for good, because a proxy's connection carries the calls of many clients.
+ * Only the limit on resets remains. Its GOAWAY lets running calls continue, and turns off Node's own limit, which would
+ * end them.
  */
 export class CallBudget {
   readonly #context: BudgetContext;
   readonly #session: Http2Session;
   readonly #address: string | undefined;
-  readonly #calls = new Pace(MAX_CALLS_AHEAD);
-  readonly #turns = new Pace(FREE_TURNS);
-  readonly #abandoned = new Pace(FREE_TURNS);
-  #isLifted = false;
+  readonly #calls = new Pace(MAX_CALLS_AHEAD, TURN_MS);
+  readonly #turns = new Pace(FREE_TURNS, TURN_MS);
+  readonly #abandoned = new Pace(FREE_TURNS, TURN_MS);
+  readonly #resets = new Pace(FREE_RESETS, RESET_MS);
+  #isLifted: boolean;
+  #isClosing = false;
+  #lastStreamId = 0;
 
   constructor(context: BudgetContext, session: Http2Session, address: string | undefined) {
     this.#context = context;
     this.#session = session;
     this.#address = address;
+    this.#isLifted = !context.hasCredentials;
   }
 
   /** Counts a new call, also one of an unknown method. Returns `undefined` if the budget is lifted. */
   open(stream: ServerHttp2Stream, compressed: boolean): CallTurns | undefined {
+    const { clock, reporter } = this.#context;
+    this.#lastStreamId = stream.id!;
     if (this.#isLifted) return undefined;
-    if (this.#calls.take(1, this.#context.clock.elapsed()) > 0) this.#close(stream);
+    if (this.#calls.take(1, clock.elapsed()) > 0 && this.#close())
+      reporter.report(LIMIT, this.#address, 'closed a connection: too many calls without valid credentials');
     stream.once('close', () => {
       if (!stream.headersSent) this.#onAbandoned();
     });
@@ -73,19 +90,32 @@ export class CallBudget {
     };
   }
 
-  /** Takes no call after `last`. The calls up to `last` continue, and clients may retry the later ones. */
-  #close(last: ServerHttp2Stream): void {
+  /** Counts a call that ends with a reset. Call it while the stream closes, because Node then forgets its state. */
+  end(stream: ServerHttp2Stream): void {
+    const { localClose, remoteClose } = stream.state;
+    // A proxy also resets a call that is answered before its request has ended. Node counts that reset, but hides it.
+    if (stream.rstCode === constants.NGHTTP2_NO_ERROR && localClose === 1 && remoteClose === 1) return;
     const { clock, reporter } = this.#context;
+    if (this.#resets.take(1, clock.elapsed()) > 0 && this.#close())
+      reporter.log('resets', this.#address, 'sent GOAWAY to a connection: too many cancelled calls');
+  }
+
+  /**
+   * Takes no further calls. The counted calls continue, and clients may retry the later ones. Returns false if the
+   * connection was already closing.
+   */
+  #close(): boolean {
     const session = this.#session;
-    if (session.destroyed) return;
-    reporter.report(LIMIT, this.#address, 'closed a connection: too many calls without valid credentials');
+    if (this.#isClosing || session.closed || session.destroyed) return false;
+    this.#isClosing = true;
     // Node still parses the rest of what it has read. Those calls must not reach grpc-js, and end with the GOAWAY.
     session
       .removeAllListeners('stream')
       .on('stream', (stream: ServerHttp2Stream) => stream.on('error', () => {}));
-    session.goaway(constants.NGHTTP2_NO_ERROR, last.id);
+    session.goaway(constants.NGHTTP2_NO_ERROR, this.#lastStreamId);
     // Closing a session while Node parses its frames can fail an assertion in Node, which ends the process.
-    clock.soon(() => session.close());
+    this.#context.clock.soon(() => session.close());
+    return true;
   }
 
   /** Only a burst counts, which a proxy with one call per connection can't cause. Such a proxy needs many connections. */
@@ -111,18 +141,20 @@ export class CallBudget {
   }
 }
 
-/** A token bucket that gains a token every {@link TURN_MS}, and may be overdrawn. */
+/** A token bucket that gains a token every `intervalMs`, and may be overdrawn. */
 class Pace {
   readonly #capacity: number;
+  readonly #intervalMs: number;
   #fullAt = -Infinity;
 
-  constructor(capacity: number) {
+  constructor(capacity: number, intervalMs: number) {
     this.#capacity = capacity;
+    this.#intervalMs = intervalMs;
   }
 
   /** Takes tokens, and returns the milliseconds until the bucket would have had them. */
   take(tokens: number, now: number): number {
-    this.#fullAt = Math.max(this.#fullAt, now) + tokens * TURN_MS;
-    return Math.max(0, this.#fullAt - now - this.#capacity * TURN_MS);
+    this.#fullAt = Math.max(this.#fullAt, now) + tokens * this.#intervalMs;
+    return Math.max(0, this.#fullAt - now - this.#capacity * this.#intervalMs);
   }
 }

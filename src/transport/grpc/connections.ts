@@ -20,7 +20,7 @@ export interface Connection {
   readonly openedAt: number;
   /** Known from the first call on. */
   session?: Http2Session;
-  /** Set by the first call, if the broker has credentials. */
+  /** Set by the first call. */
   budget?: CallBudget;
   /** `socket.bytesRead` at the last sweep, and when it last changed. */
   bytesRead: number;
@@ -47,8 +47,9 @@ export interface ConnectionsOptions {
   ) => void;
 }
 
-/** grpc-js does not expose its HTTP/2 streams. Node publishes them on this built-in diagnostics channel. */
+/** grpc-js does not expose its HTTP/2 streams. Node publishes them on these built-in diagnostics channels. */
 const STREAM_CREATED = 'http2.server.stream.created';
+const STREAM_CLOSE = 'http2.server.stream.close';
 /** The client preface and an empty SETTINGS frame (https://www.rfc-editor.org/rfc/rfc9113#section-3.4). */
 const HANDSHAKE_BYTES = 24 + 9;
 /** Above this fraction of `maxConnections`, idle connections are evicted. */
@@ -65,7 +66,8 @@ export class Connections {
   readonly #options: ConnectionsOptions;
   /** By {@link keyOf}, oldest first. */
   readonly #open = new Map<string, Connection>();
-  readonly #seen = new WeakSet<Http2Session>();
+  /** The channels also carry the streams of other servers in this process, whose sessions have no connection here. */
+  readonly #bySession = new WeakMap<Http2Session, Connection | undefined>();
 
   constructor(options: ConnectionsOptions) {
     this.#options = options;
@@ -79,11 +81,13 @@ export class Connections {
   /** Starts observing streams. */
   start(): void {
     subscribe(STREAM_CREATED, this.#onStreamCreated);
+    subscribe(STREAM_CLOSE, this.#onStreamClose);
   }
 
   /** Stops observing streams, and destroys the remaining connections. */
   stop(): void {
     unsubscribe(STREAM_CREATED, this.#onStreamCreated);
+    unsubscribe(STREAM_CLOSE, this.#onStreamClose);
     for (const { socket } of this.#open.values()) socket.destroy();
   }
 
@@ -160,15 +164,21 @@ export class Connections {
 
   readonly #onStreamCreated = (message: unknown): void => {
     const { session } = (message as { readonly stream: ServerHttp2Stream }).stream;
-    if (session === undefined || this.#seen.has(session)) return;
-    this.#seen.add(session);
-    // The channel also carries the streams of other servers in this process.
+    if (session === undefined || this.#bySession.has(session)) return;
     const connection = this.#open.get(keyOf(session.socket));
+    this.#bySession.set(session, connection);
     if (connection === undefined) return;
     connection.session = session;
     session.prependListener('stream', (stream: ServerHttp2Stream, headers: IncomingHttpHeaders) =>
       this.#options.onStream(connection, stream, headers),
     );
+  };
+
+  readonly #onStreamClose = (message: unknown): void => {
+    const { stream } = message as { readonly stream: ServerHttp2Stream };
+    const connection = stream.session && this.#bySession.get(stream.session);
+    // Node cancels the calls of a lost connection itself.
+    if (connection?.socket.destroyed === false) connection.budget?.end(stream);
   };
 }
 

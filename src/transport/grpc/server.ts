@@ -30,7 +30,7 @@ export interface GrpcOptions extends ListenerOptions, ConnectionLimits, CallLimi
   /** How long running calls may continue after `maxConnectionAgeMs`. 0: no limit. */
   readonly maxConnectionAgeGraceMs: number;
   readonly maxConcurrentStreams: number;
-  /** Whether any credentials are configured. If so, each connection starts with a {@link CallBudget}. */
+  /** Whether any credentials are configured. If so, each connection has a {@link CallBudget} to lift. */
   readonly hasCredentials: boolean;
   /** How long a connection may stay open without calls. */
   readonly idleTimeoutMs: number;
@@ -74,7 +74,8 @@ export class GrpcServer {
     this.#options = options;
     this.#clock = clock;
     this.#limiter = new CallLimiter(options, clock, reporter);
-    this.#budgetContext = { maxConcurrentStreams: options.maxConcurrentStreams, admission, clock, reporter };
+    const { maxConcurrentStreams, hasCredentials } = options;
+    this.#budgetContext = { maxConcurrentStreams, hasCredentials, admission, clock, reporter };
     this.#connections = new Connections({
       limits: options,
       clock,
@@ -129,7 +130,6 @@ export class GrpcServer {
 
   #onStream(connection: Connection, stream: ServerHttp2Stream, headers: IncomingHttpHeaders): void {
     this.#limiter.onStream(connection, stream, headers);
-    if (!this.#options.hasCredentials) return;
     connection.budget ??= new CallBudget(this.#budgetContext, connection.session!, connection.address);
     this.#newTurns = connection.budget.open(stream, isCompressed(headers));
   }

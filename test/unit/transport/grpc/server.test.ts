@@ -25,6 +25,15 @@ import { until } from '../../../support/inbox.ts';
 
 const MESSAGE = grpcMessage(Buffer.from('a'));
 
+/** Calls that are each reset at once. */
+function resets(count: number, path: string, firstStream = 1): Buffer[] {
+  const headers = headerBlock(callHeaders(path));
+  return Array.from({ length: count }, (_, index) => [
+    frame(Frame.headers, END_HEADERS, 2 * index + firstStream, headers),
+    frame(Frame.reset, 0, 2 * index + firstStream, uint32(constants.NGHTTP2_CANCEL)),
+  ]).flat();
+}
+
 test('a limit is logged at most every ten seconds, even if the clock was set back', async () => {
   const clock = new VirtualClock();
   const logged: object[] = [];
@@ -154,6 +163,97 @@ test('closing the port lets running calls finish, and cancels them at the deadli
   expect((await cancelled).status).toBeUndefined();
 });
 
+describe('resets on a shared connection', () => {
+  const FREE_RESETS = 500;
+
+  /** An authenticated connection with another client's running call, on a clock that stands still. */
+  async function start(hasCredentials = true) {
+    const clock = new VirtualClock();
+    const logged: object[] = [];
+    const logger = { ...silent, warn: (fields: object) => void logged.push(fields) };
+    const echo = await EchoService.start({ hasCredentials }, { clock, logger });
+    await outcomeOf(echo.open('guarded', CREDENTIALS).end(MESSAGE));
+    const running = echo.open('stream');
+    const outcome = outcomeOf(running);
+    const goaways: number[] = [];
+    echo.client.on('goaway', (code: number) => goaways.push(code));
+    return {
+      clock,
+      echo,
+      logged,
+      goaways,
+      /** Opens calls, and cancels them when the server has seen them all. */
+      async cancel(count: number) {
+        const streams = Array.from({ length: count }, () => echo.open('stream'));
+        await echo.roundTrip();
+        await Promise.all(
+          streams.map((stream) => (stream.close(constants.NGHTTP2_CANCEL), outcomeOf(stream))),
+        );
+      },
+      finishRunningCall: () => (running.end(MESSAGE), outcome),
+      [Symbol.asyncDispose]: () => echo[Symbol.asyncDispose](),
+    };
+  }
+
+  test.each([
+    ['with', true],
+    ['without', false],
+  ])('a burst gets GOAWAY on a port %s credentials, and other calls continue', async (_, hasCredentials) => {
+    await using port = await start(hasCredentials);
+    await port.cancel(FREE_RESETS);
+    await port.echo.roundTrip();
+    expect(port.goaways).toEqual([]);
+    // Together they exceed Node's own limit.
+    await port.cancel(900);
+    await until(() => port.goaways.length > 0);
+    port.clock.advance(0);
+    expect(await port.finishRunningCall()).toMatchObject({ status: status.OK, body: MESSAGE });
+    expect(new Set(port.goaways)).toEqual(new Set([constants.NGHTTP2_NO_ERROR]));
+    expect(port.logged).toEqual([{ limit: 'resets', address: '127.0.0.1' }]);
+  });
+
+  test('a flood in one write starts no call after the GOAWAY, and other calls continue', async () => {
+    await using port = await start(false);
+    let started = 0;
+    port.echo.verify = () => void started++;
+    const proxy = await RawConnection.open(port.echo.port);
+    await proxy.call(1, '/test.Echo/Stream');
+    await proxy.write(...resets(3000, '/test.Echo/Guarded', 3), frame(Frame.data, 0, 1, MESSAGE));
+    await until(() => proxy.frames.has(Frame.data) || proxy.isClosed);
+    expect([started, proxy.isClosed]).toEqual([FREE_RESETS + 1, false]);
+    proxy.destroy();
+  });
+
+  test('a call that is refused before its request has ended counts, because a proxy resets it', async () => {
+    await using port = await start();
+    await Promise.all(Array.from({ length: FREE_RESETS + 1 }, () => outcomeOf(port.echo.open('guarded'))));
+    await until(() => port.goaways.length > 0);
+    expect((await port.finishRunningCall()).status).toBe(status.OK);
+  });
+
+  test('25 resets a second, and any number of complete calls, get no GOAWAY', async () => {
+    await using port = await start();
+    await port.cancel(FREE_RESETS);
+    await port.echo.roundTrip();
+    port.clock.advance(1000);
+    await port.cancel(25);
+    await Promise.all(Array.from({ length: 100 }, () => port.echo.roundTrip()));
+    expect(port.goaways).toEqual([]);
+  });
+
+  test('the calls of a lost connection do not count', async () => {
+    await using port = await start(false);
+    let open = 0;
+    port.echo.handlers.stream = (call) => (open++, call.on('close', () => open--));
+    const proxy = await RawConnection.open(port.echo.port);
+    for (let call = 0; call < 600; call++) await proxy.call(2 * call + 1, '/test.Echo/Stream');
+    await until(() => open >= 600);
+    proxy.destroy();
+    await until(() => open <= 1);
+    expect(port.logged).toEqual([]);
+  });
+});
+
 describe('callers without credentials', () => {
   const FREE_TURNS = 20;
   const GZIP = { 'grpc-encoding': 'gzip' };
@@ -181,15 +281,6 @@ describe('callers without credentials', () => {
       },
       [Symbol.asyncDispose]: () => echo[Symbol.asyncDispose](),
     };
-  }
-
-  /** Calls that are each reset at once. */
-  function resets(count: number, path: string): Buffer[] {
-    const headers = headerBlock(callHeaders(path));
-    return Array.from({ length: count }, (_, index) => [
-      frame(Frame.headers, END_HEADERS, 2 * index + 1, headers),
-      frame(Frame.reset, 0, 2 * index + 1, uint32(constants.NGHTTP2_CANCEL)),
-    ]).flat();
   }
 
   test.each([
