@@ -84,6 +84,9 @@ export class CallBudget {
     stream.once('close', () => {
       if (!stream.headersSent) this.#onAbandoned();
     });
+    stream.once('error', (error: NodeJS.ErrnoException) => {
+      if (error.code === 'ERR_HTTP2_ERROR') this.#onBroken();
+    });
     return {
       lift: () => this.#lift(),
       inTurn: (step) => this.#inTurn(compressed ? COMPRESSED_TURNS : 1, step),
@@ -122,6 +125,11 @@ export class CallBudget {
   #onAbandoned(): void {
     const { admission, clock } = this.#context;
     if (!this.#isLifted && this.#abandoned.take(1, clock.elapsed()) > 0) admission.slow(this.#address);
+  }
+
+  /** A frame that breaks the protocol ends the connection with its calls, before any burst is counted. */
+  #onBroken(): void {
+    if (!this.#isLifted) this.#context.admission.slow(this.#address);
   }
 
   #lift(): void {

@@ -398,6 +398,27 @@ describe('callers without credentials', () => {
     next.destroy();
   });
 
+  test.each([
+    ['delays the next connections of its address', [], false],
+    ['delays nothing once a call is authenticated', Object.entries(CREDENTIALS), true],
+  ])('a call that breaks its connection %s', async (_, headers, isServedAtOnce) => {
+    await using port = await start();
+    await port.settle();
+    const attacker = await RawConnection.open(port.echo.port);
+    await attacker.write(
+      frame(Frame.headers, END_HEADERS, 1, headerBlock(callHeaders('/test.Echo/Guarded', headers))),
+      frame(Frame.window, 0, 1, uint32(0)),
+    );
+    await attacker.closed;
+
+    const next = await RawConnection.open(port.echo.port);
+    await port.settle();
+    expect(next.frames.has(Frame.settings)).toBe(isServedAtOnce);
+    port.clock.advance(50);
+    await until(() => next.frames.has(Frame.settings));
+    next.destroy();
+  });
+
   test('a burst of calls to an unknown method ends its connection', async () => {
     await using port = await start();
     const goaway = once(port.echo.client, 'goaway');
