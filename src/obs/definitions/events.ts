@@ -147,7 +147,7 @@ export const EVENT_METRICS = {
     type: 'counter',
     labels: ['limit'],
     unit: 'refusals',
-    help: 'Refusals because of a limit, by its configuration key. Messages above grpc.maxMessageBytes are not counted. The limit unauthenticated counts the delays and the closed connections of gRPC callers without valid credentials.',
+    help: 'Refusals because of a limit, by its configuration key. Messages above grpc.maxMessageBytes are not counted. The limit unauthenticated counts the delays and the closed connections of gRPC callers without valid credentials. The limit resets counts the gRPC connections that got GOAWAY for too many cancelled calls.',
   },
   dead: {
     name: 'agenthub_dead_letters_total',

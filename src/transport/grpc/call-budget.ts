@@ -100,7 +100,7 @@ export class CallBudget {
     if (stream.rstCode === constants.NGHTTP2_NO_ERROR && localClose === 1 && remoteClose === 1) return;
     const { clock, reporter } = this.#context;
     if (this.#resets.take(1, clock.elapsed()) > 0 && this.#close())
-      reporter.log('resets', this.#address, 'sent GOAWAY to a connection: too many cancelled calls');
+      reporter.report('resets', this.#address, 'sent GOAWAY to a connection: too many cancelled calls');
   }
 
   /**

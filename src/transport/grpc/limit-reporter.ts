@@ -3,7 +3,7 @@ import type { Logger } from '../../std/logger.ts';
 
 /** The counters of the gRPC port. */
 export interface GrpcCounters {
-  /** A client has reached the limit with this configuration key, or the budget `unauthenticated`. */
+  /** A client has reached the limit with this configuration key, or the fixed limit `unauthenticated` or `resets`. */
   limit(key: string): void;
   /** A connection has failed because of its client. */
   broken(reason: 'protocol' | 'tls'): void;

@@ -171,7 +171,9 @@ describe('resets on a shared connection', () => {
     const clock = new VirtualClock();
     const logged: object[] = [];
     const logger = { ...silent, warn: (fields: object) => void logged.push(fields) };
-    const echo = await EchoService.start({ hasCredentials }, { clock, logger });
+    const counted: string[] = [];
+    const counts = { limit: (key: string) => void counted.push(key), broken() {} };
+    const echo = await EchoService.start({ hasCredentials }, { clock, logger, counts });
     await outcomeOf(echo.open('guarded', CREDENTIALS).end(MESSAGE));
     const running = echo.open('stream');
     const outcome = outcomeOf(running);
@@ -181,6 +183,7 @@ describe('resets on a shared connection', () => {
       clock,
       echo,
       logged,
+      counted,
       goaways,
       /** Opens calls, and cancels them when the server has seen them all. */
       async cancel(count: number) {
@@ -210,6 +213,7 @@ describe('resets on a shared connection', () => {
     expect(await port.finishRunningCall()).toMatchObject({ status: status.OK, body: MESSAGE });
     expect(new Set(port.goaways)).toEqual(new Set([constants.NGHTTP2_NO_ERROR]));
     expect(port.logged).toEqual([{ limit: 'resets', address: '127.0.0.1' }]);
+    expect(port.counted).toEqual(['resets']);
   });
 
   test('a flood in one write starts no call after the GOAWAY, and other calls continue', async () => {
