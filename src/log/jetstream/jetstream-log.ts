@@ -175,7 +175,7 @@ export class JetStreamLog implements Log {
     this.maxBytes = options.maxBytesPerShard > 0 ? options.maxBytesPerShard : Infinity;
     this.account = new AccountUsage(writing.jsm, options.storage, options.replicas);
     this.streams = streams.map((info, shard) => new StreamView(options.prefix, shard, info));
-    const { clock, account, maxBytes } = this;
+    const { clock, logger, account, maxBytes, flushedMs } = this;
     // Blobs share the connection of the other bulk transfers, so that they delay neither appends nor deliveries.
     const blobStreams = new BlobStreams(
       replaying,
@@ -184,7 +184,7 @@ export class JetStreamLog implements Log {
       this.logger,
     );
     this.blobs = hasBlobs
-      ? new JetStreamBlobs({ streams: blobStreams, clock, logger: this.logger, account, maxBytes })
+      ? new JetStreamBlobs({ streams: blobStreams, clock, logger, account, maxBytes, flushedMs })
       : undefined;
     this.poolStreams = new PoolStreams(writing, options);
     this.appender = new Appender({

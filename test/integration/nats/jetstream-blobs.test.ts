@@ -8,6 +8,8 @@ import { BlobStream } from '../../../src/log/jetstream/blobs/stream.ts';
 import type { BlobId } from '../../../src/log/blob-store.ts';
 import { CHUNK_BYTES } from '../../../src/log/jetstream/blobs/layout.ts';
 import { inSharedBlocks } from '../../../src/log/jetstream/blobs/overwriter.ts';
+import { RangeReader } from '../../../src/log/jetstream/blobs/reader.ts';
+import { ChunkWriter } from '../../../src/log/jetstream/blobs/writer.ts';
 import { succeeded } from '../../../src/std/done.ts';
 import {
   deleteBlob,
@@ -262,7 +264,7 @@ describe('a pool with a residency', () => {
   /** A log that knows the residency, and one that does not. The latter has written a pack and two uploads. */
   async function logs() {
     const { url } = await fixtures.server();
-    const open = (layout) => fixtures.log(url, { pools: new PoolLocator(() => layout) });
+    const open = (layout) => fixtures.log(url, { pools: new PoolLocator(() => layout), sync: 'always' });
     const [stale, log] = [await open(BEFORE), await open(AFTER)];
     for (const blob of [PACK, UPLOAD, OTHER]) await writeBlob(stale, blob, BYTES);
     const jsm = await (await fixtures.client(url)).jetstreamManager();
@@ -274,7 +276,7 @@ describe('a pool with a residency', () => {
     };
     const relocate = (by = log) =>
       by.relocate(AFTER.pools[0]!, ({ name }) => Promise.resolve(name !== OTHER.name));
-    return { stale, log, open, blobsIn, relocate };
+    return { stale, log, open, jsm, blobsIn, relocate };
   }
 
   test('gets its new and its earlier blobs into its own stream, where every broker finds them, even with two movers', async () => {
@@ -311,5 +313,34 @@ describe('a pool with a residency', () => {
     });
     await relocate();
     expect(await blobsIn('t-blobs-default')).toEqual(['uploads/a']);
+  });
+
+  test('keeps the original of a blob whose copy NATS loses before it has flushed it', async () => {
+    const { log, jsm, blobsIn, relocate } = await logs();
+    const { commit } = ChunkWriter.prototype;
+    const spy = jest.spyOn(ChunkWriter.prototype, 'commit');
+    fixtures.defer(() => spy.mockRestore());
+    spy.mockImplementationOnce(async function () {
+      await commit.call(this);
+      await jsm.streams.purge('t-blobs-default');
+    });
+    await relocate();
+    expect((await readBlob(log, PACK, 0, MIB)).equals(BYTES)).toBe(true);
+    expect(await blobsIn('t-blobs')).toEqual(['0/a', 'uploads/other']);
+  });
+
+  test('removes an original that another mover has left half overwritten while this one read it', async () => {
+    const { log, jsm, blobsIn, relocate } = await logs();
+    const { read } = RangeReader.prototype;
+    const spy = jest.spyOn(RangeReader.prototype, 'read');
+    fixtures.defer(() => spy.mockRestore());
+    spy.mockImplementationOnce(async function (...args) {
+      await writeBlob(log, PACK, BYTES);
+      await jsm.streams.deleteMessage('t-blobs', 4);
+      return read.apply(this, args);
+    });
+    await relocate();
+    expect(await blobsIn('t-blobs')).toEqual(['uploads/other']);
+    expect((await readBlob(log, PACK, 0, MIB)).equals(BYTES)).toBe(true);
   });
 });

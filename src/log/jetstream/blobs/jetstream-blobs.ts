@@ -34,6 +34,8 @@ export interface JetStreamBlobsOptions {
   readonly account: AccountUsage;
   /** The limit of each group, or `Infinity`. */
   readonly maxBytes: number;
+  /** Milliseconds after which an acknowledged message is as durable as it gets. */
+  readonly flushedMs: number;
 }
 
 /** The blobs of a `JetStreamLog`. */
@@ -55,6 +57,8 @@ export class JetStreamBlobs implements BlobStore {
     this.#mover = new BlobMover({
       streams: options.streams,
       finder: this.#finder,
+      clock: options.clock,
+      flushedMs: options.flushedMs,
       overwriter: this.#overwriter,
       checkRoom: (bytes) => this.#checkAccount(bytes),
       remove: (stream, blob) => this.#remove(stream, blob),
