@@ -12,7 +12,10 @@ export function requesterRefusal(map: ShardMap, shard: number, requester: string
   return refusal('task.requester', pool, `the requester ${bareName(requester)}`, remedy);
 }
 
-/** The refusal of a sub-task for this shard, if its result or its questions would leave a confined pool for its root. */
+/**
+ * The refusal of a sub-task for this shard, if its root is outside its confined pool. The root's shard stores the payload of
+ * every sub-task, even of a detached one, and passes on results and questions.
+ */
 export function rootRefusal(map: ShardMap, shard: number, rootMailbox: string): HubError | undefined {
   const pool = map.confinedPoolOf(shard);
   if (pool === undefined || map.locate(rootMailbox).pool === pool) return undefined;
@@ -21,6 +24,6 @@ export function rootRefusal(map: ShardMap, shard: number, rootMailbox: string): 
 }
 
 function refusal(field: string, pool: string, outsider: string, remedy: string): HubError {
-  const message = `${field}: cluster.poolPayloads confines the results of the pool ${pool}, and ${outsider} is in another pool; ${remedy}`;
+  const message = `${field}: cluster.poolPayloads confines the payloads and results of the pool ${pool}, and ${outsider} is in another pool; ${remedy}`;
   return new HubError('precondition', message, { field });
 }

@@ -1,6 +1,5 @@
 import { bareName, namespaceOf, qualified } from '../../core/namespace.ts';
 import type { ShardMap } from '../../core/placement/shard-map.ts';
-import { Flag } from '../../core/shard/task-table.ts';
 import { CANCELLED } from '../../core/shard/tree-ledger.ts';
 import type { Clock } from '../../std/clock.ts';
 import type { Done } from '../../std/done.ts';
@@ -122,16 +121,14 @@ export class ChildCreator {
   }
 
   private addToTree(child: PublishedChild, inherited: Inherited, done: Done<ChildStatus>): void {
-    const { fields, partition, shard, head } = child;
+    const { fields, partition, shard } = child;
     const { to, id, type, cost = 0 } = fields;
     const parent = fields.parent!;
     const { rootMailbox, rootId, depth } = inherited.parent;
     const node = { mailbox: bareName(to), id, type, detached: parent.detached, shard, cost };
     const entry = childEntry(child, inherited);
     const root = { mailbox: qualified(namespaceOf(to), rootMailbox), id: rootId };
-    // Results and questions pass through the root's shard. A detached sub-task keeps its questions.
-    const reachesRoot = !parent.detached || (head.flags & Flag.wantsResult) !== 0;
-    const refusal = reachesRoot ? rootRefusal(this.shardMap, shard, root.mailbox) : undefined;
+    const refusal = rootRefusal(this.shardMap, shard, root.mailbox);
     const added: Done<ChildStatus> = (...outcome) =>
       refusal && outcome[1] === 'unknown' ? done(refusal, undefined) : done(...outcome);
     this.addChild.call(

@@ -515,4 +515,21 @@ describe('residency', () => {
     const response = await fetch(url, { method: 'POST', headers: { 'idempotency-key': 'http' } });
     expect(await response.text()).toContain('read http');
   });
+
+  test('a confined pool refuses a detached sub-task, whose payload a root in another pool would store', async () => {
+    const cluster = await start(server, 1, { shards: 1 });
+    await cluster.add({ pool: 'eu', poolShards: '1', poolPayloads: 'confined' });
+    await applyRules(cluster, { region: 'eu', pool: 'eu' });
+    const hub = await hubOf(cluster.brokers[0]!, 'planner@eu');
+    const publishBelow = async (mailbox: string) => {
+      await hub.publish({ to: mailbox, id: 'root' });
+      await hub.publish({ to: 'ocr@eu', requester: '', parent: { mailbox, id: 'root', detached: true } });
+    };
+
+    await publishBelow('inside@eu');
+    await expect(publishBelow('outside')).rejects.toMatchObject({
+      code: 'precondition',
+      field: 'task.parent',
+    });
+  });
 });
