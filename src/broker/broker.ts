@@ -1,6 +1,7 @@
 import type { Cluster, Member } from '../cluster/cluster.ts';
 import type { Links } from '../cluster/links.ts';
 import { pickByFreeCapacity } from '../core/placement/load.ts';
+import { shardsOf } from '../core/placement/pools.ts';
 import { ShardMap } from '../core/placement/shard-map.ts';
 import type { TreeLimits } from '../core/shard/tree-limits.ts';
 import { Throttles } from '../core/throttles.ts';
@@ -271,7 +272,8 @@ export class Broker {
     this.relay = new RelayClient({
       ...parts,
       poisonDetector,
-      shards: () => log.shards,
+      // A link to the broker of a pool may open before the logs of that pool.
+      shards: () => Math.max(log.shards, shardsOf(cluster.layout()?.pools ?? [])),
       serves: (shard) => this.shards.owner(shard) !== undefined || this.shards.isLeaving(shard),
       replaced: (session, by) => {
         const { session: id } = session;

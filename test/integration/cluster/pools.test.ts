@@ -1,10 +1,12 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterAll, afterEach, beforeAll, describe, expect, test } from '@jest/globals';
+import { afterAll, afterEach, beforeAll, describe, expect, jest, test } from '@jest/globals';
+import { RelayClient } from '../../../src/broker/remote/relay-client.ts';
 import type { Hub } from '../../../src/client/index.ts';
 import { connect, PermanentError } from '../../../src/client/index.ts';
 import { namedPartition } from '../../../src/core/placement/partition-id.ts';
 import type { PlacementRule } from '../../../src/core/placement/rules.ts';
+import { JetStreamLog } from '../../../src/log/jetstream/jetstream-log.ts';
 import { silent } from '../../../src/std/logger.ts';
 import { readCapacity } from '../../../src/wire/documents/capacity.ts';
 import { Admin } from '../../../src/wire/gen/agenthub/v1/admin_pb.ts';
@@ -87,6 +89,23 @@ describe('two pools', () => {
       const id = cluster.brokers[2]!.broker.id;
       expect(shards.map(({ owner }) => owner === id)).toEqual([false, false, false, false, true, true]);
     }
+  });
+
+  test('a broker whose link to a pool opens before the logs of that pool reaches its owners', async () => {
+    const cluster = await start(server, 1, { shards: 1 });
+    const remote = await cluster.add({ pool: 'eu', poolShards: '1' });
+    await applyRules(cluster, { region: 'eu', pool: 'eu' });
+    const { addPool } = JetStreamLog.prototype;
+    using opened = jest.spyOn(RelayClient.prototype, 'opened');
+    using slow = jest.spyOn(JetStreamLog.prototype, 'addPool');
+    const isLinked = () => opened.mock.calls.some(([{ peer }]) => peer === remote.broker.id);
+    slow.mockImplementation(function (...args) {
+      void until(isLinked).then(() => addPool.apply(this, args));
+    });
+
+    const hub = await hubOf(await cluster.add());
+    await hub.work('ocr@eu', () => 'read');
+    expect((await hub.request({ to: 'ocr@eu' })).text()).toBe('read');
   });
 
   test('range, glob, task type and region rules place mailboxes, which clients reach from any broker', async () => {
