@@ -64,7 +64,6 @@ export class LayoutFollower {
       if (this.stopped) return;
       if (!error) {
         this.failures = 0;
-        logger.info({ pool: pool.name, shards: pool.shards }, 'opened the logs of a pool');
         return this.sync();
       }
       const message = { pool: pool.name, error: error.message };

@@ -104,7 +104,8 @@ export interface Log {
   readonly shards: number;
   /**
    * Opens or creates the logs of another pool, whose shards must follow the existing ones. `done` is called once,
-   * asynchronously. A log without this method has a fixed number of shards.
+   * asynchronously. If the pool is not the broker's own and its store is down, this may succeed, and its appends fail with
+   * `unavailable` until the store is back. A log without this method has a fixed number of shards.
    */
   addPool?(pool: Pool, done: (error: HubError | undefined) => void): void;
   /**

@@ -2,6 +2,7 @@ import { randomUUID } from 'node:crypto';
 import { hostname } from 'node:os';
 import { TaskTraces } from '../broker/ingress/tracing.ts';
 import type { Cluster, LoadReport } from '../cluster/cluster.ts';
+import { findPools } from '../cluster/nats/store.ts';
 import type { ClaimTags } from '../cluster/pool-registrar.ts';
 import { PoolLocator } from '../core/placement/pool-locator.ts';
 import { DEFAULT_POOL } from '../core/placement/pools.ts';
@@ -109,15 +110,14 @@ async function openLog(
         'this folder has a file log whose tasks are not in JetStream; move them with `agenthub import`, then delete the folder',
       );
     }
+    const access = { ...nats, ...shared, prefix: nats.streamPrefix, logger };
     return await JetStreamLog.open({
-      ...nats,
-      ...shared,
-      prefix: nats.streamPrefix,
+      ...access,
       clock,
-      logger,
       shards,
       tags: cluster.pool === DEFAULT_POOL ? cluster.poolTags : undefined,
       pools,
+      ownPool: { name: cluster.pool, findPools: () => findPools(access) },
       name: `agenthub ${service.name ?? hostname()}`,
       generation,
     });

@@ -44,11 +44,13 @@ export class Refusals {
   ): void {
     if (items.length === 0) return;
     this.queryKnown(shard, hashes, (queryError, known) => {
+      // An owner can't answer without its log, whose error names the cause.
+      const refusal = error.code === 'unavailable' ? error : (queryError ?? error);
       for (const [at, { ack, index }] of items.entries()) {
         if (known?.[at] === true) {
           duplicates?.report(index, true);
           ack.done(1);
-        } else this.refuse(ack, index, queryError ?? error);
+        } else this.refuse(ack, index, refusal);
       }
     });
   }

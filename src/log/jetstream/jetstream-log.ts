@@ -1,8 +1,9 @@
-import type { NatsConnection, StreamInfo } from 'nats';
+import type { JetStreamManager, NatsConnection } from 'nats';
 import type { Clock, Timer } from '../../std/clock.ts';
 import { sleep } from '../../std/clock.ts';
 import { PoolLocator } from '../../core/placement/pool-locator.ts';
 import type { Pool } from '../../core/placement/pools.ts';
+import { DEFAULT_POOL } from '../../core/placement/pools.ts';
 import { HubError } from '../../std/errors.ts';
 import type { Logger } from '../../std/logger.ts';
 import type { BlobInfo } from '../blob-store.ts';
@@ -11,7 +12,8 @@ import { logClosedError, MAX_RECORD_BYTES, checkAppend } from '../append-errors.
 import { type Appended, Appender } from './appender.ts';
 import type { NatsAccess, NatsRole } from '../../nats/connection.ts';
 import { connectNats, inboxOf, watchConnection } from '../../nats/connection.ts';
-import { API, apiCode, fromNatsError, fromOpenError } from '../../nats/errors.ts';
+import { fromNatsError, fromOpenError } from '../../nats/errors.ts';
+import type { ReplicationCheck } from '../../nats/versions.ts';
 import { ServerVersions } from '../../nats/versions.ts';
 import type { DeliveredRecord, JetStreamConnection } from './reader.ts';
 import { isStored, StreamReader, WINDOW_BYTES } from './reader.ts';
@@ -22,9 +24,12 @@ import { JetStreamBlobs } from './blobs/jetstream-blobs.ts';
 import { permitsBlobs, reserveBlobStream } from './blobs/provision.ts';
 import { BlobStreams } from './blobs/streams.ts';
 import { PoolStreams } from './pool-streams.ts';
-import { OVERHEAD_BYTES, StreamView } from './stream-state.ts';
+import type { OwnPool, ShardStreams } from './shard-streams.ts';
+import { mayDefer, openShards, unopenedShards, withoutDefaultPool } from './shard-streams.ts';
+import type { StreamView } from './stream-state.ts';
+import { OVERHEAD_BYTES } from './stream-state.ts';
 import type { StreamsPlan } from './provision.ts';
-import { generationOf, restoreLimit, extendLimit, existingSettings, openStreams } from './provision.ts';
+import { restoreLimit, extendLimit, existingSettings, mixedGenerations } from './provision.ts';
 import type {
   Append,
   Durability,
@@ -48,10 +53,14 @@ export interface JetStreamLogOptions extends StreamsPlan, NatsAccess {
   readonly sync: 'interval' | 'always';
   /** Default: no pool has a residency. */
   readonly pools?: PoolLocator;
+  /** Default: the streams of every pool must open. */
+  readonly ownPool?: OwnPool;
 }
 
 /** Attempts to open the log while NATS is reachable but does not respond. Each takes a few seconds. */
 const ATTEMPTS = 4;
+/** Milliseconds between attempts to open the streams of a pool whose servers are down. */
+const REOPEN_MS = 2000;
 /** NATS counts headers as part of the payload. Ours are much smaller than this. */
 const HEADER_BYTES = 1024;
 /** Milliseconds between checks for overdue PubAcks, silent consumers and due purges. */
@@ -135,15 +144,15 @@ export class JetStreamLog implements Log {
       checkServer(writing.nats);
       const versions = new ServerVersions(options, writing.nats);
       await versions.warnIfOutdated(options.replicas);
-      const streams = await withRetry(() => openStreams(writing.jsm, options, versions.checkReplication));
+      const streams = await openDefaultPool(writing.jsm, options, versions.checkReplication);
       const following = await link(options, `${options.name} (reading)`, 'reading');
       links.push(following);
       const replaying = await link(options, `${options.name} (replaying)`, 'replaying');
       links.push(replaying);
       const hasBlobs = await permitsBlobs(replaying, options, options.logger);
       const log = new JetStreamLog(options, { writing, following, replaying }, streams, hasBlobs);
-      await withRetry(() => log.findOwners());
       await log.prepare();
+      if (streams.deferred) void log.openLater(streams.deferred.pool);
       return log;
     } catch (error) {
       const fault = fromOpenError(error, 'opening the log', links[0]?.nats.info);
@@ -159,11 +168,11 @@ export class JetStreamLog implements Log {
       following,
       replaying,
     }: Readonly<Record<'writing' | 'following' | 'replaying', JetStreamConnection>>,
-    streams: readonly StreamInfo[],
+    { generation, views, deferred }: ShardStreams,
     hasBlobs: boolean,
   ) {
     this.options = options;
-    this.generation = generationOf(streams[0]) ?? options.generation;
+    this.generation = generation;
     this.durability = durabilityOf(options);
     this.copies = options.replicas;
     this.truncateEveryMs = options.storage === 'file' ? PURGE_EVERY_MS : undefined;
@@ -174,7 +183,7 @@ export class JetStreamLog implements Log {
     this.replaying = replaying;
     this.maxBytes = options.maxBytesPerShard > 0 ? options.maxBytesPerShard : Infinity;
     this.account = new AccountUsage(writing.jsm, options.storage, options.replicas);
-    this.streams = streams.map((info, shard) => new StreamView(options.prefix, shard, info));
+    this.streams = [...views];
     const { clock, logger, account, maxBytes, flushedMs } = this;
     // Blobs share the connection of the other bulk transfers, so that they delay neither appends nor deliveries.
     const blobStreams = new BlobStreams(
@@ -186,7 +195,7 @@ export class JetStreamLog implements Log {
     this.blobs = hasBlobs
       ? new JetStreamBlobs({ streams: blobStreams, clock, logger, account, maxBytes, flushedMs })
       : undefined;
-    this.poolStreams = new PoolStreams(writing, options);
+    this.poolStreams = new PoolStreams(writing, options, deferred?.reachableShard);
     this.appender = new Appender({
       ...writing,
       clock: options.clock,
@@ -214,21 +223,48 @@ export class JetStreamLog implements Log {
   }
 
   addPool(pool: Pool, done: (error: HubError | undefined) => void): void {
-    void this.open(pool).then(
+    void this.add(pool).then(
       () => done(undefined),
       (error: unknown) => done(fromNatsError(error, `opening the logs of the pool ${pool.name}`)),
     );
   }
 
-  private async open(pool: Pool): Promise<void> {
+  private async add(pool: Pool): Promise<void> {
+    const { prefix, ownPool } = this.options;
+    const views = await this.open(pool).catch((error: unknown) => {
+      if (!mayDefer(pool.name, ownPool, error)) throw error;
+    });
+    if (this.shards !== pool.first) throw new RangeError(`the pool ${pool.name} is not the next one`);
+    this.streams.push(...(views ?? unopenedShards(prefix, pool)));
+    if (!views) void this.openLater(pool);
+  }
+
+  private async open(pool: Pool): Promise<readonly StreamView[]> {
     const { writing, options, generation } = this;
     // No version check: it ran before the pool was registered, and from then on every broker needs the streams.
-    const plan = { ...options, generation, pool, shards: pool.shards, tags: pool.residency?.tags };
-    const infos = await openStreams(writing.jsm, plan);
-    const streams = infos.map((info, index) => new StreamView(options.prefix, pool.first + index, info));
-    await Promise.all(streams.map((stream) => this.findOwner(stream)));
-    if (this.shards !== pool.first) throw new RangeError(`the pool ${pool.name} is not the next one`);
-    this.streams.push(...streams);
+    const plan = { ...options, generation, shards: pool.shards, tags: pool.residency?.tags };
+    const opened = await openShards(writing.jsm, pool.name === DEFAULT_POOL ? plan : { ...plan, pool });
+    if (opened.generation !== generation) throw mixedGenerations(plan);
+    this.logger.info({ pool: pool.name, shards: pool.shards }, 'opened the logs of a pool');
+    return opened.views;
+  }
+
+  /** Replaces the unopened views of a pool when its servers are back. They have no readers, because only owners read. */
+  private async openLater(pool: Pool): Promise<void> {
+    const warning = 'could not open the logs of a pool; its tasks are refused until that succeeds';
+    let logged: string | undefined;
+    this.logger.warn({ pool: pool.name }, warning);
+    while (!this.closed.signal.aborted) {
+      try {
+        this.streams.splice(pool.first, pool.shards, ...(await this.open(pool)));
+        return;
+      } catch (error) {
+        const { code, message } = fromNatsError(error, 'opening');
+        if (code !== 'unavailable' && message !== logged && !this.closing)
+          this.logger.error({ pool: pool.name, error: (logged = message) }, warning);
+      }
+      await sleep(this.clock, REOPEN_MS, this.closed.signal);
+    }
   }
 
   async relocate(pool: Pool, isOwnUpload: (upload: BlobInfo) => Promise<boolean>): Promise<boolean> {
@@ -241,7 +277,7 @@ export class JetStreamLog implements Log {
     // JetStream checks `expectedOwner`, so skip the local check.
     const refused = this.closing
       ? logClosedError()
-      : checkAppend(append, append.expectedOwner ?? 0, MAX_RECORD_BYTES - HEADER_BYTES);
+      : (stream.refusal ?? checkAppend(append, append.expectedOwner ?? 0, MAX_RECORD_BYTES - HEADER_BYTES));
     if (refused !== undefined) {
       this.clock.soon(() => done(refused, 0));
       return;
@@ -437,10 +473,6 @@ export class JetStreamLog implements Log {
     await Promise.all(links.map(({ nats }) => nats.close()));
   }
 
-  private async findOwners(): Promise<void> {
-    await Promise.all(this.streams.map((stream) => this.findOwner(stream)));
-  }
-
   private async prepare(): Promise<void> {
     await this.appender.probe(this.stream(0));
     await this.account.refresh(this.clock.now());
@@ -466,14 +498,6 @@ export class JetStreamLog implements Log {
       });
     }
     this.scheduleCheck();
-  }
-
-  private async findOwner({ name, subjects, index }: StreamView): Promise<void> {
-    try {
-      index.owner = (await this.writing.jsm.streams.getMessage(name, { last_by_subj: subjects.owner })).seq;
-    } catch (error) {
-      if (apiCode(error) !== API.noMessage) throw fromNatsError(error, `reading the stream ${name}`);
-    }
   }
 
   private async purge(stream: StreamView, step: Truncation): Promise<void> {
@@ -554,6 +578,22 @@ export class JetStreamLog implements Log {
     const stream = this.streams[shard];
     if (stream === undefined) throw new RangeError(`shard ${shard} of ${this.shards}`);
     return stream;
+  }
+}
+
+async function openDefaultPool(
+  jsm: JetStreamManager,
+  options: JetStreamLogOptions,
+  checkReplication: ReplicationCheck,
+): Promise<ShardStreams> {
+  const { ownPool } = options;
+  try {
+    return await withRetry(() => openShards(jsm, options, checkReplication));
+  } catch (error) {
+    const streams =
+      mayDefer(DEFAULT_POOL, ownPool, error) && (await withoutDefaultPool(jsm, options, ownPool));
+    if (!streams) throw error;
+    return streams;
   }
 }
 

@@ -15,16 +15,19 @@ import type { JetStreamConnection } from './reader.ts';
 export class PoolStreams {
   readonly #link: JetStreamConnection;
   readonly #options: StreamsPlan & NatsAccess;
+  readonly #reachableShard: number;
 
-  constructor(link: JetStreamConnection, options: StreamsPlan & NatsAccess) {
+  /** @param reachableShard a shard whose stream has answered */
+  constructor(link: JetStreamConnection, options: StreamsPlan & NatsAccess, reachableShard = 0) {
+    this.#reachableShard = reachableShard;
     this.#link = link;
     this.#options = options;
   }
 
   /** Rejects with `precondition` if this NATS would ignore the pool's tags. */
   async checkSupport(pool: Pick<Pool, 'name' | 'residency'>): Promise<void> {
-    const first = await findStream(this.#link.jsm, streamName(this.#options.prefix, 0));
-    if (first) requireCluster(first, placementOf(pool));
+    const stream = await findStream(this.#link.jsm, streamName(this.#options.prefix, this.#reachableShard));
+    if (stream) requireCluster(stream, placementOf(pool));
   }
 
   /**

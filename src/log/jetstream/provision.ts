@@ -242,8 +242,12 @@ async function createStream(
 }
 
 function checkGeneration(info: StreamInfo, plan: StreamsPlan, generation: string): void {
-  if (generationOf(info) === generation) return;
-  throw refused(plan, 'its streams belong to different generations; restore all of them from one backup');
+  if (generationOf(info) !== generation) throw mixedGenerations(plan);
+}
+
+/** The error for streams that belong to different logs. */
+export function mixedGenerations(plan: StreamsPlan): HubError {
+  return refused(plan, 'its streams belong to different generations; restore all of them from one backup');
 }
 
 /** Checks that an existing stream has the planned shard count, pool and record format. */

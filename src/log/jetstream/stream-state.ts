@@ -1,4 +1,5 @@
 import type { StreamInfo } from 'nats';
+import { HubError } from '../../std/errors.ts';
 import { RecordIndex } from '../file/record-index.ts';
 import type { PurgeStep } from './purger.ts';
 import { STEP_BYTES } from './purger.ts';
@@ -15,6 +16,8 @@ export const OVERHEAD_BYTES = 160;
 export class StreamView {
   readonly name: string;
   readonly subjects: Readonly<Record<Subject, string>>;
+  /** The error for appends, if the stream could not be opened, and so has not been checked. */
+  readonly refusal: HubError | undefined;
   /** The lengths of records that this process appended or read. */
   readonly index: RecordIndex;
   /** The size that NATS last reported, plus what this process has appended since. */
@@ -24,7 +27,7 @@ export class StreamView {
   readonly lastDelivered: { last: DeliveredRecord | undefined } = { last: undefined };
   /** The number of server failures so far when a reader last delivered a record. */
   failuresAtDelivery = 0;
-  replication: Replication = { available: true, behind: 0, lag: 0 };
+  replication: Replication;
   /** The last sequence number that the leader reported. */
   private lastSequence = 0;
   /** The total bytes that appends have added to `stored`. */
@@ -32,7 +35,11 @@ export class StreamView {
   /** Owner records that are stored, but that some reader has not delivered yet. */
   private unread: { readonly sequence: number; readonly done: AppendDone }[] = [];
 
-  constructor(prefix: string, shard: number, { state }: StreamInfo) {
+  /** @param info of the open stream, or else the {@link refusal} */
+  constructor(prefix: string, shard: number, info: StreamInfo | HubError) {
+    const state = info instanceof HubError ? { first_seq: 0, last_seq: 0, bytes: 0 } : info.state;
+    this.refusal = info instanceof HubError ? info : undefined;
+    this.replication = { available: !this.refusal, behind: 0, lag: 0 };
     this.name = streamName(prefix, shard);
     this.subjects = { tasks: tasksSubject(prefix, shard), owner: ownerSubject(prefix, shard) };
     // A stream that has never held a record reports 0 as its first sequence number.
