@@ -19,7 +19,16 @@ export async function messagesWith(text: string, servers: readonly NatsServer[])
   for (const { config, state } of await streamsOf(await nats.jetstreamManager())) {
     if (state.messages === 0) continue;
     const consumer = await nats.jetstream().consumers.get(config.name);
-    for await (const { subject, headers, data, seq, info } of await consumer.consume()) {
+    const messages = await consumer.consume();
+    let received = 0;
+    // The remaining messages may be deleted meanwhile, and then none marks the end.
+    const stopIfIdle = async () => {
+      const { num_pending: pending, delivered } = await consumer.info();
+      if (pending === 0 && delivered.consumer_seq === received) messages.stop();
+    };
+    using _idleCheck = setInterval(() => void stopIfIdle().catch(() => {}), 1000);
+    for await (const { subject, headers, data, seq, info } of messages) {
+      received = info.deliverySequence;
       if (Buffer.from(data).includes(text) || JSON.stringify([subject, ...(headers ?? [])]).includes(text))
         found.push(`${config.name} ${seq}`);
       if (info.pending === 0 || seq >= state.last_seq) break;
