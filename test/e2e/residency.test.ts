@@ -15,6 +15,7 @@ import { TestBroker } from '../support/brokers/broker.ts';
 import { TestCluster } from '../support/brokers/cluster.ts';
 import { TestTerminal } from '../support/brokers/terminal.ts';
 import { WebhookReceiver, webhookSecret } from '../support/clients/webhook-receiver.ts';
+import { messagesWith } from '../support/erasure/nats-search.ts';
 import { until } from '../support/inbox.ts';
 import { eventually } from '../support/nats/fixtures.ts';
 import { Regions } from '../support/nats/regions.ts';
@@ -43,6 +44,7 @@ beforeAll(async () => {
     data: { log: 'jetstream', cacheBytes: '3MiB' },
     // The largest tasks leave 1 MiB of a record for events, so a longer journal is sealed.
     limits: { taskBytes: '6MiB', shardStreamBytes: '8MiB' },
+    retention: { payloadGraceMs: '10s' },
     webhooks: { allow: [receiver.origin], secrets: [webhookSecret()] },
   });
   await regions.withoutEu(async () => {
@@ -60,8 +62,8 @@ afterAll(async () => {
   receiver.close();
 });
 
-async function hubOf(agent: string): Promise<Hub> {
-  const hub = await connect({ address: `127.0.0.1:${gateway.embedded.grpcPort}`, agent, logger: silent });
+async function hubOf(agent: string, broker = gateway): Promise<Hub> {
+  const hub = await connect({ address: `127.0.0.1:${broker.embedded.grpcPort}`, agent, logger: silent });
   hubs.push(hub);
   return hub;
 }
@@ -273,6 +275,104 @@ test('only the headers of a confined pool leave its servers, and a task whose re
   expect(kept.text()).toBe(marked.mark('result'));
   const rerun = await fetch(`${tasksUrl('root@confined')}/tree/rerun`, { method: 'POST' });
   expect([rerun.status, await rerun.text()]).toEqual([409, expect.stringContaining('cluster.poolPayloads')]);
+});
+
+test('an erasure through a broker of another pool removes tasks of a tagged and confined pool, and keeps the others', async () => {
+  await addPool('erasing', { poolTags: 'eu', poolPayloads: 'confined', poolShards: '1' });
+  const [hub, { mark }] = [await hubOf('client@erasing'), markers()];
+  const bulk = (user: string, kind: string, bytes: number) => Buffer.alloc(bytes, `${mark(user)} ${kind} `);
+  const [backlog, echo] = ['queue@erasing', 'echo@erasing'];
+  const payloadOf = (user: string, id: string) => bulk(user, id, (id === 'upload' ? 1500 : 128) * KIB);
+  const ids = ['upload', ...Array.from({ length: 16 }, (_, index) => `offloaded-${index}`)];
+  const ended = (user: string) => ({
+    to: echo,
+    id: `${user}-ended`,
+    headers: { user: mark(user) },
+    payload: upload(bulk(user, 'ended', 300 * KIB)),
+    keepResult: true,
+    retain: true,
+  });
+  await hub.work(echo, async (task, { emit }) => {
+    const payload = await buffer(task.open());
+    await emit(payload.subarray(0, 100).toString());
+    return upload(payload);
+  });
+  // The tasks of both users alternate, so that they share packs.
+  for (const id of ids)
+    for (const user of ['erased', 'kept']) {
+      const payload = id === 'upload' ? upload(payloadOf(user, id)) : payloadOf(user, id);
+      await hub.publish({
+        to: backlog,
+        id: `${user}-${id}`,
+        headers: { user: mark(user) },
+        payload,
+        requester: '',
+      });
+    }
+  for (const user of ['erased', 'kept']) await hub.request(ended(user));
+  const erasedMessages = () => messagesWith(mark('erased'), regions.us);
+  for (const kind of ['upload', 'offloaded-0', 'ended'])
+    await until(() => regions.search(`${mark('erased')} ${kind}`).eu.includes('t-blobs-erasing'));
+  await until(async () => (await erasedMessages()).some((found) => found.startsWith('t-summaries')));
+
+  const erasure = await hub.erase({ header: { name: 'user', value: mark('erased') } }, { until: 'done' });
+
+  expect(erasure).toMatchObject({ state: 'done', tasks: ids.length + 1 });
+  expect(await erasedMessages()).toEqual([]);
+  const kept = await hub.request({ to: echo, id: 'kept-ended', keepResult: true });
+  expect((await buffer(kept.open())).equals(bulk('kept', 'ended', 300 * KIB))).toBe(true);
+  const intact: Record<string, boolean> = {};
+  await hub.work(backlog, async (task) => {
+    intact[task.id] = (await buffer(task.open())).equals(payloadOf('kept', task.id.replace('kept-', '')));
+  });
+  await until(() => Object.keys(intact).length >= ids.length);
+  expect(intact).toEqual(Object.fromEntries(ids.map((id) => [`kept-${id}`, true])));
+});
+
+test('a broker starts and serves its pool while the servers of other pools are down, and reaches them when they return', async () => {
+  const outage = new TestCluster(regions.us[0]!, {
+    nats: natsOf('outage'),
+    shards: 1,
+    cluster: { poolShards: 1 },
+  });
+  await using cleanup = new AsyncDisposableStack();
+  cleanup.defer(() => outage.remove());
+  // The streams that all pools share are created in `us`.
+  const first = await regions.withoutEu(() => outage.add({ pool: 'before', poolTags: 'us' }));
+  const moved = await addBroker('default', { poolTags: 'eu' }, outage);
+  await outage.add({ pool: 'east', poolTags: 'eu' });
+  await until(() => moved.logged(IN_PLACE));
+  const former = await outage.add({ pool: 'west', poolTags: 'us' });
+  const rules = ['east', 'west'].map((pool) => ({ region: pool, pool }));
+  await former.call(Admin.method.setPlacement, writeRules({ version: 0, defaultPool: 'default', rules }));
+  const publish = async (broker: TestBroker, to: string, id: string) =>
+    (await broker.call(Broker.method.publish, { tasks: [{ to, id }] })).ack!.refused.map(
+      ({ message }) => message,
+    );
+  await until(() => former.broker.shardMap.layout.rules.version > 0);
+  expect(await publish(former, 'ocr@west', 'earlier')).toEqual([]);
+  await Promise.all([first.stop(), former.stop()]);
+  const others = { default: 'ocr', east: 'ocr@east' };
+
+  const hub = await regions.withoutEu(async () => {
+    const { broker } = await addBroker('west', { poolTags: 'us' }, outage);
+    const hub = cleanup.adopt(await hubOf('client@west', broker), (one) => one.close({ graceMs: 0 }));
+    const received: string[] = [];
+    await hub.work('ocr@west', ({ id }) => void received.push(id));
+    // With another generation, the broker would not recognize the id.
+    expect(await publish(broker, 'ocr@west', 'earlier')).toEqual([]);
+    await hub.request({ to: 'ocr@west', id: 'during' });
+    expect(received).toEqual(['earlier', 'during']);
+    expect(await Promise.all(Object.values(others).map((to) => publish(broker, to, 'refused')))).toEqual(
+      Object.keys(others).map((pool) => [expect.stringContaining(`the NATS servers of the pool ${pool}`)]),
+    );
+    return hub;
+  });
+
+  for (const to of Object.values(others)) {
+    await hub.work(to, ({ id }) => id);
+    expect((await hub.request({ to, id: 'after' })).text()).toBe('after');
+  }
 });
 
 test.concurrent(
