@@ -6,8 +6,10 @@ export const LONG_SUITES = [
   'test/chaos/nats-leaks.test.ts',
   'test/chaos/replicas.test.ts',
   'test/chaos/sessions.test.ts',
+  'test/integration/project/packages.test.ts',
   'test/operator/kube/faults.test.ts',
   'test/operator/operator.test.ts',
+  'test/release/history-rollback.test.ts',
 ];
 
 // The tests start hundreds of Node processes, and most of a start is compilation.

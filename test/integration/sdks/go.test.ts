@@ -1,44 +1,4 @@
-/** Runs the Go SDK's tests in packages/go, and reports each as a Jest test. */
-import { spawn, spawnSync } from 'node:child_process';
-import { once } from 'node:events';
-import { createInterface } from 'node:readline';
-import { describe, test } from '@jest/globals';
+/** test/e2e/go-race.test.ts runs the same tests with the race detector. */
+import { describeGoTests } from '../../support/clients/go-tests.ts';
 
-/** The fields of a `go test -json` line that are used here. */
-interface Event {
-  readonly Action: string;
-  readonly Test?: string;
-  readonly Output?: string;
-}
-
-const cgo = spawnSync('go', ['env', 'CGO_ENABLED']).stdout?.toString().trim();
-const race = cgo === '1' ? ['-race'] : [];
-const passed = new Map<string, boolean>();
-let output = '';
-// Disable Go's test cache, which does not know that the results depend on the broker.
-const flags = ['-json', '-count=1', '-timeout=10m', ...race];
-const run = spawn('go', ['-C', 'packages/go', 'test', ...flags, './...']);
-const closed = once(run, 'close');
-run.stderr.on('data', (text) => (output += String(text)));
-for await (const line of createInterface(run.stdout)) {
-  const { Action, Test, Output = '' } = JSON.parse(line) as Event;
-  output += Output;
-  // A test that never ends counts as failed.
-  if (Test !== undefined && !Test.includes('/') && /^(run|pass)$/.test(Action))
-    passed.set(Test, Action === 'pass');
-}
-
-const [exitCode] = (await closed) as [number | null];
-
-describe('the Go SDK', () => {
-  test('the Go tests compile and run', () => {
-    // A failure outside of any test, such as a data race at the end, shows only in the exit code.
-    const hasFailedTest = [...passed.values()].includes(false);
-    if (passed.size === 0 || (exitCode !== 0 && !hasFailedTest)) throw new Error(output);
-  });
-  for (const [name, isPassed] of passed) {
-    test(name, () => {
-      if (!isPassed) throw new Error(output);
-    });
-  }
-});
+await describeGoTests();

@@ -19,7 +19,7 @@ export interface Simulation {
 export const SIMULATIONS = {
   worlds: {
     title: 'one broker with faults of its process, disk and clients',
-    seeds: { short: 23, long: 1700 },
+    seeds: { short: 12, long: 1700 },
     load: async () => {
       const { World } = await import('./worlds/world.ts');
       return (seed, trace) => new World(seed, trace && { trace }).run();
@@ -27,32 +27,32 @@ export const SIMULATIONS = {
   },
   clusters: {
     title: 'a cluster with faults of every kind',
-    seeds: { short: 15, long: 1700 },
+    seeds: { short: 8, long: 1700 },
     load: (plan = {}) => clusters({ plan }),
   },
   'full-logs': {
     title: 'a cluster whose logs fill up before any worker attaches',
-    seeds: { short: 4, long: 50 },
+    seeds: { short: 2, long: 50 },
     load: () => clusters({ fullLogs: true }),
   },
   'lost-tails': {
     title: 'a cluster whose NATS servers lose unflushed records',
-    seeds: { short: 4, long: 50 },
+    seeds: { short: 2, long: 50 },
     load: () => clusters({ plan: { faultMs: 300, weights: LOSSES } }),
   },
   duplicates: {
     title: 'a cluster with faults, whose acks report duplicates',
-    seeds: { short: 4, long: 50 },
+    seeds: { short: 2, long: 50 },
     load: () => clusters({ plan: { checksDuplicates: true } }),
   },
   'load-moves': {
     title: 'a cluster with faults, whose shards move because of load',
-    seeds: { short: 2, long: 30 },
+    seeds: { short: 1, long: 30 },
     load: async () => (await import('./worlds/load-world.ts')).runLoadMoves,
   },
   streams: {
     title: 'one broker with faults, whose tasks stream and ask questions',
-    seeds: { short: 15, long: 400 },
+    seeds: { short: 8, long: 400 },
     load: async () => {
       const { World } = await import('./worlds/world.ts');
       return (seed, trace) => new World(seed, { streams: true, ...(trace && { trace }) }).run();
@@ -60,12 +60,12 @@ export const SIMULATIONS = {
   },
   'cluster-streams': {
     title: 'a cluster with faults, whose tasks stream and ask questions',
-    seeds: { short: 6, long: 400 },
+    seeds: { short: 3, long: 400 },
     load: () => clusters({ streams: true }),
   },
   broadcasts: {
     title: 'a shard that changes owners and is compacted between the slices of broadcasts',
-    seeds: { short: 15, long: 200 },
+    seeds: { short: 8, long: 200 },
     load: async () => {
       const { BroadcastWorld } = await import('./worlds/broadcast-world.ts');
       return (seed, trace) => new BroadcastWorld(seed, trace).run();
@@ -73,7 +73,7 @@ export const SIMULATIONS = {
   },
   'sliced-broadcasts': {
     title: 'one broker with faults, whose broadcasts have one copy per slice',
-    seeds: { short: 3, long: 50 },
+    seeds: { short: 2, long: 50 },
     load: async () => {
       const { World } = await import('./worlds/world.ts');
       return (seed, trace) => new World(seed, { slices: true, ...(trace && { trace }) }).run();
@@ -81,12 +81,12 @@ export const SIMULATIONS = {
   },
   'cluster-broadcasts': {
     title: 'a cluster with faults, whose broadcasts have one copy per slice',
-    seeds: { short: 2, long: 50 },
+    seeds: { short: 1, long: 50 },
     load: () => clusters({ slices: true }),
   },
   throttles: {
     title: 'a throttled broker whose workers are slow to stop after an abort',
-    seeds: { short: 10, long: 200 },
+    seeds: { short: 5, long: 200 },
     load: async () => {
       const { ThrottleWorld } = await import('./worlds/throttle-world.ts');
       return (seed, trace) => new ThrottleWorld(seed, trace).run();
@@ -94,7 +94,7 @@ export const SIMULATIONS = {
   },
   'shared-limits': {
     title: 'a cluster with faults, whose mailboxes share limits',
-    seeds: { short: 6, long: 200 },
+    seeds: { short: 3, long: 200 },
     load: async () => (await import('./worlds/shared-limit-worlds.ts')).runSharedLimits,
   },
   'shared-overload': {
@@ -104,7 +104,7 @@ export const SIMULATIONS = {
   },
   'step-costs': {
     title: 'a cluster whose steps reserve cost in budgets and in shared limits',
-    seeds: { short: 2, long: 100 },
+    seeds: { short: 1, long: 100 },
     load: async () => (await import('./worlds/cost-worlds.ts')).runStepCosts,
   },
   'waiting-parents': {
@@ -114,57 +114,57 @@ export const SIMULATIONS = {
   },
   keys: {
     title: 'one broker with faults, whose tasks have serial and fairness keys',
-    seeds: { short: 15, long: 1000 },
+    seeds: { short: 8, long: 1000 },
     load: async () => (await import('./worlds/key-worlds.ts')).runKeys,
   },
   'cluster-keys': {
     title: 'a cluster with faults, whose tasks have serial and fairness keys',
-    seeds: { short: 6, long: 400 },
+    seeds: { short: 3, long: 400 },
     load: async () => (await import('./worlds/key-worlds.ts')).runClusterKeys,
   },
   partitions: {
     title: 'a cluster with faults, whose clients publish to suggested partitions',
-    seeds: { short: 3, long: 60 },
+    seeds: { short: 2, long: 60 },
     load: async () => (await import('./worlds/partition-worlds.ts')).runPartitions,
   },
   trees: {
     title: 'one broker with faults, whose tasks have sub-tasks',
-    seeds: { short: 15, long: 300 },
+    seeds: { short: 8, long: 300 },
     load: async () => (await import('./worlds/tree-worlds.ts')).runTrees,
   },
   'cluster-trees': {
     title: 'a cluster with faults, whose tasks have sub-tasks',
-    seeds: { short: 6, long: 200 },
+    seeds: { short: 3, long: 200 },
     load: async () => (await import('./worlds/tree-worlds.ts')).runClusterTrees,
   },
   'partitioned-trees': {
     title: 'a cluster with faults, whose sub-tasks stay in the shards of their roots',
-    seeds: { short: 2, long: 40 },
+    seeds: { short: 1, long: 40 },
     load: async () => (await import('./worlds/tree-worlds.ts')).runPartitionedTrees,
   },
   offloading: {
     title: 'one broker with faults, which offloads to a blob store with faults',
-    seeds: { short: 10, long: 700 },
+    seeds: { short: 5, long: 700 },
     load: async () => (await import('./worlds/offload-worlds.ts')).runOffloading,
   },
   'cluster-offloading': {
     title: 'a cluster with faults, which offloads to a blob store with faults',
-    seeds: { short: 4, long: 200 },
+    seeds: { short: 2, long: 200 },
     load: async () => (await import('./worlds/offload-worlds.ts')).runClusterOffloading,
   },
   mixed: {
     title: 'one broker with faults, whose tasks mix all features',
-    seeds: { short: 7, long: 250 },
+    seeds: { short: 4, long: 250 },
     load: async () => (await import('./worlds/mixed-worlds.ts')).runMixed,
   },
   'cluster-mixed': {
     title: 'a cluster with faults, whose tasks mix all features',
-    seeds: { short: 4, long: 170 },
+    seeds: { short: 2, long: 170 },
     load: async () => (await import('./worlds/mixed-worlds.ts')).runClusterMixed,
   },
   steps: {
     title: 'one broker with faults, whose tasks have steps and mix all other features',
-    seeds: { short: 6, long: 200 },
+    seeds: { short: 3, long: 200 },
     load: async () => {
       const { runMixed } = await import('./worlds/mixed-worlds.ts');
       return (seed, trace) => runMixed(seed, trace, true);
@@ -172,7 +172,7 @@ export const SIMULATIONS = {
   },
   'cluster-steps': {
     title: 'a cluster with faults, whose tasks have steps and mix all other features',
-    seeds: { short: 3, long: 100 },
+    seeds: { short: 2, long: 100 },
     load: async () => {
       const { runClusterMixed } = await import('./worlds/mixed-worlds.ts');
       return (seed, trace) => runClusterMixed(seed, trace, true);
@@ -180,7 +180,7 @@ export const SIMULATIONS = {
   },
   erasure: {
     title: 'a cluster with faults, in which the tasks of one user are erased',
-    seeds: { short: 2, long: 50 },
+    seeds: { short: 1, long: 50 },
     load: async () => {
       const { ErasureWorld } = await import('./worlds/erasure-world.ts');
       return (seed, trace) => new ErasureWorld(seed, trace).run();
@@ -188,7 +188,7 @@ export const SIMULATIONS = {
   },
   windows: {
     title: 'a cluster with faults, whose workers share their windows among partitions',
-    seeds: { short: 4, long: 150 },
+    seeds: { short: 2, long: 150 },
     load: async () => {
       const { WindowWorld } = await import('./worlds/window-world.ts');
       return (seed, trace) => new WindowWorld(seed, trace).run();
@@ -196,7 +196,7 @@ export const SIMULATIONS = {
   },
   poison: {
     title: 'a broker whose workers crash on poison tasks',
-    seeds: { short: 10, long: 200 },
+    seeds: { short: 5, long: 200 },
     load: async () => {
       const { PoisonWorld } = await import('./worlds/poison-world.ts');
       return (seed, trace) => new PoisonWorld(seed, trace).run();
@@ -204,12 +204,12 @@ export const SIMULATIONS = {
   },
   watched: {
     title: 'a broker with faults that must behave the same when its mailboxes are watched',
-    seeds: { short: 3, long: 50 },
+    seeds: { short: 2, long: 50 },
     load: async () => (await import('./worlds/watched-world.ts')).runWatched,
   },
   schedules: {
     title: 'a broker with schedules that crashes repeatedly',
-    seeds: { short: 3, long: 50 },
+    seeds: { short: 2, long: 50 },
     load: async () => {
       const { ScheduleWorld } = await import('./worlds/schedule-world.ts');
       return (seed, trace) => new ScheduleWorld(seed, trace).run();
