@@ -1,4 +1,4 @@
-import type { JetStreamManager, NatsConnection } from 'nats';
+import type { NatsConnection } from 'nats';
 import type { Clock, Timer } from '../../std/clock.ts';
 import { sleep } from '../../std/clock.ts';
 import { PoolLocator } from '../../core/placement/pool-locator.ts';
@@ -13,7 +13,6 @@ import { type Appended, Appender } from './appender.ts';
 import type { NatsAccess, NatsRole } from '../../nats/connection.ts';
 import { connectNats, inboxOf, watchConnection } from '../../nats/connection.ts';
 import { fromNatsError, fromOpenError } from '../../nats/errors.ts';
-import type { ReplicationCheck } from '../../nats/versions.ts';
 import { ServerVersions } from '../../nats/versions.ts';
 import type { DeliveredRecord, JetStreamConnection } from './reader.ts';
 import { isStored, StreamReader, WINDOW_BYTES } from './reader.ts';
@@ -25,7 +24,7 @@ import { permitsBlobs, reserveBlobStream } from './blobs/provision.ts';
 import { BlobStreams } from './blobs/streams.ts';
 import { PoolStreams } from './pool-streams.ts';
 import type { OwnPool, ShardStreams } from './shard-streams.ts';
-import { mayDefer, openShards, unopenedShards, withoutDefaultPool } from './shard-streams.ts';
+import { mayDefer, openDefaultPool, openShards, unopenedShards } from './shard-streams.ts';
 import type { StreamView } from './stream-state.ts';
 import { OVERHEAD_BYTES } from './stream-state.ts';
 import type { StreamsPlan } from './provision.ts';
@@ -57,8 +56,6 @@ export interface JetStreamLogOptions extends StreamsPlan, NatsAccess {
   readonly ownPool?: OwnPool;
 }
 
-/** Attempts to open the log while NATS is reachable but does not respond. Each takes a few seconds. */
-const ATTEMPTS = 4;
 /** Milliseconds between attempts to open the streams of a pool whose servers are down. */
 const REOPEN_MS = 2000;
 /** NATS counts headers as part of the payload. Ours are much smaller than this. */
@@ -144,7 +141,7 @@ export class JetStreamLog implements Log {
       checkServer(writing.nats);
       const versions = new ServerVersions(options, writing.nats);
       await versions.warnIfOutdated(options.replicas);
-      const streams = await openDefaultPool(writing.jsm, options, versions.checkReplication);
+      const streams = await openDefaultPool(writing.jsm, options, options.ownPool, versions.checkReplication);
       const following = await link(options, `${options.name} (reading)`, 'reading');
       links.push(following);
       const replaying = await link(options, `${options.name} (replaying)`, 'replaying');
@@ -578,34 +575,6 @@ export class JetStreamLog implements Log {
     const stream = this.streams[shard];
     if (stream === undefined) throw new RangeError(`shard ${shard} of ${this.shards}`);
     return stream;
-  }
-}
-
-async function openDefaultPool(
-  jsm: JetStreamManager,
-  options: JetStreamLogOptions,
-  checkReplication: ReplicationCheck,
-): Promise<ShardStreams> {
-  const { ownPool } = options;
-  try {
-    return await withRetry(() => openShards(jsm, options, checkReplication));
-  } catch (error) {
-    const streams =
-      mayDefer(DEFAULT_POOL, ownPool, error) && (await withoutDefaultPool(jsm, options, ownPool));
-    if (!streams) throw error;
-    return streams;
-  }
-}
-
-/** Retries while the servers don't respond. Streams that were just created have no leader yet. */
-async function withRetry<T>(run: () => Promise<T>): Promise<T> {
-  for (let attempt = 1; ; attempt++) {
-    try {
-      return await run();
-    } catch (error) {
-      const fault = fromNatsError(error, 'opening the log');
-      if (fault.code !== 'unavailable' || attempt === ATTEMPTS) throw fault;
-    }
   }
 }
 

@@ -9,6 +9,9 @@ import type { StreamsPlan } from './provision.ts';
 import { generationOf, openStreams, streamName } from './provision.ts';
 import { StreamView } from './stream-state.ts';
 
+/** Attempts to open the log while NATS is reachable but does not respond. Each takes a few seconds. */
+const ATTEMPTS = 4;
+
 /** The only pool whose shards a broker may own. The broker can start while the servers of other pools are down. */
 export interface OwnPool {
   readonly name: string;
@@ -38,6 +41,22 @@ export async function openShards(
   return { generation: generationOf(infos[0]) ?? plan.generation, views };
 }
 
+/** Opens the streams of the default pool. If its servers are down, a broker of another pool gets {@link unopenedShards}. */
+export async function openDefaultPool(
+  jsm: JetStreamManager,
+  plan: StreamsPlan,
+  ownPool: OwnPool | undefined,
+  checkReplication: ReplicationCheck,
+): Promise<ShardStreams> {
+  try {
+    return await withRetry(() => openShards(jsm, plan, checkReplication));
+  } catch (error) {
+    const streams = mayDefer(DEFAULT_POOL, ownPool, error) && (await withoutDefaultPool(jsm, plan, ownPool));
+    if (!streams) throw error;
+    return streams;
+  }
+}
+
 /** Whether a broker goes on without a pool whose streams have failed to open with this error. */
 export function mayDefer(pool: string, own: OwnPool | undefined, error: unknown): own is OwnPool {
   return own !== undefined && own.name !== pool && fromNatsError(error, 'opening').code === 'unavailable';
@@ -54,7 +73,7 @@ export function unopenedShards(prefix: string, { name, first, shards }: Pool): S
  * Replaces {@link openShards} for a default pool whose servers are down. The generation comes from a stream of the broker's own
  * pool. Resolves with `undefined` if there is no such stream, or the plan has another number of shards than the cluster.
  */
-export async function withoutDefaultPool(
+async function withoutDefaultPool(
   jsm: JetStreamManager,
   { prefix, shards }: StreamsPlan,
   { name, findPools }: OwnPool,
@@ -65,6 +84,18 @@ export async function withoutDefaultPool(
   const generation = generationOf(await findStream(jsm, streamName(prefix, own.first)));
   if (generation === undefined) return undefined;
   return { generation, views: unopenedShards(prefix, pool), deferred: { pool, reachableShard: own.first } };
+}
+
+/** Retries while the servers don't respond. Streams that were just created have no leader yet. */
+async function withRetry<T>(run: () => Promise<T>): Promise<T> {
+  for (let attempt = 1; ; attempt++) {
+    try {
+      return await run();
+    } catch (error) {
+      const fault = fromNatsError(error, 'opening the log');
+      if (fault.code !== 'unavailable' || attempt === ATTEMPTS) throw fault;
+    }
+  }
 }
 
 async function findOwner(jsm: JetStreamManager, { name, subjects, index }: StreamView): Promise<void> {
