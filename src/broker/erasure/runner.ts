@@ -70,7 +70,7 @@ export class ErasureRunner {
         () => this.#delete(batch),
       );
     }
-    // A scrub waits until the whole batch has left its state, or the rest of the batch would need another scrub.
+    // A scrub waits until the whole batch has left the state `deleting`, or the rest of the batch would need another scrub.
     const busy = new Set([...this.#running.values()].flat());
     const scrubbing = erasures
       .filter(({ id, state }) => state === 'scrubbing' && !busy.has(id))
@@ -109,8 +109,8 @@ export class ErasureRunner {
   }
 
   /**
-   * The erasures leave their state together. One of them may delete a task before another has recorded it, and then only the
-   * first one finds the descendants of that task.
+   * The erasures of a batch leave the state `deleting` together. If erasure A deletes a task before erasure B has recorded it,
+   * only A finds the descendants of that task, so B must wait for A.
    */
   async #delete(batch: readonly ErasureDocument[]): Promise<void> {
     await allFinished(batch.map(({ id }) => this.#deletionOf(id).run()));
