@@ -84,6 +84,8 @@ def test_a_timeout_ends_only_the_wait_and_takes_a_slot_again(hub, mailbox, is_as
     child = f"{mailbox}-child"
 
     def after_timeout(task):
+        # Without a throttle, the handler continues before the broker knows that it has a slot again.
+        until(lambda: waits_for(hub, mailbox, task.id) != "subtasks")
         cause = waits_for(hub, mailbox, task.id)
         states = [each.state for each in hub.list_tasks(child)]
         hub.work(child, lambda task, job: "late")
