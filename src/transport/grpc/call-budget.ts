@@ -95,9 +95,8 @@ export class CallBudget {
 
   /** Counts a call that ends with a reset. Call it while the stream closes, because Node then forgets its state. */
   end(stream: ServerHttp2Stream): void {
-    const { localClose, remoteClose } = stream.state;
-    // A proxy also resets a call that is answered before its request has ended. Node counts that reset, but hides it.
-    if (stream.rstCode === constants.NGHTTP2_NO_ERROR && localClose === 1 && remoteClose === 1) return;
+    // An answered call does not count, even if its request is incomplete, or refusals would close a proxy's connection.
+    if (stream.rstCode === constants.NGHTTP2_NO_ERROR && stream.state.localClose === 1) return;
     const { clock, reporter } = this.#context;
     if (this.#resets.take(1, clock.elapsed()) > 0 && this.#close())
       reporter.report('resets', this.#address, 'sent GOAWAY to a connection: too many cancelled calls');

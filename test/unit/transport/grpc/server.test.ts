@@ -228,10 +228,11 @@ describe('resets on a shared connection', () => {
     proxy.destroy();
   });
 
-  test('a call that is refused before its request has ended counts, because a proxy resets it', async () => {
+  test('a call that is refused before its request has ended does not count', async () => {
     await using port = await start();
     await Promise.all(Array.from({ length: FREE_RESETS + 1 }, () => outcomeOf(port.echo.open('guarded'))));
-    await until(() => port.goaways.length > 0);
+    await port.echo.roundTrip();
+    expect(port.goaways).toEqual([]);
     expect((await port.finishRunningCall()).status).toBe(status.OK);
   });
 
