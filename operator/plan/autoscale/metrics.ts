@@ -145,23 +145,28 @@ function replicasForShards(
   const { workers = 1 } = pool;
   const balancesLoad = documents.every(({ featureLevel = 0 }) => featureLevel >= LOAD_BALANCING_LEVEL);
   // It would take many brokers, and gain little, to remove the last small shards from beside a large one.
-  const allowed = Math.max(
-    target,
-    LARGEST_SHARD_MARGIN * Math.max(0, ...loads.filter((load) => load <= target)),
-  );
-  const peakLoad = (count: number, ofUnreported = 0): number => {
-    const assumed = loads.map((load, position) => (reports[position] ? load : Math.max(load, ofUnreported)));
-    return busiestLoad({ loads: assumed, owners, brokers: ids, balancesLoad }, count * workers, target);
-  };
-  const peak = peakLoad(current);
+  const allowedLoad = (assumed: readonly number[]): number =>
+    Math.max(target, LARGEST_SHARD_MARGIN * Math.max(0, ...assumed.filter((load) => load <= target)));
+  const peakLoad = (assumed: readonly number[], count: number): number =>
+    busiestLoad({ loads: assumed, owners, brokers: ids, balancesLoad }, count * workers, target);
+
+  const peak = peakLoad(loads, current);
+  const allowed = allowedLoad(loads);
   let replicas = current;
   if (peak > allowed * (1 + tolerance)) {
-    while (replicas < maxBrokers(pool) && peakLoad(replicas) > allowed) replicas++;
-  } else if (peak < allowed * (1 - tolerance)) {
+    while (replicas < maxBrokers(pool) && peakLoad(loads, replicas) > allowed) replicas++;
+    return { peak, replicas };
+  }
+
+  // For a scale-down, a hot shard counts as being at the target. Otherwise its broker would seem to have room.
+  const capped = loads.map((load) => Math.min(load, target));
+  const allowedCapped = allowedLoad(capped);
+  if (peakLoad(capped, current) < allowedCapped * (1 - tolerance)) {
     // Assume that the owners of unreported shards are at the target.
     const unreported = reports.filter((report) => report === undefined).length;
     const each = Math.min(target, (Math.max(1, missing) * workers * target) / unreported);
-    while (replicas > 1 && peakLoad(replicas - 1, each) <= allowed) replicas--;
+    const assumed = capped.map((load, position) => (reports[position] ? load : Math.max(load, each)));
+    while (replicas > 1 && peakLoad(assumed, replicas - 1) <= allowedCapped) replicas--;
   }
   return { peak, replicas };
 }

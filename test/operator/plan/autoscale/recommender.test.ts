@@ -244,6 +244,14 @@ describe('scaling by shard load', () => {
     expect(decision.replicas).toBe(2);
   });
 
+  test.each([950, 1001, 5000])(
+    'keeps the brokers while a shard with %i tasks/s has busy neighbors',
+    (load) => {
+      const loads = [load, ...Array<number>(15).fill(60)];
+      expect(decide({ spec, current: 4, brokers: withShards(4, loads) }).replicas).toBe(4);
+    },
+  );
+
   test('adds brokers to separate hot shards', () => {
     const loads = Array.from({ length: 16 }, (_, number) => (number < 5 ? 5000 : 10));
     const few = decide({ spec, current: 2, brokers: withShards(2, loads) });
@@ -686,10 +694,11 @@ describe('for any input', () => {
           cpu: each.cpu * factor,
           activeAgents: Math.ceil(each.activeAgents * factor),
         }));
-        const less = decideScale({ ...input(given), spec }).recommended;
-        expect(
-          decideScale({ ...input({ ...given, brokers: more }), spec }).recommended,
-        ).toBeGreaterThanOrEqual(less);
+        const before = decideScale({ ...input(given), spec });
+        const after = decideScale({ ...input({ ...given, brokers: more }), spec });
+        // No brokers are added for a hot shard, so a shard that becomes hot may end a scale-up.
+        const atMost = after.hot.length > before.hot.length ? given.current : Infinity;
+        expect(after.recommended).toBeGreaterThanOrEqual(Math.min(before.recommended, atMost));
       }),
     );
   });
