@@ -72,7 +72,7 @@ e2e: ## Run the long suites that make test leaves out, or some of them: make e2e
 	@$(MAKE) --keep-going --jobs=1 e2e-suites $(if $(TESTS),,e2e-types e2e-sim operator-test-oldest)
 	@echo 'All long suites pass.'
 
-e2e-suites: install console chat-page nats-server nginx chromium .tools/bin/nats-server-2.10 prometheus releases release-tools \
+e2e-suites: install console chat-page nats-server nginx chromium .tools/bin/nats-server-2.10 .tools/bin/traefik prometheus releases release-tools \
   .tools/node-20/installed .tools/wheels/built .tools/chat/installed .tools/compare/python/installed $(PYTHON_TOOLS) $(FRAMEWORKS:%=.tools/%/installed) \
   $(ADAPTERS:%=.tools/%/installed) $(KUBE_FOR_TESTS)
 	@$(OWN) exec $(JEST) --config test/e2e/jest.config.js $(TESTS)

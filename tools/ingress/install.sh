@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs what test/kube/expose.test.ts needs: Traefik, as .tools/bin/traefik, and the CRDs of the Gateway API, in
+# Installs what the tests of proxies need: Traefik, as .tools/bin/traefik, and the CRDs of the Gateway API, in
 # .tools/gateway-api.
 set -euo pipefail
 

@@ -93,10 +93,8 @@ export class CallBudget {
     };
   }
 
-  /** Counts a call that ends with a reset. Call it while the stream closes, because Node then forgets its state. */
-  end(stream: ServerHttp2Stream): void {
-    // An answered call does not count, even if its request is incomplete, or refusals would close a proxy's connection.
-    if (stream.rstCode === constants.NGHTTP2_NO_ERROR && stream.state.localClose === 1) return;
+  /** Counts a call that ends with a reset. */
+  countReset(): void {
     const { clock, reporter } = this.#context;
     if (this.#resets.take(1, clock.elapsed()) > 0 && this.#close())
       reporter.report('resets', this.#address, 'sent GOAWAY to a connection: too many cancelled calls');

@@ -192,7 +192,7 @@ class LimitedCall implements BudgetedCall {
             // Node also ends the request when the stream is reset, which is a cancellation.
             if (!this.#released && !this.#stream.closed && !this.#stream.destroyed) next();
           },
-          onCancel: () => this.#stopRequest(),
+          onCancel: () => this.release(),
         }),
       sendMessage: (message, next) => {
         next(message);
@@ -291,16 +291,6 @@ class LimitedCall implements BudgetedCall {
       ? Math.min(this.#requestBytes * MAX_INFLATION, limits.maxMessageBytes)
       : 0;
     budget.charge(this, CALL_BYTES + this.#requestBytes + inflated + readableLength + writableLength);
-  }
-
-  /**
-   * Resets a stream whose status was sent before its request ended (https://www.rfc-editor.org/rfc/rfc9113#section-8.1).
-   * grpc-js would keep the stream and its partial message until the client closes it.
-   */
-  #stopRequest(): void {
-    const stream = this.#stream;
-    // eslint-disable-next-line no-restricted-globals -- Node sends the trailers in an immediate, and they must go first
-    if (!stream.closed && !stream.readableEnded) setImmediate(() => stream.close());
   }
 }
 

@@ -4,6 +4,7 @@ import type { Socket } from 'node:net';
 import type { Clock } from '../../std/clock.ts';
 import type { CallBudget } from './call-budget.ts';
 import type { LimitReporter } from './limit-reporter.ts';
+import { RequestDrainer } from './request-drainer.ts';
 
 /** Limits on the connections of the gRPC port. Times in milliseconds. */
 export interface ConnectionLimits {
@@ -64,6 +65,7 @@ const NGHTTP2_ERR_PROTO = -505;
 /** Tracks the connections of the gRPC port, and closes those that are silent, dead, or idle when the port is full. */
 export class Connections {
   readonly #options: ConnectionsOptions;
+  readonly #drainer: RequestDrainer;
   /** By {@link keyOf}, oldest first. */
   readonly #open = new Map<string, Connection>();
   /** The channels also carry the streams of other servers in this process, whose sessions have no connection here. */
@@ -71,6 +73,7 @@ export class Connections {
 
   constructor(options: ConnectionsOptions) {
     this.#options = options;
+    this.#drainer = new RequestDrainer(options.clock);
   }
 
   /** The number of open connections. */
@@ -169,16 +172,18 @@ export class Connections {
     this.#bySession.set(session, connection);
     if (connection === undefined) return;
     connection.session = session;
-    session.prependListener('stream', (stream: ServerHttp2Stream, headers: IncomingHttpHeaders) =>
-      this.#options.onStream(connection, stream, headers),
-    );
+    session.prependListener('stream', (stream: ServerHttp2Stream, headers: IncomingHttpHeaders) => {
+      this.#drainer.open(stream);
+      this.#options.onStream(connection, stream, headers);
+    });
   };
 
   readonly #onStreamClose = (message: unknown): void => {
     const { stream } = message as { readonly stream: ServerHttp2Stream };
     const connection = stream.session && this.#bySession.get(stream.session);
     // Node cancels the calls of a lost connection itself.
-    if (connection?.socket.destroyed === false) connection.budget?.end(stream);
+    if (connection?.socket.destroyed === false && this.#drainer.isReset(stream))
+      connection.budget?.countReset();
   };
 }
 

@@ -80,8 +80,8 @@ test('a stray HTTP/1.1 request does not keep clients with the same address from 
 });
 
 test('thousands of sessions with a wrong token do not end the connection', async () => {
-  for (let round = 0; round < 25; round++) {
-    const calls = Array.from({ length: 100 }, () =>
+  for (let round = 0; round < 3; round++) {
+    const calls = Array.from({ length: 800 }, () =>
       open(Broker.method.connect, { authorization: 'Bearer wrong' }),
     );
     for (const call of calls) call.write(HELLO);

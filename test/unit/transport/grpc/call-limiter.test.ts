@@ -201,10 +201,11 @@ describe('time', () => {
     const clock = new VirtualClock();
     await using echo = await EchoService.start({ requestTimeoutMs: 1000 }, { clock });
     const established = echo.open('stream');
-    const late = [echo.open('stream'), await sendIncomplete(echo.open('unary'))].map(outcomeOf);
+    const late = [echo.open('stream'), await sendIncomplete(echo.open('unary'))];
     await expectEcho(established);
     clock.advance(2000);
-    for (const outcome of await Promise.all(late)) expect(outcome.limit).toBe('grpc.requestTimeoutMs');
+    for (const [headers] of await Promise.all(late.map((call) => once(call, 'response'))))
+      expect(headers['agenthub-limit']).toBe('grpc.requestTimeoutMs');
     await expectEcho(established);
   });
 

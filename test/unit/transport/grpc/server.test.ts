@@ -14,11 +14,14 @@ import { grpcPort } from '../../../support/network/grpc-port.ts';
 import {
   callHeaders,
   END_HEADERS,
+  END_STREAM,
   frame,
   Frame,
   grpcMessage,
   headerBlock,
+  PREFACE,
   RawConnection,
+  settings,
   uint32,
 } from '../../../support/network/http2.ts';
 import { until } from '../../../support/inbox.ts';
@@ -163,8 +166,31 @@ test('closing the port lets running calls finish, and cancels them at the deadli
   expect((await cancelled).status).toBeUndefined();
 });
 
+test('a status that waits for flow control is sent before the request is reset', async () => {
+  const clock = new VirtualClock();
+  await using echo = await EchoService.start({}, { clock });
+  const written = Promise.withResolvers<void>();
+  echo.handlers.stream = (call) => {
+    call.write(Buffer.from('a'), written.resolve);
+    call.end();
+  };
+  const client = await RawConnection.open(echo.port, { greet: false });
+  const INITIAL_WINDOW_SIZE = 4;
+  await client.write(PREFACE, frame(Frame.settings, 0, 0, settings([[INITIAL_WINDOW_SIZE, MESSAGE.length]])));
+  await client.call(1, '/test.Echo/Stream');
+  await written.promise;
+  await echo.roundTrip();
+  clock.advance(1000);
+  await client.write(frame(Frame.window, 0, 1, uint32(1)));
+  await until(() => client.frames.get(Frame.headers) === 2 || client.frames.has(Frame.reset));
+  expect([client.frames.get(Frame.headers), client.frames.has(Frame.reset)]).toEqual([2, false]);
+  await until(() => (clock.advance(1000), client.frames.has(Frame.reset)));
+  client.destroy();
+});
+
 describe('resets on a shared connection', () => {
   const FREE_RESETS = 500;
+  const DRAIN_MS = 1000;
 
   /** An authenticated connection with another client's running call, on a clock that stands still. */
   async function start(hasCredentials = true) {
@@ -230,10 +256,38 @@ describe('resets on a shared connection', () => {
 
   test('a call that is refused before its request has ended does not count', async () => {
     await using port = await start();
-    await Promise.all(Array.from({ length: FREE_RESETS + 1 }, () => outcomeOf(port.echo.open('guarded'))));
+    const calls = Array.from({ length: FREE_RESETS + 1 }, () => port.echo.open('guarded'));
+    const outcomes = Promise.all(calls.map(outcomeOf));
+    await Promise.all(calls.map((call) => once(call, 'response')));
+    port.clock.advance(DRAIN_MS);
+    await outcomes;
     await port.echo.roundTrip();
     expect(port.goaways).toEqual([]);
     expect((await port.finishRunningCall()).status).toBe(status.OK);
+  });
+
+  describe.each([
+    ['a refused call', '/test.Echo/Guarded'],
+    ['an unknown method', '/no/such'],
+  ])('a proxy that ends the request of %s after the answer', (_, path) => {
+    const reset = (code: number) => (stream: number) => frame(Frame.reset, 0, stream, uint32(code));
+
+    test.each([
+      ['CANCEL gets GOAWAY', reset(constants.NGHTTP2_CANCEL), ['resets']],
+      ['NO_ERROR gets GOAWAY', reset(constants.NGHTTP2_NO_ERROR), ['resets']],
+      ['END_STREAM gets no GOAWAY', (stream: number) => frame(Frame.data, END_STREAM, stream), []],
+    ])('with %s, and other calls continue', async (_, end, counted) => {
+      await using port = await start(false);
+      const proxy = await RawConnection.open(port.echo.port);
+      await proxy.call(1, '/test.Echo/Stream');
+      const streams = Array.from({ length: FREE_RESETS + 1 }, (_, index) => 2 * index + 3);
+      for (const stream of streams) await proxy.call(stream, path);
+      await until(() => proxy.frames.get(Frame.headers) === streams.length);
+      await proxy.write(...streams.map(end), frame(Frame.data, 0, 1, MESSAGE));
+      await until(() => proxy.frames.has(Frame.data));
+      expect(port.counted).toEqual(counted);
+      proxy.destroy();
+    });
   });
 
   test('25 resets a second, and any number of complete calls, get no GOAWAY', async () => {
@@ -325,7 +379,8 @@ describe('callers without credentials', () => {
 
   test('a call is refused before its request has arrived', async () => {
     await using port = await start();
-    expect((await outcomeOf(port.echo.open('guarded'))).status).toBe(status.UNAUTHENTICATED);
+    const [headers] = await once(port.echo.open('guarded'), 'response');
+    expect(Number(headers['grpc-status'])).toBe(status.UNAUTHENTICATED);
   });
 
   test('on a shared connection, an authenticated call overtakes the waiting calls and lifts the budget', async () => {
