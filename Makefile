@@ -130,9 +130,10 @@ bench: install console chromium nats-server redis-server tools/compare/node_modu
 fuzz: install ## Fuzz a broker: make fuzz DURATION=10m; repeat a case with SEED=7 CASES=1
 	@$(OWN) exec node test/fuzz/main.ts $${DURATION:+--duration "$$DURATION"} $${SEED:+--seed "$$SEED"} $${CASES:+--cases "$$CASES"}
 
-nightly: ## Run the long tests: ten minutes of fuzzing, a thousand new seeds of each simulation, chaos
+nightly: ## Run the long tests: ten minutes of fuzzing, new seeds of the simulations and the property tests, chaos
 	@$(MAKE) fuzz DURATION=10m
 	@first=$$(date +%s); $(MAKE) sim SEEDS=$$first-$$((first + 999))
+	@$(OWN) PROPERTY_SEED=$$(date +%s) $(JEST) test/unit test/operator/plan
 	@$(MAKE) chaos
 
 sbom: install ## Write a CycloneDX SBOM of the shipped packages to agenthub.cdx.json

@@ -4,7 +4,6 @@ import { join } from 'node:path';
 import { fromJson } from '@bufbuild/protobuf';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import { readUIMessageStream } from 'ai';
-import fc from 'fast-check';
 import { chatHandler } from '../../src/client/chat/index.ts';
 import { serverSentEvent } from '../../src/client/chat/parts.ts';
 import { Reply } from '../../src/client/chat/reply.ts';
@@ -14,6 +13,7 @@ import type { Hub } from '../../src/client/index.ts';
 import { connect } from '../../src/client/index.ts';
 import { StreamEventSchema } from '../../src/wire/gen/agenthub/v1/stream_pb.ts';
 import { brokers, TestBroker } from '../support/brokers/broker.ts';
+import fc from '../support/fast-check.ts';
 import { until } from '../support/inbox.ts';
 import { chatBehaviour, SETTINGS } from './chat/behaviour.ts';
 import { API, Page, partsOf } from './chat/page.ts';
@@ -81,7 +81,7 @@ test('whatever earlier attempts have written, the page ends with the message of 
       expect(await shownFor(disturbed)).toEqual(await shownFor(chunksFor([...last, end])));
     },
   );
-  await fc.assert(property, { seed: 1, numRuns: 100 });
+  await fc.assert(property, { numRuns: 100 });
 });
 
 describe('chatHandler', () => {

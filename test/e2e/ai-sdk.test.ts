@@ -3,13 +3,13 @@ import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { afterAll, beforeAll, describe, expect, jest, test } from '@jest/globals';
 import { APICallError, generateText, isStepCount, Output, streamText, tool, ToolLoopAgent } from 'ai';
-import fc from 'fast-check';
 import { z } from 'zod';
 import { durable, toolStep } from '../../src/client/ai-sdk/index.ts';
 import { fromStored, toStored } from '../../src/client/ai-sdk/stored-values.ts';
 import type { Hub, TaskContext, TaskInput, TaskStream } from '../../src/client/index.ts';
 import { Admin, connect, PermanentError, RetryLater } from '../../src/client/index.ts';
 import { TestBroker } from '../support/brokers/broker.ts';
+import fc from '../support/fast-check.ts';
 import { call, scriptedModel, TOKENS, toolOutputsOf } from '../support/frameworks/scripted-model.ts';
 import { until } from '../support/inbox.ts';
 
@@ -525,6 +525,6 @@ test('a stored value is restored, also if it looks like a stored one', () => {
   }));
   fc.assert(
     fc.property(value, (given) => void expect(fromStored(toStored(given))).toEqual(given)),
-    { seed: 1, numRuns: 500 },
+    { numRuns: 500 },
   );
 });

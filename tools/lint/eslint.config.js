@@ -119,7 +119,12 @@ export default ts.config(
   },
   {
     files: ['test/**/*.ts'],
+    ignores: ['test/support/fast-check.ts'],
     rules: {
+      'no-restricted-imports': [
+        'error',
+        ...ban('Import the seeded test/support/fast-check.ts.', 'fast-check'),
+      ],
       '@typescript-eslint/no-floating-promises': 'error',
       '@typescript-eslint/require-await': 'off',
       '@typescript-eslint/unbound-method': 'off',

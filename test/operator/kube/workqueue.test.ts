@@ -1,8 +1,8 @@
 // For inner loops, where expect() would take most of the time.
 import { ok } from 'node:assert/strict';
 import { describe, expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { WorkQueue } from '../../../operator/kube/workqueue.ts';
+import fc from '../../support/fast-check.ts';
 import { SeededRandom } from '../../support/random.ts';
 
 const backoff = { initialMs: 100, maxMs: 1000 };

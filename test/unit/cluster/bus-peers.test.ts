@@ -1,10 +1,10 @@
 import { describe, expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import type { Bus, BusSubscription } from '../../../src/cluster/bus.ts';
 import { BusPeers } from '../../../src/cluster/bus-peers.ts';
 import { HubError } from '../../../src/std/errors.ts';
 import { silent } from '../../../src/std/logger.ts';
 import { VirtualClock } from '../../support/clock.ts';
+import fc from '../../support/fast-check.ts';
 import { SeededRandom } from '../../support/random.ts';
 
 const MIB = 1024 * 1024;

@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { formatDuration, formatSize, parseDuration, parseSize } from '../../../src/config/units.ts';
+import fc from '../../support/fast-check.ts';
 
 describe('a duration', () => {
   test.each([

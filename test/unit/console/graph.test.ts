@@ -1,7 +1,7 @@
 import { expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { edgesOf } from '../../../console/src/screens/agents/edges.ts';
 import { layOut } from '../../../console/src/screens/agents/graph-layout.ts';
+import fc from '../../support/fast-check.ts';
 
 test('the workers of one capability are drawn as that capability, and a worker of two as itself', () => {
   const flows = [
@@ -34,5 +34,5 @@ test('every graph has a layout, also with cycles, loops and names such as __prot
     for (const { path } of edges) expect(path).toMatch(/^M[-\d.,C ]+$/);
     for (const { x, y } of nodes) expect(x > 0 && x < width && y > 0 && y < height).toBe(true);
   };
-  fc.assert(fc.property(links, check), { seed: 1, numRuns: 60 });
+  fc.assert(fc.property(links, check), { numRuns: 60 });
 });

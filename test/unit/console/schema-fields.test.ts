@@ -1,6 +1,6 @@
 import { expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { fieldOf, fieldsOf, payloadOf, valuesOf } from '../../../console/src/components/schema-fields.ts';
+import fc from '../../support/fast-check.ts';
 
 const fieldFor = (property, rest = {}) => fieldsOf({ properties: { a: property }, ...rest })[0];
 
@@ -47,7 +47,7 @@ test('any JSON in any keyword of a schema gives fields whose labels and choices 
     for (const { label, description = '', initial, choices } of fieldsOf({ properties, required }))
       for (const text of [label, description, initial, ...choices]) expect(typeof text).toBe('string');
   };
-  fc.assert(fc.property(fc.dictionary(fc.string(), property), fc.jsonValue(), check), { seed: 1 });
+  fc.assert(fc.property(fc.dictionary(fc.string(), property), fc.jsonValue(), check));
 });
 
 const FIELDS = fieldsOf({

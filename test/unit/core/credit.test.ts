@@ -1,5 +1,4 @@
 import { describe, expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { CreditWindow } from '../../../src/core/credit.ts';
 import type { Backlog } from '../../../src/core/lending/backlog.ts';
 import {
@@ -11,6 +10,7 @@ import {
 } from '../../../src/core/lending/backlog.ts';
 import { SharedWindow } from '../../../src/core/lending/shared-window.ts';
 import { VirtualClock } from '../../support/clock.ts';
+import fc from '../../support/fast-check.ts';
 
 const MINUTE = 60_000;
 
@@ -218,7 +218,7 @@ describe('SharedWindow', () => {
       expect(window.free).toBe(size - sum('held'));
       expect(owners.flatMap(({ messages }) => [...messages.toWindow, ...messages.toOwner])).toEqual([]);
     });
-    fc.assert(property, { seed: 1, numRuns: 200 });
+    fc.assert(property, { numRuns: 200 });
   });
 
   test('a window has no credit until the leases of all partitions are counted', () => {

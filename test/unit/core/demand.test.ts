@@ -1,9 +1,9 @@
 import { expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { Gate } from '../../../src/broker/owner/queues/gate.ts';
 import type { LimitLoad, PartitionLoad } from '../../../src/core/demand.ts';
 import { demandOf } from '../../../src/core/demand.ts';
 import { VirtualClock } from '../../support/clock.ts';
+import fc from '../../support/fast-check.ts';
 
 const own = (max: number, used: number, perTask = 1): LimitLoad => ({
   shared: '',
@@ -74,6 +74,6 @@ test('the demand is the number of tasks that run after a gate has started all th
         expect(demandOf([load(started.length, ready, ...usage)])).toBe(running);
       },
     ),
-    { seed: 1, numRuns: 1000 },
+    { numRuns: 1000 },
   );
 });

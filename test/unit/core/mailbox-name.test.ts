@@ -1,5 +1,4 @@
 import { describe, expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import {
   capabilityMailbox,
   checkAgentId,
@@ -13,6 +12,7 @@ import {
   shardOf,
   shardOfBytes,
 } from '../../../src/core/mailbox-name.ts';
+import fc from '../../support/fast-check.ts';
 
 const utf8 = new TextEncoder();
 

@@ -1,5 +1,4 @@
 import { describe, expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { ShardMap } from '../../../src/core/placement/shard-map.ts';
 import {
   bareName,
@@ -13,6 +12,7 @@ import {
 } from '../../../src/core/namespace.ts';
 import { PlacementTable } from '../../../src/core/placement/rules.ts';
 import { checkMailbox, routingKey, parseMailbox, regionOf, shardOf } from '../../../src/core/mailbox-name.ts';
+import fc from '../../support/fast-check.ts';
 
 const words = fc.stringMatching(/^[a-z:@#~*é🤖/ -]{1,12}$/u).filter((text) => !text.includes(NAMESPACE_MARK));
 const forms = fc.constantFrom('', 'type:', 'reply:', 'dead:', 'dead:type:', 'dead:reply:');

@@ -1,8 +1,8 @@
 // For inner loops, where expect() would take most of the time.
 import { equal, ok } from 'node:assert/strict';
 import { expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { UsageWindow } from '../../../src/core/usage-window.ts';
+import fc from '../../support/fast-check.ts';
 
 test.each([
   [3, 100, 0],
@@ -56,5 +56,5 @@ test('usage counts for its period, and at most for the resolution longer', () =>
       added.push([now, amount]);
     }
   });
-  fc.assert(property, { seed: 1 });
+  fc.assert(property);
 });

@@ -1,8 +1,8 @@
 import { describe, expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { Counter, Histogram, Labelled, OTHER, Rate } from '../../../src/obs/instruments.ts';
 import { LATENCY_BOUNDS } from '../../../src/obs/metric-definitions.ts';
 import type { Clock } from '../../../src/std/clock.ts';
+import fc from '../../support/fast-check.ts';
 
 class SetClock implements Clock {
   ms = 1_000_000;

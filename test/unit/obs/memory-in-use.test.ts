@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { MemoryInUse } from '../../../src/obs/memory-in-use.ts';
+import fc from '../../support/fast-check.ts';
 
 /** The memory of a process with no JavaScript heap. */
 function memory(rss: number, external: number) {

@@ -1,10 +1,10 @@
 import { Part } from '@a2a-js/sdk';
 import { expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { Artifacts } from '../../../src/wire/a2a/artifacts.ts';
 import { artifactOf } from '../../../src/wire/a2a/messages.ts';
 import { textPart } from '../../../src/wire/a2a/parts.ts';
 import { ArtifactTracker } from '../../../src/sidecar/artifact-tracker.ts';
+import fc from '../../support/fast-check.ts';
 
 const updateOf = (id: string, part: Part, append: boolean) => ({
   artifact: artifactOf(id, part),
@@ -37,7 +37,7 @@ test('a caller that misses updates has the content of the server after a snapsho
     expect(contentsOf(caller)).toEqual(contentsOf(server));
     expect(changes()).toEqual([]);
   });
-  fc.assert(property, { seed: 31, numRuns: 300 });
+  fc.assert(property, { numRuns: 300 });
 });
 
 test.each([

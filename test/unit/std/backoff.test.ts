@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { backoff } from '../../../src/std/backoff.ts';
+import fc from '../../support/fast-check.ts';
 
 describe('back-off', () => {
   test.each([

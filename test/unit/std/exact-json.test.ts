@@ -1,6 +1,6 @@
 import { expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { parseExactly } from '../../../src/std/exact-json.ts';
+import fc from '../../support/fast-check.ts';
 
 test.each([
   '9007199254740993',
@@ -14,8 +14,5 @@ test.each([
 });
 
 test('numbers that a double holds are plain numbers', () => {
-  fc.assert(
-    fc.property(fc.json(), (json) => void expect(parseExactly(json)).toEqual(JSON.parse(json))),
-    { seed: 1 },
-  );
+  fc.assert(fc.property(fc.json(), (json) => void expect(parseExactly(json)).toEqual(JSON.parse(json))));
 });

@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { commonMatch, Glob } from '../../../src/std/glob.ts';
+import fc from '../../support/fast-check.ts';
 
 describe('a glob', () => {
   test.each([
@@ -89,6 +89,6 @@ test('two patterns have a common match exactly if some text matches both', () =>
       const found = commonMatch(first, second);
       expect(found !== undefined && both(found)).toBe(texts.some(both));
     }),
-    { seed: 1, numRuns: 500 },
+    { numRuns: 500 },
   );
 });

@@ -1,6 +1,6 @@
 import { expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { toWellFormedJson, unescapeUnicode, withoutOpenEscape } from '../../../src/std/json-escapes.ts';
+import fc from '../../support/fast-check.ts';
 
 test.each([
   ['M\\u00fcller \\u003C \\ud83d\\ude00', 'Müller < 😀'],
@@ -30,6 +30,6 @@ test('JSON keeps its value, and reads the same wherever it is cut', () => {
       const start = withoutOpenEscape(json.slice(0, cut % json.length));
       expect(unescapeUnicode(start) + unescapeUnicode(json.slice(start.length))).toBe(unescapeUnicode(json));
     }),
-    { seed: 1, numRuns: 1000 },
+    { numRuns: 1000 },
   );
 });

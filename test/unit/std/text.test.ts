@@ -1,14 +1,11 @@
 import { expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { linesIn, pemIn, textIn } from '../../../src/std/text.ts';
 import { ENCODINGS } from '../../support/encodings.ts';
+import fc from '../../support/fast-check.ts';
 
 test.each(Object.entries(ENCODINGS))('any text in %s is decoded unchanged', (_, encode) => {
   const texts = fc.string({ unit: 'binary' }).filter((text) => !/\0|^\ufeff/.test(text));
-  fc.assert(
-    fc.property(texts, (text) => textIn(encode(text)) === text),
-    { seed: 1 },
-  );
+  fc.assert(fc.property(texts, (text) => textIn(encode(text)) === text));
 });
 
 test.each([

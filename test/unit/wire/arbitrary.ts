@@ -1,8 +1,8 @@
 import { create } from '@bufbuild/protobuf';
-import fc from 'fast-check';
 import type { Task } from '../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { Priority, TaskSchema } from '../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { LEASE_BYTES } from '../../../src/wire/native/frames/lease.ts';
+import fc from '../../support/fast-check.ts';
 
 /** Any well-formed text, with every length of UTF-8 sequence in it. */
 export const text = fc.string({ unit: 'binary', maxLength: 60 });

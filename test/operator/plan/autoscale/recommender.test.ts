@@ -1,5 +1,4 @@
 import { describe, expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { decideScale } from '../../../../operator/plan/autoscale/recommender.ts';
 import type { BrokerLoad, ScaleInput } from '../../../../operator/plan/autoscale/pool-load.ts';
 import type { ScaleDecision } from '../../../../operator/plan/autoscale/recommender.ts';
@@ -7,6 +6,7 @@ import type { ScalingStatus } from '../../../../operator/api/status.ts';
 import { formatTime } from '../../../../operator/plan/format.ts';
 import type { Capacity } from '../../../../src/wire/documents/capacity.ts';
 import { capacity, cluster, shard, START } from '../support.ts';
+import fc from '../../../support/fast-check.ts';
 
 const SHARDS = 16;
 const NO_BEHAVIOR = {

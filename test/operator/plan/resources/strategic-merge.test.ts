@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { strategicMerge } from '../../../../operator/plan/resources/strategic-merge.ts';
+import fc from '../../../support/fast-check.ts';
 
 describe('strategicMerge', () => {
   const base = {

@@ -1,8 +1,8 @@
 import { expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { LeaseTokens } from '../../../../src/api/sessions/lease-token.ts';
 import type { LeaseId } from '../../../../src/wire/native/frames/lease.ts';
 import { Lease, LEASE_BYTES, writeLease } from '../../../../src/wire/native/frames/lease.ts';
+import fc from '../../../support/fast-check.ts';
 
 const leases = fc.record({
   shard: fc.nat(1023),

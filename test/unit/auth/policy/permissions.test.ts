@@ -1,10 +1,10 @@
 import { describe, expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { HubError } from '../../../../src/std/errors.ts';
 import { GRANTS, Policy } from '../../../../src/auth/policy/policy.ts';
 import { ANONYMOUS, loopback, principal } from '../../../../src/auth/policy/principal.ts';
 import type { Action } from '../../../../src/auth/policy/permissions.ts';
 import { Permissions } from '../../../../src/auth/policy/permissions.ts';
+import fc from '../../../support/fast-check.ts';
 
 const POLICY = Policy.read(
   {

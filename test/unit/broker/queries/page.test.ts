@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { Page } from '../../../../src/broker/queries/page.ts';
+import fc from '../../../support/fast-check.ts';
 
 describe('pagination', () => {
   test('the pages list every item once and in order, whatever the order of the input', () => {

@@ -1,5 +1,4 @@
 import { describe, expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { Ledger } from '../../../../src/cli/bench/ledger.ts';
 import { due, dueAt, SCENARIOS } from '../../../../src/cli/bench/plan.ts';
 import { describeFaults } from '../../../../src/cli/bench/report.ts';
@@ -8,6 +7,7 @@ import { drawAll } from '../../../../src/cli/bench/svg.ts';
 import { Timeline } from '../../../../src/cli/bench/timeline.ts';
 import { Timings } from '../../../../src/cli/bench/timings.ts';
 import { VirtualClock } from '../../../support/clock.ts';
+import fc from '../../../support/fast-check.ts';
 
 const plans = fc.record({
   rate: fc.integer({ min: 1, max: 1_000_000 }),

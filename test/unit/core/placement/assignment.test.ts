@@ -1,7 +1,7 @@
 import { describe, expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import type { Assignable, Assignment } from '../../../../src/core/placement/assignment.ts';
 import { assign, sameAssignment, UNASSIGNED } from '../../../../src/core/placement/assignment.ts';
+import fc from '../../../support/fast-check.ts';
 
 const broker = (id: string, more: Partial<Assignable> = {}): Assignable => ({
   id,

@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { pickByFreeCapacity, loadScore, type LoadMetrics } from '../../../../src/core/placement/load.ts';
+import fc from '../../../support/fast-check.ts';
 
 const idle: LoadMetrics = { activeAgents: 0, tasksPerSecond: 0, cpu: 0, memory: 0, eventLoopUtilization: 0 };
 const capacity = { activeAgents: 1000, tasksPerSecond: 200_000, cpu: 2, memory: 4e9 };

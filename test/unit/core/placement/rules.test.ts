@@ -1,5 +1,4 @@
 import { describe, expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import {
   checkPlacementRules,
   partition,
@@ -9,6 +8,7 @@ import {
   type PlacementRules,
 } from '../../../../src/core/placement/rules.ts';
 import { regionOf } from '../../../../src/core/mailbox-name.ts';
+import fc from '../../../support/fast-check.ts';
 
 const document = (...rules: PlacementRule[]): PlacementRules => ({
   version: 1,

@@ -1,8 +1,8 @@
 import { describe, expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import type { BrokerLoad } from '../../../../src/core/placement/session-moves.ts';
 import { overflow } from '../../../../src/core/placement/session-moves.ts';
 import { NO_TRAFFIC, preferredBroker, roleOf } from '../../../../src/core/placement/session-affinity.ts';
+import fc from '../../../support/fast-check.ts';
 import { SessionModel } from '../../../support/fixtures/session-model.ts';
 
 describe('preferredBroker', () => {

@@ -1,9 +1,9 @@
 import { describe, expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { assign, UNASSIGNED } from '../../../../src/core/placement/assignment.ts';
 import { NO_RULES } from '../../../../src/core/placement/pools.ts';
 import { ShardBalancer } from '../../../../src/core/placement/shard-balancer.ts';
 import { evenOut, holdingsOf } from '../../../../src/core/placement/shard-moves.ts';
+import fc from '../../../support/fast-check.ts';
 import { LoadModel } from '../../../support/fixtures/load-model.ts';
 
 /** A settled cluster with four shards per broker. The arguments are the demands for the first shards of each broker. */

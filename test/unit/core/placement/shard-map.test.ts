@@ -1,5 +1,4 @@
 import { describe, expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { requesterRefusal, rootRefusal } from '../../../../src/broker/confinement.ts';
 import { qualified } from '../../../../src/core/namespace.ts';
 import { PoolLocator } from '../../../../src/core/placement/pool-locator.ts';
@@ -11,6 +10,7 @@ import type { PlacementRule } from '../../../../src/core/placement/rules.ts';
 import type { Layout, Pools } from '../../../../src/core/placement/pools.ts';
 import { MAX_SHARDS, poolOf, shardsOf, withPool } from '../../../../src/core/placement/pools.ts';
 import { shardOf } from '../../../../src/core/mailbox-name.ts';
+import fc from '../../../support/fast-check.ts';
 
 const POOLS: Pools = [
   { name: 'default', first: 0, shards: 16 },

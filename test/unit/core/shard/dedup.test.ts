@@ -1,9 +1,9 @@
 // For inner loops, where expect() would take most of the time.
 import { equal } from 'node:assert/strict';
 import { describe, expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { Dedup, NOT_LIVE } from '../../../../src/core/shard/dedup.ts';
 import { hash128 } from '../../../../src/std/hash/murmur3.ts';
+import fc from '../../../support/fast-check.ts';
 
 type Id = readonly [number, number, number, number];
 

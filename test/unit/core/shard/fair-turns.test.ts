@@ -1,8 +1,8 @@
 // For inner loops, where expect() would take most of the time.
 import { equal, ok } from 'node:assert/strict';
 import { expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { NONE } from '../../../../src/core/shard/task-table.ts';
+import fc from '../../../support/fast-check.ts';
 import { KeyedQueues } from '../../../support/fixtures/keyed-queues.ts';
 
 /** Adds a task for each letter, which is its fairness key. `-` is a task without one. */
@@ -132,5 +132,5 @@ test('in any sequence of operations, each task is delivered once, in the order o
     while (take());
     equal(queued.length, 0);
   });
-  fc.assert(property, { seed: 1, numRuns: 2000 });
+  fc.assert(property, { numRuns: 2000 });
 });

@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { Outbox, type OutboxMessage } from '../../../../src/core/shard/outbox.ts';
+import fc from '../../../support/fast-check.ts';
 
 const message = (number: number, sequence = number): OutboxMessage => ({
   number,

@@ -1,10 +1,10 @@
 // For inner loops, where expect() would take most of the time.
 import { equal } from 'node:assert/strict';
 import { describe, expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { isDue, isOverdue } from '../../../../src/core/shard/ready-queues.ts';
 import { Outcome } from '../../../../src/core/shard/state.ts';
 import { Flag, NONE } from '../../../../src/core/shard/task-table.ts';
+import fc from '../../../support/fast-check.ts';
 import { KeyedQueues } from '../../../support/fixtures/keyed-queues.ts';
 
 /** Sorts slots into delivery order. */

@@ -1,7 +1,7 @@
 import { expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { DuplicateStatus, RecentDuplicates } from '../../../../src/core/shard/recent-duplicates.ts';
 import { orderOf } from '../../../../src/core/shard/task-table.ts';
+import fc from '../../../support/fast-check.ts';
 
 const TAG = 7;
 
@@ -29,6 +29,5 @@ test('a status is correct or unknown, and it is known for the records within the
         });
       });
     }),
-    { seed: 1 },
   );
 });

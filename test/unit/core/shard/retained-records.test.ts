@@ -1,7 +1,7 @@
 import { describe, expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { RetainedRecords } from '../../../../src/core/shard/retained-records.ts';
 import { NONE, orderOf } from '../../../../src/core/shard/task-table.ts';
+import fc from '../../../support/fast-check.ts';
 
 describe('RetainedRecords', () => {
   test('a record keeps its bytes until its last task is released', () => {

@@ -1,9 +1,9 @@
 // For inner loops, where expect() would take most of the time.
 import { deepEqual } from 'node:assert/strict';
 import { describe, expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { type DeadLetterInfo, Outcome, outranks, ShardState } from '../../../../src/core/shard/state.ts';
 import { Flag, NONE, orderOf, State } from '../../../../src/core/shard/task-table.ts';
+import fc from '../../../support/fast-check.ts';
 import { StateFeeder } from '../../../support/fixtures/shard.ts';
 
 const DEAD_LETTER: DeadLetterInfo = { reason: 'attempts', error: 'it failed', at: 1234 };

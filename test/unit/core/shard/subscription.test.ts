@@ -1,6 +1,5 @@
 import { ok } from 'node:assert/strict';
 import { describe, expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import {
   type Attachment,
   type Balance,
@@ -8,6 +7,7 @@ import {
   acceptsType,
 } from '../../../../src/core/shard/subscription.ts';
 import { NONE } from '../../../../src/core/shard/task-table.ts';
+import fc from '../../../support/fast-check.ts';
 
 const MAILBOX = 3;
 const always = (_: Attachment): boolean => true;

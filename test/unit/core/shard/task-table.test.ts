@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { orderOf, MAX_RECORD_TASKS, TaskTable } from '../../../../src/core/shard/task-table.ts';
+import fc from '../../../support/fast-check.ts';
 
 describe('orderOf', () => {
   test('an order is an exact number that grows with the sequence number, then with the index', () => {

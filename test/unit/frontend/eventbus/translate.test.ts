@@ -1,7 +1,6 @@
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import type { JsonValue, MessageInitShape } from '@bufbuild/protobuf';
 import { describe, expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { TaskMessageReader } from '../../../../src/frontend/eventbus/task-reader.ts';
 import { taskMessageOf, taskProgressOf, taskResultOf } from '../../../../src/frontend/eventbus/translate.ts';
 import { RESULT_TYPE, TASK_TYPE } from '../../../../src/wire/eventbus/payloads.ts';
@@ -23,6 +22,7 @@ import {
   TaskStatus,
 } from '../../../../src/wire/gen/eventbus/eventbus_pb.ts';
 import { task as nativeTask } from '../../wire/arbitrary.ts';
+import fc from '../../../support/fast-check.ts';
 
 const name = fc.string({ minLength: 1, maxLength: 40 });
 const struct = fc.dictionary(

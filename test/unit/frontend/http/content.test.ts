@@ -1,7 +1,7 @@
 import { expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { contentDocument, payloadDocument } from '../../../../src/frontend/http/documents/content.ts';
 import { serialize } from '../../../../src/transport/http/api/json.ts';
+import fc from '../../../support/fast-check.ts';
 
 function serialized(payload: string | Uint8Array, contentType: string, fullBytes = 0): string {
   return serialize({
@@ -52,5 +52,5 @@ test('text and bytes keep every byte of a payload', () => {
       Buffer.from(payload),
     );
   });
-  fc.assert(property, { seed: 1 });
+  fc.assert(property);
 });

@@ -1,7 +1,6 @@
 import type { MessageInitShape } from '@bufbuild/protobuf';
 import { create, fromBinary } from '@bufbuild/protobuf';
 import { expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { qualified } from '../../../../src/core/namespace.ts';
 import { pageToken } from '../../../../src/history/history.ts';
 import { Database } from '../../../../src/history/sqlite/database.ts';
@@ -13,6 +12,7 @@ import { systemClock } from '../../../../src/std/system.ts';
 import { SearchTasksRequestSchema, TaskState } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { TaskRecordSchema } from '../../../../src/wire/gen/agenthub/v1/stream_pb.ts';
 import { Outcome } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
+import fc from '../../../support/fast-check.ts';
 import type { SummaryFields } from '../../../support/fixtures/summaries.ts';
 import { batchOf, summary } from '../../../support/fixtures/summaries.ts';
 
@@ -155,7 +155,7 @@ test('the pages of any search are the tasks that a naive filter selects, newest 
         found += expected.length;
       }
     }),
-    { seed: 1, numRuns: 40 },
+    { numRuns: 40 },
   );
   expect(found).toBeGreaterThan(2000);
 });

@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { RecordIndex } from '../../../../src/log/file/record-index.ts';
+import fc from '../../../support/fast-check.ts';
 
 interface Position {
   readonly segment: number;

@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { BoundedCache } from '../../../../src/std/collections/bounded-cache.ts';
+import fc from '../../../support/fast-check.ts';
 
 describe('BoundedCache', () => {
   test('the cache keeps the most recent keys, and at most twice its capacity', () => {

@@ -1,7 +1,7 @@
 import { execFileSync } from 'node:child_process';
 import { expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { ChurnMap } from '../../../../src/std/collections/churn-map.ts';
+import fc from '../../../support/fast-check.ts';
 
 type Either = Map<number, number> | ChurnMap<number, number>;
 

@@ -1,8 +1,8 @@
 // For inner loops, where expect() would take most of the time.
 import { equal } from 'node:assert/strict';
 import { describe, expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { SlotHeap } from '../../../../src/std/collections/heap.ts';
+import fc from '../../../support/fast-check.ts';
 
 function drain(heap: SlotHeap): number[] {
   const slots: number[] = [];

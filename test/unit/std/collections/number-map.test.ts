@@ -1,8 +1,8 @@
 // For inner loops, where expect() would take most of the time.
 import { equal } from 'node:assert/strict';
 import { describe, expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { NumberMap } from '../../../../src/std/collections/number-map.ts';
+import fc from '../../../support/fast-check.ts';
 
 describe('NumberMap', () => {
   test('the smallest and the largest keys and values are stored', () => {

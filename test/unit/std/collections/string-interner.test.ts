@@ -1,8 +1,8 @@
 // For inner loops, where expect() would take most of the time.
 import { equal } from 'node:assert/strict';
 import { describe, expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { StringInterner } from '../../../../src/std/collections/string-interner.ts';
+import fc from '../../../support/fast-check.ts';
 
 describe('StringInterner', () => {
   test('the same string has the same id until its last reference is released', () => {

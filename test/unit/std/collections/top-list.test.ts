@@ -1,6 +1,6 @@
 import { expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { TopList } from '../../../../src/std/collections/top-list.ts';
+import fc from '../../../support/fast-check.ts';
 
 test('a top list has the first items of the sorted input', () => {
   const ascending = (a: number, b: number): number => a - b;

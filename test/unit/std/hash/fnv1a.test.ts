@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { fnv1a, fnv1aText } from '../../../../src/std/hash/fnv1a.ts';
+import fc from '../../../support/fast-check.ts';
 
 const utf8 = new TextEncoder();
 

@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { hashId, idKey } from '../../../../src/std/hash/id-hash.ts';
+import fc from '../../../support/fast-check.ts';
 
 function hashOf(secret: string, bytes: Uint8Array, start = 0, end = bytes.length): string {
   const out = new Uint32Array(4);

@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { hash128 } from '../../../../src/std/hash/murmur3.ts';
+import fc from '../../../support/fast-check.ts';
 
 const utf8 = new TextEncoder();
 

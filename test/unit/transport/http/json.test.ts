@@ -1,13 +1,13 @@
 import { expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { JsonText, serialize } from '../../../../src/transport/http/api/json.ts';
+import fc from '../../../support/fast-check.ts';
 
 test('a plain document is serialized as by JSON.stringify', () => {
   const property = fc.property(fc.jsonValue(), (value) => {
     const document = { absent: undefined, value };
     expect(serialize(document)).toBe(JSON.stringify(document));
   });
-  fc.assert(property, { seed: 1 });
+  fc.assert(property);
 });
 
 test('embedded JSON keeps its value, and has no line break that could end an event', () => {
@@ -17,7 +17,7 @@ test('embedded JSON keeps its value, and has no line break that could end an eve
     expect(serialized).not.toMatch(/[\r\n]/);
     expect(JSON.parse(serialized)).toEqual([{ json: JSON.parse(text) }]);
   });
-  fc.assert(property, { seed: 1 });
+  fc.assert(property);
 });
 
 test.each(['', '1,"state":"succeeded"', '1}', '"a\nb"', '1\n2'])('the text %j is not embedded', (text) => {

@@ -1,11 +1,11 @@
 import { StreamResponse, Task } from '@a2a-js/sdk';
 import { create } from '@bufbuild/protobuf';
 import { describe, expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { TaskFold } from '../../../../src/wire/a2a/task-fold.ts';
 import { TaskState, TaskViewSchema } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { StreamEventSchema } from '../../../../src/wire/gen/agenthub/v1/stream_pb.ts';
 import { Outcome } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
+import fc from '../../../support/fast-check.ts';
 
 const event = (kind: string, value: object) => create(StreamEventSchema, { event: { case: kind, value } });
 const content = (value: unknown) => ({
@@ -255,7 +255,7 @@ test('a client that subscribes at any event, and applies the updates, has the ta
     task.artifacts = Array.from(artifacts, ([artifactId, parts]) => ({ artifactId, parts }));
     expect(summaryOf(task).sort()).toEqual(summaryAfter(events).sort());
   });
-  fc.assert(property, { seed: 1, numRuns: 1000 });
+  fc.assert(property, { numRuns: 1000 });
 });
 
 test('the last chunk of plain output has all of it, and the artifact of an A2A worker is not sent again', () => {

@@ -1,7 +1,7 @@
 import { describe, expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { TextCache } from '../../../../src/wire/codec/text-cache.ts';
 import { text } from '../arbitrary.ts';
+import fc from '../../../support/fast-check.ts';
 
 describe('TextCache', () => {
   test('get returns the decoded bytes, whether they are cached or not', () => {

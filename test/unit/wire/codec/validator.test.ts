@@ -1,9 +1,9 @@
 import { create, toBinary } from '@bufbuild/protobuf';
 import { describe, expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { TaskSchema } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { TaskMessageSchema } from '../../../../src/wire/gen/eventbus/eventbus_pb.ts';
 import { MessageValidator } from '../../../../src/wire/codec/validator.ts';
+import fc from '../../../support/fast-check.ts';
 import { count, MALFORMED, INVALID_UTF8, part } from '../../../support/proto.ts';
 import { task } from '../arbitrary.ts';
 

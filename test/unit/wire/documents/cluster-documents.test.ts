@@ -1,5 +1,4 @@
 import { describe, expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { HubError } from '../../../../src/std/errors.ts';
 import {
   readAssignment,
@@ -11,6 +10,7 @@ import {
   writeHeartbeat,
   writeHandoverRequest,
 } from '../../../../src/wire/documents/cluster-documents.ts';
+import fc from '../../../support/fast-check.ts';
 
 const count = fc.nat(2 ** 31);
 const name = fc.string({ minLength: 1 });

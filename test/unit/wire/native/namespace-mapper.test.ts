@@ -1,7 +1,6 @@
 import type { DescMessage } from '@bufbuild/protobuf';
 import { create, fromBinary, ScalarType, toBinary } from '@bufbuild/protobuf';
 import { describe, expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { qualified } from '../../../../src/core/namespace.ts';
 import { HubError } from '../../../../src/std/errors.ts';
 import { ByteWriter } from '../../../../src/wire/codec/bytes.ts';
@@ -15,6 +14,7 @@ import { Registry } from '../../../../src/wire/gen/agenthub/v1/registry_pb.ts';
 import { ResultSchema, TaskSchema } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { TaskMessageSchema } from '../../../../src/wire/gen/eventbus/eventbus_pb.ts';
 import { MAPPED_FIELDS, NamespaceMapper } from '../../../../src/wire/native/namespace-mapper.ts';
+import fc from '../../../support/fast-check.ts';
 
 const acme = NamespaceMapper.of('acme');
 const plain = NamespaceMapper.of('');

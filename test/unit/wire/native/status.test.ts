@@ -1,9 +1,9 @@
 import { describe, expect, test } from '@jest/globals';
 import { Metadata } from '@grpc/grpc-js';
-import fc from 'fast-check';
 import { ERRORS, HubError } from '../../../../src/std/errors.ts';
 import type { ErrorCode } from '../../../../src/std/errors.ts';
 import { codeOf, errorOf, errorOfRefusal, refusalOf, statusOf } from '../../../../src/wire/native/status.ts';
+import fc from '../../../support/fast-check.ts';
 
 const codes = Object.keys(ERRORS) as ErrorCode[];
 const details = fc.record(

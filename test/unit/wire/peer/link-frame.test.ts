@@ -1,9 +1,9 @@
 import { describe, expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { ByteWriter } from '../../../../src/wire/codec/bytes.ts';
 import { LinkHead, LinkKind, setLinkCounts, writeLinkHead } from '../../../../src/wire/peer/link-frame.ts';
 import type { LinkRole } from '../../../../src/wire/peer/link-frame.ts';
 import { bytes } from '../arbitrary.ts';
+import fc from '../../../support/fast-check.ts';
 
 const uint32 = fc.integer({ min: 0, max: 0xffff_ffff });
 const uint48 = fc.integer({ min: 0, max: 2 ** 48 - 1 });

@@ -1,5 +1,4 @@
 import { describe, expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { orderOf, MAX_RECORD_TASKS } from '../../../../src/core/shard/task-table.ts';
 import { ERRORS, HubError } from '../../../../src/std/errors.ts';
 import type { ErrorCode } from '../../../../src/std/errors.ts';
@@ -16,6 +15,7 @@ import { Lease } from '../../../../src/wire/native/frames/lease.ts';
 import type { OwnerVisitor } from '../../../../src/wire/peer/owner-ops.ts';
 import { OwnerOps, OwnerOpsReader } from '../../../../src/wire/peer/owner-ops.ts';
 import { bytes, longText, text, time } from '../arbitrary.ts';
+import fc from '../../../support/fast-check.ts';
 
 /** An operation as a plain value: its name and its arguments. */
 type Operation = readonly [name: string, ...values: unknown[]];

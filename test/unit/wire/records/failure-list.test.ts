@@ -1,5 +1,4 @@
 import { expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { ByteWriter } from '../../../../src/wire/codec/bytes.ts';
 import {
   decodeRecord,
@@ -15,6 +14,7 @@ import {
   MAX_FAILURES,
 } from '../../../../src/wire/records/failure-list.ts';
 import { decodeExtensions, encodeExtensions } from '../../../../src/wire/records/task-snapshot.ts';
+import fc from '../../../support/fast-check.ts';
 
 const FAILURE = { attempt: 1, at: 2, executor: 'w', error: 'e', stack: 's' };
 const text = fc.string({ unit: 'binary', maxLength: 60 });
@@ -43,7 +43,7 @@ test('a list keeps the first and the latest failures, whether they are joined on
         kept.map(({ at, ...rest }) => ({ ...rest, atMs: BigInt(at) })),
       );
     }),
-    { seed: 1, numRuns: 40 },
+    { numRuns: 40 },
   );
 });
 

@@ -1,6 +1,6 @@
 import { expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { readFailure, writeFailure } from '../../../../src/wire/records/failure-text.ts';
+import fc from '../../../support/fast-check.ts';
 
 test('error, executor and stack survive the round trip', () => {
   const text = fc.string({ unit: fc.constantFrom('a', 'é', '\n', '\u001e', ': ', 'executor') });
@@ -10,7 +10,6 @@ test('error, executor and stack survive the round trip', () => {
       fc.pre(!failure.error.includes('\n\u001eexecutor: '));
       expect(readFailure(writeFailure(failure))).toEqual(failure);
     }),
-    { seed: 1 },
   );
 });
 

@@ -1,5 +1,4 @@
 import { describe, expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { DEAD_LETTER_REASONS } from '../../../../src/core/shard/state.ts';
 import { Flag, orderOf, MAX_RECORD_TASKS } from '../../../../src/core/shard/task-table.ts';
 import type { EntryHead } from '../../../../src/wire/records/entry.ts';
@@ -18,6 +17,7 @@ import { OwnerRecordWriter } from '../../../../src/wire/records/owner-record-wri
 import { readTasks, RECORD_BYTES, TasksRecordWriter } from '../../../../src/wire/records/tasks-record.ts';
 import { TextCache } from '../../../../src/wire/codec/text-cache.ts';
 import { bytes, text, time } from '../arbitrary.ts';
+import fc from '../../../support/fast-check.ts';
 
 const uint8 = fc.integer({ min: 0, max: 255 });
 const uint16 = fc.integer({ min: 0, max: 0xffff });

@@ -1,6 +1,5 @@
 import { create } from '@bufbuild/protobuf';
 import { expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { readablePage } from '../../../../../src/api/tasks/query/readable-page.ts';
 import { pageToken, parsePageToken } from '../../../../../src/history/history.ts';
 import { systemClock } from '../../../../../src/std/system.ts';
@@ -10,6 +9,7 @@ import {
   SearchTasksResponseSchema,
 } from '../../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import type { TaskRecord } from '../../../../../src/wire/gen/agenthub/v1/stream_pb.ts';
+import fc from '../../../../support/fast-check.ts';
 import { summary } from '../../../../support/fixtures/summaries.ts';
 
 const NOW = 1_800_000_000_000;
@@ -64,7 +64,6 @@ test('pages and their tokens are the same with and without the tasks that the ca
     fc.asyncProperty(histories, sizes, async (tasks, size) => {
       expect(await pagesOf(tasks, size)).toEqual(await pagesOf(mine(tasks), size));
     }),
-    { seed: 1 },
   );
 });
 
@@ -81,6 +80,5 @@ test('slow pages have each readable task once, and end at such a task or at a wh
         times.filter((ms) => ms % 60_000 !== 0 && !expected.some(({ endedMs }) => endedMs === ms)),
       ).toEqual([]);
     }),
-    { seed: 1 },
   );
 });

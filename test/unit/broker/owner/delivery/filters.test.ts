@@ -1,6 +1,6 @@
 import { describe, expect, jest, test } from '@jest/globals';
-import fc from 'fast-check';
 import { acceptsType } from '../../../../../src/core/shard/subscription.ts';
+import fc from '../../../../support/fast-check.ts';
 import { WorkersFixture } from '../../../../support/fixtures/workers-fixture.ts';
 
 describe('workers with type filters', () => {

@@ -1,5 +1,4 @@
 import { describe, expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { Replayer } from '../../../../../src/broker/owner/log/replay.ts';
 import type { StateListener } from '../../../../../src/broker/owner/log/state-machine.ts';
 import { idKey } from '../../../../../src/std/hash/id-hash.ts';
@@ -10,6 +9,7 @@ import { taskHash } from '../../../../../src/wire/native/tasks/task-scan.ts';
 import { OwnerRecordWriter } from '../../../../../src/wire/records/owner-record-writer.ts';
 import { TasksRecordWriter } from '../../../../../src/wire/records/tasks-record.ts';
 import { TextCache } from '../../../../../src/wire/codec/text-cache.ts';
+import fc from '../../../../support/fast-check.ts';
 import { History } from '../../../../support/fixtures/history.ts';
 import { difference, snapshot } from '../../../../support/sim/checkers/snapshot.ts';
 

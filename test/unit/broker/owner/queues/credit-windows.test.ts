@@ -1,6 +1,6 @@
 import { describe, expect, jest, test } from '@jest/globals';
-import fc from 'fast-check';
 import { waitOf } from '../../../../../src/broker/tasks/wait-reason.ts';
+import fc from '../../../../support/fast-check.ts';
 import { WorkersFixture } from '../../../../support/fixtures/workers-fixture.ts';
 
 describe('leases of a removed attachment', () => {

@@ -1,11 +1,11 @@
 import { describe, expect, jest, test } from '@jest/globals';
-import fc from 'fast-check';
 import type { Sink } from '../../../../../src/broker/owner/delivery/consumer.ts';
 import type { PlacementRule } from '../../../../../src/core/placement/rules.ts';
 import { Kind } from '../../../../../src/core/shard/task-table.ts';
 import { HubError } from '../../../../../src/std/errors.ts';
 import { CancelOutcome } from '../../../../../src/wire/gen/agenthub/v1/session_pb.ts';
 
+import fc from '../../../../support/fast-check.ts';
 import type { Found } from '../../../../support/fixtures/pools-fixture.ts';
 import { POOLS, SHARDS, PoolsFixture } from '../../../../support/fixtures/pools-fixture.ts';
 

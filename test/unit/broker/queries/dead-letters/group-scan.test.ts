@@ -1,5 +1,4 @@
 import { expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { scanGroups } from '../../../../../src/broker/queries/dead-letters/group-scan.ts';
 import { DeadLetterIndex } from '../../../../../src/broker/owner/tasks/dead-letter-index.ts';
 import { errorPattern } from '../../../../../src/core/dead-letter-group.ts';
@@ -7,6 +6,7 @@ import { sourceMailbox } from '../../../../../src/core/mailbox-name.ts';
 import { Outcome, ShardState } from '../../../../../src/core/shard/state.ts';
 import { Kind } from '../../../../../src/core/shard/task-table.ts';
 import type { Sliced } from '../../../../../src/std/slices.ts';
+import fc from '../../../../support/fast-check.ts';
 import { StateFeeder } from '../../../../support/fixtures/shard.ts';
 
 const ALL = { namespace: '', request: '' };

@@ -2,10 +2,10 @@ import { hash } from 'node:crypto';
 import { expect, test } from '@jest/globals';
 import { fromJsonSchema } from '@modelcontextprotocol/server';
 import { Ajv } from '@modelcontextprotocol/server/validators/ajv';
-import fc from 'fast-check';
 import { taskOf, toolOf } from '../../../../../src/frontend/mcp/cards/card-tool.ts';
 import { listedNameOf } from '../../../../../src/frontend/mcp/cards/tool-name.ts';
 import { isDeeperThan } from '../../../../../src/std/json-text.ts';
+import fc from '../../../../support/fast-check.ts';
 
 const BLANK = { description: '', examples: [], inputSchema: '' };
 const nameOf = (capability: string) => toolOf(`type:${capability}`, BLANK).name;
@@ -21,7 +21,6 @@ test('names are valid, and differ for different capabilities', () => {
       for (const name of names) expect(name).toMatch(/^type[a-zA-Z0-9_-]{1,36}$/);
       expect(new Set(names).size).toBe(names.length);
     }),
-    { seed: 1 },
   );
 });
 
@@ -135,7 +134,6 @@ test('any schema is listed as one that is valid, compiles, and has an object as 
       expect(listed).not.toContain('malformed');
       ajv.compile(JSON.parse(listed));
     }),
-    { seed: 1 },
   );
 });
 

@@ -1,6 +1,5 @@
 import { describe, expect, test } from '@jest/globals';
 import { create, fromBinary } from '@bufbuild/protobuf';
-import fc from 'fast-check';
 import { PublishWriter, SettleWriter } from '../../../../../src/wire/native/frames/client-batch.ts';
 import {
   ClientFrameSchema,
@@ -12,6 +11,7 @@ import {
 import type { ClientFrame, Settlement } from '../../../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import { leaseNo } from '../../../../support/brokers/fake-broker.ts';
 import { bytes, headers, lease, longText, task, text } from '../../arbitrary.ts';
+import fc from '../../../../support/fast-check.ts';
 
 const batch = fc.maxSafeNat();
 const read = (frame: Uint8Array): ClientFrame => fromBinary(ClientFrameSchema, frame);

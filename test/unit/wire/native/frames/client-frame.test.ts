@@ -1,6 +1,5 @@
 import { describe, expect, test } from '@jest/globals';
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
-import fc from 'fast-check';
 import { textOf } from '../../../../../src/wire/codec/bytes.ts';
 import type { ClientFrameVisitor, Ranges } from '../../../../../src/wire/native/frames/client-frame.ts';
 import {
@@ -30,6 +29,7 @@ import {
   WindowSchema,
 } from '../../../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import { TaskSchema } from '../../../../../src/wire/gen/agenthub/v1/task_pb.ts';
+import fc from '../../../../support/fast-check.ts';
 import { varint } from '../../../../support/proto.ts';
 import { bytes, headers, lease, task, text } from '../../arbitrary.ts';
 import { retainedBufferBytes } from '../../../../support/retained-buffers.ts';

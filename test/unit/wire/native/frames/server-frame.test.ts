@@ -1,6 +1,5 @@
 import { describe, expect, test } from '@jest/globals';
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
-import fc from 'fast-check';
 import { orderOf, MAX_RECORD_TASKS } from '../../../../../src/core/shard/task-table.ts';
 import type { Delivery, ServerFrame } from '../../../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import {
@@ -21,6 +20,7 @@ import type { LeaseId } from '../../../../../src/wire/native/frames/lease.ts';
 import type { ServerFrameVisitor } from '../../../../../src/wire/native/frames/server-frame.ts';
 import { ServerFrameReader, ServerFrameWriter } from '../../../../../src/wire/native/frames/server-frame.ts';
 import { bytes, lease, task, text, time } from '../../arbitrary.ts';
+import fc from '../../../../support/fast-check.ts';
 
 const uint32 = fc.integer({ min: 0, max: 0xffff_ffff });
 const uint16 = fc.integer({ min: 0, max: 0xffff });

@@ -1,6 +1,6 @@
 import { expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { TextMatcher } from '../../../../../src/wire/native/search/text-matcher.ts';
+import fc from '../../../../support/fast-check.ts';
 
 const matches = (content: string, text: string, ignoreCase = false): boolean =>
   new TextMatcher(text, ignoreCase).matches(Buffer.from(content));
@@ -44,6 +44,5 @@ test('every part of a JSON string is found, however it is escaped', () => {
       for (const encode of [asciiJson, JSON.stringify])
         expect(matches(encode({ note: before + text + after }), text, ignoreCase)).toBe(true);
     }),
-    { seed: 1 },
   );
 });

@@ -1,6 +1,5 @@
 import { create, toBinary } from '@bufbuild/protobuf';
 import { expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { TaskStream } from '../../../../../src/core/shard/task-streams.ts';
 import { ByteWriter } from '../../../../../src/wire/codec/bytes.ts';
 import { ReadEventsResponseSchema } from '../../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
@@ -9,6 +8,7 @@ import type { EventPage } from '../../../../../src/wire/native/streams/event-pag
 import { endedPage, livePage } from '../../../../../src/wire/native/streams/event-page.ts';
 import { readEventsResponse } from '../../../../../src/wire/native/streams/events-response.ts';
 import { appendEvents, encodeEvent } from '../../../../../src/wire/native/streams/stream-events.ts';
+import fc from '../../../../support/fast-check.ts';
 
 const result = toBinary(ResultSchema, create(ResultSchema, { outcome: Outcome.SUCCEEDED }));
 

@@ -1,7 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
 import type { MessageInitShape } from '@bufbuild/protobuf';
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
-import fc from 'fast-check';
 import { Flag, Kind } from '../../../../../src/core/shard/task-table.ts';
 import { ByteWriter } from '../../../../../src/wire/codec/bytes.ts';
 import { SettlementScan } from '../../../../../src/wire/native/frames/client-frame.ts';
@@ -21,6 +20,7 @@ import { idKey } from '../../../../../src/std/hash/id-hash.ts';
 import { RepeatSchema, ResultSchema, TaskSchema } from '../../../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { TextCache } from '../../../../../src/wire/codec/text-cache.ts';
 import { bytes, headers, task, text, time } from '../../arbitrary.ts';
+import fc from '../../../../support/fast-check.ts';
 
 const KEY = idKey('secret');
 type Init = MessageInitShape<typeof TaskSchema>;

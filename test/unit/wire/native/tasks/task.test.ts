@@ -1,12 +1,12 @@
 import { describe, expect, test } from '@jest/globals';
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
-import fc from 'fast-check';
 import { ByteWriter } from '../../../../../src/wire/codec/bytes.ts';
 import type { Task } from '../../../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { BusyPolicy, TaskParentSchema, TaskSchema } from '../../../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import type { TaskFields } from '../../../../../src/wire/native/tasks/task.ts';
 import { TaskReader, writeTask } from '../../../../../src/wire/native/tasks/task.ts';
 import { bytes, longText, task as taskWithoutKeys, text } from '../../arbitrary.ts';
+import fc from '../../../../support/fast-check.ts';
 
 const parent = fc
   .record({

@@ -1,5 +1,4 @@
 import { describe, expect, test } from '@jest/globals';
-import fc from 'fast-check';
 import { ByteWriter } from '../../../../../src/wire/codec/bytes.ts';
 import { TaskReader, writeTask } from '../../../../../src/wire/native/tasks/task.ts';
 import { TextCache } from '../../../../../src/wire/codec/text-cache.ts';
@@ -12,6 +11,7 @@ import {
   traceHeaders,
   writeContext,
 } from '../../../../../src/wire/native/tasks/trace-context.ts';
+import fc from '../../../../support/fast-check.ts';
 
 const NO_KEY_FIELDS = { serialKey: '', ifBusy: 0, fairnessKey: '', fairnessWeight: 0, affinityKey: '' };
 
