@@ -8,8 +8,9 @@ export interface SampledShard {
   readonly arrivals: number;
 }
 
-/** The maximum number of slots per sample. */
-const SAMPLE_SLOTS = 64;
+/** The maximum number of tasks per sample, and of slots that are searched for them. */
+const SAMPLE_TASKS = 64;
+const SEARCHED_SLOTS = 1024;
 /** The time constant of the moving average, in milliseconds, as for the rates in the capacity report. */
 const WINDOW_MS = 10_000;
 /** Mailboxes with a smaller share of the arrivals are forgotten, which bounds the memory. */
@@ -34,7 +35,9 @@ export class MailboxTraffic {
     const retained = Math.exp((previous.time - now) / WINDOW_MS);
     const added = arrivals - previous.arrivals;
     for (const [name, count] of this.#arrivals) this.#arrivals.set(name, count * retained);
-    const names = added > 0 ? newestMailboxes(state, previous.sequence) : [];
+    let names = added > 0 ? newestMailboxes(state, previous.sequence) : [];
+    // Only direct results have arrived, which belong to earlier tasks.
+    if (added > 0 && names.length === 0) names = newestMailboxes(state, 0);
     // An empty sample says nothing about the shares.
     this.#total = this.#total * retained + (names.length > 0 ? added : 0);
     for (const name of names)
@@ -67,7 +70,9 @@ export class MailboxTraffic {
 function newestMailboxes(state: SampledShard['state'], afterSequence: number): string[] {
   const { tasks, mailboxes } = state;
   const names: string[] = [];
-  for (let slot = tasks.newest; slot >= 0 && slot > tasks.newest - SAMPLE_SLOTS; slot--) {
+  const { newest, end } = tasks;
+  for (let age = 0; age < Math.min(end, SEARCHED_SLOTS) && names.length < SAMPLE_TASKS; age++) {
+    const slot = (newest - age + end) % end;
     const mailbox = tasks.mailbox[slot]!;
     if (sequenceOf(tasks.order[slot]!) > afterSequence && mailboxes.has(mailbox) && !state.isDirect(slot))
       names.push(mailboxes.name(mailbox));

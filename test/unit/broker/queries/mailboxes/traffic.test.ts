@@ -85,3 +85,15 @@ test('direct results count for the mailboxes of the tasks, also if a sample find
   }
   expect(traffic.shares()).toEqual([{ mailbox: 'type:ocr~3', share: expect.closeTo(1) }]);
 });
+
+test.each([
+  ['with its tasks', () => {}],
+  ['after a sample', () => traffic.sample(shard, now)],
+])('a new owner knows the shares although a burst of direct results arrives %s', (_, between) => {
+  publish(Array<string>(400).fill('type:ocr~3'));
+  shard.arrivals = 0;
+  between();
+  publish(Array<string>(400).fill('reply:web#1'));
+  traffic.sample(shard, now + HEARTBEAT_MS);
+  expect(traffic.shares()).toEqual([{ mailbox: 'type:ocr~3', share: expect.closeTo(1) }]);
+});
