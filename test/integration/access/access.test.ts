@@ -619,22 +619,19 @@ function unary<Method extends DescMethod & { methodKind: 'unary' }>(
   };
 }
 
-/** A stream counts as accepted when the broker has a session for it. */
+/** A stream counts as accepted when its response headers arrive. */
 function stream<Method extends DescMethod & { methodKind: 'server_streaming' }>(
   method: Method,
   request: MessageInitShape<Method['input']>,
 ): Readonly<Record<string, Call>> {
   return {
     [pathOf(method)]: async (token) => {
-      const { sessions } = hub.broker;
-      const idle = sessions.size;
       const subscription = hub.subscribe(method, request, { metadata: headers(token) });
-      let code: number | undefined;
-      void subscription.status.then((status) => (code = status.code));
-      while (code === undefined && sessions.size === idle) await turn();
+      const code = await new Promise<number>((resolve) => {
+        subscription.call.on('metadata', () => resolve(0)).on('status', (status) => resolve(status.code));
+      });
       subscription.cancel();
-      while (sessions.size > idle) await turn();
-      return outcomeOf(code ?? 0);
+      return outcomeOf(code);
     },
   };
 }
@@ -711,8 +708,4 @@ function outcomeOf(code: number): Outcome {
   if (code === 16) return '401';
   if (code === 8) return '429';
   return code === 7 ? '403' : 'ok';
-}
-
-function turn(): Promise<void> {
-  return new Promise((resolve) => setImmediate(resolve));
 }
