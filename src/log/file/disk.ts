@@ -85,11 +85,11 @@ export function unusable(folder: string, cause: unknown): HubError {
 }
 
 function belongsToLog(name: string): boolean {
-  return (
-    segmentNumber(name) !== undefined ||
-    name.endsWith(SPARE_SUFFIX) ||
-    [END_FILE, BLOBS_FOLDER].includes(name)
-  );
+  return segmentNumber(name) !== undefined || [END_FILE, BLOBS_FOLDER].includes(name);
+}
+
+function isSpare(name: string): boolean {
+  return name.endsWith(SPARE_SUFFIX) && belongsToLog(name.slice(0, -SPARE_SUFFIX.length));
 }
 
 /** A folder in the file system that only this process uses. */
@@ -99,14 +99,15 @@ export class DiskStorage implements Storage {
   readonly #lock: FolderLock;
   readonly #space: DiskSpace;
   readonly #reserve: DiskReserve;
-  readonly #spares: string[];
+  /** The files that this process has removed and kept. No file that it creates has one of their names. */
+  readonly #spares: string[] = [];
   /** Resolves when the deletions of spare files that have begun are over. */
   #dropping: Promise<void> | undefined;
   #lowSpace = false;
 
   /**
    * Locks `folder`, and creates it if necessary. Makes the files of an existing log private, but not the folder, which
-   * may be the root of a volume or hold other files.
+   * may be the root of a volume or hold other files. Deletes the spare files of an earlier process.
    *
    * @throws HubError `conflict` if another process uses it, `invalid` if it can't be used.
    */
@@ -118,6 +119,8 @@ export class DiskStorage implements Storage {
       lock = await lockFolder(path);
       const names = await listFolder(path);
       for (const name of names.filter(belongsToLog)) makePrivate(join(path, name));
+      // They are not reused, because an incomplete file has the name that the next attempt to create it needs.
+      for (const name of names.filter(isSpare)) await rm(join(path, name), { force: true });
       return new DiskStorage(path, lock, names);
     } catch (cause) {
       await lock?.release();
@@ -131,7 +134,6 @@ export class DiskStorage implements Storage {
     this.#lock = lock;
     this.#space = new DiskSpace(folder);
     this.#reserve = new DiskReserve(folder, names.includes(RESERVE_FILE));
-    this.#spares = names.filter((name) => name.endsWith(SPARE_SUFFIX));
   }
 
   list(done: (error: StorageError | undefined, files: readonly StoredFile[]) => void): void {
@@ -183,8 +185,6 @@ export class DiskStorage implements Storage {
     durable: boolean,
     done: (error: StorageError | undefined, file: WritableFile | undefined) => void,
   ): void {
-    // A spare file that a crash has left may have the name that this file needs.
-    if (this.#dropping) return void this.#dropping.then(() => this.create(name, start, size, durable, done));
     // The file gets its final name once it is complete.
     const spare = size > start.length ? this.#spares.pop() : undefined;
     const unnamed = spare ?? name + SPARE_SUFFIX;

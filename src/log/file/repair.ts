@@ -1,4 +1,13 @@
-import { closeSync, existsSync, fstatSync, openSync, readSync, statSync, unlinkSync } from 'node:fs';
+import {
+  closeSync,
+  existsSync,
+  fstatSync,
+  openSync,
+  readSync,
+  realpathSync,
+  statSync,
+  unlinkSync,
+} from 'node:fs';
 import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import { HubError } from '../../std/errors.ts';
@@ -8,6 +17,7 @@ import { systemClock as clock } from '../../std/system.ts';
 import type { BlobWriter } from '../blob-store.ts';
 import { blobFilesIn } from './disk-blobs.ts';
 import { DiskStorage, segmentsIn, unusable } from './disk.ts';
+import { lockFolder } from './lock.ts';
 import { SegmentWriter } from './segment-writer.ts';
 import {
   type Bounds,
@@ -66,11 +76,11 @@ export async function repair(
   if (segmentsIn(to).length > 0 || !blobFilesIn(to).next().done)
     throw new HubError('conflict', `${to} already has broker data; specify a new folder`);
   await using open = new AsyncDisposableStack();
-  const source = await DiskStorage.open(folder).catch((error: HubError) => {
+  const lock = await lockFolder(realpathSync(folder)).catch((error: StorageError) => {
     // A failing disk is remounted read-only. No broker can use it then, so the lock is not needed.
-    if ((error.cause as StorageError | undefined)?.code !== 'EROFS') throw error;
+    if (error.code !== 'EROFS') throw error instanceof HubError ? error : unusable(folder, error);
   });
-  open.defer(() => source?.close());
+  open.defer(() => lock?.release());
   const storage = await DiskStorage.open(to);
   open.defer(() => storage.close());
   // Remove an incomplete copy, which could be mistaken for a complete one.

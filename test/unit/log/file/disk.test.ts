@@ -62,7 +62,6 @@ describe('DiskStorage', () => {
 
   test.each([
     ['a segment becomes private', segmentName(1), 0o644, 0o600],
-    ['a spare segment becomes private', `${segmentName(1)}.spare`, 0o644, 0o600],
     ['the end file becomes private', END_FILE, 0o644, 0o600],
     ['the folder of blobs becomes private', 'blobs/', 0o755, 0o700],
     ['a group that may write keeps its access', segmentName(1), 0o664, 0o660],
@@ -160,15 +159,40 @@ describe('DiskStorage', () => {
     expect((await list()).map(({ name }) => name)).not.toContain('b');
   });
 
-  test('removed files are reused, including those of an earlier process', async () => {
+  test('removed files are reused', async () => {
     await act((done) => void create('0123456789').then((file) => file.close(done)));
     await act((done) => disk.remove(['a'], true, done));
-    await disk.close();
-    disk = await DiskStorage.open(disk.folder);
     const file = await create('abc', 8);
     expect(await content()).toBe('abc34567');
     await act((done) => file.close(done));
     expect(await readdir(disk.folder)).not.toContainEqual(expect.stringContaining('spare'));
+  });
+
+  const reopenWith = async (...leftovers: string[]): Promise<void> => {
+    await disk.close();
+    for (const name of leftovers) await writeFile(join(disk.folder, name), 'left over');
+    disk = await DiskStorage.open(disk.folder);
+  };
+
+  test('opening deletes the spare files of an earlier process, and no other file', async () => {
+    await reopenWith(`${END_FILE}.spare`, `${segmentName(2)}.spare`, 'notes.spare');
+    expect((await readdir(disk.folder)).filter((name) => name.endsWith('.spare'))).toEqual(['notes.spare']);
+  });
+
+  test('after a crash during a write of the end file, a new segment does not share its file', async () => {
+    await reopenWith(`${END_FILE}.spare`);
+    const files = { [segmentName(2)]: 'segment\0', [END_FILE]: 'end' };
+    await Promise.all(
+      Object.entries(files).map(async ([name, text]) => {
+        const start = Buffer.from(text.replace('\0', ''));
+        const file = await value<WritableFile | undefined>((done) =>
+          disk.create(name, start, text.length, false, done),
+        );
+        await act((done) => file!.close(done));
+      }),
+    );
+    for (const [name, text] of Object.entries(files))
+      expect(await readFile(join(disk.folder, name), 'latin1')).toBe(text);
   });
 
   test('the free space of the device is reported', async () => {

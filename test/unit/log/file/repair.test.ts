@@ -1,4 +1,4 @@
-import { mkdirSync, mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, describe, expect, test } from '@jest/globals';
@@ -40,6 +40,7 @@ async function repaired(
   mkdirSync(from);
   for (const [name, content] of files) writeFileSync(join(from, name), content);
   const { lost, cutShort } = await repair(from, to);
+  expect(readdirSync(from).sort()).toEqual([...files.keys()].sort());
   const log = await FileLog.open({
     storage: await DiskStorage.open(to),
     clock: systemClock,
@@ -75,6 +76,11 @@ describe('a repaired log', () => {
   test('repairing an undamaged log keeps every record', async () => {
     expect(names.length).toBeGreaterThan(4);
     expect(await repaired(files)).toEqual({ lost: 0, cutShort: false, records });
+  });
+
+  test('a repair neither reads nor deletes spare files', async () => {
+    const withSpare = new Map([...files, [`${segmentName(99)}.spare`, files.get(names[0]!)!]]);
+    expect(await repaired(withSpare)).toEqual({ lost: 0, cutShort: false, records });
   });
 
   test.each([names[0]!, names.at(-1)!])('a damaged byte in %s loses at most one record', async (name) => {
