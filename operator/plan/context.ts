@@ -198,11 +198,6 @@ export function shardsOf({ spec }: BrokerCluster, pool: PoolSpec): number {
   return pool.shards ?? spec.shards;
 }
 
-/** The largest replica count that leaves at least one shard for each process. */
-export function replicaLimit(cluster: BrokerCluster, pool: PoolSpec): number {
-  return Math.max(1, Math.floor(shardsOf(cluster, pool) / pool.workers));
-}
-
 /** The individual gRPC ports of a pod's processes, which follow the shared port; none for a single process. */
 export function workerPorts({ workers }: PoolSpec): readonly number[] {
   return workers === 1 ? [] : Array.from({ length: workers }, (_, index) => PORTS.grpc + 1 + index);

@@ -1,7 +1,8 @@
 import type { KubeObject } from '../../api/object.ts';
 import type { PoolSpec } from '../../api/spec.ts';
 import type { DrainingStatus, PoolStatus } from '../../api/status.ts';
-import { defaultPool, replicaLimit, PAUSE_UPDATE, REVISION, shardsOf } from '../context.ts';
+import { maxBrokers } from '../autoscale/pool-load.ts';
+import { defaultPool, PAUSE_UPDATE, REVISION, shardsOf } from '../context.ts';
 import type { Context } from '../context.ts';
 import { isLost, planDrain } from './drain.ts';
 import type { DrainStep } from './drain.ts';
@@ -211,7 +212,7 @@ export function planPool(
 function specReplicas({ cluster }: Context, pool: PoolSpec): number {
   const replicas =
     pool.name === defaultPool(cluster).name ? cluster.spec.replicas : (pool.replicas ?? pool.minReplicas);
-  return Math.min(replicas, replicaLimit(cluster, pool));
+  return Math.min(replicas, maxBrokers({ shards: shardsOf(cluster, pool), workers: pool.workers }));
 }
 
 function decide(
