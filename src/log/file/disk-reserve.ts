@@ -1,4 +1,5 @@
 import { randomBytes } from 'node:crypto';
+import { statSync } from 'node:fs';
 import { rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { FILE_MODE } from './files.ts';
@@ -21,8 +22,16 @@ export class DiskReserve {
   #isClosed = false;
   #adjusting: Promise<unknown> = Promise.resolve();
 
-  constructor(folder: string, exists: boolean) {
-    this.#path = join(folder, RESERVE_FILE);
+  /** Opens the reserve in `folder`. Deletes one that a crash has left incomplete. */
+  static async open(folder: string): Promise<DiskReserve> {
+    const path = join(folder, RESERVE_FILE);
+    const isComplete = statSync(path, { throwIfNoEntry: false })?.size === RESERVE_BYTES;
+    if (!isComplete) await rm(path, { force: true }).catch(() => {});
+    return new DiskReserve(path, isComplete);
+  }
+
+  private constructor(path: string, exists: boolean) {
+    this.#path = path;
     this.#exists = exists;
   }
 

@@ -1,6 +1,7 @@
 import {
   close,
   constants,
+  existsSync,
   fdatasync,
   fsync,
   ftruncate,
@@ -18,13 +19,16 @@ import { join, resolve } from 'node:path';
 import { HubError } from '../../std/errors.ts';
 import { syncFolder } from '../../std/files.ts';
 import { BLOBS_FOLDER, DiskBlobs } from './disk-blobs.ts';
-import { DiskReserve, RESERVE_FILE } from './disk-reserve.ts';
+import { DiskReserve } from './disk-reserve.ts';
 import { DiskSpace } from './disk-space.ts';
 import { FILE_MODE, makeFolder, makePrivate, skipBytes } from './files.ts';
 import { type FolderLock, lockFolder } from './lock.ts';
 import { hasCopies } from './log-copies.ts';
 import { decodeHeader, END_FILE, HEADER_BYTES, segmentNumber, SPARE_SUFFIX } from './segment.ts';
 import type { Done, Storage, StorageError, StoredFile, WritableFile } from './storage.ts';
+
+/** The file that is in the destination folder of a repair until the copy is complete. */
+export const REPAIR_MARKER = 'repair-incomplete';
 
 const EMPTY = new Uint8Array(0);
 /** On other platforms, O_DSYNC is missing, or weaker than fdatasync. */
@@ -84,12 +88,23 @@ export function unusable(folder: string, cause: unknown): HubError {
   return new HubError('invalid', message, { field: 'data.dir', cause });
 }
 
-function belongsToLog(name: string): boolean {
-  return segmentNumber(name) !== undefined || [END_FILE, BLOBS_FOLDER].includes(name);
+/**
+ * Checks that `folder` is not the destination of an interrupted repair, whose log would open with records missing.
+ *
+ * @throws HubError `invalid` if it is.
+ */
+export function refuseIncompleteRepair(folder: string): void {
+  if (!existsSync(join(folder, REPAIR_MARKER))) return;
+  const message = `${folder} holds an incomplete repair: run agenthub repair on the damaged folder again, with a new destination folder`;
+  throw new HubError('invalid', message, { field: 'data.dir' });
+}
+
+function isLogFile(name: string): boolean {
+  return segmentNumber(name) !== undefined || name === END_FILE;
 }
 
 function isSpare(name: string): boolean {
-  return name.endsWith(SPARE_SUFFIX) && belongsToLog(name.slice(0, -SPARE_SUFFIX.length));
+  return name.endsWith(SPARE_SUFFIX) && isLogFile(name.slice(0, -SPARE_SUFFIX.length));
 }
 
 /** A folder in the file system that only this process uses. */
@@ -117,23 +132,24 @@ export class DiskStorage implements Storage {
       await makeFolder(resolve(folder));
       const path = await realpath(folder);
       lock = await lockFolder(path);
+      refuseIncompleteRepair(path);
       const names = await listFolder(path);
-      for (const name of names.filter(belongsToLog)) makePrivate(join(path, name));
+      for (const name of [...names.filter(isLogFile), BLOBS_FOLDER]) makePrivate(join(path, name));
       // They are not reused, because an incomplete file has the name that the next attempt to create it needs.
       for (const name of names.filter(isSpare)) await rm(join(path, name), { force: true });
-      return new DiskStorage(path, lock, names);
+      return new DiskStorage(path, lock, await DiskReserve.open(path));
     } catch (cause) {
       await lock?.release();
       throw cause instanceof HubError ? cause : unusable(folder, cause);
     }
   }
 
-  private constructor(folder: string, lock: FolderLock, names: readonly string[]) {
+  private constructor(folder: string, lock: FolderLock, reserve: DiskReserve) {
     this.folder = folder;
     this.blobs = new DiskBlobs(folder);
     this.#lock = lock;
     this.#space = new DiskSpace(folder);
-    this.#reserve = new DiskReserve(folder, names.includes(RESERVE_FILE));
+    this.#reserve = reserve;
   }
 
   list(done: (error: StorageError | undefined, files: readonly StoredFile[]) => void): void {

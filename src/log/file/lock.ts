@@ -1,7 +1,16 @@
 import { hash, randomBytes, randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { existsSync } from 'node:fs';
-import { type FileHandle, open, readdir, readFile, realpath, unlink, writeFile } from 'node:fs/promises';
+import {
+  type FileHandle,
+  open,
+  readdir,
+  readFile,
+  realpath,
+  stat,
+  unlink,
+  writeFile,
+} from 'node:fs/promises';
 import { connect, createServer, type Server } from 'node:net';
 import { hostname } from 'node:os';
 import { join } from 'node:path';
@@ -33,6 +42,8 @@ const MAX_SOCKET_PATH = 100;
 const PROBE_TIMEOUT_MS = 250;
 /** How long a new lock file must survive before the lock counts as acquired, in milliseconds. */
 const SETTLE_MS = 100;
+/** The age at which an empty lock file has no holder, in milliseconds. */
+const ABANDONED_MS = 10_000;
 /**
  * Distinguishes this process from an earlier one with the same process id, which is common when a container is
  * restarted.
@@ -182,7 +193,7 @@ async function lockByFile(folder: string): Promise<FolderLock> {
       if ((error as NodeJS.ErrnoException).code !== 'EEXIST') throw error;
     }
     const text = await readFile(file, 'utf8').catch(() => '');
-    if (attempt > 0 || !isDead(text))
+    if (attempt > 0 || !(isDead(text) || (await isAbandoned(file))))
       throw inUseError(
         folder,
         `the process named in ${LOCK_FILE} (${text}; if it is dead, remove that file)`,
@@ -201,6 +212,12 @@ function isDead(text: string): boolean {
   } catch (error) {
     return (error as NodeJS.ErrnoException).code === 'ESRCH';
   }
+}
+
+/** Whether the creator of a lock file crashed before it wrote its id, or the id was lost in a power failure. */
+async function isAbandoned(file: string): Promise<boolean> {
+  const stats = await stat(file).catch(() => undefined);
+  return stats?.size === 0 && systemClock.now() - stats.mtimeMs > ABANDONED_MS;
 }
 
 function inUseError(folder: string, holder: string): HubError {

@@ -1,22 +1,16 @@
-import {
-  closeSync,
-  existsSync,
-  fstatSync,
-  openSync,
-  readSync,
-  realpathSync,
-  statSync,
-  unlinkSync,
-} from 'node:fs';
+import { closeSync, existsSync, fstatSync, openSync, readSync, realpathSync, statSync } from 'node:fs';
+import { writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import { HubError } from '../../std/errors.ts';
 import { succeeded } from '../../std/done.ts';
+import { syncFolder } from '../../std/files.ts';
 import { silent } from '../../std/logger.ts';
 import { systemClock as clock } from '../../std/system.ts';
 import type { BlobWriter } from '../blob-store.ts';
 import { blobFilesIn } from './disk-blobs.ts';
-import { DiskStorage, segmentsIn, unusable } from './disk.ts';
+import { DiskStorage, refuseIncompleteRepair, REPAIR_MARKER, segmentsIn, unusable } from './disk.ts';
+import { FILE_MODE } from './files.ts';
 import { lockFolder } from './lock.ts';
 import { SegmentWriter } from './segment-writer.ts';
 import {
@@ -65,7 +59,8 @@ class Shard {
  * Committed blobs are copied with zeros for unreadable pages, which the checksums of their readers detect.
  *
  * @throws HubError `not_found` if there is no log, `conflict` if a folder is in use or `to` has a log already,
- * `corrupt` if no segment has a readable header, `exhausted` if the disk is full
+ * `invalid` if a folder holds an incomplete repair, `corrupt` if no segment has a readable header,
+ * `exhausted` if the disk is full
  */
 export async function repair(
   folder: string,
@@ -73,19 +68,30 @@ export async function repair(
 ): Promise<{ kept: number; lost: number; cutShort: boolean }> {
   const names = segmentsIn(folder);
   if (names.length === 0) throw new HubError('not_found', `${folder} has no broker data`);
+  for (const path of [folder, to]) refuseIncompleteRepair(path);
   if (segmentsIn(to).length > 0 || !blobFilesIn(to).next().done)
     throw new HubError('conflict', `${to} already has broker data; specify a new folder`);
   await using open = new AsyncDisposableStack();
   const lock = await lockFolder(realpathSync(folder)).catch((error: StorageError) => {
     // A failing disk is remounted read-only. No broker can use it then, so the lock is not needed.
-    if (error.code !== 'EROFS') throw error instanceof HubError ? error : unusable(folder, error);
+    if (error.code === 'EROFS') return;
+    if (error instanceof HubError) throw error;
+    const message = `${folder} can't be locked: ${error.message}; run the repair as the broker's user`;
+    throw new HubError('invalid', message, { cause: error });
   });
   open.defer(() => lock?.release());
   const storage = await DiskStorage.open(to);
   open.defer(() => storage.close());
-  // Remove an incomplete copy, which could be mistaken for a complete one.
+  // An incomplete copy could be mistaken for a complete one. An error removes it, and after a crash the marker remains.
+  await writeFile(join(to, REPAIR_MARKER), '', { mode: FILE_MODE, flush: true })
+    .then(() => syncFolder(to))
+    .catch((cause: unknown) => Promise.reject(unusable(to, cause)));
+  const remove = promisify(storage.remove.bind(storage));
   const undo = open.use(new AsyncDisposableStack());
-  undo.defer(() => segmentsIn(to).forEach((name) => unlinkSync(join(to, name))));
+  undo.defer(async () => {
+    await remove(segmentsIn(to), false);
+    await remove([REPAIR_MARKER], false);
+  });
 
   const identity = identityOf(folder, names);
   // Blobs come first, so that no interrupted repair leaves a whole log without them.
@@ -126,6 +132,7 @@ export async function repair(
   }
   await commit([encodeMark(shards)]);
   await promisify(writer.close.bind(writer))();
+  await remove([REPAIR_MARKER], false);
   undo.move();
   return { kept, lost, cutShort: isTailMissing(folder, names.at(-1)!) };
 }

@@ -175,8 +175,8 @@ describe('DiskStorage', () => {
   };
 
   test('opening deletes the spare files of an earlier process, and no other file', async () => {
-    await reopenWith(`${END_FILE}.spare`, `${segmentName(2)}.spare`, 'notes.spare');
-    expect((await readdir(disk.folder)).filter((name) => name.endsWith('.spare'))).toEqual(['notes.spare']);
+    await reopenWith(`${END_FILE}.spare`, `${segmentName(2)}.spare`, 'blobs.spare');
+    expect((await readdir(disk.folder)).filter((name) => name.endsWith('.spare'))).toEqual(['blobs.spare']);
   });
 
   test('after a crash during a write of the end file, a new segment does not share its file', async () => {

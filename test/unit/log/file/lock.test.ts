@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { chmod, mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises';
+import { chmod, mkdir, mkdtemp, readdir, readFile, rm, utimes, writeFile } from 'node:fs/promises';
 import { connect, createServer } from 'node:net';
 import { hostname, tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -151,6 +151,16 @@ describe('the lock of a folder', () => {
       await (await lockFolder(folder, options)).release();
       await writeFile(file, JSON.stringify({ pid: other.pid, host: 'elsewhere' }));
       await expect(lockFolder(folder, options)).rejects.toThrow('elsewhere');
+    });
+
+    test('an empty lock file is taken over when it is old, but not while its holder may be writing it', async () => {
+      const file = join(folder, 'lock.json');
+      const setAge = (seconds: number) => utimes(file, 0, Date.now() / 1000 - seconds);
+      await writeFile(file, '');
+      await setAge(-60);
+      await expect(lockFolder(folder, options)).rejects.toMatchObject({ code: 'conflict' });
+      await setAge(60);
+      await (await lockFolder(folder, options)).release();
     });
 
     test('of two processes that take over the same stale lock file, the last one wins', async () => {
