@@ -92,6 +92,6 @@ export function aggregateLoad({ now, spec, pool, current, brokers }: ScaleInput)
 }
 
 /** The largest replica count that leaves at least one shard for each process. */
-export function maxBrokers({ shards, workers = 1 }: ScaleInput['pool']): number {
+export function maxBrokers({ shards, workers = 1 }: Pick<ScaleInput['pool'], 'shards' | 'workers'>): number {
   return Math.max(1, Math.floor(shards / workers));
 }
