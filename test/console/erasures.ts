@@ -19,12 +19,19 @@ export function testErasures(fixture: ConsoleFixture): void {
     await press(page, 'Erase');
     await page.getByLabel('What to erase').selectOption('conversation');
     await press(page, 'Count the tasks');
+    // The console drops what it has loaded when its own poll of the erasure says so, which may be after the list does.
+    const deleted = page.waitForResponse(async (response) => {
+      if (!response.url().includes('/v1/erasures')) return false;
+      const { dryRun, state } = await response.json().catch(() => ({}));
+      return dryRun === false && state !== 'deleting';
+    });
     await confirm(page, {
       title: 'Erase 2 tasks?',
       says: 'cancelled: 2',
       verb: 'Erase 2 tasks',
       outcome: STARTED,
     });
+    await deleted;
     await expectText(rowsOf(page, 'Erasures'), 'conversation', /scrubbing|done/);
     await own.expectIds('/v1/unfinished-tasks', ['other']);
     await visit(page, 'task', task);

@@ -1,10 +1,9 @@
 import { expect } from '@jest/globals';
 import { Admin } from '../../src/client/index.ts';
-import { HttpClient } from '../support/clients/http-api.ts';
 import { WebhookReceiver, webhookSecret } from '../support/clients/webhook-receiver.ts';
 import type { Clients, Feature, Stored } from './features.ts';
 import { CACHE_BYTES } from './features.ts';
-import { poll, whenAvailable } from './polling.ts';
+import { poll, RetryingHttpClient, whenAvailable } from './polling.ts';
 import type { BrokerProcess } from './sandbox.ts';
 import type { Version } from './versions.ts';
 
@@ -88,7 +87,7 @@ export class FeatureData implements Disposable {
   private async connect({ grpc, http }: BrokerProcess): Promise<Clients & AsyncDisposable> {
     const hub = await this.release.connect(grpc, AGENT);
     const port = Number(new URL(`http://${http}`).port);
-    return { hub, http: new HttpClient(port), [Symbol.asyncDispose]: () => hub.close() };
+    return { hub, http: new RetryingHttpClient(port), [Symbol.asyncDispose]: () => hub.close() };
   }
 }
 
