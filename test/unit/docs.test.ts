@@ -126,9 +126,17 @@ describe('the documentation', () => {
       ),
     );
 
+  // AgentHub has the same names in both tables. The later table has its default durability.
+  const smallTasks = (): Map<string, string[]> =>
+    new Map(
+      ['## One disk', '## One disk, flushed'].flatMap((level) => [
+        ...tableBelow('docs/benchmarks/compare.md', level),
+      ]),
+    );
+
   test.each([
     ['Request to result', roundTrips],
-    ['Small tasks', () => tableBelow('docs/benchmarks/compare.md', '## One disk')],
+    ['Small tasks', smallTasks],
   ])('the figures under "%s" in the README match the published comparison', (heading, published) => {
     const measured = published();
     const quoted = tableBelow('README.md', `### ${heading}`);
@@ -136,6 +144,24 @@ describe('the documentation', () => {
     for (const [name, figures] of quoted)
       expect([name, measured.get(name)]).toEqual([name, expect.arrayContaining(figures)]);
   });
+
+  test.each([
+    ['Request to result', roundTrips, [1, 2, 3]],
+    ['Small tasks', smallTasks, [0]],
+  ])(
+    'the table under "%s" in the README has the fastest row of each peer',
+    (heading, published, rateColumns) => {
+      const quoted = [...tableBelow('README.md', `### ${heading}`).keys()];
+      const peers = [...published()].filter(([name]) => !/AgentHub|bare/.test(name));
+      for (const rows of Map.groupBy(peers, ([name]) => name.split(',')[0]).values()) {
+        for (const column of rateColumns) {
+          const rate = (figures: string[]) => Number(figures[column].replaceAll(',', '')) || 0;
+          const [[fastest]] = rows.toSorted(([, a], [, b]) => rate(b) - rate(a));
+          expect(quoted).toContain(fastest);
+        }
+      }
+    },
+  );
 
   test('the Kubernetes steps in the README build and push the image that the chart pulls', () => {
     const readme = read('README.md');

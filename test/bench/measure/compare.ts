@@ -150,7 +150,8 @@ Each system uses the Node client that its documentation recommends, in the mode 
 - RabbitMQ (\`amqplib\`): publisher confirms, a prefetch of 1,000, individual acknowledgements.
 - BullMQ: bulks of ${BATCH}, and a concurrency of 200.
 
-Each row is one run on a new server. Servers and clients share the cores and the disk of one machine.
+Each row is one run on a new server. Servers and clients share the cores and the disk of one machine. At the level _one disk_,
+AgentHub flushes once a second, which is not its default, and is also compared with the others' flushed rows, because some are faster.
 
 - **tasks/s**: with up to ${short(OUTSTANDING)} unfinished tasks.
 - **p50, p99**: milliseconds until the worker receives a task, at ${short(COMMON_RATE)} tasks/s published individually. Latency counts from the
@@ -423,13 +424,20 @@ const METRICS: readonly {
   },
 ];
 
+/** AgentHub's rows at a level, and the others' rows that give at least its guarantee: a safer queue may also be faster. */
+function sidesAt(level: string, rows: readonly Row[]): [ours: Row[], theirs: Row[]] {
+  const levels = level === 'one disk' ? [level, 'one disk, flushed'] : [level];
+  return [
+    rows.filter((row) => row.ours && row.level === level),
+    rows.filter((row) => !row.ours && levels.includes(row.level)),
+  ];
+}
+
 /** Lists the metrics in which the best row of AgentHub is behind the best one of the others. */
 function whereBehind(rows: readonly Row[]): string {
   const losses: string[] = [];
   for (const { name: level } of LEVELS.slice(1)) {
-    const [ourBest, theirBest] = [true, false].map((ours) =>
-      rows.filter((row) => row.level === level && row.ours === ours),
-    ) as [Row[], Row[]];
+    const [ourBest, theirBest] = sidesAt(level, rows);
     if (ourBest.length === 0 || theirBest.length === 0) continue;
     for (const { name, more, show, of } of METRICS) {
       // A row without this figure can't be the best.
@@ -457,16 +465,14 @@ function absent(missing: readonly Missing[]): string {
 
 function resultsOf(rows: readonly Row[]): Result[] {
   return LEVELS.slice(1).flatMap(({ name: level }) => {
-    const at = rows.filter((row) => row.level === level);
-    const highest = (ours: boolean): number =>
-      Math.max(...at.filter((row) => row.ours === ours).map(({ perSecond }) => perSecond));
-    const [ourBest, theirBest] = [highest(true), highest(false)];
-    if (!Number.isFinite(ourBest) || !Number.isFinite(theirBest)) return [];
-    const lost = at.filter((row) => row.ours).reduce((sum, { killed }) => sum + (killed?.lost ?? 0), 0);
+    const [ours, theirs] = sidesAt(level, rows);
+    const [our, their] = [ours, theirs].map((side) => side.toSorted((a, b) => b.perSecond - a.perSecond)[0]);
+    if (our === undefined || their === undefined) return [];
+    const lost = ours.reduce((sum, { killed }) => sum + (killed?.lost ?? 0), 0);
     return [
       {
-        name: `Throughput relative to the fastest alternative: ${level}`,
-        value: `${(ourBest / theirBest).toFixed(1)} ×, ${lost} tasks lost`,
+        name: `Throughput without the history, relative to the fastest alternative: ${level}`,
+        value: `${(our.perSecond / their.perSecond).toFixed(1)} × (${our.name} against ${their.name}), ${lost} tasks lost`,
       },
     ];
   });
