@@ -1,6 +1,14 @@
+import { invalid } from '../../../std/errors.ts';
 import type { ByteWriter } from '../../codec/bytes.ts';
-import { readNumberField, readTextField, writeNumberField, writeTextField } from '../../codec/fields.ts';
+import {
+  readNumberField,
+  readTextField,
+  writeBytesField,
+  writeNumberField,
+  writeTextField,
+} from '../../codec/fields.ts';
 import { Scanner } from '../../codec/scanner.ts';
+import { Outcome } from '../../gen/agenthub/v1/task_pb.ts';
 
 /** The numbers of the fields of `agenthub.v1.Task` that concern its tree. */
 export const TreeField = { parent: 29, budget: 30 } as const;
@@ -18,6 +26,8 @@ export interface ParentFields {
   readonly noBudget: boolean;
   readonly placement: number;
   readonly privateId: boolean;
+  /** Different values of `agenthub.v1.Outcome`. Absent unless the task is a cleanup. */
+  readonly cleanupOn?: readonly number[];
 }
 
 /** The defaults of all fields. */
@@ -47,6 +57,7 @@ const Field = {
   noBudget: 9,
   placement: 10,
   privateId: 11,
+  cleanupOn: 12,
 } as const;
 
 const NAME = 'task.parent';
@@ -90,9 +101,17 @@ export function readParentField(task: Scanner, before = EMPTY_PARENT): ParentFie
     else if (field === Field.noBudget) parent.noBudget = readNumberField(scanner, NAME) !== 0;
     else if (field === Field.placement) parent.placement = readNumberField(scanner, NAME) >>> 0;
     else if (field === Field.privateId) parent.privateId = readNumberField(scanner, NAME) !== 0;
+    else if (field === Field.cleanupOn)
+      scanner.forEachVarint(NAME, (outcome) => (parent.cleanupOn = withOutcome(parent.cleanupOn, outcome)));
   }
   scanner.close();
   return parent;
+}
+
+function withOutcome(outcomes: readonly number[] = [], outcome: number): readonly number[] {
+  if (outcome < Number(Outcome.SUCCEEDED) || outcome > Number(Outcome.EXPIRED))
+    throw invalid(`${NAME}.cleanup_on`, 'may have only succeeded, failed, cancelled and expired');
+  return outcomes.includes(outcome) ? outcomes : [...outcomes, outcome];
 }
 
 /** Appends a parent to a serialized task. */
@@ -110,6 +129,7 @@ export function writeParent(writer: ByteWriter, parent: ParentFields): void {
   writeNumberField(writer, Field.noBudget, parent.noBudget);
   writeNumberField(writer, Field.placement, parent.placement);
   writeNumberField(writer, Field.privateId, parent.privateId);
+  if (parent.cleanupOn?.length) writeBytesField(writer, Field.cleanupOn, Uint8Array.from(parent.cleanupOn));
   writer.setLength(length);
 }
 
