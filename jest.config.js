@@ -8,8 +8,14 @@ export const LONG_SUITES = [
   'test/chaos/sessions.test.ts',
   'test/integration/project/packages.test.ts',
   'test/operator/kube/faults.test.ts',
-  'test/operator/operator.test.ts',
   'test/release/history-rollback.test.ts',
+];
+
+/** `make test` runs a short form of these files, and `make e2e` the full form: see test/support/full-form.ts. */
+export const TWO_FORMS = [
+  'test/integration/sdks/adapters.test.ts',
+  'test/integration/sdks/support-agents.test.ts',
+  'test/operator/operator.test.ts',
 ];
 
 // The tests start hundreds of Node processes, and most of a start is compilation.
@@ -18,6 +24,7 @@ process.env.NODE_COMPILE_CACHE ??= `${import.meta.dirname}/node_modules/.cache/c
 /** Node strips the types itself: nothing is transformed, and stack traces need no source maps. */
 export default {
   testEnvironment: `${import.meta.dirname}/test/support/environment.js`,
+  testSequencer: `${import.meta.dirname}/test/support/sequencer.js`,
   transform: {},
   extensionsToTreatAsEsm: ['.ts'],
   roots: ['<rootDir>/src', '<rootDir>/test'],

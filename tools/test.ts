@@ -14,7 +14,13 @@ import { ServeProcess } from '../test/support/brokers/serve.ts';
 const ROOT = `${import.meta.dirname}/..`;
 const SLOWEST_FILES = 10;
 
-const checks = spawnSync('make', ['--no-print-directory', 'check'], { cwd: ROOT, stdio: 'inherit' });
+const selection = process.argv.slice(2);
+const { SHARD } = process.env;
+
+// Continuous integration runs the checks once, beside the shards.
+const checks = SHARD
+  ? { status: 0 }
+  : spawnSync('make', ['--no-print-directory', 'check'], { cwd: ROOT, stdio: 'inherit' });
 const checksFailed = checks.status === 0 ? 0 : 1;
 
 // A process stores its compiled code only if it exits normally, and many tests kill their brokers.
@@ -25,7 +31,11 @@ await ServeProcess.start(folder).then(
 );
 rmSync(folder, { recursive: true });
 
-const { results } = await runCLI(await buildArgv(process.argv.slice(2)), [ROOT]);
+const flags = [
+  ...(selection.length > 0 ? selection : [`--config=${ROOT}/test/groups/jest.config.js`]),
+  ...(SHARD ? [`--shard=${SHARD}`] : []),
+];
+const { results } = await runCLI(await buildArgv(flags), [ROOT]);
 
 const slowest = results.testResults
   .toSorted((a, b) => b.perfStats.runtime - a.perfStats.runtime)
@@ -36,7 +46,7 @@ for (const { perfStats, testFilePath } of slowest) {
   process.stdout.write(`${seconds} s  ${relative(ROOT, testFilePath)}\n`);
 }
 
-const passed = results.numPassedTests + (1 - checksFailed);
+const passed = results.numPassedTests + (SHARD ? 0 : 1 - checksFailed);
 const failed = results.numFailedTests + results.numRuntimeErrorTestSuites + checksFailed;
 if (checksFailed > 0) process.stderr.write('The checks failed: see above, or run `make check`.\n');
 process.stdout.write(`${passed} passed, ${failed} failed\n`, () => {

@@ -1,0 +1,24 @@
+import { relative } from 'node:path';
+import JestSequencer from '@jest/test-sequencer';
+
+/** From the slowest kind of file to the fastest. All other files follow. */
+const SLOW_FIRST = [
+  /^test\/(integration\/sdks|conformance\/(sdk|replay)|sim|console)\//,
+  /^test\/(release|chaos|conformance|groups|integration\/project)\/|^test\/operator\/operator/,
+  /^test\/(?!unit\/)/,
+];
+
+function rank({ context, path }) {
+  const index = SLOW_FIRST.findIndex((kind) => kind.test(relative(context.config.rootDir, path)));
+  return index === -1 ? SLOW_FIRST.length : index;
+}
+
+/**
+ * Starts the slow files first, so that no core is idle at the end. In a new clone, Jest would start the smallest files last,
+ * and many of those run a whole suite.
+ */
+export default class Sequencer extends JestSequencer {
+  sort(tests) {
+    return super.sort(tests).sort((a, b) => rank(a) - rank(b));
+  }
+}
