@@ -24,7 +24,8 @@ PYTHON_TOOLS := $(patsubst %,.tools/%/installed,a2a-0.3 a2a-1 mcp-client schemat
 PYTHON_RULES := packages/python/pyproject.toml
 GO_MODULES := packages/go test/bench/load/go test/bench/round-trips/go
 # Programs without a module of their own, which the tests build in the module of the SDK.
-GO_PROGRAMS := test/conformance/sdk/go/main.go test/conformance/shutdown/go/main.go test/release/go/main.go
+GO_PROGRAMS := test/conformance/sdk/go/main.go test/conformance/shutdown/go/main.go test/release/go/main.go \
+  test/release/journals/go/main.go
 GO_CODE := $(GO_MODULES) $(GO_PROGRAMS) tools/kube
 RUFF := RUFF_CACHE_DIR=$(CACHE)/ruff .tools/python/bin/ruff --config $(PYTHON_RULES)
 JEST := node --experimental-vm-modules --disable-warning=ExperimentalWarning node_modules/jest/bin/jest.js
@@ -65,7 +66,7 @@ KUBE_FOR_TESTS := $(if $(TESTS),$(if $(findstring operator,$(TESTS))$(findstring
 # Most installations wait for a registry, so they run together. apt-get takes a lock, and npm's scripts need a complete Node.
 test: install nginx chromium ## Run the checks and all tests, or some of them: make test TESTS=test/unit
 	@$(MAKE) --silent --jobs=4 .tools/python/linters nats-server $(KUBE_FOR_TESTS) console chat-page-packages \
-	  lint-tools releases .tools/node-20/installed
+	  lint-tools releases .tools/node-20/installed .tools/releases/0.3.0/.tools/python/installed adapters
 	@$(OWN) exec node $(wordlist 2,3,$(JEST)) tools/test.ts $(TESTS)
 
 e2e: ## Run the long suites that make test leaves out, or some of them: make e2e TESTS=test/e2e/install
@@ -75,7 +76,7 @@ e2e: ## Run the long suites that make test leaves out, or some of them: make e2e
 e2e-suites: install console chat-page nats-server nginx chromium .tools/bin/nats-server-2.10 .tools/bin/traefik prometheus releases release-tools \
   .tools/node-20/installed .tools/wheels/built .tools/chat/installed .tools/compare/python/installed $(PYTHON_TOOLS) $(FRAMEWORKS:%=.tools/%/installed) \
   $(ADAPTERS:%=.tools/%/installed) $(KUBE_FOR_TESTS)
-	@$(OWN) exec $(JEST) --config test/e2e/jest.config.js $(TESTS)
+	@$(OWN) FULL_FORMS=1 exec $(JEST) --config test/e2e/jest.config.js $(TESTS)
 
 # `make check` leaves these sources out, because their frameworks take minutes to install and to analyze.
 e2e-types: $(addprefix types-,$(FRAMEWORKS) $(ADAPTERS))
@@ -107,10 +108,10 @@ chaos: install nats-server ## Kill real brokers and NATS servers under load and 
 	  exec $(JEST) --testPathIgnorePatterns=/node_modules/ --runInBand -- test/chaos
 
 operator-test: install kube-apiserver ## Test the operator on a real API server, with faults
-	@$(OWN) exec $(JEST) --testPathIgnorePatterns=/node_modules/ -- test/operator
+	@$(OWN) FULL_FORMS=1 exec $(JEST) --testPathIgnorePatterns=/node_modules/ -- test/operator
 
 operator-test-oldest: install kube-apiserver .tools/bin/kube-apiserver-oldest ## Test the operator on the oldest supported API server
-	@$(OWN) KUBE_APISERVER=$(CURDIR)/.tools/bin/kube-apiserver-oldest \
+	@$(OWN) FULL_FORMS=1 KUBE_APISERVER=$(CURDIR)/.tools/bin/kube-apiserver-oldest \
 	  exec $(JEST) --testPathIgnorePatterns=/node_modules/ -- test/operator
 
 obs-test: install nats-server prometheus ## Test alerts and dashboards with a real Prometheus, on a cluster with faults
@@ -120,8 +121,11 @@ bench-compare: install nats-server ## Compare with DBOS, Celery, taskiq, BullMQ,
 	@tools/compare/install.sh
 	@$(OWN) exec node test/bench/main.ts --only "$${ONLY:-pydantic-ai,round-trips,compare}" $(ARGS)
 
-bench: install console chromium nats-server redis-server tools/compare/node_modules/.installed releases .tools/a2a-1/installed ## Run the benchmarks (over an hour) and write docs/benchmarks: make bench ONLY=native ARGS=--quick
-	@$(if $(findstring backlog,$(or $(ONLY),backlog))$(findstring steps,$(ONLY)),tools/compare/install.sh)
+COMMA := ,
+BENCH_TOOLS := $(if $(filter steps-release,$(ONLY)),,console chromium nats-server redis-server tools/compare/node_modules/.installed .tools/a2a-1/installed)
+
+bench: install releases .tools/compare/python/installed $(BENCH_TOOLS) ## Run the benchmarks (over an hour) and write docs/benchmarks: make bench ONLY=native ARGS=--quick
+	@$(if $(findstring backlog,$(or $(ONLY),backlog))$(filter steps,$(subst $(COMMA), ,$(ONLY))),tools/compare/install.sh)
 	@$(OWN) exec node test/bench/main.ts $${ONLY:+--only "$$ONLY"} $(ARGS)
 
 ##@ Security and long-running tests
@@ -350,6 +354,11 @@ $(PYTHON_TOOLS): .tools/%/installed: tools/%/requirements.txt
 
 $(FRAMEWORKS:%=.tools/%/installed): .tools/%/installed: examples/%/requirements.txt
 	$(install-requirements)
+
+# One after the other, because each installation generates the SDK's stubs in the same folder.
+.PHONY: adapters
+adapters: .tools/python/installed
+	@for name in $(ADAPTERS); do $(MAKE) --silent .tools/$$name/installed; done
 
 $(ADAPTERS:%=.tools/%/installed): .tools/%/installed: examples/support/requirements/%.txt $(PYTHON_SDK)
 	@echo 'Installing $<.'

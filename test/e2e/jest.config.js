@@ -1,10 +1,12 @@
-import config, { LONG_SUITES } from '../../jest.config.js';
+import config, { LONG_SUITES, TWO_FORMS } from '../../jest.config.js';
 
 /** The long suites that need no root, one file at a time: `make e2e`. */
 export default {
   ...config,
   rootDir: '../..',
-  testMatch: LONG_SUITES.map((path) => `<rootDir>/${path}${path.endsWith('/') ? '**/*.test.ts' : ''}`),
+  testMatch: [...LONG_SUITES, ...TWO_FORMS].map(
+    (path) => `<rootDir>/${path}${path.endsWith('/') ? '**/*.test.ts' : ''}`,
+  ),
   testPathIgnorePatterns: ['/node_modules/'],
   testTimeout: 600_000,
   maxWorkers: 1,

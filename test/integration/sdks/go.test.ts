@@ -1,4 +1,8 @@
-/** test/e2e/go-race.test.ts runs the same tests with the race detector. */
+/** Runs each test once. test/e2e/go-race.test.ts runs all of them with the race detector, which needs a C compiler. */
 import { describeGoTests } from '../../support/clients/go-tests.ts';
 
-await describeGoTests();
+/** The tests in which goroutines share the state of a task. */
+const CONCURRENT = 'Step|Wait|Suspen|Replay|Concurrent|Goroutine|Errgroup|Race';
+
+await describeGoTests('-race', `-run=${CONCURRENT}`);
+await describeGoTests(`-skip=${CONCURRENT}`);

@@ -8,7 +8,7 @@ export const NO_TELEMETRY = {
   PYTHONDONTWRITEBYTECODE: '1',
 };
 
-/** The Python of an environment that `make e2e` installs. */
+/** The Python of an environment that the Makefile installs. */
 export function pythonOf(environment: string): string {
   return join(import.meta.dirname, '../../../.tools', environment, 'bin/python');
 }

@@ -3,23 +3,26 @@ import { randomUUID } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, beforeEach, describe, expect, jest, test } from '@jest/globals';
-import type { Hub, TaskInput, TaskStream } from '../../src/client/index.ts';
-import { Admin, connect } from '../../src/client/index.ts';
-import { TestBroker } from '../support/brokers/broker.ts';
-import { CliProcess } from '../support/brokers/serve.ts';
-import type { Site } from '../support/browser/browser.ts';
-import { startSite } from '../support/browser/browser.ts';
-import { NO_TELEMETRY, pythonOf } from '../support/frameworks/environments.ts';
-import type { Call } from '../support/frameworks/support-services.ts';
-import { SupportServices } from '../support/frameworks/support-services.ts';
-import { until } from '../support/inbox.ts';
+import type { Hub, TaskInput, TaskStream } from '../../../src/client/index.ts';
+import { Admin, connect } from '../../../src/client/index.ts';
+import { TestBroker } from '../../support/brokers/broker.ts';
+import { CliProcess } from '../../support/brokers/serve.ts';
+import type { Site } from '../../support/browser/browser.ts';
+import { startSite } from '../../support/browser/browser.ts';
+import { NO_TELEMETRY, pythonOf } from '../../support/frameworks/environments.ts';
+import type { Call } from '../../support/frameworks/support-services.ts';
+import { SupportServices } from '../../support/frameworks/support-services.ts';
+import { IS_FULL_FORM, longTest } from '../../support/full-form.ts';
+import { until } from '../../support/inbox.ts';
 
-const EXAMPLES = join(import.meta.dirname, '../../examples/support');
+const EXAMPLES = join(import.meta.dirname, '../../../examples/support');
 const QUESTION = 'The teapot of order A-17 is broken.';
 const BEFORE_APPROVAL = 'Let me look at your order. I can refund your teapot. ';
 const REFUNDED = 'The money is on its way.';
 const REFUSED = 'I may not refund this order.';
 const UNDISTURBED: Call[] = ['plan', 'orders', 'policy', 'decide', 'refunds', 'answer'];
+/** A model call, a tool and the final answer. Each new worker needs seconds to import its framework. */
+const KILLED_IN: Call[] = IS_FULL_FORM ? ['decide', 'refunds', 'answer'] : ['refunds'];
 
 /** The file of each agent, and the Python environment that runs it. Node runs a file without one. */
 const AGENTS: [file: string, environment: string][] = [
@@ -152,7 +155,7 @@ describe.each(AGENTS)('%s', (file, environment) => {
     expect(services.refunds).toEqual([]);
   });
 
-  test('continues at the model call that has failed', async () => {
+  longTest('continues at the model call that has failed', async () => {
     services.refuse('answer', 500);
     const { text, cost } = await converse();
     expect({ text, cost }).toEqual({ text: BEFORE_APPROVAL + REFUNDED, cost: services.tokens });
@@ -171,24 +174,27 @@ describe.each(AGENTS)('%s', (file, environment) => {
     expect(services.calls.toSorted()).toEqual([...UNDISTURBED, 'decide'].sort());
   });
 
-  test.each<Call>(['decide', 'policy', 'refunds'])('stops at a cancellation in the call %s', async (call) => {
-    const hung = services.hangIn(call);
-    const stream = send();
-    const conversation = converse(stream);
-    const resume = await hung;
-    await hub.cancel(stream);
-    expect((await conversation).result).toMatch(/^cancelled/);
-    await until(() => services.openRequests === 0);
-    resume();
-    expect(services.calls).not.toContain('answer');
-  });
+  longTest.each<Call>(['decide', 'policy', 'refunds'])(
+    'stops at a cancellation in the call %s',
+    async (call) => {
+      const hung = services.hangIn(call);
+      const stream = send();
+      const conversation = converse(stream);
+      const resume = await hung;
+      await hub.cancel(stream);
+      expect((await conversation).result).toMatch(/^cancelled/);
+      await until(() => services.openRequests === 0);
+      resume();
+      expect(services.calls).not.toContain('answer');
+    },
+  );
 
-  test('fails when the budget has no room for its sub-task', async () => {
+  longTest('fails when the budget has no room for its sub-task', async () => {
     expect((await converse(send({ budget: 1 }))).result).toMatch(/^failed: .*task\.budget/);
     expect(services.calls).not.toContain('decide');
   });
 
-  test('calls the model no more once the budget is spent', async () => {
+  longTest('calls the model no more once the budget is spent', async () => {
     await converse();
     const budget = services.tokens - services.lastTokens;
     services = new SupportServices();
@@ -215,7 +221,7 @@ describe.each(AGENTS)('%s', (file, environment) => {
     expect(approved.cost + refused.cost).toBe(services.tokens);
   });
 
-  test('keeps a result of 1 MB, and any characters in text and arguments', async () => {
+  longTest('keeps a result of 1 MB, and any characters in text and arguments', async () => {
     services.order = 'ü'.repeat(500_000);
     const suffix = (services.suffix = 'ü😀\0\u2028');
     expect(await converse()).toMatchObject({
@@ -226,7 +232,7 @@ describe.each(AGENTS)('%s', (file, environment) => {
     expect(services.toolResults.includes(services.order)).toBe(true);
   });
 
-  test('outlasts a restart of the broker in a model call', async () => {
+  longTest('outlasts a restart of the broker in a model call', async () => {
     const hung = services.hangIn('decide');
     const conversation = converse();
     const resume = await hung;
@@ -237,35 +243,37 @@ describe.each(AGENTS)('%s', (file, environment) => {
     expect(services.calls.filter((call) => call !== 'decide')).toHaveLength(UNDISTURBED.length - 1);
   });
 
-  test('repeats no finished call after kill -9 in a model call, in a tool and in the final answer', async () => {
+  test(`repeats no finished call after kill -9 in the calls ${KILLED_IN.join(', ')}`, async () => {
     // The text that readers have when the call hangs.
-    const kills = new Map<Call, string>([
+    const texts = new Map<Call, string>([
       ['decide', 'Let me look at your order. I can refund'],
       ['refunds', BEFORE_APPROVAL],
       ['answer', `${BEFORE_APPROVAL}The money is`],
     ]);
     const stream = send();
-    for (const [call, text] of kills) {
+    for (const call of KILLED_IN) {
       void services.hangIn(call).then(async () => {
-        await until(() => stream.text === text);
+        await until(() => stream.text === texts.get(call));
         worker.signal('SIGKILL');
       });
     }
 
+    // The model raises its offer when it is asked again.
+    const euros = KILLED_IN.includes('decide') ? 41 : 40;
     expect(await converse(stream)).toEqual({
       text: BEFORE_APPROVAL + REFUNDED,
       result: REFUNDED,
-      questions: [approvalOf(41)],
+      questions: [approvalOf(euros)],
       cost: services.tokens,
     });
-    expect(services.calls.toSorted()).toEqual([...UNDISTURBED, ...kills.keys()].sort());
-    const refund = { order_id: 'A-17', euros: 41, key: services.refunds[0].key };
+    expect(services.calls.toSorted()).toEqual([...UNDISTURBED, ...KILLED_IN].sort());
+    const refund = { order_id: 'A-17', euros, key: services.refunds[0].key };
     expect(services.refunds).toEqual([refund, refund]);
     expect(refund.key).not.toBe('');
-    expect(services.userMessages).toEqual(Array(5).fill([QUESTION]));
+    expect(services.userMessages).toEqual(Array(IS_FULL_FORM ? 5 : 3).fill([QUESTION]));
   });
 
-  test('finishes its tool after SIGTERM, and needs no second attempt', async () => {
+  longTest('finishes its tool after SIGTERM, and needs no second attempt', async () => {
     const hung = services.hangIn('refunds');
     const conversation = converse(send({ maxAttempts: 1 }));
     const resume = await hung;
