@@ -30,3 +30,9 @@ export const ERASURE_LEVEL = 4;
 
 /** The feature level from which a pool may have a residency. Release 0.2.0 ignores it, and can't find the pool's blobs. */
 export const RESIDENCY_LEVEL = 4;
+
+/** The feature level of replay version 2, replay warnings, cleanups, and sub-tasks that continue after a replay of their root. */
+export const REPLAY_LEVEL = 5;
+
+/** The replay version of the journals that begin at {@link REPLAY_LEVEL}. */
+export const REPLAY_VERSION = 2;

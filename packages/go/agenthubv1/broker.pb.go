@@ -147,7 +147,7 @@ const (
 	WaitCause_WAIT_CAUSE_SUBTASKS WaitCause = 16
 	// Its handler sleeps until `until_ms`.
 	WaitCause_WAIT_CAUSE_SLEEP WaitCause = 17
-	// It has steps, and all workers that accept its type have an SDK that is too old for steps.
+	// It has steps, and all workers that accept its type have an SDK that is too old for its journal.
 	WaitCause_WAIT_CAUSE_OLD_WORKERS WaitCause = 18
 	// A worker holds it, and a step waits for a throttle that counts cost.
 	WaitCause_WAIT_CAUSE_STEP_COST WaitCause = 19
@@ -372,8 +372,8 @@ type TaskView struct {
 	Repeat *Repeat `protobuf:"bytes,23,opt,name=repeat,proto3" json:"repeat,omitempty"`
 	// For dead letters: the stack trace of the last error, if the worker sent one.
 	DeadStack string `protobuf:"bytes,24,opt,name=dead_stack,json=deadStack,proto3" json:"dead_stack,omitempty"`
-	// If it is suspended: the question and its event number. The content is set only if the caller may read the task's
-	// events.
+	// If it is suspended, or asks while it runs: the question and its event number. The content is set only if the caller
+	// may read the task's events.
 	Question       *Question `protobuf:"bytes,25,opt,name=question,proto3" json:"question,omitempty"`
 	QuestionNumber uint32    `protobuf:"varint,26,opt,name=question_number,json=questionNumber,proto3" json:"question_number,omitempty"`
 	// The keys of the task, if it has any.
@@ -386,8 +386,11 @@ type TaskView struct {
 	SubtaskQuestions []*OpenSubtaskQuestion `protobuf:"bytes,30,rep,name=subtask_questions,json=subtaskQuestions,proto3" json:"subtask_questions,omitempty"`
 	// There are such questions. Also set in lists.
 	HasSubtaskQuestions bool `protobuf:"varint,31,opt,name=has_subtask_questions,json=hasSubtaskQuestions,proto3" json:"has_subtask_questions,omitempty"`
-	unknownFields       protoimpl.UnknownFields
-	sizeCache           protoimpl.SizeCache
+	// Of an unfinished task or a dead letter. Those of an ended task are in its record. Set only if the caller may read the
+	// task's events.
+	ReplayWarnings []*ReplayWarning `protobuf:"bytes,32,rep,name=replay_warnings,json=replayWarnings,proto3" json:"replay_warnings,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *TaskView) Reset() {
@@ -635,6 +638,13 @@ func (x *TaskView) GetHasSubtaskQuestions() bool {
 		return x.HasSubtaskQuestions
 	}
 	return false
+}
+
+func (x *TaskView) GetReplayWarnings() []*ReplayWarning {
+	if x != nil {
+		return x.ReplayWarnings
+	}
+	return nil
 }
 
 // A `SubtaskQuestion` event of a root, with its number.
@@ -2465,6 +2475,122 @@ func (x *ReserveCostResponse) GetReserved() bool {
 	return false
 }
 
+type ReadWaitEndsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The mailbox that the worker is attached to.
+	Mailbox string     `protobuf:"bytes,1,opt,name=mailbox,proto3" json:"mailbox,omitempty"`
+	Lease   *HeldLease `protobuf:"bytes,2,opt,name=lease,proto3" json:"lease,omitempty"`
+	// `last_number` of the previous response; at first, `JournalStart.event_count`.
+	After         uint32 `protobuf:"varint,3,opt,name=after,proto3" json:"after,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadWaitEndsRequest) Reset() {
+	*x = ReadWaitEndsRequest{}
+	mi := &file_agenthub_v1_broker_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadWaitEndsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadWaitEndsRequest) ProtoMessage() {}
+
+func (x *ReadWaitEndsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_broker_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadWaitEndsRequest.ProtoReflect.Descriptor instead.
+func (*ReadWaitEndsRequest) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *ReadWaitEndsRequest) GetMailbox() string {
+	if x != nil {
+		return x.Mailbox
+	}
+	return ""
+}
+
+func (x *ReadWaitEndsRequest) GetLease() *HeldLease {
+	if x != nil {
+		return x.Lease
+	}
+	return nil
+}
+
+func (x *ReadWaitEndsRequest) GetAfter() uint32 {
+	if x != nil {
+		return x.After
+	}
+	return 0
+}
+
+type ReadWaitEndsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// In the order of their events, without times and withdrawals. `ReadJournal` returns their inputs.
+	Ends []*WaitEnded `protobuf:"bytes,1,rep,name=ends,proto3" json:"ends,omitempty"`
+	// The number of the task's last event.
+	LastNumber    uint32 `protobuf:"varint,2,opt,name=last_number,json=lastNumber,proto3" json:"last_number,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadWaitEndsResponse) Reset() {
+	*x = ReadWaitEndsResponse{}
+	mi := &file_agenthub_v1_broker_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadWaitEndsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadWaitEndsResponse) ProtoMessage() {}
+
+func (x *ReadWaitEndsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_broker_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadWaitEndsResponse.ProtoReflect.Descriptor instead.
+func (*ReadWaitEndsResponse) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *ReadWaitEndsResponse) GetEnds() []*WaitEnded {
+	if x != nil {
+		return x.Ends
+	}
+	return nil
+}
+
+func (x *ReadWaitEndsResponse) GetLastNumber() uint32 {
+	if x != nil {
+		return x.LastNumber
+	}
+	return 0
+}
+
 type WakeTaskRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Mailbox       string                 `protobuf:"bytes,1,opt,name=mailbox,proto3" json:"mailbox,omitempty"`
@@ -2475,7 +2601,7 @@ type WakeTaskRequest struct {
 
 func (x *WakeTaskRequest) Reset() {
 	*x = WakeTaskRequest{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[27]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2487,7 +2613,7 @@ func (x *WakeTaskRequest) String() string {
 func (*WakeTaskRequest) ProtoMessage() {}
 
 func (x *WakeTaskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[27]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2500,7 +2626,7 @@ func (x *WakeTaskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WakeTaskRequest.ProtoReflect.Descriptor instead.
 func (*WakeTaskRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{27}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *WakeTaskRequest) GetMailbox() string {
@@ -2525,7 +2651,7 @@ type WakeTaskResponse struct {
 
 func (x *WakeTaskResponse) Reset() {
 	*x = WakeTaskResponse{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[28]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2537,7 +2663,7 @@ func (x *WakeTaskResponse) String() string {
 func (*WakeTaskResponse) ProtoMessage() {}
 
 func (x *WakeTaskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[28]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2550,7 +2676,7 @@ func (x *WakeTaskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WakeTaskResponse.ProtoReflect.Descriptor instead.
 func (*WakeTaskResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{28}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{30}
 }
 
 // A task must match all filters that are set.
@@ -2585,7 +2711,7 @@ type SearchTasksRequest struct {
 
 func (x *SearchTasksRequest) Reset() {
 	*x = SearchTasksRequest{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[29]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2597,7 +2723,7 @@ func (x *SearchTasksRequest) String() string {
 func (*SearchTasksRequest) ProtoMessage() {}
 
 func (x *SearchTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[29]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2610,7 +2736,7 @@ func (x *SearchTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchTasksRequest.ProtoReflect.Descriptor instead.
 func (*SearchTasksRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{29}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *SearchTasksRequest) GetMailbox() string {
@@ -2728,7 +2854,7 @@ type SearchTasksResponse struct {
 
 func (x *SearchTasksResponse) Reset() {
 	*x = SearchTasksResponse{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[30]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2740,7 +2866,7 @@ func (x *SearchTasksResponse) String() string {
 func (*SearchTasksResponse) ProtoMessage() {}
 
 func (x *SearchTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[30]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2753,7 +2879,7 @@ func (x *SearchTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchTasksResponse.ProtoReflect.Descriptor instead.
 func (*SearchTasksResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{30}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *SearchTasksResponse) GetRecords() []*TaskRecord {
@@ -2795,7 +2921,7 @@ type HistoryGap struct {
 
 func (x *HistoryGap) Reset() {
 	*x = HistoryGap{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[31]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2807,7 +2933,7 @@ func (x *HistoryGap) String() string {
 func (*HistoryGap) ProtoMessage() {}
 
 func (x *HistoryGap) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[31]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2820,7 +2946,7 @@ func (x *HistoryGap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryGap.ProtoReflect.Descriptor instead.
 func (*HistoryGap) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{31}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *HistoryGap) GetSinceMs() int64 {
@@ -2846,7 +2972,7 @@ type LocateRequest struct {
 
 func (x *LocateRequest) Reset() {
 	*x = LocateRequest{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[32]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2858,7 +2984,7 @@ func (x *LocateRequest) String() string {
 func (*LocateRequest) ProtoMessage() {}
 
 func (x *LocateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[32]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2871,7 +2997,7 @@ func (x *LocateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateRequest.ProtoReflect.Descriptor instead.
 func (*LocateRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{32}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *LocateRequest) GetMailbox() string {
@@ -2896,7 +3022,7 @@ type LocateResponse struct {
 
 func (x *LocateResponse) Reset() {
 	*x = LocateResponse{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[33]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2908,7 +3034,7 @@ func (x *LocateResponse) String() string {
 func (*LocateResponse) ProtoMessage() {}
 
 func (x *LocateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[33]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2921,7 +3047,7 @@ func (x *LocateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateResponse.ProtoReflect.Descriptor instead.
 func (*LocateResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{33}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *LocateResponse) GetPool() string {
@@ -2971,7 +3097,7 @@ type MailboxPart struct {
 
 func (x *MailboxPart) Reset() {
 	*x = MailboxPart{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[34]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2983,7 +3109,7 @@ func (x *MailboxPart) String() string {
 func (*MailboxPart) ProtoMessage() {}
 
 func (x *MailboxPart) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[34]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2996,7 +3122,7 @@ func (x *MailboxPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MailboxPart.ProtoReflect.Descriptor instead.
 func (*MailboxPart) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{34}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *MailboxPart) GetMailbox() string {
@@ -3035,7 +3161,7 @@ type DescribeClusterRequest struct {
 
 func (x *DescribeClusterRequest) Reset() {
 	*x = DescribeClusterRequest{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[35]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3047,7 +3173,7 @@ func (x *DescribeClusterRequest) String() string {
 func (*DescribeClusterRequest) ProtoMessage() {}
 
 func (x *DescribeClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[35]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3060,7 +3186,7 @@ func (x *DescribeClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeClusterRequest.ProtoReflect.Descriptor instead.
 func (*DescribeClusterRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{35}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{37}
 }
 
 type DescribeClusterResponse struct {
@@ -3078,7 +3204,7 @@ type DescribeClusterResponse struct {
 
 func (x *DescribeClusterResponse) Reset() {
 	*x = DescribeClusterResponse{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[36]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3090,7 +3216,7 @@ func (x *DescribeClusterResponse) String() string {
 func (*DescribeClusterResponse) ProtoMessage() {}
 
 func (x *DescribeClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[36]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3103,7 +3229,7 @@ func (x *DescribeClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeClusterResponse.ProtoReflect.Descriptor instead.
 func (*DescribeClusterResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{36}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *DescribeClusterResponse) GetLog() string {
@@ -3170,7 +3296,7 @@ type BrokerView struct {
 
 func (x *BrokerView) Reset() {
 	*x = BrokerView{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[37]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3182,7 +3308,7 @@ func (x *BrokerView) String() string {
 func (*BrokerView) ProtoMessage() {}
 
 func (x *BrokerView) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[37]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3195,7 +3321,7 @@ func (x *BrokerView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BrokerView.ProtoReflect.Descriptor instead.
 func (*BrokerView) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{37}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *BrokerView) GetId() string {
@@ -3308,7 +3434,7 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"durability\x12)\n" +
 	"\x10check_duplicates\x18\x03 \x03(\rR\x0fcheckDuplicates\"<\n" +
 	"\x0fPublishResponse\x12)\n" +
-	"\x03ack\x18\x01 \x01(\v2\x17.agenthub.v1.PublishAckR\x03ack\"\x82\t\n" +
+	"\x03ack\x18\x01 \x01(\v2\x17.agenthub.v1.PublishAckR\x03ack\"\xc7\t\n" +
 	"\bTaskView\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\amailbox\x18\x02 \x01(\tR\amailbox\x12,\n" +
@@ -3348,7 +3474,8 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\ffairness_key\x18\x1c \x01(\tR\vfairnessKey\x12\x1b\n" +
 	"\thas_steps\x18\x1d \x01(\bR\bhasSteps\x12M\n" +
 	"\x11subtask_questions\x18\x1e \x03(\v2 .agenthub.v1.OpenSubtaskQuestionR\x10subtaskQuestions\x122\n" +
-	"\x15has_subtask_questions\x18\x1f \x01(\bR\x13hasSubtaskQuestions\"g\n" +
+	"\x15has_subtask_questions\x18\x1f \x01(\bR\x13hasSubtaskQuestions\x12C\n" +
+	"\x0freplay_warnings\x18  \x03(\v2\x1a.agenthub.v1.ReplayWarningR\x0ereplayWarnings\"g\n" +
 	"\x13OpenSubtaskQuestion\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x128\n" +
 	"\bquestion\x18\x02 \x01(\v2\x1c.agenthub.v1.SubtaskQuestionR\bquestion\"\xfb\x01\n" +
@@ -3492,7 +3619,15 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\x04step\x18\x03 \x01(\tR\x04step\x12\x12\n" +
 	"\x04cost\x18\x04 \x01(\rR\x04cost\"1\n" +
 	"\x13ReserveCostResponse\x12\x1a\n" +
-	"\breserved\x18\x01 \x01(\bR\breserved\"D\n" +
+	"\breserved\x18\x01 \x01(\bR\breserved\"s\n" +
+	"\x13ReadWaitEndsRequest\x12\x18\n" +
+	"\amailbox\x18\x01 \x01(\tR\amailbox\x12,\n" +
+	"\x05lease\x18\x02 \x01(\v2\x16.agenthub.v1.HeldLeaseR\x05lease\x12\x14\n" +
+	"\x05after\x18\x03 \x01(\rR\x05after\"c\n" +
+	"\x14ReadWaitEndsResponse\x12*\n" +
+	"\x04ends\x18\x01 \x03(\v2\x16.agenthub.v1.WaitEndedR\x04ends\x12\x1f\n" +
+	"\vlast_number\x18\x02 \x01(\rR\n" +
+	"lastNumber\"D\n" +
 	"\x0fWakeTaskRequest\x12\x18\n" +
 	"\amailbox\x18\x01 \x01(\tR\amailbox\x12\x17\n" +
 	"\atask_id\x18\x02 \x01(\tR\x06taskId\"\x12\n" +
@@ -3603,7 +3738,7 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\x13WAIT_CAUSE_SUBTASKS\x10\x10\x12\x14\n" +
 	"\x10WAIT_CAUSE_SLEEP\x10\x11\x12\x1a\n" +
 	"\x16WAIT_CAUSE_OLD_WORKERS\x10\x12\x12\x18\n" +
-	"\x14WAIT_CAUSE_STEP_COST\x10\x132\x90\t\n" +
+	"\x14WAIT_CAUSE_STEP_COST\x10\x132\xe5\t\n" +
 	"\x06Broker\x12A\n" +
 	"\aConnect\x12\x18.agenthub.v1.ClientFrame\x1a\x18.agenthub.v1.ServerFrame(\x010\x01\x12D\n" +
 	"\aPublish\x12\x1b.agenthub.v1.PublishRequest\x1a\x1c.agenthub.v1.PublishResponse\x12D\n" +
@@ -3617,7 +3752,8 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\n" +
 	"ReadEvents\x12\x1e.agenthub.v1.ReadEventsRequest\x1a\x1f.agenthub.v1.ReadEventsResponse0\x01\x12P\n" +
 	"\vReadJournal\x12\x1f.agenthub.v1.ReadJournalRequest\x1a .agenthub.v1.ReadJournalResponse\x12P\n" +
-	"\vReserveCost\x12\x1f.agenthub.v1.ReserveCostRequest\x1a .agenthub.v1.ReserveCostResponse\x12G\n" +
+	"\vReserveCost\x12\x1f.agenthub.v1.ReserveCostRequest\x1a .agenthub.v1.ReserveCostResponse\x12S\n" +
+	"\fReadWaitEnds\x12 .agenthub.v1.ReadWaitEndsRequest\x1a!.agenthub.v1.ReadWaitEndsResponse\x12G\n" +
 	"\bWakeTask\x12\x1c.agenthub.v1.WakeTaskRequest\x1a\x1d.agenthub.v1.WakeTaskResponse\x12J\n" +
 	"\tSendInput\x12\x1d.agenthub.v1.SendInputRequest\x1a\x1e.agenthub.v1.SendInputResponse\x12P\n" +
 	"\vSearchTasks\x12\x1f.agenthub.v1.SearchTasksRequest\x1a .agenthub.v1.SearchTasksResponse\x12A\n" +
@@ -3638,7 +3774,7 @@ func file_agenthub_v1_broker_proto_rawDescGZIP() []byte {
 }
 
 var file_agenthub_v1_broker_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_agenthub_v1_broker_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
+var file_agenthub_v1_broker_proto_msgTypes = make([]protoimpl.MessageInfo, 41)
 var file_agenthub_v1_broker_proto_goTypes = []any{
 	(TaskState)(0),                  // 0: agenthub.v1.TaskState
 	(WaitCause)(0),                  // 1: agenthub.v1.WaitCause
@@ -3669,113 +3805,122 @@ var file_agenthub_v1_broker_proto_goTypes = []any{
 	(*ReadJournalResponse)(nil),     // 26: agenthub.v1.ReadJournalResponse
 	(*ReserveCostRequest)(nil),      // 27: agenthub.v1.ReserveCostRequest
 	(*ReserveCostResponse)(nil),     // 28: agenthub.v1.ReserveCostResponse
-	(*WakeTaskRequest)(nil),         // 29: agenthub.v1.WakeTaskRequest
-	(*WakeTaskResponse)(nil),        // 30: agenthub.v1.WakeTaskResponse
-	(*SearchTasksRequest)(nil),      // 31: agenthub.v1.SearchTasksRequest
-	(*SearchTasksResponse)(nil),     // 32: agenthub.v1.SearchTasksResponse
-	(*HistoryGap)(nil),              // 33: agenthub.v1.HistoryGap
-	(*LocateRequest)(nil),           // 34: agenthub.v1.LocateRequest
-	(*LocateResponse)(nil),          // 35: agenthub.v1.LocateResponse
-	(*MailboxPart)(nil),             // 36: agenthub.v1.MailboxPart
-	(*DescribeClusterRequest)(nil),  // 37: agenthub.v1.DescribeClusterRequest
-	(*DescribeClusterResponse)(nil), // 38: agenthub.v1.DescribeClusterResponse
-	(*BrokerView)(nil),              // 39: agenthub.v1.BrokerView
-	nil,                             // 40: agenthub.v1.SearchTasksRequest.HeadersEntry
-	(*Task)(nil),                    // 41: agenthub.v1.Task
-	(Durability)(0),                 // 42: agenthub.v1.Durability
-	(*PublishAck)(nil),              // 43: agenthub.v1.PublishAck
-	(Priority)(0),                   // 44: agenthub.v1.Priority
-	(*Progress)(nil),                // 45: agenthub.v1.Progress
-	(*Repeat)(nil),                  // 46: agenthub.v1.Repeat
-	(*Question)(nil),                // 47: agenthub.v1.Question
-	(*SubtaskQuestion)(nil),         // 48: agenthub.v1.SubtaskQuestion
-	(*Result)(nil),                  // 49: agenthub.v1.Result
-	(*TaskRecord)(nil),              // 50: agenthub.v1.TaskRecord
-	(*AttemptFailure)(nil),          // 51: agenthub.v1.AttemptFailure
-	(CancelOutcome)(0),              // 52: agenthub.v1.CancelOutcome
-	(*StreamEvent)(nil),             // 53: agenthub.v1.StreamEvent
-	(*Content)(nil),                 // 54: agenthub.v1.Content
-	(*ClientFrame)(nil),             // 55: agenthub.v1.ClientFrame
-	(*ServerFrame)(nil),             // 56: agenthub.v1.ServerFrame
+	(*ReadWaitEndsRequest)(nil),     // 29: agenthub.v1.ReadWaitEndsRequest
+	(*ReadWaitEndsResponse)(nil),    // 30: agenthub.v1.ReadWaitEndsResponse
+	(*WakeTaskRequest)(nil),         // 31: agenthub.v1.WakeTaskRequest
+	(*WakeTaskResponse)(nil),        // 32: agenthub.v1.WakeTaskResponse
+	(*SearchTasksRequest)(nil),      // 33: agenthub.v1.SearchTasksRequest
+	(*SearchTasksResponse)(nil),     // 34: agenthub.v1.SearchTasksResponse
+	(*HistoryGap)(nil),              // 35: agenthub.v1.HistoryGap
+	(*LocateRequest)(nil),           // 36: agenthub.v1.LocateRequest
+	(*LocateResponse)(nil),          // 37: agenthub.v1.LocateResponse
+	(*MailboxPart)(nil),             // 38: agenthub.v1.MailboxPart
+	(*DescribeClusterRequest)(nil),  // 39: agenthub.v1.DescribeClusterRequest
+	(*DescribeClusterResponse)(nil), // 40: agenthub.v1.DescribeClusterResponse
+	(*BrokerView)(nil),              // 41: agenthub.v1.BrokerView
+	nil,                             // 42: agenthub.v1.SearchTasksRequest.HeadersEntry
+	(*Task)(nil),                    // 43: agenthub.v1.Task
+	(Durability)(0),                 // 44: agenthub.v1.Durability
+	(*PublishAck)(nil),              // 45: agenthub.v1.PublishAck
+	(Priority)(0),                   // 46: agenthub.v1.Priority
+	(*Progress)(nil),                // 47: agenthub.v1.Progress
+	(*Repeat)(nil),                  // 48: agenthub.v1.Repeat
+	(*Question)(nil),                // 49: agenthub.v1.Question
+	(*ReplayWarning)(nil),           // 50: agenthub.v1.ReplayWarning
+	(*SubtaskQuestion)(nil),         // 51: agenthub.v1.SubtaskQuestion
+	(*Result)(nil),                  // 52: agenthub.v1.Result
+	(*TaskRecord)(nil),              // 53: agenthub.v1.TaskRecord
+	(*AttemptFailure)(nil),          // 54: agenthub.v1.AttemptFailure
+	(CancelOutcome)(0),              // 55: agenthub.v1.CancelOutcome
+	(*StreamEvent)(nil),             // 56: agenthub.v1.StreamEvent
+	(*Content)(nil),                 // 57: agenthub.v1.Content
+	(*WaitEnded)(nil),               // 58: agenthub.v1.WaitEnded
+	(*ClientFrame)(nil),             // 59: agenthub.v1.ClientFrame
+	(*ServerFrame)(nil),             // 60: agenthub.v1.ServerFrame
 }
 var file_agenthub_v1_broker_proto_depIdxs = []int32{
-	41, // 0: agenthub.v1.PublishRequest.tasks:type_name -> agenthub.v1.Task
-	42, // 1: agenthub.v1.PublishRequest.durability:type_name -> agenthub.v1.Durability
-	43, // 2: agenthub.v1.PublishResponse.ack:type_name -> agenthub.v1.PublishAck
+	43, // 0: agenthub.v1.PublishRequest.tasks:type_name -> agenthub.v1.Task
+	44, // 1: agenthub.v1.PublishRequest.durability:type_name -> agenthub.v1.Durability
+	45, // 2: agenthub.v1.PublishResponse.ack:type_name -> agenthub.v1.PublishAck
 	0,  // 3: agenthub.v1.TaskView.state:type_name -> agenthub.v1.TaskState
-	44, // 4: agenthub.v1.TaskView.priority:type_name -> agenthub.v1.Priority
-	45, // 5: agenthub.v1.TaskView.progress:type_name -> agenthub.v1.Progress
-	41, // 6: agenthub.v1.TaskView.task:type_name -> agenthub.v1.Task
+	46, // 4: agenthub.v1.TaskView.priority:type_name -> agenthub.v1.Priority
+	47, // 5: agenthub.v1.TaskView.progress:type_name -> agenthub.v1.Progress
+	43, // 6: agenthub.v1.TaskView.task:type_name -> agenthub.v1.Task
 	1,  // 7: agenthub.v1.TaskView.waits_for:type_name -> agenthub.v1.WaitCause
-	46, // 8: agenthub.v1.TaskView.repeat:type_name -> agenthub.v1.Repeat
-	47, // 9: agenthub.v1.TaskView.question:type_name -> agenthub.v1.Question
+	48, // 8: agenthub.v1.TaskView.repeat:type_name -> agenthub.v1.Repeat
+	49, // 9: agenthub.v1.TaskView.question:type_name -> agenthub.v1.Question
 	5,  // 10: agenthub.v1.TaskView.subtask_questions:type_name -> agenthub.v1.OpenSubtaskQuestion
-	48, // 11: agenthub.v1.OpenSubtaskQuestion.question:type_name -> agenthub.v1.SubtaskQuestion
-	4,  // 12: agenthub.v1.GetTaskResponse.task:type_name -> agenthub.v1.TaskView
-	11, // 13: agenthub.v1.GetTaskResponse.wait:type_name -> agenthub.v1.TaskWait
-	49, // 14: agenthub.v1.GetTaskResponse.result:type_name -> agenthub.v1.Result
-	50, // 15: agenthub.v1.GetTaskResponse.record:type_name -> agenthub.v1.TaskRecord
-	51, // 16: agenthub.v1.GetTaskResponse.failures:type_name -> agenthub.v1.AttemptFailure
-	10, // 17: agenthub.v1.GetTaskTreeResponse.tasks:type_name -> agenthub.v1.TreeTask
-	0,  // 18: agenthub.v1.TreeTask.state:type_name -> agenthub.v1.TaskState
-	1,  // 19: agenthub.v1.TreeTask.waits_for:type_name -> agenthub.v1.WaitCause
-	1,  // 20: agenthub.v1.TaskWait.cause:type_name -> agenthub.v1.WaitCause
-	12, // 21: agenthub.v1.TaskWait.chain:type_name -> agenthub.v1.WaitStep
-	1,  // 22: agenthub.v1.WaitStep.cause:type_name -> agenthub.v1.WaitCause
-	52, // 23: agenthub.v1.CancelTaskResponse.outcome:type_name -> agenthub.v1.CancelOutcome
-	0,  // 24: agenthub.v1.ListTasksRequest.states:type_name -> agenthub.v1.TaskState
-	4,  // 25: agenthub.v1.ListTasksResponse.tasks:type_name -> agenthub.v1.TaskView
-	19, // 26: agenthub.v1.WatchTasksResponse.events:type_name -> agenthub.v1.TaskEvent
-	0,  // 27: agenthub.v1.TaskEvent.state:type_name -> agenthub.v1.TaskState
-	41, // 28: agenthub.v1.TaskEvent.task:type_name -> agenthub.v1.Task
-	53, // 29: agenthub.v1.ReadEventsResponse.events:type_name -> agenthub.v1.StreamEvent
-	45, // 30: agenthub.v1.ReadEventsResponse.progress:type_name -> agenthub.v1.Progress
-	54, // 31: agenthub.v1.SendInputRequest.content:type_name -> agenthub.v1.Content
-	24, // 32: agenthub.v1.ReadJournalRequest.lease:type_name -> agenthub.v1.HeldLease
-	53, // 33: agenthub.v1.ReadJournalResponse.events:type_name -> agenthub.v1.StreamEvent
-	24, // 34: agenthub.v1.ReserveCostRequest.lease:type_name -> agenthub.v1.HeldLease
-	0,  // 35: agenthub.v1.SearchTasksRequest.states:type_name -> agenthub.v1.TaskState
-	40, // 36: agenthub.v1.SearchTasksRequest.headers:type_name -> agenthub.v1.SearchTasksRequest.HeadersEntry
-	50, // 37: agenthub.v1.SearchTasksResponse.records:type_name -> agenthub.v1.TaskRecord
-	33, // 38: agenthub.v1.SearchTasksResponse.gaps:type_name -> agenthub.v1.HistoryGap
-	36, // 39: agenthub.v1.LocateResponse.parts:type_name -> agenthub.v1.MailboxPart
-	42, // 40: agenthub.v1.DescribeClusterResponse.durability:type_name -> agenthub.v1.Durability
-	39, // 41: agenthub.v1.DescribeClusterResponse.brokers:type_name -> agenthub.v1.BrokerView
-	55, // 42: agenthub.v1.Broker.Connect:input_type -> agenthub.v1.ClientFrame
-	2,  // 43: agenthub.v1.Broker.Publish:input_type -> agenthub.v1.PublishRequest
-	6,  // 44: agenthub.v1.Broker.GetTask:input_type -> agenthub.v1.GetTaskRequest
-	8,  // 45: agenthub.v1.Broker.GetTaskTree:input_type -> agenthub.v1.GetTaskTreeRequest
-	13, // 46: agenthub.v1.Broker.CancelTask:input_type -> agenthub.v1.CancelTaskRequest
-	15, // 47: agenthub.v1.Broker.ListTasks:input_type -> agenthub.v1.ListTasksRequest
-	17, // 48: agenthub.v1.Broker.WatchTasks:input_type -> agenthub.v1.WatchTasksRequest
-	20, // 49: agenthub.v1.Broker.ReadEvents:input_type -> agenthub.v1.ReadEventsRequest
-	25, // 50: agenthub.v1.Broker.ReadJournal:input_type -> agenthub.v1.ReadJournalRequest
-	27, // 51: agenthub.v1.Broker.ReserveCost:input_type -> agenthub.v1.ReserveCostRequest
-	29, // 52: agenthub.v1.Broker.WakeTask:input_type -> agenthub.v1.WakeTaskRequest
-	22, // 53: agenthub.v1.Broker.SendInput:input_type -> agenthub.v1.SendInputRequest
-	31, // 54: agenthub.v1.Broker.SearchTasks:input_type -> agenthub.v1.SearchTasksRequest
-	34, // 55: agenthub.v1.Broker.Locate:input_type -> agenthub.v1.LocateRequest
-	37, // 56: agenthub.v1.Broker.DescribeCluster:input_type -> agenthub.v1.DescribeClusterRequest
-	56, // 57: agenthub.v1.Broker.Connect:output_type -> agenthub.v1.ServerFrame
-	3,  // 58: agenthub.v1.Broker.Publish:output_type -> agenthub.v1.PublishResponse
-	7,  // 59: agenthub.v1.Broker.GetTask:output_type -> agenthub.v1.GetTaskResponse
-	9,  // 60: agenthub.v1.Broker.GetTaskTree:output_type -> agenthub.v1.GetTaskTreeResponse
-	14, // 61: agenthub.v1.Broker.CancelTask:output_type -> agenthub.v1.CancelTaskResponse
-	16, // 62: agenthub.v1.Broker.ListTasks:output_type -> agenthub.v1.ListTasksResponse
-	18, // 63: agenthub.v1.Broker.WatchTasks:output_type -> agenthub.v1.WatchTasksResponse
-	21, // 64: agenthub.v1.Broker.ReadEvents:output_type -> agenthub.v1.ReadEventsResponse
-	26, // 65: agenthub.v1.Broker.ReadJournal:output_type -> agenthub.v1.ReadJournalResponse
-	28, // 66: agenthub.v1.Broker.ReserveCost:output_type -> agenthub.v1.ReserveCostResponse
-	30, // 67: agenthub.v1.Broker.WakeTask:output_type -> agenthub.v1.WakeTaskResponse
-	23, // 68: agenthub.v1.Broker.SendInput:output_type -> agenthub.v1.SendInputResponse
-	32, // 69: agenthub.v1.Broker.SearchTasks:output_type -> agenthub.v1.SearchTasksResponse
-	35, // 70: agenthub.v1.Broker.Locate:output_type -> agenthub.v1.LocateResponse
-	38, // 71: agenthub.v1.Broker.DescribeCluster:output_type -> agenthub.v1.DescribeClusterResponse
-	57, // [57:72] is the sub-list for method output_type
-	42, // [42:57] is the sub-list for method input_type
-	42, // [42:42] is the sub-list for extension type_name
-	42, // [42:42] is the sub-list for extension extendee
-	0,  // [0:42] is the sub-list for field type_name
+	50, // 11: agenthub.v1.TaskView.replay_warnings:type_name -> agenthub.v1.ReplayWarning
+	51, // 12: agenthub.v1.OpenSubtaskQuestion.question:type_name -> agenthub.v1.SubtaskQuestion
+	4,  // 13: agenthub.v1.GetTaskResponse.task:type_name -> agenthub.v1.TaskView
+	11, // 14: agenthub.v1.GetTaskResponse.wait:type_name -> agenthub.v1.TaskWait
+	52, // 15: agenthub.v1.GetTaskResponse.result:type_name -> agenthub.v1.Result
+	53, // 16: agenthub.v1.GetTaskResponse.record:type_name -> agenthub.v1.TaskRecord
+	54, // 17: agenthub.v1.GetTaskResponse.failures:type_name -> agenthub.v1.AttemptFailure
+	10, // 18: agenthub.v1.GetTaskTreeResponse.tasks:type_name -> agenthub.v1.TreeTask
+	0,  // 19: agenthub.v1.TreeTask.state:type_name -> agenthub.v1.TaskState
+	1,  // 20: agenthub.v1.TreeTask.waits_for:type_name -> agenthub.v1.WaitCause
+	1,  // 21: agenthub.v1.TaskWait.cause:type_name -> agenthub.v1.WaitCause
+	12, // 22: agenthub.v1.TaskWait.chain:type_name -> agenthub.v1.WaitStep
+	1,  // 23: agenthub.v1.WaitStep.cause:type_name -> agenthub.v1.WaitCause
+	55, // 24: agenthub.v1.CancelTaskResponse.outcome:type_name -> agenthub.v1.CancelOutcome
+	0,  // 25: agenthub.v1.ListTasksRequest.states:type_name -> agenthub.v1.TaskState
+	4,  // 26: agenthub.v1.ListTasksResponse.tasks:type_name -> agenthub.v1.TaskView
+	19, // 27: agenthub.v1.WatchTasksResponse.events:type_name -> agenthub.v1.TaskEvent
+	0,  // 28: agenthub.v1.TaskEvent.state:type_name -> agenthub.v1.TaskState
+	43, // 29: agenthub.v1.TaskEvent.task:type_name -> agenthub.v1.Task
+	56, // 30: agenthub.v1.ReadEventsResponse.events:type_name -> agenthub.v1.StreamEvent
+	47, // 31: agenthub.v1.ReadEventsResponse.progress:type_name -> agenthub.v1.Progress
+	57, // 32: agenthub.v1.SendInputRequest.content:type_name -> agenthub.v1.Content
+	24, // 33: agenthub.v1.ReadJournalRequest.lease:type_name -> agenthub.v1.HeldLease
+	56, // 34: agenthub.v1.ReadJournalResponse.events:type_name -> agenthub.v1.StreamEvent
+	24, // 35: agenthub.v1.ReserveCostRequest.lease:type_name -> agenthub.v1.HeldLease
+	24, // 36: agenthub.v1.ReadWaitEndsRequest.lease:type_name -> agenthub.v1.HeldLease
+	58, // 37: agenthub.v1.ReadWaitEndsResponse.ends:type_name -> agenthub.v1.WaitEnded
+	0,  // 38: agenthub.v1.SearchTasksRequest.states:type_name -> agenthub.v1.TaskState
+	42, // 39: agenthub.v1.SearchTasksRequest.headers:type_name -> agenthub.v1.SearchTasksRequest.HeadersEntry
+	53, // 40: agenthub.v1.SearchTasksResponse.records:type_name -> agenthub.v1.TaskRecord
+	35, // 41: agenthub.v1.SearchTasksResponse.gaps:type_name -> agenthub.v1.HistoryGap
+	38, // 42: agenthub.v1.LocateResponse.parts:type_name -> agenthub.v1.MailboxPart
+	44, // 43: agenthub.v1.DescribeClusterResponse.durability:type_name -> agenthub.v1.Durability
+	41, // 44: agenthub.v1.DescribeClusterResponse.brokers:type_name -> agenthub.v1.BrokerView
+	59, // 45: agenthub.v1.Broker.Connect:input_type -> agenthub.v1.ClientFrame
+	2,  // 46: agenthub.v1.Broker.Publish:input_type -> agenthub.v1.PublishRequest
+	6,  // 47: agenthub.v1.Broker.GetTask:input_type -> agenthub.v1.GetTaskRequest
+	8,  // 48: agenthub.v1.Broker.GetTaskTree:input_type -> agenthub.v1.GetTaskTreeRequest
+	13, // 49: agenthub.v1.Broker.CancelTask:input_type -> agenthub.v1.CancelTaskRequest
+	15, // 50: agenthub.v1.Broker.ListTasks:input_type -> agenthub.v1.ListTasksRequest
+	17, // 51: agenthub.v1.Broker.WatchTasks:input_type -> agenthub.v1.WatchTasksRequest
+	20, // 52: agenthub.v1.Broker.ReadEvents:input_type -> agenthub.v1.ReadEventsRequest
+	25, // 53: agenthub.v1.Broker.ReadJournal:input_type -> agenthub.v1.ReadJournalRequest
+	27, // 54: agenthub.v1.Broker.ReserveCost:input_type -> agenthub.v1.ReserveCostRequest
+	29, // 55: agenthub.v1.Broker.ReadWaitEnds:input_type -> agenthub.v1.ReadWaitEndsRequest
+	31, // 56: agenthub.v1.Broker.WakeTask:input_type -> agenthub.v1.WakeTaskRequest
+	22, // 57: agenthub.v1.Broker.SendInput:input_type -> agenthub.v1.SendInputRequest
+	33, // 58: agenthub.v1.Broker.SearchTasks:input_type -> agenthub.v1.SearchTasksRequest
+	36, // 59: agenthub.v1.Broker.Locate:input_type -> agenthub.v1.LocateRequest
+	39, // 60: agenthub.v1.Broker.DescribeCluster:input_type -> agenthub.v1.DescribeClusterRequest
+	60, // 61: agenthub.v1.Broker.Connect:output_type -> agenthub.v1.ServerFrame
+	3,  // 62: agenthub.v1.Broker.Publish:output_type -> agenthub.v1.PublishResponse
+	7,  // 63: agenthub.v1.Broker.GetTask:output_type -> agenthub.v1.GetTaskResponse
+	9,  // 64: agenthub.v1.Broker.GetTaskTree:output_type -> agenthub.v1.GetTaskTreeResponse
+	14, // 65: agenthub.v1.Broker.CancelTask:output_type -> agenthub.v1.CancelTaskResponse
+	16, // 66: agenthub.v1.Broker.ListTasks:output_type -> agenthub.v1.ListTasksResponse
+	18, // 67: agenthub.v1.Broker.WatchTasks:output_type -> agenthub.v1.WatchTasksResponse
+	21, // 68: agenthub.v1.Broker.ReadEvents:output_type -> agenthub.v1.ReadEventsResponse
+	26, // 69: agenthub.v1.Broker.ReadJournal:output_type -> agenthub.v1.ReadJournalResponse
+	28, // 70: agenthub.v1.Broker.ReserveCost:output_type -> agenthub.v1.ReserveCostResponse
+	30, // 71: agenthub.v1.Broker.ReadWaitEnds:output_type -> agenthub.v1.ReadWaitEndsResponse
+	32, // 72: agenthub.v1.Broker.WakeTask:output_type -> agenthub.v1.WakeTaskResponse
+	23, // 73: agenthub.v1.Broker.SendInput:output_type -> agenthub.v1.SendInputResponse
+	34, // 74: agenthub.v1.Broker.SearchTasks:output_type -> agenthub.v1.SearchTasksResponse
+	37, // 75: agenthub.v1.Broker.Locate:output_type -> agenthub.v1.LocateResponse
+	40, // 76: agenthub.v1.Broker.DescribeCluster:output_type -> agenthub.v1.DescribeClusterResponse
+	61, // [61:77] is the sub-list for method output_type
+	45, // [45:61] is the sub-list for method input_type
+	45, // [45:45] is the sub-list for extension type_name
+	45, // [45:45] is the sub-list for extension extendee
+	0,  // [0:45] is the sub-list for field type_name
 }
 
 func init() { file_agenthub_v1_broker_proto_init() }
@@ -3786,14 +3931,14 @@ func file_agenthub_v1_broker_proto_init() {
 	file_agenthub_v1_session_proto_init()
 	file_agenthub_v1_stream_proto_init()
 	file_agenthub_v1_task_proto_init()
-	file_agenthub_v1_broker_proto_msgTypes[30].OneofWrappers = []any{}
+	file_agenthub_v1_broker_proto_msgTypes[32].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_agenthub_v1_broker_proto_rawDesc), len(file_agenthub_v1_broker_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   39,
+			NumMessages:   41,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -31,6 +31,7 @@ const (
 	Broker_ReadEvents_FullMethodName      = "/agenthub.v1.Broker/ReadEvents"
 	Broker_ReadJournal_FullMethodName     = "/agenthub.v1.Broker/ReadJournal"
 	Broker_ReserveCost_FullMethodName     = "/agenthub.v1.Broker/ReserveCost"
+	Broker_ReadWaitEnds_FullMethodName    = "/agenthub.v1.Broker/ReadWaitEnds"
 	Broker_WakeTask_FullMethodName        = "/agenthub.v1.Broker/WakeTask"
 	Broker_SendInput_FullMethodName       = "/agenthub.v1.Broker/SendInput"
 	Broker_SearchTasks_FullMethodName     = "/agenthub.v1.Broker/SearchTasks"
@@ -64,11 +65,13 @@ type BrokerClient interface {
 	// call any broker again with the number of the last event received.
 	ReadEvents(ctx context.Context, in *ReadEventsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ReadEventsResponse], error)
 	// Returns a page of the events of a task, with the results of its steps. Needs the task's lease, or the permissions
-	// for both its payload and its events. Needs `Welcome.level` 4, like the next two calls.
+	// for both its payload and its events. Needs `Welcome.level` 4, like `ReserveCost` and `WakeTask`.
 	ReadJournal(ctx context.Context, in *ReadJournalRequest, opts ...grpc.CallOption) (*ReadJournalResponse, error)
 	// Reserves the estimated cost of a step, in the budget of the task's tree and in the throttles of its mailbox, until
 	// the step or the lease ends. RESOURCE_EXHAUSTED with the limit `task.budget` if the budget has no room.
 	ReserveCost(ctx context.Context, in *ReserveCostRequest, opts ...grpc.CallOption) (*ReserveCostResponse, error)
+	// Returns the waits of a held task that have ended. If there are none, it waits a few seconds. Needs feature level 5.
+	ReadWaitEnds(ctx context.Context, in *ReadWaitEndsRequest, opts ...grpc.CallOption) (*ReadWaitEndsResponse, error)
 	// Ends the sleep of a task. FAILED_PRECONDITION if the task does not sleep.
 	WakeTask(ctx context.Context, in *WakeTaskRequest, opts ...grpc.CallOption) (*WakeTaskResponse, error)
 	// Answers the question of a suspended task, which is then delivered again, or that of a descendant. FAILED_PRECONDITION
@@ -202,6 +205,16 @@ func (c *brokerClient) ReserveCost(ctx context.Context, in *ReserveCostRequest, 
 	return out, nil
 }
 
+func (c *brokerClient) ReadWaitEnds(ctx context.Context, in *ReadWaitEndsRequest, opts ...grpc.CallOption) (*ReadWaitEndsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReadWaitEndsResponse)
+	err := c.cc.Invoke(ctx, Broker_ReadWaitEnds_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *brokerClient) WakeTask(ctx context.Context, in *WakeTaskRequest, opts ...grpc.CallOption) (*WakeTaskResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(WakeTaskResponse)
@@ -278,11 +291,13 @@ type BrokerServer interface {
 	// call any broker again with the number of the last event received.
 	ReadEvents(*ReadEventsRequest, grpc.ServerStreamingServer[ReadEventsResponse]) error
 	// Returns a page of the events of a task, with the results of its steps. Needs the task's lease, or the permissions
-	// for both its payload and its events. Needs `Welcome.level` 4, like the next two calls.
+	// for both its payload and its events. Needs `Welcome.level` 4, like `ReserveCost` and `WakeTask`.
 	ReadJournal(context.Context, *ReadJournalRequest) (*ReadJournalResponse, error)
 	// Reserves the estimated cost of a step, in the budget of the task's tree and in the throttles of its mailbox, until
 	// the step or the lease ends. RESOURCE_EXHAUSTED with the limit `task.budget` if the budget has no room.
 	ReserveCost(context.Context, *ReserveCostRequest) (*ReserveCostResponse, error)
+	// Returns the waits of a held task that have ended. If there are none, it waits a few seconds. Needs feature level 5.
+	ReadWaitEnds(context.Context, *ReadWaitEndsRequest) (*ReadWaitEndsResponse, error)
 	// Ends the sleep of a task. FAILED_PRECONDITION if the task does not sleep.
 	WakeTask(context.Context, *WakeTaskRequest) (*WakeTaskResponse, error)
 	// Answers the question of a suspended task, which is then delivered again, or that of a descendant. FAILED_PRECONDITION
@@ -333,6 +348,9 @@ func (UnimplementedBrokerServer) ReadJournal(context.Context, *ReadJournalReques
 }
 func (UnimplementedBrokerServer) ReserveCost(context.Context, *ReserveCostRequest) (*ReserveCostResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ReserveCost not implemented")
+}
+func (UnimplementedBrokerServer) ReadWaitEnds(context.Context, *ReadWaitEndsRequest) (*ReadWaitEndsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReadWaitEnds not implemented")
 }
 func (UnimplementedBrokerServer) WakeTask(context.Context, *WakeTaskRequest) (*WakeTaskResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method WakeTask not implemented")
@@ -532,6 +550,24 @@ func _Broker_ReserveCost_Handler(srv interface{}, ctx context.Context, dec func(
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Broker_ReadWaitEnds_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReadWaitEndsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(BrokerServer).ReadWaitEnds(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Broker_ReadWaitEnds_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(BrokerServer).ReadWaitEnds(ctx, req.(*ReadWaitEndsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Broker_WakeTask_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(WakeTaskRequest)
 	if err := dec(in); err != nil {
@@ -660,6 +696,10 @@ var Broker_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ReserveCost",
 			Handler:    _Broker_ReserveCost_Handler,
+		},
+		{
+			MethodName: "ReadWaitEnds",
+			Handler:    _Broker_ReadWaitEnds_Handler,
 		},
 		{
 			MethodName: "WakeTask",

@@ -302,6 +302,8 @@ type Hello struct {
 	ReadsPayloadRefs bool `protobuf:"varint,6,opt,name=reads_payload_refs,json=readsPayloadRefs,proto3" json:"reads_payload_refs,omitempty"`
 	// The client's workers understand `Continuation.journal`. Other workers never get a task that has steps.
 	ReadsJournals bool `protobuf:"varint,7,opt,name=reads_journals,json=readsJournals,proto3" json:"reads_journals,omitempty"`
+	// With `reads_journals`: the highest `JournalHeader.replay_version` that the workers support. 0 means 1.
+	ReplayVersion uint32 `protobuf:"varint,8,opt,name=replay_version,json=replayVersion,proto3" json:"replay_version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -383,6 +385,13 @@ func (x *Hello) GetReadsJournals() bool {
 		return x.ReadsJournals
 	}
 	return false
+}
+
+func (x *Hello) GetReplayVersion() uint32 {
+	if x != nil {
+		return x.ReplayVersion
+	}
+	return 0
 }
 
 // Subscribes the session to a mailbox.
@@ -1254,7 +1263,9 @@ type Suspension struct {
 	// Milliseconds until the question times out, at most ten years; 0 means never.
 	TimeoutMs uint64 `protobuf:"varint,6,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
 	// Instead of a question: milliseconds until the task is delivered again, at most ten years.
-	SleepMs       *uint64 `protobuf:"varint,7,opt,name=sleep_ms,json=sleepMs,proto3,oneof" json:"sleep_ms,omitempty"`
+	SleepMs *uint64 `protobuf:"varint,7,opt,name=sleep_ms,json=sleepMs,proto3,oneof" json:"sleep_ms,omitempty"`
+	// In replay version 2, instead of all other fields.
+	Idle          *Idle `protobuf:"bytes,8,opt,name=idle,proto3" json:"idle,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1338,8 +1349,229 @@ func (x *Suspension) GetSleepMs() uint64 {
 	return 0
 }
 
+func (x *Suspension) GetIdle() *Idle {
+	if x != nil {
+		return x.Idle
+	}
+	return nil
+}
+
+// What a suspended handler waits for. The task is delivered again as soon as one of these has ended.
+type Idle struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The ids of the waits whose outcomes the handler has not got; at least one. The broker withdraws other open questions.
+	Waits []string `protobuf:"bytes,1,rep,name=waits,proto3" json:"waits,omitempty"`
+	// The ids of the sub-tasks whose results the handler has requested, and has not got.
+	Subtasks      []string   `protobuf:"bytes,2,rep,name=subtasks,proto3" json:"subtasks,omitempty"`
+	Event         *Suspended `protobuf:"bytes,3,opt,name=event,proto3" json:"event,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Idle) Reset() {
+	*x = Idle{}
+	mi := &file_agenthub_v1_session_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Idle) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Idle) ProtoMessage() {}
+
+func (x *Idle) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_session_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Idle.ProtoReflect.Descriptor instead.
+func (*Idle) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *Idle) GetWaits() []string {
+	if x != nil {
+		return x.Waits
+	}
+	return nil
+}
+
+func (x *Idle) GetSubtasks() []string {
+	if x != nil {
+		return x.Subtasks
+	}
+	return nil
+}
+
+func (x *Idle) GetEvent() *Suspended {
+	if x != nil {
+		return x.Event
+	}
+	return nil
+}
+
+// A change of a journal besides a step. Needs feature level 5 and, except for a warning, replay version 2.
+type JournalEntry struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Types that are valid to be assigned to Entry:
+	//
+	//	*JournalEntry_Header
+	//	*JournalEntry_HandOver
+	//	*JournalEntry_OpenWait
+	//	*JournalEntry_WithdrawWait
+	//	*JournalEntry_Warning
+	//	*JournalEntry_ReplayPlan
+	Entry         isJournalEntry_Entry `protobuf_oneof:"entry"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JournalEntry) Reset() {
+	*x = JournalEntry{}
+	mi := &file_agenthub_v1_session_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JournalEntry) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JournalEntry) ProtoMessage() {}
+
+func (x *JournalEntry) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_session_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JournalEntry.ProtoReflect.Descriptor instead.
+func (*JournalEntry) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *JournalEntry) GetEntry() isJournalEntry_Entry {
+	if x != nil {
+		return x.Entry
+	}
+	return nil
+}
+
+func (x *JournalEntry) GetHeader() *JournalHeader {
+	if x != nil {
+		if x, ok := x.Entry.(*JournalEntry_Header); ok {
+			return x.Header
+		}
+	}
+	return nil
+}
+
+func (x *JournalEntry) GetHandOver() *HandOver {
+	if x != nil {
+		if x, ok := x.Entry.(*JournalEntry_HandOver); ok {
+			return x.HandOver
+		}
+	}
+	return nil
+}
+
+func (x *JournalEntry) GetOpenWait() *WaitOpened {
+	if x != nil {
+		if x, ok := x.Entry.(*JournalEntry_OpenWait); ok {
+			return x.OpenWait
+		}
+	}
+	return nil
+}
+
+func (x *JournalEntry) GetWithdrawWait() string {
+	if x != nil {
+		if x, ok := x.Entry.(*JournalEntry_WithdrawWait); ok {
+			return x.WithdrawWait
+		}
+	}
+	return ""
+}
+
+func (x *JournalEntry) GetWarning() *ReplayWarning {
+	if x != nil {
+		if x, ok := x.Entry.(*JournalEntry_Warning); ok {
+			return x.Warning
+		}
+	}
+	return nil
+}
+
+func (x *JournalEntry) GetReplayPlan() *ReplayPlan {
+	if x != nil {
+		if x, ok := x.Entry.(*JournalEntry_ReplayPlan); ok {
+			return x.ReplayPlan
+		}
+	}
+	return nil
+}
+
+type isJournalEntry_Entry interface {
+	isJournalEntry_Entry()
+}
+
+type JournalEntry_Header struct {
+	// Must precede or accompany the task's first step, first chunk of a step, or first other entry.
+	Header *JournalHeader `protobuf:"bytes,1,opt,name=header,proto3,oneof"`
+}
+
+type JournalEntry_HandOver struct {
+	HandOver *HandOver `protobuf:"bytes,2,opt,name=hand_over,json=handOver,proto3,oneof"`
+}
+
+type JournalEntry_OpenWait struct {
+	OpenWait *WaitOpened `protobuf:"bytes,3,opt,name=open_wait,json=openWait,proto3,oneof"`
+}
+
+type JournalEntry_WithdrawWait struct {
+	// The id of a wait whose outcome the handler will not get.
+	WithdrawWait string `protobuf:"bytes,4,opt,name=withdraw_wait,json=withdrawWait,proto3,oneof"`
+}
+
+type JournalEntry_Warning struct {
+	// A task keeps its first 8 different warnings.
+	Warning *ReplayWarning `protobuf:"bytes,5,opt,name=warning,proto3,oneof"`
+}
+
+type JournalEntry_ReplayPlan struct {
+	// Holds until another lease writes.
+	ReplayPlan *ReplayPlan `protobuf:"bytes,6,opt,name=replay_plan,json=replayPlan,proto3,oneof"`
+}
+
+func (*JournalEntry_Header) isJournalEntry_Entry() {}
+
+func (*JournalEntry_HandOver) isJournalEntry_Entry() {}
+
+func (*JournalEntry_OpenWait) isJournalEntry_Entry() {}
+
+func (*JournalEntry_WithdrawWait) isJournalEntry_Entry() {}
+
+func (*JournalEntry_Warning) isJournalEntry_Entry() {}
+
+func (*JournalEntry_ReplayPlan) isJournalEntry_Entry() {}
+
 // Appends output and steps to a leased task, saves its state, changes its slot, reports its cost, or several of these.
-// Needs `Welcome.level` 3, and 4 for the fields after `slot`. The chunks are stored first, then the parts, then the steps.
+// Needs `Welcome.level` 3, and 4 for the fields after `slot`. The order of storing is entries, chunks, parts, steps.
 //
 // A lease has one write in flight at a time, and is settled only after its last write was acknowledged. After a
 // reconnect, the client sends an unacknowledged write again, unchanged. The broker stores it once.
@@ -1347,7 +1579,7 @@ type Write struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Lease []byte                 `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
 	// 1 for the first write of the lease, and incremented after each acknowledged one. 0 for a write that has only a
-	// `cost`, which is not counted.
+	// `cost` or warnings, which is not counted, and may follow the end of the lease.
 	Number uint32     `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`
 	Chunks []*Content `protobuf:"bytes,3,rep,name=chunks,proto3" json:"chunks,omitempty"`
 	// Replaces the saved state, which later deliveries get in `Task.continuation`.
@@ -1357,14 +1589,15 @@ type Write struct {
 	Parts []*StepPart `protobuf:"bytes,6,rep,name=parts,proto3" json:"parts,omitempty"`
 	Steps []*Step     `protobuf:"bytes,7,rep,name=steps,proto3" json:"steps,omitempty"`
 	// The sum of what this delivery has reported so far. It still counts if the lease is aborted or lost.
-	Cost          *uint32 `protobuf:"varint,8,opt,name=cost,proto3,oneof" json:"cost,omitempty"`
+	Cost          *uint32         `protobuf:"varint,8,opt,name=cost,proto3,oneof" json:"cost,omitempty"`
+	Entries       []*JournalEntry `protobuf:"bytes,9,rep,name=entries,proto3" json:"entries,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Write) Reset() {
 	*x = Write{}
-	mi := &file_agenthub_v1_session_proto_msgTypes[14]
+	mi := &file_agenthub_v1_session_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1376,7 +1609,7 @@ func (x *Write) String() string {
 func (*Write) ProtoMessage() {}
 
 func (x *Write) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_session_proto_msgTypes[14]
+	mi := &file_agenthub_v1_session_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1389,7 +1622,7 @@ func (x *Write) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Write.ProtoReflect.Descriptor instead.
 func (*Write) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{14}
+	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Write) GetLease() []byte {
@@ -1448,6 +1681,13 @@ func (x *Write) GetCost() uint32 {
 	return 0
 }
 
+func (x *Write) GetEntries() []*JournalEntry {
+	if x != nil {
+		return x.Entries
+	}
+	return nil
+}
+
 // Writes to different leases. They are acknowledged when they are as durable as the log.
 type WriteBatch struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1459,7 +1699,7 @@ type WriteBatch struct {
 
 func (x *WriteBatch) Reset() {
 	*x = WriteBatch{}
-	mi := &file_agenthub_v1_session_proto_msgTypes[15]
+	mi := &file_agenthub_v1_session_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1471,7 +1711,7 @@ func (x *WriteBatch) String() string {
 func (*WriteBatch) ProtoMessage() {}
 
 func (x *WriteBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_session_proto_msgTypes[15]
+	mi := &file_agenthub_v1_session_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1484,7 +1724,7 @@ func (x *WriteBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteBatch.ProtoReflect.Descriptor instead.
 func (*WriteBatch) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{15}
+	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *WriteBatch) GetBatch() uint64 {
@@ -1513,7 +1753,7 @@ type WriteAck struct {
 
 func (x *WriteAck) Reset() {
 	*x = WriteAck{}
-	mi := &file_agenthub_v1_session_proto_msgTypes[16]
+	mi := &file_agenthub_v1_session_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1525,7 +1765,7 @@ func (x *WriteAck) String() string {
 func (*WriteAck) ProtoMessage() {}
 
 func (x *WriteAck) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_session_proto_msgTypes[16]
+	mi := &file_agenthub_v1_session_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1538,7 +1778,7 @@ func (x *WriteAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteAck.ProtoReflect.Descriptor instead.
 func (*WriteAck) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{16}
+	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *WriteAck) GetBatch() uint64 {
@@ -1567,7 +1807,7 @@ type Settle struct {
 
 func (x *Settle) Reset() {
 	*x = Settle{}
-	mi := &file_agenthub_v1_session_proto_msgTypes[17]
+	mi := &file_agenthub_v1_session_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1579,7 +1819,7 @@ func (x *Settle) String() string {
 func (*Settle) ProtoMessage() {}
 
 func (x *Settle) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_session_proto_msgTypes[17]
+	mi := &file_agenthub_v1_session_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1592,7 +1832,7 @@ func (x *Settle) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settle.ProtoReflect.Descriptor instead.
 func (*Settle) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{17}
+	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Settle) GetBatch() uint64 {
@@ -1621,7 +1861,7 @@ type SettleAck struct {
 
 func (x *SettleAck) Reset() {
 	*x = SettleAck{}
-	mi := &file_agenthub_v1_session_proto_msgTypes[18]
+	mi := &file_agenthub_v1_session_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1633,7 +1873,7 @@ func (x *SettleAck) String() string {
 func (*SettleAck) ProtoMessage() {}
 
 func (x *SettleAck) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_session_proto_msgTypes[18]
+	mi := &file_agenthub_v1_session_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1646,7 +1886,7 @@ func (x *SettleAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleAck.ProtoReflect.Descriptor instead.
 func (*SettleAck) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{18}
+	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *SettleAck) GetBatch() uint64 {
@@ -1676,7 +1916,7 @@ type Extend struct {
 
 func (x *Extend) Reset() {
 	*x = Extend{}
-	mi := &file_agenthub_v1_session_proto_msgTypes[19]
+	mi := &file_agenthub_v1_session_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1688,7 +1928,7 @@ func (x *Extend) String() string {
 func (*Extend) ProtoMessage() {}
 
 func (x *Extend) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_session_proto_msgTypes[19]
+	mi := &file_agenthub_v1_session_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1701,7 +1941,7 @@ func (x *Extend) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Extend.ProtoReflect.Descriptor instead.
 func (*Extend) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{19}
+	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Extend) GetLease() []byte {
@@ -1732,7 +1972,7 @@ type ProgressUpdate struct {
 
 func (x *ProgressUpdate) Reset() {
 	*x = ProgressUpdate{}
-	mi := &file_agenthub_v1_session_proto_msgTypes[20]
+	mi := &file_agenthub_v1_session_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1744,7 +1984,7 @@ func (x *ProgressUpdate) String() string {
 func (*ProgressUpdate) ProtoMessage() {}
 
 func (x *ProgressUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_session_proto_msgTypes[20]
+	mi := &file_agenthub_v1_session_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1757,7 +1997,7 @@ func (x *ProgressUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProgressUpdate.ProtoReflect.Descriptor instead.
 func (*ProgressUpdate) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{20}
+	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ProgressUpdate) GetLease() []byte {
@@ -1808,7 +2048,7 @@ type CancelCall struct {
 
 func (x *CancelCall) Reset() {
 	*x = CancelCall{}
-	mi := &file_agenthub_v1_session_proto_msgTypes[21]
+	mi := &file_agenthub_v1_session_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1820,7 +2060,7 @@ func (x *CancelCall) String() string {
 func (*CancelCall) ProtoMessage() {}
 
 func (x *CancelCall) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_session_proto_msgTypes[21]
+	mi := &file_agenthub_v1_session_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1833,7 +2073,7 @@ func (x *CancelCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelCall.ProtoReflect.Descriptor instead.
 func (*CancelCall) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{21}
+	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *CancelCall) GetCall() uint64 {
@@ -1876,7 +2116,7 @@ type CancelAnswer struct {
 
 func (x *CancelAnswer) Reset() {
 	*x = CancelAnswer{}
-	mi := &file_agenthub_v1_session_proto_msgTypes[22]
+	mi := &file_agenthub_v1_session_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1888,7 +2128,7 @@ func (x *CancelAnswer) String() string {
 func (*CancelAnswer) ProtoMessage() {}
 
 func (x *CancelAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_session_proto_msgTypes[22]
+	mi := &file_agenthub_v1_session_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1901,7 +2141,7 @@ func (x *CancelAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelAnswer.ProtoReflect.Descriptor instead.
 func (*CancelAnswer) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{22}
+	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *CancelAnswer) GetCall() uint64 {
@@ -1937,7 +2177,7 @@ type Window struct {
 
 func (x *Window) Reset() {
 	*x = Window{}
-	mi := &file_agenthub_v1_session_proto_msgTypes[23]
+	mi := &file_agenthub_v1_session_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1949,7 +2189,7 @@ func (x *Window) String() string {
 func (*Window) ProtoMessage() {}
 
 func (x *Window) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_session_proto_msgTypes[23]
+	mi := &file_agenthub_v1_session_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1962,7 +2202,7 @@ func (x *Window) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Window.ProtoReflect.Descriptor instead.
 func (*Window) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{23}
+	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Window) GetAttachment() uint32 {
@@ -1993,7 +2233,7 @@ type Heartbeat struct {
 
 func (x *Heartbeat) Reset() {
 	*x = Heartbeat{}
-	mi := &file_agenthub_v1_session_proto_msgTypes[24]
+	mi := &file_agenthub_v1_session_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2005,7 +2245,7 @@ func (x *Heartbeat) String() string {
 func (*Heartbeat) ProtoMessage() {}
 
 func (x *Heartbeat) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_session_proto_msgTypes[24]
+	mi := &file_agenthub_v1_session_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2018,7 +2258,7 @@ func (x *Heartbeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Heartbeat.ProtoReflect.Descriptor instead.
 func (*Heartbeat) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{24}
+	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Heartbeat) GetInFlight() uint32 {
@@ -2045,7 +2285,7 @@ type InFlight struct {
 
 func (x *InFlight) Reset() {
 	*x = InFlight{}
-	mi := &file_agenthub_v1_session_proto_msgTypes[25]
+	mi := &file_agenthub_v1_session_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2057,7 +2297,7 @@ func (x *InFlight) String() string {
 func (*InFlight) ProtoMessage() {}
 
 func (x *InFlight) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_session_proto_msgTypes[25]
+	mi := &file_agenthub_v1_session_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2070,7 +2310,7 @@ func (x *InFlight) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InFlight.ProtoReflect.Descriptor instead.
 func (*InFlight) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{25}
+	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *InFlight) GetLeases() [][]byte {
@@ -2102,7 +2342,7 @@ type ClientFrame struct {
 
 func (x *ClientFrame) Reset() {
 	*x = ClientFrame{}
-	mi := &file_agenthub_v1_session_proto_msgTypes[26]
+	mi := &file_agenthub_v1_session_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2114,7 +2354,7 @@ func (x *ClientFrame) String() string {
 func (*ClientFrame) ProtoMessage() {}
 
 func (x *ClientFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_session_proto_msgTypes[26]
+	mi := &file_agenthub_v1_session_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2127,7 +2367,7 @@ func (x *ClientFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientFrame.ProtoReflect.Descriptor instead.
 func (*ClientFrame) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{26}
+	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ClientFrame) GetHello() *Hello {
@@ -2247,7 +2487,7 @@ type Welcome struct {
 
 func (x *Welcome) Reset() {
 	*x = Welcome{}
-	mi := &file_agenthub_v1_session_proto_msgTypes[27]
+	mi := &file_agenthub_v1_session_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2259,7 +2499,7 @@ func (x *Welcome) String() string {
 func (*Welcome) ProtoMessage() {}
 
 func (x *Welcome) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_session_proto_msgTypes[27]
+	mi := &file_agenthub_v1_session_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2272,7 +2512,7 @@ func (x *Welcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Welcome.ProtoReflect.Descriptor instead.
 func (*Welcome) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{27}
+	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Welcome) GetSessionId() string {
@@ -2365,7 +2605,7 @@ type Limits struct {
 
 func (x *Limits) Reset() {
 	*x = Limits{}
-	mi := &file_agenthub_v1_session_proto_msgTypes[28]
+	mi := &file_agenthub_v1_session_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2377,7 +2617,7 @@ func (x *Limits) String() string {
 func (*Limits) ProtoMessage() {}
 
 func (x *Limits) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_session_proto_msgTypes[28]
+	mi := &file_agenthub_v1_session_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2390,7 +2630,7 @@ func (x *Limits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Limits.ProtoReflect.Descriptor instead.
 func (*Limits) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{28}
+	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Limits) GetTaskBytes() uint32 {
@@ -2464,7 +2704,7 @@ type Attached struct {
 
 func (x *Attached) Reset() {
 	*x = Attached{}
-	mi := &file_agenthub_v1_session_proto_msgTypes[29]
+	mi := &file_agenthub_v1_session_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2476,7 +2716,7 @@ func (x *Attached) String() string {
 func (*Attached) ProtoMessage() {}
 
 func (x *Attached) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_session_proto_msgTypes[29]
+	mi := &file_agenthub_v1_session_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2489,7 +2729,7 @@ func (x *Attached) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attached.ProtoReflect.Descriptor instead.
 func (*Attached) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{29}
+	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Attached) GetAttachment() uint32 {
@@ -2527,7 +2767,7 @@ type Abort struct {
 
 func (x *Abort) Reset() {
 	*x = Abort{}
-	mi := &file_agenthub_v1_session_proto_msgTypes[30]
+	mi := &file_agenthub_v1_session_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2539,7 +2779,7 @@ func (x *Abort) String() string {
 func (*Abort) ProtoMessage() {}
 
 func (x *Abort) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_session_proto_msgTypes[30]
+	mi := &file_agenthub_v1_session_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2552,7 +2792,7 @@ func (x *Abort) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Abort.ProtoReflect.Descriptor instead.
 func (*Abort) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{30}
+	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Abort) GetLease() []byte {
@@ -2586,7 +2826,7 @@ type GoAway struct {
 
 func (x *GoAway) Reset() {
 	*x = GoAway{}
-	mi := &file_agenthub_v1_session_proto_msgTypes[31]
+	mi := &file_agenthub_v1_session_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2598,7 +2838,7 @@ func (x *GoAway) String() string {
 func (*GoAway) ProtoMessage() {}
 
 func (x *GoAway) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_session_proto_msgTypes[31]
+	mi := &file_agenthub_v1_session_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2611,7 +2851,7 @@ func (x *GoAway) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GoAway.ProtoReflect.Descriptor instead.
 func (*GoAway) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{31}
+	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *GoAway) GetReason() string {
@@ -2660,7 +2900,7 @@ type PartitionSuggestion struct {
 
 func (x *PartitionSuggestion) Reset() {
 	*x = PartitionSuggestion{}
-	mi := &file_agenthub_v1_session_proto_msgTypes[32]
+	mi := &file_agenthub_v1_session_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2672,7 +2912,7 @@ func (x *PartitionSuggestion) String() string {
 func (*PartitionSuggestion) ProtoMessage() {}
 
 func (x *PartitionSuggestion) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_session_proto_msgTypes[32]
+	mi := &file_agenthub_v1_session_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2685,7 +2925,7 @@ func (x *PartitionSuggestion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionSuggestion.ProtoReflect.Descriptor instead.
 func (*PartitionSuggestion) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{32}
+	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *PartitionSuggestion) GetMailbox() string {
@@ -2735,7 +2975,7 @@ type ServerFrame struct {
 
 func (x *ServerFrame) Reset() {
 	*x = ServerFrame{}
-	mi := &file_agenthub_v1_session_proto_msgTypes[33]
+	mi := &file_agenthub_v1_session_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2747,7 +2987,7 @@ func (x *ServerFrame) String() string {
 func (*ServerFrame) ProtoMessage() {}
 
 func (x *ServerFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_session_proto_msgTypes[33]
+	mi := &file_agenthub_v1_session_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2760,7 +3000,7 @@ func (x *ServerFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerFrame.ProtoReflect.Descriptor instead.
 func (*ServerFrame) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{33}
+	return file_agenthub_v1_session_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ServerFrame) GetWelcome() *Welcome {
@@ -2872,7 +3112,7 @@ const file_agenthub_v1_session_proto_rawDesc = "" +
 	"\amessage\x18\x03 \x01(\tR\amessage\x12\x14\n" +
 	"\x05field\x18\x04 \x01(\tR\x05field\x12\x14\n" +
 	"\x05limit\x18\x05 \x01(\tR\x05limit\x12$\n" +
-	"\x0eretry_after_ms\x18\x06 \x01(\rR\fretryAfterMs\"\x85\x02\n" +
+	"\x0eretry_after_ms\x18\x06 \x01(\rR\fretryAfterMs\"\xac\x02\n" +
 	"\x05Hello\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\x12 \n" +
@@ -2881,7 +3121,8 @@ const file_agenthub_v1_session_proto_rawDesc = "" +
 	"\tin_flight\x18\x04 \x03(\fR\binFlight\x121\n" +
 	"\x14attachments_complete\x18\x05 \x01(\bR\x13attachmentsComplete\x12,\n" +
 	"\x12reads_payload_refs\x18\x06 \x01(\bR\x10readsPayloadRefs\x12%\n" +
-	"\x0ereads_journals\x18\a \x01(\bR\rreadsJournals\"\xa2\x01\n" +
+	"\x0ereads_journals\x18\a \x01(\bR\rreadsJournals\x12%\n" +
+	"\x0ereplay_version\x18\b \x01(\rR\rreplayVersion\"\xa2\x01\n" +
 	"\x06Attach\x12\x1e\n" +
 	"\n" +
 	"attachment\x18\x01 \x01(\rR\n" +
@@ -2964,7 +3205,7 @@ const file_agenthub_v1_session_proto_rawDesc = "" +
 	"\n" +
 	"suspension\x18\x02 \x01(\v2\x17.agenthub.v1.SuspensionR\n" +
 	"suspension\x12!\n" +
-	"\fhold_mailbox\x18\x03 \x01(\bR\vholdMailbox\"\x81\x02\n" +
+	"\fhold_mailbox\x18\x03 \x01(\bR\vholdMailbox\"\xa8\x02\n" +
 	"\n" +
 	"Suspension\x120\n" +
 	"\bquestion\x18\x01 \x01(\v2\x14.agenthub.v1.ContentR\bquestion\x12*\n" +
@@ -2975,8 +3216,22 @@ const file_agenthub_v1_session_proto_rawDesc = "" +
 	"input_name\x18\x05 \x01(\tR\tinputName\x12\x1d\n" +
 	"\n" +
 	"timeout_ms\x18\x06 \x01(\x04R\ttimeoutMs\x12\x1e\n" +
-	"\bsleep_ms\x18\a \x01(\x04H\x00R\asleepMs\x88\x01\x01B\v\n" +
-	"\t_sleep_ms\"\xb4\x02\n" +
+	"\bsleep_ms\x18\a \x01(\x04H\x00R\asleepMs\x88\x01\x01\x12%\n" +
+	"\x04idle\x18\b \x01(\v2\x11.agenthub.v1.IdleR\x04idleB\v\n" +
+	"\t_sleep_ms\"f\n" +
+	"\x04Idle\x12\x14\n" +
+	"\x05waits\x18\x01 \x03(\tR\x05waits\x12\x1a\n" +
+	"\bsubtasks\x18\x02 \x03(\tR\bsubtasks\x12,\n" +
+	"\x05event\x18\x03 \x01(\v2\x16.agenthub.v1.SuspendedR\x05event\"\xd6\x02\n" +
+	"\fJournalEntry\x124\n" +
+	"\x06header\x18\x01 \x01(\v2\x1a.agenthub.v1.JournalHeaderH\x00R\x06header\x124\n" +
+	"\thand_over\x18\x02 \x01(\v2\x15.agenthub.v1.HandOverH\x00R\bhandOver\x126\n" +
+	"\topen_wait\x18\x03 \x01(\v2\x17.agenthub.v1.WaitOpenedH\x00R\bopenWait\x12%\n" +
+	"\rwithdraw_wait\x18\x04 \x01(\tH\x00R\fwithdrawWait\x126\n" +
+	"\awarning\x18\x05 \x01(\v2\x1a.agenthub.v1.ReplayWarningH\x00R\awarning\x12:\n" +
+	"\vreplay_plan\x18\x06 \x01(\v2\x17.agenthub.v1.ReplayPlanH\x00R\n" +
+	"replayPlanB\a\n" +
+	"\x05entry\"\xe9\x02\n" +
 	"\x05Write\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\fR\x05lease\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\rR\x06number\x12,\n" +
@@ -2985,7 +3240,8 @@ const file_agenthub_v1_session_proto_rawDesc = "" +
 	"\x04slot\x18\x05 \x01(\x0e2\x17.agenthub.v1.SlotChangeR\x04slot\x12+\n" +
 	"\x05parts\x18\x06 \x03(\v2\x15.agenthub.v1.StepPartR\x05parts\x12'\n" +
 	"\x05steps\x18\a \x03(\v2\x11.agenthub.v1.StepR\x05steps\x12\x17\n" +
-	"\x04cost\x18\b \x01(\rH\x00R\x04cost\x88\x01\x01B\a\n" +
+	"\x04cost\x18\b \x01(\rH\x00R\x04cost\x88\x01\x01\x123\n" +
+	"\aentries\x18\t \x03(\v2\x19.agenthub.v1.JournalEntryR\aentriesB\a\n" +
 	"\x05_cost\"N\n" +
 	"\n" +
 	"WriteBatch\x12\x14\n" +
@@ -3143,7 +3399,7 @@ func file_agenthub_v1_session_proto_rawDescGZIP() []byte {
 }
 
 var file_agenthub_v1_session_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_agenthub_v1_session_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
+var file_agenthub_v1_session_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
 var file_agenthub_v1_session_proto_goTypes = []any{
 	(Durability)(0),             // 0: agenthub.v1.Durability
 	(SlotChange)(0),             // 1: agenthub.v1.SlotChange
@@ -3162,95 +3418,111 @@ var file_agenthub_v1_session_proto_goTypes = []any{
 	(*Failed)(nil),              // 14: agenthub.v1.Failed
 	(*Released)(nil),            // 15: agenthub.v1.Released
 	(*Suspension)(nil),          // 16: agenthub.v1.Suspension
-	(*Write)(nil),               // 17: agenthub.v1.Write
-	(*WriteBatch)(nil),          // 18: agenthub.v1.WriteBatch
-	(*WriteAck)(nil),            // 19: agenthub.v1.WriteAck
-	(*Settle)(nil),              // 20: agenthub.v1.Settle
-	(*SettleAck)(nil),           // 21: agenthub.v1.SettleAck
-	(*Extend)(nil),              // 22: agenthub.v1.Extend
-	(*ProgressUpdate)(nil),      // 23: agenthub.v1.ProgressUpdate
-	(*CancelCall)(nil),          // 24: agenthub.v1.CancelCall
-	(*CancelAnswer)(nil),        // 25: agenthub.v1.CancelAnswer
-	(*Window)(nil),              // 26: agenthub.v1.Window
-	(*Heartbeat)(nil),           // 27: agenthub.v1.Heartbeat
-	(*InFlight)(nil),            // 28: agenthub.v1.InFlight
-	(*ClientFrame)(nil),         // 29: agenthub.v1.ClientFrame
-	(*Welcome)(nil),             // 30: agenthub.v1.Welcome
-	(*Limits)(nil),              // 31: agenthub.v1.Limits
-	(*Attached)(nil),            // 32: agenthub.v1.Attached
-	(*Abort)(nil),               // 33: agenthub.v1.Abort
-	(*GoAway)(nil),              // 34: agenthub.v1.GoAway
-	(*PartitionSuggestion)(nil), // 35: agenthub.v1.PartitionSuggestion
-	(*ServerFrame)(nil),         // 36: agenthub.v1.ServerFrame
-	nil,                         // 37: agenthub.v1.Completed.HeadersEntry
-	(*Task)(nil),                // 38: agenthub.v1.Task
-	(*Result)(nil),              // 39: agenthub.v1.Result
-	(*PayloadRef)(nil),          // 40: agenthub.v1.PayloadRef
-	(*Content)(nil),             // 41: agenthub.v1.Content
-	(*StepPart)(nil),            // 42: agenthub.v1.StepPart
-	(*Step)(nil),                // 43: agenthub.v1.Step
-	(*Progress)(nil),            // 44: agenthub.v1.Progress
+	(*Idle)(nil),                // 17: agenthub.v1.Idle
+	(*JournalEntry)(nil),        // 18: agenthub.v1.JournalEntry
+	(*Write)(nil),               // 19: agenthub.v1.Write
+	(*WriteBatch)(nil),          // 20: agenthub.v1.WriteBatch
+	(*WriteAck)(nil),            // 21: agenthub.v1.WriteAck
+	(*Settle)(nil),              // 22: agenthub.v1.Settle
+	(*SettleAck)(nil),           // 23: agenthub.v1.SettleAck
+	(*Extend)(nil),              // 24: agenthub.v1.Extend
+	(*ProgressUpdate)(nil),      // 25: agenthub.v1.ProgressUpdate
+	(*CancelCall)(nil),          // 26: agenthub.v1.CancelCall
+	(*CancelAnswer)(nil),        // 27: agenthub.v1.CancelAnswer
+	(*Window)(nil),              // 28: agenthub.v1.Window
+	(*Heartbeat)(nil),           // 29: agenthub.v1.Heartbeat
+	(*InFlight)(nil),            // 30: agenthub.v1.InFlight
+	(*ClientFrame)(nil),         // 31: agenthub.v1.ClientFrame
+	(*Welcome)(nil),             // 32: agenthub.v1.Welcome
+	(*Limits)(nil),              // 33: agenthub.v1.Limits
+	(*Attached)(nil),            // 34: agenthub.v1.Attached
+	(*Abort)(nil),               // 35: agenthub.v1.Abort
+	(*GoAway)(nil),              // 36: agenthub.v1.GoAway
+	(*PartitionSuggestion)(nil), // 37: agenthub.v1.PartitionSuggestion
+	(*ServerFrame)(nil),         // 38: agenthub.v1.ServerFrame
+	nil,                         // 39: agenthub.v1.Completed.HeadersEntry
+	(*Task)(nil),                // 40: agenthub.v1.Task
+	(*Result)(nil),              // 41: agenthub.v1.Result
+	(*PayloadRef)(nil),          // 42: agenthub.v1.PayloadRef
+	(*Content)(nil),             // 43: agenthub.v1.Content
+	(*Suspended)(nil),           // 44: agenthub.v1.Suspended
+	(*JournalHeader)(nil),       // 45: agenthub.v1.JournalHeader
+	(*HandOver)(nil),            // 46: agenthub.v1.HandOver
+	(*WaitOpened)(nil),          // 47: agenthub.v1.WaitOpened
+	(*ReplayWarning)(nil),       // 48: agenthub.v1.ReplayWarning
+	(*ReplayPlan)(nil),          // 49: agenthub.v1.ReplayPlan
+	(*StepPart)(nil),            // 50: agenthub.v1.StepPart
+	(*Step)(nil),                // 51: agenthub.v1.Step
+	(*Progress)(nil),            // 52: agenthub.v1.Progress
 }
 var file_agenthub_v1_session_proto_depIdxs = []int32{
-	38, // 0: agenthub.v1.Publish.tasks:type_name -> agenthub.v1.Task
+	40, // 0: agenthub.v1.Publish.tasks:type_name -> agenthub.v1.Task
 	0,  // 1: agenthub.v1.Publish.durability:type_name -> agenthub.v1.Durability
 	0,  // 2: agenthub.v1.PublishAck.durability:type_name -> agenthub.v1.Durability
 	3,  // 3: agenthub.v1.PublishAck.refused:type_name -> agenthub.v1.Refusal
 	9,  // 4: agenthub.v1.PublishAck.assigned:type_name -> agenthub.v1.AssignedId
 	10, // 5: agenthub.v1.PublishAck.recipients:type_name -> agenthub.v1.Recipients
-	38, // 6: agenthub.v1.Delivery.task:type_name -> agenthub.v1.Task
-	39, // 7: agenthub.v1.Delivery.result:type_name -> agenthub.v1.Result
+	40, // 6: agenthub.v1.Delivery.task:type_name -> agenthub.v1.Task
+	41, // 7: agenthub.v1.Delivery.result:type_name -> agenthub.v1.Result
 	13, // 8: agenthub.v1.Settlement.completed:type_name -> agenthub.v1.Completed
 	14, // 9: agenthub.v1.Settlement.failed:type_name -> agenthub.v1.Failed
 	15, // 10: agenthub.v1.Settlement.released:type_name -> agenthub.v1.Released
-	37, // 11: agenthub.v1.Completed.headers:type_name -> agenthub.v1.Completed.HeadersEntry
-	40, // 12: agenthub.v1.Completed.payload_ref:type_name -> agenthub.v1.PayloadRef
+	39, // 11: agenthub.v1.Completed.headers:type_name -> agenthub.v1.Completed.HeadersEntry
+	42, // 12: agenthub.v1.Completed.payload_ref:type_name -> agenthub.v1.PayloadRef
 	16, // 13: agenthub.v1.Released.suspension:type_name -> agenthub.v1.Suspension
-	41, // 14: agenthub.v1.Suspension.question:type_name -> agenthub.v1.Content
-	41, // 15: agenthub.v1.Suspension.state:type_name -> agenthub.v1.Content
-	41, // 16: agenthub.v1.Write.chunks:type_name -> agenthub.v1.Content
-	41, // 17: agenthub.v1.Write.state:type_name -> agenthub.v1.Content
-	1,  // 18: agenthub.v1.Write.slot:type_name -> agenthub.v1.SlotChange
-	42, // 19: agenthub.v1.Write.parts:type_name -> agenthub.v1.StepPart
-	43, // 20: agenthub.v1.Write.steps:type_name -> agenthub.v1.Step
-	17, // 21: agenthub.v1.WriteBatch.writes:type_name -> agenthub.v1.Write
-	3,  // 22: agenthub.v1.WriteAck.refused:type_name -> agenthub.v1.Refusal
-	12, // 23: agenthub.v1.Settle.settlements:type_name -> agenthub.v1.Settlement
-	3,  // 24: agenthub.v1.SettleAck.refused:type_name -> agenthub.v1.Refusal
-	2,  // 25: agenthub.v1.CancelAnswer.outcome:type_name -> agenthub.v1.CancelOutcome
-	3,  // 26: agenthub.v1.CancelAnswer.refusal:type_name -> agenthub.v1.Refusal
-	4,  // 27: agenthub.v1.ClientFrame.hello:type_name -> agenthub.v1.Hello
-	5,  // 28: agenthub.v1.ClientFrame.attach:type_name -> agenthub.v1.Attach
-	6,  // 29: agenthub.v1.ClientFrame.detach:type_name -> agenthub.v1.Detach
-	7,  // 30: agenthub.v1.ClientFrame.publish:type_name -> agenthub.v1.Publish
-	20, // 31: agenthub.v1.ClientFrame.settle:type_name -> agenthub.v1.Settle
-	22, // 32: agenthub.v1.ClientFrame.extend:type_name -> agenthub.v1.Extend
-	23, // 33: agenthub.v1.ClientFrame.progress:type_name -> agenthub.v1.ProgressUpdate
-	24, // 34: agenthub.v1.ClientFrame.cancel:type_name -> agenthub.v1.CancelCall
-	26, // 35: agenthub.v1.ClientFrame.window:type_name -> agenthub.v1.Window
-	27, // 36: agenthub.v1.ClientFrame.heartbeat:type_name -> agenthub.v1.Heartbeat
-	28, // 37: agenthub.v1.ClientFrame.in_flight:type_name -> agenthub.v1.InFlight
-	18, // 38: agenthub.v1.ClientFrame.write:type_name -> agenthub.v1.WriteBatch
-	0,  // 39: agenthub.v1.Welcome.durability:type_name -> agenthub.v1.Durability
-	31, // 40: agenthub.v1.Welcome.limits:type_name -> agenthub.v1.Limits
-	3,  // 41: agenthub.v1.Attached.refusal:type_name -> agenthub.v1.Refusal
-	30, // 42: agenthub.v1.ServerFrame.welcome:type_name -> agenthub.v1.Welcome
-	32, // 43: agenthub.v1.ServerFrame.attached:type_name -> agenthub.v1.Attached
-	8,  // 44: agenthub.v1.ServerFrame.publish_ack:type_name -> agenthub.v1.PublishAck
-	21, // 45: agenthub.v1.ServerFrame.settle_ack:type_name -> agenthub.v1.SettleAck
-	33, // 46: agenthub.v1.ServerFrame.abort:type_name -> agenthub.v1.Abort
-	11, // 47: agenthub.v1.ServerFrame.delivery:type_name -> agenthub.v1.Delivery
-	44, // 48: agenthub.v1.ServerFrame.progress:type_name -> agenthub.v1.Progress
-	25, // 49: agenthub.v1.ServerFrame.cancel:type_name -> agenthub.v1.CancelAnswer
-	27, // 50: agenthub.v1.ServerFrame.heartbeat:type_name -> agenthub.v1.Heartbeat
-	34, // 51: agenthub.v1.ServerFrame.go_away:type_name -> agenthub.v1.GoAway
-	19, // 52: agenthub.v1.ServerFrame.write_ack:type_name -> agenthub.v1.WriteAck
-	35, // 53: agenthub.v1.ServerFrame.suggestions:type_name -> agenthub.v1.PartitionSuggestion
-	54, // [54:54] is the sub-list for method output_type
-	54, // [54:54] is the sub-list for method input_type
-	54, // [54:54] is the sub-list for extension type_name
-	54, // [54:54] is the sub-list for extension extendee
-	0,  // [0:54] is the sub-list for field type_name
+	43, // 14: agenthub.v1.Suspension.question:type_name -> agenthub.v1.Content
+	43, // 15: agenthub.v1.Suspension.state:type_name -> agenthub.v1.Content
+	17, // 16: agenthub.v1.Suspension.idle:type_name -> agenthub.v1.Idle
+	44, // 17: agenthub.v1.Idle.event:type_name -> agenthub.v1.Suspended
+	45, // 18: agenthub.v1.JournalEntry.header:type_name -> agenthub.v1.JournalHeader
+	46, // 19: agenthub.v1.JournalEntry.hand_over:type_name -> agenthub.v1.HandOver
+	47, // 20: agenthub.v1.JournalEntry.open_wait:type_name -> agenthub.v1.WaitOpened
+	48, // 21: agenthub.v1.JournalEntry.warning:type_name -> agenthub.v1.ReplayWarning
+	49, // 22: agenthub.v1.JournalEntry.replay_plan:type_name -> agenthub.v1.ReplayPlan
+	43, // 23: agenthub.v1.Write.chunks:type_name -> agenthub.v1.Content
+	43, // 24: agenthub.v1.Write.state:type_name -> agenthub.v1.Content
+	1,  // 25: agenthub.v1.Write.slot:type_name -> agenthub.v1.SlotChange
+	50, // 26: agenthub.v1.Write.parts:type_name -> agenthub.v1.StepPart
+	51, // 27: agenthub.v1.Write.steps:type_name -> agenthub.v1.Step
+	18, // 28: agenthub.v1.Write.entries:type_name -> agenthub.v1.JournalEntry
+	19, // 29: agenthub.v1.WriteBatch.writes:type_name -> agenthub.v1.Write
+	3,  // 30: agenthub.v1.WriteAck.refused:type_name -> agenthub.v1.Refusal
+	12, // 31: agenthub.v1.Settle.settlements:type_name -> agenthub.v1.Settlement
+	3,  // 32: agenthub.v1.SettleAck.refused:type_name -> agenthub.v1.Refusal
+	2,  // 33: agenthub.v1.CancelAnswer.outcome:type_name -> agenthub.v1.CancelOutcome
+	3,  // 34: agenthub.v1.CancelAnswer.refusal:type_name -> agenthub.v1.Refusal
+	4,  // 35: agenthub.v1.ClientFrame.hello:type_name -> agenthub.v1.Hello
+	5,  // 36: agenthub.v1.ClientFrame.attach:type_name -> agenthub.v1.Attach
+	6,  // 37: agenthub.v1.ClientFrame.detach:type_name -> agenthub.v1.Detach
+	7,  // 38: agenthub.v1.ClientFrame.publish:type_name -> agenthub.v1.Publish
+	22, // 39: agenthub.v1.ClientFrame.settle:type_name -> agenthub.v1.Settle
+	24, // 40: agenthub.v1.ClientFrame.extend:type_name -> agenthub.v1.Extend
+	25, // 41: agenthub.v1.ClientFrame.progress:type_name -> agenthub.v1.ProgressUpdate
+	26, // 42: agenthub.v1.ClientFrame.cancel:type_name -> agenthub.v1.CancelCall
+	28, // 43: agenthub.v1.ClientFrame.window:type_name -> agenthub.v1.Window
+	29, // 44: agenthub.v1.ClientFrame.heartbeat:type_name -> agenthub.v1.Heartbeat
+	30, // 45: agenthub.v1.ClientFrame.in_flight:type_name -> agenthub.v1.InFlight
+	20, // 46: agenthub.v1.ClientFrame.write:type_name -> agenthub.v1.WriteBatch
+	0,  // 47: agenthub.v1.Welcome.durability:type_name -> agenthub.v1.Durability
+	33, // 48: agenthub.v1.Welcome.limits:type_name -> agenthub.v1.Limits
+	3,  // 49: agenthub.v1.Attached.refusal:type_name -> agenthub.v1.Refusal
+	32, // 50: agenthub.v1.ServerFrame.welcome:type_name -> agenthub.v1.Welcome
+	34, // 51: agenthub.v1.ServerFrame.attached:type_name -> agenthub.v1.Attached
+	8,  // 52: agenthub.v1.ServerFrame.publish_ack:type_name -> agenthub.v1.PublishAck
+	23, // 53: agenthub.v1.ServerFrame.settle_ack:type_name -> agenthub.v1.SettleAck
+	35, // 54: agenthub.v1.ServerFrame.abort:type_name -> agenthub.v1.Abort
+	11, // 55: agenthub.v1.ServerFrame.delivery:type_name -> agenthub.v1.Delivery
+	52, // 56: agenthub.v1.ServerFrame.progress:type_name -> agenthub.v1.Progress
+	27, // 57: agenthub.v1.ServerFrame.cancel:type_name -> agenthub.v1.CancelAnswer
+	29, // 58: agenthub.v1.ServerFrame.heartbeat:type_name -> agenthub.v1.Heartbeat
+	36, // 59: agenthub.v1.ServerFrame.go_away:type_name -> agenthub.v1.GoAway
+	21, // 60: agenthub.v1.ServerFrame.write_ack:type_name -> agenthub.v1.WriteAck
+	37, // 61: agenthub.v1.ServerFrame.suggestions:type_name -> agenthub.v1.PartitionSuggestion
+	62, // [62:62] is the sub-list for method output_type
+	62, // [62:62] is the sub-list for method input_type
+	62, // [62:62] is the sub-list for extension type_name
+	62, // [62:62] is the sub-list for extension extendee
+	0,  // [0:62] is the sub-list for field type_name
 }
 
 func init() { file_agenthub_v1_session_proto_init() }
@@ -3266,14 +3538,22 @@ func file_agenthub_v1_session_proto_init() {
 		(*Settlement_Released)(nil),
 	}
 	file_agenthub_v1_session_proto_msgTypes[13].OneofWrappers = []any{}
-	file_agenthub_v1_session_proto_msgTypes[14].OneofWrappers = []any{}
+	file_agenthub_v1_session_proto_msgTypes[15].OneofWrappers = []any{
+		(*JournalEntry_Header)(nil),
+		(*JournalEntry_HandOver)(nil),
+		(*JournalEntry_OpenWait)(nil),
+		(*JournalEntry_WithdrawWait)(nil),
+		(*JournalEntry_Warning)(nil),
+		(*JournalEntry_ReplayPlan)(nil),
+	}
+	file_agenthub_v1_session_proto_msgTypes[16].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_agenthub_v1_session_proto_rawDesc), len(file_agenthub_v1_session_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   35,
+			NumMessages:   37,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -79,9 +79,128 @@ func (StepState) EnumDescriptor() ([]byte, []int) {
 	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{0}
 }
 
+type WaitKind int32
+
+const (
+	WaitKind_WAIT_KIND_UNSPECIFIED WaitKind = 0
+	WaitKind_WAIT_KIND_ASK         WaitKind = 1
+	WaitKind_WAIT_KIND_RECEIVE     WaitKind = 2
+	WaitKind_WAIT_KIND_SLEEP       WaitKind = 3
+	// Takes all inputs with the name that have arrived, and ends at once.
+	WaitKind_WAIT_KIND_TAKE WaitKind = 4
+	// The delay before the next try of a step.
+	WaitKind_WAIT_KIND_RETRY WaitKind = 5
+)
+
+// Enum value maps for WaitKind.
+var (
+	WaitKind_name = map[int32]string{
+		0: "WAIT_KIND_UNSPECIFIED",
+		1: "WAIT_KIND_ASK",
+		2: "WAIT_KIND_RECEIVE",
+		3: "WAIT_KIND_SLEEP",
+		4: "WAIT_KIND_TAKE",
+		5: "WAIT_KIND_RETRY",
+	}
+	WaitKind_value = map[string]int32{
+		"WAIT_KIND_UNSPECIFIED": 0,
+		"WAIT_KIND_ASK":         1,
+		"WAIT_KIND_RECEIVE":     2,
+		"WAIT_KIND_SLEEP":       3,
+		"WAIT_KIND_TAKE":        4,
+		"WAIT_KIND_RETRY":       5,
+	}
+)
+
+func (x WaitKind) Enum() *WaitKind {
+	p := new(WaitKind)
+	*p = x
+	return p
+}
+
+func (x WaitKind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (WaitKind) Descriptor() protoreflect.EnumDescriptor {
+	return file_agenthub_v1_stream_proto_enumTypes[1].Descriptor()
+}
+
+func (WaitKind) Type() protoreflect.EnumType {
+	return &file_agenthub_v1_stream_proto_enumTypes[1]
+}
+
+func (x WaitKind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use WaitKind.Descriptor instead.
+func (WaitKind) EnumDescriptor() ([]byte, []int) {
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{1}
+}
+
+type WaitEnd int32
+
+const (
+	WaitEnd_WAIT_END_UNSPECIFIED WaitEnd = 0
+	// The wait has got its inputs.
+	WaitEnd_WAIT_END_INPUT WaitEnd = 1
+	// Its duration has passed.
+	WaitEnd_WAIT_END_ELAPSED WaitEnd = 2
+	// `WakeTask` has ended it.
+	WaitEnd_WAIT_END_WOKEN WaitEnd = 3
+	// It has no outcome. This may follow another end of the wait, whose inputs later waits then get.
+	WaitEnd_WAIT_END_WITHDRAWN WaitEnd = 4
+)
+
+// Enum value maps for WaitEnd.
+var (
+	WaitEnd_name = map[int32]string{
+		0: "WAIT_END_UNSPECIFIED",
+		1: "WAIT_END_INPUT",
+		2: "WAIT_END_ELAPSED",
+		3: "WAIT_END_WOKEN",
+		4: "WAIT_END_WITHDRAWN",
+	}
+	WaitEnd_value = map[string]int32{
+		"WAIT_END_UNSPECIFIED": 0,
+		"WAIT_END_INPUT":       1,
+		"WAIT_END_ELAPSED":     2,
+		"WAIT_END_WOKEN":       3,
+		"WAIT_END_WITHDRAWN":   4,
+	}
+)
+
+func (x WaitEnd) Enum() *WaitEnd {
+	p := new(WaitEnd)
+	*p = x
+	return p
+}
+
+func (x WaitEnd) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (WaitEnd) Descriptor() protoreflect.EnumDescriptor {
+	return file_agenthub_v1_stream_proto_enumTypes[2].Descriptor()
+}
+
+func (WaitEnd) Type() protoreflect.EnumType {
+	return &file_agenthub_v1_stream_proto_enumTypes[2]
+}
+
+func (x WaitEnd) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use WaitEnd.Descriptor instead.
+func (WaitEnd) EnumDescriptor() ([]byte, []int) {
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{2}
+}
+
 // One event of a task. The events of a task are numbered from 1, without gaps, and have the same numbers for every
 // reader on every broker. Clients ignore kinds of events that they don't know. The kinds after `end` need
-// `Welcome.level` 4.
+// `Welcome.level` 4, and those from `hand_over` on need level 5.
 type StreamEvent struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Event:
@@ -97,6 +216,10 @@ type StreamEvent struct {
 	//	*StreamEvent_EarlyInput
 	//	*StreamEvent_SubtaskQuestion
 	//	*StreamEvent_SubtaskQuestionClosed
+	//	*StreamEvent_HandOver
+	//	*StreamEvent_WaitOpened
+	//	*StreamEvent_WaitEnded
+	//	*StreamEvent_Suspended
 	Event         isStreamEvent_Event `protobuf_oneof:"event"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -238,6 +361,42 @@ func (x *StreamEvent) GetSubtaskQuestionClosed() *SubtaskQuestionClosed {
 	return nil
 }
 
+func (x *StreamEvent) GetHandOver() *HandOver {
+	if x != nil {
+		if x, ok := x.Event.(*StreamEvent_HandOver); ok {
+			return x.HandOver
+		}
+	}
+	return nil
+}
+
+func (x *StreamEvent) GetWaitOpened() *WaitOpened {
+	if x != nil {
+		if x, ok := x.Event.(*StreamEvent_WaitOpened); ok {
+			return x.WaitOpened
+		}
+	}
+	return nil
+}
+
+func (x *StreamEvent) GetWaitEnded() *WaitEnded {
+	if x != nil {
+		if x, ok := x.Event.(*StreamEvent_WaitEnded); ok {
+			return x.WaitEnded
+		}
+	}
+	return nil
+}
+
+func (x *StreamEvent) GetSuspended() *Suspended {
+	if x != nil {
+		if x, ok := x.Event.(*StreamEvent_Suspended); ok {
+			return x.Suspended
+		}
+	}
+	return nil
+}
+
 type isStreamEvent_Event interface {
 	isStreamEvent_Event()
 }
@@ -289,6 +448,22 @@ type StreamEvent_SubtaskQuestionClosed struct {
 	SubtaskQuestionClosed *SubtaskQuestionClosed `protobuf:"bytes,11,opt,name=subtask_question_closed,json=subtaskQuestionClosed,proto3,oneof"`
 }
 
+type StreamEvent_HandOver struct {
+	HandOver *HandOver `protobuf:"bytes,12,opt,name=hand_over,json=handOver,proto3,oneof"`
+}
+
+type StreamEvent_WaitOpened struct {
+	WaitOpened *WaitOpened `protobuf:"bytes,13,opt,name=wait_opened,json=waitOpened,proto3,oneof"`
+}
+
+type StreamEvent_WaitEnded struct {
+	WaitEnded *WaitEnded `protobuf:"bytes,14,opt,name=wait_ended,json=waitEnded,proto3,oneof"`
+}
+
+type StreamEvent_Suspended struct {
+	Suspended *Suspended `protobuf:"bytes,15,opt,name=suspended,proto3,oneof"`
+}
+
 func (*StreamEvent_Output) isStreamEvent_Event() {}
 
 func (*StreamEvent_Attempt) isStreamEvent_Event() {}
@@ -310,6 +485,14 @@ func (*StreamEvent_EarlyInput) isStreamEvent_Event() {}
 func (*StreamEvent_SubtaskQuestion) isStreamEvent_Event() {}
 
 func (*StreamEvent_SubtaskQuestionClosed) isStreamEvent_Event() {}
+
+func (*StreamEvent_HandOver) isStreamEvent_Event() {}
+
+func (*StreamEvent_WaitOpened) isStreamEvent_Event() {}
+
+func (*StreamEvent_WaitEnded) isStreamEvent_Event() {}
+
+func (*StreamEvent_Suspended) isStreamEvent_Event() {}
 
 // Precedes the first output or question of an attempt. Readers discard the output since the last question or, if there
 // was no question, all output. A task that continues after an input or a wait is still in the same attempt.
@@ -387,7 +570,11 @@ type Question struct {
 	Schema    string `protobuf:"bytes,4,opt,name=schema,proto3" json:"schema,omitempty"`
 	InputName string `protobuf:"bytes,5,opt,name=input_name,json=inputName,proto3" json:"input_name,omitempty"`
 	// Unix milliseconds at which the question times out; 0 means never.
-	TimeoutAtMs   int64 `protobuf:"varint,6,opt,name=timeout_at_ms,json=timeoutAtMs,proto3" json:"timeout_at_ms,omitempty"`
+	TimeoutAtMs int64 `protobuf:"varint,6,opt,name=timeout_at_ms,json=timeoutAtMs,proto3" json:"timeout_at_ms,omitempty"`
+	// In replay version 2: the event number of the `WaitOpened`. An input may name either number.
+	OpenedNumber uint32 `protobuf:"varint,7,opt,name=opened_number,json=openedNumber,proto3" json:"opened_number,omitempty"`
+	// An earlier event has shown this question. The handler has run since then, and the question is still open.
+	Repeated      bool `protobuf:"varint,8,opt,name=repeated,proto3" json:"repeated,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -464,6 +651,20 @@ func (x *Question) GetTimeoutAtMs() int64 {
 	return 0
 }
 
+func (x *Question) GetOpenedNumber() uint32 {
+	if x != nil {
+		return x.OpenedNumber
+	}
+	return 0
+}
+
+func (x *Question) GetRepeated() bool {
+	if x != nil {
+		return x.Repeated
+	}
+	return false
+}
+
 // A step of the handler has ended. A later event with the same id replaces this one.
 type Step struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -485,6 +686,14 @@ type Step struct {
 	AtMs int64 `protobuf:"varint,9,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
 	// The size of the result, which is a serialized `Content`; 0 if the step has returned no value.
 	ResultBytes uint32 `protobuf:"varint,10,opt,name=result_bytes,json=resultBytes,proto3" json:"result_bytes,omitempty"`
+	// The next four are for replay version 2. The call has overlapped another call of its scope, so it needs a `HandOver`.
+	Concurrent bool `protobuf:"varint,11,opt,name=concurrent,proto3" json:"concurrent,omitempty"`
+	// Set if the step has failed, and is tried again after so many milliseconds. The handler does not get the error.
+	RetryAfterMs *uint32 `protobuf:"varint,12,opt,name=retry_after_ms,json=retryAfterMs,proto3,oneof" json:"retry_after_ms,omitempty"`
+	// How many sleeps without a key its scope had called before it.
+	SleepsBefore uint32 `protobuf:"varint,13,opt,name=sleeps_before,json=sleepsBefore,proto3" json:"sleeps_before,omitempty"`
+	// The call is no step, but the request of a sub-task that has failed or timed out. Lists of steps omit it.
+	Subtask bool `protobuf:"varint,14,opt,name=subtask,proto3" json:"subtask,omitempty"`
 	// The result, or its end if `StepPart`s have the rest. At most `Limits.chunk_bytes`. `ReadEvents` omits it.
 	Result        []byte `protobuf:"bytes,15,opt,name=result,proto3" json:"result,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -591,6 +800,34 @@ func (x *Step) GetResultBytes() uint32 {
 	return 0
 }
 
+func (x *Step) GetConcurrent() bool {
+	if x != nil {
+		return x.Concurrent
+	}
+	return false
+}
+
+func (x *Step) GetRetryAfterMs() uint32 {
+	if x != nil && x.RetryAfterMs != nil {
+		return *x.RetryAfterMs
+	}
+	return 0
+}
+
+func (x *Step) GetSleepsBefore() uint32 {
+	if x != nil {
+		return x.SleepsBefore
+	}
+	return 0
+}
+
+func (x *Step) GetSubtask() bool {
+	if x != nil {
+		return x.Subtask
+	}
+	return false
+}
+
 func (x *Step) GetResult() []byte {
 	if x != nil {
 		return x.Result
@@ -605,7 +842,11 @@ type StepError struct {
 	Type    string `protobuf:"bytes,1,opt,name=type,proto3" json:"type,omitempty"`
 	Message string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
 	// The error prevents retries.
-	Permanent     bool `protobuf:"varint,3,opt,name=permanent,proto3" json:"permanent,omitempty"`
+	Permanent bool `protobuf:"varint,3,opt,name=permanent,proto3" json:"permanent,omitempty"`
+	// The fields of the error as a JSON object of at most 8 KiB, or empty.
+	Fields string `protobuf:"bytes,4,opt,name=fields,proto3" json:"fields,omitempty"`
+	// The step has a retry policy, and no try follows. Only a replay of the dead letter discards the error.
+	Final         bool `protobuf:"varint,5,opt,name=final,proto3" json:"final,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -661,6 +902,518 @@ func (x *StepError) GetPermanent() bool {
 	return false
 }
 
+func (x *StepError) GetFields() string {
+	if x != nil {
+		return x.Fields
+	}
+	return ""
+}
+
+func (x *StepError) GetFinal() bool {
+	if x != nil {
+		return x.Final
+	}
+	return false
+}
+
+// The SDK has given the handler the outcome of a call that overlapped another call of its scope, or that was cancelled.
+// Later runs keep the order of these events.
+type HandOver struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The id of the call. It begins with the id of its scope, like `Step.id`.
+	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// How many outcomes the scope had got before, with or without such an event.
+	Position uint32 `protobuf:"varint,2,opt,name=position,proto3" json:"position,omitempty"`
+	// How many calls the scope had made.
+	Calls uint32 `protobuf:"varint,3,opt,name=calls,proto3" json:"calls,omitempty"`
+	// Set if the handler has cancelled the call: how many milliseconds the call had been pending.
+	CancelledAfterMs *uint32 `protobuf:"varint,4,opt,name=cancelled_after_ms,json=cancelledAfterMs,proto3,oneof" json:"cancelled_after_ms,omitempty"`
+	// The cause of the cancellation was a timeout.
+	TimedOut      bool `protobuf:"varint,5,opt,name=timed_out,json=timedOut,proto3" json:"timed_out,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HandOver) Reset() {
+	*x = HandOver{}
+	mi := &file_agenthub_v1_stream_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HandOver) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HandOver) ProtoMessage() {}
+
+func (x *HandOver) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_stream_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HandOver.ProtoReflect.Descriptor instead.
+func (*HandOver) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *HandOver) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *HandOver) GetPosition() uint32 {
+	if x != nil {
+		return x.Position
+	}
+	return 0
+}
+
+func (x *HandOver) GetCalls() uint32 {
+	if x != nil {
+		return x.Calls
+	}
+	return 0
+}
+
+func (x *HandOver) GetCancelledAfterMs() uint32 {
+	if x != nil && x.CancelledAfterMs != nil {
+		return *x.CancelledAfterMs
+	}
+	return 0
+}
+
+func (x *HandOver) GetTimedOut() bool {
+	if x != nil {
+		return x.TimedOut
+	}
+	return false
+}
+
+// The handler has begun a wait, and may still be running. The event replaces an earlier wait with its id.
+type WaitOpened struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Like `Step.id`.
+	Id   string   `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Kind WaitKind `protobuf:"varint,2,opt,name=kind,proto3,enum=agenthub.v1.WaitKind" json:"kind,omitempty"`
+	// Required for `ASK` and `RECEIVE`.
+	Question *Content `protobuf:"bytes,3,opt,name=question,proto3" json:"question,omitempty"`
+	// A JSON Schema for the answer, of at most 32 KiB. Optional.
+	Schema string `protobuf:"bytes,4,opt,name=schema,proto3" json:"schema,omitempty"`
+	// Required for `RECEIVE` and `TAKE`. At most 256 bytes.
+	InputName string `protobuf:"bytes,5,opt,name=input_name,json=inputName,proto3" json:"input_name,omitempty"`
+	// Milliseconds until the wait ends by itself, at most ten years. Required for `SLEEP` and `RETRY`.
+	DurationMs *uint64 `protobuf:"varint,6,opt,name=duration_ms,json=durationMs,proto3,oneof" json:"duration_ms,omitempty"`
+	// Unix milliseconds. Set by the broker.
+	AtMs int64 `protobuf:"varint,7,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
+	// As in `Step`.
+	Concurrent    bool   `protobuf:"varint,8,opt,name=concurrent,proto3" json:"concurrent,omitempty"`
+	SleepsBefore  uint32 `protobuf:"varint,9,opt,name=sleeps_before,json=sleepsBefore,proto3" json:"sleeps_before,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WaitOpened) Reset() {
+	*x = WaitOpened{}
+	mi := &file_agenthub_v1_stream_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WaitOpened) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WaitOpened) ProtoMessage() {}
+
+func (x *WaitOpened) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_stream_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WaitOpened.ProtoReflect.Descriptor instead.
+func (*WaitOpened) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *WaitOpened) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *WaitOpened) GetKind() WaitKind {
+	if x != nil {
+		return x.Kind
+	}
+	return WaitKind_WAIT_KIND_UNSPECIFIED
+}
+
+func (x *WaitOpened) GetQuestion() *Content {
+	if x != nil {
+		return x.Question
+	}
+	return nil
+}
+
+func (x *WaitOpened) GetSchema() string {
+	if x != nil {
+		return x.Schema
+	}
+	return ""
+}
+
+func (x *WaitOpened) GetInputName() string {
+	if x != nil {
+		return x.InputName
+	}
+	return ""
+}
+
+func (x *WaitOpened) GetDurationMs() uint64 {
+	if x != nil && x.DurationMs != nil {
+		return *x.DurationMs
+	}
+	return 0
+}
+
+func (x *WaitOpened) GetAtMs() int64 {
+	if x != nil {
+		return x.AtMs
+	}
+	return 0
+}
+
+func (x *WaitOpened) GetConcurrent() bool {
+	if x != nil {
+		return x.Concurrent
+	}
+	return false
+}
+
+func (x *WaitOpened) GetSleepsBefore() uint32 {
+	if x != nil {
+		return x.SleepsBefore
+	}
+	return 0
+}
+
+type WaitEnded struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	End   WaitEnd                `protobuf:"varint,2,opt,name=end,proto3,enum=agenthub.v1.WaitEnd" json:"end,omitempty"`
+	// The numbers of its `input` or `early_input` events: one, or any number for `WAIT_KIND_TAKE`.
+	InputNumbers []uint32 `protobuf:"varint,3,rep,packed,name=input_numbers,json=inputNumbers,proto3" json:"input_numbers,omitempty"`
+	// Unix milliseconds.
+	AtMs          int64 `protobuf:"varint,4,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WaitEnded) Reset() {
+	*x = WaitEnded{}
+	mi := &file_agenthub_v1_stream_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WaitEnded) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WaitEnded) ProtoMessage() {}
+
+func (x *WaitEnded) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_stream_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WaitEnded.ProtoReflect.Descriptor instead.
+func (*WaitEnded) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *WaitEnded) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *WaitEnded) GetEnd() WaitEnd {
+	if x != nil {
+		return x.End
+	}
+	return WaitEnd_WAIT_END_UNSPECIFIED
+}
+
+func (x *WaitEnded) GetInputNumbers() []uint32 {
+	if x != nil {
+		return x.InputNumbers
+	}
+	return nil
+}
+
+func (x *WaitEnded) GetAtMs() int64 {
+	if x != nil {
+		return x.AtMs
+	}
+	return 0
+}
+
+// A run of the handler has ended, because it was only waiting. A `Question` or a `Wait` may follow.
+type Suspended struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The handler, and each step that was cut off. Readers have their output up to these positions.
+	Scopes []*ScopePosition `protobuf:"bytes,1,rep,name=scopes,proto3" json:"scopes,omitempty"`
+	// Set if the handler was still working. The task is delivered again at once, and later runs stay for so many
+	// milliseconds without a call before they suspend it.
+	QuietMs       uint32 `protobuf:"varint,2,opt,name=quiet_ms,json=quietMs,proto3" json:"quiet_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Suspended) Reset() {
+	*x = Suspended{}
+	mi := &file_agenthub_v1_stream_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Suspended) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Suspended) ProtoMessage() {}
+
+func (x *Suspended) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_stream_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Suspended.ProtoReflect.Descriptor instead.
+func (*Suspended) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *Suspended) GetScopes() []*ScopePosition {
+	if x != nil {
+		return x.Scopes
+	}
+	return nil
+}
+
+func (x *Suspended) GetQuietMs() uint32 {
+	if x != nil {
+		return x.QuietMs
+	}
+	return 0
+}
+
+type ScopePosition struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The id of the step; empty for the handler.
+	Scope string `protobuf:"bytes,1,opt,name=scope,proto3" json:"scope,omitempty"`
+	// How many outcomes it has got.
+	Position      uint32 `protobuf:"varint,2,opt,name=position,proto3" json:"position,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ScopePosition) Reset() {
+	*x = ScopePosition{}
+	mi := &file_agenthub_v1_stream_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ScopePosition) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ScopePosition) ProtoMessage() {}
+
+func (x *ScopePosition) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_stream_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ScopePosition.ProtoReflect.Descriptor instead.
+func (*ScopePosition) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *ScopePosition) GetScope() string {
+	if x != nil {
+		return x.Scope
+	}
+	return ""
+}
+
+func (x *ScopePosition) GetPosition() uint32 {
+	if x != nil {
+		return x.Position
+	}
+	return 0
+}
+
+// A run of the handler may differ from an earlier one.
+type ReplayWarning struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// `changed`, `keys`, `discarded`, `unrecorded`, `receive` or `late`. At most 32 bytes.
+	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	// What has happened, and what to change. Truncated to 512 bytes.
+	Message       string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReplayWarning) Reset() {
+	*x = ReplayWarning{}
+	mi := &file_agenthub_v1_stream_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReplayWarning) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReplayWarning) ProtoMessage() {}
+
+func (x *ReplayWarning) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_stream_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReplayWarning.ProtoReflect.Descriptor instead.
+func (*ReplayWarning) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *ReplayWarning) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *ReplayWarning) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+// What a replay does, if the attempt that is ending makes the task a dead letter.
+type ReplayPlan struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The ids of the failed steps that run again. At most 1,000.
+	Discard []string `protobuf:"bytes,1,rep,name=discard,proto3" json:"discard,omitempty"`
+	// If it is not empty: why the replay needs a confirmation. Truncated to 512 bytes.
+	Confirmation string `protobuf:"bytes,2,opt,name=confirmation,proto3" json:"confirmation,omitempty"`
+	// The replay adds this warning to the task.
+	Warning       *ReplayWarning `protobuf:"bytes,3,opt,name=warning,proto3" json:"warning,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReplayPlan) Reset() {
+	*x = ReplayPlan{}
+	mi := &file_agenthub_v1_stream_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReplayPlan) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReplayPlan) ProtoMessage() {}
+
+func (x *ReplayPlan) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_stream_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReplayPlan.ProtoReflect.Descriptor instead.
+func (*ReplayPlan) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *ReplayPlan) GetDiscard() []string {
+	if x != nil {
+		return x.Discard
+	}
+	return nil
+}
+
+func (x *ReplayPlan) GetConfirmation() string {
+	if x != nil {
+		return x.Confirmation
+	}
+	return ""
+}
+
+func (x *ReplayPlan) GetWarning() *ReplayWarning {
+	if x != nil {
+		return x.Warning
+	}
+	return nil
+}
+
 // A part of a step's result that exceeds `Limits.chunk_bytes`. The parts precede the `Step`, in order.
 type StepPart struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -675,7 +1428,7 @@ type StepPart struct {
 
 func (x *StepPart) Reset() {
 	*x = StepPart{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[5]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -687,7 +1440,7 @@ func (x *StepPart) String() string {
 func (*StepPart) ProtoMessage() {}
 
 func (x *StepPart) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[5]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -700,7 +1453,7 @@ func (x *StepPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepPart.ProtoReflect.Descriptor instead.
 func (*StepPart) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{5}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *StepPart) GetStep() string {
@@ -744,7 +1497,7 @@ type Wait struct {
 
 func (x *Wait) Reset() {
 	*x = Wait{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[6]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -756,7 +1509,7 @@ func (x *Wait) String() string {
 func (*Wait) ProtoMessage() {}
 
 func (x *Wait) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[6]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -769,7 +1522,7 @@ func (x *Wait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Wait.ProtoReflect.Descriptor instead.
 func (*Wait) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{6}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Wait) GetStep() string {
@@ -829,7 +1582,7 @@ type SubtaskQuestion struct {
 
 func (x *SubtaskQuestion) Reset() {
 	*x = SubtaskQuestion{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[7]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -841,7 +1594,7 @@ func (x *SubtaskQuestion) String() string {
 func (*SubtaskQuestion) ProtoMessage() {}
 
 func (x *SubtaskQuestion) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[7]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -854,7 +1607,7 @@ func (x *SubtaskQuestion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubtaskQuestion.ProtoReflect.Descriptor instead.
 func (*SubtaskQuestion) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{7}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SubtaskQuestion) GetMailbox() string {
@@ -899,7 +1652,7 @@ type SubtaskQuestionClosed struct {
 
 func (x *SubtaskQuestionClosed) Reset() {
 	*x = SubtaskQuestionClosed{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[8]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -911,7 +1664,7 @@ func (x *SubtaskQuestionClosed) String() string {
 func (*SubtaskQuestionClosed) ProtoMessage() {}
 
 func (x *SubtaskQuestionClosed) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[8]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -924,7 +1677,7 @@ func (x *SubtaskQuestionClosed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubtaskQuestionClosed.ProtoReflect.Descriptor instead.
 func (*SubtaskQuestionClosed) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{8}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *SubtaskQuestionClosed) GetNumber() uint32 {
@@ -952,7 +1705,7 @@ type Ended struct {
 
 func (x *Ended) Reset() {
 	*x = Ended{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[9]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -964,7 +1717,7 @@ func (x *Ended) String() string {
 func (*Ended) ProtoMessage() {}
 
 func (x *Ended) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[9]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -977,7 +1730,7 @@ func (x *Ended) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ended.ProtoReflect.Descriptor instead.
 func (*Ended) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{9}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Ended) GetResult() *Result {
@@ -1020,14 +1773,15 @@ type TaskRecord struct {
 	// `task` lacks headers or other fields besides the payload, because they exceed what the history keeps.
 	MetadataOmitted bool `protobuf:"varint,11,opt,name=metadata_omitted,json=metadataOmitted,proto3" json:"metadata_omitted,omitempty"`
 	// The first events of a long journal. Unset where `events` is always empty.
-	Sealed        *SealedEvents `protobuf:"bytes,12,opt,name=sealed,proto3" json:"sealed,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Sealed         *SealedEvents    `protobuf:"bytes,12,opt,name=sealed,proto3" json:"sealed,omitempty"`
+	ReplayWarnings []*ReplayWarning `protobuf:"bytes,13,rep,name=replay_warnings,json=replayWarnings,proto3" json:"replay_warnings,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *TaskRecord) Reset() {
 	*x = TaskRecord{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[10]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1039,7 +1793,7 @@ func (x *TaskRecord) String() string {
 func (*TaskRecord) ProtoMessage() {}
 
 func (x *TaskRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[10]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1052,7 +1806,7 @@ func (x *TaskRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskRecord.ProtoReflect.Descriptor instead.
 func (*TaskRecord) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{10}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *TaskRecord) GetEvents() []*StreamEvent {
@@ -1139,6 +1893,13 @@ func (x *TaskRecord) GetSealed() *SealedEvents {
 	return nil
 }
 
+func (x *TaskRecord) GetReplayWarnings() []*ReplayWarning {
+	if x != nil {
+		return x.ReplayWarnings
+	}
+	return nil
+}
+
 // An attempt that has failed, has exceeded its time limit, or has lost its worker.
 type AttemptFailure struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1158,7 +1919,7 @@ type AttemptFailure struct {
 
 func (x *AttemptFailure) Reset() {
 	*x = AttemptFailure{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[11]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1170,7 +1931,7 @@ func (x *AttemptFailure) String() string {
 func (*AttemptFailure) ProtoMessage() {}
 
 func (x *AttemptFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[11]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1183,7 +1944,7 @@ func (x *AttemptFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttemptFailure.ProtoReflect.Descriptor instead.
 func (*AttemptFailure) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{11}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *AttemptFailure) GetAttempt() uint32 {
@@ -1244,7 +2005,7 @@ type TreeLedger struct {
 
 func (x *TreeLedger) Reset() {
 	*x = TreeLedger{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[12]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1256,7 +2017,7 @@ func (x *TreeLedger) String() string {
 func (*TreeLedger) ProtoMessage() {}
 
 func (x *TreeLedger) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[12]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1269,7 +2030,7 @@ func (x *TreeLedger) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeLedger.ProtoReflect.Descriptor instead.
 func (*TreeLedger) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{12}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *TreeLedger) GetReportedCost() uint64 {
@@ -1334,7 +2095,7 @@ type CostAccount struct {
 
 func (x *CostAccount) Reset() {
 	*x = CostAccount{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[13]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1346,7 +2107,7 @@ func (x *CostAccount) String() string {
 func (*CostAccount) ProtoMessage() {}
 
 func (x *CostAccount) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[13]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1359,7 +2120,7 @@ func (x *CostAccount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CostAccount.ProtoReflect.Descriptor instead.
 func (*CostAccount) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{13}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *CostAccount) GetVersion() uint32 {
@@ -1394,7 +2155,7 @@ type DeliveryCost struct {
 
 func (x *DeliveryCost) Reset() {
 	*x = DeliveryCost{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[14]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1406,7 +2167,7 @@ func (x *DeliveryCost) String() string {
 func (*DeliveryCost) ProtoMessage() {}
 
 func (x *DeliveryCost) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[14]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1419,7 +2180,7 @@ func (x *DeliveryCost) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeliveryCost.ProtoReflect.Descriptor instead.
 func (*DeliveryCost) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{14}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *DeliveryCost) GetTag() uint32 {
@@ -1474,7 +2235,7 @@ type StepEstimate struct {
 
 func (x *StepEstimate) Reset() {
 	*x = StepEstimate{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[15]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1486,7 +2247,7 @@ func (x *StepEstimate) String() string {
 func (*StepEstimate) ProtoMessage() {}
 
 func (x *StepEstimate) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[15]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1499,7 +2260,7 @@ func (x *StepEstimate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepEstimate.ProtoReflect.Descriptor instead.
 func (*StepEstimate) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{15}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *StepEstimate) GetId() string {
@@ -1529,7 +2290,7 @@ type RunningCost struct {
 
 func (x *RunningCost) Reset() {
 	*x = RunningCost{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[16]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1541,7 +2302,7 @@ func (x *RunningCost) String() string {
 func (*RunningCost) ProtoMessage() {}
 
 func (x *RunningCost) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[16]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1554,7 +2315,7 @@ func (x *RunningCost) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunningCost.ProtoReflect.Descriptor instead.
 func (*RunningCost) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{16}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *RunningCost) GetReported() uint64 {
@@ -1591,7 +2352,7 @@ type RoutedInput struct {
 
 func (x *RoutedInput) Reset() {
 	*x = RoutedInput{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[17]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1603,7 +2364,7 @@ func (x *RoutedInput) String() string {
 func (*RoutedInput) ProtoMessage() {}
 
 func (x *RoutedInput) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[17]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1616,7 +2377,7 @@ func (x *RoutedInput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoutedInput.ProtoReflect.Descriptor instead.
 func (*RoutedInput) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{17}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *RoutedInput) GetIdHash() uint64 {
@@ -1651,14 +2412,22 @@ type JournalSummary struct {
 	StepBytes     uint64 `protobuf:"varint,3,opt,name=step_bytes,json=stepBytes,proto3" json:"step_bytes,omitempty"`
 	RepeatedBytes uint64 `protobuf:"varint,4,opt,name=repeated_bytes,json=repeatedBytes,proto3" json:"repeated_bytes,omitempty"`
 	// The early inputs that no wait has taken, oldest first.
-	EarlyInputs   []*EarlyInput `protobuf:"bytes,5,rep,name=early_inputs,json=earlyInputs,proto3" json:"early_inputs,omitempty"`
+	EarlyInputs []*EarlyInput `protobuf:"bytes,5,rep,name=early_inputs,json=earlyInputs,proto3" json:"early_inputs,omitempty"`
+	// The other fields need feature level 5.
+	Header *JournalHeader `protobuf:"bytes,6,opt,name=header,proto3" json:"header,omitempty"`
+	// The open waits, and the ended ones that the handler may not have got, oldest first.
+	Waits []*WaitSummary `protobuf:"bytes,7,rep,name=waits,proto3" json:"waits,omitempty"`
+	// The last run has suspended the task, and no later run has written output.
+	KeepsOutput   bool             `protobuf:"varint,8,opt,name=keeps_output,json=keepsOutput,proto3" json:"keeps_output,omitempty"`
+	Warnings      []*ReplayWarning `protobuf:"bytes,9,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	ReplayPlan    *ReplayPlan      `protobuf:"bytes,10,opt,name=replay_plan,json=replayPlan,proto3" json:"replay_plan,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *JournalSummary) Reset() {
 	*x = JournalSummary{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[18]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1670,7 +2439,7 @@ func (x *JournalSummary) String() string {
 func (*JournalSummary) ProtoMessage() {}
 
 func (x *JournalSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[18]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1683,7 +2452,7 @@ func (x *JournalSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JournalSummary.ProtoReflect.Descriptor instead.
 func (*JournalSummary) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{18}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *JournalSummary) GetHasSteps() bool {
@@ -1721,6 +2490,162 @@ func (x *JournalSummary) GetEarlyInputs() []*EarlyInput {
 	return nil
 }
 
+func (x *JournalSummary) GetHeader() *JournalHeader {
+	if x != nil {
+		return x.Header
+	}
+	return nil
+}
+
+func (x *JournalSummary) GetWaits() []*WaitSummary {
+	if x != nil {
+		return x.Waits
+	}
+	return nil
+}
+
+func (x *JournalSummary) GetKeepsOutput() bool {
+	if x != nil {
+		return x.KeepsOutput
+	}
+	return false
+}
+
+func (x *JournalSummary) GetWarnings() []*ReplayWarning {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
+func (x *JournalSummary) GetReplayPlan() *ReplayPlan {
+	if x != nil {
+		return x.ReplayPlan
+	}
+	return nil
+}
+
+type WaitSummary struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Id        string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Kind      WaitKind               `protobuf:"varint,2,opt,name=kind,proto3,enum=agenthub.v1.WaitKind" json:"kind,omitempty"`
+	InputName string                 `protobuf:"bytes,3,opt,name=input_name,json=inputName,proto3" json:"input_name,omitempty"`
+	// The event number of its `WaitOpened`.
+	Number uint32 `protobuf:"varint,4,opt,name=number,proto3" json:"number,omitempty"`
+	// Unix milliseconds at which it ends by itself; 0 means never.
+	UntilMs int64 `protobuf:"varint,5,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"`
+	// The numbers of its first `Question` event and of the latest ones.
+	QuestionNumbers []uint32 `protobuf:"varint,6,rep,packed,name=question_numbers,json=questionNumbers,proto3" json:"question_numbers,omitempty"`
+	// The last `Question` event of the task is one of these.
+	IsShown bool `protobuf:"varint,7,opt,name=is_shown,json=isShown,proto3" json:"is_shown,omitempty"`
+	// These three are set once it has ended. The number is that of its `WaitEnded`.
+	EndNumber     uint32        `protobuf:"varint,8,opt,name=end_number,json=endNumber,proto3" json:"end_number,omitempty"`
+	End           WaitEnd       `protobuf:"varint,9,opt,name=end,proto3,enum=agenthub.v1.WaitEnd" json:"end,omitempty"`
+	Inputs        []*EarlyInput `protobuf:"bytes,10,rep,name=inputs,proto3" json:"inputs,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WaitSummary) Reset() {
+	*x = WaitSummary{}
+	mi := &file_agenthub_v1_stream_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WaitSummary) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WaitSummary) ProtoMessage() {}
+
+func (x *WaitSummary) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_stream_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WaitSummary.ProtoReflect.Descriptor instead.
+func (*WaitSummary) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *WaitSummary) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *WaitSummary) GetKind() WaitKind {
+	if x != nil {
+		return x.Kind
+	}
+	return WaitKind_WAIT_KIND_UNSPECIFIED
+}
+
+func (x *WaitSummary) GetInputName() string {
+	if x != nil {
+		return x.InputName
+	}
+	return ""
+}
+
+func (x *WaitSummary) GetNumber() uint32 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *WaitSummary) GetUntilMs() int64 {
+	if x != nil {
+		return x.UntilMs
+	}
+	return 0
+}
+
+func (x *WaitSummary) GetQuestionNumbers() []uint32 {
+	if x != nil {
+		return x.QuestionNumbers
+	}
+	return nil
+}
+
+func (x *WaitSummary) GetIsShown() bool {
+	if x != nil {
+		return x.IsShown
+	}
+	return false
+}
+
+func (x *WaitSummary) GetEndNumber() uint32 {
+	if x != nil {
+		return x.EndNumber
+	}
+	return 0
+}
+
+func (x *WaitSummary) GetEnd() WaitEnd {
+	if x != nil {
+		return x.End
+	}
+	return WaitEnd_WAIT_END_UNSPECIFIED
+}
+
+func (x *WaitSummary) GetInputs() []*EarlyInput {
+	if x != nil {
+		return x.Inputs
+	}
+	return nil
+}
+
 type EarlyInput struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -1733,7 +2658,7 @@ type EarlyInput struct {
 
 func (x *EarlyInput) Reset() {
 	*x = EarlyInput{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[19]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1745,7 +2670,7 @@ func (x *EarlyInput) String() string {
 func (*EarlyInput) ProtoMessage() {}
 
 func (x *EarlyInput) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[19]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1758,7 +2683,7 @@ func (x *EarlyInput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EarlyInput.ProtoReflect.Descriptor instead.
 func (*EarlyInput) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{19}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *EarlyInput) GetName() string {
@@ -1792,7 +2717,7 @@ type SealedEvents struct {
 
 func (x *SealedEvents) Reset() {
 	*x = SealedEvents{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[20]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1804,7 +2729,7 @@ func (x *SealedEvents) String() string {
 func (*SealedEvents) ProtoMessage() {}
 
 func (x *SealedEvents) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[20]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1817,7 +2742,7 @@ func (x *SealedEvents) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedEvents.ProtoReflect.Descriptor instead.
 func (*SealedEvents) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{20}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *SealedEvents) GetParts() []*SealedPart {
@@ -1850,7 +2775,7 @@ type SealedPart struct {
 
 func (x *SealedPart) Reset() {
 	*x = SealedPart{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[21]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1862,7 +2787,7 @@ func (x *SealedPart) String() string {
 func (*SealedPart) ProtoMessage() {}
 
 func (x *SealedPart) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[21]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1875,7 +2800,7 @@ func (x *SealedPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedPart.ProtoReflect.Descriptor instead.
 func (*SealedPart) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{21}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *SealedPart) GetFirstNumber() uint32 {
@@ -1946,7 +2871,7 @@ type SealedInputId struct {
 
 func (x *SealedInputId) Reset() {
 	*x = SealedInputId{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[22]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1958,7 +2883,7 @@ func (x *SealedInputId) String() string {
 func (*SealedInputId) ProtoMessage() {}
 
 func (x *SealedInputId) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[22]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1971,7 +2896,7 @@ func (x *SealedInputId) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedInputId.ProtoReflect.Descriptor instead.
 func (*SealedInputId) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{22}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *SealedInputId) GetNumber() uint32 {
@@ -2001,7 +2926,7 @@ type EarlierNode struct {
 
 func (x *EarlierNode) Reset() {
 	*x = EarlierNode{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[23]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2013,7 +2938,7 @@ func (x *EarlierNode) String() string {
 func (*EarlierNode) ProtoMessage() {}
 
 func (x *EarlierNode) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[23]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2026,7 +2951,7 @@ func (x *EarlierNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EarlierNode.ProtoReflect.Descriptor instead.
 func (*EarlierNode) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{23}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *EarlierNode) GetNameHash() uint64 {
@@ -2082,7 +3007,7 @@ type TreeNode struct {
 
 func (x *TreeNode) Reset() {
 	*x = TreeNode{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[24]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2094,7 +3019,7 @@ func (x *TreeNode) String() string {
 func (*TreeNode) ProtoMessage() {}
 
 func (x *TreeNode) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[24]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2107,7 +3032,7 @@ func (x *TreeNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeNode.ProtoReflect.Descriptor instead.
 func (*TreeNode) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{24}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *TreeNode) GetNumber() uint32 {
@@ -2246,7 +3171,7 @@ type TaskRecords struct {
 
 func (x *TaskRecords) Reset() {
 	*x = TaskRecords{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[25]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2258,7 +3183,7 @@ func (x *TaskRecords) String() string {
 func (*TaskRecords) ProtoMessage() {}
 
 func (x *TaskRecords) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[25]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2271,7 +3196,7 @@ func (x *TaskRecords) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskRecords.ProtoReflect.Descriptor instead.
 func (*TaskRecords) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{25}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *TaskRecords) GetRecords() []*TaskRecord {
@@ -2285,7 +3210,7 @@ var File_agenthub_v1_stream_proto protoreflect.FileDescriptor
 
 const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\n" +
-	"\x18agenthub/v1/stream.proto\x12\vagenthub.v1\x1a\x16agenthub/v1/task.proto\"\xf0\x04\n" +
+	"\x18agenthub/v1/stream.proto\x12\vagenthub.v1\x1a\x16agenthub/v1/task.proto\"\xd3\x06\n" +
 	"\vStreamEvent\x12.\n" +
 	"\x06output\x18\x01 \x01(\v2\x14.agenthub.v1.ContentH\x00R\x06output\x127\n" +
 	"\aattempt\x18\x02 \x01(\v2\x1b.agenthub.v1.AttemptStartedH\x00R\aattempt\x123\n" +
@@ -2299,12 +3224,18 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"earlyInput\x12I\n" +
 	"\x10subtask_question\x18\n" +
 	" \x01(\v2\x1c.agenthub.v1.SubtaskQuestionH\x00R\x0fsubtaskQuestion\x12\\\n" +
-	"\x17subtask_question_closed\x18\v \x01(\v2\".agenthub.v1.SubtaskQuestionClosedH\x00R\x15subtaskQuestionClosedB\a\n" +
+	"\x17subtask_question_closed\x18\v \x01(\v2\".agenthub.v1.SubtaskQuestionClosedH\x00R\x15subtaskQuestionClosed\x124\n" +
+	"\thand_over\x18\f \x01(\v2\x15.agenthub.v1.HandOverH\x00R\bhandOver\x12:\n" +
+	"\vwait_opened\x18\r \x01(\v2\x17.agenthub.v1.WaitOpenedH\x00R\n" +
+	"waitOpened\x127\n" +
+	"\n" +
+	"wait_ended\x18\x0e \x01(\v2\x16.agenthub.v1.WaitEndedH\x00R\twaitEnded\x126\n" +
+	"\tsuspended\x18\x0f \x01(\v2\x16.agenthub.v1.SuspendedH\x00R\tsuspendedB\a\n" +
 	"\x05event\"[\n" +
 	"\x0eAttemptStarted\x12\x18\n" +
 	"\aattempt\x18\x01 \x01(\rR\aattempt\x12\x1a\n" +
 	"\bexecutor\x18\x02 \x01(\tR\bexecutor\x12\x13\n" +
-	"\x05at_ms\x18\x03 \x01(\x03R\x04atMs\"\xbe\x01\n" +
+	"\x05at_ms\x18\x03 \x01(\x03R\x04atMs\"\xff\x01\n" +
 	"\bQuestion\x12.\n" +
 	"\acontent\x18\x01 \x01(\v2\x14.agenthub.v1.ContentR\acontent\x12\x13\n" +
 	"\x05at_ms\x18\x02 \x01(\x03R\x04atMs\x12\x12\n" +
@@ -2312,7 +3243,9 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\x06schema\x18\x04 \x01(\tR\x06schema\x12\x1d\n" +
 	"\n" +
 	"input_name\x18\x05 \x01(\tR\tinputName\x12\"\n" +
-	"\rtimeout_at_ms\x18\x06 \x01(\x03R\vtimeoutAtMs\"\xcc\x02\n" +
+	"\rtimeout_at_ms\x18\x06 \x01(\x03R\vtimeoutAtMs\x12#\n" +
+	"\ropened_number\x18\a \x01(\rR\fopenedNumber\x12\x1a\n" +
+	"\brepeated\x18\b \x01(\bR\brepeated\"\xe9\x03\n" +
 	"\x04Step\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x10\n" +
@@ -2326,13 +3259,64 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"durationMs\x12\x13\n" +
 	"\x05at_ms\x18\t \x01(\x03R\x04atMs\x12!\n" +
 	"\fresult_bytes\x18\n" +
-	" \x01(\rR\vresultBytes\x12\x16\n" +
+	" \x01(\rR\vresultBytes\x12\x1e\n" +
+	"\n" +
+	"concurrent\x18\v \x01(\bR\n" +
+	"concurrent\x12)\n" +
+	"\x0eretry_after_ms\x18\f \x01(\rH\x01R\fretryAfterMs\x88\x01\x01\x12#\n" +
+	"\rsleeps_before\x18\r \x01(\rR\fsleepsBefore\x12\x18\n" +
+	"\asubtask\x18\x0e \x01(\bR\asubtask\x12\x16\n" +
 	"\x06result\x18\x0f \x01(\fR\x06resultB\a\n" +
-	"\x05_cost\"W\n" +
+	"\x05_costB\x11\n" +
+	"\x0f_retry_after_ms\"\x85\x01\n" +
 	"\tStepError\x12\x12\n" +
 	"\x04type\x18\x01 \x01(\tR\x04type\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x1c\n" +
-	"\tpermanent\x18\x03 \x01(\bR\tpermanent\"N\n" +
+	"\tpermanent\x18\x03 \x01(\bR\tpermanent\x12\x16\n" +
+	"\x06fields\x18\x04 \x01(\tR\x06fields\x12\x14\n" +
+	"\x05final\x18\x05 \x01(\bR\x05final\"\xb3\x01\n" +
+	"\bHandOver\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1a\n" +
+	"\bposition\x18\x02 \x01(\rR\bposition\x12\x14\n" +
+	"\x05calls\x18\x03 \x01(\rR\x05calls\x121\n" +
+	"\x12cancelled_after_ms\x18\x04 \x01(\rH\x00R\x10cancelledAfterMs\x88\x01\x01\x12\x1b\n" +
+	"\ttimed_out\x18\x05 \x01(\bR\btimedOutB\x15\n" +
+	"\x13_cancelled_after_ms\"\xc0\x02\n" +
+	"\n" +
+	"WaitOpened\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12)\n" +
+	"\x04kind\x18\x02 \x01(\x0e2\x15.agenthub.v1.WaitKindR\x04kind\x120\n" +
+	"\bquestion\x18\x03 \x01(\v2\x14.agenthub.v1.ContentR\bquestion\x12\x16\n" +
+	"\x06schema\x18\x04 \x01(\tR\x06schema\x12\x1d\n" +
+	"\n" +
+	"input_name\x18\x05 \x01(\tR\tinputName\x12$\n" +
+	"\vduration_ms\x18\x06 \x01(\x04H\x00R\n" +
+	"durationMs\x88\x01\x01\x12\x13\n" +
+	"\x05at_ms\x18\a \x01(\x03R\x04atMs\x12\x1e\n" +
+	"\n" +
+	"concurrent\x18\b \x01(\bR\n" +
+	"concurrent\x12#\n" +
+	"\rsleeps_before\x18\t \x01(\rR\fsleepsBeforeB\x0e\n" +
+	"\f_duration_ms\"}\n" +
+	"\tWaitEnded\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12&\n" +
+	"\x03end\x18\x02 \x01(\x0e2\x14.agenthub.v1.WaitEndR\x03end\x12#\n" +
+	"\rinput_numbers\x18\x03 \x03(\rR\finputNumbers\x12\x13\n" +
+	"\x05at_ms\x18\x04 \x01(\x03R\x04atMs\"Z\n" +
+	"\tSuspended\x122\n" +
+	"\x06scopes\x18\x01 \x03(\v2\x1a.agenthub.v1.ScopePositionR\x06scopes\x12\x19\n" +
+	"\bquiet_ms\x18\x02 \x01(\rR\aquietMs\"A\n" +
+	"\rScopePosition\x12\x14\n" +
+	"\x05scope\x18\x01 \x01(\tR\x05scope\x12\x1a\n" +
+	"\bposition\x18\x02 \x01(\rR\bposition\"=\n" +
+	"\rReplayWarning\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x18\n" +
+	"\amessage\x18\x02 \x01(\tR\amessage\"\x80\x01\n" +
+	"\n" +
+	"ReplayPlan\x12\x18\n" +
+	"\adiscard\x18\x01 \x03(\tR\adiscard\x12\"\n" +
+	"\fconfirmation\x18\x02 \x01(\tR\fconfirmation\x124\n" +
+	"\awarning\x18\x03 \x01(\v2\x1a.agenthub.v1.ReplayWarningR\awarning\"N\n" +
 	"\bStepPart\x12\x12\n" +
 	"\x04step\x18\x01 \x01(\tR\x04step\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\rR\x06offset\x12\x16\n" +
@@ -2357,7 +3341,7 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\x06result\x18\x01 \x01(\v2\x13.agenthub.v1.ResultR\x06result\x12\x1e\n" +
 	"\n" +
 	"incomplete\x18\x02 \x01(\bR\n" +
-	"incomplete\"\x93\x04\n" +
+	"incomplete\"\xd8\x04\n" +
 	"\n" +
 	"TaskRecord\x120\n" +
 	"\x06events\x18\x01 \x03(\v2\x18.agenthub.v1.StreamEventR\x06events\x12%\n" +
@@ -2373,7 +3357,8 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\bfailures\x18\n" +
 	" \x03(\v2\x1b.agenthub.v1.AttemptFailureR\bfailures\x12)\n" +
 	"\x10metadata_omitted\x18\v \x01(\bR\x0fmetadataOmitted\x121\n" +
-	"\x06sealed\x18\f \x01(\v2\x19.agenthub.v1.SealedEventsR\x06sealedJ\x04\b\x0f\x10\x10\"\x87\x01\n" +
+	"\x06sealed\x18\f \x01(\v2\x19.agenthub.v1.SealedEventsR\x06sealed\x12C\n" +
+	"\x0freplay_warnings\x18\r \x03(\v2\x1a.agenthub.v1.ReplayWarningR\x0ereplayWarningsJ\x04\b\x0f\x10\x10\"\x87\x01\n" +
 	"\x0eAttemptFailure\x12\x18\n" +
 	"\aattempt\x18\x01 \x01(\rR\aattempt\x12\x1a\n" +
 	"\bexecutor\x18\x02 \x01(\tR\bexecutor\x12\x13\n" +
@@ -2413,14 +3398,35 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\vRoutedInput\x12\x17\n" +
 	"\aid_hash\x18\x01 \x01(\x06R\x06idHash\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\rR\x04node\x12\x14\n" +
-	"\x05event\x18\x03 \x01(\rR\x05event\"\xe1\x01\n" +
+	"\x05event\x18\x03 \x01(\rR\x05event\"\xda\x03\n" +
 	"\x0eJournalSummary\x12\x1b\n" +
 	"\thas_steps\x18\x01 \x01(\bR\bhasSteps\x120\n" +
 	"\x14attempts_at_progress\x18\x02 \x01(\rR\x12attemptsAtProgress\x12\x1d\n" +
 	"\n" +
 	"step_bytes\x18\x03 \x01(\x04R\tstepBytes\x12%\n" +
 	"\x0erepeated_bytes\x18\x04 \x01(\x04R\rrepeatedBytes\x12:\n" +
-	"\fearly_inputs\x18\x05 \x03(\v2\x17.agenthub.v1.EarlyInputR\vearlyInputs\"H\n" +
+	"\fearly_inputs\x18\x05 \x03(\v2\x17.agenthub.v1.EarlyInputR\vearlyInputs\x122\n" +
+	"\x06header\x18\x06 \x01(\v2\x1a.agenthub.v1.JournalHeaderR\x06header\x12.\n" +
+	"\x05waits\x18\a \x03(\v2\x18.agenthub.v1.WaitSummaryR\x05waits\x12!\n" +
+	"\fkeeps_output\x18\b \x01(\bR\vkeepsOutput\x126\n" +
+	"\bwarnings\x18\t \x03(\v2\x1a.agenthub.v1.ReplayWarningR\bwarnings\x128\n" +
+	"\vreplay_plan\x18\n" +
+	" \x01(\v2\x17.agenthub.v1.ReplayPlanR\n" +
+	"replayPlan\"\xd8\x02\n" +
+	"\vWaitSummary\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12)\n" +
+	"\x04kind\x18\x02 \x01(\x0e2\x15.agenthub.v1.WaitKindR\x04kind\x12\x1d\n" +
+	"\n" +
+	"input_name\x18\x03 \x01(\tR\tinputName\x12\x16\n" +
+	"\x06number\x18\x04 \x01(\rR\x06number\x12\x19\n" +
+	"\buntil_ms\x18\x05 \x01(\x03R\auntilMs\x12)\n" +
+	"\x10question_numbers\x18\x06 \x03(\rR\x0fquestionNumbers\x12\x19\n" +
+	"\bis_shown\x18\a \x01(\bR\aisShown\x12\x1d\n" +
+	"\n" +
+	"end_number\x18\b \x01(\rR\tendNumber\x12&\n" +
+	"\x03end\x18\t \x01(\x0e2\x14.agenthub.v1.WaitEndR\x03end\x12/\n" +
+	"\x06inputs\x18\n" +
+	" \x03(\v2\x17.agenthub.v1.EarlyInputR\x06inputs\"H\n" +
 	"\n" +
 	"EarlyInput\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
@@ -2471,7 +3477,20 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\x16STEP_STATE_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14STEP_STATE_SUCCEEDED\x10\x01\x12\x15\n" +
 	"\x11STEP_STATE_FAILED\x10\x02\x12\x18\n" +
-	"\x14STEP_STATE_DISCARDED\x10\x03B\x80\x01\n" +
+	"\x14STEP_STATE_DISCARDED\x10\x03*\x8d\x01\n" +
+	"\bWaitKind\x12\x19\n" +
+	"\x15WAIT_KIND_UNSPECIFIED\x10\x00\x12\x11\n" +
+	"\rWAIT_KIND_ASK\x10\x01\x12\x15\n" +
+	"\x11WAIT_KIND_RECEIVE\x10\x02\x12\x13\n" +
+	"\x0fWAIT_KIND_SLEEP\x10\x03\x12\x12\n" +
+	"\x0eWAIT_KIND_TAKE\x10\x04\x12\x13\n" +
+	"\x0fWAIT_KIND_RETRY\x10\x05*y\n" +
+	"\aWaitEnd\x12\x18\n" +
+	"\x14WAIT_END_UNSPECIFIED\x10\x00\x12\x12\n" +
+	"\x0eWAIT_END_INPUT\x10\x01\x12\x14\n" +
+	"\x10WAIT_END_ELAPSED\x10\x02\x12\x12\n" +
+	"\x0eWAIT_END_WOKEN\x10\x03\x12\x16\n" +
+	"\x12WAIT_END_WITHDRAWN\x10\x04B\x80\x01\n" +
 	"\x0fcom.agenthub.v1B\vStreamProtoP\x01Z\x13agenthub/agenthubv1\xa2\x02\x03AXX\xaa\x02\vAgenthub.V1\xca\x02\vAgenthub\\V1\xe2\x02\x17Agenthub\\V1\\GPBMetadata\xea\x02\fAgenthub::V1b\x06proto3"
 
 var (
@@ -2486,87 +3505,115 @@ func file_agenthub_v1_stream_proto_rawDescGZIP() []byte {
 	return file_agenthub_v1_stream_proto_rawDescData
 }
 
-var file_agenthub_v1_stream_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_agenthub_v1_stream_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
+var file_agenthub_v1_stream_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
+var file_agenthub_v1_stream_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
 var file_agenthub_v1_stream_proto_goTypes = []any{
 	(StepState)(0),                // 0: agenthub.v1.StepState
-	(*StreamEvent)(nil),           // 1: agenthub.v1.StreamEvent
-	(*AttemptStarted)(nil),        // 2: agenthub.v1.AttemptStarted
-	(*Question)(nil),              // 3: agenthub.v1.Question
-	(*Step)(nil),                  // 4: agenthub.v1.Step
-	(*StepError)(nil),             // 5: agenthub.v1.StepError
-	(*StepPart)(nil),              // 6: agenthub.v1.StepPart
-	(*Wait)(nil),                  // 7: agenthub.v1.Wait
-	(*SubtaskQuestion)(nil),       // 8: agenthub.v1.SubtaskQuestion
-	(*SubtaskQuestionClosed)(nil), // 9: agenthub.v1.SubtaskQuestionClosed
-	(*Ended)(nil),                 // 10: agenthub.v1.Ended
-	(*TaskRecord)(nil),            // 11: agenthub.v1.TaskRecord
-	(*AttemptFailure)(nil),        // 12: agenthub.v1.AttemptFailure
-	(*TreeLedger)(nil),            // 13: agenthub.v1.TreeLedger
-	(*CostAccount)(nil),           // 14: agenthub.v1.CostAccount
-	(*DeliveryCost)(nil),          // 15: agenthub.v1.DeliveryCost
-	(*StepEstimate)(nil),          // 16: agenthub.v1.StepEstimate
-	(*RunningCost)(nil),           // 17: agenthub.v1.RunningCost
-	(*RoutedInput)(nil),           // 18: agenthub.v1.RoutedInput
-	(*JournalSummary)(nil),        // 19: agenthub.v1.JournalSummary
-	(*EarlyInput)(nil),            // 20: agenthub.v1.EarlyInput
-	(*SealedEvents)(nil),          // 21: agenthub.v1.SealedEvents
-	(*SealedPart)(nil),            // 22: agenthub.v1.SealedPart
-	(*SealedInputId)(nil),         // 23: agenthub.v1.SealedInputId
-	(*EarlierNode)(nil),           // 24: agenthub.v1.EarlierNode
-	(*TreeNode)(nil),              // 25: agenthub.v1.TreeNode
-	(*TaskRecords)(nil),           // 26: agenthub.v1.TaskRecords
-	(*Content)(nil),               // 27: agenthub.v1.Content
-	(*Input)(nil),                 // 28: agenthub.v1.Input
-	(*Result)(nil),                // 29: agenthub.v1.Result
-	(*Task)(nil),                  // 30: agenthub.v1.Task
-	(*PayloadRef)(nil),            // 31: agenthub.v1.PayloadRef
-	(Outcome)(0),                  // 32: agenthub.v1.Outcome
+	(WaitKind)(0),                 // 1: agenthub.v1.WaitKind
+	(WaitEnd)(0),                  // 2: agenthub.v1.WaitEnd
+	(*StreamEvent)(nil),           // 3: agenthub.v1.StreamEvent
+	(*AttemptStarted)(nil),        // 4: agenthub.v1.AttemptStarted
+	(*Question)(nil),              // 5: agenthub.v1.Question
+	(*Step)(nil),                  // 6: agenthub.v1.Step
+	(*StepError)(nil),             // 7: agenthub.v1.StepError
+	(*HandOver)(nil),              // 8: agenthub.v1.HandOver
+	(*WaitOpened)(nil),            // 9: agenthub.v1.WaitOpened
+	(*WaitEnded)(nil),             // 10: agenthub.v1.WaitEnded
+	(*Suspended)(nil),             // 11: agenthub.v1.Suspended
+	(*ScopePosition)(nil),         // 12: agenthub.v1.ScopePosition
+	(*ReplayWarning)(nil),         // 13: agenthub.v1.ReplayWarning
+	(*ReplayPlan)(nil),            // 14: agenthub.v1.ReplayPlan
+	(*StepPart)(nil),              // 15: agenthub.v1.StepPart
+	(*Wait)(nil),                  // 16: agenthub.v1.Wait
+	(*SubtaskQuestion)(nil),       // 17: agenthub.v1.SubtaskQuestion
+	(*SubtaskQuestionClosed)(nil), // 18: agenthub.v1.SubtaskQuestionClosed
+	(*Ended)(nil),                 // 19: agenthub.v1.Ended
+	(*TaskRecord)(nil),            // 20: agenthub.v1.TaskRecord
+	(*AttemptFailure)(nil),        // 21: agenthub.v1.AttemptFailure
+	(*TreeLedger)(nil),            // 22: agenthub.v1.TreeLedger
+	(*CostAccount)(nil),           // 23: agenthub.v1.CostAccount
+	(*DeliveryCost)(nil),          // 24: agenthub.v1.DeliveryCost
+	(*StepEstimate)(nil),          // 25: agenthub.v1.StepEstimate
+	(*RunningCost)(nil),           // 26: agenthub.v1.RunningCost
+	(*RoutedInput)(nil),           // 27: agenthub.v1.RoutedInput
+	(*JournalSummary)(nil),        // 28: agenthub.v1.JournalSummary
+	(*WaitSummary)(nil),           // 29: agenthub.v1.WaitSummary
+	(*EarlyInput)(nil),            // 30: agenthub.v1.EarlyInput
+	(*SealedEvents)(nil),          // 31: agenthub.v1.SealedEvents
+	(*SealedPart)(nil),            // 32: agenthub.v1.SealedPart
+	(*SealedInputId)(nil),         // 33: agenthub.v1.SealedInputId
+	(*EarlierNode)(nil),           // 34: agenthub.v1.EarlierNode
+	(*TreeNode)(nil),              // 35: agenthub.v1.TreeNode
+	(*TaskRecords)(nil),           // 36: agenthub.v1.TaskRecords
+	(*Content)(nil),               // 37: agenthub.v1.Content
+	(*Input)(nil),                 // 38: agenthub.v1.Input
+	(*Result)(nil),                // 39: agenthub.v1.Result
+	(*Task)(nil),                  // 40: agenthub.v1.Task
+	(*JournalHeader)(nil),         // 41: agenthub.v1.JournalHeader
+	(*PayloadRef)(nil),            // 42: agenthub.v1.PayloadRef
+	(Outcome)(0),                  // 43: agenthub.v1.Outcome
 }
 var file_agenthub_v1_stream_proto_depIdxs = []int32{
-	27, // 0: agenthub.v1.StreamEvent.output:type_name -> agenthub.v1.Content
-	2,  // 1: agenthub.v1.StreamEvent.attempt:type_name -> agenthub.v1.AttemptStarted
-	3,  // 2: agenthub.v1.StreamEvent.question:type_name -> agenthub.v1.Question
-	28, // 3: agenthub.v1.StreamEvent.input:type_name -> agenthub.v1.Input
-	10, // 4: agenthub.v1.StreamEvent.end:type_name -> agenthub.v1.Ended
-	4,  // 5: agenthub.v1.StreamEvent.step:type_name -> agenthub.v1.Step
-	6,  // 6: agenthub.v1.StreamEvent.step_part:type_name -> agenthub.v1.StepPart
-	7,  // 7: agenthub.v1.StreamEvent.wait:type_name -> agenthub.v1.Wait
-	28, // 8: agenthub.v1.StreamEvent.early_input:type_name -> agenthub.v1.Input
-	8,  // 9: agenthub.v1.StreamEvent.subtask_question:type_name -> agenthub.v1.SubtaskQuestion
-	9,  // 10: agenthub.v1.StreamEvent.subtask_question_closed:type_name -> agenthub.v1.SubtaskQuestionClosed
-	27, // 11: agenthub.v1.Question.content:type_name -> agenthub.v1.Content
-	0,  // 12: agenthub.v1.Step.state:type_name -> agenthub.v1.StepState
-	5,  // 13: agenthub.v1.Step.error:type_name -> agenthub.v1.StepError
-	3,  // 14: agenthub.v1.SubtaskQuestion.question:type_name -> agenthub.v1.Question
-	29, // 15: agenthub.v1.Ended.result:type_name -> agenthub.v1.Result
-	1,  // 16: agenthub.v1.TaskRecord.events:type_name -> agenthub.v1.StreamEvent
-	30, // 17: agenthub.v1.TaskRecord.task:type_name -> agenthub.v1.Task
-	29, // 18: agenthub.v1.TaskRecord.result:type_name -> agenthub.v1.Result
-	13, // 19: agenthub.v1.TaskRecord.ledger:type_name -> agenthub.v1.TreeLedger
-	12, // 20: agenthub.v1.TaskRecord.failures:type_name -> agenthub.v1.AttemptFailure
-	21, // 21: agenthub.v1.TaskRecord.sealed:type_name -> agenthub.v1.SealedEvents
-	25, // 22: agenthub.v1.TreeLedger.nodes:type_name -> agenthub.v1.TreeNode
-	24, // 23: agenthub.v1.TreeLedger.earlier:type_name -> agenthub.v1.EarlierNode
-	18, // 24: agenthub.v1.TreeLedger.routed_inputs:type_name -> agenthub.v1.RoutedInput
-	14, // 25: agenthub.v1.TreeLedger.account:type_name -> agenthub.v1.CostAccount
-	15, // 26: agenthub.v1.CostAccount.deliveries:type_name -> agenthub.v1.DeliveryCost
-	16, // 27: agenthub.v1.DeliveryCost.steps:type_name -> agenthub.v1.StepEstimate
-	20, // 28: agenthub.v1.JournalSummary.early_inputs:type_name -> agenthub.v1.EarlyInput
-	22, // 29: agenthub.v1.SealedEvents.parts:type_name -> agenthub.v1.SealedPart
-	31, // 30: agenthub.v1.SealedPart.events:type_name -> agenthub.v1.PayloadRef
-	31, // 31: agenthub.v1.SealedPart.results:type_name -> agenthub.v1.PayloadRef
-	31, // 32: agenthub.v1.SealedPart.inputs:type_name -> agenthub.v1.PayloadRef
-	23, // 33: agenthub.v1.SealedPart.input_ids:type_name -> agenthub.v1.SealedInputId
-	32, // 34: agenthub.v1.EarlierNode.outcome:type_name -> agenthub.v1.Outcome
-	32, // 35: agenthub.v1.TreeNode.outcome:type_name -> agenthub.v1.Outcome
-	17, // 36: agenthub.v1.TreeNode.running:type_name -> agenthub.v1.RunningCost
-	11, // 37: agenthub.v1.TaskRecords.records:type_name -> agenthub.v1.TaskRecord
-	38, // [38:38] is the sub-list for method output_type
-	38, // [38:38] is the sub-list for method input_type
-	38, // [38:38] is the sub-list for extension type_name
-	38, // [38:38] is the sub-list for extension extendee
-	0,  // [0:38] is the sub-list for field type_name
+	37, // 0: agenthub.v1.StreamEvent.output:type_name -> agenthub.v1.Content
+	4,  // 1: agenthub.v1.StreamEvent.attempt:type_name -> agenthub.v1.AttemptStarted
+	5,  // 2: agenthub.v1.StreamEvent.question:type_name -> agenthub.v1.Question
+	38, // 3: agenthub.v1.StreamEvent.input:type_name -> agenthub.v1.Input
+	19, // 4: agenthub.v1.StreamEvent.end:type_name -> agenthub.v1.Ended
+	6,  // 5: agenthub.v1.StreamEvent.step:type_name -> agenthub.v1.Step
+	15, // 6: agenthub.v1.StreamEvent.step_part:type_name -> agenthub.v1.StepPart
+	16, // 7: agenthub.v1.StreamEvent.wait:type_name -> agenthub.v1.Wait
+	38, // 8: agenthub.v1.StreamEvent.early_input:type_name -> agenthub.v1.Input
+	17, // 9: agenthub.v1.StreamEvent.subtask_question:type_name -> agenthub.v1.SubtaskQuestion
+	18, // 10: agenthub.v1.StreamEvent.subtask_question_closed:type_name -> agenthub.v1.SubtaskQuestionClosed
+	8,  // 11: agenthub.v1.StreamEvent.hand_over:type_name -> agenthub.v1.HandOver
+	9,  // 12: agenthub.v1.StreamEvent.wait_opened:type_name -> agenthub.v1.WaitOpened
+	10, // 13: agenthub.v1.StreamEvent.wait_ended:type_name -> agenthub.v1.WaitEnded
+	11, // 14: agenthub.v1.StreamEvent.suspended:type_name -> agenthub.v1.Suspended
+	37, // 15: agenthub.v1.Question.content:type_name -> agenthub.v1.Content
+	0,  // 16: agenthub.v1.Step.state:type_name -> agenthub.v1.StepState
+	7,  // 17: agenthub.v1.Step.error:type_name -> agenthub.v1.StepError
+	1,  // 18: agenthub.v1.WaitOpened.kind:type_name -> agenthub.v1.WaitKind
+	37, // 19: agenthub.v1.WaitOpened.question:type_name -> agenthub.v1.Content
+	2,  // 20: agenthub.v1.WaitEnded.end:type_name -> agenthub.v1.WaitEnd
+	12, // 21: agenthub.v1.Suspended.scopes:type_name -> agenthub.v1.ScopePosition
+	13, // 22: agenthub.v1.ReplayPlan.warning:type_name -> agenthub.v1.ReplayWarning
+	5,  // 23: agenthub.v1.SubtaskQuestion.question:type_name -> agenthub.v1.Question
+	39, // 24: agenthub.v1.Ended.result:type_name -> agenthub.v1.Result
+	3,  // 25: agenthub.v1.TaskRecord.events:type_name -> agenthub.v1.StreamEvent
+	40, // 26: agenthub.v1.TaskRecord.task:type_name -> agenthub.v1.Task
+	39, // 27: agenthub.v1.TaskRecord.result:type_name -> agenthub.v1.Result
+	22, // 28: agenthub.v1.TaskRecord.ledger:type_name -> agenthub.v1.TreeLedger
+	21, // 29: agenthub.v1.TaskRecord.failures:type_name -> agenthub.v1.AttemptFailure
+	31, // 30: agenthub.v1.TaskRecord.sealed:type_name -> agenthub.v1.SealedEvents
+	13, // 31: agenthub.v1.TaskRecord.replay_warnings:type_name -> agenthub.v1.ReplayWarning
+	35, // 32: agenthub.v1.TreeLedger.nodes:type_name -> agenthub.v1.TreeNode
+	34, // 33: agenthub.v1.TreeLedger.earlier:type_name -> agenthub.v1.EarlierNode
+	27, // 34: agenthub.v1.TreeLedger.routed_inputs:type_name -> agenthub.v1.RoutedInput
+	23, // 35: agenthub.v1.TreeLedger.account:type_name -> agenthub.v1.CostAccount
+	24, // 36: agenthub.v1.CostAccount.deliveries:type_name -> agenthub.v1.DeliveryCost
+	25, // 37: agenthub.v1.DeliveryCost.steps:type_name -> agenthub.v1.StepEstimate
+	30, // 38: agenthub.v1.JournalSummary.early_inputs:type_name -> agenthub.v1.EarlyInput
+	41, // 39: agenthub.v1.JournalSummary.header:type_name -> agenthub.v1.JournalHeader
+	29, // 40: agenthub.v1.JournalSummary.waits:type_name -> agenthub.v1.WaitSummary
+	13, // 41: agenthub.v1.JournalSummary.warnings:type_name -> agenthub.v1.ReplayWarning
+	14, // 42: agenthub.v1.JournalSummary.replay_plan:type_name -> agenthub.v1.ReplayPlan
+	1,  // 43: agenthub.v1.WaitSummary.kind:type_name -> agenthub.v1.WaitKind
+	2,  // 44: agenthub.v1.WaitSummary.end:type_name -> agenthub.v1.WaitEnd
+	30, // 45: agenthub.v1.WaitSummary.inputs:type_name -> agenthub.v1.EarlyInput
+	32, // 46: agenthub.v1.SealedEvents.parts:type_name -> agenthub.v1.SealedPart
+	42, // 47: agenthub.v1.SealedPart.events:type_name -> agenthub.v1.PayloadRef
+	42, // 48: agenthub.v1.SealedPart.results:type_name -> agenthub.v1.PayloadRef
+	42, // 49: agenthub.v1.SealedPart.inputs:type_name -> agenthub.v1.PayloadRef
+	33, // 50: agenthub.v1.SealedPart.input_ids:type_name -> agenthub.v1.SealedInputId
+	43, // 51: agenthub.v1.EarlierNode.outcome:type_name -> agenthub.v1.Outcome
+	43, // 52: agenthub.v1.TreeNode.outcome:type_name -> agenthub.v1.Outcome
+	26, // 53: agenthub.v1.TreeNode.running:type_name -> agenthub.v1.RunningCost
+	20, // 54: agenthub.v1.TaskRecords.records:type_name -> agenthub.v1.TaskRecord
+	55, // [55:55] is the sub-list for method output_type
+	55, // [55:55] is the sub-list for method input_type
+	55, // [55:55] is the sub-list for extension type_name
+	55, // [55:55] is the sub-list for extension extendee
+	0,  // [0:55] is the sub-list for field type_name
 }
 
 func init() { file_agenthub_v1_stream_proto_init() }
@@ -2587,17 +3634,23 @@ func file_agenthub_v1_stream_proto_init() {
 		(*StreamEvent_EarlyInput)(nil),
 		(*StreamEvent_SubtaskQuestion)(nil),
 		(*StreamEvent_SubtaskQuestionClosed)(nil),
+		(*StreamEvent_HandOver)(nil),
+		(*StreamEvent_WaitOpened)(nil),
+		(*StreamEvent_WaitEnded)(nil),
+		(*StreamEvent_Suspended)(nil),
 	}
 	file_agenthub_v1_stream_proto_msgTypes[3].OneofWrappers = []any{}
-	file_agenthub_v1_stream_proto_msgTypes[12].OneofWrappers = []any{}
-	file_agenthub_v1_stream_proto_msgTypes[14].OneofWrappers = []any{}
+	file_agenthub_v1_stream_proto_msgTypes[5].OneofWrappers = []any{}
+	file_agenthub_v1_stream_proto_msgTypes[6].OneofWrappers = []any{}
+	file_agenthub_v1_stream_proto_msgTypes[19].OneofWrappers = []any{}
+	file_agenthub_v1_stream_proto_msgTypes[21].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_agenthub_v1_stream_proto_rawDesc), len(file_agenthub_v1_stream_proto_rawDesc)),
-			NumEnums:      1,
-			NumMessages:   26,
+			NumEnums:      3,
+			NumMessages:   34,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

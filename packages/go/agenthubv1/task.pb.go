@@ -643,7 +643,10 @@ type TaskParent struct {
 	// Set by the broker: 1 plus the number of the sub-task's partition, if that was chosen to be in the shard of the root.
 	Placement uint32 `protobuf:"varint,10,opt,name=placement,proto3" json:"placement,omitempty"`
 	// Only this parent publishes the sub-task's id. The tree then deduplicates the id, so the broker may choose the partition.
-	PrivateId     bool `protobuf:"varint,11,opt,name=private_id,json=privateId,proto3" json:"private_id,omitempty"`
+	PrivateId bool `protobuf:"varint,11,opt,name=private_id,json=privateId,proto3" json:"private_id,omitempty"`
+	// Makes the task a cleanup of the parent: the broker keeps it, and publishes it once if the parent ends with one of these
+	// outcomes. Needs `detached`, and feature level 5.
+	CleanupOn     []Outcome `protobuf:"varint,12,rep,packed,name=cleanup_on,json=cleanupOn,proto3,enum=agenthub.v1.Outcome" json:"cleanup_on,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -753,6 +756,13 @@ func (x *TaskParent) GetPrivateId() bool {
 		return x.PrivateId
 	}
 	return false
+}
+
+func (x *TaskParent) GetCleanupOn() []Outcome {
+	if x != nil {
+		return x.CleanupOn
+	}
+	return nil
 }
 
 // A chunk of output, a question, an input or a saved state.
@@ -1046,8 +1056,10 @@ type JournalStart struct {
 	// This delivery continues the attempt after a question or a wait, so readers keep all output. Otherwise its first
 	// write causes an `AttemptStarted` event.
 	ContinuesAttempt bool `protobuf:"varint,3,opt,name=continues_attempt,json=continuesAttempt,proto3" json:"continues_attempt,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Unset for replay version 1.
+	Header        *JournalHeader `protobuf:"bytes,4,opt,name=header,proto3" json:"header,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *JournalStart) Reset() {
@@ -1101,6 +1113,68 @@ func (x *JournalStart) GetContinuesAttempt() bool {
 	return false
 }
 
+func (x *JournalStart) GetHeader() *JournalHeader {
+	if x != nil {
+		return x.Header
+	}
+	return nil
+}
+
+// What the first write of a journal fixes until the task's end. Needs feature level 5.
+type JournalHeader struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// 2. A journal without a header has replay version 1.
+	ReplayVersion uint32 `protobuf:"varint,1,opt,name=replay_version,json=replayVersion,proto3" json:"replay_version,omitempty"`
+	// If it is not empty, it is a part of the idempotency keys of the task's steps. At most 256 bytes.
+	KeyNamespace  string `protobuf:"bytes,2,opt,name=key_namespace,json=keyNamespace,proto3" json:"key_namespace,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JournalHeader) Reset() {
+	*x = JournalHeader{}
+	mi := &file_agenthub_v1_task_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JournalHeader) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JournalHeader) ProtoMessage() {}
+
+func (x *JournalHeader) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_task_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JournalHeader.ProtoReflect.Descriptor instead.
+func (*JournalHeader) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_task_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *JournalHeader) GetReplayVersion() uint32 {
+	if x != nil {
+		return x.ReplayVersion
+	}
+	return 0
+}
+
+func (x *JournalHeader) GetKeyNamespace() string {
+	if x != nil {
+		return x.KeyNamespace
+	}
+	return ""
+}
+
 // When a schedule runs.
 type Repeat struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1115,7 +1189,7 @@ type Repeat struct {
 
 func (x *Repeat) Reset() {
 	*x = Repeat{}
-	mi := &file_agenthub_v1_task_proto_msgTypes[7]
+	mi := &file_agenthub_v1_task_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1127,7 +1201,7 @@ func (x *Repeat) String() string {
 func (*Repeat) ProtoMessage() {}
 
 func (x *Repeat) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_task_proto_msgTypes[7]
+	mi := &file_agenthub_v1_task_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1140,7 +1214,7 @@ func (x *Repeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Repeat.ProtoReflect.Descriptor instead.
 func (*Repeat) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_task_proto_rawDescGZIP(), []int{7}
+	return file_agenthub_v1_task_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Repeat) GetCron() string {
@@ -1189,7 +1263,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_agenthub_v1_task_proto_msgTypes[8]
+	mi := &file_agenthub_v1_task_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1201,7 +1275,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_task_proto_msgTypes[8]
+	mi := &file_agenthub_v1_task_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1214,7 +1288,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_task_proto_rawDescGZIP(), []int{8}
+	return file_agenthub_v1_task_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Result) GetTaskId() string {
@@ -1336,7 +1410,7 @@ type Progress struct {
 
 func (x *Progress) Reset() {
 	*x = Progress{}
-	mi := &file_agenthub_v1_task_proto_msgTypes[9]
+	mi := &file_agenthub_v1_task_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1348,7 +1422,7 @@ func (x *Progress) String() string {
 func (*Progress) ProtoMessage() {}
 
 func (x *Progress) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_task_proto_msgTypes[9]
+	mi := &file_agenthub_v1_task_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1361,7 +1435,7 @@ func (x *Progress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Progress.ProtoReflect.Descriptor instead.
 func (*Progress) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_task_proto_rawDescGZIP(), []int{9}
+	return file_agenthub_v1_task_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Progress) GetTaskId() string {
@@ -1480,7 +1554,7 @@ const file_agenthub_v1_task_proto_rawDesc = "" +
 	"PayloadRef\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\x12\x16\n" +
-	"\x06sha256\x18\x03 \x01(\fR\x06sha256\"\xc5\x02\n" +
+	"\x06sha256\x18\x03 \x01(\fR\x06sha256\"\xfa\x02\n" +
 	"\n" +
 	"TaskParent\x12\x18\n" +
 	"\amailbox\x18\x01 \x01(\tR\amailbox\x12\x0e\n" +
@@ -1495,7 +1569,9 @@ const file_agenthub_v1_task_proto_rawDesc = "" +
 	"\tplacement\x18\n" +
 	" \x01(\rR\tplacement\x12\x1d\n" +
 	"\n" +
-	"private_id\x18\v \x01(\bR\tprivateId\"\xa7\x01\n" +
+	"private_id\x18\v \x01(\bR\tprivateId\x123\n" +
+	"\n" +
+	"cleanup_on\x18\f \x03(\x0e2\x14.agenthub.v1.OutcomeR\tcleanupOn\"\xa7\x01\n" +
 	"\aContent\x12\x14\n" +
 	"\x04text\x18\x01 \x01(\tH\x00R\x04text\x12\x14\n" +
 	"\x04json\x18\x02 \x01(\tH\x00R\x04json\x12\x14\n" +
@@ -1514,12 +1590,16 @@ const file_agenthub_v1_task_proto_rawDesc = "" +
 	"\x05state\x18\x01 \x01(\v2\x14.agenthub.v1.ContentR\x05state\x12*\n" +
 	"\x06inputs\x18\x02 \x03(\v2\x12.agenthub.v1.InputR\x06inputs\x123\n" +
 	"\ajournal\x18\x03 \x01(\v2\x19.agenthub.v1.JournalStartR\ajournal\x12/\n" +
-	"\x14first_accepted_at_ms\x18\x04 \x01(\x03R\x11firstAcceptedAtMs\"t\n" +
+	"\x14first_accepted_at_ms\x18\x04 \x01(\x03R\x11firstAcceptedAtMs\"\xa8\x01\n" +
 	"\fJournalStart\x12\x16\n" +
 	"\x06events\x18\x01 \x03(\fR\x06events\x12\x1f\n" +
 	"\vevent_count\x18\x02 \x01(\rR\n" +
 	"eventCount\x12+\n" +
-	"\x11continues_attempt\x18\x03 \x01(\bR\x10continuesAttempt\"9\n" +
+	"\x11continues_attempt\x18\x03 \x01(\bR\x10continuesAttempt\x122\n" +
+	"\x06header\x18\x04 \x01(\v2\x1a.agenthub.v1.JournalHeaderR\x06header\"[\n" +
+	"\rJournalHeader\x12%\n" +
+	"\x0ereplay_version\x18\x01 \x01(\rR\rreplayVersion\x12#\n" +
+	"\rkey_namespace\x18\x02 \x01(\tR\fkeyNamespace\"9\n" +
 	"\x06Repeat\x12\x12\n" +
 	"\x04cron\x18\x01 \x01(\tR\x04cron\x12\x1b\n" +
 	"\ttime_zone\x18\x02 \x01(\tR\btimeZone\"\xa7\x04\n" +
@@ -1590,44 +1670,47 @@ func file_agenthub_v1_task_proto_rawDescGZIP() []byte {
 }
 
 var file_agenthub_v1_task_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_agenthub_v1_task_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_agenthub_v1_task_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_agenthub_v1_task_proto_goTypes = []any{
-	(Priority)(0),        // 0: agenthub.v1.Priority
-	(BusyPolicy)(0),      // 1: agenthub.v1.BusyPolicy
-	(Outcome)(0),         // 2: agenthub.v1.Outcome
-	(*Task)(nil),         // 3: agenthub.v1.Task
-	(*PayloadRef)(nil),   // 4: agenthub.v1.PayloadRef
-	(*TaskParent)(nil),   // 5: agenthub.v1.TaskParent
-	(*Content)(nil),      // 6: agenthub.v1.Content
-	(*Input)(nil),        // 7: agenthub.v1.Input
-	(*Continuation)(nil), // 8: agenthub.v1.Continuation
-	(*JournalStart)(nil), // 9: agenthub.v1.JournalStart
-	(*Repeat)(nil),       // 10: agenthub.v1.Repeat
-	(*Result)(nil),       // 11: agenthub.v1.Result
-	(*Progress)(nil),     // 12: agenthub.v1.Progress
-	nil,                  // 13: agenthub.v1.Task.HeadersEntry
-	nil,                  // 14: agenthub.v1.Result.HeadersEntry
+	(Priority)(0),         // 0: agenthub.v1.Priority
+	(BusyPolicy)(0),       // 1: agenthub.v1.BusyPolicy
+	(Outcome)(0),          // 2: agenthub.v1.Outcome
+	(*Task)(nil),          // 3: agenthub.v1.Task
+	(*PayloadRef)(nil),    // 4: agenthub.v1.PayloadRef
+	(*TaskParent)(nil),    // 5: agenthub.v1.TaskParent
+	(*Content)(nil),       // 6: agenthub.v1.Content
+	(*Input)(nil),         // 7: agenthub.v1.Input
+	(*Continuation)(nil),  // 8: agenthub.v1.Continuation
+	(*JournalStart)(nil),  // 9: agenthub.v1.JournalStart
+	(*JournalHeader)(nil), // 10: agenthub.v1.JournalHeader
+	(*Repeat)(nil),        // 11: agenthub.v1.Repeat
+	(*Result)(nil),        // 12: agenthub.v1.Result
+	(*Progress)(nil),      // 13: agenthub.v1.Progress
+	nil,                   // 14: agenthub.v1.Task.HeadersEntry
+	nil,                   // 15: agenthub.v1.Result.HeadersEntry
 }
 var file_agenthub_v1_task_proto_depIdxs = []int32{
 	0,  // 0: agenthub.v1.Task.priority:type_name -> agenthub.v1.Priority
-	13, // 1: agenthub.v1.Task.headers:type_name -> agenthub.v1.Task.HeadersEntry
-	10, // 2: agenthub.v1.Task.repeat:type_name -> agenthub.v1.Repeat
+	14, // 1: agenthub.v1.Task.headers:type_name -> agenthub.v1.Task.HeadersEntry
+	11, // 2: agenthub.v1.Task.repeat:type_name -> agenthub.v1.Repeat
 	8,  // 3: agenthub.v1.Task.continuation:type_name -> agenthub.v1.Continuation
 	1,  // 4: agenthub.v1.Task.if_busy:type_name -> agenthub.v1.BusyPolicy
 	5,  // 5: agenthub.v1.Task.parent:type_name -> agenthub.v1.TaskParent
 	4,  // 6: agenthub.v1.Task.payload_ref:type_name -> agenthub.v1.PayloadRef
-	6,  // 7: agenthub.v1.Input.content:type_name -> agenthub.v1.Content
-	6,  // 8: agenthub.v1.Continuation.state:type_name -> agenthub.v1.Content
-	7,  // 9: agenthub.v1.Continuation.inputs:type_name -> agenthub.v1.Input
-	9,  // 10: agenthub.v1.Continuation.journal:type_name -> agenthub.v1.JournalStart
-	2,  // 11: agenthub.v1.Result.outcome:type_name -> agenthub.v1.Outcome
-	14, // 12: agenthub.v1.Result.headers:type_name -> agenthub.v1.Result.HeadersEntry
-	4,  // 13: agenthub.v1.Result.payload_ref:type_name -> agenthub.v1.PayloadRef
-	14, // [14:14] is the sub-list for method output_type
-	14, // [14:14] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	2,  // 7: agenthub.v1.TaskParent.cleanup_on:type_name -> agenthub.v1.Outcome
+	6,  // 8: agenthub.v1.Input.content:type_name -> agenthub.v1.Content
+	6,  // 9: agenthub.v1.Continuation.state:type_name -> agenthub.v1.Content
+	7,  // 10: agenthub.v1.Continuation.inputs:type_name -> agenthub.v1.Input
+	9,  // 11: agenthub.v1.Continuation.journal:type_name -> agenthub.v1.JournalStart
+	10, // 12: agenthub.v1.JournalStart.header:type_name -> agenthub.v1.JournalHeader
+	2,  // 13: agenthub.v1.Result.outcome:type_name -> agenthub.v1.Outcome
+	15, // 14: agenthub.v1.Result.headers:type_name -> agenthub.v1.Result.HeadersEntry
+	4,  // 15: agenthub.v1.Result.payload_ref:type_name -> agenthub.v1.PayloadRef
+	16, // [16:16] is the sub-list for method output_type
+	16, // [16:16] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_agenthub_v1_task_proto_init() }
@@ -1646,7 +1729,7 @@ func file_agenthub_v1_task_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_agenthub_v1_task_proto_rawDesc), len(file_agenthub_v1_task_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   12,
+			NumMessages:   13,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

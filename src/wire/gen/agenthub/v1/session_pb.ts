@@ -8,9 +8,9 @@
 
 import type { GenEnum, GenFile, GenMessage } from "@bufbuild/protobuf/codegenv2";
 import { enumDesc, fileDesc, messageDesc } from "@bufbuild/protobuf/codegenv2";
-import type { Step, StepPart } from "./stream_pb.ts";
+import type { HandOver, ReplayPlan, ReplayWarning, Step, StepPart, Suspended, WaitOpened } from "./stream_pb.ts";
 import { file_agenthub_v1_stream } from "./stream_pb.ts";
-import type { Content, PayloadRef, Progress, Result, Task } from "./task_pb.ts";
+import type { Content, JournalHeader, PayloadRef, Progress, Result, Task } from "./task_pb.ts";
 import { file_agenthub_v1_task } from "./task_pb.ts";
 import type { Message, UnknownEnum } from "@bufbuild/protobuf";
 
@@ -18,7 +18,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file agenthub/v1/session.proto.
  */
 export const file_agenthub_v1_session: GenFile = /*@__PURE__*/
-  fileDesc("ChlhZ2VudGh1Yi92MS9zZXNzaW9uLnByb3RvEgthZ2VudGh1Yi52MSJtCgdSZWZ1c2FsEg0KBWluZGV4GAEgASgNEgwKBGNvZGUYAiABKA0SDwoHbWVzc2FnZRgDIAEoCRINCgVmaWVsZBgEIAEoCRINCgVsaW1pdBgFIAEoCRIWCg5yZXRyeV9hZnRlcl9tcxgGIAEoDSKlAQoFSGVsbG8SEgoKc2Vzc2lvbl9pZBgBIAEoCRITCgtpbmNhcm5hdGlvbhgCIAEoDRIOCgZjbGllbnQYAyABKAkSEQoJaW5fZmxpZ2h0GAQgAygMEhwKFGF0dGFjaG1lbnRzX2NvbXBsZXRlGAUgASgIEhoKEnJlYWRzX3BheWxvYWRfcmVmcxgGIAEoCBIWCg5yZWFkc19qb3VybmFscxgHIAEoCCJtCgZBdHRhY2gSEgoKYXR0YWNobWVudBgBIAEoDRIPCgdtYWlsYm94GAIgASgJEg4KBndpbmRvdxgDIAEoDRINCgV0eXBlcxgEIAMoCRIQCghsaXN0ZW5lchgFIAEoCBINCgVhZ2VudBgGIAEoCSIcCgZEZXRhY2gSEgoKYXR0YWNobWVudBgBIAEoDSKBAQoHUHVibGlzaBINCgViYXRjaBgBIAEoBBIgCgV0YXNrcxgCIAMoCzIRLmFnZW50aHViLnYxLlRhc2sSKwoKZHVyYWJpbGl0eRgDIAEoDjIXLmFnZW50aHViLnYxLkR1cmFiaWxpdHkSGAoQY2hlY2tfZHVwbGljYXRlcxgEIAMoDSLsAQoKUHVibGlzaEFjaxINCgViYXRjaBgBIAEoBBIrCgpkdXJhYmlsaXR5GAIgASgOMhcuYWdlbnRodWIudjEuRHVyYWJpbGl0eRIlCgdyZWZ1c2VkGAMgAygLMhQuYWdlbnRodWIudjEuUmVmdXNhbBIpCghhc3NpZ25lZBgEIAMoCzIXLmFnZW50aHViLnYxLkFzc2lnbmVkSWQSKwoKcmVjaXBpZW50cxgFIAMoCzIXLmFnZW50aHViLnYxLlJlY2lwaWVudHMSEgoKZHVwbGljYXRlcxgGIAMoDRIPCgdjcmVhdGVkGAcgAygNIicKCkFzc2lnbmVkSWQSDQoFaW5kZXgYASABKA0SCgoCaWQYAiABKAkiKgoKUmVjaXBpZW50cxINCgVpbmRleBgBIAEoDRINCgVjb3VudBgCIAEoDSKcAQoIRGVsaXZlcnkSEgoKYXR0YWNobWVudBgBIAEoDRINCgVsZWFzZRgCIAEoDBIPCgdhdHRlbXB0GAMgASgNEhYKDmFjY2VwdGVkX2F0X21zGAQgASgDEh8KBHRhc2sYBSABKAsyES5hZ2VudGh1Yi52MS5UYXNrEiMKBnJlc3VsdBgGIAEoCzITLmFnZW50aHViLnYxLlJlc3VsdCLBAQoKU2V0dGxlbWVudBINCgVsZWFzZRgBIAEoDBIrCgljb21wbGV0ZWQYAiABKAsyFi5hZ2VudGh1Yi52MS5Db21wbGV0ZWRIABIlCgZmYWlsZWQYAyABKAsyEy5hZ2VudGh1Yi52MS5GYWlsZWRIABIpCghyZWxlYXNlZBgEIAEoCzIVLmFnZW50aHViLnYxLlJlbGVhc2VkSAASEQoEY29zdBgFIAEoDUgBiAEBQgkKB3ZlcmRpY3RCBwoFX2Nvc3QixgEKCUNvbXBsZXRlZBIPCgdwYXlsb2FkGAEgASgMEhQKDGNvbnRlbnRfdHlwZRgCIAEoCRI0CgdoZWFkZXJzGAMgAygLMiMuYWdlbnRodWIudjEuQ29tcGxldGVkLkhlYWRlcnNFbnRyeRIsCgtwYXlsb2FkX3JlZhgHIAEoCzIXLmFnZW50aHViLnYxLlBheWxvYWRSZWYaLgoMSGVhZGVyc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEieAoGRmFpbGVkEg0KBWVycm9yGAEgASgJEhEKCXJldHJ5YWJsZRgCIAEoCBIWCg5yZXRyeV9hZnRlcl9tcxgDIAEoDRIPCgdwYXlsb2FkGAQgASgMEhQKDGNvbnRlbnRfdHlwZRgFIAEoCRINCgVzdGFjaxgGIAEoCSJfCghSZWxlYXNlZBIQCghhZnRlcl9tcxgBIAEoDRIrCgpzdXNwZW5zaW9uGAIgASgLMhcuYWdlbnRodWIudjEuU3VzcGVuc2lvbhIUCgxob2xkX21haWxib3gYAyABKAgiwwEKClN1c3BlbnNpb24SJgoIcXVlc3Rpb24YASABKAsyFC5hZ2VudGh1Yi52MS5Db250ZW50EiMKBXN0YXRlGAIgASgLMhQuYWdlbnRodWIudjEuQ29udGVudBIMCgRzdGVwGAMgASgJEg4KBnNjaGVtYRgEIAEoCRISCgppbnB1dF9uYW1lGAUgASgJEhIKCnRpbWVvdXRfbXMYBiABKAQSFQoIc2xlZXBfbXMYByABKARIAIgBAUILCglfc2xlZXBfbXMi/AEKBVdyaXRlEg0KBWxlYXNlGAEgASgMEg4KBm51bWJlchgCIAEoDRIkCgZjaHVua3MYAyADKAsyFC5hZ2VudGh1Yi52MS5Db250ZW50EiMKBXN0YXRlGAQgASgLMhQuYWdlbnRodWIudjEuQ29udGVudBIlCgRzbG90GAUgASgOMhcuYWdlbnRodWIudjEuU2xvdENoYW5nZRIkCgVwYXJ0cxgGIAMoCzIVLmFnZW50aHViLnYxLlN0ZXBQYXJ0EiAKBXN0ZXBzGAcgAygLMhEuYWdlbnRodWIudjEuU3RlcBIRCgRjb3N0GAggASgNSACIAQFCBwoFX2Nvc3QiPwoKV3JpdGVCYXRjaBINCgViYXRjaBgBIAEoBBIiCgZ3cml0ZXMYAiADKAsyEi5hZ2VudGh1Yi52MS5Xcml0ZSJACghXcml0ZUFjaxINCgViYXRjaBgBIAEoBBIlCgdyZWZ1c2VkGAIgAygLMhQuYWdlbnRodWIudjEuUmVmdXNhbCJFCgZTZXR0bGUSDQoFYmF0Y2gYASABKAQSLAoLc2V0dGxlbWVudHMYAiADKAsyFy5hZ2VudGh1Yi52MS5TZXR0bGVtZW50IkEKCVNldHRsZUFjaxINCgViYXRjaBgBIAEoBBIlCgdyZWZ1c2VkGAIgAygLMhQuYWdlbnRodWIudjEuUmVmdXNhbCInCgZFeHRlbmQSDQoFbGVhc2UYASABKAwSDgoGcnVuX21zGAIgASgNImgKDlByb2dyZXNzVXBkYXRlEg0KBWxlYXNlGAEgASgMEg8KB3BlcmNlbnQYAiABKA0SDwoHbWVzc2FnZRgDIAEoCRIPCgdwYXlsb2FkGAQgASgMEhQKDGNvbnRlbnRfdHlwZRgFIAEoCSJMCgpDYW5jZWxDYWxsEgwKBGNhbGwYASABKAQSDwoHbWFpbGJveBgCIAEoCRIPCgd0YXNrX2lkGAMgASgJEg4KBnJlYXNvbhgEIAEoCSJwCgxDYW5jZWxBbnN3ZXISDAoEY2FsbBgBIAEoBBIrCgdvdXRjb21lGAIgASgOMhouYWdlbnRodWIudjEuQ2FuY2VsT3V0Y29tZRIlCgdyZWZ1c2FsGAMgASgLMhQuYWdlbnRodWIudjEuUmVmdXNhbCIsCgZXaW5kb3cSEgoKYXR0YWNobWVudBgBIAEoDRIOCgZ3aW5kb3cYAiABKA0iLAoJSGVhcnRiZWF0EhEKCWluX2ZsaWdodBgBIAEoDRIMCgRoYXNoGAIgASgHIhoKCEluRmxpZ2h0Eg4KBmxlYXNlcxgBIAMoDCL2AwoLQ2xpZW50RnJhbWUSIQoFaGVsbG8YASABKAsyEi5hZ2VudGh1Yi52MS5IZWxsbxIjCgZhdHRhY2gYAiADKAsyEy5hZ2VudGh1Yi52MS5BdHRhY2gSIwoGZGV0YWNoGAMgAygLMhMuYWdlbnRodWIudjEuRGV0YWNoEiUKB3B1Ymxpc2gYBCADKAsyFC5hZ2VudGh1Yi52MS5QdWJsaXNoEiMKBnNldHRsZRgFIAMoCzITLmFnZW50aHViLnYxLlNldHRsZRIjCgZleHRlbmQYBiADKAsyEy5hZ2VudGh1Yi52MS5FeHRlbmQSLQoIcHJvZ3Jlc3MYByADKAsyGy5hZ2VudGh1Yi52MS5Qcm9ncmVzc1VwZGF0ZRInCgZjYW5jZWwYCCADKAsyFy5hZ2VudGh1Yi52MS5DYW5jZWxDYWxsEiMKBndpbmRvdxgJIAMoCzITLmFnZW50aHViLnYxLldpbmRvdxIpCgloZWFydGJlYXQYCiABKAsyFi5hZ2VudGh1Yi52MS5IZWFydGJlYXQSKAoJaW5fZmxpZ2h0GAsgASgLMhUuYWdlbnRodWIudjEuSW5GbGlnaHQSDwoHZ29vZGJ5ZRgMIAEoCBImCgV3cml0ZRgNIAMoCzIXLmFnZW50aHViLnYxLldyaXRlQmF0Y2gi6wEKB1dlbGNvbWUSEgoKc2Vzc2lvbl9pZBgBIAEoCRIPCgdyZXN1bWVkGAIgASgIEhQKDGhlYXJ0YmVhdF9tcxgDIAEoDRIQCghncmFjZV9tcxgEIAEoDRIrCgpkdXJhYmlsaXR5GAUgASgOMhcuYWdlbnRodWIudjEuRHVyYWJpbGl0eRIjCgZsaW1pdHMYBiABKAsyEy5hZ2VudGh1Yi52MS5MaW1pdHMSDgoGYnJva2VyGAcgASgJEg8KB3ZlcnNpb24YCCABKAkSDQoFbGV2ZWwYCSABKA0SEQoJbmFtZXNwYWNlGAogASgJIq0BCgZMaW1pdHMSEgoKdGFza19ieXRlcxgBIAEoDRITCgtiYXRjaF90YXNrcxgCIAEoDRITCgtmcmFtZV9ieXRlcxgDIAEoDRIOCgZ3aW5kb3cYBCABKA0SEwoLYXR0YWNobWVudHMYBSABKA0SEwoLY2h1bmtfYnl0ZXMYBiABKA0SFAoMc3RyZWFtX2J5dGVzGAcgASgNEhUKDXBheWxvYWRfYnl0ZXMYCCABKAQiWgoIQXR0YWNoZWQSEgoKYXR0YWNobWVudBgBIAEoDRIlCgdyZWZ1c2FsGAIgASgLMhQuYWdlbnRodWIudjEuUmVmdXNhbBITCgt1bnRocm90dGxlZBgDIAEoCCImCgVBYm9ydBINCgVsZWFzZRgBIAEoDBIOCgZyZWFzb24YAiABKAkiUAoGR29Bd2F5Eg4KBnJlYXNvbhgBIAEoCRIPCgdhZGRyZXNzGAIgASgJEhMKC2RlYWRsaW5lX21zGAMgASgNEhAKCGRyYWluaW5nGAQgASgIIkcKE1BhcnRpdGlvblN1Z2dlc3Rpb24SDwoHbWFpbGJveBgBIAEoCRISCgpwYXJ0aXRpb25zGAIgAygNEgsKA2lkcxgDIAEoDSK4BAoLU2VydmVyRnJhbWUSJQoHd2VsY29tZRgBIAEoCzIULmFnZW50aHViLnYxLldlbGNvbWUSJwoIYXR0YWNoZWQYAiADKAsyFS5hZ2VudGh1Yi52MS5BdHRhY2hlZBIsCgtwdWJsaXNoX2FjaxgDIAMoCzIXLmFnZW50aHViLnYxLlB1Ymxpc2hBY2sSKgoKc2V0dGxlX2FjaxgEIAMoCzIWLmFnZW50aHViLnYxLlNldHRsZUFjaxIhCgVhYm9ydBgFIAMoCzISLmFnZW50aHViLnYxLkFib3J0EicKCGRlbGl2ZXJ5GAYgAygLMhUuYWdlbnRodWIudjEuRGVsaXZlcnkSJwoIcHJvZ3Jlc3MYByADKAsyFS5hZ2VudGh1Yi52MS5Qcm9ncmVzcxIpCgZjYW5jZWwYCCADKAsyGS5hZ2VudGh1Yi52MS5DYW5jZWxBbnN3ZXISKQoJaGVhcnRiZWF0GAkgASgLMhYuYWdlbnRodWIudjEuSGVhcnRiZWF0EhYKDmxpc3RfaW5fZmxpZ2h0GAogASgIEiQKB2dvX2F3YXkYCyABKAsyEy5hZ2VudGh1Yi52MS5Hb0F3YXkSKAoJd3JpdGVfYWNrGAwgAygLMhUuYWdlbnRodWIudjEuV3JpdGVBY2sSFQoNY2x1c3Rlcl9sZXZlbBgNIAEoDRI1CgtzdWdnZXN0aW9ucxgOIAMoCzIgLmFnZW50aHViLnYxLlBhcnRpdGlvblN1Z2dlc3Rpb24qiAEKCkR1cmFiaWxpdHkSGgoWRFVSQUJJTElUWV9VTlNQRUNJRklFRBAAEhUKEURVUkFCSUxJVFlfTUVNT1JZEAESFQoRRFVSQUJJTElUWV9TVE9SRUQQAhIZChVEVVJBQklMSVRZX1JFUExJQ0FURUQQAxIVChFEVVJBQklMSVRZX1NZTkNFRBAEKlsKClNsb3RDaGFuZ2USGwoXU0xPVF9DSEFOR0VfVU5TUEVDSUZJRUQQABIXChNTTE9UX0NIQU5HRV9SRUxFQVNFEAESFwoTU0xPVF9DSEFOR0VfQUNRVUlSRRACKogBCg1DYW5jZWxPdXRjb21lEh4KGkNBTkNFTF9PVVRDT01FX1VOU1BFQ0lGSUVEEAASHAoYQ0FOQ0VMX09VVENPTUVfQ0FOQ0VMTEVEEAESGwoXQ0FOQ0VMX09VVENPTUVfVE9PX0xBVEUQAhIcChhDQU5DRUxfT1VUQ09NRV9OT1RfRk9VTkQQA2IGcHJvdG8z", [file_agenthub_v1_stream, file_agenthub_v1_task]);
+  fileDesc("ChlhZ2VudGh1Yi92MS9zZXNzaW9uLnByb3RvEgthZ2VudGh1Yi52MSJtCgdSZWZ1c2FsEg0KBWluZGV4GAEgASgNEgwKBGNvZGUYAiABKA0SDwoHbWVzc2FnZRgDIAEoCRINCgVmaWVsZBgEIAEoCRINCgVsaW1pdBgFIAEoCRIWCg5yZXRyeV9hZnRlcl9tcxgGIAEoDSK9AQoFSGVsbG8SEgoKc2Vzc2lvbl9pZBgBIAEoCRITCgtpbmNhcm5hdGlvbhgCIAEoDRIOCgZjbGllbnQYAyABKAkSEQoJaW5fZmxpZ2h0GAQgAygMEhwKFGF0dGFjaG1lbnRzX2NvbXBsZXRlGAUgASgIEhoKEnJlYWRzX3BheWxvYWRfcmVmcxgGIAEoCBIWCg5yZWFkc19qb3VybmFscxgHIAEoCBIWCg5yZXBsYXlfdmVyc2lvbhgIIAEoDSJtCgZBdHRhY2gSEgoKYXR0YWNobWVudBgBIAEoDRIPCgdtYWlsYm94GAIgASgJEg4KBndpbmRvdxgDIAEoDRINCgV0eXBlcxgEIAMoCRIQCghsaXN0ZW5lchgFIAEoCBINCgVhZ2VudBgGIAEoCSIcCgZEZXRhY2gSEgoKYXR0YWNobWVudBgBIAEoDSKBAQoHUHVibGlzaBINCgViYXRjaBgBIAEoBBIgCgV0YXNrcxgCIAMoCzIRLmFnZW50aHViLnYxLlRhc2sSKwoKZHVyYWJpbGl0eRgDIAEoDjIXLmFnZW50aHViLnYxLkR1cmFiaWxpdHkSGAoQY2hlY2tfZHVwbGljYXRlcxgEIAMoDSLsAQoKUHVibGlzaEFjaxINCgViYXRjaBgBIAEoBBIrCgpkdXJhYmlsaXR5GAIgASgOMhcuYWdlbnRodWIudjEuRHVyYWJpbGl0eRIlCgdyZWZ1c2VkGAMgAygLMhQuYWdlbnRodWIudjEuUmVmdXNhbBIpCghhc3NpZ25lZBgEIAMoCzIXLmFnZW50aHViLnYxLkFzc2lnbmVkSWQSKwoKcmVjaXBpZW50cxgFIAMoCzIXLmFnZW50aHViLnYxLlJlY2lwaWVudHMSEgoKZHVwbGljYXRlcxgGIAMoDRIPCgdjcmVhdGVkGAcgAygNIicKCkFzc2lnbmVkSWQSDQoFaW5kZXgYASABKA0SCgoCaWQYAiABKAkiKgoKUmVjaXBpZW50cxINCgVpbmRleBgBIAEoDRINCgVjb3VudBgCIAEoDSKcAQoIRGVsaXZlcnkSEgoKYXR0YWNobWVudBgBIAEoDRINCgVsZWFzZRgCIAEoDBIPCgdhdHRlbXB0GAMgASgNEhYKDmFjY2VwdGVkX2F0X21zGAQgASgDEh8KBHRhc2sYBSABKAsyES5hZ2VudGh1Yi52MS5UYXNrEiMKBnJlc3VsdBgGIAEoCzITLmFnZW50aHViLnYxLlJlc3VsdCLBAQoKU2V0dGxlbWVudBINCgVsZWFzZRgBIAEoDBIrCgljb21wbGV0ZWQYAiABKAsyFi5hZ2VudGh1Yi52MS5Db21wbGV0ZWRIABIlCgZmYWlsZWQYAyABKAsyEy5hZ2VudGh1Yi52MS5GYWlsZWRIABIpCghyZWxlYXNlZBgEIAEoCzIVLmFnZW50aHViLnYxLlJlbGVhc2VkSAASEQoEY29zdBgFIAEoDUgBiAEBQgkKB3ZlcmRpY3RCBwoFX2Nvc3QixgEKCUNvbXBsZXRlZBIPCgdwYXlsb2FkGAEgASgMEhQKDGNvbnRlbnRfdHlwZRgCIAEoCRI0CgdoZWFkZXJzGAMgAygLMiMuYWdlbnRodWIudjEuQ29tcGxldGVkLkhlYWRlcnNFbnRyeRIsCgtwYXlsb2FkX3JlZhgHIAEoCzIXLmFnZW50aHViLnYxLlBheWxvYWRSZWYaLgoMSGVhZGVyc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEieAoGRmFpbGVkEg0KBWVycm9yGAEgASgJEhEKCXJldHJ5YWJsZRgCIAEoCBIWCg5yZXRyeV9hZnRlcl9tcxgDIAEoDRIPCgdwYXlsb2FkGAQgASgMEhQKDGNvbnRlbnRfdHlwZRgFIAEoCRINCgVzdGFjaxgGIAEoCSJfCghSZWxlYXNlZBIQCghhZnRlcl9tcxgBIAEoDRIrCgpzdXNwZW5zaW9uGAIgASgLMhcuYWdlbnRodWIudjEuU3VzcGVuc2lvbhIUCgxob2xkX21haWxib3gYAyABKAgi5AEKClN1c3BlbnNpb24SJgoIcXVlc3Rpb24YASABKAsyFC5hZ2VudGh1Yi52MS5Db250ZW50EiMKBXN0YXRlGAIgASgLMhQuYWdlbnRodWIudjEuQ29udGVudBIMCgRzdGVwGAMgASgJEg4KBnNjaGVtYRgEIAEoCRISCgppbnB1dF9uYW1lGAUgASgJEhIKCnRpbWVvdXRfbXMYBiABKAQSFQoIc2xlZXBfbXMYByABKARIAIgBARIfCgRpZGxlGAggASgLMhEuYWdlbnRodWIudjEuSWRsZUILCglfc2xlZXBfbXMiTgoESWRsZRINCgV3YWl0cxgBIAMoCRIQCghzdWJ0YXNrcxgCIAMoCRIlCgVldmVudBgDIAEoCzIWLmFnZW50aHViLnYxLlN1c3BlbmRlZCKXAgoMSm91cm5hbEVudHJ5EiwKBmhlYWRlchgBIAEoCzIaLmFnZW50aHViLnYxLkpvdXJuYWxIZWFkZXJIABIqCgloYW5kX292ZXIYAiABKAsyFS5hZ2VudGh1Yi52MS5IYW5kT3ZlckgAEiwKCW9wZW5fd2FpdBgDIAEoCzIXLmFnZW50aHViLnYxLldhaXRPcGVuZWRIABIXCg13aXRoZHJhd193YWl0GAQgASgJSAASLQoHd2FybmluZxgFIAEoCzIaLmFnZW50aHViLnYxLlJlcGxheVdhcm5pbmdIABIuCgtyZXBsYXlfcGxhbhgGIAEoCzIXLmFnZW50aHViLnYxLlJlcGxheVBsYW5IAEIHCgVlbnRyeSKoAgoFV3JpdGUSDQoFbGVhc2UYASABKAwSDgoGbnVtYmVyGAIgASgNEiQKBmNodW5rcxgDIAMoCzIULmFnZW50aHViLnYxLkNvbnRlbnQSIwoFc3RhdGUYBCABKAsyFC5hZ2VudGh1Yi52MS5Db250ZW50EiUKBHNsb3QYBSABKA4yFy5hZ2VudGh1Yi52MS5TbG90Q2hhbmdlEiQKBXBhcnRzGAYgAygLMhUuYWdlbnRodWIudjEuU3RlcFBhcnQSIAoFc3RlcHMYByADKAsyES5hZ2VudGh1Yi52MS5TdGVwEhEKBGNvc3QYCCABKA1IAIgBARIqCgdlbnRyaWVzGAkgAygLMhkuYWdlbnRodWIudjEuSm91cm5hbEVudHJ5QgcKBV9jb3N0Ij8KCldyaXRlQmF0Y2gSDQoFYmF0Y2gYASABKAQSIgoGd3JpdGVzGAIgAygLMhIuYWdlbnRodWIudjEuV3JpdGUiQAoIV3JpdGVBY2sSDQoFYmF0Y2gYASABKAQSJQoHcmVmdXNlZBgCIAMoCzIULmFnZW50aHViLnYxLlJlZnVzYWwiRQoGU2V0dGxlEg0KBWJhdGNoGAEgASgEEiwKC3NldHRsZW1lbnRzGAIgAygLMhcuYWdlbnRodWIudjEuU2V0dGxlbWVudCJBCglTZXR0bGVBY2sSDQoFYmF0Y2gYASABKAQSJQoHcmVmdXNlZBgCIAMoCzIULmFnZW50aHViLnYxLlJlZnVzYWwiJwoGRXh0ZW5kEg0KBWxlYXNlGAEgASgMEg4KBnJ1bl9tcxgCIAEoDSJoCg5Qcm9ncmVzc1VwZGF0ZRINCgVsZWFzZRgBIAEoDBIPCgdwZXJjZW50GAIgASgNEg8KB21lc3NhZ2UYAyABKAkSDwoHcGF5bG9hZBgEIAEoDBIUCgxjb250ZW50X3R5cGUYBSABKAkiTAoKQ2FuY2VsQ2FsbBIMCgRjYWxsGAEgASgEEg8KB21haWxib3gYAiABKAkSDwoHdGFza19pZBgDIAEoCRIOCgZyZWFzb24YBCABKAkicAoMQ2FuY2VsQW5zd2VyEgwKBGNhbGwYASABKAQSKwoHb3V0Y29tZRgCIAEoDjIaLmFnZW50aHViLnYxLkNhbmNlbE91dGNvbWUSJQoHcmVmdXNhbBgDIAEoCzIULmFnZW50aHViLnYxLlJlZnVzYWwiLAoGV2luZG93EhIKCmF0dGFjaG1lbnQYASABKA0SDgoGd2luZG93GAIgASgNIiwKCUhlYXJ0YmVhdBIRCglpbl9mbGlnaHQYASABKA0SDAoEaGFzaBgCIAEoByIaCghJbkZsaWdodBIOCgZsZWFzZXMYASADKAwi9gMKC0NsaWVudEZyYW1lEiEKBWhlbGxvGAEgASgLMhIuYWdlbnRodWIudjEuSGVsbG8SIwoGYXR0YWNoGAIgAygLMhMuYWdlbnRodWIudjEuQXR0YWNoEiMKBmRldGFjaBgDIAMoCzITLmFnZW50aHViLnYxLkRldGFjaBIlCgdwdWJsaXNoGAQgAygLMhQuYWdlbnRodWIudjEuUHVibGlzaBIjCgZzZXR0bGUYBSADKAsyEy5hZ2VudGh1Yi52MS5TZXR0bGUSIwoGZXh0ZW5kGAYgAygLMhMuYWdlbnRodWIudjEuRXh0ZW5kEi0KCHByb2dyZXNzGAcgAygLMhsuYWdlbnRodWIudjEuUHJvZ3Jlc3NVcGRhdGUSJwoGY2FuY2VsGAggAygLMhcuYWdlbnRodWIudjEuQ2FuY2VsQ2FsbBIjCgZ3aW5kb3cYCSADKAsyEy5hZ2VudGh1Yi52MS5XaW5kb3cSKQoJaGVhcnRiZWF0GAogASgLMhYuYWdlbnRodWIudjEuSGVhcnRiZWF0EigKCWluX2ZsaWdodBgLIAEoCzIVLmFnZW50aHViLnYxLkluRmxpZ2h0Eg8KB2dvb2RieWUYDCABKAgSJgoFd3JpdGUYDSADKAsyFy5hZ2VudGh1Yi52MS5Xcml0ZUJhdGNoIusBCgdXZWxjb21lEhIKCnNlc3Npb25faWQYASABKAkSDwoHcmVzdW1lZBgCIAEoCBIUCgxoZWFydGJlYXRfbXMYAyABKA0SEAoIZ3JhY2VfbXMYBCABKA0SKwoKZHVyYWJpbGl0eRgFIAEoDjIXLmFnZW50aHViLnYxLkR1cmFiaWxpdHkSIwoGbGltaXRzGAYgASgLMhMuYWdlbnRodWIudjEuTGltaXRzEg4KBmJyb2tlchgHIAEoCRIPCgd2ZXJzaW9uGAggASgJEg0KBWxldmVsGAkgASgNEhEKCW5hbWVzcGFjZRgKIAEoCSKtAQoGTGltaXRzEhIKCnRhc2tfYnl0ZXMYASABKA0SEwoLYmF0Y2hfdGFza3MYAiABKA0SEwoLZnJhbWVfYnl0ZXMYAyABKA0SDgoGd2luZG93GAQgASgNEhMKC2F0dGFjaG1lbnRzGAUgASgNEhMKC2NodW5rX2J5dGVzGAYgASgNEhQKDHN0cmVhbV9ieXRlcxgHIAEoDRIVCg1wYXlsb2FkX2J5dGVzGAggASgEIloKCEF0dGFjaGVkEhIKCmF0dGFjaG1lbnQYASABKA0SJQoHcmVmdXNhbBgCIAEoCzIULmFnZW50aHViLnYxLlJlZnVzYWwSEwoLdW50aHJvdHRsZWQYAyABKAgiJgoFQWJvcnQSDQoFbGVhc2UYASABKAwSDgoGcmVhc29uGAIgASgJIlAKBkdvQXdheRIOCgZyZWFzb24YASABKAkSDwoHYWRkcmVzcxgCIAEoCRITCgtkZWFkbGluZV9tcxgDIAEoDRIQCghkcmFpbmluZxgEIAEoCCJHChNQYXJ0aXRpb25TdWdnZXN0aW9uEg8KB21haWxib3gYASABKAkSEgoKcGFydGl0aW9ucxgCIAMoDRILCgNpZHMYAyABKA0iuAQKC1NlcnZlckZyYW1lEiUKB3dlbGNvbWUYASABKAsyFC5hZ2VudGh1Yi52MS5XZWxjb21lEicKCGF0dGFjaGVkGAIgAygLMhUuYWdlbnRodWIudjEuQXR0YWNoZWQSLAoLcHVibGlzaF9hY2sYAyADKAsyFy5hZ2VudGh1Yi52MS5QdWJsaXNoQWNrEioKCnNldHRsZV9hY2sYBCADKAsyFi5hZ2VudGh1Yi52MS5TZXR0bGVBY2sSIQoFYWJvcnQYBSADKAsyEi5hZ2VudGh1Yi52MS5BYm9ydBInCghkZWxpdmVyeRgGIAMoCzIVLmFnZW50aHViLnYxLkRlbGl2ZXJ5EicKCHByb2dyZXNzGAcgAygLMhUuYWdlbnRodWIudjEuUHJvZ3Jlc3MSKQoGY2FuY2VsGAggAygLMhkuYWdlbnRodWIudjEuQ2FuY2VsQW5zd2VyEikKCWhlYXJ0YmVhdBgJIAEoCzIWLmFnZW50aHViLnYxLkhlYXJ0YmVhdBIWCg5saXN0X2luX2ZsaWdodBgKIAEoCBIkCgdnb19hd2F5GAsgASgLMhMuYWdlbnRodWIudjEuR29Bd2F5EigKCXdyaXRlX2FjaxgMIAMoCzIVLmFnZW50aHViLnYxLldyaXRlQWNrEhUKDWNsdXN0ZXJfbGV2ZWwYDSABKA0SNQoLc3VnZ2VzdGlvbnMYDiADKAsyIC5hZ2VudGh1Yi52MS5QYXJ0aXRpb25TdWdnZXN0aW9uKogBCgpEdXJhYmlsaXR5EhoKFkRVUkFCSUxJVFlfVU5TUEVDSUZJRUQQABIVChFEVVJBQklMSVRZX01FTU9SWRABEhUKEURVUkFCSUxJVFlfU1RPUkVEEAISGQoVRFVSQUJJTElUWV9SRVBMSUNBVEVEEAMSFQoRRFVSQUJJTElUWV9TWU5DRUQQBCpbCgpTbG90Q2hhbmdlEhsKF1NMT1RfQ0hBTkdFX1VOU1BFQ0lGSUVEEAASFwoTU0xPVF9DSEFOR0VfUkVMRUFTRRABEhcKE1NMT1RfQ0hBTkdFX0FDUVVJUkUQAiqIAQoNQ2FuY2VsT3V0Y29tZRIeChpDQU5DRUxfT1VUQ09NRV9VTlNQRUNJRklFRBAAEhwKGENBTkNFTF9PVVRDT01FX0NBTkNFTExFRBABEhsKF0NBTkNFTF9PVVRDT01FX1RPT19MQVRFEAISHAoYQ0FOQ0VMX09VVENPTUVfTk9UX0ZPVU5EEANiBnByb3RvMw", [file_agenthub_v1_stream, file_agenthub_v1_task]);
 
 /**
  * Why one item of a batch was refused.
@@ -132,6 +132,13 @@ export type Hello = Message<"agenthub.v1.Hello"> & {
    * @generated from field: bool reads_journals = 7;
    */
   readsJournals: boolean;
+
+  /**
+   * With `reads_journals`: the highest `JournalHeader.replay_version` that the workers support. 0 means 1.
+   *
+   * @generated from field: uint32 replay_version = 8;
+   */
+  replayVersion: number;
 };
 
 /**
@@ -651,6 +658,13 @@ export type Suspension = Message<"agenthub.v1.Suspension"> & {
    * @generated from field: optional uint64 sleep_ms = 7;
    */
   sleepMs?: bigint | undefined;
+
+  /**
+   * In replay version 2, instead of all other fields.
+   *
+   * @generated from field: agenthub.v1.Idle idle = 8;
+   */
+  idle?: Idle | undefined;
 };
 
 /**
@@ -661,8 +675,104 @@ export const SuspensionSchema: GenMessage<Suspension> = /*@__PURE__*/
   messageDesc(file_agenthub_v1_session, 13);
 
 /**
+ * What a suspended handler waits for. The task is delivered again as soon as one of these has ended.
+ *
+ * @generated from message agenthub.v1.Idle
+ */
+export type Idle = Message<"agenthub.v1.Idle"> & {
+  /**
+   * The ids of the waits whose outcomes the handler has not got; at least one. The broker withdraws other open questions.
+   *
+   * @generated from field: repeated string waits = 1;
+   */
+  waits: string[];
+
+  /**
+   * The ids of the sub-tasks whose results the handler has requested, and has not got.
+   *
+   * @generated from field: repeated string subtasks = 2;
+   */
+  subtasks: string[];
+
+  /**
+   * @generated from field: agenthub.v1.Suspended event = 3;
+   */
+  event?: Suspended | undefined;
+};
+
+/**
+ * Describes the message agenthub.v1.Idle.
+ * Use `create(IdleSchema)` to create a new message.
+ */
+export const IdleSchema: GenMessage<Idle> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_session, 14);
+
+/**
+ * A change of a journal besides a step. Needs feature level 5 and, except for a warning, replay version 2.
+ *
+ * @generated from message agenthub.v1.JournalEntry
+ */
+export type JournalEntry = Message<"agenthub.v1.JournalEntry"> & {
+  /**
+   * @generated from oneof agenthub.v1.JournalEntry.entry
+   */
+  entry: {
+    /**
+     * Must precede or accompany the task's first step, first chunk of a step, or first other entry.
+     *
+     * @generated from field: agenthub.v1.JournalHeader header = 1;
+     */
+    value: JournalHeader;
+    case: "header";
+  } | {
+    /**
+     * @generated from field: agenthub.v1.HandOver hand_over = 2;
+     */
+    value: HandOver;
+    case: "handOver";
+  } | {
+    /**
+     * @generated from field: agenthub.v1.WaitOpened open_wait = 3;
+     */
+    value: WaitOpened;
+    case: "openWait";
+  } | {
+    /**
+     * The id of a wait whose outcome the handler will not get.
+     *
+     * @generated from field: string withdraw_wait = 4;
+     */
+    value: string;
+    case: "withdrawWait";
+  } | {
+    /**
+     * A task keeps its first 8 different warnings.
+     *
+     * @generated from field: agenthub.v1.ReplayWarning warning = 5;
+     */
+    value: ReplayWarning;
+    case: "warning";
+  } | {
+    /**
+     * Holds until another lease writes.
+     *
+     * @generated from field: agenthub.v1.ReplayPlan replay_plan = 6;
+     */
+    value: ReplayPlan;
+    case: "replayPlan";
+  } | { case: undefined; value?: undefined };
+};
+
+/**
+ * Describes the message agenthub.v1.JournalEntry.
+ * Use `create(JournalEntrySchema)` to create a new message.
+ */
+export const JournalEntrySchema: GenMessage<JournalEntry> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_session, 15);
+
+/**
  * Appends output and steps to a leased task, saves its state, changes its slot, reports its cost, or several of these.
- * Needs `Welcome.level` 3, and 4 for the fields after `slot`. The chunks are stored first, then the parts, then the steps.
+ * Needs `Welcome.level` 3, and 4 for the fields after `slot`. The order of storing is entries, chunks, parts, steps.
  *
  * A lease has one write in flight at a time, and is settled only after its last write was acknowledged. After a
  * reconnect, the client sends an unacknowledged write again, unchanged. The broker stores it once.
@@ -677,7 +787,7 @@ export type Write = Message<"agenthub.v1.Write"> & {
 
   /**
    * 1 for the first write of the lease, and incremented after each acknowledged one. 0 for a write that has only a
-   * `cost`, which is not counted.
+   * `cost` or warnings, which is not counted, and may follow the end of the lease.
    *
    * @generated from field: uint32 number = 2;
    */
@@ -718,6 +828,11 @@ export type Write = Message<"agenthub.v1.Write"> & {
    * @generated from field: optional uint32 cost = 8;
    */
   cost?: number | undefined;
+
+  /**
+   * @generated from field: repeated agenthub.v1.JournalEntry entries = 9;
+   */
+  entries: JournalEntry[];
 };
 
 /**
@@ -725,7 +840,7 @@ export type Write = Message<"agenthub.v1.Write"> & {
  * Use `create(WriteSchema)` to create a new message.
  */
 export const WriteSchema: GenMessage<Write> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_session, 14);
+  messageDesc(file_agenthub_v1_session, 16);
 
 /**
  * Writes to different leases. They are acknowledged when they are as durable as the log.
@@ -749,7 +864,7 @@ export type WriteBatch = Message<"agenthub.v1.WriteBatch"> & {
  * Use `create(WriteBatchSchema)` to create a new message.
  */
 export const WriteBatchSchema: GenMessage<WriteBatch> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_session, 15);
+  messageDesc(file_agenthub_v1_session, 17);
 
 /**
  * @generated from message agenthub.v1.WriteAck
@@ -774,7 +889,7 @@ export type WriteAck = Message<"agenthub.v1.WriteAck"> & {
  * Use `create(WriteAckSchema)` to create a new message.
  */
 export const WriteAckSchema: GenMessage<WriteAck> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_session, 16);
+  messageDesc(file_agenthub_v1_session, 18);
 
 /**
  * Settlements. They are acknowledged when they are as durable as the log. After a reconnect, the client sends
@@ -799,7 +914,7 @@ export type Settle = Message<"agenthub.v1.Settle"> & {
  * Use `create(SettleSchema)` to create a new message.
  */
 export const SettleSchema: GenMessage<Settle> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_session, 17);
+  messageDesc(file_agenthub_v1_session, 19);
 
 /**
  * @generated from message agenthub.v1.SettleAck
@@ -824,7 +939,7 @@ export type SettleAck = Message<"agenthub.v1.SettleAck"> & {
  * Use `create(SettleAckSchema)` to create a new message.
  */
 export const SettleAckSchema: GenMessage<SettleAck> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_session, 18);
+  messageDesc(file_agenthub_v1_session, 20);
 
 /**
  * Extends the time limit of a task that has `max_run_ms`.
@@ -851,7 +966,7 @@ export type Extend = Message<"agenthub.v1.Extend"> & {
  * Use `create(ExtendSchema)` to create a new message.
  */
 export const ExtendSchema: GenMessage<Extend> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_session, 19);
+  messageDesc(file_agenthub_v1_session, 21);
 
 /**
  * Progress of a leased task; best effort.
@@ -890,7 +1005,7 @@ export type ProgressUpdate = Message<"agenthub.v1.ProgressUpdate"> & {
  * Use `create(ProgressUpdateSchema)` to create a new message.
  */
 export const ProgressUpdateSchema: GenMessage<ProgressUpdate> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_session, 20);
+  messageDesc(file_agenthub_v1_session, 22);
 
 /**
  * Cancels a task. The `CancelAnswer` has the same `call`.
@@ -924,7 +1039,7 @@ export type CancelCall = Message<"agenthub.v1.CancelCall"> & {
  * Use `create(CancelCallSchema)` to create a new message.
  */
 export const CancelCallSchema: GenMessage<CancelCall> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_session, 21);
+  messageDesc(file_agenthub_v1_session, 23);
 
 /**
  * @generated from message agenthub.v1.CancelAnswer
@@ -953,7 +1068,7 @@ export type CancelAnswer = Message<"agenthub.v1.CancelAnswer"> & {
  * Use `create(CancelAnswerSchema)` to create a new message.
  */
 export const CancelAnswerSchema: GenMessage<CancelAnswer> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_session, 22);
+  messageDesc(file_agenthub_v1_session, 24);
 
 /**
  * Changes the window of an attachment.
@@ -979,7 +1094,7 @@ export type Window = Message<"agenthub.v1.Window"> & {
  * Use `create(WindowSchema)` to create a new message.
  */
 export const WindowSchema: GenMessage<Window> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_session, 23);
+  messageDesc(file_agenthub_v1_session, 25);
 
 /**
  * Keeps the session and all its leases alive. The broker answers each heartbeat.
@@ -1008,7 +1123,7 @@ export type Heartbeat = Message<"agenthub.v1.Heartbeat"> & {
  * Use `create(HeartbeatSchema)` to create a new message.
  */
 export const HeartbeatSchema: GenMessage<Heartbeat> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_session, 24);
+  messageDesc(file_agenthub_v1_session, 26);
 
 /**
  * The leases that the client holds. Answers `ServerFrame.list_in_flight`.
@@ -1027,7 +1142,7 @@ export type InFlight = Message<"agenthub.v1.InFlight"> & {
  * Use `create(InFlightSchema)` to create a new message.
  */
 export const InFlightSchema: GenMessage<InFlight> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_session, 25);
+  messageDesc(file_agenthub_v1_session, 27);
 
 /**
  * @generated from message agenthub.v1.ClientFrame
@@ -1106,7 +1221,7 @@ export type ClientFrame = Message<"agenthub.v1.ClientFrame"> & {
  * Use `create(ClientFrameSchema)` to create a new message.
  */
 export const ClientFrameSchema: GenMessage<ClientFrame> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_session, 26);
+  messageDesc(file_agenthub_v1_session, 28);
 
 /**
  * The response to `Hello`.
@@ -1183,7 +1298,7 @@ export type Welcome = Message<"agenthub.v1.Welcome"> & {
  * Use `create(WelcomeSchema)` to create a new message.
  */
 export const WelcomeSchema: GenMessage<Welcome> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_session, 27);
+  messageDesc(file_agenthub_v1_session, 29);
 
 /**
  * The broker's limits, so that clients can stay within them.
@@ -1243,7 +1358,7 @@ export type Limits = Message<"agenthub.v1.Limits"> & {
  * Use `create(LimitsSchema)` to create a new message.
  */
 export const LimitsSchema: GenMessage<Limits> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_session, 28);
+  messageDesc(file_agenthub_v1_session, 30);
 
 /**
  * @generated from message agenthub.v1.Attached
@@ -1276,7 +1391,7 @@ export type Attached = Message<"agenthub.v1.Attached"> & {
  * Use `create(AttachedSchema)` to create a new message.
  */
 export const AttachedSchema: GenMessage<Attached> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_session, 29);
+  messageDesc(file_agenthub_v1_session, 31);
 
 /**
  * Tells the client to stop working on a lease: the task was cancelled, has expired, or was delivered to another worker.
@@ -1303,7 +1418,7 @@ export type Abort = Message<"agenthub.v1.Abort"> & {
  * Use `create(AbortSchema)` to create a new message.
  */
 export const AbortSchema: GenMessage<Abort> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_session, 30);
+  messageDesc(file_agenthub_v1_session, 32);
 
 /**
  * Asks the client to reconnect, to `address` if it is set: the broker is about to stop, another one serves the session
@@ -1343,7 +1458,7 @@ export type GoAway = Message<"agenthub.v1.GoAway"> & {
  * Use `create(GoAwaySchema)` to create a new message.
  */
 export const GoAwaySchema: GenMessage<GoAway> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_session, 31);
+  messageDesc(file_agenthub_v1_session, 33);
 
 /**
  * The partitions of a split capability that the ids which the client generates should name, so that the tasks stay on
@@ -1380,7 +1495,7 @@ export type PartitionSuggestion = Message<"agenthub.v1.PartitionSuggestion"> & {
  * Use `create(PartitionSuggestionSchema)` to create a new message.
  */
 export const PartitionSuggestionSchema: GenMessage<PartitionSuggestion> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_session, 32);
+  messageDesc(file_agenthub_v1_session, 34);
 
 /**
  * @generated from message agenthub.v1.ServerFrame
@@ -1468,7 +1583,7 @@ export type ServerFrame = Message<"agenthub.v1.ServerFrame"> & {
  * Use `create(ServerFrameSchema)` to create a new message.
  */
 export const ServerFrameSchema: GenMessage<ServerFrame> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_session, 33);
+  messageDesc(file_agenthub_v1_session, 35);
 
 /**
  * What an acknowledged publish survives, from weakest to strongest.

@@ -6,7 +6,7 @@
 
 import type { GenEnum, GenFile, GenMessage } from "@bufbuild/protobuf/codegenv2";
 import { enumDesc, fileDesc, messageDesc } from "@bufbuild/protobuf/codegenv2";
-import type { Content, Input, Outcome, PayloadRef, Result, Task } from "./task_pb.ts";
+import type { Content, Input, JournalHeader, Outcome, PayloadRef, Result, Task } from "./task_pb.ts";
 import { file_agenthub_v1_task } from "./task_pb.ts";
 import type { Message, UnknownEnum } from "@bufbuild/protobuf";
 
@@ -14,12 +14,12 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file agenthub/v1/stream.proto.
  */
 export const file_agenthub_v1_stream: GenFile = /*@__PURE__*/
-  fileDesc("ChhhZ2VudGh1Yi92MS9zdHJlYW0ucHJvdG8SC2FnZW50aHViLnYxIv8DCgtTdHJlYW1FdmVudBImCgZvdXRwdXQYASABKAsyFC5hZ2VudGh1Yi52MS5Db250ZW50SAASLgoHYXR0ZW1wdBgCIAEoCzIbLmFnZW50aHViLnYxLkF0dGVtcHRTdGFydGVkSAASKQoIcXVlc3Rpb24YAyABKAsyFS5hZ2VudGh1Yi52MS5RdWVzdGlvbkgAEiMKBWlucHV0GAQgASgLMhIuYWdlbnRodWIudjEuSW5wdXRIABIhCgNlbmQYBSABKAsyEi5hZ2VudGh1Yi52MS5FbmRlZEgAEiEKBHN0ZXAYBiABKAsyES5hZ2VudGh1Yi52MS5TdGVwSAASKgoJc3RlcF9wYXJ0GAcgASgLMhUuYWdlbnRodWIudjEuU3RlcFBhcnRIABIhCgR3YWl0GAggASgLMhEuYWdlbnRodWIudjEuV2FpdEgAEikKC2Vhcmx5X2lucHV0GAkgASgLMhIuYWdlbnRodWIudjEuSW5wdXRIABI4ChBzdWJ0YXNrX3F1ZXN0aW9uGAogASgLMhwuYWdlbnRodWIudjEuU3VidGFza1F1ZXN0aW9uSAASRQoXc3VidGFza19xdWVzdGlvbl9jbG9zZWQYCyABKAsyIi5hZ2VudGh1Yi52MS5TdWJ0YXNrUXVlc3Rpb25DbG9zZWRIAEIHCgVldmVudCJCCg5BdHRlbXB0U3RhcnRlZBIPCgdhdHRlbXB0GAEgASgNEhAKCGV4ZWN1dG9yGAIgASgJEg0KBWF0X21zGAMgASgDIokBCghRdWVzdGlvbhIlCgdjb250ZW50GAEgASgLMhQuYWdlbnRodWIudjEuQ29udGVudBINCgVhdF9tcxgCIAEoAxIMCgRzdGVwGAMgASgJEg4KBnNjaGVtYRgEIAEoCRISCgppbnB1dF9uYW1lGAUgASgJEhUKDXRpbWVvdXRfYXRfbXMYBiABKAMi9gEKBFN0ZXASCgoCaWQYASABKAkSDAoEbmFtZRgCIAEoCRILCgNrZXkYAyABKAkSJQoFc3RhdGUYBCABKA4yFi5hZ2VudGh1Yi52MS5TdGVwU3RhdGUSJQoFZXJyb3IYBSABKAsyFi5hZ2VudGh1Yi52MS5TdGVwRXJyb3ISEwoLY2h1bmtfY291bnQYBiABKA0SEQoEY29zdBgHIAEoDUgAiAEBEhMKC2R1cmF0aW9uX21zGAggASgNEg0KBWF0X21zGAkgASgDEhQKDHJlc3VsdF9ieXRlcxgKIAEoDRIOCgZyZXN1bHQYDyABKAxCBwoFX2Nvc3QiPQoJU3RlcEVycm9yEgwKBHR5cGUYASABKAkSDwoHbWVzc2FnZRgCIAEoCRIRCglwZXJtYW5lbnQYAyABKAgiOAoIU3RlcFBhcnQSDAoEc3RlcBgBIAEoCRIOCgZvZmZzZXQYAiABKA0SDgoGcmVzdWx0GA8gASgMIm4KBFdhaXQSDAoEc3RlcBgBIAEoCRINCgVhdF9tcxgCIAEoAxIQCgh1bnRpbF9tcxgDIAEoAxIUCgxpbnB1dF9udW1iZXIYBCABKA0SEgoKaW5wdXRfbmFtZRgFIAEoCRINCgV3b2tlbhgGIAEoCCJ1Cg9TdWJ0YXNrUXVlc3Rpb24SDwoHbWFpbGJveBgBIAEoCRIPCgd0YXNrX2lkGAIgASgJEicKCHF1ZXN0aW9uGAMgASgLMhUuYWdlbnRodWIudjEuUXVlc3Rpb24SFwoPcXVlc3Rpb25fbnVtYmVyGAQgASgNIjYKFVN1YnRhc2tRdWVzdGlvbkNsb3NlZBIOCgZudW1iZXIYASABKA0SDQoFYXRfbXMYAiABKAMiQAoFRW5kZWQSIwoGcmVzdWx0GAEgASgLMhMuYWdlbnRodWIudjEuUmVzdWx0EhIKCmluY29tcGxldGUYAiABKAgikAMKClRhc2tSZWNvcmQSKAoGZXZlbnRzGAEgAygLMhguYWdlbnRodWIudjEuU3RyZWFtRXZlbnQSHwoEdGFzaxgCIAEoCzIRLmFnZW50aHViLnYxLlRhc2sSIwoGcmVzdWx0GAMgASgLMhMuYWdlbnRodWIudjEuUmVzdWx0EhYKDmFjY2VwdGVkX2F0X21zGAQgASgDEhUKDXN0YXJ0ZWRfYXRfbXMYBSABKAMSFQoNcGF5bG9hZF9ieXRlcxgGIAEoDRIUCgxyZXN1bHRfYnl0ZXMYByABKA0SEwoLZXZlbnRfY291bnQYCCABKA0SJwoGbGVkZ2VyGAkgASgLMhcuYWdlbnRodWIudjEuVHJlZUxlZGdlchItCghmYWlsdXJlcxgKIAMoCzIbLmFnZW50aHViLnYxLkF0dGVtcHRGYWlsdXJlEhgKEG1ldGFkYXRhX29taXR0ZWQYCyABKAgSKQoGc2VhbGVkGAwgASgLMhkuYWdlbnRodWIudjEuU2VhbGVkRXZlbnRzSgQIDxAQImAKDkF0dGVtcHRGYWlsdXJlEg8KB2F0dGVtcHQYASABKA0SEAoIZXhlY3V0b3IYAiABKAkSDQoFYXRfbXMYAyABKAMSDQoFZXJyb3IYBCABKAkSDQoFc3RhY2sYBSABKAkilgIKClRyZWVMZWRnZXISGgoNcmVwb3J0ZWRfY29zdBgBIAEoBEgAiAEBEiQKBW5vZGVzGAIgAygLMhUuYWdlbnRodWIudjEuVHJlZU5vZGUSKQoHZWFybGllchgDIAMoCzIYLmFnZW50aHViLnYxLkVhcmxpZXJOb2RlEhwKFGZpcnN0X2FjY2VwdGVkX2F0X21zGAQgASgDEg8KB3JlcGxheXMYBSABKA0SLwoNcm91dGVkX2lucHV0cxgGIAMoCzIYLmFnZW50aHViLnYxLlJvdXRlZElucHV0EikKB2FjY291bnQYByABKAsyGC5hZ2VudGh1Yi52MS5Db3N0QWNjb3VudEIQCg5fcmVwb3J0ZWRfY29zdCJNCgtDb3N0QWNjb3VudBIPCgd2ZXJzaW9uGAEgASgNEi0KCmRlbGl2ZXJpZXMYAiADKAsyGS5hZ2VudGh1Yi52MS5EZWxpdmVyeUNvc3QimwEKDERlbGl2ZXJ5Q29zdBILCgN0YWcYASABKA0SEAoIZGVsaXZlcnkYAiABKA0SDQoFZXBvY2gYAyABKA0SFQoIcmVwb3J0ZWQYBCABKA1IAIgBARIoCgVzdGVwcxgFIAMoCzIZLmFnZW50aHViLnYxLlN0ZXBFc3RpbWF0ZRIPCgdzZXR0bGVkGAYgASgIQgsKCV9yZXBvcnRlZCIoCgxTdGVwRXN0aW1hdGUSCgoCaWQYASABKAkSDAoEY29zdBgCIAEoDSJCCgtSdW5uaW5nQ29zdBIQCghyZXBvcnRlZBgBIAEoBBIQCghyZXNlcnZlZBgCIAEoBBIPCgd2ZXJzaW9uGAMgASgNIjsKC1JvdXRlZElucHV0Eg8KB2lkX2hhc2gYASABKAYSDAoEbm9kZRgCIAEoDRINCgVldmVudBgDIAEoDSKcAQoOSm91cm5hbFN1bW1hcnkSEQoJaGFzX3N0ZXBzGAEgASgIEhwKFGF0dGVtcHRzX2F0X3Byb2dyZXNzGAIgASgNEhIKCnN0ZXBfYnl0ZXMYAyABKAQSFgoOcmVwZWF0ZWRfYnl0ZXMYBCABKAQSLQoMZWFybHlfaW5wdXRzGAUgAygLMhcuYWdlbnRodWIudjEuRWFybHlJbnB1dCI2CgpFYXJseUlucHV0EgwKBG5hbWUYASABKAkSDgoGbnVtYmVyGAIgASgNEgoKAmlkGAMgASgJIjYKDFNlYWxlZEV2ZW50cxImCgVwYXJ0cxgBIAMoCzIXLmFnZW50aHViLnYxLlNlYWxlZFBhcnQihAIKClNlYWxlZFBhcnQSFAoMZmlyc3RfbnVtYmVyGAEgASgNEhMKC2xhc3RfbnVtYmVyGAIgASgNEg0KBWJ5dGVzGAMgASgNEhEKCWxhc3Rfa2luZBgEIAEoDRInCgZldmVudHMYBSABKAsyFy5hZ2VudGh1Yi52MS5QYXlsb2FkUmVmEigKB3Jlc3VsdHMYBiABKAsyFy5hZ2VudGh1Yi52MS5QYXlsb2FkUmVmEicKBmlucHV0cxgHIAEoCzIXLmFnZW50aHViLnYxLlBheWxvYWRSZWYSLQoJaW5wdXRfaWRzGAggAygLMhouYWdlbnRodWIudjEuU2VhbGVkSW5wdXRJZCItCg1TZWFsZWRJbnB1dElkEg4KBm51bWJlchgBIAEoDRIMCgRoYXNoGAIgASgGIkcKC0VhcmxpZXJOb2RlEhEKCW5hbWVfaGFzaBgBIAEoBhIlCgdvdXRjb21lGAIgASgOMhQuYWdlbnRodWIudjEuT3V0Y29tZSKMAwoIVHJlZU5vZGUSDgoGbnVtYmVyGAEgASgNEg4KBnBhcmVudBgCIAEoDRIPCgdtYWlsYm94GAMgASgJEgoKAmlkGAQgASgJEgwKBHR5cGUYBSABKAkSEAoIZGV0YWNoZWQYBiABKAgSDQoFc2hhcmQYByABKA0SDAoEY29zdBgIIAEoBBIVCg1jb3N0X3JlcG9ydGVkGAkgASgIEiUKB291dGNvbWUYCiABKA4yFC5hZ2VudGh1Yi52MS5PdXRjb21lEhYKDmFjY2VwdGVkX2F0X21zGAsgASgDEhUKDXN0YXJ0ZWRfYXRfbXMYDCABKAMSFgoOZmluaXNoZWRfYXRfbXMYDSABKAMSDwoHcmVwbGF5cxgOIAEoDRIXCg9xdWVzdGlvbl9udW1iZXIYDyABKA0SFgoOcXVlc3Rpb25fZXZlbnQYECABKA0SFAoMa2VlcHNfcmVzdWx0GBEgASgIEikKB3J1bm5pbmcYEiABKAsyGC5hZ2VudGh1Yi52MS5SdW5uaW5nQ29zdCI3CgtUYXNrUmVjb3JkcxIoCgdyZWNvcmRzGAEgAygLMhcuYWdlbnRodWIudjEuVGFza1JlY29yZCpyCglTdGVwU3RhdGUSGgoWU1RFUF9TVEFURV9VTlNQRUNJRklFRBAAEhgKFFNURVBfU1RBVEVfU1VDQ0VFREVEEAESFQoRU1RFUF9TVEFURV9GQUlMRUQQAhIYChRTVEVQX1NUQVRFX0RJU0NBUkRFRBADYgZwcm90bzM", [file_agenthub_v1_task]);
+  fileDesc("ChhhZ2VudGh1Yi92MS9zdHJlYW0ucHJvdG8SC2FnZW50aHViLnYxIrYFCgtTdHJlYW1FdmVudBImCgZvdXRwdXQYASABKAsyFC5hZ2VudGh1Yi52MS5Db250ZW50SAASLgoHYXR0ZW1wdBgCIAEoCzIbLmFnZW50aHViLnYxLkF0dGVtcHRTdGFydGVkSAASKQoIcXVlc3Rpb24YAyABKAsyFS5hZ2VudGh1Yi52MS5RdWVzdGlvbkgAEiMKBWlucHV0GAQgASgLMhIuYWdlbnRodWIudjEuSW5wdXRIABIhCgNlbmQYBSABKAsyEi5hZ2VudGh1Yi52MS5FbmRlZEgAEiEKBHN0ZXAYBiABKAsyES5hZ2VudGh1Yi52MS5TdGVwSAASKgoJc3RlcF9wYXJ0GAcgASgLMhUuYWdlbnRodWIudjEuU3RlcFBhcnRIABIhCgR3YWl0GAggASgLMhEuYWdlbnRodWIudjEuV2FpdEgAEikKC2Vhcmx5X2lucHV0GAkgASgLMhIuYWdlbnRodWIudjEuSW5wdXRIABI4ChBzdWJ0YXNrX3F1ZXN0aW9uGAogASgLMhwuYWdlbnRodWIudjEuU3VidGFza1F1ZXN0aW9uSAASRQoXc3VidGFza19xdWVzdGlvbl9jbG9zZWQYCyABKAsyIi5hZ2VudGh1Yi52MS5TdWJ0YXNrUXVlc3Rpb25DbG9zZWRIABIqCgloYW5kX292ZXIYDCABKAsyFS5hZ2VudGh1Yi52MS5IYW5kT3ZlckgAEi4KC3dhaXRfb3BlbmVkGA0gASgLMhcuYWdlbnRodWIudjEuV2FpdE9wZW5lZEgAEiwKCndhaXRfZW5kZWQYDiABKAsyFi5hZ2VudGh1Yi52MS5XYWl0RW5kZWRIABIrCglzdXNwZW5kZWQYDyABKAsyFi5hZ2VudGh1Yi52MS5TdXNwZW5kZWRIAEIHCgVldmVudCJCCg5BdHRlbXB0U3RhcnRlZBIPCgdhdHRlbXB0GAEgASgNEhAKCGV4ZWN1dG9yGAIgASgJEg0KBWF0X21zGAMgASgDIrIBCghRdWVzdGlvbhIlCgdjb250ZW50GAEgASgLMhQuYWdlbnRodWIudjEuQ29udGVudBINCgVhdF9tcxgCIAEoAxIMCgRzdGVwGAMgASgJEg4KBnNjaGVtYRgEIAEoCRISCgppbnB1dF9uYW1lGAUgASgJEhUKDXRpbWVvdXRfYXRfbXMYBiABKAMSFQoNb3BlbmVkX251bWJlchgHIAEoDRIQCghyZXBlYXRlZBgIIAEoCCLiAgoEU3RlcBIKCgJpZBgBIAEoCRIMCgRuYW1lGAIgASgJEgsKA2tleRgDIAEoCRIlCgVzdGF0ZRgEIAEoDjIWLmFnZW50aHViLnYxLlN0ZXBTdGF0ZRIlCgVlcnJvchgFIAEoCzIWLmFnZW50aHViLnYxLlN0ZXBFcnJvchITCgtjaHVua19jb3VudBgGIAEoDRIRCgRjb3N0GAcgASgNSACIAQESEwoLZHVyYXRpb25fbXMYCCABKA0SDQoFYXRfbXMYCSABKAMSFAoMcmVzdWx0X2J5dGVzGAogASgNEhIKCmNvbmN1cnJlbnQYCyABKAgSGwoOcmV0cnlfYWZ0ZXJfbXMYDCABKA1IAYgBARIVCg1zbGVlcHNfYmVmb3JlGA0gASgNEg8KB3N1YnRhc2sYDiABKAgSDgoGcmVzdWx0GA8gASgMQgcKBV9jb3N0QhEKD19yZXRyeV9hZnRlcl9tcyJcCglTdGVwRXJyb3ISDAoEdHlwZRgBIAEoCRIPCgdtZXNzYWdlGAIgASgJEhEKCXBlcm1hbmVudBgDIAEoCBIOCgZmaWVsZHMYBCABKAkSDQoFZmluYWwYBSABKAgiggEKCEhhbmRPdmVyEgoKAmlkGAEgASgJEhAKCHBvc2l0aW9uGAIgASgNEg0KBWNhbGxzGAMgASgNEh8KEmNhbmNlbGxlZF9hZnRlcl9tcxgEIAEoDUgAiAEBEhEKCXRpbWVkX291dBgFIAEoCEIVChNfY2FuY2VsbGVkX2FmdGVyX21zIu0BCgpXYWl0T3BlbmVkEgoKAmlkGAEgASgJEiMKBGtpbmQYAiABKA4yFS5hZ2VudGh1Yi52MS5XYWl0S2luZBImCghxdWVzdGlvbhgDIAEoCzIULmFnZW50aHViLnYxLkNvbnRlbnQSDgoGc2NoZW1hGAQgASgJEhIKCmlucHV0X25hbWUYBSABKAkSGAoLZHVyYXRpb25fbXMYBiABKARIAIgBARINCgVhdF9tcxgHIAEoAxISCgpjb25jdXJyZW50GAggASgIEhUKDXNsZWVwc19iZWZvcmUYCSABKA1CDgoMX2R1cmF0aW9uX21zImAKCVdhaXRFbmRlZBIKCgJpZBgBIAEoCRIhCgNlbmQYAiABKA4yFC5hZ2VudGh1Yi52MS5XYWl0RW5kEhUKDWlucHV0X251bWJlcnMYAyADKA0SDQoFYXRfbXMYBCABKAMiSQoJU3VzcGVuZGVkEioKBnNjb3BlcxgBIAMoCzIaLmFnZW50aHViLnYxLlNjb3BlUG9zaXRpb24SEAoIcXVpZXRfbXMYAiABKA0iMAoNU2NvcGVQb3NpdGlvbhINCgVzY29wZRgBIAEoCRIQCghwb3NpdGlvbhgCIAEoDSIuCg1SZXBsYXlXYXJuaW5nEgwKBGtpbmQYASABKAkSDwoHbWVzc2FnZRgCIAEoCSJgCgpSZXBsYXlQbGFuEg8KB2Rpc2NhcmQYASADKAkSFAoMY29uZmlybWF0aW9uGAIgASgJEisKB3dhcm5pbmcYAyABKAsyGi5hZ2VudGh1Yi52MS5SZXBsYXlXYXJuaW5nIjgKCFN0ZXBQYXJ0EgwKBHN0ZXAYASABKAkSDgoGb2Zmc2V0GAIgASgNEg4KBnJlc3VsdBgPIAEoDCJuCgRXYWl0EgwKBHN0ZXAYASABKAkSDQoFYXRfbXMYAiABKAMSEAoIdW50aWxfbXMYAyABKAMSFAoMaW5wdXRfbnVtYmVyGAQgASgNEhIKCmlucHV0X25hbWUYBSABKAkSDQoFd29rZW4YBiABKAgidQoPU3VidGFza1F1ZXN0aW9uEg8KB21haWxib3gYASABKAkSDwoHdGFza19pZBgCIAEoCRInCghxdWVzdGlvbhgDIAEoCzIVLmFnZW50aHViLnYxLlF1ZXN0aW9uEhcKD3F1ZXN0aW9uX251bWJlchgEIAEoDSI2ChVTdWJ0YXNrUXVlc3Rpb25DbG9zZWQSDgoGbnVtYmVyGAEgASgNEg0KBWF0X21zGAIgASgDIkAKBUVuZGVkEiMKBnJlc3VsdBgBIAEoCzITLmFnZW50aHViLnYxLlJlc3VsdBISCgppbmNvbXBsZXRlGAIgASgIIsUDCgpUYXNrUmVjb3JkEigKBmV2ZW50cxgBIAMoCzIYLmFnZW50aHViLnYxLlN0cmVhbUV2ZW50Eh8KBHRhc2sYAiABKAsyES5hZ2VudGh1Yi52MS5UYXNrEiMKBnJlc3VsdBgDIAEoCzITLmFnZW50aHViLnYxLlJlc3VsdBIWCg5hY2NlcHRlZF9hdF9tcxgEIAEoAxIVCg1zdGFydGVkX2F0X21zGAUgASgDEhUKDXBheWxvYWRfYnl0ZXMYBiABKA0SFAoMcmVzdWx0X2J5dGVzGAcgASgNEhMKC2V2ZW50X2NvdW50GAggASgNEicKBmxlZGdlchgJIAEoCzIXLmFnZW50aHViLnYxLlRyZWVMZWRnZXISLQoIZmFpbHVyZXMYCiADKAsyGy5hZ2VudGh1Yi52MS5BdHRlbXB0RmFpbHVyZRIYChBtZXRhZGF0YV9vbWl0dGVkGAsgASgIEikKBnNlYWxlZBgMIAEoCzIZLmFnZW50aHViLnYxLlNlYWxlZEV2ZW50cxIzCg9yZXBsYXlfd2FybmluZ3MYDSADKAsyGi5hZ2VudGh1Yi52MS5SZXBsYXlXYXJuaW5nSgQIDxAQImAKDkF0dGVtcHRGYWlsdXJlEg8KB2F0dGVtcHQYASABKA0SEAoIZXhlY3V0b3IYAiABKAkSDQoFYXRfbXMYAyABKAMSDQoFZXJyb3IYBCABKAkSDQoFc3RhY2sYBSABKAkilgIKClRyZWVMZWRnZXISGgoNcmVwb3J0ZWRfY29zdBgBIAEoBEgAiAEBEiQKBW5vZGVzGAIgAygLMhUuYWdlbnRodWIudjEuVHJlZU5vZGUSKQoHZWFybGllchgDIAMoCzIYLmFnZW50aHViLnYxLkVhcmxpZXJOb2RlEhwKFGZpcnN0X2FjY2VwdGVkX2F0X21zGAQgASgDEg8KB3JlcGxheXMYBSABKA0SLwoNcm91dGVkX2lucHV0cxgGIAMoCzIYLmFnZW50aHViLnYxLlJvdXRlZElucHV0EikKB2FjY291bnQYByABKAsyGC5hZ2VudGh1Yi52MS5Db3N0QWNjb3VudEIQCg5fcmVwb3J0ZWRfY29zdCJNCgtDb3N0QWNjb3VudBIPCgd2ZXJzaW9uGAEgASgNEi0KCmRlbGl2ZXJpZXMYAiADKAsyGS5hZ2VudGh1Yi52MS5EZWxpdmVyeUNvc3QimwEKDERlbGl2ZXJ5Q29zdBILCgN0YWcYASABKA0SEAoIZGVsaXZlcnkYAiABKA0SDQoFZXBvY2gYAyABKA0SFQoIcmVwb3J0ZWQYBCABKA1IAIgBARIoCgVzdGVwcxgFIAMoCzIZLmFnZW50aHViLnYxLlN0ZXBFc3RpbWF0ZRIPCgdzZXR0bGVkGAYgASgIQgsKCV9yZXBvcnRlZCIoCgxTdGVwRXN0aW1hdGUSCgoCaWQYASABKAkSDAoEY29zdBgCIAEoDSJCCgtSdW5uaW5nQ29zdBIQCghyZXBvcnRlZBgBIAEoBBIQCghyZXNlcnZlZBgCIAEoBBIPCgd2ZXJzaW9uGAMgASgNIjsKC1JvdXRlZElucHV0Eg8KB2lkX2hhc2gYASABKAYSDAoEbm9kZRgCIAEoDRINCgVldmVudBgDIAEoDSLjAgoOSm91cm5hbFN1bW1hcnkSEQoJaGFzX3N0ZXBzGAEgASgIEhwKFGF0dGVtcHRzX2F0X3Byb2dyZXNzGAIgASgNEhIKCnN0ZXBfYnl0ZXMYAyABKAQSFgoOcmVwZWF0ZWRfYnl0ZXMYBCABKAQSLQoMZWFybHlfaW5wdXRzGAUgAygLMhcuYWdlbnRodWIudjEuRWFybHlJbnB1dBIqCgZoZWFkZXIYBiABKAsyGi5hZ2VudGh1Yi52MS5Kb3VybmFsSGVhZGVyEicKBXdhaXRzGAcgAygLMhguYWdlbnRodWIudjEuV2FpdFN1bW1hcnkSFAoMa2VlcHNfb3V0cHV0GAggASgIEiwKCHdhcm5pbmdzGAkgAygLMhouYWdlbnRodWIudjEuUmVwbGF5V2FybmluZxIsCgtyZXBsYXlfcGxhbhgKIAEoCzIXLmFnZW50aHViLnYxLlJlcGxheVBsYW4igAIKC1dhaXRTdW1tYXJ5EgoKAmlkGAEgASgJEiMKBGtpbmQYAiABKA4yFS5hZ2VudGh1Yi52MS5XYWl0S2luZBISCgppbnB1dF9uYW1lGAMgASgJEg4KBm51bWJlchgEIAEoDRIQCgh1bnRpbF9tcxgFIAEoAxIYChBxdWVzdGlvbl9udW1iZXJzGAYgAygNEhAKCGlzX3Nob3duGAcgASgIEhIKCmVuZF9udW1iZXIYCCABKA0SIQoDZW5kGAkgASgOMhQuYWdlbnRodWIudjEuV2FpdEVuZBInCgZpbnB1dHMYCiADKAsyFy5hZ2VudGh1Yi52MS5FYXJseUlucHV0IjYKCkVhcmx5SW5wdXQSDAoEbmFtZRgBIAEoCRIOCgZudW1iZXIYAiABKA0SCgoCaWQYAyABKAkiNgoMU2VhbGVkRXZlbnRzEiYKBXBhcnRzGAEgAygLMhcuYWdlbnRodWIudjEuU2VhbGVkUGFydCKEAgoKU2VhbGVkUGFydBIUCgxmaXJzdF9udW1iZXIYASABKA0SEwoLbGFzdF9udW1iZXIYAiABKA0SDQoFYnl0ZXMYAyABKA0SEQoJbGFzdF9raW5kGAQgASgNEicKBmV2ZW50cxgFIAEoCzIXLmFnZW50aHViLnYxLlBheWxvYWRSZWYSKAoHcmVzdWx0cxgGIAEoCzIXLmFnZW50aHViLnYxLlBheWxvYWRSZWYSJwoGaW5wdXRzGAcgASgLMhcuYWdlbnRodWIudjEuUGF5bG9hZFJlZhItCglpbnB1dF9pZHMYCCADKAsyGi5hZ2VudGh1Yi52MS5TZWFsZWRJbnB1dElkIi0KDVNlYWxlZElucHV0SWQSDgoGbnVtYmVyGAEgASgNEgwKBGhhc2gYAiABKAYiRwoLRWFybGllck5vZGUSEQoJbmFtZV9oYXNoGAEgASgGEiUKB291dGNvbWUYAiABKA4yFC5hZ2VudGh1Yi52MS5PdXRjb21lIowDCghUcmVlTm9kZRIOCgZudW1iZXIYASABKA0SDgoGcGFyZW50GAIgASgNEg8KB21haWxib3gYAyABKAkSCgoCaWQYBCABKAkSDAoEdHlwZRgFIAEoCRIQCghkZXRhY2hlZBgGIAEoCBINCgVzaGFyZBgHIAEoDRIMCgRjb3N0GAggASgEEhUKDWNvc3RfcmVwb3J0ZWQYCSABKAgSJQoHb3V0Y29tZRgKIAEoDjIULmFnZW50aHViLnYxLk91dGNvbWUSFgoOYWNjZXB0ZWRfYXRfbXMYCyABKAMSFQoNc3RhcnRlZF9hdF9tcxgMIAEoAxIWCg5maW5pc2hlZF9hdF9tcxgNIAEoAxIPCgdyZXBsYXlzGA4gASgNEhcKD3F1ZXN0aW9uX251bWJlchgPIAEoDRIWCg5xdWVzdGlvbl9ldmVudBgQIAEoDRIUCgxrZWVwc19yZXN1bHQYESABKAgSKQoHcnVubmluZxgSIAEoCzIYLmFnZW50aHViLnYxLlJ1bm5pbmdDb3N0IjcKC1Rhc2tSZWNvcmRzEigKB3JlY29yZHMYASADKAsyFy5hZ2VudGh1Yi52MS5UYXNrUmVjb3JkKnIKCVN0ZXBTdGF0ZRIaChZTVEVQX1NUQVRFX1VOU1BFQ0lGSUVEEAASGAoUU1RFUF9TVEFURV9TVUNDRUVERUQQARIVChFTVEVQX1NUQVRFX0ZBSUxFRBACEhgKFFNURVBfU1RBVEVfRElTQ0FSREVEEAMqjQEKCFdhaXRLaW5kEhkKFVdBSVRfS0lORF9VTlNQRUNJRklFRBAAEhEKDVdBSVRfS0lORF9BU0sQARIVChFXQUlUX0tJTkRfUkVDRUlWRRACEhMKD1dBSVRfS0lORF9TTEVFUBADEhIKDldBSVRfS0lORF9UQUtFEAQSEwoPV0FJVF9LSU5EX1JFVFJZEAUqeQoHV2FpdEVuZBIYChRXQUlUX0VORF9VTlNQRUNJRklFRBAAEhIKDldBSVRfRU5EX0lOUFVUEAESFAoQV0FJVF9FTkRfRUxBUFNFRBACEhIKDldBSVRfRU5EX1dPS0VOEAMSFgoSV0FJVF9FTkRfV0lUSERSQVdOEARiBnByb3RvMw", [file_agenthub_v1_task]);
 
 /**
  * One event of a task. The events of a task are numbered from 1, without gaps, and have the same numbers for every
  * reader on every broker. Clients ignore kinds of events that they don't know. The kinds after `end` need
- * `Welcome.level` 4.
+ * `Welcome.level` 4, and those from `hand_over` on need level 5.
  *
  * @generated from message agenthub.v1.StreamEvent
  */
@@ -99,6 +99,30 @@ export type StreamEvent = Message<"agenthub.v1.StreamEvent"> & {
      */
     value: SubtaskQuestionClosed;
     case: "subtaskQuestionClosed";
+  } | {
+    /**
+     * @generated from field: agenthub.v1.HandOver hand_over = 12;
+     */
+    value: HandOver;
+    case: "handOver";
+  } | {
+    /**
+     * @generated from field: agenthub.v1.WaitOpened wait_opened = 13;
+     */
+    value: WaitOpened;
+    case: "waitOpened";
+  } | {
+    /**
+     * @generated from field: agenthub.v1.WaitEnded wait_ended = 14;
+     */
+    value: WaitEnded;
+    case: "waitEnded";
+  } | {
+    /**
+     * @generated from field: agenthub.v1.Suspended suspended = 15;
+     */
+    value: Suspended;
+    case: "suspended";
   } | { case: undefined; value?: undefined };
 };
 
@@ -186,6 +210,20 @@ export type Question = Message<"agenthub.v1.Question"> & {
    * @generated from field: int64 timeout_at_ms = 6;
    */
   timeoutAtMs: bigint;
+
+  /**
+   * In replay version 2: the event number of the `WaitOpened`. An input may name either number.
+   *
+   * @generated from field: uint32 opened_number = 7;
+   */
+  openedNumber: number;
+
+  /**
+   * An earlier event has shown this question. The handler has run since then, and the question is still open.
+   *
+   * @generated from field: bool repeated = 8;
+   */
+  repeated: boolean;
 };
 
 /**
@@ -267,6 +305,34 @@ export type Step = Message<"agenthub.v1.Step"> & {
   resultBytes: number;
 
   /**
+   * The next four are for replay version 2. The call has overlapped another call of its scope, so it needs a `HandOver`.
+   *
+   * @generated from field: bool concurrent = 11;
+   */
+  concurrent: boolean;
+
+  /**
+   * Set if the step has failed, and is tried again after so many milliseconds. The handler does not get the error.
+   *
+   * @generated from field: optional uint32 retry_after_ms = 12;
+   */
+  retryAfterMs?: number | undefined;
+
+  /**
+   * How many sleeps without a key its scope had called before it.
+   *
+   * @generated from field: uint32 sleeps_before = 13;
+   */
+  sleepsBefore: number;
+
+  /**
+   * The call is no step, but the request of a sub-task that has failed or timed out. Lists of steps omit it.
+   *
+   * @generated from field: bool subtask = 14;
+   */
+  subtask: boolean;
+
+  /**
    * The result, or its end if `StepPart`s have the rest. At most `Limits.chunk_bytes`. `ReadEvents` omits it.
    *
    * @generated from field: bytes result = 15;
@@ -305,6 +371,20 @@ export type StepError = Message<"agenthub.v1.StepError"> & {
    * @generated from field: bool permanent = 3;
    */
   permanent: boolean;
+
+  /**
+   * The fields of the error as a JSON object of at most 8 KiB, or empty.
+   *
+   * @generated from field: string fields = 4;
+   */
+  fields: string;
+
+  /**
+   * The step has a retry policy, and no try follows. Only a replay of the dead letter discards the error.
+   *
+   * @generated from field: bool final = 5;
+   */
+  final: boolean;
 };
 
 /**
@@ -313,6 +393,283 @@ export type StepError = Message<"agenthub.v1.StepError"> & {
  */
 export const StepErrorSchema: GenMessage<StepError> = /*@__PURE__*/
   messageDesc(file_agenthub_v1_stream, 4);
+
+/**
+ * The SDK has given the handler the outcome of a call that overlapped another call of its scope, or that was cancelled.
+ * Later runs keep the order of these events.
+ *
+ * @generated from message agenthub.v1.HandOver
+ */
+export type HandOver = Message<"agenthub.v1.HandOver"> & {
+  /**
+   * The id of the call. It begins with the id of its scope, like `Step.id`.
+   *
+   * @generated from field: string id = 1;
+   */
+  id: string;
+
+  /**
+   * How many outcomes the scope had got before, with or without such an event.
+   *
+   * @generated from field: uint32 position = 2;
+   */
+  position: number;
+
+  /**
+   * How many calls the scope had made.
+   *
+   * @generated from field: uint32 calls = 3;
+   */
+  calls: number;
+
+  /**
+   * Set if the handler has cancelled the call: how many milliseconds the call had been pending.
+   *
+   * @generated from field: optional uint32 cancelled_after_ms = 4;
+   */
+  cancelledAfterMs?: number | undefined;
+
+  /**
+   * The cause of the cancellation was a timeout.
+   *
+   * @generated from field: bool timed_out = 5;
+   */
+  timedOut: boolean;
+};
+
+/**
+ * Describes the message agenthub.v1.HandOver.
+ * Use `create(HandOverSchema)` to create a new message.
+ */
+export const HandOverSchema: GenMessage<HandOver> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_stream, 5);
+
+/**
+ * The handler has begun a wait, and may still be running. The event replaces an earlier wait with its id.
+ *
+ * @generated from message agenthub.v1.WaitOpened
+ */
+export type WaitOpened = Message<"agenthub.v1.WaitOpened"> & {
+  /**
+   * Like `Step.id`.
+   *
+   * @generated from field: string id = 1;
+   */
+  id: string;
+
+  /**
+   * @generated from field: agenthub.v1.WaitKind kind = 2;
+   */
+  kind: WaitKind;
+
+  /**
+   * Required for `ASK` and `RECEIVE`.
+   *
+   * @generated from field: agenthub.v1.Content question = 3;
+   */
+  question?: Content | undefined;
+
+  /**
+   * A JSON Schema for the answer, of at most 32 KiB. Optional.
+   *
+   * @generated from field: string schema = 4;
+   */
+  schema: string;
+
+  /**
+   * Required for `RECEIVE` and `TAKE`. At most 256 bytes.
+   *
+   * @generated from field: string input_name = 5;
+   */
+  inputName: string;
+
+  /**
+   * Milliseconds until the wait ends by itself, at most ten years. Required for `SLEEP` and `RETRY`.
+   *
+   * @generated from field: optional uint64 duration_ms = 6;
+   */
+  durationMs?: bigint | undefined;
+
+  /**
+   * Unix milliseconds. Set by the broker.
+   *
+   * @generated from field: int64 at_ms = 7;
+   */
+  atMs: bigint;
+
+  /**
+   * As in `Step`.
+   *
+   * @generated from field: bool concurrent = 8;
+   */
+  concurrent: boolean;
+
+  /**
+   * @generated from field: uint32 sleeps_before = 9;
+   */
+  sleepsBefore: number;
+};
+
+/**
+ * Describes the message agenthub.v1.WaitOpened.
+ * Use `create(WaitOpenedSchema)` to create a new message.
+ */
+export const WaitOpenedSchema: GenMessage<WaitOpened> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_stream, 6);
+
+/**
+ * @generated from message agenthub.v1.WaitEnded
+ */
+export type WaitEnded = Message<"agenthub.v1.WaitEnded"> & {
+  /**
+   * @generated from field: string id = 1;
+   */
+  id: string;
+
+  /**
+   * @generated from field: agenthub.v1.WaitEnd end = 2;
+   */
+  end: WaitEnd;
+
+  /**
+   * The numbers of its `input` or `early_input` events: one, or any number for `WAIT_KIND_TAKE`.
+   *
+   * @generated from field: repeated uint32 input_numbers = 3;
+   */
+  inputNumbers: number[];
+
+  /**
+   * Unix milliseconds.
+   *
+   * @generated from field: int64 at_ms = 4;
+   */
+  atMs: bigint;
+};
+
+/**
+ * Describes the message agenthub.v1.WaitEnded.
+ * Use `create(WaitEndedSchema)` to create a new message.
+ */
+export const WaitEndedSchema: GenMessage<WaitEnded> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_stream, 7);
+
+/**
+ * A run of the handler has ended, because it was only waiting. A `Question` or a `Wait` may follow.
+ *
+ * @generated from message agenthub.v1.Suspended
+ */
+export type Suspended = Message<"agenthub.v1.Suspended"> & {
+  /**
+   * The handler, and each step that was cut off. Readers have their output up to these positions.
+   *
+   * @generated from field: repeated agenthub.v1.ScopePosition scopes = 1;
+   */
+  scopes: ScopePosition[];
+
+  /**
+   * Set if the handler was still working. The task is delivered again at once, and later runs stay for so many
+   * milliseconds without a call before they suspend it.
+   *
+   * @generated from field: uint32 quiet_ms = 2;
+   */
+  quietMs: number;
+};
+
+/**
+ * Describes the message agenthub.v1.Suspended.
+ * Use `create(SuspendedSchema)` to create a new message.
+ */
+export const SuspendedSchema: GenMessage<Suspended> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_stream, 8);
+
+/**
+ * @generated from message agenthub.v1.ScopePosition
+ */
+export type ScopePosition = Message<"agenthub.v1.ScopePosition"> & {
+  /**
+   * The id of the step; empty for the handler.
+   *
+   * @generated from field: string scope = 1;
+   */
+  scope: string;
+
+  /**
+   * How many outcomes it has got.
+   *
+   * @generated from field: uint32 position = 2;
+   */
+  position: number;
+};
+
+/**
+ * Describes the message agenthub.v1.ScopePosition.
+ * Use `create(ScopePositionSchema)` to create a new message.
+ */
+export const ScopePositionSchema: GenMessage<ScopePosition> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_stream, 9);
+
+/**
+ * A run of the handler may differ from an earlier one.
+ *
+ * @generated from message agenthub.v1.ReplayWarning
+ */
+export type ReplayWarning = Message<"agenthub.v1.ReplayWarning"> & {
+  /**
+   * `changed`, `keys`, `discarded`, `unrecorded`, `receive` or `late`. At most 32 bytes.
+   *
+   * @generated from field: string kind = 1;
+   */
+  kind: string;
+
+  /**
+   * What has happened, and what to change. Truncated to 512 bytes.
+   *
+   * @generated from field: string message = 2;
+   */
+  message: string;
+};
+
+/**
+ * Describes the message agenthub.v1.ReplayWarning.
+ * Use `create(ReplayWarningSchema)` to create a new message.
+ */
+export const ReplayWarningSchema: GenMessage<ReplayWarning> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_stream, 10);
+
+/**
+ * What a replay does, if the attempt that is ending makes the task a dead letter.
+ *
+ * @generated from message agenthub.v1.ReplayPlan
+ */
+export type ReplayPlan = Message<"agenthub.v1.ReplayPlan"> & {
+  /**
+   * The ids of the failed steps that run again. At most 1,000.
+   *
+   * @generated from field: repeated string discard = 1;
+   */
+  discard: string[];
+
+  /**
+   * If it is not empty: why the replay needs a confirmation. Truncated to 512 bytes.
+   *
+   * @generated from field: string confirmation = 2;
+   */
+  confirmation: string;
+
+  /**
+   * The replay adds this warning to the task.
+   *
+   * @generated from field: agenthub.v1.ReplayWarning warning = 3;
+   */
+  warning?: ReplayWarning | undefined;
+};
+
+/**
+ * Describes the message agenthub.v1.ReplayPlan.
+ * Use `create(ReplayPlanSchema)` to create a new message.
+ */
+export const ReplayPlanSchema: GenMessage<ReplayPlan> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_stream, 11);
 
 /**
  * A part of a step's result that exceeds `Limits.chunk_bytes`. The parts precede the `Step`, in order.
@@ -345,7 +702,7 @@ export type StepPart = Message<"agenthub.v1.StepPart"> & {
  * Use `create(StepPartSchema)` to create a new message.
  */
 export const StepPartSchema: GenMessage<StepPart> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 5);
+  messageDesc(file_agenthub_v1_stream, 12);
 
 /**
  * The handler has given up its worker without a question: it sleeps, or takes an early input. A later event with the same
@@ -398,7 +755,7 @@ export type Wait = Message<"agenthub.v1.Wait"> & {
  * Use `create(WaitSchema)` to create a new message.
  */
 export const WaitSchema: GenMessage<Wait> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 6);
+  messageDesc(file_agenthub_v1_stream, 13);
 
 /**
  * A descendant of this root is suspended. This task is not. To answer, send the root an input with the number of this event.
@@ -436,7 +793,7 @@ export type SubtaskQuestion = Message<"agenthub.v1.SubtaskQuestion"> & {
  * Use `create(SubtaskQuestionSchema)` to create a new message.
  */
 export const SubtaskQuestionSchema: GenMessage<SubtaskQuestion> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 7);
+  messageDesc(file_agenthub_v1_stream, 14);
 
 /**
  * The question of a descendant was answered or has timed out, or the descendant has ended. The end of the root closes all
@@ -465,7 +822,7 @@ export type SubtaskQuestionClosed = Message<"agenthub.v1.SubtaskQuestionClosed">
  * Use `create(SubtaskQuestionClosedSchema)` to create a new message.
  */
 export const SubtaskQuestionClosedSchema: GenMessage<SubtaskQuestionClosed> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 8);
+  messageDesc(file_agenthub_v1_stream, 15);
 
 /**
  * @generated from message agenthub.v1.Ended
@@ -489,7 +846,7 @@ export type Ended = Message<"agenthub.v1.Ended"> & {
  * Use `create(EndedSchema)` to create a new message.
  */
 export const EndedSchema: GenMessage<Ended> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 9);
+  messageDesc(file_agenthub_v1_stream, 16);
 
 /**
  * An ended task, as the history stores it.
@@ -579,6 +936,11 @@ export type TaskRecord = Message<"agenthub.v1.TaskRecord"> & {
    * @generated from field: agenthub.v1.SealedEvents sealed = 12;
    */
   sealed?: SealedEvents | undefined;
+
+  /**
+   * @generated from field: repeated agenthub.v1.ReplayWarning replay_warnings = 13;
+   */
+  replayWarnings: ReplayWarning[];
 };
 
 /**
@@ -586,7 +948,7 @@ export type TaskRecord = Message<"agenthub.v1.TaskRecord"> & {
  * Use `create(TaskRecordSchema)` to create a new message.
  */
 export const TaskRecordSchema: GenMessage<TaskRecord> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 10);
+  messageDesc(file_agenthub_v1_stream, 17);
 
 /**
  * An attempt that has failed, has exceeded its time limit, or has lost its worker.
@@ -635,7 +997,7 @@ export type AttemptFailure = Message<"agenthub.v1.AttemptFailure"> & {
  * Use `create(AttemptFailureSchema)` to create a new message.
  */
 export const AttemptFailureSchema: GenMessage<AttemptFailure> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 11);
+  messageDesc(file_agenthub_v1_stream, 18);
 
 /**
  * The reported cost of a task and, if it is the root of a tree, its descendants. `GetTaskTree` presents it.
@@ -698,7 +1060,7 @@ export type TreeLedger = Message<"agenthub.v1.TreeLedger"> & {
  * Use `create(TreeLedgerSchema)` to create a new message.
  */
 export const TreeLedgerSchema: GenMessage<TreeLedger> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 12);
+  messageDesc(file_agenthub_v1_stream, 19);
 
 /**
  * What the last deliveries of a task have reported and reserved while they ran.
@@ -726,7 +1088,7 @@ export type CostAccount = Message<"agenthub.v1.CostAccount"> & {
  * Use `create(CostAccountSchema)` to create a new message.
  */
 export const CostAccountSchema: GenMessage<CostAccount> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 13);
+  messageDesc(file_agenthub_v1_stream, 20);
 
 /**
  * @generated from message agenthub.v1.DeliveryCost
@@ -776,7 +1138,7 @@ export type DeliveryCost = Message<"agenthub.v1.DeliveryCost"> & {
  * Use `create(DeliveryCostSchema)` to create a new message.
  */
 export const DeliveryCostSchema: GenMessage<DeliveryCost> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 14);
+  messageDesc(file_agenthub_v1_stream, 21);
 
 /**
  * @generated from message agenthub.v1.StepEstimate
@@ -798,7 +1160,7 @@ export type StepEstimate = Message<"agenthub.v1.StepEstimate"> & {
  * Use `create(StepEstimateSchema)` to create a new message.
  */
 export const StepEstimateSchema: GenMessage<StepEstimate> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 15);
+  messageDesc(file_agenthub_v1_stream, 22);
 
 /**
  * What an unfinished descendant has reported in all its deliveries, and what its running steps have reserved.
@@ -829,7 +1191,7 @@ export type RunningCost = Message<"agenthub.v1.RunningCost"> & {
  * Use `create(RunningCostSchema)` to create a new message.
  */
 export const RunningCostSchema: GenMessage<RunningCost> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 16);
+  messageDesc(file_agenthub_v1_stream, 23);
 
 /**
  * The question that an input was sent for. If the input is sent again, it can't reach another question.
@@ -860,7 +1222,7 @@ export type RoutedInput = Message<"agenthub.v1.RoutedInput"> & {
  * Use `create(RoutedInputSchema)` to create a new message.
  */
 export const RoutedInputSchema: GenMessage<RoutedInput> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 17);
+  messageDesc(file_agenthub_v1_stream, 24);
 
 /**
  * What the broker stores about a task's events, so that it need not read them again.
@@ -900,6 +1262,37 @@ export type JournalSummary = Message<"agenthub.v1.JournalSummary"> & {
    * @generated from field: repeated agenthub.v1.EarlyInput early_inputs = 5;
    */
   earlyInputs: EarlyInput[];
+
+  /**
+   * The other fields need feature level 5.
+   *
+   * @generated from field: agenthub.v1.JournalHeader header = 6;
+   */
+  header?: JournalHeader | undefined;
+
+  /**
+   * The open waits, and the ended ones that the handler may not have got, oldest first.
+   *
+   * @generated from field: repeated agenthub.v1.WaitSummary waits = 7;
+   */
+  waits: WaitSummary[];
+
+  /**
+   * The last run has suspended the task, and no later run has written output.
+   *
+   * @generated from field: bool keeps_output = 8;
+   */
+  keepsOutput: boolean;
+
+  /**
+   * @generated from field: repeated agenthub.v1.ReplayWarning warnings = 9;
+   */
+  warnings: ReplayWarning[];
+
+  /**
+   * @generated from field: agenthub.v1.ReplayPlan replay_plan = 10;
+   */
+  replayPlan?: ReplayPlan | undefined;
 };
 
 /**
@@ -907,7 +1300,79 @@ export type JournalSummary = Message<"agenthub.v1.JournalSummary"> & {
  * Use `create(JournalSummarySchema)` to create a new message.
  */
 export const JournalSummarySchema: GenMessage<JournalSummary> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 18);
+  messageDesc(file_agenthub_v1_stream, 25);
+
+/**
+ * @generated from message agenthub.v1.WaitSummary
+ */
+export type WaitSummary = Message<"agenthub.v1.WaitSummary"> & {
+  /**
+   * @generated from field: string id = 1;
+   */
+  id: string;
+
+  /**
+   * @generated from field: agenthub.v1.WaitKind kind = 2;
+   */
+  kind: WaitKind;
+
+  /**
+   * @generated from field: string input_name = 3;
+   */
+  inputName: string;
+
+  /**
+   * The event number of its `WaitOpened`.
+   *
+   * @generated from field: uint32 number = 4;
+   */
+  number: number;
+
+  /**
+   * Unix milliseconds at which it ends by itself; 0 means never.
+   *
+   * @generated from field: int64 until_ms = 5;
+   */
+  untilMs: bigint;
+
+  /**
+   * The numbers of its first `Question` event and of the latest ones.
+   *
+   * @generated from field: repeated uint32 question_numbers = 6;
+   */
+  questionNumbers: number[];
+
+  /**
+   * The last `Question` event of the task is one of these.
+   *
+   * @generated from field: bool is_shown = 7;
+   */
+  isShown: boolean;
+
+  /**
+   * These three are set once it has ended. The number is that of its `WaitEnded`.
+   *
+   * @generated from field: uint32 end_number = 8;
+   */
+  endNumber: number;
+
+  /**
+   * @generated from field: agenthub.v1.WaitEnd end = 9;
+   */
+  end: WaitEnd;
+
+  /**
+   * @generated from field: repeated agenthub.v1.EarlyInput inputs = 10;
+   */
+  inputs: EarlyInput[];
+};
+
+/**
+ * Describes the message agenthub.v1.WaitSummary.
+ * Use `create(WaitSummarySchema)` to create a new message.
+ */
+export const WaitSummarySchema: GenMessage<WaitSummary> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_stream, 26);
 
 /**
  * @generated from message agenthub.v1.EarlyInput
@@ -936,7 +1401,7 @@ export type EarlyInput = Message<"agenthub.v1.EarlyInput"> & {
  * Use `create(EarlyInputSchema)` to create a new message.
  */
 export const EarlyInputSchema: GenMessage<EarlyInput> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 19);
+  messageDesc(file_agenthub_v1_stream, 27);
 
 /**
  * The first events of a task, which are stored in blobs so that the rest fits into a log record.
@@ -955,7 +1420,7 @@ export type SealedEvents = Message<"agenthub.v1.SealedEvents"> & {
  * Use `create(SealedEventsSchema)` to create a new message.
  */
 export const SealedEventsSchema: GenMessage<SealedEvents> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 20);
+  messageDesc(file_agenthub_v1_stream, 28);
 
 /**
  * Consecutive events. Each blob holds a list of events, encoded like `TaskRecord.events`. `ExportPayload` reads it.
@@ -1021,7 +1486,7 @@ export type SealedPart = Message<"agenthub.v1.SealedPart"> & {
  * Use `create(SealedPartSchema)` to create a new message.
  */
 export const SealedPartSchema: GenMessage<SealedPart> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 21);
+  messageDesc(file_agenthub_v1_stream, 29);
 
 /**
  * @generated from message agenthub.v1.SealedInputId
@@ -1047,7 +1512,7 @@ export type SealedInputId = Message<"agenthub.v1.SealedInputId"> & {
  * Use `create(SealedInputIdSchema)` to create a new message.
  */
 export const SealedInputIdSchema: GenMessage<SealedInputId> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 22);
+  messageDesc(file_agenthub_v1_stream, 30);
 
 /**
  * A descendant in an earlier run of a replayed root.
@@ -1075,7 +1540,7 @@ export type EarlierNode = Message<"agenthub.v1.EarlierNode"> & {
  * Use `create(EarlierNodeSchema)` to create a new message.
  */
 export const EarlierNodeSchema: GenMessage<EarlierNode> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 23);
+  messageDesc(file_agenthub_v1_stream, 31);
 
 /**
  * A descendant of the root of a tree.
@@ -1203,7 +1668,7 @@ export type TreeNode = Message<"agenthub.v1.TreeNode"> & {
  * Use `create(TreeNodeSchema)` to create a new message.
  */
 export const TreeNodeSchema: GenMessage<TreeNode> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 24);
+  messageDesc(file_agenthub_v1_stream, 32);
 
 /**
  * A batch of records for the search index.
@@ -1222,7 +1687,7 @@ export type TaskRecords = Message<"agenthub.v1.TaskRecords"> & {
  * Use `create(TaskRecordsSchema)` to create a new message.
  */
 export const TaskRecordsSchema: GenMessage<TaskRecords> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 25);
+  messageDesc(file_agenthub_v1_stream, 33);
 
 /**
  * @generated from enum agenthub.v1.StepState
@@ -1266,4 +1731,103 @@ export type StepState = (typeof StepState)[keyof typeof StepState] | UnknownEnum
  */
 export const StepStateSchema: GenEnum<StepState> = /*@__PURE__*/
   enumDesc(file_agenthub_v1_stream, 0);
+
+/**
+ * @generated from enum agenthub.v1.WaitKind
+ */
+export const WaitKind = {
+  /**
+   * @generated from enum value: WAIT_KIND_UNSPECIFIED = 0;
+   */
+  UNSPECIFIED: 0,
+
+  /**
+   * @generated from enum value: WAIT_KIND_ASK = 1;
+   */
+  ASK: 1,
+
+  /**
+   * @generated from enum value: WAIT_KIND_RECEIVE = 2;
+   */
+  RECEIVE: 2,
+
+  /**
+   * @generated from enum value: WAIT_KIND_SLEEP = 3;
+   */
+  SLEEP: 3,
+
+  /**
+   * Takes all inputs with the name that have arrived, and ends at once.
+   *
+   * @generated from enum value: WAIT_KIND_TAKE = 4;
+   */
+  TAKE: 4,
+
+  /**
+   * The delay before the next try of a step.
+   *
+   * @generated from enum value: WAIT_KIND_RETRY = 5;
+   */
+  RETRY: 5,
+} as const;
+
+/**
+ * @generated from enum agenthub.v1.WaitKind
+ */
+export type WaitKind = (typeof WaitKind)[keyof typeof WaitKind] | UnknownEnum;
+
+/**
+ * Describes the enum agenthub.v1.WaitKind.
+ */
+export const WaitKindSchema: GenEnum<WaitKind> = /*@__PURE__*/
+  enumDesc(file_agenthub_v1_stream, 1);
+
+/**
+ * @generated from enum agenthub.v1.WaitEnd
+ */
+export const WaitEnd = {
+  /**
+   * @generated from enum value: WAIT_END_UNSPECIFIED = 0;
+   */
+  UNSPECIFIED: 0,
+
+  /**
+   * The wait has got its inputs.
+   *
+   * @generated from enum value: WAIT_END_INPUT = 1;
+   */
+  INPUT: 1,
+
+  /**
+   * Its duration has passed.
+   *
+   * @generated from enum value: WAIT_END_ELAPSED = 2;
+   */
+  ELAPSED: 2,
+
+  /**
+   * `WakeTask` has ended it.
+   *
+   * @generated from enum value: WAIT_END_WOKEN = 3;
+   */
+  WOKEN: 3,
+
+  /**
+   * It has no outcome. This may follow another end of the wait, whose inputs later waits then get.
+   *
+   * @generated from enum value: WAIT_END_WITHDRAWN = 4;
+   */
+  WITHDRAWN: 4,
+} as const;
+
+/**
+ * @generated from enum agenthub.v1.WaitEnd
+ */
+export type WaitEnd = (typeof WaitEnd)[keyof typeof WaitEnd] | UnknownEnum;
+
+/**
+ * Describes the enum agenthub.v1.WaitEnd.
+ */
+export const WaitEndSchema: GenEnum<WaitEnd> = /*@__PURE__*/
+  enumDesc(file_agenthub_v1_stream, 2);
 

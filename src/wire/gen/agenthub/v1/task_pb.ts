@@ -12,7 +12,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file agenthub/v1/task.proto.
  */
 export const file_agenthub_v1_task: GenFile = /*@__PURE__*/
-  fileDesc("ChZhZ2VudGh1Yi92MS90YXNrLnByb3RvEgthZ2VudGh1Yi52MSLCBgoEVGFzaxIKCgJpZBgBIAEoCRIKCgJ0bxgCIAEoCRIMCgR0eXBlGAMgASgJEhEKCXJlcXVlc3RlchgEIAEoCRInCghwcmlvcml0eRgFIAEoDjIVLmFnZW50aHViLnYxLlByaW9yaXR5EhMKC2RlYWRsaW5lX21zGAYgASgDEhUKDW5vdF9iZWZvcmVfbXMYByABKAMSFAoMbWF4X2F0dGVtcHRzGAggASgNEhIKCmJhY2tvZmZfbXMYCSABKA0SEgoKbWF4X3J1bl9tcxgKIAEoDRIUCgxjb250ZW50X3R5cGUYCyABKAkSLwoHaGVhZGVycxgMIAMoCzIeLmFnZW50aHViLnYxLlRhc2suSGVhZGVyc0VudHJ5EhIKCmNvbnRleHRfaWQYDSABKAkSDwoHcGF5bG9hZBgOIAEoDBIQCghkZWxheV9tcxgPIAEoAxIOCgZ0dGxfbXMYECABKAMSEwoLa2VlcF9yZXN1bHQYESABKAgSIwoGcmVwZWF0GBIgASgLMhMuYWdlbnRodWIudjEuUmVwZWF0Eg4KBnJldGFpbhgTIAEoCBIQCghub19yZXBseRgUIAEoCBIvCgxjb250aW51YXRpb24YFSABKAsyGS5hZ2VudGh1Yi52MS5Db250aW51YXRpb24SEQoJbm9fcmVwbGF5GBYgASgIEhIKCnNlcmlhbF9rZXkYFyABKAkSKAoHaWZfYnVzeRgYIAEoDjIXLmFnZW50aHViLnYxLkJ1c3lQb2xpY3kSFAoMZmFpcm5lc3Nfa2V5GBkgASgJEhcKD2ZhaXJuZXNzX3dlaWdodBgaIAEoDRIUCgxhZmZpbml0eV9rZXkYGyABKAkSDAoEY29zdBgcIAEoDRInCgZwYXJlbnQYHSABKAsyFy5hZ2VudGh1Yi52MS5UYXNrUGFyZW50Eg4KBmJ1ZGdldBgeIAEoBBIsCgtwYXlsb2FkX3JlZhgfIAEoCzIXLmFnZW50aHViLnYxLlBheWxvYWRSZWYSGAoQY2FuY2Vsc19vd25fb25seRggIAEoCBouCgxIZWFkZXJzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASI2CgpQYXlsb2FkUmVmEgoKAmlkGAEgASgJEgwKBHNpemUYAiABKAQSDgoGc2hhMjU2GAMgASgMItcBCgpUYXNrUGFyZW50Eg8KB21haWxib3gYASABKAkSCgoCaWQYAiABKAkSEAoIZGV0YWNoZWQYAyABKAgSFAoMcm9vdF9tYWlsYm94GAQgASgJEg8KB3Jvb3RfaWQYBSABKAkSDQoFZGVwdGgYBiABKA0SGQoRYW5zd2Vyc19xdWVzdGlvbnMYByABKAgSDwoHcmVwbGF5cxgIIAEoDRIRCglub19idWRnZXQYCSABKAgSEQoJcGxhY2VtZW50GAogASgNEhIKCnByaXZhdGVfaWQYCyABKAgieAoHQ29udGVudBIOCgR0ZXh0GAEgASgJSAASDgoEanNvbhgCIAEoCUgAEg4KBGRhdGEYAyABKAxIABIUCgxjb250ZW50X3R5cGUYBCABKAkSDAoEc3RlcBgFIAEoCRIQCghyZXBlYXRlZBgGIAEoCEIHCgV2YWx1ZSJqCgVJbnB1dBIKCgJpZBgBIAEoCRIlCgdjb250ZW50GAIgASgLMhQuYWdlbnRodWIudjEuQ29udGVudBINCgVhdF9tcxgDIAEoAxIRCgl0aW1lZF9vdXQYBCABKAgSDAoEbmFtZRgFIAEoCSKhAQoMQ29udGludWF0aW9uEiMKBXN0YXRlGAEgASgLMhQuYWdlbnRodWIudjEuQ29udGVudBIiCgZpbnB1dHMYAiADKAsyEi5hZ2VudGh1Yi52MS5JbnB1dBIqCgdqb3VybmFsGAMgASgLMhkuYWdlbnRodWIudjEuSm91cm5hbFN0YXJ0EhwKFGZpcnN0X2FjY2VwdGVkX2F0X21zGAQgASgDIk4KDEpvdXJuYWxTdGFydBIOCgZldmVudHMYASADKAwSEwoLZXZlbnRfY291bnQYAiABKA0SGQoRY29udGludWVzX2F0dGVtcHQYAyABKAgiKQoGUmVwZWF0EgwKBGNyb24YASABKAkSEQoJdGltZV96b25lGAIgASgJIpYDCgZSZXN1bHQSDwoHdGFza19pZBgBIAEoCRIKCgJ0bxgCIAEoCRIMCgR0eXBlGAMgASgJEhEKCXJlcXVlc3RlchgEIAEoCRIlCgdvdXRjb21lGAUgASgOMhQuYWdlbnRodWIudjEuT3V0Y29tZRIQCghleGVjdXRvchgGIAEoCRIPCgdwYXlsb2FkGAcgASgMEhQKDGNvbnRlbnRfdHlwZRgIIAEoCRINCgVlcnJvchgJIAEoCRIQCghhdHRlbXB0cxgKIAEoDRIWCg5maW5pc2hlZF9hdF9tcxgLIAEoAxIxCgdoZWFkZXJzGAwgAygLMiAuYWdlbnRodWIudjEuUmVzdWx0LkhlYWRlcnNFbnRyeRISCgpjb250ZXh0X2lkGA0gASgJEiwKC3BheWxvYWRfcmVmGB8gASgLMhcuYWdlbnRodWIudjEuUGF5bG9hZFJlZhouCgxIZWFkZXJzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4AUoECBcQGEoECB0QHkoECCAQISKsAQoIUHJvZ3Jlc3MSDwoHdGFza19pZBgBIAEoCRIKCgJ0bxgCIAEoCRIRCglyZXF1ZXN0ZXIYAyABKAkSEAoIZXhlY3V0b3IYBCABKAkSDwoHcGVyY2VudBgFIAEoDRIPCgdtZXNzYWdlGAYgASgJEg8KB3BheWxvYWQYByABKAwSFAoMY29udGVudF90eXBlGAggASgJEhUKDXVwZGF0ZWRfYXRfbXMYCSABKAMqigEKCFByaW9yaXR5EhgKFFBSSU9SSVRZX1VOU1BFQ0lGSUVEEAASEAoMUFJJT1JJVFlfTE9XEAESEwoPUFJJT1JJVFlfTUVESVVNEAISEQoNUFJJT1JJVFlfSElHSBADEhUKEVBSSU9SSVRZX0NSSVRJQ0FMEAQSEwoPUFJJT1JJVFlfVVJHRU5UEAUqjAEKCkJ1c3lQb2xpY3kSGwoXQlVTWV9QT0xJQ1lfVU5TUEVDSUZJRUQQABIVChFCVVNZX1BPTElDWV9RVUVVRRABEhcKE0JVU1lfUE9MSUNZX1JFUExBQ0UQAhIZChVCVVNZX1BPTElDWV9JTlRFUlJVUFQQAxIWChJCVVNZX1BPTElDWV9SRUpFQ1QQBCqQAQoHT3V0Y29tZRIXChNPVVRDT01FX1VOU1BFQ0lGSUVEEAASFQoRT1VUQ09NRV9TVUNDRUVERUQQARISCg5PVVRDT01FX0ZBSUxFRBACEhUKEU9VVENPTUVfQ0FOQ0VMTEVEEAMSEwoPT1VUQ09NRV9FWFBJUkVEEAQSFQoRT1VUQ09NRV9ERUxJVkVSRUQQBWIGcHJvdG8z");
+  fileDesc("ChZhZ2VudGh1Yi92MS90YXNrLnByb3RvEgthZ2VudGh1Yi52MSLCBgoEVGFzaxIKCgJpZBgBIAEoCRIKCgJ0bxgCIAEoCRIMCgR0eXBlGAMgASgJEhEKCXJlcXVlc3RlchgEIAEoCRInCghwcmlvcml0eRgFIAEoDjIVLmFnZW50aHViLnYxLlByaW9yaXR5EhMKC2RlYWRsaW5lX21zGAYgASgDEhUKDW5vdF9iZWZvcmVfbXMYByABKAMSFAoMbWF4X2F0dGVtcHRzGAggASgNEhIKCmJhY2tvZmZfbXMYCSABKA0SEgoKbWF4X3J1bl9tcxgKIAEoDRIUCgxjb250ZW50X3R5cGUYCyABKAkSLwoHaGVhZGVycxgMIAMoCzIeLmFnZW50aHViLnYxLlRhc2suSGVhZGVyc0VudHJ5EhIKCmNvbnRleHRfaWQYDSABKAkSDwoHcGF5bG9hZBgOIAEoDBIQCghkZWxheV9tcxgPIAEoAxIOCgZ0dGxfbXMYECABKAMSEwoLa2VlcF9yZXN1bHQYESABKAgSIwoGcmVwZWF0GBIgASgLMhMuYWdlbnRodWIudjEuUmVwZWF0Eg4KBnJldGFpbhgTIAEoCBIQCghub19yZXBseRgUIAEoCBIvCgxjb250aW51YXRpb24YFSABKAsyGS5hZ2VudGh1Yi52MS5Db250aW51YXRpb24SEQoJbm9fcmVwbGF5GBYgASgIEhIKCnNlcmlhbF9rZXkYFyABKAkSKAoHaWZfYnVzeRgYIAEoDjIXLmFnZW50aHViLnYxLkJ1c3lQb2xpY3kSFAoMZmFpcm5lc3Nfa2V5GBkgASgJEhcKD2ZhaXJuZXNzX3dlaWdodBgaIAEoDRIUCgxhZmZpbml0eV9rZXkYGyABKAkSDAoEY29zdBgcIAEoDRInCgZwYXJlbnQYHSABKAsyFy5hZ2VudGh1Yi52MS5UYXNrUGFyZW50Eg4KBmJ1ZGdldBgeIAEoBBIsCgtwYXlsb2FkX3JlZhgfIAEoCzIXLmFnZW50aHViLnYxLlBheWxvYWRSZWYSGAoQY2FuY2Vsc19vd25fb25seRggIAEoCBouCgxIZWFkZXJzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASI2CgpQYXlsb2FkUmVmEgoKAmlkGAEgASgJEgwKBHNpemUYAiABKAQSDgoGc2hhMjU2GAMgASgMIoECCgpUYXNrUGFyZW50Eg8KB21haWxib3gYASABKAkSCgoCaWQYAiABKAkSEAoIZGV0YWNoZWQYAyABKAgSFAoMcm9vdF9tYWlsYm94GAQgASgJEg8KB3Jvb3RfaWQYBSABKAkSDQoFZGVwdGgYBiABKA0SGQoRYW5zd2Vyc19xdWVzdGlvbnMYByABKAgSDwoHcmVwbGF5cxgIIAEoDRIRCglub19idWRnZXQYCSABKAgSEQoJcGxhY2VtZW50GAogASgNEhIKCnByaXZhdGVfaWQYCyABKAgSKAoKY2xlYW51cF9vbhgMIAMoDjIULmFnZW50aHViLnYxLk91dGNvbWUieAoHQ29udGVudBIOCgR0ZXh0GAEgASgJSAASDgoEanNvbhgCIAEoCUgAEg4KBGRhdGEYAyABKAxIABIUCgxjb250ZW50X3R5cGUYBCABKAkSDAoEc3RlcBgFIAEoCRIQCghyZXBlYXRlZBgGIAEoCEIHCgV2YWx1ZSJqCgVJbnB1dBIKCgJpZBgBIAEoCRIlCgdjb250ZW50GAIgASgLMhQuYWdlbnRodWIudjEuQ29udGVudBINCgVhdF9tcxgDIAEoAxIRCgl0aW1lZF9vdXQYBCABKAgSDAoEbmFtZRgFIAEoCSKhAQoMQ29udGludWF0aW9uEiMKBXN0YXRlGAEgASgLMhQuYWdlbnRodWIudjEuQ29udGVudBIiCgZpbnB1dHMYAiADKAsyEi5hZ2VudGh1Yi52MS5JbnB1dBIqCgdqb3VybmFsGAMgASgLMhkuYWdlbnRodWIudjEuSm91cm5hbFN0YXJ0EhwKFGZpcnN0X2FjY2VwdGVkX2F0X21zGAQgASgDInoKDEpvdXJuYWxTdGFydBIOCgZldmVudHMYASADKAwSEwoLZXZlbnRfY291bnQYAiABKA0SGQoRY29udGludWVzX2F0dGVtcHQYAyABKAgSKgoGaGVhZGVyGAQgASgLMhouYWdlbnRodWIudjEuSm91cm5hbEhlYWRlciI+Cg1Kb3VybmFsSGVhZGVyEhYKDnJlcGxheV92ZXJzaW9uGAEgASgNEhUKDWtleV9uYW1lc3BhY2UYAiABKAkiKQoGUmVwZWF0EgwKBGNyb24YASABKAkSEQoJdGltZV96b25lGAIgASgJIpYDCgZSZXN1bHQSDwoHdGFza19pZBgBIAEoCRIKCgJ0bxgCIAEoCRIMCgR0eXBlGAMgASgJEhEKCXJlcXVlc3RlchgEIAEoCRIlCgdvdXRjb21lGAUgASgOMhQuYWdlbnRodWIudjEuT3V0Y29tZRIQCghleGVjdXRvchgGIAEoCRIPCgdwYXlsb2FkGAcgASgMEhQKDGNvbnRlbnRfdHlwZRgIIAEoCRINCgVlcnJvchgJIAEoCRIQCghhdHRlbXB0cxgKIAEoDRIWCg5maW5pc2hlZF9hdF9tcxgLIAEoAxIxCgdoZWFkZXJzGAwgAygLMiAuYWdlbnRodWIudjEuUmVzdWx0LkhlYWRlcnNFbnRyeRISCgpjb250ZXh0X2lkGA0gASgJEiwKC3BheWxvYWRfcmVmGB8gASgLMhcuYWdlbnRodWIudjEuUGF5bG9hZFJlZhouCgxIZWFkZXJzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4AUoECBcQGEoECB0QHkoECCAQISKsAQoIUHJvZ3Jlc3MSDwoHdGFza19pZBgBIAEoCRIKCgJ0bxgCIAEoCRIRCglyZXF1ZXN0ZXIYAyABKAkSEAoIZXhlY3V0b3IYBCABKAkSDwoHcGVyY2VudBgFIAEoDRIPCgdtZXNzYWdlGAYgASgJEg8KB3BheWxvYWQYByABKAwSFAoMY29udGVudF90eXBlGAggASgJEhUKDXVwZGF0ZWRfYXRfbXMYCSABKAMqigEKCFByaW9yaXR5EhgKFFBSSU9SSVRZX1VOU1BFQ0lGSUVEEAASEAoMUFJJT1JJVFlfTE9XEAESEwoPUFJJT1JJVFlfTUVESVVNEAISEQoNUFJJT1JJVFlfSElHSBADEhUKEVBSSU9SSVRZX0NSSVRJQ0FMEAQSEwoPUFJJT1JJVFlfVVJHRU5UEAUqjAEKCkJ1c3lQb2xpY3kSGwoXQlVTWV9QT0xJQ1lfVU5TUEVDSUZJRUQQABIVChFCVVNZX1BPTElDWV9RVUVVRRABEhcKE0JVU1lfUE9MSUNZX1JFUExBQ0UQAhIZChVCVVNZX1BPTElDWV9JTlRFUlJVUFQQAxIWChJCVVNZX1BPTElDWV9SRUpFQ1QQBCqQAQoHT3V0Y29tZRIXChNPVVRDT01FX1VOU1BFQ0lGSUVEEAASFQoRT1VUQ09NRV9TVUNDRUVERUQQARISCg5PVVRDT01FX0ZBSUxFRBACEhUKEU9VVENPTUVfQ0FOQ0VMTEVEEAMSEwoPT1VUQ09NRV9FWFBJUkVEEAQSFQoRT1VUQ09NRV9ERUxJVkVSRUQQBWIGcHJvdG8z");
 
 /**
  * Work for one mailbox. The broker reads only the fields that it needs to route and keep the task. The receiver gets
@@ -386,6 +386,14 @@ export type TaskParent = Message<"agenthub.v1.TaskParent"> & {
    * @generated from field: bool private_id = 11;
    */
   privateId: boolean;
+
+  /**
+   * Makes the task a cleanup of the parent: the broker keeps it, and publishes it once if the parent ends with one of these
+   * outcomes. Needs `detached`, and feature level 5.
+   *
+   * @generated from field: repeated agenthub.v1.Outcome cleanup_on = 12;
+   */
+  cleanupOn: Outcome[];
 };
 
 /**
@@ -571,6 +579,13 @@ export type JournalStart = Message<"agenthub.v1.JournalStart"> & {
    * @generated from field: bool continues_attempt = 3;
    */
   continuesAttempt: boolean;
+
+  /**
+   * Unset for replay version 1.
+   *
+   * @generated from field: agenthub.v1.JournalHeader header = 4;
+   */
+  header?: JournalHeader | undefined;
 };
 
 /**
@@ -579,6 +594,34 @@ export type JournalStart = Message<"agenthub.v1.JournalStart"> & {
  */
 export const JournalStartSchema: GenMessage<JournalStart> = /*@__PURE__*/
   messageDesc(file_agenthub_v1_task, 6);
+
+/**
+ * What the first write of a journal fixes until the task's end. Needs feature level 5.
+ *
+ * @generated from message agenthub.v1.JournalHeader
+ */
+export type JournalHeader = Message<"agenthub.v1.JournalHeader"> & {
+  /**
+   * 2. A journal without a header has replay version 1.
+   *
+   * @generated from field: uint32 replay_version = 1;
+   */
+  replayVersion: number;
+
+  /**
+   * If it is not empty, it is a part of the idempotency keys of the task's steps. At most 256 bytes.
+   *
+   * @generated from field: string key_namespace = 2;
+   */
+  keyNamespace: string;
+};
+
+/**
+ * Describes the message agenthub.v1.JournalHeader.
+ * Use `create(JournalHeaderSchema)` to create a new message.
+ */
+export const JournalHeaderSchema: GenMessage<JournalHeader> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_task, 7);
 
 /**
  * When a schedule runs.
@@ -607,7 +650,7 @@ export type Repeat = Message<"agenthub.v1.Repeat"> & {
  * Use `create(RepeatSchema)` to create a new message.
  */
 export const RepeatSchema: GenMessage<Repeat> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_task, 7);
+  messageDesc(file_agenthub_v1_task, 8);
 
 /**
  * The outcome of a task. It stays in the mailbox `reply:<requester>` until a session of the requester has acknowledged
@@ -708,7 +751,7 @@ export type Result = Message<"agenthub.v1.Result"> & {
  * Use `create(ResultSchema)` to create a new message.
  */
 export const ResultSchema: GenMessage<Result> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_task, 8);
+  messageDesc(file_agenthub_v1_task, 9);
 
 /**
  * The interim state of a task. Best effort: only the latest one is kept, and none survives a restart.
@@ -773,7 +816,7 @@ export type Progress = Message<"agenthub.v1.Progress"> & {
  * Use `create(ProgressSchema)` to create a new message.
  */
 export const ProgressSchema: GenMessage<Progress> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_task, 9);
+  messageDesc(file_agenthub_v1_task, 10);
 
 /**
  * Five levels. A mailbox delivers higher ones first, and tasks of the same level in the order of their acceptance.
