@@ -280,6 +280,13 @@ export class Client {
     );
   }
 
+  /** Returns the ended waits of a task that the caller holds. If there are none, waits a few seconds. */
+  readWaitEnds(request: pb.ReadWaitEndsRequest): Promise<pb.ReadWaitEndsResponse> {
+    return this.#caller.names.call(request, (qualified) =>
+      this.#services.steps.readWaitEnds(qualified, this.#caller),
+    );
+  }
+
   /** Ends the sleep of a task. Authorized like {@link cancelTask}. */
   wakeTask(request: pb.WakeTaskRequest): Promise<pb.WakeTaskResponse> {
     return this.#caller.names.call(request, async (qualified) => {

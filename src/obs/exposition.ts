@@ -38,6 +38,7 @@ const LABELLED_COUNTERS = [
   'sessionEvents',
   'connectionsBroken',
   'streamEvents',
+  'replayWarnings',
   'packBytes',
   'packErrors',
   'historyRecords',

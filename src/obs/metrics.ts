@@ -116,6 +116,7 @@ export class Metrics {
   readonly stalls = new Counter();
   /** Stored events of tasks, by kind. */
   readonly streamEvents = counters(['output', 'attempt', 'question', 'input', 'step', 'wait']);
+  readonly replayWarnings = counters(['changed', 'keys', 'discarded', 'unrecorded', 'receive', 'late']);
   readonly streamBytes = new Counter();
   /** Task records that were passed to the history: `stored`, `failed`. */
   readonly historyRecords = counters(['stored', 'failed']);

@@ -1,5 +1,5 @@
 /** The highest feature level that this version supports. A cluster runs at the lowest feature level of its brokers. */
-export const FEATURE_LEVEL = 4;
+export const FEATURE_LEVEL = 5;
 
 /**
  * The feature level from which a task that comes back has state that release 0.2.0 does not know: `Flag.migrated`, and the

@@ -109,7 +109,7 @@ export class Session implements LocalSession, ClientFrameVisitor {
   readonly namespaceQuota: NamespaceQuota;
   incarnation = 0;
   readsPayloadRefs = false;
-  readsJournals = false;
+  replayVersion = 0;
   private readonly options: SessionOptions;
   private readonly broker: Broker;
   private readonly sender: FrameSender;
@@ -242,7 +242,7 @@ export class Session implements LocalSession, ClientFrameVisitor {
     this.frameReceived(options.clock.now());
     this.incarnation = hello.incarnation;
     this.readsPayloadRefs = hello.readsPayloadRefs;
-    this.readsJournals = hello.readsJournals;
+    this.replayVersion = hello.readsJournals ? Math.max(1, hello.replayVersion) : 0;
     broker.sessions.connect(this);
     broker.relay.reconnected(this);
     sender.send({

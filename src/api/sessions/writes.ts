@@ -6,7 +6,7 @@ import type { LocalSession } from '../../broker/sessions/registry.ts';
 import type { Clock } from '../../std/clock.ts';
 import type { HubError } from '../../std/errors.ts';
 import { limitReached, toHubError } from '../../std/errors.ts';
-import { JOURNAL_LEVEL } from '../../wire/feature-level.ts';
+import { JOURNAL_LEVEL, REPLAY_LEVEL } from '../../wire/feature-level.ts';
 import type { Ranges } from '../../wire/native/frames/client-frame.ts';
 import { WriteScan } from '../../wire/native/frames/write-scan.ts';
 import { STREAMS_VERSION } from '../../wire/records/entry.ts';
@@ -43,6 +43,7 @@ export function processWrites(context: WriteContext, bytes: Uint8Array, writes: 
         throw limitReached('limits.streamBytes', `the write has more than ${recordBytes} bytes`);
       scan.read(bytes, start, end);
       if (scan.needsJournal) requireFeature(broker.cluster.level, JOURNAL_LEVEL);
+      if (scan.entries.count > 0) requireFeature(broker.cluster.level, REPLAY_LEVEL);
       const owner = leases.unmaskInPlace(bytes, scan.leaseStart, scan.leaseEnd);
       const { shard } = leases.lease;
       const done = (error: HubError | undefined): void => (error ? ack.refuse(index, error) : ack.done(1));

@@ -50,6 +50,12 @@ export class TaskSteps {
     return promised((done) => this.broker.reservations.reserve(claim, request, done));
   }
 
+  /** See `Client.readWaitEnds`. */
+  async readWaitEnds(request: pb.ReadWaitEndsRequest, caller: Caller): Promise<pb.ReadWaitEndsResponse> {
+    const claim = leaseClaimOf(this.broker, request, caller);
+    return promised((done) => this.broker.waitEnds.read(claim, request, done));
+  }
+
   /** See `Client.wakeTask`. */
   async wake(request: pb.WakeTaskRequest, caller: Caller): Promise<void> {
     checkQualified(request.mailbox, 'mailbox');

@@ -1,15 +1,20 @@
 /** Validates the state that an imported task brings along. */
 import { namespaceOf } from '../../core/namespace.ts';
 import { EventKind } from '../../core/shard/event-kinds.ts';
-import { NO_JOURNAL } from '../../core/shard/journal-summary.ts';
+import { heldInputs, NO_JOURNAL } from '../../core/shard/journal-summary.ts';
 import type { SealedPart } from '../../core/shard/sealed-parts.ts';
 import { TaskStream } from '../../core/shard/task-streams.ts';
 import { invalid, messageOf } from '../../std/errors.ts';
-import { JOURNAL_LEVEL } from '../../wire/feature-level.ts';
+import { JOURNAL_LEVEL, REPLAY_LEVEL } from '../../wire/feature-level.ts';
 import type { ImportedTask } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import type { StreamEvent } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import { checkContent } from '../../wire/native/frames/write-scan.ts';
-import { checkStoredEvent, isOfStep, needsJournal } from '../../wire/native/streams/step-events.ts';
+import {
+  checkStoredEvent,
+  isOfStep,
+  needsJournal,
+  needsReplayLevel,
+} from '../../wire/native/streams/step-events.ts';
 import { checkEvents } from '../../wire/native/streams/stream-events.ts';
 import { checkFailures } from '../../wire/records/failure-list.ts';
 import type { Extensions } from '../../wire/records/task-snapshot.ts';
@@ -27,18 +32,23 @@ export function checkExtensions(
   { extensions: bytes, mailbox, deadReason }: ImportedTask,
   level: number,
 ): void {
-  let isOfJournal: boolean;
+  let neededLevel: number | undefined;
   try {
     const extensions = decodeExtensions(bytes);
     // A task with a ledger or with the flags of a serial key may have no events.
     const events = extensions.events?.length ? checkEvents(extensions.events) : [];
     checkStream(extensions, events, mailbox, deadReason !== '');
     if (extensions.failures) checkFailures(extensions.failures);
-    isOfJournal = (extensions.journal ?? extensions.sealed) !== undefined || events.some(needsJournal);
+    neededLevel = levelOf(extensions, events);
   } catch (error) {
     throw invalid('extensions', `must be as exported by this version or an earlier one: ${messageOf(error)}`);
   }
-  if (isOfJournal) requireFeature(level, JOURNAL_LEVEL, 'extensions');
+  if (neededLevel) requireFeature(level, neededLevel, 'extensions');
+}
+
+function levelOf({ journal, sealed }: Extensions, events: readonly StreamEvent[]): number | undefined {
+  if (journal?.header ?? events.some(needsReplayLevel)) return REPLAY_LEVEL;
+  return (journal ?? sealed ?? events.some(needsJournal)) ? JOURNAL_LEVEL : undefined;
 }
 
 /** Checks that sealed parts have all first events of a task in this qualified mailbox. @throws HubError `invalid` */
@@ -77,6 +87,6 @@ function checkStream(
   const isSummaryTrue =
     (journal.hasSteps || !events.some(isOfStep)) &&
     journal.stepBytes + journal.repeatedBytes <= contentBytes &&
-    journal.earlyInputs.every(({ number }) => number >= 1 && number <= count);
+    [...heldInputs(journal), ...(journal.waits ?? [])].every(({ number }) => number >= 1 && number <= count);
   if (!isSummaryTrue) throw new RangeError('the summary does not match the events');
 }

@@ -118,7 +118,7 @@ export class RemoteGateway implements GatewayVisitor {
     const types = new Set(attachment.types);
     const taskIds = new Set(attachment.taskIds);
     if (listener) remote.readsPayloadRefs = attachment.readsPayloadRefs === true;
-    else remote.readsJournals = attachment.readsJournals === true;
+    else remote.replayVersion = attachment.replayVersion ?? 0;
     const lender = attachment.borrows ? remote.lenderOf(number) : undefined;
     const spec = {
       sink: remote,

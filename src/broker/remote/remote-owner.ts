@@ -85,12 +85,12 @@ export class RemoteOwner implements OwnerVisitor, Settler {
     const types = [...spec.types];
     const taskIds = [...spec.taskIds];
     const readsPayloadRefs = listener && relayed.session.readsPayloadRefs === true;
-    const readsJournals = relayed.session.readsJournals === true;
+    const { replayVersion = 0 } = relayed.session;
     const settings = {
       agent,
       listener,
       readsPayloadRefs,
-      readsJournals,
+      replayVersion,
       borrows: share !== undefined,
       window,
       maxWindow,

@@ -22,7 +22,7 @@ export class RemoteSession implements RegisteredSession {
   incarnation: number;
   /** Known once the session has attached a listener. */
   readsPayloadRefs = false;
-  readsJournals = false;
+  replayVersion = 0;
   readonly bindings = new Map<number, Binding>();
   /** Its reference number on the link. */
   private readonly ref: number;

@@ -1,4 +1,5 @@
 import { create } from '@bufbuild/protobuf';
+import { heldInputs } from '../../core/shard/journal-summary.ts';
 import type { TaskStream } from '../../core/shard/task-streams.ts';
 import { TreeLedger } from '../../core/shard/tree-ledger.ts';
 import type { Clock, Random } from '../../std/clock.ts';
@@ -15,7 +16,7 @@ import { findInput } from '../../wire/native/streams/stream-events.ts';
 import { MAX_ID_BYTES } from '../../wire/native/tasks/task-scan.ts';
 import { decodeLedger } from '../../wire/records/tree-ledger.ts';
 import { featureRefusal } from '../feature-gate.ts';
-import { isSealingWait } from '../owner/offload/sealer.ts';
+import { StorageWait } from '../owner/offload/storage-wait.ts';
 import type { Owner } from '../owner/owner.ts';
 import { parentOf } from '../owner/tasks/task-fields.ts';
 import { notWaiting } from '../owner/tasks/waits.ts';
@@ -137,10 +138,10 @@ export class Inputs {
       });
     const duplicate = duplicateIn(stream, call.argument.inputId);
     if (duplicate) return respond(duplicate);
-    // No pending transition shows that an early input is still being written.
-    const early = owner.streams.events
-      .journalOf(slot)
-      .earlyInputs.find(({ id }) => id === call.argument.inputId);
+    // No pending transition shows that an early input, or the input of a running task, is still being written.
+    const early = heldInputs(owner.streams.events.journalOf(slot)).find(
+      ({ id }) => id === call.argument.inputId,
+    );
     if (early)
       return owner.settled(() =>
         respond(create(SendInputResponseSchema, { number: early.number, duplicate: true })),
@@ -152,7 +153,7 @@ export class Inputs {
       owner.settled(() => respond(create(SendInputResponseSchema, { number })));
     } catch (error) {
       // Unlike a worker, the sender may not try again by itself.
-      if (isSealingWait(error))
+      if (error instanceof StorageWait)
         return void this.clock.after(error.retryAfterMs!, () =>
           owner.serving ? this.sendLocally(call, done) : done(error, undefined),
         );

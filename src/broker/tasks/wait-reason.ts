@@ -1,4 +1,5 @@
 import type { MessageInitShape } from '@bufbuild/protobuf';
+import { replayVersionOf } from '../../core/shard/journal-summary.ts';
 import { acceptsType } from '../../core/shard/subscription.ts';
 import { Flag, State } from '../../core/shard/task-table.ts';
 import { milliseconds } from '../../wire/codec/milliseconds.ts';
@@ -101,7 +102,7 @@ export function causeOf(owner: OwnerView, slot: number, now: number): WaitCause 
 }
 
 function canContinue({ state }: OwnerView, slot: number, { sink }: Consumer): boolean {
-  return sink.readsJournals === true || !state.hasSteps(slot);
+  return (sink.replayVersion ?? 0) >= replayVersionOf(state.streams.get(slot)?.journal);
 }
 
 /** The id of the other task that has the serial key of a blocked task, or ''. */

@@ -11,6 +11,10 @@ export const EventKind = {
   earlyInput: 9,
   subtaskQuestion: 10,
   subtaskQuestionClosed: 11,
+  handOver: 12,
+  waitOpened: 13,
+  waitEnded: 14,
+  suspended: 15,
 } as const;
 
 /** What follows from the kinds of a task's events. */
@@ -25,6 +29,7 @@ export interface StreamPosition {
 /** Moves the position past one more event. */
 export function advance(position: StreamPosition, kind: number): void {
   position.count++;
+  if (kind === EventKind.waitEnded && position.lastKind === EventKind.wait) position.waitNumber = 0;
   if (kind > EventKind.wait) return;
   if (kind !== EventKind.step && kind !== EventKind.stepPart) position.lastKind = kind;
   if (kind === EventKind.question || kind === EventKind.wait) position.waitNumber = position.count;

@@ -1,9 +1,16 @@
-/** An input with a name, for which the task has not waited yet. */
-export interface EarlyInput {
-  readonly name: string;
-  /** Its idempotency key and its event number. */
-  readonly id: string;
-  readonly number: number;
+import type { EarlyInput, TaskWait } from './task-waits.ts';
+
+/** Says that a run of the handler may differ from an earlier one. */
+export interface ReplayWarning {
+  readonly kind: string;
+  readonly message: string;
+}
+
+/** What the replay of a dead letter does. See `agenthub.v1.ReplayPlan`. */
+export interface ReplayPlan {
+  readonly discard: readonly string[];
+  readonly confirmation: string;
+  readonly warning: ReplayWarning | undefined;
 }
 
 /** What the owner must know about a task's events without reading them. See `agenthub.v1.JournalSummary`. */
@@ -13,6 +20,12 @@ export interface JournalSummary {
   readonly stepBytes: number;
   readonly repeatedBytes: number;
   readonly earlyInputs: readonly EarlyInput[];
+  /** Set for replay version 2. This field and the following ones need feature level 5. */
+  readonly header?: { readonly replayVersion: number; readonly keyNamespace: string } | undefined;
+  readonly waits?: readonly TaskWait[] | undefined;
+  readonly keepsOutput?: boolean | undefined;
+  readonly warnings?: readonly ReplayWarning[] | undefined;
+  readonly replayPlan?: ReplayPlan | undefined;
 }
 
 /** The summary of a task that has only the events of feature level 3. Such a task stores no summary. */
@@ -43,4 +56,14 @@ export function attemptsLeft(attempts: number, maxAttempts: number, journal: Jou
 /** Whether the task has finished a step since its last failed attempt, so that it is no poison task. */
 export function hasProgressed(attempts: number, journal: JournalSummary): boolean {
   return journal.hasSteps && failuresSinceProgress(attempts, journal) === 0;
+}
+
+/** The replay version that a worker must support; 0 for a task without steps. */
+export function replayVersionOf({ header, hasSteps }: JournalSummary = NO_JOURNAL): number {
+  return header?.replayVersion ?? (hasSteps ? 1 : 0);
+}
+
+/** The inputs that the handler may not have got. */
+export function heldInputs({ earlyInputs, waits = [] }: JournalSummary): EarlyInput[] {
+  return [...earlyInputs, ...waits.flatMap(({ ended }) => ended?.inputs ?? [])];
 }

@@ -38,6 +38,7 @@ export function brokerService(api: Api): Service {
     watchTasks: unary(api, (client, request) => client.watchTasks(request)),
     readEvents: streaming(api, readEvents),
     readJournal: unary(api, readJournal),
+    readWaitEnds: unary(api, (client, request) => client.readWaitEnds(request)),
     reserveCost: unary(api, (client, request) => client.reserveCost(request)),
     wakeTask: unary(api, (client, request) => client.wakeTask(request)),
     sendInput: unary(api, (client, request) => client.sendInput(request)),

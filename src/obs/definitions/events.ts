@@ -28,7 +28,14 @@ export const EVENT_METRICS = {
     type: 'counter',
     labels: ['kind'],
     unit: 'events',
-    help: 'Events written to the streams of tasks, by kind: output (a chunk), attempt, question (a suspension), input, step, step_part, wait (such as a sleep), early_input, subtask_question, subtask_question_closed.',
+    help: 'Events written to the streams of tasks, by kind: output (a chunk), attempt, question (a suspension), input, step, step_part, wait (such as a sleep), early_input, subtask_question, subtask_question_closed, hand_over, wait_opened, wait_ended, suspended.',
+  },
+  replayWarnings: {
+    name: 'agenthub_replay_warnings_total',
+    type: 'counter',
+    labels: ['kind'],
+    unit: 'warnings',
+    help: 'Warnings that a run of a handler may differ from an earlier run of the same task, by kind: changed, keys, discarded, unrecorded, receive, late.',
   },
   streamBytes: {
     name: 'agenthub_stream_written_bytes_total',

@@ -44,8 +44,8 @@ export interface RelayedAttachment {
   readonly listener: boolean;
   /** Only for a listener: whether its client can download large payloads. The gateway checks that for workers. */
   readonly readsPayloadRefs?: boolean;
-  /** Only for a worker: whether it can continue a task that has steps. */
-  readonly readsJournals?: boolean;
+  /** Only for a worker: its highest replay version. */
+  readonly replayVersion?: number;
   /** Only for a worker, from feature level 4 on: whether the owner must borrow credit from the gateway for each task. */
   readonly borrows?: boolean;
   /** 0 means adaptive. */
@@ -116,21 +116,21 @@ export class GatewayOps extends OpsWriter {
 
   attach(ref: number, attachment: RelayedAttachment): void {
     const { writer } = this;
+    const { replayVersion = 0 } = attachment;
     this.op(Op.attach, ref);
     writer.u32(attachment.number);
     writer.longText(attachment.mailbox);
     writer.u16(attachment.shard);
     writer.longText(attachment.agent);
-    const role = attachment.listener
-      ? Role.listener
-      : attachment.readsJournals
-        ? Role.journalWorker
-        : Role.worker;
+    const role = attachment.listener ? Role.listener : replayVersion > 0 ? Role.journalWorker : Role.worker;
     writer.u8(role + (attachment.borrows ? BORROWS : 0));
     writer.u32(attachment.window);
     writer.u32(attachment.maxWindow + (attachment.readsPayloadRefs ? READS_PAYLOAD_REFS : 0));
     this.texts(attachment.types);
-    this.texts(attachment.taskIds);
+    // Only listeners filter by task id, so release 0.3.0 ignores a version in that field.
+    this.texts(
+      role === Role.journalWorker && replayVersion > 1 ? [String(replayVersion)] : attachment.taskIds,
+    );
     writer.f64(attachment.attachedAt);
     this.end();
   }
@@ -300,6 +300,8 @@ export class GatewayOpsReader extends OpsReader<GatewayVisitor> {
       taskIds: this.texts(),
       attachedAt: reader.f64(),
     };
+    if (attachment.replayVersion)
+      return { ...attachment, replayVersion: Number(attachment.taskIds[0] ?? 1), taskIds: [] };
     const maxWindow = attachment.maxWindow - READS_PAYLOAD_REFS;
     return attachment.listener && maxWindow >= 0
       ? { ...attachment, maxWindow, readsPayloadRefs: true }
@@ -313,9 +315,9 @@ export class GatewayOpsReader extends OpsReader<GatewayVisitor> {
   }
 }
 
-function roleOf(role: number): Pick<RelayedAttachment, 'listener' | 'readsJournals' | 'borrows'> {
+function roleOf(role: number): Pick<RelayedAttachment, 'listener' | 'replayVersion' | 'borrows'> {
   if (role >= BORROWS) return { ...roleOf(role - BORROWS), borrows: true };
   return role === Role.journalWorker
-    ? { listener: false, readsJournals: true }
+    ? { listener: false, replayVersion: 1 }
     : { listener: role === Role.listener };
 }

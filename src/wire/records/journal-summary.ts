@@ -1,20 +1,24 @@
 import { create, toBinary } from '@bufbuild/protobuf';
-import type { JournalSummary } from '../../core/shard/journal-summary.ts';
+import type { JournalSummary, ReplayPlan, ReplayWarning } from '../../core/shard/journal-summary.ts';
 import { decode } from '../codec/decode.ts';
+import type * as pb from '../gen/agenthub/v1/stream_pb.ts';
 import { JournalSummarySchema } from '../gen/agenthub/v1/stream_pb.ts';
+import { earlyInputOf, taskWaitOf, waitMessageOf } from './task-waits.ts';
+
+const MAX_TEXT_BYTES = 512;
 
 /** Serializes an `agenthub.v1.JournalSummary`. */
-export function encodeSummary({
-  stepBytes,
-  repeatedBytes,
-  earlyInputs,
-  ...others
-}: JournalSummary): Uint8Array {
+export function encodeSummary(summary: JournalSummary): Uint8Array {
+  const { replayPlan, waits = [], warnings = [], keepsOutput = false } = summary;
   const message = create(JournalSummarySchema, {
-    ...others,
-    stepBytes: BigInt(stepBytes),
-    repeatedBytes: BigInt(repeatedBytes),
-    earlyInputs: [...earlyInputs],
+    ...summary,
+    stepBytes: BigInt(summary.stepBytes),
+    repeatedBytes: BigInt(summary.repeatedBytes),
+    earlyInputs: [...summary.earlyInputs],
+    waits: waits.map(waitMessageOf),
+    keepsOutput,
+    warnings: [...warnings],
+    replayPlan: replayPlan && { ...replayPlan, discard: [...replayPlan.discard] },
   });
   return toBinary(JournalSummarySchema, message);
 }
@@ -22,11 +26,31 @@ export function encodeSummary({
 /** The inverse of {@link encodeSummary}. @throws HubError `invalid` if the bytes are malformed. */
 export function decodeSummary(bytes: Uint8Array): JournalSummary {
   const summary = decode(JournalSummarySchema, bytes);
+  const { header, waits, warnings, replayPlan } = summary;
   return {
     hasSteps: summary.hasSteps,
     attemptsAtProgress: summary.attemptsAtProgress,
     stepBytes: Number(summary.stepBytes),
     repeatedBytes: Number(summary.repeatedBytes),
-    earlyInputs: summary.earlyInputs.map(({ name, id, number }) => ({ name, id, number })),
+    earlyInputs: summary.earlyInputs.map(earlyInputOf),
+    header: header && { replayVersion: header.replayVersion, keyNamespace: header.keyNamespace },
+    waits: waits.length > 0 ? waits.map(taskWaitOf) : undefined,
+    keepsOutput: summary.keepsOutput || undefined,
+    warnings: warnings.length > 0 ? warnings.map(warningOf) : undefined,
+    replayPlan: replayPlan && planOf(replayPlan),
   };
+}
+
+/** A warning as a task stores it. */
+export function warningOf({ kind, message }: pb.ReplayWarning): ReplayWarning {
+  return { kind, message: truncated(message) };
+}
+
+/** A plan as a task stores it. */
+export function planOf({ discard, confirmation, warning }: pb.ReplayPlan): ReplayPlan {
+  return { discard, confirmation: truncated(confirmation), warning: warning && warningOf(warning) };
+}
+
+function truncated(text: string): string {
+  return text.slice(0, new TextEncoder().encodeInto(text, new Uint8Array(MAX_TEXT_BYTES)).read);
 }

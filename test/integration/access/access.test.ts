@@ -61,6 +61,7 @@ const TABLE = `
 /agenthub.v1.Broker/ReadJournal (in mine)               401   401    401      403    ok       ok     ok      ok           403      ok
 /agenthub.v1.Broker/ReadJournal with a lease (on mine)  401   401    401      403    ok       ok     ok      ok           403      ok
 /agenthub.v1.Broker/ReserveCost (on mine)               401   401    401      403    ok       ok     ok      ok           403      ok
+/agenthub.v1.Broker/ReadWaitEnds (on mine)              401   401    401      403    ok       ok     ok      ok           403      ok
 /agenthub.v1.Broker/WakeTask (in mine)                  401   401    401      403    ok       ok     ok      ok           403      ok
 /agenthub.v1.Broker/SendInput (in mine)                 401   401    401      403    ok       ok     ok      ok           403      ok
 /agenthub.v1.Broker/SearchTasks (of mine)               401   401    401      403    ok       ok     ok      ok           403      ok
@@ -423,6 +424,7 @@ const CALLS: Readonly<Record<string, Call>> = {
   ...unary(Broker.method.readJournal, { taskId: 'any', mailbox: 'mine' }),
   ...unary(Broker.method.readJournal, { taskId: 'any', mailbox: 'mine', lease }, ' with a lease'),
   ...unary(Broker.method.reserveCost, { mailbox: 'mine', lease, step: 'any', cost: 1 }),
+  ...unary(Broker.method.readWaitEnds, { mailbox: 'mine', lease }),
   ...unary(Broker.method.wakeTask, { taskId: 'any', mailbox: 'mine' }),
   ...unary(Broker.method.sendInput, { taskId: 'any', mailbox: 'mine', content: textContent('yes') }),
   ...unary(Broker.method.searchTasks, { requester: 'mine' }),

@@ -24,8 +24,8 @@ export interface Sink {
   readonly gateway?: string;
   /** Whether the client can download large payloads. Default: false. */
   readonly readsPayloadRefs?: boolean;
-  /** Whether the client's workers can continue a task that has steps. Default: false. */
-  readonly readsJournals?: boolean;
+  /** The highest replay version of the client's workers. Default: 0, which means that they can't continue steps. */
+  readonly replayVersion?: number;
   /** Whether more can be delivered through the attachment now. */
   ready(consumer: Consumer): boolean;
   deliver(delivery: Delivery): void;

@@ -1,3 +1,4 @@
+import { replayVersionOf } from '../../../core/shard/journal-summary.ts';
 import { DirtySet } from '../../../std/collections/dirty-set.ts';
 import { overtakes } from '../../../core/cost/claimant.ts';
 import type { ReadyQueues } from '../../../core/shard/ready-queues.ts';
@@ -121,8 +122,6 @@ export class Dispatcher {
     this.options.leaseTable.windows.fill(worker) && worker.sink.ready(worker);
   private readonly acceptsSuspects = ({ session }: Consumer): boolean =>
     this.options.poisonDetector.accepts(session, this.now);
-  private readonly acceptsSuspectsWithSteps = (worker: Consumer): boolean =>
-    readsJournals(worker) && this.acceptsSuspects(worker);
 
   constructor(options: DispatcherOptions) {
     this.options = options;
@@ -411,8 +410,10 @@ export class Dispatcher {
 
   /** Which of the workers for its type may get the task; `undefined` if all may. */
   private eligibility(slot: number, isSuspect: boolean): Eligible {
-    if (this.options.state.hasSteps(slot)) return isSuspect ? this.acceptsSuspectsWithSteps : readsJournals;
-    return isSuspect ? this.acceptsSuspects : undefined;
+    const version = replayVersionOf(this.options.state.streams.get(slot)?.journal);
+    if (version === 0) return isSuspect ? this.acceptsSuspects : undefined;
+    return (worker) =>
+      (worker.sink.replayVersion ?? 0) >= version && (!isSuspect || this.acceptsSuspects(worker));
   }
 
   /** Chooses the worker that had the task's key last, if it can take the task now, and otherwise any worker. */
@@ -615,8 +616,4 @@ export class Dispatcher {
       return taskIds.size === 0 || taskIds.has((id ??= fieldsOf(this.options.state, slot).id));
     });
   }
-}
-
-function readsJournals({ sink }: Consumer): boolean {
-  return sink.readsJournals === true;
 }

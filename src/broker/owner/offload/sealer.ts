@@ -3,7 +3,8 @@ import type { SealedBlob, SealedPart } from '../../../core/shard/sealed-parts.ts
 import type { ShardState } from '../../../core/shard/state.ts';
 import type { TaskStream } from '../../../core/shard/task-streams.ts';
 import type { Clock } from '../../../std/clock.ts';
-import { HubError, limitReached, retryable } from '../../../std/errors.ts';
+import type { HubError } from '../../../std/errors.ts';
+import { limitReached, retryable } from '../../../std/errors.ts';
 import type { Logger } from '../../../std/logger.ts';
 import { JOURNAL_LEVEL } from '../../../wire/feature-level.ts';
 import { splitEvents } from '../../../wire/native/streams/sealed-events.ts';
@@ -12,12 +13,11 @@ import type { LogWriter } from '../log/log-writer.ts';
 import type { ReadBarrier } from '../log/read-barrier.ts';
 import { addresseeOf } from '../tasks/task-fields.ts';
 import type { SealedStore } from './sealed-store.ts';
+import { StorageWait } from './storage-wait.ts';
 import type { TaskContents } from './task-contents.ts';
 
 /** How many tasks of a shard are sealed at a time. */
 const MAX_IN_FLIGHT = 4;
-/** The retry delay of a write that waits for a part, in milliseconds. */
-const WAIT_MS = 10;
 /** The pause after a failure, in milliseconds. */
 const RETRY_MS = 1000;
 /**
@@ -114,7 +114,7 @@ export class Sealer {
     }
     this.seal(slot);
     if (failure) return limitReached(failure.error.limit ?? LIMIT, problem, RETRY_MS);
-    return limitReached(LIMIT, 'the earlier events of the task are being stored', WAIT_MS);
+    return new StorageWait('the earlier events of the task are being stored');
   }
 
   /** Call when the slot is about to be freed. */
@@ -182,11 +182,6 @@ export class Sealer {
     job.blobs = undefined;
     job.failure = { error, at: clock.elapsed() };
   }
-}
-
-/** Whether this is the refusal of a change that waits for a part, and no attempt to store the part has failed. */
-export function isSealingWait(error: unknown): error is HubError {
-  return error instanceof HubError && error.limit === LIMIT && error.retryAfterMs === WAIT_MS;
 }
 
 /** How long a write waits while sealing fails with this error. */

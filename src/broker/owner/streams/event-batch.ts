@@ -1,10 +1,14 @@
 import { toBinary } from '@bufbuild/protobuf';
-import { EventKind } from '../../../core/shard/event-kinds.ts';
+import type { StreamPosition } from '../../../core/shard/event-kinds.ts';
+import { advance, EventKind } from '../../../core/shard/event-kinds.ts';
 import type { JournalSummary } from '../../../core/shard/journal-summary.ts';
 import { NO_JOURNAL } from '../../../core/shard/journal-summary.ts';
+import type { TaskWait } from '../../../core/shard/task-waits.ts';
 import { ByteWriter } from '../../../wire/codec/bytes.ts';
 import { milliseconds } from '../../../wire/codec/milliseconds.ts';
+import type { Question } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import { StepSchema, StepState } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
+import type { Content } from '../../../wire/gen/agenthub/v1/task_pb.ts';
 import type { WriteScan } from '../../../wire/native/frames/write-scan.ts';
 import { checkContent } from '../../../wire/native/frames/write-scan.ts';
 import { checkedPart, checkedStep } from '../../../wire/native/streams/step-events.ts';
@@ -13,14 +17,34 @@ import { encodeEvent, writeEvent } from '../../../wire/native/streams/stream-eve
 /** An event that the broker creates. */
 export type NewEvent = Exclude<NonNullable<Parameters<typeof encodeEvent>[1]['event']>, { case: undefined }>;
 
-/** The events that one operation appends to a task, and the summary of the task's events after them. Pure, and reused. */
-export class EventBatch {
+/** What a suspension has written: a question, or a wait after which the task is delivered again. */
+export type WrittenWait = { readonly question: Question } | { readonly untilMs: number };
+
+/** An input as its sender has given it. */
+export interface SentInput {
+  readonly id: string;
+  readonly content: Content | undefined;
+  readonly name: string;
+}
+
+/** The events that one operation appends to a task, and the task's summary and position after them. Pure, and reused. */
+export class EventBatch implements StreamPosition {
   readonly events = new ByteWriter();
   kinds: number[] = [];
   journal: JournalSummary = NO_JOURNAL;
+  count = 0;
+  lastKind = 0;
+  waitNumber = 0;
 
-  /** Begins an empty batch for a task with this summary. */
-  begin(journal: JournalSummary): void {
+  get waits(): readonly TaskWait[] {
+    return this.journal.waits ?? [];
+  }
+
+  /** Begins an empty batch for a task with this summary and position. */
+  begin(journal: JournalSummary, position: Readonly<StreamPosition>): void {
+    this.count = position.count;
+    this.lastKind = position.lastKind;
+    this.waitNumber = position.waitNumber;
     this.events.clear();
     this.kinds = [];
     this.journal = journal;
@@ -28,7 +52,13 @@ export class EventBatch {
 
   add(event: NewEvent): void {
     encodeEvent(this.events, { event });
-    this.kinds.push(EventKind[event.case]);
+    this.added(EventKind[event.case]);
+  }
+
+  /** Adds the input that closes a question without an answer. */
+  addTimeout(now: number): void {
+    const content = { value: { case: 'json', value: 'null' } } as const;
+    this.add({ case: 'input', value: { content, timedOut: true, atMs: milliseconds(now) } });
   }
 
   /** Changes the summary. */
@@ -78,6 +108,12 @@ export class EventBatch {
 
   private copy(kind: number, bytes: Uint8Array, start = 0, end = bytes.length): void {
     writeEvent(this.events, kind, bytes, start, end);
+    this.added(kind);
+  }
+
+  private added(kind: number): void {
     this.kinds.push(kind);
+    advance(this, kind);
+    if (this.journal.keepsOutput && kind <= EventKind.attempt) this.update({ keepsOutput: false });
   }
 }

@@ -1,51 +1,35 @@
-import { create, toBinary } from '@bufbuild/protobuf';
 import { bareName } from '../../../core/namespace.ts';
 import type { StreamPosition } from '../../../core/shard/event-kinds.ts';
-import { advance, EventKind } from '../../../core/shard/event-kinds.ts';
+import { EventKind } from '../../../core/shard/event-kinds.ts';
 import type { JournalSummary } from '../../../core/shard/journal-summary.ts';
 import { NO_JOURNAL } from '../../../core/shard/journal-summary.ts';
 import { NO_TOTALS } from '../../../core/shard/sealed-parts.ts';
 import type { ShardState } from '../../../core/shard/state.ts';
 import type { StreamWriter } from '../../../core/shard/task-streams.ts';
+import { isOpen, isQuestion } from '../../../core/shard/task-waits.ts';
 import type { Metrics } from '../../../obs/metrics.ts';
-import { invalid, limitReached } from '../../../std/errors.ts';
 import { milliseconds } from '../../../wire/codec/milliseconds.ts';
 import { JOURNAL_LEVEL } from '../../../wire/feature-level.ts';
-import type { Suspension } from '../../../wire/gen/agenthub/v1/session_pb.ts';
 import { SlotChange } from '../../../wire/gen/agenthub/v1/session_pb.ts';
-import type { Question, SubtaskQuestion } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
-import { QuestionSchema } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
-import type { Content } from '../../../wire/gen/agenthub/v1/task_pb.ts';
-import { ContentSchema } from '../../../wire/gen/agenthub/v1/task_pb.ts';
+import type { SubtaskQuestion } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import type { LeaseId } from '../../../wire/native/frames/lease.ts';
 import type { WriteScan } from '../../../wire/native/frames/write-scan.ts';
 import { checkContent } from '../../../wire/native/frames/write-scan.ts';
-import { checkWait } from '../../../wire/native/streams/step-events.ts';
+import { checkedEntries } from '../../../wire/native/streams/journal-entries.ts';
 import { requireFeature } from '../../feature-gate.ts';
 import type { LogWriter } from '../log/log-writer.ts';
 import type { LeaseTable } from '../queues/lease-table.ts';
+import { addEntry, addReplay } from './entry-events.ts';
 import { EventBatch } from './event-batch.ts';
 import type { StreamQuota } from './stream-quota.ts';
 import type { StreamRoom } from './stream-room.ts';
 import type { Growth, StreamSize } from './stream-size.ts';
-
-/** How many early inputs a task holds. Its summary lists them, and is written with each step. */
-const MAX_EARLY_INPUTS = 100;
+import { checkInputCount, checkWaitBytes } from './wait-limits.ts';
 
 /** A session and the lease with which it holds a task. */
 export interface Holder {
   readonly session: string;
   readonly lease: LeaseId;
-}
-
-/** What a suspension has written: a question, or a wait after which the task is delivered again. */
-export type WrittenWait = { readonly question: Question } | { readonly untilMs: number };
-
-/** An input as its sender has given it. */
-export interface SentInput {
-  readonly id: string;
-  readonly content: Content | undefined;
-  readonly name: string;
 }
 
 /** The end of a task's stream, including the events that are not committed yet. */
@@ -54,6 +38,8 @@ interface Tail extends Readonly<StreamPosition> {
   readonly stateBytes: number;
   readonly writer: StreamWriter | undefined;
   readonly journal: JournalSummary;
+  /** See {@link EventWriter.markRead}. */
+  readonly readNumber?: number;
 }
 
 const EMPTY: Tail = {
@@ -130,13 +116,15 @@ export class EventWriter {
 
   /** Whether the next lease continues an attempt after an input or a wait, so that readers keep their output. */
   continuesAttempt(slot: number): boolean {
-    const { lastKind, writer } = this.tailOf(slot);
-    const hasWaited = lastKind === EventKind.input || lastKind === EventKind.wait;
+    const { lastKind, writer, journal } = this.tailOf(slot);
+    const hasWaited = journal.header
+      ? journal.keepsOutput === true
+      : lastKind === EventKind.input || lastKind === EventKind.wait;
     return hasWaited && writer?.attempt === this.options.leaseTable.attempts(slot) + 1;
   }
 
   /**
-   * Appends the chunks and the steps of the holder's next write, and saves its state.
+   * Appends the entries, the chunks and the steps of the holder's next write, and saves its state.
    *
    * @throws HubError `invalid`, `precondition` below the feature level of steps, or `exhausted` for a limit.
    */
@@ -147,24 +135,30 @@ export class EventWriter {
     const begun = this.beginAs(slot, holder, number, now);
     const writer =
       change === SlotChange.UNSPECIFIED ? begun : { ...begun, isWaiting: change === SlotChange.RELEASE };
+    if (scan.entries.count > 0) this.addEntries(slot, scan, bytes, now);
     this.batch.addChunks(scan, bytes, chunkBytes);
     this.batch.addSteps(scan, bytes, chunkBytes, leaseTable.attempts(slot), now);
     if (state) checkContent(state, 0, state.length, 'state', chunkBytes);
     // A full quota must not keep a handler that has no output from changing its slot.
     if (hasContent || this.batch.kinds.length > 0) this.checkSize(slot, state);
-    if (hasContent) quota.checkRoom(slot);
+    if (hasContent || scan.entries.count > 0) quota.checkRoom(slot);
     this.append(slot, writer, state);
   }
 
-  /** Appends the holder's question or wait, and saves its state. Throws like {@link write}. */
-  suspension(slot: number, holder: Holder, suspension: Suspension, now: number): WrittenWait {
-    const { quota, leaseTable } = this.options;
-    checkWait(suspension);
-    const saved = suspension.state && this.checked(suspension.state, 'state');
+  /**
+   * Appends the events that `add` puts into the batch for the holder's suspension, and saves this state. Throws like
+   * {@link write}.
+   */
+  suspension<T>(
+    slot: number,
+    holder: Holder,
+    saved: Uint8Array | undefined,
+    now: number,
+    add: (batch: EventBatch) => T,
+  ): T {
+    const { quota } = this.options;
     const writer = this.beginAs(slot, holder, this.lastWrite(slot, holder), now);
-    if (suspension.step !== '')
-      this.batch.update({ hasSteps: true, attemptsAtProgress: leaseTable.attempts(slot) });
-    const written = this.addWait(suspension, now) ?? this.addQuestion(slot, suspension, now);
+    const written = add(this.batch);
     this.checkSize(slot, saved);
     // A task without events would add one more pending record.
     if (this.count(slot) === 0) quota.checkRoom(slot);
@@ -173,45 +167,24 @@ export class EventWriter {
     return written;
   }
 
-  /** Appends an input. A full shard accepts it too, because the task can't end without it. Throws like {@link write}. */
-  input(slot: number, input: SentInput, now: number): void {
-    this.checked(input.content, 'content');
-    this.begin(slot).add({ case: 'input', value: { ...input, atMs: milliseconds(now) } });
+  /** Appends what `add` puts into the batch, even in a full shard. @throws HubError `exhausted` if the task has no room. */
+  appendChecked<T>(slot: number, add: (batch: EventBatch) => T): T {
+    const written = add(this.begin(slot));
     this.checkSize(slot, undefined);
     this.append(slot);
+    return written;
   }
 
-  /** Appends an input for which the task does not wait yet. Throws like {@link write}. */
-  earlyInput(slot: number, input: SentInput, now: number): void {
-    const { count, journal } = this.tailOf(slot);
-    this.checked(input.content, 'content');
-    this.checkInputCount(slot);
-    if (journal.earlyInputs.length >= MAX_EARLY_INPUTS)
-      throw limitReached(
-        'limits.inputsPerTask',
-        `the task has not taken ${MAX_EARLY_INPUTS} earlier inputs yet`,
-      );
-    this.begin(slot).add({ case: 'earlyInput', value: { ...input, atMs: milliseconds(now) } });
-    this.batch.update({
-      earlyInputs: [...journal.earlyInputs, { name: input.name, id: input.id, number: count + 1 }],
-    });
-    this.checkSize(slot, undefined);
-    this.options.quota.checkRoom(slot);
-    this.append(slot);
+  /** Appends what `add` puts into the batch. No limit refuses it. */
+  appendAlways(slot: number, add: (batch: EventBatch) => void): void {
+    add(this.begin(slot));
+    if (this.batch.kinds.length > 0 || this.batch.journal !== this.journalOf(slot)) this.append(slot);
   }
 
-  /** Appends the input that ends a question at its timeout. No limit refuses it. */
-  timeOut(slot: number, now: number): void {
-    const content = { value: { case: 'json', value: 'null' } } as const;
-    this.begin(slot).add({ case: 'input', value: { content, timedOut: true, atMs: milliseconds(now) } });
-    this.append(slot);
-  }
-
-  /** Appends the early end of a sleep. No limit refuses it. */
-  wake(slot: number, step: string, now: number): void {
-    const atMs = milliseconds(now);
-    this.begin(slot).add({ case: 'wait', value: { step, atMs, untilMs: atMs, woken: true } });
-    this.append(slot);
+  /** Call when the holder has read the ends of waits up to this event. */
+  markRead(slot: number, readNumber: number): void {
+    const tail = this.tailOf(slot);
+    this.tails.set(slot, { ...tail, readNumber: Math.min(readNumber, tail.count) });
   }
 
   /** Appends the question of a descendant. @throws HubError `exhausted`, with a retry delay only until events are sealed. */
@@ -230,8 +203,11 @@ export class EventWriter {
 
   /** Call when the holder ends its attempt. If the latest output is from another attempt, has readers discard it. */
   supersedeOutput(slot: number, holder: Holder, now: number): void {
-    const { lastKind, writer } = this.tailOf(slot);
-    if (lastKind === EventKind.output && !isWriter(writer, holder))
+    const { lastKind, writer, journal } = this.tailOf(slot);
+    // The answer to a running handler may follow its output.
+    const mayHideOutput =
+      journal.header !== undefined && !journal.keepsOutput && lastKind === EventKind.input;
+    if ((lastKind === EventKind.output || mayHideOutput) && !isWriter(writer, holder))
       this.append(slot, this.beginAs(slot, holder, 0, now));
   }
 
@@ -244,7 +220,7 @@ export class EventWriter {
     if (count === 0) return;
     this.begin(slot).add({ case: 'attempt', value: { attempt: 1, atMs: milliseconds(now) } });
     if (!journal.hasSteps) return this.append(slot);
-    this.batch.update({ attemptsAtProgress: 0 });
+    addReplay(this.batch, now);
     // Readers have discarded output, so even a lease that follows the rest of a sleep must begin an attempt. A lease of a
     // former owner that never reached the log would continue its attempt, so this writer supersedes it.
     const { leaseTable } = this.options;
@@ -258,7 +234,8 @@ export class EventWriter {
   }
 
   private begin(slot: number): EventBatch {
-    this.batch.begin(this.journalOf(slot));
+    const tail = this.tailOf(slot);
+    this.batch.begin(tail.journal, tail);
     return this.batch;
   }
 
@@ -272,6 +249,7 @@ export class EventWriter {
     const batch = this.begin(slot);
     if (writer && isWriter(writer, holder)) return { ...writer, writes };
     const attempt = leaseTable.attempts(slot) + 1;
+    if (batch.journal.replayPlan && writes > 0) batch.update({ replayPlan: undefined });
     if (!this.continuesAttempt(slot)) {
       const executor = bareName(leaseTable.executor(slot));
       batch.add({ case: 'attempt', value: { attempt, executor, atMs: milliseconds(now) } });
@@ -280,43 +258,18 @@ export class EventWriter {
     return { session, delivery: lease.delivery, epoch: lease.epoch, attempt, writes };
   }
 
-  /** Adds a sleep, or takes an early input. Returns `undefined` if the suspension needs a question. */
-  private addWait({ step, sleepMs, inputName }: Suspension, now: number): WrittenWait | undefined {
+  private addEntries(slot: number, scan: WriteScan, bytes: Uint8Array, now: number): void {
     const { batch } = this;
-    const { earlyInputs } = batch.journal;
-    const input = earlyInputs.find(({ name }) => name === inputName);
-    if (sleepMs === undefined && !input) return undefined;
-    const atMs = milliseconds(now);
-    const untilMs = atMs + (sleepMs ?? 0n);
-    batch.add({ case: 'wait', value: { step, atMs, untilMs, inputNumber: input?.number ?? 0, inputName } });
-    if (input) batch.update({ earlyInputs: earlyInputs.filter((other) => other !== input) });
-    return { untilMs: Number(untilMs) };
-  }
-
-  private addQuestion(slot: number, suspension: Suspension, now: number): WrittenWait {
-    const { question: content, step, schema, inputName, timeoutMs } = suspension;
-    this.checked(content, 'question');
-    this.checkInputCount(slot);
-    const atMs = milliseconds(now);
-    const timeoutAtMs = timeoutMs > 0n ? atMs + timeoutMs : 0n;
-    const question = create(QuestionSchema, { content, atMs, step, schema, inputName, timeoutAtMs });
-    this.batch.add({ case: 'question', value: question });
-    return { question };
-  }
-
-  /** Validates content, and returns it serialized. */
-  private checked(content: Content | undefined, field: string): Uint8Array {
-    if (!content) throw invalid(field, 'is required');
-    const bytes = toBinary(ContentSchema, content);
-    checkContent(bytes, 0, bytes.length, field, this.options.quota.limits.chunkBytes);
-    return bytes;
-  }
-
-  private checkInputCount(slot: number): void {
-    const { quota, state } = this.options;
-    const { inputsPerTask } = quota.limits;
-    if ((state.streams.get(slot)?.inputCount ?? 0) >= inputsPerTask)
-      throw limitReached('limits.inputsPerTask', `a task may ask at most ${inputsPerTask} questions`);
+    const { quota, leaseTable, state } = this.options;
+    const { count, readNumber = 0 } = this.tailOf(slot);
+    const context = { attempts: leaseTable.attempts(slot), readNumber, now };
+    const before = batch.events.length;
+    for (const entry of checkedEntries(scan, bytes, quota.limits.chunkBytes)) addEntry(batch, entry, context);
+    // Like steps, entries don't count as output.
+    batch.update({ stepBytes: batch.journal.stepBytes + batch.events.length - before });
+    const opened = batch.waits.filter((wait) => wait.number > count && isOpen(wait));
+    if (opened.length > 0) checkWaitBytes(batch.waits);
+    if (opened.some(isQuestion)) checkInputCount(state.streams.get(slot), quota.limits);
   }
 
   /** Checks the size that the task has after the current batch, and with this saved state. */
@@ -324,13 +277,14 @@ export class EventWriter {
     const { room } = this.options;
     const size = this.sizeOf(slot, this.batch, state);
     room.checkLimits(size);
-    room.checkFit(slot, size, this.growthOf(slot, state), this.hasPending(slot));
+    room.checkFit(slot, size, this.growthOf(state), this.hasPending(slot));
   }
 
-  private growthOf(slot: number, state: Uint8Array | undefined): Growth {
+  private growthOf(state: Uint8Array | undefined): Growth {
     const { kinds } = this.batch;
     if (state || kinds[0] === EventKind.input) return 'continuation';
-    return this.tailOf(slot).waitNumber > 0 && kinds[0]! > EventKind.wait ? 'duringWait' : 'other';
+    const staysOpen = this.batch.waitNumber > 0 && !kinds.includes(EventKind.waitEnded);
+    return staysOpen && kinds[0]! > EventKind.wait && kinds[0]! < EventKind.handOver ? 'duringWait' : 'other';
   }
 
   private sizeOf(slot: number, added?: EventBatch, state?: Uint8Array): StreamSize {
@@ -346,7 +300,7 @@ export class EventWriter {
 
   private append(slot: number, writer?: StreamWriter, state?: Uint8Array): void {
     const { logWriter, metrics, level, room, ledgerBytes, state: shard } = this.options;
-    const { kinds } = this.batch;
+    const { kinds, count, lastKind, waitNumber } = this.batch;
     const tail = this.tailOf(slot);
     const events = this.batch.events.written();
     const journal = this.batch.journal === tail.journal ? undefined : this.batch.journal;
@@ -359,6 +313,9 @@ export class EventWriter {
     });
     const next = {
       ...tail,
+      count,
+      lastKind,
+      waitNumber,
       eventBytes: tail.eventBytes + events.length,
       stateBytes: state?.length ?? tail.stateBytes,
       writer: writer ?? tail.writer,
@@ -367,10 +324,9 @@ export class EventWriter {
     this.tails.set(slot, next);
     room.sealAhead(slot, ledgerBytes(slot));
     metrics.streamBytes.add(events.length);
-    for (const kind of kinds) {
-      advance(next, kind);
-      metrics.streamEvents.of(KIND_NAMES[kind - 1]!).add();
-    }
+    for (const kind of kinds) metrics.streamEvents.of(KIND_NAMES[kind - 1]!).add();
+    for (const { kind } of journal?.warnings?.slice(tail.journal.warnings?.length) ?? [])
+      metrics.replayWarnings.of(kind).add();
   }
 
   private tailOf(slot: number): Tail {

@@ -1,21 +1,54 @@
+import { create } from '@bufbuild/protobuf';
 import type { StateView } from '../../../core/shard/state-view.ts';
+import type { TaskStream } from '../../../core/shard/task-streams.ts';
 import { State } from '../../../core/shard/task-table.ts';
+import type { TaskWait } from '../../../core/shard/task-waits.ts';
+import { nextTimeOf, openWaits, shownWait } from '../../../core/shard/task-waits.ts';
 import type { Question, StreamEvent, Wait } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
+import { QuestionSchema } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import { decodeEvents } from '../../../wire/native/streams/stream-events.ts';
 
-/** The question of a suspended task, and its event number. */
-export function openQuestion(
-  state: StateView,
-  slot: number,
-): { question: Question; number: number } | undefined {
+/** A question, and its event number. */
+export interface NumberedQuestion {
+  readonly question: Question;
+  readonly number: number;
+}
+
+/** The question of a suspended task. */
+export function openQuestion(state: StateView, slot: number): NumberedQuestion | undefined {
   const event = state.tasks.state[slot] === State.suspended ? waitEventOf(state, slot) : undefined;
   if (event?.case !== 'question') return undefined;
   return { question: event.value, number: state.streams.get(slot)!.waitNumber };
 }
 
-/** When the question of a suspended task times out, in Unix milliseconds; otherwise `Infinity`. */
+/** The question that an unfinished task asks while its handler runs or is about to run, unless its event is stored away. */
+export function questionOfRun({ tasks, streams }: StateView, slot: number): NumberedQuestion | undefined {
+  const stream = streams.get(slot);
+  if (!stream || tasks.state[slot] === State.dead) return undefined;
+  const wait = shownWait(stream.journal) ?? openWaits(stream.journal).find(({ kind }) => kind === 'ask');
+  const question = wait && questionIn(stream, wait);
+  return question && { question, number: wait.questionNumbers.at(-1) ?? wait.number };
+}
+
+/** The question of a wait, if one of its events is in memory. */
+export function questionIn(
+  stream: Pick<TaskStream, 'hasEvent' | 'slice'>,
+  wait: TaskWait,
+): Question | undefined {
+  const number = [wait.number, ...wait.questionNumbers].find((one) => stream.hasEvent(one));
+  const event = number ? decodeEvents(stream.slice(number - 1, number))[0]!.event : undefined;
+  if (event?.case === 'question') return event.value;
+  if (event?.case !== 'waitOpened') return undefined;
+  const { id: step, question: content, schema, inputName, atMs, durationMs } = event.value;
+  const times = { atMs, timeoutAtMs: durationMs === undefined ? 0n : atMs + durationMs };
+  return create(QuestionSchema, { content, step, schema, inputName, ...times, openedNumber: wait.number });
+}
+
+/** When a suspended task continues without an input, in Unix milliseconds; otherwise `Infinity`. */
 export function timeoutOf(state: StateView, slot: number): number {
   if (state.tasks.state[slot] !== State.suspended || !state.hasSteps(slot)) return Infinity;
+  const { journal } = state.streams.get(slot)!;
+  if (shownWait(journal)) return nextTimeOf(journal);
   return Number(openQuestion(state, slot)?.question.timeoutAtMs ?? 0) || Infinity;
 }
 

@@ -15,7 +15,7 @@ export interface StreamSettings {
   readonly streamBytes?: number | undefined;
   readonly journalBytes?: number;
   readonly shardStreamBytes?: number;
-  readonly inputsPerTask?: number;
+  readonly inputsPerTask?: number | undefined;
   /** See {@link StreamLimits.sealBytes}. Default: half of what a log record holds. */
   readonly sealBytes?: number;
 }

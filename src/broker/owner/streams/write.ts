@@ -3,8 +3,11 @@ import { HubError, invalid, messageOf } from '../../../std/errors.ts';
 import { SlotChange } from '../../../wire/gen/agenthub/v1/session_pb.ts';
 import type { Lease } from '../../../wire/native/frames/lease.ts';
 import type { WriteScan } from '../../../wire/native/frames/write-scan.ts';
+import { checkedEntries } from '../../../wire/native/streams/journal-entries.ts';
+import { warningOf } from '../../../wire/records/journal-summary.ts';
 import { endSteps, reportCost, reportLateCost } from '../delivery/cost.ts';
 import type { Owner } from '../owner.ts';
+import { addWarning } from './entry-events.ts';
 
 /**
  * Applies the write in `bytes` to a lease, unless it has been applied before. Its cost counts even if the rest is refused,
@@ -23,6 +26,7 @@ export function applyWrite(
   const { leaseTable, leaseSlots } = owner.queues;
   const { events } = owner.streams;
   if (scan.cost !== undefined) reportLateCost(owner, lease, scan.cost);
+  if (scan.number === 0 && scan.entries.count > 0) return addLateWarnings(owner, lease, scan, bytes);
   const slot = slotOfHeld(owner, session, lease);
   if (owner.state.tasks.kind[slot] !== Kind.task) throw invalid('write', 'is not possible for a result');
   if (scan.cost !== undefined) reportCost(owner, slot, lease, scan.cost);
@@ -37,10 +41,28 @@ export function applyWrite(
     throw new HubError('aborted', reason);
   }
   if (scan.slot === SlotChange.ACQUIRE) leaseSlots.acquire(slot);
-  events.write(slot, holder, scan, bytes, now);
+  if (scan.entries.count === 0) events.write(slot, holder, scan, bytes, now);
+  else owner.tasks.waits.change(slot, now, () => events.write(slot, holder, scan, bytes, now));
   if (scan.steps.count > 0) endSteps(owner, slot, lease, scan.stepIds(bytes));
   if (scan.slot === SlotChange.RELEASE) leaseSlots.release(slot);
   owner.log.logWriter.touch();
+}
+
+/** A handler may still make a call after its task was suspended. */
+function addLateWarnings(
+  { queues, streams, log }: Owner,
+  lease: Lease,
+  scan: WriteScan,
+  bytes: Uint8Array,
+): void {
+  const slot = queues.leaseTable.slotOfLive(lease);
+  streams.events.appendAlways(slot, (batch) => {
+    for (const { entry } of checkedEntries(scan, bytes, streams.quota.limits.chunkBytes)) {
+      if (entry.case !== 'warning') throw invalid('write.number', 'must be 1 for the first write of a lease');
+      if (batch.journal.hasSteps) addWarning(batch, warningOf(entry.value));
+    }
+  });
+  log.logWriter.touch();
 }
 
 function slotOfHeld({ queues }: Owner, session: string, lease: Lease): number {

@@ -1,29 +1,53 @@
-import { create } from '@bufbuild/protobuf';
-import { schemaMismatch } from '../../../core/answer-schema.ts';
 import type { ShardState } from '../../../core/shard/state.ts';
-import { Kind } from '../../../core/shard/task-table.ts';
-import { HubError, invalid } from '../../../std/errors.ts';
+import { Flag, Kind, State } from '../../../core/shard/task-table.ts';
+import type { TaskWait } from '../../../core/shard/task-waits.ts';
+import {
+  earliestTimer,
+  nextTimeOf,
+  openWaits,
+  shownWait,
+  waitsForInput,
+} from '../../../core/shard/task-waits.ts';
+import { HubError } from '../../../std/errors.ts';
 import type { SendInputRequest } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
-import type { Content } from '../../../wire/gen/agenthub/v1/task_pb.ts';
-import { ContentSchema } from '../../../wire/gen/agenthub/v1/task_pb.ts';
+import type { Suspension } from '../../../wire/gen/agenthub/v1/session_pb.ts';
+import type { Question } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import type { LogWriter } from '../log/log-writer.ts';
+import type { Uncommitted } from '../log/uncommitted.ts';
+import { PendingTransition } from '../log/uncommitted.ts';
 import type { LeaseTable } from '../queues/lease-table.ts';
-import type { EventWriter } from '../streams/event-writer.ts';
+import type { SentInput, WrittenWait } from '../streams/event-batch.ts';
+import type { EventWriter, Holder } from '../streams/event-writer.ts';
+import type { NumberedQuestion } from '../streams/open-wait.ts';
 import { openQuestion, openSleep } from '../streams/open-wait.ts';
+import type { WaitQuestions } from '../streams/wait-questions.ts';
+import type { WaitWriter } from '../streams/wait-writer.ts';
 import type { QuestionWriter } from '../trees/question-writer.ts';
+import { conforming } from './conforming-answer.ts';
 import type { Transitions } from './transitions.ts';
+
+/** How many event numbers the error for an ambiguous input lists. */
+const MAX_LISTED = 10;
 
 /** Options of {@link Waits}. */
 export interface WaitsOptions {
   readonly state: ShardState;
   readonly logWriter: LogWriter;
+  readonly uncommitted: Uncommitted;
   readonly leaseTable: LeaseTable;
   readonly events: EventWriter;
+  readonly waitWriter: WaitWriter;
+  readonly waitQuestions: WaitQuestions;
   readonly transitions: Transitions;
-  readonly questions: Pick<QuestionWriter, 'closed'>;
+  readonly questions: Pick<QuestionWriter, 'asked' | 'closed'>;
 }
 
-/** Ends the questions and the sleeps of a shard's tasks. The task must have no pending transition besides a lease. */
+/**
+ * Ends the questions and the sleeps of a shard's tasks. The task must have no pending transition besides a lease.
+ *
+ * In replay version 2, the summary of a task lists its waits. A _single_ question or sleep is only the task's last event:
+ * those of `suspend`, and of replay version 1.
+ */
 export class Waits {
   private readonly options: WaitsOptions;
 
@@ -31,58 +55,126 @@ export class Waits {
     this.options = options;
   }
 
+  /** Writes the events of a suspension, and tells the task's root. The caller writes the transition. */
+  suspend(slot: number, holder: Holder, suspension: Suspension, now: number): WrittenWait {
+    const { waitWriter, questions } = this.options;
+    const before = this.shown(slot);
+    const written = waitWriter.suspension(slot, holder, suspension, now);
+    if (before && before.number === this.shown(slot)?.number) return written;
+    if ('question' in written) questions.asked(slot, { ...written.question, repeated: false }, now);
+    else if (before) questions.closed(slot, now);
+    return written;
+  }
+
   /**
-   * Answers the task's question, or keeps an input with a name for later. Returns the event number of the input.
+   * Answers a question of the task, or keeps an input with a name for later. Returns the event number of the input.
    *
    * @throws HubError `precondition` if the task does not wait for the input, `invalid`, or `exhausted` for a limit.
    */
-  answer(
-    slot: number,
-    { inputId: id, content, questionNumber, name }: SendInputRequest,
-    now: number,
-  ): number {
-    const { state, logWriter, leaseTable, events } = this.options;
+  answer(slot: number, request: SendInputRequest, now: number): number {
+    const { state, logWriter, leaseTable, events, waitWriter } = this.options;
+    const { inputId: id, content, questionNumber, name } = request;
     if (leaseTable.hasEnded(slot)) throw notWaiting('has ended');
+    // A timer that no worker has noticed yet precedes the input.
+    this.endDue(slot, now);
     const open = openQuestion(state, slot);
-    if (name !== '' && name !== open?.question.inputName) {
-      if (state.tasks.kind[slot] !== Kind.task) throw notWaiting('is a schedule');
-      events.earlyInput(slot, { id, content, name }, now);
-      logWriter.touch();
-      return events.count(slot);
-    }
-    if (!open) throw notWaiting(leaseTable.isHeld(slot) ? 'is running' : 'is queued');
-    if (questionNumber !== 0 && questionNumber !== open.number) {
-      const message = `the task waits for the answer to question ${open.number}, not ${questionNumber}`;
-      throw new HubError('precondition', message, { field: 'question_number' });
-    }
-    const { schema } = open.question;
-    events.input(
-      slot,
-      { id, content: content && schema !== '' ? conforming(content, schema) : content, name },
-      now,
-    );
-    this.resume(slot, now);
-    return events.count(slot);
+    if (open?.question.openedNumber === 0 && ['', open.question.inputName].includes(name))
+      return this.answerSingle(slot, request, open, now);
+    const waits = waitsForInput(events.journalOf(slot), name, questionNumber);
+    if (waits.length > 1) throw ambiguous(waits);
+    if (waits[0]) return this.answerWait(slot, request, waits[0], now);
+    if (name === '' && open && this.shown(slot)) throw otherQuestion(open.number, questionNumber);
+    if (name === '') throw notWaiting(leaseTable.isHeld(slot) ? 'is running' : 'is queued');
+    if (state.tasks.kind[slot] !== Kind.task) throw notWaiting('is a schedule');
+    const number = waitWriter.earlyInput(slot, { id, content, name }, now);
+    logWriter.touch();
+    return number;
   }
 
-  /** Ends the question of a suspended task without an answer. */
+  /** Continues a suspended task whose time has come. */
   timeOut(slot: number, now: number): void {
-    this.options.events.timeOut(slot, now);
-    this.resume(slot, now);
+    if (this.shown(slot)) return this.endDue(slot, now);
+    this.options.waitWriter.timeOut(slot, now);
+    this.resumeSingle(slot, now);
   }
 
-  /** Ends the sleep of a task. @throws HubError `precondition` if the task does not sleep. */
-  wake(slot: number, now: number): void {
-    const { state, leaseTable, events, transitions } = this.options;
-    const sleep = leaseTable.isHeld(slot) ? undefined : openSleep(state, slot, now);
-    if (!sleep) throw new HubError('precondition', 'the task does not sleep');
-    events.wake(slot, sleep.step, now);
+  /** Ends the waits of replay version 2 whose time has come. */
+  endDue(slot: number, now: number): void {
+    const { events, waitWriter } = this.options;
+    if (nextTimeOf(events.journalOf(slot)) > now) return;
+    this.change(slot, now, () => waitWriter.endDue(slot, now));
+    this.continueRun(slot, now);
+  }
+
+  /**
+   * Call before a queued task becomes deliverable. Returns true if the task is requeued instead, so that its journal has the
+   * end of its sleep.
+   */
+  endSleep(slot: number, now: number): boolean {
+    const { state, events, waitWriter, transitions } = this.options;
+    const { notBefore, flags } = state.tasks;
+    if (!state.streams.get(slot)?.journal.waits || flags[slot]! & Flag.lost) return false;
+    // If the clock was set back, a sleep still ends as planned.
+    const dueAt = Math.max(now, notBefore[slot]!);
+    if (nextTimeOf(events.journalOf(slot)) > dueAt) return false;
+    this.change(slot, now, () => waitWriter.endDue(slot, dueAt));
     transitions.requeue(slot, now);
+    return true;
   }
 
-  private resume(slot: number, now: number): void {
+  /** Ends the sleep of a task that would end first. @throws HubError `precondition` if the task does not sleep. */
+  wake(slot: number, now: number): void {
+    const { state, logWriter, leaseTable, events, waitWriter } = this.options;
+    const sleep = leaseTable.isHeld(slot) ? undefined : openSleep(state, slot, now);
+    const waits = openWaits(events.journalOf(slot));
+    const timer = waits.find(({ id }) => id === sleep?.step) ?? earliestTimer(waits);
+    if (!sleep && !timer) throw new HubError('precondition', 'the task does not sleep');
+    waitWriter.wake(slot, timer, sleep?.step, now);
+    logWriter.touch();
+    this.continueRun(slot, now);
+  }
+
+  /** Requeues a task that sleeps, or that is suspended without a single question. Does nothing for other tasks. */
+  continueRun(slot: number, now: number): void {
+    const { state, uncommitted, transitions } = this.options;
+    if (uncommitted.transition[slot] !== PendingTransition.none) return;
+    const isSuspended = state.tasks.state[slot] === State.suspended;
+    if (isSuspended && shownWait(state.streams.get(slot)!.journal)) transitions.resume(slot, now);
+    else if (openSleep(state, slot, now)) transitions.requeue(slot, now);
+  }
+
+  /** Makes a change that may end the shown question, and then tells the task's root. */
+  change<T>(slot: number, now: number, write: () => T): T {
+    const wasAsking = this.shown(slot) !== undefined;
+    const written = write();
+    if (wasAsking && !this.shown(slot)) this.options.questions.closed(slot, now);
+    this.options.logWriter.touch();
+    return written;
+  }
+
+  private answerWait(slot: number, request: SendInputRequest, wait: TaskWait, now: number): number {
+    const { waitWriter, waitQuestions } = this.options;
+    const input = answerOf(request, waitQuestions.of(slot, wait));
+    const number = this.change(slot, now, () => waitWriter.input(slot, input, wait, now));
+    this.continueRun(slot, now);
+    return number;
+  }
+
+  private answerSingle(slot: number, request: SendInputRequest, open: NumberedQuestion, now: number): number {
+    if (![0, open.number].includes(request.questionNumber))
+      throw otherQuestion(open.number, request.questionNumber);
+    const number = this.options.waitWriter.input(slot, answerOf(request, open.question), undefined, now);
+    this.resumeSingle(slot, now);
+    return number;
+  }
+
+  private resumeSingle(slot: number, now: number): void {
     this.options.questions.closed(slot, now);
     this.options.transitions.resume(slot, now);
+  }
+
+  private shown(slot: number): TaskWait | undefined {
+    return shownWait(this.options.events.journalOf(slot));
   }
 }
 
@@ -91,24 +183,17 @@ export function notWaiting(state: string): HubError {
   return new HubError('precondition', `the task does not wait for input: it ${state}`);
 }
 
-/** The answer, if it matches the schema. People and models type JSON as text, so such a text is converted. */
-function conforming(content: Content, schemaText: string): Content {
-  const { value } = content;
-  if (value.case !== 'text' && value.case !== 'json') throw invalid('content', 'must be JSON or text');
-  const schema: unknown = JSON.parse(schemaText);
-  const mismatchOf = (answer: unknown): string | undefined => schemaMismatch(schema, answer, 'the answer');
-  const asText = mismatchOf(value.value);
-  if (value.case === 'text' && asText === undefined) return content;
-  const json = parsed(value.value);
-  const mismatch = json ? mismatchOf(json.value) : value.case === 'text' ? asText : undefined;
-  if (mismatch !== undefined) throw invalid('content', `does not match the question's schema: ${mismatch}`);
-  return create(ContentSchema, { value: { case: 'json', value: value.value } });
+function answerOf({ inputId: id, content, name }: SendInputRequest, { schema }: Question): SentInput {
+  return { id, name, content: content && schema !== '' ? conforming(content, schema) : content };
 }
 
-function parsed(text: string): { value: unknown } | undefined {
-  try {
-    return { value: JSON.parse(text) };
-  } catch {
-    return undefined;
-  }
+function otherQuestion(open: number, given: number): HubError {
+  const message = `the task waits for the answer to question ${open}, not ${given}`;
+  return new HubError('precondition', message, { field: 'question_number' });
+}
+
+function ambiguous(waits: readonly TaskWait[]): HubError {
+  const numbers = waits.slice(-MAX_LISTED).map((wait) => wait.questionNumbers.at(-1) ?? wait.number);
+  const message = `the task has ${waits.length} open questions; give the number of the question to answer: ${numbers.join(', ')}`;
+  return new HubError('precondition', message, { field: 'question_number' });
 }

@@ -2,6 +2,7 @@ import { create, toBinary } from '@bufbuild/protobuf';
 import type { ShardMap } from '../../../core/placement/shard-map.ts';
 import type { ShardState } from '../../../core/shard/state.ts';
 import { State } from '../../../core/shard/task-table.ts';
+import { shownWait } from '../../../core/shard/task-waits.ts';
 import type { TreeNode } from '../../../core/shard/tree-ledger.ts';
 import { inputHash } from '../../../core/shard/tree-ledger.ts';
 import { HubError } from '../../../std/errors.ts';
@@ -49,9 +50,12 @@ export class QuestionWriter {
     this.report(slot, this.options.events.count(slot), question, now);
   }
 
-  /** Call when a suspended task has got its input. */
+  /** Call when the task's question has ended. */
   closed(slot: number, now: number): void {
-    this.report(slot, this.options.state.streams.get(slot)?.waitNumber ?? 0, undefined, now);
+    const { state, events } = this.options;
+    // A number above that of the question closes it too.
+    const number = events.journalOf(slot).header ? events.count(slot) : state.streams.get(slot)?.waitNumber;
+    this.report(slot, number ?? 0, undefined, now);
   }
 
   /**
@@ -80,9 +84,12 @@ export class QuestionWriter {
    * @throws HubError `precondition` if the input could answer several questions.
    */
   route(slot: number, { inputId, questionNumber }: SendInputRequest): void {
-    const { state, trees } = this.options;
+    const { state, events, trees } = this.options;
     const ledger = trees.ledgerOf(slot);
-    if (!ledger || (questionNumber === 0 && state.tasks.state[slot] === State.suspended)) return;
+    const shown = shownWait(events.journalOf(slot));
+    // A root that receives a named input beside its sub-tasks must not take the answers to their questions.
+    const asksItself = shown ? shown.kind === 'ask' : state.tasks.state[slot] === State.suspended;
+    if (!ledger || (questionNumber === 0 && asksItself)) return;
     const hash = inputHash(inputId);
     if (ledger.routedInputs?.has(hash)) return;
     const asking = ledger.asking().filter(({ questionEvent }) => [0, questionEvent].includes(questionNumber));

@@ -15,6 +15,7 @@ const WriteField = {
   parts: 6,
   steps: 7,
   cost: 8,
+  entries: 9,
 } as const;
 const ContentField = { text: 1, json: 2, data: 3, contentType: 4, step: 5, repeated: 6 } as const;
 const StepField = { id: 1 } as const;
@@ -37,9 +38,10 @@ export class WriteScan {
   number = 0;
   /** The positions of the chunks, which {@link checkContent} has yet to validate. */
   readonly chunks = new Ranges();
-  /** The positions of the parts and the steps, which have yet to be validated, too. */
+  /** The positions of the parts, the steps and the entries, which have yet to be validated, too. */
   readonly parts = new Ranges();
   readonly steps = new Ranges();
+  readonly entries = new Ranges();
   /** What the delivery has reported so far, if the write says so. */
   cost: number | undefined;
   /** The serialized state, if the write has one. */
@@ -54,6 +56,7 @@ export class WriteScan {
     this.chunks.clear();
     this.parts.clear();
     this.steps.clear();
+    this.entries.clear();
     this.state = this.cost = undefined;
     this.slot = SlotChange.UNSPECIFIED;
     scanner.open(bytes, start, end);
@@ -80,14 +83,18 @@ export class WriteScan {
       } else if (field === WriteField.parts || field === WriteField.steps) {
         scanner.expectBytes('write.steps');
         (field === WriteField.parts ? this.parts : this.steps).add(scanner.start, scanner.stop);
+      } else if (field === WriteField.entries) {
+        scanner.expectBytes('write.entries');
+        this.entries.add(scanner.start, scanner.stop);
       } else if (field === WriteField.cost) {
         scanner.expectVarint('write.cost');
         this.cost = scanner.value >>> 0;
       }
     }
     scanner.close();
-    const hasOnlyCost = this.cost !== undefined && !this.hasContent && this.slot === SlotChange.UNSPECIFIED;
-    if (this.number === 0 && !hasOnlyCost)
+    const hasReport = this.cost !== undefined || this.entries.count > 0;
+    const hasOnlyReport = hasReport && !this.hasContent && this.slot === SlotChange.UNSPECIFIED;
+    if (this.number === 0 && !hasOnlyReport)
       throw invalid('write.number', 'must be 1 for the first write of a lease');
   }
 
@@ -104,7 +111,7 @@ export class WriteScan {
     });
   }
 
-  /** Whether the write has anything besides a slot change and a cost. */
+  /** Whether the write has anything besides a slot change, a cost and entries. */
   get hasContent(): boolean {
     return this.chunks.count + this.parts.count + this.steps.count > 0 || this.state !== undefined;
   }

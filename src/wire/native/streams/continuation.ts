@@ -1,13 +1,15 @@
+import { create, toBinary } from '@bufbuild/protobuf';
 import { EventKind } from '../../../core/shard/event-kinds.ts';
 import type { TaskStream } from '../../../core/shard/task-streams.ts';
 import { ByteWriter } from '../../codec/bytes.ts';
 import { Scanner } from '../../codec/scanner.ts';
+import { JournalHeaderSchema } from '../../gen/agenthub/v1/task_pb.ts';
 import { TaskField } from '../tasks/task-scan.ts';
 import { writeField, writeNumber } from './stream-events.ts';
 
 /** Field numbers of `agenthub.v1.Continuation` and `agenthub.v1.JournalStart`. */
 const ContinuationField = { state: 1, inputs: 2, journal: 3, firstAcceptedAt: 4 } as const;
-const JournalField = { eventCount: 2, continuesAttempt: 3 } as const;
+const JournalField = { eventCount: 2, continuesAttempt: 3, header: 4 } as const;
 
 /** How many bytes of a journal a delivery carries, unless its first event is larger. */
 const FIRST_PAGE_BYTES = 256 * 1024;
@@ -51,6 +53,13 @@ function writeJournal(writer: ByteWriter, stream: TaskStream, continuesAttempt: 
   if (stream.hasAllEvents) writer.bytes(stream.slice(0, stream.pageEnd(0, FIRST_PAGE_BYTES)));
   writeNumber(writer, JournalField.eventCount, stream.count);
   writeNumber(writer, JournalField.continuesAttempt, continuesAttempt ? 1 : 0);
+  const { header } = stream.journal;
+  if (header)
+    writeField(
+      writer,
+      JournalField.header,
+      toBinary(JournalHeaderSchema, create(JournalHeaderSchema, header)),
+    );
   writer.setLength(lengthAt);
 }
 

@@ -13,7 +13,7 @@ import { writeEvent } from './stream-events.ts';
 
 /** The size limit of the name and the key of a step, and of the name of an input. */
 export const MAX_NAME_BYTES = 256;
-/** The size limit of the two texts of a step's error. */
+/** The size limit of the two texts of a step's error, and that of its fields. */
 export const MAX_ERROR_BYTES = 8 * 1024;
 /** The size limit of the schema of a question. */
 export const MAX_SCHEMA_BYTES = 32 * 1024;
@@ -43,6 +43,7 @@ function checkStep({ id, name, key, state, error, result }: Step, chunkBytes: nu
   if (name === '' && state !== StepState.DISCARDED) throw invalid('step.name', 'is required');
   if (state === StepState.FAILED && !error) throw invalid('step.error', 'is required if the step has failed');
   if (error) checkLength(error.type + error.message, MAX_ERROR_BYTES, 'step.error');
+  if (error?.fields) checkErrorFields(error.fields);
   checkResult(result, chunkBytes, 'step.result');
 }
 
@@ -72,13 +73,18 @@ export function checkStoredEvent({ event }: StreamEvent): void {
   if (event.case === 'step') checkStep(event.value, Infinity);
   else if (event.case === 'stepPart') checkStepId(event.value.step, 'part.step');
   else if (event.case === 'wait') checkStepId(event.value.step, 'wait.step');
-  else if (event.case === 'question') checkSchema(event.value.schema);
+  else if (event.case === 'question' || event.case === 'waitOpened') checkSchema(event.value.schema);
 }
 
 /** Whether a task with this event has steps. */
 export function isOfStep({ event }: StreamEvent): boolean {
   if (event.case === 'question' || event.case === 'output') return event.value.step !== '';
   return event.case === 'step' || event.case === 'stepPart' || event.case === 'wait';
+}
+
+/** Whether the event needs `REPLAY_LEVEL`. */
+export function needsReplayLevel({ event }: StreamEvent): boolean {
+  return EventKind[event.case ?? 'end'] >= EventKind.handOver;
 }
 
 /** Whether the event needs `JOURNAL_LEVEL`. */
@@ -113,20 +119,28 @@ function withoutResult(bytes: Uint8Array, start: number, end: number): Uint8Arra
   return writer.written();
 }
 
-function checkSchema(schema: string): void {
+/** @throws HubError `invalid` unless this is empty, or can be the schema of a question. */
+export function checkSchema(schema: string): void {
   checkLength(schema, MAX_SCHEMA_BYTES, 'schema');
   if (isDeeperThan(MAX_SCHEMA_DEPTH, schema))
     throw invalid('schema', `must have at most ${MAX_SCHEMA_DEPTH} levels`);
   if (schema !== '' && !isJsonObject(schema)) throw invalid('schema', 'must be a JSON object');
 }
 
-function checkStepId(id: string, field: string): void {
+/** @throws HubError `invalid` unless this can be the id of a step or a wait. */
+export function checkStepId(id: string, field: string): void {
   if (id === '') throw invalid(field, 'is required');
   checkLength(id, MAX_STEP_ID_BYTES, field);
 }
 
-function checkLength(text: string, maxBytes: number, field: string): void {
+/** @throws HubError `invalid` if the text is too long. */
+export function checkLength(text: string, maxBytes: number, field: string): void {
   if (Buffer.byteLength(text) > maxBytes) throw invalid(field, `must have at most ${maxBytes} bytes`);
+}
+
+function checkErrorFields(text: string): void {
+  checkLength(text, MAX_ERROR_BYTES, 'step.error.fields');
+  if (!isJsonObject(text)) throw invalid('step.error.fields', 'must be a JSON object');
 }
 
 function checkResult({ length }: Uint8Array, maxBytes: number, field: string): void {

@@ -6,8 +6,10 @@ import type {
   StepPart,
   StreamEvent,
   Wait,
+  WaitEnded,
+  WaitOpened,
 } from '../../gen/agenthub/v1/stream_pb.ts';
-import { StepState } from '../../gen/agenthub/v1/stream_pb.ts';
+import { StepState, WaitEnd, WaitKind } from '../../gen/agenthub/v1/stream_pb.ts';
 import type { Content, Input } from '../../gen/agenthub/v1/task_pb.ts';
 import { ContentSchema } from '../../gen/agenthub/v1/task_pb.ts';
 
@@ -23,13 +25,15 @@ export interface ListedStep {
   /** The name of the step or of the input; otherwise ''. */
   readonly name: string;
   readonly key: string;
-  /** A wait is `abandoned` if its task has ended first. */
+  /** A wait is `abandoned` if it was withdrawn, or if its task has ended first. */
   readonly state: 'succeeded' | 'failed' | 'waiting' | 'timedOut' | 'abandoned';
   /** Unix milliseconds. A wait that has not ended has its planned end, or 0. */
   readonly startedAtMs: number;
   readonly endedAtMs: number;
   readonly cost?: number | undefined;
   readonly error?: StepError | undefined;
+  /** Set for a failed try that another one follows after so many milliseconds. */
+  readonly retryAfterMs?: number | undefined;
   readonly question?: Content | undefined;
   /** The result or the answer. Unset if there is none, or if the events lack the results. */
   readonly result?: Content | undefined;
@@ -37,11 +41,23 @@ export interface ListedStep {
   readonly resultBytes?: number | undefined;
 }
 
+const LISTED_WAITS: Partial<Record<WaitKind, ListedStep['kind']>> = {
+  [WaitKind.ASK]: 'ask',
+  [WaitKind.RECEIVE]: 'receive',
+  [WaitKind.SLEEP]: 'sleep',
+};
+
 /** Lists the steps of a task from its events, with or without results. Pure. */
 export class StepList {
   private readonly listed: ListedStep[] = [];
   private readonly parts = new Map<string, Uint8Array[]>();
-  private readonly earlyInputs = new Map<number, Input>();
+  private readonly inputs = new Map<number, Input>();
+  /** The waits of replay version 2 by id, each with its event number and its index in the list. */
+  private readonly waits = new Map<string, { opened: WaitOpened; number: number; index: number }>();
+  /** The event numbers of the inputs that those waits have taken, by the numbers of the waits. */
+  private readonly inputNumbers = new Map<number, number>();
+  /** Whether `question` and `wait` events only show the waits of replay version 2. */
+  private hasOpenedWaits = false;
   /** The index of the question that an input would answer. */
   private question: number | undefined;
   /** Set if the task has ended; 0 if the time is unknown. */
@@ -52,23 +68,32 @@ export class StepList {
     const { listed, finishedAtMs } = this;
     return listed.map((step, index) => {
       if (step.state !== 'waiting') return step;
+      if (this.hasOpenedWaits) return finishedAtMs === undefined ? step : abandoned(step);
       const isLast = index === listed.length - 1;
       if (step.kind === 'sleep' && (!isLast || step.endedAtMs <= (finishedAtMs || now)))
         return { ...step, state: 'succeeded' };
-      return isLast && finishedAtMs === undefined ? step : { ...step, state: 'abandoned', endedAtMs: 0 };
+      return isLast && finishedAtMs === undefined ? step : abandoned(step);
     });
+  }
+
+  /** The event number of the input that a wait of replay version 2 has taken. */
+  inputNumberOf({ number }: ListedStep): number | undefined {
+    return this.inputNumbers.get(number);
   }
 
   /** Adds consecutive events, of which the first has this number. */
   add(events: readonly StreamEvent[], firstNumber: number): this {
     for (const [index, { event }] of events.entries()) {
       const number = firstNumber + index;
+      this.hasOpenedWaits ||= ['waitOpened', 'waitEnded', 'suspended'].includes(event.case ?? '');
       if (event.case === 'step') this.addStep(event.value, number);
       else if (event.case === 'stepPart') this.addPart(event.value);
       else if (event.case === 'question') this.addQuestion(event.value, number);
-      else if (event.case === 'input') this.addAnswer(event.value);
-      else if (event.case === 'wait') this.addWait(event.value, number);
-      else if (event.case === 'earlyInput') this.earlyInputs.set(number, event.value);
+      else if (event.case === 'input') this.addAnswer(event.value, number);
+      else if (event.case === 'wait' && !this.hasOpenedWaits) this.addWait(event.value, number);
+      else if (event.case === 'waitOpened') this.openWait(event.value, number);
+      else if (event.case === 'waitEnded') this.endWait(event.value);
+      else if (event.case === 'earlyInput') this.inputs.set(number, event.value);
       else if (event.case === 'end') this.finishedAtMs = Number(event.value.result?.finishedAtMs ?? 0);
     }
     return this;
@@ -81,7 +106,7 @@ export class StepList {
 
   private addStep(step: Step, number: number): void {
     const { id, name, key, cost, error, result, resultBytes } = step;
-    if (step.state === StepState.DISCARDED) return;
+    if (step.state === StepState.DISCARDED || step.subtask) return;
     const bytes =
       result.length === resultBytes ? result : Buffer.concat([...(this.parts.get(id) ?? []), result]);
     this.parts.delete(id);
@@ -97,14 +122,15 @@ export class StepList {
       endedAtMs: Number(step.atMs),
       cost,
       error,
+      retryAfterMs: step.retryAfterMs,
       result: resultBytes > 0 && bytes.length === resultBytes ? contentOf(bytes) : undefined,
       resultBytes,
     });
   }
 
   private addQuestion({ step, inputName, content, atMs, timeoutAtMs }: Question, number: number): void {
-    this.question = step === '' ? undefined : this.listed.length;
-    if (step === '') return;
+    this.question = step === '' || this.hasOpenedWaits ? undefined : this.listed.length;
+    if (this.question === undefined) return;
     const kind = inputName === '' ? 'ask' : 'receive';
     this.listed.push({
       ...waitOf(number, step, atMs, timeoutAtMs),
@@ -114,7 +140,9 @@ export class StepList {
     });
   }
 
-  private addAnswer({ content, atMs, timedOut }: Input): void {
+  private addAnswer(input: Input, number: number): void {
+    const { content, atMs, timedOut } = input;
+    this.inputs.set(number, input);
     if (this.question === undefined) return;
     this.listed[this.question] = {
       ...this.listed[this.question]!,
@@ -126,12 +154,43 @@ export class StepList {
 
   private addWait({ step, atMs, untilMs, inputNumber, inputName, woken }: Wait, number: number): void {
     const wait = { ...waitOf(number, step, atMs, untilMs), name: inputName };
-    const result = this.earlyInputs.get(inputNumber)?.content;
+    const result = this.inputs.get(inputNumber)?.content;
     const sleep = woken ? this.listed.pop() : undefined;
     if (inputNumber > 0) this.listed.push({ ...wait, kind: 'receive', state: 'succeeded', result });
     else if (sleep) this.listed.push({ ...sleep, state: 'succeeded', endedAtMs: wait.endedAtMs });
     else if (!woken) this.listed.push({ ...wait, kind: 'sleep' });
   }
+
+  private openWait(opened: WaitOpened, number: number): void {
+    const { id, inputName: name, question, atMs, durationMs } = opened;
+    const kind = LISTED_WAITS[opened.kind];
+    const untilMs = durationMs === undefined ? 0n : atMs + durationMs;
+    this.waits.set(id, { opened, number, index: this.listed.length });
+    if (kind) this.listed.push({ ...waitOf(number, id, atMs, untilMs), kind, name, question });
+  }
+
+  private endWait({ id, end, inputNumbers, atMs }: WaitEnded): void {
+    const wait = this.waits.get(id);
+    if (!wait || wait.opened.kind === WaitKind.RETRY) return;
+    const { opened, number, index } = wait;
+    const results = inputNumbers.map((one) => this.inputs.get(one)?.content);
+    if (inputNumbers[0]) this.inputNumbers.set(number, inputNumbers[0]);
+    if (opened.kind === WaitKind.TAKE) {
+      const taken = { ...waitOf(number, id, atMs, atMs), name: opened.inputName };
+      for (const result of results)
+        this.listed.push({ ...taken, kind: 'receive', state: 'succeeded', result });
+      return;
+    }
+    const listed = { ...this.listed[index]!, result: results[0] };
+    const hasElapsed = end === WaitEnd.ELAPSED;
+    const state = hasElapsed && listed.kind !== 'sleep' ? 'timedOut' : 'succeeded';
+    const endedAtMs = hasElapsed ? listed.endedAtMs : Number(atMs);
+    this.listed[index] = end === WaitEnd.WITHDRAWN ? abandoned(listed) : { ...listed, state, endedAtMs };
+  }
+}
+
+function abandoned(wait: ListedStep): ListedStep {
+  return { ...wait, state: 'abandoned', endedAtMs: 0 };
 }
 
 function waitOf(
@@ -143,7 +202,7 @@ function waitOf(
   return {
     number,
     id,
-    depth: 0,
+    depth: id.split('/').length - 1,
     key: '',
     state: 'waiting',
     startedAtMs: Number(atMs),

@@ -36,22 +36,36 @@ export async function readSteps(
   now: number,
   { after = 0, limit = Infinity } = {},
 ): Promise<{ steps: ListedStep[]; next: number | undefined }> {
+  const listed = (await listFrom(read, now, after, limit)).steps(now);
+  // The inputs that were taken together share a number, so a page must not end among them.
+  const lastNumber = listed[limit - 1]?.number ?? Infinity;
+  const steps = listed.filter(({ number }) => number <= lastNumber);
+  const following = listed[steps.length];
+  return { steps, next: following && following.number - 1 };
+}
+
+/** Reads until the first `limit` steps are complete, and a further one has begun. */
+async function listFrom(read: ReadPage, now: number, after: number, limit: number): Promise<StepList> {
   const list = new StepList();
   for await (const { events, firstNumber } of pagesOf(read, after)) {
-    // A wait is complete only when the next step has begun.
-    if (list.add(events, firstNumber).steps(now).length > limit) break;
+    const steps = list.add(events, firstNumber).steps(now);
+    const hasMore = steps.length > limit && steps.at(-1)!.number > steps[limit - 1]!.number;
+    if (hasMore && steps.slice(0, limit).every(({ state }) => state !== 'waiting')) break;
   }
-  const listed = list.steps(now);
-  const following = listed[limit];
-  return { steps: listed.slice(0, limit), next: following && following.number - 1 };
+  return list;
 }
 
 /** The step with this event number, with its result if `read` returns results; `undefined` if there is none. */
 export async function readStep(read: ReadPage, number: number, now: number): Promise<ListedStep | undefined> {
-  const [step] = (await readSteps(read, now, { after: number - 1, limit: 1 })).steps;
+  const list = await listFrom(read, now, number - 1, 1);
+  const [step] = list.steps(now);
   if (step?.number !== number) return undefined;
   const hasResult = step.kind === 'receive' ? step.state === 'succeeded' : Boolean(step.resultBytes);
   if (step.result || !hasResult) return step;
+  const inputNumber = list.inputNumberOf(step);
+  const input = inputNumber ? (await read(inputNumber - 1)).events[0]?.event : undefined;
+  if (input?.case === 'earlyInput' || input?.case === 'input')
+    return { ...step, result: input.value.content };
   for (let distance = FIRST_DISTANCE; ; distance *= DISTANCE_FACTOR) {
     const after = Math.max(0, number - distance);
     const result = await resultSince(read, after, step);

@@ -1,3 +1,5 @@
+import { create, toBinary } from '@bufbuild/protobuf';
+import type { ReplayWarning } from '../../../core/shard/journal-summary.ts';
 import type { SealedPart } from '../../../core/shard/sealed-parts.ts';
 import { decodeSealed, encodeSealed } from '../../records/sealed-parts.ts';
 import { ByteWriter, textOf } from '../../codec/bytes.ts';
@@ -8,7 +10,7 @@ import { writeField, writeNumber } from './stream-events.ts';
 import { TaskField } from '../tasks/task-scan.ts';
 import { decode } from '../../codec/decode.ts';
 import type { TaskRecord } from '../../gen/agenthub/v1/stream_pb.ts';
-import { TaskRecordSchema } from '../../gen/agenthub/v1/stream_pb.ts';
+import { ReplayWarningSchema, TaskRecordSchema } from '../../gen/agenthub/v1/stream_pb.ts';
 import { PAYLOAD_REF_FIELD, payloadRefIn } from '../tasks/payload-ref.ts';
 
 /** Field numbers of `agenthub.v1.TaskRecord` and `agenthub.v1.Result`. */
@@ -25,6 +27,7 @@ const RecordField = {
   failures: 10,
   metadataOmitted: 11,
   sealed: 12,
+  warnings: 13,
 } as const;
 const ResultField = { requester: 4, payload: 7, error: 9, finishedAt: 11, headers: 12 } as const;
 
@@ -55,6 +58,7 @@ export interface RecordSource {
   readonly ledger?: Uint8Array | undefined;
   /** A list of failed attempts, see `failure-list.ts`. */
   readonly failures?: Uint8Array | undefined;
+  readonly warnings?: readonly ReplayWarning[] | undefined;
   /** Whether `task` already lacks fields besides its payload. */
   readonly isMetadataOmitted?: boolean;
 }
@@ -87,6 +91,12 @@ export function writeTaskRecord(
   if (source.failures) writer.bytes(source.failures);
   if (!isWhole || source.isMetadataOmitted) writeNumber(writer, RecordField.metadataOmitted, 1);
   if (source.sealed?.length) writeField(writer, RecordField.sealed, encodeSealed(source.sealed));
+  for (const warning of source.warnings ?? [])
+    writeField(
+      writer,
+      RecordField.warnings,
+      toBinary(ReplayWarningSchema, create(ReplayWarningSchema, warning)),
+    );
 }
 
 /** Splits a record that {@link writeTaskRecord} has written. */
@@ -97,6 +107,7 @@ export function readTaskRecord(bytes: Uint8Array): RecordParts {
   let result = task;
   let ledger: Uint8Array | undefined;
   let sealed: SealedPart[] | undefined;
+  let warnings: ReplayWarning[] | undefined;
   let failuresStart: number | undefined;
   let failures: Uint8Array | undefined;
   scanner.open(bytes, 0, bytes.length);
@@ -109,6 +120,8 @@ export function readTaskRecord(bytes: Uint8Array): RecordParts {
       sealed = decodeSealed(bytes.subarray(scanner.start, scanner.stop));
     else if (scanner.field === RecordField.failures)
       failures = bytes.subarray((failuresStart ??= at), scanner.stop);
+    else if (scanner.field === RecordField.warnings)
+      (warnings ??= []).push(decode(ReplayWarningSchema, bytes.subarray(scanner.start, scanner.stop)));
     else numbers.set(scanner.field, scanner.value);
   }
   let finishedAt = 0;
@@ -128,6 +141,7 @@ export function readTaskRecord(bytes: Uint8Array): RecordParts {
     resultBytes,
     ledger,
     failures,
+    warnings,
     isMetadataOmitted: numbers.has(RecordField.metadataOmitted),
     finishedAt,
     requester: textOf(requester, 0, requester.length),
@@ -149,18 +163,19 @@ export function withoutPayloads(source: RecordSource): Buffer {
   return writer.take();
 }
 
-/** A record with this text for each error of its result and its failed attempts, and without their stack traces. */
+/** A record with this text for each error of its result, its failed attempts and its warnings, and without stack traces. */
 export function withErrorsReplaced(source: RecordSource, text: string): RecordSource {
   const failures = source.failures && withFailureTexts(source.failures, text);
+  const warnings = source.warnings?.map(({ kind }) => ({ kind, message: text }));
   const { result } = source;
-  if (fieldOf(result, ResultField.error).length === 0) return { ...source, failures };
+  if (fieldOf(result, ResultField.error).length === 0) return { ...source, failures, warnings };
   const writer = new ByteWriter(512);
   scanner.open(result, 0, result.length);
   for (let at = 0; scanner.next(); at = scanner.at)
     if (scanner.field !== ResultField.error) writer.bytes(result, at, scanner.at);
   scanner.close();
   writeTextField(writer, ResultField.error, text);
-  return { ...source, result: writer.take(), failures };
+  return { ...source, result: writer.take(), failures, warnings };
 }
 
 /** The size of the payload of a serialized task. */

@@ -1,5 +1,6 @@
 import { Archiver } from '../../../../src/broker/owner/streams/archiver.ts';
 import { EventWriter } from '../../../../src/broker/owner/streams/event-writer.ts';
+import { WaitWriter } from '../../../../src/broker/owner/streams/wait-writer.ts';
 import { LeaseTable } from '../../../../src/broker/owner/queues/lease-table.ts';
 import { Migrator } from '../../../../src/broker/owner/tasks/migrator.ts';
 import { Compactor } from '../../../../src/broker/owner/log/compactor.ts';
@@ -73,7 +74,7 @@ export const STREAM_BUGS: Readonly<Record<string, PlantedBug>> = {
     symptom: /event \d+ is|lost/,
   },
   'an acknowledged input is not stored': {
-    plant: () => replace(EventWriter, 'input', () => undefined),
+    plant: () => replace(WaitWriter, 'input', () => 0),
     simulation: 'streams',
     hint: 1,
     symptom: /the input .* is lost/,

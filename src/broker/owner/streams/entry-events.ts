@@ -1,0 +1,68 @@
+/** Applies the journal entries of a write, and the replay of a dead letter. Pure: each function only changes the batch. */
+import type { ReplayWarning } from '../../../core/shard/journal-summary.ts';
+import { isQuestion, openWaits, withoutPassed } from '../../../core/shard/task-waits.ts';
+import { HubError } from '../../../std/errors.ts';
+import { milliseconds } from '../../../wire/codec/milliseconds.ts';
+import type { JournalEntry } from '../../../wire/gen/agenthub/v1/session_pb.ts';
+import { StepState } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
+import type { JournalHeader } from '../../../wire/gen/agenthub/v1/task_pb.ts';
+import { planOf, warningOf } from '../../../wire/records/journal-summary.ts';
+import type { EventBatch } from './event-batch.ts';
+import { endWait, openWait, withdrawWait } from './wait-changes.ts';
+
+const MAX_WARNINGS = 8;
+
+/** The circumstances of a write. */
+export interface EntryContext {
+  /** The number of the task's failed attempts. */
+  readonly attempts: number;
+  /** The worker has read the ends of waits up to this event. */
+  readonly readNumber: number;
+  readonly now: number;
+}
+
+/** Adds a validated entry. @throws HubError `precondition` if the journal has another replay version. */
+export function addEntry(batch: EventBatch, { entry }: JournalEntry, context: EntryContext): void {
+  if (entry.case === 'header') return setHeader(batch, entry.value);
+  if (entry.case === 'warning') return addWarning(batch, warningOf(entry.value));
+  requireHeader(batch);
+  if (entry.case === 'handOver') batch.add(entry);
+  else if (entry.case === 'withdrawWait') withdrawWait(batch, entry.value, context.now);
+  else if (entry.case === 'replayPlan') batch.update({ replayPlan: planOf(entry.value) });
+  else if (entry.case === 'openWait') {
+    const waits = withoutPassed(batch.waits, context.readNumber, entry.value.inputName);
+    batch.update({ waits, attemptsAtProgress: context.attempts });
+    openWait(batch, entry.value, context.now);
+  }
+}
+
+/** Adds a warning, unless the task has it already, or has enough of them. */
+export function addWarning(batch: EventBatch, warning: ReplayWarning): void {
+  const { warnings = [] } = batch.journal;
+  if (warnings.length < MAX_WARNINGS && warnings.every(({ message }) => message !== warning.message))
+    batch.update({ warnings: [...warnings, warning] });
+}
+
+/** Call after the attempt event of a replayed dead letter. Its failed steps run again, and its questions are asked anew. */
+export function addReplay(batch: EventBatch, now: number): void {
+  const { replayPlan } = batch.journal;
+  // The attempt event has closed the question for readers.
+  for (const wait of openWaits(batch.journal).filter(isQuestion))
+    endWait(batch, { ...wait, isShown: false }, 'withdrawn', now);
+  for (const id of replayPlan?.discard ?? [])
+    batch.add({ case: 'step', value: { id, state: StepState.DISCARDED, atMs: milliseconds(now) } });
+  if (replayPlan?.warning) addWarning(batch, replayPlan.warning);
+  batch.update({ attemptsAtProgress: 0, replayPlan: undefined });
+}
+
+/** @throws HubError `precondition` unless the journal has replay version 2. */
+export function requireHeader({ journal }: EventBatch): void {
+  if (!journal.header) throw new HubError('precondition', 'the journal needs a header for replay version 2');
+}
+
+function setHeader(batch: EventBatch, { replayVersion, keyNamespace }: JournalHeader): void {
+  const { header, hasSteps } = batch.journal;
+  if (header?.replayVersion === replayVersion && header.keyNamespace === keyNamespace) return;
+  if (hasSteps) throw new HubError('precondition', "the journal has begun, so its header can't change");
+  batch.update({ hasSteps: true, header: { replayVersion, keyNamespace } });
+}

@@ -1,0 +1,83 @@
+/** Opens and ends the waits of a journal with replay version 2. Pure: each function only changes the batch. */
+import type { EarlyInput, TaskWait, WaitEnd } from '../../../core/shard/task-waits.ts';
+import { isOpen, openWaits } from '../../../core/shard/task-waits.ts';
+import { milliseconds } from '../../../wire/codec/milliseconds.ts';
+import type { WaitOpened } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
+import { waitEndedOf, waitKindOf } from '../../../wire/records/task-waits.ts';
+import type { EventBatch, SentInput } from './event-batch.ts';
+
+/** Opens a wait, which replaces an earlier one with its id. The wait ends at once if its input has arrived. */
+export function openWait(batch: EventBatch, opened: WaitOpened, now: number): void {
+  const { id, inputName, durationMs } = opened;
+  const earlier = findWait(batch, id);
+  if (earlier && isOpen(earlier)) endWait(batch, earlier, 'withdrawn', now);
+  batch.add({ case: 'waitOpened', value: { ...opened, atMs: milliseconds(now) } });
+  const wait: TaskWait = {
+    id,
+    kind: waitKindOf(opened.kind),
+    inputName,
+    number: batch.count,
+    untilMs: durationMs === undefined ? Infinity : Number(milliseconds(now) + durationMs),
+    questionNumbers: [],
+    isShown: false,
+  };
+  batch.update({ waits: [...batch.waits.filter((other) => other.id !== id), wait] });
+  takeEarlyInputs(batch, wait, now);
+}
+
+/** Ends a wait without an outcome. If the wait has taken named inputs, later waits get them. */
+export function withdrawWait(batch: EventBatch, id: string, now: number): void {
+  const wait = findWait(batch, id);
+  if (!wait) return;
+  endWait(batch, wait, 'withdrawn', now);
+  if (wait.inputName === '' || !wait.ended) return;
+  const earlyInputs = [...wait.ended.inputs, ...batch.journal.earlyInputs];
+  batch.update({ earlyInputs: earlyInputs.sort((a, b) => a.number - b.number) });
+  for (const other of openWaits(batch.journal)) takeEarlyInputs(batch, other, now);
+}
+
+/** Ends the waits whose time has come, earliest first. */
+export function endDueWaits(batch: EventBatch, now: number): void {
+  const due = openWaits(batch.journal).filter(({ untilMs }) => untilMs <= now);
+  for (const wait of due.sort((a, b) => a.untilMs - b.untilMs)) endWait(batch, wait, 'elapsed', now);
+}
+
+/** Ends an open wait with an input, and returns the event number of the input. */
+export function answerWait(batch: EventBatch, wait: TaskWait, input: SentInput, now: number): number {
+  const value = { ...input, atMs: milliseconds(now) };
+  // Readers take an `input` event for the answer to the last question.
+  batch.add(wait.isShown ? { case: 'input', value } : { case: 'earlyInput', value });
+  const number = batch.count;
+  endWait(batch, wait, 'input', now, [{ name: wait.inputName, id: input.id, number }]);
+  return number;
+}
+
+/** Ends a wait, and closes its question for readers. */
+export function endWait(
+  batch: EventBatch,
+  wait: TaskWait,
+  end: WaitEnd,
+  now: number,
+  inputs: readonly EarlyInput[] = [],
+): void {
+  const isAnswered = inputs[0]?.number === batch.count;
+  if (wait.isShown && !isAnswered) batch.addTimeout(now);
+  const ended = { end, inputs, number: batch.count + 1 };
+  batch.add({ case: 'waitEnded', value: { ...waitEndedOf(wait.id, ended), atMs: milliseconds(now) } });
+  const index = batch.waits.findIndex(({ id }) => id === wait.id);
+  const remains = end === 'withdrawn' ? [] : [{ ...wait, isShown: false, questionNumbers: [], ended }];
+  batch.update({ waits: batch.waits.toSpliced(index, 1, ...remains) });
+}
+
+function takeEarlyInputs(batch: EventBatch, wait: TaskWait, now: number): void {
+  const { earlyInputs } = batch.journal;
+  const arrived = earlyInputs.filter(({ name }) => name === wait.inputName);
+  if (wait.kind !== 'take' && arrived.length === 0) return;
+  const taken = wait.kind === 'take' ? arrived : arrived.slice(0, 1);
+  batch.update({ earlyInputs: earlyInputs.filter((input) => !taken.includes(input)) });
+  endWait(batch, wait, 'input', now, taken);
+}
+
+function findWait({ waits }: EventBatch, id: string): TaskWait | undefined {
+  return waits.find((wait) => wait.id === id);
+}
