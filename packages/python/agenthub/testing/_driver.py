@@ -15,9 +15,9 @@ from agenthub._queries.browse import TaskInfo
 from agenthub._queries.stream import Stream
 from agenthub._tasks.events import StreamEvent
 from agenthub.testing._app_worker import AppWorker
-from agenthub.testing._obstacles import Obstacles, describe_waits
+from agenthub.testing._obstacles import PATIENCE_S, Obstacles, describe_waits
 from agenthub.testing._probe import Probe
-from agenthub.testing._script import Reply, TaskKey, quoted
+from agenthub.testing._script import TaskKey, quoted
 
 __tracebackhide__ = True
 
@@ -26,6 +26,8 @@ MIN_PAUSE_S = 0.002
 MAX_PAUSE_S = 0.1
 # How long a broker that may have failed gets to cancel a task, in seconds.
 CANCEL_S = 5
+# How many lists in a row must show no activity. The end of a sub-task takes a moment to reach its parent.
+QUIET_LISTS = 6
 # A task has ended or continued since it was listed.
 OUTDATED = grpc.StatusCode.NOT_FOUND, grpc.StatusCode.FAILED_PRECONDITION
 
@@ -38,6 +40,7 @@ class Driver:
         self._worker = worker
         self._probe = probe
         self._obstacles = obstacles
+        self._quiet_lists = 0
 
     def follow(self, stream: Stream, timeout_s: float, is_cancelled: Callable[[], bool]) -> list[StreamEvent]:
         """Returns all events when the task has ended. If the call raises, the task is cancelled."""
@@ -54,6 +57,8 @@ class Driver:
                     raise AssertionError(message) from self._probe.error_of(self._probe.root)
                 pause_s = MIN_PAUSE_S if self._probe.changed.wait(pause_s) else min(2 * pause_s, MAX_PAUSE_S)
                 self._probe.changed.clear()
+            if self._probe.mistake:
+                raise self._probe.mistake
         except BaseException:
             # Otherwise the next run of the test would continue the task.
             with contextlib.suppress(HubError, TimeoutError):
@@ -68,20 +73,13 @@ class Driver:
         if self._probe.mistake:
             raise self._probe.mistake
         self._worker.keep_running()
-        # Before the list, so that a suspended task in the list waits for this reply, and not for an earlier one.
-        unsent = self._probe.script.unsent()
         tasks = self._unfinished_tasks()
-        for task in tasks:
-            key = TaskKey(task.mailbox, task.id)
-            try:
-                if task.waits_for == "sleep":
-                    self._hub.wake(*key).result()
-                elif task.state == "suspended" and key in unsent:
-                    self._send(key, unsent[key])
-            except HubError as error:
-                if error.code not in OUTDATED:
-                    raise
-        self._obstacles.check(tasks, time.monotonic())
+        continued = [task for task in tasks if self._reply(task) or self._wake(task, is_last_resort=False)]
+        self._quiet_lists = 0 if continued or self._obstacles.has_work(tasks) else self._quiet_lists + 1
+        newest_first = sorted(tasks, key=lambda task: -task.accepted_at_ms)
+        if self._quiet_lists >= QUIET_LISTS and any(self._wake(task, is_last_resort=True) for task in newest_first):
+            self._quiet_lists = 0
+        self._obstacles.check(tasks, time.monotonic(), is_idle=self._quiet_lists >= QUIET_LISTS)
         return tasks
 
     def _unfinished_tasks(self) -> list[TaskInfo]:
@@ -98,11 +96,35 @@ class Driver:
             if not task.mailbox.startswith("reply:")
         ]
 
-    def _send(self, task: TaskKey, reply: Reply) -> None:
-        self._probe.script.mark_sent(task)
+    def _reply(self, task: TaskInfo) -> bool:
+        """Sends the task's oldest reply when it is due. Returns whether the task had a reply."""
+        key = TaskKey(task.mailbox, task.id)
+        if not (waits := self._probe.waits.get(key)) or not (unsent := waits.oldest_unsent()):
+            return False
+        wait_id, reply, since_s = unsent
+        # An answer after the suspension tests the replay. But a running step may be waiting for the answer.
+        if task.state != "suspended" and (not wait_id or time.monotonic() - since_s < PATIENCE_S):
+            return True
         try:
-            self._hub.answer(*task, reply.value, name=reply.input_name or None).result()
+            numbers = {step.id: step.number for step in self._hub.steps(*key).result() if step.state == "waiting"}
+            if (not wait_id or wait_id in numbers) and waits.take(wait_id):
+                question = 0 if reply.input_name else numbers.get(wait_id, 0)
+                self._hub.answer(*key, reply.value, question=question, name=reply.input_name or None).result()
         except HubError as error:
-            if error.code in OUTDATED:
+            if error.code not in OUTDATED:
+                message = f"the broker refuses {reply.value!r} for {quoted(reply.question)}: {error}"
+                raise AssertionError(message) from None
+        return True
+
+    def _wake(self, task: TaskInfo, *, is_last_resort: bool) -> bool:
+        is_due = task.waits_for == "sleep"
+        # The probe does not know the tasks of the test's own workers.
+        if (is_due or task.state == "suspended") and (waits := self._probe.waits.get(TaskKey(task.mailbox, task.id))):
+            is_due = waits.skip_sleep(time.monotonic(), is_last_resort=is_last_resort)
+        try:
+            if is_due:
+                self._hub.wake(task.mailbox, task.id).result()
+        except HubError as error:
+            if error.code not in OUTDATED:
                 raise
-            raise AssertionError(f"the broker refuses {reply.value!r} for {quoted(reply.question)}: {error}") from None
+        return is_due

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import contextvars
+import inspect
 import math
 import threading
 import uuid
@@ -14,12 +15,15 @@ from agenthub._app.app import App, HubOptions
 from agenthub._base.arguments import checked_seconds, invalid
 from agenthub._base.event_loops import running_loop
 from agenthub._hub import Hub
+from agenthub._queries.stream import Stream
+from agenthub._tasks.events import StreamEvent
 from agenthub._tasks.fields import TaskFields
 from agenthub._tasks.messages import TaskFailedError
 from agenthub.testing._app_worker import AppWorker, background_loop
 from agenthub.testing._driver import Driver
 from agenthub.testing._obstacles import Obstacles, no_handler
 from agenthub.testing._probe import Probe
+from agenthub.testing._replay_check import Trial, compare_with_crashes
 from agenthub.testing._script import Answers, Inputs, Script, TaskKey
 from agenthub.testing._task_run import TaskRun, step_runs
 
@@ -44,6 +48,7 @@ class RunOptions(TaskFields, total=False):
     answers: Answers
     inputs: Inputs
     crash_after: int | None
+    check_replay: bool | Callable[[], object]
     check: bool
     timeout_s: float | None
 
@@ -81,14 +86,17 @@ class Harness:
         Handlers get the caller's context variables. `options` are the fields of the task, and these:
 
         - `answers`: a list with the answer to each question of the task and its sub-tasks, or a function that gets the
-          question's `Content` and returns the answer. The value `AnswerTimeout` lets the question time out.
+          question's `Content` and returns the answer. The value `AnswerTimeout` leaves the question unanswered.
         - `inputs`: for each name that `receive` waits for, such a list.
         - `crash_after`: the worker crashes when this many steps of the task have ended, and a new worker continues.
+        - `check_replay`: after the undisturbed run, runs a new task for each step, with a crash after that step. Fails on
+          a replay warning, or if steps, questions, sub-tasks or the result differ. A function in place of True is called
+          before each run, to reset your fakes.
         - `check`: unless it is False, a task that does not succeed raises TaskFailedError from the handler's exception.
         - `timeout_s`: how long the task may take. The default is 60, and None means no limit.
 
         Raises AssertionError if an answer or an input is missing, refused or unused, if a requested mailbox has no
-        handler, if the task ends before its crash, and after the timeout.
+        handler, if the task ends before its crash, if `check_replay` fails, and after the timeout.
         """
         if running_loop():
             raise RuntimeError("`run` would block the event loop: in an async test, await `run_async`")
@@ -124,6 +132,7 @@ class Harness:
         answers: Answers = (),
         inputs: Inputs | None = None,
         crash_after: int | None = None,
+        check_replay: bool | Callable[[], object] = False,
         check: bool = True,
         timeout_s: float | None = DEFAULT_TIMEOUT_S,
         **fields: Unpack[TaskFields],
@@ -131,35 +140,60 @@ class Harness:
         if unknown := sorted(fields.keys() - RunOptions.__optional_keys__):
             raise TypeError(f"unknown option {unknown[0]}; the options are {', '.join(RunOptions.__annotations__)}")
         app = app_of(handlers, mailbox)
-        script = Script(answers, {} if inputs is None else inputs)
         if crash_after is not None and (type(crash_after) is not int or crash_after < 1):
             raise invalid("crash_after", "the number of a step, from 1", crash_after)
-        timeout_s = math.inf if timeout_s is None else checked_seconds(timeout_s, "timeout_s")
-        if not self._running.acquire(blocking=False):
-            raise RuntimeError("a test can have only one run at a time, because runs would take each other's tasks")
-        try:
+        if check_replay and crash_after:
+            raise invalid("crash_after", "None with check_replay, which crashes after each step", crash_after)
+        if inspect.iscoroutinefunction(check_replay):
+            raise invalid("check_replay", "a bool, or a function that is not async", check_replay)
+        limit_s = math.inf if timeout_s is None else checked_seconds(timeout_s, "timeout_s")
+
+        def run_once(crash_after: int | None, fields: TaskFields) -> Trial:
+            script = Script(answers, {} if inputs is None else inputs)
+            if callable(check_replay):
+                check_replay()
             stream = self._hub.stream(mailbox, payload, **fields)
             probe = Probe(TaskKey(mailbox, stream.id), script, crash_after, context)
             worker = AppWorker(app, self._connection, loop, probe)
             driver = Driver(self._hub, worker, probe, Obstacles(app, probe.root))
-            events = driver.follow(stream, timeout_s, is_cancelled)
+            return self._trial_of(stream, probe, driver.follow(stream, limit_s, is_cancelled))
+
+        if not self._running.acquire(blocking=False):
+            raise RuntimeError("a test can have only one run at a time, because runs would take each other's tasks")
+        try:
+            first = run_once(crash_after, fields)
+            if check and first.run.result.outcome != "succeeded":
+                raise TaskFailedError(first.run.result) from first.probe.error_of(first.probe.root)
+            first.probe.check_crashed()
+            first.probe.check_script_used()
+            if check_replay:
+                compare_with_crashes(first, lambda number: run_once(number, fields_of_rerun(fields, number)))
+            return first.run
         finally:
             self._running.release()
-        assert stream.result
-        if check and stream.result.outcome != "succeeded":
-            raise TaskFailedError(stream.result) from probe.error_of(probe.root)
-        probe.check_crashed()
-        script.check_used()
+
+    def _trial_of(self, stream: Stream, probe: Probe, events: list[StreamEvent]) -> Trial:
         steps, tree = self._hub.steps(*probe.root).result(), self._hub.task_tree(*probe.root).result()
-        assert tree
-        return TaskRun(
+        assert stream.result and tree
+        run = TaskRun(
             result=stream.result,
             steps=step_runs(steps, probe.runs),
-            questions=script.questions,
+            questions=probe.script.questions,
             output=stream.text(),
             cost=tree.tasks[0].total_cost,
             events=events,
         )
+        return Trial(run, tree, probe)
+
+
+def fields_of_rerun(fields: TaskFields, crash_after: int | None) -> TaskFields:
+    """A repeated id would be a duplicate, and a crash uses an attempt."""
+    changed = fields.copy()
+    if task_id := fields.get("id"):
+        changed["id"] = f"{task_id}r{uuid.uuid4().hex[:8]}"
+    if crash_after and (attempts := fields.get("max_attempts")):
+        changed["max_attempts"] = attempts + 1
+    return changed
 
 
 def app_of(handlers: App | Callable[..., object], mailbox: str) -> App:

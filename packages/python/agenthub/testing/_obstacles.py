@@ -21,18 +21,21 @@ class Obstacles:
         # When each current obstacle was first seen, by its task or question, and its description.
         self._since: dict[tuple[str, str], float] = {}
 
-    def check(self, tasks: Sequence[TaskInfo], now_s: float) -> None:
-        """Raises AssertionError if an obstacle has lasted."""
-        self._since = {each: self._since.get(each, now_s) for each in self._obstacles_in(tasks)}
+    def check(self, tasks: Sequence[TaskInfo], now_s: float, *, is_idle: bool) -> None:
+        """Raises AssertionError if an obstacle has lasted. Unless all tasks are idle, an input may still be sent."""
+        self._since = {each: self._since.get(each, now_s) for each in self._obstacles_in(tasks, is_idle)}
         for (_, description), since_s in self._since.items():
             if now_s - since_s >= PATIENCE_S:
                 raise AssertionError(description)
 
-    def _obstacles_in(self, tasks: Sequence[TaskInfo]) -> Iterator[tuple[str, str]]:
-        # A running handler may still send an input.
-        is_idle = not any(
-            task.waits_for == "work" or (task.state == "queued" and self._is_handled(task)) for task in tasks
+    def has_work(self, tasks: Sequence[TaskInfo]) -> bool:
+        """Whether a handler works, or is about to start."""
+        return any(
+            task.waits_for in ("work", "backoff") or (task.state == "queued" and self._is_handled(task))
+            for task in tasks
         )
+
+    def _obstacles_in(self, tasks: Sequence[TaskInfo], is_idle: bool) -> Iterator[tuple[str, str]]:
         for task in tasks:
             # Nobody waits for a task that was only published.
             if not task.requester and (task.mailbox, task.id) != self._root:

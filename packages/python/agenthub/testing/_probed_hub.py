@@ -7,6 +7,7 @@ from typing import Any, Unpack
 
 from agenthub._app.app import HubOptions
 from agenthub._base.event_loops import OneWakeUp
+from agenthub._connection.send_queue import Item
 from agenthub._hub import Hub
 from agenthub._tasks.tracing import Span
 from agenthub._workers.running_job import RunningJob
@@ -31,6 +32,15 @@ class ProbedHub(Hub):
         self.probe = probe
         self.has_crashed = False
         self._workers.worker_type = partial(ProbedWorker, self)
+        self._send_unchanged = self._session.send_reliably
+        self._session.send_reliably = self._send_probed  # type: ignore[method-assign]
+
+    def _send_probed(self, item: Item) -> None:
+        if item.kind == "write" and not self._link.terminated.is_set():
+            write = session_pb2.Write.FromString(item.data)
+            self.probe.writing(write)
+            item.data = write.SerializeToString()
+        self._send_unchanged(item)
 
     @property
     def error(self) -> Exception | None:
@@ -59,6 +69,8 @@ class ProbedWorker(AttachedWorker):
         for variable, value in probe.context.items():
             variable.set(value)
         job, span = super()._begin(attempt)
+        if attempt.delivery.HasField("task"):
+            probe.delivered(attempt.delivery.lease, job.task)
         if attempt.delivery.HasField("task") and key_of(job.task) == probe.root:
             job.create_steps_with(partial(ProbedStep, self._hub))
         return job, span
@@ -103,6 +115,6 @@ class ProbedStep(Step):
         self._crash_if_due()
 
     def _crash_if_due(self) -> None:
-        if self._hub.probe.step_ended(self._id):
+        if self._hub.probe.step_ended(self._id, self._name, self._key):
             self._hub.crash()
             raise Crash(f"the worker has crashed after the step {self._name!r}")

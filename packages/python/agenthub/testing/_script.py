@@ -8,7 +8,6 @@ from typing import NamedTuple
 
 from agenthub._tasks.content import Content
 from agenthub._tasks.step_errors import AnswerTimeout
-from agenthub.v1 import session_pb2
 
 __tracebackhide__ = True
 
@@ -25,7 +24,6 @@ class TaskKey(NamedTuple):
 class Reply:
     """A scripted value for one question."""
 
-    step: str
     question: Content
     input_name: str
     value: object
@@ -36,7 +34,7 @@ class Reply:
 
 
 class Script:
-    """The answers and inputs that are left, and those that wait to be sent. Thread-safe."""
+    """The answers and inputs that are left. Thread-safe."""
 
     def __init__(self, answers: Answers, inputs: Inputs) -> None:
         if not isinstance(inputs, Mapping):
@@ -44,31 +42,24 @@ class Script:
         self._decide = answers if callable(answers) else None
         self._answers = deque[object]() if callable(answers) else queue_of(answers, "answers")
         self._inputs = {name: queue_of(values, f"inputs[{name!r}]") for name, values in inputs.items()}
-        self._replies: dict[TaskKey, Reply] = {}
         self._lock = threading.Lock()
         self.questions: list[Content] = []
 
-    def assign(self, task: TaskKey, suspension: session_pb2.Suspension) -> Reply | None:
+    def next(self, mailbox: str, question: Content, input_name: str) -> Reply | None:
         """The reply to a question. None for an input that the script lacks, because a handler may send it.
 
-        Raises AssertionError if the script does not fit the question.
+        Raises AssertionError if no answer is left.
         """
         with self._lock:
-            reply = self._replies.pop(task, None)
-            # A crash may have lost the suspension for which the reply was taken.
-            if not (reply and suspension.step and reply.step == suspension.step):
-                reply = self._next_reply(task, suspension)
-            if reply:
-                self._replies[task] = reply
-            return reply
+            if not input_name:
+                return Reply(question, "", self._answer(mailbox, question))
+            values = self._inputs.get(input_name)
+            return Reply(question, input_name, values.popleft()) if values else None
 
-    def unsent(self) -> dict[TaskKey, Reply]:
-        with self._lock:
-            return {task: reply for task, reply in self._replies.items() if not reply.is_timeout}
-
-    def mark_sent(self, task: TaskKey) -> None:
-        with self._lock:
-            self._replies.pop(task, None)
+    def give_back(self, reply: Reply) -> None:
+        """Keeps an input that was not sent for the next `receive`."""
+        if reply.input_name:
+            self._inputs[reply.input_name].appendleft(reply.value)
 
     def check_used(self) -> None:
         """Raises AssertionError if a value is left."""
@@ -78,24 +69,13 @@ class Script:
         if unused := {name: list(values) for name, values in self._inputs.items() if values}:
             raise AssertionError(f"the inputs {unused!r} were not received")
 
-    def _next_reply(self, task: TaskKey, suspension: session_pb2.Suspension) -> Reply | None:
-        question, name = Content(suspension.question), suspension.input_name
-        if name and not self._inputs.get(name):
-            return None
-        reply = Reply(
-            suspension.step, question, name, self._inputs[name].popleft() if name else self._answer(task, question)
-        )
-        if reply.is_timeout and not suspension.timeout_ms:
-            raise AssertionError(f"{quoted(question)} can't time out, because {task.mailbox} sets no timeout_s")
-        return reply
-
-    def _answer(self, task: TaskKey, question: Content) -> object:
+    def _answer(self, mailbox: str, question: Content) -> object:
         self.questions.append(question)
         if self._decide:
             return self._decide(question)
         if not self._answers:
             raise AssertionError(
-                f"{task.mailbox} asks {quoted(question)}, but question {len(self.questions)} has no answer: "
+                f"{mailbox} asks {quoted(question)}, but question {len(self.questions)} has no answer: "
                 "add a value or AnswerTimeout to `answers`"
             )
         return self._answers.popleft()
