@@ -47,6 +47,7 @@ import { SessionRegistry } from './sessions/registry.ts';
 import { ShardManager } from './shard-manager.ts';
 import { SharedLimits } from './shared-limits.ts';
 import { Cancellations } from './tasks/cancel.ts';
+import { CleanupRegistrar } from './tasks/cleanup-registrar.ts';
 import { DuplicateCheck } from './tasks/duplicate-check.ts';
 import { DuplicateReporter } from './tasks/duplicate-report.ts';
 import { EventReader } from './tasks/events.ts';
@@ -56,10 +57,12 @@ import { RecentPartitions } from './tasks/recent-partitions.ts';
 import { RecordReader } from './tasks/records.ts';
 import { RejectionCheck } from './tasks/rejection-check.ts';
 import { Reservations } from './tasks/reservations.ts';
+import { WaitEnds } from './tasks/wait-ends.ts';
 import { Waker } from './tasks/wake.ts';
 import { BudgetKeeper } from './trees/budget-keeper.ts';
 import { ChildCreator } from './trees/child-creator.ts';
 import { LedgerReader } from './trees/ledger-reader.ts';
+import { ReplaySurvey } from './trees/replay-survey.ts';
 import { NeededResults } from './trees/needed-results.ts';
 import { TreeUpdates } from './trees/tree-updates.ts';
 
@@ -98,8 +101,10 @@ export class Broker {
   readonly inputs: Inputs;
   readonly waker: Waker;
   readonly reservations: Reservations;
+  readonly waitEnds: WaitEnds;
   readonly records: RecordReader;
   readonly trees: LedgerReader;
+  readonly replaySurvey: ReplaySurvey;
   /** Returns the throttles and pauses that are in force. */
   readonly throttles: () => Throttles;
   readonly startedAt: number;
@@ -117,6 +122,7 @@ export class Broker {
   private readonly links: Links | undefined;
   private readonly cancellations: Cancellations;
   private readonly childCreator: ChildCreator;
+  private readonly cleanupRegistrar: CleanupRegistrar;
   private readonly treeUpdates: TreeUpdates;
   private readonly neededResults: NeededResults;
   private readonly budgetKeeper: BudgetKeeper;
@@ -176,7 +182,10 @@ export class Broker {
       batchTasks: options.limits.batchTasks,
       level: () => cluster.level,
       namePartition: (mailbox, id) => this.advisor.name(mailbox, id),
-      createChild: (child, done) => this.childCreator.create(child, done),
+      createChild: (child, done) =>
+        child.fields.parent?.cleanupOn
+          ? this.cleanupRegistrar.register(child, done)
+          : this.childCreator.create(child, done),
       checkDuplicates: (shard, entries, done) => this.duplicateReporter.check(shard, entries, done),
       checkRejections: (shard, tasks, done) => this.rejectionCheck.check(shard, tasks, done),
       capacity: {
@@ -315,10 +324,13 @@ export class Broker {
     this.inputs = new Inputs(this.router, this, this.records, this.treeUpdates, random);
     this.waker = new Waker(this.router, this);
     this.reservations = new Reservations(this.router);
+    this.waitEnds = new WaitEnds(this.router);
     this.childCreator = new ChildCreator(this.router, this);
+    this.cleanupRegistrar = new CleanupRegistrar(this.router, this, treeLimitsOf(options.limits).treeDepth);
     this.neededResults = new NeededResults(this.router, this);
     this.budgetKeeper = new BudgetKeeper(this.router, this);
     this.trees = new LedgerReader(this.router, this, this.records);
+    this.replaySurvey = new ReplaySurvey(this.router, this, this.records);
   }
 
   /** The owners that serve here, ordered by shard. */

@@ -1998,7 +1998,11 @@ type TreeLedger struct {
 	// The latest inputs that the root has got for its descendants, oldest first.
 	RoutedInputs []*RoutedInput `protobuf:"bytes,6,rep,name=routed_inputs,json=routedInputs,proto3" json:"routed_inputs,omitempty"`
 	// Set once a delivery has reported or reserved cost before its end.
-	Account       *CostAccount `protobuf:"bytes,7,opt,name=account,proto3" json:"account,omitempty"`
+	Account *CostAccount `protobuf:"bytes,7,opt,name=account,proto3" json:"account,omitempty"`
+	// The other fields need feature level 5. The last `Idle` of the task has listed sub-tasks.
+	AwaitsSubtasks *bool `protobuf:"varint,8,opt,name=awaits_subtasks,json=awaitsSubtasks,proto3,oneof" json:"awaits_subtasks,omitempty"`
+	// Of a detached sub-task that continues: the part of its tree's cost that its earlier nodes have counted.
+	EarlierCost   uint64 `protobuf:"varint,9,opt,name=earlier_cost,json=earlierCost,proto3" json:"earlier_cost,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2080,6 +2084,20 @@ func (x *TreeLedger) GetAccount() *CostAccount {
 		return x.Account
 	}
 	return nil
+}
+
+func (x *TreeLedger) GetAwaitsSubtasks() bool {
+	if x != nil && x.AwaitsSubtasks != nil {
+		return *x.AwaitsSubtasks
+	}
+	return false
+}
+
+func (x *TreeLedger) GetEarlierCost() uint64 {
+	if x != nil {
+		return x.EarlierCost
+	}
+	return 0
 }
 
 // What the last deliveries of a task have reported and reserved while they ran.
@@ -3000,7 +3018,15 @@ type TreeNode struct {
 	// The task has `keep_result`. Set from feature level 4.
 	KeepsResult bool `protobuf:"varint,17,opt,name=keeps_result,json=keepsResult,proto3" json:"keeps_result,omitempty"`
 	// Only in a tree with a budget, until the task has ended. The sum counts instead of `cost`, if it is more.
-	Running       *RunningCost `protobuf:"bytes,18,opt,name=running,proto3" json:"running,omitempty"`
+	Running *RunningCost `protobuf:"bytes,18,opt,name=running,proto3" json:"running,omitempty"`
+	// The other fields need feature level 5. The end of the task continues its parent, if the parent is idle.
+	IsAwaited bool `protobuf:"varint,19,opt,name=is_awaited,json=isAwaited,proto3" json:"is_awaited,omitempty"`
+	// The task, or the tree of a detached task, is known to have steps. A replay of the root then keeps the nodes.
+	HasSteps bool `protobuf:"varint,20,opt,name=has_steps,json=hasSteps,proto3" json:"has_steps,omitempty"`
+	// Unix milliseconds from which the keys of its steps and the ids of its children derive. Set if it may run again.
+	FirstAcceptedAtMs int64 `protobuf:"varint,21,opt,name=first_accepted_at_ms,json=firstAcceptedAtMs,proto3" json:"first_accepted_at_ms,omitempty"`
+	// Its journal is deleted, and a replay has confirmed that the task may run again.
+	MayRestart    bool `protobuf:"varint,22,opt,name=may_restart,json=mayRestart,proto3" json:"may_restart,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3159,6 +3185,34 @@ func (x *TreeNode) GetRunning() *RunningCost {
 		return x.Running
 	}
 	return nil
+}
+
+func (x *TreeNode) GetIsAwaited() bool {
+	if x != nil {
+		return x.IsAwaited
+	}
+	return false
+}
+
+func (x *TreeNode) GetHasSteps() bool {
+	if x != nil {
+		return x.HasSteps
+	}
+	return false
+}
+
+func (x *TreeNode) GetFirstAcceptedAtMs() int64 {
+	if x != nil {
+		return x.FirstAcceptedAtMs
+	}
+	return 0
+}
+
+func (x *TreeNode) GetMayRestart() bool {
+	if x != nil {
+		return x.MayRestart
+	}
+	return false
 }
 
 // A batch of records for the search index.
@@ -3364,7 +3418,7 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\bexecutor\x18\x02 \x01(\tR\bexecutor\x12\x13\n" +
 	"\x05at_ms\x18\x03 \x01(\x03R\x04atMs\x12\x14\n" +
 	"\x05error\x18\x04 \x01(\tR\x05error\x12\x14\n" +
-	"\x05stack\x18\x05 \x01(\tR\x05stack\"\xe7\x02\n" +
+	"\x05stack\x18\x05 \x01(\tR\x05stack\"\xcc\x03\n" +
 	"\n" +
 	"TreeLedger\x12(\n" +
 	"\rreported_cost\x18\x01 \x01(\x04H\x00R\freportedCost\x88\x01\x01\x12+\n" +
@@ -3373,8 +3427,11 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\x14first_accepted_at_ms\x18\x04 \x01(\x03R\x11firstAcceptedAtMs\x12\x18\n" +
 	"\areplays\x18\x05 \x01(\rR\areplays\x12=\n" +
 	"\rrouted_inputs\x18\x06 \x03(\v2\x18.agenthub.v1.RoutedInputR\froutedInputs\x122\n" +
-	"\aaccount\x18\a \x01(\v2\x18.agenthub.v1.CostAccountR\aaccountB\x10\n" +
-	"\x0e_reported_cost\"b\n" +
+	"\aaccount\x18\a \x01(\v2\x18.agenthub.v1.CostAccountR\aaccount\x12,\n" +
+	"\x0fawaits_subtasks\x18\b \x01(\bH\x01R\x0eawaitsSubtasks\x88\x01\x01\x12!\n" +
+	"\fearlier_cost\x18\t \x01(\x04R\vearlierCostB\x10\n" +
+	"\x0e_reported_costB\x12\n" +
+	"\x10_awaits_subtasks\"b\n" +
 	"\vCostAccount\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x129\n" +
 	"\n" +
@@ -3450,7 +3507,7 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\x04hash\x18\x02 \x01(\x06R\x04hash\"Z\n" +
 	"\vEarlierNode\x12\x1b\n" +
 	"\tname_hash\x18\x01 \x01(\x06R\bnameHash\x12.\n" +
-	"\aoutcome\x18\x02 \x01(\x0e2\x14.agenthub.v1.OutcomeR\aoutcome\"\xc4\x04\n" +
+	"\aoutcome\x18\x02 \x01(\x0e2\x14.agenthub.v1.OutcomeR\aoutcome\"\xd2\x05\n" +
 	"\bTreeNode\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x12\x16\n" +
 	"\x06parent\x18\x02 \x01(\rR\x06parent\x12\x18\n" +
@@ -3470,7 +3527,13 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\x0fquestion_number\x18\x0f \x01(\rR\x0equestionNumber\x12%\n" +
 	"\x0equestion_event\x18\x10 \x01(\rR\rquestionEvent\x12!\n" +
 	"\fkeeps_result\x18\x11 \x01(\bR\vkeepsResult\x122\n" +
-	"\arunning\x18\x12 \x01(\v2\x18.agenthub.v1.RunningCostR\arunning\"@\n" +
+	"\arunning\x18\x12 \x01(\v2\x18.agenthub.v1.RunningCostR\arunning\x12\x1d\n" +
+	"\n" +
+	"is_awaited\x18\x13 \x01(\bR\tisAwaited\x12\x1b\n" +
+	"\thas_steps\x18\x14 \x01(\bR\bhasSteps\x12/\n" +
+	"\x14first_accepted_at_ms\x18\x15 \x01(\x03R\x11firstAcceptedAtMs\x12\x1f\n" +
+	"\vmay_restart\x18\x16 \x01(\bR\n" +
+	"mayRestart\"@\n" +
 	"\vTaskRecords\x121\n" +
 	"\arecords\x18\x01 \x03(\v2\x17.agenthub.v1.TaskRecordR\arecords*r\n" +
 	"\tStepState\x12\x1a\n" +

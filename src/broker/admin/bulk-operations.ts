@@ -4,7 +4,7 @@ import { deadMailbox, replyMailbox } from '../../core/mailbox-name.ts';
 import { refusalOf } from '../../obs/internal-errors.ts';
 import type { Clock } from '../../std/clock.ts';
 import { promised } from '../../std/done.ts';
-import { invalid, toHubError } from '../../std/errors.ts';
+import { HubError, invalid, toHubError } from '../../std/errors.ts';
 import { idKey } from '../../std/hash/id-hash.ts';
 import { RETURN_LEVEL } from '../../wire/feature-level.ts';
 import type * as pb from '../../wire/gen/agenthub/v1/admin_pb.ts';
@@ -26,7 +26,7 @@ import { purge, purgeHeldBack, replay } from '../tasks/bulk.ts';
 
 type BulkBroker = Pick<
   Broker,
-  'router' | 'cluster' | 'log' | 'ingress' | 'migrations' | 'shardMap' | 'servedHere'
+  'router' | 'cluster' | 'log' | 'ingress' | 'migrations' | 'shardMap' | 'servedHere' | 'replaySurvey'
 >;
 
 /** Replays, purges and imports many tasks at once, on whichever brokers own them. */
@@ -43,11 +43,18 @@ export class BulkOperations {
       rpcMethodOf(Admin.method.replayDeadLetters),
       false,
       (request, _owners, done) =>
-        replay(broker, clock, request, (replayed, skipped) =>
-          done(
-            undefined,
-            create(ReplayDeadLettersResponseSchema, { replayed: BigInt(replayed), skipped: BigInt(skipped) }),
-          ),
+        replay(broker, clock, request, (replayed, skipped, { count, reason }, error) =>
+          error
+            ? done(error, undefined)
+            : done(
+                undefined,
+                create(ReplayDeadLettersResponseSchema, {
+                  replayed: BigInt(replayed),
+                  skipped: BigInt(skipped),
+                  unconfirmed: BigInt(count),
+                  unconfirmedReason: reason,
+                }),
+              ),
         ),
     );
     this.purgeRpc = router.defineShardRpc(
@@ -68,12 +75,15 @@ export class BulkOperations {
     );
   }
 
-  /** Requeues dead letters in their source mailbox. */
+  /** Requeues dead letters in their source mailbox. @throws HubError `precondition` if some stay for lack of `confirm`. */
   async replay(request: pb.ReplayDeadLettersRequest): Promise<pb.ReplayDeadLettersResponse> {
     this.checkFilters(request);
     const responses = await this.callPartitions(this.replayRpc, request);
     const replayed = responses.reduce((sum, response) => sum + response.replayed, 0n);
     const skipped = responses.reduce((sum, response) => sum + response.skipped, 0n);
+    const unconfirmed = responses.filter((response) => response.unconfirmed > 0n);
+    // A client of an earlier release would ignore a count in the response, and report success.
+    if (unconfirmed.length > 0) throw confirmationNeeded(replayed, unconfirmed);
     return create(ReplayDeadLettersResponseSchema, { replayed, skipped });
   }
 
@@ -139,6 +149,19 @@ export class BulkOperations {
       promised((done) => rpc.call(broker.shardMap.shardOf(mailbox), { ...request, mailbox }, done));
     return Promise.all(broker.shardMap.partitions(request.mailbox).map(call));
   }
+}
+
+function confirmationNeeded(replayed: bigint, responses: readonly pb.ReplayDeadLettersResponse[]): HubError {
+  const count = responses.reduce((sum, { unconfirmed }) => sum + unconfirmed, 0n);
+  const others = replayed > 0n ? `replayed ${replayed}, but ` : '';
+  const subject =
+    count === 1n
+      ? '1 dead letter needs a confirmation:'
+      : `${count} dead letters need a confirmation, such as`;
+  const advice = 'A replay does not repeat finished steps. Publish a new task, or confirm the replay';
+  return new HubError('precondition', `${others}${subject} ${responses[0]!.unconfirmedReason}. ${advice}`, {
+    field: 'confirm',
+  });
 }
 
 function hasFilters({ group, untilMs }: BulkOperation): boolean {

@@ -12,6 +12,7 @@ import {
   WEBHOOKS_NAMESPACE,
 } from '../../core/namespace.ts';
 import type { ShardMap } from '../../core/placement/shard-map.ts';
+import { cleanupBytes, MAX_CLEANUP_BYTES } from '../../core/shard/cleanups.ts';
 import type { DeadLetterInfo, DeadLetterReason } from '../../core/shard/state.ts';
 import { DEAD_LETTER_REASONS } from '../../core/shard/state.ts';
 import { Flag, Kind } from '../../core/shard/task-table.ts';
@@ -20,7 +21,7 @@ import type { IdKey } from '../../std/hash/id-hash.ts';
 import { hashId } from '../../std/hash/id-hash.ts';
 import { asBuffer, textOf } from '../../wire/codec/bytes.ts';
 import { TextCache } from '../../wire/codec/text-cache.ts';
-import { FEATURE_LEVEL } from '../../wire/feature-level.ts';
+import { FEATURE_LEVEL, REPLAY_LEVEL } from '../../wire/feature-level.ts';
 import type { ImportedTask } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import type { Result } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { ResultSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
@@ -39,6 +40,7 @@ import { encodeEntry, resultHead, sessionWords } from '../../wire/records/entry.
 import { writeFailure } from '../../wire/records/failure-text.ts';
 import { movedEntry } from '../../wire/records/moved-entry.ts';
 import { decodeExtensions } from '../../wire/records/task-snapshot.ts';
+import { requireFeature } from '../feature-gate.ts';
 import { checkExtensions } from './extension-check.ts';
 
 const DEAD = deadMailbox('');
@@ -119,7 +121,33 @@ export class TaskImporter {
     const kind = head.kind === Kind.schedule ? head.kind : Kind.task;
     if (kind === Kind.task && task.extensions.length > 0) checkExtensions(task, this.level);
     const entry = entryOf(task, kind, head, hash, deadLetter, body);
-    return { mailbox: deadLetter ? DEAD + mailbox : mailbox, type, entry };
+    if (kind === Kind.task) this.checkCleanups(task);
+    if (deadLetter?.reason !== 'cancelled')
+      return { mailbox: deadLetter ? DEAD + mailbox : mailbox, type, entry };
+    if (!scan.parent) throw invalid('dead_reason', 'may be "cancelled" only for a sub-task');
+    requireFeature(this.level, REPLAY_LEVEL, 'dead_reason');
+    return { mailbox: keptMailbox(mailbox), type, entry };
+  }
+
+  /** An owner can't refuse a cleanup when it publishes the cleanup. */
+  private checkCleanups({ extensions, mailbox }: ImportedTask): void {
+    const { scan } = this;
+    const { cleanups } = decodeExtensions(extensions);
+    if (!cleanups) return;
+    requireFeature(this.level, REPLAY_LEVEL, 'extensions');
+    if (cleanupBytes(cleanups) > MAX_CLEANUP_BYTES) throw invalid('extensions', 'have too many cleanups');
+    const namespace = namespaceOf(mailbox);
+    for (const { task, id, outcomes } of cleanups) {
+      if (outcomes.length === 0 && task.length === 0) continue;
+      scan.read(task, 0, task.length);
+      const isValid =
+        scan.parent?.detached === true &&
+        !scan.payloadRef &&
+        textOf(task, scan.idStart, scan.idEnd) === id &&
+        isIn(namespace, scan.mailbox) &&
+        (scan.requester === '' || isIn(namespace, scan.requester));
+      if (!isValid) throw invalid('extensions', 'have a cleanup that the task could not have registered');
+    }
   }
 
   private result(task: ImportedTask, body: Uint8Array): ImportedEntry {

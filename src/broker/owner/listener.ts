@@ -113,6 +113,7 @@ export class TaskListener implements StateListener {
     if (tasks.kind[slot] === Kind.result) this.delivery.replyQueues.track(tasks.mailbox[slot]!);
     this.log.uncommitted.ensureCapacity(tasks.capacity);
     this.tasks.migrator.movedHere(slot);
+    this.trees.waits.movedIn(slot, this.now);
     this.queues.keyScheduler.entered(slot);
     if (tasks.state[slot] === State.queued) this.enqueue(slot);
     else if (tasks.state[slot] === State.suspended) this.queues.timers.expiry(slot);
@@ -150,7 +151,7 @@ export class TaskListener implements StateListener {
   }
 
   private makeReady(slot: number): void {
-    if (this.trees.messages.withholds(slot)) return;
+    if (this.trees.messages.withholds(slot) || this.tasks.waits.endSleep(slot, this.now)) return;
     this.queues.ready.add(slot);
     this.delivery.dispatcher.mark(this.state.tasks.mailbox[slot]!);
     this.queues.timers.expiry(slot);
@@ -176,6 +177,10 @@ export class TaskListener implements StateListener {
 
   ledgerChanged(slot: number): void {
     this.trees.writer.applied(slot);
+  }
+
+  cleanupsChanged(slot: number): void {
+    this.streams.cleanups.applied(slot);
   }
 
   failureAdded(slot: number): void {
@@ -210,6 +215,8 @@ export class TaskListener implements StateListener {
     this.queues.leaseTable.clear(slot);
     this.streams.waiters.changed(slot);
     this.streams.events.clear(slot);
+    this.streams.waitQuestions.clear(slot);
+    this.streams.cleanups.clear(slot);
     this.offload.sealer.clear(slot);
     this.delivery.prefetcher.clear(slot);
     this.trees.writer.clear(slot);

@@ -8,6 +8,7 @@ import type { Broker } from '../broker.ts';
 import type { Owner } from '../owner/owner.ts';
 import { addresseeOf, fieldsOf } from '../owner/tasks/task-fields.ts';
 import { scanTasks } from '../queries/scan.ts';
+import type { Verdicts } from '../trees/replay-survey.ts';
 import { findTaskIn } from './views.ts';
 
 /** Number of tasks that one step changes before it yields. */
@@ -21,6 +22,12 @@ export interface BulkOperation {
   readonly group: string;
   /** Only the dead letters from this Unix millisecond or before, unless it is 0. */
   readonly untilMs: bigint;
+}
+
+/** The dead letters that stay because their replay needs a confirmation, with the reason of the first one. */
+export interface Unconfirmed {
+  readonly count: number;
+  readonly reason: string;
 }
 
 /**
@@ -75,14 +82,14 @@ export function purgeHeldBack(
 }
 
 /**
- * Redrives dead letters to their original mailbox, in their original order, as if they were new. `done` gets their
- * number once that is committed, and the number of those that must not be replayed.
+ * Redrives dead letters to their original mailbox, in their original order, as if they were new. `done` gets the
+ * counts once that is committed, and an error if dead letters stay because their sub-tasks could not be reached.
  */
 export function replay(
-  broker: Pick<Broker, 'servedHere'>,
+  broker: Pick<Broker, 'servedHere' | 'replaySurvey'>,
   clock: Clock,
-  operation: BulkOperation,
-  done: (count: number, skipped: number) => void,
+  operation: BulkOperation & { readonly confirm?: boolean },
+  done: (count: number, skipped: number, unconfirmed: Unconfirmed, error?: HubError) => void,
 ): void {
   const { mailbox } = operation;
   if (mailbox.startsWith(deadMailbox(''))) {
@@ -92,16 +99,40 @@ export function replay(
   }
   checkQualified(mailbox, 'mailbox');
   let skipped = 0;
-  const redrive = ({ state, tasks }: Owner, slot: number): boolean => {
+  const unconfirmed = { count: 0, reason: '' };
+  let verdicts: Verdicts | undefined;
+  let failure: HubError | undefined;
+  const survey: Prepare = (owner, slots, next) =>
+    broker.replaySurvey.run(owner, slots, operation.confirm === true, (error, found) => {
+      failure ??= error;
+      verdicts = found;
+      next();
+    });
+  const redrive = ({ state, streams, tasks }: Owner, slot: number): boolean => {
+    const ofSubtask = verdicts?.get(state.deadLetters.get(slot));
+    if (ofSubtask === undefined) return false;
     const { kind, deliveries } = state.tasks;
     const isFinal =
       kind[slot] !== Kind.result && (fieldsOf(state, slot).noReplay || deliveries[slot]! >= MAX_DELIVERIES);
     if (isFinal) skipped++;
-    return !isFinal && tasks.transitions.redrive(slot, clock.now());
+    const reason = isFinal || operation.confirm ? '' : streams.cleanups.confirmationOf(slot) || ofSubtask;
+    if (reason !== '' && unconfirmed.count++ === 0)
+      unconfirmed.reason = `task ${fieldsOf(state, slot).id}: ${reason}`;
+    return !isFinal && reason === '' && tasks.transitions.redrive(slot, clock.now());
   };
   const deadLetters = { ...operation, mailbox: deadMailbox(mailbox) };
-  applyToMatching(broker, clock, deadLetters, redrive, (count) => done(count, skipped));
+  applyToMatching(
+    broker,
+    clock,
+    deadLetters,
+    redrive,
+    (count) => done(count, skipped, unconfirmed, failure),
+    survey,
+  );
 }
+
+/** Runs before each batch of tasks is changed. */
+type Prepare = (owner: Owner, slots: readonly number[], next: () => void) => void;
 
 function applyToMatching(
   broker: Pick<Broker, 'servedHere'>,
@@ -109,6 +140,7 @@ function applyToMatching(
   operation: BulkOperation,
   action: (owner: Owner, slot: number) => boolean,
   done: (count: number) => void,
+  prepare: Prepare = (_owner, _slots, next) => next(),
 ): void {
   const { mailbox, taskIds } = operation;
   const owner = broker.servedHere(mailbox);
@@ -126,12 +158,16 @@ function applyToMatching(
   const applyToFound = (): void => {
     found.sort((a, b) => a.order - b.order);
     let count = 0;
-    const step = (from: number): void => {
-      for (const { slot, order, tag } of found.slice(from, from + BATCH_SIZE)) {
-        // A task that has ended since the scan leaves its order to its dead letter or kept result.
-        if (state.find(order, tag, slot) !== slot || !isHere(slot)) continue;
-        if (isSelected(owner, slot, operation) && action(owner, slot)) count++;
-      }
+    // A task that has ended since the scan leaves its order to its dead letter or kept result.
+    const batchAt = (from: number): number[] =>
+      found
+        .slice(from, from + BATCH_SIZE)
+        .filter(({ slot, order, tag }) => state.find(order, tag, slot) === slot)
+        .map(({ slot }) => slot)
+        .filter((slot) => isHere(slot) && isSelected(owner, slot, operation));
+    const step = (from: number): void => prepare(owner, batchAt(from), () => change(from));
+    const change = (from: number): void => {
+      for (const slot of batchAt(from)) if (action(owner, slot)) count++;
       if (from + BATCH_SIZE < found.length) clock.soon(() => step(from + BATCH_SIZE));
       else if (count === 0) done(0);
       else logWriter.after(() => done(count));

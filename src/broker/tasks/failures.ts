@@ -10,6 +10,6 @@ export function failuresOf({ state, tasks }: OwnerView, slot: number): AttemptFa
   const deadLetter = state.deadLetters.get(slot);
   if (!deadLetter) return decodeFailures(tasks.failures.listOf(slot));
   const { reason, error, at } = deadLetter;
-  if (reason === 'deadline' || reason === 'retention') return [];
+  if (reason === 'deadline' || reason === 'retention' || reason === 'cancelled') return [];
   return decodeFailures(encodeFailure({ ...readFailure(error), attempt: state.tasks.attempts[slot]!, at }));
 }

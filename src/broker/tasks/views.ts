@@ -22,7 +22,7 @@ import { endedState } from '../../wire/native/tasks/task-state.ts';
 import { entryBody, entryHash, entryMaxAttempts } from '../../wire/records/entry.ts';
 import { readFailure } from '../../wire/records/failure-text.ts';
 import type { Owner } from '../owner/owner.ts';
-import { openQuestion } from '../owner/streams/open-wait.ts';
+import { openQuestion, questionOfRun } from '../owner/streams/open-wait.ts';
 import { addresseeOf, deadLetterOutcome, fieldsOf, keysOf } from '../owner/tasks/task-fields.ts';
 import type { OwnerView } from '../owner/view.ts';
 import { scanTasks } from '../queries/scan.ts';
@@ -202,22 +202,24 @@ export function viewSlot(
   const body = entryBody(bytes, tasks.offset[slot]!);
   const fields = fieldsOf(owner.state, slot);
   const name = state.mailboxes.name(tasks.mailbox[slot]!);
-  const isKept = state.isKept(slot);
+  const isKept = state.isKept(slot) || state.isCutOff(slot);
   const deadLetter = isKept ? undefined : state.deadLetters.get(slot);
   const holder = owner.queues.leaseTable.holderOf(slot);
   const progress = broker.progress.of(addresseeOf(owner.state, slot), fields.id);
   const taskState = stateOf(owner, slot, now);
   const waits = taskState === TaskState.QUEUED || taskState === TaskState.DELAYED;
-  const open = openQuestion(state, slot);
+  const open = openQuestion(state, slot) ?? questionOfRun(state, slot);
   const { serialKey, fairnessKey } = keysOf(state, slot);
   return {
     id: fields.id,
     mailbox: isKept ? sourceMailbox(name) : name,
     state: taskState,
-    ...(waits || open ? { waitsFor: causeOf(owner, slot, now) } : {}),
+    ...(waits || taskState === TaskState.SUSPENDED ? { waitsFor: causeOf(owner, slot, now) } : {}),
     ...(open ? { question: open.question, questionNumber: open.number } : {}),
     hasSteps: state.hasSteps(slot),
-    hasSubtaskQuestions: !deadLetter && (state.streams.get(slot)?.ledger?.asking().length ?? 0) > 0,
+    replayWarnings: [...(state.streams.get(slot)?.journal.warnings ?? [])],
+    hasSubtaskQuestions:
+      tasks.state[slot] !== State.dead && (state.streams.get(slot)?.ledger?.asking().length ?? 0) > 0,
     ...(isKept ? {} : { serialKey, fairnessKey }),
     type: fields.type,
     requester: fields.requester,
@@ -253,6 +255,7 @@ export function stateOf(owner: OwnerView, slot: number, now: number): TaskState 
   const { tasks } = owner.state;
   switch (tasks.state[slot] as (typeof State)[keyof typeof State]) {
     case State.dead:
+      if (owner.state.isCutOff(slot)) return TaskState.CANCELLED;
       return owner.state.isKept(slot) ? endedState(keptResult(owner.state, slot).outcome) : TaskState.DEAD;
     case State.leased:
       return TaskState.RUNNING;

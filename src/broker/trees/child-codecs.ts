@@ -67,7 +67,10 @@ export const addChildCodec: Codec<AddChild> = {
   },
 };
 
-export const statusCodec: Codec<ChildStatus> = {
-  write: (status) => Buffer.from(status),
-  read: (bytes) => bytes.toString() as ChildStatus,
-};
+/** What the root's owner responds. From feature level 5, `ended` replaces `duplicate` for a sub-task that has ended. */
+export type AddStatus = ChildStatus | 'ended';
+
+/** A status as text. */
+export function statusCodec<Status extends AddStatus>(): Codec<Status> {
+  return { write: (status) => Buffer.from(status), read: (bytes) => bytes.toString() as Status };
+}

@@ -1,23 +1,29 @@
 import { bareName, namespaceOf, qualified } from '../../core/namespace.ts';
 import type { ShardMap } from '../../core/placement/shard-map.ts';
+import type { TreeNode } from '../../core/shard/tree-ledger.ts';
 import { CANCELLED } from '../../core/shard/tree-ledger.ts';
 import type { Clock } from '../../std/clock.ts';
 import type { Done } from '../../std/done.ts';
-import { toHubError } from '../../std/errors.ts';
-import { CREATE_CHILD_LEVEL } from '../../wire/feature-level.ts';
+import { onValue } from '../../std/done.ts';
+import { invalid, toHubError } from '../../std/errors.ts';
+import { CREATE_CHILD_LEVEL, REPLAY_LEVEL } from '../../wire/feature-level.ts';
 import { rootRefusal } from '../confinement.ts';
 import type { ChildStatus, PublishedChild } from '../ingress/ingress.ts';
 import { Room } from '../ingress/ingress.ts';
 import { waitForAllEnds } from '../owner/log/read-barrier.ts';
+import type { NewChild } from '../owner/trees/tree-writer.ts';
 import { parentEnded } from '../owner/trees/tree-writer.ts';
 import { nothing } from '../rpc/method.ts';
 import type { Router } from '../rpc/router.ts';
 import type { MailboxLocator, TaskCall, TaskResponse } from '../tasks/task-rpc.ts';
 import { Presence, TaskRpc } from '../tasks/task-rpc.ts';
-import type { AddChild } from './child-codecs.ts';
+import type { AddChild, AddStatus } from './child-codecs.ts';
 import { addChildCodec, publishedChildCodec, statusCodec } from './child-codecs.ts';
 import type { PlacementBroker } from './child-placement.ts';
 import { ChildPlacement, readdressed } from './child-placement.ts';
+import { restartedEntry } from './continued-entry.ts';
+import type { Continued } from './continued-subtasks.ts';
+import { ContinuedSubtasks } from './continued-subtasks.ts';
 import type { Address } from './earlier-subtasks.ts';
 import { EarlierSubtasks } from './earlier-subtasks.ts';
 import type { Inherited } from './inheritance.ts';
@@ -33,6 +39,8 @@ const EXPECTED = { isExpected: true };
 interface Progress {
   /** The owner has read its log to the end. */
   readonly isCurrent?: boolean;
+  /** What the shard has of the earlier run that has this node. */
+  readonly fetched?: { readonly node: number; readonly continued: Continued | undefined };
   /** The shards were asked to free the id of an earlier sub-task. */
   readonly hasAsked?: boolean;
   /** Where a task keeps the id nevertheless. */
@@ -50,7 +58,8 @@ export class ChildCreator {
   private readonly createChild: TaskRpc<PublishedChild, ChildStatus>;
   /** Replaces {@link createChild} below its feature level. */
   private readonly getInherited: TaskRpc<undefined, Inherited>;
-  private readonly addChild: TaskRpc<AddChild, ChildStatus>;
+  private readonly addChild: TaskRpc<AddChild, AddStatus>;
+  private readonly continued: ContinuedSubtasks;
   private readonly earlier: EarlierSubtasks;
   private readonly placement: ChildPlacement;
   /** The creations that have not begun, in order of arrival. */
@@ -60,19 +69,24 @@ export class ChildCreator {
   constructor(router: Router, broker: MailboxLocator & PlacementBroker) {
     this.clock = router.options.clock;
     this.earlier = new EarlierSubtasks(router);
+    this.continued = new ContinuedSubtasks(router, broker);
     this.placement = new ChildPlacement(broker);
     this.router = router;
     this.shardMap = broker.shardMap;
     this.createChild = new TaskRpc(
       router,
       broker,
-      { name: 'CreateChild', request: publishedChildCodec, response: statusCodec },
+      { name: 'CreateChild', request: publishedChildCodec, response: statusCodec<ChildStatus>() },
       (call, done) =>
-        withLiveTask(call, done, (owner, slot) =>
-          this.addToTree(call.argument, inheritedFrom(owner, slot), (error, value) =>
-            error ? done(error, undefined) : done(undefined, { presence: Presence.here, value }),
-          ),
-        ),
+        withLiveTask(call, done, (owner, slot) => {
+          const order = owner.state.tasks.order[slot]!;
+          this.addToTree(call.argument, inheritedFrom(owner, slot), (error, status) => {
+            if (error) return done(error, undefined);
+            if (owner.state.tasks.holds(slot, order))
+              owner.trees.writer.childAccepted(slot, status !== 'ended');
+            done(undefined, { presence: Presence.here, value: childStatusOf(status) });
+          });
+        }),
     );
     this.getInherited = new TaskRpc(
       router,
@@ -86,7 +100,7 @@ export class ChildCreator {
     this.addChild = new TaskRpc(
       router,
       broker,
-      { name: 'AddChild', request: addChildCodec, response: statusCodec },
+      { name: 'AddChild', request: addChildCodec, response: statusCodec<AddStatus>() },
       (call, done) => this.addLocally(call, done),
     );
   }
@@ -116,11 +130,17 @@ export class ChildCreator {
     if (this.router.options.cluster.level >= CREATE_CHILD_LEVEL)
       return this.createChild.call(name, child, unlessEnded(child, done), EXPECTED);
     const onInherited: Done<Inherited> = (error, inherited) =>
-      error ? done(error, undefined) : this.addToTree(child, inherited, done);
+      error
+        ? done(error, undefined)
+        : this.addToTree(
+            child,
+            inherited,
+            onValue(done, (status) => done(undefined, childStatusOf(status))),
+          );
     this.getInherited.call(name, undefined, unlessEnded(child, onInherited), EXPECTED);
   }
 
-  private addToTree(child: PublishedChild, inherited: Inherited, done: Done<ChildStatus>): void {
+  private addToTree(child: PublishedChild, inherited: Inherited, done: Done<AddStatus>): void {
     const { fields, partition, shard } = child;
     const { to, id, type, cost = 0 } = fields;
     const parent = fields.parent!;
@@ -129,7 +149,7 @@ export class ChildCreator {
     const entry = childEntry(child, inherited);
     const root = { mailbox: qualified(namespaceOf(to), rootMailbox), id: rootId };
     const refusal = rootRefusal(this.shardMap, shard, root.mailbox);
-    const added: Done<ChildStatus> = (...outcome) =>
+    const added: Done<AddStatus> = (...outcome) =>
       refusal && outcome[1] === 'unknown' ? done(refusal, undefined) : done(...outcome);
     this.addChild.call(
       root,
@@ -141,11 +161,12 @@ export class ChildCreator {
 
   private addLocally(
     call: TaskCall<AddChild>,
-    done: Done<TaskResponse<ChildStatus>>,
+    done: Done<TaskResponse<AddStatus>>,
     progress: Progress = {},
   ): void {
     const { argument: child } = call;
-    const respond = (value: ChildStatus): void => done(undefined, { presence: Presence.here, value });
+    const continuesSubtasks = this.router.options.cluster.level >= REPLAY_LEVEL;
+    const respond = (value: AddStatus): void => done(undefined, { presence: Presence.here, value });
     withLiveTask(call, done, (owner, slot) => {
       const { mailbox, id } = child.node;
       const root = { mailbox: call.mailbox, id: call.id, owner, slot };
@@ -155,12 +176,28 @@ export class ChildCreator {
       if (known && !runsAgain)
         return owner.afterForwarded(
           () => [known.shard],
-          () => respond('duplicate'),
+          () => respond(known.outcome !== 0 && continuesSubtasks ? 'ended' : 'duplicate'),
         );
       if (child.room === Room.none) return respond('unknown');
+      if (known && continuesSubtasks && progress.fetched?.node !== known.number) {
+        const task = { mailbox: qualified(namespaceOf(call.mailbox), mailbox), id };
+        const request = {
+          root: { mailbox: call.mailbox, id: call.id },
+          replays: known.replays ?? 0,
+          entry: child.entry,
+        };
+        const next = (continued: Continued | undefined): void =>
+          this.addLocally(call, done, { fetched: { node: known.number, continued } });
+        // The earlier run may still be in the outbox.
+        return owner.afterForwarded(
+          () => [known.shard],
+          () => this.continued.fetch(task, request, onValue(done, next)),
+        );
+      }
+      const continued = known && progress.fetched?.continued;
       // The end of the root has cancelled a sub-task whose own end is not reported yet.
       const outcome = known ? known.outcome || CANCELLED : ledger?.earlierOutcome(mailbox, id);
-      if (outcome !== undefined && !progress.hasAsked) {
+      if (outcome !== undefined && !continued && !progress.hasAsked) {
         const task = {
           id,
           root: { mailbox: call.mailbox, id: call.id },
@@ -176,7 +213,8 @@ export class ChildCreator {
       const placed =
         outcome === undefined ? this.placement.choose(child, root) : readdressed(child, progress.keptAt);
       try {
-        if (!owner.trees.writer.addChild(slot, placed, child.room === Room.overdraft, this.clock.now()))
+        const added = known ? nextRunOf(known, placed, continued, this.clock.now()) : placed;
+        if (!owner.trees.writer.addChild(slot, added, child.room === Room.overdraft, this.clock.now()))
           return respond('unknown');
       } catch (error) {
         if (progress.isCurrent) return done(toHubError(error), undefined);
@@ -189,11 +227,42 @@ export class ChildCreator {
       }
       this.placement.added(placed, child.partition, root);
       owner.afterForwarded(
-        () => [placed.node.shard],
+        () => [continued?.shard ?? placed.node.shard],
         () => respond('created'),
       );
     });
   }
+}
+
+/**
+ * The sub-task with what remains of its earlier run.
+ *
+ * @throws HubError `invalid` if its journal was deleted after the replay of the root.
+ */
+function nextRunOf(
+  earlier: TreeNode,
+  child: NewChild,
+  continued: Continued | undefined,
+  now: number,
+): NewChild {
+  const { mailbox, id, hasSteps, firstAcceptedAt, mayRestart } = earlier;
+  const node = { ...child.node, ...(firstAcceptedAt !== undefined && { firstAcceptedAt }) };
+  if (continued) {
+    const { partition, shard, entry } = continued;
+    return { ...child, partition, continued: entry, node: { ...node, shard, ...(hasSteps && { hasSteps }) } };
+  }
+  if (hasSteps && !mayRestart)
+    throw invalid(
+      'task.parent',
+      `the journal of the sub-task ${id} in ${mailbox} was deleted; to run its steps again, replay the root with a confirmation`,
+    );
+  return firstAcceptedAt
+    ? { ...child, node, continued: restartedEntry(child.entry, firstAcceptedAt, now) }
+    : child;
+}
+
+function childStatusOf(status: AddStatus): ChildStatus {
+  return status === 'ended' ? 'duplicate' : status;
 }
 
 /** Passes on the value of a call to the parent or the root of a sub-task. A task that has ended responds without one. */

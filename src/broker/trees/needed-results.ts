@@ -73,10 +73,16 @@ function checkLocally(
   log.readBarrier.waitForEnd((error) => {
     if (error) return done(error, undefined);
     if (state.find(order, tag, slot) !== slot) return checkLocally(call, done);
+    const ledger = state.streams.get(slot)?.ledger;
+    // A descendant whose end is not reported yet may have steps.
+    const mayHaveSteps = (): boolean =>
+      state.hasSteps(slot) ||
+      ledger?.nodes.some(({ hasSteps, outcome }) => hasSteps ?? outcome === 0) === true;
     const isOver =
-      state.tasks.state[slot] === State.dead && (!state.hasSteps(slot) || fieldsOf(state, slot).noReplay);
-    const ledger = isOver ? undefined : state.streams.get(slot)?.ledger;
-    const value = call.argument.map(({ mailbox, id }) => ledger?.needsResultOf(mailbox, id) === true);
+      state.tasks.state[slot] === State.dead && (fieldsOf(state, slot).noReplay || !mayHaveSteps());
+    const value = call.argument.map(
+      ({ mailbox, id }) => !isOver && ledger?.needsResultOf(mailbox, id) === true,
+    );
     done(undefined, { presence: Presence.here, value });
   });
 }

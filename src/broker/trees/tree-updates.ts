@@ -6,6 +6,7 @@ import type { Done } from '../../std/done.ts';
 import type { HubError } from '../../std/errors.ts';
 import { toHubError } from '../../std/errors.ts';
 import { ByteWriter } from '../../wire/codec/bytes.ts';
+import { REPLAY_LEVEL } from '../../wire/feature-level.ts';
 import type { CancelTasks, TaskEnded, TreeMessage } from '../../wire/records/tree-message.ts';
 import { readTreeMessage, writeTreeMessage } from '../../wire/records/tree-message.ts';
 import { PendingTransition } from '../owner/log/uncommitted.ts';
@@ -17,7 +18,7 @@ import type { RpcMethod } from '../rpc/method.ts';
 import type { Router } from '../rpc/router.ts';
 import type { MailboxLocator, TaskCall, TaskResponse } from '../tasks/task-rpc.ts';
 import { Presence, TaskRpc } from '../tasks/task-rpc.ts';
-import { withLiveTask } from './live-task.ts';
+import { afterApplied, afterConfirmed, withLiveTask } from './live-task.ts';
 
 /** How many tasks of one message are cancelled at a time. */
 const CANCEL_SLICE = 500;
@@ -41,10 +42,12 @@ const UPDATE_TREE: RpcMethod<TreeMessage, ResultStatus> = {
 /** Applies tree messages at the owners of their tasks, wherever placement rules have moved them. */
 export class TreeUpdates {
   private readonly clock: Clock;
+  private readonly level: () => number;
   private readonly rpc: TaskRpc<TreeMessage, ResultStatus>;
 
   constructor(router: Router, broker: MailboxLocator) {
     this.clock = router.options.clock;
+    this.level = () => router.options.cluster.level;
     this.rpc = new TaskRpc(router, broker, UPDATE_TREE, (call, done) => this.applyLocally(call, done));
   }
 
@@ -82,7 +85,7 @@ export class TreeUpdates {
     const { argument: message } = call;
     if (message.kind === 'ended') for (const { trees } of call.owners) trees.writer.reported(message);
     const found = message.kind === 'ended' ? call.find() : undefined;
-    if (found && 'slot' in found && keepsLedgerAfterEnd(found.owner, found.slot)) {
+    if (found && 'slot' in found && keepsLedgerAfterEnd(found.owner, found.slot, this.level())) {
       if (found.owner.log.uncommitted.transition[found.slot] === PendingTransition.none)
         return this.applyTo(found.owner, found.slot, message, done);
       return afterApplied(found.owner, () => this.applyLocally(call, done));
@@ -95,13 +98,21 @@ export class TreeUpdates {
       else if (found) afterConfirmed(found.owner, respond);
       else respond();
     };
-    withLiveTask(call, notLive, (owner, slot) => this.applyTo(owner, slot, message, done));
+    withLiveTask(call, notLive, (owner, slot) => {
+      // The pending transition may be the suspension.
+      if (message.kind === 'wake' && owner.log.uncommitted.transition[slot]! > PendingTransition.leasing)
+        afterApplied(owner, () => this.applyLocally(call, done));
+      else this.applyTo(owner, slot, message, done);
+    });
   }
 
   private applyTo(owner: Owner, slot: number, message: TreeMessage, done: Done<Response>): void {
     const now = this.clock.now();
     if (message.kind === 'ended') owner.trees.writer.descendantEnded(slot, message, now);
-    else if (message.kind === 'question') {
+    else if (message.kind === 'await') owner.trees.waits.apply(slot, message, now);
+    else if (message.kind === 'wake') {
+      if (!owner.queues.leaseTable.isHeld(slot)) owner.tasks.waits.continueRun(slot, now);
+    } else if (message.kind === 'question') {
       try {
         owner.trees.questions.apply(slot, message, now);
       } catch (error) {
@@ -113,43 +124,28 @@ export class TreeUpdates {
       owner.tasks.transitions.cancel(slot, message.reason, now);
     const value = message.kind === 'ended' ? resultStatus(owner, slot, message) : undefined;
     const respond = (): void => done(undefined, { presence: Presence.here, value });
-    if (message.kind === 'ended') afterConfirmed(owner, respond);
+    if (message.kind === 'cancel') owner.settled(respond);
     // The sender of an answer must not find its question still open.
     else if (message.kind === 'question') afterApplied(owner, respond);
-    else owner.settled(respond);
+    else afterConfirmed(owner, respond);
   }
 }
 
-/** Calls back when the owner's state has all that the owner has written so far. */
-function afterApplied({ log: { logWriter, readBarrier } }: Owner, callback: () => void): void {
-  logWriter.after(() => readBarrier.waitFor(logWriter.written, callback));
-}
-
-/**
- * Like {@link afterApplied}, and only if no later owner exists. A report may come from another shard, and a later owner may
- * have added its sub-task, or replayed its root.
- */
-function afterConfirmed({ log: { logWriter, readBarrier } }: Owner, callback: () => void): void {
-  logWriter.confirm(() => readBarrier.waitFor(logWriter.written, callback));
-}
-
-/** Whether the task has ended or is about to, and has steps, so that a replay would keep its ledger. */
-function keepsLedgerAfterEnd({ queues, streams, log }: Owner, slot: number): boolean {
+/** Whether the task has ended or is about to, and a replay may keep its ledger. Any report may show that its tree has steps. */
+function keepsLedgerAfterEnd({ queues, trees, log }: Owner, slot: number, level: number): boolean {
   return (
     queues.leaseTable.hasEnded(slot) &&
     log.uncommitted.transition[slot] !== PendingTransition.migrating &&
-    streams.events.journalOf(slot).hasSteps
+    (level >= REPLAY_LEVEL || trees.writer.keepsTree(slot))
   );
 }
 
-function resultStatus(
-  { queues, streams, trees }: Owner,
-  root: number,
-  report: TaskEnded,
-): ResultStatus | undefined {
-  if (report.outcome === Outcome.succeeded || !streams.events.journalOf(root).hasSteps) return undefined;
+function resultStatus({ queues, trees }: Owner, root: number, report: TaskEnded): ResultStatus | undefined {
+  if (report.outcome === Outcome.succeeded) return undefined;
   const ledger = trees.writer.ledgerOf(root);
   const node = ledger?.find(report.task.mailbox, report.task.id, report.replays ?? 0);
   if (!ledger || !node?.keepsResult) return undefined;
+  // The tree may get steps later. Only a request has a private id, and a request also finds the kept result.
+  if (!trees.writer.keepsTree(root)) return report.run?.privateId ? 'provisional' : undefined;
   return ledger.isCurrent(node) && !queues.leaseTable.hasEnded(root) ? 'provisional' : 'obsolete';
 }

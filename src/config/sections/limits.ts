@@ -24,8 +24,8 @@ export function limitsSection(memoryBytes: number) {
       chunkBytes: key(size(KIB, MIB), '256KiB', 'Largest chunk of output, question, input or saved state.'),
       journalBytes: key(
         size(KIB, GIB),
-        '64MiB',
-        'Bytes of all events of one task: its output, inputs and steps, including those of earlier attempts.',
+        '320MiB',
+        'Bytes of all events of one task: its output, inputs and steps, including those of earlier attempts. The default has room for one result of the size of an upload.',
       ),
       streamBytes: optional(
         size(KIB, GIB),
@@ -36,9 +36,12 @@ export function limitsSection(memoryBytes: number) {
         '256MiB',
         'Bytes of events that one shard holds in memory, and of ended tasks that the history has not stored yet. At most a quarter of its share of `data.maxBytes` or `nats.maxBytesPerShard`.',
       ),
-      inputsPerTask: key(count(0, 10_000), '100', 'Questions that one task may ask.'),
+      inputsPerTask: optional(
+        count(0, 10_000),
+        'Questions that one task may ask in all. Default: no limit. A task always holds at most 100 inputs that it has not taken.',
+      ),
       treeDepth: key(count(0, 1000), '16', 'Levels of sub-tasks below a task that has no parent.'),
-      childrenPerTask: key(count(0, 10_000), '1000', 'Direct sub-tasks of one task.'),
+      childrenPerTask: key(count(0, 10_000), '10000', 'Direct sub-tasks of one task.'),
       treeTasks: key(count(0, 10_000), '10000', 'Sub-tasks in one tree.'),
       readers: key(count(1, 1_000_000), '10000', 'Readers of task events at this broker.'),
       batchTasks: key(count(1, 100_000), '10000', 'Tasks in one batch.'),

@@ -21,6 +21,7 @@ export interface StateView extends Only<
   | 'find'
   | 'at'
   | 'isKept'
+  | 'isCutOff'
   | 'isDirect'
   | 'hasSteps'
   | 'entryBytes'

@@ -10,7 +10,7 @@ import { OffloadedEntries } from './offloaded-entries.ts';
 import type { Offloaded, PackRange } from './packs.ts';
 import { lengthOf, MIN_OFFLOAD_BYTES, PackUsage, rangesOf } from './packs.ts';
 import { Outbox } from './outbox.ts';
-import { deadMailbox, sourceMailbox } from '../mailbox-name.ts';
+import { deadMailbox, keptMailbox, sourceMailbox } from '../mailbox-name.ts';
 import { Flag, indexOf, Kind, MAX_DELIVERIES, NONE, sequenceOf, State, TaskTable } from './task-table.ts';
 import { PartialBroadcasts } from './partial-broadcasts.ts';
 import { PendingRecords } from './pending-records.ts';
@@ -32,8 +32,15 @@ export const Outcome = {
   moved: 255,
 } as const;
 
-/** The reasons for dead-lettering a task. */
-export const DEAD_LETTER_REASONS = ['attempts', 'rejected', 'deadline', 'retention', 'unreadable'] as const;
+/** The reasons for dead-lettering a task. `cancelled` needs feature level 5, see `ShardState.isCutOff`. */
+export const DEAD_LETTER_REASONS = [
+  'attempts',
+  'rejected',
+  'deadline',
+  'retention',
+  'unreadable',
+  'cancelled',
+] as const;
 export type DeadLetterReason = (typeof DEAD_LETTER_REASONS)[number];
 
 /** What is stored with a dead letter besides its task. Kept results use only `at`. */
@@ -233,6 +240,14 @@ export class ShardState {
     return this.tasks.state[slot] === State.dead && this.tasks.kind[slot] === Kind.result;
   }
 
+  /**
+   * Whether the slot holds a cancelled sub-task that a replay of its root may continue. It is stored like a dead letter, but
+   * among the kept results, so users see a cancelled task.
+   */
+  isCutOff(slot: number): boolean {
+    return this.deadLetters.get(slot)?.reason === 'cancelled';
+  }
+
   /** Whether the slot holds a direct result, see `Flag.direct`. */
   isDirect(slot: number): boolean {
     return this.tasks.kind[slot] === Kind.result && (this.tasks.flags[slot]! & Flag.direct) !== 0;
@@ -413,7 +428,8 @@ export class ShardState {
     this.makeQueued(slot);
     tasks.deliveries[slot] = deliveries;
     if (counts && tasks.attempts[slot]! < 255) tasks.attempts[slot]!++;
-    this.moveToMailbox(slot, deadMailbox(this.mailboxes.name(tasks.mailbox[slot]!)));
+    const source = this.mailboxes.name(tasks.mailbox[slot]!);
+    this.moveToMailbox(slot, info.reason === 'cancelled' ? keptMailbox(source) : deadMailbox(source));
     tasks.state[slot] = State.dead;
     this.deadLetters.set(slot, info);
     this.deadLetterObserver?.added(slot);
@@ -430,7 +446,7 @@ export class ShardState {
   }
 
   /**
-   * Returns a dead letter to its original mailbox, with no attempts. A task with steps continues: it keeps its tree, its
+   * Returns a dead letter to its original mailbox, with no attempts. A tree with steps continues: its root keeps the ledger, its
    * time of acceptance, from which its sub-tasks' ids derive, and the rest of a sleep. Any other task starts at `now`.
    */
   redrive(slot: number, now: number): void {
@@ -438,14 +454,20 @@ export class ShardState {
     this.moveToMailbox(slot, sourceMailbox(this.mailboxes.name(tasks.mailbox[slot]!)));
     tasks.state[slot] = State.queued;
     tasks.attempts[slot] = 0;
-    const hasSteps = this.hasSteps(slot);
+    const ledger = this.streams.get(slot)?.ledger;
+    const hasSteps = this.hasSteps(slot) || ledger?.hasSteps === true;
+    // The handler has to request its sub-tasks again.
+    if (ledger?.awaitsSubtasks) tasks.notBefore[slot] = now;
     if (!hasSteps) tasks.accepted[slot] = now;
     tasks.notBefore[slot] = hasSteps ? Math.max(now, tasks.notBefore[slot]!) : 0;
     tasks.deadline[slot] = 0;
     tasks.flags[slot] = tasks.flags[slot]! & ~(Flag.deadline | Flag.lost | Flag.suspect | Flag.busyPolicy);
     if (tasks.flags[slot] & Flag.serial) tasks.flags[slot] |= Flag.replayed;
     if (!hasSteps && this.streams.get(slot))
-      this.streams.update(slot, (stream) => (stream.ledger = undefined));
+      this.streams.update(slot, (stream) => {
+        stream.ledger = undefined;
+        stream.cleanups = [];
+      });
     this.deleteDeadLetter(slot);
   }
 

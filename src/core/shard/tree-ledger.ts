@@ -2,6 +2,8 @@ import type { IdKey } from '../../std/hash/id-hash.ts';
 import { hashId, idKey } from '../../std/hash/id-hash.ts';
 import type { CostAccount, RunningCost } from '../cost/account.ts';
 import { countedCost } from '../cost/account.ts';
+import { bareName } from '../namespace.ts';
+import type { TaskName } from '../task-name.ts';
 
 /** The number of the root in its own ledger. */
 export const ROOT = 0;
@@ -43,6 +45,10 @@ export interface TreeNode {
   readonly questionEvent?: number;
   readonly keepsResult?: boolean;
   readonly running?: RunningCost | undefined;
+  readonly isAwaited?: boolean;
+  readonly hasSteps?: boolean;
+  readonly firstAcceptedAt?: number;
+  readonly mayRestart?: boolean;
 }
 
 /** The question that an input was sent for: the number of the node, and that of the root's event. */
@@ -61,6 +67,8 @@ export interface LedgerChange {
   readonly earlier?: ReadonlyMap<bigint, number> | undefined;
   readonly firstAcceptedAt?: number | undefined;
   readonly replays?: number | undefined;
+  readonly awaitsSubtasks?: boolean | undefined;
+  readonly earlierCost?: number | undefined;
   /** Added to {@link TreeLedger.routedInputs}. */
   readonly routedInputs?: ReadonlyMap<bigint, RoutedInput> | undefined;
 }
@@ -79,6 +87,12 @@ export class TreeLedger implements LedgerChange {
   firstAcceptedAt: number | undefined;
   /** How often the root was replayed with its steps, which keeps the nodes. */
   replays = 0;
+  /** Whether a descendant has steps. */
+  hasSteps = false;
+  /** Whether the task awaited sub-tasks when it was last idle. */
+  awaitsSubtasks: boolean | undefined;
+  /** Of a detached sub-task that continues: the part of its tree's cost that its earlier nodes have counted. */
+  earlierCost: number | undefined;
   /** The latest inputs that the root has got for its descendants, oldest first, by their {@link inputHash}. */
   routedInputs: Map<bigint, RoutedInput> | undefined;
   /** What all nodes count against the budget. */
@@ -92,6 +106,8 @@ export class TreeLedger implements LedgerChange {
   apply(change: LedgerChange): this {
     const { reportedCost, nodes, earlier = this.earlier, firstAcceptedAt, replays, routedInputs } = change;
     this.replays = replays ?? this.replays;
+    this.awaitsSubtasks = change.awaitsSubtasks ?? this.awaitsSubtasks;
+    this.earlierCost = change.earlierCost ?? this.earlierCost;
     if (routedInputs) this.addRoutedInputs(routedInputs);
     this.firstAcceptedAt = firstAcceptedAt ?? this.firstAcceptedAt;
     this.reportedCost = reportedCost ?? this.reportedCost;
@@ -102,6 +118,7 @@ export class TreeLedger implements LedgerChange {
       const before = this.nodes[node.number - 1];
       if (!before) this.index(node);
       this.nodes[node.number - 1] = node;
+      if (node.hasSteps) this.hasSteps = true;
       this.descendantCost +=
         countedCost(node.cost, node.running) - countedCost(before?.cost ?? 0, before?.running);
     }
@@ -135,7 +152,44 @@ export class TreeLedger implements LedgerChange {
   /** Whether the parent of a task may still ask for its result. A parent that has failed may run again. */
   needsResultOf(mailbox: string, id: string): boolean {
     const node = this.find(mailbox, id);
-    return node !== undefined && this.nodes[node.parent - 1]?.outcome !== SUCCEEDED;
+    return node !== undefined && this.parentOf(node)?.outcome !== SUCCEEDED;
+  }
+
+  /** The latest node of the task's parent; `undefined` for a child of the root. */
+  parentOf(node: TreeNode): TreeNode | undefined {
+    const parent = this.nodes[node.parent - 1];
+    return parent && this.find(parent.mailbox, parent.id);
+  }
+
+  /** The number of a task in the tree of this root. Both names have their namespace. */
+  numberOf({ mailbox, id }: TaskName, root: TaskName): number | undefined {
+    return id === root.id && mailbox === root.mailbox ? ROOT : this.find(bareName(mailbox), id)?.number;
+  }
+
+  /** The latest nodes of the children of a node, or of the {@link ROOT}. */
+  childrenOf(number: number): TreeNode[] {
+    return (this.children.get(number) ?? []).map((child) => this.nodes[child - 1]!);
+  }
+
+  /** The latest nodes of the tasks that a replay may continue: neither they nor their ancestors have succeeded. */
+  unsuccessful(number = ROOT): TreeNode[] {
+    return this.childrenOf(number)
+      .filter(({ outcome }) => outcome !== SUCCEEDED)
+      .flatMap((node) => [node, ...this.unsuccessful(node.number)]);
+  }
+
+  /**
+   * The change for a replay of the root. Unless the replay keeps the tree, the change applies to an empty ledger. It then has
+   * the names of the nodes, and the first time of acceptance, because the root's first step may have been cut off.
+   */
+  afterReplay(keepsTree: boolean, acceptedAt: number): LedgerChange {
+    return keepsTree
+      ? { nodes: [], replays: this.replays + 1 }
+      : {
+          nodes: [],
+          earlier: this.earlierAfterReplay(),
+          firstAcceptedAt: this.firstAcceptedAt ?? acceptedAt,
+        };
   }
 
   /** The event number in the root of the task's open question, or 0. */
@@ -173,8 +227,7 @@ export class TreeLedger implements LedgerChange {
    * theirs. The ledger ends with the root, so the root cancels all descendants at once.
    */
   orphansOf(number: number): TreeNode[] {
-    const nodes =
-      number === ROOT ? this.nodes : (this.children.get(number) ?? []).map((child) => this.nodes[child - 1]!);
+    const nodes = number === ROOT ? this.nodes : this.childrenOf(number);
     return nodes.filter(({ outcome, detached }) => outcome === 0 && !detached);
   }
 
@@ -186,6 +239,11 @@ export class TreeLedger implements LedgerChange {
     const formerSiblings = replaced && this.children.get(replaced.parent);
     formerSiblings?.splice(formerSiblings.indexOf(replaced!.number), 1);
     this.numbers.set(keyOf(node.mailbox, node.id), number);
+    // A task that continues keeps its children, so both of its nodes share one list.
+    const continues =
+      node.firstAcceptedAt !== undefined && node.firstAcceptedAt === replaced?.firstAcceptedAt;
+    const kept = continues && this.children.get(replaced.number);
+    if (kept) this.children.set(number, kept);
     const siblings = this.children.get(parent);
     if (siblings) siblings.push(number);
     else this.children.set(parent, [number]);

@@ -45,7 +45,8 @@ export function decodeLedger(bytes: Uint8Array): LedgerChange {
 
 function hasRootFields(fields: RootFields): boolean {
   const { reportedCost, account, earlier, firstAcceptedAt, routedInputs, replays = 0 } = fields;
-  return (reportedCost ?? account ?? earlier ?? firstAcceptedAt ?? routedInputs) !== undefined || replays > 0;
+  const first = reportedCost ?? account ?? earlier ?? firstAcceptedAt ?? routedInputs;
+  return (first ?? fields.awaitsSubtasks ?? fields.earlierCost) !== undefined || replays > 0;
 }
 
 function encodeRootFields(fields: RootFields): Uint8Array {
@@ -56,20 +57,30 @@ function encodeRootFields(fields: RootFields): Uint8Array {
     earlier: Array.from(earlier ?? [], ([nameHash, outcome]) => ({ nameHash, outcome: outcome as Outcome })),
     firstAcceptedAtMs: milliseconds(firstAcceptedAt),
     replays,
+    ...(fields.awaitsSubtasks === undefined ? {} : { awaitsSubtasks: fields.awaitsSubtasks }),
+    earlierCost: BigInt(fields.earlierCost ?? 0),
     routedInputs: Array.from(routedInputs ?? [], ([idHash, input]) => ({ idHash, ...input })),
   });
   return toBinary(TreeLedgerSchema, message);
 }
 
 function decodeRootFields(bytes: Uint8Array): RootFields {
-  const { reportedCost, account, earlier, firstAcceptedAtMs, replays, routedInputs } = decode(
-    TreeLedgerSchema,
-    bytes,
-  );
+  const {
+    reportedCost,
+    account,
+    earlier,
+    firstAcceptedAtMs,
+    replays,
+    routedInputs,
+    awaitsSubtasks,
+    earlierCost,
+  } = decode(TreeLedgerSchema, bytes);
   return {
     reportedCost: reportedCost === undefined ? undefined : Number(reportedCost),
     ...(account && { account: accountOf(account) }),
     ...(replays > 0 && { replays }),
+    ...(awaitsSubtasks !== undefined && { awaitsSubtasks }),
+    ...(earlierCost > 0n && { earlierCost: Number(earlierCost) }),
     ...(routedInputs.length > 0 && {
       routedInputs: new Map(routedInputs.map(({ idHash, node, event }) => [idHash, { node, event }])),
     }),

@@ -24,6 +24,28 @@ export interface TaskEnded extends TreeName {
   readonly finishedAt: number;
   /** `agent#session` or `agent`, to whom the result that follows the message is passed on; '' if there is none. */
   readonly recipient: string;
+  /** From feature level 5, unless the task has succeeded without steps. */
+  readonly run?: EndedRun;
+}
+
+/** What a replay of the root needs to know of a descendant. See `agenthub.v1.TreeNode` and `agenthub.v1.TaskParent`. */
+export interface EndedRun {
+  readonly hasSteps: boolean;
+  readonly privateId: boolean;
+  readonly firstAcceptedAt: number;
+}
+
+/** Tells the root of a tree which children an idle task awaits. Needs feature level 5. */
+export interface AwaitTasks extends TreeName {
+  readonly kind: 'await';
+  /** With its namespace. It may be the root. */
+  readonly parent: TaskName;
+  readonly ids: readonly string[];
+}
+
+/** Continues the task in `root` if it is idle. That task may be at any depth of its tree. Needs feature level 5. */
+export interface WakeTask extends TreeName {
+  readonly kind: 'wake';
 }
 
 /** Cancels descendants of a root. */
@@ -47,17 +69,25 @@ export interface QuestionReport extends TreeName {
  * The body of an entry of the kind `treeMessage`: `u8 code | root`, then the other fields in the order above. If `replays`
  * is not 0, which needs feature level 4, the code has the bit {@link HAS_REPLAYS} and `u32 replays` follows the root.
  */
-export type TreeMessage = TaskEnded | CancelTasks | QuestionReport;
+export type TreeMessage = TaskEnded | CancelTasks | QuestionReport | AwaitTasks | WakeTask;
 
-const Code = { ended: 1, cancel: 2, question: 3 } as const;
+const Code = { ended: 1, cancel: 2, question: 3, await: 4, wake: 5, endedWithRun: 6 } as const;
 const HAS_REPLAYS = 0x80;
 
 /** Writes a message. The caller appends the serialized result, if the message has a recipient. */
 export function writeTreeMessage(writer: ByteWriter, message: TreeMessage): void {
   const { replays = 0 } = message;
-  writer.u8(Code[message.kind] | (replays > 0 ? HAS_REPLAYS : 0));
+  const code = message.kind === 'ended' && message.run ? Code.endedWithRun : Code[message.kind];
+  writer.u8(code | (replays > 0 ? HAS_REPLAYS : 0));
   writeTaskName(writer, message.root);
   if (replays > 0) writer.u32(replays);
+  if (message.kind === 'wake') return;
+  if (message.kind === 'await') {
+    writeTaskName(writer, message.parent);
+    writer.u32(message.ids.length);
+    for (const id of message.ids) writer.text(id);
+    return;
+  }
   if (message.kind === 'cancel') {
     writer.u32(message.tasks.length);
     for (const task of message.tasks) writeTaskName(writer, task);
@@ -77,6 +107,10 @@ export function writeTreeMessage(writer: ByteWriter, message: TreeMessage): void
   writer.f64(message.startedAt);
   writer.f64(message.finishedAt);
   writer.text(message.recipient);
+  if (!message.run) return;
+  writer.u8(message.run.hasSteps ? 1 : 0);
+  writer.u8(message.run.privateId ? 1 : 0);
+  writer.f64(message.run.firstAcceptedAt);
 }
 
 /** Reads a message, and the serialized result that follows it. */
@@ -99,7 +133,12 @@ function readFields(reader: ByteReader): TreeMessage {
     const [task, number] = [readTaskName(reader), reader.u32()];
     return { kind: 'question', ...tree, task, number, question: reader.take(reader.u32()) };
   }
-  if (code !== Code.ended) throw tooNew();
+  if (code === Code.wake) return { kind: 'wake', ...tree };
+  if (code === Code.await) {
+    const parent = readTaskName(reader);
+    return { kind: 'await', ...tree, parent, ids: Array.from({ length: reader.u32() }, () => reader.text()) };
+  }
+  if (code !== Code.ended && code !== Code.endedWithRun) throw tooNew();
   return {
     kind: 'ended',
     ...tree,
@@ -110,6 +149,9 @@ function readFields(reader: ByteReader): TreeMessage {
     startedAt: reader.f64(),
     finishedAt: reader.f64(),
     recipient: reader.text(),
+    ...(code === Code.endedWithRun && {
+      run: { hasSteps: reader.u8() === 1, privateId: reader.u8() === 1, firstAcceptedAt: reader.f64() },
+    }),
   };
 }
 

@@ -34,6 +34,10 @@ const Field = {
   questionEvent: 16,
   keepsResult: 17,
   running: 18,
+  isAwaited: 19,
+  hasSteps: 20,
+  firstAcceptedAt: 21,
+  mayRestart: 22,
 } as const;
 
 const NAME = 'node';
@@ -57,6 +61,10 @@ export function writeTreeNode(writer: ByteWriter, node: TreeNode): void {
   writeNumberField(writer, Field.questionNumber, node.questionNumber);
   writeNumberField(writer, Field.questionEvent, node.questionEvent);
   writeNumberField(writer, Field.keepsResult, node.keepsResult);
+  writeNumberField(writer, Field.isAwaited, node.isAwaited);
+  writeNumberField(writer, Field.hasSteps, node.hasSteps);
+  writeNumberField(writer, Field.firstAcceptedAt, node.firstAcceptedAt);
+  writeNumberField(writer, Field.mayRestart, node.mayRestart);
   if (!node.running) return;
   const running = create(RunningCostSchema, runningMessage(node.running));
   writeBytesField(writer, Field.running, toBinary(RunningCostSchema, running));
@@ -101,6 +109,10 @@ export function readTreeNode(bytes: Uint8Array): TreeNode {
     else if (field === Field.questionNumber) node.questionNumber = number() >>> 0;
     else if (field === Field.questionEvent) node.questionEvent = number() >>> 0;
     else if (field === Field.keepsResult) node.keepsResult = number() !== 0;
+    else if (field === Field.isAwaited) node.isAwaited = number() !== 0;
+    else if (field === Field.hasSteps) node.hasSteps = number() !== 0;
+    else if (field === Field.firstAcceptedAt) node.firstAcceptedAt = number();
+    else if (field === Field.mayRestart) node.mayRestart = number() !== 0;
     else if (field === Field.running)
       node.running = runningOf(decode(RunningCostSchema, readBytesField(scanner, NAME)));
   }

@@ -31,6 +31,9 @@ const MAX_TASKS = 100_000;
 const PROBE_PERIODS = 3;
 /** A poison task that crashes its worker at a random time must be dead-lettered eventually, too. */
 const MAX_UNCOUNTED_LOSSES = 10;
+/** A handler may crash its worker while it waits for sub-tasks. So only so many early losses in a row are excused. */
+const MAX_EARLY_LOSSES = 20;
+const EARLY_LOSS_MS = 60_000;
 
 /**
  * Detects poison tasks, which crash their workers. Such a task usually takes about the same time to do so on every
@@ -44,6 +47,7 @@ export class PoisonDetector {
   private readonly graceMs: number;
   private readonly probes = new BoundedCache<Probe>(MAX_SESSIONS);
   private readonly lifetimes = new BoundedCache<Lifetime>(MAX_TASKS);
+  private readonly waitingLosses = new BoundedCache<{ early: number; isExcused: boolean }>(MAX_TASKS);
 
   /** `graceMs` is how long after the loss of its connection a session expires. */
   constructor(graceMs: number) {
@@ -97,6 +101,21 @@ export class PoisonDetector {
       uncountedLosses: isUncounted ? previous.uncountedLosses + 1 : 0,
     });
     return previous && !isUncounted;
+  }
+
+  /** Call for each loss of a worker, which has held the task for `ms`. Returns whether to disregard the loss. */
+  excuses(task: Suspect, ms: number, waitsForChildren: boolean): boolean {
+    const previous = this.waitingLosses.get(keyOf(task));
+    if (!previous && !waitsForChildren) return false;
+    const early = ms < EARLY_LOSS_MS ? (previous?.early ?? 0) + 1 : 0;
+    const isExcused = waitsForChildren && early <= MAX_EARLY_LOSSES;
+    this.waitingLosses.set(keyOf(task), { early, isExcused });
+    return isExcused;
+  }
+
+  /** The last value of {@link excuses} for the task. */
+  wasLastLossExcused(task: Suspect): boolean {
+    return this.waitingLosses.get(keyOf(task))?.isExcused === true;
   }
 
   /** Forgets how long earlier workers survived with the task. */

@@ -7,7 +7,8 @@ import type { SettlementScan } from '../../../wire/native/frames/client-frame.ts
 import { Verdict } from '../../../wire/native/frames/client-frame.ts';
 import type { Lease } from '../../../wire/native/frames/lease.ts';
 import type { ResultPayload } from '../../../wire/native/tasks/result.ts';
-import type { Holder, WrittenWait } from '../streams/event-writer.ts';
+import type { WrittenWait } from '../streams/event-batch.ts';
+import type { Holder } from '../streams/event-writer.ts';
 import type { Owner } from '../owner.ts';
 import { reportLateCost } from './cost.ts';
 
@@ -45,10 +46,7 @@ export function settle(
     const by = { executor: leaseTable.executor(slot), payload: undefined };
     return transitions.deadLetter(slot, 'rejected', `the task can't be suspended: ${wait.message}`, now, by);
   }
-  if (wait && 'question' in wait) {
-    owner.trees.questions.asked(slot, wait.question, now);
-    return transitions.suspend(slot, now);
-  }
+  if (wait && 'question' in wait) return transitions.suspend(slot, now);
   if (wait) return transitions.requeue(slot, now, wait.untilMs);
   const { kind, mailbox } = owner.state.tasks;
   if (scan.holdsMailbox && kind[slot] === Kind.task) throttling.hold(mailbox[slot]!, scan.retryAfterMs);
@@ -69,7 +67,7 @@ export function settle(
 
 /** Writes the question or the wait of a suspension. Returns the error if it can never be stored, and throws any other. */
 function addWait(
-  { state, streams }: Owner,
+  { state, tasks, trees }: Owner,
   slot: number,
   holder: Holder,
   suspension: Uint8Array,
@@ -77,7 +75,10 @@ function addWait(
 ): WrittenWait | HubError {
   if (state.tasks.kind[slot] !== Kind.task) throw invalid('suspension', 'is not possible for a result');
   try {
-    return streams.events.suspension(slot, holder, decode(SuspensionSchema, suspension), now);
+    const decoded = decode(SuspensionSchema, suspension);
+    const written = tasks.waits.suspend(slot, holder, decoded, now);
+    trees.waits.suspending(slot, decoded.idle?.subtasks ?? [], now);
+    return written;
   } catch (error) {
     if (!(error instanceof HubError) || error.retryAfterMs !== undefined) throw error;
     return error;

@@ -42,7 +42,8 @@ import {
 import { rangesOf } from '../../../core/shard/packs.ts';
 import { splitRecord } from '../../../wire/records/offloaded.ts';
 import { readTreeMessage } from '../../../wire/records/tree-message.ts';
-import { bodyOf, buildRecord } from '../tasks/task-fields.ts';
+import { bodyOf, buildRecord, parentOf } from '../tasks/task-fields.ts';
+import { isEarlierRun } from '../trees/membership.ts';
 
 /** Notifies the serving owner of the changes that each record makes. A replay has no listener. */
 export interface StateListener {
@@ -62,6 +63,8 @@ export interface StateListener {
   eventsAdded(slot: number): void;
   /** The ledger of the task has changed. */
   ledgerChanged(slot: number): void;
+  /** The cleanups of the task have changed. */
+  cleanupsChanged(slot: number): void;
   /** The task has a new failed attempt. */
   failureAdded(slot: number): void;
   /** The task waits for input. */
@@ -90,6 +93,7 @@ export const NO_LISTENER: StateListener = {
   admitted() {},
   eventsAdded() {},
   ledgerChanged() {},
+  cleanupsChanged() {},
   failureAdded() {},
   suspended() {},
   recordAdded() {},
@@ -195,7 +199,11 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
     const copy = (tasks.flags[slot]! & Flag.once) !== 0;
     const first = copy ? copyHash(a, mailboxes.name(tasks.mailbox[slot]!)) : a;
     const other = this.slotOf(first, b, c, d);
-    const isNewer = tasks.kind[slot] === Kind.schedule && this.isOutdated(other, bodyOf(this.state, slot));
+    const isNewer =
+      other !== NONE &&
+      (tasks.kind[slot] === Kind.schedule
+        ? this.isOutdated(other, bodyOf(this.state, slot))
+        : this.isContinuedBy(other, tasks.flags[slot]!, bodyOf(this.state, slot)));
     // Without a checkpoint, no record has decided yet which of the two to drop.
     if (isNewer) this.dropDuplicate(other);
     if (isNewer || other === NONE) this.state.registerId(slot, first, b, c, d);
@@ -286,6 +294,12 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
     return !isSameSchedule(bodyOf(this.state, slot), schedule);
   }
 
+  /** Whether the slot holds a failed or cut-off sub-task, which `task` continues after a replay of their root. */
+  private isContinuedBy(slot: number, flags: number, task: Uint8Array): boolean {
+    if (slot === NONE || (flags & Flag.child) === 0) return false;
+    return this.state.tasks.state[slot] === State.dead && isEarlierRun(parentOf(this.state, slot), task);
+  }
+
   /** Drops a task that has the id of another task. The owner must then write a `drop`. */
   private dropDuplicate(slot: number): void {
     const { state } = this;
@@ -308,7 +322,10 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
     incoming.deadline = task.deadline;
     incoming.offset = start;
     incoming.length = entryLength(this.bytes, start);
-    const slot = state.enqueueMigrated(incoming);
+    const earlier = this.slotOf(incoming.a, incoming.b, incoming.c, incoming.d);
+    const continues = this.isContinuedBy(earlier, task.flags, entryBody(this.bytes, start));
+    if (continues) this.dropDuplicate(earlier);
+    const slot = continues ? state.adopt(incoming) : state.enqueueMigrated(incoming);
     incoming.accepted = accepted;
     if (slot === NONE) return this.duplicate();
     restoreSnapshot(state, slot, task);
@@ -426,6 +443,8 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
       applyOffloading(state, existing, task, bytes.length);
       return;
     }
+    // A sub-task replaced its earlier run while the copy was being written.
+    if (task.deadLetter && state.undropped.get(task.order) === task.tag) return;
     // The log has lost the record that the writer of the copy saw, and another task has or may get the same order. A
     // replay may not see that other task, so the owner must write a `drop` for this one.
     const isTaken = state.dedupRestored && state.at(task.order) !== NONE;
@@ -531,6 +550,7 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
     if (change.sealed) return this.state.isKept(slot) ? undefined : extendStream(this.state, slot, change);
     extendStream(this.state, slot, change);
     if (change.ledger) this.listener.ledgerChanged(slot);
+    else if (change.cleanups) this.listener.cleanupsChanged(slot);
     else this.listener.eventsAdded(slot);
   }
 

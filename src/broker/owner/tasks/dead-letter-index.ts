@@ -91,7 +91,7 @@ export class DeadLetterIndex {
 
   private isTask(slot: number): boolean {
     const kind = this.state.tasks.kind[slot];
-    return kind !== Kind.result && kind !== Kind.broadcast;
+    return kind !== Kind.result && kind !== Kind.broadcast && !this.state.isCutOff(slot);
   }
 
   /** Indexes the slot if necessary. */

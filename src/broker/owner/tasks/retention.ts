@@ -77,7 +77,8 @@ export class RetentionSweeper {
     const { tasks } = state;
     const isResult = tasks.kind[slot] === Kind.result;
     const isDead = tasks.state[slot] === State.dead;
-    if (isResult || isDead) {
+    if (isDead && state.isCutOff(slot)) this.subtaskResults.discard(slot, undefined);
+    else if (isResult || isDead) {
       const since = isDead ? state.deadLetters.get(slot)!.at : tasks.accepted[slot]!;
       const maxAge = isResult ? 'resultMs' : 'deadLetterMs';
       if (since + this.retention[maxAge] > now) {
@@ -94,9 +95,11 @@ export class RetentionSweeper {
     return undefined;
   }
 
-  /** Deletes a dead letter or a result. The kept result of a sub-task stays while its parent needs it. */
+  /** Deletes a dead letter or a result. The kept result or the journal of a sub-task stays while its parent needs it. */
   private discard(slot: number, limit: string, now: number): void {
-    if (!this.owner.state.isKept(slot) || !this.subtaskResults.discard(slot, limit))
+    const { state, trees } = this.owner;
+    const mayBeNeeded = state.isKept(slot) || state.isCutOff(slot) || trees.writer.keepsTree(slot);
+    if (!mayBeNeeded || !this.subtaskResults.discard(slot, limit))
       this.owner.tasks.transitions.discard(slot, limit, now);
   }
 

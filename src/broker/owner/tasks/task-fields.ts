@@ -81,7 +81,7 @@ export function deadLetterOutcome(state: StateView, slot: number): ResultOutcome
   const isExpired = deadLetter.reason === 'deadline' || deadLetter.reason === 'retention';
   return {
     to: addresseeOf(state, slot),
-    outcome: isExpired ? Outcome.expired : Outcome.failed,
+    outcome: state.isCutOff(slot) ? Outcome.cancelled : isExpired ? Outcome.expired : Outcome.failed,
     error,
     executor,
     attempts: state.tasks.attempts[slot]!,
@@ -156,6 +156,7 @@ export function buildRecord(state: ShardState, slot: number, result: Uint8Array,
     resultBytes: resultPayloadBytes(result),
     ledger: stream?.ledger && encodeLedger(stream.ledger),
     failures: state.failures.get(slot),
+    warnings: stream?.journal.warnings,
   });
   const offloaded = state.offloadedOf(slot);
   return offloaded ? joinRecord({ ...offloaded, state: undefined }, record) : record;

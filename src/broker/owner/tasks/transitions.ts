@@ -216,7 +216,7 @@ export class Transitions {
       // Keep the failure: the parent's next attempt would have read it from the dead letter.
       logWriter.record.finish(tasks.order[slot]!, tasks.tag[slot]!, slot, failure.outcome);
       outbox.keepFailure(slot, failure);
-      watchBuffer.record(slot, TaskState.CANCELLED);
+      if (!state.isCutOff(slot)) watchBuffer.record(slot, TaskState.CANCELLED);
     }
     logWriter.touch();
     this.markPending(slot, PendingTransition.ending, now);
@@ -244,11 +244,11 @@ export class Transitions {
     const { tasks } = state;
     if (tasks.state[slot] !== State.dead || uncommitted.transition[slot] !== PendingTransition.none)
       return false;
-    if (state.isKept(slot)) return false;
+    if (state.isKept(slot) || state.isCutOff(slot)) return false;
     if (tasks.deliveries[slot]! >= MAX_DELIVERIES) return false;
     uncommitted.transition[slot] = PendingTransition.requeuing;
     events.restart(slot, now);
-    this.dropPendingRecord(addresseeOf(state, slot), fieldsOf(state, slot).id);
+    this.dropRecordOf(slot);
     logWriter.record.redrive(tasks.order[slot]!, tasks.tag[slot]!, slot);
     trees.replayed(slot, now);
     logWriter.touch();
@@ -264,6 +264,12 @@ export class Transitions {
       uncommitted.transition[slot] = PendingTransition.ending;
     } else logWriter.record.resolved(id, partition, Outcome.rejected);
     logWriter.touch();
+  }
+
+  /** Call when the ended task in this slot is about to run again. */
+  dropRecordOf(slot: number): void {
+    const { state } = this.options;
+    this.dropPendingRecord(addresseeOf(state, slot), fieldsOf(state, slot).id);
   }
 
   /** Drops the unstored record of a task that runs again. Stored late, it could replace the record of the next end. */
@@ -323,10 +329,10 @@ export class Transitions {
    * Handles the loss of the task's worker. `culprit` is the task that crashed the worker, if known. The loss counts as
    * an attempt, unless another task is the culprit or earlier workers survived longer or shorter with this task. A task
    * that may have crashed two workers becomes a suspect, and so does one with a single attempt left. Losses before
-   * its last finished step are disregarded.
+   * its last finished step are disregarded. So is the loss of a worker whose handler was waiting for sub-tasks.
    */
   workerLost(slot: number, culprit: Suspect | undefined, now: number): void {
-    const { state, leaseTable, events, poisonDetector, shard } = this.options;
+    const { state, leaseTable, events, trees, poisonDetector, shard } = this.options;
     const { tasks } = state;
     // A broker is the worker of many webhooks. If its loss made them suspects, they would wait for each other forever.
     if (isIn(WEBHOOKS_NAMESPACE, state.mailboxes.name(tasks.mailbox[slot]!)))
@@ -337,18 +343,26 @@ export class Transitions {
     const heldMs = now - leaseTable.since(slot);
     const task = { shard, order: tasks.order[slot]! };
     if (hasFinishedStep) poisonDetector.forget(task);
+    const maxAttempts = this.maxAttemptsOf(slot);
+    const wasWaiting = poisonDetector.wasLastLossExcused(task);
+    if (poisonDetector.excuses(task, heldMs, maxAttempts > 1 && trees.waitsForChildren(slot)))
+      return this.requeueLost(slot, now, Flag.lost);
     const isCulprit = culprit && culprit.shard === shard && culprit.order === task.order;
     const isSimilar = culprit
       ? undefined
       : poisonDetector.recordLoss(task, heldMs, (flags & Flag.suspect) !== 0);
     const counts = (isCulprit ?? isSimilar) !== false;
-    const maxAttempts = this.maxAttemptsOf(slot);
     const left = attemptsLeft(leaseTable.attempts(slot) + (counts ? 1 : 0), maxAttempts, journal);
-    const isSuspect = (isSimilar ?? (flags & Flag.lost) !== 0) || left <= 1;
+    const isSuspect = (isSimilar ?? ((flags & Flag.lost) !== 0 && !wasWaiting)) || left <= 1;
     const addFlags = isSuspect && heldMs < MAX_SUSPECT_MS ? Flag.lost | Flag.suspect : Flag.lost;
     // With `max_attempts = 1`, never redeliver, even if another task caused the crash.
     if (counts || maxAttempts === 1 || tasks.kind[slot] !== Kind.task)
       return this.retry(slot, WORKER_LOST, 0, now, NO_EXECUTOR, addFlags);
+    this.requeueLost(slot, now, addFlags);
+  }
+
+  /** Requeues the task of a lost worker, without counting an attempt. */
+  private requeueLost(slot: number, now: number, addFlags: number): void {
     this.options.failures.add(slot, this.failedAttempt(slot, WORKER_LOST, now, NO_EXECUTOR));
     this.requeue(slot, now, 0, false, addFlags);
   }
@@ -499,8 +513,22 @@ export class Transitions {
         : undefined;
     const isPosted = ended !== undefined && outbox.sendResult(slot, ended, output, trees.end(slot, ended));
     if (ended) endedTasks.add(slot, ended, output, isPosted, failure);
-    logWriter.record.finish(tasks.order[slot]!, tasks.tag[slot]!, slot, outcome);
-    if (isPosted) outbox.keepResult(slot, ended, output);
+    if (outcome === Outcome.cancelled && error !== PURGED && trees.mayContinue(slot)) {
+      const text = writeFailure({ error: truncateMessage(error), executor, stack: '' });
+      const deliveries = leaseTable.lastKnownDelivery(slot);
+      logWriter.record.deadLetter(
+        tasks.order[slot]!,
+        tasks.tag[slot]!,
+        slot,
+        deliveries,
+        'cancelled',
+        text,
+        !isWaiting,
+      );
+    } else {
+      logWriter.record.finish(tasks.order[slot]!, tasks.tag[slot]!, slot, outcome);
+      if (isPosted) outbox.keepResult(slot, ended, output);
+    }
     logWriter.touch();
     watchBuffer.record(slot, endedState(outcome), error, executor);
     this.markPending(slot, PendingTransition.ending, now);

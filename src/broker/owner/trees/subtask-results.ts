@@ -29,7 +29,7 @@ export interface SubtaskResultsOptions {
 /** The results of one tree that retention is about to delete, each with the key of the limit that it exceeds. */
 interface Candidates {
   readonly root: TaskName;
-  readonly results: { readonly order: number; readonly task: TaskName; readonly limit: string }[];
+  readonly results: { readonly order: number; readonly task: TaskName; readonly limit: string | undefined }[];
 }
 
 /**
@@ -58,8 +58,11 @@ export class SubtaskResults {
     this.options = options;
   }
 
-  /** If the kept result in this slot is that of a sub-task, has {@link run} delete it unless it is needed, and returns true. */
-  discard(slot: number, limit: string): boolean {
+  /**
+   * If the slot has the kept result or the state of an ended sub-task, has {@link run} delete it unless it is needed, and returns
+   * true. The deletion counts against `limit`, if there is one.
+   */
+  discard(slot: number, limit: string | undefined): boolean {
     const { state, trees } = this.owner;
     const order = state.tasks.order[slot]!;
     if (this.checked.has(order)) return true;
@@ -123,10 +126,13 @@ export class SubtaskResults {
     }
   }
 
-  private delete(order: number, limit: string): void {
+  private delete(order: number, limit: string | undefined): void {
     const { state, serving, tasks } = this.owner;
     const slot = state.at(order);
     this.checked.delete(order);
-    if (serving && slot !== NONE) tasks.transitions.discard(slot, limit, this.clock.now());
+    // The dead letter of a detached sub-task may have been replayed meanwhile.
+    if (!serving || slot === NONE || !state.deadLetters.has(slot)) return;
+    if (limit !== undefined) tasks.transitions.discard(slot, limit, this.clock.now());
+    else if (state.isCutOff(slot)) tasks.transitions.purge(slot, this.clock.now());
   }
 }

@@ -1,4 +1,5 @@
 import type { ShardState } from '../../../core/shard/state.ts';
+import type { Clock } from '../../../std/clock.ts';
 import type { Lifecycle } from '../lifecycle.ts';
 import type { LogGroup } from '../log/log-group.ts';
 import type { GroupOptions } from '../options.ts';
@@ -7,6 +8,7 @@ import type { StreamGroup } from '../streams/stream-group.ts';
 import { BudgetUpdates } from './budget-updates.ts';
 import { CostWriter } from './cost-writer.ts';
 import { QuestionWriter } from './question-writer.ts';
+import { SubtaskWaits } from './subtask-waits.ts';
 import type { TreeMessagesOptions } from './tree-messages.ts';
 import { TreeMessages } from './tree-messages.ts';
 import { TreeWriter } from './tree-writer.ts';
@@ -16,10 +18,12 @@ export class TreeGroup implements Lifecycle {
   readonly writer: TreeWriter;
   readonly questions: QuestionWriter;
   readonly costs: CostWriter;
+  readonly waits: SubtaskWaits;
   readonly messages: TreeMessages;
   /** When dead letters and kept results have arrived from a backup or another shard, by order. The sweeper prunes it. */
   readonly movedIn = new Map<number, number>();
   private readonly budgetUpdates: BudgetUpdates;
+  private readonly clock: Clock;
 
   constructor(
     options: GroupOptions<'log' | 'shardMap' | 'treeLimits' | 'applyTreeMessage' | 'updateBudget' | 'level'>,
@@ -34,12 +38,15 @@ export class TreeGroup implements Lifecycle {
     const parts = { ...options, state, logWriter, leaseTable, writer: this.writer };
     this.budgetUpdates = new BudgetUpdates(parts);
     this.costs = new CostWriter({ ...parts, updates: this.budgetUpdates });
+    this.clock = options.clock;
+    this.waits = new SubtaskWaits({ ...parts, outbox });
     this.messages = new TreeMessages({ ...parts, outbox, uncommitted, release });
   }
 
   deliver(): void {
     this.messages.open();
     this.costs.recover();
+    this.waits.recover(this.clock.now());
   }
 
   leave(): void {

@@ -9,7 +9,7 @@ import { nodeBytes, ROOT, TreeLedger } from '../../../core/shard/tree-ledger.ts'
 import type { TreeLimits } from '../../../core/shard/tree-limits.ts';
 import { treeRefusal } from '../../../core/shard/tree-limits.ts';
 import { HubError } from '../../../std/errors.ts';
-import { JOURNAL_LEVEL, RETURN_LEVEL } from '../../../wire/feature-level.ts';
+import { JOURNAL_LEVEL, REPLAY_LEVEL, RETURN_LEVEL } from '../../../wire/feature-level.ts';
 import type { ResultOutcome } from '../../../wire/native/tasks/result.ts';
 import { readTaskParent } from '../../../wire/native/tasks/task-parent.ts';
 import { ResultFieldsScan } from '../../../wire/native/tasks/task-scan.ts';
@@ -33,10 +33,15 @@ export interface NewChild {
   /** Without the namespace. */
   readonly parent: TaskName;
   readonly depth: number;
-  readonly node: Pick<TreeNode, 'mailbox' | 'id' | 'type' | 'detached' | 'shard' | 'cost'>;
+  readonly node: Pick<
+    TreeNode,
+    'mailbox' | 'id' | 'type' | 'detached' | 'shard' | 'cost' | 'hasSteps' | 'firstAcceptedAt'
+  >;
   /** The mailbox or partition that the entry goes to. */
   readonly partition: string;
   readonly entry: Uint8Array;
+  /** If the sub-task continues after a replay: the entry with its state, which is sent instead. */
+  readonly continued?: Uint8Array;
 }
 
 /** Options of {@link TreeWriter}. */
@@ -63,6 +68,8 @@ export class TreeWriter {
   private readonly ledgers = new Map<number, TreeLedger>();
   /** The number of changes that are written but not applied from the log yet, by slot. */
   private readonly pending = new Map<number, number>();
+  /** For parents that have lost a worker: whether their current delivery has published an unfinished child, by slot. */
+  private readonly published = new Map<number, { delivery: number; isAnyOpen: boolean }>();
   private readonly overdraft: Overdraft;
   private readonly fields = new ResultFieldsScan();
 
@@ -75,6 +82,49 @@ export class TreeWriter {
   ledgerOf(slot: number): TreeLedger | undefined {
     const changed = this.ledgers.size > 0 ? this.ledgers.get(slot) : undefined;
     return changed ?? this.options.state.streams.get(slot)?.ledger;
+  }
+
+  /** Whether the task or a descendant has steps, so that a replay of the task keeps its tree. */
+  keepsTree(slot: number): boolean {
+    return this.options.events.journalOf(slot).hasSteps || this.ledgerOf(slot)?.hasSteps === true;
+  }
+
+  /** The Unix millisecond from which the keys of the task's steps derive. */
+  firstAcceptedAt(slot: number): number {
+    return Math.floor(this.ledgerOf(slot)?.firstAcceptedAt ?? this.options.state.tasks.accepted[slot]!);
+  }
+
+  /** Whether the task is a sub-task that has begun, so that its state must outlast its cancellation. */
+  mayContinue(slot: number): boolean {
+    const { state, leaseTable, events, level } = this.options;
+    if ((state.tasks.flags[slot]! & Flag.child) === 0 || level() < REPLAY_LEVEL) return false;
+    return leaseTable.issued(slot) > 0 || events.count(slot) > 0;
+  }
+
+  /** Call when the root has accepted a child of the task in this slot. */
+  childAccepted(slot: number, isOpen: boolean): void {
+    const { state, leaseTable } = this.options;
+    if ((state.tasks.flags[slot]! & Flag.lost) === 0) return;
+    const delivery = leaseTable.delivery(slot);
+    if (isOpen || this.published.get(slot)?.delivery !== delivery)
+      this.published.set(slot, { delivery, isAnyOpen: isOpen });
+  }
+
+  /**
+   * Whether the handler of a held task waits for sub-tasks. A handler that has only requested ended ones does not: their
+   * results may crash its worker before the broker learns that the handler runs again.
+   */
+  waitsForChildren(slot: number): boolean {
+    const { leaseTable, level } = this.options;
+    if (level() < REPLAY_LEVEL || !leaseTable.windows.isWaiting(slot)) return false;
+    const published = this.published.get(slot);
+    return published?.delivery !== leaseTable.delivery(slot) || published.isAnyOpen;
+  }
+
+  /** Continues a task if it is idle. Its name has its namespace. */
+  wake(task: TaskName, now: number): void {
+    const { outbox, shardMap } = this.options;
+    outbox.sendTreeMessage(shardMap.shardOf(task.mailbox), { kind: 'wake', root: task }, now);
   }
 
   /** Whether the ledger of a task has changes that a snapshot would lack. */
@@ -137,7 +187,12 @@ export class TreeWriter {
     }
     this.change(slot, { nodes: [node] });
     outbox.send(
-      { destination: node.shard, mailbox: child.partition, type: node.type, entry: child.entry },
+      {
+        destination: node.shard,
+        mailbox: child.partition,
+        type: node.type,
+        entry: child.continued ?? child.entry,
+      },
       now,
     );
     return true;
@@ -148,11 +203,17 @@ export class TreeWriter {
    * repeated report. The root may be a dead letter with steps, whose replay keeps the ledger.
    */
   descendantEnded(slot: number, report: TaskEnded, now: number): void {
-    const { task, outcome, cost, costReported, startedAt, finishedAt } = report;
+    const { task, outcome, cost, costReported, startedAt, finishedAt, run } = report;
     const ledger = this.ledgerOf(slot);
     const node = ledger?.find(task.mailbox, task.id, report.replays ?? 0);
     if (!ledger || node?.outcome !== 0) return;
     const ended = { ...node, outcome, cost, costReported, startedAt, finishedAt, running: undefined };
+    if (run?.hasSteps) ended.hasSteps = true;
+    if (run && outcome !== Outcome.succeeded) ended.firstAcceptedAt = run.firstAcceptedAt;
+    if (node.isAwaited && !this.options.leaseTable.hasEnded(slot)) {
+      const parent = ledger.parentOf(node);
+      this.wake(parent ? qualifiedTaskOf({ ...report, task: parent }) : report.root, now);
+    }
     // The end of the root has cancelled all descendants, and a replay closes their questions.
     if (this.options.leaseTable.hasEnded(slot) || !ledger.isCurrent(node))
       return this.change(slot, { nodes: [ended] });
@@ -177,7 +238,7 @@ export class TreeWriter {
    * returns the report that the caller must send to its root.
    */
   end(slot: number, { outcome, finishedAtMs }: ResultOutcome): TreeReport | undefined {
-    const { state, shardMap, leaseTable } = this.options;
+    const { state, shardMap, leaseTable, level } = this.options;
     const ledger = this.ledgerOf(slot);
     if (!ledger && (state.tasks.flags[slot]! & Flag.child) === 0) return undefined;
     const { id, cost: estimate } = fieldsOf(state, slot);
@@ -190,40 +251,38 @@ export class TreeWriter {
     if (!parent) return undefined;
     const hasRun = leaseTable.delivery(slot) > 0 || outcome === Outcome.succeeded;
     const { cost, costReported } = finalCost(ledger ?? {}, hasRun ? estimate : 0);
+    const hasSteps = this.keepsTree(slot);
+    const affectsReplay = (hasSteps || outcome !== Outcome.succeeded) && level() >= REPLAY_LEVEL;
     const message = {
       kind: 'ended',
       ...memberOf(addresseeOf(state, slot), id, parent),
       outcome,
-      cost: cost + (ledger?.descendantCost ?? 0),
+      cost: Math.max(0, cost + (ledger?.descendantCost ?? 0) - (ledger?.earlierCost ?? 0)),
       costReported,
       startedAt: leaseTable.since(slot),
       finishedAt: finishedAtMs,
       recipient: '',
+      ...(affectsReplay && {
+        run: { hasSteps, privateId: parent.privateId, firstAcceptedAt: this.firstAcceptedAt(slot) },
+      }),
     } as const;
     return { destination: shardMap.shardOf(message.root.mailbox), message };
   }
 
-  /**
-   * Call right after the replay of a dead letter is written. Closes the questions that were open at its end.
-   *
-   * Unless the task has steps, the replay deletes its ledger. This keeps the names of its nodes, and its first time of
-   * acceptance, because its first step may have been cut off.
-   */
+  /** Call right after the replay of a dead letter is written. Closes the questions that were open at its end. */
   replayed(slot: number, now: number): void {
     const { state, logWriter, level } = this.options;
     if (level() < RETURN_LEVEL) return;
     const { order, tag, accepted } = state.tasks;
     const ledger = this.ledgerOf(slot);
     for (const node of ledger?.asking() ?? []) this.closeQuestion(slot, node, now);
-    const firstAcceptedAt = ledger?.firstAcceptedAt ?? accepted[slot]!;
-    const change = state.hasSteps(slot)
-      ? { nodes: [], replays: (ledger?.replays ?? 0) + 1 }
-      : { nodes: [], earlier: ledger?.earlierAfterReplay(), firstAcceptedAt };
+    const change = (ledger ?? new TreeLedger()).afterReplay(this.keepsTree(slot), accepted[slot]!);
     logWriter.record.events(order[slot]!, tag[slot]!, slot, { ledger: encodeLedger(change) });
   }
 
   /** Call when the slot is about to be freed, or its dead letter is replayed. */
   clear(slot: number): void {
+    if (this.published.size > 0) this.published.delete(slot);
     if (this.ledgers.size === 0) return;
     this.overdraft.rootEnded(slot);
     this.ledgers.delete(slot);

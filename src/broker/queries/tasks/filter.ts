@@ -70,7 +70,7 @@ export class TaskFilter {
     if (state.tasks.state[slot] === State.free) return false;
     if (isUnfinishedOnly)
       return state.tasks.state[slot] !== State.dead && (kind === Kind.task || kind === Kind.schedule);
-    return kind !== Kind.broadcast && (states.length > 0 || !state.isKept(slot));
+    return kind !== Kind.broadcast && (states.length > 0 || !(state.isKept(slot) || state.isCutOff(slot)));
   }
 
   private hasSelectedColumns(slot: number): boolean {
