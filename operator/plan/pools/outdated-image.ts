@@ -38,7 +38,7 @@ const FEATURES: readonly Feature[] = [
 ];
 
 /** The first release of each feature level. */
-const RELEASES: Readonly<Record<number, string>> = { 3: '0.2.0', 4: '0.3.0' };
+const RELEASES: Readonly<Record<number, string>> = { 3: '0.2.0', 4: '0.3.0', 5: '0.4.0' };
 
 /**
  * Reports that new brokers would refuse their configuration. Returns at most one blocker.
