@@ -7,7 +7,14 @@ import { Kind, sequenceOf, State } from '../../core/shard/task-table.ts';
 import type { Clock } from '../../std/clock.ts';
 import { HubError } from '../../std/errors.ts';
 import type { Sliced } from '../../std/slices.ts';
-import { itemOfEntry, itemOfName, itemOfRecord, itemOfTask } from '../../wire/erasure/items.ts';
+import {
+  itemOfCleanup,
+  itemOfEntry,
+  itemOfName,
+  itemOfRecord,
+  itemOfTask,
+  itemsOfMovedCleanups,
+} from '../../wire/erasure/items.ts';
 import { splitRecord } from '../../wire/records/offloaded.ts';
 import type { Owner } from '../owner/owner.ts';
 import { addresseeOf, bodyOf, entryOf } from '../owner/tasks/task-fields.ts';
@@ -64,6 +71,7 @@ export class ShardScan {
             ? `shard ${destination} is full or unavailable, and refuses messages of shard ${owner.shard}`
             : undefined;
         this.#visit(itemOfEntry(entry, mailbox, this.#clock.now()), blocked);
+        for (const cleanup of itemsOfMovedCleanups(entry)) this.#visit(cleanup, blocked);
         yield* this.#pause(owner);
       }
     }
@@ -99,6 +107,7 @@ export class ShardScan {
     const slots = [...state.slotsIn(batch)];
     this.#work += SKIP_WORK * slots.length;
     for (const slot of slots.filter((one) => sequenceOf(tasks.order[one]!) <= until)) {
+      if (isHere(slot)) this.#cleanups(owner, slot);
       if (isHere(slot) && this.#visit(itemInSlot(state, slot)))
         owner.tasks.eraser.erase(slot, this.#clock.now());
       yield* this.#pause(owner);
@@ -111,6 +120,13 @@ export class ShardScan {
       yield* this.#pause(owner);
     }
     yield* this.#pause(owner);
+  }
+
+  /** A cleanup may have headers and a conversation that its parent lacks. */
+  #cleanups({ state, streams }: Owner, slot: number): void {
+    for (const cleanup of state.streams.get(slot)?.cleanups ?? [])
+      if (this.#visit(itemOfCleanup(cleanup, state.tasks.accepted[slot]!)))
+        streams.cleanups.erase(slot, cleanup);
   }
 
   #visit(item: Item | undefined, blocked?: string): boolean {

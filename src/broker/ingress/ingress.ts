@@ -12,6 +12,7 @@ import { HubError, limitReached, toHubError } from '../../std/errors.ts';
 import type { IdKey } from '../../std/hash/id-hash.ts';
 import { idKey } from '../../std/hash/id-hash.ts';
 import { asBuffer, textOf } from '../../wire/codec/bytes.ts';
+import { REPLAY_LEVEL } from '../../wire/feature-level.ts';
 import type { PayloadRef } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { BusyPolicy } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import type { EntryHead } from '../../wire/records/entry.ts';
@@ -108,7 +109,7 @@ export interface IngressOptions extends TaskAppenderOptions {
   readonly level: () => number;
   /** Makes an id that the ingress has generated name a suggested partition of the mailbox, if there is one. */
   readonly namePartition: (mailbox: string, id: string) => string;
-  /** Adds a sub-task to its tree, whose root's owner sends it to its shard. */
+  /** Adds a sub-task to its tree, whose root's owner sends it to its shard. A cleanup goes to its parent. */
   readonly createChild: (child: PublishedChild, done: Done<ChildStatus>) => void;
 }
 
@@ -387,10 +388,11 @@ export class Ingress {
 
   /** Refuses the current task if some brokers would ignore one of its options. An affinity key is only a preference. */
   private checkFeatureLevel(): void {
-    const { head, options } = this.scan;
+    const { head, options, parent } = this.scan;
     const level = this.options.level();
     const option = options.unsupportedAt(level);
     if (option) requireFeature(level, option.feature!.level, fieldNameOf(option));
+    if (parent?.cleanupOn) requireFeature(level, REPLAY_LEVEL, 'task.parent.cleanup_on');
     if (level < STREAMS_VERSION) head.flags &= ~Flag.affinity;
   }
 

@@ -1,3 +1,4 @@
+import { cleanupBytes } from '../../core/shard/cleanups.ts';
 import type { Layout } from '../../core/placement/pools.ts';
 import { RecentDuplicates } from '../../core/shard/recent-duplicates.ts';
 import type { Epoch } from '../../core/shard/state.ts';
@@ -82,7 +83,8 @@ export class Owner {
       timersFired: (slots) => this.onTimers(slots),
     }));
     const streams: StreamGroup = (this.streams = new StreamGroup(options, state, log, offload, queues, {
-      ledgerBytes: (slot) => trees.writer.ledgerOf(slot)?.bytes ?? 0,
+      ledgerBytes: (slot) =>
+        (trees.writer.ledgerOf(slot)?.bytes ?? 0) + cleanupBytes(streams.cleanups.of(slot)),
     }));
     const trees: TreeGroup = (this.trees = new TreeGroup(options, state, log, queues, streams, {
       release: (slot, now) => this.listener.released(slot, now),

@@ -1,4 +1,5 @@
 import { grown } from '../../std/collections/typed-array.ts';
+import { cleanupBytes, NO_CLEANUPS } from './cleanups.ts';
 import type { StreamPosition } from './event-kinds.ts';
 import { advance, EventKind } from './event-kinds.ts';
 import type { JournalSummary } from './journal-summary.ts';
@@ -104,6 +105,7 @@ export class TaskStream implements StreamPosition {
   sealedTotals = NO_TOTALS;
   writer: StreamWriter | undefined;
   ledger: TreeLedger | undefined;
+  cleanups = NO_CLEANUPS;
   /** The number of the events that are not in memory. */
   private base: number;
   /** The size of the offloaded events. */
@@ -130,14 +132,24 @@ export class TaskStream implements StreamPosition {
     return this.sealedTotals.inputCount + (this.offloaded?.events?.inputCount ?? 0) + this.inputs.length;
   }
 
-  /** The size of the content in memory and the ledger, in bytes. */
+  /** The size of the content in memory, the ledger and the cleanups, in bytes. */
   get bytes(): number {
-    return this.endOf(this.count) + (this.state?.length ?? 0) + (this.ledger?.bytes ?? 0);
+    return (
+      this.endOf(this.count) +
+      (this.state?.length ?? 0) +
+      (this.ledger?.bytes ?? 0) +
+      cleanupBytes(this.cleanups)
+    );
   }
 
   /** Whether the first event is in memory. */
   get hasAllEvents(): boolean {
     return this.base === 0;
+  }
+
+  /** Whether the event with this number is in memory. */
+  hasEvent(number: number): boolean {
+    return number > this.base && number <= this.count;
   }
 
   /** The last event that may be offloaded or sealed. An open question or a sleep stays, because task lists show it. */

@@ -11,6 +11,7 @@ import {
   WEBHOOKS_NAMESPACE,
 } from '../../core/namespace.ts';
 import { withoutPartition } from '../../core/placement/rules.ts';
+import type { Cleanup } from '../../core/shard/cleanups.ts';
 import { Kind } from '../../core/shard/task-table.ts';
 import type { TaskName } from '../../core/task-name.ts';
 import { textOf } from '../codec/bytes.ts';
@@ -110,6 +111,21 @@ export function itemOfEntry(entry: Uint8Array, mailbox: string, arrivalMs: numbe
     atMs: accepted,
     isUnfinished: deadLetter === undefined,
   });
+}
+
+/** Describes a cleanup of a task that was accepted at that time, unless the cleanup is published or erased. */
+export function itemOfCleanup({ task }: Cleanup, atMs: number): Item | undefined {
+  if (task.length === 0) return undefined;
+  const metadata = readMetadata(task);
+  return { ...itemOf(metadata.to, metadata), isComplete: true, atMs };
+}
+
+/** Describes the cleanups that migrate with the task in this entry. */
+export function itemsOfMovedCleanups(entry: Uint8Array): Item[] {
+  if (entryKind(entry, 0) !== Kind.moved) return [];
+  const { extensions, accepted } = readMoved(entry, 0).task;
+  const { cleanups = [] } = extensions ? decodeExtensions(extensions) : {};
+  return cleanups.flatMap((cleanup) => itemOfCleanup(cleanup, accepted) ?? []);
 }
 
 function itemOfTreeMessage(bytes: Uint8Array): Item | undefined {

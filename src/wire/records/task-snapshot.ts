@@ -1,3 +1,5 @@
+import type { Cleanup } from '../../core/shard/cleanups.ts';
+import { withCleanups } from '../../core/shard/cleanups.ts';
 import type { JournalSummary } from '../../core/shard/journal-summary.ts';
 import { NO_JOURNAL } from '../../core/shard/journal-summary.ts';
 import type { Offloaded } from '../../core/shard/packs.ts';
@@ -9,6 +11,7 @@ import { SERIAL_FLAGS, State } from '../../core/shard/task-table.ts';
 import { TreeLedger } from '../../core/shard/tree-ledger.ts';
 import { ByteReader, ByteWriter } from '../codec/bytes.ts';
 import { appendEvents } from '../native/streams/stream-events.ts';
+import { readCleanups, writeCleanups } from './cleanups.ts';
 import { HAS_EXTENSIONS, sessionOf, tooNew, writeSession } from './entry.ts';
 import { joinFailures } from './failure-list.ts';
 import { decodeSummary, encodeSummary } from './journal-summary.ts';
@@ -55,6 +58,8 @@ export interface Extensions {
   journal?: JournalSummary | undefined;
   /** Parts that replace the first unsealed events, and precede all others. Never empty. Needs feature level 4. */
   sealed?: readonly SealedPart[] | undefined;
+  /** Merged into the task's cleanups. Needs feature level 5. */
+  cleanups?: readonly Cleanup[] | undefined;
 }
 
 /** `waiting` follows the writer that it belongs to. */
@@ -70,6 +75,9 @@ const Tag = {
   offloaded: 9,
   journal: 10,
   sealed: 11,
+  cleanups: 13,
+  /** Instead of `journal` for replay version 2, so that release 0.3.0 refuses the task. */
+  versionedJournal: 15,
 } as const;
 
 /** The snapshot of the task, dead letter or result in this slot. */
@@ -107,6 +115,7 @@ export function extensionsOf(state: StateView, slot: number): Extensions | undef
     offloaded,
     journal: stream.journal === NO_JOURNAL ? undefined : stream.journal,
     sealed: stream.sealed.length > 0 ? stream.sealed : undefined,
+    cleanups: stream.cleanups.length > 0 ? stream.cleanups : undefined,
   };
 }
 
@@ -120,7 +129,8 @@ export function restoreSnapshot(state: ShardState, slot: number, snapshot: TaskS
   const decoded = decodeExtensions(extensions);
   if (decoded.sealed) extendStream(state, slot, { sealed: decoded.sealed });
   if (decoded.offloaded) referToPacks(state, slot, decoded.offloaded, state.tasks.length[slot]!);
-  if (decoded.events ?? decoded.writer ?? decoded.state ?? decoded.ledger) extendStream(state, slot, decoded);
+  if (decoded.events ?? decoded.writer ?? decoded.state ?? decoded.ledger ?? decoded.cleanups)
+    extendStream(state, slot, decoded);
   if (decoded.failures) addFailures(state, slot, decoded.failures);
   if (decoded.isSuspended) state.suspend(slot, deliveries, notBefore);
   state.tasks.flags[slot]! |= (decoded.serialFlags ?? 0) & SERIAL_FLAGS;
@@ -150,15 +160,16 @@ export function extendStream({ streams }: ShardState, slot: number, extensions: 
   streams.update(slot, (stream) => applyExtensions(stream, extensions));
 }
 
-/** Seals and appends events of a stream, replaces its writer, saved state and summary, and changes its ledger. */
+/** Seals and appends events of a stream, replaces its writer, saved state and summary, and changes its ledger and cleanups. */
 export function applyExtensions(
   stream: TaskStream,
-  { sealed, events, writer, state, ledger, journal }: Extensions,
+  { sealed, events, writer, state, ledger, journal, cleanups }: Extensions,
 ): void {
   if (sealed) stream.seal(sealed);
   if (events) appendEvents(stream, events);
   if (writer) stream.writer = writer;
   if (journal) stream.journal = journal;
+  if (cleanups) stream.cleanups = withCleanups(stream.cleanups, cleanups);
   // A view would keep the whole log record in memory.
   if (state) stream.save(new Uint8Array(state));
   if (ledger) (stream.ledger ??= new TreeLedger()).apply(decodeLedger(ledger));
@@ -217,6 +228,7 @@ export function writeExtensions(
     offloaded,
     journal,
     sealed,
+    cleanups,
   }: Extensions,
 ): void {
   const field = (tag: number, write: () => void): void => {
@@ -234,8 +246,10 @@ export function writeExtensions(
   if (ledger) field(Tag.ledger, () => to.bytes(ledger));
   if (failures) field(Tag.failures, () => to.bytes(failures));
   if (offloaded) field(Tag.offloaded, () => writeOffloaded(to, offloaded));
-  if (journal) field(Tag.journal, () => to.bytes(encodeSummary(journal)));
+  if (journal)
+    field(journal.header ? Tag.versionedJournal : Tag.journal, () => to.bytes(encodeSummary(journal)));
   if (sealed) field(Tag.sealed, () => to.bytes(encodeSealed(sealed)));
+  if (cleanups) field(Tag.cleanups, () => writeCleanups(to, cleanups));
 }
 
 /**
@@ -257,8 +271,10 @@ export function decodeExtensions(bytes: Uint8Array): Extensions {
     else if (tag === Tag.ledger) extensions.ledger = reader.take(length);
     else if (tag === Tag.failures) extensions.failures = reader.take(length);
     else if (tag === Tag.offloaded) extensions.offloaded = readOffloaded(reader);
-    else if (tag === Tag.journal) extensions.journal = decodeSummary(reader.take(length));
+    else if (tag === Tag.journal || tag === Tag.versionedJournal)
+      extensions.journal = decodeSummary(reader.take(length));
     else if (tag === Tag.sealed) extensions.sealed = decodeSealed(reader.take(length));
+    else if (tag === Tag.cleanups) extensions.cleanups = readCleanups(reader.take(length));
     else if (tag === Tag.waiting) extensions.writer &&= { ...extensions.writer, isWaiting: true };
     else throw tooNew();
   }

@@ -5,26 +5,41 @@ import type { OffloadGroup } from '../offload/offload-group.ts';
 import type { GroupOptions } from '../options.ts';
 import type { QueueGroup } from '../queues/queue-group.ts';
 import { Archiver } from './archiver.ts';
+import { CleanupWriter } from './cleanup-writer.ts';
 import { EventWaiters } from './event-waiters.ts';
 import type { EventWriterOptions } from './event-writer.ts';
 import { EventWriter } from './event-writer.ts';
 import { StreamQuota } from './stream-quota.ts';
 import { StreamRoom } from './stream-room.ts';
+import { WaitQuestions } from './wait-questions.ts';
+import { WaitWriter } from './wait-writer.ts';
 import { WatchBuffer } from './watch-buffer.ts';
 
 /** Writes the events of tasks, serves their readers and watchers, and moves the records of ended tasks to the history. */
 export class StreamGroup implements Lifecycle {
   readonly quota: StreamQuota;
   readonly events: EventWriter;
+  readonly cleanups: CleanupWriter;
+  readonly waitQuestions: WaitQuestions;
+  readonly waitWriter: WaitWriter;
   readonly waiters: EventWaiters;
   readonly watchBuffer: WatchBuffer;
   readonly archiver: Archiver;
   private readonly room: StreamRoom;
 
   constructor(
-    options: GroupOptions<'log' | 'streamLimits' | 'deliveryBlocked' | 'history' | 'level' | 'sealedStore'>,
+    options: GroupOptions<
+      | 'log'
+      | 'streamLimits'
+      | 'deliveryBlocked'
+      | 'history'
+      | 'level'
+      | 'sealedStore'
+      | 'shardMap'
+      | 'textCache'
+    >,
     state: ShardState,
-    { logWriter }: LogGroup,
+    { idKey, logWriter, outbox, uncommitted }: LogGroup,
     { contents, sealer }: OffloadGroup,
     { leaseTable }: QueueGroup,
     { ledgerBytes }: Pick<EventWriterOptions, 'ledgerBytes'>,
@@ -32,6 +47,18 @@ export class StreamGroup implements Lifecycle {
     const quota = (this.quota = new StreamQuota({ ...options, state, logWriter }));
     const room = (this.room = new StreamRoom({ state, quota, sealer }));
     this.events = new EventWriter({ ...options, state, logWriter, leaseTable, quota, room, ledgerBytes });
+    this.cleanups = new CleanupWriter({
+      ...options,
+      state,
+      idKey,
+      logWriter,
+      outbox,
+      uncommitted,
+      quota,
+      events: this.events,
+    });
+    const waitQuestions = (this.waitQuestions = new WaitQuestions(state, contents));
+    this.waitWriter = new WaitWriter({ state, leaseTable, quota, events: this.events, waitQuestions });
     this.waiters = new EventWaiters(options.clock);
     this.watchBuffer = new WatchBuffer({ ...options, state, leaseTable });
     this.archiver = new Archiver({ ...options, state, logWriter, quota, contents });

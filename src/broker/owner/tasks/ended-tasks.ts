@@ -12,6 +12,7 @@ import { STREAMS_VERSION } from '../../../wire/records/entry.ts';
 import type { FailedAttempt } from '../../../wire/records/failure-list.ts';
 import { storableErrors } from '../../../wire/native/streams/storable-record.ts';
 import type { EventWaiters } from '../streams/event-waiters.ts';
+import type { CleanupWriter } from '../streams/cleanup-writer.ts';
 import type { EventWriter } from '../streams/event-writer.ts';
 import type { FailureWriter } from './failure-writer.ts';
 import type { LogWriter } from '../log/log-writer.ts';
@@ -33,6 +34,7 @@ export interface EndedTasksOptions {
   readonly contents: TaskContents;
   readonly leaseTable: LeaseTable;
   readonly events: EventWriter;
+  readonly cleanups: CleanupWriter;
   readonly failures: FailureWriter;
   readonly waiters: EventWaiters;
   readonly summaries: SummaryBatcher;
@@ -43,8 +45,8 @@ export interface EndedTasksOptions {
 }
 
 /**
- * Passes each task that ends to the history. Waiting readers get the result from the task record or, if the task is not
- * retained, from here.
+ * Passes each task that ends to the history, and publishes its cleanups. Waiting readers get the result from the task record or,
+ * if the task is not retained, from here.
  */
 export class EndedTasks {
   private readonly options: EndedTasksOptions;
@@ -68,6 +70,18 @@ export class EndedTasks {
     output: ResultPayload | undefined,
     isPosted: boolean,
     failure?: FailedAttempt,
+  ): void {
+    this.record(slot, outcome, output, isPosted, failure);
+    // Last, because a task record takes its result from the preceding outbox message.
+    this.options.cleanups.publish(slot, outcome.outcome, outcome.finishedAtMs);
+  }
+
+  private record(
+    slot: number,
+    outcome: ResultOutcome,
+    output: ResultPayload | undefined,
+    isPosted: boolean,
+    failure: FailedAttempt | undefined,
   ): void {
     const { state, logWriter, leaseTable, events, waiters, summaries, trees, history, level } = this.options;
     const { tasks } = state;

@@ -26,9 +26,11 @@ import type { Transitions } from './transitions.ts';
 import type { KeyScheduler } from '../queues/key-scheduler.ts';
 import type { LogWriter } from '../log/log-writer.ts';
 import type { OutboxRelay } from '../log/outbox-relay.ts';
+import type { CleanupWriter } from '../streams/cleanup-writer.ts';
 import type { EventWriter } from '../streams/event-writer.ts';
 import type { TreeWriter } from '../trees/tree-writer.ts';
 import { addresseeOf, entryOf, fieldsOf, keysOf, placementOf } from './task-fields.ts';
+import { serialKeyOf } from './serial-key.ts';
 import { PendingTransition, type Uncommitted } from '../log/uncommitted.ts';
 import { RETURN_LEVEL, SUGGESTION_LEVEL } from '../../../wire/feature-level.ts';
 import { decodeExtensions, encodeExtensions, snapshotOf } from '../../../wire/records/task-snapshot.ts';
@@ -59,6 +61,7 @@ export interface MigratorOptions {
   readonly uncommitted: Uncommitted;
   readonly transitions: Transitions;
   readonly events: EventWriter;
+  readonly cleanups: CleanupWriter;
   readonly trees: TreeWriter;
   readonly contents: TaskContents;
   readonly logWriter: LogWriter;
@@ -201,10 +204,10 @@ export class Migrator {
     for (const slot of slots) {
       if (!this.isMisplaced(slot)) continue;
       if (state.tasks.kind[slot] !== Kind.task || state.tasks.state[slot] === State.dead) continue;
-      const [mailbox, { id }, { serialKey }] = [
+      const [mailbox, { id }, serialKey] = [
         addresseeOf(state, slot),
         fieldsOf(state, slot),
-        keysOf(state, slot),
+        serialKeyOf(state, slot),
       ];
       if (serialKey !== '') hashes.add(movingKeyHash(mailbox, serialKey));
       if (scheduleOf(id) !== id) hashes.add(movingKeyHash(mailbox, id));
@@ -268,13 +271,14 @@ export class Migrator {
 
   /** Whether the task belongs elsewhere, and can move now. Defers it if it can't. */
   private mayMove(slot: number): boolean {
-    const { state, events, trees, keyScheduler, awaitedResults } = this.options;
+    const { state, events, cleanups, trees, keyScheduler, awaitedResults } = this.options;
     if (state.isDirect(slot)) return this.isFree(slot) && !awaitedResults.keeps(slot);
     if (!this.destination(slot)) return false;
     const mustWait =
       !this.isFree(slot) ||
       this.hasPendingRecord(slot) ||
       events.hasPending(slot) ||
+      cleanups.hasPending(slot) ||
       trees.hasPendingChanges(slot) ||
       keyScheduler.isBehindAnother(slot);
     if (mustWait) this.deferred.push(state.tasks.order[slot]!);

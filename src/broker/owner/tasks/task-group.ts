@@ -59,7 +59,7 @@ export class TaskGroup implements Lifecycle {
     { idKey, logWriter, outbox, outboxRelay, uncommitted }: LogGroup,
     { contents }: OffloadGroup,
     { leaseTable, timers, audience, serialKeys, keyScheduler, subscriptions }: QueueGroup,
-    { quota, events, waiters, watchBuffer }: StreamGroup,
+    { quota, events, waitWriter, waitQuestions, cleanups, waiters, watchBuffer }: StreamGroup,
     { writer: trees, questions, messages }: TreeGroup,
     { dispatcher }: Pick<AwaitedResultsOptions, 'dispatcher'>,
   ) {
@@ -75,6 +75,7 @@ export class TaskGroup implements Lifecycle {
       failures,
       waiters,
       summaries,
+      cleanups,
       trees,
     });
     const transitions = new Transitions({
@@ -104,7 +105,17 @@ export class TaskGroup implements Lifecycle {
       messages,
       transitions,
     });
-    this.waits = new Waits({ state, logWriter, leaseTable, events, transitions, questions });
+    this.waits = new Waits({
+      state,
+      logWriter,
+      uncommitted,
+      leaseTable,
+      events,
+      waitWriter,
+      waitQuestions,
+      transitions,
+      questions,
+    });
     this.failures = failures;
     this.deadLetterIndex = new DeadLetterIndex(state);
     this.busyPolicies = new BusyPolicies({
@@ -151,6 +162,7 @@ export class TaskGroup implements Lifecycle {
       uncommitted,
       transitions,
       events,
+      cleanups,
       trees,
       contents,
       logWriter,

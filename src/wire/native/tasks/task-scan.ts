@@ -314,6 +314,13 @@ export class TaskScan {
         'task.budget',
         "is not possible for a sub-task, which uses its root's, unless it is detached",
       );
+    if (parent.cleanupOn && !parent.detached)
+      throw invalidField('task.parent.detached', 'must be set for a cleanup');
+    if (parent.cleanupOn && this.payloadRef)
+      throw invalidField(
+        'task.payload_ref',
+        'is not possible for a cleanup; send a small payload that names the data',
+      );
     head.flags |= Flag.child;
     return parent;
   }

@@ -1,0 +1,46 @@
+import { expect, jest, test } from '@jest/globals';
+import { JOURNAL_LEVEL, REPLAY_LEVEL } from '../../../src/wire/feature-level.ts';
+import { Outcome } from '../../../src/wire/gen/agenthub/v1/task_pb.ts';
+import { SimBrokers } from '../../support/sim/fakes/sim-brokers.ts';
+
+/** Publishes a task that expires after 2 s without a worker, and then its cleanup. */
+function setUp(level: number, fields = {}) {
+  const world = new SimBrokers(6, { level });
+  world.start('a', 'b');
+  const client = world.otherThan(world.ownerOf('trips')).connect({
+    hello: { incarnation: 1 },
+    attach: [{ attachment: 1, mailbox: 'undo', window: 10 }],
+  });
+  const refusals = [];
+  client.onFrame = ({ publishAck }) => refusals.push(...publishAck.flatMap(({ refused }) => refused));
+  client.send({ publish: [{ batch: 1n, tasks: [{ id: 'trip', to: 'trips', ttlMs: 2000n }] }] });
+  world.clock.advance(100);
+  const parent = { mailbox: 'trips', id: 'trip', detached: true, cleanupOn: [Outcome.EXPIRED] };
+  client.send({ publish: [{ batch: 2n, tasks: [{ id: 'seat', to: 'undo', parent, ...fields }] }] });
+  return { world, refusals, delivered: () => client.deliveries.map(({ task }) => task.id) };
+}
+
+test('the delay and the time to live of a cleanup begin when its parent expires', () => {
+  const { world, delivered } = setUp(REPLAY_LEVEL, { delayMs: 1000n, ttlMs: 1500n });
+  world.clock.advance(2700);
+  expect(delivered()).toEqual([]);
+  world.clock.advance(600);
+  expect(delivered()).toEqual(['seat']);
+});
+
+test('a cleanup is published if its parent ends before the registration is committed', () => {
+  const { world, delivered, refusals } = setUp(REPLAY_LEVEL);
+  const { clock, log } = world;
+  const append = log.append.bind(log);
+  jest
+    .spyOn(log, 'append')
+    .mockImplementationOnce((...args) => void clock.after(2100, () => append(...args)));
+  clock.advance(3000);
+  expect([refusals, delivered()]).toEqual([[], ['seat']]);
+});
+
+test('a cleanup is refused while a broker would publish it at once', () => {
+  const { world, delivered, refusals } = setUp(JOURNAL_LEVEL);
+  world.clock.advance(3000);
+  expect([refusals, delivered()]).toMatchObject([[{ field: 'task.parent.cleanup_on' }], []]);
+});
