@@ -84,8 +84,11 @@ export class AdminClient {
   }
 
   replayDeadLetters(request: pb.ReplayDeadLettersRequest): Promise<pb.ReplayDeadLettersResponse> {
-    return this.#mailboxCommand('replayDeadLetters', request, (qualified) =>
-      this.#services.bulk.replay(qualified),
+    return this.#mailboxCommand(
+      'replayDeadLetters',
+      request,
+      (qualified) => this.#services.bulk.replay(qualified),
+      request.confirm ? ' (confirmed)' : '',
     );
   }
 
@@ -277,12 +280,13 @@ export class AdminClient {
     operation: Operation,
     request: Request,
     run: (qualified: Request) => Promise<Response>,
+    auditNote = '',
   ): Promise<Response> {
     const { names } = this.#caller;
     return names.call(request, (qualified) => {
       const { mailbox } = qualified;
       this.#require(operation, mailbox);
-      return this.#caller.audited(operation, names.unqualify(mailbox), () => run(qualified));
+      return this.#caller.audited(operation, names.unqualify(mailbox) + auditNote, () => run(qualified));
     });
   }
 

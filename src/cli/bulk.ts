@@ -11,13 +11,13 @@ import { warn } from './output/output.ts';
 
 /**
  * Applies an operation to tasks of a mailbox: those with the given ids, or all if there are none. Resolves with the
- * number of those that it has changed, and of those that it had to skip.
+ * number of those that it has changed, and of those that it had to skip. A `refusal` fails the command after all calls.
  */
 type BulkOperation = (
   broker: Caller,
   mailbox: string,
   taskIds: string[],
-) => Promise<{ readonly changed: bigint; readonly skipped?: bigint }>;
+) => Promise<{ readonly changed: bigint; readonly skipped?: bigint; readonly refusal?: string }>;
 
 /** How a command speaks of its tasks. */
 interface BulkTerms extends Pick<TaskQuery, 'states'> {
@@ -47,14 +47,23 @@ export function addBulkAction(
       const total = Number(counts.reduce((sum, one) => sum + one.changed, 0n));
       const skipped = Number(counts.reduce((sum, one) => sum + (one.skipped ?? 0n), 0n));
       cli.output(command).item({ mailbox, [done]: total }, { mailbox, [done]: count(total) });
-      if (total + skipped === 0) await hintAtCapability(cli, command, broker, { mailbox, states });
+      const refusals = counts.flatMap(({ refusal }) => refusal ?? []);
+      if (total + skipped + refusals.length === 0)
+        await hintAtCapability(cli, command, broker, { mailbox, states });
       const missing = calls
-        .filter((_ids, index) => !counts[index]!.changed && !counts[index]!.skipped)
+        .filter(
+          (_ids, index) => !counts[index]!.changed && !counts[index]!.skipped && !counts[index]!.refusal,
+        )
         .flat();
       if (skipped > 0) {
         const skippedIds = calls.filter((_ids, index) => counts[index]!.skipped).flat();
         const message = `skipped ${count(skipped)} of the ${what}: ${await whySkipped?.(broker, mailbox, skippedIds)}`;
-        if (!all && missing.length === 0) throw new HubError('precondition', message);
+        if (!all && missing.length + refusals.length === 0) throw new HubError('precondition', message);
+        warn(cli.terminal.stderr, message);
+      }
+      if (refusals.length > 0) {
+        const message = refusals.join('\n');
+        if (missing.length === 0) throw new HubError('precondition', message);
         warn(cli.terminal.stderr, message);
       }
       if (missing.length > 0)

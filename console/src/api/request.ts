@@ -17,9 +17,12 @@ export const clockOffset = createStore(0);
 /** A refusal by the broker, or with status 0 a request that did not reach it. */
 export class ApiError extends Error {
   readonly status: number;
+  /** The parameter that the broker has refused, if it names one. */
+  readonly field: string | undefined;
 
-  constructor(status: number, message: string) {
+  constructor(status: number, message: string, field?: string) {
     super(message);
+    this.field = field;
     this.status = status;
   }
 }
@@ -76,8 +79,8 @@ export async function send<M extends Method, R extends Route<M>>(
   disconnectedSince.set(undefined);
   adjustClock(response);
   if (response.ok) return response;
-  const { detail } = (await response.json().catch(unreachable)) as { detail: string };
-  throw new ApiError(response.status, detail);
+  const { detail, field } = (await response.json().catch(unreachable)) as { detail: string; field?: string };
+  throw new ApiError(response.status, detail, field);
 }
 
 /** A new `Idempotency-Key`. `crypto.randomUUID` exists only on HTTPS and localhost. */

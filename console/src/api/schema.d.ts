@@ -796,6 +796,13 @@ export interface components {
             timeoutAt?: string;
             /** @description The task waits for an input with this name. */
             inputName?: string;
+            /** @description The number of its `waitOpened` event. An input may name that number, too. */
+            openedNumber?: number;
+            /**
+             * @description An earlier event has shown this question, which is still open.
+             * @enum {boolean}
+             */
+            repeated?: true;
         };
         InputEvent: {
             id: string;
@@ -819,7 +826,7 @@ export interface components {
             at?: string;
             name?: string;
             /**
-             * @description The question has timed out, and `json` is null.
+             * @description The question has timed out or was withdrawn, and `json` is null.
              * @enum {boolean}
              */
             timedOut?: true;
@@ -869,7 +876,16 @@ export interface components {
                 type: string;
                 message: string;
                 permanent: boolean;
+                /**
+                 * @description The retries of the step are spent.
+                 * @enum {boolean}
+                 */
+                final?: true;
+                /** @description The JSON fields of the error. */
+                fields?: unknown;
             };
+            /** @description For a failed try: the delay before the next one. */
+            retryAfterMs?: number;
             /** @description The stored size of the result of a step, if it has one. */
             resultBytes?: number;
             /**
@@ -901,7 +917,7 @@ export interface components {
             inputNumber?: number;
             inputName?: string;
         };
-        /** @description An input with a name, for which the task does not wait yet. */
+        /** @description An input that does not answer the last `question`: it has a name, or is for another wait. */
         EarlyInputEvent: {
             id: string;
             text?: string;
@@ -968,6 +984,38 @@ export interface components {
             /** Format: date-time */
             at?: string;
         };
+        /** @description The handler has begun a wait, and may still be running. A task may have several waits. */
+        WaitOpenedEvent: {
+            id: string;
+            /**
+             * @description `take` reads the inputs that have arrived. `retry` precedes the next try of a step.
+             * @enum {string}
+             */
+            kind: "unknown" | "ask" | "receive" | "sleep" | "take" | "retry";
+            question?: components["schemas"]["Content"];
+            /** @description A JSON Schema for the answer. */
+            schema?: unknown;
+            inputName?: string;
+            /** Format: date-time */
+            at: string;
+            /** Format: date-time */
+            until?: string;
+        };
+        /** @description The wait with this id has ended. */
+        WaitEndedEvent: {
+            id: string;
+            /**
+             * @description `withdrawn` may follow another end, and returns the named inputs of the wait.
+             * @enum {string}
+             */
+            end: "unknown" | "input" | "elapsed" | "woken" | "withdrawn";
+            /** @description The `input` or `earlyInput` events that the wait has taken. */
+            inputNumbers: number[];
+            /** Format: date-time */
+            at: string;
+        };
+        /** @description A record that only later runs of the handler need. Ignore the event. */
+        JournalEvent: Record<string, never>;
         /** @enum {string} */
         WaitCause: "unknown" | "turn" | "delay" | "backoff" | "no-worker" | "type" | "credit" | "work" | "log" | "owner" | "ending" | "throttle" | "suspect" | "input" | "serial-key" | "paused" | "subtasks" | "sleep" | "old-workers" | "step-cost";
         Failure: {
@@ -1063,6 +1111,13 @@ export interface components {
                 timeoutAt?: string;
                 /** @description The task waits for an input with this name. */
                 inputName?: string;
+                /** @description The number of its `waitOpened` event. An input may name that number, too. */
+                openedNumber?: number;
+                /**
+                 * @description An earlier event has shown this question, which is still open.
+                 * @enum {boolean}
+                 */
+                repeated?: true;
             };
             /** @description The open questions of the descendants of a root, oldest first. Lists of tasks omit them. */
             subtaskQuestions?: {
@@ -1107,6 +1162,11 @@ export interface components {
              * @enum {boolean}
              */
             hasSteps?: true;
+            /** @description Why a run of the handler may have differed from an earlier one. Lists of tasks may omit them. */
+            replayWarnings?: {
+                kind: string;
+                message: string;
+            }[];
             /** @description The latest progress of an unfinished task. */
             progress?: {
                 percent?: number;
@@ -1188,7 +1248,7 @@ export interface components {
             name?: string;
             key?: string;
             /**
-             * @description A wait is `abandoned` if its task has ended first.
+             * @description A wait is `abandoned` if its handler has withdrawn it, or its task has ended first.
              * @enum {string}
              */
             state: "succeeded" | "failed" | "waiting" | "timedOut" | "abandoned";
@@ -1207,7 +1267,16 @@ export interface components {
                 type: string;
                 message: string;
                 permanent: boolean;
+                /**
+                 * @description The retries of the step are spent.
+                 * @enum {boolean}
+                 */
+                final?: true;
+                /** @description The JSON fields of the error. */
+                fields?: unknown;
             };
+            /** @description For a failed try: the delay before the next one. */
+            retryAfterMs?: number;
             question?: components["schemas"]["Content"];
             /** @description The stored size of the result of a step, if it has one. */
             resultBytes?: number;
@@ -1677,7 +1746,7 @@ export interface operations {
                          * @description Ignore names that you do not know.
                          * @enum {string}
                          */
-                        event?: "attempt" | "output" | "question" | "input" | "end" | "step" | "stepPart" | "wait" | "earlyInput" | "subtaskQuestion" | "subtaskQuestionClosed";
+                        event?: "attempt" | "output" | "question" | "input" | "end" | "step" | "stepPart" | "wait" | "earlyInput" | "subtaskQuestion" | "subtaskQuestionClosed" | "waitOpened" | "waitEnded" | "journal";
                         /** @description JSON, with the schema that is named after the event, such as AttemptEvent for `attempt`. */
                         data?: string;
                     };
@@ -1773,6 +1842,13 @@ export interface operations {
                             timeoutAt?: string;
                             /** @description The task waits for an input with this name. */
                             inputName?: string;
+                            /** @description The number of its `waitOpened` event. An input may name that number, too. */
+                            openedNumber?: number;
+                            /**
+                             * @description An earlier event has shown this question, which is still open.
+                             * @enum {boolean}
+                             */
+                            repeated?: true;
                         };
                         /** @description The open questions of the descendants of a root, oldest first. Lists of tasks omit them. */
                         subtaskQuestions?: {
@@ -1817,6 +1893,11 @@ export interface operations {
                          * @enum {boolean}
                          */
                         hasSteps?: true;
+                        /** @description Why a run of the handler may have differed from an earlier one. Lists of tasks may omit them. */
+                        replayWarnings?: {
+                            kind: string;
+                            message: string;
+                        }[];
                         /** @description The latest progress of an unfinished task. */
                         progress?: {
                             percent?: number;
@@ -2218,7 +2299,7 @@ export interface operations {
                          * @description Ignore names that you do not know.
                          * @enum {string}
                          */
-                        event?: "attempt" | "output" | "question" | "input" | "end" | "step" | "stepPart" | "wait" | "earlyInput" | "subtaskQuestion" | "subtaskQuestionClosed";
+                        event?: "attempt" | "output" | "question" | "input" | "end" | "step" | "stepPart" | "wait" | "earlyInput" | "subtaskQuestion" | "subtaskQuestionClosed" | "waitOpened" | "waitEnded" | "journal";
                         /** @description JSON, with the schema that is named after the event, such as AttemptEvent for `attempt`. */
                         data?: string;
                     };
@@ -2697,7 +2778,7 @@ export interface operations {
                         name?: string;
                         key?: string;
                         /**
-                         * @description A wait is `abandoned` if its task has ended first.
+                         * @description A wait is `abandoned` if its handler has withdrawn it, or its task has ended first.
                          * @enum {string}
                          */
                         state: "succeeded" | "failed" | "waiting" | "timedOut" | "abandoned";
@@ -2716,7 +2797,16 @@ export interface operations {
                             type: string;
                             message: string;
                             permanent: boolean;
+                            /**
+                             * @description The retries of the step are spent.
+                             * @enum {boolean}
+                             */
+                            final?: true;
+                            /** @description The JSON fields of the error. */
+                            fields?: unknown;
                         };
+                        /** @description For a failed try: the delay before the next one. */
+                        retryAfterMs?: number;
                         question?: components["schemas"]["Content"];
                         /** @description The stored size of the result of a step, if it has one. */
                         resultBytes?: number;
@@ -5888,6 +5978,8 @@ export interface operations {
                 group?: string;
                 /** @description Only those that were dead-lettered at or before this time. */
                 until?: string;
+                /** @description Also replay the tasks whose work a cleanup or a compensation may have undone. Otherwise only the others are replayed, and the response is 409 with the field `confirm`. */
+                confirm?: boolean;
             };
             header?: {
                 /** @description The namespace to work in. Default: the caller's own. */

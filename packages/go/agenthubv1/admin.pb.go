@@ -767,7 +767,10 @@ type ReplayDeadLettersRequest struct {
 	// Only the dead letters of this group, as `GET /v1/dead-letter-groups` names it. Needs feature level 3.
 	Group string `protobuf:"bytes,3,opt,name=group,proto3" json:"group,omitempty"`
 	// Only those that were dead-lettered at or before this time, in Unix milliseconds; 0 means all. Needs feature level 3.
-	UntilMs       int64 `protobuf:"varint,4,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"`
+	UntilMs int64 `protobuf:"varint,4,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"`
+	// Also replays the tasks whose work a cleanup or a compensation may have undone. Without it, such dead letters stay, the
+	// others are replayed, and the call fails with FAILED_PRECONDITION for the field `confirm`, with the counts and a reason.
+	Confirm       bool `protobuf:"varint,5,opt,name=confirm,proto3" json:"confirm,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -830,13 +833,23 @@ func (x *ReplayDeadLettersRequest) GetUntilMs() int64 {
 	return 0
 }
 
+func (x *ReplayDeadLettersRequest) GetConfirm() bool {
+	if x != nil {
+		return x.Confirm
+	}
+	return false
+}
+
 type ReplayDeadLettersResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Replayed uint64                 `protobuf:"varint,1,opt,name=replayed,proto3" json:"replayed,omitempty"`
 	// Dead letters that stay, because their tasks have `no_replay`.
-	Skipped       uint64 `protobuf:"varint,2,opt,name=skipped,proto3" json:"skipped,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Skipped uint64 `protobuf:"varint,2,opt,name=skipped,proto3" json:"skipped,omitempty"`
+	// Only between brokers, because a caller gets an error: how many dead letters need `confirm`, and why the first one does.
+	Unconfirmed       uint64 `protobuf:"varint,3,opt,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`
+	UnconfirmedReason string `protobuf:"bytes,4,opt,name=unconfirmed_reason,json=unconfirmedReason,proto3" json:"unconfirmed_reason,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *ReplayDeadLettersResponse) Reset() {
@@ -881,6 +894,20 @@ func (x *ReplayDeadLettersResponse) GetSkipped() uint64 {
 		return x.Skipped
 	}
 	return 0
+}
+
+func (x *ReplayDeadLettersResponse) GetUnconfirmed() uint64 {
+	if x != nil {
+		return x.Unconfirmed
+	}
+	return 0
+}
+
+func (x *ReplayDeadLettersResponse) GetUnconfirmedReason() string {
+	if x != nil {
+		return x.UnconfirmedReason
+	}
+	return ""
 }
 
 type PurgeMailboxRequest struct {
@@ -4621,15 +4648,18 @@ const file_agenthub_v1_admin_proto_rawDesc = "" +
 	"page_token\x18\x03 \x01(\tR\tpageToken\"l\n" +
 	"\x12ListAgentsResponse\x12.\n" +
 	"\x06agents\x18\x01 \x03(\v2\x16.agenthub.v1.AgentViewR\x06agents\x12&\n" +
-	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\x80\x01\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\x9a\x01\n" +
 	"\x18ReplayDeadLettersRequest\x12\x18\n" +
 	"\amailbox\x18\x01 \x01(\tR\amailbox\x12\x19\n" +
 	"\btask_ids\x18\x02 \x03(\tR\ataskIds\x12\x14\n" +
 	"\x05group\x18\x03 \x01(\tR\x05group\x12\x19\n" +
-	"\buntil_ms\x18\x04 \x01(\x03R\auntilMs\"Q\n" +
+	"\buntil_ms\x18\x04 \x01(\x03R\auntilMs\x12\x18\n" +
+	"\aconfirm\x18\x05 \x01(\bR\aconfirm\"\xa2\x01\n" +
 	"\x19ReplayDeadLettersResponse\x12\x1a\n" +
 	"\breplayed\x18\x01 \x01(\x04R\breplayed\x12\x18\n" +
-	"\askipped\x18\x02 \x01(\x04R\askipped\"{\n" +
+	"\askipped\x18\x02 \x01(\x04R\askipped\x12 \n" +
+	"\vunconfirmed\x18\x03 \x01(\x04R\vunconfirmed\x12-\n" +
+	"\x12unconfirmed_reason\x18\x04 \x01(\tR\x11unconfirmedReason\"{\n" +
 	"\x13PurgeMailboxRequest\x12\x18\n" +
 	"\amailbox\x18\x01 \x01(\tR\amailbox\x12\x19\n" +
 	"\btask_ids\x18\x02 \x03(\tR\ataskIds\x12\x14\n" +

@@ -1,5 +1,8 @@
-import { request } from '../../api/request.ts';
-import { confirmAction } from '../../components/action.tsx';
+import type { ReactNode } from 'react';
+import { useState } from 'react';
+import { ApiError, request } from '../../api/request.ts';
+import { confirmAction, ConfirmDialog } from '../../components/action.tsx';
+import { openDialog } from '../../components/dialog.tsx';
 import { plural } from '../../format.ts';
 
 /** Some dead letters of a mailbox. */
@@ -10,24 +13,50 @@ export interface Selection {
 }
 
 /** Asks, and then puts dead letters back into their mailbox. */
-export function confirmReplay({ mailbox, count, query }: Selection): void {
-  confirmAction({
-    title: `Replay ${plural(count, 'dead letter')}?`,
-    verb: `Replay ${plural(count, 'task')}`,
-    children: (
+export function confirmReplay(selection: Selection): void {
+  openDialog(<ReplayDialog {...selection} />);
+}
+
+/** Offers to confirm only after the broker has given its reason. */
+function ReplayDialog({ mailbox, count, query }: Selection): ReactNode {
+  const [needsConfirmation, setNeedsConfirmation] = useState(false);
+  const [confirm, setConfirm] = useState(false);
+  async function run(): Promise<string> {
+    try {
+      const { replayed, skipped } = await request('post', '/v1/mailboxes/{mailbox}/dead-letters/replay', {
+        path: { mailbox },
+        query: { ...query, confirm: confirm || undefined },
+      });
+      return `Replayed ${plural(replayed, 'task')}.${skipped ? ` Skipped ${skipped}, because sub-tasks and A2A tasks can’t be replayed.` : ''}`;
+    } catch (error) {
+      if (error instanceof ApiError && error.field === 'confirm') setNeedsConfirmation(true);
+      throw error;
+    }
+  }
+  return (
+    <ConfirmDialog
+      title={`Replay ${plural(count, 'dead letter')}?`}
+      verb={needsConfirmation ? 'Replay anyway' : `Replay ${plural(count, 'task')}`}
+      isDestructive={needsConfirmation}
+      run={run}
+    >
       <p>
         Each task returns to <bdi>{mailbox}</bdi> with its attempts reset, and runs again. A task with steps
         continues after its finished steps.
       </p>
-    ),
-    async run() {
-      const { replayed, skipped } = await request('post', '/v1/mailboxes/{mailbox}/dead-letters/replay', {
-        path: { mailbox },
-        query,
-      });
-      return `Replayed ${plural(replayed, 'task')}.${skipped ? ` Skipped ${skipped}, because sub-tasks and A2A tasks can’t be replayed.` : ''}`;
-    },
-  });
+      {needsConfirmation && (
+        <label className="checkbox">
+          <input
+            type="checkbox"
+            required
+            checked={confirm}
+            onChange={(event) => setConfirm(event.target.checked)}
+          />
+          Also replay tasks whose work may have been undone
+        </label>
+      )}
+    </ConfirmDialog>
+  );
 }
 
 /** Asks, and then deletes dead letters. */

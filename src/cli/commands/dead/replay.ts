@@ -1,4 +1,5 @@
 import { sourceMailbox } from '../../../core/mailbox-name.ts';
+import { HubError } from '../../../std/errors.ts';
 import { Admin } from '../../../wire/gen/agenthub/v1/admin_pb.ts';
 import type { Cli } from '../../cli.ts';
 import type { Command } from '../../command.ts';
@@ -14,6 +15,7 @@ export function addDeadReplay(dead: Command, cli: Cli): void {
     .description(
       'Put dead letters back into their mailbox, with a new set of attempts. A task with steps continues at the step that has failed: it keeps its finished steps, its answers and its idempotency keys.',
     )
+    .option('--confirm', 'also replay tasks whose work a cleanup or a compensation may have undone')
     .examples(
       ['agenthub dead replay planner order-17', 'one task'],
       ['agenthub dead replay planner --all', 'all tasks'],
@@ -28,11 +30,21 @@ export function addDeadReplay(dead: Command, cli: Cli): void {
       whySkipped,
     },
     async (broker, mailbox, taskIds) => {
-      const { replayed, skipped } = await broker.call(Admin.method.replayDeadLetters, {
-        mailbox: sourceMailbox(mailbox),
-        taskIds,
-      });
-      return { changed: replayed, skipped };
+      const { confirm = false } = command.opts<{ confirm?: boolean }>();
+      try {
+        const { replayed, skipped } = await broker.call(Admin.method.replayDeadLetters, {
+          mailbox: sourceMailbox(mailbox),
+          taskIds,
+          confirm,
+        });
+        return { changed: replayed, skipped };
+      } catch (error) {
+        if (!(error instanceof HubError) || error.field !== 'confirm') throw error;
+        const refusal = `${error.message} with --confirm`;
+        // With --all, only the message has the number of the replayed tasks.
+        if (taskIds.length === 0) throw new HubError('precondition', refusal, { cause: error });
+        return { changed: 0n, refusal };
+      }
     },
   );
 }

@@ -39,7 +39,8 @@ export function addDeadLetterRoutes(app: App): void {
   });
 
   app.openapi(replayRoute, async (context) => {
-    const request = { ...context.req.valid('param'), ...selectionOf(context.req.valid('query')) };
+    const { confirm = false, ...query } = context.req.valid('query');
+    const request = { ...context.req.valid('param'), ...selectionOf(query), confirm };
     const { replayed, skipped } = await context.var.client.admin.replayDeadLetters(
       create(ReplayDeadLettersRequestSchema, request),
     );
@@ -126,7 +127,16 @@ const replayRoute = createRoute({
   operationId: 'replayDeadLetters',
   ...ADMINISTRATION,
   summary: 'Put dead letters back into their mailbox, with their attempts reset',
-  request: selection,
+  request: {
+    ...selection,
+    query: selection.query.extend({
+      confirm: boolean
+        .optional()
+        .describe(
+          'Also replay the tasks whose work a cleanup or a compensation may have undone. Otherwise only the others are replayed, and the response is 409 with the field `confirm`.',
+        ),
+    }),
+  },
   responses: okOrProblem(
     'How many were replayed.',
     z.object({
