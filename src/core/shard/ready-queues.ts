@@ -1,5 +1,6 @@
 import { grown } from '../../std/collections/typed-array.ts';
 import type { FairTurns } from './fair-turns.ts';
+import { replayVersionOf } from './journal-summary.ts';
 import { ReadyChildren } from './ready-children.ts';
 import type { SerialKeys } from './serial-keys.ts';
 import type { ShardState } from './state.ts';
@@ -14,7 +15,7 @@ export const PRIORITY_LEVELS = 5;
 const Location = { none: 0, list: 1, heap: 2, parked: 3, unwanted: 4, fair: 5, blocked: 6 } as const;
 
 /** Not every worker accepts suspects or tasks with steps, so each combination of the two is parked apart. */
-const GROUPS_PER_TYPE = 4;
+const GROUPS_PER_TYPE = 6;
 
 /** The parked tasks of a mailbox, in binary heaps. */
 interface ParkedTasks {
@@ -91,7 +92,8 @@ export class ReadyQueues {
     const mailbox = tasks.mailbox[slot]!;
     if (mailbox >= this.counts.length) this.growMailboxes();
     const flags = tasks.flags[slot]!;
-    if (flags & Flag.serial && !this.serialKeys.admits(slot)) {
+    // The run of a schedule has a serial key without the flag.
+    if ((flags & Flag.serial || this.serialKeys.queueOf(slot)) && !this.serialKeys.admits(slot)) {
       this.locations[slot] = Location.blocked;
       this.blockedCounts[mailbox]!++;
       return;
@@ -139,13 +141,13 @@ export class ReadyQueues {
     this.push(this.returnedTo(mailbox), slot, Location.heap);
   }
 
-  /** Tasks of one group can go to the same workers: they have the same type, and all or none are suspects. */
+  /** Tasks of one group can go to the same workers: they have the same type and replay version, and all or none are suspects. */
   private groupOf(slot: number): number {
     const { type, flags } = this.state.tasks;
     return (
       GROUPS_PER_TYPE * type[slot]! +
       (flags[slot]! & Flag.suspect ? 1 : 0) +
-      (this.state.hasSteps(slot) ? 2 : 0)
+      2 * Math.min(replayVersionOf(this.state.streams.get(slot)?.journal), 2)
     );
   }
 

@@ -32,7 +32,8 @@ export class WorkerAffinity {
     const { state, serialKeys } = this.options;
     const { tasks, mailboxes } = state;
     if ((tasks.flags[slot]! & (Flag.serial | Flag.affinity)) === 0) return undefined;
-    const key = serialKeys.queueOf(slot)?.key ?? keysOf(state, slot).affinityKey;
+    const queue = tasks.flags[slot]! & Flag.serial ? serialKeys.queueOf(slot) : undefined;
+    const key = queue?.key ?? keysOf(state, slot).affinityKey;
     // V8 stores a signed 32-bit integer without allocating.
     return fnv1aText(`${mailboxes.name(tasks.mailbox[slot]!)}\n${key}`) | 0;
   }

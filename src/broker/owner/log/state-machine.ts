@@ -542,6 +542,7 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
   events(order: number, tag: number, hint: number, change: Extensions): void {
     const slot = this.state.find(order, tag, hint);
     if (slot === NONE) return;
+    if (change.serialFlags) return void (this.state.tasks.flags[slot]! |= change.serialFlags & Flag.replayed);
     if (change.failures) {
       addFailures(this.state, slot, change.failures);
       return this.listener.failureAdded(slot);

@@ -7,6 +7,7 @@ import type { Clock } from '../../../std/clock.ts';
 import type { AbortedLeases } from './aborted-leases.ts';
 import type { LeaseTable } from './lease-table.ts';
 import { PendingTransition, type Uncommitted } from '../log/uncommitted.ts';
+import { hasRunKey } from '../tasks/serial-key.ts';
 
 /** Options of {@link KeyScheduler}. */
 export interface KeySchedulerOptions {
@@ -122,8 +123,8 @@ export class KeyScheduler {
 
   /** Call when the end of a task is committed. */
   ended(slot: number): void {
-    const { state, serialKeys } = this.options;
-    if (state.tasks.flags[slot]! & Flag.serial) this.reconsider(serialKeys.remove(slot));
+    const { serialKeys } = this.options;
+    if (serialKeys.queueOf(slot)) this.reconsider(serialKeys.remove(slot));
   }
 
   /** Call when the holder of a task is told to abort. The key stays busy while the handler may be running. */
@@ -176,7 +177,8 @@ export class KeyScheduler {
 
   private needsKey(slot: number): boolean {
     const { flags, kind, state } = this.options.state.tasks;
-    return (flags[slot]! & Flag.serial) !== 0 && kind[slot] === Kind.task && state[slot] !== State.dead;
+    if (kind[slot] !== Kind.task || state[slot] === State.dead) return false;
+    return (flags[slot]! & Flag.serial) !== 0 || hasRunKey(this.options.state, slot);
   }
 
   /** Blocks or unblocks a task that has lost or gained its key. */

@@ -7,6 +7,7 @@ import type { Consumer } from '../delivery/consumer.ts';
 import type { Lifecycle } from '../lifecycle.ts';
 import type { LogGroup } from '../log/log-group.ts';
 import type { GroupOptions } from '../options.ts';
+import { serialKeyOf } from '../tasks/serial-key.ts';
 import { keysOf } from '../tasks/task-fields.ts';
 import { TaskTimers } from '../tasks/task-timers.ts';
 import { AbortedLeases } from './aborted-leases.ts';
@@ -61,7 +62,7 @@ export class QueueGroup implements Lifecycle {
     { logWriter, uncommitted }: LogGroup,
     { mark, poll, unparkAndPoll, answered, freed, reclaimed, aborted, ended, timersFired }: QueueCallbacks,
   ) {
-    const serialKeys = (this.serialKeys = new SerialKeys(state, (slot) => keysOf(state, slot).serialKey));
+    const serialKeys = (this.serialKeys = new SerialKeys(state, (slot) => serialKeyOf(state, slot)));
     const fairTurns = new FairTurns(state, (slot) => keysOf(state, slot));
     const ready = (this.ready = new ReadyQueues(state, serialKeys, fairTurns));
     const timers = (this.timers = new TaskTimers(state, options.clock, timersFired));

@@ -1,4 +1,5 @@
 import { beforeEach, describe, expect, jest, test } from '@jest/globals';
+import { fieldsOf } from '../../../../../src/broker/owner/tasks/task-fields.ts';
 import { CancelOutcome } from '../../../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import { taskBytes, taskRecord } from '../../../../support/tasks.ts';
 import { PoolsFixture } from '../../../../support/fixtures/pools-fixture.ts';
@@ -15,6 +16,73 @@ const ids = (): string[] => pools.tasks.map(({ id }) => id).sort();
 
 beforeEach(() => {
   pools = new PoolsFixture();
+});
+
+describe('replayed runs', () => {
+  const slots = () =>
+    pools.owners.flatMap((owner) => [...owner.state.tasks.slots()].map((slot) => ({ owner, slot })));
+  const deliverable = (): string[] =>
+    slots()
+      .filter(({ owner: { queues }, slot }) => queues.ready.has(slot) && !queues.ready.isBlocked(slot))
+      .map(({ owner, slot }) => fieldsOf(owner.state, slot).id);
+  const restart = (): void => pools.start(pools.tasks[0]!.shard);
+
+  /** Records that a worker had the task, and has released it. */
+  function release(id: string): void {
+    const { owner, slot } = slots().find(({ owner, slot }) => fieldsOf(owner.state, slot).id === id)!;
+    const { order, tag } = owner.state.tasks;
+    owner.queues.ready.remove(slot);
+    owner.log.logWriter.record.release(order[slot]!, tag[slot]!, slot, 1, 0, false, 0);
+    owner.log.logWriter.touch();
+    pools.clock.advance(5);
+  }
+
+  function replay(): void {
+    for (const { owner, slot } of slots()) owner.tasks.transitions.redrive(slot, pools.clock.now());
+    pools.clock.advance(5);
+  }
+
+  beforeEach(() => {
+    pools.publish(DAILY);
+    pools.clock.advance(HOUR);
+    for (const id of [FIRST!, SECOND!]) {
+      release(id);
+      pools.deadLetter(id);
+      pools.clock.advance(24 * HOUR);
+    }
+  });
+
+  test.each([
+    ['at once', () => {}],
+    ['after a restart', restart],
+    ['after their schedule was cancelled', () => pools.cancel('planner', 'daily')],
+    [
+      'after a migration',
+      () => (pools.applyRules([{ agents: 'planner', pool: 'other' }], true), pools.settle()),
+    ],
+  ])('are delivered one at a time, before a run that has not started: %s', (_, disturb) => {
+    replay();
+    disturb();
+    for (const id of [FIRST!, SECOND!, THIRD!]) {
+      expect(deliverable()).toEqual([id]);
+      pools.complete(id);
+    }
+  });
+
+  test('wait for a later run that has started, also after a restart', () => {
+    release(THIRD!);
+    replay();
+    expect(deliverable()).toEqual([THIRD]);
+    restart();
+    expect(deliverable()).toEqual([THIRD]);
+  });
+
+  test('delay no published task whose id looks like that of a run', () => {
+    replay();
+    const published = ['daily@2000-01-01T00:00:00Z', 'daily@2000-01-02T00:00:00Z'];
+    pools.publish(...published.map((id) => ({ to: 'planner', id, payload: Buffer.from(id) })));
+    expect(deliverable()).toEqual([FIRST, ...published]);
+  });
 });
 
 describe('schedules', () => {
