@@ -48,6 +48,27 @@ export function testDeadLetters(fixture: ConsoleFixture): void {
     await own.expectIds(DEAD, ['other']);
   });
 
+  test('a replay after a cleanup shows the reason, and needs a second confirmation', async () => {
+    const { own } = fixture;
+    await own.work('flaky', async (task, context) => {
+      await context.cleanup({ to: 'undo' });
+      return fail(task, context);
+    });
+    await own.publish('flaky', 'trip', { payload: 'declined' });
+    await own.expectIds(DEAD, ['trip']);
+    await own.http.post('/v1/mailboxes/flaky/pause');
+    const page = await fixture.open('dead-letters');
+    const dialog = page.getByRole('dialog');
+    await press(page, 'Replay all');
+    await press(dialog, 'Replay 1 task');
+    await expectText(dialog.getByRole('alert'), 'was published to undo');
+    await own.expectIds(DEAD, ['trip']);
+    await dialog.getByRole('checkbox').check();
+    await press(dialog, 'Replay anyway');
+    await expectText(page.getByRole('status'), 'Replayed 1 task.');
+    await own.expectIds(DEAD, []);
+  });
+
   test('one dead letter can be deleted, and so can its group, except for those that arrive after the count', async () => {
     const { own } = fixture;
     const { page, group } = await openGroup();

@@ -23,6 +23,31 @@ export function testQuestions(fixture: ConsoleFixture): void {
     await expectTexts(questions.getByRole('link'), ['seat']);
   });
 
+  test('a running task shows its question and its replay warning, and takes the answer', async () => {
+    const { own } = fixture;
+    await own.work('busy', async (_task, { ask, step, attempt }) => {
+      try {
+        await step('<b>pay</b>', () => (attempt === 1 ? Promise.reject(new Error('declined')) : 'paid'));
+      } catch (error) {
+        await step('release', () => {});
+        throw error;
+      }
+      const answered = Promise.withResolvers<void>();
+      const [answer] = await Promise.all([
+        ask('Milk?').finally(answered.resolve),
+        step('brew', () => answered.promise),
+      ]);
+      return answer;
+    });
+    const task = await own.publish('busy', 'tea');
+    const page = await fixture.open('task', { mailbox: 'busy', id: 'tea' });
+    await expectText(page.getByText('Replay warning (discarded)'), '<b>pay</b>');
+    await expectText(page.locator('[data-kind=question]'), 'Milk?');
+    await named(page, 'textbox', 'Your answer').fill('Lemon');
+    await press(page, 'Answer');
+    await own.expectTask(task, { result: { text: 'Lemon' } });
+  });
+
   test('a question whose schema has choices is answered with a button', async () => {
     const { own } = fixture;
     await own.work('steward', (_task, { ask }) =>

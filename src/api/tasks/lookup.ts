@@ -168,6 +168,7 @@ export function redact(view: TaskView, permissions: Permissions): TaskView {
     timeoutAtMs: view.question.timeoutAtMs,
   });
   view.subtaskQuestions = [];
+  view.replayWarnings = [];
   view.progress &&= { ...view.progress, message: '', payload: new Uint8Array(0), contentType: '' };
   return view;
 }

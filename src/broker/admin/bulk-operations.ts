@@ -158,7 +158,7 @@ function confirmationNeeded(replayed: bigint, responses: readonly pb.ReplayDeadL
     count === 1n
       ? '1 dead letter needs a confirmation:'
       : `${count} dead letters need a confirmation, such as`;
-  const advice = 'A replay does not repeat finished steps. Publish a new task, or confirm the replay';
+  const advice = 'Publish a new task, or confirm the replay';
   return new HubError('precondition', `${others}${subject} ${responses[0]!.unconfirmedReason}. ${advice}`, {
     field: 'confirm',
   });

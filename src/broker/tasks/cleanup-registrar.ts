@@ -27,7 +27,7 @@ export class CleanupRegistrar {
   private readonly treeDepth: number;
   private readonly rpc: TaskRpc<PublishedChild, ChildStatus>;
 
-  constructor(router: Router, broker: MailboxLocator, treeDepth: number) {
+  constructor(router: Router, broker: MailboxLocator & { readonly shardMap: ShardMap }, treeDepth: number) {
     this.shardMap = broker.shardMap;
     this.treeDepth = treeDepth;
     this.rpc = new TaskRpc(router, broker, ADD_CLEANUP, (call, done) =>

@@ -43,7 +43,8 @@ export class Tally implements Disposable {
     else if (item.case === 'payload' && isLastPart(item.value) && parseUploadId(item.value.ref!.id))
       counts.payloads++;
     if (item.case !== 'task') return;
-    if (item.value.content.case === 'result') counts.results++;
+    // A cancelled sub-task that stays for a replay of its root is listed nowhere as a dead letter.
+    if (item.value.content.case === 'result' || item.value.deadReason === 'cancelled') counts.results++;
     else if (item.value.deadReason === '') counts.tasks++;
     else counts.deadLetters++;
   }

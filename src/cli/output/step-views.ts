@@ -29,11 +29,27 @@ export function stepView(step: ListedStep): object {
     startedAt: time(step.startedAtMs),
     [state === 'waiting' ? 'until' : 'endedAt']: endedAtMs > 0 ? time(endedAtMs) : undefined,
     cost,
-    error: error && { type: error.type, message: error.message, permanent: error.permanent },
+    error: error && {
+      type: error.type,
+      message: error.message,
+      permanent: error.permanent,
+      final: error.final || undefined,
+      fields: fieldsOf(error.fields),
+    },
+    retryAfterMs: step.retryAfterMs,
     question: question && payloadView(new Content(question)),
     resultBytes: step.resultBytes || undefined,
     result: result && payloadView(new Content(result)),
   };
+}
+
+/** The broker stores the fields of an error as the worker has sent them. */
+function fieldsOf(json: string): unknown {
+  try {
+    return JSON.parse(json);
+  } catch {
+    return undefined;
+  }
 }
 
 /** Moves each step before the steps inside it. Otherwise the steps keep the order of their events. */
@@ -72,11 +88,23 @@ function titleOf({ step: { kind, name, key, depth }, level }: StepRow): string {
   // At level 0, the step around an inner step has not ended.
   const indent = level === 0 && depth > 0 ? '… ' : '  '.repeat(level);
   if (kind === 'step') return `${indent}${name}${key === '' ? '' : ` (${key})`}`;
-  return kind === 'receive' ? `receive ${name}` : kind;
+  return indent + (kind === 'receive' ? `receive ${name}` : kind);
 }
 
-function detailsOf({ kind, state, endedAtMs, error, question, resultBytes }: ListedStep): string {
-  if (error) return clipped([error.type, error.message].filter(Boolean).join(': '), MAX_TEXT_CHARS);
+function detailsOf({
+  kind,
+  state,
+  endedAtMs,
+  error,
+  retryAfterMs,
+  question,
+  resultBytes,
+}: ListedStep): string {
+  if (error) {
+    const text = `${[error.type, error.message].filter(Boolean).join(': ')} ${error.fields}`.trimEnd();
+    const retry = retryAfterMs === undefined ? '' : ` (next try after ${shortDuration(retryAfterMs)})`;
+    return clipped(text, MAX_TEXT_CHARS) + retry;
+  }
   if (kind === 'ask') return clipped(payloadText(new Content(question)), MAX_TEXT_CHARS);
   if (state === 'waiting' && endedAtMs > 0) return `until ${time(endedAtMs)}`;
   return resultBytes ? `result of ${bytes(resultBytes)}` : '';

@@ -1,4 +1,4 @@
-import type { AttemptEvent, StreamEvent, TaskRef } from '../../client/index.ts';
+import type { AttemptEvent, InputEvent, QuestionEvent, StreamEvent, TaskRef } from '../../client/index.ts';
 import { printable } from '../../std/terminal.ts';
 import { time } from './format.ts';
 import { note } from './output.ts';
@@ -19,6 +19,8 @@ export class StreamPrinter {
   private hasOutput: boolean;
   private hadOutputAtQuestion: boolean;
   private hasSteps = false;
+  /** The task's own question that was printed last, while it is open. */
+  private question: QuestionEvent | undefined;
   /** An early input may precede the first attempt, so the number of the event does not tell. */
   private isFirstAttempt: boolean;
 
@@ -42,20 +44,21 @@ export class StreamPrinter {
         this.hasOutput = this.hadOutputAtQuestion;
         if (!this.isFirstAttempt) this.reportAttempt(event);
         this.isFirstAttempt = false;
+        this.question = undefined;
         return;
       case 'question':
         this.hadOutputAtQuestion = this.hasOutput;
-        return this.report(questionLines(this.task, event).join('\n'));
+        return this.reportQuestion(event);
       case 'subtaskQuestion':
         return this.report(questionLines(this.task, event).join('\n'));
       case 'subtaskQuestionClosed':
         return this.report(`Question ${event.question} is closed.`);
       case 'input':
-        return this.report(
-          event.timedOut ? 'The question has timed out.' : `Answered: ${payloadText(event.content)}`,
-        );
+        return this.reportInput(event);
       case 'earlyInput':
-        return this.report(`Input ${event.name}: ${payloadText(event.content)}`);
+        return this.report(
+          `${event.name ? `Input ${event.name}` : 'Answered'}: ${payloadText(event.content)}`,
+        );
       case 'step':
         this.hasSteps = true;
         return;
@@ -75,6 +78,21 @@ export class StreamPrinter {
   endLine(): void {
     if (this.isLineOpen) this.terminal.stdout.write('\n');
     this.isLineOpen = false;
+  }
+
+  private reportQuestion(question: QuestionEvent): void {
+    if (question.repeated && question.openedNumber === this.question?.openedNumber) return;
+    this.question = question;
+    this.report(questionLines(this.task, question).join('\n'));
+  }
+
+  private reportInput({ timedOut, content }: InputEvent): void {
+    const { question } = this;
+    this.question = undefined;
+    if (!timedOut) return this.report(`Answered: ${payloadText(content)}`);
+    if (!question) return this.report('The question has timed out, or the task has withdrawn it.');
+    const wasDue = (question.timeoutAtMs ?? Infinity) <= content.atMs;
+    this.report(wasDue ? 'The question has timed out.' : 'The task has withdrawn the question.');
   }
 
   private reportAttempt({ attempt, executor }: AttemptEvent): void {

@@ -70,6 +70,7 @@ export function taskView(info: TaskInfo): object {
     ...(info.question === undefined ? {} : { question: questionView(info.question) }),
     ...(info.subtaskQuestions.length > 0 && { subtaskQuestions: info.subtaskQuestions.map(questionView) }),
     ...(info.hasSteps && { hasSteps: true }),
+    ...(info.replayWarnings.length > 0 && { replayWarnings: info.replayWarnings }),
     ...(info.repeat === undefined ? {} : { repeat: info.repeat }),
     ...(info.sessionId === '' ? {} : { session: info.sessionId }),
     ...(info.executor === '' ? {} : { executor: info.executor }),
@@ -164,6 +165,13 @@ export function streamEventView(event: StreamEvent): object {
     case 'attempt':
       return { number, kind, at: time(event.atMs), attempt: event.attempt, executor: event.executor };
     case 'question':
+      return {
+        number,
+        kind,
+        ...questionView(event),
+        openedNumber: event.openedNumber,
+        repeated: event.repeated,
+      };
     case 'subtaskQuestion':
       return { number, kind, ...questionView(event) };
     case 'input':
@@ -180,8 +188,21 @@ export function streamEventView(event: StreamEvent): object {
     case 'end':
       return { number, kind, incomplete: event.incomplete, result: resultView(event.result) };
     case 'step': {
-      const { id, name, key, state, error, cost, durationMs } = event;
-      return { number, kind, at: time(event.atMs), id, name, key, state, error, cost, durationMs };
+      const { id, name, key, state, error, retryAfterMs, final, cost, durationMs } = event;
+      return {
+        number,
+        kind,
+        at: time(event.atMs),
+        id,
+        name,
+        key,
+        state,
+        error,
+        retryAfterMs,
+        final,
+        cost,
+        durationMs,
+      };
     }
     case 'wait': {
       const { step, inputName, woken } = event;

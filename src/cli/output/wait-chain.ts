@@ -23,7 +23,7 @@ const PREDICATES: Readonly<Record<TaskCause, string>> = {
   'serial-key': 'waits for its serial key',
   subtasks: 'waits for sub-tasks',
   sleep: 'sleeps',
-  'old-workers': 'has no worker whose SDK supports steps',
+  'old-workers': 'has no worker whose SDK supports its journal',
   'step-cost': 'has a step that waits for a cost limit',
   unknown: 'has not ended',
 };

@@ -166,7 +166,7 @@ export class Transfer {
       }
       if (owner.state.find(order, tag, slot) === slot)
         owner.tasks.transitions.markExported(slot, this.clock.now());
-      if (task.content.case === 'result') this.imported.results++;
+      if (task.content.case === 'result' || task.deadReason === 'cancelled') this.imported.results++;
       else if (task.deadReason !== '') this.imported.deadLetters++;
       else this.imported.tasks++;
     }

@@ -9,7 +9,7 @@ import {
 } from '../../transport/http/api/event-stream.ts';
 import type { EventPage } from '../../wire/native/streams/event-page.ts';
 import type { Bindings } from './context.ts';
-import { eventDocument } from './documents/events.ts';
+import { eventDocument, eventName } from './documents/events.ts';
 
 /**
  * Sends the events of a task as server-sent events, or 204 if no event is left.
@@ -51,7 +51,7 @@ const KEEP_ALIVE_FRAME = Buffer.from(KEEP_ALIVE);
 function framesOf(page: EventPage): Buffer {
   const frames = page.events.map((event, index) => {
     const data = eventDocument(event);
-    return data === undefined ? '' : eventFrame(page.firstNumber + index, event.event.case!, data);
+    return data === undefined ? '' : eventFrame(page.firstNumber + index, eventName(event)!, data);
   });
   return Buffer.from(frames.join(''));
 }

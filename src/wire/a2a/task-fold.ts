@@ -116,6 +116,12 @@ export class TaskFold {
         this.#close(this.#ownQuestion, event.value.atMs);
         this.#setWorking(undefined, event.value.atMs);
         break;
+      case 'earlyInput':
+        // Without a name, the input answers a question that the status does not show.
+        if (event.value.name !== '') break;
+        this.#history.push(this.#addressed(followUpOf(event.value)));
+        this.#inputs.push(event.value);
+        break;
       case 'subtaskQuestion':
         this.#subtaskQuestion(event.value);
         break;
@@ -130,7 +136,10 @@ export class TaskFold {
       case 'step':
       case 'stepPart':
       case 'wait':
-      case 'earlyInput':
+      case 'handOver':
+      case 'waitOpened':
+      case 'waitEnded':
+      case 'suspended':
       case undefined:
     }
     return this.#updates.splice(0);
@@ -168,13 +177,21 @@ export class TaskFold {
   #question(question: Question): void {
     const { content, schema, atMs } = question;
     const response = content && this.#responseIn(content);
-    const message = response ? this.#accept(response) : content && this.#agentMessage(partOf(content));
+    // A wait keeps the number of its opening, however often it is shown.
+    const number = question.openedNumber || this.count;
+    // The artifacts of a repeated question have been applied.
+    const own = response && this.#accept(question.repeated ? { ...response, updates: [] } : response);
+    const message = response ? own : content && this.#agentMessage(partOf(content));
     const state =
       response?.status && isInterrupted(response.status.state) ? response.status.state : INPUT_REQUIRED;
     this.#closeOutput();
     this.#artifacts.commit();
     this.#announced = undefined;
-    const number = (this.#ownQuestion = this.count);
+    if (this.#questions.has(number)) return;
+    // With another open question, the status would keep showing the replaced one.
+    if (this.#questions.size > 1) this.#close(this.#ownQuestion, atMs);
+    else this.#questions.delete(this.#ownQuestion);
+    this.#ownQuestion = number;
     const asked = withMetadata(message, questionMetadata(number, question));
     this.#open(
       { number, wantsPlainAnswer: schema !== '', state, message: asked, metadata: response?.metadata },

@@ -8,8 +8,8 @@ import { afterAll, afterEach, beforeAll, describe, expect, test } from '@jest/gl
 import type { Handler } from '../../../src/client/index.ts';
 import { connect } from '../../../src/client/index.ts';
 import { Broker } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
-import { StepState } from '../../../src/wire/gen/agenthub/v1/stream_pb.ts';
-import { ContentSchema } from '../../../src/wire/gen/agenthub/v1/task_pb.ts';
+import { StepState, WaitKind } from '../../../src/wire/gen/agenthub/v1/stream_pb.ts';
+import { ContentSchema, Outcome } from '../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { TestBroker } from '../../support/brokers/broker.ts';
 import { TestTerminal } from '../../support/brokers/terminal.ts';
 import { Agent } from '../../support/clients/agent.ts';
@@ -60,7 +60,7 @@ function finished(id: string, text: string, more = {}) {
 
 /** Publishes the task `t`, and holds it. `next` waits for its next delivery. */
 async function held(mailbox: string, { user = 'backend', query = '' } = {}) {
-  const agent = await Agent.connect(broker, { readsJournals: true }, tokenOf(user));
+  const agent = await Agent.connect(broker, { readsJournals: true, replayVersion: 2 }, tokenOf(user));
   agents.push(agent);
   expect(await agent.attach(1, mailbox)).toMatchObject({ code: 0 });
   const tasks = `/v1/mailboxes/${mailbox}/tasks`;
@@ -422,5 +422,131 @@ describe('access', () => {
     expect(await codes('worker', { lease: ofOtherSession })).toEqual(twice('ABORTED'));
     await task.complete();
     expect(await codes('worker')).toEqual(twice('ABORTED'));
+  });
+});
+
+describe('with replay version 2', () => {
+  const entry = (kind: string, value: unknown) => ({ entry: { case: kind, value } });
+  const HEADER = entry('header', { replayVersion: 2 });
+  const ask = (id: string) => entry('openWait', { id, kind: WaitKind.ASK, question: textContent(`${id}?`) });
+
+  test('warnings are shown before and after the end, to those who may read the events', async () => {
+    const task = await held('type:warned');
+    const warning = { kind: 'keys', message: 'give \u001b[2Jeach step a key' };
+    await task.write({ entries: [HEADER, entry('warning', warning)], steps: [finished('a', 'x')] });
+    for (const next of [async () => {}, task.complete]) {
+      await next();
+      expect((await http().get(task.path)).json.replayWarnings).toEqual([warning]);
+      const hidden = await http('worker').get(task.path);
+      expect([hidden.status, hidden.json.replayWarnings]).toEqual([200, undefined]);
+      const { stdout } = await cli('task get t --mailbox type:warned');
+      expect(stdout).toMatch(/Replay warning \(keys\): give .*each step a key/);
+      expect(stdout).not.toContain('\u001b');
+      expect(
+        JSON.parse((await cli('task get t --mailbox type:warned -o json')).stdout).replayWarnings,
+      ).toEqual([warning]);
+    }
+  });
+
+  test('a running task is answered, and its events and failed tries are listed', async () => {
+    const task = await held('type:tries');
+    const [api, { path }] = [http(), task];
+    const error = { type: 'Busy', message: 'later', fields: '{"status":429}' };
+    await task.write({
+      entries: [HEADER, ask('refund'), entry('handOver', { id: 'x' })],
+      steps: [
+        { id: 'pay', name: 'pay', ...FAILED, error, retryAfterMs: 2000 },
+        { id: 'child', name: 'request', ...FAILED, subtask: true },
+      ],
+    });
+    expect((await api.get(`${path}?actions=true`)).json).toMatchObject({
+      state: 'running',
+      question: { number: 2, text: 'refund?' },
+      actions: ['cancel', 'answer'],
+    });
+    await api.post(`${path}/input?question=2`, 'yes');
+    await task.complete();
+    const events = eventsIn((await api.get(`${path}/events`)).text);
+    expect(events.map(({ id, event }) => `${id} ${event}`).join()).toBe(
+      '1 attempt,2 waitOpened,3 journal,4 step,5 journal,6 earlyInput,7 waitEnded,8 end',
+    );
+    const failedTry = { state: 'failed', retryAfterMs: 2000, error: { fields: { status: 429 } } };
+    expect({ ...events.map(({ data }) => data) }).toMatchObject({
+      1: { id: 'refund', kind: 'ask', question: { text: 'refund?' } },
+      3: failedTry,
+      6: { id: 'refund', end: 'input', inputNumbers: [6] },
+    });
+    const steps = [{ kind: 'ask', state: 'succeeded' }, failedTry];
+    expect((await api.get(`${path}/steps`)).json).toMatchObject({ steps });
+    expect(JSON.parse((await cli('task get t --mailbox type:tries -o json')).stdout)).toMatchObject({
+      steps,
+    });
+    expect((await cli('task get t --mailbox type:tries')).stdout).toMatch(
+      /Busy: later {"status":429} \(next try after 2/,
+    );
+  });
+
+  test('the command line prints a repeated question once, and says that it was withdrawn', async () => {
+    const task = await held('type:repeats');
+    const note = entry('openWait', {
+      id: 'note',
+      kind: WaitKind.RECEIVE,
+      inputName: 'note',
+      question: textContent(''),
+    });
+    await task.write({ entries: [HEADER, ask('refund')] });
+    for (const text of ['a', 'b']) {
+      await task.write({ entries: [note], chunks: [chunk(text)] });
+      await task.suspend({ idle: { waits: ['refund', 'note'] } });
+      await http().post(`${task.path}/input?name=note`, text);
+      await task.next();
+    }
+    await task.write({ entries: [entry('withdrawWait', 'refund')] });
+    await task.complete();
+    const questions = eventsIn((await http().get(`${task.path}/events`)).text).filter(
+      ({ event }) => event === 'question',
+    );
+    expect(questions.map(({ data }) => [data.openedNumber, data.repeated])).toEqual([
+      [2, undefined],
+      [2, true],
+    ]);
+    const { stdout, stderr } = await cli('task follow t --mailbox type:repeats');
+    expect(stdout).toBe('ab');
+    expect(stderr.match(/Question: refund\?|withdrawn|timed out/g)).toEqual([
+      'Question: refund?',
+      'withdrawn',
+    ]);
+  });
+
+  test('task why says that the workers are too old for the journal', async () => {
+    const task = await held('type:newer');
+    await task.write({ entries: [HEADER], steps: [finished('a', 'x')] });
+    task.agent.send({ detach: [{ attachment: 1 }] });
+    await task.fail({ retryable: true });
+    const old = await Agent.connect(broker, { readsJournals: true }, tokenOf('worker'));
+    agents.push(old);
+    await old.attach(1, 'type:newer');
+    await until(async () => (await http().get(task.path)).json.state === 'queued');
+    expect((await cli('task why t --mailbox type:newer')).stdout).toContain('too old for its journal');
+  });
+
+  test('a cleanup needs the permission to publish, and stays in its namespace', async () => {
+    const task = await held('type:trip', { user: 'tenant' });
+    const parent = { mailbox: 'type:trip', id: 't', detached: true, cleanupOn: [Outcome.FAILED] };
+    const codes = [];
+    for (const user of ['worker', 'backend', 'tenant']) {
+      const agent = await Agent.connect(broker, {}, tokenOf(user));
+      agents.push(agent);
+      codes.push((await agent.publish([{ id: 'seat', to: 'type:undo', parent }])).refused[0]?.code);
+    }
+    expect(codes).toEqual([status.PERMISSION_DENIED, status.FAILED_PRECONDITION, undefined]);
+    await task.fail({ error: 'declined' });
+    await task.agent.attach(2, 'type:undo');
+    expect((await task.agent.delivery()).task).toMatchObject({ id: 'seat', to: 'type:undo' });
+    expect((await http().get('/v1/mailboxes/type:undo/tasks/seat')).status).toBe(404);
+    expect((await http('tenant').post('/v1/mailboxes/type:trip/dead-letters/replay')).json).toMatchObject({
+      field: 'confirm',
+      detail: expect.stringContaining('published to type:undo,'),
+    });
   });
 });

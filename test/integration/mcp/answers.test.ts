@@ -89,6 +89,19 @@ describe.each([
     );
   });
 
+  test('questions that are asked together are returned one after the other', async () => {
+    const task = await taskFor(async (_task, { ask }) =>
+      (await Promise.all([ask('City?'), ask('Guest?')])).join(),
+    );
+    const first = await model.call('ask_agent', task);
+    expect(first).toContain('question:\nCity?');
+    const second = await model.call('answer_question', { ...suggestedArguments(first), answer: 'Rome' });
+    expect(second).toContain('question:\nGuest?');
+    expect(await model.call('answer_question', { ...suggestedArguments(second), answer: 'Ada' })).toBe(
+      'Rome,Ada',
+    );
+  });
+
   test("a descendant's question is returned with its schema, and answered at the root", async () => {
     const child = await taskFor((_task, { ask }) =>
       ask('How much?', { answer: { type: 'integer' }, timeoutMs: 600_000 }),

@@ -201,3 +201,55 @@ test.each([
 ])('the URL parameters %s of a user with %j are the search %j', (query, caller, filters) => {
   expect(filtersOf(new URLSearchParams(query), caller)).toEqual(filters);
 });
+
+const timedTranscript = (...events) =>
+  withEvents(
+    EMPTY_TRANSCRIPT,
+    events.map(([name, data], index) => ({ name, number: index + 1, data: { at: at(index), ...data } })),
+  );
+
+test.each([
+  [undefined, 'withdrawn'],
+  [at(60), 'withdrawn'],
+  [at(4), 'timeout'],
+])(
+  'a repeated question with the timeout %s is shown once, keeps the output, and ends as %s',
+  (timeoutAt, end) => {
+    const question = { text: 'Pay?', openedNumber: 1, timeoutAt };
+    const { entries } = timedTranscript(
+      ['question', question],
+      ['output', { text: 'kept' }],
+      ['question', { ...question, repeated: true }],
+      ['output', { text: 'discarded' }],
+      ['input', { timedOut: true }],
+      ['attempt'],
+    );
+    expect(entries.map(({ kind, content }) => content.text ?? kind)).toEqual(['kept', 'Pay?', end]);
+  },
+);
+
+test('waits overlap with steps, and a withdrawn wait returns its input', () => {
+  const { steps, earlyInputs } = timedTranscript(
+    ['earlyInput', { name: 'note', text: 'a' }],
+    ['earlyInput', { name: 'note', text: 'b' }],
+    ['earlyInput', { name: 'paid', text: 'c' }],
+    ['waitOpened', { id: 'ask', kind: 'ask' }],
+    ['step', { id: 'try', state: 'failed', durationMs: 0 }],
+    ['waitOpened', { id: 'try/1', kind: 'retry', until: at(60) }],
+    ['wait', { step: 'try/1', until: at(60) }],
+    ['question', { step: 'ask' }],
+    ['waitOpened', { id: 'take', kind: 'take', inputName: 'note' }],
+    ['waitEnded', { id: 'take', end: 'input', inputNumbers: [1, 2] }],
+    ['waitOpened', { id: 'loser', kind: 'receive', inputName: 'paid' }],
+    ['waitEnded', { id: 'loser', end: 'input', inputNumbers: [3] }],
+    ['waitEnded', { id: 'loser', end: 'withdrawn', inputNumbers: [] }],
+  );
+  expect(nested(steps).map(({ step }) => `${step.id} ${step.input?.text ?? step.state}`)).toEqual([
+    'ask waiting',
+    'try failed',
+    'take a',
+    'take b',
+    'loser abandoned',
+  ]);
+  expect(earlyInputs).toMatchObject([{ number: 3 }]);
+});

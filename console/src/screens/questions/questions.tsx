@@ -61,7 +61,10 @@ export function QuestionsScreen(): ReactNode {
                 onSubmit={() => setTyping(false)}
               >
                 {tasks.map((task) => (
-                  <Question key={`${keyOf(task)} ${task.question?.number}`} task={task} />
+                  <Question
+                    key={`${keyOf(task)} ${task.question?.openedNumber ?? task.question?.number}`}
+                    task={task}
+                  />
                 ))}
               </ul>
               <Pager pages={pages} next={nextPageToken} />

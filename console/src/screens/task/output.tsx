@@ -12,7 +12,17 @@ import './output.css';
 /** An agent that emits many chunks other than text would otherwise slow the page down. */
 const MAX_ENTRIES = 200;
 
-const LABELS = { output: undefined, question: 'Question', input: 'Answer', timeout: 'No answer' };
+const LABELS = {
+  output: undefined,
+  question: 'Question',
+  input: 'Answer',
+  timeout: 'No answer',
+  withdrawn: 'No answer',
+};
+const NOTES: Readonly<Record<string, string>> = {
+  timeout: 'The question has timed out.',
+  withdrawn: 'The task has withdrawn the question.',
+};
 
 interface OutputProps {
   readonly task: Task;
@@ -30,17 +40,30 @@ export function Output({ task, transcript }: OutputProps): ReactNode {
   const isOnlyOutput = end !== undefined && !end.incomplete && end.result === undefined;
   const result =
     isOnlyOutput || (repeatsOutput && entries.at(-1)?.kind === 'output') ? undefined : task.result;
-  const isEmpty = entries.length + subtaskQuestions.length === 0 && !result && error === undefined;
+  // A running task has no event for its question yet.
+  const isQuestionMissing =
+    question?.openedNumber !== undefined &&
+    entries.every(({ openedNumber }) => openedNumber !== question.openedNumber);
+  const isEmpty =
+    entries.length + subtaskQuestions.length === 0 && !isQuestionMissing && !result && error === undefined;
   return (
     <div className="output" data-streaming={task.state === 'running'}>
       {entries.length > MAX_ENTRIES && <small>Only the last {MAX_ENTRIES} parts are shown.</small>}
       {entries.slice(-MAX_ENTRIES).map(({ kind, content }, index) => (
         <div key={index} className="entry" data-kind={kind}>
           {LABELS[kind] && <small>{LABELS[kind]}</small>}
-          {kind === 'timeout' ? <p>The question has timed out.</p> : <ContentView content={content} />}
+          {NOTES[kind] ? <p>{NOTES[kind]}</p> : <ContentView content={content} />}
         </div>
       ))}
-      {question && mayAnswer && <AnswerForm key={question.number} task={task} question={question} />}
+      {isQuestionMissing && (
+        <div className="entry" data-kind="question">
+          <small>{LABELS.question}</small>
+          <ContentView content={question} />
+        </div>
+      )}
+      {question && mayAnswer && (
+        <AnswerForm key={question.openedNumber ?? question.number} task={task} question={question} />
+      )}
       {subtaskQuestions.map((open) => (
         <Fragment key={open.number}>
           <div className="entry" data-kind="subtask-question">

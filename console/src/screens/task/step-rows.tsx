@@ -40,8 +40,13 @@ export function StepRows({ steps, ...props }: RowProps & { readonly steps: reado
           </button>
         </li>
       )}
-      {rows.slice(-visible).map(({ step, level }) => (
-        <StepRow key={step.number} step={stepAt(step, props.now)} level={level} {...props} />
+      {rows.slice(-visible).map(({ step, level }, index) => (
+        <StepRow
+          key={step.input ? `input ${index}` : step.number}
+          step={stepAt(step, props.now)}
+          level={level}
+          {...props}
+        />
       ))}
     </>
   );
@@ -86,13 +91,14 @@ function titleOf({ kind, name = '', key, question }: TaskStep): string {
 }
 
 function StepDetails({ task, step }: { readonly task: Task; readonly step: TaskStep }): ReactNode {
-  const { kind, state, startedAt, until, error, resultBytes } = step;
+  const { kind, state, startedAt, until, error, retryAfterMs, resultBytes } = step;
   const hasResult = kind === 'step' ? resultBytes !== undefined : kind !== 'sleep' && state === 'succeeded';
   return (
     <div className="step-details">
       <small>
         Started {dateTime(startedAt)}
         {state === 'waiting' && until && ` · waits until ${dateTime(until)}`}
+        {retryAfterMs !== undefined && ` · next try after ${duration(retryAfterMs)}`}
         {kind === 'step' && !hasResult && !error && ' · returned no value'}
       </small>
       {error && (
@@ -101,9 +107,12 @@ function StepDetails({ task, step }: { readonly task: Task; readonly step: TaskS
             <bdi>{error.type || 'Error'}</bdi>
           </small>
           <ContentView content={{ text: error.message }} />
+          {error.fields !== undefined && <ContentView content={{ json: error.fields }} />}
         </div>
       )}
+      {step.input && <ContentView content={step.input} />}
       {hasResult &&
+        !step.input &&
         (task.payload ? (
           <StepResult task={task} step={step} />
         ) : (

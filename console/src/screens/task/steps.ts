@@ -1,7 +1,14 @@
-import type { Step, TaskEvent } from '../../api/types.ts';
+import type { Content, Step, TaskEvent } from '../../api/types.ts';
 
 /** What the events of a task say about one step or wait. A wait that has not ended has its planned end as `until`. */
-export type TaskStep = Omit<Step, 'depth'>;
+export interface TaskStep extends Omit<Step, 'depth'> {
+  /** Set for a wait that has the events `waitOpened` and `waitEnded`. Such waits may overlap. */
+  readonly opened?: DataOf<'waitOpened'>['kind'];
+  /** One of the inputs that the handler has taken together. Their rows have the same number. */
+  readonly input?: Content;
+}
+
+type EarlyInputs = readonly Extract<TaskEvent, { name: 'earlyInput' }>[];
 
 /** A step at its place in the timeline. `level` counts the listed steps around it. */
 export interface NestedStep {
@@ -10,8 +17,45 @@ export interface NestedStep {
 }
 
 /** Applies an event to the steps so far, which are in the order of their events. */
-export function applyToSteps(steps: TaskStep[], { name, number, data }: TaskEvent): void {
-  const last = steps.at(-1);
+export function applyToSteps(steps: TaskStep[], event: TaskEvent, earlyInputs: EarlyInputs): void {
+  const { name, number, data } = event;
+  if (name === 'waitOpened') return openWait(steps, number, data);
+  if (name === 'waitEnded') return closeWait(steps, data, earlyInputs);
+  if (name === 'end')
+    for (const [index, step] of steps.entries())
+      if (step.opened && step.state === 'waiting')
+        steps[index] = { ...step, state: 'abandoned', endedAt: data.finishedAt ?? step.startedAt };
+  const showsWait = name === 'question' || name === 'wait';
+  if (!showsWait || !steps.findLast(({ id }) => id === data.step)?.opened) applyInSequence(steps, event);
+}
+
+function openWait(steps: TaskStep[], number: number, wait: DataOf<'waitOpened'>): void {
+  const { id, kind: opened, inputName: name, question, at: startedAt, until } = wait;
+  const kind = opened === 'ask' ? 'ask' : name === undefined ? 'sleep' : 'receive';
+  const details = { ...(name && { name }), ...(question && { question }), ...(until && { until }) };
+  steps.push({ ...details, number, id, kind, opened, state: 'waiting', startedAt });
+}
+
+function closeWait(
+  steps: TaskStep[],
+  { id, end, inputNumbers, at: endedAt }: DataOf<'waitEnded'>,
+  earlyInputs: EarlyInputs,
+): void {
+  const index = steps.findLastIndex((step) => step.opened && step.id === id);
+  const wait = steps[index];
+  if (!wait) return;
+  const hasTimedOut = end === 'elapsed' && wait.kind !== 'sleep';
+  const state = end === 'withdrawn' ? 'abandoned' : hasTimedOut ? 'timedOut' : 'succeeded';
+  const ended = { ...wait, state, endedAt } as const;
+  const taken = earlyInputs.filter(({ number }) => inputNumbers.includes(number));
+  if (wait.opened === 'take' && end === 'input')
+    steps.splice(index, 1, ...taken.map(({ data }) => ({ ...ended, input: data })));
+  else steps[index] = ended;
+}
+
+/** Applies the events of steps, and of waits that end before anything else happens. */
+function applyInSequence(steps: TaskStep[], { name, number, data }: TaskEvent): void {
+  const last = steps.at(-1)?.opened ? undefined : steps.at(-1);
   const endWait = (state: Step['state'], endedAt: string | undefined): void => {
     if (last?.state === 'waiting') steps[steps.length - 1] = { ...last, state, ...(endedAt && { endedAt }) };
   };
@@ -44,7 +88,8 @@ export function stepAt(step: TaskStep, now: number): TaskStep {
 export function nested(steps: readonly TaskStep[]): NestedStep[] {
   // An inner step ends first, so it waits here under the id of the step around it.
   const inner = new Map<string, Branch[]>();
-  for (const step of steps) {
+  // The failed try shows the delay before the next one.
+  for (const step of steps.filter(({ opened }) => opened !== 'retry')) {
     const outerId = step.id.slice(0, Math.max(0, step.id.lastIndexOf('/')));
     const branch = { step, children: inner.get(step.id) ?? [] };
     inner.delete(step.id);

@@ -2,9 +2,10 @@ import type { ReactNode } from 'react';
 import type { Task } from '../../api/types.ts';
 import { ContentView } from '../../components/content.tsx';
 import { Loaded } from '../../components/loaded.tsx';
+import { Notice } from '../../components/notice.tsx';
 import { Facts, Page, Panel } from '../../components/page.tsx';
 import { Ago } from '../../components/time.tsx';
-import { dateTime, duration, number } from '../../format.ts';
+import { dateTime, duration, escapeBidi, number } from '../../format.ts';
 import { href, taskHref, useRoute } from '../../route.ts';
 import { TaskActions } from './actions.tsx';
 import { Attempts } from './attempts.tsx';
@@ -36,6 +37,11 @@ export function TaskScreen(): ReactNode {
         {(task) => (
           <>
             <Status task={task} />
+            {task.replayWarnings?.map(({ kind, message }, index) => (
+              <Notice key={index} tone="warning">
+                {escapeBidi(`Replay warning (${kind}): ${message}`)}
+              </Notice>
+            ))}
             <div className="columns">
               <Panel title="Input">
                 {task.payload ? (

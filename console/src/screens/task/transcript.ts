@@ -4,8 +4,10 @@ import { applyToSteps } from './steps.ts';
 
 /** A part of what a task has said or was told. Consecutive chunks of text form one entry. */
 export interface Entry {
-  readonly kind: 'output' | 'question' | 'input' | 'timeout';
+  readonly kind: 'output' | 'question' | 'input' | 'timeout' | 'withdrawn';
   readonly content: Content;
+  /** Identifies a question that several events may show. */
+  readonly openedNumber?: number | undefined;
 }
 
 type EventOf<Name> = Extract<TaskEvent, { name: Name }>;
@@ -18,6 +20,8 @@ export interface Transcript {
   readonly steps: readonly TaskStep[];
   /** The inputs with a name that the task has not taken yet. */
   readonly earlyInputs: readonly EventOf<'earlyInput'>[];
+  /** The named inputs that waits have taken, by the id of the wait. A withdrawn wait returns them. */
+  readonly takenInputs: ReadonlyMap<string, readonly EventOf<'earlyInput'>[]>;
   /** How many of the events have changed the document of the task. */
   readonly changes: number;
   readonly end?: EventOf<'end'>['data'];
@@ -29,36 +33,80 @@ export const EMPTY_TRANSCRIPT: Transcript = {
   starts: [],
   steps: [],
   earlyInputs: [],
+  takenInputs: new Map(),
   changes: 0,
 };
 
 /** The events that leave the document of the task as it is. */
-const QUIET: readonly string[] = ['output', 'step', 'stepPart', 'earlyInput'];
+const QUIET: readonly string[] = ['output', 'step', 'stepPart', 'earlyInput', 'journal'];
 
 /** The transcript after more events. It ignores the kinds of events that a later release may add. */
 export function withEvents(transcript: Transcript, events: readonly TaskEvent[]): Transcript {
   const entries = [...transcript.entries];
   const starts = [...transcript.starts];
   const steps = [...transcript.steps];
+  const takenInputs = new Map(transcript.takenInputs);
   let { earlyInputs, changes, end } = transcript;
   for (const event of events) {
     applyToEntries(entries, event);
-    applyToSteps(steps, event);
+    applyToSteps(steps, event, earlyInputs);
     if (!QUIET.includes(event.name)) changes++;
     if (event.name === 'attempt') starts.push(event.data);
     else if (event.name === 'end') end = event.data;
     else if (event.name === 'earlyInput') earlyInputs = [...earlyInputs, event];
     else if (event.name === 'wait')
       earlyInputs = earlyInputs.filter(({ number }) => number !== event.data.inputNumber);
+    else if (event.name === 'waitOpened') takenInputs.delete(event.data.id);
+    else if (event.name === 'waitEnded') earlyInputs = afterWait(earlyInputs, takenInputs, event.data);
   }
-  return { entries, starts, steps, earlyInputs, changes, ...(end && { end }) };
+  return { entries, starts, steps, earlyInputs, takenInputs, changes, ...(end && { end }) };
+}
+
+/** The inputs that are left after the end of a wait. Updates `taken`. */
+function afterWait(
+  inputs: Transcript['earlyInputs'],
+  taken: Map<string, Transcript['earlyInputs']>,
+  { id, inputNumbers }: EventOf<'waitEnded'>['data'],
+): Transcript['earlyInputs'] {
+  const returned = taken.get(id) ?? [];
+  taken.set(
+    id,
+    inputs.filter(({ number, data }) => inputNumbers.includes(number) && data.name !== undefined),
+  );
+  return [...returned, ...inputs.filter(({ number }) => !inputNumbers.includes(number))];
+}
+
+/** A repeated question moves to the end, so that it is shown once, and a later attempt keeps the output before it. */
+function addQuestion(entries: Entry[], question: EventOf<'question'>['data']): void {
+  const { repeated, openedNumber } = question;
+  const earlier = repeated ? entries.findLastIndex((entry) => entry.openedNumber === openedNumber) : -1;
+  if (earlier >= 0) entries.splice(earlier, 1);
+  entries.push({ kind: 'question', content: question, openedNumber });
+}
+
+function kindOfInput(
+  entries: readonly Entry[],
+  { timedOut, at = '' }: EventOf<'input'>['data'],
+): Entry['kind'] {
+  if (!timedOut) return 'input';
+  const question: EventOf<'question'>['data'] =
+    entries.findLast(({ kind }) => kind === 'question')?.content ?? {};
+  const wasDue = Date.parse(question.timeoutAt ?? '') <= Date.parse(at);
+  return wasDue || question.openedNumber === undefined ? 'timeout' : 'withdrawn';
+}
+
+/** A running task may get an answer after further output, which a new attempt replaces as well. */
+function discardOutput(entries: Entry[]): void {
+  const later = entries.splice(entries.findLastIndex(({ kind }) => kind === 'question') + 1);
+  entries.push(...later.filter(({ kind }) => kind !== 'output'));
 }
 
 function applyToEntries(entries: Entry[], { name, data }: TaskEvent): void {
   const last = entries.at(-1);
   // A new attempt replaces the output since the last question, and repeats that of its finished steps.
-  if (name === 'attempt') entries.length = entries.findLastIndex(({ kind }) => kind !== 'output') + 1;
-  else if (name === 'input') entries.push({ kind: data.timedOut ? 'timeout' : name, content: data });
+  if (name === 'attempt') discardOutput(entries);
+  else if (name === 'question') addQuestion(entries, data);
+  else if (name === 'input') entries.push({ kind: kindOfInput(entries, data), content: data });
   else if (
     name === 'output' &&
     data.text !== undefined &&
@@ -66,5 +114,5 @@ function applyToEntries(entries: Entry[], { name, data }: TaskEvent): void {
     last.content.text !== undefined
   )
     entries[entries.length - 1] = { kind: name, content: { text: last.content.text + data.text } };
-  else if (name === 'output' || name === 'question') entries.push({ kind: name, content: data });
+  else if (name === 'output') entries.push({ kind: name, content: data });
 }

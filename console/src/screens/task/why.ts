@@ -21,7 +21,7 @@ export const CAUSE_LABELS: Readonly<Record<WaitCause, string>> = {
   paused: 'is in a paused mailbox',
   subtasks: 'waits for sub-tasks',
   sleep: 'sleeps',
-  'old-workers': 'has no worker that supports steps',
+  'old-workers': 'has no worker that supports its journal',
   'step-cost': 'waits for a cost limit',
 };
 
@@ -87,7 +87,7 @@ function explainWait(task: Task, wait: Wait, now: number): string {
     case 'sleep':
       return `The task sleeps, and holds no worker. It continues in ${until}.`;
     case 'old-workers':
-      return `The task has steps, but the workers of ${mailbox} use an SDK that is too old for steps. Upgrade them.`;
+      return `The task has steps, but the workers of ${mailbox} use an SDK that is too old for its journal. Upgrade them.`;
     case 'step-cost':
       return `A step of the task waits until a cost limit of ${mailbox} has room for its estimate.`;
     case 'suspect':

@@ -87,6 +87,8 @@ async function show(cli: Cli, command: Command, { mailbox, id }: TaskRef, all: b
       recordFields(record, now, result),
     );
   if (output.json) return;
+  for (const { kind, message } of info.replayWarnings)
+    output.line(printable(`\nReplay warning (${kind}): ${message}`));
   if (steps.length > 0) showSteps(output, steps, all, now);
   for (const question of info.subtaskQuestions)
     output.line(printable(['', ...questionLines(info, question)].join('\n')));

@@ -144,7 +144,7 @@ export function explainTask(info: TaskInfo, wait: TaskWait | undefined, now: num
     case WaitCause.SLEEP:
       return `it sleeps for another ${until}, and holds no worker. To continue now: ${taskCommand('wake', { mailbox, id: info.id })}`;
     case WaitCause.OLD_WORKERS:
-      return `it has steps, but the workers of ${mailbox} that accept it use an SDK that is too old for steps: upgrade them; agenthub agents lists the connected agents`;
+      return `it has steps, but the workers of ${mailbox} that accept it use an SDK that is too old for its journal: upgrade them; agenthub agents lists the connected agents`;
     case WaitCause.STEP_COST:
       return `${info.executor || 'a worker'} holds it, and one of its steps waits until a cost limit of ${mailbox} has room for its estimate. agenthub mailboxes shows the limits`;
     case WaitCause.LOG:

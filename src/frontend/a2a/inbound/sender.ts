@@ -104,7 +104,7 @@ export class MessageSender {
         throw task.question ? questionClosed(taskId) : notWaiting(taskId, isTerminal(task.state));
       });
     // Usually the input is the next event. Reading it back could fail, although the message is durable.
-    if (number === task.count + 1 && !duplicate) {
+    if (number === task.count + 1 && !duplicate && questionNumber === task.question?.number) {
       const value = create(InputSchema, { ...input, atMs: milliseconds(clock.now()) });
       task.apply({ event: { case: 'input', value } });
     } else await this.#reader.catchUp(task, number);

@@ -69,6 +69,17 @@ function rowOfView(view: TaskView): TaskRow {
   const atMs = Number(question?.atMs ?? (heldSinceMs || acceptedAtMs));
   if (state === NativeState.SUSPENDED || hasSubtaskQuestions)
     return { id, atMs, states: [TaskState.TASK_STATE_INPUT_REQUIRED, TaskState.TASK_STATE_AUTH_REQUIRED] };
+  // Only the events say whether the status shows the question of a task that is not suspended.
+  if (question)
+    return {
+      id,
+      atMs,
+      states: [
+        TaskState.TASK_STATE_WORKING,
+        TaskState.TASK_STATE_INPUT_REQUIRED,
+        TaskState.TASK_STATE_AUTH_REQUIRED,
+      ],
+    };
   if (state === NativeState.RUNNING || attempts > 0)
     return { id, atMs, states: [TaskState.TASK_STATE_WORKING] };
   // A task that has got its input waits like a new one.

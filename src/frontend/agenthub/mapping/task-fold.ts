@@ -31,10 +31,11 @@ const FAILURES: Readonly<Record<number, readonly TaskState[]>> = {
 /** The task for a message, a native state and the events so far. */
 export function foldTask(
   message: Message,
-  view: Pick<TaskView, 'state' | 'acceptedAtMs'> & Partial<Pick<TaskView, 'waitsFor' | 'subtaskQuestions'>>,
+  view: Pick<TaskView, 'state' | 'acceptedAtMs'> &
+    Partial<Pick<TaskView, 'waitsFor' | 'question' | 'subtaskQuestions'>>,
   events: readonly StreamEvent[],
 ): Task {
-  const { state, acceptedAtMs, waitsFor, subtaskQuestions } = view;
+  const { state, acceptedAtMs, waitsFor, question, subtaskQuestions } = view;
   const task = submittedTask(message, Number(acceptedAtMs));
   /** The artifacts at the last question, to which a new attempt returns. */
   let kept: Artifact[] = [];
@@ -49,7 +50,9 @@ export function foldTask(
         break;
       case 'question':
         kept = structuredClone(task.artifacts);
-        if (!isInterrupted(task.status?.state)) task.status = questionStatus(task, event.value);
+        // An agent of this service reports its own status first. The question of a wait may replace another one.
+        if (event.value.openedNumber > 0 || !isInterrupted(task.status?.state))
+          task.status = questionStatus(task, event.value);
         break;
       case 'input':
         if (event.value.timedOut)
@@ -61,6 +64,11 @@ export function foldTask(
             Number(event.value.atMs),
           );
         break;
+      case 'earlyInput':
+        // Without a name, the input answers a question that no event has shown.
+        if (event.value.name === '')
+          task.history.push(messageOfInput(event.value.id, bodyOfContent(event.value.content), task));
+        break;
       case 'end':
         if (event.value.result) applyEnd(task, inlineResult(event.value.result));
         return task;
@@ -70,12 +78,16 @@ export function foldTask(
       case 'wait':
       case 'step':
       case 'stepPart':
-      case 'earlyInput':
+      case 'handOver':
+      case 'waitOpened':
+      case 'waitEnded':
+      case 'suspended':
       case undefined:
     }
   }
   const status = task.status!;
-  const asked = state === NativeState.SUSPENDED ? undefined : subtaskQuestions?.[0]?.question?.question;
+  const asked =
+    state === NativeState.SUSPENDED ? undefined : (question ?? subtaskQuestions?.[0]?.question?.question);
   if (asked) task.status = questionStatus(task, asked);
   else if (waitsFor === WaitCause.SLEEP) status.state = TaskState.WORKING;
   else if (state !== NativeState.RUNNING || status.state === TaskState.SUBMITTED)

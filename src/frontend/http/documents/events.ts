@@ -12,6 +12,7 @@ import {
 import { stepErrorDocument, stepSchema } from './step.ts';
 import { endDocument, endSchema } from './task.ts';
 import { formatTime, timeOf, timeSchema } from './time.ts';
+import { waitEndedDocument, waitEndedSchema, waitOpenedDocument, waitOpenedSchema } from './wait-events.ts';
 
 const inputSchema = z.object({
   id: z.string(),
@@ -37,7 +38,10 @@ export const EVENT_SCHEMAS = {
   }),
   question: questionSchema,
   input: inputSchema.extend({
-    timedOut: z.literal(true).optional().describe('The question has timed out, and `json` is null.'),
+    timedOut: z
+      .literal(true)
+      .optional()
+      .describe('The question has timed out or was withdrawn, and `json` is null.'),
   }),
   end: endSchema.extend({
     incomplete: z
@@ -46,7 +50,7 @@ export const EVENT_SCHEMAS = {
       .describe('The broker does not store the result, or some of the events.'),
   }),
   step: stepSchema
-    .pick({ id: true, name: true, key: true, cost: true, error: true, resultBytes: true })
+    .pick({ id: true, name: true, key: true, cost: true, error: true, retryAfterMs: true, resultBytes: true })
     .extend({
       state: z
         .enum(['succeeded', 'failed', 'discarded'])
@@ -68,16 +72,27 @@ export const EVENT_SCHEMAS = {
       inputName: z.string().optional(),
     })
     .describe('The task sleeps, or takes an early input.'),
-  earlyInput: inputSchema.describe('An input with a name, for which the task does not wait yet.'),
+  earlyInput: inputSchema.describe(
+    'An input that does not answer the last `question`: it has a name, or is for another wait.',
+  ),
   subtaskQuestion: subtaskQuestionSchema.describe(
     'A descendant asks. To answer, send this task an input with the number of the event as `question`.',
   ),
   subtaskQuestionClosed: z
     .object({ number: z.int().describe('The number of the `subtaskQuestion`.'), at: timeSchema.optional() })
     .describe('The question of a descendant was answered or has timed out, or the descendant has ended.'),
+  waitOpened: waitOpenedSchema,
+  waitEnded: waitEndedSchema,
+  journal: z.object({}).describe('A record that only later runs of the handler need. Ignore the event.'),
 };
 
 type EventDocument<Name extends keyof typeof EVENT_SCHEMAS> = z.infer<(typeof EVENT_SCHEMAS)[Name]>;
+
+/** The name of a server-sent event. The records that only handlers need are sent too, so that the ids have no gaps. */
+export function eventName({ event }: StreamEvent): keyof typeof EVENT_SCHEMAS | undefined {
+  if (event.case === 'handOver' || event.case === 'suspended') return 'journal';
+  return event.case === 'step' && event.value.subtask ? 'journal' : event.case;
+}
 
 /** The `data` of a server-sent event, or `undefined` for a kind of event that a later release has added. */
 export function eventDocument({ event }: StreamEvent): EventDocument<keyof typeof EVENT_SCHEMAS> | undefined {
@@ -97,7 +112,7 @@ export function eventDocument({ event }: StreamEvent): EventDocument<keyof typeo
     case 'end':
       return { ...endDocument(event.value.result!), incomplete: event.value.incomplete || undefined };
     case 'step':
-      return stepEventDocument(event.value);
+      return event.value.subtask ? {} : stepEventDocument(event.value);
     case 'stepPart':
       return { step: event.value.step };
     case 'wait':
@@ -106,6 +121,13 @@ export function eventDocument({ event }: StreamEvent): EventDocument<keyof typeo
       return subtaskQuestionDocument(event.value);
     case 'subtaskQuestionClosed':
       return { number: event.value.number, at: timeOf(event.value.atMs) };
+    case 'waitOpened':
+      return waitOpenedDocument(event.value);
+    case 'waitEnded':
+      return waitEndedDocument(event.value);
+    case 'handOver':
+    case 'suspended':
+      return {};
     case undefined:
       return undefined;
   }
@@ -129,6 +151,7 @@ function stepEventDocument(step: Step): EventDocument<'step'> {
     key: key || undefined,
     state: state === StepState.SUCCEEDED ? 'succeeded' : state === StepState.FAILED ? 'failed' : 'discarded',
     error: error && stepErrorDocument(error),
+    retryAfterMs: step.retryAfterMs,
     cost,
     resultBytes: step.resultBytes || undefined,
     durationMs,

@@ -12,10 +12,18 @@ export const questionSchema = z.object({
   schema: z.unknown().optional().describe('A JSON Schema for the answer. The broker refuses other answers.'),
   timeoutAt: timeSchema.optional().describe('When the task continues without an answer.'),
   inputName: z.string().optional().describe('The task waits for an input with this name.'),
+  openedNumber: z
+    .int()
+    .optional()
+    .describe('The number of its `waitOpened` event. An input may name that number, too.'),
+  repeated: z
+    .literal(true)
+    .optional()
+    .describe('An earlier event has shown this question, which is still open.'),
 });
 
 /** The question of a descendant, as its root has it. */
-export const subtaskQuestionSchema = questionSchema.extend({
+export const subtaskQuestionSchema = questionSchema.omit({ openedNumber: true, repeated: true }).extend({
   subtask: z.object({ mailbox: z.string(), id: z.string() }).describe('The descendant that asks.'),
 });
 
@@ -29,6 +37,8 @@ export function questionDocument(question: Question): z.infer<typeof questionSch
     schema: schema === '' ? undefined : JsonText.of(schema),
     timeoutAt: timeOf(timeoutAtMs),
     inputName: inputName || undefined,
+    openedNumber: question.openedNumber || undefined,
+    repeated: question.repeated || undefined,
   };
 }
 
@@ -38,5 +48,9 @@ export function subtaskQuestionDocument({
   taskId: id,
   question,
 }: SubtaskQuestion): z.infer<typeof subtaskQuestionSchema> {
-  return { subtask: { mailbox, id }, ...(question && questionDocument(question)) };
+  // The descendant's event numbers mean nothing in the root.
+  return {
+    subtask: { mailbox, id },
+    ...(question && questionDocument({ ...question, openedNumber: 0, repeated: false })),
+  };
 }

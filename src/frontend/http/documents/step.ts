@@ -1,4 +1,5 @@
 import { z } from '@hono/zod-openapi';
+import { JsonText } from '../../../transport/http/api/json.ts';
 import type { StepError } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import type { ListedStep } from '../../../wire/native/streams/step-list.ts';
 import { contentDocument, contentSchema } from './content.ts';
@@ -15,12 +16,21 @@ export const stepSchema = z
     key: z.string().optional(),
     state: z
       .enum(['succeeded', 'failed', 'waiting', 'timedOut', 'abandoned'])
-      .describe('A wait is `abandoned` if its task has ended first.'),
+      .describe('A wait is `abandoned` if its handler has withdrawn it, or its task has ended first.'),
     startedAt: timeSchema,
     endedAt: timeSchema.optional(),
     until: timeSchema.optional().describe('For a step that is waiting: when it ends at the latest.'),
     cost: z.int().optional().describe('Includes the steps inside it.'),
-    error: z.object({ type: z.string(), message: z.string(), permanent: z.boolean() }).optional(),
+    error: z
+      .object({
+        type: z.string(),
+        message: z.string(),
+        permanent: z.boolean(),
+        final: z.literal(true).optional().describe('The retries of the step are spent.'),
+        fields: z.unknown().optional().describe('The JSON fields of the error.'),
+      })
+      .optional(),
+    retryAfterMs: z.int().optional().describe('For a failed try: the delay before the next one.'),
     question: contentSchema.optional(),
     resultBytes: z.int().optional().describe('The stored size of the result of a step, if it has one.'),
   })
@@ -42,12 +52,19 @@ export function stepDocument(step: ListedStep): z.infer<typeof stepSchema> {
     ...(state === 'waiting' ? { until: end } : { endedAt: end }),
     cost,
     error: error && stepErrorDocument(error),
+    retryAfterMs: step.retryAfterMs,
     question: question && contentDocument(question),
     resultBytes: step.resultBytes || undefined,
   };
 }
 
 /** The document for the error of a step. */
-export function stepErrorDocument({ type, message, permanent }: StepError) {
-  return { type, message, permanent };
+export function stepErrorDocument({ type, message, permanent, final, fields }: StepError) {
+  return {
+    type,
+    message,
+    permanent,
+    final: final || undefined,
+    fields: fields === '' ? undefined : JsonText.of(fields),
+  };
 }

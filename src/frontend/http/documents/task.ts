@@ -68,6 +68,12 @@ export const taskSchema = z
       .optional()
       .describe('The open questions of the descendants of a root, oldest first. Lists of tasks omit them.'),
     hasSteps: z.literal(true).optional().describe('The task is unfinished or a dead letter, and has steps.'),
+    replayWarnings: z
+      .array(z.object({ kind: z.string(), message: z.string() }))
+      .optional()
+      .describe(
+        'Why a run of the handler may have differed from an earlier one. Lists of tasks may omit them.',
+      ),
     progress: z
       .object({ percent: z.int().optional(), message: z.string().optional() })
       .optional()
@@ -104,6 +110,7 @@ export function taskDocument(
     ...live,
     ...stored,
     maxAttempts: live.maxAttempts ?? stored.maxAttempts,
+    replayWarnings: live.replayWarnings ?? stored.replayWarnings,
     ...(isKeptWhole ? endDocument(result) : {}),
     payload: withPayload ? (live.payload ?? payload) : undefined,
     wait: wait && waitDocument(wait),
@@ -131,6 +138,7 @@ export function viewDocument(view: TaskView): TaskDocument {
     question: question && { number: view.questionNumber, ...questionDocument(question) },
     subtaskQuestions: subtaskQuestions.length > 0 ? subtaskQuestions : undefined,
     hasSteps: view.hasSteps || undefined,
+    replayWarnings: warningsDocument(view),
     error: view.deadError || undefined,
     deadLetter: deadReason === '' ? undefined : { reason: deadReason, stack: view.deadStack || undefined },
     executor: view.executor || undefined,
@@ -161,6 +169,7 @@ export function recordDocument(record: TaskRecord): TaskDocument {
     priority: task && priorityName(task.priority),
     maxAttempts: task?.maxAttempts || undefined,
     schedule: task?.repeat && true,
+    replayWarnings: warningsDocument(record),
     acceptedAt: timeOf(record.acceptedAtMs),
     startedAt: timeOf(record.startedAtMs),
   };
@@ -230,6 +239,12 @@ function deliveryFields(
     schedule: view.repeat && true,
     progress: progress && { percent: progress.percent || undefined, message: progress.message || undefined },
   };
+}
+
+function warningsDocument({ replayWarnings }: TaskView | TaskRecord): TaskDocument['replayWarnings'] {
+  return replayWarnings.length > 0
+    ? replayWarnings.map(({ kind, message }) => ({ kind, message }))
+    : undefined;
 }
 
 function publishedFields(

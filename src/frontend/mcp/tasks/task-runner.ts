@@ -144,7 +144,9 @@ function observe(info: TaskInfo | undefined, waiter: Waiter): Question | undefin
 /** The task's own question, unless the waiter has answered it, or else the oldest open question of a descendant. */
 export function questionOf(info: TaskInfo | undefined, { input }: Waiter): Question | undefined {
   if (info === undefined) return undefined;
-  const question = info.question && info.question.number >= input ? info.question : info.subtaskQuestions[0];
+  // The reply has the output before the question, which is complete only when the handler has stopped.
+  const own = info.state === 'suspended' ? info.question : undefined;
+  const question = own && own.number >= input ? own : info.subtaskQuestions[0];
   return question && { ...question, id: info.id, mailbox: info.mailbox };
 }
 

@@ -43,8 +43,8 @@ export function isUnfinished(view: { readonly state: TaskState } | undefined): b
 }
 
 /** Whether the task or one of its descendants waits for an answer. */
-export function hasOpenQuestion({ state, subtaskQuestions }: TaskView): boolean {
-  return state === TaskState.SUSPENDED || subtaskQuestions.length > 0;
+export function hasOpenQuestion({ state, question, subtaskQuestions }: TaskView): boolean {
+  return state === TaskState.SUSPENDED || question !== undefined || subtaskQuestions.length > 0;
 }
 
 /** The task state for the recorded outcome of a finished task. */

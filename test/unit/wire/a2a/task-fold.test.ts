@@ -291,3 +291,36 @@ test('the metadata of many chunks is merged, and changes neither an earlier snap
   fold.apply(attempt);
   expect(fold.snapshot().artifacts[0].metadata).toEqual({ first: 1 });
 });
+
+describe('the questions of waits that overlap', () => {
+  const asked = (text: string, openedNumber: number, repeated = false) =>
+    event('question', { content: content(text), openedNumber, repeated, atMs: 3n });
+  const opened = event('waitOpened', {});
+  const first = [attempt, opened, opened, event('handOver', {}), event('suspended', {}), asked('A?', 2)];
+  const again = asked('A?', 2, true);
+
+  test.each([
+    ['one input closes a repeated question', [again, input('i')], ['WORKING', '']],
+    ['a new question replaces the shown one', [asked('B?', 3)], ['INPUT_REQUIRED', 'B?']],
+    ['the replaced one does not return by itself', [asked('B?', 3), input('i')], ['WORKING', '']],
+    [
+      'an older question of a descendant goes first',
+      [subtaskQuestion('C?'), asked('B?', 3)],
+      ['INPUT_REQUIRED', 'C?'],
+    ],
+    [
+      'a repetition keeps output, and follows an attempt',
+      [output('a'), again, output('b'), attempt, again],
+      ['INPUT_REQUIRED', 'A?', 'output=a'],
+    ],
+  ])('%s', (_name, events, summary) => {
+    expect(summaryAfter([...first, ...events])).toEqual(summary);
+  });
+
+  test('a repetition causes no update, and every event counts for the cursor', () => {
+    const fold = newFold();
+    for (const one of first) fold.apply(one);
+    expect(fold.apply(again)).toEqual([]);
+    expect([fold.count, fold.question?.number, fold.snapshot().history.length]).toEqual([7, 2, 1]);
+  });
+});

@@ -48,7 +48,7 @@ test.each([
 });
 
 test.each([
-  [WaitCause.OLD_WORKERS, 'too old for steps'],
+  [WaitCause.OLD_WORKERS, 'too old for its journal'],
   [WaitCause.STEP_COST, 'waits until a cost limit of planner has room'],
   [WaitCause.BACKOFF, 'attempt 7 has failed'],
 ])('the cause %p of a task with steps is explained with %p', (cause, text) => {
