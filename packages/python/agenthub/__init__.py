@@ -27,6 +27,7 @@ from agenthub._requests.publishing import PublishAck
 from agenthub._requests.questions import InputAck
 from agenthub._requests.request import Request
 from agenthub._steps.listing import StepInfo
+from agenthub._steps.retry_policy import Retry
 from agenthub._tasks.content import Content
 from agenthub._tasks.events import (
     AskingTask,
@@ -44,7 +45,7 @@ from agenthub._tasks.events import (
 )
 from agenthub._tasks.fields import Repeat, TaskFields, task
 from agenthub._tasks.messages import Message, Progress, Result, Task, TaskEvent, TaskFailedError, TaskParent
-from agenthub._tasks.step_errors import AnswerTimeout, StepError
+from agenthub._tasks.step_errors import AnswerTimeout, ReplayWarning, StepError
 from agenthub._workers.current import current_job
 from agenthub._workers.job import Job
 from agenthub._workers.sync_job import SyncJob
@@ -84,8 +85,10 @@ __all__ = [
     "PublishAck",
     "QuestionEvent",
     "Repeat",
+    "ReplayWarning",
     "Request",
     "Result",
+    "Retry",
     "RetryLater",
     "SearchResults",
     "StepError",

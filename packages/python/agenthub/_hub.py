@@ -6,6 +6,7 @@ import os
 import uuid
 from abc import ABC
 from collections.abc import Callable, Iterable, Mapping
+from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar, Unpack, get_args, overload
 
@@ -39,6 +40,7 @@ from agenthub._requests.questions import InputAck, OnQuestion, send_input
 from agenthub._requests.request import OnProgress, Request
 from agenthub._requests.sender import Sender
 from agenthub._steps.listing import StepInfo
+from agenthub._steps.retry_policy import NO_POLICY, RetryOption, Timeout
 from agenthub._tasks.content import encode_content
 from agenthub._tasks.fields import TaskFields, build_task, single_task
 from agenthub._tasks.messages import Result, Task
@@ -84,6 +86,8 @@ class Hub(ABC):
     that time. Without it, the constructor returns at once, and the hub connects in the background.
 
     `tracer` is an OpenTelemetry tracer, or False for none. Default: that of the global provider, if one is already set.
+
+    `step_retry` and `step_timeout_s` are the defaults for `retry` and `timeout_s` of the steps of all handlers.
     """
 
     def __init__(
@@ -97,7 +101,10 @@ class Hub(ABC):
         namespace: str | None = None,
         connect_timeout_s: float | None = None,
         tracer: "Tracer | Literal[False] | None" = None,
+        step_retry: RetryOption = None,
+        step_timeout_s: Timeout = None,
     ) -> None:
+        self._step_policy = NO_POLICY.overridden(step_retry, step_timeout_s, "step_")
         self._agent = checked_text(agent, "agent") or f"client-{uuid.uuid4().hex}"
         settings = resolve_settings(dict(os.environ), address, token, tls, namespace)
         self._session = Session(settings, durability, self._agent)
@@ -157,6 +164,8 @@ class Hub(ABC):
         input: Mapping[str, Any] | None = None,
         output: Schema | None = None,
         a2a_card: Mapping[str, Any] | None = None,
+        step_retry: RetryOption = None,
+        step_timeout_s: Timeout = None,
     ) -> Worker: ...
 
     @overload
@@ -174,6 +183,8 @@ class Hub(ABC):
         input: type[Model],
         output: Schema | None = None,
         a2a_card: Mapping[str, Any] | None = None,
+        step_retry: RetryOption = None,
+        step_timeout_s: Timeout = None,
     ) -> Worker: ...
 
     def work(
@@ -190,6 +201,8 @@ class Hub(ABC):
         input: Schema | None = None,
         output: Schema | None = None,
         a2a_card: Mapping[str, Any] | None = None,
+        step_retry: RetryOption = None,
+        step_timeout_s: Timeout = None,
     ) -> Worker:
         """Calls `handler(task, job)` for each task of the mailbox, in a thread; if it is async, on the running loop.
 
@@ -214,6 +227,8 @@ class Hub(ABC):
 
         `a2a_card` declares that the handler speaks A2A: it gets every A2A request whole, as `application/a2a+json`. The
         dict has any fields of an A2A 1.0 agent card, such as `skills`; `{}` only declares A2A.
+
+        `step_retry` and `step_timeout_s` replace those of the hub for this handler.
         """
         if checked_name(mailbox, "mailbox").startswith("reply:"):
             raise ValueError(f"{mailbox} has no tasks: use `results`")
@@ -224,7 +239,8 @@ class Hub(ABC):
             agent=checked_text(agent, "agent") or self._agent,
             types=checked_texts(types, "types"),
         )
-        handle = self._prepare(handler, input, output)
+        steps = self._step_policy.overridden(step_retry, step_timeout_s, "step_")
+        handle = replace(self._prepare(handler, input, output), steps=steps)
         if card is None:
             return self._workers.attach(handle, attach)
         if running_loop():

@@ -13,6 +13,7 @@ from agenthub._base.logs import log
 from agenthub._connection.session import DEFAULT_GRACE_S
 from agenthub._connection.settings import Tls, Token
 from agenthub._hub import Hub
+from agenthub._steps.retry_policy import RetryOption, Timeout
 from agenthub._workers.worker import Worker
 
 if TYPE_CHECKING:
@@ -31,6 +32,8 @@ class HubOptions(TypedDict, total=False):
     durability: Literal["memory", "stored", "replicated", "synced"] | None
     namespace: str | None
     tracer: "Tracer | Literal[False] | None"
+    step_retry: RetryOption
+    step_timeout_s: Timeout
 
 
 class App:
@@ -97,7 +100,10 @@ class App:
         Async handlers run on the event loop of the caller.
         """
         self._hub = hub
-        return [handler.attach(hub) for handler in self._handlers.values()]
+        defaults = HandlerOptions(
+            step_retry=self.hub_options.get("step_retry"), step_timeout_s=self.hub_options.get("step_timeout_s")
+        )
+        return [handler.attach(hub, defaults) for handler in self._handlers.values()]
 
     def detach(self) -> None:
         """Forgets the hub of `attach`, which the caller has closed."""

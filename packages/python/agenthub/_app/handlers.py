@@ -9,6 +9,7 @@ from agenthub._app.signatures import Signature, signature_of
 from agenthub._base.arguments import checked_count, checked_texts
 from agenthub._hub import Hub
 from agenthub._queries.cards import build_card
+from agenthub._steps.retry_policy import NO_POLICY, RetryOption, Timeout
 from agenthub._workers.emitting import is_async
 from agenthub._workers.job import Job
 from agenthub._workers.worker import Worker
@@ -23,6 +24,8 @@ class HandlerOptions(TypedDict, total=False):
     examples: Sequence[str]
     tags: Sequence[str]
     a2a_card: Mapping[str, Any]
+    step_retry: RetryOption
+    step_timeout_s: Timeout
 
 
 @dataclass(frozen=True)
@@ -35,10 +38,10 @@ class AppHandler:
     signature: Signature
     options: HandlerOptions
 
-    def attach(self, hub: Hub) -> Worker:
+    def attach(self, hub: Hub, defaults: HandlerOptions | None = None) -> Worker:
         """Works on the mailbox with `hub.work`. An async handler needs a running event loop."""
-        signature = self.signature
-        return hub.work(self.mailbox, self._adapted(), input=signature.input, output=signature.output, **self.options)
+        signature, options = self.signature, (defaults or HandlerOptions()) | self.options
+        return hub.work(self.mailbox, self._adapted(), input=signature.input, output=signature.output, **options)
 
     def _adapted(self) -> Callable[[Any, Job], object]:
         function, signature = self.function, self.signature
@@ -71,6 +74,7 @@ def handler_of(
         options = {"description": "", **options}
     checked_count(options.get("concurrency", 0), "concurrency")
     checked_texts(options.get("types"), "types")
+    NO_POLICY.overridden(options.get("step_retry"), options.get("step_timeout_s"), "step_")
     build_card(
         options.get("description"), options.get("examples"), options.get("tags"), None, None, options.get("a2a_card")
     )

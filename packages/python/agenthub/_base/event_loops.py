@@ -1,8 +1,9 @@
 """Calls functions on event loops from other threads, with one wake-up for many calls, and defers done callbacks."""
 
 import asyncio
+import contextlib
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from functools import partial
 
 from agenthub._base.logs import log
@@ -15,6 +16,7 @@ class Collected(threading.local):
 
     calls: Calls | None = None
     callbacks: list[Callable[[], object]] | None = None
+    deferred: list[Callable[[], object]] | None = None
 
 
 class MustRun(partial[None]):
@@ -45,12 +47,32 @@ def call_unlocked(callback: Callable[[], object]) -> None:
 
     The callback may wait for an event loop, which needs the lock of the session whenever an async handler ends.
     """
-    if collected.calls is None:
+    if collected.deferred is not None:
+        collected.deferred.append(callback)
+    elif collected.calls is None:
         call_logged(callback)
     elif collected.callbacks:
         collected.callbacks.append(callback)
     else:
         collected.callbacks = [callback]
+
+
+@contextlib.contextmanager
+def deferring_callbacks(in_thread: Callable[[Callable[[], None]], None]) -> Iterator[None]:
+    """Moves the callbacks of `call_unlocked` to another thread, for a caller that can't give up the lock."""
+    callbacks: list[Callable[[], object]] = []
+
+    def call_all() -> None:
+        for callback in callbacks:
+            call_logged(callback)
+
+    outer, collected.deferred = collected.deferred, callbacks
+    try:
+        yield
+    finally:
+        collected.deferred = outer
+        if callbacks:
+            in_thread(call_all)
 
 
 class OneWakeUp:
@@ -82,7 +104,7 @@ def call_logged(callback: Callable[[], object]) -> None:
 
 def wake(loop: asyncio.AbstractEventLoop, calls: list[Callable[[], object]]) -> None:
     try:
-        loop.call_soon_threadsafe(run_all, loop, calls)
+        (loop.call_soon if running_loop() is loop else loop.call_soon_threadsafe)(run_all, loop, calls)
     except RuntimeError:  # The loop is closed.
         for call in calls:
             if isinstance(call, MustRun):

@@ -33,12 +33,8 @@ class HubFuture(Future[T]):
             raise
 
     def __await__(self) -> Generator[Any, None, T]:
-        # Like `asyncio.wrap_future`, which would wake the loop once for each future.
-        loop = asyncio.get_running_loop()
-        waiter = loop.create_future()
-        on_done(self, lambda _: call_on_loop(loop, partial(release, waiter)))
         try:
-            yield from waiter
+            yield from until_done(self)
         except asyncio.CancelledError:
             self.cancel()
             raise
@@ -70,6 +66,14 @@ class HubFuture(Future[T]):
 
 Answer = HubFuture
 """The name of `HubFuture` in releases 0.1.0 and 0.2.0."""
+
+
+def until_done(future: Future[Any]) -> Generator[Any, None, None]:
+    """For `__await__`. Like `asyncio.wrap_future`, which would wake the loop once for each future."""
+    loop = asyncio.get_running_loop()
+    waiter = loop.create_future()
+    on_done(future, lambda _: call_on_loop(loop, partial(release, waiter)))
+    yield from waiter
 
 
 def running_future() -> HubFuture[Any]:

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from typing import Any, TypeVar
 
 from agenthub._base.futures import HubFuture, running_future
+from agenthub._base.timers import Timers
 
 T = TypeVar("T")
 
@@ -22,6 +23,7 @@ class Threads:
     def __init__(self) -> None:
         self._calls: queue.SimpleQueue[Callable[[], None]] = queue.SimpleQueue()
         self._idle = threading.Semaphore(0)
+        self.timers = Timers()
 
     def run(self, call: Callable[[], None]) -> None:
         if self._idle.acquire(blocking=False):

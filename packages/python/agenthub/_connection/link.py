@@ -39,6 +39,8 @@ FATAL_CODES = {
 STREAMS_LEVEL = 3
 # The feature level from which a cluster has steps, waits and named inputs.
 JOURNAL_LEVEL = 4
+# The feature level with replay version 2, replay warnings and cleanups.
+ORDERED_REPLAY_LEVEL = 5
 
 # The interval of heartbeats until a broker has named its own, in seconds.
 FIRST_HEARTBEAT_S = 3.0
@@ -136,6 +138,10 @@ class Link:
     @property
     def has_journals(self) -> bool:
         return self.cluster_level >= JOURNAL_LEVEL
+
+    @property
+    def has_ordered_replay(self) -> bool:
+        return self.cluster_level >= ORDERED_REPLAY_LEVEL
 
     def require_journals(self, feature: str) -> None:
         """Like `require`, for a feature of level 4, which all brokers of the cluster must have."""

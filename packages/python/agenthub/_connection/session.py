@@ -32,6 +32,8 @@ PERMISSION_DENIED = grpc.StatusCode.PERMISSION_DENIED.value[0]
 DENIED_RETRY_MS = 5000
 # The longest delay of `soon`, in milliseconds.
 SOON_MS = 900
+# The newest version of journals that workers can continue.
+REPLAY_VERSION = 2
 
 # How long `close` waits for handlers by default, in seconds.
 DEFAULT_GRACE_S = 10
@@ -302,6 +304,7 @@ class Session:
             attachments_complete=True,
             reads_payload_refs=True,
             reads_journals=True,
+            replay_version=REPLAY_VERSION,
         )
         self.link.send_frame(hello=hello, attach=self.attachments.values())
 

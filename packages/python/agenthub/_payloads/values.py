@@ -5,18 +5,22 @@ import datetime
 import inspect
 import json
 import math
+import re
 from collections.abc import AsyncIterable, Iterator, Mapping
 from concurrent.futures import Future
 from decimal import Decimal
 from enum import Enum
 from pathlib import PurePath
-from typing import Any
+from typing import Any, TypeVar
 from uuid import UUID
 
 from agenthub._payloads.models import dump_model, input_key
 from agenthub._payloads.paths import Unencodable, descend
 from agenthub._payloads.upload import Upload
 
+T = TypeVar("T")
+
+SURROGATE = re.compile("[\ud800-\udfff]")
 # `to_json` has checked for cycles.
 ENCODER = json.JSONEncoder(allow_nan=False, check_circular=False)
 # The types that need neither a conversion nor a check.
@@ -37,6 +41,13 @@ def encode(content: object, name: str = "payload") -> tuple[bytes, str]:
         raise TypeError(f"{name} is not valid Unicode: lone surrogate at index {error.start}") from None
     except (RecursionError, ValueError) as error:
         raise TypeError(f"{name} is not JSON-serializable: {error}") from None
+
+
+def well_formed(value: T) -> T | str:
+    """Replaces each lone surrogate of a text, such as half of an emoji, with U+FFFD. JSON can escape them instead."""
+    if not isinstance(value, str) or value.isascii() or not SURROGATE.search(value):
+        return value
+    return value.encode("utf-16-le", "surrogatepass").decode("utf-16-le", "replace")
 
 
 class EncodedJson(bytes):

@@ -17,6 +17,7 @@ from agenthub._queries.history import HistoryGap, TaskRecord, task_record
 from agenthub._tasks.events import QuestionEvent, question_of, subtask_question_of
 from agenthub._tasks.fields import Repeat
 from agenthub._tasks.messages import Progress, Result, Task
+from agenthub._tasks.step_errors import ReplayWarning, warnings_of
 from agenthub.v1 import admin_pb2, broker_pb2
 
 T = TypeVar("T")
@@ -70,6 +71,8 @@ class TaskInfo:
     """Whether the task is unfinished or a dead letter, and has steps."""
     subtask_questions: tuple[QuestionEvent, ...] = ()
     """For the root of a tree, from `get_task`: the open questions of its descendants, oldest first."""
+    replay_warnings: tuple[ReplayWarning, ...] = ()
+    """Why runs of its handler may differ. For a task that has ended, they need `include_history`."""
 
 
 @dataclass(frozen=True)
@@ -225,6 +228,7 @@ def task_info(
         fairness_key=view.fairness_key,
         has_steps=view.has_steps,
         subtask_questions=tuple(subtask_question_of(each.number, each.question) for each in view.subtask_questions),
+        replay_warnings=warnings_of(view.replay_warnings) or (record.replay_warnings if record else ()),
     )
 
 

@@ -4,6 +4,7 @@ from dataclasses import dataclass
 
 from agenthub._connection.link import Link
 from agenthub._tasks.messages import Result, Task
+from agenthub._tasks.step_errors import ReplayWarning, warnings_of
 from agenthub.v1 import stream_pb2
 
 
@@ -23,6 +24,7 @@ class TaskRecord:
     result_bytes: int
     event_count: int
     """The number of events before the end."""
+    replay_warnings: tuple[ReplayWarning, ...] = ()
 
 
 @dataclass(frozen=True, order=True)
@@ -43,4 +45,5 @@ def task_record(link: Link, record: stream_pb2.TaskRecord) -> TaskRecord:
         payload_bytes=record.payload_bytes,
         result_bytes=record.result_bytes,
         event_count=record.event_count,
+        replay_warnings=warnings_of(record.replay_warnings),
     )

@@ -18,14 +18,18 @@ from agenthub._connection.link import Link
 from agenthub._queries import browse
 from agenthub._queries.reader import Reader
 from agenthub._queries.reader_pool import ReaderPool
+from agenthub._requests.open_questions import OpenQuestions, identity_of
 from agenthub._requests.request import Request
 from agenthub._tasks.content import encode_content
-from agenthub._tasks.events import QuestionEvent, question_of, subtask_question_of
+from agenthub._tasks.events import QuestionEvent
 from agenthub.v1 import broker_pb2, task_pb2
 
 T = TypeVar("T")
 
 OnQuestion = Callable[[QuestionEvent], object]
+
+# When a question is answered although its task still runs, in seconds.
+UNSHOWN_S = 0.25
 
 
 @dataclass(frozen=True)
@@ -61,6 +65,8 @@ class QuestionCallback:
         self._threads = threads
         self._task = task
         self._context = contextvars.copy_context()
+        self._questions = OpenQuestions()
+        self._turn = asyncio.Lock()
 
     def start(self, request: Request, pool: ReaderPool, published: Future[Any]) -> None:
         """Reads the events of the task until the request is done. An error ends the request."""
@@ -68,16 +74,13 @@ class QuestionCallback:
         request.add_done_callback(lambda _: following.cancel())
 
     async def _follow(self, request: Request, reader: Reader) -> None:
+        answering: set[asyncio.Task[None]] = set()
         try:
             while page := await reader.read():
                 for number, event in enumerate(page.events, page.first_number):
-                    if event.HasField("question"):
-                        question = question_of(number, event.question)
-                    elif event.HasField("subtask_question"):
-                        question = subtask_question_of(number, event.subtask_question)
-                    else:
-                        continue
-                    await self._threads.submit(partial(self._context.run, self._answer, request, question))
+                    if question := self._questions.add(number, event):
+                        answering.add(task := asyncio.create_task(self._answer_in_turn(request, question)))
+                        task.add_done_callback(answering.discard)
         except Exception as error:  # noqa: BLE001 - the request raises it.
             # A task that has ended without events is not retained.
             if not (isinstance(error, HubError) and error.code == grpc.StatusCode.NOT_FOUND):
@@ -85,10 +88,26 @@ class QuestionCallback:
                 self._threads.run(partial(request.end, error))
         finally:
             reader.close()
+            for task in answering:
+                task.cancel()
+
+    async def _answer_in_turn(self, request: Request, question: QuestionEvent) -> None:
+        is_unshown = not question.subtask and question.number == question.opened_number
+        while True:
+            if is_unshown:
+                await asyncio.sleep(UNSHOWN_S)
+            async with self._turn:
+                if not self._questions.may_be_open(question):
+                    return
+                await self._threads.submit(partial(self._context.run, self._answer, request, question))
+            # A running task names only one of its questions at a time.
+            if not is_unshown:
+                return
 
     def _answer(self, request: Request, question: QuestionEvent) -> None:
         try:
             if outlast_outages(request, partial(self._is_open, question)):
+                self._questions.note_answer(question)
                 outlast_outages(request, partial(self._send, question, self._ask(request, question)))
         except BaseException as error:  # noqa: BLE001 - also `sys.exit()` and `job.suspend`; the request raises it.
             request.end(error)
@@ -97,7 +116,7 @@ class QuestionCallback:
         """The input of a replayed question may be on the next page, so only the state of the task is conclusive."""
         found = browse.get_task(self._link, broker_pb2.GetTaskRequest(mailbox=self._task.to, task_id=self._task.id))
         asked = (found.question, *found.subtask_questions) if found else ()
-        return any(each and each.number == question.number for each in asked)
+        return any(each and identity_of(each) == identity_of(question) for each in asked)
 
     def _ask(self, request: Request, question: QuestionEvent) -> object:
         answer = self._function(question)

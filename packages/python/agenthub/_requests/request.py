@@ -91,6 +91,9 @@ class OpenRequest(Request):
         """Records that the broker has acknowledged the task, and whether its id was in use."""
         self.accepted, self._timeout_cause = True, None
 
+    def begin_download(self) -> None:
+        """Hook that is called when the task has ended, and its result is on the way."""
+
     def _expect_blocking_callback(self) -> None:
         with self._lock:
             self.may_block = True

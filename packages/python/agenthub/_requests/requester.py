@@ -17,6 +17,7 @@ from agenthub._connection.send_queue import Item
 from agenthub._connection.session import Session
 from agenthub._queries.progress_readers import ProgressReaders
 from agenthub._queries.wait_warnings import WaitWarnings
+from agenthub._requests.large_results import downloaded, is_auto_upload
 from agenthub._requests.progress import LatestProgress
 from agenthub._requests.publishing import Publisher
 from agenthub._requests.request import OpenRequest
@@ -214,7 +215,17 @@ class Requester:
             if isinstance(outcome, Result):
                 span.answered(outcome)
             span.end(outcome if isinstance(outcome, BaseException) else None)
-            request.end(outcome)
+            if isinstance(outcome, Result) and is_auto_upload(outcome.fields):
+                request.begin_download()
+                threading.Thread(target=self._download, args=[request, outcome], daemon=True).start()
+            else:
+                request.end(outcome)
+
+    def _download(self, request: OpenRequest, result: Result) -> None:
+        try:
+            request.end(downloaded(result, self._link))
+        except Exception as error:  # noqa: BLE001 - the request raises it.
+            request.end(error)
 
     def _poll(self, pending: Pending) -> Polled:
         """Looks the task up. If possible, the next lookup follows a wait at the broker instead of a timer."""

@@ -89,6 +89,29 @@ class TaskUpload:
         return future
 
 
+@dataclass(frozen=True)
+class HeldTask:
+    """A task that is sent only after a write of its parent is durable."""
+
+    task: task_pb2.Task
+    stored: HubFuture[None]
+
+    def then(self, send: Callable[[], HubFuture[T]]) -> HubFuture[T]:
+        """Like `TaskUpload.then`, but never blocks."""
+        future: HubFuture[T] = running_future()
+        context = contextvars.copy_context()
+
+        def run(stored: Future[None]) -> None:
+            try:
+                stored.result()
+                on_done(context.run(send), partial(copy_outcome, future))
+            except Exception as error:  # noqa: BLE001 - the future raises it.
+                future.set_exception(error)
+
+        on_done(self.stored, run)
+        return future
+
+
 def copy_outcome(target: HubFuture[T], done: Future[T]) -> None:
     if error := done.exception():
         target.set_exception(error)

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from typing import Any, Literal, get_args, get_origin
 
 from agenthub._payloads.schemas import Schema, describe_problems, is_type, model_of, schema_text
-from agenthub._payloads.values import encode
+from agenthub._payloads.values import encode, well_formed
 from agenthub._tasks.content import encode_content
 from agenthub.v1 import task_pb2
 
@@ -38,6 +38,8 @@ class Codec:
 
     def encode(self, value: object) -> task_pb2.Content | None:
         """None stands for no value."""
+        if well_formed(value) is not value:
+            return task_pb2.Content(json=json.dumps(value))
         return None if value is None else encode_content(value, "result")
 
     def decode(self, content: task_pb2.Content | None) -> Any:
@@ -128,6 +130,9 @@ class ModelCodec(TypedCodec):
         return super().encode(validated(self._model.model_validate, value))
 
     def _from_json(self, text: str) -> Any:
+        if "\\ud" in text:
+            # Pydantic refuses lone surrogates.
+            text = well_formed(json.dumps(json.loads(text), ensure_ascii=False))
         return self._unwrapped(validated(self._model.model_validate_json, text))
 
     def _from_bytes(self, data: bytes) -> Any:

@@ -19,19 +19,24 @@ class StepIds:
         self._prefix = outer and f"{outer}/"
         self._occurrences: dict[tuple[str | bytes, ...], int] = {}
         self._keyed: set[tuple[str, str, str]] = set()
+        self.sleeps = 0
+        """How many sleeps without a key were called."""
 
     def step(self, name: str, key: str) -> str:
         """Raises StepMisuse if the name and the key were used before, or if the step is nested too deeply."""
         if self._prefix.count("/") >= MAX_DEPTH:
             raise StepMisuse(f"the step {name!r} is inside {MAX_DEPTH} other steps: nest fewer steps")
-        return self._with_key("step", name, key) if key else self._next("step", name)
+        return self._with_key("step", name, key) if key else self.next("step", name)
 
     def sleep(self, key: str) -> str:
         """Raises StepMisuse if the key was used before."""
-        return self._with_key("sleep", "", key) if key else self._next("sleep", "")
+        if key:
+            return self._with_key("sleep", "", key)
+        self.sleeps += 1
+        return self._prefix + numbered_id("sleep", "", self.sleeps - 1)
 
     def receive(self, name: str) -> str:
-        return self._next("receive", name)
+        return self.next("receive", name)
 
     def ask(self, question: Content) -> str:
         """The id derives from the question, so that an answer is never applied to another question."""
@@ -45,7 +50,7 @@ class StepIds:
         self._keyed.add((call, name, key))
         return self._prefix + digest(call, name, "key", key)[:OWN_DIGITS]
 
-    def _next(self, call: str, name: str) -> str:
+    def next(self, call: str, name: str) -> str:
         return self._prefix + numbered_id(call, name, self._count((call, name)))
 
     def _count(self, parts: tuple[str | bytes, ...]) -> int:
@@ -60,6 +65,15 @@ def numbered_id(call: str, name: str, occurrence: int) -> str:
     return digest(call, name, "occurrence", str(occurrence))[:OWN_DIGITS]
 
 
+def retry_id(step_id: str, failures: int) -> str:
+    """The id of the delay after a step has failed so often, including discarded failures."""
+    return f"{step_id}/{digest('retry', str(failures))[:OWN_DIGITS]}"
+
+
+def scope_of(call_id: str) -> str:
+    return call_id.rpartition("/")[0]
+
+
 def with_outer_ids(step_id: str) -> Iterator[str]:
     """The id, and then those of the steps around it. Nothing for ''."""
     while step_id:
@@ -67,7 +81,8 @@ def with_outer_ids(step_id: str) -> Iterator[str]:
         step_id = step_id.rpartition("/")[0]
 
 
-def idempotency_key(delivery: session_pb2.Delivery, step_id: str) -> str:
+def idempotency_key(delivery: session_pb2.Delivery, step_id: str, namespace: str = "") -> str:
     """The same in every run of a step, also after a replay of its task."""
     task = delivery.task
-    return digest(task.to, task.id, str(task.continuation.first_accepted_at_ms or delivery.accepted_at_ms), step_id)
+    parts = task.to, task.id, str(task.continuation.first_accepted_at_ms or delivery.accepted_at_ms), step_id
+    return digest(*parts, namespace) if namespace else digest(*parts)

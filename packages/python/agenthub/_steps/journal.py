@@ -1,126 +1,210 @@
 """Folds the events of a task into what a new run of its handler needs."""
 
+from collections import defaultdict
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
 import grpc
 
 from agenthub._base.errors import HubError
-from agenthub._steps.ids import with_outer_ids
+from agenthub._steps.entries import Entries
+from agenthub._steps.ids import scope_of
+from agenthub._steps.muting import Mark, VisibleChunks
 from agenthub._steps.parts import ResultParts
+from agenthub._steps.wait_records import WaitRecords
 from agenthub.v1 import stream_pb2, task_pb2
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class RecordedStep:
     """A step that has ended, and does not run again."""
 
+    number: int
     result: bytes
     """A serialized `Content`, or empty for no value."""
     error: stream_pb2.StepError | None
     chunks: Sequence[task_pb2.Content]
     """The output of the step, including that of the steps inside it."""
+    is_concurrent: bool
+    sleeps_before: int
+    duration_ms: int
 
 
 @dataclass(slots=True)
+class Tries:
+    """The failures of one step."""
+
+    ever: int = 0
+    counted: int = 0
+    """Those since the last discard."""
+    delay_ms: int = 0
+    """The delay after the last one."""
+    at_ms: int = 0
+
+
+def fold(events: Iterable[stream_pb2.StreamEvent], continues_attempt: bool, version: int = 1) -> "Journal":
+    """The journal for the events from the first one. Raises HubError with DATA_LOSS if they are incomplete."""
+    journal = Journal(version)
+    for event in events:
+        journal.add(event)
+    journal.begin_run(continues_attempt)
+    return journal
+
+
 class Journal:
-    """What earlier runs of a handler have done."""
+    """What earlier runs of a handler have done. A run adds those of its own records that a later try may need."""
 
-    steps: dict[str, RecordedStep] = field(default_factory=dict)
-    waits: dict[str, task_pb2.Input | None] = field(default_factory=dict)
-    """The waits that have ended, each with its input. A sleep has None."""
-    inputs: list[task_pb2.Input] = field(default_factory=list)
-    """The answers to the questions of `suspend`."""
-    visible: set[str] = field(default_factory=set)
-    """The steps of which readers have a chunk."""
-    muted_until: set[str] = field(default_factory=set)
-    """The wait up to which readers have the handler's own output, and the later steps and waits. Empty if there is none.
-
-    That output is dropped until the handler passes one of them. A concurrent branch may pass a later one first.
-    """
-    last_id: str = ""
-    """The id in the last event of a step or a wait. An earlier run has continued after all others."""
-    has_cost: bool = False
-
-
-def fold(events: Iterable[stream_pb2.StreamEvent], continues_attempt: bool) -> Journal:
-    """The journal for the events from the first one. Raises HubError with DATA_LOSS if a result is incomplete."""
-    folding = Folding()
-    for number, event in enumerate(events, 1):
-        folding.add(number, event)
-    return folding.end(continues_attempt)
-
-
-class Folding:
-    """The state of `fold`. It follows the rule of readers: an attempt discards the output since the last question."""
-
-    def __init__(self) -> None:
-        self._journal = Journal()
+    def __init__(self, version: int = 1) -> None:
+        self.version = version
+        self.count = 0
+        self.steps: dict[str, RecordedStep] = {}
+        self.tries: dict[str, Tries] = {}
+        self.entries: defaultdict[str, Entries] = defaultdict(Entries)
+        """By scope."""
+        self.wait_records = WaitRecords()
+        self.inputs: list[task_pb2.Input] = []
+        """The answers to the questions of `suspend`."""
+        self.chunks = VisibleChunks()
+        self.mark = Mark()
+        self.quiet_ms: dict[int, list[int]] = {}
+        """What the premature suspensions have asked for, by the number of outcomes before them."""
+        self.last_id = ""
+        self.last_number = 0
+        """Of the last step or wait of earlier runs, which have continued after all others."""
+        self.has_cost = False
+        self.waits: dict[str, task_pb2.Input | None] = {}
+        """In version 1: the waits that have ended, each with its input. A sleep has None."""
+        self.visible: set[str] = set()
+        """In version 1: the steps of which readers have a chunk."""
+        self.muted_until: set[str] = set()
+        """In version 1: the handler's own output is dropped until it passes one of these steps and waits."""
         self._parts = ResultParts()
-        # A chunk is listed under its own step, and under each step around that.
-        self._chunks: dict[str, list[task_pb2.Content]] = {}
-        self._visible_since_question: set[str] = set()
-        self._early_inputs: dict[int, task_pb2.Input] = {}
+        # Version 1 counts the chunks of a step from the end of all that were ever emitted.
+        self._emitted = VisibleChunks() if version == 1 else self.chunks
+        self._question_mark = self.mark
         # The step of the last question, and that of the last question or wait. `suspend` has the step ''.
         self._last_question = self._last_wait = ""
         # The number of the last event of each step and wait.
         self._numbers: dict[str, int] = {}
 
-    def add(self, number: int, event: stream_pb2.StreamEvent) -> None:
+    def add(self, event: stream_pb2.StreamEvent) -> None:
+        number = self.count = self.count + 1
         match event.WhichOneof("event"):
             case "output":
-                self._add_chunk(event.output)
+                self.chunks.add(event.output)
+                if self.version == 1:
+                    self._emitted.add(event.output)
             case "step":
-                self._numbers[event.step.id] = number
                 self._add_step(event.step)
             case "step_part":
                 self._parts.add(event.step_part)
             case "attempt":
-                self._visible_since_question.clear()
+                self.chunks.roll_back()
+                self.mark = self._question_mark
             case "question":
-                self._numbers[event.question.step] = number
                 self._add_question(event.question.step)
-            case "input" if self._last_question:
-                self._journal.waits[self._last_question] = event.input
-            case "input":
-                self._journal.inputs.append(event.input)
-            case "early_input":
-                self._early_inputs[number] = event.early_input
-            case "wait":
+            case "input" if not self._last_question:
+                self.inputs.append(event.input)
+            case "input" if self.version == 1:
+                self.waits[self._last_question] = event.input
+            case "input" | "early_input":
+                self.wait_records.add_input(number, event)
+            case "wait" if self.version == 1:
                 self._numbers[event.wait.step] = number
                 self._last_wait = event.wait.step
-                self._journal.waits[event.wait.step] = self._early_inputs.get(event.wait.input_number)
+                self.waits[event.wait.step] = self.wait_records.inputs.get(event.wait.input_number)
+            case "wait_opened":
+                self._numbers[event.wait_opened.id] = number
+                self.wait_records.open(event.wait_opened)
+            case "wait_ended":
+                self.wait_records.end(number, event.wait_ended)
+            case "hand_over":
+                self._add_hand_over(event.hand_over)
+            case "suspended":
+                self.mark = Mark(number, {each.scope: each.position for each in event.suspended.scopes})
+                if quiet_ms := event.suspended.quiet_ms:
+                    self.quiet_ms.setdefault(sum(self.mark.positions.values()), []).append(quiet_ms)
 
-    def end(self, continues_attempt: bool) -> Journal:
-        journal = self._journal
-        journal.last_id = max(self._numbers, key=self._numbers.__getitem__, default="")
-        if continues_attempt:
-            journal.visible |= self._visible_since_question
-        if target := self._last_wait if continues_attempt else self._last_question:
-            journal.muted_until = {each for each, number in self._numbers.items() if number >= self._numbers[target]}
-        return journal
+    def begin_run(self, continues_attempt: bool) -> None:
+        """Follows the rule of readers: an attempt discards the output since the last question."""
+        self.last_id = max(self._numbers, key=self._numbers.__getitem__, default="")
+        self.last_number = self._numbers.get(self.last_id, 0)
+        if not continues_attempt:
+            self.chunks.roll_back()
+            self.mark = self._question_mark
+        if self.version == 1:
+            self.visible = self.chunks.steps()
+            if target := self._last_wait if continues_attempt else self._last_question:
+                self.muted_until = {each for each, number in self._numbers.items() if number >= self._numbers[target]}
 
-    def _add_chunk(self, chunk: task_pb2.Content) -> None:
-        for step_id in with_outer_ids(chunk.step):
-            self._chunks.setdefault(step_id, []).append(chunk)
-            self._visible_since_question.add(step_id)
+    def missing_chunks(self, step_id: str) -> Sequence[task_pb2.Content]:
+        """The chunks of a finished step that readers lack."""
+        chunks = self.steps[step_id].chunks
+        return () if step_id in self.visible else chunks[len(self.chunks.of(step_id)) :]
+
+    def has_ended(self, wait_id: str) -> bool:
+        wait = self.wait_records.by_id.get(wait_id)
+        return wait.end_number > 0 if wait else wait_id in self.waits
 
     def _add_step(self, step: stream_pb2.Step) -> None:
-        journal, step_id = self._journal, step.id
-        journal.has_cost = journal.has_cost or step.HasField("cost")
-        if step.state not in (stream_pb2.STEP_STATE_SUCCEEDED, stream_pb2.STEP_STATE_FAILED):
-            journal.steps.pop(step_id, None)
-            journal.waits.pop(step_id, None)
+        step_id, state = step.id, step.state
+        if state == stream_pb2.STEP_STATE_DISCARDED:
+            self._discard(step_id)
             return
+        self._numbers[step_id] = self.count
+        self.has_cost = self.has_cost or step.HasField("cost")
+        if self.wait_records.by_id:
+            self.wait_records.note_call(scope_of(step_id), step_id)
+            self.wait_records.end_try(step_id)
+        error = None
+        if state == stream_pb2.STEP_STATE_FAILED:
+            error, tries = step.error, self.tries.get(step_id, Tries())
+            self.tries[step_id] = Tries(tries.ever + 1, tries.counted + 1, step.retry_after_ms, step.at_ms)
+            if step_id in self.entries:
+                self.entries[step_id].loose_until = self.count
+            if step.HasField("retry_after_ms"):
+                return
+        elif state != stream_pb2.STEP_STATE_SUCCEEDED:
+            raise data_loss(f"the journal has the unknown state {state} for step {step.name!r}")
         if (result := self._parts.take(step)) is None:
-            raise HubError(f"the journal lacks a part of the result of step {step.name!r}", grpc.StatusCode.DATA_LOSS)
-        error = step.error if step.state == stream_pb2.STEP_STATE_FAILED else None
-        chunks = self._chunks.get(step_id, [])[-step.chunk_count :] if step.chunk_count else ()
-        journal.steps[step_id] = RecordedStep(result, error, chunks)
+            raise data_loss(f"the journal lacks a part of the result of step {step.name!r}")
+        chunks = () if error and error.final else self._chunks_of(step, step_id)
+        self.steps[step_id] = RecordedStep(
+            self.count, result, error, chunks, step.concurrent, step.sleeps_before, step.duration_ms
+        )
+
+    def _chunks_of(self, step: stream_pb2.Step, step_id: str) -> Sequence[task_pb2.Content]:
+        chunks, count = self._emitted.of(step_id), step.chunk_count
+        if len(chunks) < count:
+            raise data_loss(f"the journal lacks output of step {step.name!r}")
+        return chunks[len(chunks) - count if self.version == 1 else 0 :]
+
+    def _discard(self, call_id: str) -> None:
+        self.entries[scope_of(call_id)].discard(self.count, call_id, self._numbers.get(call_id, self.count))
+        self._numbers[call_id] = self.count
+        # A step may have succeeded just before a cancellation, which alone is discarded then.
+        if (step := self.steps.get(call_id)) and step.error:
+            del self.steps[call_id]
+        if tries := self.tries.get(call_id):
+            self.tries[call_id] = Tries(tries.ever)
+        self.waits.pop(call_id, None)
+        self.wait_records.forget(call_id)
 
     def _add_question(self, step_id: str) -> None:
         self._last_question = self._last_wait = step_id
+        self._question_mark = self.mark = self.mark if step_id else Mark()
+        self.chunks.commit()
+        self._numbers[step_id] = self.count
         # A question is asked again if the handler has refused its answer.
-        self._journal.waits.pop(step_id, None)
-        self._journal.visible |= self._visible_since_question
-        self._visible_since_question.clear()
+        self.waits.pop(step_id, None)
+
+    def _add_hand_over(self, event: stream_pb2.HandOver) -> None:
+        scope_id = scope_of(event.id)
+        self.entries[scope_id].add(self.count, event)
+        self.wait_records.note_call(scope_id, event.id)
+        if not event.HasField("cancelled_after_ms"):
+            self.wait_records.note_delivery(event.id)
+
+
+def data_loss(message: str) -> HubError:
+    return HubError(message, grpc.StatusCode.DATA_LOSS)

@@ -7,9 +7,15 @@ from google.protobuf.message import DecodeError
 
 from agenthub._steps.parts import ResultParts
 from agenthub._tasks.content import Content
-from agenthub._tasks.events import step_error_of
+from agenthub._tasks.events import retry_after_of, step_error_of
 from agenthub._tasks.step_errors import StepError
 from agenthub.v1 import stream_pb2, task_pb2
+
+LISTED_WAITS: dict[int, Literal["ask", "receive", "sleep"]] = {
+    stream_pb2.WAIT_KIND_ASK: "ask",
+    stream_pb2.WAIT_KIND_RECEIVE: "receive",
+    stream_pb2.WAIT_KIND_SLEEP: "sleep",
+}
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -24,7 +30,7 @@ class StepInfo:
     """The name of the step or of the input."""
     key: str = ""
     state: Literal["succeeded", "failed", "waiting", "timed_out", "abandoned"]
-    """A wait is `abandoned` if its task has ended first."""
+    """A wait is `abandoned` if it was withdrawn, or if its task has ended first."""
     started_at_ms: int
     ended_at_ms: int | None
     """In Unix milliseconds, like the start. A wait that has not ended has its planned end, or None."""
@@ -33,6 +39,8 @@ class StepInfo:
     question: Content | None = None
     result: Content | None = None
     """The result or the answer, if there is one."""
+    retry_after_ms: int | None = None
+    """Set for a failed try that another one follows after this delay."""
 
     @property
     def depth(self) -> int:
@@ -46,7 +54,9 @@ class StepList:
     def __init__(self) -> None:
         self._listed: list[StepInfo] = []
         self._parts = ResultParts()
-        self._early_inputs: dict[int, task_pb2.Content] = {}
+        self._inputs: dict[int, task_pb2.Content] = {}
+        # The waits of replay version 2 by id, each with its kind and its index. Questions then only show these.
+        self._waits: dict[str, tuple[StepInfo, int, int]] = {}
         # The index of the question that an input would answer.
         self._question: int | None = None
         # Set if the task has ended; 0 if the time is unknown.
@@ -58,26 +68,34 @@ class StepList:
 
     def add(self, number: int, event: stream_pb2.StreamEvent) -> None:
         match event.WhichOneof("event"):
-            case "step" if event.step.state != stream_pb2.STEP_STATE_DISCARDED:
+            case "step" if event.step.state != stream_pb2.STEP_STATE_DISCARDED and not event.step.subtask:
                 self._add_step(number, event.step)
             case "step_part":
                 self._parts.add(event.step_part)
-            case "question":
+            case "question" if not self._waits:
                 self._add_question(number, event.question)
             case "input" if self._question is not None:
                 self._add_answer(self._question, event.input)
             case "early_input":
-                self._early_inputs[number] = event.early_input.content
-            case "wait":
+                self._inputs[number] = event.early_input.content
+            case "input":
+                self._inputs[number] = event.input.content
+            case "wait_opened":
+                self._open_wait(number, event.wait_opened)
+            case "wait_ended" if event.wait_ended.id in self._waits:
+                self._end_wait(event.wait_ended)
+            case "wait" if not self._waits:
                 self._add_wait(number, event.wait)
             case "end":
                 self._finished_at_ms = event.end.result.finished_at_ms
 
     def _wait_at(self, wait: StepInfo, now_ms: float) -> StepInfo:
+        if self._waits:
+            return wait if self._finished_at_ms is None else abandoned(wait)
         is_last = wait is self._listed[-1]
         if wait.kind == "sleep" and (not is_last or (wait.ended_at_ms or 0) <= (self._finished_at_ms or now_ms)):
             return replace(wait, state="succeeded")
-        return wait if is_last and self._finished_at_ms is None else replace(wait, state="abandoned", ended_at_ms=None)
+        return wait if is_last and self._finished_at_ms is None else abandoned(wait)
 
     def _add_step(self, number: int, step: stream_pb2.Step) -> None:
         listed = StepInfo(
@@ -91,6 +109,7 @@ class StepList:
             ended_at_ms=step.at_ms,
             cost=step.cost if step.HasField("cost") else None,
             error=step_error_of(step),
+            retry_after_ms=retry_after_of(step),
             result=content_of(self._parts.take(step)),
         )
         self._listed.append(listed)
@@ -122,7 +141,7 @@ class StepList:
         if wait.woken and self._listed:
             self._listed[-1] = replace(self._listed[-1], state="succeeded", ended_at_ms=wait.until_ms)
             return
-        early = self._early_inputs.get(wait.input_number)
+        early = self._inputs.get(wait.input_number)
         listed = StepInfo(
             number=number,
             id=wait.step,
@@ -134,6 +153,38 @@ class StepList:
             result=None if early is None else Content(early),
         )
         self._listed.append(listed)
+
+    def _open_wait(self, number: int, opened: stream_pb2.WaitOpened) -> None:
+        listed = StepInfo(
+            number=number,
+            id=opened.id,
+            kind=LISTED_WAITS.get(opened.kind, "receive"),
+            name=opened.input_name,
+            state="waiting",
+            started_at_ms=opened.at_ms,
+            ended_at_ms=opened.at_ms + opened.duration_ms if opened.HasField("duration_ms") else None,
+            question=Content(opened.question) if opened.HasField("question") else None,
+        )
+        self._waits[opened.id] = listed, opened.kind, len(self._listed)
+        if opened.kind in LISTED_WAITS:
+            self._listed.append(listed)
+
+    def _end_wait(self, ended: stream_pb2.WaitEnded) -> None:
+        wait, kind, index = self._waits[ended.id]
+        results = [Content(self._inputs[each]) for each in ended.input_numbers if each in self._inputs]
+        succeeded = replace(wait, state="succeeded", ended_at_ms=ended.at_ms)
+        if kind not in LISTED_WAITS:
+            self._listed += (replace(succeeded, result=each) for each in results)
+        elif ended.end == stream_pb2.WAIT_END_WITHDRAWN:
+            self._listed[index] = abandoned(wait)
+        elif ended.end == stream_pb2.WAIT_END_ELAPSED:
+            self._listed[index] = replace(wait, state="succeeded" if wait.kind == "sleep" else "timed_out")
+        else:
+            self._listed[index] = replace(succeeded, result=next(iter(results), None))
+
+
+def abandoned(wait: StepInfo) -> StepInfo:
+    return replace(wait, state="abandoned", ended_at_ms=None)
 
 
 def content_of(result: bytes | None) -> Content | None:

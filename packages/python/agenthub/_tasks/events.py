@@ -8,7 +8,7 @@ from agenthub._base.enums import enum_name
 from agenthub._connection.link import Link
 from agenthub._tasks.content import Content
 from agenthub._tasks.messages import Result
-from agenthub._tasks.step_errors import StepError
+from agenthub._tasks.step_errors import StepError, step_error
 from agenthub.v1 import stream_pb2
 
 
@@ -51,6 +51,10 @@ class QuestionEvent:
     """The name of the input that `Job.receive` waits for, or ''."""
     subtask: "AskingTask | None" = None
     """Set if a descendant asks. `number` is then that of the root's `SubtaskQuestionEvent`."""
+    repeated: bool = False
+    """Whether an earlier event has shown this question. The handler has run since, and the question is still open."""
+    opened_number: int = 0
+    """The same in all events that show one question; 0 for `Job.suspend` and in tasks of older SDKs."""
 
 
 @dataclass(frozen=True)
@@ -105,6 +109,8 @@ class StepEvent:
     duration_ms: int
     at_ms: int
     kind: Literal["step"] = field(default="step", init=False)
+    retry_after_ms: int | None = None
+    """Set for a failed try that another one follows after this delay."""
 
 
 @dataclass(frozen=True)
@@ -171,7 +177,7 @@ StreamEvent = (
 
 
 def event_of(number: int, event: stream_pb2.StreamEvent, link: Link | None = None) -> StreamEvent | None:
-    """The event, or None if it is a part of a step's result, or its kind is newer than this SDK."""
+    """The event, or None if only a worker needs it, or its kind is newer than this SDK."""
     match event.WhichOneof("event"):
         case "output":
             return OutputEvent(number, Content(chunk := event.output), chunk.step, chunk.repeated)
@@ -184,7 +190,7 @@ def event_of(number: int, event: stream_pb2.StreamEvent, link: Link | None = Non
             return InputEvent(number, Content(given.content), given.id, given.at_ms, given.timed_out, given.name)
         case "end":
             return EndEvent(number, Result(event.end.result, link), event.end.incomplete)
-        case "step":
+        case "step" if not event.step.subtask:
             return step_of(number, event.step)
         case "wait":
             wait = event.wait
@@ -203,7 +209,16 @@ def event_of(number: int, event: stream_pb2.StreamEvent, link: Link | None = Non
 
 def question_of(number: int, question: stream_pb2.Question) -> QuestionEvent:
     schema, timeout_at_ms = parsed_schema(question.schema), question.timeout_at_ms or None
-    return QuestionEvent(number, Content(question.content), question.at_ms, schema, timeout_at_ms, question.input_name)
+    return QuestionEvent(
+        number,
+        Content(question.content),
+        question.at_ms,
+        schema,
+        timeout_at_ms,
+        question.input_name,
+        repeated=question.repeated,
+        opened_number=question.opened_number,
+    )
 
 
 def parsed_schema(text: str) -> Any:
@@ -221,13 +236,25 @@ def subtask_question_of(number: int, asked: stream_pb2.SubtaskQuestion) -> Quest
 def step_of(number: int, step: stream_pb2.Step) -> StepEvent:
     state, cost = enum_name(step, "state"), step.cost if step.HasField("cost") else None
     return StepEvent(
-        number, step.id, step.name, step.key, state, step_error_of(step), cost, step.duration_ms, step.at_ms
+        number,
+        step.id,
+        step.name,
+        step.key,
+        state,
+        step_error_of(step),
+        cost,
+        step.duration_ms,
+        step.at_ms,
+        retry_after_of(step),
     )
 
 
+def retry_after_of(step: stream_pb2.Step) -> int | None:
+    return step.retry_after_ms if step.HasField("retry_after_ms") else None
+
+
 def step_error_of(step: stream_pb2.Step) -> StepError | None:
-    error = step.error
-    return StepError(step.name, error.type, error.message, error.permanent) if step.HasField("error") else None
+    return step_error(step.name, step.error) if step.HasField("error") else None
 
 
 class JoinedText:

@@ -2,8 +2,8 @@
 
 import difflib
 import math
-from collections.abc import Mapping
-from typing import Any, NotRequired, TypedDict, Unpack
+from collections.abc import Iterable, Mapping
+from typing import Any, Literal, NotRequired, TypedDict, Unpack, get_args
 
 from agenthub._base.arguments import (
     PROTOBUF_ERRORS,
@@ -11,15 +11,19 @@ from agenthub._base.arguments import (
     checked_name,
     checked_seconds,
     checked_text,
+    checked_texts,
     expected_for,
+    invalid,
     message_of,
 )
 from agenthub._base.enums import BusyPolicy, Priority
 from agenthub._payloads.upload import Upload
-from agenthub._payloads.values import encode
+from agenthub._payloads.values import encode, well_formed
 from agenthub._tasks.cost import check_budget, check_cost
 from agenthub._tasks.keys import busy_policy_name, check_fairness_weight, check_required_keys
 from agenthub.v1 import task_pb2
+
+CleanupOutcome = Literal["succeeded", "failed", "cancelled", "expired"]
 
 
 class Repeat(TypedDict):
@@ -167,9 +171,25 @@ def subtask(mailbox: str, payload: object, key: str, detached: bool, fields: Tas
         raise ValueError("a sub-task can't be a broadcast or repeat: use `hub.publish`")
     others = fields.copy()
     keep_result = others.pop("keep_result", None)
-    built = build_task(mailbox, payload, others)
+    built = build_task(mailbox, well_formed(payload), others)
     built.keep_result = bool(keep_result)
     built.parent.detached = message_of(task_pb2.TaskParent, detached=detached).detached
+    return built
+
+
+def cleanup_task(
+    mailbox: str, payload: object, on: Iterable[CleanupOutcome], key: str, fields: TaskFields
+) -> task_pb2.Task:
+    """Like `subtask`, for a cleanup."""
+    if isinstance(payload, Upload):
+        raise TypeError("a cleanup can't have an Upload: pass a reference to the data")
+    outcomes, known = checked_texts(on, "on"), get_args(CleanupOutcome)
+    if not outcomes or not set(outcomes).issubset(known):
+        raise invalid("on", f"a list of at least one of {', '.join(known)}", on)
+    built = subtask(mailbox, payload, key, True, fields)
+    built.parent.MergeFrom(
+        task_pb2.TaskParent(cleanup_on=[f"OUTCOME_{each.upper()}" for each in sorted(set(outcomes))])
+    )
     return built
 
 

@@ -1,16 +1,51 @@
-"""The exceptions that a step or a wait raises in every run of its handler."""
+"""The exceptions that a step or a wait raises in every run of its handler, and the warning if runs may differ."""
+
+import builtins
+import json
+from collections.abc import Iterable
+from dataclasses import dataclass
+from typing import Any
+
+from agenthub.v1 import stream_pb2
+
+
+@dataclass(frozen=True)
+class ReplayWarning:
+    """A run of the task's handler may differ from an earlier one."""
+
+    kind: str
+    """`changed`, `keys`, `discarded`, `unrecorded`, `receive` or `late`."""
+    message: str
+    """What has happened, and what to change."""
+
+
+def warnings_of(stored: Iterable[stream_pb2.ReplayWarning]) -> tuple[ReplayWarning, ...]:
+    return tuple(ReplayWarning(each.kind, each.message) for each in stored)
 
 
 class StepError(Exception):
     """The function of a step has raised an exception. Later runs of the handler get the same error from the journal.
 
-    In the run that has called the function, `__cause__` is the original exception. Use it only for logs, and decide by
-    `type` and `message`, so that all runs take the same branch.
+    In the run that has called the function, `__cause__` is the original exception. In later runs, it is a stand-in with
+    the same class name, message and fields. So decide by `type`, `message` and `fields`, and not by a class.
     """
 
-    def __init__(self, step: str, type: str, message: str, permanent: bool = False) -> None:
-        # Pass all arguments, because unpickling recreates the exception from them.
+    def __init__(
+        self,
+        step: str,
+        type: str,
+        message: str,
+        permanent: bool = False,
+        *,
+        fields: dict[str, Any] | None = None,
+        final: bool = False,
+    ) -> None:
+        # Unpickling recreates the exception from these arguments, and then restores its attributes.
         super().__init__(step, type, message, permanent)
+        self.fields = fields or {}
+        """The public JSON attributes of the original exception. They are also attributes of this one."""
+        self.final = final
+        """Whether the retries of the step are spent, so that no later attempt runs it again."""
         self.step = step
         """The name of the step."""
         self.type = type
@@ -19,6 +54,12 @@ class StepError(Exception):
         """The message of the original exception."""
         self.permanent = permanent
         """Whether the task is dead-lettered at once if the handler does not catch this error."""
+
+    def __getattr__(self, name: str) -> Any:
+        try:
+            return vars(self)["fields"][name]
+        except KeyError:
+            raise AttributeError(f"'StepError' object has no attribute {name!r}") from None
 
     def __str__(self) -> str:
         return ": ".join(filter(None, (f"the step {self.step!r} has failed", self.type, self.message)))
@@ -29,3 +70,28 @@ class AnswerTimeout(Exception):
 
     Unless the handler catches it, the task fails permanently, because a retry would get the same timeout.
     """
+
+
+class StepTimeout(TimeoutError):
+    """A try of a step has exceeded its `timeout_s`. The handler gets a `StepError` with this type."""
+
+
+def step_error(name: str, recorded: stream_pb2.StepError) -> StepError:
+    try:
+        parsed = json.loads(recorded.fields or "{}")
+    except (RecursionError, ValueError):
+        parsed = None
+    fields = parsed if isinstance(parsed, dict) else None
+    return StepError(name, recorded.type, recorded.message, recorded.permanent, fields=fields, final=recorded.final)
+
+
+def stand_in_for(error: StepError) -> Exception:
+    """Replaces the original exception in later runs. It has the original's class only if that is built in."""
+    base: Any = StepTimeout if error.type == "StepTimeout" else getattr(builtins, error.type, None)
+    if not isinstance(base, type) or not issubclass(base, Exception) or issubclass(base, (ExceptionGroup, SyntaxError)):
+        base = Exception
+    message = error.message
+    members = {name: value for name, value in error.fields.items() if not name.startswith("_")}
+    kind: Any = type(error.type.replace("\0", ""), (base,), members | {"__str__": lambda _: message})
+    stand_in: Exception = kind.__new__(kind, message)
+    return stand_in

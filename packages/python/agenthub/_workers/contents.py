@@ -2,6 +2,7 @@
 
 from agenthub._base.errors import HubError, PermanentError
 from agenthub._connection.link import Link
+from agenthub._payloads.values import well_formed
 from agenthub._tasks.content import encode_content
 from agenthub.v1 import session_pb2, task_pb2
 
@@ -13,7 +14,7 @@ def checked_content(link: Link, value: object, name: str) -> task_pb2.Content:
     """Encodes a chunk, a question or a state. Raises PermanentError if the broker can't store the value."""
     try:
         link.require("output, saved state and suspension")
-        content = encode_content(value, name)
+        content = encode_content(well_formed(value), name)
     except (HubError, TypeError) as error:
         raise PermanentError(str(error)) from None
     if (size := content.ByteSize()) > (limit := link.limits.chunk_bytes):

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from agenthub._base.errors import PermanentError
 from agenthub._payloads.upload import CHUNK_BYTES, Upload
-from agenthub._payloads.values import encode
+from agenthub._payloads.values import encode, well_formed
 from agenthub._tasks.messages import SUCCESSES, Message, Payload, payload_ref
 from agenthub.v1 import task_pb2
 
@@ -28,7 +28,7 @@ def encode_result(value: object) -> tuple[bytes, str]:
         check_succeeded(value)
         return value.payload, value.content_type
     try:
-        return encode(value, "result")
+        return encode(well_formed(value), "result")
     except TypeError as error:
         raise PermanentError(str(error)) from None
 

@@ -14,6 +14,7 @@ from agenthub._base.errors import RetryLater
 from agenthub._base.event_loops import call_on_loop, running_loop
 from agenthub._base.logs import log
 from agenthub._payloads.schemas import Schema, dump_output, is_json, is_text_type, model_of, parse_input
+from agenthub._steps.retry_policy import NO_POLICY, StepPolicy
 from agenthub._tasks.messages import Task
 from agenthub._workers.annotations import warn_unless_task_expected
 from agenthub._workers.emitting import emitting, is_async
@@ -33,6 +34,8 @@ class PreparedHandler:
     on_loop: Handler | None = None
     """Returns a coroutine for `loop`. None if the handler needs a thread."""
     loop: asyncio.AbstractEventLoop | None = None
+    steps: StepPolicy = NO_POLICY
+    """The defaults of its steps."""
 
 
 def typed(handler: Callable[[Any, Job], object], input: Schema | None, output: Schema | None) -> PreparedHandler:
@@ -109,7 +112,7 @@ def on_loop(loop: asyncio.AbstractEventLoop, handler: Handler) -> WrappedHandler
             )
             raise RetryLater(5, "the event loop has ended")
         finished: Future[asyncio.Task[object]] = Future()
-        loop.call_soon_threadsafe(start_task, returned, job.signal, finished)
+        loop.call_soon_threadsafe(start_task, returned, job, finished)
         # Wait for the end, not only for the abort: the handler keeps its slot while it cleans up.
         return result_of(finished.result(), job.signal)
 
@@ -124,13 +127,17 @@ def result_of(task: asyncio.Task[object], aborted: Aborted) -> object:
     return result
 
 
-def start_task(
-    coroutine: Coroutine[Any, Any, object], aborted: Aborted, finished: Future[asyncio.Task[object]]
-) -> None:
+def start_task(coroutine: Coroutine[Any, Any, object], job: RunningJob, finished: Future[asyncio.Task[object]]) -> None:
     """Runs on the event loop. Gives the asyncio task to `finished` when it has ended."""
     task = asyncio.create_task(coroutine)
+    job.run_in(task)
+    task.add_done_callback(lambda _: job.note_end(has_returned=has_returned(task)))
     task.add_done_callback(finished.set_result)
-    cancel_on_abort(task, aborted)
+    cancel_on_abort(task, job.signal)
+
+
+def has_returned(task: asyncio.Task[object]) -> bool:
+    return not task.cancelled() and task.exception() is None
 
 
 def cancel_on_abort(task: asyncio.Task[object], aborted: Aborted) -> None:

@@ -3,8 +3,8 @@
 import contextvars
 import functools
 import threading
-from collections.abc import Callable
-from typing import NoReturn, ParamSpec, TypeVar, Unpack, cast
+from collections.abc import Callable, Iterable
+from typing import Any, NoReturn, ParamSpec, TypeVar, Unpack, cast
 
 from agenthub._base.abort import Aborted, current_abort
 from agenthub._base.arguments import checked_seconds, checked_text, invalid
@@ -18,11 +18,12 @@ from agenthub._requests.questions import OnQuestion
 from agenthub._requests.request import OnProgress, Request
 from agenthub._tasks.content import Content
 from agenthub._tasks.cost import check_cost
-from agenthub._tasks.fields import TaskFields, subtask
+from agenthub._tasks.fields import CleanupOutcome, TaskFields, cleanup_task, subtask
 from agenthub._tasks.messages import Result, Task
 from agenthub._workers.contents import check_suspension, checked_content
 from agenthub._workers.output import Output
 from agenthub._workers.step_methods import StepMethods
+from agenthub._workers.steps.branches import Branch
 from agenthub._workers.steps.run import Run, RunOptions
 from agenthub._workers.subtasks import HANDLER_ENDED, Subtasks
 from agenthub.v1 import session_pb2, task_pb2
@@ -41,13 +42,14 @@ def clamped_percent(percent: float) -> int:
 class Job(StepMethods):
     """What a handler can do while it works on a task.
 
-    In a coroutine, await `step`, `ask`, `receive` and `sleep`. In a thread, they block and return their value, which
-    type checkers know if the job is annotated as `SyncJob`.
+    In a coroutine, await `step`, `ask`, `receive`, `take_inputs` and `sleep`. In a thread, they block and return their
+    value, which type checkers know if the job is annotated as `SyncJob`.
     """
 
     # Created on demand, so that a handler without steps does not pay for them.
     _run: Run | None = None
-    _run_options: Callable[[], RunOptions] | None = None
+    _run_options: Callable[[Any], RunOptions] | None = None
+    _owner: Branch | None = None
 
     def __init__(
         self,
@@ -119,7 +121,7 @@ class Job(StepMethods):
         if fields.get("keep_result") is False:
             raise ValueError("keep_result=False: the result of a requested sub-task is always kept, for retries")
         child.keep_result = True
-        return self._open_subtasks().request(child, payload, key, self._step_id(), on_progress, on_question)
+        return self._open_subtasks().request(self._open_run(), child, payload, key, on_progress, on_question)
 
     def publish(
         self,
@@ -139,7 +141,26 @@ class Job(StepMethods):
         result later with the same key, set `keep_result`. Only then does `requester` default to the hub's agent.
         """
         child = subtask(mailbox, payload, key, detached, self._inherited(fields) if inherit_fairness_key else fields)
-        return self._open_subtasks().publish(child, payload, key, self._step_id())
+        return self._open_subtasks().publish(self._open_run(), child, payload, key)
+
+    def cleanup(
+        self,
+        mailbox: str,
+        payload: object = None,
+        *,
+        on: Iterable[CleanupOutcome] = ("cancelled", "expired", "failed"),
+        key: str = "",
+        **fields: Unpack[TaskFields],
+    ) -> HubFuture[PublishAck]:
+        """Registers a task that the broker publishes once if this task ends with one of the outcomes in `on`.
+
+        That also works if this task is cancelled or expires while no worker has it. The cleanup is registered when the
+        future is done. It is identified like a sub-task, so a later run does not register it again.
+        """
+        child = cleanup_task(mailbox, payload, on, key, fields)
+        if not self._session.link.has_ordered_replay:
+            raise StepMisuse("cleanups need feature level 5: upgrade all brokers of the cluster")
+        return self._open_subtasks().publish(self._open_run(), child, payload, key)
 
     def emit(self, chunk: object) -> HubFuture[None]:
         """Appends text, bytes or a JSON-serializable value to the output of the task, which `Hub.stream` reads.
@@ -254,13 +275,11 @@ class Job(StepMethods):
         with self._session.lock:
             if not self._run:
                 delivered = self.task, self.state, *self.inputs
-                self._run = Run(self._run_options(), self._output, delivered, self._suspension)
+                self._run = Run(self._run_options(self), self._output, delivered, self._suspension)
+                self._run.root.owner = self._owner
                 if self._output.has_ended:
                     self._run.end()
             return self._run
-
-    def _step_id(self) -> str:
-        return self._run.scope().id if self._run else ""
 
     def _inherited(self, fields: TaskFields) -> TaskFields:
         """Adds this task's fairness key and weight, unless the fields have a key."""

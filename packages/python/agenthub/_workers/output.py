@@ -43,6 +43,9 @@ class PendingWrite:
 class Output:
     """Keeps one write in flight; what is added meanwhile forms the next ones. The lock of the session guards its state."""
 
+    header: task_pb2.JournalHeader | None = None
+    """Goes with the first write that belongs to the journal."""
+
     def __init__(self, session: Session, lease: bytes, aborted: Aborted) -> None:
         self._session = session
         self._lease = lease
@@ -59,6 +62,10 @@ class Output:
     def has_failed(self) -> bool:
         """Whether a write was refused, or the task was aborted."""
         return self._error is not None
+
+    @property
+    def is_writing(self) -> bool:
+        return bool(self._pending)
 
     def emit(self, chunk: task_pb2.Content) -> HubFuture[None]:
         """Adds a chunk. The future is done when there is room for more."""
@@ -80,6 +87,11 @@ class Output:
         for part in split_result(step, result, part_bytes):
             self._add(session_pb2.Write(parts=[part]), part.ByteSize())
         return self._add(session_pb2.Write(steps=[step]), step.ByteSize()).acknowledged
+
+    def add_entries(self, *entries: session_pb2.JournalEntry) -> HubFuture[None]:
+        """Like `add_step`. Without entries, it writes only the header."""
+        write = session_pb2.Write(entries=entries)
+        return self._add(write, write.ByteSize()).acknowledged
 
     def save(self, state: task_pb2.Content) -> HubFuture[None]:
         """Adds a state. The future is done when the state and all earlier chunks are durable."""
@@ -124,6 +136,9 @@ class Output:
     def _add(self, part: session_pb2.Write, size: int) -> PendingWrite:
         if self.has_ended:
             raise RuntimeError("the handler has ended, so its task takes no more output or state")
+        if self.header and needs_header(part):
+            part.entries.insert(0, session_pb2.JournalEntry(header=self.header))
+            self.header = None
         return self._append(part, size)
 
     def _append(self, part: session_pb2.Write, size: int) -> PendingWrite:
@@ -132,7 +147,11 @@ class Output:
         if self._error:
             raise self._error
         size += CHUNK_OVERHEAD_BYTES
-        if len(self._pending) < 2 or self._pending[-1].size + size > WRITE_BYTES:
+        if (
+            len(self._pending) < 2
+            or self._pending[-1].size + size > WRITE_BYTES
+            or overtakes(part, self._pending[-1].write)
+        ):
             self._writes += 1
             self._pending.append(PendingWrite(session_pb2.Write(lease=self._lease, number=self._writes)))
         pending = self._pending[-1]
@@ -173,6 +192,19 @@ class Output:
         self._error = self._error or error
         while self._pending:
             self._pending.popleft().acknowledged.set_exception(self._error)
+
+
+def needs_header(part: session_pb2.Write) -> bool:
+    if part.chunks:
+        return bool(part.chunks[0].step)
+    return not part.HasField("state") and not (part.entries and part.entries[0].HasField("warning"))
+
+
+def overtakes(part: session_pb2.Write, write: session_pb2.Write) -> bool:
+    """The broker stores the entries of a write before its steps, but discards depend on their order with failures."""
+    return bool(part.entries) and any(
+        step.state != stream_pb2.STEP_STATE_SUCCEEDED and not step.concurrent for step in write.steps
+    )
 
 
 def wait_unless_on_loop(future: HubFuture[None]) -> HubFuture[None]:

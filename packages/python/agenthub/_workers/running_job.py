@@ -6,6 +6,7 @@ from agenthub._base.abort import Aborted
 from agenthub._connection.session import Session
 from agenthub._workers.job import Job
 from agenthub._workers.output import Output
+from agenthub._workers.steps.branches import Branch
 from agenthub._workers.steps.run import RunOptions
 from agenthub._workers.steps.step import Step
 from agenthub._workers.subtasks import Subtasks
@@ -15,13 +16,15 @@ from agenthub.v1 import session_pb2
 class RunningJob(Job):
     """A job, with the members that only its worker uses."""
 
+    _is_settling = False
+
     def __init__(
         self,
         session: Session,
         delivery: session_pb2.Delivery,
         aborted: Aborted,
         create_subtasks: Callable[[Output], Subtasks],
-        run_options: Callable[[], RunOptions],
+        run_options: Callable[["RunningJob"], RunOptions],
     ) -> None:
         super().__init__(session, delivery, aborted, create_subtasks)
         self._run_options = run_options
@@ -44,6 +47,31 @@ class RunningJob(Job):
     def create_steps_with(self, step_type: Callable[..., Step]) -> None:
         """For `agenthub.testing`, which counts the steps and crashes after one."""
         self._step_type = step_type
+
+    @property
+    def is_unwinding(self) -> bool:
+        return self._run is not None and self._run.unwinding is not None
+
+    def run_in(self, owner: Branch) -> None:
+        """Names the task or the thread of the handler."""
+        self._owner = owner
+        if self._run:
+            self._run.root.owner = owner
+
+    def note_end(self, *, has_returned: bool) -> None:
+        """Called as soon as the handler has ended, so that its other branches get no more recorded outcomes."""
+        if run := self._run:
+            if has_returned and not run.root.has_ended:
+                run.note_return(self._owner)
+            run.end()
+
+    def begin_settling(self) -> bool:
+        """Returns False if the task was already settled without its handler."""
+        if not self._run:
+            return True
+        with self._session.lock:
+            was_settling, self._is_settling = self._is_settling, True
+        return not was_settling
 
     def load_journal(self) -> None:
         """Called before the handler of a task that has steps. It may block."""

@@ -13,13 +13,23 @@ from agenthub._connection.link import Link
 from agenthub._connection.session import Session
 from agenthub._connection.transfers import Transfer
 from agenthub._payloads.upload import Upload
-from agenthub._tasks.failures import classify, describe, is_suspension, stack_of, unreadable_of
+from agenthub._requests.large_results import AUTO_UPLOAD_HEADER
+from agenthub._tasks.failures import classify, describe, is_cancellation, is_suspension, stack_of, unreadable_of
 from agenthub._tasks.tracing import Span
 from agenthub._workers.forwarding import encode_result, needs_upload, upload_of
 from agenthub._workers.running_job import RunningJob
+from agenthub._workers.steps.run import RESTART
 from agenthub.v1 import session_pb2
 
 HandlerTask = asyncio.Task[object]
+
+# The largest result that the broker keeps for a parent, and the room for what surrounds its payload.
+KEPT_BYTES = 3 * 1024 * 1024
+RESULT_OVERHEAD_BYTES = 4096
+
+
+class NeedsThread(Exception):
+    """The result must be uploaded, which would block the event loop."""
 
 
 def settlement_of(
@@ -38,11 +48,22 @@ def settlement_of(
         if (suspension := job.suspension) is not None:
             if job.signal.is_set():
                 raise CancelledError("the task was aborted")
-            settlement.released.suspension.CopyFrom(suspension)
+            settlement.released.SetInParent()
+            if suspension is not RESTART:
+                settlement.released.suspension.CopyFrom(suspension)
         elif upload := upload_of(value):
             settlement.completed.CopyFrom(upload_result(session.link, mailbox, upload, job.signal, span.headers()))
         else:
-            fill_result(settlement.completed, value, span.headers(), session.link.limits.task_bytes)
+            payload, content_type = encode_result(value)
+            if not is_too_large_for_parent(session.link, delivery, payload):
+                fill_result(settlement.completed, payload, content_type, span.headers(), session.link.limits.task_bytes)
+            elif ended:
+                raise NeedsThread
+            else:
+                upload, headers = Upload(payload, content_type), span.headers() | {AUTO_UPLOAD_HEADER: "1"}
+                settlement.completed.CopyFrom(upload_result(session.link, mailbox, upload, job.signal, headers))
+    except NeedsThread:
+        raise
     except BaseException as error:  # Also after the handler's `sys.exit()`, the task must be settled.
         span.end(error)
         if ended and is_interrupt(error, ended):
@@ -50,6 +71,13 @@ def settlement_of(
         return failure_settlement(session, delivery, job, error)
     span.end()
     return settlement
+
+
+def is_too_large_for_parent(link: Link, delivery: session_pb2.Delivery, payload: bytes) -> bool:
+    """Whether the result of a sub-task must be uploaded, and can be."""
+    if len(payload) < RESULT_OVERHEAD_BYTES or not delivery.task.HasField("parent"):
+        return False
+    return min(link.limits.task_bytes, KEPT_BYTES) - RESULT_OVERHEAD_BYTES < len(payload) <= link.limits.payload_bytes
 
 
 def has_returned_upload(ended: HandlerTask) -> bool:
@@ -64,7 +92,7 @@ def with_stored_output(outcome: Callable[[], object], job: RunningJob) -> object
     try:
         value = outcome()
     except BaseException as error:
-        if job.suspension is None or not is_suspension(error):
+        if job.suspension is None or not (is_suspension(error) or (job.is_unwinding and is_cancellation(error))):
             job.finish(error)
             raise
         value = None
@@ -72,8 +100,9 @@ def with_stored_output(outcome: Callable[[], object], job: RunningJob) -> object
     return value
 
 
-def fill_result(completed: session_pb2.Completed, value: object, headers: dict[str, str], limit: int) -> None:
-    payload, content_type = encode_result(value)
+def fill_result(
+    completed: session_pb2.Completed, payload: bytes, content_type: str, headers: dict[str, str], limit: int
+) -> None:
     size = len(payload) + len(content_type) + sum(len(name) + len(text) for name, text in headers.items())
     if size > limit:
         raise PermanentError(f"a result of {size} bytes: limits.taskBytes is {limit}; {UPLOAD_HINT}")

@@ -7,8 +7,10 @@ from typing import Any, TypeVar, overload
 from agenthub._base.errors import StepMisuse
 from agenthub._payloads.schemas import Schema
 from agenthub._steps.ids import idempotency_key
+from agenthub._steps.retry_policy import RetryOption, Timeout
 from agenthub._workers.steps import waits
 from agenthub._workers.steps.run import Run
+from agenthub._workers.steps.scope import Scope
 from agenthub._workers.steps.step import Step
 
 T = TypeVar("T")
@@ -23,7 +25,15 @@ class StepMethods:
 
     @overload
     def step(
-        self, name: str, function: Callable[[], object], *, key: str = "", cost: int | None = None, result: type[T]
+        self,
+        name: str,
+        function: Callable[[], object],
+        *,
+        key: str = "",
+        cost: int | None = None,
+        retry: RetryOption = None,
+        timeout_s: Timeout = None,
+        result: type[T],
     ) -> Awaited[T]: ...
 
     @overload
@@ -34,6 +44,8 @@ class StepMethods:
         *,
         key: str = "",
         cost: int | None = None,
+        retry: RetryOption = None,
+        timeout_s: Timeout = None,
         result: None = None,
     ) -> Awaited[T]: ...
 
@@ -45,17 +57,35 @@ class StepMethods:
         *,
         key: str = "",
         cost: int | None = None,
+        retry: RetryOption = None,
+        timeout_s: Timeout = None,
         result: None = None,
     ) -> Awaited[None]: ...
 
     @overload
     def step(
-        self, name: str, function: Callable[[], T], *, key: str = "", cost: int | None = None, result: None = None
+        self,
+        name: str,
+        function: Callable[[], T],
+        *,
+        key: str = "",
+        cost: int | None = None,
+        retry: RetryOption = None,
+        timeout_s: Timeout = None,
+        result: None = None,
     ) -> Awaited[T]: ...
 
     @overload
     def step(
-        self, name: str, function: Callable[[], object], *, key: str = "", cost: int | None = None, result: object
+        self,
+        name: str,
+        function: Callable[[], object],
+        *,
+        key: str = "",
+        cost: int | None = None,
+        retry: RetryOption = None,
+        timeout_s: Timeout = None,
+        result: object,
     ) -> Awaited[Any]: ...
 
     def step(
@@ -65,23 +95,30 @@ class StepMethods:
         *,
         key: str = "",
         cost: int | None = None,
+        retry: RetryOption = None,
+        timeout_s: Timeout = None,
         result: Schema | None = None,
     ) -> Any:
         """Calls `function()` and records its result. Later runs of the handler get that result without the call.
 
         A step that was cut off runs again, with the same `step_key`. A step is identified by its name and its `key` or,
-        without a key, by the number of earlier calls with that name. So concurrent branches need their own names or keys.
+        without a key, by the number of earlier calls with that name. Threads need their own names or keys, and so do
+        asyncio tasks that await anything but the job between their steps.
 
         `result` is the type of the result; the default is the function's return annotation. Without a type, the result
         is text, bytes or parsed JSON, already in the first run. `cost` is an estimate, which must fit the task's budget
         and throttles before the function is called.
 
-        An exception of the function is recorded, and raised as `StepError`. If that error ends the attempt, the step
-        runs again. A generator or an async iterable emits its items, like a handler.
+        An exception of the function is recorded, and raised as `StepError`. With `retry`, which is True, a number of
+        attempts or a `Retry`, the handler gets only the last error, and that is final. Without it, the step runs again
+        if its error ends the attempt. `timeout_s` limits each try. Both default to the worker's `step_retry` and
+        `step_timeout_s`; False and `math.inf` turn them off.
+
+        A generator or an async iterable emits its items, like a handler.
 
         In a coroutine, an async function or a lambda runs on the event loop, and any other function in a thread.
         """
-        return self._step_type(self._open_run(), name, function, key, cost, result).call()
+        return self._step_type(self._open_run(), name, function, key, cost, result, retry, timeout_s).call()
 
     @property
     def step_key(self) -> str:
@@ -90,39 +127,57 @@ class StepMethods:
         It is the same in every run of the step. Raises PermanentError outside a step.
         """
         run = self._open_run()
-        if not (step_id := run.scope().id):
-            raise StepMisuse(
-                "step_key exists only inside a step: read it in the step's function, and wrap a function for another "
-                "thread with `job.bind`"
-            )
-        return idempotency_key(run.delivery, step_id)
+        return idempotency_key(run.delivery, self._step_scope("step_key").id, run.recorder.key_namespace)
+
+    @property
+    def step_attempt(self) -> int:
+        """The try of the innermost running step, from 1. Without `retry`, it is always 1."""
+        return self._step_scope("step_attempt").attempt
+
+    @property
+    def is_last_step_attempt(self) -> bool:
+        """Whether an error of the innermost running step would be final. Without `retry`, it is always False."""
+        return self._step_scope("is_last_step_attempt").is_last_attempt
 
     @overload
-    def ask(self, question: object, *, answer: type[T], timeout_s: waits.Timeout = None) -> Awaited[T]: ...
+    def ask(self, question: object, *, answer: type[T], timeout_s: Timeout = None) -> Awaited[T]: ...
 
     @overload
-    def ask(self, question: object, *, answer: object = None, timeout_s: waits.Timeout = None) -> Awaited[Any]: ...
+    def ask(self, question: object, *, answer: object = None, timeout_s: Timeout = None) -> Awaited[Any]: ...
 
-    def ask(self, question: object, *, answer: Schema | None = None, timeout_s: waits.Timeout = None) -> Any:
+    def ask(self, question: object, *, answer: Schema | None = None, timeout_s: Timeout = None) -> Any:
         """Asks the task's caller, and returns the answer. The task holds no worker meanwhile.
 
-        The call ends this run with `Suspended` when the running steps have finished. After the answer, the handler runs
+        The call ends this run with `Suspended` when the handler does nothing but wait. After the answer, the handler runs
         again, and the same call returns. An answer belongs to its question: a different question is asked anew.
 
         `answer` is the type of the answer, or a JSON Schema. The question carries the schema, and the broker refuses
-        other answers. Raises `AnswerTimeout` after `timeout_s`, and PermanentError inside a step.
+        other answers. Raises `AnswerTimeout` after `timeout_s`. Cancelling the call withdraws the question.
         """
         return waits.ask(self._open_run(), question, answer, timeout_s)
 
     @overload
-    def receive(self, name: str, *, answer: type[T], timeout_s: waits.Timeout = None) -> Awaited[T]: ...
+    def receive(self, name: str, *, answer: type[T], timeout_s: Timeout = None) -> Awaited[T]: ...
 
     @overload
-    def receive(self, name: str, *, answer: object = None, timeout_s: waits.Timeout = None) -> Awaited[Any]: ...
+    def receive(self, name: str, *, answer: object = None, timeout_s: Timeout = None) -> Awaited[Any]: ...
 
-    def receive(self, name: str, *, answer: Schema | None = None, timeout_s: waits.Timeout = None) -> Any:
+    def receive(self, name: str, *, answer: Schema | None = None, timeout_s: Timeout = None) -> Any:
         """Like `ask`, for an input that `Hub.answer` sends with this name. The input may arrive before this call."""
         return waits.receive(self._open_run(), name, answer, timeout_s)
+
+    @overload
+    def take_inputs(self, name: str, *, answer: type[T]) -> Awaited[list[T]]: ...
+
+    @overload
+    def take_inputs(self, name: str, *, answer: object = None) -> Awaited[list[Any]]: ...
+
+    def take_inputs(self, name: str, *, answer: Schema | None = None) -> Any:
+        """Returns the inputs with this name that have arrived, oldest first, without waiting for one.
+
+        Later runs get the same list. An input that the type `answer` refuses is logged and skipped.
+        """
+        return waits.take_inputs(self._open_run(), name, answer)
 
     def sleep(self, seconds: float | timedelta, *, key: str = "") -> Awaited[None]:
         """Suspends the task for that time, or until `Hub.wake`. Like `ask`, it holds no worker, and ends this run.
@@ -131,6 +186,14 @@ class StepMethods:
         """
         slept: Awaited[None] = waits.sleep(self._open_run(), seconds, key)
         return slept
+
+    def _step_scope(self, name: str) -> Scope:
+        if not (scope := self._open_run().scope()).id:
+            raise StepMisuse(
+                f"{name} exists only inside a step: read it in the step's function, and wrap a function for another "
+                "thread with `job.bind`"
+            )
+        return scope
 
     def _open_run(self) -> Run:
         raise NotImplementedError

@@ -19,11 +19,16 @@ class SubtaskIds:
         # A digest of the first call with each key, by the id of its sub-task.
         self._keyed_calls: dict[str, str] = {}
 
-    def next(self, child: task_pb2.Task, key: str, step_id: str = "") -> str:
+    def next(self, child: task_pb2.Task, key: str, step_id: str = "", counts: Counter[str] | None = None) -> str:
         """The id for the key or, without one, for the next occurrence of the mailbox, type and payload.
 
-        Each step has its own ids, because a later run does not repeat the calls of a recorded step.
+        Each step has its own ids, because a later run does not repeat the calls of a recorded step. Each try of a step
+        has its own `counts`.
         """
+        own = self._next(child, key, step_id, self._occurrences if counts is None else counts)
+        return digest("cleanup", own) if child.parent.cleanup_on else own
+
+    def _next(self, child: task_pb2.Task, key: str, step_id: str, counts: Counter[str]) -> str:
         parent = (*self._parent, step_id) if step_id else self._parent
         if key:
             return digest(*parent, child.to, "key", key)
@@ -31,9 +36,9 @@ class SubtaskIds:
         if child.HasField("payload_ref"):
             parts = *parent, child.to, "upload", child.type, child.payload_ref.sha256, *options_of(child)
         # Counted by digest, so that the payload does not stay in memory.
-        content = digest(*parts)
-        occurrence = self._occurrences[content]
-        self._occurrences[content] += 1
+        content = digest(*parts) + ("cleanup" if child.parent.cleanup_on else "")
+        occurrence = counts[content]
+        counts[content] += 1
         return digest(*parts, str(occurrence))
 
     def conflicts(self, child: task_pb2.Task) -> bool:

@@ -1,18 +1,24 @@
-"""The future of a sub-task's result."""
+"""The futures of a sub-task's result and of its ack."""
 
 import asyncio
 import concurrent.futures
+import contextlib
 from collections.abc import Callable, Generator
 from contextlib import AbstractContextManager
 from functools import partial
 from typing import Any
 
-from agenthub._base.event_loops import running_loop
-from agenthub._base.futures import HubFuture, on_done
+from agenthub._base.errors import Suspended
+from agenthub._base.event_loops import deferring_callbacks, running_loop
+from agenthub._base.futures import HubFuture, on_done, until_done
 from agenthub._base.threads import Threads
+from agenthub._connection.link import Link
+from agenthub._requests.publishing import PublishAck, PublishFuture
 from agenthub._requests.request import OpenRequest, ProgressCallback
+from agenthub._requests.task_upload import copy_outcome
 from agenthub._tasks.messages import Result, TaskFailedError
 from agenthub._workers.slot import Slot
+from agenthub._workers.steps.subtask_call import SubtaskCall
 
 
 class SubtaskRequest(OpenRequest):
@@ -23,6 +29,7 @@ class SubtaskRequest(OpenRequest):
 
     def __init__(
         self,
+        ordered: SubtaskCall,
         slot: Slot,
         lock: AbstractContextManager[object],
         threads: Threads,
@@ -30,6 +37,7 @@ class SubtaskRequest(OpenRequest):
         existed_before: Callable[[bool | None], bool] | None,
     ) -> None:
         super().__init__(callback)
+        self._ordered = ordered
         self._slot = slot
         self._lock = lock
         self._threads = threads
@@ -37,11 +45,16 @@ class SubtaskRequest(OpenRequest):
         self._existed_before = existed_before
         self._is_from_earlier_attempt = False
         self._has_outcome = False
-        on_done(self, lambda _: self._end_wait())
+        ordered.call.interrupt = self._interrupt
+        on_done(self, lambda _: self._ended())
 
     def result(self, timeout: float | None = None) -> Result:
         """Waits for the result, and then for a slot. `timeout` limits only the first wait."""
-        return super().result(self._block(timeout))
+        try:
+            return super().result(self._block(timeout))
+        except Suspended:
+            self._ordered.note_signal()
+            raise
 
     def exception(self, timeout: float | None = None) -> BaseException | None:
         """Like `result`, but returns the error or None."""
@@ -49,26 +62,57 @@ class SubtaskRequest(OpenRequest):
 
     def __await__(self) -> Generator[Any, None, Result]:
         self.begin_wait()
-        try:
-            return (yield from super().__await__())
-        except (Exception, asyncio.CancelledError):
+        cancellation = self._ordered.due_cancellation()
+        while not cancellation:
+            try:
+                yield from until_done(self)
+                break
+            except asyncio.CancelledError as error:
+                cancellation = None if not self.done() and self._ordered.postpones(error) else error
+        if cancellation or self.cancelled():
+            turn = self._ordered.cancel(cancellation)
+            self.cancel()
             # The handler may catch the error, such as that of `asyncio.timeout`, and continue.
             if not (may_continue := self._end_wait()).done():
-                yield from may_continue.__await__()
-            raise
+                yield from until_done(may_continue)
+            if not turn.done():
+                yield from until_done(turn)
+            raise cancellation or asyncio.CancelledError
+        try:
+            return self.result()
+        except concurrent.futures.CancelledError as error:
+            raise asyncio.CancelledError(*error.args) from None
 
     def accept(self, duplicate: bool | None) -> None:
         super().accept(duplicate)
         self._is_from_earlier_attempt = self._existed_before is not None and self._existed_before(duplicate)
 
+    def begin_download(self) -> None:
+        self._ordered.call.needs_worker = True
+
     def _block(self, timeout: float | None) -> float | None:
         """Blocks a thread until the handler may continue. Returns the timeout that remains."""
-        if self.done() or running_loop():
+        if (loop := running_loop()) and (self.done() or loop is self.loop):
             return timeout
+        ordered = self._ordered
+        with ordered.blocking(has_timeout=timeout is not None):
+            if timeout is not None and not self.done():
+                if not ordered.has_timed_out_before():
+                    self._wait(timeout)
+                self._end_wait().result()
+                cause = self._timeout_cause() if self._timeout_cause else ""
+                error = TimeoutError(f"the broker has not acknowledged the task ({cause})") if cause else TimeoutError()
+                if ordered.time_out(error):
+                    raise error
+            if not self.done():
+                self._wait(None)
+        if self.cancelled():
+            self._end_wait().result()
+        return None
+
+    def _wait(self, timeout: float | None) -> None:
         self.begin_wait()
         concurrent.futures.wait([self], timeout)
-        self._end_wait().result()
-        return None if self._has_outcome else 0
 
     def begin_wait(self) -> None:
         """Gives up the slot of the handler, unless the result has arrived."""
@@ -80,14 +124,43 @@ class SubtaskRequest(OpenRequest):
         with self._lock:
             return self._slot.end_wait(self)
 
+    def _ended(self) -> None:
+        self._ordered.call.interrupt = None
+        if self.cancelled():
+            self._end_wait()
+            self._ordered.cancel()
+
+    def _interrupt(self, error: BaseException) -> None:
+        self._has_outcome = True
+        self._deliver(error)
+
     def _complete(self, outcome: Result | BaseException) -> None:
         if isinstance(outcome, TaskFailedError) and self._is_from_earlier_attempt:
             outcome.is_from_earlier_attempt = True
-        complete = partial(super()._complete, outcome)
+        error = outcome if isinstance(outcome, BaseException) else None
         with self._lock:
-            self._has_outcome = True
-            if not (may_continue := self._end_wait()).done():
-                # In a thread, because done callbacks may block.
-                on_done(may_continue, lambda _: self._threads.run(complete))
-                return
-        complete()
+            self._has_outcome = self._ordered.call.needs_worker = True
+            on_done(self._end_wait(), lambda _: self._ordered.end(error, partial(self._deliver, outcome)))
+
+    def _deliver(self, outcome: Result | BaseException) -> None:
+        with deferring_callbacks(self._threads.run):
+            super()._complete(outcome)
+
+
+class SubtaskAck(PublishFuture):
+    """The ack of a sub-task, which the handler gets in its turn."""
+
+    def __init__(self, ordered: SubtaskCall, link: Link, threads: Threads, ack: HubFuture[PublishAck]) -> None:
+        super().__init__(link)
+        self._ordered = ordered
+
+        def deliver() -> None:
+            with deferring_callbacks(threads.run):
+                copy_outcome(self, ack)
+
+        on_done(ack, lambda _: ordered.end(ack.exception(), deliver))
+
+    def result(self, timeout: float | None = None) -> PublishAck:
+        """Waits for the ack."""
+        with contextlib.nullcontext() if self.done() and running_loop() else self._ordered.blocking(has_timeout=False):
+            return super().result(timeout)

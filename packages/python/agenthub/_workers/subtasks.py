@@ -8,6 +8,7 @@ from functools import partial
 from typing import Any
 
 from agenthub._base.abort import Aborted, current_abort
+from agenthub._base.errors import Suspended
 from agenthub._base.futures import HubFuture, on_done
 from agenthub._base.logs import log
 from agenthub._payloads.upload import Upload
@@ -15,12 +16,16 @@ from agenthub._requests.publishing import PublishAck, PublishFuture
 from agenthub._requests.questions import OnQuestion
 from agenthub._requests.request import OnProgress, ProgressCallback, Request
 from agenthub._requests.sender import Sender
-from agenthub._requests.task_upload import TaskUpload, copy_outcome
+from agenthub._requests.task_upload import HeldTask, TaskUpload, copy_outcome
+from agenthub._steps.order import Kind
 from agenthub._tasks.tracing import Span
 from agenthub._workers.output import READY
 from agenthub._workers.slot import Slot
+from agenthub._workers.steps.run import Run
+from agenthub._workers.steps.scope import Scope
+from agenthub._workers.steps.subtask_call import SubtaskCall
 from agenthub._workers.subtask_ids import SubtaskIds
-from agenthub._workers.subtask_request import SubtaskRequest
+from agenthub._workers.subtask_request import SubtaskAck, SubtaskRequest
 from agenthub.v1 import session_pb2, task_pb2
 
 HANDLER_ENDED = "the handler has ended, so its task takes no more sub-tasks"
@@ -49,10 +54,10 @@ class Subtasks:
 
     def request(
         self,
+        run: Run,
         child: task_pb2.Task,
         payload: object,
         key: str,
-        step_id: str,
         on_progress: OnProgress | None,
         on_question: OnQuestion | None,
     ) -> Request:
@@ -60,12 +65,23 @@ class Subtasks:
         threads = self._sender.threads
         child.parent.answers_questions = on_question is not None
         child.parent.private_id = True
-        with self._sending(child, payload, key, step_id) as upload:
+        has_callbacks = on_progress is not None or on_question is not None
+        with (
+            self._sending(run, "request", child, payload, key) as (ordered, delay),
+            ordered.capturing_callbacks() if has_callbacks else nullcontext(),
+        ):
             callback = None if on_progress is None else ProgressCallback(on_progress, threads)
             existed_before = partial(self._existed_before, child) if self._is_retry else None
-            request = SubtaskRequest(self._slot, self._lock, threads, callback, existed_before)
-            stoppable = upload and replace(upload, is_cancelled=lambda: request.done() or self._aborted.is_set())
-            self._hold_settlement(self._sender.request_subtask(child, request, on_question, stoppable))
+            request = SubtaskRequest(ordered, self._slot, self._lock, threads, callback, existed_before)
+            if error := ordered.recorded_error():
+                request.accepted = True
+                request.end(error)
+                return request
+            if isinstance(delay, TaskUpload):
+                delay = replace(delay, is_cancelled=lambda: request.done() or self._aborted.is_set())
+            published = self._sender.request_subtask(child, request, on_question, delay)
+            self._hold_settlement(published)
+            on_done(published, lambda _: ordered.accept(child))
             with self._lock:
                 request.begin_wait()
                 self._requests.add(request)
@@ -75,18 +91,18 @@ class Subtasks:
                     request.cancel()
         return request
 
-    def publish(self, child: task_pb2.Task, payload: object, key: str, step_id: str) -> HubFuture[PublishAck]:
+    def publish(self, run: Run, child: task_pb2.Task, payload: object, key: str) -> HubFuture[PublishAck]:
         """Publishes the child, and gives up the slot only while a refusal is retried."""
-        publisher = self._sender.publisher
+        sender = self._sender
         if child.keep_result:
             # The broker keeps a result only for a requester.
-            child.requester = child.requester or self._sender.agent
-        with self._sending(child, payload, key, step_id) as upload:
-            ack = upload.then(partial(self._publish, child)) if upload else self._publish(child)
+            child.requester = child.requester or sender.agent
+        with self._sending(run, "publish", child, payload, key) as (ordered, delay):
+            ack = delay.then(partial(self._publish, child)) if delay else self._publish(child)
             self._hold_settlement(ack)
         if self._is_retry:
             on_done(ack, partial(self._published, child))
-        return publisher.guard(ack, child)
+        return SubtaskAck(ordered, sender.session.link, sender.threads, sender.publisher.guard(ack, child))
 
     def end(self) -> bool:
         """Refuses further sub-tasks, and ends the pending requests. Returns whether `finish` would block."""
@@ -106,37 +122,57 @@ class Subtasks:
             self._lock.wait_for(lambda: not self._unanswered_publishes or self._aborted.is_set())
 
     @contextmanager
-    def _sending(self, child: task_pb2.Task, payload: object, key: str, step_id: str) -> Iterator[TaskUpload | None]:
+    def _sending(
+        self, run: Run, kind: Kind, child: task_pb2.Task, payload: object, key: str
+    ) -> Iterator[tuple[SubtaskCall, TaskUpload | HeldTask | None]]:
         """Gives the child its id and parent. The block has the handler's abort signal and span, in any thread.
 
         The id of a child with an Upload derives from its checksum, so the upload that the block gets assigns it.
         """
-        upload = None
-        if isinstance(payload, Upload):
-            sender, assign_id = self._sender, partial(self._assign_id, child, key, step_id)
-            upload = TaskUpload(sender.session, sender.threads, child, payload, self._aborted.is_set, assign_id)
+        scope, sender = run.call_scope(), self._sender
         with self._lock:
             if self._has_ended:
                 raise RuntimeError(HANDLER_ENDED)
             if self._aborted.is_set():
                 raise CancelledError("the task was aborted")
-            if not upload:
-                self._assign_id(child, key, step_id)
+            if scope.id and scope.has_ended:
+                raise run.refusal(scope, CancelledError)
+            if run.unwinding:
+                raise Suspended
+            scope.prepare()
+            if not isinstance(payload, Upload):
+                self._assign_id(child, key, scope)
+            name = child.id or (self._ids.next(child, key, scope.id) if key else child.to)
+            ordered = SubtaskCall(run, scope, kind, name)
+            stored = run.recorder.stored
             self._unanswered_publishes += 1
+
+        def uploaded() -> None:
+            self._assign_id(child, key, scope)
+            stored.result()
+
+        delay: TaskUpload | HeldTask | None = None
+        if isinstance(payload, Upload):
+            delay = TaskUpload(sender.session, sender.threads, child, payload, self._aborted.is_set, uploaded)
+        elif stored is not READY:
+            delay = HeldTask(child, stored)
         child.parent.MergeFrom(self._parent)
         # In the handler's own context, a span that the handler has started stays current.
         traced = nullcontext() if current_abort.get() is self._aborted else self._span.activate()
         token = current_abort.set(self._aborted)
         try:
             with traced:
-                yield upload
+                yield ordered, delay
+        except BaseException as error:
+            ordered.end(error, lambda: None)
+            raise
         finally:
             current_abort.reset(token)
             self._count_publishes(-1)
 
-    def _assign_id(self, child: task_pb2.Task, key: str, step_id: str) -> None:
+    def _assign_id(self, child: task_pb2.Task, key: str, scope: Scope) -> None:
         with self._lock:
-            child.id = self._ids.next(child, key, step_id)
+            child.id = self._ids.next(child, key, scope.id, scope.subtask_counts)
             conflicts = key and self._ids.conflicts(child)
         if conflicts:
             log.warning(

@@ -4,8 +4,8 @@ from collections.abc import Callable, Generator, Iterator
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any, TypeVar, overload
 
+from agenthub._steps.retry_policy import RetryOption, Timeout
 from agenthub._workers.job import Job
-from agenthub._workers.steps.waits import Timeout
 
 T = TypeVar("T")
 
@@ -16,7 +16,15 @@ if TYPE_CHECKING:
 
         @overload  # type: ignore[override, no-overload-impl]
         def step(
-            self, name: str, function: Callable[[], object], *, key: str = "", cost: int | None = None, result: type[T]
+            self,
+            name: str,
+            function: Callable[[], object],
+            *,
+            key: str = "",
+            cost: int | None = None,
+            retry: RetryOption = None,
+            timeout_s: Timeout = None,
+            result: type[T],
         ) -> T: ...
 
         @overload
@@ -27,6 +35,8 @@ if TYPE_CHECKING:
             *,
             key: str = "",
             cost: int | None = None,
+            retry: RetryOption = None,
+            timeout_s: Timeout = None,
             result: None = None,
         ) -> T: ...
 
@@ -38,17 +48,35 @@ if TYPE_CHECKING:
             *,
             key: str = "",
             cost: int | None = None,
+            retry: RetryOption = None,
+            timeout_s: Timeout = None,
             result: None = None,
         ) -> None: ...
 
         @overload
         def step(
-            self, name: str, function: Callable[[], T], *, key: str = "", cost: int | None = None, result: None = None
+            self,
+            name: str,
+            function: Callable[[], T],
+            *,
+            key: str = "",
+            cost: int | None = None,
+            retry: RetryOption = None,
+            timeout_s: Timeout = None,
+            result: None = None,
         ) -> T: ...
 
         @overload
         def step(
-            self, name: str, function: Callable[[], object], *, key: str = "", cost: int | None = None, result: object
+            self,
+            name: str,
+            function: Callable[[], object],
+            *,
+            key: str = "",
+            cost: int | None = None,
+            retry: RetryOption = None,
+            timeout_s: Timeout = None,
+            result: object,
         ) -> Any: ...
 
         @overload  # type: ignore[override, no-overload-impl]
@@ -62,6 +90,12 @@ if TYPE_CHECKING:
 
         @overload
         def receive(self, name: str, *, answer: object = None, timeout_s: Timeout = None) -> Any: ...
+
+        @overload  # type: ignore[override, no-overload-impl]
+        def take_inputs(self, name: str, *, answer: type[T]) -> list[T]: ...
+
+        @overload
+        def take_inputs(self, name: str, *, answer: object = None) -> list[Any]: ...
 
         def sleep(self, seconds: float | timedelta, *, key: str = "") -> None: ...  # type: ignore[override]
 

@@ -20,7 +20,7 @@ from agenthub._workers.handling import PreparedHandler, WrappedHandler, cancel_o
 from agenthub._workers.job import job_of_context
 from agenthub._workers.output import Output
 from agenthub._workers.running_job import RunningJob
-from agenthub._workers.settling import HandlerTask, has_returned_upload, settlement_of
+from agenthub._workers.settling import HandlerTask, NeedsThread, has_returned_upload, settlement_of
 from agenthub._workers.slot import LocalSlot, Slot
 from agenthub._workers.steps.run import RunOptions
 from agenthub._workers.subtasks import Subtasks
@@ -164,12 +164,15 @@ class Worker:
 
     def _run_in_thread(self, handler: WrappedHandler, attempt: Attempt) -> None:
         job, span = self._begin(attempt)
+        job.run_in(threading.current_thread())
 
         def run() -> object:
             if has_journal(attempt.delivery):
                 job.load_journal()
             with span.activate():
-                return handler(job.task, job)
+                returned = handler(job.task, job)
+            job.note_end(has_returned=True)
+            return returned
 
         self._finish(attempt, job, span, run)
 
@@ -184,7 +187,9 @@ class Worker:
             if has_journal(attempt.delivery):
                 await self._threads.submit(job.load_journal)
             with span.activate():
-                return await cast(Awaitable[object], on_loop(job.task, job))
+                returned = await cast(Awaitable[object], on_loop(job.task, job))
+            job.note_end(has_returned=True)
+            return returned
 
         def ended(task: HandlerTask) -> None:
             try:
@@ -199,6 +204,7 @@ class Worker:
                 raise
 
         task = loop.create_task(run())
+        job.run_in(task)
         task.add_done_callback(ended)
         cancel_on_abort(task, attempt.aborted)
 
@@ -213,9 +219,18 @@ class Worker:
         job_of_context.set(job)
         return job, span
 
-    def _run_options(self, attempt: Attempt, span: Span) -> RunOptions:
-        mailbox = self._attach.mailbox
-        return RunOptions(self._session, self._threads, self._traces, mailbox, attempt.delivery, attempt.aborted, span)
+    def _run_options(self, attempt: Attempt, span: Span, job: RunningJob) -> RunOptions:
+        return RunOptions(
+            self._session,
+            self._threads,
+            self._traces,
+            self._attach.mailbox,
+            attempt.delivery,
+            attempt.aborted,
+            span,
+            self._handler.steps,
+            abandon=partial(self._threads.run, partial(self._finish, attempt, job, span, lambda: None)),
+        )
 
     def _create_subtasks(self, attempt: Attempt, span: Span, output: Output) -> Subtasks:
         local = LocalSlot(partial(self._release_slot, attempt), partial(self._acquire_slot, attempt))
@@ -238,8 +253,13 @@ class Worker:
         ended: HandlerTask | None = None,
     ) -> None:
         """Settles the task with what `outcome` returns or raises. On an event loop, `ended` has run the handler."""
-        settlement = settlement_of(self._session, self._attach.mailbox, attempt.delivery, job, span, outcome, ended)
-        self._settle(attempt, job, settlement)
+        try:
+            settlement = settlement_of(self._session, self._attach.mailbox, attempt.delivery, job, span, outcome, ended)
+        except NeedsThread:
+            self._threads.run(partial(self._finish, attempt, job, span, outcome))
+            return
+        if job.begin_settling():
+            self._settle(attempt, job, settlement)
 
     def _settle(self, attempt: Attempt, job: RunningJob, settlement: session_pb2.Settlement) -> None:
         with self._lock:

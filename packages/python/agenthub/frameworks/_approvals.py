@@ -19,13 +19,13 @@ def approve(job: Job, tool: str, call_id: str, arguments: object) -> Coroutine[A
 def is_answered(job: Job, tool: str, call_id: str, arguments: object) -> bool:
     """Whether an earlier run has got an answer to this approval. Reads only the loaded journal."""
     run = job._open_run()  # noqa: SLF001 - not public, so not a method.
-    if not run.journal.waits:
+    if not run.journal.waits and not run.journal.wait_records.by_id:
         return False
     try:
         question = encode_content(approval_question(tool, call_id, arguments), "question")
     except TypeError:
         return False
-    return StepIds().ask(Content(question)) in run.journal.waits
+    return run.journal.has_ended(StepIds(run.scope().id).ask(Content(question)))
 
 
 def approval_question(tool: str, call_id: str, arguments: object) -> dict[str, object]:

@@ -17,17 +17,17 @@ T = TypeVar("T")
 MAX_ID_BYTES = MAX_NAME_BYTES - 16
 
 LOCK = threading.Lock()
-STATES: WeakKeyDictionary[Job, dict[tuple[object, str, str], Any]] = WeakKeyDictionary()
+STATES: WeakKeyDictionary[object, dict[tuple[object, str], Any]] = WeakKeyDictionary()
 
 
 def state_of(job: Job, agent: str, create: Callable[[str], T]) -> T:
     """The one `create(agent)` of the innermost running step, or else of the handler. It must not refer to the job.
 
-    Each step has its own, because a later run skips the calls inside a finished step.
+    Each try of a step has its own, because it repeats the calls of the previous try, and a later run skips them.
     """
     scope = current_scope.get()
     with LOCK:
-        states, place = STATES.setdefault(job, {}), (create, scope.id if scope else "", agent)
+        states, place = STATES.setdefault(scope or job, {}), (create, agent)
         if place not in states:
             states[place] = create(agent)
         state: T = states[place]

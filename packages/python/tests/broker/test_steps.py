@@ -101,7 +101,7 @@ def test_in_a_coroutine_only_a_lambda_or_an_async_function_runs_on_the_loop(run)
     assert run(handler).result.json() == [False, False, True, [1]]
 
 
-def test_a_question_in_a_task_group_waits_for_the_running_step_and_holds_back_new_ones(run):
+def test_a_question_in_a_task_group_waits_for_running_and_new_steps(run):
     calls = []
 
     async def handler(task, job):
@@ -123,7 +123,7 @@ def test_a_question_in_a_task_group_waits_for_the_running_step_and_holds_back_ne
 
     stream = run(handler, "A", "B")
     assert (stream.result.json(), calls) == (["A", "B"], ["slow", "later"])
-    assert [each.kind for each in stream.seen[:3]] == ["attempt", "step", "question"]
+    assert [each.kind for each in stream.seen[:4]] == ["attempt", "step", "step", "question"]
 
 
 def test_after_a_failure_in_gather_the_other_step_finishes_and_only_the_failed_one_runs_again(run):
@@ -233,11 +233,11 @@ def test_a_crash_of_the_fallback_does_not_repeat_the_failed_step(run):
         try:
             await job.step("first", explode)
         except StepError as error:
-            errors.append((error.step, error.type, error.message, type(error.__cause__)))
+            errors.append((error.step, error.type, error.message, repr(error.__cause__)))
             await job.step("fallback", explode if job.attempt == 1 else int)
 
     assert run(handler).result.outcome == "succeeded"
-    assert errors == [("first", "ValueError", "no luck", cause) for cause in (ValueError, type(None))]
+    assert errors == [("first", "ValueError", "no luck", "ValueError('no luck')")] * 2
 
 
 def test_retry_later_passes_through_a_step_and_a_permanent_error_stays_permanent(run):
@@ -263,10 +263,6 @@ async def formats_a_step(task, job):
     return f"{job.step('plan', int)}"
 
 
-async def asks_in_a_step(task, job):
-    await job.step("outer", lambda: job.ask("Refund?"))
-
-
 async def passes_a_value(task, job):
     await job.step("plan", 1)
 
@@ -283,13 +279,12 @@ async def hides_an_invalid_result(task, job):
         (forgets_a_step, "job.step('refund') was never awaited"),
         (branches_on_a_question, "job.ask(...) is used without `await`"),
         (formats_a_step, "job.step('plan') is used without `await`"),
-        (asks_in_a_step, "`ask` is called inside the step 'outer'"),
         (passes_a_value, "the step 'plan' needs a function"),
         (hides_an_invalid_result, "the step 'plan' has an invalid result"),
         (lambda task, job: job.step("a", lambda: job.suspend("?")), "`suspend` is called inside the step 'a'"),
         (lambda task, job: job.step("a", partial(asyncio.sleep, 0)), "the function of the step 'a' is async"),
         (lambda task, job: job.step("a", dict, result=Plan), "the step 'a' has an invalid result: euros: Field req"),
-        (lambda task, job: job.step("a", lambda: bytes(5 << 20)), "the step 'a' has a result of 5242885 bytes"),
+        (lambda task, job: job.step("a", int, retry=0), "the step 'a': retry must be True, False, a number"),
         (lambda task, job: job.step("", int), "the name of a step must be text of 1 to 256 bytes"),
         (lambda task, job: job.step("a", int, cost=-1), "the step 'a': a cost must be"),
         (lambda task, job: job.step_key, "step_key exists only inside a step"),
@@ -341,7 +336,7 @@ def test_a_timeout_can_be_caught_and_an_answer_that_the_type_refuses_is_asked_ag
     assert run(handler, {"name": "nobody"}, {"name": "Ada"}).result.text() == "Ada"
 
 
-def test_a_timeout_that_has_failed_the_task_is_discarded_but_not_one_before_a_retry(run):
+def test_a_timeout_that_has_failed_the_task_is_discarded_but_not_one_before_a_retry(run, hub, mailbox):
     async def handler(task, job):
         try:
             await job.ask("Refund?", timeout_s=0)
@@ -351,7 +346,7 @@ def test_a_timeout_that_has_failed_the_task_is_discarded_but_not_one_before_a_re
             raise
 
     stream = run(handler)
-    assert [each.kind for each in stream.seen].count("question") == 1
+    assert [(each.kind, each.state) for each in hub.steps(mailbox, stream.id).result(TIMEOUT_S)] == [("ask", "timed_out")]
     assert steps_of(stream) == [("", "discarded")]
 
 

@@ -6,6 +6,7 @@ from datetime import timedelta
 from agenthub._base.errors import StepMisuse
 from agenthub._payloads.schemas import Schema
 from agenthub._steps.codecs import Codec, codec_of
+from agenthub._steps.retry_policy import RetryOption, StepPolicy, Timeout
 from agenthub._tasks.cost import check_cost
 from agenthub._tasks.fields import milliseconds
 
@@ -23,6 +24,26 @@ def check_label(text: object, what: str, *, required: bool = False) -> None:
         size = -1
     if not int(required) <= size <= MAX_NAME_BYTES:
         raise StepMisuse(f"{what} must be text of {int(required)} to {MAX_NAME_BYTES} bytes, not {text!r:.300}")
+
+
+def check_step(name: str, function: object, key: str, cost: int | None) -> None:
+    check_label(name, "the name of a step", required=True)
+    if key != "":
+        check_label(key, "the key of a step")
+    if cost is not None:
+        check_estimate(cost, name)
+    if not callable(function):
+        raise StepMisuse(
+            f"the step {name!r} needs a function, not a {type(function).__name__}: "
+            "pass `lambda: call()` instead of `call()`, so that a later run can skip the call"
+        )
+
+
+def checked_policy(defaults: StepPolicy, retry: RetryOption, timeout_s: Timeout, name: str) -> StepPolicy:
+    try:
+        return defaults.overridden(retry, timeout_s)
+    except ValueError as error:
+        raise StepMisuse(f"the step {name!r}: {error}") from None
 
 
 def check_estimate(cost: object, name: str) -> None:

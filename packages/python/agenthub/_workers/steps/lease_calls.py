@@ -1,7 +1,7 @@
 """The unary calls that only the holder of a task can make."""
 
 import random
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import CancelledError
 from typing import Any
 
@@ -42,13 +42,28 @@ class LeaseCalls:
         task = self._delivery.task
         start = task.continuation.journal
         yield from map(stream_pb2.StreamEvent.FromString, start.events)
-        request = broker_pb2.ReadJournalRequest(mailbox=self._mailbox, task_id=task.id, after=len(start.events))
-        while (missing := start.event_count - request.after) > 0:
-            # An empty page comes from a broker that does not have the rest of the journal yet.
-            page = self._call(lambda: self._link.broker.ReadJournal, request, is_usable=lambda page: bool(page.events))
-            events = page.events[:missing]
-            request.after += len(events)
+        after = len(start.events)
+        while after < start.event_count:
+            events = self.events_after(after)[: start.event_count - after]
+            after += len(events)
             yield from events
+
+    def events_after(
+        self, after: int, is_cancelled: Callable[[], bool] = lambda: False
+    ) -> Sequence[stream_pb2.StreamEvent]:
+        """The next page of events, of which at least one must exist."""
+        request = broker_pb2.ReadJournalRequest(mailbox=self._mailbox, task_id=self._delivery.task.id, after=after)
+        # An empty page comes from a broker that does not have the rest of the journal yet.
+        page = self._call(lambda: self._link.broker.ReadJournal, request, is_cancelled, lambda page: bool(page.events))
+        return list(page.events)
+
+    def wait_ends(self, after: int, is_cancelled: Callable[[], bool]) -> broker_pb2.ReadWaitEndsResponse:
+        """The waits that have ended after that event. If there are none, the broker waits a few seconds."""
+        request = broker_pb2.ReadWaitEndsRequest(mailbox=self._mailbox, after=after)
+        response: broker_pb2.ReadWaitEndsResponse = self._call(
+            lambda: self._link.broker.ReadWaitEnds, request, is_cancelled
+        )
+        return response
 
     def reserve(self, step_id: str, cost: int, is_cancelled: Callable[[], bool]) -> None:
         """Returns when the budget and the throttles have room for the estimate of a step."""
@@ -59,7 +74,7 @@ class LeaseCalls:
     def _call(
         self,
         method: Callable[[], Callable[..., Any]],
-        request: broker_pb2.ReadJournalRequest | broker_pb2.ReserveCostRequest,
+        request: broker_pb2.ReadJournalRequest | broker_pb2.ReserveCostRequest | broker_pb2.ReadWaitEndsRequest,
         is_cancelled: Callable[[], bool] = lambda: False,
         is_usable: Callable[[Any], bool] = lambda _: True,
     ) -> Any:

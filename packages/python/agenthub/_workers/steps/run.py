@@ -1,28 +1,40 @@
-"""The state that the steps and the waits of one delivery share."""
+"""The state that the calls of one delivery share."""
 
-import contextlib
 from collections.abc import Callable, Coroutine, Sequence
 from concurrent.futures import CancelledError
 from dataclasses import dataclass
 from typing import Any
 
+import grpc
+
 from agenthub._base.abort import Aborted
-from agenthub._base.errors import HubError, InvalidOutput, PermanentError, StepMisuse, Suspended
+from agenthub._base.errors import HubError, InvalidOutput, StepMisuse, Suspended
 from agenthub._base.event_loops import running_loop
-from agenthub._base.futures import HubFuture
+from agenthub._base.futures import HubFuture, running_future
 from agenthub._base.threads import Threads
 from agenthub._connection.session import Session
-from agenthub._steps.journal import Journal, fold
+from agenthub._steps.journal import fold
+from agenthub._steps.retry_policy import StepPolicy
 from agenthub._tasks.content import Content
 from agenthub._tasks.messages import Payload
 from agenthub._tasks.tracing import Span, Traces
 from agenthub._workers.contents import checked_content
 from agenthub._workers.output import READY, Output, wait_unless_on_loop
+from agenthub._workers.steps.branches import Branch
+from agenthub._workers.steps.call import Call
+from agenthub._workers.steps.idling import Idle, Idling
 from agenthub._workers.steps.lease_calls import LeaseCalls
 from agenthub._workers.steps.pending_call import PendingCall
+from agenthub._workers.steps.recorder import Recorder
 from agenthub._workers.steps.runners import LoopRunner, Runner, ThreadRunner, run_in_thread
-from agenthub._workers.steps.scope import Scope, current_scope
+from agenthub._workers.steps.scope import Scope, callback_scope, current_scope
+from agenthub._workers.steps.turns import Shared
+from agenthub._workers.steps.unwinding import Unwinding, park, suspension_of
+from agenthub._workers.steps.wait_ends import WaitEnds
 from agenthub.v1 import session_pb2, task_pb2
+
+RESTART = session_pb2.Suspension()
+"""Stands for a plain release, after which readers discard the output of a failed try."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,10 +49,13 @@ class RunOptions:
     delivery: session_pb2.Delivery
     aborted: Aborted
     span: Span
+    policy: StepPolicy
+    abandon: Callable[[], None]
+    """Settles the suspended task without waiting for its handler."""
 
 
 class Run:
-    """One run of a handler that has steps. The lock of the session guards its state."""
+    """One run of a handler that has steps, waits or sub-tasks. The lock of the session guards its state."""
 
     def __init__(
         self,
@@ -52,6 +67,9 @@ class Run:
         self.delivery = options.delivery
         self.traces = options.traces
         self.aborted = options.aborted
+        self.threads = options.threads
+        self.policy = options.policy
+        self._abandon = options.abandon
         self._session = options.session
         self.link = options.session.link
         self.lock = options.session.lock
@@ -60,19 +78,29 @@ class Run:
         self.delivered = list(delivered)
         """The task, its state and its inputs. An error from parsing one of them is permanent."""
         self.suspension = suspension
-        """The first wait that the journal lacks, or the first call of `suspend`."""
-        self.journal = Journal()
-        self._root = Scope(options.span)
+        """What the task is settled with, once that is decided."""
+        self.recorder = Recorder(options.session, options.delivery, output)
+        self.journal = self.recorder.journal
+        shared = Shared(self.lock, self.recorder, options.threads.timers, lambda: self.idling.note_activity())
+        self.root = Scope(shared, options.span)
+        self.ends = WaitEnds(shared, self.calls, options.threads, self.delivery.task.continuation.journal.event_count)
+        self.idling: Idling = Idling(self.root, output, self.ends, self._unwind)
+        self.unwinding: Unwinding | None = None
+        """Set once the handler gets `Suspended`."""
         # Why the task fails, whatever the handler does.
         self._fatal = ""
-        # Whether the handler has got the signal of a wait.
-        self._is_suspended = False
         self._loop_runner = LoopRunner(options.threads)
-        options.aborted.on_set(self._stop_waiting)
+        self._thread_runner = ThreadRunner(options.threads)
+        options.aborted.on_set(self._abort)
 
     def load(self) -> tuple[Content, ...]:
         """Reads the journal, which may block. Returns the answers to the questions of `suspend`."""
-        self.journal = fold(self.calls.journal_events(), self.delivery.task.continuation.journal.continues_attempt)
+        continues = self.delivery.task.continuation.journal.continues_attempt
+        self.journal = self.recorder.journal = fold(self.calls.journal_events(), continues, self.journal.version)
+        self.root.is_muted = "" in self.journal.mark.positions
+        if self.journal.inputs or self.delivery.task.continuation.HasField("state"):
+            # The handler may continue from its state, without its earlier calls.
+            self.journal.entries[""].loose_until = self.journal.count
         if self.journal.has_cost:
             # Otherwise a run that only passes recorded steps would count the estimate of the task again.
             with self.lock:
@@ -84,13 +112,18 @@ class Run:
     def scope(self) -> Scope:
         """The innermost step of the caller, or else the scope of the handler."""
         scope = current_scope.get()
-        return scope if scope and scope.ancestors[-1] is self._root else self._root
+        return scope if scope and scope.ancestors[-1] is self.root else self.root
 
-    def handler_scope(self, call: str) -> Scope:
-        """The scope for a call that suspends the task. Raises StepMisuse inside a step."""
-        if (scope := self.scope()) is not self._root:
+    def call_scope(self) -> Scope:
+        """Like `scope`, but a request's callback has its own scope for calls."""
+        scope, callback = self.scope(), callback_scope.get()
+        return callback if callback and callback.ancestors[0] is scope else scope
+
+    def handler_scope(self, call: str, reason: str = "") -> Scope:
+        """The scope for a call that only the handler can make. Raises StepMisuse inside a step."""
+        if (scope := self.scope()) is not self.root:
             raise StepMisuse(
-                f"{call} is called inside the step {scope.name!r}, which can't be suspended: "
+                f"{call} is called inside the step {scope.name!r}, which can't be suspended{reason}: "
                 "return from the step, and make the call in the handler"
             )
         return scope
@@ -99,25 +132,59 @@ class Run:
         """In a thread, returns the value of the call. On an event loop, returns a coroutine for it."""
         if running_loop():
             return PendingCall(description, lambda: call(self._loop_runner), scope.unawaited)
-        return run_in_thread(call(ThreadRunner()))
+        return run_in_thread(call(self._thread_runner))
 
     def admit(self, runner: Runner, scope: Scope, step_id: str, *, is_recorded: bool) -> bool:
-        """Begins a step or a wait, with the lock held. Returns False if the caller must go on to `suspended`."""
+        """Checks a step or a wait, with the lock held. Returns False if the caller must go on to `suspended`."""
         self.check_can_record(runner)
-        if scope is self._root and self.suspension is not None and (scope.has_ended or not is_recorded):
+        if self.unwinding and self.recorder.is_ordered:
+            return False
+        if scope is self.root and self.suspension is not None and (scope.has_ended or not is_recorded):
             return False
         if scope.has_ended:
-            ended = f"the step {scope.name!r}" if scope.id else "the handler"
-            raise runner.cancellation(f"{ended} has ended, so it begins no more steps")
-        if not is_recorded:
-            try:
-                self.link.require_journals("steps")
-            except HubError as error:
-                raise StepMisuse(str(error)) from None
-        if not is_recorded or step_id in self.journal.muted_until:
-            self.journal.muted_until.clear()
-        scope.begin_call()
+            raise self.refusal(scope, runner.cancellation)
+        if not self.recorder.is_ordered:
+            if not is_recorded:
+                try:
+                    self.link.require_journals("steps")
+                except HubError as error:
+                    raise StepMisuse(str(error)) from None
+            if not is_recorded or step_id in self.journal.muted_until:
+                self.journal.muted_until.clear()
         return True
+
+    def refusal(self, scope: Scope, cancellation: type[BaseException]) -> BaseException:
+        """The error for a call in a scope that has ended."""
+        ended = f"the step {scope.name!r}" if scope.id else "the handler"
+        message = f"{ended} has ended, so it takes no more calls"
+        if not scope.id or scope.is_cancelled:
+            return cancellation(message)
+        return HubError(f"{message}: await them in its function", grpc.StatusCode.FAILED_PRECONDITION)
+
+    async def block(self, runner: Runner, scope: Scope, call: Call, wait_id: str = "") -> None:
+        """Returns when an open wait has ended. Without one, the call waits for the end of the run."""
+        with self.lock:
+            self.check_can_wait(runner, scope)
+            if self.journal.has_ended(wait_id):
+                return
+            blocked = call.blocked = running_future()
+            call.wait_id = wait_id
+            if wait_id:
+                self.ends.add(call)
+                # A single sleep always suspends the task.
+                if call.is_concurrent or not self.journal.wait_records.by_id[wait_id].is_timer:
+                    self.ends.poll()
+            self.idling.note_activity()
+        try:
+            await runner.wait(blocked)
+        except Suspended:
+            self.note_signal()
+            raise
+        finally:
+            with self.lock:
+                call.blocked = None
+                if self.ends.waiting.get(wait_id) is call:
+                    del self.ends.waiting[wait_id]
 
     def may_limit_cost(self) -> bool:
         """Whether a budget or a throttle may apply, so that a step must reserve its estimate."""
@@ -125,17 +192,40 @@ class Run:
         shares_budget = task.HasField("parent") and not task.parent.detached and not task.parent.no_budget
         return task.budget > 0 or shares_budget or not self._session.is_unthrottled(self.delivery.attachment)
 
+    @property
+    def can_record(self) -> bool:
+        return not (self.aborted.is_set() or self._fatal or self.output.has_failed)
+
     def check_can_record(self, runner: Runner) -> None:
         """Raises if the outcome of a step would be lost. A cancellation also ends a loop that catches errors."""
-        if self.aborted.is_set():
-            raise runner.cancellation("the task was aborted")
-        if self._fatal or self.output.has_failed:
-            raise runner.cancellation("the task has failed")
+        if not self.can_record:
+            raise runner.cancellation("the task was aborted" if self.aborted.is_set() else "the task has failed")
+
+    def check_can_wait(self, runner: Runner, scope: Scope) -> None:
+        self.check_can_record(runner)
+        if scope.is_abandoned:
+            raise scope.lose_wait(runner.cancellation)
 
     def check_not_suspended(self) -> None:
         """A handler that has caught the signal of a wait lacks the answer, so its calls must have no effect."""
-        if self._is_suspended:
+        if self.unwinding:
+            with self.lock:
+                may_end = self.unwinding.note_call()
+            if not may_end and not running_loop():
+                run_in_thread(park())
             raise Suspended
+
+    def note_signal(self) -> None:
+        """Called in a branch that gets `Suspended`."""
+        if self.unwinding:
+            with self.lock:
+                self.unwinding.note_signal()
+
+    def note_return(self, branch: Branch | None) -> None:
+        """Called when the handler or the function of a step has returned normally."""
+        if self.unwinding:
+            with self.lock:
+                self.unwinding.note_progress(branch)
 
     def fail(self, message: str) -> StepMisuse:
         """Returns an error that fails the task even if the handler catches it, so that no paid call is repeated."""
@@ -144,8 +234,15 @@ class Run:
 
     async def suspended(self, runner: Runner) -> Suspended:
         """The signal that ends the handler. It follows the running steps, which a task group would otherwise cancel."""
-        await self.until_idle(runner, self._root)
-        self._is_suspended = True
+        if not self.unwinding:
+            await self.until_idle(runner, self.root)
+            with self.lock:
+                self._unwind(Idle())
+        else:
+            with self.lock:
+                may_end = self.unwinding.note_call()
+            if not may_end:
+                await park()
         return Suspended()
 
     async def until_idle(self, runner: Runner, scope: Scope) -> None:
@@ -161,6 +258,9 @@ class Run:
         with self.lock:
             if self.suspension is None:
                 self.suspension = suspension
+            if self.root.has_calls:
+                # The cancellations in a task group are no outcomes.
+                self.root.turns.close()
 
     def emit(self, chunk: object) -> HubFuture[None]:
         """Like `Job.emit`."""
@@ -168,14 +268,15 @@ class Run:
         self.link.check_process()
         self.check_not_suspended()
         with self.lock:
-            if (scope := self.scope().live) is self._root:
-                room = READY if self.journal.muted_until else self.output.add_chunk(content)
-            elif scope.is_cancelled:
+            scope = self.scope().live
+            if scope.is_muted or scope.has_timed_out or (scope is self.root and self.journal.muted_until):
+                return READY
+            if scope.is_cancelled:
                 raise CancelledError(f"the step {scope.name!r} was cancelled, so it takes no more output")
-            else:
-                content.step = scope.id
-                room = self.output.add_chunk(content)
-                scope.count_chunks(1)
+            content.step = scope.id
+            room = self.output.add_chunk(content)
+            scope.count_chunks(1)
+            self.idling.note_activity()
         return wait_unless_on_loop(room)
 
     def repeat(self, scope: Scope, chunks: Sequence[task_pb2.Content]) -> HubFuture[None]:
@@ -188,25 +289,52 @@ class Run:
         return room
 
     def end(self) -> bool:
-        """Refuses further steps of the handler. Returns whether `finish` has to wait or to write."""
+        """Refuses further calls of the handler. Returns whether `finish` has to wait or to write."""
         with self.lock:
-            self._root.has_ended = True
-            return self._root.has_work
+            root = self.root
+            root.close()
+            self.idling.stop()
+            self.ends.on_end = None
+            if self.unwinding:
+                self.unwinding.end()
+            return not root.is_idle or (root.has_calls and bool(root.failures.all))
 
     def finish(self, error: BaseException | None) -> None:
         """Waits for the running steps, so that no paid call is lost. `error` has ended the handler."""
         self.end()
-        run_in_thread(self.until_idle(ThreadRunner(), self._root))
-        # `Output.finish` reports why a write has failed.
-        with self.lock, contextlib.suppress(CancelledError, PermanentError):
-            for step in self._root.take_discards(None if self._fatal else error):
-                self.output.add_step(step)
+        root = self.root
+        if not self.unwinding:
+            run_in_thread(self.until_idle(self._thread_runner, root))
         if self._fatal:
             raise StepMisuse(self._fatal)
+        if error is not None and root.has_calls:
+            with self.lock:
+                if plan := root.failures.replay_plan(error, self.journal.steps):
+                    self.recorder.plan_replay(plan)
+                root.discard_failures(error)
+        elif self.idling.restarts:
+            self.suspension = RESTART
         # A forgotten `await` also makes a result invalid.
         if (error is None or isinstance(error, InvalidOutput)) and self.suspension is None:
-            self._root.check_awaited()
+            root.check_awaited()
 
-    def _stop_waiting(self) -> None:
+    def _unwind(self, idle: Idle) -> None:
+        if self.suspension is None:
+            self.suspension = RESTART if self.idling.restarts else suspension_of(idle)
+        if idle.waits or not self.unwinding:
+            self.unwinding = Unwinding(self.root, idle, self.suspension, self._abandon)
+            self.unwinding.begin()
+            if idle.is_aside:
+                self.ends.on_end = self.unwinding.note_wait_end
+
+    def _abort(self) -> None:
         with self.lock:
-            self._root.release_waiters()
+            self.idling.stop()
+            self.ends.on_end = None
+            self.ends.waiting.clear()
+            self.root.release_waiters()
+            for scope in self.root.with_inner():
+                if scope.has_calls:
+                    scope.turns.close()
+                for call in scope.pending():
+                    call.unblock(CancelledError("the task was aborted"))

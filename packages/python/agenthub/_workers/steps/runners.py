@@ -5,17 +5,23 @@ import concurrent.futures
 import contextvars
 import functools
 import inspect
+import threading
 import time
 from collections.abc import Callable, Coroutine
 from typing import Any, Protocol, TypeVar
 
 from agenthub._base.errors import StepMisuse
-from agenthub._base.futures import HubFuture, running_future
+from agenthub._base.futures import HubFuture, release, running_future
 from agenthub._base.logs import log
 from agenthub._base.threads import Threads
 from agenthub._workers.emitting import Emitter, emit_all, emit_all_async, is_async, is_async_stream
+from agenthub._workers.steps.branches import ignore_exception
 
 T = TypeVar("T")
+
+# Called in the task or the thread in which the function of a step runs.
+Adopt = Callable[[], None]
+Start = Callable[[], Coroutine[Any, Any, T]]
 
 # How long a lambda may hold the event loop before that is logged, in seconds.
 BLOCKING_S = 0.5
@@ -31,7 +37,12 @@ class Runner(Protocol):
 
     async def call_blocking(self, function: Callable[[], T]) -> T: ...
 
-    async def run_body(self, name: str, function: Callable[[], object], output: Emitter) -> object:
+    async def sleep(self, seconds: float, aborted: threading.Event) -> None: ...
+
+    async def limit(self, start: Start[T], seconds: float, time_out: Callable[[], Exception]) -> T:
+        """Runs a coroutine beside the caller. If that takes too long, raises `time_out()` without waiting for it."""
+
+    async def run_body(self, name: str, function: Callable[[], object], output: Emitter, adopt: Adopt) -> object:
         """Calls the function of a step, and emits the chunks that it returns or yields."""
 
 
@@ -40,13 +51,26 @@ class ThreadRunner:
 
     cancellation: type[BaseException] = concurrent.futures.CancelledError
 
+    def __init__(self, threads: Threads) -> None:
+        self._threads = threads
+
     async def wait(self, future: HubFuture[T]) -> T:
+        return future.result()
+
+    async def sleep(self, seconds: float, aborted: threading.Event) -> None:
+        aborted.wait(seconds)
+
+    async def limit(self, start: Start[T], seconds: float, time_out: Callable[[], Exception]) -> T:
+        future = call_in_thread(self._threads, lambda: run_in_thread(start()))
+        if concurrent.futures.wait([future], seconds).not_done:
+            raise time_out()
         return future.result()
 
     async def call_blocking(self, function: Callable[[], T]) -> T:
         return function()
 
-    async def run_body(self, name: str, function: Callable[[], object], output: Emitter) -> object:
+    async def run_body(self, name: str, function: Callable[[], object], output: Emitter, adopt: Adopt) -> object:
+        adopt()
         returned = function()
         if inspect.isgenerator(returned):
             return emit_all(returned, output)
@@ -79,31 +103,71 @@ class LoopRunner:
         return await future
 
     async def call_blocking(self, function: Callable[[], T]) -> T:
-        future: HubFuture[T] = running_future()
-        context = contextvars.copy_context()
+        return await call_in_thread(self._threads, function)
 
-        def call() -> None:
+    async def sleep(self, seconds: float, aborted: threading.Event) -> None:
+        await asyncio.sleep(seconds)
+
+    async def limit(self, start: Start[T], seconds: float, time_out: Callable[[], Exception]) -> T:
+        loop = asyncio.get_running_loop()
+        task, ended = loop.create_task(start()), loop.create_future()
+        ignore_exception(task)
+        task.add_done_callback(lambda _: release(ended))
+        timer = loop.call_later(seconds, release, ended)
+        cancellation = None
+        while not ended.done():
             try:
-                future.set_result(context.run(function))
-            except BaseException as error:  # noqa: BLE001 - also `sys.exit()`; the future raises it.
-                future.set_exception(error)
+                await asyncio.shield(ended)
+            except asyncio.CancelledError as error:
+                # As without a timeout, the function gets the cancellation, and may clean up.
+                if not cancellation:
+                    task.cancel(*error.args[:1])
+                cancellation = error
+        timer.cancel()
+        if not task.done():
+            timeout = time_out()
+            task.cancel()
+            raise cancellation or timeout
+        if cancellation and (task.cancelled() or not task.cancelling()):
+            raise cancellation
+        return task.result()
 
-        self._threads.run(call)
-        return await future
-
-    async def run_body(self, name: str, function: Callable[[], object], output: Emitter) -> object:
+    async def run_body(self, name: str, function: Callable[[], object], output: Emitter, adopt: Adopt) -> object:
+        adopt()
         if is_lambda(function):
             returned = call_lambda(name, function)
         else:
-            returned = function() if is_async(function) else await self.call_blocking(function)
+            returned = function() if is_async(function) else await self._call_adopted(function, adopt)
         if inspect.isawaitable(returned):
+            adopt()
             returned = await returned
         if inspect.isgenerator(returned):
-            return await self.call_blocking(functools.partial(emit_all, returned, output))
+            return await self._call_adopted(functools.partial(emit_all, returned, output), adopt)
         if is_async_stream(returned):
             await emit_all_async(returned, output)
             return None
         return returned
+
+    async def _call_adopted(self, function: Callable[[], T], adopt: Adopt) -> T:
+        def call() -> T:
+            adopt()
+            return function()
+
+        return await self.call_blocking(call)
+
+
+def call_in_thread(threads: Threads, function: Callable[[], T]) -> HubFuture[T]:
+    future: HubFuture[T] = running_future()
+    context = contextvars.copy_context()
+
+    def call() -> None:
+        try:
+            future.set_result(context.run(function))
+        except BaseException as error:  # noqa: BLE001 - also `sys.exit()`; the future raises it.
+            future.set_exception(error)
+
+    threads.run(call)
+    return future
 
 
 def is_lambda(function: object) -> bool:

@@ -1,49 +1,97 @@
-"""One execution of a handler or of a step's function, in which steps are counted."""
+"""One execution of a handler or of a step's function, in which calls are counted."""
 
+import itertools
+import sys
+import time
+from collections import Counter
 from collections.abc import Iterator
+from concurrent.futures import CancelledError
 from contextvars import ContextVar
 
 from agenthub._base.errors import StepMisuse
 from agenthub._base.futures import HubFuture, running_future
+from agenthub._steps import warnings
+from agenthub._steps.errors import Failures
 from agenthub._steps.ids import StepIds
+from agenthub._steps.journal import RecordedStep
+from agenthub._steps.order import CANCELLED
+from agenthub._steps.wait_records import RecordedWait
 from agenthub._tasks.cost import MAX_COST
-from agenthub._tasks.failures import chain_of, classify
-from agenthub._tasks.step_errors import AnswerTimeout, StepError
 from agenthub._tasks.tracing import Span
 from agenthub._workers.output import READY
+from agenthub._workers.steps.branches import Branch, loop_of
+from agenthub._workers.steps.call import Call
+from agenthub._workers.steps.checks import Checks
+from agenthub._workers.steps.turns import Shared, Turns
 from agenthub.v1 import stream_pb2
 
 
 class Scope:
     """The scope of a handler has no `outer`. The lock of the session guards the state of all scopes."""
 
-    def __init__(self, span: Span, outer: "Scope | None" = None, step_id: str = "", name: str = "") -> None:
+    owner: Branch | None = None
+    """The branch in which the function runs."""
+    attempt = 1
+    is_last_attempt = False
+    has_ended = False
+    """Whether the function has ended. Steps inside it may still run."""
+    is_complete = False
+    """Whether those steps have ended too, so that the counts are final."""
+    is_cancelled = False
+    """Whether nobody waits for the function anymore. In a thread, it may still run."""
+    has_timed_out = False
+    has_lost_wait = False
+    """Whether the end of an outer function has ended a wait of this one, which then has no outcome to record."""
+    resumed_at = 0.0
+    """When the function has last got the outcome of a concurrent call."""
+    chunk_count = 0
+    cost: int | None = None
+    """Like `chunk_count`, it includes the steps inside this one."""
+    has_calls = False
+    """Whether `prepare` was called. The function of most steps makes no calls."""
+    # The steps that run inside this scope, at any depth.
+    _running = 0
+    _is_detached = False
+    _idle: HubFuture[None] | None = None
+    # The class of an error that is not recorded, and the only branch that knows of it, if any.
+    _unrecorded: tuple[str, Branch | None] | None = None
+
+    def __init__(
+        self, shared: Shared, span: Span, outer: "Scope | None" = None, step_id: str = "", name: str = ""
+    ) -> None:
+        self.shared = shared
         self.span = span
         self.id = step_id
         self.name = name
-        self.ids = StepIds(step_id)
         self.ancestors: tuple[Scope, ...] = (outer, *outer.ancestors) if outer else ()
         """The scopes around this one, innermost first."""
-        self.has_ended = False
-        """Whether the function has ended. Steps inside it may still run."""
-        self.is_complete = False
-        """Whether those steps have ended too, so that the counts are final."""
-        self.is_cancelled = False
-        """Whether nobody waits for the function anymore. In a thread, it may still run."""
-        self.chunk_count = 0
-        self.cost: int | None = None
-        """Like `chunk_count`, it includes the steps inside this one."""
+        self.is_muted = step_id in shared.recorder.journal.mark.positions
+        """Whether readers already have what the function emits."""
         self.unawaited: dict[object, str] = {}
         """The calls that a coroutine has made and not awaited yet, each with its description."""
-        # The steps that run inside this scope, at any depth.
-        self._running = 0
-        self._idle: HubFuture[None] | None = None
-        self._begun = 0
-        # For each error of a step: the step's id, and how many steps and waits had begun when the error was raised.
-        # The count is None if an earlier run has handled the error.
-        self._failures: dict[StepError, tuple[str, int | None]] = {}
-        # The same for the last question that has timed out.
-        self._timeout: tuple[AnswerTimeout, str, int | None] | None = None
+        self.inner: dict[str, Scope] = {}
+        """The scopes of its running steps, by id."""
+
+    def prepare(self) -> StepIds:
+        """Creates the state that only calls need."""
+        if not self.has_calls:
+            self.has_calls = True
+            self.ids = StepIds(self.id)
+            self.turns = Turns(self.shared, self.id, is_closed=self.has_ended)
+            self.checks = Checks(self.shared.recorder, self.turns.order)
+            self.failures = Failures()
+            self.subtask_counts: Counter[str] = Counter()
+            self.questions: set[str] = set()
+            self.postponed_cancellations: dict[Branch, BaseException] = {}
+        return self.ids
+
+    def for_callbacks(self, request: Call) -> "Scope":
+        """A scope with the same ids, but without an order, because later runs don't repeat the callbacks of a request."""
+        scope = self.inner[request.id] = Scope(self.shared, self.span, self, self.id, self.name)
+        scope.prepare()
+        scope.ids, scope.subtask_counts, scope.failures = self.ids, self.subtask_counts, self.failures
+        scope.turns.close()
+        return scope
 
     @property
     def live(self) -> "Scope":
@@ -51,31 +99,108 @@ class Scope:
         return self.ancestors[0].live if self.is_complete else self
 
     @property
+    def is_abandoned(self) -> bool:
+        """Whether this function, or one around it, has ended."""
+        return self.has_ended or any(each.has_ended for each in self.ancestors)
+
+    @property
     def is_idle(self) -> bool:
         return not self._running
 
-    @property
-    def has_work(self) -> bool:
-        """Whether steps still run, or may have to be discarded."""
-        return bool(self._running or self._failures or self._timeout)
+    def pending(self) -> list[Call]:
+        return list(self.turns.order.pending.values()) if self.has_calls else []
 
-    def begin_call(self) -> None:
-        """Records that the scope has gone on to a step or a wait, recorded or not."""
-        self._begun += 1
+    def with_inner(self) -> Iterator["Scope"]:
+        yield self
+        for scope in list(self.inner.values()):
+            yield from scope.with_inner()
 
-    def start(self) -> None:
-        """Counts this step as running, until `stop`."""
-        for scope in self.ancestors:
-            scope.count_running(1)
+    def enter(self, call: Call, record: RecordedStep | RecordedWait | None = None, sleeps_before: int = 0) -> None:
+        """Counts a call, recorded or not."""
+        recorder = self.shared.recorder
+        if not recorder.has_begun:
+            recorder.begin_call(is_subtask=call.is_subtask)
+        if record:
+            call.is_concurrent, call.was_alone = record.is_concurrent, not record.is_concurrent
+        self.turns.enter(call, self.owner)
+        if record and record.sleeps_before != sleeps_before and not (self.turns.is_closed or call.is_concurrent):
+            # The next sleep must not get the record of a removed one.
+            self.ids.sleeps += max(record.sleeps_before - sleeps_before, 0)
+            recorder.warn(warnings.CHANGED_SLEEPS)
+        if self.failures.all:
+            # A pool reuses its threads for other branches.
+            branch = call.branch if loop_of(call.branch) or sys.exception() else call
+            self.failures.count_call(call.kind, None if call.branch is self.owner else branch)
+        if self._unrecorded and (self._unrecorded[1] in (None, call.branch) or call.branch is self.owner):
+            recorder.warn(warnings.unrecorded_error(self._unrecorded[0]))
+            self._unrecorded = None
 
-    def stop(self) -> None:
-        for scope in self.ancestors:
-            scope.count_running(-1)
+    def hand_over(self, call: Call) -> stream_pb2.HandOver | None:
+        """Records the outcome whose turn has come. Returns its entry, if it has got one. `resume` must follow."""
+        # A later run lacks the error that has caused such a cancellation.
+        is_recorded = not (self._unrecorded and call.rank == CANCELLED and not call.entry)
+        return self.turns.hand_over(call, is_recorded=is_recorded)
+
+    def resume(self, call: Call) -> None:
+        """Called when the handler gets the outcome."""
+        turns, recorder = self.turns, self.shared.recorder
+        if call.is_concurrent and call.rank != CANCELLED:
+            self.resumed_at = time.monotonic()
+        if self.is_muted:
+            rank = 0 if call.rank == CANCELLED else call.record_number
+            self.is_muted = recorder.journal.mark.covers(self.id, turns.order.handed, rank)
+        if call.rank == CANCELLED and not turns.is_closed:
+            recorder.withdraw(call.id)
+        elif call.kind == "wait":
+            recorder.journal.wait_records.note_delivery(call.id)
+        if (failure := call.failure) and (failure.kind != "cancellation" or failure.hides_error or not turns.is_closed):
+            self.failures.add(failure, call.branch if call.is_concurrent and not self._is_last(call) else None)
+        turns.resume(call)
+
+    def drop(self, call: Call, error: BaseException) -> None:
+        """Ends a call with an error that is not recorded."""
+        if isinstance(error, Exception) and not isinstance(error, CancelledError):
+            self._unrecorded = type(error).__name__, call.branch if call.is_concurrent else None
+        self.turns.hand_over(call, is_recorded=False)
+        self.turns.resume(call)
+
+    def close(self) -> None:
+        """Called when the function has ended. Steps inside it may finish, but waits end."""
+        self.has_ended = True
+        if self.has_calls:
+            self.turns.close()
+            for scope in self.with_inner():
+                scope.has_ended |= scope.id == self.id
+                for call in scope.pending():
+                    if call.blocked:
+                        call.unblock(scope.lose_wait(CancelledError))
+
+    def lose_wait(self, cancellation: type[BaseException]) -> BaseException:
+        """The error that ends a wait of an abandoned scope."""
+        for scope in itertools.takewhile(lambda each: not each.has_ended, (self, *self.ancestors)):
+            scope.has_lost_wait = True
+        return cancellation("nobody waits for the outcome anymore")
+
+    def detach(self) -> None:
+        """Keeps the scopes around this one from waiting for the steps inside it."""
+        self.ancestors[0].count_running(-self._running)
+        self._is_detached = True
+
+    def discard_failures(self, error: BaseException) -> None:
+        """Makes the calls run again whose errors have led to the error that has ended the scope."""
+        recorder = self.shared.recorder
+        for failure in self.failures.to_discard(error) if self.has_calls and self.failures.all else ():
+            recorder.discard(failure.discard())
+            if failure.has_reaction and failure.kind in ("step", "cancellation") and failure.name:
+                recorder.warn(warnings.discarded_error(failure.name))
 
     def count_running(self, change: int) -> None:
+        """Counts a step of this scope."""
         self._running += change
-        if not self._running:
+        if self._idle and not self._running:
             self.release_waiters()
+        if self.ancestors and not self._is_detached:
+            self.ancestors[0].count_running(change)
 
     def idle(self) -> HubFuture[None]:
         """Done when no step runs inside the scope."""
@@ -98,43 +223,17 @@ class Scope:
         for scope in (self, *self.ancestors):
             scope.cost = min((scope.cost or 0) + cost, MAX_COST)
 
-    def record_failure(self, step_id: str, error: StepError, *, was_handled: bool) -> None:
-        """Called when the error is raised in this scope. `was_handled`: an earlier run has continued after the error."""
-        self._failures[error] = step_id, None if was_handled else self._begun
-
-    def record_timeout(self, step_id: str, error: AnswerTimeout, *, was_handled: bool) -> None:
-        """Like `record_failure`, for a question."""
-        self._timeout = error, step_id, None if was_handled else self._begun
-
-    def take_discards(self, error: BaseException | None) -> Iterator[stream_pb2.Step]:
-        """The failed steps that must run again, because their errors have led to the error that has ended the scope.
-
-        If any run has gone on to another step, that step has run because of the failure, so the failure stays.
-        A timeout counts only if the error is permanent, so that a replay asks again, but a retry does not.
-        """
-        failures, self._failures = self._failures, {}
-        timeout, self._timeout = self._timeout, None
-        if error is None:
-            return
-        chain = {id(each) for each in chain_of(error)}
-        for failure, (step_id, begun) in failures.items():
-            if id(failure) in chain or begun == self._begun:
-                yield discarded(step_id, failure.step)
-        if timeout and classify(error).permanent:
-            raised, step_id, begun = timeout
-            if id(raised) in chain or begun == self._begun:
-                yield discarded(step_id)
-
     def check_awaited(self) -> None:
         """Raises StepMisuse if the scope has returned without running one of its calls."""
         for call in list(self.unawaited.values()):
             raise StepMisuse(f"{call} was never awaited, so it has not run: in a coroutine, put `await` before it")
 
-
-def discarded(step_id: str, name: str = "") -> stream_pb2.Step:
-    """The event that makes a later run repeat a failed step, or a question that has timed out."""
-    return stream_pb2.Step(id=step_id, name=name, state=stream_pb2.STEP_STATE_DISCARDED)
+    def _is_last(self, call: Call) -> bool:
+        """Whether no other branch is left. A thread between two of its calls can't be seen."""
+        return not self.turns.order.pending and loop_of(call.branch) is not None
 
 
 current_scope: ContextVar[Scope | None] = ContextVar("agenthub.current_scope", default=None)
 """The step whose function is running, if any."""
+callback_scope: ContextVar[Scope | None] = ContextVar("agenthub.callback_scope", default=None)
+"""Set in the `on_question` and the `on_progress` of a sub-task."""

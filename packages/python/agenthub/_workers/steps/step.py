@@ -1,7 +1,8 @@
-"""Runs one step, or passes it if the journal has it."""
+"""Runs one step with its retries, or passes it if the journal has it."""
 
 import asyncio
 import contextlib
+import random
 import time
 from collections.abc import Callable
 from functools import partial
@@ -9,93 +10,176 @@ from typing import Any
 
 from agenthub._base.abort import current_abort
 from agenthub._base.arguments import MAX_UINT32
-from agenthub._base.errors import StepMisuse
+from agenthub._base.errors import Suspended
 from agenthub._base.futures import HubFuture
 from agenthub._payloads.schemas import Schema
-from agenthub._steps.codecs import UNTYPED
-from agenthub._steps.inference import result_type_of
+from agenthub._payloads.upload import Upload
+from agenthub._steps.errors import Failure
+from agenthub._steps.ids import retry_id
 from agenthub._steps.journal import RecordedStep
-from agenthub._tasks.step_errors import StepError
+from agenthub._steps.retry_policy import MAX_LOCAL_DELAY_MS, Retry, RetryOption, Timeout, delay_ms
+from agenthub._tasks.step_errors import StepError, stand_in_for, step_error
 from agenthub._workers.output import READY
-from agenthub._workers.steps.arguments import check_estimate, check_label, checked_codec
-from agenthub._workers.steps.outcomes import recorded_error, warn_if_type_is_lost
+from agenthub._workers.steps.arguments import check_step, checked_policy
+from agenthub._workers.steps.body import run_body
+from agenthub._workers.steps.branches import current_branch
+from agenthub._workers.steps.call import Call
+from agenthub._workers.steps.handing import in_turn
+from agenthub._workers.steps.outcomes import recorded_error
+from agenthub._workers.steps.results import StepResult
 from agenthub._workers.steps.run import Run
 from agenthub._workers.steps.runners import Runner
-from agenthub._workers.steps.scope import Scope, current_scope, discarded
-from agenthub.v1 import stream_pb2, task_pb2
+from agenthub._workers.steps.scope import Scope
+from agenthub.v1 import stream_pb2
 
 
 class Step:
     """One call of `Job.step`. It gets its id at once, so that the order of the calls counts, and not their timing."""
 
+    _call: Call
+    # The error of the last try, and the delay after it if another try follows.
+    _error: StepError | None = None
+    _delay_ms: int | None = None
+
     def __init__(
-        self, run: Run, name: str, function: Callable[[], object], key: str, cost: int | None, result: Schema | None
+        self,
+        run: Run,
+        name: str,
+        function: Callable[[], object],
+        key: str,
+        cost: int | None,
+        result: Schema | None,
+        retry: RetryOption,
+        timeout_s: Timeout,
     ) -> None:
-        check_label(name, "the name of a step", required=True)
-        check_label(key, "the key of a step")
-        if cost is not None:
-            check_estimate(cost, name)
-        if not callable(function):
-            raise StepMisuse(
-                f"the step {name!r} needs a function, not a {type(function).__name__}: "
-                "pass `lambda: call()` instead of `call()`, so that a later run can skip the call"
-            )
-        what = f"the result of the step {name!r}"
-        if result is None:
-            self._codec = checked_codec(result_type_of(function), what, ", or pass `result=object` for plain JSON")
-        else:
-            self._codec = checked_codec(result, what)
-        self._is_untyped = result is None and self._codec is UNTYPED
+        check_step(name, function, key, cost)
+        self._policy = checked_policy(run.policy, retry, timeout_s, name)
+        self._result = StepResult(run, name, function, result)
         self._run, self._name, self._function, self._key, self._estimate = run, name, function, key, cost
-        self._outer = run.scope()
+        self._outer = run.call_scope()
+        self._numbered_in = current_branch()
         with run.lock:
-            self._id = self._outer.ids.step(name, key)
+            ids = self._outer.prepare()
+            self._id, self._sleeps_before = ids.step(name, key), ids.sleeps
 
     def call(self) -> Any:
         """The result or, on an event loop, a coroutine for it."""
         return self._run.dispatch(self._outer, f"job.step({self._name!r})", self._reach)
 
     async def _reach(self, runner: Runner) -> Any:
-        run = self._run
-        if recorded := run.journal.steps.get(self._id):
-            return await self._pass(runner, recorded)
-        scope = Scope(self._outer.span, self._outer, self._id, self._name)
+        run, outer = self._run, self._outer
+        call = self._call = Call(self._id, "step", self._name)
         with run.lock:
-            if is_admitted := run.admit(runner, self._outer, self._id, is_recorded=False):
-                scope.start()
+            recorded = run.journal.steps.get(self._id)
+            if is_admitted := run.admit(runner, outer, self._id, is_recorded=recorded is not None):
+                call.record_number = recorded.number if recorded else 0
+                outer.enter(call, recorded, self._sleeps_before)
+                if not recorded:
+                    outer.count_running(1)
+                    if not self._key:
+                        outer.checks.step_without_key(call, self._numbered_in)
         if not is_admitted:
             raise await run.suspended(runner)
+        if recorded:
+            return await in_turn(outer, call, runner, self._pass(runner, recorded))
+        try:
+            return await in_turn(outer, call, runner, self._execute(runner))
+        except Suspended:
+            run.note_signal()
+            raise
+        finally:
+            with run.lock:
+                outer.count_running(-1)
+
+    async def _pass(self, runner: Runner, recorded: RecordedStep) -> Any:
+        run = self._run
+        self._outer.turns.skipped_ms += recorded.duration_ms
+        if recorded.chunks:
+            with run.lock:
+                room = run.repeat(self._outer, run.journal.missing_chunks(self._id))
+            if room is not READY:
+                await runner.wait(room)
+        if not recorded.error:
+            return self._result.decode(recorded.result)
+        error = step_error(self._name, recorded.error)
+        error.__cause__ = stand_in_for(error)
+        self._fail(error, was_handled=self._id != run.journal.last_id)
+        return None
+
+    async def _execute(self, runner: Runner) -> Any:
+        run, outer, attempt = self._run, self._outer, 1
+        with run.lock:
+            started = outer.turns.start(self._call)
+        if started is not READY:
+            await runner.wait(started)
+        if (tries := run.journal.tries.get(self._id)) and tries.counted:
+            attempt += tries.counted
+            await self._delay(runner, tries.delay_ms, tries.at_ms)
+        elif outer.is_muted and self._id not in run.journal.mark.positions:
+            outer.is_muted = False
+        while True:
+            self._error = self._delay_ms = None
+            value = await self._try(runner, attempt)
+            if self._delay_ms is None:
+                return value
+            attempt += 1
+            await self._delay(runner, self._delay_ms)
+
+    async def _try(self, runner: Runner, attempt: int) -> Any:
+        run, outer, retry = self._run, self._outer, self._policy.retry
+        if (stored := run.recorder.stored) is not READY and not stored.done():
+            await runner.wait(stored)
+        if run.idling.restarts and outer is run.root:
+            await run.block(runner, outer, self._call)
+        scope = Scope(outer.shared, outer.span, outer, self._id, self._name)
+        if retry:
+            scope.attempt, scope.is_last_attempt = attempt, attempt >= retry.max_attempts
+        with run.lock:
+            run.check_can_record(runner)
+            if outer.is_cancelled:
+                raise run.refusal(outer, runner.cancellation)
+            outer.inner[self._id] = scope
         try:
             if self._estimate and run.may_limit_cost():
                 await runner.call_blocking(
                     partial(run.calls.reserve, self._id, self._estimate, lambda: scope.is_cancelled)
                 )
                 run.check_can_record(runner)
-            return await (self._run_traced if run.traces.records_spans else self._run_and_record)(runner, scope)
+            value = await (self._run_traced if run.traces.records_spans else self._run_and_record)(runner, scope)
         finally:
             with run.lock:
-                scope.has_ended, scope.is_cancelled = True, not scope.is_complete
-                scope.stop()
+                del outer.inner[self._id]
+                if not scope.is_complete:
+                    scope.is_cancelled = True
+                    scope.close()
+        if self._error and self._must_restart(scope, self._error):
+            run.idling.restarts = True
+            await run.block(runner, outer, self._call)
+        return value
 
-    async def _pass(self, runner: Runner, recorded: RecordedStep) -> Any:
+    def _must_restart(self, scope: Scope, error: StepError) -> bool:
+        """Only a new delivery makes readers discard the output of a failed try."""
+        has_output = scope.chunk_count > 0 or self._run.journal.chunks.has_uncommitted(self._id)
+        return has_output and self._run.recorder.is_ordered and (error.final or self._delay_ms is not None)
+
+    async def _delay(self, runner: Runner, delay_ms: int, since_ms: int = 0) -> None:
         run = self._run
+        if delay_ms <= MAX_LOCAL_DELAY_MS or not run.recorder.is_ordered:
+            passed_ms = max(time.time() * 1000 - since_ms, 0) if since_ms else 0
+            await runner.sleep(max(delay_ms - passed_ms, 0) / 1000, run.aborted)
+            return
+        wait_id = retry_id(self._id, run.journal.tries[self._id].ever)
         with run.lock:
-            is_admitted = run.admit(runner, self._outer, self._id, is_recorded=True)
-            is_missed = is_admitted and recorded.chunks and self._id not in run.journal.visible
-            room = run.repeat(self._outer, recorded.chunks) if is_missed else READY
-        if not is_admitted:
-            raise await run.suspended(runner)
-        if room is not READY:
-            await runner.wait(room)
-        if recorded.error:
-            raise self._failure(recorded.error, was_handled=self._id != run.journal.last_id)
-        try:
-            return self._codec.decode(task_pb2.Content.FromString(recorded.result) if recorded.result else None)
-        except Exception as error:  # noqa: BLE001 - a validator of the type may raise anything.
-            raise self._run.fail(
-                f"the recorded result of the step {self._name!r} can't be read: {error}; "
-                "if its type has changed, give the step another name"
-            ) from None
+            run.check_can_wait(runner, self._outer)
+            opened = stream_pb2.WaitOpened(id=wait_id, kind=stream_pb2.WAIT_KIND_RETRY, duration_ms=delay_ms)
+            stored = READY if wait_id in run.journal.wait_records.by_id else run.ends.open(opened)
+        await runner.wait(stored)
+        await run.block(runner, self._outer, self._call, wait_id)
+        with run.lock:
+            run.journal.wait_records.note_delivery(wait_id)
+
+    def _retry_delay_ms(self, retry: Retry, failures: int) -> int:
+        return delay_ms(retry, failures, random.random())
 
     async def _run_traced(self, runner: Runner, scope: Scope) -> Any:
         run = self._run
@@ -107,78 +191,53 @@ class Step:
         except BaseException as error:
             span.end_step(scope.cost, error)
             raise
-        span.end_step(scope.cost)
+        span.end_step(scope.cost, self._error)
         return value
 
     async def _run_and_record(self, runner: Runner, scope: Scope) -> Any:
-        started = time.monotonic()
+        """One try. After a recorded failure, it sets `_error`, and returns None."""
+        run, started = self._run, time.monotonic()
         try:
-            returned = await self._run_body(runner, scope)
-        except Exception as error:
-            with self._run.lock:
-                for step in scope.take_discards(error):
-                    self._run.output.add_step(step)
-            if not (failure := recorded_error(self._run, error)):
+            try:
+                returned = await run_body(run, runner, scope, self._function, self._policy.timeout_s)
+            finally:
+                if self._estimate and scope.cost is None:
+                    self._count_estimate(scope, self._estimate)
+            if isinstance(returned, Upload):
+                returned = await runner.call_blocking(partial(self._result.read_upload, returned))
+        except (Exception, asyncio.CancelledError) as error:
+            with run.lock:
+                if not run.unwinding and not scope.has_lost_wait:
+                    scope.discard_failures(error)
+            if not (failure := recorded_error(run, scope, error)):
                 raise
-            await self._record_failure(runner, scope, started, failure)
-            raise self._failure(failure, was_handled=False) from error
-        result, value = self._encoded(returned)
+            self._apply_policy(scope, failure)
+            self._error = step_error(self._name, failure)
+            self._error.__cause__ = error
+            if self._delay_ms is None or run.recorder.is_ordered:
+                await self._record_failure(runner, scope, started, failure)
+            if self._delay_ms is None:
+                self._fail(self._error, was_handled=False)
+            return None
+        result, value = self._result.encode(returned)
         await runner.wait(self._record(scope, started, result, None))
         return value
 
-    async def _record_failure(self, runner: Runner, scope: Scope, started: float, error: stream_pb2.StepError) -> None:
-        try:
-            await runner.wait(self._record(scope, started, b"", error))
-        except asyncio.CancelledError:
-            # The caller never gets this error, so a later run must not get it either.
-            with self._run.lock:
-                if not self._run.output.has_failed:
-                    self._run.output.add_step(discarded(self._id, self._name))
-            raise
+    def _apply_policy(self, scope: Scope, failure: stream_pb2.StepError) -> None:
+        if not (retry := self._policy.retry):
+            return
+        if failure.permanent or scope.is_last_attempt:
+            failure.permanent, failure.final = True, self._run.recorder.is_ordered
+        else:
+            self._delay_ms = self._retry_delay_ms(retry, scope.attempt)
 
-    async def _run_body(self, runner: Runner, scope: Scope) -> object:
-        """Returns or raises when the function and the steps inside it have ended. A cancellation does not wait."""
-        run = self._run
-        token = current_scope.set(scope)
-        try:
-            try:
-                with scope.span.activate():
-                    returned = await runner.run_body(self._name, self._function, run)
-            except Exception:
-                await self._end_scope(runner, scope)
-                raise
-            await self._end_scope(runner, scope)
-            scope.check_awaited()
-            return returned
-        finally:
-            if self._estimate and scope.cost is None:
-                with run.lock:
-                    scope.count_cost(self._estimate)
-                    run.output.cost.add(self._estimate)
-            current_scope.reset(token)
-
-    async def _end_scope(self, runner: Runner, scope: Scope) -> None:
+    def _count_estimate(self, scope: Scope, estimate: int) -> None:
         with self._run.lock:
-            scope.has_ended = True
-        await self._run.until_idle(runner, scope)
-        scope.is_complete = True
+            scope.count_cost(estimate)
+            self._run.output.cost.add(estimate)
 
-    def _encoded(self, returned: object) -> tuple[bytes, Any]:
-        """The serialized result, and the value that a later run would get."""
-        try:
-            content = self._codec.encode(returned)
-            value = self._codec.decode(content)
-        except Exception as error:  # noqa: BLE001 - a validator of the type may raise anything.
-            raise self._run.fail(f"the step {self._name!r} has an invalid result: {error}") from None
-        result = b"" if content is None else content.SerializeToString()
-        if len(result) > (limit := self._run.link.limits.task_bytes):
-            raise self._run.fail(
-                f"the step {self._name!r} has a result of {len(result)} bytes: limits.taskBytes is {limit}; "
-                "store the result elsewhere, and return a reference"
-            )
-        if self._is_untyped:
-            warn_if_type_is_lost(self._name, returned, value)
-        return result, value
+    async def _record_failure(self, runner: Runner, scope: Scope, started: float, error: stream_pb2.StepError) -> None:
+        await runner.wait(self._record(scope, started, b"", error))
 
     def _record(
         self, scope: Scope, started: float, result: bytes, error: stream_pb2.StepError | None
@@ -192,12 +251,18 @@ class Step:
             chunk_count=scope.chunk_count,
             cost=scope.cost,
             duration_ms=min(round((time.monotonic() - started) * 1000), MAX_UINT32),
+            retry_after_ms=self._delay_ms,
         )
+        recorder = self._run.recorder
         with self._run.lock:
-            return self._run.output.add_step(step, result)
+            if recorder.is_ordered:
+                step.concurrent, step.sleeps_before = self._call.is_concurrent, self._sleeps_before
+                if not self._call.is_concurrent and not (self._error and self._has_no_outcome(scope, self._error)):
+                    self._outer.turns.unmarked = self._call
+            return recorder.step(step, result)
 
-    def _failure(self, recorded: stream_pb2.StepError, *, was_handled: bool) -> StepError:
-        error = StepError(self._name, recorded.type, recorded.message, recorded.permanent)
-        with self._run.lock:
-            self._outer.record_failure(self._id, error, was_handled=was_handled)
-        return error
+    def _has_no_outcome(self, scope: Scope, error: StepError) -> bool:
+        return self._delay_ms is not None or self._must_restart(scope, error)
+
+    def _fail(self, error: StepError, *, was_handled: bool) -> None:
+        self._call.failure = Failure("step", self._id, error, self._name, error.final, was_handled)

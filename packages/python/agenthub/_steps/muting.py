@@ -1,0 +1,53 @@
+"""Knows which output readers have, so that a later run neither repeats nor loses any. Pure."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+
+from agenthub._steps.ids import with_outer_ids
+from agenthub.v1 import task_pb2
+
+
+@dataclass(frozen=True, slots=True)
+class Mark:
+    """The suspension up to which readers have the output of each scope."""
+
+    number: int = 0
+    positions: dict[str, int] = field(default_factory=dict)
+
+    def covers(self, scope_id: str, handed: int, rank: int = 0) -> bool:
+        """Whether a scope is still before the mark after so many outcomes, of which the last has this event number."""
+        return handed <= self.positions.get(scope_id, -1) and rank <= self.number
+
+
+class VisibleChunks:
+    """The chunks that a reader has. Each is listed under its own step, and under each step around that."""
+
+    def __init__(self) -> None:
+        self._chunks: dict[str, list[task_pb2.Content]] = {}
+        # For the steps with chunks since the last question: how many they had at that question.
+        self._committed: dict[str, int] = {}
+
+    def of(self, step_id: str) -> Sequence[task_pb2.Content]:
+        return self._chunks.get(step_id, ())
+
+    def steps(self) -> set[str]:
+        return {step_id for step_id, chunks in self._chunks.items() if chunks}
+
+    def has_uncommitted(self, step_id: str) -> bool:
+        return step_id in self._committed
+
+    def add(self, chunk: task_pb2.Content) -> None:
+        for step_id in with_outer_ids(chunk.step):
+            chunks = self._chunks.setdefault(step_id, [])
+            self._committed.setdefault(step_id, len(chunks))
+            chunks.append(chunk)
+
+    def commit(self) -> None:
+        """For a question."""
+        self._committed.clear()
+
+    def roll_back(self) -> None:
+        """For a new attempt."""
+        for step_id, count in self._committed.items():
+            del self._chunks[step_id][count:]
+        self._committed.clear()

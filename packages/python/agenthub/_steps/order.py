@@ -1,0 +1,162 @@
+"""Decides in which order one scope gets the outcomes of its calls. Pure."""
+
+import heapq
+import itertools
+from collections import deque
+from collections.abc import Iterable
+from typing import Generic, Literal, TypeVar
+
+from agenthub._steps.entries import Entry
+from agenthub.v1 import stream_pb2
+
+Kind = Literal["step", "wait", "request", "publish"]
+
+# Outcomes without an entry go by rank. The rank of a recorded one is its event number, which lies between these.
+CANCELLED = 0
+LIVE = 1 << 40
+
+
+class OrderedCall:
+    """What the order knows about a call."""
+
+    is_concurrent = False
+    """It has been pending together with another call, or its record says so."""
+    was_alone = False
+    """It has a record that is not concurrent."""
+    entry: Entry | None = None
+    rank: int | None = None
+    """None until it has an outcome."""
+    has_started = False
+
+    def __init__(self, call_id: str, kind: Kind) -> None:
+        self.id = call_id
+        self.kind = kind
+
+    @property
+    def is_subtask(self) -> bool:
+        return self.kind in ("request", "publish")
+
+    @property
+    def was_cancelled(self) -> bool:
+        """Whether an earlier run has cancelled the call."""
+        return self.entry is not None and self.entry.cancelled_after_ms is not None
+
+    @property
+    def is_ready(self) -> bool:
+        return self.rank == CANCELLED if self.was_cancelled else self.rank is not None
+
+
+C = TypeVar("C", bound=OrderedCall)
+
+
+class Order(Generic[C]):
+    """Follows the recorded entries, and then the order in which outcomes arrive."""
+
+    def __init__(self, entries: Iterable[Entry] = ()) -> None:
+        self.pending: dict[str, C] = {}
+        self.calls = 0
+        self.handed = 0
+        self.remaining = deque(entries)
+        """The entries that are still to be replayed."""
+        self._entries = {entry.id: entry for entry in self.remaining}
+        self._has_diverged = False
+        # The only pending call, as long as no other has joined it.
+        self._alone: C | None = None
+        self._sequence = itertools.count()
+        # Heaps, from which calls are removed only at the top.
+        self._ready: list[tuple[int, int, C]] = []
+        self._ready_alone: list[tuple[int, int, C]] = []
+        self._with_entry: list[tuple[int, int, C]] = []
+
+    def add(self, call: C) -> None:
+        self.calls += 1
+        if self._entries and (entry := self._entries.pop(call.id, None)):
+            call.entry, call.is_concurrent = entry, True
+            if self._has_diverged:
+                self._ignore_counts(call)
+        if self.pending:
+            call.is_concurrent = True
+            if self._alone:
+                self._alone.is_concurrent = True
+        self._alone = None if call.is_concurrent else call
+        self.pending[call.id] = call
+
+    def has_entry(self, call_id: str) -> bool:
+        """Whether a call that was not added yet has an entry."""
+        return call_id in self._entries
+
+    def set_outcome(self, call: C, rank: int) -> None:
+        call.rank = rank
+        self._push(self._ready, rank, call)
+        if self.remaining and call.was_alone and not call.entry and CANCELLED < rank < LIVE:
+            self._push(self._ready_alone, rank, call)
+
+    def remove(self, call: C) -> None:
+        """Forgets a call. Without `hand_over`, it takes no position."""
+        self.pending.pop(call.id, None)
+        if call is self._alone:
+            self._alone = None
+
+    @property
+    def is_replaying(self) -> bool:
+        """Whether the entries hold back other calls. They don't hold back a single one, which a new handler may add."""
+        if not self.remaining:
+            return self._has_diverged and self._top(self._with_entry) is not None
+        return not self._alone or (self._alone.is_subtask and not self.remaining[0].is_loose)
+
+    def expected(self) -> C | None:
+        """The pending call whose outcome is next, although that outcome may not be there yet."""
+        if not self.is_replaying:
+            return self._top(self._ready)
+        if not self.remaining:
+            return self._top(self._with_entry)
+        if recorded := self._top(self._ready_alone):
+            return recorded
+        head = self.remaining[0]
+        if self.handed < head.position and not head.is_loose:
+            unlisted = (each for each in self.pending.values() if not each.entry)
+            return next((each for each in unlisted if each.is_subtask or each.was_alone or each.has_started), None)
+        return self.pending.get(head.id) if head.is_loose or self.calls >= head.calls else None
+
+    def hand_over(self, call: C) -> stream_pb2.HandOver | None:
+        """Counts the outcome. Returns its entry, if the journal needs one."""
+        position = self.handed
+        self.handed += 1
+        self.remove(call)
+        if self.remaining and self.remaining[0] is call.entry:
+            self.remaining.popleft()
+        is_new = not call.entry and call.is_concurrent and not self.remaining
+        if is_new or (call.rank == CANCELLED and not call.was_cancelled):
+            return stream_pb2.HandOver(id=call.id, position=position, calls=self.calls)
+        return None
+
+    def skip_loose(self) -> bool:
+        """Drops the next entries whose calls have only been a reaction to a discarded error."""
+        before = len(self.remaining)
+        while self.remaining and (head := self.remaining[0]).is_loose and head.id not in self.pending:
+            self._entries.pop(self.remaining.popleft().id, None)
+        return len(self.remaining) < before
+
+    def diverge(self) -> None:
+        """Stops waiting for calls, counts and cancellations, because the handler has changed."""
+        if self._has_diverged:
+            self._with_entry.clear()
+            return
+        self._has_diverged = True
+        self.remaining.clear()
+        for call in self.pending.values():
+            self._ignore_counts(call)
+
+    def _ignore_counts(self, call: C) -> None:
+        if call.was_cancelled:
+            call.entry = None
+        elif call.entry:
+            self._push(self._with_entry, call.entry.number, call)
+
+    def _push(self, heap: list[tuple[int, int, C]], rank: int, call: C) -> None:
+        heapq.heappush(heap, (rank, next(self._sequence), call))
+
+    def _top(self, heap: list[tuple[int, int, C]]) -> C | None:
+        while heap and heap[0][2].id not in self.pending:
+            heapq.heappop(heap)
+        return heap[0][2] if heap else None

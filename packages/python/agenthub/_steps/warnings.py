@@ -1,0 +1,48 @@
+"""The texts of the replay warnings. Each is the same in every run, so that the broker keeps it once."""
+
+from agenthub._tasks.step_errors import ReplayWarning
+
+CHANGED_ORDER = ReplayWarning(
+    "changed",
+    "the handler does not make the calls of its earlier run, so concurrent calls may end in another order: put slow "
+    "work and whatever decides its calls into steps, and give a changed handler another mailbox",
+)
+CHANGED_SLEEPS = ReplayWarning(
+    "changed", "the sleeps without a key differ from an earlier run, so one may be skipped: give each sleep a key"
+)
+LATE = ReplayWarning(
+    "late", "the handler was still working when its task was suspended: put the work beside a wait into a step"
+)
+LOCAL_TIMEOUT = ReplayWarning(
+    "late",
+    "a timeout of asyncio does not run while the task is suspended: pass `timeout_s` to the wait, or wait for "
+    "`job.sleep` beside it",
+)
+
+
+def missing_keys(name: str) -> ReplayWarning:
+    return ReplayWarning(
+        "keys", f"concurrent steps named {name!r} may get each other's results in a later run: give each a `key`"
+    )
+
+
+def discarded_error(name: str) -> ReplayWarning:
+    return ReplayWarning(
+        "discarded",
+        f"the failed step {name!r} runs again, but the steps that have followed its error are not undone: give it "
+        "`retry`, so that the handler gets only a final error",
+    )
+
+
+def second_receive(name: str) -> ReplayWarning:
+    return ReplayWarning(
+        "receive",
+        f"an earlier receive of {name!r} is still pending, and takes the next input: cancel it, or use `timeout_s` "
+        "instead of a race",
+    )
+
+
+def unrecorded_error(kind: str) -> ReplayWarning:
+    return ReplayWarning(
+        "unrecorded", f"the handler has continued after a {kind}, which a later run may not get: let the error pass"
+    )

@@ -1,0 +1,71 @@
+"""Calls the function of a step once."""
+
+import asyncio
+from collections.abc import Callable
+from functools import partial
+
+from agenthub._base.errors import Suspended
+from agenthub._tasks.step_errors import StepTimeout
+from agenthub._workers.steps.branches import current_branch
+from agenthub._workers.steps.run import Run
+from agenthub._workers.steps.runners import Runner
+from agenthub._workers.steps.scope import Scope, current_scope
+
+
+async def run_body(
+    run: Run, runner: Runner, scope: Scope, function: Callable[[], object], timeout_s: float | None
+) -> object:
+    """Returns or raises when the function and the steps inside it have ended. A timeout does not wait for them."""
+    if timeout_s is None:
+        return await call_in_scope(run, runner, scope, function)
+
+    def time_out() -> Exception:
+        with run.lock:
+            for each in scope.with_inner():
+                each.is_cancelled = each.has_timed_out = True
+                each.close()
+            run.recorder.withdraw(scope.id)
+            scope.detach()
+        return StepTimeout(f"the function has not ended within {timeout_s:g} s")
+
+    return await runner.limit(partial(call_in_scope, run, runner, scope, function), timeout_s, time_out)
+
+
+async def call_in_scope(run: Run, runner: Runner, scope: Scope, function: Callable[[], object]) -> object:
+    def adopt() -> None:
+        scope.owner = current_branch()
+
+    token = current_scope.set(scope)
+    try:
+        with scope.span.activate():
+            returned = await runner.run_body(scope.name, function, run, adopt)
+    except asyncio.CancelledError:
+        with run.lock:
+            scope.close()
+        raise
+    except Exception:
+        await end_scope(run, runner, scope)
+        raise
+    finally:
+        current_scope.reset(token)
+    run.note_return(scope.owner)
+    await end_scope(run, runner, scope)
+    scope.check_awaited()
+    return returned
+
+
+async def end_scope(run: Run, runner: Runner, scope: Scope) -> None:
+    with run.lock:
+        if run.unwinding:
+            # The step is cut off, whatever its function has made of the signal.
+            raise Suspended
+        if scope.has_timed_out:
+            raise runner.cancellation("the step has timed out")
+        if scope.has_lost_wait:
+            raise runner.cancellation("nobody waits for the outcome anymore")
+        scope.close()
+        if run.journal.wait_records.by_id:
+            run.recorder.withdraw(scope.id)
+    if not scope.is_idle:
+        await run.until_idle(runner, scope)
+    scope.is_complete = not scope.has_timed_out

@@ -1,0 +1,44 @@
+"""A pending step, wait or sub-task."""
+
+import time
+from collections.abc import Callable
+
+from agenthub._base.futures import HubFuture
+from agenthub._steps.errors import Failure
+from agenthub._steps.order import Kind, OrderedCall
+from agenthub._workers.steps.branches import current_branch
+
+
+class Call(OrderedCall):
+    """It is created in the branch that makes the call. The lock of the session guards its state."""
+
+    failure: Failure | None = None
+    """The error that the handler will get."""
+    on_turn: Callable[[], None] | None = None
+    """Called when the outcome is next. It must lead to `Turns.hand_over`."""
+    blocked: HubFuture[None] | None = None
+    """Set while the call waits for something that needs no worker."""
+    wait_id = ""
+    """The open wait for which it is blocked."""
+    needs_worker = False
+    """A request has a timeout or a callback."""
+    interrupt: Callable[[BaseException], None] | None = None
+    """Ends a request with an error."""
+    record_number = 0
+    """The number of the event with its outcome, or 0."""
+    burst = 0
+    """Calls have the same number if the handler has made them together. 0 if that is unknown."""
+    follows_io = False
+    """Its branch has waited for something of its own, while other calls were pending."""
+
+    def __init__(self, call_id: str, kind: Kind, name: str = "") -> None:
+        self.id, self.kind, self.name = call_id, kind, name
+        self.branch = current_branch()
+        self.called_at = time.monotonic()
+
+    def unblock(self, error: BaseException | None = None) -> None:
+        blocked, self.blocked = self.blocked, None
+        if blocked and error:
+            blocked.set_exception(error)
+        elif blocked:
+            blocked.set_result(None)

@@ -1,0 +1,109 @@
+"""Lets the branch of a step or a wait continue when the turn of its outcome has come."""
+
+import asyncio
+from collections.abc import Coroutine
+from functools import partial
+from typing import Any
+
+from agenthub._base.futures import HubFuture, running_future
+from agenthub._steps.errors import Failure
+from agenthub._steps.order import CANCELLED, LIVE
+from agenthub._workers.steps.branches import current_branch, is_cancelling
+from agenthub._workers.steps.call import Call
+from agenthub._workers.steps.runners import Runner
+from agenthub._workers.steps.scope import Scope
+
+
+async def in_turn(scope: Scope, call: Call, runner: Runner, work: Coroutine[Any, Any, object]) -> Any:
+    """Returns what `work` returns, or raises the `failure` that it gives to the call. Its exceptions are no outcomes."""
+    lock, value = scope.shared.lock, None
+    try:
+        try:
+            if scope.postponed_cancellations and (postponed := due_cancellation(scope, call)):
+                work.close()
+                raise postponed
+            value = await work
+        except asyncio.CancelledError as cancellation:
+            if not is_cancelling(call.branch):
+                raise
+            cancel(scope, call, cancellation)
+        with lock:
+            if is_direct := call.rank != CANCELLED and scope.turns.is_direct(call):
+                scope.hand_over(call)
+                scope.resume(call)
+        if not is_direct:
+            await take_turn(scope, call, runner)
+    except BaseException as error:
+        with lock:
+            scope.drop(call, error)
+        raise
+    if call.failure:
+        raise call.failure.error
+    return value
+
+
+async def take_turn(scope: Scope, call: Call, runner: Runner) -> None:
+    lock = scope.shared.lock
+    while True:
+        turn: HubFuture[None] = running_future()
+        with lock:
+            rank = CANCELLED if call.rank == CANCELLED else call.record_number or LIVE
+            scope.turns.offer(call, rank, partial(turn.set_result, None))
+        try:
+            if not turn.done():
+                await runner.wait(turn)
+            break
+        except asyncio.CancelledError as cancellation:
+            if not postpone(scope, call, cancellation):
+                cancel(scope, call, cancellation)
+    with lock:
+        if scope.turns.is_closed and call.rank != CANCELLED and (call.kind == "wait" or call.was_cancelled):
+            raise scope.lose_wait(runner.cancellation)
+        entry = scope.hand_over(call)
+    try:
+        # The function of a step has effects of its own.
+        if entry and scope.id:
+            await runner.wait(scope.shared.recorder.stored)
+    except asyncio.CancelledError as cancellation:
+        with lock:
+            if entry and call.rank != CANCELLED:
+                cancel(scope, call, cancellation)
+                if not scope.turns.is_closed:
+                    scope.turns.write(call, entry)
+    with lock:
+        scope.resume(call)
+
+
+def cancel(scope: Scope, call: Call, cancellation: BaseException) -> None:
+    """Makes the cancellation the outcome of the call."""
+    journal = scope.shared.recorder.journal
+    step = journal.steps.get(call.id)
+    failure = Failure("cancellation", call.id, cancellation, call.name if call.kind == "step" else "")
+    failure.hides_error = bool(step and step.error and not step.error.final)
+    failure.was_handled = call.entry is not None and call.entry.number < journal.last_number
+    with scope.shared.lock:
+        call.rank, call.failure = CANCELLED, failure
+        if failure.hides_error and not scope.shared.recorder.is_ordered:
+            # Without an entry, a later run would get the error.
+            scope.shared.recorder.discard(failure.discard())
+            failure.hides_error = False
+
+
+def postpone(scope: Scope, call: Call, cancellation: BaseException) -> bool:
+    """A timer may fire earlier in a replay, but the handler must first get the outcomes that it has got before.
+
+    That does not apply inside a step, where the cancellation may be meant for the whole step.
+    """
+    if scope.id or scope.turns.is_closed or not call.entry or call.was_cancelled or call.rank == CANCELLED:
+        return False
+    scope.postponed_cancellations[current_branch()] = cancellation
+    return True
+
+
+def due_cancellation(scope: Scope, call: Call) -> BaseException | None:
+    """The postponed cancellation that ends this call, unless the branch has left its timeout since."""
+    if call.entry and not call.was_cancelled:
+        return None
+    branch = current_branch()
+    postponed = scope.postponed_cancellations.pop(branch, None)
+    return postponed if is_cancelling(branch) else None

@@ -1,0 +1,162 @@
+"""Finds the moment at which a handler only waits, so that its task can be suspended."""
+
+import time
+from collections.abc import Callable
+from dataclasses import dataclass, field
+
+from agenthub._base.event_loops import MustRun, call_on_loop
+from agenthub._base.timers import Timer
+from agenthub._steps import warnings
+from agenthub._workers.output import Output
+from agenthub._workers.steps.branches import loop_of, timeouts_of
+from agenthub._workers.steps.call import Call
+from agenthub._workers.steps.scope import Scope
+from agenthub._workers.steps.wait_ends import WaitEnds
+from agenthub.v1 import stream_pb2
+
+# How long the handler must have been quiet, in seconds: if it awaits the wait itself,
+QUIET_S = 0.01
+# if the wait has a task or a thread of its own, so that other branches may be working,
+ASIDE_QUIET_S = 0.075
+# if each wait may be the abandoned loser of a race,
+LOSER_QUIET_S = 0.5
+# if an input for a wait is known to exist,
+INPUT_QUIET_S = 3.0
+# and if the next run would have to request sub-tasks again.
+REQUEST_QUIET_S, MIN_REQUESTS_QUIET_S, MAX_REQUESTS_QUIET_S, ASKING_QUIET_S = 0.1, 1.0, 60.0, 0.25
+# Roughly what the next run needs to pass one call. A long run waits that long for an input that may be on the way.
+REPLAY_S, MAX_REPLAY_S = 0.0001, 0.25
+# A timeout of asyncio that is due so soon keeps the worker.
+MAX_LOCAL_TIMEOUT_S = 5.0
+
+
+@dataclass
+class Idle:
+    """The calls of a handler that only waits."""
+
+    scopes: list[Scope] = field(default_factory=list)
+    waits: list[Call] = field(default_factory=list)
+    requests: list[Call] = field(default_factory=list)
+    is_aside: bool = False
+    """Whether some function does not await its wait itself."""
+    quiet_s: float = 0
+
+    @property
+    def position(self) -> int:
+        return sum(scope.turns.order.handed for scope in self.scopes)
+
+    def collect(self, scope: Scope, *, restarts: bool) -> bool:
+        """Returns whether the scope has a wait, and nothing in it runs."""
+        if not scope.has_calls or scope.has_ended or scope.turns.is_busy:
+            return False
+        if not scope.ancestors or scope.id != scope.ancestors[0].id:
+            self.scopes.append(scope)
+        waits = len(self.waits)
+        for call in scope.turns.order.pending.values():
+            # The scope of a step's function, or of a request's callbacks.
+            inner = scope.inner.get(call.id)
+            if call.blocked:
+                self.waits.append(call)
+            elif inner and inner.pending():
+                if not self.collect(inner, restarts=restarts):
+                    return False
+            elif call.kind != "request" or not (restarts or (call.has_started and not call.needs_worker)):
+                return False
+            if call.kind == "request":
+                self.requests.append(call)
+                continue
+            self.is_aside |= call.branch is not scope.owner
+        return len(self.waits) > waits
+
+
+class Idling:
+    """Checks the handler after each of its activities, while calls are blocked. The lock of the session guards it."""
+
+    def __init__(self, root: Scope, output: Output, ends: WaitEnds, on_idle: Callable[[Idle], None]) -> None:
+        self._root, self._output, self._ends, self._on_idle = root, output, ends, on_idle
+        self._shared = root.shared
+        self.restarts = False
+        """Whether the run must end, so that readers discard the output of a failed try."""
+        self.has_asked = False
+        self._active_at = 0.0
+        self._timer: Timer | None = None
+        self._is_over = False
+
+    def note_activity(self) -> None:
+        if (self._ends.waiting or self.restarts) and not self._is_over:
+            self._active_at = time.monotonic()
+            self._check_at(self._active_at + QUIET_S + len(self._root.turns.order.pending) * REPLAY_S)
+
+    def stop(self) -> None:
+        self._is_over = True
+        if self._timer:
+            self._timer.cancel()
+
+    def _check_at(self, due: float) -> None:
+        if not self._timer or due < self._timer.due:
+            if self._timer:
+                self._timer.cancel()
+            self._timer = self._shared.timers.at(due, self._due)
+
+    def _due(self) -> None:
+        # A handler whose event loop is overloaded is not quiet.
+        if loop := loop_of(self._root.owner):
+            call_on_loop(loop, MustRun(self._check))
+        else:
+            self._check()
+
+    def _check(self) -> None:
+        with self._shared.lock:
+            self._timer = None
+            if self._is_over or not (self._ends.waiting or self.restarts):
+                return
+            idle, now = Idle(), time.monotonic()
+            if not idle.collect(self._root, restarts=self.restarts):
+                self._ends.poll()
+                # The end of a thread's pause is no activity.
+                self._check_at(now + max(now - self._active_at, QUIET_S))
+            elif self._output.is_writing or self._ends.is_reading:
+                self.note_activity()
+            elif wait_s := self._remaining_s(idle, now):
+                if idle.quiet_s > QUIET_S or wait_s > QUIET_S:
+                    self._ends.poll()
+                self._check_at(now + wait_s)
+            else:
+                self.stop()
+                self._on_idle(idle)
+
+    def _remaining_s(self, idle: Idle, now: float) -> float:
+        if self.restarts:
+            return 0
+        idle.quiet_s = self._quiet_s(idle)
+        if (remaining_s := self._active_at + idle.quiet_s - now) > 0:
+            return remaining_s
+        branches = {call.branch for scope in idle.scopes for call in scope.pending()}
+        timeouts = [
+            each for branch in branches | {scope.owner for scope in idle.scopes} for each in timeouts_of(branch)
+        ]
+        # The limit counts from the last activity, so that a branch that polls does not keep the worker for ever.
+        if timeouts and now + min(timeouts) <= self._active_at + MAX_LOCAL_TIMEOUT_S:
+            return max(min(timeouts), 0) + 2 * QUIET_S
+        if timeouts:
+            self._shared.recorder.warn(warnings.LOCAL_TIMEOUT)
+        return 0
+
+    def _quiet_s(self, idle: Idle) -> float:
+        journal = self._shared.recorder.journal
+        records = journal.wait_records
+        learned_s = max((max(each) for each in journal.quiet_ms.values()), default=0) / 1000
+        quiet = [ASIDE_QUIET_S if idle.is_aside else QUIET_S]
+        if idle.position in journal.quiet_ms:
+            quiet.append(learned_s)
+        if idle.is_aside and max(call.called_at for call in idle.waits) < max(each.resumed_at for each in idle.scopes):
+            quiet.append(learned_s or LOSER_QUIET_S)
+        for opened in (records.by_id[call.wait_id].opened for call in idle.waits):
+            if opened.kind == stream_pb2.WAIT_KIND_TAKE or records.untaken.get(opened.input_name):
+                quiet.append(INPUT_QUIET_S)
+            elif opened.input_name:
+                quiet.append(min(idle.position * REPLAY_S, MAX_REPLAY_S))
+        if count := len(idle.requests):
+            requests_s = min(max(count * REQUEST_QUIET_S, MIN_REQUESTS_QUIET_S), MAX_REQUESTS_QUIET_S)
+            quiet.append(ASKING_QUIET_S if self.has_asked else requests_s)
+        return max(quiet)

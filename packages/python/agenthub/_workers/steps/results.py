@@ -1,0 +1,66 @@
+"""Converts the result of one step to and from its record."""
+
+from collections.abc import Callable
+from typing import Any
+
+from agenthub._payloads.schemas import Schema
+from agenthub._payloads.upload import Upload
+from agenthub._steps.codecs import UNTYPED
+from agenthub._steps.inference import result_type_of
+from agenthub._workers.steps.arguments import checked_codec
+from agenthub._workers.steps.outcomes import warn_if_type_is_lost
+from agenthub._workers.steps.run import Run
+from agenthub.v1 import task_pb2
+
+
+class StepResult:
+    """A result that can't be converted fails the task."""
+
+    def __init__(self, run: Run, name: str, function: Callable[[], object], kind: Schema | None) -> None:
+        self._run, self._name = run, name
+        annotated = result_type_of(function) if kind is None else kind
+        advice = ", or pass `result=object` for plain JSON" if kind is None else ""
+        what = f"the result of the step {name!r}"
+        self._codec = checked_codec(bytes if annotated is Upload else annotated, what, advice)
+        self._is_untyped = kind is None and self._codec is UNTYPED
+
+    def read_upload(self, upload: Upload) -> bytes:
+        """It may block."""
+        data = bytearray()
+        for chunk in upload.reader().chunks():
+            data += chunk
+            self._check_size(len(data))
+        return bytes(data)
+
+    def encode(self, returned: object) -> tuple[bytes, Any]:
+        """The serialized result, and the value that a later run would get."""
+        try:
+            content = self._codec.encode(returned)
+            value = self._codec.decode(content)
+        except Exception as error:  # noqa: BLE001 - a validator of the type may raise anything.
+            raise self._run.fail(f"the step {self._name!r} has an invalid result: {error}") from None
+        result = b"" if content is None else content.SerializeToString()
+        self._check_size(len(result))
+        if self._is_untyped:
+            warn_if_type_is_lost(self._name, returned, value)
+        return result, value
+
+    def decode(self, result: bytes) -> Any:
+        try:
+            return self._codec.decode(task_pb2.Content.FromString(result) if result else None)
+        except Exception as error:  # noqa: BLE001 - a validator of the type may raise anything.
+            raise self._run.fail(
+                f"the recorded result of the step {self._name!r} can't be read: {error}; "
+                "if its type has changed, give the step another name"
+            ) from None
+
+    def _check_size(self, size: int) -> None:
+        link = self._run.link
+        limit, name = link.limits.task_bytes, "taskBytes"
+        if size > limit and link.has_ordered_replay and link.limits.payload_bytes > limit:
+            limit, name = link.limits.payload_bytes, "payloadBytes"
+        if size > limit:
+            raise self._run.fail(
+                f"the step {self._name!r} has a result of {size} bytes: limits.{name} is {limit}; "
+                "store the result elsewhere, and return a reference"
+            )

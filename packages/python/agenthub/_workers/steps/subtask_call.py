@@ -1,0 +1,186 @@
+"""Gives the outcome of a request or a publish its place in the order of its scope."""
+
+import asyncio
+import contextlib
+import threading
+from collections.abc import Callable, Iterator
+from concurrent.futures import CancelledError
+from functools import partial
+
+from agenthub._base.event_loops import running_loop
+from agenthub._base.futures import HubFuture, on_done, running_future
+from agenthub._steps.errors import Failure
+from agenthub._steps.order import CANCELLED, LIVE, Kind
+from agenthub._tasks.messages import Result, TaskFailedError
+from agenthub._workers.steps import handing
+from agenthub._workers.steps.branches import timeouts_of
+from agenthub._workers.steps.call import Call
+from agenthub._workers.steps.outcomes import MESSAGE_BYTES, shortened
+from agenthub._workers.steps.run import Run
+from agenthub._workers.steps.scope import Scope, callback_scope
+from agenthub.v1 import stream_pb2, task_pb2
+
+
+class SubtaskCall:
+    """Created with the lock of the session held. The methods take that lock themselves."""
+
+    _turn: HubFuture[None] | None = None
+    _is_handed = False
+    _has_timeout = False
+
+    def __init__(self, run: Run, scope: Scope, kind: Kind, name: str) -> None:
+        self._run, self._scope = run, scope
+        self.call = Call(scope.ids.next(kind, name), kind, name)
+        self._recorded = recorded = run.journal.steps.get(self.call.id)
+        self.call.record_number = recorded.number if recorded else 0
+        self._sleeps_before = scope.ids.sleeps
+        self._timeout_id = ""
+        if run.recorder.is_ordered:
+            scope.enter(self.call, recorded, self._sleeps_before)
+
+    def recorded_error(self) -> Exception | None:
+        """The error that an earlier run has got for this request."""
+        if not (recorded := self._recorded) or not recorded.error:
+            return None
+        if not recorded.result:
+            return TimeoutError(recorded.error.message)
+        result = task_pb2.Result.FromString(task_pb2.Content.FromString(recorded.result).data)
+        error = TaskFailedError(Result(result, self._run.link))
+        error.is_from_earlier_attempt = self._run.delivery.attempt > 1
+        return error
+
+    @contextlib.contextmanager
+    def capturing_callbacks(self) -> Iterator[None]:
+        """Surrounds the code that copies the context for `on_question` and `on_progress`."""
+        with self._run.lock:
+            self.call.needs_worker = True
+            token = callback_scope.set(self._scope.for_callbacks(self.call) if self._run.recorder.is_ordered else None)
+        try:
+            yield
+        finally:
+            callback_scope.reset(token)
+
+    def accept(self, child: task_pb2.Task) -> None:
+        """Called when the broker has answered the publish."""
+        with self._run.lock:
+            self.call.name, self.call.has_started = child.id, True
+            self._run.idling.note_activity()
+
+    def end(self, error: BaseException | None, complete: Callable[[], None]) -> None:
+        """Calls `complete` with the lock held when the handler may get the outcome."""
+        scope, call = self._scope, self.call
+        with self._run.lock:
+            if call.rank is not None:
+                return
+            if error and not self._recorded and not isinstance(error, TaskFailedError):
+                call.rank, self._is_handed = LIVE, True
+                complete()
+                scope.drop(call, error)
+            else:
+                scope.turns.offer(call, call.record_number or LIVE, partial(self._hand_over, call, error, complete))
+
+    def cancel(self, cancellation: BaseException | None = None) -> HubFuture[None]:
+        """Makes a cancellation the outcome. The future is done when its turn has come."""
+        with self._run.lock:
+            if not self._is_handed and (cancellation or not self._turn):
+                handing.cancel(self._scope, self.call, cancellation or CancelledError())
+            if not self._turn:
+                self._turn = running_future()
+                done = partial(self._turn.set_result, None)
+                if self._is_handed:
+                    done()
+                else:
+                    self._scope.turns.offer(self.call, CANCELLED, partial(self._hand_over, self.call, None, done))
+            return self._turn
+
+    def postpones(self, cancellation: asyncio.CancelledError) -> bool:
+        return handing.postpone(self._scope, self.call, cancellation)
+
+    def due_cancellation(self) -> BaseException | None:
+        return handing.due_cancellation(self._scope, self.call) if self._scope.postponed_cancellations else None
+
+    def note_signal(self) -> None:
+        self._run.note_signal()
+
+    @contextlib.contextmanager
+    def blocking(self, *, has_timeout: bool) -> Iterator[None]:
+        """Surrounds the wait of a thread for the outcome."""
+        turns, call = self._scope.turns, self.call
+        needs_worker = call.needs_worker
+        with self._run.lock:
+            call.needs_worker |= has_timeout
+            self._has_timeout |= has_timeout
+            if not self._is_handed and (running_loop() or threading.current_thread() is call.branch):
+                turns.awaited = call
+            turns.end_pause()
+        try:
+            yield
+        finally:
+            with self._run.lock:
+                call.needs_worker = needs_worker
+                if turns.awaited is call:
+                    turns.awaited = None
+
+    def has_timed_out_before(self) -> bool:
+        """Whether the next wait of a thread with a timeout has timed out in an earlier run."""
+        with self._run.lock:
+            self._timeout_id = self._timeout_id or self._scope.ids.next("timeout", self.call.id)
+            return self._scope.turns.order.has_entry(self._timeout_id)
+
+    def time_out(self, error: TimeoutError) -> bool:
+        """Records the end of such a wait as a cancelled call, and blocks until its turn.
+
+        Returns False if the handler must get the outcome of the request instead.
+        """
+        scope, turn = self._scope, running_future()
+        with self._run.lock:
+            has_ended = self.call.rank is not None or (self.call.entry and not self.call.was_cancelled)
+            if has_ended and not self.has_timed_out_before():
+                return False
+            if scope.turns.is_closed:
+                return True
+            call, self._timeout_id = Call(self._timeout_id, "request"), ""
+            scope.enter(call)
+            handing.cancel(scope, call, error)
+            scope.turns.offer(call, CANCELLED, partial(self._hand_over, call, None, partial(turn.set_result, None)))
+        turn.result()
+        return True
+
+    def _hand_over(self, call: Call, error: BaseException | None, complete: Callable[[], None]) -> None:
+        scope, run = self._scope, self._run
+        self._is_handed |= call is self.call
+        if error and not scope.turns.is_closed:
+            if isinstance(error, TaskFailedError) and not self._recorded:
+                self._record(error)
+            was_handled = self._recorded is not None and call.id != run.journal.last_id
+            call.failure = Failure("request", call.id, error, "request", was_handled=was_handled)
+        if run.recorder.has_begun and not call.is_concurrent:
+            # With an entry, the outcome wins over a timeout that is shorter in a later run.
+            call.is_concurrent = self._has_timeout or next(timeouts_of(call.branch), None) is not None
+        if (callbacks := scope.inner.get(call.id)) and not callbacks.pending():
+            del scope.inner[call.id]
+        scope.hand_over(call)
+
+        def resume(_: object = None) -> None:
+            complete()
+            scope.resume(call)
+
+        # The function of a step has effects of its own.
+        if scope.id:
+            on_done(run.recorder.stored, resume)
+        else:
+            resume()
+
+    def _record(self, error: TaskFailedError) -> None:
+        step = stream_pb2.Step(
+            id=self.call.id,
+            name="request",
+            key=error.result.task_id,
+            state=stream_pb2.STEP_STATE_FAILED,
+            error=stream_pb2.StepError(type="TaskFailedError", message=shortened(str(error), MESSAGE_BYTES)),
+            concurrent=self.call.is_concurrent,
+            sleeps_before=self._sleeps_before,
+            subtask=True,
+        )
+        result = task_pb2.Content(data=error.result.fields.SerializeToString())
+        self._run.recorder.failed_request(step, result.SerializeToString())

@@ -1,0 +1,247 @@
+"""Hands the outcomes of one scope to the handler, one at a time."""
+
+import threading
+import time
+from collections.abc import Callable
+from concurrent.futures import CancelledError
+from contextlib import AbstractContextManager
+from dataclasses import dataclass
+
+from agenthub._base.arguments import MAX_UINT32
+from agenthub._base.futures import HubFuture, running_future
+from agenthub._base.timers import Timer, Timers
+from agenthub._steps import warnings
+from agenthub._steps.order import CANCELLED, LIVE, Order
+from agenthub._workers.output import READY
+from agenthub._workers.steps.branches import Branch, loop_of
+from agenthub._workers.steps.call import Call
+from agenthub._workers.steps.pause import Pause
+from agenthub._workers.steps.recorder import Recorder
+from agenthub.v1 import stream_pb2
+
+# How long a replay waits for the next call, and for a call that may only have been a reaction to a discarded error.
+PATIENCE_S = 3.0
+LOOSE_PATIENCE_S = 0.25
+# How much of the duration of skipped steps a replay waits longer for a timeout that may have enclosed them.
+MAX_SKIPPED_S = 600
+# How long a thread has for its next call. Many pending calls share the longest pause.
+THREAD_PAUSE_S = 0.02
+SUBTASK_PAUSE_S = 0.005
+FULL_PAUSES = 4
+# An event loop may stop before the end of its turns.
+LOOP_CHECK_S = 0.5
+
+
+@dataclass(frozen=True, slots=True)
+class Shared:
+    """What all scopes of a run use."""
+
+    lock: AbstractContextManager[object]
+    recorder: Recorder
+    timers: Timers
+    on_activity: Callable[[], None]
+
+
+class Turns:
+    """The timing around an `Order`. Call all methods with the lock held.
+
+    Once it is closed, calls start and end without an order, as they always do in replay version 1.
+    """
+
+    unmarked: Call | None = None
+    """A step whose record says that it is alone. Other calls start only after its entry has corrected that."""
+    awaited: Call | None = None
+    """The sub-task for which the scope's own thread is blocked, so that it can't react to other outcomes."""
+    skipped_ms = 0
+    # The call that has been given its turn, and the branch that has had the last one.
+    _current: Call | None = None
+    _reacting: Branch | None = None
+    _burst = 0
+    _follows_io = False
+    _is_advancing = False
+    _timer: Timer | None = None
+    _stalled_since = 0.0
+
+    def __init__(self, shared: Shared, scope_id: str, *, is_closed: bool) -> None:
+        self._shared = shared
+        self._recorder = shared.recorder
+        entries = shared.recorder.journal.entries.get(scope_id)
+        self.order: Order[Call] = Order(entries.remaining() if entries else ())
+        self.is_closed = is_closed or not shared.recorder.is_ordered
+        self._pause = Pause(shared.lock, self.advance)
+        self._starting: dict[Call, HubFuture[None]] = {}
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether the handler is about to get an outcome, or reacts to one."""
+        if self.is_closed:
+            return False
+        return bool(self._current or self._pause.is_on or self.order.is_replaying or self.order.expected())
+
+    def enter(self, call: Call, owner: Branch | None) -> None:
+        """Counts a call. `owner` is the branch in which the scope has begun."""
+        is_thread, is_aside = isinstance(call.branch, threading.Thread), call.branch is not owner
+        # Whether the calls of two threads overlap depends on their timing.
+        call.is_concurrent |= is_thread and is_aside and not call.was_alone
+        self.order.add(call)
+        if self.is_closed:
+            return
+        self._stalled_since = 0.0
+        is_new_in_replay = bool(self.order.remaining) and not call.was_alone
+        if is_thread:
+            if not is_aside or call.branch is self._reacting:
+                self._pause.until = 0.0
+            # Other calls may be about to come, whose outcomes go first.
+            if call.is_subtask or (not call.entry and (call.record_number if call.is_concurrent else is_new_in_replay)):
+                self._pause.begin(None, SUBTASK_PAUSE_S)
+        elif call.is_concurrent or is_new_in_replay or (not call.was_alone and (is_aside or call.kind != "step")):
+            if not self._pause.is_on:
+                self._begin_burst(follows_io=any(each.burst for each in self.order.pending.values()))
+            self._pause.begin(loop_of(call.branch), 0)
+        if self._pause.loop:
+            call.burst, call.follows_io = self._burst, self._follows_io
+        if call.is_concurrent or self.order.remaining:
+            self.advance()
+
+    def is_direct(self, call: Call) -> bool:
+        """Whether the call starts and ends without waiting for a turn."""
+        return self.is_closed or not (call.is_concurrent or self._pause.is_on or self._current)
+
+    def start(self, call: Call) -> HubFuture[None]:
+        """Done when the function of an unrecorded step may run, or a wait may be opened."""
+        if self.is_direct(call):
+            call.has_started = True
+            return READY
+        started = self._starting[call] = running_future()
+        self.advance()
+        return started
+
+    def offer(self, call: Call, rank: int, on_turn: Callable[[], None]) -> None:
+        """Takes the outcome of a call. A cancellation replaces an outcome that was not handed over."""
+        self._starting.pop(call, None)
+        self.order.set_outcome(call, rank)
+        if self.is_closed or call is self._current:
+            on_turn()
+        else:
+            call.on_turn = on_turn
+            self.advance()
+
+    def hand_over(self, call: Call, *, is_recorded: bool = True) -> stream_pb2.HandOver | None:
+        """Counts the outcome, and returns the entry that it has written. `resume` must follow."""
+        if self.is_closed or not is_recorded:
+            self._starting.pop(call, None)
+            self.order.remove(call)
+            return None
+        if entry := self.order.hand_over(call):
+            self._current = call
+            self.write(call, entry)
+        return entry
+
+    def write(self, call: Call, entry: stream_pb2.HandOver) -> None:
+        if call.rank == CANCELLED:
+            entry.cancelled_after_ms = min(round((time.monotonic() - call.called_at) * 1000), MAX_UINT32)
+        self._recorder.hand_over(entry)
+
+    def resume(self, call: Call) -> None:
+        """Called when the handler gets the outcome. The next one follows after a pause."""
+        self._stalled_since = 0.0
+        if call is self._current:
+            self._current = None
+        if call is self.unmarked:
+            self.unmarked = None
+        if call is self.awaited:
+            self.awaited = None
+        if call.is_concurrent and not self.is_closed and not (self.awaited and self.awaited.branch is call.branch):
+            self._reacting = call.branch
+            self._begin_burst(follows_io=False)
+            share = FULL_PAUSES / max(len(self.order.pending), FULL_PAUSES)
+            self._pause.begin(loop_of(call.branch), SUBTASK_PAUSE_S * share if call.is_subtask else THREAD_PAUSE_S)
+        self.advance()
+
+    def end_pause(self) -> None:
+        """Called when a thread has reacted by reading the outcome of a sub-task."""
+        self._pause.end()
+        self.advance()
+
+    def advance(self) -> None:
+        """Gives the next turn, or lets calls start."""
+        self._shared.on_activity()
+        if self._is_advancing:
+            return
+        self._is_advancing = True
+        try:
+            while self.order.pending and not self.is_closed and not self._current and self._give_turn():
+                pass
+        finally:
+            self._is_advancing = False
+
+    def close(self) -> None:
+        self.is_closed = True
+        if self._timer:
+            self._timer.cancel()
+        self._start_all()
+        for call in list(self.order.pending.values()):
+            on_turn, call.on_turn = call.on_turn, None
+            if on_turn:
+                on_turn()
+
+    def _give_turn(self) -> bool:
+        order, pause = self.order, self._pause
+        call, is_replaying, is_paused = order.expected(), order.is_replaying, pause.is_on
+        # A recorded outcome or a cancellation may make the handler cancel the calls that have not started.
+        is_held = is_replaying or self.unmarked or (call and call.rank != LIVE)
+        if self._starting and not is_held and not (is_paused and (pause.loop or order.remaining)):
+            self._start_all()
+        if is_paused:
+            if call or is_replaying or self._starting:
+                self._wake_at(pause.until or time.monotonic() + LOOP_CHECK_S)
+            return False
+        if not call or not call.is_ready or not call.on_turn:
+            return is_replaying and self._give_up_if_stalled(call)
+        self._current, on_turn, call.on_turn = call, call.on_turn, None
+        on_turn()
+        return True
+
+    def _give_up_if_stalled(self, expected: Call | None) -> bool:
+        patience_s, order = PATIENCE_S, self.order
+        if expected and expected.entry and (cancelled_after_ms := expected.entry.cancelled_after_ms) is not None:
+            patience_s += cancelled_after_ms / 1000 + min(self.skipped_ms / 1000, MAX_SKIPPED_S)
+        elif expected and (expected.is_subtask or (expected.kind == "step" and expected.has_started)):
+            return False
+        elif not expected and order.remaining[0].is_loose:
+            patience_s = LOOSE_PATIENCE_S
+        now = time.monotonic()
+        self._stalled_since = self._stalled_since or now
+        if now < self._stalled_since + patience_s:
+            self._wake_at(self._stalled_since + patience_s)
+            return False
+        self._stalled_since = 0.0
+        if not order.skip_loose():
+            self._recorder.warn(warnings.CHANGED_ORDER)
+            order.diverge()
+        return True
+
+    def _start_all(self) -> None:
+        starting, self._starting = self._starting, {}
+        for call, started in starting.items():
+            if call.was_cancelled:
+                started.set_exception(CancelledError("an earlier run has cancelled the call"))
+            else:
+                call.has_started = True
+                started.set_result(None)
+
+    def _begin_burst(self, *, follows_io: bool) -> None:
+        self._burst += 1
+        self._follows_io = follows_io
+
+    def _wake_at(self, due: float) -> None:
+        if self._timer and self._timer.due <= due:
+            return
+        if self._timer:
+            self._timer.cancel()
+        self._timer = self._shared.timers.at(due, self._wake)
+
+    def _wake(self) -> None:
+        with self._shared.lock:
+            self._timer = None
+            self.advance()

@@ -1,0 +1,152 @@
+"""Opens one wait, or passes it if the journal has its outcome."""
+
+from collections.abc import Iterator, Sequence
+from typing import Any
+
+from agenthub._base.logs import log
+from agenthub._steps.codecs import Codec
+from agenthub._steps.errors import Failure
+from agenthub._tasks.step_errors import AnswerTimeout
+from agenthub._workers.contents import check_suspension
+from agenthub._workers.steps.arguments import checked_schema
+from agenthub._workers.steps.branches import loop_of
+from agenthub._workers.steps.call import Call
+from agenthub._workers.steps.handing import in_turn
+from agenthub._workers.steps.run import Run
+from agenthub._workers.steps.runners import Runner
+from agenthub._workers.steps.scope import Scope
+from agenthub.v1 import session_pb2, stream_pb2, task_pb2
+
+INVALID_INPUT = RecursionError, TypeError, ValueError
+MAX_UNUSED_ANSWERS = 8
+
+
+class Wait:
+    """One call of `ask`, `receive`, `take_inputs` or `sleep`."""
+
+    _call: Call
+
+    def __init__(self, run: Run, scope: Scope, opened: stream_pb2.WaitOpened, codec: Codec) -> None:
+        self._run, self._scope, self._opened, self._codec = run, scope, opened, codec
+        self._id = opened.id
+
+    async def reach(self, runner: Runner) -> Any:
+        run, scope = self._run, self._scope
+        call = self._call = Call(self._id, "wait", self._opened.input_name)
+        with run.lock:
+            if is_admitted := run.admit(runner, scope, self._id, is_recorded=run.journal.has_ended(self._id)):
+                recorded = run.journal.wait_records.by_id.get(self._id)
+                call.record_number = recorded.end_number if recorded else 0
+                self._position = scope.turns.order.handed
+                scope.enter(call, recorded, self._opened.sleeps_before)
+        if not is_admitted:
+            raise await run.suspended(runner)
+        return await in_turn(scope, call, runner, self._outcome(runner))
+
+    async def _outcome(self, runner: Runner) -> Any:
+        run, is_refused = self._run, False
+        while True:
+            inputs = await (self._inputs if run.recorder.is_ordered else self._inputs_in_version_1)(runner, is_refused)
+            try:
+                return self._value_of(inputs)
+            except INVALID_INPUT as error:
+                log.warning("an answer is invalid, so task %s asks again: %s", run.aborted.task_id, error)
+                is_refused = True
+
+    async def _inputs(self, runner: Runner, is_refused: bool) -> Sequence[task_pb2.Input]:
+        run, records = self._run, self._run.journal.wait_records
+        if is_refused or self._id not in records.by_id:
+            await self._open(runner)
+        if not run.journal.has_ended(self._id):
+            if self._opened.kind == stream_pb2.WAIT_KIND_RECEIVE:
+                with run.lock:
+                    self._scope.checks.receive(self._call, self._position)
+            await run.block(runner, self._scope, self._call, self._id)
+        with run.lock:
+            if not (recorded := records.by_id.get(self._id)):
+                raise self._scope.lose_wait(runner.cancellation)
+            self._call.record_number = recorded.end_number
+            return [records.inputs[number] for number in recorded.input_numbers]
+
+    async def _open(self, runner: Runner) -> None:
+        run, scope, opened = self._run, self._scope, self._opened
+        if opened.HasField("question"):
+            opened.schema = self._suspension().schema
+        with run.lock:
+            started = scope.turns.start(self._call)
+        await runner.wait(started)
+        with run.lock:
+            run.check_can_wait(runner, scope)
+            if opened.kind == stream_pb2.WAIT_KIND_ASK:
+                self._check_question()
+                run.idling.has_asked = True
+            scope.is_muted = False
+            opened.concurrent = self._call.is_concurrent
+            stored = run.ends.open(opened)
+        await runner.wait(stored)
+
+    def _check_question(self) -> None:
+        """A step that makes up another question in each of its runs would ask for ever."""
+        run, scope, branch = self._run, self._scope, self._call.branch
+        unused = run.journal.wait_records.answered.get(scope.id, set()) - scope.questions
+        # Another thread may be about to ask the recorded question.
+        if (
+            unused
+            and not scope.turns.is_closed
+            and (branch is scope.owner or loop_of(branch) or len(unused) > MAX_UNUSED_ANSWERS)
+        ):
+            for wait_id in unused:
+                # So that a replay with a corrected handler can ask.
+                run.recorder.discard(stream_pb2.Step(id=wait_id, state=stream_pb2.STEP_STATE_DISCARDED))
+            raise run.fail(
+                f"the step {scope.name!r} asks a different question than before its answer, because its function runs "
+                "again after a wait: compute the question in an inner step"
+            )
+
+    async def _inputs_in_version_1(self, runner: Runner, is_refused: bool) -> Sequence[task_pb2.Input]:
+        """The first wait that the journal lacks suspends the task."""
+        run = self._run
+        if self._id in run.journal.waits and not is_refused:
+            answer = run.journal.waits[self._id]
+            return [answer] if answer and not answer.timed_out else []
+        suspension = self._suspension()
+        with run.lock:
+            if run.admit(runner, self._scope, self._id, is_recorded=False):
+                run.suspension = suspension
+        raise await run.suspended(runner)
+
+    def _suspension(self) -> session_pb2.Suspension:
+        """Only for a new wait, because generating a schema is slow, and a long run passes many questions."""
+        opened = self._opened
+        if opened.kind == stream_pb2.WAIT_KIND_SLEEP:
+            return session_pb2.Suspension(step=self._id, sleep_ms=opened.duration_ms)
+        suspension = session_pb2.Suspension(
+            step=self._id,
+            question=opened.question,
+            input_name=opened.input_name,
+            schema=checked_schema(self._codec),
+            # The broker reads 0 as no timeout.
+            timeout_ms=max(opened.duration_ms, 1) if opened.HasField("duration_ms") else 0,
+        )
+        check_suspension(self._run.link, suspension)
+        return suspension
+
+    def _value_of(self, inputs: Sequence[task_pb2.Input]) -> Any:
+        kind, name = self._opened.kind, self._opened.input_name
+        if kind == stream_pb2.WAIT_KIND_TAKE:
+            return list(self._valid(inputs))
+        if inputs:
+            return self._codec.decode(inputs[0].content)
+        if kind != stream_pb2.WAIT_KIND_SLEEP:
+            journal = self._run.journal
+            text = f"the input {name!r} has not arrived in time" if name else "no answer has arrived in time"
+            was_handled = self._id != journal.last_id and self._call.record_number < journal.last_number
+            self._call.failure = Failure("timeout", self._id, AnswerTimeout(text), was_handled=was_handled)
+        return None
+
+    def _valid(self, inputs: Sequence[task_pb2.Input]) -> Iterator[Any]:
+        for each in inputs:
+            try:
+                yield self._codec.decode(each.content)
+            except INVALID_INPUT as error:
+                log.warning("task %s skips an invalid input %s: %s", self._run.aborted.task_id, repr(each.name), error)
