@@ -9,11 +9,15 @@ import type { TlsOptions } from './connection/dial.ts';
 import { withEnvironment } from './connection/environment.ts';
 import type { Token } from './connection/grpc.ts';
 import { GrpcTransport } from './connection/grpc.ts';
+import type { Transport } from './connection/link.ts';
+import type { HubOptions } from './hub.ts';
 import { Hub } from './hub.ts';
 import type { Logger } from './logger.ts';
 import { warnings } from './logger.ts';
 import { checkNodeVersion } from './connection/node-version.ts';
 import type { SessionState } from './connection/session.ts';
+import type { StepDefaults } from './steps/retry-policy.ts';
+import { stepDefaultsOf } from './steps/retry-policy.ts';
 import { clientTraces } from './traces.ts';
 
 /**
@@ -61,6 +65,8 @@ export interface ConnectOptions {
    * `connect` is called, if there is one.
    */
   readonly tracer?: Tracer | false | undefined;
+  /** Defaults for the options of all steps in the workers of this connection. */
+  readonly steps?: StepDefaults | undefined;
   /** Called when the connection state changes; `why` is the error that caused the change. */
   readonly onStateChange?: ((state: SessionState, why: HubError | undefined) => unknown) | undefined;
 }
@@ -79,6 +85,7 @@ const CONNECT = optionNames<ConnectOptions>({
   publishTimeoutMs: true,
   logger: true,
   tracer: true,
+  steps: true,
   onStateChange: true,
 });
 
@@ -92,7 +99,15 @@ const MIB = 1024 * 1024;
  * @throws HubError `invalid` if an option is not valid; `unavailable` if no broker responds in time;
  *   `unauthenticated` or `permission` if it refuses the client; `precondition` on a Node older than 24.
  */
-export async function connect(options: ConnectOptions = {}): Promise<Hub> {
+export function connect(options: ConnectOptions = {}): Promise<Hub> {
+  return connectWith(options, (transport, hubOptions) => new Hub(transport, hubOptions));
+}
+
+/** Like {@link connect}, for the test harness, which observes the transport. */
+export async function connectWith(
+  options: ConnectOptions,
+  createHub: (transport: Transport, options: HubOptions) => Hub,
+): Promise<Hub> {
   checkNodeVersion(process.versions.node);
   // JavaScript callers may pass a bare address. Ignoring it would silently connect to the default broker.
   if (typeof options !== 'object')
@@ -108,7 +123,7 @@ export async function connect(options: ConnectOptions = {}): Promise<Hub> {
     throw invalidField('token', 'must be text, or a function that returns text');
   if (namespace !== undefined) name(namespace, 'namespace');
   const transport = new GrpcTransport({ clock: systemClock, token, namespace, tls, maxFrameBytes });
-  const hub = new Hub(transport, {
+  const hub = createHub(transport, {
     address: rotated(targets).join(','),
     agent: name(options.agent ?? '', 'agent'),
     client: name(options.client ?? 'agenthub-js', 'client'),
@@ -119,6 +134,7 @@ export async function connect(options: ConnectOptions = {}): Promise<Hub> {
       unacknowledgedBytes: options.maxUnacknowledgedBytes ?? 16 * MIB,
       timeoutMs: options.publishTimeoutMs ?? 30_000,
     },
+    steps: stepDefaultsOf(options.steps),
     clock: systemClock,
     random: systemRandom,
     logger: logger || silent,

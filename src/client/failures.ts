@@ -1,5 +1,6 @@
 import { HubError, retryable } from '../std/errors.ts';
 import type { ErrorCode } from '../std/errors.ts';
+import { brand } from './brand.ts';
 import type { TaskOutcome, TaskResult } from './messages.ts';
 
 /** Thrown by a handler if a retry can't succeed. The task is dead-lettered at once. */
@@ -54,8 +55,8 @@ export interface StepFailure {
 }
 
 /**
- * Thrown by `context.step` if the body has thrown, with the message of that error. Only the run in which the body has
- * thrown has the original as `cause`, so decide by `type` and `message`.
+ * Thrown by `context.step` if the body has thrown, with the message and the fields of that error. In the run in which the
+ * body has thrown, `cause` is the original. Later runs get a plain `Error` instead, so decide by `type` and `fields`.
  */
 export class StepError extends Error implements StepFailure {
   override readonly name = 'StepError';
@@ -63,13 +64,30 @@ export class StepError extends Error implements StepFailure {
   readonly step: string;
   readonly type: string;
   readonly permanent: boolean;
+  /** The properties of the original that are JSON data, such as `code`. This error has them too, if their names are free. */
+  readonly fields: Readonly<Record<string, unknown>>;
+  /** Whether the step has used up its `retry`. Unless the error is caught, the task fails permanently. */
+  readonly final: boolean;
 
-  constructor(step: string, { type, message, permanent }: StepFailure, options?: ErrorOptions) {
-    super(message, options);
+  constructor(
+    step: string,
+    failure: StepFailure & Partial<Pick<StepError, 'fields' | 'final'>>,
+    options?: ErrorOptions,
+  ) {
+    super(failure.message, options);
     this.step = step;
-    this.type = type;
-    this.permanent = permanent;
+    this.type = failure.type;
+    this.permanent = failure.permanent;
+    this.fields = failure.fields ?? {};
+    this.final = failure.final ?? false;
+    addFields(this, this.fields);
   }
+}
+
+/** Gives an error the fields whose names it does not have. */
+export function addFields(error: Error, fields: Readonly<Record<string, unknown>>): Error {
+  for (const [name, value] of Object.entries(fields)) if (!(name in error)) Reflect.set(error, name, value);
+  return error;
 }
 
 /** Thrown by `context.ask` and `context.receive` after their timeout. Unless it is caught, the task fails permanently. */
@@ -106,6 +124,17 @@ export class TaskFailedError extends HubError {
     this.result = result;
   }
 }
+
+const BRANDED = {
+  HubError,
+  PermanentError,
+  RetryLater,
+  TaskSuspended,
+  StepError,
+  AnswerTimeout,
+  TaskFailedError,
+};
+for (const [name, type] of Object.entries(BRANDED)) brand(type, name);
 
 /** Whether a tree has refused a sub-task for a limit or its budget, and would refuse it in every later attempt. */
 export function isFinalTreeRefusal(error: unknown): error is HubError {

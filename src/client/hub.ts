@@ -57,6 +57,8 @@ import {
 } from './publishing/request.ts';
 import { Requests } from './publishing/requests.ts';
 import type { IdDerivation, SubtaskSender } from './workers/subtasks.ts';
+import type { RunDependencies } from './steps/host.ts';
+import { stepDefaultsOf } from './steps/retry-policy.ts';
 import type { TaskStep } from './steps/task-steps.ts';
 import { listSteps, wakeTask } from './steps/task-steps.ts';
 import type { SearchFilters } from './queries/task-search.ts';
@@ -65,6 +67,7 @@ import type { EventsOptions, StreamOptions, TaskStreamDependencies } from './eve
 import { EVENTS_OPTION_NAMES, STREAM_OPTION_NAMES, TaskStream } from './events/task-stream.ts';
 import type { TaskTree } from './queries/task-tree.ts';
 import { taskTreeOf } from './queries/task-tree.ts';
+import { downloaded, isAutoUploaded } from './transfers/large-results.ts';
 import { TaskUploads } from './transfers/task-uploads.ts';
 import type { ClientTraces } from './traces.ts';
 import type { TypedHandler } from './workers/typed-handler.ts';
@@ -92,7 +95,8 @@ const LISTEN = optionNames<Pick<WorkOptions, 'types' | 'agent'>>({ types: true, 
 const WATCH = optionNames<Pick<WorkOptions, 'types'>>({ types: true });
 
 /** Options of a {@link Hub}. */
-export interface HubOptions extends Omit<SessionOptions, 'onProgress'> {
+export interface HubOptions
+  extends Omit<SessionOptions, 'onProgress'>, Pick<RunDependencies, 'steps' | 'skipsRetryDelays'> {
   /** The default requester of tasks and name of workers; empty: none. */
   readonly agent: string;
   /** Timeout of unary calls, in milliseconds. */
@@ -234,7 +238,10 @@ export class Hub implements AsyncDisposable {
 
   private async startRequest(task: TaskInput, options: RequestOptions): Promise<TaskResult> {
     checkOptionNames(options, REQUEST_OPTION_NAMES);
-    return this.blockedWorkers.observe(this.runRequest(this.prepareRequest(task, options), options));
+    const result = await this.blockedWorkers.observe(
+      this.runRequest(this.prepareRequest(task, options), options),
+    );
+    return isAutoUploaded(result) ? downloaded(result) : result;
   }
 
   private prepareRequest(task: TaskInput, options: RequestOptions, idOf?: IdDerivation): OutgoingTask {
@@ -485,6 +492,7 @@ export class Hub implements AsyncDisposable {
     const validating = withValidation(handler as Handler, options);
     const worker = new TaskWorker(taskMailboxName(mailbox), validating, {
       ...this.streamDeps,
+      steps: stepDefaultsOf(options.steps, this.options.steps),
       concurrency,
       prefetch,
       traces: this.options.traces,

@@ -63,7 +63,11 @@ export type {
   StepBody,
   StepOptions,
   Stored,
+  TakeOptions,
 } from './steps/context.ts';
+export type { RetryOptions, StepDefaults } from './steps/retry-policy.ts';
+export type { ReplayWarning } from './steps/warnings.ts';
+export type { CleanupOptions } from './workers/cleanup.ts';
 export type { TaskStep } from './steps/task-steps.ts';
 export type {
   SubtaskInput,

@@ -2,16 +2,17 @@ import { HubError } from '../std/errors.ts';
 import type { Timer } from '../std/clock.ts';
 import type { Continuation, JournalStart } from '../wire/gen/agenthub/v1/task_pb.ts';
 import type { Suspension } from '../wire/native/frames/client-batch.ts';
+import { Lease, LEASE_BYTES } from '../wire/native/frames/lease.ts';
 import { Content, Input } from './values/content.ts';
 import { addCost } from './publishing/cost.ts';
 import type { Delivery } from './connection/delivery.ts';
 import { TaskSuspended, unrecordedErrors } from './failures.ts';
 import type { LeaseWriter } from './workers/lease-writer.ts';
-import type { StreamDependencies } from './events/event-reader.ts';
 import type { ReceivedTask, TaskResult } from './messages.ts';
 import type { TaskHandle } from './publishing/publisher.ts';
 import type { Session } from './connection/session.ts';
 import type {
+  PreparedSubtask,
   SubtaskInput,
   SubtaskPublishOptions,
   SubtaskRequestOptions,
@@ -20,14 +21,18 @@ import type {
 import { Subtasks } from './workers/subtasks.ts';
 import type { StepBody, StepContext, StepOptions } from './steps/context.ts';
 import type { Journal } from './steps/journal.ts';
-import { EMPTY_JOURNAL, foldJournal } from './steps/journal.ts';
-import type { HeldTask } from './steps/lease-calls.ts';
+import { foldJournal } from './steps/journal.ts';
 import { readJournal } from './steps/lease-calls.ts';
-import type { RunHost, Thrown } from './steps/run.ts';
-import { Run } from './steps/run.ts';
+import type { RunDependencies, RunHost, Thrown } from './steps/host.ts';
+import { OrderedRun } from './steps/ordered-run.ts';
 import type { Scope } from './steps/scope.ts';
+import { SequentialRun } from './steps/sequential-run.ts';
 import { step } from './steps/step.ts';
-import { ask, receive, sleep, waitInStepError } from './steps/waits.ts';
+import { publish, request } from './steps/subtask-calls.ts';
+import { ask, receive, sleep, takeInputs } from './steps/waits.ts';
+import { UnsupportedError } from './connection/feature-level.ts';
+import { wellFormed } from './values/payload.ts';
+import type { CleanupOptions } from './workers/cleanup.ts';
 import type { Processing } from './traces.ts';
 import type { WaitingHandlers } from './workers/waiting-handlers.ts';
 
@@ -107,16 +112,25 @@ export interface TaskContext extends StepContext {
    * same key, set `keepResult`. Only then does the requester default to that of {@link request}.
    */
   readonly publish: (task: SubtaskInput, options?: SubtaskPublishOptions) => Promise<TaskHandle>;
+  /**
+   * Registers a task that the broker publishes once if this task is cancelled, expires or fails for good, also while no
+   * worker has it. A later run that makes the same call registers nothing new.
+   *
+   * @throws what {@link publish} throws; HubError `precondition` below feature level 5.
+   */
+  readonly cleanup: (task: SubtaskInput, options?: CleanupOptions) => Promise<TaskHandle>;
 }
 
 /** What the jobs of one worker share. */
-export interface JobDependencies extends StreamDependencies {
+export interface JobDependencies extends RunDependencies {
   /** The mailbox that the worker is attached to. */
   readonly mailbox: string;
   readonly subtaskSender: SubtaskSender;
   readonly waitingHandlers: WaitingHandlers;
   /** Whether the mailbox is known to have no throttle. */
   readonly isUnthrottled: () => boolean;
+  /** Settles the task as if its handler, which will not end, had thrown the error. */
+  readonly abandonHandler: (job: Job, error: unknown) => void;
 }
 
 /** A running task. */
@@ -136,15 +150,19 @@ export class Job implements TaskContext {
   processing: Processing | undefined;
   /** Frees the slot if the handler does not return after an abort. */
   abortTimer: Timer | undefined;
-  /** Set once the handler has suspended the task. */
-  suspension: Suspension | undefined;
+  /** Whether {@link end} was called. */
+  isSettling = false;
+  /** From `suspend`, or from a wait of replay version 1. */
+  private ownSuspension: Suspension | undefined;
+  /** Set after an abort, or a refused write. */
+  private stopReason: Error | undefined;
   private readonly deps: JobDependencies;
   private reason: HubError | undefined;
   private controller: AbortController | undefined;
   private writer: LeaseWriter | undefined;
   private subtasks: Subtasks | undefined;
-  /** Set if the task has a journal, or once the handler has called a step or a wait. */
-  private run: Run | undefined;
+  /** Set if the task has a journal, or once the handler has called a step, a wait or a sub-task. */
+  private run: OrderedRun | SequentialRun | undefined;
   /** Set if a replay has changed {@link acceptedAtMs}. */
   private firstAcceptedAtMs: number | undefined;
   private hasEnded = false;
@@ -194,7 +212,7 @@ export class Job implements TaskContext {
 
   get emit(): TaskContext['emit'] {
     return (chunk) => {
-      const content = this.session.writes.encode(chunk, 'chunk');
+      const content = this.session.writes.encode(wellFormed(chunk), 'chunk');
       const writer = this.writerFor('emit');
       return this.run === undefined ? writer.emit(content) : this.run.emit(content);
     };
@@ -210,14 +228,15 @@ export class Job implements TaskContext {
   get suspend(): TaskContext['suspend'] {
     return (question, state) => {
       if (this.run?.isInStep === true) {
-        const error = waitInStepError('suspend');
+        const error = new HubError('invalid', "suspend() can't be called inside a step; use ask()");
         unrecordedErrors.add(error);
         throw error;
       }
       const suspension = this.session.writes.encodeSuspension(question, state);
       // With a writer, the worker settles the task only after checking for a suspension.
       this.writerFor('suspend');
-      this.suspension ??= suspension;
+      this.run?.recorder.beginIfNeeded();
+      this.ownSuspension ??= suspension;
       this.hasEnded = true;
       throw new TaskSuspended(
         'the task is suspended until it gets an input; let this exception end the handler',
@@ -239,15 +258,48 @@ export class Job implements TaskContext {
   }
 
   get sleep(): TaskContext['sleep'] {
-    return (ms, options = {}) => sleep(this.openRun(), ms, options);
+    return (ms, options = {}) => sleep(this.openRun(), ms, options) as Promise<void>;
+  }
+
+  get takeInputs(): TaskContext['takeInputs'] {
+    return (name, options = {}) => takeInputs(this.openRun(), name, options) as Promise<never>;
   }
 
   get request(): TaskContext['request'] {
-    return (task, options = {}) => this.openSubtasks().request(task, options);
+    return (task, options = {}) => {
+      const [run, subtasks] = [this.runForSubtasks(), this.openSubtasks()];
+      if (!(run instanceof OrderedRun)) return subtasks.request(task, options);
+      return request(run, subtasks, task, options) as Promise<TaskResult>;
+    };
   }
 
   get publish(): TaskContext['publish'] {
-    return (task, options = {}) => this.openSubtasks().publish(task, options);
+    return (task, options = {}) =>
+      this.send('publish', () => this.openSubtasks().preparePublish(task, options));
+  }
+
+  get cleanup(): TaskContext['cleanup'] {
+    return (task, options = {}) =>
+      this.send('cleanup', () => {
+        if (!this.session.hasReplayLevel)
+          throw new UnsupportedError('some brokers are too old for cleanups; upgrade all brokers');
+        return this.openSubtasks().prepareCleanup(task, options);
+      });
+  }
+
+  /** Set once the handler has suspended the task. */
+  get suspension(): Suspension | undefined {
+    return this.ownSuspension ?? (this.run instanceof OrderedRun ? this.run.suspension : undefined);
+  }
+
+  /** Whether the task continues in another run, whatever the handler has returned or thrown. */
+  get continuesLater(): boolean {
+    return this.run?.isSuspended ?? this.ownSuspension !== undefined;
+  }
+
+  /** Whether the task's journal has replay version 2. */
+  get isOrdered(): boolean {
+    return this.openRun().journal.isOrdered;
   }
 
   /** The execution of the handler or of a step's body that the caller is part of. */
@@ -273,6 +325,7 @@ export class Job implements TaskContext {
   abort(reason: HubError): void {
     this.reason ??= reason;
     this.session.writes.costs.aborted(this.delivery);
+    this.stopRun(reason);
     this.writer?.stop(reason);
     this.subtasks?.abort(reason);
     this.controller?.abort(reason);
@@ -284,11 +337,11 @@ export class Job implements TaskContext {
    * rejects if some writes may be missing.
    */
   end(thrown: Thrown | undefined): Promise<void> | undefined {
-    this.hasEnded = true;
+    this.hasEnded = this.isSettling = true;
     return this.run === undefined ? this.whenAnswered() : this.endRun(this.run, thrown);
   }
 
-  private async endRun(run: Run, thrown: Thrown | undefined): Promise<void> {
+  private async endRun(run: OrderedRun | SequentialRun, thrown: Thrown | undefined): Promise<void> {
     await run.end(thrown);
     await this.whenAnswered();
     run.checkNotFailed();
@@ -307,38 +360,76 @@ export class Job implements TaskContext {
   }
 
   private async loadJournal(start: JournalStart): Promise<void> {
-    const events = await readJournal(start, this.heldTask(), this.deps);
-    const journal = foldJournal(events, start.continuesAttempt);
-    this.signal.throwIfAborted();
+    const { delivery, signal, deps } = this;
+    const events = await readJournal(
+      start,
+      { mailbox: deps.mailbox, taskId: this.task!.id, delivery, signal },
+      deps,
+    );
+    const journal = foldJournal(events, start.continuesAttempt, start.header !== undefined);
+    signal.throwIfAborted();
     this.inputs = journal.inputs.map((input) => new Input(input));
     // Otherwise a run that only passes recorded steps would count the task's estimate again.
     if (journal.hasCost) this.addCost(0);
-    this.openRun(journal);
+    this.createRun(journal, start);
+    this.openWriter();
   }
 
-  private heldTask(): HeldTask {
-    const { delivery, signal } = this;
-    return { mailbox: this.deps.mailbox, taskId: this.task!.id, delivery, signal };
+  private send(method: 'publish' | 'cleanup', prepare: () => PreparedSubtask): Promise<TaskHandle> {
+    const [run, subtasks] = [this.runForSubtasks(), this.openSubtasks()];
+    if (!(run instanceof OrderedRun)) return subtasks.publish(prepare);
+    return publish(run, subtasks, method, prepare) as Promise<TaskHandle>;
   }
 
-  private openRun(journal: Journal = EMPTY_JOURNAL): Run {
-    if (this.run === undefined) {
-      const { mailbox, id } = this.task!;
-      const host: RunHost = {
-        ...this.heldTask(),
-        origin: { mailbox, id, acceptedAtMs: this.firstAcceptedAtMs ?? this.acceptedAtMs },
-        writer: this.openWriter(),
-        span: this.processing,
-        reportCost: (cost) => this.addCost(cost),
-        mayLimitCost: () => this.mayHaveBudget || !this.deps.isUnthrottled(),
-        isSuspended: () => this.suspension !== undefined,
-        suspend: (suspension) => (this.suspension ??= suspension),
-        endHandler: () => (this.hasEnded = true),
-      };
-      this.run = new Run(host, journal, this.deps);
-      if (this.hasEnded) void this.run.end(undefined);
-    }
+  private openRun(): OrderedRun | SequentialRun {
+    this.openWriter();
+    return this.runForSubtasks();
+  }
+
+  /** Opens no writer: a handler that only publishes may complete its task after an abort. */
+  private runForSubtasks(): OrderedRun | SequentialRun {
+    return this.run ?? this.createRun(foldJournal([], false, this.session.hasReplayLevel));
+  }
+
+  private createRun(journal: Journal, start?: JournalStart): OrderedRun | SequentialRun {
+    const { mailbox, id } = this.task!;
+    const namespace = start || !journal.isOrdered ? start?.header?.keyNamespace : this.newKeyNamespace();
+    const host: RunHost = {
+      mailbox: this.deps.mailbox,
+      taskId: id,
+      delivery: this.delivery,
+      origin: { mailbox, id, acceptedAtMs: this.firstAcceptedAtMs ?? this.acceptedAtMs, namespace },
+      hasJournal: start !== undefined,
+      resumesByItself: this.state !== undefined || this.inputs.length > 0,
+      span: this.processing,
+      signal: () => this.signal,
+      writer: () => this.openWriter(),
+      reportCost: (cost) => this.addCost(cost),
+      mayLimitCost: () => this.mayHaveBudget || !this.deps.isUnthrottled(),
+      isSuspended: () => this.ownSuspension !== undefined,
+      suspend: (suspension) => (this.ownSuspension ??= suspension),
+      endHandler: () => (this.hasEnded = true),
+      abandonHandler: (error) => this.deps.abandonHandler(this, error),
+    };
+    this.run = new (journal.isOrdered ? OrderedRun : SequentialRun)(host, journal, this.deps);
+    if (this.stopReason !== undefined) this.run.stop(this.stopReason);
+    if (this.hasEnded) void this.run.end(undefined);
     return this.run;
+  }
+
+  /** In an earlier delivery, a worker of release 0.3.0 may have begun a step, whose idempotency key had no namespace. */
+  private newKeyNamespace(): string {
+    const { namespace } = this.session;
+    if (namespace === '' || this.attempt > 1 || this.firstAcceptedAtMs !== undefined) return '';
+    const lease = new Lease();
+    lease.read(this.delivery.leaseBytes, 0, LEASE_BYTES);
+    return lease.delivery === 1 ? namespace : '';
+  }
+
+  private stopRun(reason: Error): void {
+    if (this.stopReason !== undefined) return;
+    this.stopReason = reason;
+    this.run?.stop(reason);
   }
 
   private openSubtasks(): Subtasks {
@@ -366,15 +457,17 @@ export class Job implements TaskContext {
 
   private checkRunning(method: string): void {
     // After an abort, callbacks of the handler may still run. They get a rejection, which they may ignore.
-    if (!this.hasEnded || this.reason !== undefined || this.writer?.hasStopped === true) return;
+    if (this.stopReason !== undefined) return;
+    const { run } = this;
     // The settlement waits for running steps.
-    if (this.run?.isInStep !== true)
+    if ((this.hasEnded && run?.isInStep !== true) || (run instanceof OrderedRun && run.refusesOutput))
       throw new HubError('precondition', `${method}() was called after the handler had ended`);
   }
 
   private openWriter(): LeaseWriter {
     if (this.writer === undefined) {
       this.writer = this.session.writes.open(this.delivery);
+      this.writer.onStop = (reason) => this.stopRun(reason);
       if (this.reason !== undefined) this.writer.stop(this.reason);
     }
     return this.writer;

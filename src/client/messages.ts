@@ -1,8 +1,10 @@
 import { Readable } from 'node:stream';
+import { create } from '@bufbuild/protobuf';
 import { capabilityOf } from '../core/mailbox-name.ts';
 import { HubError, messageOf } from '../std/errors.ts';
 import { CancelOutcome } from '../wire/gen/agenthub/v1/session_pb.ts';
 import type { PayloadRef, Progress, Result } from '../wire/gen/agenthub/v1/task_pb.ts';
+import { Outcome, ResultSchema } from '../wire/gen/agenthub/v1/task_pb.ts';
 import { outcomeName } from '../wire/native/tasks/task-state.ts';
 import type { ReadTaskFields, TaskFields } from '../wire/native/tasks/task.ts';
 import {
@@ -367,6 +369,19 @@ export class TaskResult extends Body {
     this.headers = result.headers;
     this.contextId = result.contextId;
   }
+}
+
+/** The inverse of the constructor of {@link TaskResult}. */
+export function wireResultOf(result: TaskResult): Result {
+  const { taskId, type, requester, executor, error, attempts, headers, contextId, contentType } = result;
+  const payloadRef = UPLOADED.get(result)?.ref;
+  return create(ResultSchema, {
+    ...{ taskId, type, requester, executor, error, attempts, headers, contextId, contentType },
+    ...(payloadRef ? { payloadRef } : { payload: result.payload }),
+    to: result.mailbox,
+    outcome: Object.values(Outcome).find((one) => outcomeName(one) === result.outcome) ?? Outcome.UNSPECIFIED,
+    finishedAtMs: BigInt(result.finishedAtMs),
+  });
 }
 
 /** A progress report. */

@@ -1,7 +1,8 @@
 import { HubError } from '../../std/errors.ts';
 import { MAX_NAME_BYTES } from '../../wire/native/streams/step-events.ts';
-import { unrecordedErrors } from '../failures.ts';
+import { StepError, unrecordedErrors } from '../failures.ts';
 import type { Job } from '../job.ts';
+import type { RunningStep, StepOptions } from '../steps/context.ts';
 import type { Scope } from '../steps/scope.ts';
 import { idOf } from '../workers/subtask-ids.ts';
 
@@ -14,6 +15,9 @@ interface Calls {
   /** The signal of the model call that is running. */
   running?: AbortSignal | undefined;
 }
+
+/** The work of a step. The signal is aborted with the caller's, with the task, and at the timeout of the step. */
+type Body = (step: RunningStep, signal: AbortSignal) => Promise<unknown>;
 
 /** The tokens of a call are unknown before it. With any estimate, the call is subject to the budget and the throttles. */
 const NOMINAL_ESTIMATE = { cost: 1 };
@@ -36,8 +40,24 @@ export class Agent {
     return signal ? AbortSignal.any([signal, this.job.signal]) : this.job.signal;
   }
 
+  /** Runs a call of a model or a tool as a step, with the worker's defaults for `retry` and `timeoutMs`. */
+  step(name: string, signal: AbortSignal | undefined, body: Body, options: StepOptions): Promise<unknown> {
+    const { job } = this;
+    const runTry = async (step: RunningStep): Promise<unknown> => {
+      try {
+        return await body(step, signal ? AbortSignal.any([signal, step.signal]) : step.signal);
+      } catch (error) {
+        const isRefusal = Error.isError(error) && 'isRetryable' in error && error.isRetryable === false;
+        job.scope.isLastTry = isRefusal || signal?.aborted === true;
+        throw error;
+      }
+    };
+    // Replay version 1 records a final error as a permanent one, which would not reach the model.
+    return job.step(name, runTry, job.isOrdered ? options : { ...options, retry: false });
+  }
+
   /** Runs the model call of a turn as a step. @throws HubError `invalid` if an agent with this id runs concurrently. */
-  async modelStep(turn: number, signal: AbortSignal, body: () => Promise<unknown>): Promise<unknown> {
+  async modelStep(turn: number, signal: AbortSignal, body: Body): Promise<unknown> {
     const calls = this.calls();
     const isInOrder = turn === 0 || (calls.last?.agent === this && calls.last.turn === turn - 1);
     if (!isInOrder || calls.running?.aborted === false)
@@ -48,7 +68,10 @@ export class Agent {
     calls.running = signal;
     calls.reservedKeys.clear();
     try {
-      return await this.job.step(this.id === '' ? 'model' : `model:${this.id}`, body, NOMINAL_ESTIMATE);
+      return await this.step(this.id === '' ? 'model' : `model:${this.id}`, signal, body, NOMINAL_ESTIMATE);
+    } catch (error) {
+      // The AI SDK recognizes an abort by the name of the error.
+      throw error instanceof StepError && error.type === 'AbortError' ? error.cause : error;
     } finally {
       if (calls.running === signal) calls.running = undefined;
     }

@@ -57,7 +57,7 @@ async function decide(
         })
       : policy;
   if ((typeof status === 'object' ? status?.type : status) !== 'user-approval') return status;
-  if (agent.job.scope.depth > 0)
+  if (agent.job.scope.depth > 0 && !agent.job.isOrdered)
     throw refusal(
       `the tool ${JSON.stringify(tool)} needs approval inside a step; run its agent as a sub-task`,
     );

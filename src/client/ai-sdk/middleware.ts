@@ -34,20 +34,26 @@ export function recordingMiddleware(turn: Turn): LanguageModelMiddleware {
 async function respond(
   { agent, maxRetries, number }: Turn,
   { model, params }: ModelCall,
-  abortSignal: AbortSignal,
+  signal: AbortSignal,
   listener?: Listener,
 ): Promise<ModelResponse> {
   const { job } = agent;
   const emitsText = runningTool.getStore()?.context !== job && params.responseFormat?.type !== 'json';
-  const options = { ...params, abortSignal };
 
-  async function readStream(): Promise<ModelResponse> {
-    const opened = await withRetries(maxRetries, abortSignal, () => model.doStream(options));
+  async function readStream(abortSignal: AbortSignal): Promise<ModelResponse> {
+    const opened = await withRetries(maxRetries, abortSignal, () =>
+      model.doStream({ ...params, abortSignal }),
+    );
+    const { scope } = job;
+    scope.signal.throwIfAborted();
     listener?.onOpen(opened);
     const builder = new ResponseBuilder();
     let unsent = '';
     for await (const part of opened.stream) {
+      scope.signal.throwIfAborted();
       builder.add(part);
+      // The handler has these parts, so the next try needs a new run of the handler.
+      if (listener) scope.addOutput(0);
       listener?.onPart(part);
       if (!emitsText || part.type !== 'text-delta') continue;
       // A delta may end within a surrogate pair.
@@ -58,12 +64,12 @@ async function respond(
     return builder.build();
   }
 
-  const stored = await agent.modelStep(number, abortSignal, async () => {
+  const stored = await agent.modelStep(number, signal, async (_step, abortSignal) => {
     // Otherwise a call that fails would count with the estimate.
     job.reportCost(0);
     const { request, response, ...result } = await (emitsText || listener
-      ? readStream()
-      : withRetries(maxRetries, abortSignal, () => model.doGenerate(options)));
+      ? readStream(abortSignal)
+      : withRetries(maxRetries, abortSignal, () => model.doGenerate({ ...params, abortSignal })));
     job.reportCost((result.usage.inputTokens.total ?? 0) + (result.usage.outputTokens.total ?? 0));
     // Otherwise the AI SDK would generate these in every run.
     const { id = generateId(), timestamp = new Date(), modelId } = response ?? {};

@@ -5,7 +5,7 @@ import type { RunningStep } from '../steps/context.ts';
 
 /** What a tool knows about its step. */
 export interface ToolStep extends RunningStep {
-  /** The context of the handler, for sub-tasks and inner steps. */
+  /** The context of the handler, for waits, sub-tasks and inner steps. */
   readonly context: TaskContext;
 }
 

@@ -1,6 +1,7 @@
 /** Runs each call of a tool as a step. */
 import type { JSONValue, Tool, ToolExecutionOptions, ToolSet } from 'ai';
 import { StepError } from '../failures.ts';
+import type { RunningStep } from '../steps/context.ts';
 import type { Agent } from './agent.ts';
 import { fromStored, toStored } from './stored-values.ts';
 import { runningTool } from './tool-step.ts';
@@ -20,9 +21,6 @@ class Interruption {
   }
 }
 
-/** Replaces an abort that is not the task's. Its `name` is `Error`, so its step fails instead of being cancelled. */
-class AbortError extends Error {}
-
 /** Wraps the tools that have `execute`. */
 export function recordingTools(agent: Agent, tools: ToolSet): ToolSet {
   const wrap = (name: string, tool: Tool): Tool => ({
@@ -39,22 +37,14 @@ export function recordingTools(agent: Agent, tools: ToolSet): ToolSet {
 }
 
 async function run(agent: Agent, name: string, tool: Tool, input: unknown, call: Options): Promise<unknown> {
-  const { job } = agent;
-  const execute = async (): Promise<unknown> => {
-    try {
-      const abortSignal = agent.signalWith(call.abortSignal);
-      return toStored(await lastValue(tool.execute!(input, { ...call, abortSignal })));
-    } catch (cause) {
-      const isOwnAbort = Error.isError(cause) && cause.name === 'AbortError' && !job.signal.aborted;
-      throw isOwnAbort ? new AbortError(cause.message, { cause }) : cause;
-    }
-  };
-  try {
-    const stored = await job.step(
-      `tool:${name}`,
-      ({ idempotencyKey }) => runningTool.run({ context: job, idempotencyKey }, execute),
-      { key: agent.takeKey(call.toolCallId, input) },
+  const execute = (step: RunningStep, abortSignal: AbortSignal): Promise<unknown> =>
+    runningTool.run({ ...step, context: agent.job }, async () =>
+      toStored(await lastValue(tool.execute!(input, { ...call, abortSignal }))),
     );
+  try {
+    const stored = await agent.step(`tool:${name}`, call.abortSignal, execute, {
+      key: agent.takeKey(call.toolCallId, input),
+    });
     return fromStored(stored);
   } catch (error) {
     if (!isForModel(error)) return new Interruption(error);

@@ -1,5 +1,5 @@
 /** Turns the events of a task into the assistant's message. Pure. */
-import type { EndEvent, StepEvent, StreamEvent } from '../events/stream-event.ts';
+import type { EndEvent, QuestionEvent, StepEvent, StreamEvent } from '../events/stream-event.ts';
 import type { TaskResult } from '../messages.ts';
 import type { Content } from '../values/content.ts';
 import type { Chunk, TextPart, ToolPart } from './parts.ts';
@@ -38,6 +38,8 @@ export class Reply {
   /** The event numbers of the task's last question, and of the open questions that are no approvals. */
   private lastQuestion = 0;
   private readonly otherQuestions = new Set<number>();
+  /** The `openedNumber` of the last question, unless the page has lost that question. */
+  private shownWait: number | undefined;
 
   constructor(taskId: string, errorTextOf: (result: TaskResult) => string) {
     this.taskId = taskId;
@@ -62,8 +64,7 @@ export class Reply {
       case 'attempt':
         return [...this.withdrawQuestion(), ...this.beginAttempt()];
       case 'question':
-        this.lastQuestion = event.number;
-        return [...this.dropExpected(), ...this.endTexts(), ...this.ask(event.number, event.content, false)];
+        return [...this.dropExpected(), ...this.endTexts(), ...this.show(event)];
       case 'subtaskQuestion':
         return this.ask(event.number, event.content, true);
       case 'input':
@@ -128,8 +129,18 @@ export class Reply {
     return true;
   }
 
+  /** The task shows one of its open questions at a time, and shows a replaced one again later. */
+  private show({ number, content, openedNumber }: QuestionEvent): Chunk[] {
+    if (openedNumber !== undefined && openedNumber === this.shownWait) return [];
+    const withdrawn = this.withdrawQuestion();
+    this.lastQuestion = number;
+    this.shownWait = openedNumber;
+    return [...withdrawn, ...this.ask(number, content, false)];
+  }
+
   /** A question has no answer if its task has expired. After a replay of the dead letter, the handler asks anew. */
   private withdrawQuestion(): Chunk[] {
+    this.shownWait = undefined;
     const unanswered = this.tools.filter(({ state, isOfSubtask }) => state === 'requested' && !isOfSubtask);
     return [...this.remove(unanswered), ...this.close(this.lastQuestion)];
   }
@@ -159,12 +170,13 @@ export class Reply {
     this.repeated = 0;
   }
 
-  private endStep({ id, name, key, state }: StepEvent): Chunk[] {
-    if (state === 'discarded') {
+  private endStep({ id, name, key, state, retryAfterMs, final }: StepEvent): Chunk[] {
+    if (state === 'discarded' || retryAfterMs !== undefined) {
       this.finishedSteps.delete(id);
       return [];
     }
-    this.finishedSteps.add(id);
+    // No later attempt repeats the text of a last try that has failed.
+    if (!final) this.finishedSteps.add(id);
     const part = this.tools.findLast(
       ({ call, isOfSubtask }) => !isOfSubtask && name === `tool:${call.tool}` && key === call.key,
     );

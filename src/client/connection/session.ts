@@ -16,6 +16,7 @@ import type { DeliveryScan, ServerFrameVisitor } from '../../wire/native/frames/
 import { ServerFrameReader } from '../../wire/native/frames/server-frame.ts';
 import { Attachments } from './attachments.ts';
 import { CancelCalls } from '../publishing/cancel-calls.ts';
+import { REPLAY_LEVEL, REPLAY_VERSION } from '../../wire/feature-level.ts';
 import type { Receiver } from './delivery.ts';
 import { Delivery, Leases } from './delivery.ts';
 import { checkJournalLevel } from './feature-level.ts';
@@ -121,6 +122,8 @@ export class Session implements ServerFrameVisitor {
   private welcome: Welcome | undefined;
   /** The feature level of the most recently connected broker. */
   featureLevel = 0;
+  /** The namespace of the session; empty for the default one. */
+  namespace = '';
   /** The address that a broker has redirected the session to, or empty. */
   private redirectAddress = '';
   /**
@@ -188,6 +191,11 @@ export class Session implements ServerFrameVisitor {
   /** The largest window that the broker grants to an attachment. */
   get maxWindow(): number {
     return this.welcome?.limits?.window || DEFAULT_WINDOW;
+  }
+
+  /** Whether all brokers support replay version 2, replay warnings and cleanups. */
+  get hasReplayLevel(): boolean {
+    return Math.min(this.featureLevel, this.writes.clusterLevel) >= REPLAY_LEVEL;
   }
 
   /** @throws HubError `precondition` unless all brokers support steps, waits and named inputs. */
@@ -417,6 +425,7 @@ export class Session implements ServerFrameVisitor {
       attachmentsComplete: true,
       readsPayloadRefs: link.payloads !== undefined,
       readsJournals: this.options.readsJournals ?? true,
+      replayVersion: REPLAY_VERSION,
     };
     link.write(Buffer.concat([encodeFrame({ hello }), this.attachments.helloPart()]));
   }
@@ -434,6 +443,7 @@ export class Session implements ServerFrameVisitor {
     this.proxyCuts.connected(welcome.broker, resumed);
     this.id = sessionId;
     this.featureLevel = welcome.level;
+    this.namespace = welcome.namespace;
     this.publisher.taskBytes = limits?.taskBytes || Infinity;
     this.settler.taskBytes = this.publisher.taskBytes;
     this.leaseUpdates.taskBytes = this.publisher.taskBytes;

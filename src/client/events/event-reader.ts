@@ -6,6 +6,7 @@ import type { HubError } from '../../std/errors.ts';
 import { toHubError } from '../../std/errors.ts';
 import { asBuffer } from '../../wire/codec/bytes.ts';
 import { ReadEventsRequestSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import type { StreamEvent as WireEvent } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import { readEventsResponse } from '../../wire/native/streams/events-response.ts';
 import { unlessAborted } from '../../std/timeout.ts';
 import { nextResponse } from '../connection/link.ts';
@@ -45,6 +46,8 @@ export class EventReader {
   private readonly deps: StreamDependencies;
   /** The number of the last event that was received. */
   cursor: number;
+  /** Gets each event before its conversion, including the kinds that {@link next} skips. */
+  onEvent: ((event: WireEvent, number: number) => void) | undefined;
   private link: Link | undefined;
   private call: EventCall | undefined;
   private hasEnded = false;
@@ -104,6 +107,7 @@ export class EventReader {
     const known: StreamEvent[] = [];
     for (let index = 0; index < events.length; index++) {
       this.cursor = firstNumber + index;
+      this.onEvent?.(events[index]!, this.cursor);
       const event = streamEventOf(events[index]!, this.cursor, this.deps.session.transfers);
       if (event !== undefined) known.push(event);
     }

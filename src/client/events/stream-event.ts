@@ -73,6 +73,10 @@ export interface QuestionEvent extends QuestionTerms {
   readonly content: Content;
   /** Unix milliseconds. */
   readonly atMs: number;
+  /** Set if an earlier event has shown this question, which is still open. */
+  readonly repeated?: boolean | undefined;
+  /** The same in all events that show this question. An answer may name it instead of `number`. */
+  readonly openedNumber?: number | undefined;
   /** The descendant that asks, if `onQuestion` gets the question of one. */
   readonly subtask?: { readonly mailbox: string; readonly id: string } | undefined;
 }
@@ -110,6 +114,10 @@ export interface StepEvent {
    */
   readonly state: 'succeeded' | 'failed' | 'discarded';
   readonly error: StepFailure | undefined;
+  /** Set if the step has failed, and is tried again after so many milliseconds. */
+  readonly retryAfterMs?: number | undefined;
+  /** Set if the step has failed in the last try of its `retry`. */
+  readonly final?: boolean | undefined;
   /** Includes the cost of inner steps. */
   readonly cost: number | undefined;
   readonly durationMs: number;
@@ -165,7 +173,7 @@ const STEP_STATES: Partial<Record<StepState, StepEvent['state']>> = {
   [StepState.DISCARDED]: 'discarded',
 };
 
-/** Converts an event; undefined if its kind is unknown, or it is a part of a step's result. */
+/** Converts an event; undefined if its kind is unknown, or only a worker needs it. */
 export function streamEventOf(
   { event }: WireEvent,
   number: number,
@@ -191,7 +199,7 @@ export function streamEventOf(
     case 'earlyInput':
       return { kind: 'earlyInput', number, content: new Input(event.value), name: event.value.name };
     case 'step':
-      return stepEventOf(event.value, number);
+      return event.value.subtask ? undefined : stepEventOf(event.value, number);
     case 'wait': {
       const { step, atMs, untilMs, inputName, woken } = event.value;
       const times = { atMs: Number(atMs), untilMs: Number(untilMs) };
@@ -224,7 +232,9 @@ export function subtaskQuestionOf(
   { mailbox, taskId, question = create(QuestionSchema) }: SubtaskQuestion,
   number: number,
 ): SubtaskQuestionEvent {
-  return { ...questionEventOf(question, number), kind: 'subtaskQuestion', subtask: { mailbox, id: taskId } };
+  // The other numbers of the question are those of the descendant's events.
+  const asked = questionEventOf({ ...question, openedNumber: 0, repeated: false }, number);
+  return { ...asked, kind: 'subtaskQuestion', subtask: { mailbox, id: taskId } };
 }
 
 /** Converts the error of a step. */
@@ -236,7 +246,8 @@ export function stepFailureIn({
   return error && { type: error.type, message: error.message, permanent: error.permanent };
 }
 
-function questionEventOf(question: Question, number: number): QuestionEvent {
+/** Converts a question, which has this event number. */
+export function questionEventOf(question: Question, number: number): QuestionEvent {
   const { content, atMs } = question;
   return {
     kind: 'question',
@@ -244,12 +255,32 @@ function questionEventOf(question: Question, number: number): QuestionEvent {
     content: new Content(content),
     atMs: Number(atMs),
     ...termsOf(question),
+    ...(question.repeated && { repeated: true }),
+    ...(question.openedNumber > 0 && { openedNumber: question.openedNumber }),
   };
 }
 
 function stepEventOf(step: Step, number: number): StepEvent | undefined {
-  const { id, name, key, cost, durationMs, atMs } = step;
+  const { id, name, key, cost, durationMs, atMs, retryAfterMs } = step;
   const state = STEP_STATES[step.state];
   const error = stepFailureIn(step);
-  return state && { kind: 'step', number, id, name, key, state, error, cost, durationMs, atMs: Number(atMs) };
+  const retry = {
+    ...(retryAfterMs !== undefined && { retryAfterMs }),
+    ...(step.error?.final && { final: true }),
+  };
+  return (
+    state && {
+      kind: 'step',
+      number,
+      id,
+      name,
+      key,
+      state,
+      error,
+      ...retry,
+      cost,
+      durationMs,
+      atMs: Number(atMs),
+    }
+  );
 }

@@ -4,6 +4,7 @@ import { sendInput } from './answer.ts';
 import type { StreamDependencies, TaskRef } from '../events/event-reader.ts';
 import { EventReader } from '../events/event-reader.ts';
 import type { QuestionEvent, StreamEvent } from '../events/stream-event.ts';
+import { OpenQuestions } from './open-questions.ts';
 
 const RETRY_MS = 1_000;
 
@@ -15,10 +16,7 @@ export class QuestionResponder {
   private readonly task: TaskRef;
   private readonly onQuestion: QuestionHandler;
   private readonly deps: StreamDependencies;
-  /** The questions that are open after the events so far, by their numbers. */
-  private readonly open = new Map<number, QuestionEvent>();
-  /** The number of the task's own last question. */
-  private ownQuestion = 0;
+  private readonly open = new OpenQuestions();
   private reader: EventReader | undefined;
   private isClosed = false;
 
@@ -30,19 +28,18 @@ export class QuestionResponder {
 
   /** Resolves when the task has ended, or after {@link close}. Rejects with the callback's error, or a refusal. */
   async run(): Promise<void> {
+    const { clock } = this.deps;
     let reader = this.readAfter(0);
     for (;;) {
       const { cursor } = reader;
-      const events = await this.next(reader);
-      if (events === undefined || events.at(-1)?.kind === 'end') return;
-      for (const event of events) this.apply(event);
-      const [oldest] = this.open.values();
-      if (oldest !== undefined && reader.cursor === cursor) {
-        this.open.delete(oldest.number);
-        await this.answer(oldest);
-      }
+      const dueInMs = this.open.dueAt - clock.elapsed();
       // The answer may be in the next response. A new call responds at once, and without events if there are no more.
-      if (this.open.size > 0) reader = this.readAfter(reader.cursor);
+      if (dueInMs <= 0) reader = this.readAfter(cursor);
+      const events = await this.next(reader, dueInMs > 0 ? dueInMs : Infinity);
+      if (events === 'late') reader = this.readAfter(reader.cursor);
+      else if (events === undefined || events.at(-1)?.kind === 'end') return;
+      const question = dueInMs <= 0 && reader.cursor === cursor && this.open.take(clock.elapsed());
+      if (question) await this.answer(question);
     }
   }
 
@@ -52,26 +49,21 @@ export class QuestionResponder {
     this.reader?.close();
   }
 
-  private apply(event: StreamEvent): void {
-    if (event.kind === 'subtaskQuestion') this.open.set(event.number, { ...event, kind: 'question' });
-    else if (event.kind === 'subtaskQuestionClosed') this.open.delete(event.question);
-    // Any other event of the task itself shows that its question has ended.
-    else if (event.kind !== 'earlyInput') this.open.delete(this.ownQuestion);
-    if (event.kind !== 'question') return;
-    this.ownQuestion = event.number;
-    this.open.set(event.number, event);
-  }
-
   private readAfter(cursor: number): EventReader {
     this.reader?.close();
     this.reader = new EventReader(this.task, cursor, this.deps);
+    this.reader.onEvent = (event, number) => this.open.add(event, number, this.deps.clock.elapsed());
     if (this.isClosed) this.reader.close();
     return this.reader;
   }
 
   /** A task without events may have ended before the call. The request itself notices a task that is lost. */
-  private next(reader: EventReader): ReturnType<EventReader['next']> {
-    return unless(['not_found'], reader.next());
+  private next(reader: EventReader, withinMs: number): Promise<StreamEvent[] | 'late' | undefined> {
+    const next = unless(['not_found'], reader.next());
+    if (withinMs === Infinity) return next;
+    const late = Promise.withResolvers<'late'>();
+    const timer = this.deps.clock.after(withinMs, () => late.resolve('late'));
+    return Promise.race([next, late.promise]).finally(() => timer.cancel());
   }
 
   private async answer(question: QuestionEvent): Promise<void> {

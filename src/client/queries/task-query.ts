@@ -14,6 +14,7 @@ import { ResultSchema, TaskSchema } from '../../wire/gen/agenthub/v1/task_pb.ts'
 import type { CAUSES_BY_NAME } from '../../wire/native/tasks/task-state.ts';
 import { causeName, isUnfinished, STATES_BY_NAME } from '../../wire/native/tasks/task-state.ts';
 import { count, invalidField, name, optionNames } from '../checks.ts';
+import type { ReplayWarning } from '../steps/warnings.ts';
 import { Content } from '../values/content.ts';
 import type { QuestionTerms, SubtaskQuestionEvent } from '../events/stream-event.ts';
 import { subtaskQuestionOf, termsOf } from '../events/stream-event.ts';
@@ -139,12 +140,14 @@ export class TaskInfo {
   readonly task: ReceivedTask | undefined;
   /** Its result, if `includeResult` was set and it is kept. */
   readonly result: TaskResult | undefined;
-  /** Set if it is suspended. */
+  /** Set if it is suspended, or asks while it runs. */
   readonly question: OpenQuestion | undefined;
   /** The open questions of its descendants, oldest first. Only `getTask` has them, and only for a root. */
   readonly subtaskQuestions: readonly SubtaskQuestionEvent[];
   /** Whether it has steps. False once it has ended, unless it is a dead letter. */
   readonly hasSteps: boolean;
+  /** Where a run of its handler may have differed from an earlier one. For an ended task, set `includeHistory`. */
+  readonly replayWarnings: readonly ReplayWarning[];
   /** Set if `includeHistory` was set, the task has ended, and the history has it. */
   readonly record: TaskRecord | undefined;
   /** Set if `explain` was set and the task has not ended. */
@@ -194,6 +197,8 @@ export class TaskInfo {
       question ? [subtaskQuestionOf(question, number)] : [],
     );
     this.hasSteps = view.hasSteps;
+    const { replayWarnings } = view.replayWarnings.length > 0 ? view : (record ?? view);
+    this.replayWarnings = replayWarnings.map(({ kind, message }) => ({ kind, message }));
     this.record = record && new TaskRecord(record, downloader);
     this.wait = wait && waitOf(wait);
   }

@@ -1,5 +1,7 @@
 /** The public types of steps and waits. */
+import type { Upload } from '../transfers/upload.ts';
 import type { JsonSchema, Schema, StandardSchema } from '../values/schema.ts';
+import type { StepDefaults } from './retry-policy.ts';
 
 /** The calls of a handler that its task's journal records. They need feature level 4 on all brokers. */
 export interface StepContext {
@@ -12,8 +14,8 @@ export interface StepContext {
    * belong to the step. A body that returns a generator or an async iterable emits its items, like a handler.
    *
    * @param name identifies the step, together with `key` or else with the number of earlier calls that have this name
-   * @throws StepError if the body has thrown. If that error ends the attempt, the step runs again in the next one.
-   * Otherwise later runs get the same error.
+   * @throws StepError if the body has thrown. With `retry`, the error comes after the last try, and every later run gets
+   * it again. Without `retry`, an error that ends the attempt makes the step run again in the next one.
    * @throws HubError `exhausted` if the budget has no room for `cost`; `precondition` if a broker is too old; `invalid` if
    * the result can't be stored or does not match its schema, in which case the task fails even if the error is caught.
    */
@@ -26,11 +28,12 @@ export interface StepContext {
     <Result>(name: string, body: StepBody<Result>, options?: StepOptions): Promise<Stored<Result>>;
   };
   /**
-   * Asks a question, and returns its answer. Without a recorded answer, running steps finish, and then the call suspends
-   * the task as `suspend` does. The next run gets the answer at the call with an equal question.
+   * Asks a question, and returns its answer. Waits combine with each other, with steps and with sub-tasks, and work inside
+   * a step. When the handler only waits, the task is suspended, and its pending calls throw to end the handler. The next
+   * run gets the answer at the call with an equal question.
    *
    * @param question text, bytes or a JSON-serializable value
-   * @throws AnswerTimeout after `timeoutMs`; HubError `invalid` inside a step; `precondition` if a broker is too old.
+   * @throws AnswerTimeout after `timeoutMs`; HubError `cancelled` after an abort of `signal`; `precondition` if a broker is too old.
    */
   readonly ask: <Answer extends Schema = JsonSchema>(
     question: unknown,
@@ -46,6 +49,16 @@ export interface StepContext {
    * {@link ask} does. `Hub.wake` ends the sleep early.
    */
   readonly sleep: (ms: number, options?: SleepOptions) => Promise<void>;
+  /**
+   * Takes all inputs with this name that have arrived, oldest first, without waiting for one. Later runs get the same list.
+   * An input that does not match the schema is skipped, and logged.
+   *
+   * @throws HubError `precondition` if the task's journal has begun below feature level 5.
+   */
+  readonly takeInputs: <Answer extends Schema = JsonSchema>(
+    name: string,
+    options?: TakeOptions<Answer>,
+  ) => Promise<Answered<Answer>[]>;
 }
 
 /** The work of a step. */
@@ -59,10 +72,16 @@ type Produced<Result> = Generator<unknown, Result> | AsyncGenerator<unknown, Res
 export interface RunningStep {
   /** The same in every run of this step, and unique otherwise. Pass it to services that have side effects. */
   readonly idempotencyKey: string;
+  /** The number of this try, from 1. Always 1 without `retry`. */
+  readonly attempt: number;
+  /** Whether an error of this try is final. Always false without `retry`. */
+  readonly isLastAttempt: boolean;
+  /** Aborted when this try exceeds `timeoutMs`, or the task is aborted. */
+  readonly signal: AbortSignal;
 }
 
 /** Options of `context.step`. */
-export interface StepOptions {
+export interface StepOptions extends StepDefaults {
   /** Identifies the step among those with its name. Set it if their order may differ between runs. At most 256 bytes. */
   readonly key?: string | undefined;
   /**
@@ -78,18 +97,28 @@ export interface StepOptions {
 export interface AskOptions<Answer extends Schema = Schema> {
   /** The schema of the answer. The broker refuses other answers. Default: any text, JSON or bytes. */
   readonly answer?: Answer | undefined;
-  /** Milliseconds until the call throws `AnswerTimeout`, at most ten years. Default: no limit. */
+  /** Milliseconds until the call throws `AnswerTimeout`, at most ten years. May be negative. Default: no limit. */
   readonly timeoutMs?: number | undefined;
+  /** Withdraws the wait. A timer of the process does not survive a suspension, so use `timeoutMs` for a time limit. */
+  readonly signal?: AbortSignal | undefined;
+}
+
+/** Options of `context.takeInputs`. */
+export interface TakeOptions<Answer extends Schema = Schema> {
+  /** Parses each input. A plain JSON Schema has no effect. */
+  readonly answer?: Answer | undefined;
 }
 
 /** Options of `context.sleep`. */
 export interface SleepOptions {
   /** Identifies the sleep. Default: the number of earlier sleeps without a key. */
   readonly key?: string | undefined;
+  /** Withdraws the sleep. */
+  readonly signal?: AbortSignal | undefined;
 }
 
 /** The type of a step's result after it was stored. For example, a `Date` becomes a string. */
-export type Stored<Result> = Result extends Uint8Array
+export type Stored<Result> = Result extends Uint8Array | Upload
   ? Uint8Array
   : Result extends { toJSON(): infer Json }
     ? Json

@@ -1,157 +1,201 @@
 /** What a handler needs to know about its earlier runs. Pure. */
-import type { Step, StepError, StreamEvent } from '../../wire/gen/agenthub/v1/stream_pb.ts';
-import { StepState } from '../../wire/gen/agenthub/v1/stream_pb.ts';
-import type { Content, Input } from '../../wire/gen/agenthub/v1/task_pb.ts';
+import { HubError } from '../../std/errors.ts';
+import type { Step, StepError, StreamEvent, Suspended } from '../../wire/gen/agenthub/v1/stream_pb.ts';
+import { StepState, WaitKind } from '../../wire/gen/agenthub/v1/stream_pb.ts';
+import type { Input } from '../../wire/gen/agenthub/v1/task_pb.ts';
+import type { StepChunks } from './journal/chunks.ts';
+import { foldChunks } from './journal/chunks.ts';
+import { HandOvers } from './journal/hand-overs.ts';
+import type { Muting } from './journal/muting.ts';
+import { foldMuting } from './journal/muting.ts';
+import type { Suspensions } from './journal/suspensions.ts';
+import { foldSuspensions, lastIdOf, mutedIdsOf } from './journal/suspensions.ts';
+import { RecordedWaits } from './journal/waits.ts';
+import { outerOf } from './step-ids.ts';
 
-/** A step that has succeeded or failed. */
-export interface RecordedStep {
+/** A step that has succeeded or failed, or a request that has failed. */
+export interface RecordedStep extends StepChunks, Pick<Step, 'concurrent' | 'sleepsBefore' | 'resultBytes'> {
+  /** The number of its event. */
+  readonly number: number;
   /** Set if it has failed. */
   readonly error: StepError | undefined;
-  /** The parts of its result, and the size that they must have together. */
+  /** The parts of its result, which must have `resultBytes` together. */
   readonly parts: readonly Uint8Array[];
-  readonly resultBytes: number;
-  /** Its chunks and those of its inner steps, if readers have discarded them. Otherwise none. */
-  readonly missingChunks: readonly Content[];
 }
 
-/** The events of a task, folded for one delivery. */
-export interface Journal {
-  readonly steps: ReadonlyMap<string, RecordedStep>;
-  /** The answer of each `ask` and `receive` that has one. */
+/** The failures of a step. */
+export interface Tries {
+  /** The number of its failed records, including the discarded ones. */
+  readonly failures: number;
+  /** The number of its failed tries since it was last discarded. */
+  readonly count: number;
+  /** The last of those tries. */
+  readonly last?: Step;
+}
+
+const NO_TRIES: Tries = { failures: 0, count: 0 };
+const NO_CHUNKS: StepChunks = { hasChunks: false, missingChunks: [] };
+
+/** The events of a task, folded for one delivery. A run adds its own records, which the next try of a step replays. */
+export class Journal implements Suspensions {
+  /** Whether it has replay version 2. */
+  readonly isOrdered: boolean;
+  /** The number of events at the delivery. */
+  readonly eventCount: number;
+  readonly steps = new Map<string, RecordedStep>();
+  readonly inputs: readonly Input[];
+  /** These three are for replay version 1. */
   readonly answers: ReadonlyMap<string, Input>;
   readonly sleeps: ReadonlySet<string>;
-  /** The answers to the questions of `suspend`. */
-  readonly inputs: readonly Input[];
-  /**
-   * Set if readers have the handler's output up to a wait: the ids of the steps and the waits before that one. The
-   * handler's output is dropped for as long as it passes only these.
-   */
   readonly mutedIds: ReadonlySet<string> | undefined;
-  /** The id in the last event of a step or a wait. An earlier run has continued after all others. */
-  readonly lastId: string;
+  /** These three are for replay version 2. */
+  readonly waits = new RecordedWaits();
+  readonly muting: ReadonlyMap<string, Muting>;
+  readonly prematureSuspensions: Suspended[] = [];
   /** Whether a step has had a cost. */
-  readonly hasCost: boolean;
-}
+  hasCost = false;
+  /** The id in the last event of a call. An earlier run has continued after all others. */
+  private lastId = '';
+  private lastNumber = 0;
+  private readonly handOvers = new Map<string, HandOvers>();
+  private readonly tries = new Map<string, Tries>();
+  /** The ids of the steps directly inside each step, in the order of their records. */
+  private readonly innerSteps = new Map<string, string[]>();
 
-/** The journal of a task without steps. */
-export const EMPTY_JOURNAL: Journal = foldJournal([], false);
+  /** See {@link foldJournal}. */
+  constructor(events: readonly StreamEvent[], continuesAttempt: boolean, isOrdered: boolean) {
+    this.isOrdered = isOrdered;
+    this.eventCount = events.length;
+    ({ answers: this.answers, sleeps: this.sleeps, inputs: this.inputs } = foldSuspensions(events));
+    this.mutedIds = isOrdered ? undefined : mutedIdsOf(events, continuesAttempt);
+    this.muting = foldMuting(events, continuesAttempt);
+    if (events.length > 0) this.fold(events, foldChunks(events, continuesAttempt, isOrdered));
+    if (!isOrdered) this.lastId = lastIdOf(events);
+  }
+
+  /** Returns a number for a record of this run, above those of all earlier records. */
+  nextNumber(): number {
+    return ++this.lastNumber;
+  }
+
+  /** Whether an earlier run has continued after the outcome that this event has recorded. */
+  wasPassed(id: string, recordedAt = 0): boolean {
+    return recordedAt <= this.eventCount && id !== this.lastId;
+  }
+
+  handOversOf(scope: string): HandOvers {
+    if (!this.handOvers.has(scope)) this.handOvers.set(scope, new HandOvers());
+    return this.handOvers.get(scope)!;
+  }
+
+  triesOf(step: string): Tries {
+    return this.tries.get(step) ?? NO_TRIES;
+  }
+
+  /** The failed steps, at any depth, that a failed step has ended with or has quoted in its error. */
+  causesOf(step: string): string[] {
+    const message = this.steps.get(step)?.error?.message ?? '';
+    const inner = this.innerSteps.get(step) ?? [];
+    const failed = [...new Set(inner)].filter((id) => this.steps.get(id)?.error);
+    const causes = failed.filter(
+      (id) => id === inner.at(-1) || message.includes(this.steps.get(id)!.error!.message),
+    );
+    return (causes.length > 0 ? causes : failed.slice(-1)).flatMap((id) => [id, ...this.causesOf(id)]);
+  }
+
+  /** @throws HubError `corrupt` if the state of the step is unknown. */
+  addStep(
+    step: Step,
+    number: number,
+    parts: readonly Uint8Array[],
+    { hasChunks, missingChunks } = NO_CHUNKS,
+  ): void {
+    const { id, state, resultBytes, concurrent, sleepsBefore } = step;
+    if (state === StepState.DISCARDED) return this.discard(id);
+    const error = state === StepState.FAILED ? step.error : undefined;
+    if (state !== StepState.SUCCEEDED && error === undefined)
+      throw new HubError(
+        'corrupt',
+        `the step ${JSON.stringify(step.name)} has an unknown state in the journal`,
+      );
+    this.hasCost ||= step.cost !== undefined;
+    if (error !== undefined) this.addFailure(step);
+    if (step.retryAfterMs !== undefined) return;
+    this.steps.set(id, {
+      number,
+      error,
+      parts,
+      resultBytes,
+      concurrent,
+      sleepsBefore,
+      hasChunks,
+      missingChunks,
+    });
+    const outer = outerOf(id);
+    if (outer !== '' && this.innerSteps.get(outer)?.push(id) === undefined) this.innerSteps.set(outer, [id]);
+  }
+
+  private fold(events: readonly StreamEvent[], chunks: ReadonlyMap<Step, StepChunks>): void {
+    const parts = new Map<string, Uint8Array[]>();
+    for (const stored of events) {
+      const { event } = stored;
+      const number = this.nextNumber();
+      if (event.case === 'stepPart') {
+        const { step, offset, result } = event.value;
+        if (offset === 0) parts.set(step, []);
+        parts.get(step)?.push(result);
+      } else if (event.case === 'step') {
+        const { id, result, resultBytes } = event.value;
+        // An execution that was cut off may have left parts.
+        const all = result.length === resultBytes ? [result] : [...(parts.get(id) ?? []), result];
+        this.addStep(event.value, number, all, chunks.get(event.value));
+        this.lastId = id;
+      } else this.addOther(stored, number);
+    }
+  }
+
+  private addOther(stored: StreamEvent, number: number): void {
+    const { event } = stored;
+    if (event.case === 'handOver') {
+      this.handOversOf(outerOf(event.value.id)).add(event.value, number);
+      this.lastId = event.value.id;
+    } else if (event.case === 'waitOpened') {
+      this.waits.open(event.value);
+      if (event.value.kind !== WaitKind.RETRY) this.lastId = event.value.id;
+    } else if (event.case === 'waitEnded') this.waits.end(event.value, number);
+    else if (event.case === 'suspended' && event.value.quietMs > 0)
+      this.prematureSuspensions.push(event.value);
+    else this.waits.addInput(stored, number);
+  }
+
+  private addFailure(step: Step): void {
+    const { failures, count } = this.triesOf(step.id);
+    this.tries.set(step.id, { failures: failures + 1, count: count + 1, last: step });
+    this.handOvers.get(step.id)?.makeOptional();
+    this.waits.endTry(step.id);
+  }
+
+  private discard(id: string): void {
+    const step = this.steps.get(id);
+    const failedAt = step?.concurrent ? undefined : (step ?? this.waits.get(id))?.number;
+    this.handOvers.get(outerOf(id))?.discard(id, failedAt);
+    this.steps.delete(id);
+    this.waits.discard(id);
+    this.tries.set(id, { failures: this.triesOf(id).failures, count: 0 });
+  }
+}
 
 /**
  * Folds all events of a task.
  *
  * @param continuesAttempt whether readers keep the output after the last question
+ * @param isOrdered whether the journal has replay version 2
+ * @throws HubError `corrupt`
  */
-export function foldJournal(events: readonly StreamEvent[], continuesAttempt: boolean): Journal {
-  return {
-    ...foldSteps(events, visibleSteps(events, continuesAttempt)),
-    ...foldWaits(events),
-    mutedIds: mutedIdsOf(events, continuesAttempt),
-    lastId: lastIdOf(events),
-  };
-}
-
-/** The steps of which a reader has a chunk, including the steps around them. */
-function visibleSteps(events: readonly StreamEvent[], continuesAttempt: boolean): Set<string> {
-  const kept: string[] = [];
-  let countAtQuestion = 0;
-  for (const { event } of events) {
-    if (event.case === 'output') kept.push(event.value.step);
-    else if (event.case === 'question') countAtQuestion = kept.length;
-    else if (event.case === 'attempt') kept.length = countAtQuestion;
-  }
-  if (!continuesAttempt) kept.length = countAtQuestion;
-  const visible = new Set<string>();
-  for (const innermost of kept)
-    for (let id = innermost; id !== '' && !visible.has(id); id = outerOf(id)) visible.add(id);
-  return visible;
-}
-
-function outerOf(id: string): string {
-  return id.slice(0, Math.max(0, id.lastIndexOf('/')));
-}
-
-function foldSteps(
+export function foldJournal(
   events: readonly StreamEvent[],
-  visible: ReadonlySet<string>,
-): Pick<Journal, 'steps' | 'hasCost'> {
-  const steps = new Map<string, RecordedStep>();
-  const parts = new Map<string, Uint8Array[]>();
-  const chunks: Content[] = [];
-  let hasCost = false;
-  for (const { event } of events) {
-    if (event.case === 'output' && event.value.step !== '') chunks.push(event.value);
-    else if (event.case === 'stepPart') {
-      const { step, offset, result } = event.value;
-      if (offset === 0) parts.set(step, []);
-      parts.get(step)?.push(result);
-    } else if (event.case === 'step' && event.value.state === StepState.DISCARDED)
-      steps.delete(event.value.id);
-    else if (event.case === 'step') {
-      const { id, state, error, result, resultBytes, cost } = event.value;
-      steps.set(id, {
-        error: state === StepState.FAILED ? error : undefined,
-        // An execution that was cut off may have left parts.
-        parts: result.length === resultBytes ? [result] : [...(parts.get(id) ?? []), result],
-        resultBytes,
-        missingChunks: visible.has(id) ? [] : lastChunksOf(event.value, chunks),
-      });
-      hasCost ||= cost !== undefined;
-    }
-  }
-  return { steps, hasCost };
-}
-
-function lastChunksOf({ id, chunkCount }: Step, chunks: readonly Content[]): Content[] {
-  const found: Content[] = [];
-  const prefix = `${id}/`;
-  for (let index = chunks.length - 1; index >= 0 && found.length < chunkCount; index--) {
-    const chunk = chunks[index]!;
-    if (chunk.step === id || chunk.step.startsWith(prefix)) found.push(chunk);
-  }
-  return found.reverse();
-}
-
-function foldWaits(events: readonly StreamEvent[]): Pick<Journal, 'answers' | 'sleeps' | 'inputs'> {
-  const answers = new Map<string, Input>();
-  const sleeps = new Set<string>();
-  const inputs: Input[] = [];
-  let lastQuestion = '';
-  for (const { event } of events) {
-    if (event.case === 'question') {
-      lastQuestion = event.value.step;
-      answers.delete(lastQuestion);
-    } else if (event.case === 'input') {
-      if (lastQuestion === '') inputs.push(event.value);
-      else answers.set(lastQuestion, event.value);
-    } else if (event.case === 'wait') {
-      const { step, inputNumber } = event.value;
-      const early = events[inputNumber - 1]?.event;
-      if (early?.case === 'earlyInput') answers.set(step, early.value);
-      else sleeps.add(step);
-    } else if (event.case === 'step' && event.value.state === StepState.DISCARDED)
-      answers.delete(event.value.id);
-  }
-  return { answers, sleeps, inputs };
-}
-
-function mutedIdsOf(events: readonly StreamEvent[], continuesAttempt: boolean): Set<string> | undefined {
-  const target = events.findLastIndex(
-    ({ event }) => event.case === 'question' || (continuesAttempt && event.case === 'wait'),
-  );
-  // A handler that has used `suspend` knows from its inputs what it has emitted.
-  if (target < 0 || idIn(events[target]!) === '') return undefined;
-  const ids = new Set(events.slice(0, target).map(idIn));
-  for (const event of events.slice(target)) ids.delete(idIn(event));
-  return ids;
-}
-
-function lastIdOf(events: readonly StreamEvent[]): string {
-  const last = events.findLast((one) => one.event.case === 'question' || idIn(one) !== '');
-  return last === undefined ? '' : idIn(last);
-}
-
-/** The id of the step or the wait that the event records, or ''. */
-function idIn({ event }: StreamEvent): string {
-  if (event.case === 'step') return event.value.id;
-  return event.case === 'question' || event.case === 'wait' ? event.value.step : '';
+  continuesAttempt: boolean,
+  isOrdered = false,
+): Journal {
+  return new Journal(events, continuesAttempt, isOrdered);
 }

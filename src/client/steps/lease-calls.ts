@@ -5,11 +5,12 @@ import { sleep } from '../../std/clock.ts';
 import { HubError, toHubError } from '../../std/errors.ts';
 import { unlessAborted } from '../../std/timeout.ts';
 import { decode } from '../../wire/codec/decode.ts';
-import type { HeldLease } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import type { HeldLease, ReadWaitEndsResponse } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import {
   Broker,
   HeldLeaseSchema,
   ReadJournalRequestSchema,
+  ReadWaitEndsRequestSchema,
   ReserveCostRequestSchema,
 } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { StreamEvent } from '../../wire/gen/agenthub/v1/stream_pb.ts';
@@ -41,18 +42,35 @@ export async function readJournal(
   task: HeldTask,
   deps: StreamDependencies,
 ): Promise<StreamEvent[]> {
-  const { mailbox, taskId } = task;
   const events = start.events.map((event) => decode(StreamEventSchema, event));
   while (events.length < start.eventCount) {
-    const page = await callUntilAborted(task, deps, async (lease) => {
-      const request = create(ReadJournalRequestSchema, { mailbox, taskId, lease, after: events.length });
-      const response = await deps.session.call(Broker.method.readJournal, request, CALL_MS);
-      if (response.events.length === 0) throw new HubError('unavailable', 'the journal is incomplete');
-      return response.events;
-    });
+    const page = await readPage(events.length, task, deps);
     for (const event of page.slice(0, start.eventCount - events.length)) events.push(event);
   }
   return events;
+}
+
+/** Returns at least one of the events that follow the number `after`. */
+export function readPage(after: number, task: HeldTask, deps: StreamDependencies): Promise<StreamEvent[]> {
+  const { mailbox, taskId } = task;
+  return callUntilAborted(task, deps, async (lease) => {
+    const request = create(ReadJournalRequestSchema, { mailbox, taskId, lease, after });
+    const { events } = await deps.session.call(Broker.method.readJournal, request, CALL_MS);
+    if (events.length === 0) throw new HubError('unavailable', 'the journal is incomplete');
+    return events;
+  });
+}
+
+/** See `Broker.ReadWaitEnds`. */
+export function readWaitEnds(
+  after: number,
+  task: HeldTask,
+  deps: StreamDependencies,
+): Promise<ReadWaitEndsResponse> {
+  return callUntilAborted(task, deps, (lease) => {
+    const request = create(ReadWaitEndsRequestSchema, { mailbox: task.mailbox, lease, after });
+    return deps.session.call(Broker.method.readWaitEnds, request, CALL_MS);
+  });
 }
 
 /** Resolves when the estimate of a step is reserved. @throws HubError `exhausted` if the budget has no room. */

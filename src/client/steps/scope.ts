@@ -1,27 +1,12 @@
 import { MAX_COST } from '../../wire/native/tasks/task-options.ts';
-import type { AnswerTimeout, StepError } from '../failures.ts';
 import type { Processing } from '../traces.ts';
-import { errorsIn, failureOf } from '../workers/handler-error.ts';
 import type { SubtaskIds } from '../workers/subtask-ids.ts';
+import { Blame } from './blame.ts';
+import type { Muting } from './journal/muting.ts';
+import type { Scheduler } from './order/scheduler.ts';
 import { StepIds } from './step-ids.ts';
 
-/** What identifies a step in its events. */
-export interface StepName {
-  readonly id: string;
-  readonly name: string;
-  readonly key: string;
-}
-
-interface Failure {
-  readonly step: StepName;
-  readonly error: StepError | AnswerTimeout;
-  /** The number of the scope's calls when the error was thrown. */
-  readonly callCount: number;
-  /** Whether an earlier run has continued with another step or wait. */
-  readonly wasHandled: boolean;
-}
-
-/** One execution of the handler or of a step's body, with the steps and the waits that it calls. */
+/** One execution of the handler or of a step's body, with the calls that it makes. */
 export class Scope {
   /** The id of the step; '' for the handler. */
   readonly id: string;
@@ -29,60 +14,88 @@ export class Scope {
   /** The number of steps around the code of this scope. */
   readonly depth: number;
   readonly span: Processing | undefined;
-  readonly ids: StepIds;
+  /** Continues as if the scope's code had thrown the error, without waiting for that code. */
+  readonly interrupt: (error: unknown) => void;
+  /** The bodies of its steps that have not ended. */
+  inner: Set<Scope> | undefined;
+  /** In replay version 2: set at its first call. */
+  scheduler: Scheduler | undefined;
   subtaskIds: SubtaskIds | undefined;
-  /** These two include the inner steps. */
+  /** The answered questions of an earlier execution that this one has not asked yet, by id. Set at its first question. */
+  unasked: Map<string, { readonly concurrent: boolean }> | undefined;
+  /** Set while readers have its output from an earlier run. */
+  muting: Muting | undefined;
+  /** These four include the inner steps. */
   chunkCount = 0;
   cost: number | undefined;
-  /** Whether the body has ended. Inner steps may still run. */
+  /** Whether a reader has output of this try, from any run. */
+  hasOutput = false;
+  /** `Clock.elapsed` when a wait has last ended. */
+  waitedAt = -Infinity;
+  /** Set by an adapter if another try would fail in the same way. */
+  isLastTry = false;
+  /** Whether the code has ended. Inner steps may still run. */
   isClosed = false;
   /** Whether the inner steps have ended too, so that the counts are final. */
   hasEnded = false;
-  private callCount = 0;
-  private runningCalls = 0;
-  private idle: PromiseWithResolvers<void> | undefined;
-  private readonly failures: Failure[] = [];
-  private lastTimeout: Failure | undefined;
+  /** Set if the scope has ended while its code was still running, as after a timeout. */
+  dropReason: Error | undefined;
+  private controller: AbortController | undefined;
+  private ownIds: StepIds | undefined;
+  private ownBlame: Blame | undefined;
 
-  constructor(id: string, outer: Scope | undefined, span: Processing | undefined) {
+  constructor(
+    id: string,
+    outer: Scope | undefined,
+    span: Processing | undefined,
+    interrupt: (error: unknown) => void,
+  ) {
     this.id = id;
     this.outer = outer;
     this.depth = outer === undefined ? 0 : outer.depth + 1;
     this.span = span;
-    this.ids = new StepIds(id);
+    this.interrupt = interrupt;
+    if (outer !== undefined) (outer.inner ??= new Set()).add(this);
   }
 
-  /** This scope or, for a callback that has outlived its step, the nearest scope that has not ended. */
+  // These are created on demand, because most bodies make no calls.
+  get ids(): StepIds {
+    return (this.ownIds ??= new StepIds(this.id));
+  }
+
+  get blame(): Blame {
+    return (this.ownBlame ??= new Blame());
+  }
+
+  /** Aborted when the scope is dropped. */
+  get signal(): AbortSignal {
+    return this.dropReason
+      ? AbortSignal.abort(this.dropReason)
+      : (this.controller ??= new AbortController()).signal;
+  }
+
+  /** This scope or, for a callback that has outlived its step, the nearest scope that has not ended or was dropped. */
   get live(): Scope {
-    return this.hasEnded && this.outer !== undefined ? this.outer.live : this;
+    return this.hasEnded && this.dropReason === undefined && this.outer !== undefined
+      ? this.outer.live
+      : this;
   }
 
-  get isIdle(): boolean {
-    return this.runningCalls === 0;
+  /** Whether its code only waits. */
+  get isBlocked(): boolean {
+    return !this.isClosed && this.scheduler?.isBlocked === true;
   }
 
-  /** Runs a call of a step or a wait. */
-  async track<T>(call: () => Promise<T>): Promise<T> {
-    this.callCount++;
-    this.runningCalls++;
-    try {
-      return await call();
-    } finally {
-      if (--this.runningCalls === 0) {
-        this.idle?.resolve();
-        this.idle = undefined;
-      }
-    }
+  /** This scope and the bodies inside it that have not ended, outermost first. */
+  get tree(): Scope[] {
+    return [this, ...[...(this.inner ?? [])].flatMap((scope) => scope.tree)];
   }
 
-  /** Resolves when no call runs. */
-  async whenIdle(): Promise<void> {
-    if (!this.isIdle) await (this.idle ??= Promise.withResolvers()).promise;
-  }
-
-  addChunk(): void {
-    this.chunkCount++;
-    this.outer?.addChunk();
+  /** Notes output, of which this run has written `chunks`. */
+  addOutput(chunks: number): void {
+    this.chunkCount += chunks;
+    this.hasOutput = true;
+    this.outer?.addOutput(chunks);
   }
 
   addCost(cost: number): void {
@@ -90,27 +103,30 @@ export class Scope {
     this.outer?.addCost(cost);
   }
 
-  /** Call when the error of a step is thrown into this scope. */
-  stepFailed(step: StepName, error: StepError, wasHandled: boolean): void {
-    this.failures.push({ step, error, callCount: this.callCount, wasHandled });
+  addWait(endedAt: number): void {
+    this.waitedAt = endedAt;
+    this.outer?.addWait(endedAt);
   }
 
-  /** Call when the timeout of a question is thrown into this scope. */
-  timedOut(step: StepName, error: AnswerTimeout, wasHandled: boolean): void {
-    this.lastTimeout = { step, error, callCount: this.callCount, wasHandled };
+  end(): void {
+    this.isClosed = this.hasEnded = true;
+    this.outer?.inner?.delete(this);
   }
 
-  /**
-   * The failed steps that must run again if this scope ends with the error. The scope has handled the others. A question
-   * that has timed out counts only if the error is permanent, so that a replay asks again, but a retry does not.
-   */
-  stepsBehind(error: unknown): StepName[] {
-    const errors = errorsIn(error);
-    const timeouts = this.lastTimeout && failureOf(error).kind === 'permanent' ? [this.lastTimeout] : [];
-    const isHandled = ({ wasHandled, callCount }: Failure): boolean =>
-      wasHandled || callCount < this.callCount;
-    return [...this.failures, ...timeouts]
-      .filter((failure) => !isHandled(failure) || errors.includes(failure.error))
-      .map(({ step }) => step);
+  /** Gives up the waits of this scope and of the bodies inside it. */
+  withdrawWaits(): void {
+    for (const { scheduler } of this.tree) for (const call of scheduler?.pending ?? []) call.withdraw?.();
+  }
+
+  /** Ends this scope and the bodies inside it at once. What their code does later has no effect. */
+  drop(reason: Error): void {
+    const { tree } = this;
+    for (const scope of tree) {
+      scope.dropReason = reason;
+      scope.end();
+      scope.interrupt(reason);
+      scope.scheduler?.rejectAll(reason);
+    }
+    for (const { controller } of tree) controller?.abort(reason);
   }
 }

@@ -7,6 +7,8 @@ const OWN_DIGITS = 16;
 
 /** Derives the ids of the steps and the waits in one execution of a handler or a step. All SDKs derive the same ids. */
 export class StepIds {
+  /** The number of sleeps without a key so far. */
+  sleepCount = 0;
   private readonly prefix: string;
   /** The number of equal calls so far, by the id of the first. */
   private readonly counts = new Map<string, number>();
@@ -24,11 +26,25 @@ export class StepIds {
 
   /** @throws HubError `invalid` if an earlier sleep had this key. */
   sleep(key: string): string {
-    return key === '' ? this.counted(['sleep', '']) : this.keyed(['sleep', ''], key, 'sleeps');
+    if (key !== '') return this.keyed(['sleep', ''], key, 'sleeps');
+    return this.idOf(['sleep', '', 'occurrence', String(this.sleepCount++)]);
   }
 
   receive(name: string): string {
     return this.counted(['receive', name]);
+  }
+
+  take(name: string): string {
+    return this.counted(['take', name]);
+  }
+
+  /** @param child the id of the sub-task, or its mailbox if the id depends on an upload */
+  request(child: string): string {
+    return this.counted(['request', child]);
+  }
+
+  publish(child: string): string {
+    return this.counted(['publish', child]);
   }
 
   /** The id depends on the question, so that an answer never applies to another one. */
@@ -60,14 +76,26 @@ export class StepIds {
   }
 }
 
+/** The id of the delay that follows so many failures of a step. */
+export function retryIdOf(step: string, failures: number): string {
+  return `${step}/${idOf(['retry', String(failures)]).slice(0, OWN_DIGITS)}`;
+}
+
+/** The id of the step around a call; '' for the handler. */
+export function outerOf(id: string): string {
+  return id.slice(0, Math.max(0, id.lastIndexOf('/')));
+}
+
 /** A task as it was first accepted. */
 export interface TaskOrigin {
   readonly mailbox: string;
   readonly id: string;
   readonly acceptedAtMs: number;
+  /** See `JournalHeader.key_namespace`. */
+  readonly namespace?: string | undefined;
 }
 
 /** The idempotency key of a step. A replay of a dead letter keeps it. */
-export function idempotencyKeyOf({ mailbox, id, acceptedAtMs }: TaskOrigin, step: string): string {
-  return idOf([mailbox, id, String(acceptedAtMs), step]);
+export function idempotencyKeyOf({ mailbox, id, acceptedAtMs, namespace }: TaskOrigin, step: string): string {
+  return idOf([mailbox, id, String(acceptedAtMs), step, ...(namespace ? [namespace] : [])]);
 }

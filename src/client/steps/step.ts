@@ -1,48 +1,47 @@
 /** `context.step`. */
+import { sleep } from '../../std/clock.ts';
 import { HubError } from '../../std/errors.ts';
-import { checkHandler, checkOptionNames, clampMs, count, optionNames } from '../checks.ts';
-import type { StepFailure } from '../failures.ts';
-import { StepError, TaskSuspended, unrecordedErrors } from '../failures.ts';
-import type { Schema } from '../values/schema.ts';
+import { WaitKind } from '../../wire/gen/agenthub/v1/stream_pb.ts';
+import { checkHandler, checkOptionNames, count, optionNames } from '../checks.ts';
 import { checkSchema } from '../values/schema.ts';
 import type { Emitter } from '../workers/generator-handler.ts';
 import { runHandler } from '../workers/generator-handler.ts';
-import { errorsIn, failureOf, isCancellation } from '../workers/handler-error.ts';
 import type { StepBody, StepOptions } from './context.ts';
+import { stepErrorOf } from './errors.ts';
 import type { RecordedStep } from './journal.ts';
-import { reserveCost } from './lease-calls.ts';
-import type { Run, Thrown } from './run.ts';
-import type { StepName } from './scope.ts';
-import { Scope } from './scope.ts';
-import { idempotencyKeyOf } from './step-ids.ts';
-import type { Execution } from './step-records.ts';
-import { failedStep, stepFailureOf, succeededStep } from './step-records.ts';
-import { decodeResult, encodeResult, requiredName, shortName } from './values.ts';
+import type { Outcome } from './order/call.ts';
+import type { CallSite } from './ordered-run.ts';
+import { OrderedRun } from './ordered-run.ts';
+import { MAX_LOCAL_DELAY_MS, retryPolicyOf, timeoutOf } from './retry-policy.ts';
+import type { Run } from './run.ts';
+import { never } from './run.ts';
+import type { Scope } from './scope.ts';
+import type { SequentialRun } from './sequential-run.ts';
+import { retryIdOf } from './step-ids.ts';
+import type { GivenStep } from './step-try.ts';
+import { StepTry } from './step-try.ts';
+import { decodeResult, requiredName, shortName } from './values.ts';
 
 /** Deeper ids would exceed the broker's limit. */
 const MAX_DEPTH = 16;
-const OPTION_NAMES = optionNames<StepOptions>({ key: true, cost: true, result: true });
-
-/** A validated call. */
-interface StepCall {
-  readonly step: StepName;
-  /** The scope of the caller. */
-  readonly outer: Scope;
-  readonly body: (idempotencyKey: string) => unknown;
-  /** 0 if there is none. */
-  readonly estimate: number;
-  readonly schema: Schema | undefined;
-}
+const OPTION_NAMES = optionNames<StepOptions>({
+  key: true,
+  cost: true,
+  result: true,
+  retry: true,
+  timeoutMs: true,
+});
+const BLOCKED = { isBlocked: true };
 
 /** See `TaskContext.step`. `emitter` gets the items of a body that returns a stream. */
 export function step(
-  run: Run,
+  run: OrderedRun | SequentialRun,
   emitter: Emitter,
   name: string,
   body: StepBody,
   options: StepOptions,
 ): Promise<unknown> {
-  return run.call('step', async (outer) => {
+  const validate = (outer: Scope): GivenStep => {
     requiredName(name, 'name');
     checkHandler(body, 'body');
     checkOptionNames(options, OPTION_NAMES);
@@ -50,117 +49,130 @@ export function step(
     const key = shortName(options.key ?? '', 'key');
     if (outer.depth === MAX_DEPTH)
       throw new HubError('invalid', `steps can be nested at most ${MAX_DEPTH} levels deep`);
-    const call: StepCall = {
+    return {
       estimate: count(options.cost, 'cost'),
-      step: { id: outer.ids.step(name, key), name, key },
+      retry: retryPolicyOf(options.retry ?? run.deps.steps?.retry),
+      timeoutMs: timeoutOf(options.timeoutMs ?? run.deps.steps?.timeoutMs),
+      id: outer.ids.step(name, key),
+      method: 'step',
+      name,
+      key,
       outer,
-      body: (idempotencyKey) => runHandler(() => body({ idempotencyKey }), undefined, emitter),
+      body: (running) => runHandler(() => body(running), undefined, emitter),
       schema: options.result,
     };
-    const recorded = run.journal.steps.get(call.step.id);
-    if (run.endsMuting(call.step.id, recorded !== undefined)) await run.unmute();
-    if (recorded !== undefined) return replay(run, call, recorded);
+  };
+  if (run instanceof OrderedRun) return run.call('step', validate, orderedStep);
+  return run.call('step', name, async (outer) => {
+    const given = validate(outer);
+    const recorded = run.journal.steps.get(given.id);
+    if (run.endsMuting(given.id, recorded !== undefined)) await run.unmute();
+    if (recorded !== undefined) return replaySequential(run, given, recorded);
     run.checkCanBegin(outer);
-    if (call.estimate > 0 && run.host.mayLimitCost()) {
-      await reserveCost(call.step.id, call.estimate, run.host, run.deps);
-      run.checkCanWrite();
-    }
-    return execute(run, call);
+    return executeSequential(run, given);
   });
 }
 
-async function replay(run: Run, call: StepCall, recorded: RecordedStep): Promise<unknown> {
-  // All at once, because the next run could not complete a part of them.
-  for (const { value, contentType, step } of recorded.missingChunks) {
-    if (value.case === undefined) continue;
-    call.outer.addChunk();
-    void run.host.writer.emitInStep({ ...value, contentType, step, repeated: true });
+async function orderedStep(site: CallSite, given: GivenStep): Promise<Outcome> {
+  const { run, scope, scheduler, call } = site;
+  const recorded = run.journal.steps.get(given.id);
+  if (recorded !== undefined) {
+    repeatChunks(run, given, recorded);
+    if (recorded.error !== undefined)
+      return { kind: 'failure', error: stepErrorOf(given.name, recorded.error) };
+    return { kind: 'value', value: await resultOf(run, given, recorded) };
   }
-  if (recorded.error === undefined)
-    return decodeResult(call.step.name, recorded, call.schema).catch((error: unknown) => run.fail(error));
+  const startable = scheduler.whenStartable(call);
+  if (startable !== undefined) await startable;
+  if (!run.journal.muting.has(given.id) && run.journal.triesOf(given.id).count === 0)
+    scope.muting = undefined;
+  return executeOrdered(site, given);
+}
+
+async function executeOrdered(site: CallSite, given: GivenStep): Promise<Outcome> {
+  const { run, scope, scheduler, call } = site;
+  for (;;) {
+    const failed = given.retry ? run.journal.triesOf(given.id).count : 0;
+    if (failed > 0) await delayRetry(site);
+    if (run.recorder.unacknowledged) await run.recorder.unacknowledged;
+    run.checkCanWrite();
+    if (!scheduler.isOpen(call) || scope.hasEnded || (run.suspender.isRestarting && scope.depth === 0)) break;
+    const outcome = await new StepTry(run, given, failed + 1, call).execute();
+    if (outcome.kind === 'value') return outcome;
+    if (outcome.hasOutput && (outcome.kind === 'retry' || outcome.error.final)) {
+      run.checkCanWrite();
+      run.suspender.restart();
+      break;
+    }
+    if (outcome.kind === 'failure') return outcome;
+  }
+  // The next run continues the step.
+  call.body = BLOCKED;
+  run.suspender.changed();
+  return never();
+}
+
+async function delayRetry({ run, scope, call }: CallSite): Promise<void> {
+  const { clock } = run.deps;
+  const { failures, last } = run.journal.triesOf(call.id);
+  const ms = last?.retryAfterMs ?? 0;
+  if (ms <= MAX_LOCAL_DELAY_MS) {
+    const passedMs = last?.atMs ? Math.max(0, clock.now() - Number(last.atMs)) : 0;
+    return passedMs < ms ? sleep(clock, ms - passedMs, run.host.signal()) : undefined;
+  }
+  const id = retryIdOf(call.id, failures);
+  call.withdraw = () => run.waits.withdraw(id);
+  if (!run.journal.waits.get(id)) await run.waits.open({ id, kind: WaitKind.RETRY, durationMs: BigInt(ms) });
+  run.checkCanWrite();
+  const ended = run.waits.whenEnded(id);
+  call.body = BLOCKED;
+  call.awaitedId = id;
+  run.suspender.changed();
+  await ended;
+  call.body = call.awaitedId = call.withdraw = undefined;
+  scope.addWait(clock.elapsed());
+  run.suspender.changed();
+}
+
+async function replaySequential(
+  run: SequentialRun,
+  given: GivenStep,
+  recorded: RecordedStep,
+): Promise<unknown> {
+  repeatChunks(run, given, recorded);
+  if (recorded.error === undefined) return resultOf(run, given, recorded);
   // As in the first run, the calls that were made together with this one precede its error.
   await Promise.resolve();
-  throw errorFor(call, recorded.error, call.step.id !== run.journal.lastId);
+  const error = stepErrorOf(given.name, recorded.error);
+  run.failed(given.outer, given, error, run.journal.wasPassed(given.id, recorded.number));
+  throw error;
 }
 
-/** Runs the body and records its outcome, within the span of the step. */
-async function execute(run: Run, call: StepCall): Promise<unknown> {
-  const span = call.outer.span?.step(call.step);
-  const scope = new Scope(call.step.id, call.outer, span);
-  try {
-    const { execution, value, thrown } = await runBody(run, call, scope);
-    if (thrown === undefined) return await recordResult(run, call, execution, value);
-    if (!isRecorded(thrown.error)) throw thrown.error;
-    const failure = stepFailureOf(thrown.error);
-    await run.host.writer.record(failedStep(execution, failure));
-    throw errorFor(call, failure, false, { cause: thrown.error });
-  } catch (error) {
-    span?.failed(error instanceof StepError ? error.cause : error);
-    throw error;
-  } finally {
-    span?.end(scope.cost);
+async function executeSequential(run: SequentialRun, given: GivenStep): Promise<unknown> {
+  for (let attempt = 1; ; attempt++) {
+    const outcome = await new StepTry(run, given, attempt).execute();
+    if (outcome.kind === 'value') return outcome.value;
+    if (outcome.kind === 'failure') {
+      run.failed(given.outer, given, outcome.error, false);
+      throw outcome.error;
+    }
+    // Only a new attempt of the task makes readers discard the output.
+    if (outcome.hasOutput)
+      run.fail(new Error(`the step ${JSON.stringify(given.name)} has failed after its first output`));
+    await sleep(run.deps.clock, outcome.afterMs, run.host.signal());
   }
 }
 
-async function runBody(
-  run: Run,
-  { step, body, estimate }: StepCall,
-  scope: Scope,
-): Promise<{ readonly execution: Execution; readonly value: unknown; readonly thrown: Thrown | undefined }> {
-  const { clock } = run.deps;
-  const start = clock.elapsed();
-  let value: unknown;
-  let thrown: Thrown | undefined;
-  try {
-    value = await run.within(scope, () => body(idempotencyKeyOf(run.host.origin, step.id)));
-  } catch (error) {
-    thrown = { error };
+/** Emits all missing chunks together: in replay version 1, a later run can't tell which of them readers have. */
+function repeatChunks(run: Run, { outer }: GivenStep, { hasChunks, missingChunks }: RecordedStep): void {
+  if (hasChunks) outer.addOutput(0);
+  for (const { value, contentType, step } of missingChunks) {
+    if (value.case === undefined) continue;
+    outer.addOutput(1);
+    void run.recorder.emit({ ...value, contentType, step, repeated: true });
   }
-  await run.close(scope, thrown);
-  if (estimate > 0 && scope.cost === undefined) {
-    scope.addCost(estimate);
-    run.host.reportCost(estimate);
-  }
-  // The outcome of an aborted body may be partial.
-  run.host.writer.checkNotStopped();
-  const { chunkCount, cost } = scope;
-  const execution = { ...step, chunkCount, cost, durationMs: clampMs(clock.elapsed() - start) };
-  return { execution, value, thrown };
 }
 
-async function recordResult(
-  run: Run,
-  { step, schema }: StepCall,
-  execution: Execution,
-  value: unknown,
-): Promise<unknown> {
-  const { publisher, writes } = run.deps.session;
-  let bytes: Uint8Array;
-  let decoded: unknown;
-  try {
-    bytes = encodeResult(step.name, value, publisher.taskBytes);
-    decoded = await decodeResult(step.name, { parts: [bytes], resultBytes: bytes.length }, schema);
-  } catch (error) {
-    // Otherwise each later run would repeat the body.
-    return run.fail(error);
-  }
-  await run.host.writer.record(succeededStep(execution, bytes, writes.partBytes));
-  return decoded;
-}
-
-/** Whether the error is an outcome of the step, as opposed to a signal or a refusal by the SDK. */
-function isRecorded(error: unknown): boolean {
-  if (isCancellation(error) || failureOf(error).kind === 'later') return false;
-  return !errorsIn(error).some((one) => one instanceof TaskSuspended || unrecordedErrors.has(one as Error));
-}
-
-function errorFor(
-  { step, outer }: StepCall,
-  failure: StepFailure,
-  wasHandled: boolean,
-  options?: ErrorOptions,
-): StepError {
-  const error = new StepError(step.name, failure, options);
-  outer.stepFailed(step, error, wasHandled);
-  return error;
+function resultOf(run: Run, { name, schema }: GivenStep, recorded: RecordedStep): Promise<unknown> {
+  return decodeResult(name, recorded, schema).catch((error: unknown) => run.fail(error));
 }

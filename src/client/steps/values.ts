@@ -4,6 +4,7 @@ import { HubError, messageOf } from '../../std/errors.ts';
 import { decode } from '../../wire/codec/decode.ts';
 import type { Content as WireContent } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { ContentSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
+import type { ContentValue } from '../../wire/native/frames/client-batch.ts';
 import { MAX_NAME_BYTES } from '../../wire/native/streams/step-events.ts';
 import { invalidField, name } from '../checks.ts';
 import { Upload } from '../transfers/upload.ts';
@@ -31,23 +32,50 @@ export function shortName(value: unknown, field: string): string {
   return given;
 }
 
+/** The largest result of a step, and the name of that limit. */
+export interface ResultLimit {
+  readonly bytes: number;
+  readonly name: string;
+}
+
 /** Serializes what the body of a step has returned. @throws HubError `invalid` */
-export function encodeResult(step: string, value: unknown, maxBytes: number): Uint8Array {
+export function encodeResult(step: string, value: unknown, limit: ResultLimit): Uint8Array {
   if (value === undefined) return NO_RESULT;
   if (value instanceof Upload) {
     value.source.close?.();
-    throw invalidResult(step, `is an upload(), which only a task can return; ${TOO_LARGE_ADVICE}`);
+    throw invalidResult(step, `is an upload(), which these brokers can't store; ${TOO_LARGE_ADVICE}`);
   }
   let bytes: Uint8Array;
   try {
-    bytes = toBinary(ContentSchema, create(ContentSchema, { value: encodeContent(value, 'result') }));
+    bytes = toBinary(ContentSchema, create(ContentSchema, { value: contentOf(value) }));
   } catch (error) {
     throw invalidResult(step, `can't be stored: ${messageOf(error)}`);
   }
-  if (bytes.length <= maxBytes) return bytes;
-  const limit = 'limits.taskBytes';
-  const problem = `has ${bytes.length} bytes, but the broker accepts at most ${maxBytes} (${limit})`;
-  throw invalidResult(step, `${problem}; ${TOO_LARGE_ADVICE}`, limit);
+  if (bytes.length <= limit.bytes) return bytes;
+  const problem = `has ${bytes.length} bytes, but the broker accepts at most ${limit.bytes} (${limit.name})`;
+  throw invalidResult(step, `${problem}; ${TOO_LARGE_ADVICE}`, limit.name);
+}
+
+/** Reads an upload, but stops as soon as it exceeds `maxBytes`. */
+export async function readUpload({ source }: Upload, maxBytes: number): Promise<Uint8Array> {
+  const chunks: Uint8Array[] = [];
+  let size = 0;
+  source.claim?.();
+  try {
+    for await (const chunk of source.read()) {
+      chunks.push(chunk);
+      if ((size += chunk.length) > maxBytes) break;
+    }
+  } finally {
+    source.close?.();
+  }
+  return Buffer.concat(chunks);
+}
+
+/** UTF-8 can't represent half of a surrogate pair, but JSON can. */
+function contentOf(value: unknown): ContentValue {
+  const isCut = typeof value === 'string' && !value.isWellFormed();
+  return isCut ? { case: 'json', value: JSON.stringify(value) } : encodeContent(value, 'result');
 }
 
 /** Returns the result of a step as the handler gets it. @throws HubError `invalid` */

@@ -10,12 +10,19 @@ const EMPTY_PAYLOAD = { payload: new Uint8Array(0), contentType: '' };
 export function outputOf(value: unknown): TaskOutput | undefined {
   if (value === undefined) return undefined;
   const { payload, contentType } =
-    value instanceof JsonResult || value instanceof BytesResult ? value : encodePayload(value, 'result');
+    value instanceof JsonResult || value instanceof BytesResult
+      ? value
+      : encodePayload(wellFormed(value), 'result');
   return {
     payload: typeof payload === 'string' ? Buffer.from(payload) : payload,
     contentType,
     headers: undefined,
   };
+}
+
+/** Replaces half of a surrogate pair in text by U+FFFD. A cut emoji must not fail the work that a handler has done. */
+export function wellFormed<T>(value: T): T | string {
+  return typeof value === 'string' ? value.toWellFormed() : value;
 }
 
 /** A result that is sent as JSON, even if it is a string. */

@@ -102,7 +102,7 @@ function classifyOne(error: unknown): Classification | undefined {
   if (error instanceof RetryLater)
     return { kind: 'later', afterMs: error.ms, holdMailbox: error.holdMailbox };
   // Later runs lack the cause, so the cause must not decide.
-  if (error instanceof StepError) return { kind: error.permanent ? 'permanent' : 'attempt' };
+  if (error instanceof StepError) return { kind: error.permanent || error.final ? 'permanent' : 'attempt' };
   if (error instanceof AnswerTimeout || error instanceof UnsupportedError) return { kind: 'permanent' };
   // A failed sub-task has used up its own attempts. Retries would multiply with each level of agents.
   if (error instanceof TaskFailedError)
@@ -132,7 +132,7 @@ function classifyGroup(members: readonly ErrorTree[]): Classification | undefine
 }
 
 /** Whether the error says that the caller has cancelled an operation. */
-export function isCancellation(error: unknown): boolean {
+function isCancellation(error: unknown): boolean {
   return isCancelledByCaller(error) || (Error.isError(error) && error.name === 'AbortError');
 }
 
@@ -153,6 +153,10 @@ function textOf({ error, members, cause }: ErrorTree): string {
 
 /** Subclasses often inherit `name`, so the constructor is consulted as well. */
 function classOf(error: Error): string {
+  // A minifier renames the SDK's classes.
+  if (error instanceof TaskFailedError) return 'TaskFailedError';
+  if (error.constructor === HubError) return 'HubError';
+  if (error.constructor === PermanentError) return '';
   const { name, constructor } = error as { name?: unknown; constructor?: { name?: unknown } };
   const candidates = error instanceof HubError ? [constructor?.name, name] : [name, constructor?.name];
   return candidates.find((one): one is string => typeof one === 'string' && !GENERIC_CLASSES.has(one)) ?? '';

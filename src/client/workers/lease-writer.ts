@@ -24,11 +24,12 @@ export interface StepRecord {
   readonly step: Uint8Array;
 }
 
-/** A chunk, a state, a part, a step or a change of the slot. `content` is a state if `saved` is set. */
+/** A chunk, a state, a part, a step, an entry or a change of the slot. `content` is a state if `saved` is set. */
 interface Item {
   readonly content?: Chunk;
   readonly part?: Uint8Array;
   readonly step?: Uint8Array;
+  readonly entry?: Uint8Array;
   readonly slot?: SlotChange;
   readonly bytes: number;
   readonly saved?: PromiseWithResolvers<void>;
@@ -42,6 +43,8 @@ interface Item {
  */
 export class LeaseWriter {
   readonly delivery: Delivery;
+  /** Called when writing stops, before the pending calls reject. */
+  onStop: ((why: Error) => void) | undefined;
   private readonly onReady: (writer: LeaseWriter) => void;
   /** Unacknowledged items, oldest first. The first `inFlight` of them form the current write. */
   private items: Item[] = [];
@@ -54,7 +57,6 @@ export class LeaseWriter {
   private idle: PromiseWithResolvers<void> | undefined;
   /** Rejected with the reason why writing has stopped. */
   private stopped: Promise<void> | undefined;
-  private stopReason: Error | undefined;
 
   /** @param onReady called when there is a new write to send */
   constructor(delivery: Delivery, onReady: (writer: LeaseWriter) => void) {
@@ -65,11 +67,6 @@ export class LeaseWriter {
   /** Whether writing has stopped, so that some output may be missing. */
   get hasStopped(): boolean {
     return this.stopped !== undefined;
-  }
-
-  /** @throws the reason why writing has stopped. */
-  checkNotStopped(): void {
-    if (this.stopReason !== undefined) throw this.stopReason;
   }
 
   /** Adds a chunk. Resolves when there is room for more. */
@@ -89,6 +86,11 @@ export class LeaseWriter {
     if (this.stopped !== undefined) return this.stopped;
     for (const part of parts) this.add({ part, bytes: part.length });
     return this.store({ step, bytes: step.length });
+  }
+
+  /** Adds a serialized `agenthub.v1.JournalEntry`. Resolves when the entry is durable. */
+  addEntry(entry: Uint8Array): Promise<void> {
+    return this.store({ entry, bytes: entry.length });
   }
 
   /** Adds a state. Resolves when the state and all earlier chunks are durable. */
@@ -121,7 +123,7 @@ export class LeaseWriter {
     if (this.stopped !== undefined) return;
     const stopped = ignorable();
     this.stopped = stopped.promise;
-    this.stopReason = why;
+    this.onStop?.(why);
     for (const waiting of [stopped, this.capacity, this.idle]) waiting?.reject(why);
     for (const { saved } of this.items) saved?.reject(why);
     this.items = [];
@@ -141,6 +143,7 @@ export class LeaseWriter {
     const chunks: Chunk[] = [];
     let parts: Uint8Array[] | undefined;
     let steps: Uint8Array[] | undefined;
+    let entries: Uint8Array[] | undefined;
     let state: ContentValue | undefined;
     let slot: SlotChange | undefined;
     let bytes = 0;
@@ -148,12 +151,13 @@ export class LeaseWriter {
       const item = this.items[index]!;
       if (item.part !== undefined) (parts ??= []).push(item.part);
       else if (item.step !== undefined) (steps ??= []).push(item.step);
+      else if (item.entry !== undefined) (entries ??= []).push(item.entry);
       else if (item.content === undefined) slot = item.slot;
       else if (item.saved === undefined) chunks.push(item.content);
       else state = item.content;
       bytes += item.bytes + FIELD_BYTES;
     }
-    return { number: this.number, chunks, state, slot, parts, steps, cost: this.cost, bytes };
+    return { number: this.number, chunks, state, slot, parts, steps, entries, cost: this.cost, bytes };
   }
 
   /** Called when the broker has stored the current write. */

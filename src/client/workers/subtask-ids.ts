@@ -17,6 +17,8 @@ export class SubtaskIds {
 
   /** A digest of the first call with each key, by the id of its sub-task. */
   private readonly keyedCalls = new Map<string, string>();
+  private cleanups: SubtaskIds | undefined;
+  private readonly createSibling: () => SubtaskIds;
 
   /**
    * @param acceptedAtMs distinguishes a replayed dead letter without steps, which starts afresh
@@ -24,6 +26,12 @@ export class SubtaskIds {
    */
   constructor(mailbox: string, id: string, acceptedAtMs: number, step = '') {
     this.parent = [mailbox, id, String(acceptedAtMs), ...(step === '' ? [] : [step])];
+    this.createSibling = () => new SubtaskIds(mailbox, id, acceptedAtMs, step);
+  }
+
+  /** Like {@link next}, for a cleanup. Cleanups are numbered apart, and never have the id of a sub-task. */
+  nextCleanup(task: TaskFields, key: string): string {
+    return idOf(['cleanup', (this.cleanups ??= this.createSibling()).next(task, key)]);
   }
 
   /** The id of the next sub-task: by its key or, if that is empty, by its content and the equal ones before it. */

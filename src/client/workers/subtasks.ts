@@ -14,6 +14,11 @@ import type { RetryPredicate, TaskHandle } from '../publishing/publisher.ts';
 import type { PublishOptions, RequestOptions } from '../publishing/request.ts';
 import { PUBLISH_OPTION_NAMES, REQUEST_OPTION_NAMES } from '../publishing/request.ts';
 import type { Scope } from '../steps/scope.ts';
+import { downloaded, isAutoUploaded } from '../transfers/large-results.ts';
+import { Upload } from '../transfers/upload.ts';
+import { wellFormed } from '../values/payload.ts';
+import type { CleanupOptions } from './cleanup.ts';
+import { cleanupOutcomesOf } from './cleanup.ts';
 import { SubtaskIds } from './subtask-ids.ts';
 import type { WaitingHandlers } from './waiting-handlers.ts';
 
@@ -84,8 +89,26 @@ export interface ParentJob {
 /** A sub-task before its validation. */
 interface Child {
   readonly input: TaskInput;
-  readonly idOf: IdDerivation;
+  readonly ids: SubtaskIds;
+  readonly key: string;
   readonly trace: Context | undefined;
+}
+
+/** A validated sub-task. */
+export interface PreparedSubtask {
+  child: OutgoingTask;
+  /** Undefined if it depends on an upload. */
+  readonly id: string | undefined;
+  readonly trace: Context | undefined;
+  /** These two are for a publish. */
+  readonly durability?: number;
+  readonly retry?: boolean | undefined;
+}
+
+/** Between its two calls, a request only waits for its sub-task. */
+export interface RequestObserver {
+  readonly onAccepted: (handle: TaskHandle) => void;
+  readonly onResult: () => void;
 }
 
 const SUBTASK = optionNames<SubtaskOptions>({ key: true, detached: true, inheritFairnessKey: true });
@@ -122,17 +145,17 @@ export class Subtasks {
     this.ids = new SubtaskIds(job.task.mailbox, job.task.id, job.delivery.acceptedAtMs);
   }
 
-  /** See `TaskContext.request`. */
+  /** See `TaskContext.request`. For replay version 1, which does not record the outcome. */
   request(task: SubtaskInput, options: SubtaskRequestOptions): Promise<TaskResult> {
-    return ignorableIf(
-      this.runRequest(task, options),
-      (error) => error === this.stopReason || isCancelledByCaller(error),
-    );
+    const run = async (): Promise<TaskResult> =>
+      this.sendRequest(this.prepareRequest(task, options), options);
+    return ignorableIf(run(), (error) => error === this.stopReason || isCancelledByCaller(error));
   }
 
-  /** See `TaskContext.publish`. */
-  publish(task: SubtaskInput, options: SubtaskPublishOptions): Promise<TaskHandle> {
-    return ignorableIf(this.runPublish(task, options), () => this.isAborted);
+  /** The same for `TaskContext.publish` and `TaskContext.cleanup`. */
+  publish(prepare: () => PreparedSubtask): Promise<TaskHandle> {
+    const run = async (): Promise<TaskHandle> => this.sendPublish(prepare());
+    return ignorableIf(run(), () => this.isAborted);
   }
 
   /** Ends all waits, because the delivery can't succeed. The sub-tasks continue, for the next delivery. */
@@ -152,45 +175,79 @@ export class Subtasks {
     await Promise.all(this.publishes);
   }
 
-  private async runRequest(task: SubtaskInput, options: SubtaskRequestOptions): Promise<TaskResult> {
+  /** Validates a request, and derives the id of its sub-task. */
+  prepareRequest(task: SubtaskInput, options: SubtaskRequestOptions): PreparedSubtask {
     this.job.checkRunning('request');
     // With a writer, the result of an aborted handler is discarded, even if it catches the error below.
-    const writer = this.job.writer();
+    this.job.writer();
     this.checkNotStopped();
     checkOptionNames(options, REQUEST);
-    const { input, idOf, trace } = this.childOf(task, options);
-    const prepared = this.sender.prepareRequest({ ...input, keepResult: true }, options, idOf);
+    const given = this.childOf(task, options);
+    const child = this.sender.prepareRequest({ ...given.input, keepResult: true }, options, this.idOf(given));
     const answersQuestions = options.onQuestion !== undefined;
-    const child = { ...prepared, parent: { ...prepared.parent!, answersQuestions, privateId: true } };
+    return preparedOf({ ...child, parent: { ...child.parent!, answersQuestions, privateId: true } }, given);
+  }
+
+  /** Like {@link prepareRequest}, for `publish`. */
+  preparePublish(task: SubtaskInput, options: SubtaskPublishOptions): PreparedSubtask {
+    this.job.checkRunning('publish');
+    this.checkNotStopped();
+    checkOptionNames(options, PUBLISH);
+    const durability = durabilityNumber(options.durability);
+    const given = this.childOf(task, options);
+    return {
+      ...preparedOf(this.outgoingOf(given.input, this.idOf(given)), given),
+      durability,
+      retry: options.retry,
+    };
+  }
+
+  /** Like {@link prepareRequest}, for `cleanup`. */
+  prepareCleanup(task: SubtaskInput, options: CleanupOptions): PreparedSubtask {
+    this.job.checkRunning('cleanup');
+    this.checkNotStopped();
+    const cleanupOn = cleanupOutcomesOf(options);
+    const given = this.childOf(task, { key: options.key, detached: true });
+    if (task.payload instanceof Upload)
+      throw invalidField('task.payload', "of a cleanup can't be an upload()");
+    const child = this.outgoingOf(given.input, this.idOf(given, 'nextCleanup'));
+    return preparedOf({ ...child, parent: { ...child.parent!, cleanupOn } }, given);
+  }
+
+  /** Publishes a sub-task, and waits for its result without a slot. */
+  async sendRequest(
+    { child, trace }: PreparedSubtask,
+    options: RequestOptions,
+    observer?: RequestObserver,
+  ): Promise<TaskResult> {
+    const writer = this.job.writer();
     // The connection calls it, and what it emits must belong to the caller's step.
     const onProgress = options.onProgress && AsyncLocalStorage.bind(options.onProgress);
     const request = new AbortController();
     const signal = options.signal ? AbortSignal.any([request.signal, options.signal]) : request.signal;
+    let isWaiting = true;
+    const onPublish = (published: Promise<TaskHandle>): void =>
+      this.track(published, (handle) => isWaiting && observer?.onAccepted(handle));
     this.beginWait(request, writer);
+    let result: TaskResult;
     try {
-      return await this.sender.request(child, { ...options, signal, onProgress }, trace, this.track);
+      result = await this.sender.request(child, { ...options, signal, onProgress }, trace, onPublish);
     } catch (error) {
       if (error instanceof TaskFailedError && this.existedBefore.get(error.result.taskId))
         storedFailures.add(error);
       throw error;
     } finally {
+      isWaiting = false;
+      observer?.onResult();
       const slots = this.endWait(request, writer);
       if (slots) await slots;
       this.checkNotStopped();
     }
+    return isAutoUploaded(result) ? downloaded(result) : result;
   }
 
-  private async runPublish(task: SubtaskInput, options: SubtaskPublishOptions): Promise<TaskHandle> {
-    this.job.checkRunning('publish');
-    this.checkNotStopped();
-    checkOptionNames(options, PUBLISH);
-    const { retry = true } = options;
-    const durability = durabilityNumber(options.durability);
-    const { input, idOf, trace } = this.childOf(task, options);
-    // The broker keeps a result only for a requester.
-    const child = input.keepResult
-      ? this.sender.prepareRequest(input, {}, idOf)
-      : this.sender.prepare({ ...input, requester: input.requester ?? '' }, idOf);
+  /** Publishes a sub-task or a cleanup. */
+  async sendPublish({ child, trace, durability = 0, retry = true }: PreparedSubtask): Promise<TaskHandle> {
     const signal = child.upload && AbortSignal.any([(this.uploads ??= new AbortController()).signal]);
     let wait: AbortController | undefined;
     const shouldRetry = (): boolean => {
@@ -228,40 +285,56 @@ export class Subtasks {
     const { mailbox, id, fairnessKey, fairnessWeight } = this.job.task;
     const inherits = options.inheritFairnessKey === true && !task.fairnessKey;
     const step = this.job.step();
+    if (step?.isClosed)
+      throw new HubError('precondition', 'a sub-task was started after the step around it had ended');
     const ids = step
       ? (step.subtaskIds ??= new SubtaskIds(mailbox, id, this.job.delivery.acceptedAtMs, step.id))
       : this.ids;
     return {
       input: {
         ...task,
+        payload: wellFormed(task.payload),
         ...(inherits && { fairnessKey, fairnessWeight: task.fairnessWeight ?? fairnessWeight }),
         parent: { mailbox, id, detached: options.detached },
       },
-      idOf: (child) => this.idOf(ids, child, key),
+      ids,
+      key,
       trace: step ? step.span?.context : this.job.trace,
     };
   }
 
-  private idOf(ids: SubtaskIds, child: OutgoingTask, key: string): string {
-    const id = ids.next(child, key);
-    if (key !== '' && ids.conflicts(id, child))
-      this.job.logger.warn(
-        { task: this.job.task.id, mailbox: child.to, key },
-        'two different sub-tasks have the same key, so the second gets the result of the first; give each its own key',
-      );
-    return id;
+  private outgoingOf(input: TaskInput, idOf: IdDerivation): OutgoingTask {
+    // The broker keeps a result only for a requester.
+    return input.keepResult
+      ? this.sender.prepareRequest(input, {}, idOf)
+      : this.sender.prepare({ ...input, requester: input.requester ?? '' }, idOf);
+  }
+
+  private idOf({ ids, key }: Child, method: 'next' | 'nextCleanup' = 'next'): IdDerivation {
+    return (child) => {
+      const id = ids[method](child, key);
+      if (key !== '' && ids.conflicts(id, child))
+        this.job.logger.warn(
+          { task: this.job.task.id, mailbox: child.to, key },
+          'two different sub-tasks have the same key, so the second gets the result of the first; give each its own key',
+        );
+      return id;
+    };
   }
 
   /** The broker refuses the sub-task of a task that has ended, so the settlement waits for this publish. */
-  private readonly track = (published: Promise<TaskHandle>): void => {
+  private track(published: Promise<TaskHandle>, onAccepted?: (handle: TaskHandle) => unknown): void {
     const answered: Promise<unknown> = published
       .then(
-        (handle) => this.accepted(handle),
+        (handle) => {
+          this.accepted(handle);
+          onAccepted?.(handle);
+        },
         () => {},
       )
       .then(() => this.publishes.delete(answered));
     this.publishes.add(answered);
-  };
+  }
 
   private accepted({ id, duplicate }: TaskHandle): void {
     if (this.job.delivery.attempt > 1 && !this.existedBefore.has(id))
@@ -302,4 +375,9 @@ export class Subtasks {
   private checkNotStopped(): void {
     if (this.stopReason !== undefined) throw this.stopReason;
   }
+}
+
+function preparedOf(child: OutgoingTask, { ids, key, trace }: Child): PreparedSubtask {
+  if (child.upload === undefined) return { child, id: child.id, trace };
+  return { child, id: key === '' ? undefined : ids.next(child, key), trace };
 }

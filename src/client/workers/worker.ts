@@ -15,7 +15,8 @@ import { isThenable } from '../async/guarded.ts';
 import { failureOf } from './handler-error.ts';
 import type { JobDependencies, TaskContext } from '../job.ts';
 import { Job } from '../job.ts';
-import type { StreamDependencies } from '../events/event-reader.ts';
+import type { RunDependencies } from '../steps/host.ts';
+import type { StepDefaults } from '../steps/retry-policy.ts';
 import type { Logger } from '../logger.ts';
 import { MailboxHold } from './mailbox-hold.ts';
 import { ReceivedTask } from '../messages.ts';
@@ -27,7 +28,8 @@ import { StartGate } from './start-gate.ts';
 import type { SubtaskSender } from './subtasks.ts';
 import type { ClientTraces } from '../traces.ts';
 import { withTimeout } from '../../std/timeout.ts';
-import { Upload } from '../transfers/upload.ts';
+import { AUTO_UPLOAD_HEADERS, needsUpload } from '../transfers/large-results.ts';
+import { Upload, upload } from '../transfers/upload.ts';
 import { WaitingHandlers } from './waiting-handlers.ts';
 
 /**
@@ -63,6 +65,8 @@ export interface WorkOptions<In extends Schema = Schema, Out extends Schema = Sc
   readonly types?: readonly string[] | undefined;
   /** Name of the worker in results. Default: the agent of the connection, or the mailbox. */
   readonly agent?: string | undefined;
+  /** Defaults for the options of all steps of this worker. Each one overrides that of the connection. */
+  readonly steps?: StepDefaults | undefined;
 }
 
 /** The names in {@link WorkOptions}. */
@@ -71,6 +75,7 @@ export const WORK_OPTION_NAMES = optionNames<WorkOptions>({
   window: true,
   types: true,
   agent: true,
+  steps: true,
   description: true,
   examples: true,
   tags: true,
@@ -127,7 +132,7 @@ export function sizesOf({ concurrency, window }: WorkOptions): Sizes {
 }
 
 /** Options of a {@link TaskWorker}. */
-export interface TaskWorkerOptions extends StreamDependencies {
+export interface TaskWorkerOptions extends RunDependencies {
   readonly concurrency: number;
   readonly prefetch: boolean;
   /** Undefined: no tracing. */
@@ -183,7 +188,14 @@ export class TaskWorker implements Worker, Receiver, ObservedWorker {
     this.traces = traces;
     const isUnthrottled = (): boolean =>
       this.attachment !== undefined && session.attachments.isUnthrottled(this.attachment);
-    this.jobDeps = { ...options, mailbox, waitingHandlers: this.waitingHandlers, isUnthrottled };
+    const abandonHandler = (job: Job, error: unknown): void => this.handlerEnded(job, this.failed, error);
+    this.jobDeps = {
+      ...options,
+      mailbox,
+      waitingHandlers: this.waitingHandlers,
+      isUnthrottled,
+      abandonHandler,
+    };
     this.blockedWorkers = blockedWorkers;
     this.end = Promise.withResolvers();
     this.closed = this.end.promise;
@@ -377,12 +389,13 @@ export class TaskWorker implements Worker, Receiver, ObservedWorker {
     settle: (delivery: Delivery, outcome: unknown) => void | Promise<void>,
     outcome: unknown,
   ): void {
+    if (job.isSettling) return discard(outcome);
     const { delivery } = job;
     const written = job.end(settle === this.failed ? { error: outcome } : undefined);
     if (written === undefined) return void settle(delivery, outcome);
     void written
       .then(
-        () => (job.suspension ? this.suspended(delivery, job.suspension) : settle(delivery, outcome)),
+        () => (job.continuesLater ? this.suspended(delivery, job.suspension) : settle(delivery, outcome)),
         (error: unknown) => this.failed(delivery, error),
       )
       .then(() => {
@@ -391,8 +404,9 @@ export class TaskWorker implements Worker, Receiver, ObservedWorker {
       });
   }
 
-  private suspended(delivery: Delivery, suspension: Suspension): void {
-    this.session.settler.suspended(delivery, suspension);
+  private suspended(delivery: Delivery, suspension: Suspension | undefined): void {
+    if (suspension === undefined) this.session.settler.released(delivery);
+    else this.session.settler.suspended(delivery, suspension);
     this.done(delivery);
   }
 
@@ -400,22 +414,39 @@ export class TaskWorker implements Worker, Receiver, ObservedWorker {
     try {
       const value = forwarded(returned);
       if (value instanceof Upload) return this.uploadResult(delivery, value);
-      this.sendResult(delivery, outputOf(value));
+      const output = outputOf(value);
+      if (output !== undefined && this.mustUpload(delivery, output))
+        return this.uploadResult(
+          delivery,
+          upload(output.payload, { contentType: output.contentType }),
+          AUTO_UPLOAD_HEADERS,
+        );
+      this.sendResult(delivery, output);
     } catch (error) {
       return this.failed(delivery, error);
     }
     this.done(delivery);
   };
 
+  private mustUpload(delivery: Delivery, { payload }: TaskOutput): boolean {
+    const { settler, transfers } = this.session;
+    const limits = { taskBytes: settler.taskBytes, payloadBytes: transfers.payloadBytes };
+    return needsUpload(payload.length, limits) && this.jobs.get(delivery)?.task?.parent !== undefined;
+  }
+
   /** The task keeps its lease and its slot during the upload, which an abort stops. */
-  private async uploadResult(delivery: Delivery, result: Upload): Promise<void> {
+  private async uploadResult(
+    delivery: Delivery,
+    result: Upload,
+    headers?: TaskOutput['headers'],
+  ): Promise<void> {
     const job = this.jobs.get(delivery);
     if (job === undefined) return discard(result);
     try {
       const target = { mailbox: this.mailbox, isResult: true, parentMailbox: '' };
       const payloadRef = await this.session.transfers.upload(result, target, job.signal);
       const { contentType } = result;
-      this.sendResult(delivery, { payload: new Uint8Array(0), payloadRef, contentType, headers: undefined });
+      this.sendResult(delivery, { payload: new Uint8Array(0), payloadRef, contentType, headers });
       this.done(delivery);
     } catch (error) {
       this.failed(delivery, error);

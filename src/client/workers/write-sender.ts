@@ -7,6 +7,7 @@ import type { Suspension } from '../../wire/native/frames/client-batch.ts';
 import { contentSize, WriteBatchWriter } from '../../wire/native/frames/client-batch.ts';
 import { errorOfRefusal } from '../../wire/native/status.ts';
 import { encodeContent } from '../values/content.ts';
+import { wellFormed } from '../values/payload.ts';
 import type { Delivery, Leases } from '../connection/delivery.ts';
 import { isTemporary, PermanentError } from '../failures.ts';
 import { brokerTooOld, checkStreamsLevel, STREAMS_LEVEL } from '../connection/feature-level.ts';
@@ -21,12 +22,13 @@ const MAX_BATCH_WRITES = 1_000;
 const ENVELOPE_BYTES = 1024;
 const FEATURE = 'output, saved state and suspension';
 
-/** A write that has only the cost of its delivery. It has no number, so it does not wait for other writes. */
-interface CostWrite {
+/** A write that has only the cost of its delivery, or a warning. It does not wait for other writes. */
+interface UnnumberedWrite {
   readonly delivery: Delivery;
+  readonly warning?: Uint8Array;
 }
 
-type Source = LeaseWriter | CostWrite;
+type Source = LeaseWriter | UnnumberedWrite;
 
 /**
  * Sends the writes of all leases of a session. The writes of one tick of the event loop leave as one batch, and are sent
@@ -75,6 +77,11 @@ export class WriteSender {
     return new LeaseWriter(delivery, this.enqueue);
   }
 
+  /** Sends a serialized `agenthub.v1.JournalEntry` with a warning, which may follow the end of the lease. */
+  sendWarning(delivery: Delivery, warning: Uint8Array): void {
+    this.enqueue({ delivery, warning });
+  }
+
   /**
    * Encodes a chunk, a state or a question for the connected broker.
    *
@@ -91,7 +98,7 @@ export class WriteSender {
 
   /** Encodes a question, an optional state and a schema, which share a frame. Throws like {@link encode}. */
   encodeSuspension(question: unknown, state: unknown, schema = ''): Suspension {
-    const asked = this.encode(question, 'question');
+    const asked = this.encode(wellFormed(question), 'question');
     const saved = state === undefined ? undefined : this.encode(state, 'state');
     this.checkFitsFrame('suspension', asked.bytes + (saved?.bytes ?? 0) + Buffer.byteLength(schema));
     return { question: asked.content, state: saved?.content, schema };
@@ -115,7 +122,7 @@ export class WriteSender {
     const { batchBytes } = this.sendBuffer;
     let writers: Source[] = [];
     for (const writer of this.ready.splice(0)) {
-      const write = writer instanceof LeaseWriter ? this.writeOf(writer) : this.costWriteOf(writer);
+      const write = writer instanceof LeaseWriter ? this.writeOf(writer) : this.unnumberedWriteOf(writer);
       if (write === undefined) continue;
       const isFull = writers.length >= this.batchWrites || batchWriter.bytes + write.bytes > batchBytes;
       if (writers.length > 0 && isFull) {
@@ -170,7 +177,12 @@ export class WriteSender {
   }
 
   /** Once the delivery is settled or its stop is reported, that message has carried the cost. */
-  private costWriteOf({ delivery: { held, awaitsStop, cost } }: CostWrite): SizedWrite | undefined {
+  private unnumberedWriteOf({
+    delivery: { held, awaitsStop, cost },
+    warning,
+  }: UnnumberedWrite): SizedWrite | undefined {
+    if (warning)
+      return { number: 0, chunks: [], state: undefined, entries: [warning], bytes: warning.length };
     if (this.clusterLevel < JOURNAL_LEVEL || !(held || awaitsStop)) return undefined;
     return { number: 0, chunks: [], state: undefined, cost, bytes: 0 };
   }

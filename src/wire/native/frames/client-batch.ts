@@ -42,6 +42,8 @@ export interface Write {
   readonly parts?: readonly Uint8Array[] | undefined;
   readonly steps?: readonly Uint8Array[] | undefined;
   readonly cost?: number | undefined;
+  /** Serialized `agenthub.v1.JournalEntry`s. */
+  readonly entries?: readonly Uint8Array[] | undefined;
 }
 
 /** An `agenthub.v1.Suspension`. */
@@ -53,6 +55,8 @@ export interface Suspension {
   readonly inputName?: string;
   readonly timeoutMs?: number;
   readonly sleepMs?: number;
+  /** A serialized `agenthub.v1.Idle`. */
+  readonly idle?: Uint8Array;
 }
 
 const CONTENT_KEYS = { text: 0x0a, json: 0x12, data: 0x1a } as const;
@@ -242,7 +246,7 @@ export class SettleWriter extends BatchWriter {
 
   suspended(bytes: Uint8Array, lease: number, suspension: Suspension, cost?: number): void {
     const { writer } = this;
-    const { question, state, step, schema, inputName, timeoutMs, sleepMs } = suspension;
+    const { question, state, step, schema, inputName, timeoutMs, sleepMs, idle } = suspension;
     const start = this.item(bytes, lease, 0x22);
     writer.u8(0x12);
     const length = writer.reserveLength();
@@ -253,6 +257,7 @@ export class SettleWriter extends BatchWriter {
     writeText(writer, 0x2a, inputName);
     writeOptional(writer, 0x30, timeoutMs || undefined);
     writeOptional(writer, 0x38, sleepMs);
+    if (idle !== undefined) writeMessages(writer, 0x42, [idle]);
     writer.setLength(length);
     this.done(start, cost);
   }
@@ -301,7 +306,8 @@ export class WriteBatchWriter extends BatchWriter {
   }
 
   /** The lease is copied from `bytes` at offset `lease`. */
-  add(bytes: Uint8Array, lease: number, { number, chunks, state, slot, parts, steps, cost }: Write): void {
+  add(bytes: Uint8Array, lease: number, write: Write): void {
+    const { number, chunks, state, slot, parts, steps, cost, entries } = write;
     const { writer } = this;
     this.next();
     const length = writer.reserveLength();
@@ -317,6 +323,7 @@ export class WriteBatchWriter extends BatchWriter {
     if (parts !== undefined) writeMessages(writer, 0x32, parts);
     if (steps !== undefined) writeMessages(writer, 0x3a, steps);
     writeOptional(writer, 0x40, cost);
+    if (entries !== undefined) writeMessages(writer, 0x4a, entries);
     writer.setLength(length);
     this.added();
   }

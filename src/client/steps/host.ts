@@ -1,0 +1,43 @@
+import type { Suspension } from '../../wire/native/frames/client-batch.ts';
+import type { StreamDependencies } from '../events/event-reader.ts';
+import type { Processing } from '../traces.ts';
+import type { LeaseWriter } from '../workers/lease-writer.ts';
+import type { HeldTask } from './lease-calls.ts';
+import type { StepDefaults } from './retry-policy.ts';
+import type { TaskOrigin } from './step-ids.ts';
+
+/** What the runs of one worker share. */
+export interface RunDependencies extends StreamDependencies {
+  readonly steps?: StepDefaults | undefined;
+  /** For tests of handlers: the next try of a step follows at once. */
+  readonly skipsRetryDelays?: boolean | undefined;
+}
+
+/** The job whose handler a run follows. */
+export interface RunHost extends Omit<HeldTask, 'signal'> {
+  readonly origin: TaskOrigin;
+  /** Whether the task had a journal when it was delivered. */
+  readonly hasJournal: boolean;
+  /** Whether the handler has a saved state or inputs of `suspend`, so that it may skip what it has done. */
+  readonly resumesByItself: boolean;
+  readonly span: Processing | undefined;
+  /** After a call of one of these two, the result of an aborted handler is discarded. */
+  readonly signal: () => AbortSignal;
+  readonly writer: () => LeaseWriter;
+  readonly reportCost: (cost: number) => void;
+  /** Whether a budget or a throttle may apply, so that a step must reserve its estimate. */
+  readonly mayLimitCost: () => boolean;
+  /** Whether {@link suspend} or `context.suspend` was called. */
+  readonly isSuspended: () => boolean;
+  /** Sets how the task is settled, unless it is already suspended. */
+  readonly suspend: (suspension: Suspension) => void;
+  /** Refuses further calls of the handler. */
+  readonly endHandler: () => void;
+  /** Settles the task as if the handler had thrown the error. */
+  readonly abandonHandler: (error: unknown) => void;
+}
+
+/** How a handler or a step's body has ended with an exception. */
+export interface Thrown {
+  readonly error: unknown;
+}

@@ -1,0 +1,80 @@
+/** Finds the chunks of finished steps that readers have discarded. Pure. */
+import { HubError } from '../../../std/errors.ts';
+import type { Step, StreamEvent } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
+import { StepState } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
+import type { Content } from '../../../wire/gen/agenthub/v1/task_pb.ts';
+import { outerOf } from '../step-ids.ts';
+
+/** The chunks of a finished step, including those of its inner steps. */
+export interface StepChunks {
+  readonly hasChunks: boolean;
+  /** The chunks that readers lack. */
+  readonly missingChunks: readonly Content[];
+}
+
+/** The chunks that a reader has, under each step around them. */
+class Reader {
+  private readonly byStep = new Map<string, Content[]>();
+  /** The length that each list had at the last question, if it has grown since then. */
+  private readonly kept = new Map<Content[], number>();
+
+  chunksOf(step: string): Content[] {
+    return this.byStep.get(step) ?? [];
+  }
+
+  add(chunk: Content): void {
+    for (let id = chunk.step; id !== ''; id = outerOf(id)) {
+      const chunks = this.chunksOf(id);
+      if (chunks.length === 0) this.byStep.set(id, chunks);
+      if (!this.kept.has(chunks)) this.kept.set(chunks, chunks.length);
+      chunks.push(chunk);
+    }
+  }
+
+  keep(): void {
+    this.kept.clear();
+  }
+
+  discard(): void {
+    for (const [chunks, length] of this.kept) chunks.length = length;
+    this.kept.clear();
+  }
+}
+
+/** Returns the chunks of each record that has any. @throws HubError `corrupt` if chunks are missing. */
+export function foldChunks(
+  events: readonly StreamEvent[],
+  continuesAttempt: boolean,
+  isOrdered: boolean,
+): Map<Step, StepChunks> {
+  const reader = new Reader();
+  const recorded = new Map<Step, Content[]>();
+  for (const { event } of events) {
+    if (event.case === 'output') reader.add(event.value);
+    else if (event.case === 'question') reader.keep();
+    else if (event.case === 'attempt') reader.discard();
+    else if (event.case === 'step' && keepsOutput(event.value)) {
+      const { id, name, chunkCount } = event.value;
+      const chunks = reader.chunksOf(id);
+      if (chunks.length < chunkCount)
+        throw new HubError('corrupt', `the journal lacks chunks of the step ${JSON.stringify(name)}`);
+      if (chunks.length > 0)
+        recorded.set(event.value, chunks.slice(isOrdered ? 0 : chunks.length - chunkCount));
+    }
+  }
+  if (!continuesAttempt) reader.discard();
+  const result = new Map<Step, StepChunks>();
+  for (const [step, chunks] of recorded) {
+    const { length } = reader.chunksOf(step.id);
+    // Only in replay version 2 can a question split a step.
+    result.set(step, {
+      hasChunks: true,
+      missingChunks: isOrdered || length === 0 ? chunks.slice(length) : [],
+    });
+  }
+  return result;
+}
+
+function keepsOutput({ state, retryAfterMs, error }: Step): boolean {
+  return state !== StepState.DISCARDED && retryAfterMs === undefined && error?.final !== true;
+}

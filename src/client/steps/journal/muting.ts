@@ -1,0 +1,29 @@
+/** Decides which chunks readers have from an earlier run, in replay version 2. Pure. */
+import type { StreamEvent } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
+
+/** Readers have the output of a scope up to a suspension. */
+export interface Muting {
+  /** How many outcomes the scope had got. */
+  readonly position: number;
+  /** The event number of the suspension. */
+  readonly number: number;
+}
+
+/** The muting of each scope that was running at the last suspension whose output readers keep. */
+export function foldMuting(events: readonly StreamEvent[], continuesAttempt: boolean): Map<string, Muting> {
+  let isKept = continuesAttempt;
+  for (let number = events.length; number > 0; number--) {
+    const { event } = events[number - 1]!;
+    // A handler that has used `suspend` knows from its inputs what it has emitted.
+    if (event.case === 'question' && event.value.step === '') break;
+    isKept ||= event.case === 'question';
+    if (event.case === 'suspended' && isKept)
+      return new Map(event.value.scopes.map(({ scope, position }) => [scope, { position, number }]));
+  }
+  return new Map();
+}
+
+/** Whether readers lack what a scope emits after its outcome number `handed`, which this event has recorded. */
+export function endsMuting({ position, number }: Muting, handed: number, recordedAt = 0): boolean {
+  return handed > position || recordedAt > number;
+}

@@ -1,0 +1,91 @@
+import type { CallName, Method } from '../blame.ts';
+import { kindOf } from '../blame.ts';
+import type { Entry } from '../journal/hand-overs.ts';
+
+/** How a call has ended. Later runs get an equal outcome, unless it is `unrecorded`. */
+export type Outcome =
+  | { readonly kind: 'value'; readonly value: unknown }
+  | { readonly kind: 'failure' | 'unrecorded'; readonly error: unknown }
+  | {
+      readonly kind: 'cancelled';
+      readonly error: unknown;
+      readonly afterMs: number;
+      readonly timedOut: boolean;
+    };
+
+/** Reports that it is awaited. `await` calls `then` only for a subclass. */
+class ObservedPromise<T> extends Promise<T> {
+  onAwait: (() => void) | undefined;
+
+  static override get [Symbol.species](): PromiseConstructor {
+    return Promise;
+  }
+
+  override then<A = T, B = never>(
+    fulfilled?: ((value: T) => A | PromiseLike<A>) | null,
+    rejected?: ((error: unknown) => B | PromiseLike<B>) | null,
+  ): Promise<A | B> {
+    this.onAwait?.();
+    return super.then(fulfilled, rejected);
+  }
+}
+
+/** A step, a wait or a sub-task, from the handler's call until the handler has its outcome. */
+export class Call implements CallName {
+  readonly id: string;
+  readonly method: Method;
+  readonly kind: ReturnType<typeof kindOf>;
+  readonly name: string;
+  readonly key: string;
+  /** The number of earlier calls in its scope, and of earlier sleeps without a key. */
+  index = 0;
+  sleepsBefore = 0;
+  /** Calls have the same batch if the event loop has not run between them. */
+  batch = 0;
+  /** The event number of its outcome, if the journal had the outcome at the call. */
+  recordedAt: number | undefined;
+  entry: Entry | undefined;
+  /** Whether it has overlapped another call of its scope, in this run or according to its record. */
+  isConcurrent = false;
+  /** Whether a callback of a request has made it. Later runs may not call that callback, so the call has no position. */
+  isAside = false;
+  outcome: Outcome | undefined;
+  /** Of a step: what runs at the moment. A step is blocked if it only waits. */
+  body: { readonly isBlocked: boolean } | undefined;
+  /** The id of the wait or the sub-task whose end it needs from the broker. */
+  awaitedId: string | undefined;
+  /** Gives up its wait at the broker. */
+  withdraw: (() => void) | undefined;
+  /** Called when it is no longer pending. */
+  onEnd: (() => void) | undefined;
+  private readonly resolvers: PromiseWithResolvers<unknown>;
+
+  constructor({ id, method, name, key }: CallName) {
+    this.id = id;
+    this.method = method;
+    this.kind = kindOf(method);
+    this.name = name;
+    this.key = key;
+    this.resolvers = this.kind === 'wait' ? ObservedPromise.withResolvers() : Promise.withResolvers();
+  }
+
+  /** What the handler awaits. */
+  get promise(): Promise<unknown> {
+    return this.resolvers.promise;
+  }
+
+  /** Calls the listener whenever the handler awaits this wait. */
+  observe(onAwait: () => void): void {
+    if (this.promise instanceof ObservedPromise) this.promise.onAwait = onAwait;
+  }
+
+  resolve(value: unknown): void {
+    this.resolvers.resolve(value);
+  }
+
+  /** @param isIgnorable whether the handler need not await the error */
+  reject(error: unknown, isIgnorable: boolean): void {
+    if (isIgnorable) this.promise.catch(() => {});
+    this.resolvers.reject(error);
+  }
+}

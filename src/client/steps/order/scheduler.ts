@@ -1,0 +1,267 @@
+import type { Clock, Timer } from '../../../std/clock.ts';
+import type { Entry } from '../journal/hand-overs.ts';
+import type { Recorder } from '../recorder.ts';
+import { WARNINGS } from '../warnings.ts';
+import { Batches } from './batches.ts';
+import type { Call, Outcome } from './call.ts';
+import { Hazards } from './hazards.ts';
+import { Order } from './order.ts';
+
+/** How long a scope may take to make the call of a recorded hand-over, and of an optional one. */
+const STALL_MS = 3_000;
+const OPTIONAL_MS = 250;
+
+/** What a {@link Scheduler} needs of its run and its scope. */
+export interface SchedulerOptions {
+  readonly clock: Clock;
+  readonly recorder: Recorder;
+  readonly entries: readonly Entry[];
+  /** A body has effects of its own, so each hand-over must be durable first. */
+  readonly isInStep: boolean;
+  /** Called whenever the scope may have become blocked, or is no longer blocked. */
+  readonly onChange: () => void;
+  /** Called before the scope gets the outcome of a call. */
+  readonly onOutcome: (call: Call) => void;
+}
+
+/** Starts the calls of one scope, and hands their outcomes over one at a time. The scope's code runs in between. */
+export class Scheduler {
+  readonly pending = new Set<Call>();
+  readonly order: Order;
+  /** Whether the scope has awaited a wait, or called a step, since its last outcome. Otherwise it may have moved on. */
+  hasAwaited = false;
+  private readonly options: SchedulerOptions;
+  private readonly hazards = new Hazards();
+  private readonly batches = new Batches();
+  private readonly unstarted = new Map<Call, () => void>();
+  /** The calls that need this worker. */
+  private readonly active = new Set<Call>();
+  private readonly awaited = new Set<Call>();
+  /** The cancelled waits that are not withdrawn yet. A new wait could overtake the input that they give back. */
+  private readonly cancelled = new Set<Call>();
+  /** `unordered`: outcomes pass at once, and without an entry. `frozen`: none passes. */
+  private mode: 'ordered' | 'unordered' | 'frozen' = 'ordered';
+  private isTurnDue = false;
+  private stall: Timer | undefined;
+
+  constructor(options: SchedulerOptions) {
+    this.options = options;
+    this.order = new Order(options.entries);
+  }
+
+  /** Whether the scope awaits a wait, and can't continue before the broker reports an end. */
+  get isBlocked(): boolean {
+    if (this.isTurnDue || this.order.hasOutcomes || this.order.expected || this.unstarted.size > 0)
+      return false;
+    return (
+      this.awaited.size + this.active.size > 0 && this.active.values().every(({ body }) => body?.isBlocked)
+    );
+  }
+
+  get isFrozen(): boolean {
+    return this.mode === 'frozen';
+  }
+
+  get hasRunningSteps(): boolean {
+    return this.active.values().some(({ kind, body }) => kind === 'step' && body?.isBlocked !== true);
+  }
+
+  add(call: Call): void {
+    if (!call.isAside) {
+      this.batches.called(this.pending.size > 0);
+      call.batch = this.batches.number;
+      this.order.add(call);
+      const warning = this.hazards.called(call, this.batches.followsIo);
+      if (warning !== undefined) this.options.recorder.warn(warning);
+    }
+    this.pending.add(call);
+    if (call.kind === 'wait') call.observe(() => this.onAwait(call));
+    else if (call.kind === 'step') this.hasAwaited = true;
+    this.progressed();
+    if (this.order.expected && call.isConcurrent) this.requestTurn();
+  }
+
+  /**
+   * Resolves when a step or a wait without a recorded outcome may start; undefined if it may start now. A wait starts in
+   * the next turn, because its record must say whether it is concurrent.
+   */
+  whenStartable(call: Call): Promise<void> | undefined {
+    if (!call.isAside) this.order.dequeue(call);
+    const isFirst = this.order.expected === undefined && this.unstarted.size + this.cancelled.size === 0;
+    if (call.isAside || (call.kind === 'step' && isFirst)) return void this.active.add(call);
+    this.active.delete(call);
+    this.requestTurn();
+    return new Promise((resolve) => this.unstarted.set(call, resolve));
+  }
+
+  /** Sets whether the call prevents a suspension. */
+  setActive(call: Call, isActive: boolean): void {
+    if (isActive && this.isOpen(call)) this.active.add(call);
+    else this.active.delete(call);
+    this.options.onChange();
+  }
+
+  /** Whether the call still needs an outcome. */
+  isOpen(call: Call): boolean {
+    return call.outcome === undefined && this.mode !== 'frozen' && this.pending.has(call);
+  }
+
+  /** Sets the outcome. A cancellation replaces an outcome that the scope has not got. */
+  settle(call: Call, outcome: Outcome): void {
+    const isCancelled = outcome.kind === 'cancelled';
+    if (this.mode === 'frozen' || !this.pending.has(call) || (call.outcome && !isCancelled)) return;
+    call.outcome = outcome;
+    this.active.delete(call);
+    this.unstarted.delete(call);
+    if (this.mode === 'unordered' || call.isAside) {
+      if (isCancelled) call.withdraw?.();
+      return this.deliver(call);
+    }
+    if (isCancelled && call.entry === undefined) this.cancelled.add(call);
+    if (isCancelled) this.hazards.remove(call);
+    this.order.enqueue(call);
+    this.progressed();
+    if (!this.isTurnDue && !call.isConcurrent && this.order.next() === call) this.handOver(call);
+    else this.requestTurn();
+  }
+
+  /** Call when the scope's code has ended. Its steps and sub-tasks continue, and its waits never end. */
+  close(): void {
+    if (this.mode !== 'ordered') return;
+    this.setMode('unordered');
+    for (const call of this.pending) {
+      if (call.kind === 'wait') {
+        if (this.options.isInStep) call.withdraw?.();
+        this.remove(call);
+      } else if (call.outcome !== undefined) this.deliver(call);
+    }
+    if (this.order.expected === undefined) this.startCalls();
+  }
+
+  /** Call when nothing more can be recorded. Bodies and sub-tasks end by themselves, and the other calls get the error. */
+  stop(error: unknown): void {
+    if (this.mode === 'frozen') return;
+    this.setMode('unordered');
+    for (const call of this.pending) {
+      const isRunning =
+        call.kind === 'step' ? this.active.has(call) && !call.body?.isBlocked : call.kind === 'subtask';
+      if (!isRunning || call.outcome !== undefined) this.reject(call, error);
+    }
+  }
+
+  /** No outcome passes from now on. */
+  freeze(): void {
+    this.setMode('frozen');
+  }
+
+  /** Ends all calls with an error that is no outcome. */
+  rejectAll(error: unknown): void {
+    this.freeze();
+    for (const call of this.pending) this.reject(call, error);
+  }
+
+  private setMode(mode: Scheduler['mode']): void {
+    this.mode = mode;
+    this.stall?.cancel();
+  }
+
+  private onAwait(call: Call): void {
+    if (!this.pending.has(call)) return;
+    this.awaited.add(call);
+    this.hasAwaited = true;
+    this.options.onChange();
+  }
+
+  private requestTurn(): void {
+    if (this.isTurnDue) return;
+    this.isTurnDue = true;
+    this.options.clock.soon(this.turn);
+  }
+
+  private readonly turn = (): void => {
+    this.isTurnDue = false;
+    if (this.mode !== 'ordered') return;
+    const next = this.order.next();
+    if (this.cancelled.size === 0) this.startCalls();
+    if (next?.outcome !== undefined) this.handOver(next);
+    else if (next === undefined) this.watchForStall();
+    this.options.onChange();
+  };
+
+  private startCalls(): void {
+    for (const [call, start] of this.unstarted) {
+      if (!this.order.mayStart(call)) return;
+      this.unstarted.delete(call);
+      this.active.add(call);
+      start();
+    }
+  }
+
+  private handOver(call: Call): void {
+    const { recorder, isInStep } = this.options;
+    const entry = this.order.take(call);
+    if (entry !== undefined) recorder.handOver(entry);
+    if (call.outcome?.kind === 'cancelled') call.withdraw?.();
+    if (entry === undefined || !isInStep) {
+      this.deliver(call);
+      if (call.isConcurrent) this.requestTurn();
+      return;
+    }
+    // The outcome is fixed now, so neither a signal nor the end of the body may withdraw it.
+    call.onEnd?.();
+    call.withdraw = undefined;
+    this.isTurnDue = true;
+    void recorder.unacknowledged?.then(() => {
+      if (this.mode === 'ordered') this.deliver(call);
+      this.options.clock.soon(this.turn);
+    });
+  }
+
+  private deliver(call: Call): void {
+    const outcome = call.outcome!;
+    this.remove(call);
+    this.hazards.handedOver(call);
+    this.batches.handed();
+    if (outcome.kind !== 'cancelled') this.hasAwaited = false;
+    this.options.onOutcome(call);
+    if (outcome.kind === 'value') call.resolve(outcome.value);
+    // A wait may time out before the handler awaits it.
+    else
+      call.reject(
+        outcome.error,
+        outcome.kind === 'cancelled' || call.kind === 'wait' || this.mode !== 'ordered',
+      );
+  }
+
+  private reject(call: Call, error: unknown): void {
+    this.remove(call);
+    call.reject(error, true);
+  }
+
+  private remove(call: Call): void {
+    for (const calls of [this.pending, this.active, this.awaited, this.cancelled, this.unstarted])
+      calls.delete(call);
+    call.onEnd?.();
+    this.progressed();
+  }
+
+  private progressed(): void {
+    this.options.onChange();
+    if (this.stall === undefined) return;
+    this.stall.cancel();
+    this.stall = undefined;
+    this.requestTurn();
+  }
+
+  private watchForStall(): void {
+    const { expected } = this.order;
+    if (expected === undefined || this.pending.size === 0) return;
+    this.stall ??= this.options.clock.after(expected.isOptional ? OPTIONAL_MS : STALL_MS, () => {
+      this.stall = undefined;
+      if (this.hasRunningSteps) return this.watchForStall();
+      if (!expected.isOptional) this.options.recorder.warn(WARNINGS.changedOrder());
+      this.order.giveUp();
+      this.requestTurn();
+    });
+  }
+}

@@ -1,0 +1,238 @@
+import { HubError } from '../../std/errors.ts';
+import { unlessAborted } from '../../std/timeout.ts';
+import type { Suspension } from '../../wire/native/frames/client-batch.ts';
+import { ignorableIf } from '../async/guarded.ts';
+import { TaskSuspended, unrecordedErrors } from '../failures.ts';
+import type { SizedContent } from '../workers/lease-writer.ts';
+import type { CallName, Method } from './blame.ts';
+import { kindOf } from './blame.ts';
+import type { RunDependencies, RunHost, Thrown } from './host.ts';
+import type { Journal } from './journal.ts';
+import { endsMuting } from './journal/muting.ts';
+import type { Outcome } from './order/call.ts';
+import { Call } from './order/call.ts';
+import { Scheduler } from './order/scheduler.ts';
+import { never, Run } from './run.ts';
+import type { Scope } from './scope.ts';
+import type { Idle } from './waits/idle.ts';
+import { OpenWaits } from './waits/open-waits.ts';
+import { Suspender } from './waits/suspender.ts';
+import { ignoreIfUnhandled } from './waits/unhandled.ts';
+import { Unwinding } from './waits/unwinding.ts';
+import { WARNINGS } from './warnings.ts';
+
+/** A pending call with its surroundings. */
+export interface CallSite {
+  readonly run: OrderedRun;
+  readonly scope: Scope;
+  readonly scheduler: Scheduler;
+  readonly call: Call;
+}
+
+/** A run of replay version 2, in which outcomes come in a recorded order, and waits are open while the handler runs. */
+export class OrderedRun extends Run {
+  readonly waits: OpenWaits;
+  readonly suspender: Suspender;
+  private unwinding: Unwinding | undefined;
+
+  constructor(host: RunHost, journal: Journal, deps: RunDependencies) {
+    super(host, journal, deps);
+    this.root.muting = journal.muting.get('');
+    if (host.resumesByItself) journal.handOversOf('').makeOptional();
+    this.waits = new OpenWaits(host, journal, this.recorder, deps);
+    this.suspender = new Suspender({
+      clock: deps.clock,
+      root: this.root,
+      journal,
+      waits: this.waits,
+      unwind: (idle) => this.unwind(idle),
+      onError: (error) => this.setFatal(error),
+    });
+  }
+
+  override get isSuspended(): boolean {
+    return this.unwinding !== undefined || this.suspender.isRestarting || super.isSuspended;
+  }
+
+  /** Set if the handler has ended because it only waited. */
+  get suspension(): Suspension | undefined {
+    return this.unwinding?.suspension;
+  }
+
+  /** Whether the caller unwinds. Code that is still working may emit, because the next run drops that output. */
+  get refusesOutput(): boolean {
+    const scope = this.scope.live;
+    return this.unwinding?.mayBeWorking(scope) === false && scope.dropReason === undefined;
+  }
+
+  /**
+   * Makes a call in the caller's scope.
+   *
+   * @param validate checks the arguments, and derives the id
+   * @param work finds the outcome. If it rejects, the handler gets that error as an unrecorded one.
+   */
+  call<Given extends CallName>(
+    method: Method,
+    validate: (scope: Scope) => Given,
+    work: (site: CallSite, given: Given) => Promise<Outcome>,
+  ): Promise<unknown> {
+    const { scope } = this;
+    const refusal = this.refusalOf(method, scope);
+    if (refusal !== undefined) return this.refuse(method, scope, refusal.error);
+    const sleepsBefore = scope.ids.sleepCount;
+    let given: Given;
+    try {
+      given = validate(scope);
+    } catch (error) {
+      return Promise.reject(unrecorded(method, error) as Error);
+    }
+    const call = new Call(given);
+    call.sleepsBefore = sleepsBefore;
+    const scheduler = this.add(scope, call);
+    work({ run: this, scope, scheduler, call }, given).then(
+      (outcome) => scheduler.settle(call, outcome),
+      (error: unknown) => scheduler.settle(call, { kind: 'unrecorded', error: unrecorded(method, error) }),
+    );
+    return call.promise;
+  }
+
+  override emit(chunk: SizedContent): Promise<void> {
+    if (this.scope.live.dropReason === undefined) this.suspender.changed();
+    return super.emit(chunk);
+  }
+
+  override checkNotCutOff(): void {
+    super.checkNotCutOff();
+    if (this.unwinding !== undefined) throw this.unwinding.error;
+  }
+
+  override stop(error: unknown): void {
+    super.stop(error);
+    this.unwinding?.abort();
+    this.stopCalls(error);
+  }
+
+  override fail(error: unknown): never {
+    this.setFatal(error);
+    throw error;
+  }
+
+  override async end(thrown: Thrown | undefined): Promise<void> {
+    await super.end(thrown);
+    this.suspender.stop();
+  }
+
+  protected isMuted(scope: Scope): boolean {
+    return scope.muting !== undefined;
+  }
+
+  protected closeCalls(scope: Scope, thrown: Thrown | undefined): Promise<void> | undefined {
+    this.unwinding?.ended(scope, thrown);
+    scope.isClosed = true;
+    scope.scheduler?.close();
+    return scope.scheduler?.pending.size && !this.unwinding ? this.finishCalls(scope) : undefined;
+  }
+
+  protected override hasFailed(scope: Scope): boolean {
+    return this.unwinding === undefined && super.hasFailed(scope);
+  }
+
+  protected override refusalOf(method: Method, scope: Scope): Thrown | undefined {
+    if (this.unwinding !== undefined && this.stopped === undefined) {
+      this.unwinding.called(scope);
+      return { error: this.unwinding.error };
+    }
+    const refusal = super.refusalOf(method, scope);
+    if (refusal !== undefined || scope !== this.root || !this.host.isSuspended()) return refusal;
+    return kindOf(method) === 'subtask' ? undefined : { error: ignoreIfUnhandled(new TaskSuspended()) };
+  }
+
+  private refuse(method: Method, scope: Scope, error: unknown): Promise<never> {
+    if (this.spins(method, scope, error)) return never();
+    const endsHandler =
+      error instanceof TaskSuspended || (this.stopped ?? this.fatal ?? scope.dropReason) !== undefined;
+    return ignorableIf(Promise.reject(error as Error), () => endsHandler);
+  }
+
+  private add(scope: Scope, call: Call): Scheduler {
+    const scheduler = (scope.scheduler ??= this.schedulerOf(scope));
+    const onAside = this.place?.onAside;
+    if (call.kind === 'subtask') this.recorder.beginIfNeeded();
+    else this.recorder.begin();
+    const [step, wait] =
+      call.kind === 'wait' ? [undefined, this.journal.waits.get(call.id)] : [this.journal.steps.get(call.id)];
+    const record = step ?? wait?.opened;
+    call.isAside = onAside !== undefined;
+    call.recordedAt = (step ?? wait)?.number;
+    call.isConcurrent = record?.concurrent ?? false;
+    scope.blame.called(call.method, call.name, scheduler.pending.size === 0);
+    scheduler.add(call);
+    onAside?.();
+    if (record && record.sleepsBefore !== call.sleepsBefore && !call.isConcurrent && !call.isAside) {
+      // After a sleep was removed, the next one would take its record.
+      scope.ids.sleepCount = Math.max(scope.ids.sleepCount, record.sleepsBefore);
+      if (!this.host.resumesByItself) this.recorder.warn(WARNINGS.changedSleeps());
+    }
+    return scheduler;
+  }
+
+  private schedulerOf(scope: Scope): Scheduler {
+    return new Scheduler({
+      clock: this.deps.clock,
+      recorder: this.recorder,
+      entries: this.journal.handOversOf(scope.id).entries,
+      isInStep: scope !== this.root,
+      onChange: this.suspender.changed,
+      onOutcome: (call) => this.handed(scope, call),
+    });
+  }
+
+  private handed(scope: Scope, call: Call): void {
+    const { id, outcome, recordedAt, isConcurrent } = call;
+    if (scope.muting && endsMuting(scope.muting, scope.scheduler!.order.handed, recordedAt))
+      scope.muting = undefined;
+    if (outcome?.kind !== 'failure' && outcome?.kind !== 'cancelled') return scope.blame.handed();
+    const isIntended = outcome.kind === 'cancelled' && !outcome.timedOut;
+    const wasHandled = this.journal.wasPassed(id, recordedAt ?? call.entry?.number ?? Infinity);
+    scope.blame.handed({ call, error: outcome.error, isConcurrent, wasHandled, isIntended });
+  }
+
+  /** Lets the running steps of a closed scope finish. Steps that only wait are cut off. */
+  private async finishCalls(scope: Scope): Promise<void> {
+    // Sub-tasks that wait for this are published first.
+    await this.recorder.unacknowledged;
+    if (scope.scheduler!.hasRunningSteps)
+      await unlessAborted(this.suspender.whenStepsEnded(scope), this.host.signal()).catch(() => {});
+    if (this.stopped !== undefined || scope.hasEnded) return;
+    if (scope !== this.root) scope.withdrawWaits();
+    scope.end();
+    for (const inner of scope.inner ?? [])
+      inner.drop(ignoreIfUnhandled(new HubError('cancelled', 'the caller of the step has ended')));
+  }
+
+  private unwind(idle: Idle | undefined): void {
+    this.beginEnding();
+    this.unwinding = new Unwinding(this.root, idle, this.recorder, this.deps.clock);
+  }
+
+  private setFatal(error: unknown): void {
+    this.fatal ??= { error: ignoreIfUnhandled(unrecorded('step', error)) };
+    this.stopCalls(error);
+  }
+
+  private stopCalls(error: unknown): void {
+    this.beginEnding();
+    for (const { scheduler } of this.root.tree.reverse()) scheduler?.stop(error);
+  }
+
+  private beginEnding(): void {
+    this.suspender.stop();
+    for (const scope of this.root.tree) this.guardOf(scope).addBranches(scope.scheduler?.pending.size ?? 0);
+  }
+}
+
+/** The refusal of a sub-task is an ordinary error of the step around it. Other refusals are not. */
+function unrecorded(method: Method, error: unknown): unknown {
+  if (kindOf(method) !== 'subtask' && Error.isError(error)) unrecordedErrors.add(error);
+  return error;
+}

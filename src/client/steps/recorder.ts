@@ -1,0 +1,142 @@
+import type { MessageInitShape } from '@bufbuild/protobuf';
+import { create, toBinary } from '@bufbuild/protobuf';
+import { REPLAY_VERSION } from '../../wire/feature-level.ts';
+import { JournalEntrySchema } from '../../wire/gen/agenthub/v1/session_pb.ts';
+import type { Step } from '../../wire/gen/agenthub/v1/stream_pb.ts';
+import { StepSchema, StepState } from '../../wire/gen/agenthub/v1/stream_pb.ts';
+import type { Chunk } from '../../wire/native/frames/client-batch.ts';
+import type { CallName, Verdict } from './blame.ts';
+import type { RunDependencies, RunHost } from './host.ts';
+import type { Journal } from './journal.ts';
+import type { HandOver } from './journal/hand-overs.ts';
+import { outerOf } from './step-ids.ts';
+import { recordOf } from './step-records.ts';
+import type { ReplayWarning } from './warnings.ts';
+
+type NewEntry = NonNullable<MessageInitShape<typeof JournalEntrySchema>['entry']>;
+/** The fields of a step's record. */
+export type NewStep = Exclude<MessageInitShape<typeof StepSchema>, Step>;
+
+/** The broker's limits for the ids in a `ReplayPlan`, and for the warnings of a task. */
+const MAX_PLANNED = 1_000;
+const MAX_PLANNED_BYTES = 128 * 1024;
+const MAX_WARNINGS = 8;
+
+/** Writes the journal of one run. */
+export class Recorder {
+  /** Set while entries are unacknowledged. Effects must wait for it, because they may depend on the order. Never rejects. */
+  unacknowledged: Promise<void> | undefined;
+  private readonly host: RunHost;
+  private readonly journal: Journal;
+  private readonly deps: RunDependencies;
+  private needsHeader: boolean;
+  /** The writes of a handler that has only started sub-tasks. It needs no journal if no call depends on them. */
+  private deferred: (() => unknown)[] | undefined;
+  private readonly warnings = new Set<string>();
+
+  constructor(host: RunHost, journal: Journal, deps: RunDependencies) {
+    this.host = host;
+    this.journal = journal;
+    this.deps = deps;
+    this.needsHeader = journal.isOrdered && !host.hasJournal;
+    if (this.needsHeader) this.deferred = [];
+  }
+
+  /** Whether the task has a journal, or gets one with the next record. */
+  get hasBegun(): boolean {
+    return this.deferred === undefined;
+  }
+
+  /** Call before a step or a wait. */
+  begin(): void {
+    const { deferred } = this;
+    if (deferred === undefined) return;
+    this.deferred = undefined;
+    // A step that is cut off must get the same idempotency key again.
+    if (this.host.origin.namespace) this.precedeEffects(this.writeHeader());
+    for (const write of deferred) write();
+  }
+
+  /** Call before any other effect that may depend on earlier outcomes. */
+  beginIfNeeded(): void {
+    if (this.deferred?.length) this.begin();
+  }
+
+  emit(chunk: Chunk): Promise<void> {
+    if (this.needsHeader) void this.writeHeader();
+    return this.host.writer().emitInStep(chunk);
+  }
+
+  /** Records the end of a step, whose `result` may have any size. Resolves when the record is durable or deferred. */
+  step(fields: NewStep): Promise<void> | undefined {
+    if (this.deferred) return void this.deferred.push(() => this.precedeEffects(this.step(fields)!));
+    if (this.needsHeader) void this.writeHeader();
+    const step = create(StepSchema, fields);
+    step.resultBytes = step.result.length;
+    if (step.state !== StepState.SUCCEEDED || step.id.includes('/'))
+      this.journal.addStep(step, this.journal.nextNumber(), [step.result]);
+    return this.host.writer().record(recordOf(step, this.deps.session.writes.partBytes));
+  }
+
+  handOver(value: HandOver): void {
+    if (this.deferred) return void this.deferred.push(() => this.handOver(value));
+    const scope = outerOf(value.id);
+    if (scope !== '') this.journal.handOversOf(scope).add(value, this.journal.nextNumber());
+    this.add({ case: 'handOver', value });
+  }
+
+  add(entry: NewEntry): void {
+    if (this.needsHeader) void this.writeHeader();
+    this.precedeEffects(this.host.writer().addEntry(serialized(entry)));
+  }
+
+  /** Makes a failed call run again. */
+  discard({ id, method, name, key }: CallName): void {
+    const names = method === 'step' ? { name, key } : { subtask: method === 'request' };
+    void this.step({ id, ...names, state: StepState.DISCARDED });
+  }
+
+  /** Stores what a replay of the dead letter must do. Call before the discards, which remove records. */
+  plan({ discarded, replayed, confirmation, warning }: Verdict): void {
+    const causes = ({ id }: CallName): string[] => this.journal.causesOf(id);
+    const isFinal = (id: string): boolean => this.journal.steps.get(id)?.error?.final === true;
+    const ids = [
+      ...replayed.flatMap((call) => [call.id, ...causes(call)]),
+      ...discarded.flatMap(causes).filter(isFinal),
+    ];
+    let room = MAX_PLANNED_BYTES;
+    const discard = ids.slice(0, MAX_PLANNED).filter((id) => (room -= id.length) >= 0);
+    if (discard.length > 0)
+      this.add({ case: 'replayPlan', value: { discard, confirmation, ...(warning && { warning }) } });
+  }
+
+  /** @param mayBeSettled whether the lease may end before the warning is stored */
+  warn(warning: ReplayWarning, mayBeSettled = false): void {
+    if (this.warnings.has(warning.message) || this.warnings.size === MAX_WARNINGS) return;
+    this.warnings.add(warning.message);
+    const { taskId: task, mailbox, delivery } = this.host;
+    const { logger, session } = this.deps;
+    logger.warn({ task, mailbox, kind: warning.kind }, `replay warning: ${warning.message}`);
+    if (!session.hasReplayLevel) return;
+    const entry = serialized({ case: 'warning', value: warning });
+    if (mayBeSettled) session.writes.sendWarning(delivery, entry);
+    else void this.host.writer().addEntry(entry);
+  }
+
+  private writeHeader(): Promise<void> {
+    this.needsHeader = false;
+    const value = { replayVersion: REPLAY_VERSION, keyNamespace: this.host.origin.namespace ?? '' };
+    return this.host.writer().addEntry(serialized({ case: 'header', value }));
+  }
+
+  private precedeEffects(stored: Promise<void>): void {
+    const clear = (): void => {
+      if (this.unacknowledged === answered) this.unacknowledged = undefined;
+    };
+    const answered = (this.unacknowledged = stored.then(clear, clear));
+  }
+}
+
+function serialized(entry: NewEntry): Uint8Array {
+  return toBinary(JournalEntrySchema, create(JournalEntrySchema, { entry }));
+}

@@ -1,0 +1,216 @@
+/** Runs the body of a step once, and records its outcome. */
+import type { Timer } from '../../std/clock.ts';
+import { StepState } from '../../wire/gen/agenthub/v1/stream_pb.ts';
+import { clampMs } from '../checks.ts';
+import type { StepError } from '../failures.ts';
+import { TaskSuspended } from '../failures.ts';
+import { Upload } from '../transfers/upload.ts';
+import type { Schema } from '../values/schema.ts';
+import type { CallName } from './blame.ts';
+import type { RunningStep } from './context.ts';
+import { isRecorded, recordedErrorOf, stepErrorOf } from './errors.ts';
+import type { Thrown } from './host.ts';
+import { reserveCost } from './lease-calls.ts';
+import type { Call } from './order/call.ts';
+import type { NewStep } from './recorder.ts';
+import type { RetryPolicy } from './retry-policy.ts';
+import { delayAfter } from './retry-policy.ts';
+import type { Run } from './run.ts';
+import { Scope } from './scope.ts';
+import { idempotencyKeyOf } from './step-ids.ts';
+import type { ResultLimit } from './values.ts';
+import { decodeResult, encodeResult, readUpload } from './values.ts';
+import { ignoreIfUnhandled } from './waits/unhandled.ts';
+
+/** A validated call of `context.step`. */
+export interface GivenStep extends CallName {
+  /** The scope of the caller. */
+  readonly outer: Scope;
+  readonly body: (step: RunningStep) => unknown;
+  /** 0 if there is none. */
+  readonly estimate: number;
+  readonly schema: Schema | undefined;
+  readonly retry: RetryPolicy | undefined;
+  readonly timeoutMs: number;
+}
+
+/** How a try has ended. `hasOutput`: readers have chunks of it. */
+export type TryOutcome =
+  | { readonly kind: 'value'; readonly value: unknown }
+  | { readonly kind: 'failure'; readonly error: StepError; readonly hasOutput: boolean }
+  | { readonly kind: 'retry'; readonly afterMs: number; readonly hasOutput: boolean };
+
+/** One try of a step. */
+export class StepTry {
+  private readonly run: Run;
+  private readonly step: GivenStep;
+  private readonly attempt: number;
+  private readonly call: Call | undefined;
+  private timer: Timer | undefined;
+  private durationMs = 0;
+
+  /** @param call undefined in replay version 1 */
+  constructor(run: Run, step: GivenStep, attempt: number, call?: Call) {
+    this.run = run;
+    this.step = step;
+    this.attempt = attempt;
+    this.call = call;
+  }
+
+  /** Rejects with an error that is not recorded. */
+  async execute(): Promise<TryOutcome> {
+    const { run, step } = this;
+    if (step.estimate > 0 && run.host.mayLimitCost())
+      await reserveCost(step.id, step.estimate, { ...run.host, signal: run.host.signal() }, run.deps);
+    run.checkCanWrite();
+    if (step.outer.dropReason !== undefined) throw step.outer.dropReason;
+    const ended = Promise.withResolvers<unknown>();
+    const scope = new Scope(step.id, step.outer, step.outer.span?.step(step), ended.reject);
+    try {
+      const result = await this.runBody(scope, ended);
+      return await ('error' in result
+        ? this.recordError(scope, result.error)
+        : this.recordResult(scope, result.value));
+    } catch (error) {
+      scope.span?.failed(error);
+      throw error;
+    } finally {
+      scope.span?.end(scope.cost);
+    }
+  }
+
+  private get isLast(): boolean {
+    return this.attempt >= (this.step.retry?.maxAttempts ?? Infinity);
+  }
+
+  private async runBody(
+    scope: Scope,
+    ended: PromiseWithResolvers<unknown>,
+  ): Promise<Thrown | { readonly value: unknown }> {
+    const { run, step } = this;
+    const { clock } = run.deps;
+    const start = clock.elapsed();
+    scope.muting = run.journal.muting.get(step.id);
+    if (this.call !== undefined) this.call.body = scope;
+    if (step.timeoutMs < Infinity) this.limitTime(scope, step.timeoutMs);
+    this.callBody(scope).then(ended.resolve, ended.reject);
+    let value: unknown;
+    let thrown: Thrown | undefined;
+    try {
+      value = await ended.promise;
+    } catch (error) {
+      thrown = { error };
+    }
+    await run.close(scope, thrown);
+    this.timer?.cancel();
+    this.durationMs = clampMs(clock.elapsed() - start);
+    if (step.estimate > 0 && scope.cost === undefined && !(thrown?.error instanceof TaskSuspended)) {
+      scope.addCost(step.estimate);
+      run.host.reportCost(step.estimate);
+    }
+    run.checkNotCutOff();
+    if (scope.dropReason !== undefined && step.outer.hasEnded) throw scope.dropReason;
+    return thrown ?? { value };
+  }
+
+  private async callBody(scope: Scope): Promise<unknown> {
+    const { run, step, attempt } = this;
+    let signal: AbortSignal | undefined;
+    const running: RunningStep = {
+      idempotencyKey: idempotencyKeyOf(run.host.origin, step.id),
+      attempt,
+      isLastAttempt: this.isLast,
+      get signal() {
+        return (signal ??= AbortSignal.any([run.host.signal(), scope.signal]));
+      },
+    };
+    const value = await run.within(scope, () => step.body(running));
+    return value instanceof Upload && run.deps.session.hasReplayLevel
+      ? readUpload(value, this.limit.bytes)
+      : value;
+  }
+
+  /** The time begins anew after a wait, as it does if the wait suspends the task. */
+  private limitTime(scope: Scope, ms: number): void {
+    const { clock } = this.run.deps;
+    const { name, timeoutMs } = this.step;
+    this.timer = clock.after(ms, () => {
+      const remainingMs = scope.isBlocked
+        ? Math.max(1, timeoutMs)
+        : scope.waitedAt + timeoutMs - clock.elapsed();
+      if (remainingMs > 0) return this.limitTime(scope, remainingMs);
+      const error = new Error(`the step ${JSON.stringify(name)} has not ended within ${timeoutMs} ms`);
+      if (scope.scheduler?.isFrozen !== true) scope.withdrawWaits();
+      scope.drop(ignoreIfUnhandled(Object.assign(error, { name: 'StepTimeout' })));
+    });
+  }
+
+  private get limit(): ResultLimit {
+    const { publisher, transfers, hasReplayLevel } = this.run.deps.session;
+    return hasReplayLevel && transfers.payloadBytes > publisher.taskBytes
+      ? { bytes: transfers.payloadBytes, name: 'limits.payloadBytes' }
+      : { bytes: publisher.taskBytes, name: 'limits.taskBytes' };
+  }
+
+  private async recordResult(scope: Scope, returned: unknown): Promise<TryOutcome> {
+    const { name, schema } = this.step;
+    let result: Uint8Array;
+    let value: unknown;
+    try {
+      result = encodeResult(name, returned, this.limit);
+      value = await decodeResult(name, { parts: [result], resultBytes: result.length }, schema);
+    } catch (error) {
+      // Otherwise each later run would repeat the body.
+      return this.run.fail(error);
+    }
+    await this.record(scope, { state: StepState.SUCCEEDED, result });
+    return { kind: 'value', value };
+  }
+
+  private async recordError(scope: Scope, cause: unknown): Promise<TryOutcome> {
+    if (!isRecorded(cause)) throw cause;
+    scope.span?.failed(cause);
+    const { name, retry } = this.step;
+    const { deps, journal, host } = this.run;
+    const { hasOutput } = scope;
+    const found = recordedErrorOf(cause);
+    if (retry !== undefined && !(found.final || found.permanent || this.isLast || scope.isLastTry)) {
+      const afterMs = deps.skipsRetryDelays ? 0 : delayAfter(this.attempt, retry, deps.random.float());
+      const fields = {
+        err: cause,
+        task: host.taskId,
+        mailbox: host.mailbox,
+        step: name,
+        attempt: this.attempt,
+        afterMs,
+      };
+      deps.logger.warn(fields, 'a step failed, and is tried again');
+      if (journal.isOrdered)
+        await this.record(scope, { state: StepState.FAILED, error: found, retryAfterMs: afterMs });
+      return { kind: 'retry', afterMs, hasOutput };
+    }
+    const final = found.final || retry !== undefined;
+    const error = journal.isOrdered
+      ? { ...found, final }
+      : { ...found, permanent: found.permanent || final, fields: '' };
+    await this.record(scope, { state: StepState.FAILED, error });
+    return { kind: 'failure', error: stepErrorOf(name, error, { cause }), hasOutput };
+  }
+
+  private record({ chunkCount, cost }: Scope, outcome: NewStep): Promise<void> | undefined {
+    const { id, name, key } = this.step;
+    const { call, durationMs } = this;
+    const [concurrent, sleepsBefore] = [call?.isConcurrent ?? false, call?.sleepsBefore ?? 0];
+    return this.run.recorder.step({
+      id,
+      name,
+      key,
+      chunkCount,
+      cost,
+      durationMs,
+      concurrent,
+      sleepsBefore,
+      ...outcome,
+    });
+  }
+}

@@ -1,0 +1,170 @@
+/** `context.request`, `context.publish` and `context.cleanup` as calls of replay version 2. */
+import { StepState } from '../../wire/gen/agenthub/v1/stream_pb.ts';
+import { checkSignal, clampMs } from '../checks.ts';
+import { isCancelledByCaller } from '../failures.ts';
+import type { TaskHandle } from '../publishing/publisher.ts';
+import type { RequestOptions } from '../publishing/request.ts';
+import { abortError } from '../publishing/request.ts';
+import type { PreparedSubtask, SubtaskInput, SubtaskRequestOptions, Subtasks } from '../workers/subtasks.ts';
+import type { CallName } from './blame.ts';
+import type { Outcome } from './order/call.ts';
+import { cancellationBy, recordedSignalOf } from './order/cancellation.ts';
+import type { CallSite, OrderedRun } from './ordered-run.ts';
+import { decodeFailure, encodeFailure } from './request-failures.ts';
+import { timeoutOf } from './retry-policy.ts';
+import { never } from './run.ts';
+import type { Scope } from './scope.ts';
+
+interface GivenSubtask extends CallName {
+  readonly prepared: PreparedSubtask;
+}
+
+/** See `TaskContext.request`. */
+export function request(
+  run: OrderedRun,
+  subtasks: Subtasks,
+  task: SubtaskInput,
+  options: SubtaskRequestOptions,
+): Promise<unknown> {
+  const validate = (scope: Scope): GivenSubtask => {
+    checkSignal(options.signal, 'signal');
+    // A recorded outcome wins over a signal that is aborted, and over a deadline that has passed.
+    const checked = { ...options, signal: undefined, timeoutMs: timeoutOf(options.timeoutMs) };
+    return givenOf('request', scope, subtasks.prepareRequest(task, checked));
+  };
+  const given = { ...options };
+  return run.call('request', validate, (site, { prepared }) => {
+    const known = knownOutcome(site, given.signal);
+    if (known === undefined) return sendRequest(site, subtasks, prepared, optionsFor(site, given));
+    prepared.child.upload?.source.close?.();
+    return Promise.resolve(known);
+  });
+}
+
+/** See `TaskContext.publish` and `TaskContext.cleanup`. */
+export function publish(
+  run: OrderedRun,
+  subtasks: Subtasks,
+  method: 'publish' | 'cleanup',
+  prepare: () => PreparedSubtask,
+): Promise<unknown> {
+  return run.call(
+    method,
+    (scope) => givenOf(method, scope, prepare()),
+    async ({ scheduler, call }, { prepared }) => {
+      scheduler.setActive(call, true);
+      if (run.recorder.unacknowledged) await whenDurable(run, prepared);
+      if (!scheduler.isOpen(call)) return never();
+      return { kind: 'value', value: await subtasks.sendPublish(prepared) };
+    },
+  );
+}
+
+function givenOf(method: CallName['method'], { ids }: Scope, prepared: PreparedSubtask): GivenSubtask {
+  const { id: key = prepared.child.to } = prepared;
+  return {
+    id: method === 'request' ? ids.request(key) : ids.publish(key),
+    method,
+    name: prepared.child.to,
+    key,
+    prepared,
+  };
+}
+
+/** A sub-task may depend on the order of earlier outcomes. Meanwhile the handler may reuse the buffer of the payload. */
+async function whenDurable(run: OrderedRun, prepared: PreparedSubtask): Promise<void> {
+  const { payload, headers } = prepared.child;
+  const copy = typeof payload === 'string' ? payload : new Uint8Array(payload);
+  prepared.child = { ...prepared.child, payload: copy, headers: headers && { ...headers } };
+  await run.recorder.unacknowledged;
+  run.checkCanWrite();
+}
+
+function knownOutcome({ run, call }: CallSite, signal: AbortSignal | undefined): Outcome | undefined {
+  const cancelled = recordedSignalOf(call.entry);
+  if (cancelled !== undefined) return cancellation(cancelled, 0);
+  const recorded = run.journal.steps.get(call.id);
+  if (recorded?.error) return { kind: 'failure', error: decodeFailure(recorded, run.deps.session.transfers) };
+  return signal?.aborted && call.entry === undefined ? cancellation(signal, 0) : undefined;
+}
+
+function cancellation(signal: AbortSignal, afterMs: number): Outcome {
+  return cancellationBy(signal, abortError(signal, true), afterMs);
+}
+
+function optionsFor({ run, scope, scheduler, call }: CallSite, options: RequestOptions): RequestOptions {
+  const { onQuestion, onProgress } = options;
+  // An entry shows that the result has come in time.
+  const { signal, timeoutMs = Infinity } = call.entry === undefined ? options : {};
+  if ((signal || timeoutMs < Infinity) && run.recorder.hasBegun) call.isConcurrent = true;
+  return {
+    durability: options.durability,
+    signal,
+    timeoutMs: timeoutMs < Infinity ? Math.max(0, timeoutMs) : undefined,
+    onProgress:
+      onProgress &&
+      ((progress) =>
+        run.aside(
+          scope,
+          () => {},
+          () => onProgress(progress),
+        )),
+    // A callback that passes the question on with `ask` must be able to suspend the task.
+    onQuestion:
+      onQuestion &&
+      (async (question) => {
+        const answer = await run.aside(
+          scope,
+          () => scheduler.setActive(call, false),
+          () => onQuestion(question),
+        );
+        scheduler.setActive(call, true);
+        return answer;
+      }),
+  };
+}
+
+async function sendRequest(
+  site: CallSite,
+  subtasks: Subtasks,
+  prepared: PreparedSubtask,
+  options: RequestOptions,
+): Promise<Outcome> {
+  const { run, scheduler, call } = site;
+  const { signal, timeoutMs, onQuestion, onProgress } = options;
+  const start = run.deps.clock.elapsed();
+  const onAccepted = ({ id }: TaskHandle): void => {
+    call.awaitedId = id;
+    scheduler.setActive(call, (timeoutMs ?? onQuestion ?? onProgress) !== undefined);
+  };
+  scheduler.setActive(call, true);
+  if (run.recorder.unacknowledged) await whenDurable(run, prepared);
+  if (!scheduler.isOpen(call)) return never();
+  if (signal?.aborted) return cancellation(signal, 0);
+  try {
+    const onResult = (): void => scheduler.setActive(call, true);
+    return { kind: 'value', value: await subtasks.sendRequest(prepared, options, { onAccepted, onResult }) };
+  } catch (error) {
+    run.checkCanWrite();
+    if (signal?.aborted && isCancelledByCaller(error))
+      return cancellation(signal, clampMs(run.deps.clock.elapsed() - start));
+    return recordFailure(site, error);
+  }
+}
+
+async function recordFailure({ run, scope, scheduler, call }: CallSite, error: unknown): Promise<Outcome> {
+  const failure = scope.isClosed || !scheduler.isOpen(call) ? undefined : encodeFailure(error);
+  if (failure === undefined) throw error;
+  const { id, key, isConcurrent: concurrent, sleepsBefore } = call;
+  await run.recorder.step({
+    id,
+    name: 'request',
+    key,
+    state: StepState.FAILED,
+    subtask: true,
+    concurrent,
+    sleepsBefore,
+    ...failure,
+  });
+  return { kind: 'failure', error };
+}

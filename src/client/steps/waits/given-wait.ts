@@ -1,0 +1,53 @@
+/** What the waits of both replay versions share. */
+import { HubError } from '../../../std/errors.ts';
+import type { Suspension } from '../../../wire/native/frames/client-batch.ts';
+import { MAX_SCHEMA_BYTES } from '../../../wire/native/streams/step-events.ts';
+import { invalidField } from '../../checks.ts';
+import { AnswerTimeout } from '../../failures.ts';
+import type { Issue, Schema } from '../../values/schema.ts';
+import { jsonSchemaText } from '../../values/schema.ts';
+import { describeIssues } from '../../values/schema-issues.ts';
+import type { CallName } from '../blame.ts';
+import type { Run } from '../run.ts';
+
+/** A validated call of a wait. */
+export interface GivenWait extends CallName {
+  readonly method: 'ask' | 'receive' | 'sleep' | 'takeInputs';
+  readonly question?: unknown;
+  readonly answer?: Schema | undefined;
+  /** Milliseconds until it ends by itself. */
+  readonly ms?: number | undefined;
+  readonly signal?: AbortSignal | undefined;
+}
+
+/** Encodes the question and its schema. Recorded waits skip this, because it is slow. @throws HubError `invalid` */
+export function encodeQuestion(run: Run, { question, answer }: GivenWait): Suspension {
+  const schema = jsonSchemaText(answer, 'input', 'answer');
+  if (Buffer.byteLength(schema) > MAX_SCHEMA_BYTES)
+    throw invalidField('answer', `must have at most ${MAX_SCHEMA_BYTES} bytes as a JSON Schema`);
+  return run.deps.session.writes.encodeSuspension(question, undefined, schema);
+}
+
+/** The error of a question whose time has passed. */
+export function timeoutError({ name }: GivenWait): AnswerTimeout {
+  return new AnswerTimeout(
+    name === ''
+      ? 'the question was not answered in time'
+      : `the input ${JSON.stringify(name)} has not arrived in time`,
+  );
+}
+
+/** The error of a wait whose signal was aborted. */
+export function cancellationError({ method }: GivenWait, signal: AbortSignal): HubError {
+  return new HubError('cancelled', `${method}() was aborted`, { cause: signal.reason as unknown });
+}
+
+/** Logs an input that the handler's schema refuses. */
+export function logRefused({ host, deps }: Run, { method }: GivenWait, issues: readonly Issue[]): void {
+  deps.logger.warn(
+    { task: host.taskId, mailbox: host.mailbox, reason: describeIssues(issues) },
+    method === 'takeInputs'
+      ? 'an input does not match its schema, so it is skipped'
+      : 'an answer does not match its schema, so the question is asked again',
+  );
+}

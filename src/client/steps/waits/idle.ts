@@ -1,0 +1,67 @@
+/** What a blocked handler waits for, and how long it must be quiet before its task is suspended. Pure. */
+import { WaitKind } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
+import type { Journal } from '../journal.ts';
+import type { Scope } from '../scope.ts';
+
+const QUIET_MS = 10;
+/** If the awaited waits may be the abandoned losers of a race, while the handler does its own I/O. */
+const UNSURE_MS = 500;
+/** If the broker is about to report an end. */
+const IMMINENT_MS = 2_000;
+/** Each run requests all pending sub-tasks again, so a suspension must be worth that. */
+const REQUESTS_MS = { each: 100, min: 1_000, max: 60_000, withQuestion: 250 };
+
+interface Position {
+  readonly scope: string;
+  readonly position: number;
+}
+
+/** A blocked handler. The first three fields are those of `agenthub.v1.Idle`. */
+export interface Idle {
+  readonly waits: string[];
+  readonly subtasks: string[];
+  readonly scopes: Position[];
+  readonly quietMs: number;
+  /** How often the task was suspended too early at these positions. */
+  readonly prematureCount: number;
+  /** Whether a single timer is all that is pending, which always suspends the task. */
+  readonly isSleeping: boolean;
+}
+
+/** @param hasAsked whether this run has opened a question, which readers see only at the suspension */
+export function idleOf({ tree }: Scope, journal: Journal, hasAsked: boolean): Idle {
+  const waits: string[] = [];
+  const subtasks: string[] = [];
+  for (const { scheduler } of tree)
+    for (const { kind, awaitedId } of scheduler?.pending ?? [])
+      if (awaitedId !== undefined) (kind === 'subtask' ? subtasks : waits).push(awaitedId);
+  const scopes = tree.map(({ id, scheduler }) => ({ scope: id, position: scheduler?.order.handed ?? 0 }));
+  const premature = journal.prematureSuspensions;
+  const prematureCount = premature.filter((one) => keyOf(one.scopes) === keyOf(scopes)).length;
+  const isSure = prematureCount === 0 && tree.every(({ scheduler }) => scheduler?.hasAwaited);
+  const opened = waits.flatMap((id) => journal.waits.get(id)?.opened ?? []);
+  const isImminent = opened.some(
+    ({ kind, inputName, durationMs }) =>
+      kind === WaitKind.RECEIVE && (durationMs === 0n || journal.waits.hasEarlyInput(inputName)),
+  );
+  const quietMs = Math.max(
+    isSure ? QUIET_MS : premature.reduce((longest, one) => Math.max(longest, one.quietMs), UNSURE_MS),
+    isImminent ? IMMINENT_MS : 0,
+    quietForRequests(subtasks.length, hasAsked),
+  );
+  const isSleeping = quietMs === QUIET_MS && opened.length === 1 && opened[0]!.question === undefined;
+  return { waits, subtasks, scopes, quietMs, prematureCount, isSleeping };
+}
+
+function quietForRequests(count: number, hasAsked: boolean): number {
+  const { each, min, max, withQuestion } = REQUESTS_MS;
+  if (count === 0) return 0;
+  return hasAsked ? withQuestion : Math.min(max, Math.max(min, count * each));
+}
+
+function keyOf(scopes: readonly Position[]): string {
+  return scopes
+    .map(({ scope, position }) => `${scope}:${position}`)
+    .sort()
+    .join();
+}

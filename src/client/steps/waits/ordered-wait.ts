@@ -1,0 +1,144 @@
+/** The waits of replay version 2. Each one is open at the broker while the handler runs. */
+import { addAbortListener } from 'node:events';
+import { sleep } from '../../../std/clock.ts';
+import { HubError } from '../../../std/errors.ts';
+import type { WaitEnded } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
+import { WaitEnd, WaitKind } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
+import { clampMs } from '../../checks.ts';
+import type { Outcome } from '../order/call.ts';
+import { cancellationBy, recordedSignalOf } from '../order/cancellation.ts';
+import type { CallSite } from '../ordered-run.ts';
+import { never } from '../run.ts';
+import { parseContent } from '../values.ts';
+import { WARNINGS } from '../warnings.ts';
+import type { GivenWait } from './given-wait.ts';
+import { cancellationError, encodeQuestion, logRefused, timeoutError } from './given-wait.ts';
+
+const KINDS = {
+  ask: WaitKind.ASK,
+  receive: WaitKind.RECEIVE,
+  sleep: WaitKind.SLEEP,
+  takeInputs: WaitKind.TAKE,
+};
+/** How long other branches of a body may take to repeat their questions. */
+const BRANCHES_MS = 3_000;
+const MINUTE_MS = 60_000;
+
+/** Finds the outcome of a wait: in the journal, or at the broker. */
+export async function orderedWait(site: CallSite, wait: GivenWait): Promise<Outcome> {
+  const { run, call } = site;
+  const recorded = run.journal.waits.get(wait.id);
+  call.withdraw = () => run.waits.withdraw(wait.id);
+  if (wait.method === 'ask') noteQuestion(site);
+  const aborted =
+    recordedSignalOf(call.entry) ?? (wait.signal?.aborted && !recorded?.ended ? wait.signal : undefined);
+  if (aborted !== undefined) return cancellation(wait, aborted, 0);
+  watchSignal(site, wait);
+  if (
+    wait.method === 'sleep' &&
+    wait.key === '' &&
+    recorded &&
+    wait.ms! > 2 * Number(recorded.opened.durationMs) + MINUTE_MS
+  )
+    run.recorder.warn(WARNINGS.changedSleeps());
+  let outcome = await outcomeOf(
+    site,
+    wait,
+    recorded?.ended ?? (await awaitEnd(site, wait, recorded === undefined)),
+  );
+  while (outcome === undefined) outcome = await outcomeOf(site, wait, await awaitEnd(site, wait, true));
+  return outcome;
+}
+
+/** An outcome that an earlier run may have got wins over the signal. Any other input must go back to the broker. */
+function watchSignal({ run, scheduler, call }: CallSite, wait: GivenWait): void {
+  const { signal } = wait;
+  if (!signal || signal.aborted) return;
+  const { clock } = run.deps;
+  const start = clock.elapsed();
+  const listener = addAbortListener(signal, () => {
+    if (call.entry === undefined && (call.recordedAt === undefined || call.isConcurrent))
+      scheduler.settle(call, cancellation(wait, signal, clampMs(clock.elapsed() - start)));
+  });
+  call.onEnd = () => listener[Symbol.dispose]();
+}
+
+function cancellation(wait: GivenWait, signal: AbortSignal, afterMs: number): Outcome {
+  return cancellationBy(signal, cancellationError(wait, signal), afterMs);
+}
+
+async function awaitEnd(site: CallSite, wait: GivenWait, mustOpen: boolean): Promise<WaitEnded> {
+  const { run, scope, scheduler, call } = site;
+  // The handler may change the question's object after the call.
+  const asked = mustOpen && wait.question !== undefined ? encodeQuestion(run, wait) : undefined;
+  if (!scheduler.isOpen(call)) return never();
+  await scheduler.whenStartable(call);
+  if (mustOpen && wait.method === 'ask' && scope.unasked?.size) await checkSameQuestions(site);
+  if (!scheduler.isOpen(call)) return never();
+  if (run.journal.waits.get(wait.id) === undefined) scope.muting = undefined;
+  const opening =
+    mustOpen &&
+    run.waits.open({
+      id: wait.id,
+      kind: KINDS[wait.method],
+      ...(asked && { question: { value: asked.question! }, schema: asked.schema! }),
+      inputName: wait.name,
+      durationMs: wait.ms === undefined ? undefined : BigInt(wait.ms),
+      concurrent: call.isConcurrent,
+      sleepsBefore: call.sleepsBefore,
+    });
+  if (opening) await opening;
+  // This also resumes the polling after a wait was opened again.
+  run.suspender.changed();
+  if (!scheduler.isOpen(call)) return never();
+  const ending = run.waits.whenEnded(wait.id);
+  call.awaitedId = wait.id;
+  scheduler.setActive(call, wait.method === 'takeInputs');
+  const ended = await ending;
+  scheduler.setActive(call, true);
+  if (scheduler.isOpen(call) && !call.isAside) scheduler.order.enqueue(call);
+  if (wait.method !== 'takeInputs') scope.addWait(run.deps.clock.elapsed());
+  return ended;
+}
+
+/** Undefined if the handler's schema refuses the answer. */
+async function outcomeOf(
+  { run, call }: CallSite,
+  wait: GivenWait,
+  ended: WaitEnded,
+): Promise<Outcome | undefined> {
+  const takesAll = wait.method === 'takeInputs';
+  if (wait.method === 'sleep') return { kind: 'value', value: undefined };
+  if (ended.end !== WaitEnd.INPUT && !takesAll) return { kind: 'failure', error: timeoutError(wait) };
+  const values: unknown[] = [];
+  for (const number of ended.inputNumbers) {
+    const input =
+      run.journal.waits.inputs.get(number) ??
+      run.fail(new HubError('corrupt', 'the journal lacks the input of a wait'));
+    const validation = await parseContent(input.content, wait.answer);
+    if (!validation.issues) values.push(validation.value);
+    else if (!takesAll || call.recordedAt === undefined) logRefused(run, wait, validation.issues);
+  }
+  if (takesAll) return { kind: 'value', value: values };
+  return values.length === 0 ? undefined : { kind: 'value', value: values[0] };
+}
+
+function noteQuestion({ run, scope, call }: CallSite): void {
+  if (scope.depth === 0 || call.isAside) return;
+  scope.unasked ??= new Map(run.journal.waits.answeredIn(scope.id).map(({ opened }) => [opened.id, opened]));
+  scope.unasked.delete(call.id);
+}
+
+/** A body that words its question anew in each execution would ask for ever. */
+async function checkSameQuestions({ run, scope, scheduler, call }: CallSite): Promise<void> {
+  const unasked = scope.unasked!;
+  if (unasked.values().some(({ concurrent }) => concurrent))
+    await sleep(run.deps.clock, BRANCHES_MS, run.host.signal());
+  if (unasked.size === 0 || !scheduler.isOpen(call)) return;
+  // After the code is corrected, a replay asks again.
+  for (const id of unasked.keys()) run.recorder.discard({ id, method: 'ask', name: '', key: '' });
+  const advice = 'the body of a step runs again after a wait, so compute the question in an inner step';
+  run.fail(
+    new HubError('invalid', `a step asks a different question than the one that was answered; ${advice}`),
+  );
+}

@@ -1,0 +1,20 @@
+import type { Method } from '../blame.ts';
+import { kindOf } from '../blame.ts';
+
+/** Tells the calls of a scope that unwinds from those of a loop that catches every error. Pure. */
+export class SpinGuard {
+  private waits = 3;
+  private calls = 100;
+
+  /** Each branch that unwinds may make calls in its `catch` and `finally` blocks. */
+  addBranches(count: number): void {
+    this.waits += count;
+    this.calls += 10 * count;
+  }
+
+  /** Counts a refused call, and returns whether the scope spins. */
+  refused(method: Method): boolean {
+    if (kindOf(method) === 'wait') this.waits--;
+    return --this.calls < 0 || this.waits < 0;
+  }
+}

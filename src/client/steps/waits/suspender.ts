@@ -1,0 +1,100 @@
+import type { Clock, Timer } from '../../../std/clock.ts';
+import type { Journal } from '../journal.ts';
+import type { Scope } from '../scope.ts';
+import type { Idle } from './idle.ts';
+import { idleOf } from './idle.ts';
+import type { OpenWaits } from './open-waits.ts';
+
+/** Describing a handler takes a time that grows with its pending calls, so one with more must first be quiet briefly. */
+const FEW_CALLS = 16;
+const BRIEF_MS = 10;
+
+/** What a {@link Suspender} needs of its run. */
+export interface SuspenderOptions {
+  readonly clock: Clock;
+  readonly root: Scope;
+  readonly journal: Journal;
+  readonly waits: OpenWaits;
+  /** Ends the handler. Without `idle`, the task is only released. */
+  readonly unwind: (idle?: Idle) => void;
+  readonly onError: (error: unknown) => void;
+}
+
+/** Watches a run of replay version 2: polls for the ends of its waits, and suspends it when it only waits. */
+export class Suspender {
+  /** Whether the task must be delivered again, so that readers discard the output of a failed try. */
+  isRestarting = false;
+  private readonly options: SuspenderOptions;
+  /** The closed scopes that wait for their steps. */
+  private readonly closing = new Map<Scope, () => void>();
+  private quiet: Timer | undefined;
+  private isCheckDue = false;
+  private isStopped = false;
+
+  constructor(options: SuspenderOptions) {
+    this.options = options;
+  }
+
+  /** Call when the handler has done something, or a call has changed its state. */
+  readonly changed = (): void => {
+    this.quiet?.cancel();
+    this.quiet = undefined;
+    this.requestCheck();
+  };
+
+  restart(): void {
+    this.isRestarting = true;
+    this.changed();
+  }
+
+  /** Resolves when each step of the scope has ended or only waits. */
+  whenStepsEnded(scope: Scope): Promise<void> {
+    return new Promise((resolve) => {
+      this.closing.set(scope, resolve);
+      this.requestCheck();
+    });
+  }
+
+  /** Neither polls nor suspends from now on. */
+  stop(): void {
+    this.isStopped = true;
+    this.quiet?.cancel();
+    this.options.waits.stopPolling();
+  }
+
+  private readonly requestCheck = (): void => {
+    if (this.isCheckDue || !(this.options.waits.size + this.closing.size > 0 || this.isRestarting)) return;
+    this.isCheckDue = true;
+    this.options.clock.soon(() => this.check());
+  };
+
+  private check(): void {
+    const { root, waits, clock, unwind, onError } = this.options;
+    this.isCheckDue = false;
+    for (const [scope, resolve] of this.closing)
+      if (!scope.scheduler?.hasRunningSteps && this.closing.delete(scope)) resolve();
+    if (this.isStopped) return;
+    if (this.isRestarting) {
+      if (!root.isClosed && !root.scheduler?.hasRunningSteps) return unwind();
+    } else if (this.quiet === undefined && root.isBlocked) {
+      if (root.scheduler!.pending.size > FEW_CALLS || root.tree.some(hasManyCalls))
+        this.quiet = clock.after(BRIEF_MS, () => this.awaitQuiet(BRIEF_MS));
+      else if (this.awaitQuiet(0).isSleeping) return;
+    }
+    waits.pollOnce()?.then(this.requestCheck, onError);
+  }
+
+  private awaitQuiet(passedMs: number): Idle {
+    const { root, journal, waits, clock, unwind } = this.options;
+    const idle = idleOf(root, journal, waits.hasAsked);
+    this.quiet = clock.after(idle.quietMs - passedMs, () => {
+      this.quiet = undefined;
+      if (root.isBlocked && !waits.isReading) unwind(idle);
+    });
+    return idle;
+  }
+}
+
+function hasManyCalls({ scheduler }: Scope): boolean {
+  return (scheduler?.pending.size ?? 0) > FEW_CALLS;
+}

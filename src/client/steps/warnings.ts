@@ -1,0 +1,56 @@
+/** The replay warnings. Each text is the same in every run, because the broker drops repeated texts. Pure. */
+
+/** Says that a run of a handler may differ from an earlier one. */
+export interface ReplayWarning {
+  /** `changed`, `keys`, `discarded`, `unrecorded`, `receive` or `late`. Later releases may add kinds. */
+  readonly kind: string;
+  /** What has happened, and what to change. */
+  readonly message: string;
+}
+
+/** A call as a message names it, such as `step("charge")`. */
+export function describeCall({ method, name }: { readonly method: string; readonly name: string }): string {
+  return `${method}(${name === '' ? '' : JSON.stringify(name)})`;
+}
+
+/** The warning for each cause. `call` is from {@link describeCall}. */
+export const WARNINGS = {
+  changedOrder: () => ({
+    kind: 'changed',
+    message:
+      'the handler has not repeated the calls of its earlier run, so concurrent outcomes may come in another order; ' +
+      'put slow work and decisions into steps, and give a changed handler another mailbox',
+  }),
+  changedSleeps: () => ({
+    kind: 'changed',
+    message: 'a sleep was added, removed or made much longer since an earlier run; give each sleep a key',
+  }),
+  keys: (call: string) => ({
+    kind: 'keys',
+    message: `concurrent calls of ${call} follow I/O outside steps, so a later run may swap their results; give each a key`,
+  }),
+  receive: (call: string) => ({
+    kind: 'receive',
+    message:
+      `${call} was called while an earlier one is pending, which takes the next input; ` +
+      'use the option timeoutMs instead of a race, or cancel the earlier call with its signal',
+  }),
+  discarded: (call: string) => ({
+    kind: 'discarded',
+    message:
+      `${call} has failed and runs again, but the steps that have followed its error stay finished; ` +
+      'set the option retry on the step, so that the handler gets only a final error',
+  }),
+  unrecorded: (call: string) => ({
+    kind: 'unrecorded',
+    message:
+      `the handler has continued after an error of ${call} that is not recorded, such as RetryLater, ` +
+      'so a later run may take another path; let such errors end the handler',
+  }),
+  late: () => ({
+    kind: 'late',
+    message:
+      'the handler was still working when its task was suspended, so that work continues only after the wait; ' +
+      'put I/O and timers that run beside a wait into steps',
+  }),
+} satisfies Record<string, (call: string) => ReplayWarning>;
