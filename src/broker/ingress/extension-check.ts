@@ -19,6 +19,7 @@ import { checkEvents } from '../../wire/native/streams/stream-events.ts';
 import { checkFailures } from '../../wire/records/failure-list.ts';
 import type { Extensions } from '../../wire/records/task-snapshot.ts';
 import { applyExtensions, decodeExtensions } from '../../wire/records/task-snapshot.ts';
+import { decodeLedger } from '../../wire/records/tree-ledger.ts';
 import { requireFeature } from '../feature-gate.ts';
 import type { SealedKind } from '../payloads/upload-format.ts';
 import { nameHash, parseSealedName } from '../payloads/upload-format.ts';
@@ -46,7 +47,11 @@ export function checkExtensions(
   if (neededLevel) requireFeature(level, neededLevel, 'extensions');
 }
 
-function levelOf({ journal, sealed }: Extensions, events: readonly StreamEvent[]): number | undefined {
+function levelOf(
+  { journal, sealed, ledger }: Extensions,
+  events: readonly StreamEvent[],
+): number | undefined {
+  if (ledger && decodeLedger(ledger).nodes.some(({ hasSteps }) => hasSteps)) return REPLAY_LEVEL;
   if (journal?.header ?? events.some(needsReplayLevel)) return REPLAY_LEVEL;
   return (journal ?? sealed ?? events.some(needsJournal)) ? JOURNAL_LEVEL : undefined;
 }

@@ -1,6 +1,8 @@
 /** The entries of sub-tasks that continue after a replay of their root. They have the form of migrated tasks. */
 import { Flag, Kind } from '../../core/shard/task-table.ts';
 import { TreeLedger } from '../../core/shard/tree-ledger.ts';
+import type { HubError } from '../../std/errors.ts';
+import { invalid } from '../../std/errors.ts';
 import { ByteWriter } from '../../wire/codec/bytes.ts';
 import { Scanner } from '../../wire/codec/scanner.ts';
 import { readTaskParent, writeParent } from '../../wire/native/tasks/task-parent.ts';
@@ -14,6 +16,9 @@ import type { WholeTask } from '../owner/offload/task-contents.ts';
 
 const PAYLOAD_FIELDS: readonly number[] = [TaskField.payload, TaskField.payloadRef, TaskField.contentType];
 
+/** The earlier payload and the new fields have not passed `limits.taskBytes` together, and must fit into a log record. */
+const MAX_GROWTH_BYTES = 16 * 1024;
+
 /** What a shard has kept of a sub-task that has not succeeded. */
 export type EarlierRun = WholeTask & Pick<TaskSnapshot, 'accepted' | 'notBefore'>;
 
@@ -21,7 +26,7 @@ export type EarlierRun = WholeTask & Pick<TaskSnapshot, 'accepted' | 'notBefore'
  * The published entry with the state and the partition of its earlier run. A journal keeps its payload, because the results
  * of its steps belong to that payload.
  */
-export function continuedEntry(published: Uint8Array, earlier: EarlierRun, now: number): Buffer {
+export function continuedEntry(published: Uint8Array, earlier: EarlierRun, now: number): Buffer | HubError {
   const extensions = earlier.extensions ? decodeExtensions(earlier.extensions) : {};
   const hasSteps = extensions.journal?.hasSteps === true;
   const [task, earlierTask] = [entryBody(published, 0), entryBody(earlier.entry, 0)];
@@ -37,6 +42,11 @@ export function continuedEntry(published: Uint8Array, earlier: EarlierRun, now: 
   // A sleep goes on, unless the handler has to request its sub-tasks again.
   if (hasSteps) head.notBefore = ledger.awaitsSubtasks ? 0 : earlier.notBefore;
   const entry = encodeEntry(head, writer.written());
+  if (entry.length > Math.max(published.length, earlier.entry.length) + MAX_GROWTH_BYTES)
+    return invalid(
+      'task.headers',
+      'are too large for a sub-task that continues with its earlier payload; use another key',
+    );
   // The earlier node has counted the cost. Only a detached task needs its ledger, for its own tree and budget.
   if (!parent.detached) return withState(entry, earlier.accepted, { ...extensions, ledger: undefined }, now);
   const keepsTree = hasSteps || ledger.hasSteps;

@@ -5,6 +5,7 @@ import type { TaskName } from '../../core/task-name.ts';
 import type { Clock } from '../../std/clock.ts';
 import type { Done } from '../../std/done.ts';
 import { onValue } from '../../std/done.ts';
+import { HubError } from '../../std/errors.ts';
 import { ByteReader, ByteWriter } from '../../wire/codec/bytes.ts';
 import type { TreeName } from '../../wire/records/tree-message.ts';
 import { readTaskName, writeTaskName } from '../../wire/records/tree-message.ts';
@@ -97,6 +98,7 @@ export class ContinuedSubtasks {
         slot,
         onValue(done, (whole) => {
           const entry = continuedEntry(call.argument.entry, { ...whole, ...times }, this.clock.now());
+          if (entry instanceof HubError) return done(entry, undefined);
           done(undefined, { presence: Presence.here, value: { partition, shard, entry } });
         }),
       );

@@ -146,6 +146,6 @@ function resultStatus({ queues, trees }: Owner, root: number, report: TaskEnded)
   const node = ledger?.find(report.task.mailbox, report.task.id, report.replays ?? 0);
   if (!ledger || !node?.keepsResult) return undefined;
   // The tree may get steps later. Only a request has a private id, and a request also finds the kept result.
-  if (!trees.writer.keepsTree(root)) return report.run?.privateId ? 'provisional' : undefined;
+  if (!trees.writer.keepsTree(root) && !report.run?.privateId) return undefined;
   return ledger.isCurrent(node) && !queues.leaseTable.hasEnded(root) ? 'provisional' : 'obsolete';
 }

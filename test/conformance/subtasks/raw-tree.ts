@@ -1,10 +1,11 @@
 import type { MessageInitShape } from '@bufbuild/protobuf';
+import { fromBinary } from '@bufbuild/protobuf';
 import { afterEach, expect } from '@jest/globals';
 import { Admin } from '../../../src/wire/gen/agenthub/v1/admin_pb.ts';
 import type { SendInputRequestSchema } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { Broker, TaskState } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import type { SuspensionSchema } from '../../../src/wire/gen/agenthub/v1/session_pb.ts';
-import { StepState } from '../../../src/wire/gen/agenthub/v1/stream_pb.ts';
+import { StepState, StreamEventSchema } from '../../../src/wire/gen/agenthub/v1/stream_pb.ts';
 import type { TaskParentSchema, TaskSchema } from '../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import type { TestBroker } from '../../support/brokers/broker.ts';
 import { Agent } from '../../support/clients/agent.ts';
@@ -14,6 +15,17 @@ import { until } from '../../support/inbox.ts';
 import type { SubtasksFixture } from './fixture.ts';
 
 type TaskInit = MessageInitShape<typeof TaskSchema>;
+
+/** The entry that begins a journal of replay version 2. */
+export const HEADER = { entry: { case: 'header', value: { replayVersion: 2 } } } as const;
+
+/** The steps in the journal of a delivery, each with its state. */
+export function stepsOf({ delivery }: Holder): string[] {
+  const nameOf = (state: StepState) => Object.entries(StepState).find(([, value]) => value === state)![0];
+  return (delivery.task?.continuation?.journal?.events ?? [])
+    .map((bytes) => fromBinary(StreamEventSchema, bytes).event)
+    .flatMap((event) => (event.case === 'step' ? `${event.value.id} ${nameOf(event.value.state)}` : []));
+}
 
 /** A root with the id `root` and its descendants, whose workers the test plays frame by frame. */
 export class RawTree {
@@ -117,10 +129,10 @@ export class RawTree {
     return until(async () => (await this.get(taskId)).task?.state === state);
   }
 
-  /** Gives the root a finished step. */
-  async step(): Promise<void> {
+  /** Gives the root or a descendant a finished step. */
+  async step(holder = this.root): Promise<void> {
     expect(
-      await this.root.write({ steps: [{ id: 's', name: 's', state: StepState.SUCCEEDED }] }),
+      await holder.write({ steps: [{ id: 's', name: 's', state: StepState.SUCCEEDED }] }),
     ).toBeUndefined();
   }
 
@@ -131,9 +143,17 @@ export class RawTree {
     await this.untilState(delivery.task!.id, TaskState.DEAD);
   }
 
+  requestReplay(confirm = false) {
+    return this.broker.call(
+      Admin.method.replayDeadLetters,
+      { mailbox: this.mailbox, confirm },
+      this.metadata,
+    );
+  }
+
   /** Replays the root, and waits until its worker has it again. */
-  async replay(): Promise<void> {
-    await this.broker.call(Admin.method.replayDeadLetters, { mailbox: this.mailbox }, this.metadata);
+  async replay(confirm = false): Promise<void> {
+    expect(await this.requestReplay(confirm)).toMatchObject({ replayed: 1n });
     this.root = await this.root.next();
   }
 }
@@ -154,7 +174,7 @@ export function rawTrees(
     const work = async (mailbox: string): Promise<Agent> => {
       const agent = Agent.open(far, undefined, metadata);
       agents.push(agent);
-      agent.send({ hello: { readsJournals: true } });
+      agent.send({ hello: { readsJournals: true, replayVersion: 2 } });
       agent.welcome = await agent.welcomes.next();
       await agent.attach(1, mailbox, { window: 20 });
       return agent;

@@ -142,6 +142,14 @@ export const SIMULATIONS = {
     seeds: { short: 1, long: 40 },
     load: async () => (await import('./worlds/tree-worlds.ts')).runPartitionedTrees,
   },
+  'continued-trees': {
+    title: 'a cluster with faults, whose idle parents await sub-tasks, and whose roots are replayed',
+    seeds: { short: 3, long: 150 },
+    load: async () => {
+      const { ContinuedTreeWorld } = await import('./worlds/continued-tree-world.ts');
+      return (seed, trace) => new ContinuedTreeWorld(seed, trace).run();
+    },
+  },
   offloading: {
     title: 'one broker with faults, which offloads to a blob store with faults',
     seeds: { short: 5, long: 700 },
@@ -167,7 +175,7 @@ export const SIMULATIONS = {
     seeds: { short: 3, long: 200 },
     load: async () => {
       const { runMixed } = await import('./worlds/mixed-worlds.ts');
-      return (seed, trace) => runMixed(seed, trace, true);
+      return (seed, trace) => runMixed(seed, trace, 1);
     },
   },
   'cluster-steps': {
@@ -175,7 +183,23 @@ export const SIMULATIONS = {
     seeds: { short: 2, long: 100 },
     load: async () => {
       const { runClusterMixed } = await import('./worlds/mixed-worlds.ts');
-      return (seed, trace) => runClusterMixed(seed, trace, true);
+      return (seed, trace) => runClusterMixed(seed, trace, 1);
+    },
+  },
+  waits: {
+    title: 'one broker with faults, whose tasks have concurrent steps, several waits and cleanups',
+    seeds: { short: 3, long: 200 },
+    load: async () => {
+      const { runMixed } = await import('./worlds/mixed-worlds.ts');
+      return (seed, trace) => runMixed(seed, trace, 2);
+    },
+  },
+  'cluster-waits': {
+    title: 'a cluster with faults, whose tasks have concurrent steps, several waits and cleanups',
+    seeds: { short: 3, long: 100 },
+    load: async () => {
+      const { runClusterMixed } = await import('./worlds/mixed-worlds.ts');
+      return (seed, trace) => runClusterMixed(seed, trace, 2);
     },
   },
   erasure: {

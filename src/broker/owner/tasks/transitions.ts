@@ -18,6 +18,8 @@ import type { OutboxMessageFields } from '../../../wire/records/owner-record.ts'
 import type { ResultOutcome, ResultPayload } from '../../../wire/native/tasks/result.ts';
 import { outputText } from '../../../wire/native/tasks/result.ts';
 import { endedState } from '../../../wire/native/tasks/task-state.ts';
+import { REPLAY_LEVEL } from '../../../wire/feature-level.ts';
+import { hasRunKey } from './serial-key.ts';
 import { addresseeOf, deadLetterOutcome, fieldsOf, recipientOf } from './task-fields.ts';
 import type { LeaseTable } from '../queues/lease-table.ts';
 import { PendingTransition, type Uncommitted } from '../log/uncommitted.ts';
@@ -72,6 +74,8 @@ export interface TransitionsOptions {
   readonly delivery: DeliveryDefaults;
   readonly metrics: Metrics;
   readonly random: Random;
+  /** The feature level of the cluster. */
+  readonly level: () => number;
 }
 
 /**
@@ -249,6 +253,9 @@ export class Transitions {
     uncommitted.transition[slot] = PendingTransition.requeuing;
     events.restart(slot, now);
     this.dropRecordOf(slot);
+    // The redrive itself marks only a task with a serial key of its own.
+    if (this.options.level() >= REPLAY_LEVEL && hasRunKey(state, slot))
+      logWriter.record.events(tasks.order[slot]!, tasks.tag[slot]!, slot, { serialFlags: Flag.replayed });
     logWriter.record.redrive(tasks.order[slot]!, tasks.tag[slot]!, slot);
     trees.replayed(slot, now);
     logWriter.touch();

@@ -5,8 +5,11 @@ import { OutboxWriter } from '../../../../src/broker/owner/log/outbox-writer.ts'
 import { TaskListener } from '../../../../src/broker/owner/listener.ts';
 import { Owner } from '../../../../src/broker/owner/owner.ts';
 import type { OwnerOptions } from '../../../../src/broker/owner/options.ts';
+import { SubtaskWaits } from '../../../../src/broker/owner/trees/subtask-waits.ts';
 import { TreeMessages } from '../../../../src/broker/owner/trees/tree-messages.ts';
 import { TreeWriter } from '../../../../src/broker/owner/trees/tree-writer.ts';
+import type { NewChild } from '../../../../src/broker/owner/trees/tree-writer.ts';
+import { restartedEntry } from '../../../../src/broker/trees/continued-entry.ts';
 import { ROOT, TreeLedger } from '../../../../src/core/shard/tree-ledger.ts';
 import type { ResultOutcome } from '../../../../src/wire/native/tasks/result.ts';
 import type { CopiedTask } from '../../../../src/wire/records/owner-record.ts';
@@ -33,6 +36,31 @@ export const TREE_BUGS: Readonly<Record<string, PlantedBug>> = {
     simulation: 'trees',
     hint: 12,
     symptom: /is no orphan/,
+  },
+  'an idle parent misses a child that has ended before the suspension': {
+    plant: () =>
+      replace(SubtaskWaits, 'apply', (_, original, args) => {
+        const remove = replace(TreeWriter, 'wake', () => {});
+        original(...args);
+        remove();
+      }),
+    simulation: 'continued-trees',
+    hint: 1,
+    symptom: /has not succeeded/,
+  },
+  'a sub-task continues without its journal': {
+    plant: () =>
+      replace<TreeWriter, [number, NewChild, boolean, number]>(
+        TreeWriter,
+        'addChild',
+        (_, original, [slot, child, isOverLimit, now]) => {
+          const continued = child.continued && restartedEntry(child.entry, child.node.firstAcceptedAt!, now);
+          return original(slot, { ...child, ...(continued && { continued }) }, isOverLimit, now);
+        },
+      ),
+    simulation: 'continued-trees',
+    hint: 1,
+    symptom: /has finished its step twice|continues with other keys/,
   },
   'a reservation is never returned': {
     plant: () =>

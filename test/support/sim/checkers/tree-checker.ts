@@ -3,7 +3,12 @@ import type { StateListener } from '../../../../src/broker/owner/log/state-machi
 import { NO_LISTENER } from '../../../../src/broker/owner/log/state-machine.ts';
 import type { LeaseTableOptions } from '../../../../src/broker/owner/queues/lease-table.ts';
 import { LeaseTable } from '../../../../src/broker/owner/queues/lease-table.ts';
-import { bodyOf, fieldsOf, parentOf } from '../../../../src/broker/owner/tasks/task-fields.ts';
+import {
+  bodyOf,
+  deadLetterOutcome,
+  fieldsOf,
+  parentOf,
+} from '../../../../src/broker/owner/tasks/task-fields.ts';
 import { Outcome, ShardState } from '../../../../src/core/shard/state.ts';
 import { Kind } from '../../../../src/core/shard/task-table.ts';
 import type { TreeLedger, TreeNode } from '../../../../src/core/shard/tree-ledger.ts';
@@ -41,9 +46,7 @@ export class TreeChecker {
         if (task?.outcome) task.replayed();
       },
       deadLettered: (slot) => {
-        const { reason } = state.deadLetters.get(slot)!;
-        const isExpired = reason === 'deadline' || reason === 'retention';
-        this.ended(this.taskAt(state, slot), isExpired ? Outcome.expired : Outcome.failed);
+        this.ended(this.taskAt(state, slot), deadLetterOutcome(state, slot)!.outcome);
       },
     };
   }

@@ -14,6 +14,8 @@ import type {
 import type { Clock, Timer } from '../../../../src/std/clock.ts';
 import { HubError } from '../../../../src/std/errors.ts';
 
+const GENERATION = '0123456789abcdef0123456789abcdef';
+
 /** The outcome of an unacknowledged append is unknown after this time, in milliseconds. */
 const ACK_TIMEOUT_MS = 2000;
 const HEARTBEAT_MS = 1000;
@@ -73,6 +75,7 @@ export interface ReplicatedLogOptions {
 
 /** The streams that all brokers share, as the NATS servers keep them. */
 export class ReplicatedLog {
+  readonly generation = GENERATION;
   readonly options: ReplicatedLogOptions;
   /** Whether the servers have no leader. Then nothing is stored or read. */
   leaderless = false;
@@ -221,7 +224,7 @@ export class ReplicatedLogEnd implements Log {
   readonly durability = 'replicated';
   /** Shorter than for NATS, so that the logs are truncated often in a short run. */
   readonly truncateEveryMs = 1000;
-  readonly generation = '0123456789abcdef0123456789abcdef';
+  readonly generation = GENERATION;
   readonly shards: number;
   readonly options: EndOptions;
   /** Whether messages are silently lost in both directions. */

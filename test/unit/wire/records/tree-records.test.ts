@@ -136,5 +136,34 @@ test('the parent of a task is the same for its own codec and for the generated o
   const bytes = writer.written();
   expect(fromBinary(TaskSchema, bytes).parent).toEqual(create(TaskParentSchema, { ...parent, id: 'last' }));
   expect(readTaskParent(bytes, 0, bytes.length)).toEqual({ ...parent, id: 'last' });
-  expect(Object.keys(EMPTY_PARENT)).toEqual(TaskParentSchema.fields.map(({ localName }) => localName));
+  expect([...Object.keys(EMPTY_PARENT), 'cleanupOn']).toEqual(
+    TaskParentSchema.fields.map(({ localName }) => localName),
+  );
+});
+
+test('the messages and the ledger of feature level 5 keep their bytes', () => {
+  const [root, task] = [
+    { mailbox: 'm', id: 'r' },
+    { mailbox: 'm', id: 't' },
+  ];
+  const end = { outcome: 2, cost: 0, costReported: false, startedAt: 0, finishedAt: 0, recipient: '' };
+  const messages = [
+    { kind: 'wake', root },
+    { kind: 'await', root, parent: task, ids: ['a', 'b'] },
+    { kind: 'ended', root, task, ...end, run: { hasSteps: true, privateId: false, firstAcceptedAt: 2 } },
+  ].map((message) => {
+    const writer = new ByteWriter();
+    writeTreeMessage(writer, message);
+    expect(readTreeMessage(writer.written()).message).toEqual(message);
+    return writer.written().toString('hex');
+  });
+  expect(messages).toEqual([
+    '0501006d010072',
+    '0401006d01007201006d01007402000000010061010062',
+    `0601006d01007201006d01007402${'00'.repeat(27)}01000000000000000040`,
+  ]);
+  const bytes = Buffer.from('40004805120e0801980101a00101a80107b00101', 'hex');
+  const node = { number: 1, isAwaited: true, hasSteps: true, firstAcceptedAt: 7, mayRestart: true };
+  expect(decodeLedger(bytes)).toMatchObject({ awaitsSubtasks: false, earlierCost: 5, nodes: [node] });
+  expect(Buffer.from(encodeLedger(decodeLedger(bytes)))).toEqual(bytes);
 });

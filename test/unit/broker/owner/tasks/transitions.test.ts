@@ -95,7 +95,7 @@ class TransitionsFixture {
     events: { journalOf: () => NO_JOURNAL } as EventWriter,
     failures: { add() {} },
     endedTasks: { add() {} } as unknown as EndedTasks,
-    trees: { end() {} },
+    trees: { end() {}, mayContinue: () => false, waitsForChildren: () => false },
     uncommitted: this.uncommitted,
     leaseTable: this.leaseTable,
     poisonDetector: new PoisonDetector(1000),
