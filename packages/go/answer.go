@@ -6,10 +6,6 @@ import (
 	"crypto/rand"
 	"fmt"
 	"math"
-	"slices"
-
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	pb "agenthub/agenthubv1"
 )
@@ -65,51 +61,4 @@ func (c *Client) Answer(ctx context.Context, mailbox, id string, content any, op
 		return pb.NewBrokerClient(c).SendInput(ctx, request)
 	})
 	return AnswerReceipt{Number: int(response.GetNumber()), Duplicate: response.GetDuplicate()}, err
-}
-
-// answerQuestions answers the open questions of a request's task and of its descendants, until the task has ended.
-func (c *Client) answerQuestions(ctx context.Context, task *pb.Task, ask QuestionHandler) error {
-	stream := &Stream{Mailbox: task.To, ID: task.Id, client: c, quiet: true}
-	for event, err := range stream.All(ctx) {
-		if err != nil {
-			return unlessMovedOn(err)
-		}
-		if event.Question == nil {
-			continue
-		}
-		// The input of a replayed question may be in a response that is yet to come, so only the state is conclusive.
-		info, err := retry(ctx, c, func(ctx context.Context) (*TaskInfo, error) { return c.GetTask(ctx, task.To, task.Id, nil) })
-		if err != nil {
-			return unlessMovedOn(err)
-		}
-		if !hasOpenQuestion(info, event.Number) {
-			continue
-		}
-		answer, err := ask(ctx, *event.Question)
-		if err != nil {
-			return err
-		}
-		// All requesters of the task use the same ID, so only the first answer counts.
-		options := &AnswerOptions{ID: fmt.Sprint("question-", event.Number), Question: event.Number}
-		if _, err := c.Answer(ctx, task.To, task.Id, answer, options); unlessMovedOn(err) != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// hasOpenQuestion reports whether the question in this event of a task, its own or a descendant's, waits for its answer.
-func hasOpenQuestion(task *TaskInfo, number int) bool {
-	if task.Question != nil && task.Question.Number == number {
-		return true
-	}
-	return slices.ContainsFunc(task.SubtaskQuestions(), func(open Question) bool { return open.Number == number })
-}
-
-// unlessMovedOn drops the errors that mean that the task has ended, or that its question was answered elsewhere.
-func unlessMovedOn(err error) error {
-	if code := status.Code(err); code == codes.NotFound || code == codes.FailedPrecondition {
-		return nil
-	}
-	return err
 }

@@ -36,7 +36,7 @@ type TaskInfo struct {
 	// WaitsFor is why an unfinished task is not running, such as turn, backoff, no-worker, throttle, serial-key, input
 	// or sleep.
 	WaitsFor string
-	// Question is set if the task is suspended.
+	// Question is set if the task is suspended, or asks while it runs.
 	Question *Question
 	// Repeat is set if the task repeats. It was last due at AcceptedAt, and is next due at NotBefore.
 	Repeat *Repeat
@@ -60,7 +60,8 @@ type TaskInfo struct {
 	// HasSteps is true if the task is unfinished or a dead letter, and has steps; see [Client.Steps].
 	HasSteps bool
 
-	// A pointer, so that a TaskInfo stays comparable.
+	// Pointers, so that a TaskInfo stays comparable.
+	replayWarnings   *[]ReplayWarning
 	subtaskQuestions *[]Question
 }
 
@@ -230,6 +231,8 @@ func (s *session) taskInfoOf(view *pb.TaskView) *TaskInfo {
 		DeadAt:       optionalTime(view.DeadAtMs),
 		PayloadBytes: int(view.PayloadBytes),
 		HasSteps:     view.HasSteps,
+
+		replayWarnings: replayWarningsOf(view.ReplayWarnings),
 	}
 	if len(view.SubtaskQuestions) > 0 {
 		questions := make([]Question, len(view.SubtaskQuestions))
@@ -238,7 +241,7 @@ func (s *session) taskInfoOf(view *pb.TaskView) *TaskInfo {
 		}
 		info.subtaskQuestions = &questions
 	}
-	if view.State == pb.TaskState_TASK_STATE_SUSPENDED {
+	if view.State == pb.TaskState_TASK_STATE_SUSPENDED || view.QuestionNumber > 0 {
 		info.Question = questionOf(view.Question, int(view.QuestionNumber))
 	}
 	if view.Repeat != nil {

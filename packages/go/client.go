@@ -1,6 +1,7 @@
 package agenthub
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/tls"
@@ -48,6 +49,8 @@ type Options struct {
 	LargePayloads bool
 	// Logger gets warnings and errors. Default: [slog.Default].
 	Logger *slog.Logger
+	// Steps are the defaults for the steps of all workers of this client.
+	Steps StepDefaults
 }
 
 // Durability is what an acknowledged task survives.
@@ -69,9 +72,10 @@ type Client struct {
 	session *session
 	agent   string
 	// The minimum durability of each publish.
-	durability pb.Durability
-	log        *slog.Logger
-	inbox      *inbox
+	durability   pb.Durability
+	log          *slog.Logger
+	inbox        *inbox
+	stepDefaults StepDefaults
 	// Ends the session at once.
 	abort context.CancelFunc
 	// The messages that warnOnce has logged.
@@ -96,13 +100,14 @@ func Connect(ctx context.Context, address string, options *Options) (*Client, er
 		options = &Options{}
 	}
 	c := &Client{agent: options.Agent, durability: pb.Durability(options.Durability), log: options.Logger, warned: &sync.Map{}}
+	c.stepDefaults = options.Steps
 	if c.agent == "" {
 		c.agent = "client-" + rand.Text()
 	}
 	if c.log == nil {
 		c.log = slog.Default()
 	}
-	if err := checkText("Agent", c.agent); err != nil {
+	if err := cmp.Or(checkText("Agent", c.agent), options.Steps.Retry.check()); err != nil {
 		return nil, err
 	}
 	dialer, err := newDialer(address, options, os.Getenv)

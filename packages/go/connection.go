@@ -169,6 +169,7 @@ func (s *session) sendHello(l *link) {
 		AttachmentsComplete: true,
 		ReadsPayloadRefs:    true,
 		ReadsJournals:       true,
+		ReplayVersion:       replayVersion,
 	}
 	if s.id != "" {
 		hello.InFlight = s.leases()
@@ -274,6 +275,7 @@ func (s *session) welcomed(l *link, welcome *pb.Welcome) {
 	s.proxyCuts.connected(welcome.Broker, welcome.Resumed)
 	l.signal()
 	s.id, s.limits, s.level, s.clusterLevel = welcome.SessionId, welcome.Limits, welcome.Level, welcome.Level
+	s.namespace = welcome.Namespace
 	s.heartbeat = time.Duration(cmp.Or(welcome.HeartbeatMs, 3000)) * time.Millisecond
 	for _, each := range s.held {
 		if !welcome.Resumed {

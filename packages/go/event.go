@@ -26,7 +26,8 @@ type Event struct {
 	TimedOut bool
 	// StepID is set for an [EventOutput] inside a [Step]: the ID of the innermost one.
 	StepID string
-	// Repeated is true for such an output if an earlier attempt has emitted it, and has finished the step.
+	// Repeated is true for such an output if an earlier attempt has emitted it, and has finished the step. For a
+	// question, it is that of the [Question].
 	Repeated bool
 	// Step is set for [EventStep] and [EventWait]. It has no Result.
 	Step *StepInfo
@@ -103,6 +104,8 @@ type Question struct {
 	InputName string
 	// SubtaskMailbox and SubtaskID name the descendant that has asked. They are empty if the task itself has.
 	SubtaskMailbox, SubtaskID string
+	// Repeated is true if an earlier event has shown this question, which is still open after another run of the handler.
+	Repeated bool
 }
 
 func questionOf(message *pb.Question, number int) *Question {
@@ -112,6 +115,7 @@ func questionOf(message *pb.Question, number int) *Question {
 		At:        optionalTime(message.GetAtMs()),
 		TimeoutAt: optionalTime(message.GetTimeoutAtMs()),
 		InputName: message.GetInputName(),
+		Repeated:  message.GetRepeated(),
 	}
 	if schema := message.GetSchema(); schema != "" {
 		question.Schema = json.RawMessage(schema)
@@ -128,6 +132,7 @@ func subtaskQuestionOf(message *pb.SubtaskQuestion, number int) *Question {
 
 func (e *Event) setQuestion(kind EventKind, question *Question) {
 	e.Kind, e.At, e.Content, e.Question = kind, question.At, question.Content, question
+	e.Repeated = question.Repeated
 }
 
 func (e *Event) setInput(kind EventKind, input *pb.Input) {
@@ -135,7 +140,7 @@ func (e *Event) setInput(kind EventKind, input *pb.Input) {
 	e.InputID, e.InputName, e.TimedOut = input.Id, input.Name, input.TimedOut
 }
 
-// streamEventOf converts an event. It returns false for a part of a step's result, and for a kind that only newer brokers
+// streamEventOf converts an event. It returns false for what only a replay needs, and for a kind that only newer brokers
 // know.
 func (s *session) streamEventOf(message *pb.StreamEvent, number int) (Event, bool) {
 	event := Event{Number: number}
@@ -153,6 +158,9 @@ func (s *session) streamEventOf(message *pb.StreamEvent, number int) (Event, boo
 	case *pb.StreamEvent_EarlyInput:
 		event.setInput(EventEarlyInput, kind.EarlyInput)
 	case *pb.StreamEvent_Step:
+		if kind.Step.Subtask {
+			return Event{}, false
+		}
 		step := stepInfoOf(kind.Step, number)
 		event.Kind, event.At, event.Step = EventStep, step.EndedAt, &step
 	case *pb.StreamEvent_Wait:

@@ -113,11 +113,18 @@ func isNilPointer(content any) bool {
 
 // typeName is the name of an error's type, such as fs.PathError, or empty for types that only carry or mark a message.
 func typeName(err error) string {
-	switch err.(type) {
+	switch err := err.(type) {
 	case permanentError, laterError, *suspendError, unrecordedError, *StepError:
 		return ""
 	case *panicError:
 		return "panic"
+	case *stepTimeoutError:
+		return "StepTimeout"
+	case *recordedError:
+		if err.record.Type == "error" {
+			return ""
+		}
+		return err.record.Type
 	}
 	kind := reflect.TypeOf(err)
 	if kind.Kind() == reflect.Pointer {

@@ -18,37 +18,50 @@ type job struct {
 	delivery *pb.Delivery
 	slot     *slot
 	span     trace.Span
-	output   output
-	waits    subtaskWaits
-	handler  scope
-	journal  journal
-	// Whether readers already have what the handler emits outside steps. Guarded by the lock of the session, like the next two.
-	muted bool
-	// The first wait that the journal lacks. It becomes the settlement.
+	// The defaults of the worker and the client.
+	stepDefaults StepDefaults
+
+	// The rest is guarded by the lock of the session.
+	output  output
+	waits   subtaskWaits
+	handler scope
+	// Nil until the task has events, or the handler makes a call.
+	journal  *journal
+	recorder recorder
+	open     openWaits
+	idle     idleWatch
+	// What the task waits for. It becomes the settlement. In replay version 1, it is the first wait that the journal lacks.
 	wait *pb.Suspension
-	// Whether the steps that ran at that wait have returned.
+	// Whether the run has ended, so that the handler must return.
 	suspended bool
+	// Set together with wait in replay version 2.
+	suspension *suspension
 	// Why the result of a step could not be stored or read. It fails the task, even if the handler ignores the error.
 	badResult error
-	// The number of sub-tasks that are being published. Guarded by the lock of the session.
-	publishes int
-	// In a retry: whether each sub-task existed before this attempt, by ID. Guarded by the lock of the session.
+	// The number of sub-tasks that are being published, and uploaded.
+	publishes, uploads int
+	// In a retry: whether each sub-task existed before this attempt, by ID.
 	existedBefore map[string]bool
 }
 
-// endSteps blocks until the steps of a handler that has returned with err have ended. It returns the wait that suspends the
-// task, or else the error of the attempt.
-func (j *job) endSteps(err error) (*pb.Suspension, error) {
+// endSteps blocks until the steps of a handler that has returned with err have ended. It returns the settlement if the task
+// continues in another run, or else the error of the attempt.
+func (j *job) endSteps(err error) (*pb.Settlement, error) {
 	j.session.mu.Lock()
 	defer j.session.mu.Unlock()
-	if j.wait != nil {
+	if j.wait != nil && j.isVersion1() {
 		err = errSuspended
 	}
 	j.handler.close(err)
-	if j.badResult != nil {
+	switch {
+	case j.badResult != nil:
 		return nil, j.badResult
+	case j.wait != nil:
+		return j.session.suspensionSettlement(j.wait)
+	case j.idle.isRestarting && (j.suspended || err == nil || classify(err).kind == kindSuspend):
+		return release(0), nil
 	}
-	return j.wait, err
+	return nil, err
 }
 
 // failForResult makes the task fail with an error about the result of a step, unless that is nil. It returns the error.

@@ -2,7 +2,7 @@ package agenthub
 
 import (
 	"fmt"
-	"maps"
+	"slices"
 	"strings"
 
 	"google.golang.org/grpc/codes"
@@ -10,135 +10,290 @@ import (
 	pb "agenthub/agenthubv1"
 )
 
-// journal is what earlier runs of a handler have done. It does not change during a run. The zero value is empty.
+// journal is the fold of a task's events. A run adds the events that it must see itself: waits, failures, and what the
+// next try of a step replays. The zero value is empty.
 type journal struct {
+	// The number of folded events.
+	count int
 	// The steps that have succeeded or failed, by ID.
 	steps map[string]*recordedStep
-	// The waits that have ended, by ID, with their input. A sleep has none.
-	waits map[string]*pb.Input
-	// The IDs of the steps of which readers keep a chunk.
-	visible map[string]bool
-	// The answers to the questions of [Suspend], oldest first.
-	inputs []*pb.Input
+	// The failed tries of each step, by ID.
+	tries map[string]failedTries
+	// The waits of replay version 2 that are open or have ended, by ID.
+	opened map[string]*recordedWait
+	// What the scopes have recorded, by the ID of their step.
+	scopes map[string]*recordedScope
 	// The number of the last event of each step and wait, by ID.
 	numbers map[string]int
-	// The event number of the wait up to which readers have the handler's own output. 0 if no output may be dropped.
-	target int
-	// The ID in the last event of a step or a wait.
-	lastID string
+	// The answers to the questions of [Suspend], oldest first.
+	inputs   []*pb.Input
+	received receivedInputs
+	reader   readerOutput
+	muting   muting
+	// The suspensions at which the handler was still working.
+	premature []*pb.Suspended
 	// Whether a step has a cost.
 	hasCost bool
+
+	// In replay version 1: the waits that have ended, by ID, with their input. A sleep has none.
+	waits map[string]*pb.Input
+	// In replay version 1: the event number of the wait up to which readers have the handler's own output, or 0.
+	target int
+
+	parts                  resultParts
+	lastQuestion, lastWait string
 }
 
 type recordedStep struct {
+	*pb.Step
 	// Serialized; see serializeResult.
 	result []byte
-	// Nil if the step has succeeded.
-	failure *pb.StepError
-	chunks  []*pb.Content
+	chunks []*pb.Content
 }
 
-// has reports whether a step or a wait is recorded.
-func (j *journal) has(id string) bool {
-	_, hasWaited := j.waits[id]
-	return hasWaited || j.steps[id] != nil
+type failedTries struct {
+	// The tries since the step was last discarded, and all its failures.
+	count, ever int
+	// Nil if count is 0.
+	last *pb.Step
 }
 
-// continuesAfter reports whether a step or a wait is recorded, and an earlier run has continued with another one.
-func (j *journal) continuesAfter(id string) bool { return j.has(id) && id != j.lastID }
+type recordedWait struct {
+	*pb.WaitOpened
+	// Nil while the wait is open.
+	end *pb.WaitEnded
+}
 
-// precedesTarget reports whether readers have the handler's own output that follows a step or a wait.
-func (j *journal) precedesTarget(id string) bool { return j.has(id) && j.numbers[id] < j.target }
+type recordedScope struct {
+	entries []entry
+	// The IDs of its questions, and of its steps that have ever failed.
+	asks, failed []string
+	// The number of the last event of a step or a wait inside the scope.
+	last int
+}
 
-// foldJournal reads all events of a task. continuesAttempt is that of [pb.JournalStart].
-func foldJournal(events []*pb.StreamEvent, continuesAttempt bool) (journal, error) {
-	j := journal{steps: map[string]*recordedStep{}, waits: map[string]*pb.Input{}, visible: map[string]bool{}, numbers: map[string]int{}}
-	parts := resultParts{}
-	// By ID: the chunks of a step and of the steps inside it, and whether it has one after the last question and attempt.
-	chunks, tentative := map[string][]*pb.Content{}, map[string]bool{}
-	var lastQuestion, lastWait string
-	for i, event := range events {
-		switch event := event.Event.(type) {
-		case *pb.StreamEvent_Output:
-			for id := event.Output.Step; id != ""; id = outerStepID(id) {
-				chunks[id], tentative[id] = append(chunks[id], event.Output), true
-			}
-		case *pb.StreamEvent_Attempt:
-			clear(tentative)
-		case *pb.StreamEvent_Question:
-			maps.Copy(j.visible, tentative)
-			clear(tentative)
-			lastQuestion, lastWait = event.Question.Step, event.Question.Step
-			j.lastID = lastQuestion
-			delete(j.waits, lastQuestion)
-			if lastQuestion != "" {
-				j.numbers[lastQuestion] = i + 1
-			}
-		case *pb.StreamEvent_Input:
-			if lastQuestion == "" {
-				j.inputs = append(j.inputs, event.Input)
-			} else {
-				j.waits[lastQuestion] = event.Input
-			}
-		case *pb.StreamEvent_Wait:
-			lastWait, j.lastID = event.Wait.Step, event.Wait.Step
-			j.waits[lastWait], j.numbers[lastWait] = nil, i+1
-			if number := int(event.Wait.InputNumber); number > 0 && number <= len(events) {
-				j.waits[lastWait] = events[number-1].GetEarlyInput()
-			}
-		case *pb.StreamEvent_StepPart:
-			parts.add(event.StepPart)
-		case *pb.StreamEvent_Step:
-			j.numbers[event.Step.Id], j.lastID = i+1, event.Step.Id
-			if err := j.record(event.Step, parts, chunks[event.Step.Id]); err != nil {
-				return journal{}, err
-			}
+// foldJournal reads all events of a task.
+func foldJournal(events []*pb.StreamEvent, start *pb.JournalStart) (*journal, error) {
+	j := &journal{reader: readerOutput{isVersion1: start.Header == nil}}
+	for _, event := range events {
+		if err := j.apply(event); err != nil {
+			return nil, err
 		}
 	}
-	j.target = j.numbers[lastQuestion]
-	if continuesAttempt {
-		maps.Copy(j.visible, tentative)
-		j.target = j.numbers[lastWait]
+	j.target = j.numbers[j.lastWait]
+	if !start.ContinuesAttempt {
+		j.target = j.numbers[j.lastQuestion]
+		j.reader.beginAttempt()
+		j.muting.beginAttempt()
 	}
 	return j, nil
 }
 
-// record applies the event of a step. chunks are those of all its executions so far.
-func (j *journal) record(step *pb.Step, parts resultParts, chunks []*pb.Content) error {
+func (j *journal) apply(message *pb.StreamEvent) error {
+	j.count++
+	switch event := message.Event.(type) {
+	case *pb.StreamEvent_Output:
+		j.reader.add(event.Output)
+	case *pb.StreamEvent_Attempt:
+		j.reader.beginAttempt()
+	case *pb.StreamEvent_Question:
+		j.addQuestion(event.Question)
+	case *pb.StreamEvent_Input:
+		j.received.add(j.count, message)
+		if j.lastQuestion == "" {
+			j.inputs = append(j.inputs, event.Input)
+		} else if j.reader.isVersion1 {
+			put(&j.waits, j.lastQuestion, event.Input)
+		}
+	case *pb.StreamEvent_EarlyInput:
+		j.received.add(j.count, message)
+	case *pb.StreamEvent_Wait:
+		if j.reader.isVersion1 {
+			j.lastWait = event.Wait.Step
+			j.number(j.lastWait)
+			put(&j.waits, j.lastWait, j.received.byNumber[int(event.Wait.InputNumber)])
+		}
+	case *pb.StreamEvent_StepPart:
+		j.parts.add(event.StepPart)
+	case *pb.StreamEvent_Step:
+		return j.readStep(event.Step)
+	case *pb.StreamEvent_HandOver:
+		j.addEntry(event.HandOver)
+	case *pb.StreamEvent_WaitOpened:
+		j.openWait(event.WaitOpened)
+	case *pb.StreamEvent_WaitEnded:
+		j.endWait(event.WaitEnded)
+	case *pb.StreamEvent_Suspended:
+		j.muting.suspend(event.Suspended, j.count)
+		if event.Suspended.QuietMs > 0 {
+			j.premature = append(j.premature, event.Suspended)
+		}
+	}
+	return nil
+}
+
+// extend counts an event of this run, which the caller adds next.
+func (j *journal) extend() *journal {
+	j.count++
+	return j
+}
+
+func (j *journal) addQuestion(question *pb.Question) {
+	j.reader.commit()
+	j.muting.ask(question)
+	if j.lastQuestion, j.lastWait = question.Step, question.Step; j.reader.isVersion1 && question.Step != "" {
+		delete(j.waits, question.Step)
+		j.number(question.Step)
+	}
+}
+
+func (j *journal) readStep(step *pb.Step) error {
 	j.hasCost = j.hasCost || step.Cost != nil
-	if step.State != pb.StepState_STEP_STATE_SUCCEEDED && step.State != pb.StepState_STEP_STATE_FAILED {
-		delete(j.steps, step.Id)
-		delete(j.waits, step.Id)
+	if step.State == pb.StepState_STEP_STATE_DISCARDED {
+		j.discard(step.Id)
 		return nil
 	}
-	result, isComplete := parts.take(step)
-	if !isComplete || int(step.ChunkCount) > len(chunks) {
+	if step.State != pb.StepState_STEP_STATE_SUCCEEDED && (step.State != pb.StepState_STEP_STATE_FAILED || step.Error == nil) {
+		return &Error{Code: codes.DataLoss, Message: fmt.Sprintf("step %q has the unknown state %d in the journal", step.Name, step.State)}
+	}
+	result, hasResult := j.parts.take(step)
+	chunks, hasChunks := j.reader.chunksOf(step)
+	if !hasResult || !hasChunks {
 		return &Error{Code: codes.DataLoss, Message: fmt.Sprintf("the journal lacks a part of the result or the output of step %q", step.Name)}
 	}
-	j.steps[step.Id] = &recordedStep{result: result, failure: step.Error, chunks: chunks[len(chunks)-int(step.ChunkCount):]}
+	j.addStep(&recordedStep{step, result, chunks})
 	return nil
+}
+
+func (j *journal) addStep(step *recordedStep) {
+	j.number(step.Id)
+	if step.Error != nil {
+		j.makeOptional(step.Id)
+		tries := j.tries[step.Id]
+		if tries.ever++; tries.ever == 1 {
+			scope := j.scopeAround(step.Id)
+			scope.failed = append(scope.failed, step.Id)
+		}
+		if step.RetryAfterMs != nil {
+			tries.count, tries.last = tries.count+1, step.Step
+		}
+		put(&j.tries, step.Id, tries)
+	}
+	if step.RetryAfterMs == nil {
+		put(&j.steps, step.Id, step)
+	}
+}
+
+// discard forgets the outcome of a call, so that the call starts again.
+func (j *journal) discard(id string) {
+	scope, failedAt, isSequential := j.scopeAround(id), 0, false
+	if step := j.steps[id]; step != nil {
+		failedAt, isSequential = j.numbers[id], !step.Concurrent
+	} else if wait := j.opened[id]; wait != nil && wait.end != nil {
+		failedAt, isSequential = j.numbers[id], !wait.Concurrent
+	}
+	scope.entries = withoutDiscarded(scope.entries, id, failedAt, isSequential)
+	delete(j.steps, id)
+	delete(j.waits, id)
+	delete(j.opened, id)
+	put(&j.tries, id, failedTries{ever: j.tries[id].ever})
+	j.number(id)
+}
+
+func (j *journal) addEntry(message *pb.HandOver) {
+	scope := j.scopeAround(message.Id)
+	scope.entries = append(scope.entries, entry{HandOver: message, number: j.count, position: int(message.Position)})
+}
+
+func (j *journal) openWait(wait *pb.WaitOpened) {
+	j.number(wait.Id)
+	put(&j.opened, wait.Id, &recordedWait{WaitOpened: wait})
+	if wait.Kind == pb.WaitKind_WAIT_KIND_ASK {
+		scope := j.scopeAround(wait.Id)
+		scope.asks = append(scope.asks, wait.Id)
+	}
+}
+
+func (j *journal) endWait(end *pb.WaitEnded) {
+	switch wait := j.opened[end.Id]; {
+	case wait == nil:
+	case end.End == pb.WaitEnd_WAIT_END_WITHDRAWN:
+		j.received.giveBack(wait.InputName, wait.end.GetInputNumbers())
+		delete(j.opened, end.Id)
+	case wait.end == nil:
+		j.received.take(wait.InputName, end.InputNumbers)
+		wait.end, j.numbers[end.Id] = end, j.count
+	}
+}
+
+// number notes that the last event belongs to a step or a wait.
+func (j *journal) number(id string) {
+	put(&j.numbers, id, j.count)
+	for ; id != ""; id = outerStepID(id) {
+		j.scopeAround(id).last = j.count
+	}
+}
+
+func (j *journal) scopeAround(id string) *recordedScope {
+	outer := outerStepID(id)
+	if j.scopes[outer] == nil {
+		put(&j.scopes, outer, &recordedScope{})
+	}
+	return j.scopes[outer]
+}
+
+// has reports whether the outcome of a step or a wait is recorded.
+func (j *journal) has(id string) bool {
+	_, hasWaited := j.waits[id]
+	return hasWaited || j.steps[id] != nil || (j.opened[id] != nil && j.opened[id].end != nil)
+}
+
+// makeOptional applies to the entries so far of a scope whose next execution may make other calls.
+func (j *journal) makeOptional(id string) {
+	if scope := j.scopes[id]; scope != nil {
+		for i := range scope.entries {
+			scope.entries[i].isOptional = true
+		}
+	}
+}
+
+// precedesTarget reports whether readers have the handler's own output that follows a step or a wait, in replay version 1.
+func (j *journal) precedesTarget(id string) bool { return j.has(id) && j.numbers[id] < j.target }
+
+// answeredAsks returns the IDs of the answered questions of a step that was cut off. A try after a failure has none.
+func (j *journal) answeredAsks(step string) (ids map[string]bool) {
+	if scope := j.scopes[step]; scope != nil {
+		for _, id := range scope.asks {
+			if wait := j.opened[id]; wait != nil && wait.end.GetEnd() == pb.WaitEnd_WAIT_END_INPUT && j.numbers[id] > j.numbers[step] {
+				put(&ids, id, true)
+			}
+		}
+	}
+	return ids
+}
+
+// withCauses returns the ID of a failed step, and those of the failed steps inside it that have caused its error.
+func (j *journal) withCauses(id string) []string {
+	ids, step, scope := []string{id}, j.steps[id], j.scopes[id]
+	if step == nil || scope == nil {
+		return ids
+	}
+	for _, each := range scope.failed {
+		inner := j.steps[each]
+		if inner != nil && inner.Error != nil && (j.numbers[each] == scope.last || strings.Contains(step.Error.GetMessage(), inner.Error.Message)) {
+			ids = slices.Concat(ids, j.withCauses(each))
+		}
+	}
+	return ids
 }
 
 // outerStepID returns the ID of the enclosing step, which is empty for a step of the handler.
 func outerStepID(id string) string { return id[:max(strings.LastIndexByte(id, '/'), 0)] }
 
-// resultParts collects the beginnings of large results, by the ID of their step.
-type resultParts map[string][]byte
-
-func (p resultParts) add(part *pb.StepPart) {
-	if part.Offset == 0 {
-		delete(p, part.Step)
+// put creates a map at its first use, so that a task without steps allocates none.
+func put[M ~map[K]V, K comparable, V any](into *M, key K, value V) {
+	if *into == nil {
+		*into = M{}
 	}
-	p[part.Step] = append(p[part.Step], part.Result...)
-}
-
-// take returns the serialized result of a step, and whether it is complete.
-func (p resultParts) take(step *pb.Step) ([]byte, bool) {
-	result := step.Result
-	// Otherwise the parts are from an execution that was cut off.
-	if len(result) != int(step.ResultBytes) {
-		result = append(p[step.Id], result...)
-	}
-	delete(p, step.Id)
-	return result, len(result) == int(step.ResultBytes)
+	(*into)[key] = value
 }

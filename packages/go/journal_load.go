@@ -3,6 +3,7 @@ package agenthub
 import (
 	"context"
 	"fmt"
+	"math"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/proto"
@@ -19,18 +20,27 @@ func (j *job) resume(ctx context.Context, task *Task) error {
 		return nil
 	}
 	events, err := j.readJournal(ctx, start)
+	var folded *journal
 	if err == nil {
-		j.journal, err = foldJournal(events, start.ContinuesAttempt)
+		folded, err = foldJournal(events, start)
 	}
 	if err != nil {
 		return fmt.Errorf("the journal of the task can't be read: %w", err)
 	}
-	for _, each := range j.journal.inputs {
+	for _, each := range folded.inputs {
 		task.Inputs = append(task.Inputs, inputOf(each))
+	}
+	// A handler with its own state may skip the calls of earlier runs.
+	if task.State != nil || len(task.Inputs) > 0 {
+		folded.makeOptional("")
 	}
 	j.session.mu.Lock()
 	defer j.session.mu.Unlock()
-	j.muted = j.journal.target > 0
+	j.journal, j.open.cursor = folded, start.EventCount
+	j.recorder = recorder{header: start.Header, hasJournal: true}
+	if j.handler.loadJournal(); folded.target > 0 && j.isVersion1() {
+		j.handler.mute.chunks = math.MaxInt
+	}
 	if j.journal.hasCost {
 		// Without a report, the broker would count the estimate of the task again.
 		j.lease.cost = plusCost(nil, 0)
@@ -48,22 +58,23 @@ func (j *job) readJournal(ctx context.Context, start *pb.JournalStart) ([]*pb.St
 		}
 	}
 	for len(events) < int(start.EventCount) {
-		page, err := retry(ctx, j.client, func(ctx context.Context) (*pb.ReadJournalResponse, error) {
-			page, err := pb.NewBrokerClient(j.client).ReadJournal(ctx, &pb.ReadJournalRequest{
-				Mailbox: j.lease.attachment.spec.Mailbox,
-				TaskId:  j.lease.taskID,
-				After:   uint32(len(events)),
-				Lease:   j.heldLease(),
-			})
-			if err == nil && len(page.Events) == 0 {
-				return nil, errJournalBehind
-			}
-			return page, err
-		})
+		page, err := j.readPage(ctx, uint32(len(events)))
 		if err != nil {
 			return nil, err
 		}
-		events = append(events, page.Events...)
+		events = append(events, page...)
 	}
 	return events[:start.EventCount], nil
+}
+
+// readPage returns at least one of the events after a number.
+func (j *job) readPage(ctx context.Context, after uint32) ([]*pb.StreamEvent, error) {
+	return retry(ctx, j.client, func(ctx context.Context) ([]*pb.StreamEvent, error) {
+		request := &pb.ReadJournalRequest{Mailbox: j.lease.attachment.spec.Mailbox, TaskId: j.lease.taskID, After: after, Lease: j.heldLease()}
+		page, err := pb.NewBrokerClient(j.client).ReadJournal(ctx, request)
+		if err == nil && len(page.Events) == 0 {
+			return nil, errJournalBehind
+		}
+		return page.GetEvents(), err
+	})
 }

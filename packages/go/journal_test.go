@@ -44,6 +44,31 @@ func eventsOf(script string) (events []*pb.StreamEvent) {
 		case "failed":
 			step.State, step.Error = pb.StepState_STEP_STATE_FAILED, &pb.StepError{Message: "!"}
 			event.Event = &pb.StreamEvent_Step{Step: step}
+		case "try":
+			step.State, step.Error, step.RetryAfterMs = pb.StepState_STEP_STATE_FAILED, &pb.StepError{}, new(uint32)
+			event.Event = &pb.StreamEvent_Step{Step: step}
+		case "final":
+			step.State, step.Error = pb.StepState_STEP_STATE_FAILED, &pb.StepError{Final: true}
+			event.Event = &pb.StreamEvent_Step{Step: step}
+		case "unknown":
+			step.State = 9
+			event.Event = &pb.StreamEvent_Step{Step: step}
+		case "handed", "cancelled":
+			calls, _ := strconv.Atoi(fields[3])
+			entry := &pb.HandOver{Id: id, Position: uint32(number), Calls: uint32(calls)}
+			if fields[0] == "cancelled" {
+				entry.CancelledAfterMs = new(uint32)
+			}
+			event.Event = &pb.StreamEvent_HandOver{HandOver: entry}
+		case "opened":
+			event.Event = &pb.StreamEvent_WaitOpened{WaitOpened: &pb.WaitOpened{Id: id}}
+		case "elapsed":
+			event.Event = &pb.StreamEvent_WaitEnded{WaitEnded: &pb.WaitEnded{Id: id, End: pb.WaitEnd_WAIT_END_ELAPSED}}
+		case "withdrawn":
+			event.Event = &pb.StreamEvent_WaitEnded{WaitEnded: &pb.WaitEnded{Id: id, End: pb.WaitEnd_WAIT_END_WITHDRAWN}}
+		case "suspended":
+			scopes := []*pb.ScopePosition{{Scope: id, Position: uint32(number)}}
+			event.Event = &pb.StreamEvent_Suspended{Suspended: &pb.Suspended{Scopes: scopes}}
 		case "discarded":
 			step.State = pb.StepState_STEP_STATE_DISCARDED
 			event.Event = &pb.StreamEvent_Step{Step: step}
@@ -54,12 +79,12 @@ func eventsOf(script string) (events []*pb.StreamEvent) {
 }
 
 // summaryOf lists steps as id=result(chunks), with a + if visible, then the waits, the inputs and the target.
-func summaryOf(j journal) string {
+func summaryOf(j *journal) string {
 	var words []string
 	for _, id := range slices.Sorted(maps.Keys(j.steps)) {
 		step := j.steps[id]
-		word := fmt.Sprintf("%s=%s%s(%s)", id, step.result, step.failure.GetMessage(), strings.Join(textsOf(&pb.Write{Chunks: step.chunks}), ""))
-		if j.visible[id] {
+		word := fmt.Sprintf("%s=%s%s(%s)", id, step.result, step.Error.GetMessage(), strings.Join(textsOf(&pb.Write{Chunks: step.chunks}), ""))
+		if len(step.chunks) > 0 && len(j.reader.missing(step)) == 0 {
 			word += "+"
 		}
 		words = append(words, word)
@@ -101,19 +126,102 @@ func TestJournalFold(t *testing.T) {
 		"a wait takes its early input":         {"early::one early::two wait:r:1 wait:r:2", true, "r?two target:r"},
 		"unknown events are skipped":           {"future step:a", false, "a=()"},
 	} {
-		if j, err := foldJournal(eventsOf(each.events), each.continues); err != nil || summaryOf(j) != each.want {
+		if j, err := foldJournal(eventsOf(each.events), &pb.JournalStart{ContinuesAttempt: each.continues}); err != nil || summaryOf(j) != each.want {
 			t.Errorf("%s: got %q, %v; want %q", name, summaryOf(j), err, each.want)
 		}
 	}
-	j, _ := foldJournal(eventsOf("step:a failed:b question:q input::y step:c discarded:b"), false)
+	j, _ := foldJournal(eventsOf("step:a failed:b question:q input::y step:c discarded:b"), &pb.JournalStart{})
 	for _, id := range []string{"a", "b", "q", "c", "unknown"} {
 		if j.precedesTarget(id) != (id == "a") {
 			t.Errorf("the output after %s is dropped: %t", id, j.precedesTarget(id))
 		}
 	}
-	for _, events := range []string{"step:a:0:..lt", "chunk:a:x step:a:2"} {
-		if _, err := foldJournal(eventsOf(events), false); status.Code(err) != codes.DataLoss || classify(err).kind != kindPermanent {
+	for _, events := range []string{"step:a:0:..lt", "chunk:a:x step:a:2", "unknown:a"} {
+		if _, err := foldJournal(eventsOf(events), &pb.JournalStart{}); status.Code(err) != codes.DataLoss || classify(err).kind != kindPermanent {
 			t.Errorf("%s: %v", events, err)
+		}
+	}
+}
+
+func foldVersion2(t *testing.T, events string, continuesAttempt bool) *journal {
+	t.Helper()
+	j, err := foldJournal(eventsOf(events), &pb.JournalStart{Header: headerWithoutNamespace, ContinuesAttempt: continuesAttempt})
+	if err != nil {
+		t.Fatal(events, err)
+	}
+	return j
+}
+
+func TestDiscardDropsEntriesAndMovesLaterOnesUp(t *testing.T) {
+	// A question mark stands for an optional entry.
+	for events, want := range map[string]string{
+		"handed:a:0 failed:x handed:x:1 handed:b:2 discarded:x":                  "a0 b1?",
+		"failed:x handed:a:0 handed:x:1 discarded:x":                             "a0",
+		"cancelled:a:0 failed:x handed:x:1 cancelled:b:2 handed:c:3 discarded:x": "a0 c1?",
+		"failed:x handed:a:1 discarded:x":                                        "a0?",
+		"cancelled:x:0 cancelled:y:1 handed:a:2 discarded:x discarded:y":         "a0?",
+		"failed:x handed:x:0 discarded:x step:x handed:x:0":                      "x0",
+		"failed:s/x cancelled:a:0 discarded:s/x":                                 "a0",
+	} {
+		var got []string
+		for _, each := range foldVersion2(t, events, false).scopes[""].entries {
+			got = append(got, fmt.Sprint(each.Id, each.position, map[bool]string{true: "?"}[each.isOptional]))
+		}
+		if strings.Join(got, " ") != want {
+			t.Errorf("%s: got %v", events, got)
+		}
+	}
+}
+
+func TestJournalCountsTriesAndKnowsOutcomes(t *testing.T) {
+	for events, want := range map[string]string{
+		"try:a try:a":                     "false 2 2",
+		"try:a final:a":                   "true 1 2",
+		"try:a final:a discarded:a try:a": "false 1 3",
+		"opened:a question:a input::":     "false 0 0",
+		"opened:a wait:a":                 "false 0 0",
+		"opened:a elapsed:a":              "true 0 0",
+		"opened:a elapsed:a withdrawn:a":  "false 0 0",
+		"opened:a elapsed:a opened:a":     "false 0 0",
+	} {
+		if j := foldVersion2(t, events, false); fmt.Sprint(j.has("a"), j.tries["a"].count, j.tries["a"].ever) != want {
+			t.Errorf("%s: %t, %+v", events, j.has("a"), j.tries["a"])
+		}
+	}
+}
+
+func TestNewAttemptRepeatsOnlyTheChunksThatReadersLack(t *testing.T) {
+	for events, want := range map[string]string{
+		"chunk:a:x question:q chunk:a:y step:a:1":                  "y",
+		"chunk:a:bad try:a:1 attempt chunk:a:x step:a:1":           "x",
+		"chunk:a:bad final:a:1":                                    "",
+		"chunk:a:x chunk:a/b:y step:a:2 attempt chunk:a:x attempt": "xy",
+	} {
+		j := foldVersion2(t, events, false)
+		if got := strings.Join(textsOf(&pb.Write{Chunks: j.reader.missing(j.steps["a"])}), ""); got != want {
+			t.Errorf("%s: got %q", events, got)
+		}
+	}
+}
+
+func TestScopeIsMutedUpToTheSuspensionWhoseOutputReadersKeep(t *testing.T) {
+	for _, each := range []struct {
+		events    string
+		continues bool
+		// The number of outcomes after which the handler's output is new.
+		want int
+	}{
+		{"suspended::1 question:q suspended::3", true, 4},
+		{"suspended::1 question:q suspended::3", false, 2},
+		{"suspended::3", false, 0},
+		{"suspended::1 question:q question:", true, 0},
+	} {
+		j, handed := foldVersion2(t, each.events, each.continues), 0
+		for mute := j.muting.of("", &j.reader); mute.drops(); mute.pass(handed, 0) {
+			handed++
+		}
+		if handed != each.want {
+			t.Errorf("%+v: got %d", each, handed)
 		}
 	}
 }

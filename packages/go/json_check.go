@@ -23,13 +23,15 @@ type loss struct {
 
 // findLoss visits a value as [json.Marshal] does, and returns its first loss, or nil. marshalErr is the error of
 // json.Marshal for the value: it has no path, so the search is for its cause, too.
-func findLoss(value reflect.Value, marshalErr error) *loss {
-	search := lossSearch{marshalErr: marshalErr}
+func findLoss(value reflect.Value, marshalErr error, mendsText bool) *loss {
+	search := lossSearch{marshalErr: marshalErr, mendsText: mendsText}
 	return search.visit(value)
 }
 
 type lossSearch struct {
 	marshalErr error
+	// Invalid UTF-8 in a string is no loss.
+	mendsText bool
 	// The references on the path to the current value.
 	ancestors map[reference]bool
 }
@@ -94,7 +96,9 @@ func (s *lossSearch) visit(value reflect.Value) *loss {
 		if value.Type() == numberType {
 			return s.locateError(json.Number(value.String()))
 		}
-		return checkString(value.String())
+		if !s.mendsText {
+			return checkString(value.String())
+		}
 	case reflect.Float32, reflect.Float64:
 		if number := value.Float(); math.IsNaN(number) || math.IsInf(number, 0) {
 			return s.unsupported(fmt.Sprint(number))

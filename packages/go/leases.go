@@ -99,7 +99,11 @@ func (s *session) settle(held *lease, settlement *pb.Settlement) {
 	}
 	settlement.Cost = held.cost
 	s.finish(held.id, settlement)
-	s.drop(held, context.Canceled)
+	if settlement.GetReleased().GetSuspension().GetIdle() != nil {
+		s.drop(held, errSettledAsIdle)
+	} else {
+		s.drop(held, context.Canceled)
+	}
 }
 
 func (s *session) finish(lease []byte, settlement *pb.Settlement) *call {

@@ -1,6 +1,8 @@
 package agenthub
 
 import (
+	"slices"
+
 	"google.golang.org/grpc/codes"
 
 	pb "agenthub/agenthubv1"
@@ -37,6 +39,9 @@ func (s *session) requireEvents() error {
 // checkTasksSupported refuses tasks whose keys, parent, budget or upload a broker of this level would ignore. An affinity
 // key is only a preference, and needs no support.
 func checkTasksSupported(level uint32, tasks []*pb.Task) error {
+	if level < replayLevel && slices.ContainsFunc(tasks, func(each *pb.Task) bool { return len(each.Parent.GetCleanupOn()) > 0 }) {
+		return errNoCleanups()
+	}
 	if level >= max(keysLevel, treesLevel, uploadsLevel) {
 		return nil
 	}
@@ -147,4 +152,11 @@ func (s *session) requireErasures() error {
 		return &Error{Code: codes.FailedPrecondition, Message: "this broker is too old for erasure: upgrade the broker"}
 	}
 	return nil
+}
+
+// The lowest feature level that supports replay version 2, replay warnings and cleanups.
+const replayLevel = 5
+
+func errNoCleanups() *Error {
+	return &Error{Code: codes.FailedPrecondition, Message: "a broker of the cluster is too old for cleanups: upgrade all brokers"}
 }

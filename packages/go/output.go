@@ -3,6 +3,7 @@ package agenthub
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -21,18 +22,19 @@ var errHandlerEnded = errors.New("agenthub: the handler of this task has returne
 // output, the handler's ctx ends and the task fails permanently, whatever the handler returns. Emit is safe for
 // concurrent use until the handler returns.
 //
-// With the ctx of a [Step], the chunk belongs to that step. A run that continues after [Ask] or [Task.Sleep] drops the chunks
-// that readers already have.
+// With the ctx of a [Step], the chunk belongs to that step, or after its end to the step or the handler around it. A run that
+// continues after [Ask] or [Task.Sleep] drops the chunks that readers already have.
 func (t *Task) Emit(ctx context.Context, chunk any) error {
 	if t.job == nil {
 		return nil
 	}
-	content, err := t.job.session.sendableContent("chunk", chunk)
+	content, err := t.job.session.sendableContent("chunk", mendedContent(chunk))
 	if err != nil {
 		return Permanent(err)
 	}
 	scope := t.job.scopeOf(ctx)
-	content.Step = scope.id
+	t.job.session.mu.Lock()
+	defer t.job.session.mu.Unlock()
 	return scope.emit(ctx, content)
 }
 
@@ -52,8 +54,10 @@ func (t *Task) Save(ctx context.Context, state any) error {
 	if err := o.awaitRoom(ctx); err != nil {
 		return err
 	}
-	if t.job.suspended {
-		return errSuspended
+	if s := t.job.scopeOf(ctx); s.within((*scope).hasTimedOut) {
+		return misuse(errStepEnded)
+	} else if t.job.suspended {
+		return s.refuseOutput(ctx)
 	}
 	message := o.extend(proto.Size(content) + fieldOverhead)
 	message.State = content
@@ -68,6 +72,8 @@ type output struct {
 	ctx context.Context
 	// Oldest first. Only the first is ever in flight.
 	writes []*write
+	// The header of a new journal, which goes with the next write.
+	header *pb.JournalEntry
 	// The size of writes.
 	bytes int
 	// The number of the last acknowledged write.
@@ -85,6 +91,8 @@ type write struct {
 	size    int
 	// The content of a write that was sent must not change, because the broker may have stored it.
 	sent bool
+	// It has the failure or the discard of a step.
+	hasFailure bool
 }
 
 // awaitRoom blocks while too much output is unacknowledged. It fails if the task takes no more output.
@@ -110,23 +118,49 @@ func (o *output) addChunk(chunk *pb.Content) {
 func (o *output) addStep(step *pb.Step) uint32 {
 	message := o.extend(proto.Size(step) + fieldOverhead)
 	message.Steps = append(message.Steps, step)
+	if step.State != pb.StepState_STEP_STATE_SUCCEEDED {
+		o.writes[len(o.writes)-1].hasFailure = true
+	}
 	return message.Number
 }
 
+// addEntry queues a change of the journal, and returns the number of the write.
+func (o *output) addEntry(entry *pb.JournalEntry) uint32 {
+	// The broker stores the entries of a write before its steps, but a discard depends on their order.
+	if count := len(o.writes); count > 0 && o.writes[count-1].hasFailure {
+		o.beginWrite()
+	}
+	message := o.extend(proto.Size(entry) + fieldOverhead)
+	message.Entries = append(message.Entries, entry)
+	return message.Number
+}
+
+// hasPendingRecords reports whether a change of the journal is unacknowledged.
+func (o *output) hasPendingRecords() bool {
+	return slices.ContainsFunc(o.writes, func(each *write) bool { return len(each.message.Entries)+len(each.message.Steps) > 0 })
+}
+
 // writeStep writes the event of a step with its serialized result, and blocks until both are durable. Only the end of the
-// lease interrupts it, because the work of the step is done. It takes the lock of the session.
+// lease interrupts it, because the work of the step is done.
 func (o *output) writeStep(step *pb.Step, result []byte) error {
-	o.session.mu.Lock()
-	defer o.session.mu.Unlock()
+	number, err := o.addResult(step, result, func() error { return o.awaitRoom(o.ctx) })
+	if err != nil {
+		return err
+	}
+	return o.awaitStored(o.ctx, number)
+}
+
+// addResult is addStep with a serialized result. It calls awaitRoom before each part.
+func (o *output) addResult(step *pb.Step, result []byte, awaitRoom func() error) (uint32, error) {
 	step.ResultBytes = uint32(len(result))
 	for offset := 0; ; {
-		if err := o.awaitRoom(o.ctx); err != nil {
-			return err
+		if err := awaitRoom(); err != nil {
+			return 0, err
 		}
 		end := offset + min(int(o.session.limits.GetChunkBytes()), o.session.maxWriteBytes())
 		if end >= len(result) {
 			step.Result = result[offset:]
-			return o.awaitStored(o.ctx, o.addStep(step))
+			return o.addStep(step), nil
 		}
 		part := &pb.StepPart{Step: step.Id, Offset: uint32(offset), Result: result[offset:end]}
 		message := o.extend(proto.Size(part) + fieldOverhead)
@@ -158,16 +192,22 @@ func (o *output) withdrawAcquire() {
 func (o *output) extend(size int) *pb.Write {
 	count := len(o.writes)
 	if count == 0 || o.writes[count-1].sent || o.writes[count-1].size+size > o.session.maxWriteBytes() {
-		message := &pb.Write{Lease: o.lease.id, Number: o.acknowledged + uint32(count) + 1}
-		o.writes = append(o.writes, &write{message: message})
-	}
-	if count == 0 {
-		o.session.writer.schedule(o)
+		o.beginWrite()
 	}
 	last := o.writes[len(o.writes)-1]
+	if o.header != nil {
+		last.message.Entries, o.header = append(last.message.Entries, o.header), nil
+	}
 	last.size += size
 	o.bytes += size
 	return last.message
+}
+
+func (o *output) beginWrite() {
+	message := &pb.Write{Lease: o.lease.id, Number: o.acknowledged + uint32(len(o.writes)) + 1}
+	if o.writes = append(o.writes, &write{message: message}); len(o.writes) == 1 {
+		o.session.writer.schedule(o)
+	}
 }
 
 // await blocks until ready returns true. It fails if ctx or the handler's context is done first.

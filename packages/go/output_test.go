@@ -224,7 +224,7 @@ func TestInvalidChunksAreRefusedAtTheCall(t *testing.T) {
 	handler := b.deliver(client, 1)[0]
 	for want, chunk := range map[string]any{
 		"limits.chunkBytes is 262144":    make([]byte, 256<<10),
-		"chunk is not UTF-8":             "\xff",
+		"chunk is not UTF-8":             Content{[]byte("\xff"), plainText},
 		"chunk.score is NaN":             map[string]float64{"score": math.NaN()},
 		"but is not JSON":                Content{[]byte("{"), jsonText},
 		"chunk.ContentType is not UTF-8": Content{nil, "\xff"},

@@ -181,7 +181,11 @@ func (c *Client) request(
 
 // noResult is the error of a request whose ctx is done.
 func noResult(ctx context.Context, task *pb.Task) error {
-	return fmt.Errorf("agenthub: no result of task %s for %s: %w", task.Id, task.To, context.Cause(ctx))
+	return errNoResult(task, context.Cause(ctx))
+}
+
+func errNoResult(task *pb.Task, cause error) error {
+	return fmt.Errorf("agenthub: no result of task %s for %s: %w", task.Id, task.To, cause)
 }
 
 func (c *Client) end(result *Result) (*Result, error) {

@@ -3,7 +3,9 @@ package agenthub
 import (
 	"context"
 	"errors"
-	"fmt"
+	"time"
+
+	"google.golang.org/grpc/codes"
 
 	pb "agenthub/agenthubv1"
 )
@@ -11,30 +13,58 @@ import (
 // How many steps may be nested.
 const maxStepDepth = 16
 
-var errStepEnded = errors.New("agenthub: this ctx belongs to a step that has ended: use the ctx of the handler or of a running step")
+var (
+	errStepEnded = &Error{
+		Code:    codes.FailedPrecondition,
+		Message: "this ctx belongs to a step that has ended: use the ctx of the handler or of a running step",
+	}
+	errWaitAbandoned error = unrecordedError{errors.New("agenthub: the handler or the step that has begun this wait has returned")}
+)
 
 // scopeKey is the context key of the innermost step.
 type scopeKey struct{}
 
-// scope is one execution of a handler, or of a step. It is guarded by the lock of the session.
+// scope is one execution of a handler, or of the body of a step. It is guarded by the lock of the session, which the
+// caller of a method holds unless the method says otherwise.
 type scope struct {
 	job *job
-	// The enclosing scope, the ID, the nesting level and the context of a step. All are zero for the handler.
+	// The enclosing scope, the call, the ID, the nesting level and the body's context of a step. All are zero for the handler.
 	outer *scope
+	step  *scopeCall
 	id    string
 	depth int
 	ctx   context.Context
+	// This step or an enclosing one has a retry policy, so this run may replay the scope.
+	mayRepeat bool
 
-	stepIDs  stepIDs
-	childIDs childIDs
-	// The number of steps and waits that have begun directly in this scope.
-	begun int
-	// Those of its steps that have not returned, and those that have failed.
-	running  map[*scope]bool
-	failures []stepFailure
-	// The ID of the last question that has timed out, and the value of begun then.
-	timeoutID    string
-	timeoutBegun int
+	stepIDs              stepIDs
+	childIDs, cleanupIDs childIDs
+	// By ID: the calls that have not returned, and the steps among them.
+	calls, running map[string]*scopeCall
+	// The pending steps without a key, and the pending receives, by name.
+	namesakes map[namesake]*scopeCall
+	// The pending waits for inputs, by name.
+	namedWaits map[string][]*scopeCall
+	// The goroutines that run a callback of a request.
+	callbacks map[branch]*callback
+
+	order       order
+	turn        *turn
+	silentTurns int
+	isGathering bool
+	stall       *time.Timer
+	// The number of calls at the last outcome that was no cancellation.
+	callsAtOutcome int
+	// The number of the scope's last event from an earlier execution.
+	lastRecorded int
+	// The answered questions of a step that was cut off, which its body has not asked again yet.
+	unasked map[string]bool
+
+	mute      mute
+	errors    scopeErrors
+	unwinding unwinding
+	// Replaces whatever the body returns.
+	fault error
 	// closed: the body has returned, so no step may begin. ended: the running steps have returned, too.
 	closed, ended bool
 
@@ -43,14 +73,7 @@ type scope struct {
 	cost   *uint32
 }
 
-type stepFailure struct {
-	id  string
-	err *StepError
-	// The value of scope.begun when the error was returned.
-	begun int
-}
-
-// scopeOf returns the innermost step of ctx, or else the scope of the handler.
+// scopeOf returns the innermost step of ctx, or else the scope of the handler. It needs no lock.
 func (j *job) scopeOf(ctx context.Context) *scope {
 	if step, ok := ctx.Value(scopeKey{}).(*scope); ok && step.job == j {
 		return step
@@ -58,75 +81,77 @@ func (j *job) scopeOf(ctx context.Context) *scope {
 	return &j.handler
 }
 
-// beginStep returns the scope of a step in this scope. Call its leave method afterwards.
-func (s *scope) beginStep(ctx context.Context, name, key string) (*scope, error) {
-	s.job.session.mu.Lock()
-	defer s.job.session.mu.Unlock()
-	if s.depth == maxStepDepth {
-		return nil, misuse(fmt.Errorf("agenthub: step %q is inside %d other steps, which is the limit", name, maxStepDepth))
+// newBody returns the scope of a step's next try.
+func (c *scopeCall) newBody(ctx context.Context, hasRetry bool) *scope {
+	outer := c.scope
+	c.body = &scope{
+		job: outer.job, outer: outer, step: c, id: c.id, depth: outer.depth + 1, ctx: ctx, mayRepeat: hasRetry || outer.mayRepeat,
+		childIDs: childIDs{step: c.id}, cleanupIDs: childIDs{step: c.id}, unasked: outer.job.journal.answeredAsks(c.id),
 	}
-	id, err := s.begin(ctx, nameOfStep(name, key))
-	if err != nil {
-		return nil, err
-	}
-	step := &scope{job: s.job, outer: s, id: id, depth: s.depth + 1, ctx: ctx, childIDs: childIDs{step: id}}
-	if s.job.journal.has(id) {
-		// Readers must get all repeated chunks of a step or none, whatever happens to the caller's ctx.
-		step.ctx = s.job.output.ctx
-	}
-	if s.running == nil {
-		s.running = map[*scope]bool{}
-	}
-	s.running[step] = true
-	return step, nil
+	c.body.loadJournal()
+	return c.body
 }
 
-// begin admits a step or a wait, and returns its ID. The caller holds the lock of the session.
-func (s *scope) begin(ctx context.Context, name stepName) (string, error) {
-	j := s.job
-	id, err := s.stepIDs.next(s.id, name)
-	switch {
-	case err != nil:
-		return "", misuse(err)
-	case j.output.ctx.Err() != nil:
-		return "", context.Cause(j.output.ctx)
-	case j.badResult != nil:
-		return "", j.badResult
-	case s.closed && s.outer != nil:
-		return "", misuse(errStepEnded)
-	case s.closed || j.output.ended:
-		return "", errors.New("agenthub: the handler of this task has returned, so no step can begin")
-	case ctx.Err() != nil:
-		return "", context.Cause(ctx)
-	case j.suspended:
-		return "", errSuspended
+func (s *scope) loadJournal() {
+	journal := s.job.journal
+	if recorded := journal.scopes[s.id]; recorded != nil {
+		s.order, s.lastRecorded = newOrder(recorded.entries), recorded.last
 	}
-	if !j.journal.has(id) {
-		if s.outer == nil && j.wait != nil {
-			return "", j.awaitSuspension(ctx)
-		}
-		if refusal := j.session.checkStepsSupported(); refusal != nil {
-			return "", misuse(refusal)
-		}
+	s.mute = journal.muting.of(s.id, &journal.reader)
+}
+
+func (s *scope) name() string {
+	if s.step == nil {
+		return "the handler"
 	}
-	j.muted = j.muted && j.journal.precedesTarget(id)
-	s.begun++
-	return id, nil
+	return s.step.name.String()
+}
+
+// isOrdered is false if calls start and get their outcomes at once.
+func (s *scope) isOrdered() bool { return !s.closed && !s.job.isVersion1() }
+
+// within reports whether this scope or an enclosing one matches.
+func (s *scope) within(matches func(*scope) bool) bool {
+	return s != nil && (matches(s) || s.outer.within(matches))
+}
+
+func (s *scope) isClosed() bool { return s.closed }
+
+func (s *scope) isCancelled() bool { return s.ctx != nil && s.ctx.Err() != nil }
+
+// hasTimedOut reports whether the timeout has ended this try.
+func (s *scope) hasTimedOut() bool {
+	if !s.isCancelled() {
+		return false
+	}
+	timeout, ok := context.Cause(s.ctx).(*stepTimeoutError)
+	return ok && timeout.step == s.id
 }
 
 // emit appends a chunk to the output of the task, unless readers already have it.
 func (s *scope) emit(ctx context.Context, chunk *pb.Content) error {
 	j := s.job
-	j.session.mu.Lock()
-	defer j.session.mu.Unlock()
-	if err := j.output.awaitRoom(ctx); err != nil {
-		return err
-	}
-	if err := s.checkActive(); err != nil {
-		return err
-	}
-	if s.outer == nil && j.muted {
+	if s.within((*scope).hasTimedOut) {
 		return nil
+	}
+	if j.suspended {
+		return s.refuseOutput(ctx)
+	}
+	if err := j.output.awaitRoom(ctx); err != nil || s.within((*scope).hasTimedOut) {
+		return err
+	}
+	for step := s; step.outer != nil; step = step.outer {
+		if step.ended {
+			s = step.outer
+		}
+	}
+	if j.idle.hasConcurrentWait {
+		j.touch()
+	}
+	if !chunk.Repeated {
+		if chunk.Step = s.id; s.mute.drops() {
+			return nil
+		}
 	}
 	for step := s; step.outer != nil; step = step.outer {
 		step.chunks++
@@ -135,20 +160,7 @@ func (s *scope) emit(ctx context.Context, chunk *pb.Content) error {
 	return nil
 }
 
-// checkActive fails if the step has ended, or the handler is suspended. The caller holds the lock of the session.
-func (s *scope) checkActive() error {
-	for step := s; step.outer != nil; step = step.outer {
-		if step.ended {
-			return misuse(errStepEnded)
-		}
-	}
-	if s.job.suspended {
-		return errSuspended
-	}
-	return nil
-}
-
-// addCost adds to the cost of the step, the enclosing steps and the delivery. The caller holds the lock of the session.
+// addCost adds to the cost of the step, the enclosing steps and the delivery.
 func (s *scope) addCost(cost int64) {
 	for step := s; step.outer != nil; step = step.outer {
 		step.cost = plusCost(step.cost, cost)
@@ -156,23 +168,26 @@ func (s *scope) addCost(cost int64) {
 	s.job.session.addCost(s.job.lease, cost)
 }
 
-// awaitSteps blocks until the running steps of the scope have returned or were cancelled, or ctx is done. The caller holds
-// the lock of the session.
+// awaitSteps blocks until the running steps of the scope have returned or were cancelled, or ctx is done.
 func (s *scope) awaitSteps(ctx context.Context) {
 	o := &s.job.output
 	for step := s.uncancelledStep(); step != nil && ctx.Err() == nil && o.ctx.Err() == nil; step = s.uncancelledStep() {
 		waiting, cancel := context.WithCancel(ctx)
-		stop := context.AfterFunc(step.ctx, cancel)
-		_ = o.await(waiting, func() bool { return !s.running[step] })
+		stop := func() bool { return false }
+		if !step.isRecorded {
+			stop = context.AfterFunc(step.ctx, cancel)
+		}
+		_ = o.await(waiting, func() bool { return s.running[step.id] == nil })
 		stop()
 		cancel()
 	}
 }
 
-// uncancelledStep returns any running step whose context has not ended, or nil.
-func (s *scope) uncancelledStep() *scope {
-	for step := range s.running {
-		if step.ctx.Err() == nil {
+// uncancelledStep returns any running step whose context has not ended, or nil. A recorded step can't be cancelled, because
+// readers must get all its repeated chunks or none.
+func (s *scope) uncancelledStep() *scopeCall {
+	for _, step := range s.running {
+		if step.isRecorded || step.ctx.Err() == nil {
 			return step
 		}
 	}
@@ -180,70 +195,42 @@ func (s *scope) uncancelledStep() *scope {
 }
 
 // close ends the scope after its body has returned with err. It waits for the running steps, and discards the failures
-// that must run again. The caller holds the lock of the session.
+// that must run again.
 func (s *scope) close(err error) {
 	if s.closed {
 		return
 	}
+	j := s.job
 	s.closed = true
-	s.awaitSteps(s.job.output.ctx)
+	if j.suspended {
+		s.noteReturn(err)
+	} else if !j.isVersion1() {
+		s.abandonWaits(s.outer != nil)
+		for _, c := range s.calls {
+			c.signal()
+		}
+	}
+	if !s.hasTimedOut() {
+		s.awaitSteps(j.output.ctx)
+	}
 	s.ended = true
-	if err == nil || (len(s.failures) == 0 && s.timeoutID == "") || s.job.output.ctx.Err() != nil {
-		return
+	if !j.suspended && s.fault != errWaitAbandoned && j.output.ctx.Err() == nil && !j.output.ended && !s.outer.within((*scope).hasTimedOut) {
+		s.settleErrors(err)
 	}
-	kind := classify(err).kind
-	if kind == kindSuspend {
-		return
-	}
-	raised, raisedTimeout := map[*StepError]bool{}, false
-	walk(err, func(err error) {
-		raisedTimeout = raisedTimeout || err == ErrAnswerTimeout
-		if failure, ok := err.(*StepError); ok {
-			raised[failure] = true
+}
+
+// abandonWaits ends the waits in the scope and in its steps, because nothing awaits their outcomes any longer.
+func (s *scope) abandonWaits(withdraws bool) {
+	for _, c := range s.calls {
+		switch {
+		case c.hasEnded:
+		case c.body != nil:
+			c.body.abandonWaits(withdraws)
+		case c.kind == callWait || c.isDelayed:
+			c.abandon()
+			if withdraws && c.entry == nil && !c.isFixed {
+				c.withdraw()
+			}
 		}
-	})
-	for _, failure := range s.failures {
-		// A later step or wait may depend on the error, unless the error itself has ended the scope.
-		if raised[failure.err] || !s.hasHandled(failure.id, failure.begun) {
-			s.job.output.addStep(&pb.Step{Id: failure.id, Name: failure.err.Step, State: pb.StepState_STEP_STATE_DISCARDED})
-		}
 	}
-	// A replay of the dead letter asks again, but a retry does not.
-	if s.timeoutID != "" && kind == kindPermanent && (raisedTimeout || !s.hasHandled(s.timeoutID, s.timeoutBegun)) {
-		s.job.output.addStep(&pb.Step{Id: s.timeoutID, State: pb.StepState_STEP_STATE_DISCARDED})
-	}
-}
-
-// hasHandled reports whether this run or an earlier one has continued with another step or wait after the error of id.
-// begun is the value of s.begun when the error was returned.
-func (s *scope) hasHandled(id string, begun int) bool {
-	return begun < s.begun || s.job.journal.continuesAfter(id)
-}
-
-// endBody ends a step whose body has returned with err. It returns the event of the step, with its ID, chunks and cost.
-func (s *scope) endBody(err error, estimate int64) *pb.Step {
-	s.job.session.mu.Lock()
-	defer s.job.session.mu.Unlock()
-	s.close(err)
-	if s.cost == nil && estimate > 0 {
-		s.addCost(estimate)
-	}
-	return &pb.Step{Id: s.id, ChunkCount: s.chunks, Cost: s.cost}
-}
-
-// fail notes the recorded error of a step in the enclosing scope, and returns it.
-func (s *scope) fail(err *StepError) error {
-	s.job.session.mu.Lock()
-	defer s.job.session.mu.Unlock()
-	s.outer.failures = append(s.outer.failures, stepFailure{s.id, err, s.outer.begun})
-	return err
-}
-
-// leave removes a step from the running ones.
-func (s *scope) leave() {
-	s.job.session.mu.Lock()
-	defer s.job.session.mu.Unlock()
-	s.closed, s.ended = true, true
-	delete(s.outer.running, s)
-	s.job.output.notify()
 }

@@ -54,6 +54,8 @@ type TaskRecord struct {
 	PayloadBytes, ResultBytes int
 	// EventCount is the number of events before the end.
 	EventCount int
+
+	replayWarnings *[]ReplayWarning
 }
 
 // HistoryGap is a period in which the search index lacks tasks.
@@ -124,6 +126,8 @@ func (s *session) recordOf(record *pb.TaskRecord) *TaskRecord {
 		PayloadBytes: int(record.PayloadBytes),
 		ResultBytes:  int(record.ResultBytes),
 		EventCount:   int(record.EventCount),
+
+		replayWarnings: replayWarningsOf(record.ReplayWarnings),
 	}
 }
 

@@ -32,6 +32,8 @@ type session struct {
 	// The current connection, or nil.
 	link   *link
 	limits *pb.Limits
+	// The namespace that the broker has named. Empty for the default one.
+	namespace string
 	// The feature level of the broker, and the one that all brokers of its cluster support.
 	level, clusterLevel uint32
 	heartbeat           time.Duration

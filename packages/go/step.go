@@ -5,11 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"math"
-	"runtime/debug"
 	"time"
-
-	"go.opentelemetry.io/otel/attribute"
 
 	pb "agenthub/agenthubv1"
 )
@@ -25,18 +23,23 @@ type StepOptions struct {
 	// Cost estimates what the step costs. It is reserved before the body runs: the step waits for throttles that count cost,
 	// and fails if the budget of its tree has no room. [Task.ReportCostContext] in the body replaces the estimate.
 	Cost int64
+	// Retry tries the body again after an error, with the same [StepKey]. Default: that of [StepDefaults], or none.
+	Retry *RetryPolicy
+	// Timeout limits each try, which then fails with the type StepTimeout. Step does not wait for the body beyond it. The time
+	// starts again after a suspension. Default: that of [StepDefaults]. Negative: no limit.
+	Timeout time.Duration
 }
 
 // Step runs body, and returns its result when the task's journal has stored it. Later runs of the handler get the stored
 // result, without running body again. A step that was cut off, as by a crash, runs again with the same [StepKey].
 //
-// The result is text, bytes, a [Content] or a JSON-serializable value, of at most the broker's limits.taskBytes. Every
-// run gets it decoded from the stored form, the first run too. A result that can't be stored, or decoded into T, fails the
-// task permanently, whatever the handler returns.
+// The result is text, bytes, a [Content], an [Upload] or a JSON-serializable value, of at most the broker's
+// limits.payloadBytes or limits.taskBytes, whichever is larger. Every run gets it decoded from the stored form, the first run
+// too. A result that can't be stored, or decoded into T, fails the task permanently, whatever the handler returns.
 //
-// An error or a panic of body is stored as well, and returned as a [*StepError]. If the handler goes on to another step or
-// wait, later runs get the same error. If the error ends the attempt, the step runs again. [RetryLater] and cancellations
-// are not stored, and are returned unchanged.
+// An error or a panic of body is stored as well, and returned as a [*StepError]. With a [RetryPolicy], that error is final.
+// Without one, the step runs again if the error ends the attempt. [RetryLater] is not stored, and is returned unchanged. If
+// body fails after ctx was cancelled, the error is that of ctx, in later runs too.
 //
 // Inside body, pass on the ctx of body: that makes output, cost, sub-tasks and other steps part of this step. The ctx ends
 // with the step. Step is safe for concurrent use, and the task is not settled while a step runs, unless its ctx is done.
@@ -61,12 +64,9 @@ func Step[T any](ctx context.Context, task *Task, name string, body func(context
 // StepKey returns the idempotency key of the innermost step of ctx, for the services that its body calls. The key has 32
 // hex digits, and is the same in every run of the step. Outside a step, it is empty.
 func StepKey(ctx context.Context) string {
-	key, _ := ctx.Value(idempotencyKey{}).(string)
-	return key
+	try, _ := ctx.Value(tryKey{}).(stepTry)
+	return try.idempotencyKey
 }
-
-// idempotencyKey is the context key of [StepKey].
-type idempotencyKey struct{}
 
 // stepCall is a call of [Step], without its type.
 type stepCall struct {
@@ -77,134 +77,88 @@ type stepCall struct {
 	decode func(*pb.Content) error
 }
 
-func (c stepCall) run(ctx context.Context, task *Task) error {
-	if err := cmp.Or(checkName("the name of a step", c.name), checkKey(c.Key), checkCost("Cost", c.Cost)); err != nil {
+func (c *stepCall) run(ctx context.Context, task *Task) error {
+	j := task.job
+	if j != nil {
+		c.Retry, c.Timeout = cmp.Or(c.Retry, j.stepDefaults.Retry), cmp.Or(c.Timeout, j.stepDefaults.Timeout)
+	}
+	if err := cmp.Or(checkName("the name of a step", c.name), checkKey(c.Key), checkCost("Cost", c.Cost), c.Retry.check()); err != nil {
 		return misuse(err)
 	}
-	j := task.job
 	if j == nil {
 		return c.runWithoutJournal(ctx, task)
 	}
-	ctx, cancel := j.callContext(ctx, j.output.ctx)
-	defer cancel()
-	step, err := j.scopeOf(ctx).beginStep(ctx, c.name, c.Key)
-	if err != nil {
-		return err
-	}
-	defer step.leave()
-	if recorded := j.journal.steps[step.id]; recorded != nil {
-		return c.replay(step, recorded)
-	}
-	return c.execute(ctx, step)
+	return j.call(ctx, callStep, nameOfStep(c.name, c.Key), func(call *scopeCall) error {
+		if recorded := j.journal.steps[call.id]; recorded != nil {
+			return c.replay(call, recorded)
+		}
+		return (&stepRun{scopeCall: call, spec: c, job: j}).execute()
+	})
 }
 
-// replay passes a step that an earlier run has finished.
-func (c stepCall) replay(step *scope, recorded *recordedStep) error {
-	j := step.job
-	if !j.journal.visible[step.id] {
-		for _, chunk := range recorded.chunks {
-			repeated := &pb.Content{Value: chunk.Value, ContentType: chunk.ContentType, Step: chunk.Step, Repeated: true}
-			if err := step.emit(step.ctx, repeated); err != nil {
-				return err
-			}
-		}
-	}
-	if recorded.failure != nil {
-		return step.fail(stepErrorOf(c.name, recorded.failure))
-	}
-	return j.failForResult(c.accept(recorded.result))
-}
-
-// execute runs the body, and records its outcome.
-func (c stepCall) execute(ctx context.Context, step *scope) (err error) {
-	j := step.job
-	if c.Cost > 0 && j.mayLimitCost() {
-		if err := j.reserveCost(ctx, step.id, c.Cost); err != nil {
-			return unrecordedError{err}
-		}
-	}
-	ctx, span := startStepSpan(ctx, step.id, c.name, c.Key)
-	defer func() {
-		if err != nil {
-			fail(span, err)
-		}
-		span.End()
-	}()
-	start := time.Now()
-	ctx = context.WithValue(ctx, scopeKey{}, step)
-	value, err := c.callBody(context.WithValue(ctx, idempotencyKey{}, idempotencyKeyOf(j.delivery, step.id)), j)
-	record := step.endBody(err, c.Cost)
-	record.Name, record.Key = c.name, c.Key
-	record.DurationMs = uint32(min(time.Since(start).Milliseconds(), math.MaxUint32))
-	if record.Cost != nil {
-		span.SetAttributes(attribute.Int64("agenthub.step.cost", int64(*record.Cost)))
-	}
-	if j.output.ctx.Err() != nil {
-		return cmp.Or(err, context.Cause(j.output.ctx))
-	}
-	if err != nil {
-		failure, passed := c.failureOf(ctx, err)
-		if failure == nil {
-			return passed
-		}
-		record.State, record.Error = pb.StepState_STEP_STATE_FAILED, failure.message()
-		if err := j.output.writeStep(record, nil); err != nil {
+// replay passes a step that has finished earlier. The caller holds the lock of the session.
+func (c *stepCall) replay(call *scopeCall, recorded *recordedStep) (err error) {
+	j := call.scope.job
+	// Readers must get all repeated chunks of a step or none, whatever happens to the caller's ctx.
+	for _, chunk := range j.journal.reader.missing(recorded) {
+		repeated := &pb.Content{Value: chunk.Value, ContentType: chunk.ContentType, Step: chunk.Step, Repeated: true}
+		if err := call.scope.emit(j.output.ctx, repeated); err != nil {
 			return err
 		}
-		return step.fail(failure)
 	}
-	j.session.mu.Lock()
-	limit := j.session.taskBytes()
-	j.session.mu.Unlock()
-	result, err := c.roundTrip(value, limit)
-	if err != nil {
-		return j.failForResult(err)
+	if recorded.chunks = nil; recorded.Error != nil {
+		failure := stepErrorOf(c.name, recorded.Error)
+		failure.Cause = &recordedError{recorded.Error}
+		return call.deliver(failure)
 	}
-	record.State = pb.StepState_STEP_STATE_SUCCEEDED
-	return j.output.writeStep(record, result)
+	if j.unlocked(func() { err = j.failForResult(c.accept(recorded.result)) }); err != nil {
+		return err
+	}
+	return call.deliver(nil)
 }
 
-// callBody turns a panic into an error, because the step may run in a goroutine that the worker does not guard.
-func (c stepCall) callBody(ctx context.Context, j *job) (value any, err error) {
-	defer func() {
-		if recovered := recover(); recovered != nil {
-			stack := string(debug.Stack())
-			j.log().Error("a step has panicked", "step", c.name, "panic", recovered, "stack", stack)
-			err = &panicError{recovered, stack}
-		}
-	}()
-	return c.body(ctx)
+// callBody reads a returned upload too, of which a byte more than limit shows that it is too large.
+func (c *stepCall) callBody(ctx context.Context, limit int) (value any, err error) {
+	inMainBranch(func() { value, err = c.body(ctx) })
+	defer closeUnsent(value)
+	if source, _ := value.(*UploadSource); err == nil && source != nil && source.reader != nil {
+		payload, err := io.ReadAll(io.LimitReader(source.reader, int64(limit)+1))
+		return uploadedResult{payload, source.contentType}, err
+	}
+	return value, err
 }
 
-// failureOf returns the failure to record for an error of the body, or else the error to pass on.
-func (c stepCall) failureOf(ctx context.Context, err error) (*StepError, error) {
+// failureOf returns the failure to record for the error of a try, or else the error to pass on.
+func (c *stepCall) failureOf(err error, try int) (*StepError, error) {
 	kind := classify(err).kind
 	_, isUnrecorded := find[unrecordedError](err)
 	switch {
-	// After a cancellation, the error may be anything, such as the cause with which a sibling has failed.
-	case isUnrecorded, ctx.Err() == context.Canceled, kind == kindCancellation, kind == kindRetryLater:
+	case isUnrecorded, kind == kindRetryLater:
 		return nil, err
 	case kind == kindSuspend:
-		return nil, misuse(errWaitInStep("Suspend"))
+		return nil, misuse(errors.New("agenthub: Suspend is not possible inside a step: use Ask, or return from the step first"))
 	}
-	return newStepError(c.name, err, kind == kindPermanent), nil
+	failure := newStepError(c.name, err)
+	failure.Final = failure.Final || c.Retry.isLast(try) || (c.Retry.isSet() && kind == kindPermanent)
+	failure.Permanent = failure.Final || kind == kindPermanent
+	return failure, nil
 }
 
 // roundTrip serializes a result of at most limit bytes, and gives the caller what a later run would get.
-func (c stepCall) roundTrip(value any, limit int) ([]byte, error) {
+func (c *stepCall) roundTrip(value any, limit int) ([]byte, error) {
 	result, err := serializeResult(value)
 	if err != nil {
 		return nil, misuse(fmt.Errorf("the result of step %q can't be stored: %w", c.name, err))
 	}
 	if len(result) > limit {
-		return nil, misuse(fmt.Errorf("the result of step %q has %d bytes: limits.taskBytes is %d; "+
+		return nil, misuse(fmt.Errorf("the result of step %q has %d bytes: limits.taskBytes and limits.payloadBytes allow %d; "+
 			"store the data elsewhere, and return a reference", c.name, len(result), limit))
 	}
 	return result, c.accept(result)
 }
 
 // accept decodes a serialized result for the caller.
-func (c stepCall) accept(result []byte) error {
+func (c *stepCall) accept(result []byte) error {
 	content, err := parseResult(result)
 	if err == nil {
 		err = c.decode(content)
@@ -215,19 +169,27 @@ func (c stepCall) accept(result []byte) error {
 	return nil
 }
 
-// runWithoutJournal runs the step of a task that no handler has received, with the values and errors of a real one.
-func (c stepCall) runWithoutJournal(ctx context.Context, task *Task) error {
+// runWithoutJournal runs the step of a task that no handler has received, with the values and errors of a real one. Its tries
+// have no delays.
+func (c *stepCall) runWithoutJournal(ctx context.Context, task *Task) error {
+	const limit = math.MaxInt32
 	key := hashParts([]string{task.To, task.ID, StepKey(ctx), c.name, c.Key})
-	value, err := c.body(context.WithValue(ctx, idempotencyKey{}, key))
-	if err == nil {
-		_, err = c.roundTrip(value, math.MaxInt)
-		return err
+	for try := 1; ; try++ {
+		limited, stop := c.limit(context.WithValue(ctx, tryKey{}, stepTry{key, try, c.Retry.isLast(try)}), key)
+		value, err := c.withinTimeout(limited, key, func() (any, error) { return c.callBody(limited, limit) })
+		if stop(); err == nil {
+			_, err = c.roundTrip(value, limit)
+			return err
+		}
+		if ctx.Err() == context.Canceled || (ctx.Err() != nil && c.Retry.isSet()) {
+			return ctx.Err()
+		}
+		if failure, passed := c.failureOf(err, try); failure == nil {
+			return passed
+		} else if failure.Final || !c.Retry.isSet() {
+			return failure
+		}
 	}
-	failure, passed := c.failureOf(ctx, err)
-	if failure == nil {
-		return passed
-	}
-	return failure
 }
 
 func checkName(field, name string) error {

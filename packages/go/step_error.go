@@ -7,37 +7,53 @@ import (
 	pb "agenthub/agenthubv1"
 )
 
-// The size limit of the type of a step's error. The message has that of a task's error.
-const maxErrorTypeBytes = 256
+// The size limits of the type of a step's error, and of the type and the message together.
+const maxErrorTypeBytes, maxStepErrorBytes = 256, 8192
 
 // StepError is the error of a [Step] whose body has failed.
 //
-// A StepError does not wrap the error of the body, because later runs get only its type and its message, and [errors.Is]
-// must give the same answer in every run. To branch on an outcome, return that outcome as the step's result.
+// A StepError does not wrap the error of the body, because later runs get only its type, message and fields, and [errors.Is]
+// must give the same answer in every run. Branch on Type and [StepError.Fields], or return the outcome as the step's result.
 type StepError struct {
 	// Step is the name of the step.
 	Step string
-	// Type names the type of the body's error, such as fs.PathError. It is "error" for one of [errors.New], and "panic" for
-	// a panic.
+	// Type names the type of the body's error, such as fs.PathError. It is "error" for one of [errors.New], "panic" for a
+	// panic, and "StepTimeout" after the Timeout of the step.
 	Type    string
 	Message string
 	// Permanent is true if the error prevents retries of the task.
 	Permanent bool
-	// Cause is the body's error, for logs. It is nil if an earlier run has executed the step.
+	// Final is true if a [RetryPolicy] allows no further try. Every attempt gets this error, so the handler may undo earlier
+	// work. A final error is permanent.
+	Final bool
+	// Cause is the body's error, for logs. If an earlier run has executed the step, it is a stand-in with the same message.
 	Cause error
 
+	// A JSON object, or empty.
+	fields string
 	// The stack trace of a panic.
 	stack string
 }
 
 func (e *StepError) Error() string { return fmt.Sprintf("step %q has failed: %s", e.Step, e.Message) }
 
-func newStepError(step string, cause error, permanent bool) *StepError {
-	failure := &StepError{Step: step, Message: messageOf(cause), Permanent: permanent, Cause: cause}
+// Fields returns the JSON fields of the body's error and of its causes, such as a status code, as decoded into any. They are
+// equal in every run, and have at most 8 KiB.
+func (e *StepError) Fields() map[string]any {
+	var fields map[string]any
+	if unmarshalExactly("fields", []byte(e.fields), &fields) != nil {
+		return nil
+	}
+	return fields
+}
+
+func newStepError(step string, cause error) *StepError {
+	failure := &StepError{Step: step, Message: messageOf(cause), Cause: cause, fields: fieldsOf(cause)}
 	walk(cause, func(err error) {
 		switch err := err.(type) {
 		case *StepError:
 			failure.Type, failure.stack = cmp.Or(failure.Type, err.Type), cmp.Or(failure.stack, err.stack)
+			failure.Final = failure.Final || err.Final
 		case *panicError:
 			failure.Type, failure.stack = typeName(err), err.stack
 		default:
@@ -49,16 +65,28 @@ func newStepError(step string, cause error, permanent bool) *StepError {
 	}
 	// As they are stored, so that every run gets the same texts.
 	failure.Type = truncate(cmp.Or(failure.Type, "error"), maxErrorTypeBytes)
-	failure.Message = truncate(failure.Message, maxErrorBytes)
+	failure.Message = truncate(failure.Message, maxStepErrorBytes-len(failure.Type))
 	return failure
 }
 
 func (e *StepError) message() *pb.StepError {
-	return &pb.StepError{Type: e.Type, Message: e.Message, Permanent: e.Permanent}
+	return &pb.StepError{Type: e.Type, Message: e.Message, Permanent: e.Permanent, Final: e.Final, Fields: e.fields}
 }
 
 func stepErrorOf(step string, message *pb.StepError) *StepError {
-	return &StepError{Step: step, Type: message.Type, Message: message.Message, Permanent: message.Permanent}
+	return &StepError{
+		Step: step, Type: message.Type, Message: message.Message, Permanent: message.Permanent || message.Final, Final: message.Final,
+		fields: message.Fields,
+	}
+}
+
+// recordedError stands in for the error that a body has returned in an earlier run.
+type recordedError struct{ record *pb.StepError }
+
+func (e *recordedError) Error() string { return e.record.Message }
+
+func (e *recordedError) MarshalJSON() ([]byte, error) {
+	return []byte(cmp.Or(e.record.Fields, "{}")), nil
 }
 
 // panicError is a panic in the body of a step.
@@ -77,3 +105,10 @@ func (e unrecordedError) Unwrap() error { return e.cause }
 
 // misuse marks the error of a call that would fail in every run.
 func misuse(err error) error { return Permanent(unrecordedError{err}) }
+
+// isMisuse reports whether every run gets this error, although it has no record.
+func isMisuse(err error) bool {
+	permanent, _ := err.(permanentError)
+	_, ok := permanent.cause.(unrecordedError)
+	return ok || err == errWaitAbandoned
+}

@@ -3,6 +3,7 @@ package agenthub
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strconv"
 
 	pb "agenthub/agenthubv1"
@@ -21,6 +22,9 @@ type stepName struct {
 func nameOfStep(name, key string) stepName { return stepName{[]string{"step", name}, key} }
 func nameOfSleep(key string) stepName      { return stepName{[]string{"sleep", ""}, key} }
 func nameOfReceive(name string) stepName   { return stepName{parts: []string{"receive", name}} }
+func nameOfTake(name string) stepName      { return stepName{parts: []string{"take", name}} }
+func nameOfRequest(child string) stepName  { return stepName{parts: []string{"request", child}} }
+func nameOfPublish(child string) stepName  { return stepName{parts: []string{"publish", child}} }
 
 // nameOfAsk includes the question, so that an answer is never applied to another one.
 func nameOfAsk(question *pb.Content) stepName {
@@ -37,6 +41,8 @@ func nameOfAsk(question *pb.Content) stepName {
 type stepIDs struct {
 	// The number of calls, by the hash of their name and key.
 	calls map[string]int
+	// The number of sleeps without a key.
+	sleeps int
 }
 
 // next returns the ID of a call inside the step with the ID outer, which is empty for the handler.
@@ -48,6 +54,9 @@ func (ids *stepIDs) next(outer string, name stepName) (string, error) {
 	earlier := ids.calls[hash]
 	ids.calls[hash]++
 	if name.key == "" {
+		if slices.Equal(name.parts, nameOfSleep("").parts) {
+			earlier, ids.sleeps = ids.sleeps, ids.sleeps+1
+		}
 		hash = hashParts(append(name.parts, "occurrence", strconv.Itoa(earlier)))
 	} else if earlier > 0 {
 		return "", fmt.Errorf("agenthub: %s is called twice with the key %q: give each call its own key", name, name.key)
@@ -63,8 +72,17 @@ func (n stepName) String() string {
 }
 
 // idempotencyKeyOf returns the key of a step, which a replay of the dead letter does not change.
-func idempotencyKeyOf(delivery *pb.Delivery, stepID string) string {
+func idempotencyKeyOf(delivery *pb.Delivery, stepID, namespace string) string {
 	task := delivery.Task
 	acceptedAtMs := cmp.Or(task.GetContinuation().GetFirstAcceptedAtMs(), delivery.AcceptedAtMs)
-	return hashParts([]string{task.GetTo(), task.GetId(), strconv.FormatInt(acceptedAtMs, 10), stepID})
+	parts := []string{task.GetTo(), task.GetId(), strconv.FormatInt(acceptedAtMs, 10), stepID}
+	if namespace != "" {
+		parts = append(parts, namespace)
+	}
+	return hashParts(parts)
+}
+
+// retryWaitID returns the ID of the delay of a step that has ever failed so many times.
+func retryWaitID(stepID string, failures int) string {
+	return stepID + "/" + hashParts([]string{"retry", strconv.Itoa(failures)})[:stepIDDigits]
 }

@@ -67,7 +67,7 @@ const (
 	StepWaiting
 	// StepTimedOut is the state of a question whose timeout has passed.
 	StepTimedOut
-	// StepAbandoned is the state of a wait whose task has ended first.
+	// StepAbandoned is the state of a wait that was withdrawn, or whose task has ended first.
 	StepAbandoned
 )
 
@@ -119,7 +119,9 @@ type stepList struct {
 	steps []StepInfo
 	parts resultParts
 	// By event number.
-	earlyInputs map[int]*pb.Input
+	inputs map[int]*pb.Input
+	// The waits of replay version 2, by ID. If there are any, the events of questions and waits only show them.
+	opened map[string]listedWait
 	// The position, from 1, of the question that an input would answer. 0 if that question is no step.
 	question int
 	// Nil unless the task has ended.
@@ -127,9 +129,6 @@ type stepList struct {
 }
 
 func (l *stepList) add(message *pb.StreamEvent, number int) {
-	if l.parts == nil {
-		l.parts, l.earlyInputs = resultParts{}, map[int]*pb.Input{}
-	}
 	switch event := message.Event.(type) {
 	case *pb.StreamEvent_StepPart:
 		l.parts.add(event.StepPart)
@@ -138,11 +137,18 @@ func (l *stepList) add(message *pb.StreamEvent, number int) {
 	case *pb.StreamEvent_Question:
 		l.addQuestion(event.Question, number)
 	case *pb.StreamEvent_Input:
+		put(&l.inputs, number, event.Input)
 		l.addAnswer(event.Input)
 	case *pb.StreamEvent_EarlyInput:
-		l.earlyInputs[number] = event.EarlyInput
+		put(&l.inputs, number, event.EarlyInput)
 	case *pb.StreamEvent_Wait:
-		l.addWait(event.Wait, number)
+		if l.opened == nil {
+			l.addWait(event.Wait, number)
+		}
+	case *pb.StreamEvent_WaitOpened:
+		l.openWait(event.WaitOpened, number)
+	case *pb.StreamEvent_WaitEnded:
+		l.endWait(event.WaitEnded)
 	case *pb.StreamEvent_End:
 		l.end = event.End
 	}
@@ -150,7 +156,7 @@ func (l *stepList) add(message *pb.StreamEvent, number int) {
 
 func (l *stepList) addStep(step *pb.Step, number int) {
 	info := stepInfoOf(step, number)
-	if info.State == StepDiscarded {
+	if info.State == StepDiscarded || step.Subtask {
 		return
 	}
 	if result, isComplete := l.parts.take(step); isComplete {
@@ -163,7 +169,7 @@ func (l *stepList) addStep(step *pb.Step, number int) {
 }
 
 func (l *stepList) addQuestion(question *pb.Question, number int) {
-	if l.question = 0; question.Step == "" {
+	if l.question = 0; question.Step == "" || l.opened != nil {
 		return
 	}
 	info := StepInfo{
@@ -200,11 +206,11 @@ func (l *stepList) addWait(wait *pb.Wait, number int) {
 		l.steps[last].State, l.steps[last].EndedAt = info.State, info.EndedAt
 		return
 	}
-	info.Result = optionalContent(l.earlyInputs[int(wait.InputNumber)].GetContent())
+	info.Result = optionalContent(l.inputs[int(wait.InputNumber)].GetContent())
 	l.steps = append(l.steps, info)
 }
 
-// at returns the steps. A sleep has ended if its time has passed, or another step follows it.
+// at returns the steps. In replay version 1, a sleep has ended if its time has passed, or another step follows it.
 func (l *stepList) at(now time.Time) []StepInfo {
 	if l.end != nil {
 		now = cmp.Or(optionalTime(l.end.GetResult().GetFinishedAtMs()), now)
@@ -212,8 +218,8 @@ func (l *stepList) at(now time.Time) []StepInfo {
 	for i := range l.steps {
 		step, isLast := &l.steps[i], i == len(l.steps)-1
 		switch {
-		case step.State != StepWaiting:
-		case step.Kind == StepKindSleep && (!isLast || !step.EndedAt.After(now)):
+		case step.State != StepWaiting, l.opened != nil && l.end == nil:
+		case l.opened == nil && step.Kind == StepKindSleep && (!isLast || !step.EndedAt.After(now)):
 			step.State = StepSucceeded
 		case !isLast || l.end != nil:
 			step.State, step.EndedAt = StepAbandoned, time.Time{}

@@ -117,7 +117,7 @@ func TestWaitInAnErrgroupDoesNotCancelRunningSteps(t *testing.T) {
 			return errorOf(Step(ctx, task, "model", func(ctx context.Context) (any, error) {
 				m.record("model")
 				start()
-				untilSession(t, m.client, "the handler has asked", func(*session) bool { return task.job.wait != nil })
+				untilSession(t, m.client, "the handler has asked", func(*session) bool { return len(task.job.open.calls) > 0 })
 				return nil, errors.Join(m.say(ctx, task, "inner"), ctx.Err())
 			}, nil))
 		}, func(ctx context.Context) error {
@@ -234,6 +234,7 @@ func TestCaughtStepErrorIsTheSameInEveryRun(t *testing.T) {
 		}, nil)
 		failed := err.(*StepError)
 		want := StepError{Step: "load", Type: "fs.PathError", Message: "no open \uFFFD: file does not exist", Permanent: true, Cause: failed.Cause}
+		want.fields = `{"Op":"open","Path":"\ufffd"}`
 		if *failed != want || errors.Is(err, fs.ErrNotExist) {
 			t.Errorf("%#v", failed)
 		}
@@ -284,12 +285,10 @@ func TestMisuseOfStepsFailsTheTaskAndIsNotRecorded(t *testing.T) {
 	}
 	for cause, body := range map[string]Handler{
 		"inside 16 other steps":          nest,
-		"Ask is not possible inside":     func(ctx context.Context, task *Task) (any, error) { return Ask[any](ctx, task, "?", nil) },
 		"Suspend is not possible inside": func(context.Context, *Task) (any, error) { return nil, Suspend("?", nil) },
-		"limits.taskBytes is":            func(_ context.Context, task *Task) (any, error) { return make([]byte, 4<<20), nil },
 		"does not fit its type": func(ctx context.Context, task *Task) (any, error) {
 			Step(ctx, task, "ignored", func(context.Context) (fmt.Stringer, error) { return time.Second, nil }, nil)
-			return nil, context.Canceled
+			return nil, RetryLater(0, nil)
 		},
 		`step "tool" is called twice with the key "k"`: func(ctx context.Context, task *Task) (any, error) {
 			body := func(context.Context) (any, error) { return nil, RetryLater(0, nil) }
@@ -298,8 +297,8 @@ func TestMisuseOfStepsFailsTheTaskAndIsNotRecorded(t *testing.T) {
 		},
 		"a step that has ended": func(ctx context.Context, task *Task) (any, error) {
 			var kept context.Context
-			Step(ctx, task, "stream", func(ctx context.Context) (any, error) { kept = ctx; return nil, context.Canceled }, nil)
-			return nil, task.Emit(kept, "late")
+			Step(ctx, task, "stream", func(ctx context.Context) (any, error) { kept = ctx; return nil, RetryLater(0, nil) }, nil)
+			return nil, task.Sleep(kept, 0, nil)
 		},
 	} {
 		m := newKeyedMailbox(t)
@@ -343,14 +342,13 @@ func TestTimeoutThatHasFailedTheTaskIsDiscardedButNotOneBeforeARetry(t *testing.
 	for event, err := range stream.All(t.Context()) {
 		if err != nil {
 			t.Fatal(err)
-		} else if event.Kind == EventQuestion {
-			got = append(got, "question")
 		} else if event.Kind == EventStep {
 			got = append(got, event.Step.State.String())
 		}
 	}
-	if strings.Join(got, " ") != "question discarded" {
-		t.Error(got)
+	asked, _ := m.client.Steps(t.Context(), m.name, stream.ID)
+	if len(asked) != 1 || asked[0].State != StepTimedOut || strings.Join(got, " ") != "discarded" {
+		t.Error(asked, got)
 	}
 }
 

@@ -1,21 +1,42 @@
 package agenthub
 
 import (
+	"bytes"
 	"encoding/json"
+	"math"
 	"reflect"
 	"strings"
+	"unicode/utf8"
 
 	"google.golang.org/protobuf/proto"
 
 	pb "agenthub/agenthubv1"
 )
 
+// The media type under which a step stores a string that is not UTF-8, such as one that was cut inside a character.
+const rawStringType = "text/plain; charset=unknown-8bit"
+
+// uploadedResult is what a step has read from its [Upload]. It is stored as bytes, whatever its media type is.
+type uploadedResult Content
+
+// stepResultBytes returns the size limit of a step's result. The caller holds s.mu.
+func (s *session) stepResultBytes() int {
+	return max(s.taskBytes(), int(min(s.limits.GetPayloadBytes(), math.MaxInt32)))
+}
+
 // serializeResult returns the stored form of a step's result, which is empty for no value.
 func serializeResult(value any) ([]byte, error) {
-	if value == nil {
+	switch result := value.(type) {
+	case nil:
 		return nil, nil
+	case uploadedResult:
+		return proto.Marshal(&pb.Content{Value: &pb.Content_Data{Data: result.Payload}, ContentType: result.ContentType})
+	case string:
+		if !utf8.ValidString(result) {
+			value = Content{[]byte(result), rawStringType}
+		}
 	}
-	content, err := encodeContent("result", value)
+	content, err := encodeContent("result", mendedContent(value))
 	if err != nil {
 		return nil, err
 	}
@@ -49,7 +70,25 @@ func decodeValue(root string, message *pb.Content, into any) error {
 	case *[]byte:
 		*into = content.Payload
 		return nil
+	case **UploadSource:
+		if !isNull(message.GetJson()) {
+			*into = Upload(bytes.NewReader(content.Payload), content.ContentType)
+		}
+		return nil
+	case *string:
+		if content.ContentType == rawStringType {
+			*into = content.Text()
+			return nil
+		}
+		// Other SDKs store a text with a lone surrogate as JSON.
+		if content.ContentType == jsonText && json.Unmarshal(content.Payload, into) == nil {
+			return nil
+		}
 	case *any:
+		if content.ContentType == rawStringType {
+			*into = content.Text()
+			return nil
+		}
 		if content.ContentType != plainText && content.ContentType != jsonText {
 			*into = content.Payload
 			return nil

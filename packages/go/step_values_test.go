@@ -30,6 +30,9 @@ func TestStepReturnsItsResultAsALaterRunDecodesIt(t *testing.T) {
 	expectRoundTrip(t, `"quoted"`, `"quoted"`)
 	expectRoundTrip[colour](t, "red", "red")
 	expectRoundTrip(t, []byte{0xff}, []byte{0xff})
+	expectRoundTrip(t, "cut \xf0\x9f", "cut \xf0\x9f")
+	expectRoundTrip[any](t, "cut \xf0", "cut \xf0")
+	expectRoundTrip(t, []string{"cut \xf0"}, []string{"cut \uFFFD"})
 	expectRoundTrip(t, image, image)
 	expectRoundTrip(t, &image, &image)
 	expectRoundTrip[*Content](t, nil, nil)
@@ -105,7 +108,7 @@ func TestInvalidStepsAndWaitsAreRefusedWithTheCause(t *testing.T) {
 		"Cost must be":                 step("a", nil, &StepOptions{Cost: -1}),
 		`step "a" can't be stored`:     step("a", make(chan int), nil),
 		"name of an input is empty":    errorOf(Receive[any](ctx, task, "", nil)),
-		"question is not UTF-8":        errorOf(Ask[any](ctx, task, "\xff", nil)),
+		"question is not UTF-8":        errorOf(Ask[any](ctx, task, Content{[]byte("\xff"), plainText}, nil)),
 		"Schema must be a JSON object": errorOf(Ask[any](ctx, task, "?", &AskOptions{Schema: json.RawMessage("null")})),
 		"Timeout may be at most":       errorOf(Ask[any](ctx, task, "?", &AskOptions{Timeout: maxWait + 1})),
 		"a sleep may be at most":       task.Sleep(ctx, maxWait+1, nil),

@@ -36,6 +36,8 @@ type Stream struct {
 	textAtQuestion int
 	// Whether the stream serves a request, which warns about its own wait.
 	quiet bool
+	// If not nil, it gets every event with its number, also those that the iteration skips.
+	observe func(*pb.StreamEvent, int)
 }
 
 // Stream publishes a task that is retained in the history, and returns the stream of its events. The result arrives as
@@ -192,7 +194,9 @@ func (c *Client) readPages(
 
 // advance moves the cursor to an event, and applies the event to the text.
 func (s *Stream) advance(message *pb.StreamEvent, number int) (Event, bool) {
-	s.cursor = number
+	if s.cursor = number; s.observe != nil {
+		s.observe(message, number)
+	}
 	event, known := s.client.session.streamEventOf(message, number)
 	switch event.Kind {
 	case EventOutput:

@@ -42,6 +42,11 @@ func (c *childIDs) next(parent *pb.Delivery, child *pb.Task, key string) string 
 	return hashParts(append(parts, strconv.Itoa(c.count(hashParts(parts)))))
 }
 
+// nextCleanup returns an ID that no other sub-task has. Cleanups need childIDs of their own.
+func (c *childIDs) nextCleanup(parent *pb.Delivery, child *pb.Task, key string) string {
+	return hashParts([]string{"cleanup", c.next(parent, child, key)})
+}
+
 // conflicts records a call with a key, and reports whether an earlier call with the child's ID has asked for something
 // else. A call without a payload only asks for the result of the earlier one.
 func (c *childIDs) conflicts(child *pb.Task) bool {

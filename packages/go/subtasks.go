@@ -31,13 +31,14 @@ type SubtaskOptions struct {
 //
 // While any of its requests is pending, the handler has no slot in the worker's concurrency or in throttles. The last
 // request takes a slot again before it returns, even if ctx is done. The end of ctx ends only the wait, not the sub-task.
+// Later runs get the same failure or cancellation, unless that error has ended the attempt.
 //
 // Request is safe for concurrent use. It fails when the handler's context ends or the handler returns.
 func (t *Task) Request(ctx context.Context, input TaskInput, options *SubtaskOptions) (result *Result, err error) {
 	if options == nil {
 		options = &SubtaskOptions{}
 	}
-	child, err := t.job.newChild(ctx, input, options)
+	child, err := t.job.newChild(ctx, input, options, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -45,6 +46,25 @@ func (t *Task) Request(ctx context.Context, input TaskInput, options *SubtaskOpt
 	child.Requester, child.KeepResult = j.client.agent, true
 	child.Parent.AnswersQuestions = options.OnQuestion != nil
 	child.Parent.PrivateId = true
+	err = j.call(ctx, callRequest, nameOfRequest(child.Id), func(c *scopeCall) error {
+		callbacks := c.wrapCallbacks(options)
+		return c.runSubtask(child, func(ctx context.Context) (err error) {
+			result, err = c.request(ctx, child, callbacks)
+			return err
+		})
+	})
+	switch err {
+	case nil, ErrLargePayload:
+		return result, err
+	case context.Canceled, context.DeadlineExceeded:
+		return nil, errNoResult(child, err)
+	}
+	return nil, err
+}
+
+// request waits for the result of a sub-task without a slot. The caller holds no lock.
+func (c *scopeCall) request(ctx context.Context, child *pb.Task, options RequestOptions) (result *Result, err error) {
+	j := c.scope.job
 	waits, err := j.beginWait()
 	if err != nil {
 		return nil, err
@@ -57,7 +77,13 @@ func (t *Task) Request(ctx context.Context, input TaskInput, options *SubtaskOpt
 	}()
 	ctx, cancel := j.callContext(ctx, waits)
 	defer cancel()
-	result, err = j.client.request(ctx, child, true, RequestOptions{options.OnProgress, options.OnQuestion}, j.publish)
+	result, err = j.client.request(ctx, child, true, options, func(ctx, ackCtx context.Context, child *pb.Task) Receipt {
+		defer j.update(func() { c.isPublished = true })
+		return j.publishChild(ctx, ackCtx, child, nil)
+	})
+	if j.update(func() { c.hasResult = true }); result.isAutoUpload() {
+		return result.downloaded(ctx)
+	}
 	if failed, ok := err.(*TaskFailedError); ok {
 		// A copy, because concurrent requests for one sub-task share the result.
 		marked := *failed.Result
@@ -78,23 +104,33 @@ func (t *Task) Publish(ctx context.Context, input TaskInput, options *SubtaskOpt
 	if options == nil {
 		options = &SubtaskOptions{}
 	}
-	child, err := t.job.newChild(ctx, input, options)
+	return t.job.publishSubtask(ctx, input, options, nil)
+}
+
+// publishSubtask publishes a cleanup unless cleanupOn is nil.
+func (j *job) publishSubtask(ctx context.Context, input TaskInput, options *SubtaskOptions, cleanupOn []pb.Outcome) (Receipt, error) {
+	child, err := j.newChild(ctx, input, options, cleanupOn)
 	if err != nil {
 		return Receipt{}, err
 	}
-	ctx, cancel := t.job.callContext(ctx, t.job.output.ctx)
-	defer cancel()
-	// The tasks that fill the mailbox may need this handler's slot.
-	isWaiting := false
-	receipt := t.job.publishChild(ctx, ctx, child, func() {
-		if !isWaiting {
-			_, err := t.job.beginWait()
-			isWaiting = err == nil
+	receipt := Receipt{ID: child.Id}
+	send := func(ctx context.Context) error {
+		ctx, cancel := j.callContext(ctx, j.output.ctx)
+		defer cancel()
+		// The tasks that fill the mailbox may need this handler's slot.
+		isWaiting := false
+		receipt = j.publishChild(ctx, ctx, child, func() {
+			if !isWaiting {
+				_, err := j.beginWait()
+				isWaiting = err == nil
+			}
+		})
+		if isWaiting {
+			j.endWait()
 		}
-	})
-	if isWaiting {
-		t.job.endWait()
+		return receipt.Err
 	}
+	receipt.Err = j.call(ctx, callPublish, nameOfPublish(child.Id), func(c *scopeCall) error { return c.runSubtask(child, send) })
 	return receipt, receipt.Err
 }
 
@@ -126,7 +162,7 @@ func parentOf(parent *pb.TaskParent) *Parent {
 
 // newChild validates a sub-task, uploads its payload if necessary, and returns its message. j is nil for a task that no
 // handler has received.
-func (j *job) newChild(ctx context.Context, input TaskInput, options *SubtaskOptions) (*pb.Task, error) {
+func (j *job) newChild(ctx context.Context, input TaskInput, options *SubtaskOptions, cleanupOn []pb.Outcome) (*pb.Task, error) {
 	defer closeUnsent(input.Payload)
 	switch {
 	case j == nil:
@@ -147,31 +183,41 @@ func (j *job) newChild(ctx context.Context, input TaskInput, options *SubtaskOpt
 		// The broker keeps a result only for a requester.
 		input.Requester = cmp.Or(input.Requester, j.client.agent)
 	}
+	input.Payload = mendedPayload(input.Payload)
 	child, err := j.client.taskMessage(input)
 	if err != nil {
 		return nil, err
 	}
-	child.Parent = &pb.TaskParent{Mailbox: parent.GetTo(), Id: parent.GetId(), Detached: options.Detached}
+	child.Parent = &pb.TaskParent{Mailbox: parent.GetTo(), Id: parent.GetId(), Detached: options.Detached, CleanupOn: cleanupOn}
 	if _, ok := input.Payload.(*UploadSource); ok {
 		if err := j.uploadPayload(ctx, input.Payload, child); err != nil {
 			return nil, err
 		}
 	}
 	scope := j.scopeOf(ctx)
-	child.Id = scope.childIDs.next(j.delivery, child, options.Key)
+	if cleanupOn == nil {
+		child.Id = scope.childIDs.next(j.delivery, child, options.Key)
+	} else {
+		child.Id = scope.cleanupIDs.nextCleanup(j.delivery, child, options.Key)
+	}
 	if options.Key != "" && scope.childIDs.conflicts(child) {
 		j.log().Warn("two different sub-tasks have the same key, so the second gets the result of the first: give each its own key",
 			"to", child.To, "key", options.Key)
 	}
 	j.session.mu.Lock()
 	defer j.session.mu.Unlock()
-	return child, cmp.Or(scope.checkActive(), checkTasksSupported(j.session.level, []*pb.Task{child}))
+	if cleanupOn != nil && j.session.clusterLevel < replayLevel {
+		return nil, misuse(errNoCleanups())
+	}
+	return child, checkTasksSupported(j.session.level, []*pb.Task{child})
 }
 
 // uploadPayload uploads the payload of a sub-task, until ctx or the handler's context is done.
 func (j *job) uploadPayload(ctx context.Context, payload any, child *pb.Task) error {
 	ctx, cancel := j.callContext(ctx, j.output.ctx)
 	defer cancel()
+	j.update(func() { j.uploads++ })
+	defer j.update(func() { j.uploads-- })
 	return j.session.uploadPayload(ctx, payload, child)
 }
 
@@ -186,11 +232,6 @@ func (j *job) callContext(ctx, limit context.Context) (context.Context, func()) 
 		stop()
 		cancel(nil)
 	}
-}
-
-// publish is the [publishFunc] of a request for a sub-task.
-func (j *job) publish(ctx, ackCtx context.Context, child *pb.Task) Receipt {
-	return j.publishChild(ctx, ackCtx, child, nil)
 }
 
 // publishChild publishes a sub-task, and delays the settlement of its parent meanwhile: the broker refuses the sub-tasks of

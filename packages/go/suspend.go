@@ -22,7 +22,7 @@ func (*suspendError) Error() string { return "the task is suspended" }
 
 // suspended returns the settlement of a suspension, or a permanent error if the broker would not accept it.
 func (s *session) suspended(request *suspendError) (*pb.Settlement, error) {
-	question, err := s.sendableContent("question", request.question)
+	question, err := s.sendableContent("question", mendedContent(request.question))
 	if err != nil {
 		return nil, Permanent(err)
 	}
@@ -33,13 +33,13 @@ func (s *session) suspended(request *suspendError) (*pb.Settlement, error) {
 			return nil, Permanent(err)
 		}
 	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	return s.suspensionSettlement(suspension)
 }
 
-// suspensionSettlement returns a permanent error if the suspension does not fit into a frame.
+// suspensionSettlement returns a permanent error if the suspension does not fit into a frame. The caller holds s.mu.
 func (s *session) suspensionSettlement(suspension *pb.Suspension) (*pb.Settlement, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
 	if refusal := s.checkFrameSize(proto.Size(suspension) + suspensionEnvelope); refusal != nil {
 		return nil, Permanent(refusal)
 	}

@@ -9,6 +9,8 @@ import (
 	"reflect"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	pb "agenthub/agenthubv1"
 )
 
@@ -44,19 +46,23 @@ type SleepOptions struct {
 
 // Ask returns the answer to a question, which has the types and the size limit of a chunk; see [Task.Emit].
 //
-// If the question has no answer yet, Ask waits for the running steps, and returns an error that the handler should return.
-// The task is then suspended, whatever the handler returns, and no worker holds it. After [Client.Answer], the handler runs
-// again from its beginning, and Ask returns the answer. A different question is asked anew.
+// While steps run in other goroutines, Ask blocks until the answer arrives. When the handler only waits, Ask returns an error
+// that the handler should return. The task is then suspended, whatever the handler returns, and no worker holds it. After
+// [Client.Answer], the handler runs again from its beginning, and Ask returns the answer. A different question is asked anew.
+// The body of an enclosing [Step] runs again as well, except for its inner steps.
+//
+// The end of ctx withdraws the question, and Ask returns the error of ctx, in later runs too. A deadline of ctx does not apply
+// while the task is suspended: use the Timeout option.
 //
 // An answer that can't be decoded into T is logged, and the question is asked again. With T any, the answer is a string,
-// decoded JSON or bytes. Ask is not possible inside a [Step].
+// decoded JSON or bytes.
 func Ask[T any](ctx context.Context, task *Task, question any, options *AskOptions) (T, error) {
-	content, err := encodeContent("question", question)
+	content, err := encodeContent("question", mendedContent(question))
 	if err != nil {
 		var none T
 		return none, misuse(err)
 	}
-	return awaitAnswer[T](ctx, task, "Ask", nameOfAsk(content), &pb.Suspension{Question: content}, options)
+	return awaitAnswer[T](ctx, task, nameOfAsk(content), &pb.WaitOpened{Kind: pb.WaitKind_WAIT_KIND_ASK, Question: content}, options)
 }
 
 // Receive is like [Ask], but waits for an input with this name; see [AnswerOptions]. That input may arrive before the
@@ -67,11 +73,42 @@ func Receive[T any](ctx context.Context, task *Task, name string, options *AskOp
 		return none, misuse(err)
 	}
 	question := &pb.Content{Value: &pb.Content_Text{Text: `Waiting for the input "` + name + `"`}}
-	return awaitAnswer[T](ctx, task, "Receive", nameOfReceive(name), &pb.Suspension{Question: question, InputName: name}, options)
+	wait := &pb.WaitOpened{Kind: pb.WaitKind_WAIT_KIND_RECEIVE, Question: question, InputName: name}
+	return awaitAnswer[T](ctx, task, nameOfReceive(name), wait, options)
 }
 
-// Sleep delays the task for at most ten years, during which no worker holds it. Like [Ask], it first returns an error that
-// the handler should return. It returns nil in the run after the delay, or after [Client.Wake].
+// TakeInputs returns the inputs with this name that have arrived and that no call has taken, oldest first. It never suspends
+// the task, and later runs get the same list. An input that can't be decoded into T is logged and skipped.
+//
+// For a Task that no handler has received, as in a unit test, the list is empty.
+func TakeInputs[T any](ctx context.Context, task *Task, name string) ([]T, error) {
+	if err := checkName("the name of an input", name); err != nil {
+		return nil, misuse(err)
+	}
+	if task.job == nil {
+		return nil, nil
+	}
+	var taken []T
+	wait := &pb.WaitOpened{Kind: pb.WaitKind_WAIT_KIND_TAKE, InputName: name}
+	err := task.job.await(ctx, nameOfTake(name), wait, func(inputs []*pb.Input) error {
+		for _, input := range inputs {
+			var value T
+			if err := decodeAnswer(input.GetContent(), &value); err != nil {
+				task.job.log().Warn("an input does not fit its type, and is skipped", "name", name, "error", err)
+				continue
+			}
+			taken = append(taken, value)
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	return taken, nil
+}
+
+// Sleep returns nil after a delay of at most ten years, or after [Client.Wake]. Like [Ask], it returns an error that the
+// handler should return if the task is suspended meanwhile.
 //
 // For a Task that no handler has received, as in a unit test, Sleep returns nil at once.
 func (t *Task) Sleep(ctx context.Context, duration time.Duration, options *SleepOptions) error {
@@ -84,12 +121,12 @@ func (t *Task) Sleep(ctx context.Context, duration time.Duration, options *Sleep
 	if t.job == nil {
 		return nil
 	}
-	ms := waitMilliseconds(duration)
-	return t.job.pass(ctx, "Sleep", nameOfSleep(options.Key), &pb.Suspension{SleepMs: &ms}, func(*pb.Input) error { return nil })
+	wait := &pb.WaitOpened{Kind: pb.WaitKind_WAIT_KIND_SLEEP, DurationMs: proto.Uint64(waitMilliseconds(duration))}
+	return t.job.await(ctx, nameOfSleep(options.Key), wait, func([]*pb.Input) error { return nil })
 }
 
-// awaitAnswer completes the suspension of a call with its options, and returns the recorded answer or suspends the task.
-func awaitAnswer[T any](ctx context.Context, task *Task, call string, name stepName, wait *pb.Suspension, options *AskOptions) (T, error) {
+// awaitAnswer completes a wait with its options, and returns its answer.
+func awaitAnswer[T any](ctx context.Context, task *Task, name stepName, wait *pb.WaitOpened, options *AskOptions) (T, error) {
 	var answer, none T
 	if options == nil {
 		options = &AskOptions{}
@@ -109,20 +146,15 @@ func awaitAnswer[T any](ctx context.Context, task *Task, call string, name stepN
 	}
 	wait.Schema = string(schema)
 	if options.Timeout != 0 {
-		wait.TimeoutMs = max(waitMilliseconds(options.Timeout), 1)
+		wait.DurationMs = proto.Uint64(waitMilliseconds(options.Timeout))
 	}
-	timedOut := false
-	err := task.job.pass(ctx, call, name, wait, func(input *pb.Input) error {
-		if timedOut = input.GetTimedOut(); timedOut {
-			return nil
-		}
-		return decodeAnswer(input.GetContent(), &answer)
+	err := task.job.await(ctx, name, wait, func(inputs []*pb.Input) error {
+		// A refused answer may have set some fields.
+		answer = none
+		return decodeAnswer(inputs[0].GetContent(), &answer)
 	})
 	if err != nil {
 		return none, err
-	}
-	if timedOut {
-		return none, ErrAnswerTimeout
 	}
 	return answer, nil
 }
@@ -137,46 +169,14 @@ func decodeAnswer[T any](content *pb.Content, answer *T) error {
 	return decodeValue("answer", content, answer)
 }
 
-// pass returns nil if an earlier run has ended the wait, and accept takes its input. Otherwise it suspends the task.
-func (j *job) pass(ctx context.Context, call string, name stepName, wait *pb.Suspension, accept func(*pb.Input) error) error {
-	if j.scopeOf(ctx).outer != nil {
-		return misuse(errWaitInStep(call))
-	}
-	s := j.session
-	s.mu.Lock()
-	id, err := j.handler.begin(ctx, name)
-	if j.journal.waits[id].GetTimedOut() {
-		j.handler.timeoutID, j.handler.timeoutBegun = id, j.handler.begun
-	}
-	s.mu.Unlock()
-	if err != nil {
-		return err
-	}
-	if input, hasEnded := j.journal.waits[id]; hasEnded {
-		if err = accept(input); err == nil {
-			return nil
+// await returns nil when the wait has ended, and accept has taken its inputs.
+func (j *job) await(ctx context.Context, name stepName, wait *pb.WaitOpened, accept acceptInputs) error {
+	return j.call(ctx, callWait, name, func(c *scopeCall) error {
+		if j.isVersion1() {
+			return c.waitInVersion1(wait, accept)
 		}
-		j.log().Warn("an answer does not fit its type, so the task waits for another one", "error", err)
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if j.wait == nil {
-		wait.Step, j.wait = id, wait
-	}
-	return j.awaitSuspension(ctx)
-}
-
-// awaitSuspension returns errSuspended after the running steps, because an error may make the caller cancel them, as an
-// errgroup does. The caller holds the lock of the session.
-func (j *job) awaitSuspension(ctx context.Context) error {
-	j.handler.awaitSteps(ctx)
-	j.suspended = j.suspended || ctx.Err() == nil
-	return errSuspended
-}
-
-func errWaitInStep(call string) error {
-	return fmt.Errorf("agenthub: %s is not possible inside a step, which must finish before the task can wait: "+
-		"return from the step first, and use the ctx of the handler", call)
+		return c.wait(wait, accept)
+	})
 }
 
 func checkWait(what string, duration time.Duration) error {

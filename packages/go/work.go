@@ -1,6 +1,7 @@
 package agenthub
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -43,6 +44,8 @@ type WorkOptions struct {
 	// Grace is how long running handlers may continue after the ctx of Work is done. Default: 10 seconds. Negative: no
 	// time.
 	Grace time.Duration
+	// Steps are the defaults for the steps of the handler. Default: those of the client.
+	Steps StepDefaults
 
 	// Description says what the worker does, for people and models. If it or one of the following fields is set, Work
 	// replaces the [Card] of the mailbox before it takes tasks.
@@ -71,6 +74,13 @@ func (c *Client) Work(ctx context.Context, mailbox string, handler Handler, opti
 	if strings.HasPrefix(mailbox, "reply:") {
 		return fmt.Errorf("agenthub: %s has no tasks: use Results", mailbox)
 	}
+	stepDefaults := c.stepDefaults
+	if options != nil {
+		stepDefaults = options.Steps.or(stepDefaults)
+	}
+	if err := stepDefaults.Retry.check(); err != nil {
+		return err
+	}
 	return c.work(ctx, mailbox, options, func(ctx context.Context, delivery *pb.Delivery, j *job) (*pb.Settlement, error) {
 		if err := c.session.checkExpected(delivery.Task.GetPayloadRef()); err != nil {
 			return failure(describe(err), false), err
@@ -80,21 +90,20 @@ func (c *Client) Work(ctx context.Context, mailbox string, handler Handler, opti
 		ctx = trace.ContextWithRemoteSpanContext(ctx, spanOf(task.Headers))
 		ctx, span := startSpan(ctx, "process", trace.SpanKindConsumer, delivery.Task)
 		defer span.End()
-		j.span = span
-		var done *pb.Settlement
+		j.span, j.stepDefaults = span, stepDefaults
 		var answer any
 		err := j.resume(ctx, task)
 		if err == nil {
-			answer, err = handler(context.WithValue(ctx, slotKey{}, j.slot), task)
+			inMainBranch(func() { answer, err = handler(context.WithValue(ctx, slotKey{}, j.slot), task) })
 		}
 		defer closeUnsent(answer)
-		wait, err := j.endSteps(err)
-		if wait != nil {
-			done, err = c.session.suspensionSettlement(wait)
-		} else if err == nil {
-			done, err = c.completed(ctx, mailbox, answer)
-		} else if verdict := classify(err); verdict.kind == kindSuspend {
-			done, err = c.session.suspended(verdict.suspension)
+		done, err := j.endSteps(err)
+		if err != nil {
+			if verdict := classify(err); verdict.kind == kindSuspend {
+				done, err = c.session.suspended(verdict.suspension)
+			}
+		} else if done == nil {
+			done, err = c.completed(ctx, mailbox, delivery.Task, answer)
 		}
 		if refusal := j.finish(); refusal != nil {
 			err = Permanent(refusal)
@@ -211,7 +220,8 @@ func (w *worker) deliver(delivery *pb.Delivery, held *lease) {
 	w.deliveries++
 	held.cancel, held.order = cancel, w.deliveries
 	held.taskID = cmp.Or(delivery.Task.GetId(), delivery.Result.GetTaskId())
-	w.running.Go(func() { w.run(ctx, delivery, held) })
+	header := w.client.session.newHeader(delivery)
+	w.running.Go(func() { w.run(ctx, delivery, held, header) })
 }
 
 // stop detaches the worker, and waits for its handlers, which it aborts after grace. It returns the attachment's error.
@@ -238,7 +248,7 @@ func (w *worker) stop(a *attachment, grace time.Duration) error {
 	return err
 }
 
-func (w *worker) run(ctx context.Context, delivery *pb.Delivery, held *lease) {
+func (w *worker) run(ctx context.Context, delivery *pb.Delivery, held *lease, header *pb.JournalHeader) {
 	s, settlement := w.client.session, release(0)
 	defer func() {
 		s.mu.Lock()
@@ -266,7 +276,7 @@ func (w *worker) run(ctx context.Context, delivery *pb.Delivery, held *lease) {
 	settlement = failure("the handler called runtime.Goexit", true)
 	j := &job{client: w.client, session: s, lease: held, delivery: delivery, slot: slot}
 	j.output = output{session: s, lease: held, ctx: ctx}
-	j.handler.job = j
+	j.handler.job, j.recorder.header = j, header
 	// The task must be settled even after a panic or runtime.Goexit, and only after its last write.
 	defer func() {
 		if refusal := j.finish(); refusal != nil {
@@ -304,7 +314,7 @@ func (w *worker) awaitSlot(ctx context.Context, held *lease, granted <-chan stru
 	}
 }
 
-func (c *Client) completed(ctx context.Context, mailbox string, answer any) (*pb.Settlement, error) {
+func (c *Client) completed(ctx context.Context, mailbox string, task *pb.Task, answer any) (*pb.Settlement, error) {
 	payload, contentType, source, err := encodeResult(ctx, answer)
 	if err != nil {
 		return nil, Permanent(err)
@@ -312,6 +322,11 @@ func (c *Client) completed(ctx context.Context, mailbox string, answer any) (*pb
 	c.session.mu.Lock()
 	limit := c.session.taskBytes()
 	c.session.mu.Unlock()
+	headers := headersOf(ctx)
+	if needsAutoUpload(task, len(payload), limit) && c.session.requireUploads() == nil {
+		payload, source = nil, Upload(bytes.NewReader(payload), contentType)
+		put(&headers, autoUploadHeader, "1")
+	}
 	if len(payload) > limit {
 		return nil, Permanent(fmt.Errorf("a result of %d bytes: limits.taskBytes is %d; %s", len(payload), limit, uploadHint))
 	}
@@ -320,6 +335,6 @@ func (c *Client) completed(ctx context.Context, mailbox string, answer any) (*pb
 		return nil, err
 	}
 	return &pb.Settlement{Verdict: &pb.Settlement_Completed{
-		Completed: &pb.Completed{Payload: payload, PayloadRef: ref, ContentType: contentType, Headers: headersOf(ctx)},
+		Completed: &pb.Completed{Payload: payload, PayloadRef: ref, ContentType: contentType, Headers: headers},
 	}}, nil
 }

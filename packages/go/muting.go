@@ -1,0 +1,139 @@
+package agenthub
+
+import (
+	"math"
+	"slices"
+
+	pb "agenthub/agenthubv1"
+)
+
+// readerOutput tracks the chunks that a reader of the task has.
+type readerOutput struct {
+	isVersion1 bool
+	// By the ID of a step: its chunks, and those of the steps inside it.
+	chunks map[string][]*pb.Content
+	// How many of them the next attempt would discard.
+	tentative map[string]int
+	// The same two counts for the handler's own chunks.
+	own, ownTentative int
+}
+
+func (r *readerOutput) add(chunk *pb.Content) {
+	if chunk.Step == "" {
+		r.own, r.ownTentative = r.own+1, r.ownTentative+1
+	}
+	for id := chunk.Step; id != ""; id = outerStepID(id) {
+		put(&r.chunks, id, append(r.chunks[id], chunk))
+		put(&r.tentative, id, r.tentative[id]+1)
+	}
+}
+
+// commit applies a question, after which readers keep what they have.
+func (r *readerOutput) commit() { r.tentative, r.ownTentative = nil, 0 }
+
+func (r *readerOutput) beginAttempt() {
+	for id, count := range r.tentative {
+		// Clipped, because a recorded step may refer to the rest.
+		r.chunks[id] = slices.Clip(r.chunks[id][:len(r.chunks[id])-count])
+	}
+	r.own -= r.ownTentative
+	r.commit()
+}
+
+// chunksOf returns the output of a step at its record, and whether that output is complete.
+func (r *readerOutput) chunksOf(step *pb.Step) ([]*pb.Content, bool) {
+	switch chunks := r.chunks[step.Id]; {
+	case int(step.ChunkCount) > len(chunks):
+		return nil, false
+	case r.isVersion1:
+		return chunks[len(chunks)-int(step.ChunkCount):], true
+	case step.Error.GetFinal():
+		return nil, true
+	default:
+		return chunks, true
+	}
+}
+
+// missing returns the chunks of a finished step that readers lack.
+func (r *readerOutput) missing(step *recordedStep) []*pb.Content {
+	has := len(r.chunks[step.Id])
+	if has >= len(step.chunks) || (r.isVersion1 && has > 0) {
+		return nil
+	}
+	return step.chunks[has:]
+}
+
+// ownChunks returns how many chunks readers have of a scope, without those of the steps inside it.
+func (r *readerOutput) ownChunks(scope string) (count int) {
+	if scope == "" {
+		return r.own
+	}
+	for _, chunk := range r.chunks[scope] {
+		if chunk.Step == scope {
+			count++
+		}
+	}
+	return count
+}
+
+// muting finds the suspension up to which readers have the output of the unfinished scopes, in replay version 2.
+type muting struct{ last, atQuestion mutingMark }
+
+type mutingMark struct {
+	number      int
+	positions   map[string]int
+	isPremature bool
+}
+
+func (m *muting) suspend(event *pb.Suspended, number int) {
+	m.last = mutingMark{number: number, isPremature: event.QuietMs > 0}
+	for _, each := range event.Scopes {
+		put(&m.last.positions, each.Scope, int(each.Position))
+	}
+}
+
+func (m *muting) ask(question *pb.Question) {
+	if question.Step == "" {
+		m.last = mutingMark{}
+	}
+	m.atQuestion = m.last
+}
+
+func (m *muting) beginAttempt() { m.last = m.atQuestion }
+
+// of returns the state in which a scope begins.
+func (m *muting) of(scope string, reader *readerOutput) mute {
+	position, isListed := m.last.positions[scope]
+	if !isListed {
+		return mute{}
+	}
+	if m.last.isPremature {
+		// The scope may have been about to emit more at this position.
+		return mute{reader.ownChunks(scope), position, m.last.number}
+	}
+	return mute{math.MaxInt, position, m.last.number}
+}
+
+// mute drops the chunks of a scope that readers already have. The zero value drops none.
+type mute struct {
+	// How many more chunks it may drop.
+	chunks int
+	// The scope's position at the suspension, and the number of that event.
+	position, number int
+}
+
+// drops decides about the next chunk.
+func (m *mute) drops() bool {
+	if m.chunks == 0 {
+		return false
+	}
+	m.chunks--
+	return true
+}
+
+// pass applies a hand-over. handed counts the outcomes of the scope, and number is that of the outcome's record, or 0.
+func (m *mute) pass(handed, number int) {
+	if handed > m.position || number > m.number {
+		*m = mute{}
+	}
+}

@@ -1,0 +1,262 @@
+package agenthub
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/protobuf/proto"
+
+	pb "agenthub/agenthubv1"
+)
+
+// openWaits connects the pending waits of a run to the broker. It is guarded by the lock of the session, which the caller of
+// a function in this file holds.
+type openWaits struct {
+	// By the ID of the wait.
+	calls map[string]*scopeCall
+	// The number of the last event whose ends are known.
+	cursor    uint32
+	isPolling bool
+	// The last write that has opened a wait again. Before it is stored, the broker may report the earlier end.
+	reopened uint32
+	hasAsked bool
+}
+
+// acceptInputs decodes the inputs of a wait for its caller.
+type acceptInputs func([]*pb.Input) error
+
+func (j *job) accepts(accept acceptInputs, inputs []*pb.Input) (isAccepted bool) {
+	j.unlocked(func() {
+		err := accept(inputs)
+		if isAccepted = err == nil; !isAccepted {
+			j.log().Warn("an answer does not fit its type, so the task waits for another one", "error", err)
+		}
+	})
+	return isAccepted
+}
+
+// wait returns the outcome of a wait, in replay version 2.
+func (c *scopeCall) wait(wait *pb.WaitOpened, accept acceptInputs) error {
+	s, j := c.scope, c.scope.job
+	wait.Id = c.id
+	if name := wait.InputName; name != "" {
+		put(&s.namedWaits, name, append(slices.DeleteFunc(s.namedWaits[name], func(other *scopeCall) bool { return other.hasEnded }), c))
+	}
+	if recorded := j.journal.opened[c.id]; recorded != nil && wait.Kind == pb.WaitKind_WAIT_KIND_SLEEP && c.name.key == "" {
+		if wait.GetDurationMs() > 2*recorded.GetDurationMs()+waitMilliseconds(time.Minute) {
+			j.warn(warningOfSleeps(s.name()))
+		}
+	}
+	if !c.isRecorded {
+		if !c.awaitStart() {
+			return c.cancel()
+		}
+		if wait.Kind == pb.WaitKind_WAIT_KIND_ASK && c.replacesQuestion() {
+			s.fault = Permanent(errors.New("the step asks a different question than the one that was answered, because its body runs " +
+				"again after a wait: compute the question in an inner step"))
+			return c.interrupt(s.fault)
+		}
+	}
+	for c.awaitEnd(wait) {
+		end := j.journal.opened[c.id].end
+		if end.End != pb.WaitEnd_WAIT_END_INPUT && wait.Question != nil {
+			return c.deliver(ErrAnswerTimeout)
+		}
+		inputs := make([]*pb.Input, len(end.InputNumbers))
+		for i, number := range end.InputNumbers {
+			inputs[i] = j.journal.received.byNumber[int(number)]
+		}
+		if j.accepts(accept, inputs) || c.hasEnded {
+			return c.deliver(nil)
+		}
+		delete(j.journal.opened, c.id)
+		c.isFixed = false
+		s.order.reset(&c.orderedCall)
+		s.advance()
+	}
+	return c.cancel()
+}
+
+// replacesQuestion reports whether a step that was cut off asks a new question instead of an answered one.
+func (c *scopeCall) replacesQuestion() bool {
+	s := c.scope
+	if s.job.journal.opened[c.id] != nil {
+		return false
+	}
+	// Another goroutine may be about to ask the answered question.
+	for start := time.Now(); len(s.unasked) > 0 && c.isConcurrent && time.Since(start) < stallDelay && !c.hasEnded; {
+		s.job.unlocked(func() { time.Sleep(maxTurn) })
+	}
+	return len(s.unasked) > 0 && !c.hasEnded
+}
+
+// awaitEnd opens a wait unless the journal has it, and blocks until it has ended. It returns false if the call has ended or
+// was cancelled first.
+func (c *scopeCall) awaitEnd(wait *pb.WaitOpened) bool {
+	j := c.scope.job
+	if j.journal.has(wait.Id) {
+		return !c.hasEnded
+	}
+	if wait.InputName != "" {
+		c.awaitWithdrawals(wait.InputName)
+	}
+	if c.scope.within((*scope).isClosed) {
+		c.abandon()
+	}
+	if c.hasEnded || c.ctx.Err() != nil {
+		return false
+	}
+	c.waitID = wait.Id
+	put(&j.open.calls, wait.Id, c)
+	j.idle.hasConcurrentWait = j.idle.hasConcurrentWait || c.hasCompany()
+	if j.journal.opened[wait.Id] == nil {
+		c.openWait(proto.CloneOf(wait))
+	}
+	j.touch()
+	return c.await(c.ctx, func() bool { return j.journal.has(wait.Id) })
+}
+
+// awaitWithdrawals lets the cancelled waits for a name give their inputs back first, so that inputs keep their order.
+func (c *scopeCall) awaitWithdrawals(name string) {
+	j := c.scope.job
+	_ = j.output.await(c.ctx, func() bool {
+		for _, other := range c.scope.namedWaits[name] {
+			if other.ctx.Err() != nil && !other.hasEnded && other != c && !c.hasEnded {
+				return false
+			}
+		}
+		return true
+	})
+}
+
+func (c *scopeCall) openWait(wait *pb.WaitOpened) {
+	j := c.scope.job
+	if c.kind == callWait {
+		wait.Concurrent, wait.SleepsBefore, c.scope.mute = c.isConcurrent, uint32(c.sleepsBefore), mute{}
+	}
+	number := j.output.addEntry(&pb.JournalEntry{Entry: &pb.JournalEntry_OpenWait{OpenWait: wait}})
+	if j.journal.numbers[wait.Id] != 0 {
+		j.open.reopened = number
+	}
+	j.journal.extend().openWait(wait)
+	j.open.hasAsked = j.open.hasAsked || wait.Kind == pb.WaitKind_WAIT_KIND_ASK
+	j.touch()
+	_ = j.output.awaitStored(c.ctx, number)
+}
+
+// withdraw tells the broker that the call will not get the outcome of its wait.
+func (c *scopeCall) withdraw() {
+	j, id := c.scope.job, c.waitID
+	if c.kind == callWait {
+		id = c.id
+	}
+	if j.journal.opened[id] != nil && !j.output.ended {
+		j.output.addEntry(&pb.JournalEntry{Entry: &pb.JournalEntry_WithdrawWait{WithdrawWait: id}})
+		j.journal.endWait(&pb.WaitEnded{Id: id, End: pb.WaitEnd_WAIT_END_WITHDRAWN})
+	}
+}
+
+func (c *scopeCall) releaseWait() {
+	if open := c.scope.job.open.calls; open[c.waitID] == c {
+		delete(open, c.waitID)
+	}
+	c.waitID = ""
+}
+
+// hasCompany reports whether the call or a step around it is concurrent.
+func (c *scopeCall) hasCompany() bool {
+	return c != nil && (c.isConcurrent || c.scope.step.hasCompany())
+}
+
+// needsEnds is false for a single sleep, which always suspends the task.
+func (j *job) needsEnds() bool {
+	if j.suspended || j.handler.closed || j.output.ctx.Err() != nil {
+		return false
+	}
+	for id, c := range j.open.calls {
+		if wait := j.journal.opened[id]; wait != nil && wait.end == nil && (wait.Kind != pb.WaitKind_WAIT_KIND_SLEEP || c.hasCompany()) {
+			return true
+		}
+	}
+	return false
+}
+
+// pollEnds reads the ends of waits while any is pending. It takes the lock.
+func (j *job) pollEnds() {
+	j.session.mu.Lock()
+	defer j.session.mu.Unlock()
+	defer func() { j.open.isPolling = false }()
+	for j.needsEnds() {
+		err := j.readEnds()
+		if refusal, ok := err.(*Error); ok && refusal.Code == codes.DataLoss {
+			j.output.refuse(refusal)
+		} else if err != nil && j.needsEnds() {
+			// After a suspension, the next delivery has the ends anyway.
+			j.unlocked(func() {
+				if sleep(j.output.ctx, time.Second) {
+					j.log().Warn("the ends of a task's waits can't be read", "error", err)
+				}
+			})
+		}
+	}
+}
+
+func (j *job) readEnds() (err error) {
+	ctx, reopened, after := j.output.ctx, j.open.reopened, j.open.cursor
+	if err := j.output.awaitStored(ctx, reopened); err != nil {
+		return err
+	}
+	var response *pb.ReadWaitEndsResponse
+	j.unlocked(func() {
+		response, err = retry(ctx, j.client, func(ctx context.Context) (*pb.ReadWaitEndsResponse, error) {
+			request := &pb.ReadWaitEndsRequest{Mailbox: j.lease.attachment.spec.Mailbox, Lease: j.heldLease(), After: after}
+			return pb.NewBrokerClient(j.client).ReadWaitEnds(ctx, request)
+		})
+	})
+	if err == nil {
+		err = j.loadInputs(response.Ends)
+	}
+	if err != nil || j.open.reopened != reopened || j.suspended {
+		return err
+	}
+	j.open.cursor = max(after, response.LastNumber)
+	for _, end := range response.Ends {
+		j.journal.extend().endWait(end)
+		if c := j.open.calls[end.Id]; c != nil {
+			if c.kind == callWait {
+				c.scope.order.arrive(&c.orderedCall, j.journal.count)
+			}
+			c.signal()
+		}
+	}
+	return nil
+}
+
+// loadInputs reads the inputs that have arrived during this run.
+func (j *job) loadInputs(ends []*pb.WaitEnded) (err error) {
+	j.idle.isLoading = true
+	defer func() { j.idle.isLoading = false }()
+	received := &j.journal.received
+	for _, end := range ends {
+		for _, number := range end.InputNumbers {
+			if received.byNumber[int(number)] != nil {
+				continue
+			}
+			var events []*pb.StreamEvent
+			if j.unlocked(func() { events, err = j.readPage(j.output.ctx, number-1) }); err != nil {
+				return err
+			}
+			for i, event := range events {
+				received.add(int(number)+i, event)
+			}
+			if received.byNumber[int(number)] == nil {
+				return &Error{Code: codes.DataLoss, Message: fmt.Sprintf("the journal lacks the input in event %d", number)}
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,66 @@
+package agenthub
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"math"
+	"time"
+)
+
+const (
+	defaultStepAttempts   = 5
+	defaultStepBackoff    = time.Second
+	defaultMaxStepBackoff = time.Minute
+	// A longer delay between two tries frees the worker.
+	maxDelayInProcess = 5 * time.Second
+)
+
+// RetryPolicy makes a [Step] try its body again after an error. The handler gets only the last error, which is final; see
+// [StepError]. The zero value has the defaults.
+type RetryPolicy struct {
+	// MaxAttempts counts all tries, also those of earlier runs. Default: 5. Negative: the step has no policy, whatever its
+	// [StepDefaults] are.
+	MaxAttempts int
+	// Backoff is the delay after the first try. It doubles with each try, and has jitter. Default: one second.
+	Backoff time.Duration
+	// MaxBackoff limits the delay. Default: one minute, or Backoff if that is longer.
+	MaxBackoff time.Duration
+}
+
+// StepDefaults apply to the steps that lack these [StepOptions].
+type StepDefaults struct {
+	Retry   *RetryPolicy
+	Timeout time.Duration
+}
+
+func (d StepDefaults) or(fallback StepDefaults) StepDefaults {
+	return StepDefaults{cmp.Or(d.Retry, fallback.Retry), cmp.Or(d.Timeout, fallback.Timeout)}
+}
+
+// StepAttempt returns the number of the current try of the innermost step of ctx, from 1, and whether its error would be
+// final. Without a [RetryPolicy], these are 1 and false.
+func StepAttempt(ctx context.Context) (number int, isLast bool) {
+	try, _ := ctx.Value(tryKey{}).(stepTry)
+	return max(try.number, 1), try.isLast
+}
+
+func (p *RetryPolicy) isSet() bool { return p != nil && p.MaxAttempts >= 0 }
+
+func (p *RetryPolicy) check() error {
+	if p != nil && (p.Backoff < 0 || p.MaxBackoff < 0) {
+		return errors.New("agenthub: Backoff and MaxBackoff of a RetryPolicy must not be negative")
+	}
+	return nil
+}
+
+func (p *RetryPolicy) isLast(try int) bool {
+	return p.isSet() && try >= cmp.Or(p.MaxAttempts, defaultStepAttempts)
+}
+
+// delayAfter returns the pause after a failed try. jitter is from 0 to 1, and shortens the pause by up to a quarter.
+func (p *RetryPolicy) delayAfter(try int, jitter float64) time.Duration {
+	first := cmp.Or(p.Backoff, defaultStepBackoff)
+	limit := min(cmp.Or(p.MaxBackoff, max(first, defaultMaxStepBackoff)), math.MaxUint32*time.Millisecond)
+	return time.Duration(min(math.Ldexp(float64(first), try-1), float64(limit)) * (1 - jitter/4))
+}

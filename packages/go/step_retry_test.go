@@ -1,0 +1,218 @@
+package agenthub
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+)
+
+func retrying(attempts int) *StepOptions {
+	return &StepOptions{Retry: &RetryPolicy{MaxAttempts: attempts, Backoff: time.Millisecond}}
+}
+
+// saga undoes its reservation after an error of its charge, which fails so many times.
+func (r *trial) saga(failures int32) Handler {
+	var charges atomic.Int32
+	return func(ctx context.Context, task *Task) (any, error) {
+		r.say(ctx, task, "reserve")
+		err := do(ctx, task, "pay", nil, func(ctx context.Context) error {
+			return do(ctx, task, "charge", nil, func(ctx context.Context) error {
+				try, isLast := StepAttempt(ctx)
+				if r.record(fmt.Sprint(try, ":", isLast)); charges.Add(1) <= failures {
+					return errOutage
+				}
+				return nil
+			})
+		})
+		if err != nil {
+			r.say(ctx, task, "release")
+		}
+		return "booked", err
+	}
+}
+
+func TestSagaWithRetryDoesNotSeeAPassingError(t *testing.T) {
+	r := newTrial(t)
+	r.client.stepDefaults.Retry = retrying(3).Retry
+	r.start(r.saga(1))
+	r.expect("booked")
+	r.expectEvents("reserve 1:false 2:false")
+}
+
+func TestSagaWithoutRetryWarns(t *testing.T) {
+	r := newTrial(t)
+	r.client.stepDefaults.Retry, r.defaults.Retry = retrying(3).Retry, retrying(-1).Retry
+	r.start(r.saga(1))
+	r.expect("booked", "discarded")
+}
+
+func TestFinalErrorFailsTheTaskAndItsReplayNeedsConfirmation(t *testing.T) {
+	r := newTrial(t)
+	r.defaults.Retry = retrying(2).Retry
+	r.start(r.saga(2))
+	r.expect(`step "pay" has failed: 503`)
+	if err := r.replayDeadLetter(false); status.Code(err) != codes.FailedPrecondition || r.runs.Load() != 1 {
+		t.Fatal(err, r.runs.Load())
+	}
+	if err := r.replayDeadLetter(true); err != nil {
+		t.Fatal(err)
+	}
+	r.expectEvents("reserve 1:false 2:true release 1:false")
+}
+
+func TestReplayOfADeadLetterRunsAReportedFailureAgain(t *testing.T) {
+	r := newTrial(t)
+	r.start(func(ctx context.Context, task *Task) (any, error) {
+		do(ctx, task, "import", nil, func(context.Context) error { r.record("import"); return errOutage })
+		r.say(ctx, task, "alert")
+		return nil, errors.New("no import")
+	})
+	r.expect("no import")
+	if err := r.replayDeadLetter(false); err != nil {
+		t.Fatal(err)
+	}
+	r.expectEvents("import alert import")
+	r.expectWarnings("discarded")
+}
+
+func TestTriesShareTheirKeyAndTheirInnerStepsAndSurviveARun(t *testing.T) {
+	r := newTrial(t)
+	var keys sync.Map
+	r.start(func(ctx context.Context, task *Task) (any, error) {
+		return nil, do(ctx, task, "outer", retrying(4), func(ctx context.Context) error {
+			inner := func(ctx context.Context) error {
+				return do(ctx, task, "inner", nil, func(context.Context) error { r.record("inner"); return nil })
+			}
+			concurrently(ctx, inner)
+			try, _ := StepAttempt(ctx)
+			_, isKnown := keys.LoadOrStore(StepKey(ctx), true)
+			if r.record(fmt.Sprint(try, ":", isKnown)); try == 3 && r.runs.Load() == 1 {
+				return RetryLater(time.Millisecond, nil)
+			}
+			return errOutage
+		})
+	})
+	r.expect(`step "outer" has failed: 503`)
+	r.expectEvents("inner 1:false 2:true 3:true 3:true 4:true")
+}
+
+func TestLongDelayBetweenTriesFreesTheWorker(t *testing.T) {
+	r := newTrial(t)
+	r.start(func(ctx context.Context, task *Task) (any, error) {
+		task.Emit(ctx, "once")
+		return Step(ctx, task, "call", func(ctx context.Context) ([]int, error) {
+			try, _ := StepAttempt(ctx)
+			return []int{try, int(r.runs.Load()), task.Attempt}, map[int]error{1: errOutage}[try]
+		}, &StepOptions{Retry: &RetryPolicy{Backoff: time.Hour}})
+	})
+	r.until(EventWait)
+	if err := r.client.Wake(t.Context(), r.name, "task"); err != nil {
+		t.Fatal(err)
+	}
+	if text := r.expect("[2,2,1]"); text != "once" {
+		t.Error(text)
+	}
+}
+
+func TestReadersKeepNoOutputOfAFailedTry(t *testing.T) {
+	for failures, want := range map[int]string{1: "2", 2: ""} {
+		t.Run(fmt.Sprint(failures), func(t *testing.T) {
+			r := newTrial(t)
+			r.start(func(ctx context.Context, task *Task) (any, error) {
+				do(ctx, task, "model", retrying(2), func(ctx context.Context) error {
+					try, _ := StepAttempt(ctx)
+					if task.Emit(ctx, fmt.Sprint(try)); try <= failures {
+						return errOutage
+					}
+					return nil
+				})
+				return task.Attempt, nil
+			})
+			if text := r.expect("1"); text != want {
+				t.Error(text)
+			}
+		})
+	}
+}
+
+func TestTimeoutEndsATryThatIgnoresItsContext(t *testing.T) {
+	r, late := newTrial(t), make(chan error, 2)
+	r.start(func(ctx context.Context, task *Task) (any, error) {
+		options := retrying(2)
+		options.Timeout = time.Millisecond
+		err := do(ctx, task, "stuck", options, func(ctx context.Context) error {
+			<-r.done
+			late <- errors.Join(task.Emit(ctx, "late"), r.say(ctx, task, "late"))
+			return nil
+		})
+		if r.proceed(); r.runs.Load() == 1 && !(errors.Is(<-late, errStepEnded) && errors.Is(<-late, errStepEnded)) {
+			t.Error("a step has begun after the timeout")
+		}
+		r.record(err.(*StepError).Type)
+		return nil, task.Sleep(ctx, 0, nil)
+	})
+	if text := r.expect(""); text != "" {
+		t.Error(text)
+	}
+	r.expectEvents("StepTimeout StepTimeout")
+}
+
+type paymentError struct {
+	Code   string `json:"code"`
+	Status int
+	Body   string `json:",omitempty"`
+	Retry  func()
+	Err    error
+}
+
+func (*paymentError) Error() string   { return "declined" }
+func (e *paymentError) Unwrap() error { return e.Err }
+
+func TestFieldsOfAnErrorAndACancellationInsideABodyAreRecorded(t *testing.T) {
+	r := newTrial(t)
+	r.start(func(ctx context.Context, task *Task) (any, error) {
+		err := do(ctx, task, "charge", nil, func(context.Context) error {
+			r.record("charge")
+			return &paymentError{Code: "expired", Status: 402, Err: context.Canceled}
+		}).(*StepError)
+		r.record(fmt.Sprint(err.Fields()["code"], err.Fields()["Status"], ":", err.Cause))
+		return nil, task.Sleep(ctx, 0, nil)
+	})
+	r.expect("")
+	r.expectEvents("charge expired402:declined expired402:declined")
+}
+
+func TestFieldsOfAnError(t *testing.T) {
+	for want, err := range map[string]error{
+		"":                                   errOutage,
+		`{"Status":1,"code":"wrapped"}`:      fmt.Errorf("pay: %w", Permanent(&paymentError{Code: "wrapped", Status: 1})),
+		`{"Body":"b","Status":0,"code":"a"}`: &paymentError{Code: "a", Err: &paymentError{Code: "b", Body: "b"}},
+		`{"Status":0,"code":"large"}`:        &paymentError{Code: "large", Body: strings.Repeat("x", maxErrorFieldsBytes)},
+		`{"Status":0,"code":"inner"}`:        newStepError("inner", &paymentError{Code: "inner"}),
+	} {
+		if got := fieldsOf(err); got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+}
+
+func TestStepOfAUnitTestIsRetriedWithoutDelays(t *testing.T) {
+	for want, failure := range map[int]error{5: errOutage, 1: Permanent(errOutage)} {
+		tries := 0
+		err := do(t.Context(), &Task{}, "a", &StepOptions{Retry: &RetryPolicy{Backoff: time.Hour}}, func(context.Context) error {
+			tries++
+			return failure
+		})
+		if !err.(*StepError).Final || tries != want {
+			t.Error(err, tries)
+		}
+	}
+}

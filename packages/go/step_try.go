@@ -1,0 +1,260 @@
+package agenthub
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"math"
+	"math/rand/v2"
+	"runtime/debug"
+	"time"
+
+	"go.opentelemetry.io/otel/attribute"
+	"google.golang.org/protobuf/proto"
+
+	pb "agenthub/agenthubv1"
+)
+
+// tryKey is the context key of a [stepTry].
+type tryKey struct{}
+
+// stepTry is what a body can learn from its context.
+type stepTry struct {
+	idempotencyKey string
+	number         int
+	isLast         bool
+}
+
+// stepRun executes a step without a recorded outcome. The caller of a method holds the lock of the session.
+type stepRun struct {
+	*scopeCall
+	spec *stepCall
+	job  *job
+	// The number of the current try.
+	try int
+	// In replay version 1, only the last try has a record, which counts the chunks and the cost of all.
+	unrecordedChunks uint32
+	unrecordedCost   *uint32
+}
+
+// errTryCancelled means that the context of a step has ended its body.
+var errTryCancelled = errors.New("the step was cancelled")
+
+func (r *stepRun) execute() error {
+	j := r.job
+	if !r.awaitStart() {
+		return r.cancel()
+	}
+	tries := j.journal.tries[r.id]
+	if _, wasCutOff := j.journal.muting.last.positions[r.id]; !wasCutOff && tries.count == 0 {
+		r.scope.mute = mute{}
+	}
+	if !r.spec.Retry.isSet() {
+		tries = failedTries{}
+	}
+	failed := tries.last
+	for r.try = tries.count + 1; ; r.try++ {
+		if (failed != nil && !r.awaitDelay(failed)) || !r.awaitRestart(r.scope.outer == nil) || j.awaitBarrier() != nil || r.ctx.Err() != nil {
+			return r.cancel()
+		}
+		record, err := r.runTry()
+		switch {
+		case err == errTryCancelled:
+			return r.cancel()
+		case record == nil:
+			return r.pass(err)
+		case err == nil:
+			return r.deliver(nil)
+		}
+		// Only a new attempt makes readers discard output.
+		hasOutput := record.ChunkCount > 0 || j.journal.reader.tentative[r.id] > 0
+		if hasOutput && !j.isVersion1() && (record.Error.Final || record.RetryAfterMs != nil) {
+			if j.idle.isRestarting = true; !r.awaitRestart(true) {
+				return r.cancel()
+			}
+		}
+		if record.RetryAfterMs == nil {
+			return r.deliver(err)
+		}
+		failed = record
+	}
+}
+
+// awaitRestart blocks until the call ends if the run is about to restart, and then returns false.
+func (r *stepRun) awaitRestart(applies bool) bool {
+	switch {
+	case !applies || !r.job.idle.isRestarting:
+		return !r.hasEnded
+	case r.scope.within((*scope).isClosed):
+		r.abandon()
+		return false
+	}
+	r.isDelayed = true
+	r.job.touch()
+	return r.await(context.Background(), func() bool { return false })
+}
+
+// awaitDelay returns false if the call ends before its next try is due.
+func (r *stepRun) awaitDelay(failed *pb.Step) bool {
+	j := r.job
+	delay := time.Duration(failed.GetRetryAfterMs()) * time.Millisecond
+	remaining := delay
+	if failed.AtMs != 0 {
+		remaining = min(delay, time.Until(time.UnixMilli(failed.AtMs).Add(delay)))
+	}
+	if delay <= maxDelayInProcess || j.isVersion1() {
+		timer, cancel := context.WithTimeout(r.ctx, remaining)
+		defer cancel()
+		r.await(timer, func() bool { return false })
+		return !r.hasEnded && r.ctx.Err() == nil && j.output.ctx.Err() == nil
+	}
+	r.isDelayed = true
+	defer func() { r.isDelayed = false }()
+	id := retryWaitID(r.id, j.journal.tries[r.id].ever)
+	if !r.awaitEnd(&pb.WaitOpened{Id: id, Kind: pb.WaitKind_WAIT_KIND_RETRY, DurationMs: proto.Uint64(waitMilliseconds(remaining))}) {
+		return false
+	}
+	r.releaseWait()
+	return true
+}
+
+// runTry runs the body once, and records its outcome. Without a record, the error is not the step's own.
+func (r *stepRun) runTry() (record *pb.Step, err error) {
+	j, spec := r.job, r.spec
+	ctx, cancel := j.callContext(r.ctx, j.output.ctx)
+	defer cancel()
+	if err := r.reserveCost(ctx); err != nil {
+		return nil, err
+	}
+	ctx, stop := spec.limit(ctx, r.id)
+	defer stop()
+	body := r.newBody(ctx, spec.Retry.isSet())
+	body.chunks = r.unrecordedChunks
+	key, limit := j.recorder.header.GetKeyNamespace(), j.session.stepResultBytes()
+	j.unlocked(func() {
+		ctx, span := startStepSpan(ctx, r.id, spec.name, spec.Key)
+		defer span.End()
+		try := stepTry{idempotencyKeyOf(j.delivery, r.id, key), r.try, spec.Retry.isLast(r.try)}
+		start := time.Now()
+		value, bodyErr := r.callBody(context.WithValue(context.WithValue(ctx, scopeKey{}, body), tryKey{}, try), limit)
+		var result []byte
+		if record, err = r.endBody(body, bodyErr, start); record != nil && err == nil {
+			if result, err = spec.roundTrip(value, limit); j.failForResult(err) != nil {
+				record = nil
+			}
+		}
+		if record != nil {
+			if record.Cost != nil {
+				span.SetAttributes(attribute.Int64("agenthub.step.cost", int64(*record.Cost)))
+			}
+			if refusal := r.store(record, result); refusal != nil {
+				record, err = nil, refusal
+			}
+		}
+		if err != nil {
+			fail(span, err)
+		}
+	})
+	return record, err
+}
+
+func (r *stepRun) reserveCost(ctx context.Context) (err error) {
+	if j := r.job; r.spec.Cost > 0 {
+		j.unlocked(func() {
+			if j.mayLimitCost() {
+				err = j.reserveCost(ctx, r.id, r.spec.Cost)
+			}
+		})
+	}
+	switch {
+	case err == nil:
+		return nil
+	case r.ctx.Err() != nil:
+		return errTryCancelled
+	}
+	return unrecordedError{err}
+}
+
+// callBody turns a panic into an error, because the step may run in a goroutine that the worker does not guard. The caller
+// holds no lock.
+func (r *stepRun) callBody(ctx context.Context, limit int) (any, error) {
+	return r.spec.withinTimeout(ctx, r.id, func() (value any, err error) {
+		defer func() {
+			if recovered := recover(); recovered != nil {
+				stack := string(debug.Stack())
+				r.job.log().Error("a step has panicked", "step", r.spec.name, "panic", recovered, "stack", stack)
+				err = &panicError{recovered, stack}
+			}
+		}()
+		return r.spec.callBody(ctx, limit)
+	})
+}
+
+// endBody closes the scope of a try whose body has returned with err, and returns its record. It takes the lock.
+func (r *stepRun) endBody(body *scope, err error, start time.Time) (*pb.Step, error) {
+	j, spec := r.job, r.spec
+	j.session.mu.Lock()
+	defer j.session.mu.Unlock()
+	body.close(err)
+	r.body = nil
+	// A step that a wait has cut off counts its estimate when it ends.
+	if body.cost == nil && spec.Cost > 0 && r.interruption == nil {
+		body.addCost(spec.Cost)
+	}
+	switch err = cmp.Or(body.fault, err); {
+	case r.interruption != nil:
+		return nil, r.interruption
+	case j.output.ctx.Err() != nil:
+		return nil, cmp.Or(err, context.Cause(j.output.ctx))
+	case r.scope.within((*scope).hasTimedOut):
+		return nil, misuse(errStepEnded)
+	case err == nil:
+	case j.isVersion1() && (r.ctx.Err() == context.Canceled || (classify(err).kind == kindCancellation && !spec.Retry.isSet())):
+		return nil, r.interrupt(err)
+	// After a cancellation, the error may be anything, such as the cause with which a sibling has failed.
+	case r.ctx.Err() == context.Canceled, r.ctx.Err() != nil && (spec.Retry.isSet() || (r.scope.isCancelled() && !j.isVersion1())):
+		return nil, errTryCancelled
+	}
+	record := &pb.Step{
+		Id: r.id, Name: spec.name, Key: spec.Key, State: pb.StepState_STEP_STATE_SUCCEEDED, ChunkCount: body.chunks, Cost: body.cost,
+		DurationMs: uint32(min(time.Since(start).Milliseconds(), math.MaxUint32)),
+	}
+	if r.unrecordedCost != nil {
+		record.Cost = plusCost(record.Cost, int64(*r.unrecordedCost))
+	}
+	if err == nil {
+		return record, nil
+	}
+	failure, passed := spec.failureOf(err, r.try)
+	if failure == nil {
+		return nil, passed
+	}
+	if spec.Retry.isSet() && !failure.Final {
+		record.RetryAfterMs = proto.Uint32(milliseconds(spec.Retry.delayAfter(r.try, rand.Float64())))
+	}
+	if j.isVersion1() {
+		failure.Final, failure.fields = false, ""
+	}
+	record.State, record.Error = pb.StepState_STEP_STATE_FAILED, failure.message()
+	return record, failure
+}
+
+// store blocks until the record of a try is durable. It takes the lock.
+func (r *stepRun) store(record *pb.Step, result []byte) error {
+	j := r.job
+	j.session.mu.Lock()
+	defer j.session.mu.Unlock()
+	if !j.isVersion1() {
+		record.Concurrent, record.SleepsBefore = r.isConcurrent, uint32(r.sleepsBefore)
+	} else if record.RetryAfterMs != nil {
+		r.unrecordedChunks, r.unrecordedCost = record.ChunkCount, record.Cost
+		return nil
+	}
+	// Before the write, during which the next try of an enclosing step may begin.
+	if r.scope.mayRepeat || record.Error != nil {
+		j.journal.extend().addStep(&recordedStep{Step: record, result: result})
+	} else {
+		j.journal.extend().number(r.id)
+	}
+	return j.output.writeStep(record, result)
+}

@@ -1,0 +1,80 @@
+package agenthub
+
+import (
+	"fmt"
+
+	pb "agenthub/agenthubv1"
+)
+
+// ReplayWarning says that a run of a handler may differ from an earlier one, so the result of its task may be wrong.
+type ReplayWarning struct {
+	// Kind is changed, keys, discarded, unrecorded, receive or late.
+	Kind string
+	// Message says what has happened, and what to change.
+	Message string
+}
+
+// replayWarningsOf returns a pointer, so that the struct that holds it stays comparable.
+func replayWarningsOf(messages []*pb.ReplayWarning) *[]ReplayWarning {
+	if len(messages) == 0 {
+		return nil
+	}
+	warnings := make([]ReplayWarning, len(messages))
+	for i, each := range messages {
+		warnings[i] = ReplayWarning{each.Kind, each.Message}
+	}
+	return &warnings
+}
+
+// ReplayWarnings returns the first eight warnings of the task. For an ended task, set [GetTaskOptions.IncludeHistory].
+func (i *TaskInfo) ReplayWarnings() []ReplayWarning {
+	if i.replayWarnings != nil {
+		return *i.replayWarnings
+	}
+	return i.Record.ReplayWarnings()
+}
+
+// ReplayWarnings returns the first eight warnings of the task.
+func (r *TaskRecord) ReplayWarnings() []ReplayWarning {
+	if r == nil || r.replayWarnings == nil {
+		return nil
+	}
+	return *r.replayWarnings
+}
+
+// The broker deduplicates warnings by their text, so a text contains nothing that differs between runs.
+func newWarning(kind, format string, args ...any) *pb.ReplayWarning {
+	return &pb.ReplayWarning{Kind: kind, Message: fmt.Sprintf(format, args...)}
+}
+
+func warningOfStall(scope string) *pb.ReplayWarning {
+	return newWarning("changed", "%s has not repeated the calls of an earlier run, so concurrent outcomes may arrive in another order: "+
+		"put slow work and decisions into steps, and give a changed handler another mailbox", scope)
+}
+
+func warningOfSleeps(scope string) *pb.ReplayWarning {
+	return newWarning("changed", "the sleeps without a key in %s differ from those of an earlier run: give each sleep a key", scope)
+}
+
+func warningOfKeys(step string) *pb.ReplayWarning {
+	return newWarning("keys", "several goroutines run step %q without a key, so they may get each other's results: set StepOptions.Key", step)
+}
+
+func warningOfReceives(name string) *pb.ReplayWarning {
+	return newWarning("receive", "an earlier Receive of %q is still pending, and takes the next input: "+
+		"cancel its ctx, or use the timeout in AskOptions instead of a race", name)
+}
+
+func warningOfDiscard(call string) *pb.ReplayWarning {
+	return newWarning("discarded", "%s runs again, although later steps have reacted to its error: "+
+		"give steps a retry policy (StepOptions.Retry), so that the handler gets only final errors", call)
+}
+
+func warningOfUnrecorded(call string) *pb.ReplayWarning {
+	return newWarning("unrecorded", "the handler has continued after an error of %s that later runs don't get: return that error", call)
+}
+
+func warningOfLateCall() *pb.ReplayWarning {
+	return newWarning("late", "the handler was still working when its task was suspended: "+
+		"put slow work into a step, cancel a wait that has lost a race, and return the error of a wait")
+}
