@@ -27,14 +27,17 @@ describe.each(RELEASES)('an upgrade from $name', (release) => {
   });
 });
 
-describe.each(LEVEL_3_RELEASES)('the data of every feature of level 3, stored by $name,', (release) => {
-  test.each([
-    { log: 'file', signal: 'SIGTERM', truncated: true, restoreInto: 'jetstream' },
-    { log: 'file', signal: 'SIGKILL', truncated: false, restoreInto: 'file' },
-    { log: 'jetstream', signal: 'SIGTERM', truncated: true, restoreInto: 'file' },
-    { log: 'jetstream', signal: 'SIGKILL', truncated: false, restoreInto: 'jetstream' },
-  ] as const)(
-    'opens whole from the $log log after $signal (truncated: $truncated), and from a backup into the $restoreInto log',
-    (stored) => expectStoredFeaturesToOpen(release, { ...stored, count: 10 }),
-  );
-});
+describe.each(LEVEL_3_RELEASES)(
+  'the data of every feature up to level $level, stored by $name,',
+  (release) => {
+    test.each([
+      { log: 'file', signal: 'SIGTERM', truncated: true, restoreInto: 'jetstream' },
+      { log: 'file', signal: 'SIGKILL', truncated: false, restoreInto: 'file' },
+      { log: 'jetstream', signal: 'SIGTERM', truncated: true, restoreInto: 'file' },
+      { log: 'jetstream', signal: 'SIGKILL', truncated: false, restoreInto: 'jetstream' },
+    ] as const)(
+      'opens whole from the $log log after $signal (truncated: $truncated), and from a backup into the $restoreInto log',
+      (stored) => expectStoredFeaturesToOpen(release, { ...stored, count: 10 }),
+    );
+  },
+);

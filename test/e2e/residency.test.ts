@@ -10,7 +10,7 @@ import { Admin } from '../../src/wire/gen/agenthub/v1/admin_pb.ts';
 import { Broker } from '../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { writeRules } from '../../src/wire/native/placement.ts';
 import { Sandbox } from '../release/sandbox.ts';
-import { LEVEL_3_RELEASES } from '../release/versions.ts';
+import { RELEASES } from '../release/versions.ts';
 import { TestBroker } from '../support/brokers/broker.ts';
 import { TestCluster } from '../support/brokers/cluster.ts';
 import { TestTerminal } from '../support/brokers/terminal.ts';
@@ -455,7 +455,7 @@ test.concurrent(
   },
 );
 
-test.concurrent.each(LEVEL_3_RELEASES)(
+test.concurrent.each(RELEASES.filter(({ level }) => level === 3))(
   'tags take effect when the last broker of $name has left',
   async (release) => {
     await using sandbox = new Sandbox();

@@ -2,14 +2,22 @@ import { expect } from '@jest/globals';
 import { Admin } from '../../src/client/index.ts';
 import { WebhookReceiver, webhookSecret } from '../support/clients/webhook-receiver.ts';
 import type { Clients, Feature, Stored } from './features.ts';
-import { CACHE_BYTES } from './features.ts';
+import { CACHE_BYTES, FEATURES } from './features.ts';
+import { JOURNAL_FEATURES } from './journal-features.ts';
 import { poll, RetryingHttpClient, whenAvailable } from './polling.ts';
 import type { BrokerProcess } from './sandbox.ts';
-import type { Version } from './versions.ts';
+import type { Release, Version } from './versions.ts';
 
 const AGENT = 'feature-user';
 
-/** The data of features of level 3, as the SDK of a release stores, reads and continues it. */
+type Features = Readonly<Record<string, Feature>>;
+
+/** The features of a release whose data is in a backup, and needs no indexer. */
+export function featuresOf({ level }: Release): Features {
+  return { ...FEATURES, ...(level >= 4 && JOURNAL_FEATURES) };
+}
+
+/** The data of features from level 3 on, as the SDK of a release stores, reads and continues it. */
 export class FeatureData implements Disposable {
   private readonly release: Version;
   private readonly receiver: WebhookReceiver;
@@ -35,7 +43,7 @@ export class FeatureData implements Disposable {
   }
 
   /** Stores the data of each feature in `count` mailboxes, and remembers what the broker reports about it. */
-  async store(broker: BrokerProcess, features: Record<string, Feature>, count: number): Promise<void> {
+  async store(broker: BrokerProcess, features: Features, count: number): Promise<void> {
     await using clients = await this.connect(broker);
     const setting = {
       sdk: await this.release.importSdk(),
@@ -53,18 +61,18 @@ export class FeatureData implements Disposable {
   }
 
   /** Checks that a broker reports everything as the release did. The broker may report further fields. */
-  async expectIntact(broker: BrokerProcess, without?: string): Promise<void> {
+  async expectIntact(broker: BrokerProcess, only?: Features): Promise<void> {
     await using clients = await this.connect(broker);
     for (const { feature, to, data, report } of this.stored) {
-      if (feature === without) continue;
+      if (only && !(feature in only)) continue;
       expect({ [to]: await whenAvailable(() => data.read(clients)) }).toMatchObject({ [to]: report });
     }
   }
 
   /** Checks that the work continues at a broker. That changes the data. */
-  async expectToResume(broker: BrokerProcess, without?: string): Promise<void> {
+  async expectToResume(broker: BrokerProcess, only?: Features): Promise<void> {
     await using clients = await this.connect(broker);
-    const resumed = this.stored.filter(({ feature }) => feature !== without);
+    const resumed = this.stored.filter(({ feature }) => !only || feature in only);
     await Promise.all(resumed.map(({ data }) => data.resume(clients)));
   }
 

@@ -3,13 +3,13 @@ import { buffer } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from '@jest/globals';
 import type * as Sdk from '../../src/client/index.ts';
-import type { Hub, TaskContext, TaskInput, TaskRef } from '../../src/client/index.ts';
-import { Broker } from '../../src/client/index.ts';
+import type { Hub, TaskContext, TaskInput } from '../../src/client/index.ts';
 import type { HttpClient } from '../support/clients/http-api.ts';
 import { Inbox } from '../support/inbox.ts';
 import type { WebhookReceiver } from '../support/clients/webhook-receiver.ts';
 import { verified } from '../support/clients/webhook-receiver.ts';
 import { poll } from './polling.ts';
+import { end, events, lookUp, record, untilState } from './task-views.ts';
 
 /** The clients of one broker. */
 export interface Clients {
@@ -337,65 +337,3 @@ export const FEATURES: Readonly<Record<string, Feature>> = {
   offloading,
   uploads,
 };
-
-/** The search index, which a backup lacks, and for which a cluster needs an indexer. */
-export const search: Feature = async ({ hub }, { to, sdk }) => {
-  const worker = await hub.work(to, (task) => {
-    if (task.id === 'failed') throw new sdk.PermanentError('the invoice is torn');
-    return `paid ${task.text()}`;
-  });
-  const fields = { to, type: 'pay', payload: 'invoice 17', contextId: 'march', headers: { tenant: to } };
-  await Promise.allSettled(['succeeded', 'failed'].map((id) => hub.request({ ...fields, id })));
-  await worker.close();
-  const find = async (hub: Hub, filters: object) =>
-    (await hub.call(Broker.method.searchTasks, { mailbox: to, ...filters })).records;
-  await poll(async () => (await find(hub, {})).length === 2);
-  const filters = [
-    {},
-    { headers: { tenant: to } },
-    { contextId: 'march' },
-    { text: 'torn' },
-    { text: 'paid' },
-  ];
-  return {
-    read: ({ hub }) => Promise.all(filters.map((filter) => find(hub, filter))),
-    async resume({ hub }) {
-      await hub.work(to, () => 'paid');
-      await hub.request({ ...fields, id: 'later' });
-      await poll(async () => (await find(hub, {})).length === 3);
-    },
-  };
-};
-
-/** Everything that `GetTask` reports. */
-function lookUp(hub: Hub, { mailbox, id }: TaskRef) {
-  const everything = { includeTask: true, includeResult: true, includeHistory: true, includeFailures: true };
-  return hub.call(Broker.method.getTask, { mailbox, taskId: id, ...everything });
-}
-
-/** The record of a task, once the task has ended. */
-async function record(hub: Hub, task: TaskRef) {
-  await poll(async () => (await lookUp(hub, task)).record !== undefined);
-  return (await lookUp(hub, task)).record!;
-}
-
-function untilState(hub: Hub, task: TaskRef, state: Sdk.TaskState): Promise<void> {
-  return poll(async () => {
-    const info = await hub.getTask(task);
-    if (info?.state === 'dead')
-      throw new Error(`${task.id} in ${task.mailbox} has failed: ${info.deadError}`);
-    return info?.state === state;
-  });
-}
-
-/** The first `count` events of a task; by default, all until its end. */
-async function events(hub: Hub, task: TaskRef, count = Infinity): Promise<Sdk.StreamEvent[]> {
-  const read: Sdk.StreamEvent[] = [];
-  for await (const event of hub.events(task)) if (read.push(event) === count) break;
-  return read;
-}
-
-/** The result of a task with events, once the task has ended. */
-async function end(hub: Hub, task: TaskRef): Promise<Sdk.TaskResult> {
-  return ((await events(hub, task)).at(-1) as Sdk.EndEvent).result;
-}

@@ -5,8 +5,9 @@ import { DRIVERS } from '../conformance/sdk/driver.ts';
 import { until } from '../support/inbox.ts';
 import { freePort } from '../support/network/ports.ts';
 import { convergenceProblems } from '../support/brokers/convergence.ts';
-import { FeatureData } from './feature-data.ts';
-import { FEATURES } from './features.ts';
+import { FeatureData, featuresOf } from './feature-data.ts';
+import { PROGRAMS, Shop } from './journals/shop.ts';
+import { expectOldJournalsToOvertake, JournalUpgrade, replayEnabled } from './journals/upgrade.ts';
 import { poll } from './polling.ts';
 import type { BrokerProcess } from './sandbox.ts';
 import { Sandbox } from './sandbox.ts';
@@ -34,13 +35,18 @@ const MAILBOXES = Array.from({ length: 12 }, (_, index) => `mailbox-${index}`);
 /**
  * Replaces the brokers of a release with this checkout's, one at a time under load. Checks that no task is lost.
  * If the release has the features of level 3, they must keep working while the versions are mixed. Otherwise they must be
- * refused until the last broker is replaced, as durable steps must be in any case.
+ * refused until the last broker is replaced, and the same holds for durable steps.
  */
 export async function expectRollingUpgrade(release: Release, upgrade: UpgradeCase): Promise<void> {
   await using sandbox = new Sandbox();
   using data = release.level >= 3 ? await FeatureData.open(release) : undefined;
+  const hasSteps = release.level >= 4;
   // Built first, because the load would slow the compilers.
-  const drivers = await Promise.all(upgrade.sdks.map((sdk) => DRIVERS[sdk]!(sandbox.dir)));
+  const drivers = hasSteps ? [] : await Promise.all(upgrade.sdks.map((sdk) => DRIVERS[sdk]!(sandbox.dir)));
+  const programs = PROGRAMS.filter(
+    (program) => hasSteps && upgrade.sdks.some((sdk) => program.startsWith(sdk)),
+  );
+  const shops = await Promise.all(programs.map((program) => Shop.open(sandbox, program, release)));
   const nats = await sandbox.nats(upgrade.replicas);
   const ports = await Promise.all(Array.from({ length: upgrade.brokers }, freePort));
   const serve = (version: Version, port: number) =>
@@ -50,6 +56,8 @@ export async function expectRollingUpgrade(release: Release, upgrade: UpgradeCas
       ...['--nats-replicas', `${upgrade.replicas}`, '--shards', `${2 * upgrade.brokers}`],
       ...['--service-name', `broker-${port}`, '--grpc-port', `${port}`],
       ...(data?.flags ?? []),
+      // The tasks of a killed worker wait for this long.
+      ...(hasSteps ? ['--session-grace-ms', '2s'] : []),
     );
   const released = await Promise.all(ports.map((port) => serve(release, port)));
 
@@ -72,7 +80,9 @@ export async function expectRollingUpgrade(release: Release, upgrade: UpgradeCas
   };
 
   await runStep();
-  await data?.store(released[0]!, FEATURES, upgrade.brokers - 1);
+  await data?.store(released[0]!, featuresOf(release), upgrade.brokers - 1);
+  const journals = shops.map((shop) => new JournalUpgrade(shop, requester));
+  for (const one of journals) await one.before(released[0]!);
   const upgraded = await replace(0);
   if (data) {
     // Each version is a gateway to the shards of the other one.
@@ -82,6 +92,7 @@ export async function expectRollingUpgrade(release: Release, upgrade: UpgradeCas
     await using hub = await release.connect(released.at(-1)!.grpc, 'released-streamer');
     await expectStreamsToWork(hub, mailboxes('released'));
   }
+  for (const one of journals) await one.whileMixed(released.at(-1)!, upgraded);
   // These clients stay connected, so they must get new features without a reconnect.
   await using streamer = await CURRENT.connect(upgraded.grpc, 'streamer');
   await using cleanup = new AsyncDisposableStack();
@@ -96,6 +107,11 @@ export async function expectRollingUpgrade(release: Release, upgrade: UpgradeCas
   await expectStreamsToWork(streamer, mailboxes('upgraded'));
   await stepsEnabled(streamer);
   for (const stepWorker of stepWorkers) await stepWorker.expectStepsToWork();
+  if (hasSteps) {
+    await replayEnabled(streamer);
+    await expectOldJournalsToOvertake(streamer, worker);
+  }
+  for (const one of journals) await one.after(upgraded);
   await expectOldWorkersToGetNoSteps(release, sandbox, upgraded, mailboxes('old-workers'));
 
   await load.stop();

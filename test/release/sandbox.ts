@@ -2,6 +2,9 @@ import type { ChildProcess } from 'node:child_process';
 import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
+import type { RequestListener, Server } from 'node:http';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { createInterface } from 'node:readline';
@@ -42,6 +45,7 @@ export class Sandbox implements AsyncDisposable {
   readonly dir = mkdtempSync(join(tmpdir(), 'agenthub-sandbox-'));
   private readonly children: { child: ChildProcess; closed: Promise<unknown> }[] = [];
   private readonly natsServers: NatsServer[] = [];
+  private readonly httpServers: Server[] = [];
 
   constructor() {
     open.add(this);
@@ -84,8 +88,17 @@ export class Sandbox implements AsyncDisposable {
     return servers.map(({ url }) => url).join(',');
   }
 
+  /** Starts an HTTP server in this process, and resolves with its origin. */
+  async listen(listener: RequestListener): Promise<string> {
+    const server = createServer(listener).listen(0, '127.0.0.1');
+    this.httpServers.push(server);
+    await once(server, 'listening');
+    return `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  }
+
   async [Symbol.asyncDispose](): Promise<void> {
     open.delete(this);
+    for (const server of this.httpServers) server.close().closeAllConnections();
     for (const { child } of this.children) child.kill('SIGKILL');
     await Promise.all(this.children.map(({ closed }) => closed));
     await Promise.all(this.natsServers.map((server) => server.remove()));

@@ -87,7 +87,7 @@ export function stepsEnabled(hub: Hub): Promise<void> {
 }
 
 /**
- * Checks that a task with steps waits for a current worker, while a worker of the release gets the tasks behind it. The
+ * Checks that a task whose steps a current worker has begun waits for a current worker, while a worker of the release gets the tasks behind it. The
  * mailboxes must be unused, and belong to all brokers.
  */
 export async function expectOldWorkersToGetNoSteps(

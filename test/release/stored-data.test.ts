@@ -12,18 +12,27 @@ describe.each(RELEASES)('data stored by $name', (release) => {
   );
 });
 
-describe.each(LEVEL_3_RELEASES)('the data of every feature of level 3, stored by $name,', (release) => {
-  const stored = { signal: 'SIGTERM', count: 1 } as const;
+describe.each(LEVEL_3_RELEASES)(
+  'the data of every feature up to level $level, stored by $name,',
+  (release) => {
+    const stored = { signal: 'SIGTERM', count: 1 } as const;
 
-  test(
-    'is fully readable from the file log, and from a backup',
-    () => expectStoredFeaturesToOpen(release, { ...stored, log: 'file', restoreInto: 'file' }),
-    TIMEOUT_MS,
-  );
+    test(
+      'is fully readable from the file log after kill -9, and from a backup',
+      () =>
+        expectStoredFeaturesToOpen(release, {
+          ...stored,
+          log: 'file',
+          signal: 'SIGKILL',
+          restoreInto: 'file',
+        }),
+      TIMEOUT_MS,
+    );
 
-  test(
-    'is fully readable from JetStream',
-    () => expectStoredFeaturesToOpen(release, { ...stored, log: 'jetstream' }),
-    TIMEOUT_MS,
-  );
-});
+    test(
+      'is fully readable from JetStream',
+      () => expectStoredFeaturesToOpen(release, { ...stored, log: 'jetstream' }),
+      TIMEOUT_MS,
+    );
+  },
+);

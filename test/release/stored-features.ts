@@ -1,30 +1,34 @@
+import { globSync } from 'node:fs';
 import { join } from 'node:path';
-import { FeatureData, untilOffloaded } from './feature-data.ts';
-import { FEATURES, search } from './features.ts';
+import { expect } from '@jest/globals';
+import { deadRuns } from './dead-runs.ts';
+import { FeatureData, featuresOf, untilOffloaded } from './feature-data.ts';
+import { stopInFlight } from './in-flight.ts';
+import { erasures, search, summaryFiles } from './indexed-features.ts';
 import { Sandbox } from './sandbox.ts';
 import type { StoredDataCase } from './stored-data.ts';
 import { logFlags, truncateLog } from './stored-data.ts';
-import type { Version } from './versions.ts';
+import type { Release, Version } from './versions.ts';
 import { CURRENT } from './versions.ts';
 
-/** How a release writes the data of level 3. `count` is the number of mailboxes for each feature. */
+/** How a release writes the data of its features. `count` is the number of mailboxes for each feature. */
 export interface StoredFeaturesCase extends StoredDataCase {
   /** The log into which this checkout restores a backup of the release. Default: there is no backup. */
   readonly restoreInto?: StoredDataCase['log'];
 }
 
 /**
- * Lets a release store the data of every feature of level 3. Then checks that this checkout reads all of it and continues
+ * Lets a release store the data of every feature from level 3 on. Then checks that this checkout reads all of it and continues
  * the work: from the release's own storage, and from the release's backup file.
  */
 export async function expectStoredFeaturesToOpen(
-  release: Version,
+  release: Release,
   stored: StoredFeaturesCase,
 ): Promise<void> {
   await using sandbox = new Sandbox();
   using data = await FeatureData.open(release);
   const backup = join(sandbox.dir, 'hub.backup');
-  const flags = [...(await logFlags(sandbox, stored.log)), ...data.flags];
+  const flags = [...(await logFlags(sandbox, stored.log)), ...data.flags, '--session-grace-ms', '1s'];
   const start = ({ cli }: Version) =>
     Promise.all([
       sandbox.serve(cli, ...flags),
@@ -32,19 +36,26 @@ export async function expectStoredFeaturesToOpen(
     ]);
 
   const [released, indexer] = await start(release);
-  await data.store(released, { ...FEATURES, search }, stored.count);
+  const [features, hasLevel4] = [{ ...featuresOf(release), deadRuns }, release.level >= 4];
+  // A finished erasure has truncated the log.
+  if (hasLevel4 && stored.truncated) await data.store(released, { erasures }, 1);
+  await data.store(released, { ...features, search, ...(hasLevel4 && { summaryFiles }) }, stored.count);
+  if (hasLevel4) expect(globSync('**/history.sqlite-summaries/*', { cwd: sandbox.dir })).not.toEqual([]);
   await untilOffloaded(released);
   if (stored.truncated) {
     await using hub = await release.connect(released.grpc, 'writer');
     await truncateLog(hub);
   }
   if (stored.restoreInto) await sandbox.run('node', release.cli, 'backup', backup, '--broker', released.grpc);
-  await released.stop(stored.signal);
-  await indexer?.stop(stored.signal);
+  const stop = async (): Promise<undefined> => {
+    await released.stop(stored.signal);
+    await indexer?.stop(stored.signal);
+  };
+  const expectInFlightToEnd = await (hasLevel4 ? stopInFlight(release, released, stop) : stop());
 
   const [current] = await start(CURRENT);
   await data.expectIntact(current);
-  await data.expectToResume(current);
+  await Promise.all([data.expectToResume(current), expectInFlightToEnd?.(current)]);
   if (!stored.restoreInto) return;
 
   await using empty = new Sandbox();
@@ -54,6 +65,6 @@ export async function expectStoredFeaturesToOpen(
     ...data.flags,
   );
   await empty.run('node', CURRENT.cli, 'restore', backup, '--broker', target.grpc);
-  await data.expectIntact(target, 'search');
-  await data.expectToResume(target, 'search');
+  await data.expectIntact(target, features);
+  await data.expectToResume(target, features);
 }

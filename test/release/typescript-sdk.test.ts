@@ -25,7 +25,7 @@ type Removed<Old, New> = Exclude<
 const IMPORT = /^import .*\n/gm;
 
 /** Arguments for the exported types whose parameters have no default. */
-const TYPE_ARGUMENTS: Readonly<Record<string, string>> = { TypedTask: '<unknown>' };
+const TYPE_ARGUMENTS: Readonly<Record<string, string>> = { TypedTask: '<unknown>', Stored: '<string>' };
 
 describe.each(RELEASES)('the TypeScript SDK of $name', (release) => {
   test(

@@ -77,6 +77,9 @@ export const RELEASES: readonly Release[] = Array.from(
 /** The releases that have streams, the history and the other features of level 3. */
 export const LEVEL_3_RELEASES = RELEASES.filter(({ level }) => level >= 3);
 
+/** The only release that writes journals of replay version 1. */
+export const REPLAY_1_RELEASE = RELEASES.find(({ level }) => level === 4)!;
+
 /** Both ways to combine the SDK and the broker of a release and of this checkout. */
 export function mixedVersions(release: Version): { sdk: Version; broker: Version }[] {
   return [
