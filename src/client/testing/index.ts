@@ -1,3 +1,8 @@
-/** A real broker for tests and demos: `agenthub/client/testing`. */
+/** A real broker for tests and demos, and a harness for handlers: `agenthub/client/testing`. */
 export { startBroker } from './local-broker.ts';
 export type { BrokerOptions, LocalBroker } from './local-broker.ts';
+export { startHarness } from './harness.ts';
+export type { Harness, RunOptions } from './harness.ts';
+export type { StartWorkers } from './app-worker.ts';
+export type { Answers, Inputs } from './script.ts';
+export type { TaskRun } from './trial.ts';

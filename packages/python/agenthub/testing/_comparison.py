@@ -16,11 +16,11 @@ SHOWN_CHARACTERS = 200
 class Fact(NamedTuple):
     """A step's outcome, a question, a sub-task or the result. Facts with one label are compared in any order.
 
-    The journal keeps a `recorded` value, so a step may return a new one in each task. A `given` value, such as the id of
-    a task, is not compared. The handler computes a `derived` value from the others.
+    The journal keeps a `recorded` value, so a step may return a new one in each task. The `given` result of a sub-task
+    and the `id` of a task are not compared. The handler computes a `derived` value from the others.
     """
 
-    origin: Literal["recorded", "given", "derived"]
+    origin: Literal["recorded", "given", "id", "derived"]
     label: str
     text: str
 
@@ -37,13 +37,16 @@ def differences(expected: Facts, actual: Facts, varying: Collection[str]) -> dic
         for origin, label, _ in (*expected, *actual)
         if origin == "given" or (origin == "recorded" and label in varying)
     }
-    masked = {word for label in free for word in words_of(expected, label) ^ words_of(actual, label)}
+    masked = {word for label in free for word in changed_words(words_of(expected, label), words_of(actual, label))}
+    task_ids = sorted((text for origin, _, text in (*expected, *actual) if origin == "id"), key=len, reverse=True)
+    task_id = re.compile("|".join(map(re.escape, task_ids)))
 
     def comparable(own: Facts, other: Facts) -> dict[str, Compared]:
         by_label = defaultdict[str, Compared](list)
         for origin, label, text in own:
-            if origin != "given":
-                form = "" if label in free else ID.sub(lambda found: name_of_id(found[0], own, other), text)
+            if origin in ("recorded", "derived"):
+                form = "" if label in free else task_id.sub("<task>", text)
+                form = ID.sub(lambda found: name_of_id(found[0], own, other), form)
                 form = WORD.sub(lambda word: "*" if word[0] in masked else word[0], form)
                 by_label[label].append((MASKED_WORDS.sub("*", form), text))
         return by_label
@@ -57,8 +60,15 @@ def differences(expected: Facts, actual: Facts, varying: Collection[str]) -> dic
     return lines
 
 
-def words_of(facts: Facts, label: str) -> set[str]:
-    return {word for fact in facts if fact.label == label for word in WORD.findall(fact.text)}
+def words_of(facts: Facts, label: str) -> list[str]:
+    return WORD.findall(" ".join(sorted(fact.text for fact in facts if fact.label == label)))
+
+
+def changed_words(first: list[str], second: list[str]) -> set[str]:
+    """A number that has changed may also occur elsewhere in the other text, as the seconds and the month of a time."""
+    pairs = zip(first, second, strict=True) if len(first) == len(second) else ()
+    numbers = {word for a, b in pairs if a != b for word in (a, b) if not word.isalpha()}
+    return set(first) ^ set(second) | numbers
 
 
 def name_of_id(found: str, own: Facts, other: Facts) -> str:

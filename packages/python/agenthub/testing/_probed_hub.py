@@ -9,6 +9,7 @@ from agenthub._app.app import HubOptions
 from agenthub._base.event_loops import OneWakeUp
 from agenthub._connection.send_queue import Item
 from agenthub._hub import Hub
+from agenthub._steps.retry_policy import Retry
 from agenthub._tasks.tracing import Span
 from agenthub._workers.running_job import RunningJob
 from agenthub._workers.settling import HandlerTask
@@ -17,7 +18,7 @@ from agenthub._workers.steps.scope import Scope
 from agenthub._workers.steps.step import Step
 from agenthub._workers.worker import AttachedWorker, Attempt
 from agenthub.testing._probe import Probe, key_of
-from agenthub.v1 import session_pb2, stream_pb2
+from agenthub.v1 import session_pb2
 
 
 class Crash(asyncio.CancelledError):
@@ -71,8 +72,7 @@ class ProbedWorker(AttachedWorker):
         job, span = super()._begin(attempt)
         if attempt.delivery.HasField("task"):
             probe.delivered(attempt.delivery.lease, job.task)
-        if attempt.delivery.HasField("task") and key_of(job.task) == probe.root:
-            job.create_steps_with(partial(ProbedStep, self._hub))
+            job.create_steps_with(partial(ProbedStep, self._hub) if key_of(job.task) == probe.root else UndelayedStep)
         return job, span
 
     def _finish(
@@ -99,7 +99,12 @@ class ProbedWorker(AttachedWorker):
         super()._settle(attempt, job, settlement)
 
 
-class ProbedStep(Step):
+class UndelayedStep(Step):
+    def _retry_delay_ms(self, retry: Retry, failures: int) -> int:
+        return 0
+
+
+class ProbedStep(UndelayedStep):
     def __init__(self, hub: ProbedHub, *arguments: Any) -> None:
         super().__init__(*arguments)
         self._hub = hub
@@ -107,14 +112,8 @@ class ProbedStep(Step):
     async def _run_and_record(self, runner: Runner, scope: Scope) -> Any:
         self._hub.probe.step_started(self._id)
         value = await super()._run_and_record(runner, scope)
-        self._crash_if_due()
-        return value
-
-    async def _record_failure(self, runner: Runner, scope: Scope, started: float, error: stream_pb2.StepError) -> None:
-        await super()._record_failure(runner, scope, started, error)
-        self._crash_if_due()
-
-    def _crash_if_due(self) -> None:
-        if self._hub.probe.step_ended(self._id, self._name, self._key):
+        is_last_try = self._delay_ms is None
+        if is_last_try and self._hub.probe.step_ended(self._id, self._name, self._key):
             self._hub.crash()
             raise Crash(f"the worker has crashed after the step {self._name!r}")
+        return value

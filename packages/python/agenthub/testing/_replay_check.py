@@ -31,7 +31,7 @@ class Trial:
             *(Fact("derived", "question", text_of(question.payload)) for question in self.run.questions),
             *(Fact("derived", "sub-task", task.mailbox) for task in self.tree.tasks if task.depth == 1),
             Fact("derived", "result", outcome),
-            *(Fact("given", "task id", task.id) for task in self.tree.tasks),
+            *(Fact("id", "task id", task.id) for task in self.tree.tasks),
             *(Fact("given", "result of a sub-task", text_of(payload)) for payload in self.probe.subtask_results),
         ]
 

@@ -1,0 +1,181 @@
+"""The option `check_replay`, and combined waits. test/integration/client/harness.test.ts runs these tests."""
+
+import asyncio
+import itertools
+import time
+import uuid
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from agenthub import AnswerTimeout, App, Retry, StepError
+
+DAY_S = 86400
+
+
+async def first_of(*calls):
+    tasks = [asyncio.ensure_future(call) for call in calls]
+    done, pending = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+    for task in pending:
+        task.cancel()
+    return done.pop().result()
+
+
+def test_concurrent_branches_pass_and_crash_after_each_step(agenthub):
+    attempts = {}
+
+    async def handler(task, job):
+        async def bill(customer, delay_s):
+            await job.step("look up", lambda: asyncio.sleep(delay_s, customer))
+            return await job.step("charge", lambda: f"charged {customer}")
+
+        attempts[task.id] = job.attempt
+        receipts = await asyncio.gather(bill("ann", 0.05), bill("bob", 0))
+        return receipts if await job.ask("Send the receipts?") else []
+
+    run = agenthub.run(handler, "type:a", answers=[True], check_replay=True, max_attempts=1, id="order-1")
+    assert run.result.json() == ["charged ann", "charged bob"]
+    assert list(attempts.values()) == [1, 2, 2, 2, 2]
+
+
+def test_threads_with_keys_pass(agenthub):
+    def handler(task, job):
+        with ThreadPoolExecutor() as pool:
+            return list(pool.map(lambda name: job.step("charge", name.upper, key=name), ["ann", "bob"]))
+
+    assert agenthub.run(handler, "type:a", check_replay=True).result.json() == ["ANN", "BOB"]
+
+
+def test_a_race_passes(agenthub):
+    async def handler(task, job):
+        vendor = await first_of(job.step("slow", lambda: asyncio.sleep(DAY_S, "a")), job.step("fast", lambda: "b"))
+        return await job.step("order", lambda: vendor)
+
+    assert agenthub.run(handler, "type:a", check_replay=True).result.text() == "b"
+
+
+def test_steps_may_return_new_values_in_each_task(agenthub):
+    numbers = itertools.count(1)
+
+    def handler(task, job):
+        order = job.step("create", lambda: f"{uuid.uuid4()} no. {next(numbers)} of 1 at {time.time()}")
+        job.ask(f"Pay 2 euros for {order}?")
+        return [task.id, order, job.step("pay", lambda: job.step_key, key=order)]
+
+    assert "no. 1 " in agenthub.run(handler, "type:a", answers=[True], check_replay=True).result.text()
+
+
+def seat_booking(task, job):
+    try:
+        job.step("charge", lambda: 1 / (job.attempt - 1 if task.text() == "flaky" else 0))
+    except StepError:
+        job.step("release", int)
+        raise
+
+
+def test_a_compensation_passes_with_retry_and_waits_for_no_delay(agenthub):
+    app = App(step_retry=Retry(max_attempts=3, backoff_s=3600, max_backoff_s=3600))
+    app.handler("type:a")(seat_booking)
+    run = agenthub.run(app, "type:a", "broken", check_replay=True, check=False)
+    assert run.result.outcome == "failed"
+    assert [(step.name, step.runs) for step in run.steps] == [("charge", 3), ("release", 1)]
+
+
+def test_a_compensation_without_retry_fails_with_the_warning(agenthub):
+    with pytest.raises(AssertionError, match=r"without a crash, there is a replay warning:\n  type:a: discarded: "):
+        agenthub.run(seat_booking, "type:a", "flaky", check_replay=True)
+
+
+def test_a_variable_that_a_step_sets_is_found(agenthub):
+    def handler(task, job):
+        prices = []
+        job.step("plan", int)
+        job.step("price", lambda: prices.append(40))
+        job.step("pay", lambda: sum(prices))
+
+    with pytest.raises(AssertionError) as failure:
+        agenthub.run(handler, "type:a", check_replay=True)
+    assert str(failure.value) == (
+        "with a crash after step 2 ('price'), the task differs from the undisturbed one:\n"
+        "  result of step 'pay': '0' instead of '40'"
+    )
+
+
+def test_a_random_id_outside_a_step_is_found(agenthub):
+    def handler(task, job):
+        order = str(uuid.uuid4())
+        job.step("reserve", lambda: f"reserved {order}")
+        job.step("pay", lambda: f"paid {order}")
+
+    with pytest.raises(AssertionError, match=r"(?s)after step 1 \('reserve'\).*result of step 'pay'"):
+        agenthub.run(handler, "type:a", check_replay=True)
+
+
+def test_a_sub_task_that_runs_twice_is_found(agenthub):
+    app = App()
+    app.handler("type:mail")(lambda task: "sent")
+
+    @app.handler("type:a")
+    def handler(task, job):
+        job.request("type:mail", {"at": time.time()}).result()
+        job.step("log", int)
+
+    with pytest.raises(AssertionError, match="sub-task: 'type:mail' instead of none"):
+        agenthub.run(app, "type:a", check_replay=True)
+
+
+def test_a_read_outside_a_step_is_found_once_the_fake_is_reset(agenthub):
+    paid = set()
+
+    def handler(task, job):
+        if "A-17" not in paid:
+            job.step("pay", lambda: paid.add("A-17"))
+            job.step("ship", int)
+
+    with pytest.raises(AssertionError, match=r"(?s)two runs without a crash differ.*resets them"):
+        agenthub.run(handler, "type:a", check_replay=True)
+    with pytest.raises(AssertionError, match=r"(?s)after step 1 \('pay'\).*step 'ship': none instead of 'succeeded'"):
+        agenthub.run(handler, "type:a", check_replay=paid.clear)
+
+
+def test_another_question_is_found(agenthub):
+    def handler(task, job):
+        prices = []
+        job.step("price", lambda: prices.append(40))
+        job.ask(f"Pay {sum(prices)}?")
+
+    with pytest.raises(AssertionError, match=r"question: none instead of 'Pay 40\?'"):
+        agenthub.run(handler, "type:a", answers=lambda question: True, check_replay=True)
+
+
+@pytest.mark.parametrize(("answer", "expected"), [("yes", "yes"), (AnswerTimeout, "too late")])
+def test_a_sleep_wins_a_race_only_without_an_answer(agenthub, answer, expected):
+    async def handler(task, job):
+        return await first_of(job.ask("Sure?"), job.sleep(DAY_S)) or "too late"
+
+    assert agenthub.run(handler, "type:a", answers=[answer]).result.text() == expected
+
+
+def test_concurrent_waits_get_their_own_replies_while_a_step_runs(agenthub):
+    async def handler(task, job):
+        answered = asyncio.Event()
+        step = asyncio.ensure_future(job.step("work", answered.wait))
+        replies = await asyncio.gather(job.ask("a"), job.ask("b"), job.receive("c"))
+        answered.set()
+        await step
+        return replies
+
+    run = agenthub.run(handler, "type:a", answers=lambda question: question.text().upper(), inputs={"c": ["C"]})
+    assert run.result.json() == ["A", "B", "C"]
+
+
+def test_skipped_sleeps_add_up_to_a_deadline(agenthub):
+    async def handler(task, job):
+        async def poll():
+            while True:
+                await job.step("poll", int)
+                await job.sleep(DAY_S)
+
+        await first_of(poll(), job.sleep(2.5 * DAY_S, key="deadline"))
+
+    assert len(agenthub.run(handler, "type:a").steps) == 3

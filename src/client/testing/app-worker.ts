@@ -1,0 +1,39 @@
+import type { ConnectOptions } from '../connect.ts';
+import { connectWith } from '../connect.ts';
+import { Hub } from '../hub.ts';
+import type { Probe } from './probe.ts';
+import { ProbedTransport } from './probed-transport.ts';
+
+/** Starts the workers of a program on a hub, such as `(hub) => hub.work('type:refund', refund)`. Called again after a crash. */
+export type StartWorkers = (hub: Hub) => unknown;
+
+/** Runs the workers during a test, and restarts them after a crash. */
+export class AppWorker implements AsyncDisposable {
+  private readonly start: StartWorkers;
+  private readonly connection: ConnectOptions;
+  private readonly probe: Probe;
+  private hub: Hub | undefined;
+  private transport: ProbedTransport | undefined;
+
+  constructor(start: StartWorkers, connection: ConnectOptions, probe: Probe) {
+    this.start = start;
+    this.connection = connection;
+    this.probe = probe;
+  }
+
+  async keepRunning(): Promise<void> {
+    if (this.transport?.hasCrashed === false) return;
+    await this[Symbol.asyncDispose]();
+    const crash = Promise.withResolvers<void>();
+    this.hub = await connectWith(this.connection, (transport, options) => {
+      this.transport = new ProbedTransport(transport, this.probe, crash.resolve);
+      return new Hub(this.transport, { ...options, skipsRetryDelays: true });
+    });
+    // The first worker may crash while later ones still attach.
+    await Promise.race([crash.promise, this.start(this.hub)]);
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.hub?.close({ graceMs: 0 });
+  }
+}

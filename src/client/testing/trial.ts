@@ -1,0 +1,73 @@
+/** What a test sees of one task. */
+import { isUtf8 } from 'node:buffer';
+import { buffer } from 'node:stream/consumers';
+import type { StreamEvent } from '../events/stream-event.ts';
+import type { TaskResult } from '../messages.ts';
+import type { TreeTask } from '../queries/task-tree.ts';
+import type { TaskStep } from '../steps/task-steps.ts';
+import type { Content } from '../values/content.ts';
+import type { Fact } from './comparison.ts';
+
+/** A task that has ended. */
+export interface TaskRun {
+  readonly result: TaskResult;
+  /** The task's own steps, each once, in the order in which they have last ended. */
+  readonly steps: readonly TaskStep[];
+  /** The questions that the task and its sub-tasks have asked, in order. */
+  readonly questions: readonly Content[];
+  /** The text with which a reader ends, without the chunks of failed attempts. */
+  readonly output: string;
+  /** The cost of the task and its sub-tasks. */
+  readonly cost: number;
+  /** All events of the task, including those of failed attempts. */
+  readonly events: readonly StreamEvent[];
+}
+
+/** A run with what `checkReplay` needs. */
+export interface Trial {
+  readonly run: TaskRun;
+  readonly facts: readonly Fact[];
+  readonly warnings: readonly string[];
+  /** The names of the steps after which a worker can crash. */
+  readonly endedSteps: readonly string[];
+}
+
+/** Keeps the last execution of each step, and drops the waits. */
+export function lastExecutions(listed: readonly TaskStep[]): TaskStep[] {
+  const last = new Map(listed.filter(({ kind }) => kind === 'step').map((step) => [step.id, step]));
+  return [...last.values()].sort((a, b) => a.number - b.number);
+}
+
+/** What must be equal in all runs, and the values from which it may be computed. */
+export async function factsOf(
+  { steps, questions, result }: TaskRun,
+  tree: readonly TreeTask[],
+  subtaskResults: readonly Uint8Array[],
+): Promise<Fact[]> {
+  const fact = (origin: Fact['origin'], label: string, text: string): Fact => ({ origin, label, text });
+  return [
+    ...steps.flatMap(({ name, key, state, error, result: value }) => [
+      fact('derived', `step '${name}'`, key === '' ? state : `${state} with the key ${key}`),
+      fact(
+        'recorded',
+        `result of step '${name}'`,
+        (key && `${key}: `) + (error?.message ?? textOf(value?.payload)),
+      ),
+    ]),
+    ...questions.map(({ payload }) => fact('derived', 'question', textOf(payload))),
+    ...tree.filter(({ depth }) => depth === 1).map(({ mailbox }) => fact('derived', 'sub-task', mailbox)),
+    fact(
+      'derived',
+      'result',
+      result.outcome === 'succeeded'
+        ? textOf(await buffer(result.open()))
+        : `${result.outcome}: ${result.error}`,
+    ),
+    ...tree.map(({ id }) => fact('id', 'task id', id)),
+    ...subtaskResults.map((payload) => fact('given', 'result of a sub-task', textOf(payload))),
+  ];
+}
+
+function textOf(bytes: Uint8Array = new Uint8Array()): string {
+  return Buffer.from(bytes).toString(isUtf8(bytes) ? 'utf8' : 'latin1');
+}

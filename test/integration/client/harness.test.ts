@@ -1,0 +1,233 @@
+/** What users prove their handlers with. test/e2e/testing-tools.test.ts runs all tests of the pytest plugin. */
+import { randomUUID } from 'node:crypto';
+import { setTimeout as delay } from 'node:timers/promises';
+import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
+import type { Handler, Hub } from '../../../src/client/index.ts';
+import { AnswerTimeout } from '../../../src/client/index.ts';
+import type { Harness, RunOptions } from '../../../src/client/testing/index.ts';
+import { startHarness } from '../../../src/client/testing/index.ts';
+import { brokers } from '../../support/brokers/broker.ts';
+import { pytestFailures } from '../../support/clients/pytest.ts';
+import { preparePython } from '../../support/clients/python.ts';
+
+const DAY_MS = 86_400_000;
+
+const { start } = brokers();
+let harness: Harness;
+beforeAll(async () => void (harness = await startHarness()));
+afterAll(() => harness.stop());
+
+function run(handler: Handler, options: RunOptions = {}, fields = {}) {
+  const workers = async (hub: Hub) => {
+    await hub.work('type:a', handler);
+    await hub.work('type:mail', () => `sent ${randomUUID()}`);
+    await hub.work('type:policy', (_task, { ask }) => ask('Allowed?'));
+  };
+  return harness.run(workers, { to: 'type:a', ...fields }, options);
+}
+
+const check: typeof run = (handler, options, fields) =>
+  run(handler, { checkReplay: true, ...options }, fields);
+
+const seatBooking =
+  (isDeclined: (attempt: number) => boolean): Handler =>
+  async (_task, { step, attempt }) => {
+    try {
+      await step('charge', () => {
+        if (isDeclined(attempt)) throw new Error('declined');
+      });
+    } catch (error) {
+      await step('release', () => {});
+      throw error;
+    }
+  };
+
+test('the pytest fixture checks replays', async () => {
+  expect(await pytestFailures(await preparePython(), await start(), 'testing/test_check_replay.py')).toBe('');
+}, 600_000);
+
+describe('checkReplay passes', () => {
+  test('concurrent branches, with a crash after each step', async () => {
+    const attempts = new Map<string, number>();
+    const handler: Handler = async (task, { step, ask, attempt }) => {
+      const bill = async (customer: string, ms: number) => {
+        await step('look up', () => delay(ms, customer));
+        return step('charge', () => `charged ${customer}`);
+      };
+      attempts.set(task.id, attempt);
+      const receipts = await Promise.all([bill('ann', 50), bill('bob', 0)]);
+      return (await ask('Send the receipts?')) ? receipts : [];
+    };
+    const { result } = await check(handler, { answers: [true] }, { maxAttempts: 1 });
+    expect(result.json()).toEqual(['charged ann', 'charged bob']);
+    expect([...attempts.values()]).toEqual([1, 2, 2, 2, 2]);
+  });
+
+  test.each([true, false])('a race; a step follows: %s', async (orders) => {
+    const { result } = await check(async (_task, { step }) => {
+      const decided = Promise.withResolvers<string>();
+      const vendor = await Promise.race([step('slow', () => decided.promise), step('fast', () => 'b')]);
+      if (orders) await step('order', () => vendor);
+      decided.resolve('a');
+      return vendor;
+    });
+    expect(result.text()).toBe('b');
+  });
+
+  test('steps and sub-tasks that return new values in each task', async () => {
+    let number = 0;
+    const handler: Handler = async (task, { step, ask, request }) => {
+      const order = await step(
+        'create',
+        () => `${randomUUID()} no. ${++number} at 2026-12-31 06:38:${11 + number}`,
+      );
+      await ask(`Pay 2 euros for ${order}?`);
+      const mail = await request({ to: 'type:mail', payload: order });
+      return [
+        task.id,
+        order,
+        mail.text(),
+        await step('pay', ({ idempotencyKey }) => idempotencyKey, { key: order }),
+      ];
+    };
+    expect((await check(handler, { answers: [true] })).result.text()).toContain('no. 1 ');
+  });
+
+  test('a compensation with retry, and waits for no delay', async () => {
+    let tries = 0;
+    const retry = { maxAttempts: 3, backoffMs: DAY_MS, maxBackoffMs: DAY_MS };
+    const { result, steps } = await check(
+      seatBooking(() => ++tries > 0),
+      { steps: { retry }, check: false },
+    );
+    expect([result.outcome, ...steps.map(({ name }) => name)]).toEqual(['failed', 'charge', 'release']);
+    expect(tries).toBe(3 * 3);
+  });
+});
+
+describe('checkReplay finds', () => {
+  test('a compensation without retry', async () => {
+    await expect(check(seatBooking((attempt) => attempt === 1))).rejects.toThrow(
+      'without a crash, there is a replay warning:\n  type:a: discarded: ',
+    );
+  });
+
+  test('a variable that a step sets', async () => {
+    const checked = check(async (_task, { step }) => {
+      let price = 0;
+      await step('plan', () => {});
+      await step('price', () => void (price = 40));
+      await step('pay', () => price);
+    });
+    await expect(checked).rejects.toThrow(
+      `with a crash after step 2 ('price'), the task differs from the undisturbed one:\n  result of step 'pay': "0" instead of "40"`,
+    );
+  });
+
+  test('a random id outside a step', async () => {
+    const checked = check(async (_task, { step }) => {
+      const order = randomUUID();
+      await step('reserve', () => `reserved ${order}`);
+      await step('pay', () => `paid ${order}`);
+    });
+    await expect(checked).rejects.toThrow(/after step 1 \('reserve'\).*result of step 'pay'/s);
+  });
+
+  test('a sub-task that runs twice', async () => {
+    const checked = check(async (_task, { step, request }) => {
+      await request({ to: 'type:mail', payload: { at: performance.now() } });
+      await step('log', () => {});
+    });
+    await expect(checked).rejects.toThrow('sub-task: "type:mail" instead of none');
+  });
+
+  test('a read outside a step, once the fake is reset', async () => {
+    let isPaid = false;
+    const handler: Handler = async (_task, { step }) => {
+      if (isPaid) return;
+      await step('pay', () => (isPaid = true));
+      await step('ship', () => {});
+    };
+    await expect(check(handler)).rejects.toThrow(/two runs without a crash differ.*resets them/s);
+    await expect(check(handler, { checkReplay: () => (isPaid = false) })).rejects.toThrow(
+      /after step 1 \('pay'\).*step 'ship': none instead of "succeeded"/s,
+    );
+  });
+
+  test('another question', async () => {
+    const handler: Handler = async (_task, { step, ask }) => {
+      let price = 0;
+      await step('price', () => void (price = 40));
+      await ask(`Pay ${price}?`);
+    };
+    await expect(check(handler, { answers: () => true })).rejects.toThrow(
+      'question: none instead of "Pay 40?"',
+    );
+  });
+});
+
+describe('a run', () => {
+  test.each([
+    ['yes', 'yes'],
+    ['too late', AnswerTimeout],
+  ])('lets a sleep win a race only without an answer: %s', async (expected, answer) => {
+    const handler: Handler = async (_task, { ask, sleep }) =>
+      (await Promise.race([ask('Sure?'), sleep(DAY_MS)])) ?? 'too late';
+    expect((await run(handler, { answers: [answer] })).result.text()).toBe(expected);
+  });
+
+  test('lets a sub-task that asks win against a sleep', async () => {
+    const handler: Handler = async (_task, { request, sleep }) =>
+      (await Promise.race([request({ to: 'type:policy' }), sleep(DAY_MS)]))?.text();
+    expect((await run(handler, { answers: ['yes'] })).result.text()).toBe('yes');
+  });
+
+  test('scripts timeouts, whatever their length', async () => {
+    const handler: Handler = async (_task, { receive }) => [
+      await receive('card', { timeoutMs: DAY_MS }).catch((error: Error) => error.name),
+      await receive('card', { timeoutMs: 1 }),
+    ];
+    const { result } = await run(handler, { inputs: { card: [AnswerTimeout, 'visa'] } });
+    expect(result.json()).toEqual(['AnswerTimeout', 'visa']);
+  });
+
+  test('gives concurrent waits their own replies while a step runs', async () => {
+    const handler: Handler = (_task, { step, ask, receive }) => {
+      const replies = Promise.all([ask('a'), ask('b'), receive('c')]);
+      return step('work', () => replies);
+    };
+    const { result } = await run(handler, {
+      answers: (question) => question.text().toUpperCase(),
+      inputs: { c: ['C'] },
+    });
+    expect(result.json()).toEqual(['A', 'B', 'C']);
+  });
+
+  test('adds skipped sleeps up to a deadline', async () => {
+    const { steps } = await run(async (_task, { step, sleep }) => {
+      const deadline = sleep(2.5 * DAY_MS, { key: 'deadline' }).then(() => true);
+      do await step('poll', () => {});
+      while (!(await Promise.race([deadline, sleep(DAY_MS)])));
+    });
+    expect(steps).toHaveLength(3);
+  });
+
+  const asking: Handler = (_task, { ask }) => ask('Sure?', { answer: { type: 'boolean' } });
+
+  test.each<[string, Handler, object]>([
+    ["type:a asks 'Sure?', but question 1 has no answer", asking, {}],
+    ['the answers [ false ] were not asked for', asking, { answers: [true, false] }],
+    ["the broker refuses 'perhaps'", asking, { answers: ['perhaps'] }],
+    ["'Sure?' can't time out", asking, { answers: [AnswerTimeout] }],
+    ['were not received', () => {}, { inputs: { card: [1] } }],
+    ['crashAfter 1 was not reached', () => {}, { crashAfter: 1 }],
+    ["can't be combined", () => {}, { crashAfter: 1, checkReplay: true }],
+    ['did you mean answers?', asking, { answer: [true] }],
+    ["waits for the input 'card'", (_task, { receive }) => receive('card'), {}],
+    ['type:b has no worker', (_task, { request }) => request({ to: 'type:b' }), {}],
+    ['has not ended within', (_task, { signal }) => delay(DAY_MS, 0, { signal }), { timeoutMs: 50 }],
+    ['out of stock', () => Promise.reject(new Error('out of stock')), {}],
+  ])('fails with: %s', async (message, handler, options) => {
+    await expect(run(handler, options)).rejects.toThrow(message);
+  });
+});
