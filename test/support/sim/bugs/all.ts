@@ -11,6 +11,7 @@ import { SHARED_LIMIT_BUGS } from './shared-limit-bugs.ts';
 import { STEP_BUGS } from './step-bugs.ts';
 import { STREAM_BUGS } from './stream-bugs.ts';
 import { TREE_BUGS } from './tree-bugs.ts';
+import { WAIT_BUGS } from './wait-bugs.ts';
 import { WINDOW_BUGS } from './window-bugs.ts';
 
 /** All planted bugs, by subject and description. */
@@ -27,6 +28,7 @@ export const BUGS = {
   offloading: OFFLOAD_BUGS,
   'mixed features': MIXED_BUGS,
   steps: STEP_BUGS,
+  'waits and cleanups': WAIT_BUGS,
   'shared windows': WINDOW_BUGS,
   erasure: ERASURE_BUGS,
 };

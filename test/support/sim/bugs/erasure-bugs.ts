@@ -1,7 +1,9 @@
 import { ShardScrub } from '../../../../src/broker/erasure/shard-scrub.ts';
 import { PackStore } from '../../../../src/broker/owner/offload/pack-store.ts';
+import { CleanupWriter } from '../../../../src/broker/owner/streams/cleanup-writer.ts';
 import type { TaskEraserOptions } from '../../../../src/broker/owner/tasks/task-eraser.ts';
 import { TaskEraser } from '../../../../src/broker/owner/tasks/task-eraser.ts';
+import type { Cleanup } from '../../../../src/core/shard/cleanups.ts';
 import { Outcome } from '../../../../src/core/shard/state.ts';
 import type { PlantedBug } from './planted-bug.ts';
 import { replace } from './planted.ts';
@@ -35,6 +37,17 @@ export const ERASURE_BUGS: Readonly<Record<string, PlantedBug>> = {
     simulation: 'erasure',
     hint: 4,
     symptom: /has come back/,
+  },
+  'an erased cleanup leaves a copy with its parent': {
+    plant: () =>
+      replace<CleanupWriter, [number, Cleanup]>(CleanupWriter, 'erase', (_, original, [slot, cleanup]) => {
+        const id = Buffer.from(cleanup.task).toString().replace(/\W/g, '');
+        original(slot, { ...cleanup, id });
+        original(slot, cleanup);
+      }),
+    simulation: 'erasure',
+    hint: 4,
+    symptom: /has come back|erased bytes stay/,
   },
   'a pack that other tasks use is not rewritten': {
     plant: () => replace(PackStore, 'withDeadBytes', () => new Set()),

@@ -3,6 +3,7 @@ import { Dispatcher } from '../../../../src/broker/owner/delivery/dispatcher.ts'
 import type { WholeTask } from '../../../../src/broker/owner/offload/task-contents.ts';
 import { EventBatch } from '../../../../src/broker/owner/streams/event-batch.ts';
 import { EventWriter } from '../../../../src/broker/owner/streams/event-writer.ts';
+import { WaitWriter } from '../../../../src/broker/owner/streams/wait-writer.ts';
 import { Migrator } from '../../../../src/broker/owner/tasks/migrator.ts';
 import { Waits } from '../../../../src/broker/owner/tasks/waits.ts';
 import { QuestionWriter } from '../../../../src/broker/owner/trees/question-writer.ts';
@@ -77,7 +78,11 @@ export const STEP_BUGS: Readonly<Record<string, PlantedBug>> = {
     symptom: /readers keep/,
   },
   'a sleep ends at once': {
-    plant: () => replace(EventWriter, 'addWait', (_, original, args) => original(...args) && { untilMs: 0 }),
+    plant: () =>
+      replace(WaitWriter, 'suspension', (_, original, args) => ({
+        ...(original(...args) as object),
+        untilMs: 0,
+      })),
     simulation: 'steps',
     hint: 1,
     symptom: /before the end of its sleep/,

@@ -1,6 +1,6 @@
 import { inspect, isDeepStrictEqual } from 'node:util';
 import { NO_LISTENER } from '../../../../src/broker/owner/log/state-machine.ts';
-import { addresseeOf, fieldsOf } from '../../../../src/broker/owner/tasks/task-fields.ts';
+import { addresseeOf, fieldsOf, parentOf } from '../../../../src/broker/owner/tasks/task-fields.ts';
 import { Outcome, ShardState } from '../../../../src/core/shard/state.ts';
 import { Kind } from '../../../../src/core/shard/task-table.ts';
 import { InvariantViolation } from './ledger.ts';
@@ -57,7 +57,11 @@ export class ArrivalChecker {
     this.states[shard] = state;
     return {
       ...NO_LISTENER,
-      migratedIn: (slot) => this.arrived(namedViewOf(this.world(), shard, state, slot)),
+      migratedIn: (slot) =>
+        this.arrived(
+          namedViewOf(this.world(), shard, state, slot),
+          (parentOf(state, slot)?.replays ?? 0) > 0,
+        ),
     };
   };
 
@@ -75,7 +79,8 @@ export class ArrivalChecker {
     });
   }
 
-  private arrived(task: NamedView | undefined): void {
+  /** A sub-task that continues after the replay of its root arrives without having left a shard. */
+  private arrived(task: NamedView | undefined, mayContinue: boolean): void {
     if (!task) return;
     const { expected, retained } = this;
     const { mailbox, id } = task;
@@ -84,6 +89,7 @@ export class ArrivalChecker {
     const same = namesakes.find(({ view }) => isDeepStrictEqual(retained(view), after));
     if (same) return void expected.splice(expected.indexOf(same), 1);
     const before = namesakes.at(-1);
+    if (!before && mayContinue) return;
     const problem = before ? changes(retained(before.view), after) : 'it has left no shard';
     this.world().ledger.violation ??= new InvariantViolation(`${mailbox} ${id} arrives changed: ${problem}`);
   }

@@ -49,6 +49,7 @@ export function viewOf(
       lastKind: stream.lastKind,
       waitNumber: stream.waitNumber,
       journal: stream.journal,
+      cleanups: stream.cleanups.map((cleanup) => ({ ...cleanup, task: crc32(cleanup.task) })),
       inputs: [...streamOf({ events }).inputs, ...stream.inputs],
       inputCount: stream.inputCount,
       contentBytes: stream.contentBytes,

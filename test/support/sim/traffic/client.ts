@@ -60,6 +60,8 @@ export interface ClientBehavior {
   readonly followsSuggestions?: boolean;
   /** Whether it says that it can continue tasks with steps. Default: false. */
   readonly readsJournals?: boolean;
+  /** The highest replay version of such tasks. Default: 1. */
+  readonly replayVersion?: number;
 }
 
 /** The simulation, as a client sees it. */
@@ -248,6 +250,7 @@ export class SimClient implements ClientEnd {
       inFlight: inFlight.map(leaseBytes),
       attachmentsComplete: true,
       readsJournals: this.behavior.readsJournals === true,
+      replayVersion: this.behavior.replayVersion ?? 0,
     };
     this.parts = [
       {

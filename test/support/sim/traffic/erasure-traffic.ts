@@ -6,8 +6,11 @@ import { PendingTransition } from '../../../../src/broker/owner/log/uncommitted.
 import type { Owner } from '../../../../src/broker/owner/owner.ts';
 import { fieldsOf } from '../../../../src/broker/owner/tasks/task-fields.ts';
 import { scheduleOf } from '../../../../src/core/cron.ts';
+import { Outcome } from '../../../../src/core/shard/state.ts';
 import { Kind, State } from '../../../../src/core/shard/task-table.ts';
+import { openWaits } from '../../../../src/core/shard/task-waits.ts';
 import type { Clock } from '../../../../src/std/clock.ts';
+import { HubError } from '../../../../src/std/errors.ts';
 import { resultPayloadOf } from '../../../../src/wire/eventbus/reports.ts';
 import { SendInputRequestSchema } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { SuspensionSchema } from '../../../../src/wire/gen/agenthub/v1/session_pb.ts';
@@ -19,6 +22,7 @@ import type { TaskFields } from '../../../../src/wire/native/tasks/task.ts';
 import type { SeededRandom } from '../../random.ts';
 import { batchOf, taskBytes } from '../../tasks.ts';
 import { InvariantViolation } from '../checkers/ledger.ts';
+import { writeJournal } from './erasure-journals.ts';
 
 /** Is in all data of the tasks that the erasure must delete, and in no other task. */
 export const MARKER = 'SECRET';
@@ -27,6 +31,7 @@ const MAILBOXES = ['ann', 'bob', 'cyd', 'type:ocr'];
 const REQUESTER = 'app';
 /** The session that publishes. Some owners have it attached, so that its results are direct. */
 const ORIGIN = '00000000000000aa';
+const CLEANUP = { ...EMPTY_PARENT, detached: true, cleanupOn: [Outcome.succeeded, Outcome.cancelled] };
 
 /** A task, as its publisher knows it. */
 interface Published {
@@ -37,6 +42,8 @@ interface Published {
   readonly depth: number;
   isAccepted: boolean;
   hasResult: boolean;
+  /** Of a root: a task in its tree has a journal. */
+  hasSteps?: boolean;
 }
 
 /** What the traffic needs of its world. */
@@ -79,8 +86,9 @@ export class ErasureTraffic {
 
   /** The ids of the accepted tasks whose requester still waits. */
   get awaited(): string[] {
-    const waits = ({ fields, isAccepted, hasResult }: Published): boolean =>
-      isAccepted && !hasResult && !fields.repeat && fields.to !== '*';
+    // A tree with steps withholds the kept failures of its sub-tasks, because a replay may continue those.
+    const waits = ({ fields, root, isAccepted, hasResult }: Published): boolean =>
+      isAccepted && !hasResult && isPlain(fields) && !(fields.keepResult && root?.hasSteps);
     return [...this.tasks.values().filter(waits)].map(({ fields }) => fields.id);
   }
 
@@ -99,7 +107,7 @@ export class ErasureTraffic {
 
   // Publishers
 
-  private add(parent: Published | undefined): void {
+  private add(parent: Published | undefined, relation = EMPTY_PARENT): void {
     const { random } = this.world;
     const id = `t${this.tasks.size + 1}`;
     const isSelected = this.publishesSelected && !parent?.belongs && random.chance(0.4);
@@ -120,7 +128,7 @@ export class ErasureTraffic {
         delayMs: random.chance(0.1) ? random.below(5000) : 0,
         ...(!parent && random.chance(0.2) && { serialKey: belongs ? MARKER : 'key' }),
       }),
-      ...(parent && { parent: { ...EMPTY_PARENT, mailbox: parent.fields.to, id: parent.fields.id } }),
+      ...(parent && { parent: { ...relation, mailbox: parent.fields.to, id: parent.fields.id } }),
     };
     const [root, depth] = [parent?.root ?? parent, parent ? parent.depth + 1 : 0];
     const task = { fields, belongs, root, depth, isAccepted: false, hasResult: false };
@@ -181,10 +189,12 @@ export class ErasureTraffic {
       if (state.tasks.kind[slot] !== Kind.task || log.uncommitted.transition[slot] !== PendingTransition.none)
         continue;
       if (state.tasks.state[slot] === State.suspended && (this.isFinishing || random.chance(0.02)))
-        tasks.waits.answer(
-          slot,
-          create(SendInputRequestSchema, { inputId: random.token(4), content: this.content(owner, slot) }),
-          clock.now(),
+        unlessDeferred(() =>
+          tasks.waits.answer(
+            slot,
+            create(SendInputRequestSchema, { inputId: random.token(4), content: this.content(owner, slot) }),
+            clock.now(),
+          ),
         );
       else if (!this.isFinishing && random.chance(0.01) && !this.taskIn(owner, slot).root)
         tasks.transitions.redrive(slot, clock.now());
@@ -198,10 +208,10 @@ export class ErasureTraffic {
     const task = this.taskIn(owner, slot);
     const text = this.text(task.fields.id, task.belongs);
     const output = resultPayloadOf(Buffer.from(text));
-    const isPlain = !task.fields.repeat && task.fields.to !== '*';
+    const mayWait = isPlain(task.fields);
     const choice = this.isFinishing ? 1 : random.float();
-    if (choice < 0.35 && isPlain && task.depth < 2) this.add(task);
-    else if (choice < 0.5 && isPlain) this.ask(owner, slot, session);
+    if (choice < 0.35 && mayWait && task.depth < 2) this.add(task, choice < 0.12 ? CLEANUP : EMPTY_PARENT);
+    else if (choice < 0.55 && mayWait) unlessDeferred(() => this.ask(owner, slot, session));
     else if (choice < 0.6) transitions.retry(slot, text, 0, clock.now());
     else if (choice < 0.7)
       transitions.deadLetter(slot, 'rejected', text, clock.now(), { executor: 'w', payload: output });
@@ -211,12 +221,18 @@ export class ErasureTraffic {
   private ask(owner: Owner, slot: number, session: string): void {
     const now = this.world.clock.now();
     const { belongs, root } = this.taskIn(owner, slot);
-    const suspension = create(SuspensionSchema, {
-      question: this.content(owner, slot),
-      state: this.content(owner, slot),
-    });
     const holder = { session, lease: owner.queues.leaseTable.leaseOf(slot) };
-    const wait = owner.streams.events.suspension(slot, holder, suspension, now);
+    const content = this.content(owner, slot);
+    const waits = openWaits(owner.streams.events.journalOf(slot)).map(({ id }) => id);
+    if (waits.length === 0 && this.world.random.chance(0.6)) {
+      (root ?? this.taskIn(owner, slot)).hasSteps = true;
+      return writeJournal(owner, slot, holder, content.value.value, now);
+    }
+    const suspension = create(
+      SuspensionSchema,
+      waits.length > 0 ? { idle: { waits } } : { question: content, state: content },
+    );
+    const wait = owner.streams.waitWriter.suspension(slot, holder, suspension, now);
     // A root that is not erased would keep the question.
     if ('question' in wait && root?.belongs === belongs)
       owner.trees.questions.asked(slot, wait.question, now);
@@ -253,6 +269,7 @@ export class ErasureTraffic {
       session,
       incarnation: 0,
       client: '',
+      replayVersion: 2,
       ready: () => true,
       deliver: (one) => this.received(one),
     };
@@ -284,5 +301,19 @@ export class ErasureTraffic {
 
   private taskOf(id: string): Published {
     return this.tasks.get(scheduleOf(id))!;
+  }
+}
+
+/** Whether the task runs exactly once, unlike a schedule, a broadcast or a cleanup. */
+function isPlain({ repeat, to, parent }: Published['fields']): boolean {
+  return !repeat && to !== '*' && !parent?.cleanupOn;
+}
+
+/** The question of a wait may have to be read from a blob first. The traffic then tries again by chance. */
+function unlessDeferred(call: () => unknown): void {
+  try {
+    call();
+  } catch (error) {
+    if (!(error instanceof HubError) || error.retryAfterMs === undefined) throw error;
   }
 }

@@ -39,7 +39,7 @@ export interface SimWrite {
   readonly state: string | undefined;
   readonly slot?: SlotChange;
   /** What a handler with steps writes, instead of `chunks`. */
-  readonly journal?: Pick<Write, 'chunks' | 'parts' | 'steps' | 'cost'>;
+  readonly journal?: Pick<Write, 'chunks' | 'parts' | 'steps' | 'cost'> & Partial<Pick<Write, 'entries'>>;
 }
 
 /** The meaning of a part of a client's frame, for the ledger. */

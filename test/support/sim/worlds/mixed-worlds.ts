@@ -43,19 +43,26 @@ const MIGRATIONS: Partial<ClusterPlan> = {
   },
 };
 
-/** Runs a seed of one broker whose tasks mix all features, and then restores its backup. @throws InvariantViolation */
-export function runMixed(seed: number, trace?: Trace, hasSteps = false): void {
+/**
+ * Runs a seed of one broker whose tasks mix all features, and then restores its backup.
+ *
+ * @param replayVersion adds tasks with steps
+ * @throws InvariantViolation
+ */
+export function runMixed(seed: number, trace?: Trace, replayVersion?: 1 | 2): void {
   // Long enough for a root to fail and to be replayed, and in some seeds for several runs of a schedule.
   const steps = seed % 4 === 0 ? 8000 : 3000;
-  run(seed, trace, 1, (options) => new World(seed, options, { steps, segmentBytes: 2048 }), { hasSteps });
+  run(seed, trace, 1, (options) => new World(seed, options, { steps, segmentBytes: 2048 }), {
+    replayVersion,
+  });
 }
 
 /** Like {@link runMixed}, for a cluster, where placement rules also migrate tasks. @throws InvariantViolation */
-export function runClusterMixed(seed: number, trace?: Trace, hasSteps = false): void {
+export function runClusterMixed(seed: number, trace?: Trace, replayVersion?: 1 | 2): void {
   const migrates = seed % 3 === 0;
   const plan = { checksDuplicates: seed % 2 === 0, dedupCapacity: MANY_IDS, ...(migrates && MIGRATIONS) };
   run(seed, trace, 10, (options) => new ClusterWorld(seed, { ...options, plan }), {
-    hasSteps,
+    replayVersion,
     checksMovingKeys: migrates,
   });
 }
@@ -66,12 +73,15 @@ function run(
   trace: Trace | undefined,
   slowdown: number,
   createWorld: (options: WorldOptions) => World | ClusterWorld,
-  { hasSteps, checksMovingKeys = false }: { hasSteps: boolean; checksMovingKeys?: boolean },
+  {
+    replayVersion,
+    checksMovingKeys = false,
+  }: { replayVersion: 1 | 2 | undefined; checksMovingKeys?: boolean },
 ): void {
   const random = new SeededRandom(~seed);
   const uses = (): boolean => random.chance(FEATURE_SHARE);
   // These features would take most of the time and of the quota from the tasks with steps.
-  const usesRarely = (): boolean => uses() && (!hasSteps || random.chance(0.3));
+  const usesRarely = (): boolean => uses() && (!replayVersion || random.chance(0.3));
   const features = {
     keys: uses() || checksMovingKeys,
     streams: usesRarely(),
@@ -89,7 +99,7 @@ function run(
   const arrivals: ArrivalChecker = new ArrivalChecker(() => world, withoutWriterLease);
   const keys: MovingKeyChecker | undefined = checksMovingKeys ? new MovingKeyChecker(() => world) : undefined;
   const workload = { ...trees, observe: observeAll(trees.observe, arrivals.observe, keys?.observe) };
-  const steps = hasSteps ? drawSteps(random, slowdown, features) : undefined;
+  const steps = replayVersion && drawSteps(random, slowdown, features, replayVersion);
   const world = createWorld({
     ...features,
     workload: steps?.addTo(workload, trees) ?? workload,
@@ -147,9 +157,15 @@ function drawTreeMix(random: SeededRandom, features: WorldOptions): TreeMix {
 }
 
 /** Gives the roots of tasks with steps keys, and the steps results that are offloaded if the log has room for them. */
-function drawSteps(random: SeededRandom, slowdown: number, features: WorldOptions): StepWorkload {
+function drawSteps(
+  random: SeededRandom,
+  slowdown: number,
+  features: WorldOptions,
+  replayVersion: 1 | 2,
+): StepWorkload {
   const keys = new KeyTraffic(random);
   return new StepWorkload(random, {
+    replayVersion,
     slowdown,
     maxResultBytes: features.maxLogBytes === undefined ? 2000 : 600,
     mayExceedQuota: features.streams === true || features.maxLogBytes !== undefined,

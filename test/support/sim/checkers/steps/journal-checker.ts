@@ -11,11 +11,20 @@ import { nameOf } from '../../traffic/frames.ts';
 import type { StepTask } from '../../traffic/steps/step-task.ts';
 import type { StepTasks } from '../../traffic/steps/step-tasks.ts';
 import type { ObserveShard } from '../shadows.ts';
+import { checkCleanupIsDue, checkCleanupsStayPublished } from './cleanup-checks.ts';
 import { checkAttempts } from './lease-checks.ts';
+import { checkInputsAreTaken, checkOpenWaitEvent } from './open-wait-checks.ts';
 import { checkKeptOutput } from './output-checks.ts';
 import { checkRunEvent } from './run-checks.ts';
 import { checkClosedAtEnd, checkResultIsUnneeded, checkSubtaskEvent } from './subtask-checks.ts';
 import { checkWaitEvent } from './wait-checks.ts';
+
+/** The outcomes of the dead letters that have not failed, by reason. */
+const OUTCOMES: Partial<Record<string, number>> = {
+  deadline: Outcome.expired,
+  retention: Outcome.expired,
+  cancelled: Outcome.cancelled,
+};
 
 /** Options of a {@link JournalChecker}. */
 export interface JournalCheckerOptions {
@@ -23,6 +32,8 @@ export interface JournalCheckerOptions {
   /** Called when the log has a new task, and when it has the event of a task with this number. */
   readonly created: (task: StepTask) => void;
   readonly added: (task: StepTask, number: number) => void;
+  /** Called when an ended task runs again. */
+  readonly continued: (task: StepTask) => void;
   /** Records a violation; throwing it would let the broker catch it. */
   readonly fail: (violation: Error) => void;
 }
@@ -86,8 +97,22 @@ export class JournalChecker {
     const { state, slot } = place;
     const id = state.tasks.kind[slot] === Kind.task ? fieldsOf(state, slot).id : '';
     if (!tasks.plans.has(id)) return;
-    if (hasMoved) tasks.moved(id, nameAt(place));
-    else created(tasks.create(id, nameAt(place)));
+    if (hasMoved && tasks.moved(id, nameAt(place))) return;
+    if (hasMoved && this.continues(tasks.latest.get(id)!, place)) return;
+    const task = tasks.create(id, nameAt(place));
+    checkCleanupIsDue(task, tasks);
+    created(task);
+  }
+
+  /** A sub-task of a replayed root keeps its journal, unless its earlier run was deleted. */
+  private continues(task: StepTask, place: Place): boolean {
+    const count = place.state.streams.get(place.slot)?.count ?? 0;
+    task.check(task.hasEnded, 'arrives, and has left no shard');
+    if (count === 0 && task.outcome !== 0) return false;
+    task.check(count === task.events.length, `continues with ${count} of its events`);
+    this.options.tasks.continued(task, nameAt(place));
+    this.options.continued(task);
+    return true;
   }
 
   private eventsAdded(place: Place): void {
@@ -98,11 +123,14 @@ export class JournalChecker {
     task.check(stream.count >= task.events.length, `the log has only ${stream.count} of its events`);
     for (const event of decodeEvents(Uint8Array.from(stream.slice(task.events.length)))) {
       const run = checkRunEvent(task, event, shard, stream.writer);
-      checkWaitEvent(task, event, run, state.tasks.state[slot]!);
+      if (task.replayVersion === 2) checkOpenWaitEvent(task, event);
+      else checkWaitEvent(task, event, run, state.tasks.state[slot]!);
       checkSubtaskEvent(task, event, this.options.tasks.latest);
       if (event.event.case === 'question') checkKeptOutput(task, false);
       this.options.added(task, task.events.push(event));
     }
+    checkInputsAreTaken(task);
+    checkCleanupsStayPublished(task, stream.cleanups);
   }
 
   private ledgerChanged(place: Place): void {
@@ -112,7 +140,10 @@ export class JournalChecker {
 
   private queued(place: Place): void {
     const task = this.taskAt(place);
-    if (task?.hasEnded) task.replayed();
+    if (task?.hasEnded) {
+      task.replayed();
+      this.options.continued(task);
+    }
     if (task) checkAttempts(task, place.state.tasks.attempts[place.slot]!, 'continues');
   }
 
@@ -120,9 +151,9 @@ export class JournalChecker {
     const task = this.taskAt(place);
     if (!task) return;
     const { state, slot } = place;
-    task.hasEnded = true;
-    if (state.deadLetters.get(slot)!.reason === 'attempts')
-      checkAttempts(task, state.tasks.attempts[slot]!, 'is a dead letter');
+    const { reason } = state.deadLetters.get(slot)!;
+    task.ended(OUTCOMES[reason] ?? Outcome.failed);
+    if (reason === 'attempts') checkAttempts(task, state.tasks.attempts[slot]!, 'is a dead letter');
   }
 
   private deleted(state: ShardState, slot: number): void {

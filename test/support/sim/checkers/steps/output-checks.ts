@@ -2,7 +2,7 @@ import type { StreamEvent } from '../../../../../src/wire/gen/agenthub/v1/stream
 import { StepState } from '../../../../../src/wire/gen/agenthub/v1/stream_pb.ts';
 import { contentText } from '../../../clients/event-text.ts';
 import type { Action } from '../../traffic/steps/script.ts';
-import { chunkText } from '../../traffic/steps/script.ts';
+import { chunkText, ungrouped } from '../../traffic/steps/script.ts';
 import type { StepTask } from '../../traffic/steps/step-task.ts';
 
 /** Checks that a reader of release 0.2.0 has the output of an undisturbed run, or its beginning. */
@@ -10,11 +10,13 @@ export function checkKeptOutput(task: StepTask, isComplete: boolean): void {
   const kept = keptOutput(task.events);
   const whole = undisturbedOutput(task.plan.script, task.events, undefined);
   const expected = isComplete ? whole : whole.slice(0, kept.length);
+  // The chunks of concurrent steps may interleave.
+  if (task.replayVersion === 2) for (const chunks of [kept, expected]) chunks.sort();
   task.check(kept.join() === expected.join(), `readers keep [${kept.join()}], and not [${expected.join()}]`);
 }
 
 /** That release knows only these kinds of events. An attempt discards the output since the last question. */
-function keptOutput(events: readonly StreamEvent[]): string[] {
+export function keptOutput(events: readonly StreamEvent[], continuesAttempt = true): string[] {
   const kept: string[] = [];
   let final = 0;
   for (const { event } of events) {
@@ -22,7 +24,7 @@ function keptOutput(events: readonly StreamEvent[]): string[] {
     else if (event.case === 'question') final = kept.length;
     else if (event.case === 'attempt') kept.length = final;
   }
-  return kept;
+  return continuesAttempt ? kept : kept.slice(0, final);
 }
 
 /** The output of one run in which each step emits what its recorded execution has emitted. */
@@ -31,14 +33,14 @@ function undisturbedOutput(
   events: readonly StreamEvent[],
   runOfStep: string | undefined,
 ): string[] {
-  return actions.flatMap((action) => {
+  return ungrouped(actions).flatMap((action) => {
     if (action.kind === 'emit') return [chunkText(action, runOfStep)];
     return action.kind === 'step' ? undisturbedOutput(action.body, events, runOf(action.name, events)) : [];
   });
 }
 
 /** The run whose execution of the step counts. Simulated workers put their name into `Step.key`. */
-function runOf(name: string, events: readonly StreamEvent[]): string {
+export function runOf(name: string, events: readonly StreamEvent[]): string {
   const steps = events.flatMap(({ event }) => (event.case === 'step' ? [event.value] : []));
   return steps.findLast((step) => step.name === name && step.state !== StepState.DISCARDED)?.key ?? 'no run';
 }

@@ -14,8 +14,9 @@ export function checkRunEvent(
   writer: StreamWriter | undefined,
 ): Run | undefined {
   const { event } = streamEvent;
-  const isSuspension = event.case === 'question' || (event.case === 'wait' && !event.value.woken);
-  const isWritten = event.case === 'output' || event.case === 'step' || event.case === 'stepPart';
+  const isSingleWait = event.case === 'question' || (event.case === 'wait' && !event.value.woken);
+  const isSuspension = task.replayVersion === 1 ? isSingleWait : event.case === 'suspended';
+  const isWritten = ['output', 'step', 'stepPart', 'handOver', 'waitOpened'].includes(event.case!);
   if (!isSuspension && !isWritten) return undefined;
   const number = task.events.length + 1;
   const run = task.runs.findLast(({ delivered }) => {
@@ -26,11 +27,15 @@ export function checkRunEvent(
   checkIsCurrent(task, run);
   const sent = run.sent[run.stored];
   const isSent = isSuspension
-    ? !sent && event.value.step === run.suspension?.step
+    ? !sent && (isSingleWait ? event.value.step === run.suspension?.step : !!run.suspension)
     : isSame(streamEvent, sent);
   task.check(isSent, `event ${number} is not the next one that ${run.name} has sent`);
   if (event.case === 'step') checkFirstSuccess(task, event.value.id);
-  if (isSuspension || (event.case === 'step' && event.value.state === StepState.SUCCEEDED))
+  if (
+    isSuspension ||
+    event.case === 'waitOpened' ||
+    (event.case === 'step' && event.value.state === StepState.SUCCEEDED)
+  )
     task.attemptsAtProgress = run.delivered.attempt - 1;
   if (run.stored++ === 0) checkAttemptEvent(task, run);
   run.known = number;
@@ -83,11 +88,14 @@ function checkAttemptEvent(task: StepTask, { name, delivered, known }: Run): voi
   task.check(continues !== begins, `${name} ${problem} attempt event`);
 }
 
-/** The broker adds the time to a step. */
+/** The broker adds the time to a step and to a wait. */
 function isSame(stored: StreamEvent, sent: StreamEvent | undefined): boolean {
   const { event } = stored;
-  const untimed = event.case === 'step' ? { ...event, value: { ...event.value, atMs: 0n } } : event;
-  return sent !== undefined && equals(StreamEventSchema, { ...stored, event: untimed }, sent);
+  const untimed =
+    event.case === 'step' || event.case === 'waitOpened'
+      ? { ...event, value: { ...event.value, atMs: 0n } }
+      : event;
+  return sent !== undefined && equals(StreamEventSchema, { ...stored, event: untimed } as StreamEvent, sent);
 }
 
 function withoutResult(stored: StreamEvent): StreamEvent {

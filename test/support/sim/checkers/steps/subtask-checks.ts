@@ -17,7 +17,8 @@ export function checkSubtaskEvent(
     const what = `question ${questionNumber} of ${taskId}`;
     const asker = tasks.get(taskId);
     const asked = asker?.root === root ? asker.events[questionNumber - 1]?.event : undefined;
-    const isAsked = asked?.case === 'question' && equals(QuestionSchema, asked.value, question!);
+    const isAsked =
+      asked?.case === 'question' && equals(QuestionSchema, { ...asked.value, repeated: false }, question!);
     root.check(isAsked, `shows ${what}, which no descendant has asked`);
     const isSame = ({ event: other }: StreamEvent): boolean =>
       other.case === 'subtaskQuestion' &&

@@ -38,7 +38,8 @@ export function checkAcknowledgedInputs(task: StepTask): void {
     task.check(inputIn(task.events[number - 1])?.id === id, `the input ${id}, event ${number}, is lost`);
 }
 
-function checkNewId(task: StepTask, { id, timedOut }: Input): void {
+/** Call before the log has this input. */
+export function checkNewId(task: StepTask, { id, timedOut }: Input): void {
   const isKnown = !timedOut && task.events.some((event) => inputIn(event)?.id === id);
   task.check(!isKnown, `the input ${id} is stored twice`);
 }
@@ -82,7 +83,8 @@ function oldestUntaken({ events }: StepTask, name: string): number {
   return events.findIndex(isUntaken) + 1;
 }
 
-function inputIn(streamEvent: StreamEvent | undefined): Input | undefined {
+/** The input of an event, if it has one. */
+export function inputIn(streamEvent: StreamEvent | undefined): Input | undefined {
   const { event } = streamEvent ?? {};
   return event?.case === 'input' || event?.case === 'earlyInput' ? event.value : undefined;
 }

@@ -2,17 +2,20 @@ import { create } from '@bufbuild/protobuf';
 import type { MessageInitShape } from '@bufbuild/protobuf';
 import type { SendInputResponse } from '../../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { SendInputRequestSchema } from '../../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
-import type { Question, Wait } from '../../../../../src/wire/gen/agenthub/v1/stream_pb.ts';
+import type { Question, Wait, WaitOpened } from '../../../../../src/wire/gen/agenthub/v1/stream_pb.ts';
 import type { HubError } from '../../../../../src/std/errors.ts';
 import { contentText, textContent } from '../../../clients/event-text.ts';
 import { openSubtaskQuestions } from '../../checkers/steps/subtask-checks.ts';
 import { answerTo } from '../../checkers/steps/wait-checks.ts';
 import type { StreamEnvironment } from '../stream-environment.ts';
 import type { UnaryCalls } from '../unary-calls.ts';
-import { LONG_SLEEP_MS } from './script.ts';
+import { ENDLESS_MS, UNSENT_INPUT } from './concurrent-script.ts';
+import { openWaitsIn } from './journal-view.ts';
+import { INPUT_NAMES, LONG_SLEEP_MS, ungrouped } from './script.ts';
 import type { StepTask } from './step-task.ts';
 
 type Input = MessageInitShape<typeof SendInputRequestSchema>;
+type Asked = Pick<Question, 'content' | 'inputName' | 'timeoutAtMs'>;
 
 /** Errors that a valid call may get at any time. */
 const EXPECTED: readonly HubError['code'][] = ['unavailable', 'exhausted', 'precondition'];
@@ -36,8 +39,8 @@ export class Callers {
   /** Sends some of the inputs that the task will wait for, whatever it is doing then. */
   sendEarlyInputs(task: StepTask): void {
     const { random } = this.world;
-    for (const { kind, name } of task.plan.script) {
-      if (kind !== 'receive' || random.chance(0.4)) continue;
+    for (const { name } of ungrouped(task.plan.script)) {
+      if (!INPUT_NAMES.includes(name) || random.chance(0.4)) continue;
       const input = this.inputOf({ content: textContent(name), name });
       const send = (): void => this.send(task, input);
       for (let times = 1 + random.below(3); times > 0; times--) this.calls.later(100, send);
@@ -49,7 +52,8 @@ export class Callers {
     const { event } = task.events[number - 1] ?? {};
     const waits = (): boolean => task.waitsAt(number);
     const isShown = (): boolean => !task.hasEnded && openSubtaskQuestions(task).has(number);
-    if (event?.case === 'wait') this.wake(task, event.value, waits);
+    if (event?.case === 'waitOpened') this.attendOpened(task, event.value, number);
+    else if (event?.case === 'wait' && task.replayVersion === 1) this.wake(task, event.value, waits);
     else if (event?.case === 'subtaskQuestion')
       this.answer(task, event.value.question!, { questionNumber: number }, isShown);
     else if (event?.case === 'question' && (!task.parent || this.world.random.chance(0.2))) {
@@ -58,7 +62,21 @@ export class Callers {
     }
   }
 
-  private answer(task: StepTask, question: Question, address: Input, isOpen: () => boolean): void {
+  /** A wait of replay version 2 may end before readers see it. Most questions are answered only when they are shown. */
+  private attendOpened(task: StepTask, opened: WaitOpened, number: number): void {
+    const { question: content, inputName, atMs, durationMs } = opened;
+    const isOpen = (): boolean =>
+      !task.hasEnded && openWaitsIn(task.events).some((wait) => wait.number === number);
+    const untilMs = durationMs === undefined ? 0n : atMs + durationMs;
+    const question = { content, inputName, timeoutAtMs: untilMs };
+    if (content && inputName !== '') this.answer(task, question, { name: inputName }, isOpen);
+    else if (content && this.world.random.chance(0.3))
+      this.answer(task, question, { questionNumber: number }, isOpen);
+    else if (!content && (durationMs ?? Infinity) < ENDLESS_MS) this.wake(task, { atMs, untilMs }, isOpen);
+  }
+
+  private answer(task: StepTask, question: Asked, address: Input, isOpen: () => boolean): void {
+    if (question.inputName === UNSENT_INPUT) return;
     const { random } = this.world;
     const earlier = this.lateInputs.get(task);
     if (earlier && this.lateInputs.delete(task)) this.calls.later(10, () => this.send(task, earlier));
@@ -75,7 +93,11 @@ export class Callers {
     else this.lateInputs.set(task, late);
   }
 
-  private wake(task: StepTask, { atMs, untilMs }: Wait, sleeps: () => boolean): void {
+  private wake(
+    task: StepTask,
+    { atMs, untilMs }: Pick<Wait, 'atMs' | 'untilMs'>,
+    sleeps: () => boolean,
+  ): void {
     if (untilMs === atMs || (untilMs - atMs < LONG_SLEEP_MS && this.world.random.chance(0.8))) return;
     const wake = (): void => {
       task.wakes++;

@@ -1,6 +1,6 @@
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
-import type { Journal } from '../../../../../src/client/steps/journal.ts';
 import { StepIds } from '../../../../../src/client/steps/step-ids.ts';
+import type { ReadWaitEndsResponse } from '../../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { StepPartSchema, StepSchema, StepState } from '../../../../../src/wire/gen/agenthub/v1/stream_pb.ts';
 import type { Content } from '../../../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { ContentSchema } from '../../../../../src/wire/gen/agenthub/v1/task_pb.ts';
@@ -10,7 +10,8 @@ import type { SeededRandom } from '../../../random.ts';
 import { checkIsUnfinished } from '../../checkers/steps/lease-checks.ts';
 import { answerTo } from '../../checkers/steps/wait-checks.ts';
 import type { SimWrite } from '../frames.ts';
-import type { Action, Ask, Request, Sleep, Step } from './script.ts';
+import type { Journal } from './released-journal.ts';
+import type { Action, Ask, Cleanup, Request, Sleep, Step } from './script.ts';
 import { chunkText, resultText } from './script.ts';
 import type { Run, StepTask } from './step-task.ts';
 
@@ -29,6 +30,16 @@ export interface Worker {
   pause(): Work;
   write(batch: Batch): Work;
   request(action: Request): Work;
+  /** The parts of a request, for a handler that does something else meanwhile. */
+  publish(action: Request): Work;
+  hasEnded(action: Request): boolean;
+  awaitAny(actions: readonly Request[]): Work;
+  register(action: Cleanup): Work;
+  /** Polls once, while the waits with these ids are pending. */
+  readWaitEnds(
+    after: number,
+    ids: readonly string[],
+  ): Work<Pick<ReadWaitEndsResponse, 'ends' | 'lastNumber'>>;
   /** These end the run. */
   suspend(suspension: Suspension): Work;
   settle(verdict: 'completed' | 'failed'): Work;
@@ -45,7 +56,7 @@ interface Scope {
 /** Results are cut much earlier than the limit requires, so that small ones have parts. */
 const PART_BYTES = 400;
 
-/** One run of a script, by the rules of the SDKs. */
+/** One run of a script, by the rules of replay version 1. */
 export class Handler {
   private readonly task: StepTask;
   private readonly run: Run;
@@ -77,7 +88,7 @@ export class Handler {
       } else if (action.kind === 'step') yield* this.step(action, scope);
       else if (action.kind === 'request') yield* this.worker.request(action);
       else if (action.kind === 'sleep') yield* this.sleep(action, scope);
-      else yield* this.ask(action, scope);
+      else if (action.kind === 'ask' || action.kind === 'receive') yield* this.ask(action, scope);
     }
   }
 
@@ -106,18 +117,15 @@ export class Handler {
   }
 
   private *record(action: Step, { id, chunkCount }: Scope, hasFailed: boolean): Work {
-    const content = create(ContentSchema, textContent(resultText(action, this.run.name)));
-    const result = hasFailed ? new Uint8Array(0) : toBinary(ContentSchema, content);
-    let offset = 0;
-    for (; result.length - offset > PART_BYTES; offset += PART_BYTES) {
-      const part = result.subarray(offset, offset + PART_BYTES);
-      this.batch.parts.push(create(StepPartSchema, { step: id, offset, result: part }));
+    const { parts, ...end } = partsOf(id, hasFailed ? undefined : resultText(action, this.run.name));
+    for (const part of parts) {
+      this.batch.parts.push(part);
       if (this.worker.random.chance(0.3)) yield* this.flush();
     }
     this.batch.steps.push(
       create(StepSchema, {
         ...{ id, name: action.name, key: this.run.name, chunkCount },
-        ...{ result: result.subarray(offset), resultBytes: result.length },
+        ...end,
         ...(hasFailed
           ? { state: StepState.FAILED, error: { type: 'Error' } }
           : { state: StepState.SUCCEEDED }),
@@ -189,6 +197,16 @@ export class Handler {
     this.batch = { chunks: [], parts: [], steps: [] };
     yield* this.worker.write(batch);
   }
+}
+
+/** Cuts the result of a step into its parts, and the fields that its record has. */
+export function partsOf(step: string, text: string | undefined) {
+  const bytes = toBinary(ContentSchema, create(ContentSchema, text === undefined ? {} : textContent(text)));
+  const parts = [];
+  let offset = 0;
+  for (; bytes.length - offset > PART_BYTES; offset += PART_BYTES)
+    parts.push(create(StepPartSchema, { step, offset, result: bytes.subarray(offset, offset + PART_BYTES) }));
+  return { parts, result: bytes.subarray(offset), resultBytes: bytes.length };
 }
 
 function scopeOf(id: string, outer: Scope | undefined): Scope {

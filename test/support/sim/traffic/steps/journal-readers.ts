@@ -1,6 +1,7 @@
 import type { EventsRead } from '../../../../../src/broker/tasks/events.ts';
 import type { Ended } from '../../../../../src/wire/gen/agenthub/v1/stream_pb.ts';
 import { Outcome } from '../../../../../src/wire/gen/agenthub/v1/task_pb.ts';
+import { checkCleanupsArePublished } from '../../checkers/steps/cleanup-checks.ts';
 import { checkKeptOutput } from '../../checkers/steps/output-checks.ts';
 import { checkAcknowledged, checkEventsRead, checkIsCurrent } from '../../checkers/steps/run-checks.ts';
 import { checkAcknowledgedInputs } from '../../checkers/steps/wait-checks.ts';
@@ -26,7 +27,10 @@ export class JournalReaders {
 
   /** Reads each journal from the start, like `ReadJournal`, and checks the task's end. See `Workload.closeStreams`. */
   close(): () => boolean {
-    for (const task of this.tasks.all) checkAcknowledged(task);
+    for (const task of this.tasks.all) {
+      checkAcknowledged(task);
+      checkCleanupsArePublished(task);
+    }
     for (const task of this.tasks.latest.values()) {
       checkAcknowledgedInputs(task);
       // A backup has no task records, so a restored task needs an end of its own.

@@ -1,7 +1,27 @@
 import type { SeededRandom } from '../../../random.ts';
 
 /** One statement of a handler. Its name is unique in the task, except that of an input. */
-export type Action = Emit | Step | Ask | Sleep | Request;
+export type Action = Emit | Step | Ask | Sleep | Request | Group | Cleanup;
+
+export type Call = Step | Ask | Sleep | Request | { readonly kind: 'take'; readonly name: string };
+
+/** Concurrent calls. A script with replay version 2 has all its calls in groups. */
+export interface Group {
+  readonly kind: 'group';
+  readonly name: string;
+  readonly calls: readonly Call[];
+  /** Whether the first outcome withdraws the other waits. Steps always finish. */
+  readonly isRace: boolean;
+  /** Whether the worker holds the task while a short timer is pending, as it does beside a long step. */
+  readonly staysForTimers: boolean;
+}
+
+/** Registers a cleanup for these outcomes. */
+export interface Cleanup {
+  readonly kind: 'cleanup';
+  readonly name: string;
+  readonly on: readonly number[];
+}
 
 /** Emits one chunk. */
 export interface Emit {
@@ -76,6 +96,11 @@ export function drawScript(random: SeededRandom, options: ScriptOptions): Action
     return { kind: 'sleep', name, ms: random.chance(0.2) ? LONG_SLEEP_MS : drawMs() };
   };
   return drawActions(2 + random.below(8), 0);
+}
+
+/** The actions, with the calls of each group in its place. */
+export function ungrouped(actions: readonly Action[]): (Action | Call)[] {
+  return actions.flatMap<Action | Call>((action) => (action.kind === 'group' ? action.calls : action));
 }
 
 /** The text of a chunk. Like a model, a step never emits the same twice, so its chunks name the run. */

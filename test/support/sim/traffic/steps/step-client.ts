@@ -23,6 +23,10 @@ export class StepClient extends TreeClient {
       task.check(!journal, 'has steps, and goes to an old worker');
       return this.decline(lease, job);
     }
+    if (task.replayVersion > (this.behavior.replayVersion ?? 1)) {
+      task.check(!journal?.header, 'has replay version 2, and goes to an old worker');
+      return this.decline(lease, job);
+    }
     const name = `${this.name.replace(' ', '')}.s${++this.runs}`;
     const run: Run = {
       name,

@@ -29,11 +29,12 @@ export interface StepPlan {
 
 /**
  * The model of a task with steps: what its handlers and callers have done, and what the log says about it. After the replay
- * of a root, a sub-task may be created again, and then has another model.
+ * of a root, a sub-task whose state was deleted is created again, and has another model.
  */
 export class StepTask {
   readonly plan: StepPlan;
-  readonly parent: StepTask | undefined;
+  parent: StepTask | undefined;
+  readonly replayVersion: 1 | 2;
   readonly runs: Run[] = [];
   /** Its events in the log. */
   readonly events: StreamEvent[] = [];
@@ -41,6 +42,13 @@ export class StepTask {
   hasEnded = false;
   /** Its outcome, once it has left the log. A dead letter has none yet. */
   outcome = 0;
+  /** Each outcome that it has had, also as a dead letter. */
+  readonly ends: number[] = [];
+  /** The cleanups that its runs have sent. Each has the number of {@link ends} at its first acknowledgement, or `Infinity`. */
+  readonly cleanups = new Map<StepPlan, number>();
+  readonly publishedCleanups = new Set<StepPlan>();
+  /** The ids of the waits that its runs have withdrawn. */
+  readonly withdrawn = new Set<string>();
   /** Its failed attempts when it last finished a step or began a wait. */
   attemptsAtProgress = 0;
   /** The names of the steps whose success was acknowledged, in that order. */
@@ -58,11 +66,12 @@ export class StepTask {
   isMoving = false;
   /** Whether its root had steps at its creation, so that a replay continues the tree. */
   readonly survivesReplay: boolean;
-  private readonly parentReplays: number;
+  private parentReplays: number;
 
   constructor(plan: StepPlan, parent: StepTask | undefined) {
     this.plan = plan;
     this.parent = parent;
+    this.replayVersion = plan.script.some(({ kind }) => kind === 'group') ? 2 : 1;
     this.survivesReplay = parent?.root.hasSteps ?? false;
     this.parentReplays = parent?.replays ?? 0;
   }
@@ -90,30 +99,49 @@ export class StepTask {
   /** Whether it has done anything that a later run has to know. Before that, it is like any other task. */
   get hasSteps(): boolean {
     return this.events.some(({ event }) =>
-      event.case === 'output' ? event.value.step !== '' : ACTIVE.has(event.case),
+      event.case === 'output' ? event.value.step !== '' : ACTIVE[this.replayVersion].has(event.case),
     );
   }
 
   /** The number of the last event that a handler has to know; 0 if there is none. */
   get lastActive(): number {
-    return this.events.findLastIndex(({ event }) => ACTIVE.has(event.case)) + 1;
+    return this.events.findLastIndex(({ event }) => ACTIVE[this.replayVersion].has(event.case)) + 1;
+  }
+
+  /** The number of the last question, unless an input or a replay has closed it; otherwise 0. */
+  get shownQuestion(): number {
+    const index = this.events.findLastIndex(
+      ({ event }) =>
+        event.case === 'question' ||
+        event.case === 'input' ||
+        (event.case === 'attempt' && event.value.executor === ''),
+    );
+    return this.events[index]?.event.case === 'question' ? index + 1 : 0;
   }
 
   /** Whether the task has not ended, and has not continued after the question or the sleep with this number. */
   waitsAt(number: number): boolean {
-    return !this.hasEnded && this.lastActive === number;
+    return !this.hasEnded && (this.replayVersion === 1 ? this.lastActive : this.shownQuestion) === number;
   }
 
   /** Call when it leaves the log of a shard. */
   left(outcome: number): void {
     if (outcome === Outcome.moved) this.isMoving = true;
-    else [this.hasEnded, this.outcome] = [true, outcome];
+    else this.ended((this.outcome = outcome));
+  }
+
+  /** Call when the log has its end, or has it as a dead letter. */
+  ended(outcome: number): void {
+    if (!this.hasEnded) this.ends.push(outcome);
+    this.hasEnded = true;
   }
 
   /** Call when the log has the replay of its dead letter. */
   replayed(): void {
     this.hasEnded = false;
     this.attemptsAtProgress = 0;
+    this.outcome = 0;
+    this.parentReplays = this.parent?.replays ?? 0;
     this.replays++;
     this.eventsAtReplay = this.events.length;
   }
@@ -128,11 +156,8 @@ export class StepTask {
   }
 }
 
-const ACTIVE = new Set<StreamEvent['event']['case']>([
-  'output',
-  'step',
-  'stepPart',
-  'question',
-  'input',
-  'wait',
-]);
+/** By replay version. In version 2, inputs and the ends of waits may arrive while a handler runs. */
+const ACTIVE: Record<1 | 2, ReadonlySet<StreamEvent['event']['case']>> = {
+  1: new Set(['output', 'step', 'stepPart', 'question', 'input', 'wait']),
+  2: new Set(['output', 'step', 'stepPart', 'handOver', 'waitOpened', 'suspended']),
+};

@@ -1,6 +1,5 @@
 import { decodeEvents } from '../../../../../src/wire/native/streams/stream-events.ts';
 import type { Backup } from '../../backup.ts';
-import { must } from '../../checkers/ledger.ts';
 import type { StepPlan } from './step-task.ts';
 import { StepTask } from './step-task.ts';
 
@@ -21,11 +20,19 @@ export class StepTasks {
     return task;
   }
 
-  /** Call when a task has reached another shard, where it has a new name. */
-  moved(id: string, name: string): void {
-    const moving = this.all.find((task) => task.id === id && task.isMoving);
-    const task = must(moving, `${id} arrives, and has left no shard`);
+  /** Call when a task arrives with its state, and has a new name. Returns whether the task was on its way. */
+  moved(id: string, name: string): boolean {
+    const task = this.all.find((one) => one.id === id && one.isMoving);
+    if (!task) return false;
     task.isMoving = false;
+    this.named.set(name, task);
+    return true;
+  }
+
+  /** Call when a replayed root continues this descendant. */
+  continued(task: StepTask, name: string): void {
+    task.parent = this.latest.get(task.parent!.id);
+    task.replayed();
     this.named.set(name, task);
   }
 
@@ -40,12 +47,16 @@ export class StepTasks {
       task.events.push(...decodeEvents(Buffer.from(view?.stream?.events ?? '', 'latin1')));
       task.attemptsAtProgress = view?.stream?.journal.attemptsAtProgress ?? 0;
       task.eventsAtReplay = task.events.length;
+      for (const { id, isPublished } of view?.stream?.cleanups ?? []) {
+        task.cleanups.set(this.plans.get(id)!, 0);
+        if (isPublished) task.publishedCleanups.add(this.plans.get(id)!);
+      }
     }
   }
 
   private add(plan: StepPlan): StepTask {
     const { id, parent } = plan.fields;
-    const task = new StepTask(plan, parent && this.latest.get(parent.id));
+    const task = new StepTask(plan, parent?.detached === false ? this.latest.get(parent.id) : undefined);
     this.all.push(task);
     this.latest.set(id, task);
     return task;

@@ -1,7 +1,10 @@
 import { create, fromBinary } from '@bufbuild/protobuf';
 import { status } from '@grpc/grpc-js';
-import { foldJournal } from '../../../../../src/client/steps/journal.ts';
+import type { Broker } from '../../../../../src/broker/broker.ts';
+import type { LeaseClaim } from '../../../../../src/broker/tasks/lease-rpc.ts';
 import type { Done } from '../../../../../src/std/done.ts';
+import type { ReadWaitEndsResponse } from '../../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
+import { ReadWaitEndsRequestSchema } from '../../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import type { Refusal } from '../../../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import { SlotChange } from '../../../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import type { StreamEvent } from '../../../../../src/wire/gen/agenthub/v1/stream_pb.ts';
@@ -13,14 +16,17 @@ import {
 import type { Suspension } from '../../../../../src/wire/native/frames/client-batch.ts';
 import type { EventPage } from '../../../../../src/wire/native/streams/event-page.ts';
 import type { SeededRandom } from '../../../random.ts';
+import { checkEndsRead } from '../../checkers/steps/open-wait-checks.ts';
 import { checkEventsRead } from '../../checkers/steps/run-checks.ts';
 import type { ClientBehavior, ClientEnvironment, GeneratedTask } from '../client.ts';
 import type { SimSettlement, SimWrite } from '../frames.ts';
 import { leaseOf } from '../frames.ts';
 import type { UnaryCalls } from '../unary-calls.ts';
+import { ConcurrentHandler } from './concurrent-handler.ts';
 import type { Batch, Work, Worker } from './handler.ts';
 import { Handler } from './handler.ts';
-import type { Request } from './script.ts';
+import { foldJournal } from './released-journal.ts';
+import type { Cleanup, Request } from './script.ts';
 import type { Run, StepPlan, StepTask } from './step-task.ts';
 import type { StepTasks } from './step-tasks.ts';
 
@@ -35,6 +41,7 @@ export interface WorkerWorkload {
   readonly tasks: StepTasks;
   readonly calls: UnaryCalls;
   childOf(task: StepTask, request: Request): StepPlan;
+  cleanupOf(task: StepTask, cleanup: Cleanup): StepPlan;
 }
 
 /** The client that has got a delivery. */
@@ -64,6 +71,7 @@ export class StepWorker implements Worker {
   private readonly run: Run;
   private readonly holder: Holder;
   private readonly isStubborn: boolean;
+  private readonly refused = new Set<Request>();
   private writes = 0;
 
   constructor(workload: WorkerWorkload, task: StepTask, run: Run, holder: Holder) {
@@ -101,27 +109,52 @@ export class StepWorker implements Worker {
   *write(journal: Batch): Work {
     const { task, run } = this;
     const sent = run.sent.push(...eventsOf(journal));
+    for (const { entry } of journal.entries ?? [])
+      if (entry.case === 'withdrawWait') task.withdrawn.add(entry.value);
     yield* this.send({ journal });
     run.acknowledged = sent;
     for (const { name, state } of journal.steps) if (state === StepState.SUCCEEDED) task.finished.push(name);
     if (this.random.chance(0.3)) yield* this.pause();
   }
 
-  /** Like the SDKs, gives up the slot meanwhile. The handler catches a refusal and a failure. */
   *request(action: Request): Work {
-    const { workload, holder } = this;
-    const { fields } = workload.childOf(this.task, action);
-    holder.setWaiting(true);
+    yield* this.awaitAny([action], this.publish(action));
+  }
+
+  /** The handler catches a refusal and a failure. */
+  *publish(action: Request): Work {
+    if (!(yield* this.submit(this.workload.childOf(this.task, action)))) this.refused.add(action);
+  }
+
+  hasEnded(action: Request): boolean {
+    const { id } = this.workload.childOf(this.task, action).fields;
+    return this.refused.has(action) || this.workload.tasks.latest.get(id)?.hasEnded === true;
+  }
+
+  /** Like the SDKs, gives up the slot meanwhile. */
+  *awaitAny(actions: readonly Request[], first?: Work): Work {
+    this.holder.setWaiting(true);
     yield* this.send({ slot: SlotChange.RELEASE });
-    let refusal: Refusal | undefined;
-    do {
-      holder.world.ledger.publishing(fields, fields.id);
-      refusal = yield* answerOf((answered) => holder.publish({ fields, nonce: fields.id }, answered));
-      yield* this.sleep(POLL_MS);
-    } while (refusal?.code === Number(status.UNAVAILABLE));
-    while (!refusal && workload.tasks.latest.get(fields.id)?.hasEnded !== true) yield* this.sleep(POLL_MS);
+    if (first) yield* first;
+    while (!actions.some((action) => this.hasEnded(action))) yield* this.sleep(POLL_MS);
     yield* this.send({ slot: SlotChange.ACQUIRE });
-    holder.setWaiting(false);
+    this.holder.setWaiting(false);
+  }
+
+  *register(action: Cleanup): Work {
+    const { cleanups, ends } = this.task;
+    const plan = this.workload.cleanupOf(this.task, action);
+    if (!cleanups.has(plan)) cleanups.set(plan, Infinity);
+    if (yield* this.submit(plan)) cleanups.set(plan, Math.min(cleanups.get(plan)!, ends.length));
+  }
+
+  *readWaitEnds(after: number, ids: readonly string[]): ReturnType<Worker['readWaitEnds']> {
+    const request = create(ReadWaitEndsRequestSchema, { after });
+    const response = yield* this.callAsHolder<ReadWaitEndsResponse>(({ waitEnds }, claim, done) =>
+      waitEnds.read(claim, request, done),
+    );
+    if (response) checkEndsRead(this.task, ids, response);
+    return response ?? { ends: [], lastNumber: after };
   }
 
   *suspend(suspension: Suspension): Work {
@@ -164,25 +197,50 @@ export class StepWorker implements Worker {
     while (journal.length < eventCount) journal.push(...(yield* this.readJournal(journal.length)));
     checkEventsRead(task, 0, journal, true);
     yield* this.pause();
-    yield* new Handler(task, run, foldJournal(journal.slice(0, eventCount), continuesAttempt), this).handle();
+    journal.length = eventCount;
+    if (task.replayVersion === 2) yield* new ConcurrentHandler(task, run, journal, this).handle();
+    else yield* new Handler(task, run, foldJournal(journal, continuesAttempt), this).handle();
   }
 
   private *readJournal(after: number): Work<readonly StreamEvent[]> {
+    const page = yield* this.callAsHolder<EventPage>(({ events }, claim, done) =>
+      events.readHeld(claim, after, done),
+    );
+    if (!page) return [];
+    this.task.check(
+      page.count > 0 && page.firstNumber === after + 1,
+      `its journal ends after event ${after}`,
+    );
+    return page.events;
+  }
+
+  private *callAsHolder<T>(
+    call: (broker: Broker, claim: LeaseClaim, done: Done<T>) => void,
+  ): Work<T | undefined> {
     const { task, run, holder } = this;
     const claim = { mailbox: task.mailbox, session: holder.session, lease: leaseOf(run.delivered.lease) };
-    const [error, page] = yield* answerOf<Parameters<Done<EventPage>>>((answered) =>
-      this.workload.calls.call<EventPage>(
-        ({ events }, done) => events.readHeld(claim, after, done),
+    const [error, response] = yield* answerOf<Parameters<Done<T>>>((answered) =>
+      this.workload.calls.call<T>(
+        (broker, done) => call(broker, claim, done),
         (...outcome) => answered(outcome),
       ),
     );
-    if (!error) {
-      task.check(page.count > 0 && page.firstNumber === after + 1, `its journal ends after event ${after}`);
-      return page.events;
-    }
+    if (!error) return response;
     task.check(error.code === 'unavailable' || error.code === 'aborted', `can't be read: ${error.message}`);
     yield* this.sleep(POLL_MS);
-    return [];
+    return undefined;
+  }
+
+  /** Publishes a task, and returns whether the broker has accepted it. */
+  private *submit({ fields }: StepPlan): Work<boolean> {
+    const { holder } = this;
+    let refusal: Refusal | undefined;
+    do {
+      holder.world.ledger.publishing(fields, fields.id);
+      refusal = yield* answerOf((answered) => holder.publish({ fields, nonce: fields.id }, answered));
+      yield* this.sleep(POLL_MS);
+    } while (refusal?.code === Number(status.UNAVAILABLE));
+    return !refusal;
   }
 
   /** Returns when the write is acknowledged. */
@@ -244,8 +302,12 @@ function* answerOf<T>(request: (answered: (answer: T) => void) => void): Work<T>
   return result!;
 }
 
-function eventsOf({ chunks, parts, steps }: Batch): StreamEvent[] {
+function eventsOf({ entries = [], chunks, parts, steps }: Batch): StreamEvent[] {
   return [
+    ...entries.flatMap(({ entry }): StreamEvent['event'][] => {
+      if (entry.case === 'openWait') return [{ case: 'waitOpened', value: entry.value }];
+      return entry.case === 'handOver' ? [entry] : [];
+    }),
     ...chunks.map((value) => ({ case: 'output', value }) as const),
     ...parts.map((value) => ({ case: 'stepPart', value }) as const),
     ...steps.map((value) => ({ case: 'step', value }) as const),

@@ -1,3 +1,4 @@
+import type { Owner } from '../../../../../src/broker/owner/owner.ts';
 import { fieldsOf } from '../../../../../src/broker/owner/tasks/task-fields.ts';
 import { Kind, State } from '../../../../../src/core/shard/task-table.ts';
 import type { StreamEvent } from '../../../../../src/wire/gen/agenthub/v1/stream_pb.ts';
@@ -15,8 +16,10 @@ import type { StreamEnvironment } from '../stream-environment.ts';
 import type { TreeWorkload } from '../tree-workload.ts';
 import { UnaryCalls } from '../unary-calls.ts';
 import { Callers } from './callers.ts';
+import { drawConcurrentScript } from './concurrent-script.ts';
 import { JournalReaders } from './journal-readers.ts';
-import type { Request } from './script.ts';
+import { openWaitsIn } from './journal-view.ts';
+import type { Cleanup, Request } from './script.ts';
 import { drawScript } from './script.ts';
 import { StepClient } from './step-client.ts';
 import type { StepPlan, StepTask } from './step-task.ts';
@@ -28,6 +31,8 @@ const MAX_ROOTS = 16;
 
 /** Options of a {@link StepWorkload}. */
 export interface StepWorkloadOptions {
+  /** With 2, most tasks have concurrent steps, several waits and cleanups. */
+  readonly replayVersion: 1 | 2;
   /** How many times slower everything is than in the single-broker simulation. */
   readonly slowdown: number;
   readonly maxResultBytes: number;
@@ -61,6 +66,7 @@ export class StepWorkload {
     this.checker = new JournalChecker({
       tasks: this.tasks,
       created: (task) => this.created(task),
+      continued: (task) => this.attendAgain(task),
       added: (task, number) => this.added(task, number),
       fail: (violation) => void (this.parts.world.ledger.violation ??= violation),
     });
@@ -83,9 +89,15 @@ export class StepWorkload {
       },
       createClient: (name, behavior, world, streams) => {
         const readsJournals = world.faultsStopped || this.random.chance(0.8);
+        const isNew = this.options.replayVersion === 2 && (world.faultsStopped || this.random.chance(0.85));
         return new StepClient(
           this,
-          ...trees.clientArguments(name, { ...behavior, readsJournals }, world, streams),
+          ...trees.clientArguments(
+            name,
+            { ...behavior, readsJournals, ...(isNew && { replayVersion: 2 }) },
+            world,
+            streams,
+          ),
         );
       },
     };
@@ -126,10 +138,7 @@ export class StepWorkload {
   restored(): void {
     this.calls.repeat(40, () => this.administer());
     for (const plan of this.tasks.plans.values()) this.tellLedger(plan);
-    for (const task of this.tasks.all) {
-      for (const number of [task.lastActive, ...openSubtaskQuestions(task).keys()])
-        if (!task.hasEnded) this.parts.callers.attend(task, number);
-    }
+    for (const task of this.tasks.all) if (!task.hasEnded) this.attendAgain(task);
   }
 
   /** The sub-task that every run of the task publishes for this request. */
@@ -143,6 +152,19 @@ export class StepWorkload {
     return plan;
   }
 
+  /** The cleanup that every run of the task registers. */
+  cleanupOf(task: StepTask, { name, on }: Cleanup): StepPlan {
+    const { id, mailbox, cleanups } = task;
+    const prefix = `${id}-${name}-`;
+    const known = cleanups.keys().find(({ fields }) => fields.id.startsWith(prefix));
+    if (known) return known;
+    const parent = { mailbox, id, detached: true, cleanupOn: on, rootMailbox: '', rootId: '', depth: 0 };
+    return this.add({
+      fields: { ...this.drawFields(prefix + this.tasks.plans.size), requester: '', parent },
+      script: [],
+    });
+  }
+
   private drawRoot(id: string): StepPlan {
     const { random } = this;
     const { slowdown, maxResultBytes, decorate } = this.options;
@@ -150,7 +172,8 @@ export class StepWorkload {
     // Sub-tasks would inherit the deadline.
     const ttlMs = levels === 0 && random.chance(0.7) ? (1 + random.below(200)) * slowdown : 0;
     const fields = decorate({ ...this.drawFields(id), ttlMs });
-    return this.add({ fields, script: drawScript(random, { slowdown, maxResultBytes, levels }) });
+    const draw = this.options.replayVersion === 1 ? drawScript : drawConcurrentScript;
+    return this.add({ fields, script: draw(random, { slowdown, maxResultBytes, levels }) });
   }
 
   private drawFields(id: string): TaskFields {
@@ -184,20 +207,28 @@ export class StepWorkload {
   private created(task: StepTask): void {
     const { callers, readers } = this.parts;
     callers.sendEarlyInputs(task);
-    if (!task.parent && this.random.chance(0.3)) readers.follow(task);
+    if (!task.plan.fields.parent && this.random.chance(0.3)) readers.follow(task);
   }
 
   private added(task: StepTask, number: number): void {
     const { world, callers } = this.parts;
     world.trace(() => `    ${task.id} ${number}: ${describe(task.events[number - 1]!)}`);
-    // The event of a dead letter belongs to its replay, which may continue a sleep.
-    callers.attend(task, task.hasEnded ? task.lastActive : number);
+    if (!task.hasEnded) callers.attend(task, number);
+  }
+
+  /** Responds to all that a restored or replayed task still waits for. */
+  private attendAgain(task: StepTask): void {
+    const waits = openWaitsIn(task.events).map(({ number }) => number);
+    const own = task.replayVersion === 1 ? [task.lastActive] : [task.shownQuestion, ...waits];
+    for (const number of [...own, ...openSubtaskQuestions(task).keys()])
+      this.parts.callers.attend(task, number);
   }
 
   /** Replays most dead letters of roots, and purges some of any task. */
   private administer(): void {
-    const { brokers, clock, ledger } = this.parts.world;
-    for (const { state, tasks } of brokers.flatMap(({ owners }) => owners)) {
+    const { brokers, clock } = this.parts.world;
+    for (const owner of brokers.flatMap(({ owners }) => owners)) {
+      const { state, tasks } = owner;
       for (const slot of state.tasks.slots()) {
         if (state.tasks.state[slot] !== State.dead || state.tasks.kind[slot] !== Kind.task) continue;
         const plan = this.tasks.plans.get(fieldsOf(state, slot).id);
@@ -205,14 +236,28 @@ export class StepWorkload {
         const history = this.historyOf(plan);
         if (this.random.chance(0.1))
           history.purgeRequested = tasks.transitions.purge(slot, clock.now()) || history.purgeRequested;
-        else if (!plan.fields.parent && tasks.transitions.redrive(slot, clock.now())) {
-          ledger.redriving(history);
-          // Descendants that have not succeeded are created again.
-          for (const other of this.tasks.plans.values())
-            if (other.fields.id.startsWith(`${plan.fields.id}.`)) this.historyOf(other).scattered = true;
-        }
+        else if (!plan.fields.parent) this.replay(plan, owner, slot);
       }
     }
+  }
+
+  /** Like a confirmed `dead replay`, whose response would reach the ledger too late. */
+  private replay(plan: StepPlan, owner: Owner, slot: number): void {
+    const { brokers, clock, ledger } = this.parts.world;
+    const { replaySurvey } = brokers.find(({ owners }) => owners.includes(owner))!;
+    replaySurvey.run(owner, [slot], true, (_error, verdicts) => {
+      const isSurveyed = verdicts?.get(owner.state.deadLetters.get(slot)) !== undefined;
+      if (
+        !isSurveyed ||
+        this.parts.world.faultsStopped ||
+        !owner.tasks.transitions.redrive(slot, clock.now())
+      )
+        return;
+      ledger.redriving(this.historyOf(plan));
+      // Descendants that have not succeeded get new names in the log.
+      for (const other of this.tasks.plans.values())
+        if (other.fields.id.startsWith(`${plan.fields.id}.`)) this.historyOf(other).scattered = true;
+    });
   }
 
   private historyOf({ fields }: StepPlan): TaskHistory {
