@@ -55,8 +55,9 @@ export interface StepFailure {
 }
 
 /**
- * Thrown by `context.step` if the body has thrown, with the message and the fields of that error. In the run in which the
- * body has thrown, `cause` is the original. Later runs get a plain `Error` instead, so decide by `type` and `fields`.
+ * Thrown by `context.step` if the body has thrown, with the message and the fields of that error. `cause` is a plain
+ * `Error` with these too. Only without `retry`, and only in the run in which the body has thrown, is it the original. So decide
+ * by `type` and `fields`.
  */
 export class StepError extends Error implements StepFailure {
   override readonly name = 'StepError';
@@ -83,6 +84,9 @@ export class StepError extends Error implements StepFailure {
     addFields(this, this.fields);
   }
 }
+
+/** The originals that the handler does not get as `cause`. They still describe the failure of the task. */
+export const hiddenCauses = new WeakMap<Error, unknown>();
 
 /** Gives an error the fields whose names it does not have. */
 export function addFields(error: Error, fields: Readonly<Record<string, unknown>>): Error {

@@ -221,6 +221,8 @@ export class Job implements TaskContext {
   get save(): TaskContext['save'] {
     return (state) => {
       const content = this.session.writes.encode(state, 'state');
+      // The state of a body that has timed out would replace a newer one.
+      if (this.run?.scope.live.dropReason !== undefined) return Promise.resolve();
       return this.writerFor('save').save(content);
     };
   }

@@ -6,7 +6,7 @@ import { APICallError, generateText, isStepCount, Output, streamText, tool, Tool
 import { z } from 'zod';
 import { durable, toolStep } from '../../src/client/ai-sdk/index.ts';
 import { fromStored, toStored } from '../../src/client/ai-sdk/stored-values.ts';
-import type { Hub, TaskContext, TaskInput, TaskStream } from '../../src/client/index.ts';
+import type { Hub, StepDefaults, TaskContext, TaskInput, TaskStream } from '../../src/client/index.ts';
 import { Admin, connect, PermanentError, RetryLater } from '../../src/client/index.ts';
 import { TestBroker } from '../support/brokers/broker.ts';
 import fc from '../support/fast-check.ts';
@@ -26,9 +26,13 @@ afterAll(async () => {
   await broker.remove();
 });
 
-async function start(handler: (context: TaskContext) => unknown, fields: Partial<TaskInput> = {}) {
+async function start(
+  handler: (context: TaskContext) => unknown,
+  fields: Partial<TaskInput> = {},
+  steps?: StepDefaults,
+) {
   const to = `type:${randomUUID()}`;
-  await hub.work(to, (_task, context) => handler(context));
+  await hub.work(to, (_task, context) => handler(context), { steps });
   return hub.stream({ to, maxAttempts: 2, ...fields });
 }
 
@@ -318,18 +322,60 @@ describe.each(WAYS)('%s', (_name, begin) => {
     expect(toolOutputsOf(model)).toEqual(Array(2).fill({ type: 'text', value: 'Inner.' }));
   });
 
-  test('refuses an approval of an agent in a tool', async () => {
+  test('asks for the approval of an agent in a tool', async () => {
     const pay = jest.fn();
     const inner = {
-      model: scriptedModel([call('pay')]),
+      model: scriptedModel([call('pay')], ['Paid.']),
       tools: { pay: toolOf(pay, { needsApproval: true }) },
     };
     const tools = { expert: toolOf(() => answer(toolStep().context, inner)) };
-    const { result } = await run((context) =>
-      answer(context, { model: scriptedModel([call('expert')]), tools }),
+    const model = scriptedModel([call('expert')], ['Done.']);
+    expect(await run((context) => answer(context, { model, tools }), true)).toMatchObject({
+      result: 'Done.',
+      questions: [{ tool: 'pay' }],
+    });
+    expect([pay.mock.calls.length, inner.model.doStreamCalls.length]).toEqual([1, 2]);
+  });
+
+  test('lets the tools of a turn wait, and keeps their suspension from the model', async () => {
+    const model = scriptedModel(
+      ['Wait. ', call('nap', {}, 'a'), call('pick', {}, 'b'), call('pick', { n: 2 }, 'c')],
+      ['Done.'],
     );
-    expect(result).toMatch(/^failed: .*"pay" needs approval inside a step; run its agent as a sub-task/);
-    expect(pay).not.toHaveBeenCalled();
+    const tools = {
+      nap: toolOf(() => toolStep().context.sleep(0)),
+      pick: toolOf((input) => toolStep().context.ask(input)),
+    };
+    const stream = await start((context) => answer(context, { model, tools }));
+    expect(await follow(stream, ['red', 'blue'])).toMatchObject({ text: 'Wait. Done.', cost: 2 * TOKENS });
+    expect(toolOutputsOf(model)).toMatchObject([{ value: null }, { value: 'red' }, { value: 'blue' }]);
+    expect(await hub.getTask({ mailbox: stream.mailbox, id: stream.id, includeHistory: true })).toMatchObject(
+      { replayWarnings: [] },
+    );
+  });
+
+  describe('with defaults for steps', () => {
+    const retry = { maxAttempts: 2, backoffMs: 1 };
+    const runWith = async (settings, steps: StepDefaults = { retry }) =>
+      follow(await start((context) => answer(context, settings), { maxAttempts: 1 }, steps));
+
+    test('repeats a broken response without its first half, and tells the model the last error of a tool', async () => {
+      const model = scriptedModel([call('look')], ['Do', failing([new Error('reset')], 0), 'ne.']);
+      const tools = { look: toolOf(() => Promise.reject(new Error(`try ${toolStep().attempt}`))) };
+      expect(await runWith({ model, tools })).toMatchObject({ result: 'Done.', text: 'Done.' });
+      expect(toolOutputsOf(model)).toEqual([{ type: 'error-text', value: 'Error: try 2' }]);
+    });
+
+    test('does not repeat a request that the provider has refused', async () => {
+      const model = scriptedModel(failing([httpError(400)], ['Done.']));
+      expect((await runWith({ model })).steps).toEqual(['model failed']);
+    });
+
+    test('aborts a request at its timeout', async () => {
+      const model = scriptedModel([never]);
+      expect((await runWith({ model }, { timeoutMs: 20 })).result).toMatch(/^failed: .*StepTimeout/);
+      expect(model.doStreamCalls[0].abortSignal.aborted).toBe(true);
+    });
   });
 
   test('records structured output, and does not emit it', async () => {

@@ -32,9 +32,11 @@ export interface Verdict {
   /** The calls that run again in the next attempt or try, and the warnings about them. */
   readonly discarded: readonly CallName[];
   readonly warnings: readonly ReplayWarning[];
-  /** The calls that run again only at a replay of the dead letter, with the other fields of its `ReplayPlan`. */
+  /** The calls that run again only at a replay of the dead letter. */
   readonly replayed: readonly CallName[];
-  readonly confirmation: string;
+  /** One of those whose final error later work has followed. */
+  readonly compensated?: CallName | undefined;
+  /** The warning that such a replay adds. */
   readonly warning?: ReplayWarning | undefined;
 }
 
@@ -90,7 +92,7 @@ export class Blame {
         .filter((one) => this.isFollowed(one))
         .map(({ call }) => WARNINGS.discarded(describeCall(call))),
       replayed: kept.map(({ call }) => call),
-      confirmation: confirmationFor(kept.find((one) => this.hasLaterWork(one))),
+      compensated: kept.find((one) => this.hasLaterWork(one))?.call,
     };
   }
 
@@ -107,14 +109,14 @@ export class Blame {
 
   /** The handler may have reported a failure in a step, and then thrown an error of its own. */
   private withoutBlame(): Verdict {
-    const nothing = { discarded: [], warnings: [], replayed: [], confirmation: '' };
+    const nothing = { discarded: [], warnings: [], replayed: [] };
     const failure = this.failures.findLast(
       ({ call, isIntended }) => kindOf(call.method) !== 'wait' && !isIntended,
     );
     if (failure === undefined || this.last.wait > failure.at) return nothing;
     const verdict = { ...nothing, replayed: [failure.call] };
     if (isFinal(failure))
-      return this.hasLaterWork(failure) ? { ...verdict, confirmation: confirmationFor(failure) } : verdict;
+      return this.hasLaterWork(failure) ? { ...verdict, compensated: failure.call } : verdict;
     return this.isFollowed(failure)
       ? { ...verdict, warning: WARNINGS.discarded(describeCall(failure.call)) }
       : verdict;
@@ -141,9 +143,4 @@ export class Blame {
 
 function isFinal({ error }: Failure): boolean {
   return error instanceof StepError && error.final;
-}
-
-function confirmationFor(failure: Failure | undefined): string {
-  if (failure === undefined) return '';
-  return `${describeCall(failure.call)} would run again, but later steps have followed its final error, and may have undone earlier steps`;
 }

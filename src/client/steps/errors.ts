@@ -2,7 +2,7 @@
 import { messageOf } from '../../std/errors.ts';
 import { MAX_ERROR_BYTES, MAX_NAME_BYTES } from '../../wire/native/streams/step-events.ts';
 import type { StepFailure } from '../failures.ts';
-import { addFields, StepError, TaskSuspended, unrecordedErrors } from '../failures.ts';
+import { addFields, hiddenCauses, StepError, TaskSuspended, unrecordedErrors } from '../failures.ts';
 import { parseJson, stringifyJson } from '../values/json.ts';
 import { isPlainObject } from '../values/schema.ts';
 import { errorsIn, failureOf, typeOf } from '../workers/handler-error.ts';
@@ -40,9 +40,13 @@ export function recordedErrorOf(error: unknown): RecordedError {
 /** @param original the error of the body, if the body has thrown in this run */
 export function stepErrorOf(step: string, recorded: RecordedError, original?: ErrorOptions): StepError {
   const fields = decodeFields(recorded);
-  const standIn = (): Error =>
-    addFields(Object.assign(new Error(recorded.message), { name: recorded.type }), fields);
-  return new StepError(step, { ...recorded, fields }, original ?? { cause: standIn() });
+  if (original && !recorded.final) return new StepError(step, { ...recorded, fields }, original);
+  // With the original, `cause instanceof …` would be true in the first run only.
+  const cause = addFields(Object.assign(new Error(recorded.message), { name: recorded.type }), fields);
+  if (Error.isError(original?.cause)) cause.stack = original.cause.stack ?? '';
+  const error = new StepError(step, { ...recorded, fields }, { cause });
+  hiddenCauses.set(error, original?.cause);
+  return error;
 }
 
 /** The fields of a recorded error. */

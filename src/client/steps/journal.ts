@@ -62,6 +62,11 @@ export class Journal implements Suspensions {
   /** The ids of the steps directly inside each step, in the order of their records. */
   private readonly innerSteps = new Map<string, string[]>();
 
+  /** For each failed step that was alone: the id of the next record in its scope, if that was alone too. */
+  private readonly successors = new Map<RecordedStep | undefined, string>();
+  /** By scope: such a step, if it is the last record so far. */
+  private readonly lastFailures = new Map<string, RecordedStep>();
+
   /** See {@link foldJournal}. */
   constructor(events: readonly StreamEvent[], continuesAttempt: boolean, isOrdered: boolean) {
     this.isOrdered = isOrdered;
@@ -73,6 +78,11 @@ export class Journal implements Suspensions {
     if (!isOrdered) this.lastId = lastIdOf(events);
   }
 
+  /** The longest `Suspended.quiet_ms`. */
+  get quietMs(): number {
+    return this.prematureSuspensions.reduce((longest, { quietMs }) => Math.max(longest, quietMs), 0);
+  }
+
   /** Returns a number for a record of this run, above those of all earlier records. */
   nextNumber(): number {
     return ++this.lastNumber;
@@ -81,6 +91,11 @@ export class Journal implements Suspensions {
   /** Whether an earlier run has continued after the outcome that this event has recorded. */
   wasPassed(id: string, recordedAt = 0): boolean {
     return recordedAt <= this.eventCount && id !== this.lastId;
+  }
+
+  /** The id of the step or the wait with which an earlier run has continued after a failed step. */
+  successorOf(step: string): string | undefined {
+    return this.successors.get(this.steps.get(step));
   }
 
   handOversOf(scope: string): HandOvers {
@@ -101,6 +116,11 @@ export class Journal implements Suspensions {
       (id) => id === inner.at(-1) || message.includes(this.steps.get(id)!.error!.message),
     );
     return (causes.length > 0 ? causes : failed.slice(-1)).flatMap((id) => [id, ...this.causesOf(id)]);
+  }
+
+  /** Whether another step of the same body has ended after this inner step. */
+  isFollowed(step: string): boolean {
+    return this.innerSteps.get(outerOf(step))?.at(-1) !== step;
   }
 
   /** @throws HubError `corrupt` if the state of the step is unknown. */
@@ -150,6 +170,7 @@ export class Journal implements Suspensions {
         const all = result.length === resultBytes ? [result] : [...(parts.get(id) ?? []), result];
         this.addStep(event.value, number, all, chunks.get(event.value));
         this.lastId = id;
+        if (event.value.state !== StepState.DISCARDED) this.link(event.value);
       } else this.addOther(stored, number);
     }
   }
@@ -161,11 +182,20 @@ export class Journal implements Suspensions {
       this.lastId = event.value.id;
     } else if (event.case === 'waitOpened') {
       this.waits.open(event.value);
+      this.link(event.value);
       if (event.value.kind !== WaitKind.RETRY) this.lastId = event.value.id;
     } else if (event.case === 'waitEnded') this.waits.end(event.value, number);
     else if (event.case === 'suspended' && event.value.quietMs > 0)
       this.prematureSuspensions.push(event.value);
     else this.waits.addInput(stored, number);
+  }
+
+  private link({ id, concurrent }: Pick<Step, 'id' | 'concurrent'>): void {
+    const [scope, step] = [outerOf(id), this.steps.get(id)];
+    const failure = this.lastFailures.get(scope);
+    if (failure !== undefined && !concurrent) this.successors.set(failure, id);
+    if (step?.error && !concurrent) this.lastFailures.set(scope, step);
+    else this.lastFailures.delete(scope);
   }
 
   private addFailure(step: Step): void {

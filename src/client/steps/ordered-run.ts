@@ -11,6 +11,7 @@ import type { Journal } from './journal.ts';
 import { endsMuting } from './journal/muting.ts';
 import type { Outcome } from './order/call.ts';
 import { Call } from './order/call.ts';
+import { hasTimer } from './order/cancellation.ts';
 import { Scheduler } from './order/scheduler.ts';
 import { never, Run } from './run.ts';
 import type { Scope } from './scope.ts';
@@ -19,7 +20,7 @@ import { OpenWaits } from './waits/open-waits.ts';
 import { Suspender } from './waits/suspender.ts';
 import { ignoreIfUnhandled } from './waits/unhandled.ts';
 import { Unwinding } from './waits/unwinding.ts';
-import { WARNINGS } from './warnings.ts';
+import { describeCall, WARNINGS } from './warnings.ts';
 
 /** A pending call with its surroundings. */
 export interface CallSite {
@@ -80,6 +81,7 @@ export class OrderedRun extends Run {
     const refusal = this.refusalOf(method, scope);
     if (refusal !== undefined) return this.refuse(method, scope, refusal.error);
     const sleepsBefore = scope.ids.sleepCount;
+    scope.ids.occasion = this.place?.aside?.occasion;
     let given: Given;
     try {
       given = validate(scope);
@@ -97,7 +99,8 @@ export class OrderedRun extends Run {
   }
 
   override emit(chunk: SizedContent): Promise<void> {
-    if (this.scope.live.dropReason === undefined) this.suspender.changed();
+    // Output shows that the handler still works, but a periodic chunk must not keep a question from its readers.
+    if (!this.waits.hasAsked && this.scope.live.dropReason === undefined) this.suspender.changed();
     return super.emit(chunk);
   }
 
@@ -128,6 +131,7 @@ export class OrderedRun extends Run {
 
   protected closeCalls(scope: Scope, thrown: Thrown | undefined): Promise<void> | undefined {
     this.unwinding?.ended(scope, thrown);
+    if (thrown === undefined) this.checkBranch(scope, '');
     scope.isClosed = true;
     scope.scheduler?.close();
     return scope.scheduler?.pending.size && !this.unwinding ? this.finishCalls(scope) : undefined;
@@ -156,18 +160,21 @@ export class OrderedRun extends Run {
 
   private add(scope: Scope, call: Call): Scheduler {
     const scheduler = (scope.scheduler ??= this.schedulerOf(scope));
-    const onAside = this.place?.onAside;
+    const aside = this.place?.aside;
     if (call.kind === 'subtask') this.recorder.beginIfNeeded();
     else this.recorder.begin();
     const [step, wait] =
       call.kind === 'wait' ? [undefined, this.journal.waits.get(call.id)] : [this.journal.steps.get(call.id)];
     const record = step ?? wait?.opened;
-    call.isAside = onAside !== undefined;
+    call.isAside = aside !== undefined;
     call.recordedAt = (step ?? wait)?.number;
     call.isConcurrent = record?.concurrent ?? false;
     scope.blame.called(call.method, call.name, scheduler.pending.size === 0);
     scheduler.add(call);
-    onAside?.();
+    if (record === undefined && call.kind !== 'subtask' && call.entry === undefined)
+      this.checkBranch(scope, call.id);
+    scope.branch = undefined;
+    aside?.onCall?.(call);
     if (record && record.sleepsBefore !== call.sleepsBefore && !call.isConcurrent && !call.isAside) {
       // After a sleep was removed, the next one would take its record.
       scope.ids.sleepCount = Math.max(scope.ids.sleepCount, record.sleepsBefore);
@@ -176,11 +183,19 @@ export class OrderedRun extends Run {
     return scheduler;
   }
 
+  /** Warns if the scope reacts to a recorded error with another call than an earlier run, or with none. */
+  private checkBranch({ id, branch, scheduler }: Scope, next: string): void {
+    if (branch === undefined || branch.next === next || !scheduler?.batches.isCurrent(branch.batch)) return;
+    const mayDiffer = this.host.resumesByItself || this.journal.triesOf(id).failures > 0;
+    if (!mayDiffer) this.recorder.warn(WARNINGS.changedBranch(describeCall(branch.after)));
+  }
+
   private schedulerOf(scope: Scope): Scheduler {
     return new Scheduler({
       clock: this.deps.clock,
       recorder: this.recorder,
       entries: this.journal.handOversOf(scope.id).entries,
+      quietMs: this.journal.quietMs,
       isInStep: scope !== this.root,
       onChange: this.suspender.changed,
       onOutcome: (call) => this.handed(scope, call),
@@ -192,6 +207,8 @@ export class OrderedRun extends Run {
     if (scope.muting && endsMuting(scope.muting, scope.scheduler!.order.handed, recordedAt))
       scope.muting = undefined;
     if (outcome?.kind !== 'failure' && outcome?.kind !== 'cancelled') return scope.blame.handed();
+    const next = isConcurrent ? undefined : this.journal.successorOf(id);
+    if (next !== undefined) scope.branch = { after: call, next, batch: scope.scheduler!.batches.number };
     const isIntended = outcome.kind === 'cancelled' && !outcome.timedOut;
     const wasHandled = this.journal.wasPassed(id, recordedAt ?? call.entry?.number ?? Infinity);
     scope.blame.handed({ call, error: outcome.error, isConcurrent, wasHandled, isIntended });
@@ -211,6 +228,9 @@ export class OrderedRun extends Run {
   }
 
   private unwind(idle: Idle | undefined): void {
+    for (const { scheduler } of idle ? this.root.tree : [])
+      for (const call of scheduler?.pending ?? [])
+        if (call.signal && hasTimer(call.signal)) this.recorder.warn(WARNINGS.timer(describeCall(call)));
     this.beginEnding();
     this.unwinding = new Unwinding(this.root, idle, this.recorder, this.deps.clock);
   }

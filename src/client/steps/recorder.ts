@@ -5,7 +5,7 @@ import { JournalEntrySchema } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import type { Step } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import { StepSchema, StepState } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import type { Chunk } from '../../wire/native/frames/client-batch.ts';
-import type { CallName, Verdict } from './blame.ts';
+import type { CallName } from './blame.ts';
 import type { RunDependencies, RunHost } from './host.ts';
 import type { Journal } from './journal.ts';
 import type { HandOver } from './journal/hand-overs.ts';
@@ -17,9 +17,7 @@ type NewEntry = NonNullable<MessageInitShape<typeof JournalEntrySchema>['entry']
 /** The fields of a step's record. */
 export type NewStep = Exclude<MessageInitShape<typeof StepSchema>, Step>;
 
-/** The broker's limits for the ids in a `ReplayPlan`, and for the warnings of a task. */
-const MAX_PLANNED = 1_000;
-const MAX_PLANNED_BYTES = 128 * 1024;
+/** The broker keeps no more warnings of a task. */
 const MAX_WARNINGS = 8;
 
 /** Writes the journal of one run. */
@@ -94,20 +92,6 @@ export class Recorder {
   discard({ id, method, name, key }: CallName): void {
     const names = method === 'step' ? { name, key } : { subtask: method === 'request' };
     void this.step({ id, ...names, state: StepState.DISCARDED });
-  }
-
-  /** Stores what a replay of the dead letter must do. Call before the discards, which remove records. */
-  plan({ discarded, replayed, confirmation, warning }: Verdict): void {
-    const causes = ({ id }: CallName): string[] => this.journal.causesOf(id);
-    const isFinal = (id: string): boolean => this.journal.steps.get(id)?.error?.final === true;
-    const ids = [
-      ...replayed.flatMap((call) => [call.id, ...causes(call)]),
-      ...discarded.flatMap(causes).filter(isFinal),
-    ];
-    let room = MAX_PLANNED_BYTES;
-    const discard = ids.slice(0, MAX_PLANNED).filter((id) => (room -= id.length) >= 0);
-    if (discard.length > 0)
-      this.add({ case: 'replayPlan', value: { discard, confirmation, ...(warning && { warning }) } });
   }
 
   /** @param mayBeSettled whether the lease may end before the warning is stored */

@@ -5,7 +5,9 @@ import type { SizedContent } from '../workers/lease-writer.ts';
 import type { Method } from './blame.ts';
 import type { RunDependencies, RunHost, Thrown } from './host.ts';
 import type { Journal } from './journal.ts';
+import type { Call } from './order/call.ts';
 import { Recorder } from './recorder.ts';
+import { planOf } from './replay-plan.ts';
 import { Scope } from './scope.ts';
 import { SpinGuard } from './waits/spin-guard.ts';
 import { ignoreIfUnhandled } from './waits/unhandled.ts';
@@ -14,8 +16,14 @@ import { ignoreIfUnhandled } from './waits/unhandled.ts';
 interface Place {
   readonly run: Run;
   readonly scope: Scope;
-  /** Set in a callback of a request, and called at each call that the callback makes. */
-  readonly onAside?: () => void;
+  readonly aside?: Aside;
+}
+
+/** A callback of a request, whose calls are outside the order. */
+interface Aside {
+  /** Identifies the callback's cause in the ids of its calls. */
+  readonly occasion: readonly string[];
+  readonly onCall?: (call: Call) => void;
 }
 
 const current = new AsyncLocalStorage<Place>();
@@ -66,8 +74,8 @@ export abstract class Run {
   }
 
   /** Runs a callback of a request in the scope of the request. */
-  aside<T>(scope: Scope, onAside: () => void, callback: () => T): T {
-    return current.run({ run: this, scope, onAside }, callback);
+  aside<T>(scope: Scope, aside: Aside, callback: () => T): T {
+    return current.run({ run: this, scope, aside }, callback);
   }
 
   /** See `TaskContext.emit`. */
@@ -117,7 +125,8 @@ export abstract class Run {
     if (thrown === undefined || !this.recorder.hasBegun || this.stopped || !this.hasFailed(scope)) return;
     const canPlan = scope === this.root && this.journal.isOrdered;
     const verdict = scope.blame.verdictOn(thrown.error, canPlan);
-    if (canPlan) this.recorder.plan(verdict);
+    const plan = canPlan && planOf(verdict, this.journal);
+    if (plan) this.recorder.add({ case: 'replayPlan', value: plan });
     for (const warning of verdict.warnings) this.recorder.warn(warning);
     for (const call of verdict.discarded) this.recorder.discard(call);
   }

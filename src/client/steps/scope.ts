@@ -1,6 +1,7 @@
 import { MAX_COST } from '../../wire/native/tasks/task-options.ts';
 import type { Processing } from '../traces.ts';
 import type { SubtaskIds } from '../workers/subtask-ids.ts';
+import type { CallName } from './blame.ts';
 import { Blame } from './blame.ts';
 import type { Muting } from './journal/muting.ts';
 import type { Scheduler } from './order/scheduler.ts';
@@ -23,6 +24,8 @@ export class Scope {
   subtaskIds: SubtaskIds | undefined;
   /** The answered questions of an earlier execution that this one has not asked yet, by id. Set at its first question. */
   unasked: Map<string, { readonly concurrent: boolean }> | undefined;
+  /** Set from a recorded error until the next call: how an earlier run has continued. */
+  branch: { readonly after: CallName; readonly next: string; readonly batch: number } | undefined;
   /** Set while readers have its output from an earlier run. */
   muting: Muting | undefined;
   /** These four include the inner steps. */

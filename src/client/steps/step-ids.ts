@@ -9,6 +9,8 @@ const OWN_DIGITS = 16;
 export class StepIds {
   /** The number of sleeps without a key so far. */
   sleepCount = 0;
+  /** Set while a callback of a request makes a call. Such calls are counted apart, because later runs may lack them. */
+  occasion: readonly string[] | undefined;
   private readonly prefix: string;
   /** The number of equal calls so far, by the id of the first. */
   private readonly counts = new Map<string, number>();
@@ -27,6 +29,7 @@ export class StepIds {
   /** @throws HubError `invalid` if an earlier sleep had this key. */
   sleep(key: string): string {
     if (key !== '') return this.keyed(['sleep', ''], key, 'sleeps');
+    if (this.occasion) return this.counted(['sleep', '']);
     return this.idOf(['sleep', '', 'occurrence', String(this.sleepCount++)]);
   }
 
@@ -52,7 +55,8 @@ export class StepIds {
     return this.counted(['ask', question.case === 'data' ? 'bytes' : question.case, question.value]);
   }
 
-  private counted(call: readonly IdPart[]): string {
+  private counted(parts: readonly IdPart[]): string {
+    const call = this.occasion ? [...parts, ...this.occasion] : parts;
     const first = this.idOf([...call, 'occurrence', '0']);
     const occurrence = this.count(first);
     return occurrence === 0 ? first : this.idOf([...call, 'occurrence', String(occurrence)]);

@@ -38,7 +38,12 @@ export interface GivenStep extends CallName {
 export type TryOutcome =
   | { readonly kind: 'value'; readonly value: unknown }
   | { readonly kind: 'failure'; readonly error: StepError; readonly hasOutput: boolean }
-  | { readonly kind: 'retry'; readonly afterMs: number; readonly hasOutput: boolean };
+  | {
+      readonly kind: 'retry';
+      readonly cause: unknown;
+      readonly afterMs: number;
+      readonly hasOutput: boolean;
+    };
 
 /** One try of a step. */
 export class StepTry {
@@ -187,7 +192,7 @@ export class StepTry {
       deps.logger.warn(fields, 'a step failed, and is tried again');
       if (journal.isOrdered)
         await this.record(scope, { state: StepState.FAILED, error: found, retryAfterMs: afterMs });
-      return { kind: 'retry', afterMs, hasOutput };
+      return { kind: 'retry', cause, afterMs, hasOutput };
     }
     const final = found.final || retry !== undefined;
     const error = journal.isOrdered

@@ -158,7 +158,11 @@ async function executeSequential(run: SequentialRun, given: GivenStep): Promise<
     }
     // Only a new attempt of the task makes readers discard the output.
     if (outcome.hasOutput)
-      run.fail(new Error(`the step ${JSON.stringify(given.name)} has failed after its first output`));
+      run.fail(
+        new Error(`the step ${JSON.stringify(given.name)} has failed after its first output`, {
+          cause: outcome.cause,
+        }),
+      );
     await sleep(run.deps.clock, outcome.afterMs, run.host.signal());
   }
 }

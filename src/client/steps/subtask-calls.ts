@@ -1,14 +1,16 @@
 /** `context.request`, `context.publish` and `context.cleanup` as calls of replay version 2. */
 import { StepState } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import { checkSignal, clampMs } from '../checks.ts';
+import type { QuestionEvent } from '../events/stream-event.ts';
 import { isCancelledByCaller } from '../failures.ts';
 import type { TaskHandle } from '../publishing/publisher.ts';
+import type { QuestionHandler } from '../publishing/question-responder.ts';
 import type { RequestOptions } from '../publishing/request.ts';
 import { abortError } from '../publishing/request.ts';
 import type { PreparedSubtask, SubtaskInput, SubtaskRequestOptions, Subtasks } from '../workers/subtasks.ts';
 import type { CallName } from './blame.ts';
-import type { Outcome } from './order/call.ts';
-import { cancellationBy, recordedSignalOf } from './order/cancellation.ts';
+import type { Call, Outcome } from './order/call.ts';
+import { cancellationBy, hasTimer, recordedSignalOf } from './order/cancellation.ts';
 import type { CallSite, OrderedRun } from './ordered-run.ts';
 import { decodeFailure, encodeFailure } from './request-failures.ts';
 import { timeoutOf } from './retry-policy.ts';
@@ -92,7 +94,8 @@ function cancellation(signal: AbortSignal, afterMs: number): Outcome {
   return cancellationBy(signal, abortError(signal, true), afterMs);
 }
 
-function optionsFor({ run, scope, scheduler, call }: CallSite, options: RequestOptions): RequestOptions {
+function optionsFor(site: CallSite, options: RequestOptions): RequestOptions {
+  const { run, scope, call } = site;
   const { onQuestion, onProgress } = options;
   // An entry shows that the result has come in time.
   const { signal, timeoutMs = Infinity } = call.entry === undefined ? options : {};
@@ -103,25 +106,27 @@ function optionsFor({ run, scope, scheduler, call }: CallSite, options: RequestO
     timeoutMs: timeoutMs < Infinity ? Math.max(0, timeoutMs) : undefined,
     onProgress:
       onProgress &&
-      ((progress) =>
-        run.aside(
-          scope,
-          () => {},
-          () => onProgress(progress),
-        )),
-    // A callback that passes the question on with `ask` must be able to suspend the task.
-    onQuestion:
-      onQuestion &&
-      (async (question) => {
-        const answer = await run.aside(
-          scope,
-          () => scheduler.setActive(call, false),
-          () => onQuestion(question),
-        );
-        scheduler.setActive(call, true);
-        return answer;
-      }),
+      ((progress) => run.aside(scope, { occasion: ['progress', call.key] }, () => onProgress(progress))),
+    onQuestion: onQuestion && ((question) => answer(site, onQuestion, question)),
   };
+}
+
+/** The callback may pass the question on with `ask`. That wait can suspend the task, and ends with the request. */
+async function answer(
+  { run, scope, scheduler, call }: CallSite,
+  onQuestion: QuestionHandler,
+  question: QuestionEvent,
+): Promise<unknown> {
+  const waits: Call[] = [];
+  const onCall = (made: Call): void => {
+    if (made.kind === 'wait') waits.push(made);
+    scheduler.setActive(call, false);
+  };
+  call.onEnd = () => waits.forEach((wait) => scheduler.settle(wait, cancellation(AbortSignal.abort(), 0)));
+  const occasion = ['question', `${call.awaitedId}/${question.openedNumber ?? question.number}`];
+  const content = await run.aside(scope, { occasion, onCall }, () => onQuestion(question));
+  scheduler.setActive(call, true);
+  return content;
 }
 
 async function sendRequest(
@@ -135,7 +140,10 @@ async function sendRequest(
   const start = run.deps.clock.elapsed();
   const onAccepted = ({ id }: TaskHandle): void => {
     call.awaitedId = id;
-    scheduler.setActive(call, (timeoutMs ?? onQuestion ?? onProgress) !== undefined);
+    scheduler.setActive(
+      call,
+      (timeoutMs ?? onQuestion ?? onProgress) !== undefined || (!!signal && hasTimer(signal)),
+    );
   };
   scheduler.setActive(call, true);
   if (run.recorder.unacknowledged) await whenDurable(run, prepared);

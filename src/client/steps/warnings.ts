@@ -25,6 +25,16 @@ export const WARNINGS = {
     kind: 'changed',
     message: 'a sleep was added, removed or made much longer since an earlier run; give each sleep a key',
   }),
+  changedBranch: (call: string) => ({
+    kind: 'changed',
+    message:
+      `the handler has taken another path after the error of ${call} than in an earlier run; ` +
+      "decide by the error's type and fields, and not by the class of its cause",
+  }),
+  timer: (call: string) => ({
+    kind: 'unrecorded',
+    message: `the signal of ${call} has a timer, which does not run while the task is suspended; use the option timeoutMs`,
+  }),
   keys: (call: string) => ({
     kind: 'keys',
     message: `concurrent calls of ${call} follow I/O outside steps, so a later run may swap their results; give each a key`,

@@ -2,6 +2,7 @@ import { HubError, messageOf } from '../../std/errors.ts';
 import { UnsupportedError } from '../connection/feature-level.ts';
 import {
   AnswerTimeout,
+  hiddenCauses,
   isCancelledByCaller,
   isFinalTreeRefusal,
   PermanentError,
@@ -82,7 +83,11 @@ function treeOf(root: unknown): ErrorTree {
       budget -= errors.length;
       return errors.filter((one) => one !== undefined && !path.includes(one)).map((one) => visit(one, path));
     };
-    return { error, cause: children([error.cause])[0], members: children(membersOf(error)) };
+    return {
+      error,
+      cause: children([hiddenCauses.get(error) ?? error.cause])[0],
+      members: children(membersOf(error)),
+    };
   };
   return visit(root, []);
 }

@@ -112,6 +112,49 @@ export function chatBehaviour(setup: () => { hub: Hub; backEnd: BackEnd }): void
     expect(tasks).toMatchObject(Array(2).fill({ contextId: conversation, serialKey: conversation }));
   });
 
+  test('an approval that stays open while the handler runs again is shown once', async () => {
+    await hub.work(mailbox, async (_task, context) => {
+      const noted = context.receive('note').then(() => context.step('model', () => context.emit('Noted.')));
+      await context.emit((await Promise.all([refund(context), noted]))[0]);
+    });
+    const first = await ask();
+    await hub.answer(taskOf(first), 'urgent', { name: 'note' });
+    for await (const event of hub.events(taskOf(first)))
+      if (event.kind === 'question' && event.repeated) break;
+    const page = await reload(first);
+    await settled(page, 'approval');
+    expect(page.answer).toEqual([REQUESTED, 'Noted.']);
+    await page.decide(true);
+    await settled(page, 'succeeded');
+    expect([page.answer, refunds]).toEqual([[REFUNDED, 'Noted.', 'Refunded.'], [40]]);
+  });
+
+  test('an approval that another one has replaced is shown again afterwards', async () => {
+    await hub.work(mailbox, async (_task, { ask, receive }) =>
+      (await Promise.all([ask(approval()), receive('more').then(() => ask(approval(5)))])).join(),
+    );
+    const first = await ask();
+    await hub.answer(taskOf(first), 'more', { name: 'more' });
+    for await (const event of hub.events(taskOf(first)))
+      if (event.kind === 'question' && event.content.json().arguments.euros === 5) break;
+    const page = await reload(first);
+    await settled(page, 'approval');
+    expect(page.answer).toEqual([REQUESTED.replace('40', '5')]);
+    await page.decide(false);
+    await until(() => page.answer.includes(REQUESTED) && page.status === 'ready');
+    await page.decide(true);
+    await settled(page, 'succeeded');
+    expect(page.answer).toEqual([DENIED.replace('40', '5'), REFUNDED, 'true,false']);
+  });
+
+  test('the text of failed tries is taken back', async () => {
+    await hub.work(mailbox, (_task, { step, emit }) => {
+      const body = () => emit('Half').then(() => Promise.reject(new Error('reset')));
+      return step('model', body, { retry: { maxAttempts: 2, backoffMs: 1 } }).catch(() => emit('Sorry.'));
+    });
+    expect((await ask()).answer).toEqual(['Sorry.']);
+  });
+
   test('a back end can choose the payload, further fields, and the text of errors', async () => {
     await hub.work(mailbox, (task) => {
       if (task.json().messages.length === 1) return 'Hello';

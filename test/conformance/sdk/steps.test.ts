@@ -66,6 +66,8 @@ async function startWorker(driver: Driver, name = 'worker'): Promise<Agent> {
 
 async function untilAsked(agent: Agent, text: string): Promise<void> {
   await until(async () => {
+    // A running task has its question before the event that shows it.
+    if ((await agent.getTask(task))?.state !== 'suspended') return false;
     const question = await agent.getQuestion(task);
     return question !== null && 'text' in question.content && question.content.text === text;
   });
@@ -199,7 +201,6 @@ describe.each(SDKS)('the %s SDK', (sdk) => {
 
   test.each<[string, () => Step[], RegExp]>([
     ['a permanent error of a body', () => [step('a', failPermanently)], /gone/],
-    ['a wait inside a step', () => [caught(step('a', ask('Now?')))], /step/],
     ['a key that is used twice', () => [1, 2].map(() => ({ ...step('a'), key: 'call-1' })), /call-1/],
     [
       'a result that JSON would change',
@@ -213,6 +214,15 @@ describe.each(SDKS)('the %s SDK', (sdk) => {
       attempts: 1,
       error: expect.stringMatching(error),
     });
+  });
+
+  test('a body that waits runs again, but its inner steps do not', async () => {
+    const steps = [step('tool', step('draft', result(1)), ask('Send?'), returnNotes), returnNotes];
+    const ended = agent.request({ task: { ...task, steps } });
+    await until(async () => (await agent.getTask(task))?.state === 'suspended');
+    await agent.answer({ ...task, content: { text: 'yes' } });
+    expect((await ended).value).toEqual([[1, 'yes']]);
+    expect(runsOf('tool', 'draft')).toEqual([2, 1]);
   });
 
   test('RetryLater in a body is not recorded', async () => {

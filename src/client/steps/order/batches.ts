@@ -5,6 +5,11 @@ export class Batches {
   followsIo = false;
   private isOpen = false;
 
+  /** Whether the code still runs in the batch with this number. */
+  isCurrent(number: number): boolean {
+    return this.isOpen && number === this.number;
+  }
+
   /** Call at each call of the scope. */
   called(hasPending: boolean): void {
     if (!this.isOpen) this.begin(hasPending);

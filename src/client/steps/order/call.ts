@@ -49,6 +49,7 @@ export class Call implements CallName {
   isConcurrent = false;
   /** Whether a callback of a request has made it. Later runs may not call that callback, so the call has no position. */
   isAside = false;
+  signal: AbortSignal | undefined;
   outcome: Outcome | undefined;
   /** Of a step: what runs at the moment. A step is blocked if it only waits. */
   body: { readonly isBlocked: boolean } | undefined;

@@ -15,3 +15,10 @@ export function recordedSignalOf(entry: Entry | undefined): AbortSignal | undefi
     : undefined;
   return AbortSignal.abort(timeout);
 }
+
+/** Whether the signal comes from `AbortSignal.timeout`. Node has no public property for that, so this is best effort. */
+export function hasTimer(signal: AbortSignal): boolean {
+  return Object.getOwnPropertySymbols(signal).some(
+    (key) => key.description === 'kTimeout' && Reflect.get(signal, key) === true,
+  );
+}

@@ -16,6 +16,8 @@ export interface SchedulerOptions {
   readonly clock: Clock;
   readonly recorder: Recorder;
   readonly entries: readonly Entry[];
+  /** How long the handler is known to work without a call. */
+  readonly quietMs: number;
   /** A body has effects of its own, so each hand-over must be durable first. */
   readonly isInStep: boolean;
   /** Called whenever the scope may have become blocked, or is no longer blocked. */
@@ -28,11 +30,11 @@ export interface SchedulerOptions {
 export class Scheduler {
   readonly pending = new Set<Call>();
   readonly order: Order;
+  readonly batches = new Batches();
   /** Whether the scope has awaited a wait, or called a step, since its last outcome. Otherwise it may have moved on. */
   hasAwaited = false;
   private readonly options: SchedulerOptions;
   private readonly hazards = new Hazards();
-  private readonly batches = new Batches();
   private readonly unstarted = new Map<Call, () => void>();
   /** The calls that need this worker. */
   private readonly active = new Set<Call>();
@@ -256,9 +258,10 @@ export class Scheduler {
   private watchForStall(): void {
     const { expected } = this.order;
     if (expected === undefined || this.pending.size === 0) return;
-    this.stall ??= this.options.clock.after(expected.isOptional ? OPTIONAL_MS : STALL_MS, () => {
+    const { clock, quietMs } = this.options;
+    this.stall ??= clock.after(expected.isOptional ? OPTIONAL_MS : Math.max(STALL_MS, quietMs), () => {
       this.stall = undefined;
-      if (this.hasRunningSteps) return this.watchForStall();
+      if (!expected.isOptional && this.hasRunningSteps) return this.watchForStall();
       if (!expected.isOptional) this.options.recorder.warn(WARNINGS.changedOrder());
       this.order.giveUp();
       this.requestTurn();

@@ -45,7 +45,7 @@ export function idleOf({ tree }: Scope, journal: Journal, hasAsked: boolean): Id
       kind === WaitKind.RECEIVE && (durationMs === 0n || journal.waits.hasEarlyInput(inputName)),
   );
   const quietMs = Math.max(
-    isSure ? QUIET_MS : premature.reduce((longest, one) => Math.max(longest, one.quietMs), UNSURE_MS),
+    isSure ? QUIET_MS : Math.max(UNSURE_MS, journal.quietMs),
     isImminent ? IMMINENT_MS : 0,
     quietForRequests(subtasks.length, hasAsked),
   );

@@ -54,6 +54,7 @@ export async function orderedWait(site: CallSite, wait: GivenWait): Promise<Outc
 function watchSignal({ run, scheduler, call }: CallSite, wait: GivenWait): void {
   const { signal } = wait;
   if (!signal || signal.aborted) return;
+  call.signal = signal;
   const { clock } = run.deps;
   const start = clock.elapsed();
   const listener = addAbortListener(signal, () => {

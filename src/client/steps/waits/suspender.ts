@@ -28,6 +28,8 @@ export class Suspender {
   /** The closed scopes that wait for their steps. */
   private readonly closing = new Map<Scope, () => void>();
   private quiet: Timer | undefined;
+  /** Whether a quiet period has ended early. That may happen again and again, so even a single sleep needs a poll. */
+  private wasInterrupted = false;
   private isCheckDue = false;
   private isStopped = false;
 
@@ -37,6 +39,7 @@ export class Suspender {
 
   /** Call when the handler has done something, or a call has changed its state. */
   readonly changed = (): void => {
+    this.wasInterrupted ||= this.quiet !== undefined;
     this.quiet?.cancel();
     this.quiet = undefined;
     this.requestCheck();
@@ -77,11 +80,14 @@ export class Suspender {
     if (this.isRestarting) {
       if (!root.isClosed && !root.scheduler?.hasRunningSteps) return unwind();
     } else if (this.quiet === undefined && root.isBlocked) {
-      if (root.scheduler!.pending.size > FEW_CALLS || root.tree.some(hasManyCalls))
+      if (hasManyCalls(root) || root.tree.some(hasManyCalls))
         this.quiet = clock.after(BRIEF_MS, () => this.awaitQuiet(BRIEF_MS));
-      else if (this.awaitQuiet(0).isSleeping) return;
+      else if (this.awaitQuiet(0).isSleeping && !this.wasInterrupted) return;
     }
-    waits.pollOnce()?.then(this.requestCheck, onError);
+    waits.pollOnce()?.then(() => {
+      this.wasInterrupted = false;
+      this.requestCheck();
+    }, onError);
   }
 
   private awaitQuiet(passedMs: number): Idle {

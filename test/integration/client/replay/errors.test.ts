@@ -45,6 +45,13 @@ describe('a compensation', () => {
     },
   );
 
+  test('inside a step needs a confirmation too', async () => {
+    const book = booking([], 3);
+    await scene.run((context) => context.step('tool', () => book(context)), { steps: QUICK });
+    await expect(scene.replay()).rejects.toMatchObject({ code: 'precondition' });
+    expect(await scene.replay(true)).toMatchObject({ outcome: 'succeeded' });
+  });
+
   test('warns without retry', async () => {
     expect(await scene.run(booking([], 1))).toMatchObject({ warnings: ['discarded'] });
   });

@@ -1,7 +1,7 @@
 /** Every run of a handler gets its outcomes in the same order. */
 import { setTimeout as delay } from 'node:timers/promises';
 import { describe, expect, test } from '@jest/globals';
-import type { HubError, TaskContext } from '../../../../src/client/index.ts';
+import type { HubError, StepError, TaskContext } from '../../../../src/client/index.ts';
 import { PermanentError, RetryLater, TaskFailedError } from '../../../../src/client/index.ts';
 import { idempotencyKeyOf } from '../../../../src/client/steps/step-ids.ts';
 import { fail, HOUR, Scene, success } from './fixture.ts';
@@ -183,6 +183,25 @@ describe('warnings', () => {
       ]),
     );
     expect(ending).toMatchObject({ outcome: 'succeeded', warnings });
+  });
+
+  test.each([
+    [false, ['changed']],
+    [1, []],
+  ])('a branch on the class of a cause, with retry: %s', async (retry, warnings) => {
+    const ending = await scene.run(async ({ step, sleep }) => {
+      await step('charge', () => Promise.reject(new RangeError('declined')), { retry }).catch(
+        ({ cause }: StepError) => step(cause instanceof RangeError ? 'remind' : 'close', () => {}),
+      );
+      await sleep(1);
+    });
+    expect(ending).toMatchObject({ outcome: 'succeeded', warnings });
+  });
+
+  test('a timer of the process as the signal of a wait', async () => {
+    await scene.start(({ ask }) => ask('Ok?', { signal: AbortSignal.timeout(HOUR) }));
+    await scene.untilState('suspended');
+    expect(await scene.warnings()).toEqual(['unrecorded']);
   });
 
   test('a step after a caught RetryLater', async () => {

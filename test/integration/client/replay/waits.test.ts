@@ -93,6 +93,14 @@ test('a wait suspends the task only when it is awaited', async () => {
   expect(ending).toMatchObject(success('accepted'));
 });
 
+test('a sleep ends although the handler is never quiet', async () => {
+  const ending = await scene.run(async ({ sleep }) => {
+    const timer = sleep(30);
+    while (await Promise.race([timer, delay(1, true)]));
+  });
+  expect(ending).toMatchObject(success(undefined));
+});
+
 test('a recorded answer wins over a deadline that has passed, and over a signal', async () => {
   await scene.start(({ ask }) =>
     ask('Ok?', scene.runs === 1 ? { timeoutMs: HOUR } : { timeoutMs: -5, signal: AbortSignal.abort() }),
@@ -188,15 +196,28 @@ describe('onQuestion', () => {
     ]);
   });
 
-  test("can pass a child's question on with ask", async () => {
-    await scene.hub.work(scene.child, (_task, { ask }) => ask('Colour?'));
+  test("can pass a child's equal questions on with ask", async () => {
+    await scene.hub.work(scene.child, async (_task, { ask }) => [await ask('Colour?'), await ask('Colour?')]);
     await scene.start(async ({ request, ask, sleep }) => {
       const result = await request({ to: scene.child }, { onQuestion: ({ content }) => ask(content) });
       await sleep(1);
       return result;
     });
     await scene.answer('red');
-    expect(await scene.ending()).toMatchObject(success('red'));
+    await scene.answer('blue');
+    expect(await scene.ending()).toMatchObject(success(['red', 'blue']));
+  });
+
+  test('loses its wait when the request ends', async () => {
+    const [forwarded, abort] = [Promise.withResolvers(), new AbortController()];
+    await scene.hub.work(scene.child, (_task, { ask }) => ask('Colour?'));
+    const ending = await scene.run(async ({ request, ask }) => {
+      const onQuestion = () =>
+        Promise.all([ask('Colour?').catch(({ code }: HubError) => forwarded.resolve(code)), abort.abort()]);
+      await request({ to: scene.child }, { onQuestion, signal: abort.signal }).catch(() => {});
+      return forwarded.promise;
+    });
+    expect(ending).toMatchObject(success('cancelled'));
   });
 });
 

@@ -1,4 +1,4 @@
-/** What the scenarios of all SDKs, in test/conformance/sdk/steps.test.ts, can't control or observe. */
+/** What the scenarios in test/conformance/sdk/steps.test.ts can't control or observe, with replay version 1. */
 import { readFileSync } from 'node:fs';
 import { describe, expect, test } from '@jest/globals';
 import * as openTelemetry from '@opentelemetry/api';
@@ -10,7 +10,7 @@ import {
 import { z } from 'zod';
 import type { Handler, TaskContext } from '../../../../src/client/index.ts';
 import { RetryLater, upload } from '../../../../src/client/index.ts';
-import { idempotencyKeyOf, StepIds } from '../../../../src/client/steps/step-ids.ts';
+import { idempotencyKeyOf, retryIdOf, StepIds } from '../../../../src/client/steps/step-ids.ts';
 import { ClientTraces } from '../../../../src/client/traces.ts';
 import { SubtaskIds } from '../../../../src/client/workers/subtask-ids.ts';
 import { ERRORS, HubError } from '../../../../src/std/errors.ts';
@@ -50,23 +50,26 @@ function fail(): never {
 
 test('ids and idempotency keys match the vectors of all SDKs', () => {
   const path = new URL('../../../conformance/sdk/step-ids.json', import.meta.url);
-  const { scopes, task, idempotencyKeys, subtasks } = JSON.parse(readFileSync(path, 'utf8'));
-  for (const { outer, calls } of scopes) {
+  const { scopes, task, idempotencyKeys, subtasks, version2 } = JSON.parse(readFileSync(path, 'utf8'));
+  for (const { outer, calls } of [...scopes, ...version2.scopes]) {
     const ids = new StepIds(outer);
     for (const { call, name, key = '', question = {}, id } of calls) {
       const [[kind, value] = []] = Object.entries<string>(question);
       const content =
         kind === 'hex' ? { case: 'data', value: Buffer.from(value!, 'hex') } : { case: kind, value };
-      const args = { step: [name, key], sleep: [key], receive: [name], ask: [content] }[call as string];
+      const args = { step: [name, key], sleep: [key], ask: [content] }[call as string] ?? [name];
       expect(ids[call](...args)).toBe(id);
     }
   }
-  for (const { step, key } of idempotencyKeys)
-    expect(idempotencyKeyOf({ ...task, id: task.taskId }, step)).toBe(key);
+  for (const { step, key, namespace } of [...idempotencyKeys, ...version2.idempotencyKeys])
+    expect(idempotencyKeyOf({ ...task, id: task.taskId, namespace }, step)).toBe(key);
   for (const { step, calls } of subtasks) {
     const ids = new SubtaskIds(task.mailbox, task.taskId, task.acceptedAtMs, step);
     for (const call of calls) expect(ids.next(call, call.key)).toBe(call.id);
+    const cleanups = version2.cleanups.find((one) => one.step === step)?.calls ?? [];
+    for (const call of cleanups) expect(ids.nextCleanup(call, call.key)).toBe(call.id);
   }
+  for (const { step, failures, id } of version2.retries) expect(retryIdOf(step, failures)).toBe(id);
 });
 
 test('after any crashes, a reader of release 0.2.0 has the text of an undisturbed run', async () => {
@@ -250,6 +253,22 @@ describe('errors', () => {
     expect(stepsOf(broker)).toEqual(['a FAILED', ...later]);
   });
 
+  test('retry records only its last error, as a permanent one', async () => {
+    const tries: number[] = [];
+    const retry = { maxAttempts: 2, backoffMs: 10 };
+    const broker = await working(({ step }) =>
+      step('a', ({ attempt }) => (tries.push(attempt), fail()), { retry }),
+    );
+    broker.deliver();
+    await broker.settle();
+    await broker.pass(10);
+    expect(await broker.serve()).toMatchObject(failure(/too far/));
+    expect([tries, stepsOf(broker)]).toEqual([
+      [1, 2],
+      ['a FAILED', 'a DISCARDED'],
+    ]);
+  });
+
   const nested = (context: TaskContext): Promise<unknown> => context.step('a', () => nested(context));
 
   test.each<[RegExp, (context: TaskContext) => unknown]>([
@@ -260,6 +279,8 @@ describe('errors', () => {
     [/at most 16 levels/, nested],
     [/suspend\(\) can't be called inside a step/, ({ step, suspend }) => step('a', () => suspend('?'))],
     [/sleep\(\) can't be called inside a step/, ({ step, sleep }) => step('a', () => sleep(1))],
+    [/takeInputs\(\) can't be called in a task whose journal/, ({ takeInputs }) => takeInputs('a')],
+    [/too old for cleanups/, ({ cleanup }) => cleanup({ to: 'a' })],
     [/ms must be milliseconds.*NaN/, ({ sleep }) => sleep(NaN)],
     [/timeoutMs must be .*ten years/, ({ ask }) => ask('?', { timeoutMs: 1e12 })],
     [/answer must be one schema/, ({ ask }) => ask('?', { answer: { ok: z.boolean() } })],
@@ -294,6 +315,15 @@ describe('errors', () => {
 });
 
 describe('waits', () => {
+  test('a loop that catches every error does not spin', async () => {
+    let errors = 0;
+    const broker = await working(async ({ receive }) => {
+      while (errors < 1_000) await receive('m').catch(() => errors++);
+    });
+    expect(await broker.run()).toMatchObject(SUSPENDED);
+    expect(errors).toBeLessThan(10);
+  });
+
   test('a wait unwinds the handler only after its running steps, and catching does not undo it', async () => {
     const order: string[] = [];
     const broker = await working(async ({ step, ask, emit }) => {

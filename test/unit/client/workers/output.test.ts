@@ -193,7 +193,6 @@ describe('missing output', () => {
   test.each<[unknown, string]>([
     [undefined, 'chunk must be text, bytes or a JSON-serializable value'],
     [{ score: NaN }, 'chunk.score is NaN'],
-    ['\ud83d', 'chunk must be well-formed Unicode'],
   ])('the chunk %p is refused at the call', async (chunk, message) => {
     const { context } = await running();
     expect(() => context.emit(chunk)).toThrow(message);

@@ -1,0 +1,89 @@
+/** The fold of a journal with replay version 2. */
+import { create } from '@bufbuild/protobuf';
+import { expect, test } from '@jest/globals';
+import { foldJournal } from '../../../../src/client/steps/journal.ts';
+import type { StreamEvent } from '../../../../src/wire/gen/agenthub/v1/stream_pb.ts';
+import { StepState, StreamEventSchema, WaitEnd } from '../../../../src/wire/gen/agenthub/v1/stream_pb.ts';
+
+const event = (kind: string, value = {}) =>
+  create(StreamEventSchema, { event: { case: kind, value } as never });
+const chunk = (step: string, value: string) => event('output', { step, value: { case: 'text', value } });
+const done = (id: string, fields = {}) => event('step', { id, state: StepState.SUCCEEDED, ...fields });
+const failed = (id: string, fields = {}) => done(id, { state: StepState.FAILED, error: {}, ...fields });
+const discarded = (id: string) => done(id, { state: StepState.DISCARDED });
+const handed = (id: string, cancelledAfterMs?: number) => event('handOver', { id, cancelledAfterMs });
+const suspended = (position: number) => event('suspended', { scopes: [{ position }] });
+const [question, attempt] = [event('question', { step: 'q' }), event('attempt')];
+const [x, y] = [chunk('a', 'x'), chunk('a/b', 'y')];
+
+test.each<[string, StreamEvent[], boolean, string]>([
+  ['a sleep', [x, y, done('a')], true, ''],
+  ['a crash', [x, y, chunk('other', 'z'), done('a')], false, 'xy'],
+  ['a question inside the step', [x, question, y, done('a')], false, 'y'],
+  ['a failed try', [x, failed('a', { retryAfterMs: 0 }), attempt, y, done('a')], false, 'y'],
+  ['a final error', [x, failed('a', { error: { final: true } })], false, ''],
+  ['an error without retry', [x, failed('a')], false, 'x'],
+  ['an earlier repetition', [x, y, done('a'), attempt, x, y, question], false, ''],
+])('the chunks that readers lack after %s', (_what, events, continuesAttempt, text) => {
+  const { missingChunks } = foldJournal(events, continuesAttempt, true).steps.get('a')!;
+  expect(missingChunks.map(({ value }) => value.value).join('')).toBe(text);
+});
+
+test.each<[string, StreamEvent[], boolean, number | undefined]>([
+  ['the last suspension', [suspended(1), question, suspended(2)], true, 2],
+  ['the last question, in a new attempt', [suspended(1), question, suspended(2)], false, 1],
+  ['nothing, in a new attempt without a question', [suspended(1)], false, undefined],
+  ['nothing, after suspend()', [suspended(1), question, event('question')], true, undefined],
+])('the handler is muted up to %s', (_what, events, continuesAttempt, position) => {
+  expect(foldJournal(events, continuesAttempt, true).muting.get('')?.position).toBe(position);
+});
+
+test.each<[string, StreamEvent[], string]>([
+  [
+    'with an entry',
+    [
+      handed('b', 1),
+      failed('a', { concurrent: true }),
+      handed('c'),
+      handed('a'),
+      handed('d', 1),
+      handed('e'),
+    ],
+    'b c e? z',
+  ],
+  ['that was alone', [handed('b'), failed('a'), handed('c'), handed('z'), handed('d')], 'b c? d? z'],
+  ['that the handler has not got', [failed('a', { concurrent: true }), handed('b', 1)], 'b z'],
+])('the entries after discarding an error %s', (_what, events, expected) => {
+  const { entries } = foldJournal([...events, discarded('a'), handed('z')], false, true).handOversOf('');
+  expect(entries.map(({ id, isOptional }) => id + (isOptional ? '?' : '')).join(' ')).toBe(expected);
+});
+
+test('a discard resets the tries of a step, but not the count from which its delays get their ids', () => {
+  const retried = failed('a', { retryAfterMs: 5 });
+  const journal = foldJournal([retried, failed('a'), discarded('a'), retried], false, true);
+  expect([journal.triesOf('a'), journal.steps.size]).toMatchObject([{ count: 1, failures: 3 }, 0]);
+});
+
+test('a withdrawn wait loses its outcome, and gives its input back', () => {
+  const events = [
+    event('earlyInput', { name: 'm' }),
+    event('waitOpened', { id: 'w', inputName: 'm' }),
+    event('waitEnded', { id: 'w', end: WaitEnd.INPUT, inputNumbers: [1] }),
+    event('waitEnded', { id: 'w', end: WaitEnd.WITHDRAWN }),
+  ];
+  const states = [3, 4].map((count) => foldJournal(events.slice(0, count), true, true).waits);
+  expect(states.map((waits) => [waits.get('w')?.number, waits.hasEarlyInput('m')])).toEqual([
+    [3, false],
+    [undefined, true],
+  ]);
+});
+
+test.each([
+  ['missing chunks', done('a', { chunkCount: 2 })],
+  ['an unknown state', done('a', { state: 9 })],
+])('a step with %s is corrupt in both versions', (_what, step) => {
+  for (const isOrdered of [false, true])
+    expect(() => foldJournal([x, step], true, isOrdered)).toThrow(
+      expect.objectContaining({ code: 'corrupt' }),
+    );
+});
