@@ -42,7 +42,7 @@ const support = {
 } as const;
 const policy = { model, instructions: shop.POLICY_PROMPT };
 
-const hub = await connect();
+const hub = await connect({ steps: { retry: 3 } });
 process.on('SIGTERM', () => void hub.close());
 
 await hub.work('type:support', async (task, context) => {

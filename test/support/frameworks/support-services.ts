@@ -31,7 +31,7 @@ export class SupportServices {
   /** What the model appends to its text and to the order's id when it decides. */
   suffix = '';
   private readonly hangs = new Map<Call, (resume: () => void) => void>();
-  private readonly refusals = new Map<Call, number>();
+  private readonly refusals = new Map<Call, number[]>();
 
   /** Serves the model below `/v1`, and the shop at all other paths. */
   readonly listener: RequestListener = (request, response) => {
@@ -54,9 +54,9 @@ export class SupportServices {
     return new Promise((resolve) => this.hangs.set(call, resolve));
   }
 
-  /** Refuses the next such model call with an HTTP status. */
-  refuse(call: Call, status: number): void {
-    this.refusals.set(call, status);
+  /** Refuses the next such model calls with an HTTP status. */
+  refuse(call: Call, status: number, times = 1): void {
+    this.refusals.set(call, Array<number>(times).fill(status));
   }
 
   private readonly model = mockOpenAi((prompt) => {
@@ -64,8 +64,8 @@ export class SupportServices {
     this.calls.push(call);
     if (call !== 'policy') this.userMessages.push(prompt.user);
     if (call !== 'policy') this.toolResults = prompt.tool;
-    const status = this.refusals.get(call);
-    if (this.refusals.delete(call)) return { status };
+    const status = this.refusals.get(call)?.pop();
+    if (status !== undefined) return { status };
     const onFinished = (tokens: number) => (this.tokens += this.lastTokens = tokens);
     return { ...this.reply(call, prompt), pause: this.pauseOf(call), onFinished };
   });
