@@ -35,6 +35,7 @@ import { release } from './measure/release.ts';
 import { roundTrips } from './measure/round-trips.ts';
 import { scaleOut } from './measure/scale-out.ts';
 import { steps } from './measure/steps.ts';
+import { stepsRelease } from './measure/steps-release.ts';
 import { streams } from './measure/streams.ts';
 import { trees } from './measure/trees.ts';
 import { workers } from './measure/workers.ts';
@@ -59,6 +60,7 @@ const MEASUREMENTS: Readonly<
   'cost-limit': { title: 'Use of a limit on cost under overload', run: costLimit },
   streams: { title: 'Output streams', run: streams },
   steps: { title: 'Durable steps, compared with DBOS', run: steps },
+  'steps-release': { title: 'Durable steps, compared with the latest release', run: stepsRelease },
   'pydantic-ai': { title: 'A Pydantic AI agent, compared with DBOS', run: pydanticAi },
   a2a: { title: 'A2A calls to a mailbox', run: a2a },
   'a2a-servers': { title: 'Streams of an A2A server behind a mailbox', run: a2aServers },
@@ -104,7 +106,7 @@ const { values } = parseArgs({
     folder: { type: 'string', default: join(ROOT, 'node_modules', '.cache', 'bench') },
     /** Measures only contenders whose names contain this; for round-trips, a regular expression. By default no pages are written then. */
     match: { type: 'string', default: '' },
-    /** The git revision with which `steps` compares tasks without steps. Default: the latest release. */
+    /** The git revision with which `steps-release` compares. Default: the latest release. */
     baseline: { type: 'string' },
     /** The folder for CPU profiles of the brokers. */
     profile: { type: 'string' },
@@ -172,7 +174,7 @@ function runInfo(name: string, withheld: number): RunInfo {
   const processors = cpus();
   const version = (file: string): string =>
     (JSON.parse(readFileSync(file, 'utf8')) as { version: string }).version;
-  const hasBaseline = name === 'steps' && values.baseline !== undefined;
+  const hasBaseline = name === 'steps-release' && values.baseline !== undefined;
   const args = [
     ...(values.quick ? ['--quick'] : []),
     ...(hasBaseline ? [`--baseline=${values.baseline}`] : []),

@@ -30,7 +30,7 @@ export interface RigOptions {
   readonly profile: string | undefined;
   /** Measure only contenders whose names contain this. */
   readonly match: string;
-  /** The git revision with which `steps` compares tasks without steps. Default: the latest release. */
+  /** The git revision with which `steps-release` compares. Default: the latest release. */
   readonly baseline?: string | undefined;
   /** Shows the progress. */
   readonly showProgress: (text: string) => void;

@@ -4,7 +4,6 @@ import type { Rig } from '../rig.ts';
 import { againstDbos } from '../steps/against-dbos.ts';
 import { longRuns } from '../steps/long-runs.ts';
 import { sleeping } from '../steps/sleeping.ts';
-import { withoutSteps } from '../steps/without-steps.ts';
 
 /** Measures durable steps with the Python SDK. */
 export function steps(rig: Rig): Promise<Report> {
@@ -12,6 +11,5 @@ export function steps(rig: Rig): Promise<Report> {
     dbos: againstDbos,
     'long-runs': longRuns,
     sleeping,
-    'without-steps': withoutSteps,
   });
 }

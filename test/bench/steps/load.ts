@@ -26,6 +26,8 @@ interface Loads {
   growth(options: { tasks: number; steps: number }): number[][];
   /** For each size, the milliseconds from an answer until a handler with so many steps has passed its question. */
   resume(options: { sizes: readonly number[] }): number[];
+  /** The same for each answer to one task. */
+  resume_often(options: { steps: number; answers: number }): number[];
   /** Adds sleeping tasks, each with so many bytes of steps. */
   fill(options: { tasks: number; bytes: number }): null;
 }

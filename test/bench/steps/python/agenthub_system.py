@@ -98,19 +98,36 @@ async def growth(hub: Hub, options: Options):
 
 @with_hub
 async def resume(hub: Hub, options: Options):
+    return [(await resume_ms(hub, steps, 1))[0] for steps in options["sizes"]]
+
+
+@with_hub
+async def resume_often(hub: Hub, options: Options):
+    return await resume_ms(hub, options["steps"], options["answers"])
+
+
+async def resume_ms(hub: Hub, steps: int, answers: int) -> list[float]:
+    runs, answered_at, passed_at = [], [], {}
+
     async def agent(task, job):
-        for _ in range(task.json()):
+        runs.append(job.attempt)
+        for _ in range(steps):
             await job.step("answer", answer_async)
-        await job.ask("Go on?")
-        return time.perf_counter()
+        for number in range(answers):
+            await job.ask(f"Go on with part {number}?")
+            passed_at.setdefault(number, time.perf_counter())
 
-    async def resume_ms(steps):
-        answered_at = []
-        request = hub.request(MAILBOX, steps, on_question=lambda _: answered_at.append(time.perf_counter()) or "yes")
-        return ((await request).json() - answered_at[0]) * 1000
-
-    hub.work(MAILBOX, agent)
-    return [await resume_ms(steps) for steps in options["sizes"]]
+    mailbox = f"{MAILBOX}-{os.urandom(4).hex()}"
+    hub.work(mailbox, agent)
+    stream = hub.stream(mailbox)
+    # Not `on_question`, which may answer a handler that still runs.
+    async for event in stream:
+        if event.kind == "question":
+            answered_at.append(time.perf_counter())
+            await hub.answer(mailbox, stream.id, "yes")
+    if len(runs) != answers + 1:
+        raise RuntimeError(f"the handler has run {len(runs)} times for {answers} answers")
+    return [(passed_at[number] - at) * 1000 for number, at in enumerate(answered_at)]
 
 
 @with_hub
