@@ -45,7 +45,7 @@ export const TREE_BUGS: Readonly<Record<string, PlantedBug>> = {
         remove();
       }),
     simulation: 'continued-trees',
-    hint: 1,
+    hint: 8,
     symptom: /has not succeeded/,
   },
   'a sub-task continues without its journal': {
