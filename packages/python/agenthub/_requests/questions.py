@@ -19,7 +19,7 @@ from agenthub._queries import browse
 from agenthub._queries.reader import Reader
 from agenthub._queries.reader_pool import ReaderPool
 from agenthub._requests.open_questions import OpenQuestions, identity_of
-from agenthub._requests.request import Request
+from agenthub._requests.request import OpenRequest
 from agenthub._tasks.content import encode_content
 from agenthub._tasks.events import QuestionEvent
 from agenthub.v1 import broker_pb2, task_pb2
@@ -68,12 +68,12 @@ class QuestionCallback:
         self._questions = OpenQuestions()
         self._turn = asyncio.Lock()
 
-    def start(self, request: Request, pool: ReaderPool, published: Future[Any]) -> None:
+    def start(self, request: OpenRequest, pool: ReaderPool, published: Future[Any]) -> None:
         """Reads the events of the task until the request is done. An error ends the request."""
         following = pool.submit(self._follow(request, Reader(pool, self._task.to, self._task.id, 0, published)))
         request.add_done_callback(lambda _: following.cancel())
 
-    async def _follow(self, request: Request, reader: Reader) -> None:
+    async def _follow(self, request: OpenRequest, reader: Reader) -> None:
         answering: set[asyncio.Task[None]] = set()
         try:
             while page := await reader.read():
@@ -91,7 +91,7 @@ class QuestionCallback:
             for task in answering:
                 task.cancel()
 
-    async def _answer_in_turn(self, request: Request, question: QuestionEvent) -> None:
+    async def _answer_in_turn(self, request: OpenRequest, question: QuestionEvent) -> None:
         is_unshown = not question.subtask and question.number == question.opened_number
         while True:
             if is_unshown:
@@ -104,7 +104,7 @@ class QuestionCallback:
             if not is_unshown:
                 return
 
-    def _answer(self, request: Request, question: QuestionEvent) -> None:
+    def _answer(self, request: OpenRequest, question: QuestionEvent) -> None:
         try:
             if outlast_outages(request, partial(self._is_open, question)):
                 self._questions.note_answer(question)
@@ -118,7 +118,8 @@ class QuestionCallback:
         asked = (found.question, *found.subtask_questions) if found else ()
         return any(each and identity_of(each) == identity_of(question) for each in asked)
 
-    def _ask(self, request: Request, question: QuestionEvent) -> object:
+    def _ask(self, request: OpenRequest, question: QuestionEvent) -> object:
+        request.begin_question(question)
         answer = self._function(question)
         if not inspect.iscoroutine(answer):
             return answer
@@ -146,7 +147,7 @@ class QuestionCallback:
                 raise
 
 
-def outlast_outages(request: Request, call: Callable[[], T]) -> T | None:
+def outlast_outages(request: OpenRequest, call: Callable[[], T]) -> T | None:
     """Repeats a call that has given up on the broker, as long as the request waits. Returns None after that."""
     while not request.done():
         try:

@@ -16,6 +16,7 @@ from agenthub._base.futures import HubFuture, on_done
 from agenthub._base.logs import log
 from agenthub._base.threads import Threads
 from agenthub._connection.link import Link
+from agenthub._tasks.events import QuestionEvent
 from agenthub._tasks.messages import Progress, Result
 from agenthub.v1 import task_pb2
 
@@ -90,6 +91,9 @@ class OpenRequest(Request):
     def accept(self, duplicate: bool | None) -> None:
         """Records that the broker has acknowledged the task, and whether its id was in use."""
         self.accepted, self._timeout_cause = True, None
+
+    def begin_question(self, question: QuestionEvent) -> None:
+        """Hook that is called in the context of `on_question`, before each of its calls."""
 
     def begin_download(self) -> None:
         """Hook that is called when the task has ended, and its result is on the way."""

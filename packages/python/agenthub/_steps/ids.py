@@ -15,7 +15,9 @@ MAX_DEPTH = 16
 class StepIds:
     """The ids within one execution of a handler, or of the step `outer`. Not thread-safe."""
 
-    def __init__(self, outer: str = "") -> None:
+    def __init__(self, outer: str = "", occasion: tuple[str, ...] = ()) -> None:
+        """`occasion` keeps the calls without a key apart from those of the scope itself."""
+        self._occasion = occasion
         self._prefix = outer and f"{outer}/"
         self._occurrences: dict[tuple[str | bytes, ...], int] = {}
         self._keyed: set[tuple[str, str, str]] = set()
@@ -33,14 +35,14 @@ class StepIds:
         if key:
             return self._with_key("sleep", "", key)
         self.sleeps += 1
-        return self._prefix + numbered_id("sleep", "", self.sleeps - 1)
+        return self._prefix + numbered_id(("sleep", "", *self._occasion), self.sleeps - 1)
 
     def receive(self, name: str) -> str:
         return self.next("receive", name)
 
     def ask(self, question: Content) -> str:
         """The id derives from the question, so that an answer is never applied to another question."""
-        parts = "ask", question.kind, question.payload
+        parts = "ask", question.kind, question.payload, *self._occasion
         return self._prefix + digest(*parts, "occurrence", str(self._count(parts)))[:OWN_DIGITS]
 
     def _with_key(self, call: str, name: str, key: str) -> str:
@@ -51,7 +53,8 @@ class StepIds:
         return self._prefix + digest(call, name, "key", key)[:OWN_DIGITS]
 
     def next(self, call: str, name: str) -> str:
-        return self._prefix + numbered_id(call, name, self._count((call, name)))
+        parts = call, name, *self._occasion
+        return self._prefix + numbered_id(parts, self._count(parts))
 
     def _count(self, parts: tuple[str | bytes, ...]) -> int:
         occurrence = self._occurrences.get(parts, 0)
@@ -60,9 +63,9 @@ class StepIds:
 
 
 @functools.lru_cache(maxsize=4096)
-def numbered_id(call: str, name: str, occurrence: int) -> str:
+def numbered_id(parts: tuple[str, ...], occurrence: int) -> str:
     """Cached, because all tasks of a handler have the same ids."""
-    return digest(call, name, "occurrence", str(occurrence))[:OWN_DIGITS]
+    return digest(*parts, "occurrence", str(occurrence))[:OWN_DIGITS]
 
 
 def retry_id(step_id: str, failures: int) -> str:

@@ -71,6 +71,10 @@ class Journal:
         self.last_id = ""
         self.last_number = 0
         """Of the last step or wait of earlier runs, which have continued after all others."""
+        self.followed_errors: set[str] = set()
+        """The failed steps after which an earlier run has recorded a single call."""
+        # For each scope: its last record, if that is an error.
+        self._last_errors: dict[str, str] = {}
         self.has_cost = False
         self.waits: dict[str, task_pb2.Input | None] = {}
         """In version 1: the waits that have ended, each with its input. A sleep has None."""
@@ -115,13 +119,15 @@ class Journal:
                 self.waits[event.wait.step] = self.wait_records.inputs.get(event.wait.input_number)
             case "wait_opened":
                 self._numbers[event.wait_opened.id] = number
+                self._note_record(event.wait_opened)
                 self.wait_records.open(event.wait_opened)
             case "wait_ended":
                 self.wait_records.end(number, event.wait_ended)
             case "hand_over":
                 self._add_hand_over(event.hand_over)
             case "suspended":
-                self.mark = Mark(number, {each.scope: each.position for each in event.suspended.scopes})
+                positions = {each.scope: each.position for each in event.suspended.scopes}
+                self.mark = Mark(number, positions, is_premature=event.suspended.quiet_ms > 0)
                 if quiet_ms := event.suspended.quiet_ms:
                     self.quiet_ms.setdefault(sum(self.mark.positions.values()), []).append(quiet_ms)
 
@@ -142,6 +148,10 @@ class Journal:
         chunks = self.steps[step_id].chunks
         return () if step_id in self.visible else chunks[len(self.chunks.of(step_id)) :]
 
+    def has_seen(self, call_id: str) -> bool:
+        """Whether the call has ever had a record, even if that was discarded or withdrawn."""
+        return call_id in self._numbers
+
     def has_ended(self, wait_id: str) -> bool:
         wait = self.wait_records.by_id.get(wait_id)
         return wait.end_number > 0 if wait else wait_id in self.waits
@@ -156,6 +166,8 @@ class Journal:
         if self.wait_records.by_id:
             self.wait_records.note_call(scope_of(step_id), step_id)
             self.wait_records.end_try(step_id)
+        if self._last_errors:
+            self._note_record(step)
         error = None
         if state == stream_pb2.STEP_STATE_FAILED:
             error, tries = step.error, self.tries.get(step_id, Tries())
@@ -164,6 +176,7 @@ class Journal:
                 self.entries[step_id].loose_until = self.count
             if step.HasField("retry_after_ms"):
                 return
+            self._last_errors[scope_of(step_id)] = step_id
         elif state != stream_pb2.STEP_STATE_SUCCEEDED:
             raise data_loss(f"the journal has the unknown state {state} for step {step.name!r}")
         if (result := self._parts.take(step)) is None:
@@ -172,6 +185,10 @@ class Journal:
         self.steps[step_id] = RecordedStep(
             self.count, result, error, chunks, step.concurrent, step.sleeps_before, step.duration_ms
         )
+
+    def _note_record(self, call: stream_pb2.Step | stream_pb2.WaitOpened) -> None:
+        if (failed := self._last_errors.pop(scope_of(call.id), "")) in self.steps and not call.concurrent:
+            self.followed_errors.add(failed)
 
     def _chunks_of(self, step: stream_pb2.Step, step_id: str) -> Sequence[task_pb2.Content]:
         chunks, count = self._emitted.of(step_id), step.chunk_count
@@ -185,6 +202,7 @@ class Journal:
         # A step may have succeeded just before a cancellation, which alone is discarded then.
         if (step := self.steps.get(call_id)) and step.error:
             del self.steps[call_id]
+            self.followed_errors.discard(call_id)
         if tries := self.tries.get(call_id):
             self.tries[call_id] = Tries(tries.ever)
         self.waits.pop(call_id, None)

@@ -13,6 +13,8 @@ class Mark:
 
     number: int = 0
     positions: dict[str, int] = field(default_factory=dict)
+    is_premature: bool = False
+    """The handler was still working, so readers may lack what it emits at its last position."""
 
     def covers(self, scope_id: str, handed: int, rank: int = 0) -> bool:
         """Whether a scope is still before the mark after so many outcomes, of which the last has this event number."""
@@ -26,6 +28,11 @@ class VisibleChunks:
         self._chunks: dict[str, list[task_pb2.Content]] = {}
         # For the steps with chunks since the last question: how many they had at that question.
         self._committed: dict[str, int] = {}
+        self._of_handler = self._committed_of_handler = 0
+
+    def own_count(self, scope_id: str) -> int:
+        """How many chunks a scope has emitted outside its steps."""
+        return sum(chunk.step == scope_id for chunk in self.of(scope_id)) if scope_id else self._of_handler
 
     def of(self, step_id: str) -> Sequence[task_pb2.Content]:
         return self._chunks.get(step_id, ())
@@ -37,6 +44,7 @@ class VisibleChunks:
         return step_id in self._committed
 
     def add(self, chunk: task_pb2.Content) -> None:
+        self._of_handler += not chunk.step
         for step_id in with_outer_ids(chunk.step):
             chunks = self._chunks.setdefault(step_id, [])
             self._committed.setdefault(step_id, len(chunks))
@@ -44,10 +52,12 @@ class VisibleChunks:
 
     def commit(self) -> None:
         """For a question."""
+        self._committed_of_handler = self._of_handler
         self._committed.clear()
 
     def roll_back(self) -> None:
         """For a new attempt."""
+        self._of_handler = self._committed_of_handler
         for step_id, count in self._committed.items():
             del self._chunks[step_id][count:]
         self._committed.clear()

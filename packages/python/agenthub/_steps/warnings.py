@@ -14,10 +14,20 @@ LATE = ReplayWarning(
     "late", "the handler was still working when its task was suspended: put the work beside a wait into a step"
 )
 LOCAL_TIMEOUT = ReplayWarning(
-    "late",
+    "unrecorded",
     "a timeout of asyncio does not run while the task is suspended: pass `timeout_s` to the wait, or wait for "
     "`job.sleep` beside it",
 )
+TIMEOUT_OF_WAIT = ReplayWarning(
+    "unrecorded", "a later run may not get the timeout of `asyncio.wait`: wait for `job.sleep` beside the calls instead"
+)
+
+
+def unordered_steps(name: str) -> ReplayWarning:
+    return ReplayWarning(
+        "keys",
+        f"a set or `as_completed` may call the steps named {name!r} in another order in a later run: give each a `key`",
+    )
 
 
 def missing_keys(name: str) -> ReplayWarning:
@@ -31,6 +41,14 @@ def discarded_error(name: str) -> ReplayWarning:
         "discarded",
         f"the failed step {name!r} runs again, but the steps that have followed its error are not undone: give it "
         "`retry`, so that the handler gets only a final error",
+    )
+
+
+def changed_reaction(name: str) -> ReplayWarning:
+    return ReplayWarning(
+        "changed",
+        f"the handler reacts to the error of the step {name!r} differently than in its earlier run: decide only by the "
+        "error's `type`, `message` and `fields`",
     )
 
 

@@ -1,6 +1,5 @@
 """The exceptions that a step or a wait raises in every run of its handler, and the warning if runs may differ."""
 
-import builtins
 import json
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -27,7 +26,7 @@ class StepError(Exception):
     """The function of a step has raised an exception. Later runs of the handler get the same error from the journal.
 
     In the run that has called the function, `__cause__` is the original exception. In later runs, it is a stand-in with
-    the same class name, message and fields. So decide by `type`, `message` and `fields`, and not by a class.
+    the same class name, message and fields, which is an instance of the original class if that name is unambiguous.
     """
 
     def __init__(
@@ -83,15 +82,3 @@ def step_error(name: str, recorded: stream_pb2.StepError) -> StepError:
         parsed = None
     fields = parsed if isinstance(parsed, dict) else None
     return StepError(name, recorded.type, recorded.message, recorded.permanent, fields=fields, final=recorded.final)
-
-
-def stand_in_for(error: StepError) -> Exception:
-    """Replaces the original exception in later runs. It has the original's class only if that is built in."""
-    base: Any = StepTimeout if error.type == "StepTimeout" else getattr(builtins, error.type, None)
-    if not isinstance(base, type) or not issubclass(base, Exception) or issubclass(base, (ExceptionGroup, SyntaxError)):
-        base = Exception
-    message = error.message
-    members = {name: value for name, value in error.fields.items() if not name.startswith("_")}
-    kind: Any = type(error.type.replace("\0", ""), (base,), members | {"__str__": lambda _: message})
-    stand_in: Exception = kind.__new__(kind, message)
-    return stand_in

@@ -16,6 +16,7 @@ from agenthub._connection.link import Link
 from agenthub._requests.publishing import PublishAck, PublishFuture
 from agenthub._requests.request import OpenRequest, ProgressCallback
 from agenthub._requests.task_upload import copy_outcome
+from agenthub._tasks.events import QuestionEvent
 from agenthub._tasks.messages import Result, TaskFailedError
 from agenthub._workers.slot import Slot
 from agenthub._workers.steps.subtask_call import SubtaskCall
@@ -86,6 +87,9 @@ class SubtaskRequest(OpenRequest):
     def accept(self, duplicate: bool | None) -> None:
         super().accept(duplicate)
         self._is_from_earlier_attempt = self._existed_before is not None and self._existed_before(duplicate)
+
+    def begin_question(self, question: QuestionEvent) -> None:
+        self._ordered.begin_question(question)
 
     def begin_download(self) -> None:
         self._ordered.call.needs_worker = True

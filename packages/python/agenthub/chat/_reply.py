@@ -5,7 +5,7 @@ from typing import Literal
 
 from agenthub._base.errors import LargePayloadError
 from agenthub._tasks.content import Content
-from agenthub._tasks.events import EndEvent, StepEvent, StreamEvent
+from agenthub._tasks.events import EndEvent, QuestionEvent, StepEvent, StreamEvent
 from agenthub._tasks.messages import Result
 from agenthub.chat._parts import Chunk, TextPart, ToolPart, is_approval, tool_call_in
 from agenthub.chat._request import approval_id_of
@@ -37,6 +37,8 @@ class Reply:
         # The event numbers of the task's last question, and of the open questions that are no approvals.
         self._last_question = 0
         self._other_questions: set[int] = set()
+        # The `opened_number` of the last question, unless the page has lost that question.
+        self._shown_wait = 0
 
     def start(self) -> list[Chunk]:
         """Begins a response. It replaces whatever the page has of this message."""
@@ -53,8 +55,7 @@ class Reply:
             case "attempt":
                 return self._withdraw_question() + self._begin_attempt()
             case "question":
-                self._last_question = event.number
-                return self._drop_expected() + self._end_texts() + self._ask(event.number, event.content, False)
+                return self._drop_expected() + self._end_texts() + self._show(event)
             case "subtask_question":
                 return self._ask(event.number, event.question.content, True)
             case "input":
@@ -113,8 +114,17 @@ class Reply:
             self._expect(self._expected[1:])
         return True
 
+    def _show(self, question: QuestionEvent) -> list[Chunk]:
+        """The task shows one of its open questions at a time, and shows a replaced one again later."""
+        if question.opened_number and question.opened_number == self._shown_wait:
+            return []
+        withdrawn = self._withdraw_question()
+        self._last_question, self._shown_wait = question.number, question.opened_number
+        return withdrawn + self._ask(question.number, question.content, False)
+
     def _withdraw_question(self) -> list[Chunk]:
         """A question has no answer if its task has expired. After a replay of the dead letter, the handler asks anew."""
+        self._shown_wait = 0
         unanswered = [part for part in self._tools() if part.state == "requested" and not part.is_of_subtask]
         return self._remove(unanswered) + self._close(self._last_question)
 
@@ -140,11 +150,14 @@ class Reply:
         self._expected, self._repeated = parts, 0
 
     def _end_step(self, step: StepEvent) -> list[Chunk]:
-        if step.state == "discarded":
+        if step.state == "discarded" or step.retry_after_ms is not None:
             self._finished_steps.discard(step.id)
+            return []
         if step.state != "succeeded" and step.state != "failed":
             return []
-        self._finished_steps.add(step.id)
+        # No later attempt repeats the text of a last try that has failed.
+        if not (step.error and step.error.final):
+            self._finished_steps.add(step.id)
         own = (part for part in reversed(self._tools()) if not part.is_of_subtask)
         part = next((each for each in own if (f"tool:{each.call.tool}", each.call.key) == (step.name, step.key)), None)
         if not part or part.state not in ("approved", "failed"):

@@ -106,7 +106,7 @@ class ChatTasks:
                 async for event in events:
                     if was_asked and event.kind == "input":
                         return is_approval(event.content)
-                    if event.kind != "question":
+                    if event.kind != "question" or (was_asked and 0 < event.opened_number == question.opened_number):
                         continue
                     # A sub-task that runs again after a replay has lost its earlier events.
                     if event.at_ms > question.at_ms:

@@ -25,7 +25,9 @@ def is_answered(job: Job, tool: str, call_id: str, arguments: object) -> bool:
         question = encode_content(approval_question(tool, call_id, arguments), "question")
     except TypeError:
         return False
-    return run.journal.has_ended(StepIds(run.scope().id).ask(Content(question)))
+    # `run_turn` asks outside the step of the node.
+    scopes = run.scope(), *run.scope().ancestors
+    return any(run.journal.has_ended(StepIds(scope.id).ask(Content(question))) for scope in scopes)
 
 
 def approval_question(tool: str, call_id: str, arguments: object) -> dict[str, object]:

@@ -346,7 +346,9 @@ def test_a_timeout_that_has_failed_the_task_is_discarded_but_not_one_before_a_re
             raise
 
     stream = run(handler)
-    assert [(each.kind, each.state) for each in hub.steps(mailbox, stream.id).result(TIMEOUT_S)] == [("ask", "timed_out")]
+    assert [(each.kind, each.state) for each in hub.steps(mailbox, stream.id).result(TIMEOUT_S)] == [
+        ("ask", "timed_out")
+    ]
     assert steps_of(stream) == [("", "discarded")]
 
 

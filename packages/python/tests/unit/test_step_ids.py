@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from agenthub import Content, PermanentError, task
-from agenthub._steps.ids import MAX_DEPTH, StepIds, idempotency_key
+from agenthub._steps.ids import MAX_DEPTH, StepIds, idempotency_key, retry_id
 from agenthub._workers.subtask_ids import SubtaskIds
 from agenthub.v1 import task_pb2
 from agenthub.v1.session_pb2 import Delivery
@@ -24,11 +24,13 @@ def id_of(ids, call):
             return ids.sleep(call.get("key", ""))
         case "receive":
             return ids.receive(call["name"])
+        case "take" | "request" | "publish":
+            return ids.next(call["call"], call["name"])
     asked = call["question"]
     return ids.ask(Content(task_pb2.Content(**{"data": bytes.fromhex(asked["hex"])} if "hex" in asked else asked)))
 
 
-@pytest.mark.parametrize("scope", VECTORS["scopes"], ids=lambda scope: scope["outer"])
+@pytest.mark.parametrize("scope", VECTORS["scopes"] + VECTORS["version2"]["scopes"], ids=lambda scope: scope["outer"])
 def test_steps_and_waits_have_the_shared_ids(scope):
     ids = StepIds(scope["outer"])
     assert [id_of(ids, call) for call in scope["calls"]] == [call["id"] for call in scope["calls"]]
@@ -62,3 +64,18 @@ def test_the_depth_is_limited():
         outer = StepIds(outer).step("a", "")
     with pytest.raises(PermanentError, match="nest fewer steps"):
         StepIds(outer).step("a", "")
+
+
+def test_delays_keys_and_cleanups_have_the_shared_ids_of_version_2():
+    vectors, delivery = VECTORS["version2"], Delivery(task=TASK, accepted_at_ms=ACCEPTED_AT_MS)
+    for each in vectors["retries"]:
+        assert retry_id(each["step"], each["failures"]) == each["id"]
+    for each in vectors["idempotencyKeys"]:
+        assert idempotency_key(delivery, each["step"], each["namespace"]) == each["key"]
+    ids = SubtaskIds(delivery)
+    for scope in vectors["cleanups"]:
+        for call in scope["calls"]:
+            child = task(call["to"], call["payload"], type=call["type"])
+            assert ids.next(child, call["key"], scope["step"]) != call["id"]
+            child.parent.cleanup_on.append(task_pb2.OUTCOME_FAILED)
+            assert ids.next(child, call["key"], scope["step"]) == call["id"]

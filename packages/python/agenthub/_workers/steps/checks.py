@@ -1,27 +1,67 @@
 """Notices the calls of one scope that a later run may not repeat in the same way."""
 
+import asyncio
 import threading
+import weakref
 
 from agenthub._steps import warnings
-from agenthub._steps.order import Order
-from agenthub._workers.steps.branches import Branch
+from agenthub._steps.order import CANCELLED, Order
+from agenthub._tasks.step_errors import ReplayWarning
+from agenthub._workers.steps.branches import Branch, loop_of
 from agenthub._workers.steps.call import Call
-from agenthub._workers.steps.recorder import Recorder
+from agenthub._workers.steps.inspection import (
+    is_in_as_completed,
+    loops_over_set,
+    thread_uses_as_completed,
+    timer_of_wait,
+)
+from agenthub._workers.steps.turns import Shared
+
+# How soon after a timeout the handler makes its next call or cancels one, in seconds.
+REACTION_S = 0.05
 
 
 class Checks:
     """Call all methods with the lock of the session held."""
 
-    def __init__(self, recorder: Recorder, order: Order[Call]) -> None:
-        self._recorder = recorder
+    def __init__(self, shared: Shared, order: Order[Call]) -> None:
+        self._lock, self._recorder = shared.lock, shared.recorder
         self._order = order
         # By name: the steps without a key, each with the branch that has given it its number.
         self._steps: dict[str, list[tuple[Call, Branch]]] = {}
         # By name: the receives, each with the number of outcomes before it.
         self._receives: dict[str, list[tuple[Call, int]]] = {}
+        self._failed: Call | None = None
+        # Inspecting is slow. So it is repeated for a name only after concurrent calls, of which this is the last.
+        self._last_concurrent = ""
+        self._inspected: dict[str, str] = {}
+        self._watched_burst = 0
+
+    def overlap(self, call: Call, owner: Branch | None) -> None:
+        """Called for each call that may have others beside it."""
+        self._last_concurrent = call.id
+        if call.burst != self._watched_burst and not call.record_number and (loop := loop_of(call.branch)):
+            self._watched_burst = call.burst
+            loop.call_soon(self._watch_timeout, loop, owner)
+
+    def error(self, call: Call) -> None:
+        """Called when the handler gets an error."""
+        is_followed = call.id in self._recorder.journal.followed_errors
+        self._failed = call if is_followed and call.kind == "step" and not call.is_concurrent else None
+
+    def reaction(self, call: Call | None) -> None:
+        """Called for the next call after an error, or with None when the handler has returned."""
+        failed, self._failed = self._failed, None
+        if not failed or not self._recorder.is_ordered:
+            return
+        if not call or not (call.is_subtask or call.entry or self._recorder.journal.has_seen(call.id)):
+            self._recorder.warn(warnings.changed_reaction(failed.name))
 
     def step_without_key(self, call: Call, numbered_in: Branch) -> None:
         steps = self._steps.setdefault(call.name, [])
+        if steps and self._inspected.get(call.name) != self._last_concurrent:
+            self._inspected[call.name] = self._last_concurrent
+            self._inspect_order(call.name, numbered_in, steps[-1][1])
         while steps and steps[-1][0].id not in self._order.pending:
             steps.pop()
         if steps and steps[-1][1] is not numbered_in:
@@ -39,3 +79,35 @@ class Checks:
         if receives and receives[-1][1] < position and call.has_started:
             self._recorder.warn(warnings.second_receive(call.name))
         receives.append((call, position))
+
+    def _inspect_order(self, name: str, branch: Branch, previous: Branch) -> None:
+        warning = warnings.unordered_steps(name)
+        if not (loop := loop_of(branch)):
+            if branch is previous and self._last_concurrent and thread_uses_as_completed():
+                self._warn(warning)
+        elif branch is previous:
+            loop.call_soon(lambda: self._warn(warning) if loops_over_set(branch) else None)
+        elif is_in_as_completed(branch):
+            self._warn(warning)
+
+    def _watch_timeout(self, loop: asyncio.AbstractEventLoop, owner: Branch | None) -> None:
+        """A later run repeats the timeout of `asyncio.wait` only if a call or a cancellation has followed it."""
+        if not (timer := timer_of_wait(owner)):
+            return
+        # A long timeout must not keep the run in memory.
+        before_timeout = weakref.WeakMethod(self._before_timeout)
+        loop.call_at(timer.when() - 0.001, lambda: not timer.cancelled() and (call := before_timeout()) and call(loop))
+
+    def _before_timeout(self, loop: asyncio.AbstractEventLoop) -> None:
+        order, calls, pending = self._order, self._order.calls, list(self._order.pending.values())
+
+        def check() -> None:
+            if pending and order.calls == calls and all(each.rank != CANCELLED for each in pending):
+                self._warn(warnings.TIMEOUT_OF_WAIT)
+
+        # Twice, so that the handler runs in between even if the loop is late.
+        loop.call_later(REACTION_S, loop.call_later, REACTION_S, check)
+
+    def _warn(self, warning: ReplayWarning) -> None:
+        with self._lock:
+            self._recorder.warn(warning)

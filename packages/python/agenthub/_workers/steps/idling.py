@@ -8,8 +8,9 @@ from agenthub._base.event_loops import MustRun, call_on_loop
 from agenthub._base.timers import Timer
 from agenthub._steps import warnings
 from agenthub._workers.output import Output
-from agenthub._workers.steps.branches import loop_of, timeouts_of
+from agenthub._workers.steps.branches import loop_of
 from agenthub._workers.steps.call import Call
+from agenthub._workers.steps.inspection import timeouts_of
 from agenthub._workers.steps.scope import Scope
 from agenthub._workers.steps.wait_ends import WaitEnds
 from agenthub.v1 import stream_pb2

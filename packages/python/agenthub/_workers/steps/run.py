@@ -99,8 +99,7 @@ class Run:
         self.journal = self.recorder.journal = fold(self.calls.journal_events(), continues, self.journal.version)
         self.root.is_muted = "" in self.journal.mark.positions
         if self.journal.inputs or self.delivery.task.continuation.HasField("state"):
-            # The handler may continue from its state, without its earlier calls.
-            self.journal.entries[""].loose_until = self.journal.count
+            self.root.continue_from_state()
         if self.journal.has_cost:
             # Otherwise a run that only passes recorded steps would count the estimate of the task again.
             with self.lock:
@@ -269,7 +268,7 @@ class Run:
         self.check_not_suspended()
         with self.lock:
             scope = self.scope().live
-            if scope.is_muted or scope.has_timed_out or (scope is self.root and self.journal.muted_until):
+            if scope.drops_chunk() or (scope is self.root and self.journal.muted_until):
                 return READY
             if scope.is_cancelled:
                 raise CancelledError(f"the step {scope.name!r} was cancelled, so it takes no more output")
@@ -314,6 +313,9 @@ class Run:
                 root.discard_failures(error)
         elif self.idling.restarts:
             self.suspension = RESTART
+        elif root.has_calls and self.suspension is None:
+            with self.lock:
+                root.checks.reaction(None)
         # A forgotten `await` also makes a result invalid.
         if (error is None or isinstance(error, InvalidOutput)) and self.suspension is None:
             root.check_awaited()

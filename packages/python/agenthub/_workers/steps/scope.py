@@ -40,6 +40,7 @@ class Scope:
     is_cancelled = False
     """Whether nobody waits for the function anymore. In a thread, it may still run."""
     has_timed_out = False
+    omits_calls = False
     has_lost_wait = False
     """Whether the end of an outer function has ended a wait of this one, which then has no outcome to record."""
     resumed_at = 0.0
@@ -52,6 +53,8 @@ class Scope:
     # The steps that run inside this scope, at any depth.
     _running = 0
     _is_detached = False
+    # After a premature suspension: how many more chunks readers have.
+    _muted_chunks: int | None = None
     _idle: HubFuture[None] | None = None
     # The class of an error that is not recorded, and the only branch that knows of it, if any.
     _unrecorded: tuple[str, Branch | None] | None = None
@@ -78,12 +81,18 @@ class Scope:
             self.has_calls = True
             self.ids = StepIds(self.id)
             self.turns = Turns(self.shared, self.id, is_closed=self.has_ended)
-            self.checks = Checks(self.shared.recorder, self.turns.order)
+            self.checks = Checks(self.shared, self.turns.order)
             self.failures = Failures()
             self.subtask_counts: Counter[str] = Counter()
             self.questions: set[str] = set()
             self.postponed_cancellations: dict[Branch, BaseException] = {}
         return self.ids
+
+    def continue_from_state(self) -> None:
+        """Called before the first call of a function that has saved its position, and so may omit earlier calls."""
+        journal = self.shared.recorder.journal
+        journal.entries[self.id].loose_until = journal.count
+        self.omits_calls = True
 
     def for_callbacks(self, request: Call) -> "Scope":
         """A scope with the same ids, but without an order, because later runs don't repeat the callbacks of a request."""
@@ -107,6 +116,13 @@ class Scope:
     def is_idle(self) -> bool:
         return not self._running
 
+    def drops_chunk(self) -> bool:
+        """Called for each chunk that the function emits itself."""
+        if self.is_muted and (journal := self.shared.recorder.journal).mark.is_premature:
+            left = journal.chunks.own_count(self.id) if self._muted_chunks is None else self._muted_chunks
+            self.is_muted, self._muted_chunks = left > 0, left - 1
+        return self.is_muted or self.has_timed_out
+
     def pending(self) -> list[Call]:
         return list(self.turns.order.pending.values()) if self.has_calls else []
 
@@ -123,11 +139,14 @@ class Scope:
         if record:
             call.is_concurrent, call.was_alone = record.is_concurrent, not record.is_concurrent
         self.turns.enter(call, self.owner)
+        if call.is_concurrent or call.burst:
+            self.checks.overlap(call, self.owner)
         if record and record.sleeps_before != sleeps_before and not (self.turns.is_closed or call.is_concurrent):
             # The next sleep must not get the record of a removed one.
             self.ids.sleeps += max(record.sleeps_before - sleeps_before, 0)
             recorder.warn(warnings.CHANGED_SLEEPS)
         if self.failures.all:
+            self.checks.reaction(call)
             # A pool reuses its threads for other branches.
             branch = call.branch if loop_of(call.branch) or sys.exception() else call
             self.failures.count_call(call.kind, None if call.branch is self.owner else branch)
@@ -155,6 +174,8 @@ class Scope:
             recorder.journal.wait_records.note_delivery(call.id)
         if (failure := call.failure) and (failure.kind != "cancellation" or failure.hides_error or not turns.is_closed):
             self.failures.add(failure, call.branch if call.is_concurrent and not self._is_last(call) else None)
+            if not self.omits_calls:
+                self.checks.error(call)
         turns.resume(call)
 
     def drop(self, call: Call, error: BaseException) -> None:

@@ -18,7 +18,8 @@ from agenthub._steps.errors import Failure
 from agenthub._steps.ids import retry_id
 from agenthub._steps.journal import RecordedStep
 from agenthub._steps.retry_policy import MAX_LOCAL_DELAY_MS, Retry, RetryOption, Timeout, delay_ms
-from agenthub._tasks.step_errors import StepError, stand_in_for, step_error
+from agenthub._steps.stand_ins import stand_in_for
+from agenthub._tasks.step_errors import StepError, step_error
 from agenthub._workers.output import READY
 from agenthub._workers.steps.arguments import check_step, checked_policy
 from agenthub._workers.steps.body import run_body

@@ -9,12 +9,15 @@ from functools import partial
 
 from agenthub._base.event_loops import running_loop
 from agenthub._base.futures import HubFuture, on_done, running_future
+from agenthub._requests.open_questions import identity_of
 from agenthub._steps.errors import Failure
+from agenthub._steps.ids import StepIds
 from agenthub._steps.order import CANCELLED, LIVE, Kind
+from agenthub._tasks.events import QuestionEvent
 from agenthub._tasks.messages import Result, TaskFailedError
 from agenthub._workers.steps import handing
-from agenthub._workers.steps.branches import timeouts_of
 from agenthub._workers.steps.call import Call
+from agenthub._workers.steps.inspection import timeouts_of
 from agenthub._workers.steps.outcomes import MESSAGE_BYTES, shortened
 from agenthub._workers.steps.run import Run
 from agenthub._workers.steps.scope import Scope, callback_scope
@@ -59,6 +62,11 @@ class SubtaskCall:
             yield
         finally:
             callback_scope.reset(token)
+
+    def begin_question(self, question: QuestionEvent) -> None:
+        """Called before `on_question`. Later runs skip answered questions, so each question counts its own calls."""
+        if scope := callback_scope.get():
+            scope.ids = StepIds(scope.id, ("question", f"{self.call.name}/{identity_of(question)}"))
 
     def accept(self, child: task_pb2.Task) -> None:
         """Called when the broker has answered the publish."""

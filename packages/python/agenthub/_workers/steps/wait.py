@@ -18,7 +18,7 @@ from agenthub._workers.steps.scope import Scope
 from agenthub.v1 import session_pb2, stream_pb2, task_pb2
 
 INVALID_INPUT = RecursionError, TypeError, ValueError
-MAX_UNUSED_ANSWERS = 8
+MAX_UNUSED_ANSWERS = 32
 
 
 class Wait:
@@ -90,11 +90,8 @@ class Wait:
         run, scope, branch = self._run, self._scope, self._call.branch
         unused = run.journal.wait_records.answered.get(scope.id, set()) - scope.questions
         # Another thread may be about to ask the recorded question.
-        if (
-            unused
-            and not scope.turns.is_closed
-            and (branch is scope.owner or loop_of(branch) or len(unused) > MAX_UNUSED_ANSWERS)
-        ):
+        is_certain = (branch is scope.owner or loop_of(branch)) and not scope.omits_calls
+        if len(unused) > (0 if is_certain else MAX_UNUSED_ANSWERS) and not scope.turns.is_closed:
             for wait_id in unused:
                 # So that a replay with a corrected handler can ask.
                 run.recorder.discard(stream_pb2.Step(id=wait_id, state=stream_pb2.STEP_STATE_DISCARDED))

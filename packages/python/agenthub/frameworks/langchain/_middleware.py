@@ -22,6 +22,7 @@ from langgraph.types import Command, interrupt
 from agenthub._base.errors import StepMisuse
 from agenthub._workers.current import running_job
 from agenthub.frameworks._approvals import approval_question, approve, is_answered
+from agenthub.frameworks._steps import can_wait
 from agenthub.frameworks.langchain._calls import Call, wrapping_signals
 from agenthub.frameworks.langchain._listener import current_listener
 
@@ -138,7 +139,7 @@ class ToolSteps(Middleware):
             applying = [rule for rule in rules if not (when := rule.get("when")) or when(request)]
             if any(not {"approve", "reject"} <= set(rule["allowed_decisions"]) for rule in applying):
                 raise StepMisuse(f"the approval of {name!r} is yes or no: allow the decisions 'approve' and 'reject'")
-            if applying and call.is_nested and not call.is_in_turn:
+            if applying and call.is_nested and not call.is_in_turn and not can_wait():
                 raise StepMisuse(f"an agent inside a tool can't ask for the approval of {name!r}: make it a sub-task")
             return bool(applying)
 

@@ -21,7 +21,7 @@ from langgraph.types import Command, StateSnapshot
 from agenthub._base.errors import PermanentError, StepMisuse
 from agenthub._workers.current import current_job
 from agenthub._workers.job import Job, namespace_of
-from agenthub.frameworks._steps import record
+from agenthub.frameworks._steps import continue_from_checkpoint, is_muted, record
 from agenthub.frameworks.langchain._listener import Listener
 from agenthub.frameworks.langgraph._checkpoints import Graph, with_whole_writes
 
@@ -97,8 +97,11 @@ class Turn:
     async def advance(self, position: Position, answer: object) -> Position:
         """Runs the graph up to its next checkpoint or interrupt."""
         with Listener(self._job, is_turn=True).listening():
-            if self._events:
+            # A failed try has ended its stream.
+            if self._events and self._job.step_attempt == 1:
                 return await self._follow(position, self._job.emit)
+            self._events = None
+            continue_from_checkpoint()
             state = await self._graph.aget_state(self._config)
             has_moved = checkpoint_of(state.config) != position["checkpoint"]
             if cast(Any, state.metadata or {}).get(TURN) != self._config["metadata"][TURN]:
@@ -133,7 +136,7 @@ class Turn:
         run = uuid.uuid4().hex
         if await self._job.step("resume", lambda: run) != run:
             texts: list[str] = []
-            reached = await self._start(None, position, texts.append)
+            reached = await self._start(None, position, lambda text: None if is_muted() else texts.append(text))
             state = await self._graph.aget_state(self._config)
             if all(each.id != interrupt["id"] for each in state.interrupts):
                 for text in texts:

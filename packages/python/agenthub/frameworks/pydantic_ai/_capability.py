@@ -33,8 +33,8 @@ from pydantic_ai.tools import AgentDepsT
 
 from agenthub._base.errors import Suspended
 from agenthub._workers.current import current_job, running_job
-from agenthub._workers.steps.scope import current_scope
 from agenthub.frameworks._approvals import approve, is_answered
+from agenthub.frameworks._steps import can_wait
 from agenthub.frameworks.pydantic_ai import _waits
 from agenthub.frameworks.pydantic_ai._backend import StepBackend
 from agenthub.frameworks.pydantic_ai._names import UNNAMED, names_of
@@ -164,7 +164,7 @@ class AgentHubDurability(BaseDurabilityCapability[AgentDepsT]):
         if not self.in_durable_context:
             return await handler(args)
         names, call_id = names_of(self.name), call.tool_call_id
-        can_ask = current_scope.get() is None and not names.is_approved(call_id)
+        can_ask = can_wait() and not names.is_approved(call_id)
         has_answer = can_ask and is_answered(
             current_job(), call.tool_name, names.upcoming_call_key(call_id), call.args_as_dict()
         )

@@ -6,12 +6,13 @@ message describes both as JSON.
 
 import contextlib
 import json
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable
 from typing import Any
 
 from pydantic_ai import ModelHTTPError
 from pydantic_ai.durable_exec import is_non_retryable
 
+from agenthub._steps.stand_ins import subclasses
 from agenthub._tasks.failures import classify, is_cancellation, is_suspension
 from agenthub._tasks.step_errors import StepError
 from agenthub._workers.current import current_job
@@ -29,17 +30,14 @@ async def step_with_original_errors(
     name: str, key: str, body: Callable[[], Awaitable[object]], *, calls_model: bool = False
 ) -> Any:
     """Like `Job.step`. Raises `StepError` only for a recorded exception that can't be rebuilt."""
-    original: Exception | None = None
 
     async def recording_body() -> object:
-        nonlocal original
         try:
             return await body()
         except Exception as error:
             verdict = classify(error)
             if verdict.retry_later_ms or is_cancellation(error) or is_suspension(error):
                 raise
-            original = error
             is_permanent = verdict.permanent or is_non_retryable(error)
             raise StepError(name, type(error).__name__, recorded_message(error), is_permanent) from error
 
@@ -47,6 +45,8 @@ async def step_with_original_errors(
         return await record(current_job(), name, recording_body, key, calls_model=calls_model)
     except StepError as error:
         failure = error
+    # Only in the run that has recorded the failure. A timeout of the last try has no original.
+    original = failure.__cause__.__cause__ if isinstance(failure.__cause__, StepError) else None
     if (raised := original or rebuilt(failure.message)) is None:
         raise failure
     # As the cause, the failure makes the next attempt run the step again. The exception already has its message.
@@ -103,9 +103,3 @@ def class_id(kind: type) -> str:
     """Pydantic AI's HTTP errors have the name of one of their bases, so the id counts such bases."""
     namesakes = sum(base.__qualname__ == kind.__qualname__ for base in kind.__mro__[1:])
     return f"{kind.__module__}.{kind.__qualname__}{'+' * namesakes}"
-
-
-def subclasses(kind: type[Exception]) -> Iterator[type[Exception]]:
-    yield kind
-    for each in kind.__subclasses__():
-        yield from subclasses(each)

@@ -1,6 +1,7 @@
 """The clock, the pauses and the external events of a run, which must not begin anew in each run of the handler."""
 
 import asyncio
+import math
 import time
 from collections.abc import Awaitable, Callable
 from datetime import UTC, datetime, timedelta
@@ -29,7 +30,7 @@ async def sleep(agent: str, seconds: float) -> None:
     if seconds >= MIN_SUSPENSION_S and current_scope.get() is None:
         await current_job().sleep(seconds)
     elif seconds > 0:
-        await current_job().step(names_of(agent).counted("pause"), lambda: asyncio.sleep(seconds))
+        await current_job().step(names_of(agent).counted("pause"), lambda: asyncio.sleep(seconds), timeout_s=math.inf)
 
 
 class InputWaiter(ExternalEventWaiter):

@@ -83,7 +83,7 @@ class Outcome:
         return self.result.json() if self.result.content_type == "application/json" else self.result.text()
 
 
-def run(hub, handler, answer=lambda question: True, mailbox=None, **fields):
+def run(hub, handler, answer=lambda question: True, mailbox=None, defaults=None, **fields):
     """Runs one task with the handler. `answer` gets each question, and cancels the task by returning `...`."""
     mailbox = mailbox or f"type:{uuid.uuid4().hex}"
 
@@ -99,10 +99,11 @@ def run(hub, handler, answer=lambda question: True, mailbox=None, **fields):
                 (hub.cancel(mailbox, id) if given is ... else hub.answer(mailbox, id, given)).result(TIMEOUT_S)
         steps = [each for each in hub.steps(mailbox, id).result(TIMEOUT_S) if each.kind == "step"]
         cost = hub.task_tree(mailbox, id).result(TIMEOUT_S).tasks[0].total_cost
+        assert hub.get_task(mailbox, id, include_history=True).result(TIMEOUT_S).replay_warnings == ()
         return Outcome(id, stream.result, stream.text(), chunks, questions, steps, cost)
 
     async def main():
-        worker = hub.work(mailbox, handler)
+        worker = hub.work(mailbox, handler, **(defaults or {}))
         try:
             return await asyncio.to_thread(follow)
         finally:

@@ -30,7 +30,7 @@ from pydantic import BaseModel, Field
 from scripted import TOKENS, asking, call, model_of, reply, run
 from waiting import TIMEOUT_S
 
-from agenthub import PermanentError, RetryLater, current_job
+from agenthub import PermanentError, Retry, RetryLater, current_job
 from agenthub.frameworks.langchain import durable
 from agenthub.frameworks.langchain._results import Results
 
@@ -510,8 +510,7 @@ def with_approval(allowed):
     ("body", "advice"),
     [
         (lambda: interrupt("Sure?"), "use `run_turn`"),
-        (lambda: current_job().ask("Sure?"), "can't be suspended"),
-        (lambda: with_approval(["approve", "reject"]).invoke(asking()), "make it a sub-task"),
+        (lambda: current_job().suspend("Sure?"), "can't be suspended"),
         (lambda: with_approval(["respond"]).invoke(asking()), "allow the decisions"),
         (lambda: ToolMessage("", tool_call_id="call_0", artifact=object()), "can't be stored"),
     ],
@@ -532,3 +531,33 @@ def test_middleware_that_cannot_be_adapted_is_refused():
         durable([Audited({"refund": True})])
     with pytest.raises(TypeError, match="only once"):
         durable(durable())
+
+
+@both_kinds
+def test_a_tool_can_wait_and_has_the_default_retry(hub, method):
+    def confirm() -> str:
+        """Confirms."""
+        answer = current_job().ask("Sure?")
+        assert current_job().step_attempt > 1
+        return answer
+
+    model, refunds = model_of(reply("One. ", call("confirm", "a"), call("refund", "b", euros=1)), reply("Two.")), []
+    handler = handler_of(create_agent(model, [confirm, refunding(refunds)], middleware=durable()), method)
+    outcome = run(hub, handler, lambda _: "yes", defaults={"step_retry": Retry(backoff_s=0), "step_timeout_s": 3600})
+    assert (outcome.value, outcome.text, outcome.questions, len(refunds)) == ("Two.", "One. Two.", ["Sure?"], 1)
+    assert [each.text for each in model.prompts[-1][-2:]] == ["yes", "refunded 1"]
+
+
+def test_an_agent_in_a_tool_can_ask_for_an_approval(hub):
+    refunds, approvals = [], durable([HumanInTheLoopMiddleware({"refund": True})])
+    clerk = create_agent(
+        model_of(reply("", call("refund", euros=4)), reply("Paid.")), [refunding(refunds)], middleware=approvals
+    )
+
+    async def delegate() -> str:
+        """Delegates."""
+        return (await clerk.ainvoke(asking()))["messages"][-1].text
+
+    model = model_of(reply("", call("delegate")), reply("Done."))
+    outcome = run(hub, handler_of(create_agent(model, [delegate], middleware=durable())))
+    assert (outcome.value, len(outcome.questions), len(refunds), outcome.cost) == ("Done.", 1, 1, 4 * TOKENS)

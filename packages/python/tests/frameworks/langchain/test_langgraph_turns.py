@@ -14,7 +14,7 @@ from langgraph.types import interrupt
 from pydantic import Field
 from scripted import TOKENS, asking, call, model_of, reply, run
 
-from agenthub import Hub, PermanentError, current_job
+from agenthub import Hub, PermanentError, Retry, current_job
 from agenthub.frameworks.langchain import durable
 from agenthub.frameworks.langgraph import run_turn
 
@@ -333,3 +333,15 @@ def test_a_graph_that_cannot_run_safely_is_refused(hub, options, config, advice)
 
     outcome = run(hub, handler)
     assert (advice in outcome.result.error, outcome.result.attempts, outcome.text) == (True, 1, "")
+
+
+@pytest.mark.parametrize("timeout_s", [None, 3600])
+def test_a_node_can_wait_and_has_the_default_retry(hub, timeout_s):
+    async def confirm(state):
+        assert current_job().step_attempt > 1
+        return {"messages": [HumanMessage(await current_job().ask("Sure?"))]}
+
+    graph = graph_of(saying("One. "), confirm, saying("Two."), checkpointer=InMemorySaver())
+    defaults = {"step_retry": Retry(backoff_s=0), "step_timeout_s": timeout_s}
+    outcome = run(hub, handler_of(graph), lambda _: "yes", defaults=defaults, max_attempts=1)
+    assert (outcome.value, outcome.text) == (["Hello", "One. ", "yes", "Two."], "One. Two.")

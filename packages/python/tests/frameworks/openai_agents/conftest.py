@@ -16,7 +16,7 @@ def run(address, mailbox):
 
     async def main(function, answers, fields):
         async with Hub(address) as hub, asyncio.timeout(TIMEOUT_S):
-            hub.work(mailbox, lambda task, job: function())
+            hub.work(mailbox, lambda task, job: function(), **fields.pop("defaults", {}))
             stream = hub.stream(mailbox, backoff_ms=1, **fields)
             stream.questions, stream.steps, stream.cost = [], [], 0
             async for event in stream:
@@ -27,6 +27,7 @@ def run(address, mailbox):
                     stream.steps.append(f"{event.name} {event.key}")
                     stream.cost += event.cost or 0
             stream.output = stream.result.text() if stream.result.outcome == "succeeded" else stream.result.error
+            assert (await hub.get_task(mailbox, stream.id, include_history=True)).replay_warnings == ()
             return stream
 
     return lambda function, *answers, **fields: asyncio.run(main(function, list(answers), fields))

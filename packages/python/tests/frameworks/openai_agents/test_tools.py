@@ -13,7 +13,7 @@ from pydantic import BaseModel
 from scripts import TOKENS, amounts, call, model_of, outputs_seen, refund_tool
 from waiting import TIMEOUT_S
 
-from agenthub import PermanentError, RetryLater, StepError, current_job
+from agenthub import PermanentError, Retry, RetryLater, StepError, current_job
 from agenthub.frameworks.openai_agents import Runner
 
 
@@ -197,12 +197,22 @@ def test_an_error_that_is_not_for_the_model_reaches_the_handler_as_a_step_error(
     assert run(handler).result.json() == [type(error).__name__, isinstance(error, PermanentError)]
 
 
-def test_a_question_in_a_tool_fails_the_task_with_advice(run):
+def test_a_tool_can_ask(run, handler_of):
     @function_tool
     async def look() -> str:
-        return await current_job().ask("Why?")
+        return await current_job().ask({"why": "?"})
 
-    assert "inside the step 'tool:look'" in run(running(Agent("a", model=model_of(call("look")), tools=[look]))).output
+    model = model_of(["One. ", call("look")], "Two.")
+    stream = run(handler_of(Agent("a", model=model, tools=[look])), "because")
+    assert (stream.output, stream.text(), outputs_seen(model)) == ("Two.", "One. Two.", ["because"])
+
+
+def test_the_default_retry_repeats_a_model_call_within_the_attempt(run, handler_of):
+    refund, refunds = refund_tool()
+    model = model_of(call("refund", euros=1), ConnectionError(), "Done.")
+    defaults = {"step_retry": Retry(backoff_s=0), "step_timeout_s": 3600}
+    stream = run(handler_of(Agent("a", model=model, tools=[refund])), defaults=defaults, max_attempts=1)
+    assert (stream.output, stream.text(), amounts(refunds)) == ("Done.", "Done.", [1])
 
 
 def test_a_cancellation_ends_the_tool_and_does_not_reach_the_model(run, handler_of, hub, mailbox):

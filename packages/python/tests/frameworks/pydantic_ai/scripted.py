@@ -93,24 +93,25 @@ class Ended:
         return [f"{'  ' * step.depth}{step.name} {step.key}".rstrip() for step in steps]
 
 
-def run_task(address, handler, *, answers=(), during=None, **fields):
+def run_task(address, handler, *, answers=(), during=None, defaults=None, **fields):
     """`during(hub, stream)` runs beside the task."""
 
     async def run():
         mailbox, replies, chunks, questions = f"type:{uuid.uuid4().hex}", iter(answers), [], []
         async with Hub(address) as hub, asyncio.TaskGroup() as group:
-            hub.work(mailbox, handler)
+            hub.work(mailbox, handler, **(defaults or {}))
             stream = hub.stream(mailbox, backoff_s=0.001, **fields)
             if during:
                 group.create_task(during(hub, stream))
             async for event in stream:
                 if event.kind == "output":
                     chunks.append(event.content.text())
-                if event.kind == "question" and answers:
+                if event.kind == "question" and answers and not event.repeated:
                     questions.append(event.content.json())
                     await hub.answer(mailbox, stream.id, next(replies))
             steps = await hub.steps(mailbox, stream.id)
             cost = (await hub.task_tree(mailbox, stream.id)).tasks[0].total_cost
+            assert (await hub.get_task(mailbox, stream.id, include_history=True)).replay_warnings == ()
             return Ended(stream.result, chunks, stream.text(), questions, steps, cost)
 
     return asyncio.run(asyncio.wait_for(run(), 60))

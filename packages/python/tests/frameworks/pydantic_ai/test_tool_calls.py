@@ -16,7 +16,7 @@ from pydantic_ai import (
 from pydantic_ai.capabilities import HandleDeferredToolCalls
 from scripted import Script, answering, call, durable, failing
 
-from agenthub import current_job
+from agenthub import Retry, current_job
 
 
 @pytest.fixture
@@ -190,7 +190,8 @@ def test_run_stream_asks_for_an_approval(run, refund, refunds):
     assert (ended.output, ended.text, refunds) == ("Done.", "Done.", [40])
 
 
-def test_an_agent_in_a_tool_can_ask_only_if_that_tool_is_no_step(run, refund, refunds):
+@pytest.mark.parametrize("options", [{}, {"durable": False}])
+def test_an_agent_in_a_tool_can_ask(run, refund, refunds, options):
     clerk = durable(Script([call("refund", "a", euros=40)], ["Secret."]), tools=[refund], name="clerk")
 
     async def delegate():
@@ -199,9 +200,7 @@ def test_an_agent_in_a_tool_can_ask_only_if_that_tool_is_no_step(run, refund, re
     def handler(**options):
         return answering(durable(Script([call("delegate", "a")], ["Done."]), tools=[Tool(delegate, **options)]))
 
-    refused = run(handler()).result
-    assert (refused.attempts, "inside the step 'tool:delegate'" in refused.error) == (1, True)
-    ended = run(handler(durable=False), answers=[True])
+    ended = run(handler(**options), answers=[True])
     assert (ended.text, ended.questions, refunds) == ("Done.", [approval("clerk/a", 40)], [40])
 
 
@@ -226,3 +225,27 @@ def test_a_wait_for_a_resume_token_times_out(run, refund, refunds):
     model = Script([call("refund", "a", euros=40)], ["Done."])
     assert run(answering(durable(model, waiting, tools=[refund]))).output == "Done."
     assert (refunds, "No answer has arrived" in model.last_tool_results()[0]) == ([], True)
+
+
+def test_parallel_tools_can_wait_on_the_loop_and_in_a_thread(run):
+    async def confirm():
+        return await current_job().ask({"sure": True})
+
+    def remind():
+        return current_job().sleep(0.2) or "reminded"
+
+    model = Script(["One. ", call("confirm", "a"), call("remind", "b")], ["Two."])
+    ended = run(answering(durable(model, tools=[confirm, remind]), crash=True), answers=["yes"])
+    assert (ended.text, model.last_tool_results(), len(model.requests)) == ("One. Two.", ["yes", "reminded"], 2)
+
+
+def test_the_default_retry_repeats_a_model_and_a_tool_but_not_a_request_to_the_model(run):
+    errors = [ModelRetry("again"), OSError()]
+
+    def look():
+        raise errors.pop()
+
+    model = Script(["One. ", failing(OSError()), call("look", "a")], ["Two."])
+    defaults = {"step_retry": Retry(backoff_s=0), "step_timeout_s": 3600}
+    ended = run(answering(durable(model, tools=[look])), defaults=defaults, max_attempts=1)
+    assert (ended.output, ended.text, ended.labels("failed")) == ("Two.", "One. Two.", ["model", "tool:look a"])

@@ -1,0 +1,65 @@
+"""Finds the timers and the unordered loops around a call, of which asyncio and Python have no list."""
+
+import asyncio
+import gc
+import inspect
+import traceback
+from collections.abc import Iterator
+from types import CellType, CodeType
+from typing import Any
+
+from agenthub._workers.steps.branches import Branch
+
+SET_ITERATOR = type(iter(set[object]()))
+
+
+def held_by(branch: Branch | None) -> Iterator[tuple[CodeType, Any]]:
+    """The variables, the context managers and the iterators of each coroutine in which a task is suspended."""
+    coroutine = coroutine_in(branch.get_coro()) if isinstance(branch, asyncio.Task) else None
+    while inspect.iscoroutine(coroutine):
+        for each in gc.get_referents(coroutine):
+            for held in gc.get_referents(each) if isinstance(each, CellType) else [each]:
+                yield coroutine.cr_code, held.__self__ if inspect.ismethod(held) else held
+        coroutine = coroutine_in(coroutine.cr_await)
+
+
+def coroutine_in(awaited: object) -> object:
+    """A step is awaited through a wrapper around its coroutine."""
+    if type(awaited).__name__ not in ("coroutine_wrapper", "PendingCall"):
+        return awaited
+    return next(filter(inspect.iscoroutine, gc.get_referents(awaited)), None)
+
+
+def is_timer(code: CodeType, held: object) -> bool:
+    return type(held).__name__ == "TimerHandle" and code.co_filename == asyncio.wait.__code__.co_filename
+
+
+def timeouts_of(branch: Branch | None) -> Iterator[float]:
+    """The seconds until each `asyncio.timeout`, `wait_for`, `wait` or `sleep` ends in which a task is waiting."""
+    if isinstance(branch, asyncio.Task):
+        for code, held in held_by(branch):
+            is_timeout = type(held) is asyncio.Timeout and "[active]" in repr(held)
+            if (is_timeout or is_timer(code, held)) and (when := held.when()):
+                yield when - branch.get_loop().time()
+
+
+def timer_of_wait(branch: Branch | None) -> asyncio.TimerHandle | None:
+    """The timeout of `asyncio.wait`, which cancels nothing."""
+    return next((held for code, held in held_by(branch) if code.co_name == "_wait" and is_timer(code, held)), None)
+
+
+def loops_over_set(branch: Branch) -> bool:
+    """Whether a suspended task is in a loop whose order depends on addresses or on the hash seed."""
+    sets = (each for _, held in held_by(branch) if type(held) is SET_ITERATOR for each in gc.get_referents(held))
+    return any(len(each) > 1 and not isinstance(next(iter(each)), int) for each in sets)
+
+
+def is_in_as_completed(task: Branch) -> bool:
+    """`asyncio.as_completed` starts coroutines in the order of a set. Only its callback shows that it has a task."""
+    callbacks = repr(task).partition(" cb=[")[2]
+    return "as_completed.<locals>" in callbacks or "_AsCompletedIterator" in callbacks
+
+
+def thread_uses_as_completed() -> bool:
+    """`concurrent.futures.as_completed` gives the futures that have already ended in the order of a set."""
+    return any("as_completed" in frame.f_code.co_names for frame, _ in traceback.walk_stack(inspect.currentframe()))

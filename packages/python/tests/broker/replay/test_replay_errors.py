@@ -1,0 +1,267 @@
+"""The retries, the timeouts and the errors of steps."""
+
+import asyncio
+import contextlib
+import threading
+from concurrent.futures import CancelledError
+
+import grpc
+import pytest
+from replaying import HOUR_S, forever, value_of
+from waiting import TIMEOUT_S, state_of, until
+
+from agenthub import App, Hub, HubError, PermanentError, Retry, RetryLater, StepError, Upload
+from agenthub._steps.ids import idempotency_key
+from agenthub.v1.admin_pb2 import ReplayDeadLettersRequest
+
+FAST = Retry(3, backoff_s=0.001)
+
+
+def booking(effects, failures):
+    def handler(task, job):
+        job.step("reserve", effects.does("reserve"))
+        try:
+            job.step("charge", effects.does("charge", failures=failures))
+        except StepError:
+            job.step("release", effects.does("release"))
+            raise
+
+    return handler
+
+
+def replay(hub, mailbox, **options):
+    hub._link.call(lambda: hub._link.admin.ReplayDeadLetters, ReplayDeadLettersRequest(mailbox=mailbox, **options))
+
+
+@pytest.mark.parametrize(
+    ("retry", "level", "failures", "outcome", "counts", "warnings"),
+    [
+        (FAST, None, 2, "succeeded", [1, 3], []),
+        (FAST, None, 3, "failed", [1, 3, 1], []),
+        (FAST, 4, 2, "succeeded", [1, 3], []),
+        (FAST, 4, 3, "failed", [1, 3, 1], []),
+        (False, None, 1, "succeeded", [1, 2, 1], ["discarded"]),
+    ],
+)
+def test_a_compensation_follows_only_a_final_error(run, effects, retry, level, failures, outcome, counts, warnings):
+    stream = run(booking(effects, failures), level=level, options={"step_retry": retry})
+    assert (stream.result.outcome, list(effects.values()), stream.warnings) == (outcome, counts, warnings)
+
+
+def test_a_replay_after_a_compensation_needs_a_confirmation(hub, mailbox, effects):
+    app = App(step_retry=FAST)
+    app.handler(mailbox)(booking(effects, 4))
+    app.attach(hub)
+    assert "charge is down" in str(hub.request(mailbox, id="a", retain=True).exception(TIMEOUT_S))
+    with pytest.raises(HubError, match="the final error of the step 'charge'"):
+        replay(hub, mailbox)
+    replay(hub, mailbox, confirm=True)
+    until(lambda: state_of(hub, mailbox, "a") == "succeeded")
+    assert effects == {"reserve": 1, "charge": 5, "release": 1}
+
+
+def reports_the_error(job, call):
+    try:
+        job.step("call", call)
+    except StepError:
+        job.step("report", int)
+        raise PermanentError("given up") from None
+
+
+def fails_in_an_inner_step(job, call):
+    job.step("outer", lambda: job.step("call", call, retry=1), retry=FAST)
+
+
+@pytest.mark.parametrize("handler", [reports_the_error, fails_in_an_inner_step])
+def test_a_replay_runs_the_failed_step_again(hub, mailbox, effects, handler):
+    hub.work(mailbox, lambda task, job: handler(job, effects.does("call", failures=1)))
+    assert hub.request(mailbox, id="a", retain=True).exception(TIMEOUT_S)
+    replay(hub, mailbox)
+    until(lambda: state_of(hub, mailbox, "a") == "succeeded")
+    assert effects == {"call": 2}
+
+
+@pytest.mark.parametrize("emits", [False, True])
+def test_tries_share_their_key_and_inner_calls_and_readers_keep_only_the_last(run, effects, emits):
+    tries, keys = [], set()
+
+    def handler(task, job):
+        def call():
+            tries.append((job.step_attempt, job.is_last_step_attempt))
+            keys.add(job.step_key)
+            job.step("inner", effects.does("inner"))
+            job.request(f"{task.to}-child").result()
+            if emits:
+                job.emit(f"try {job.step_attempt}")
+            assert job.is_last_step_attempt
+
+        job.step("first", lambda: job.emit("first ") and None)
+        job.step("call", call, retry=FAST)
+
+    value_of(stream := run(handler, max_attempts=1, workers={"child": lambda task, job: effects.does("child")()}))
+    assert (tries, len(keys), effects) == ([(1, False), (2, False), (3, True)], 1, {"inner": 1, "child": 1})
+    assert stream.text() == ("first try 3" if emits else "first ")
+
+
+def test_readers_get_the_fallback_without_the_output_of_the_last_try(run):
+    async def handler(task, job):
+        async def broken():
+            yield "half"
+            raise ConnectionError
+
+        try:
+            await job.step("model", broken, retry=1)
+        except StepError:
+            await job.emit("fallback")
+
+    assert run(handler).text() == "fallback"
+
+
+def test_a_long_delay_frees_the_worker_and_keeps_the_count(hub, mailbox, effects):
+    def handler(task, job):
+        call = effects.does("call", failures=1)
+        return job.step("call", lambda: call() or job.step_attempt, retry=Retry(backoff_s=HOUR_S, max_backoff_s=HOUR_S))
+
+    hub.work(mailbox, handler)
+    request = hub.request(mailbox, id="a")
+    until(lambda: (found := hub.get_task(mailbox, "a").result(TIMEOUT_S)) and found.waits_for == "sleep")
+    hub.wake(mailbox, "a").result(TIMEOUT_S)
+    assert request.result(TIMEOUT_S).json() == 2
+
+
+def test_nothing_waits_for_a_thread_that_has_timed_out_and_its_later_calls_have_no_effect(run, effects):
+    has_timed_out, has_ended, never = threading.Event(), threading.Event(), threading.Event()
+
+    def handler(task, job):
+        def late():
+            has_timed_out.wait(TIMEOUT_S)
+            job.emit("late")
+            with pytest.raises(CancelledError):
+                job.step("late", effects.does("late"))
+            has_ended.set()
+
+        types = []
+        for function in late, lambda: job.step("stuck", never.wait):
+            with pytest.raises(StepError) as raised:
+                job.step("slow", function, timeout_s=0.05)
+            types.append(raised.value.type)
+        has_timed_out.set()
+        return [types, has_ended.wait(TIMEOUT_S)]
+
+    assert value_of(stream := run(handler)) == [["StepTimeout"] * 2, True]
+    assert (stream.text(), effects) == ("", {})
+    never.set()
+
+
+def test_each_try_of_a_coroutine_has_the_timeout(run):
+    async def handler(task, job):
+        await job.step("slow", forever, retry=FAST)
+
+    stream = run(handler, options={"step_timeout_s": 0.01})
+    errors = [(each.error.type, each.error.final) for each in stream.seen if each.kind == "step"]
+    assert errors == [("StepTimeout", False), ("StepTimeout", False), ("StepTimeout", True)]
+
+
+def test_an_error_has_the_same_fields_in_every_run(run):
+    class Declined(Exception):
+        def __init__(self):
+            super().__init__("no funds \ud83d")
+            self.code, self.limits, self.socket, self.page, self._token = 51, (1, 2), object(), "x" * 9000, "private"
+
+    def charge():
+        raise Declined
+
+    seen = []
+
+    def handler(task, job):
+        try:
+            job.step("charge", charge)
+        except StepError as error:
+            seen.append(
+                (error.message, error.fields, error.code, isinstance(error.__cause__, Declined), error.__cause__.code)
+            )
+        job.sleep(0)
+
+    value_of(run(handler))
+    assert seen == [("no funds \ufffd", {"code": 51, "limits": [1, 2]}, 51, True, 51)] * 2
+
+
+@pytest.mark.parametrize("later", ["", "retry"])
+def test_another_reaction_to_a_recorded_error_gets_a_warning(run, effects, later):
+    reactions = [later, "refund"]
+
+    def handler(task, job):
+        with contextlib.suppress(StepError):
+            job.step("charge", effects.does("charge", failures=1))
+        if reaction := reactions.pop():
+            job.step(reaction, int)
+            job.sleep(0)
+
+    value_of(run(handler), "changed")
+
+
+def test_a_cancellation_of_something_else_is_an_error_of_the_step(run, effects):
+    async def call():
+        effects["call"] += 1
+        (inner := asyncio.create_task(forever())).cancel()
+        await inner
+
+    async def handler(task, job):
+        with contextlib.suppress(StepError):
+            await job.step("call", call)
+        await job.sleep(0)
+
+    value_of(run(handler))
+    assert effects == {"call": 1}
+
+
+def test_a_call_inside_an_ended_step_is_refused(run):
+    def handler(task, job):
+        bound = []
+        job.step("outer", lambda: bound.extend(map(job.bind, (job.step, job.publish))))
+        for call, argument in zip(bound, (int, "payload"), strict=True):
+            with pytest.raises(HubError, match="the step 'outer' has ended") as raised:
+                call("late", argument)
+            assert raised.value.code == grpc.StatusCode.FAILED_PRECONDITION
+
+    value_of(run(handler))
+
+
+def test_half_an_emoji_fails_nothing(run):
+    def handler(task, job):
+        text = job.step("cut", lambda: "a\ud83d")
+        assert job.step("typed", lambda: [text], result=list[str]) == ["a\ufffd"]
+        job.emit(text)
+        job.ask(text)
+        assert text == "a\ud83d"
+        return job.request(f"{task.to}-echo", text).result().text() + text
+
+    stream = run(handler, answers=[1], workers={"echo": lambda task, job: task})
+    assert (value_of(stream), stream.text()) == ("a\ufffda\ufffd", "a\ufffd")
+
+
+def test_a_returned_upload_is_stored_as_its_bytes(run):
+    def handler(task, job):
+        data = job.step("file", lambda: Upload(iter([b"a", b"b"])))
+        job.sleep(0)
+        return data.decode()
+
+    assert value_of(run(handler)) == "ab"
+
+
+def test_the_key_of_a_step_includes_the_namespace_in_every_run(address, mailbox):
+    keys = []
+
+    def handler(task, job):
+        def call():
+            run = job._open_run()
+            keys.append((job.step_key, idempotency_key(run.delivery, run.scope().id, "acme")))
+            if len(keys) == 1:
+                raise RetryLater(0.001)
+
+        job.step("call", call)
+
+    with Hub(address, namespace="acme") as hub:
+        hub.work(mailbox, handler)
+        hub.request(mailbox).result(TIMEOUT_S)
+    assert keys == [(keys[0][1],) * 2] * 2

@@ -1,0 +1,243 @@
+"""Every run gets the outcomes of concurrent calls in the same order. `job.sleep(0)` starts the next run."""
+
+import asyncio
+import contextlib
+import threading
+from concurrent.futures import FIRST_COMPLETED, ThreadPoolExecutor, as_completed, wait
+
+import pytest
+from replaying import forever, race, value_of
+from waiting import TIMEOUT_S
+
+from agenthub import RetryLater
+
+
+async def in_task_group(*coroutines):
+    async with asyncio.TaskGroup() as group:
+        tasks = [group.create_task(each) for each in coroutines]
+    return [each.result() for each in tasks]
+
+
+@pytest.mark.parametrize("together", [asyncio.gather, in_task_group])
+@pytest.mark.parametrize("failures", [0, 1])
+@pytest.mark.parametrize("is_nested", [False, True])
+def test_branches_without_keys_keep_their_own_results(run, effects, together, failures, is_nested):
+    async def handler(task, job):
+        has_paid = asyncio.Event()
+
+        async def bill(name):
+            await job.step("load", lambda: name == "fast" or has_paid.wait())
+            paid = await job.step("pay", effects.does(name, name, failures=failures if name == "slow" else 0))
+            has_paid.set()
+            return paid
+
+        async def both():
+            paid = await together(bill("slow"), bill("fast"))
+            await job.sleep(0)
+            return paid
+
+        return await (job.step("both", both) if is_nested else both())
+
+    assert value_of(run(handler)) == ["slow", "fast"]
+    assert effects == {"fast": 1, "slow": 1 + failures}
+
+
+@pytest.mark.parametrize("cancel", [False, True])
+def test_a_race_has_one_winner_and_its_loser_starts_once(run, effects, cancel):
+    winners = []
+
+    async def handler(task, job):
+        is_decided = asyncio.Event()
+
+        async def slow():
+            effects["slow"] += 1
+            return await is_decided.wait()
+
+        winners.append(await race(job.step("a", slow), job.step("b", lambda: "b"), cancel=cancel))
+        is_decided.set()
+        await job.ask("Go on?")
+
+    value_of(run(handler, answers=[True]))
+    assert (winners, effects) == (["b", "b"], {"slow": 1})
+
+
+def test_a_race_of_threads_has_one_winner(run):
+    winners = []
+
+    def handler(task, job):
+        is_decided = threading.Event()
+        with ThreadPoolExecutor() as pool:
+            slow = pool.submit(job.step, "a", lambda: is_decided.wait(TIMEOUT_S))
+            done, _ = wait([slow, pool.submit(job.step, "b", lambda: "b")], return_when=FIRST_COMPLETED)
+            winners.append([each.result() for each in done])
+            job.step("order", is_decided.set)
+        job.sleep(0)
+
+    value_of(run(handler))
+    assert winners == [["b"], ["b"]]
+
+
+def test_a_timeout_around_a_step_is_repeated_without_the_step(run):
+    paths = []
+
+    async def handler(task, job):
+        try:
+            async with asyncio.timeout(0.05):
+                paths.append(await job.step("slow", lambda: "slow" if paths else forever()))
+        except TimeoutError:
+            paths.append(await job.step("fallback", lambda: "fallback"))
+        await job.sleep(0)
+
+    value_of(run(handler))
+    assert paths == ["fallback"] * 2
+
+
+def test_a_timeout_that_ends_the_attempt_is_not_repeated(run):
+    async def handler(task, job):
+        async with asyncio.timeout(0.05 if job.attempt == 1 else None):
+            return await job.step("slow", forever if job.attempt == 1 else lambda: "done")
+
+    assert value_of(run(handler)) == "done"
+
+
+@pytest.mark.parametrize("error", [ValueError(), RetryLater(0.001)])
+@pytest.mark.parametrize("is_in_step", [False, True])
+def test_steps_that_an_error_has_cancelled_run_in_the_next_attempt(run, error, is_in_step):
+    errors = [error]
+
+    async def handler(task, job):
+        has_started = asyncio.Event()
+
+        async def fail():
+            await has_started.wait()
+            if errors:
+                raise errors.pop()
+
+        async def work():
+            has_started.set()
+            return await forever() if errors else "done"
+
+        return await in_task_group(job.step("work", work), job.step("fail", fail) if is_in_step else fail())
+
+    assert value_of(run(handler)) == ["done", None]
+
+
+def test_the_reaction_to_a_discarded_error_does_not_hold_back_the_next_attempt(run, effects):
+    async def handler(task, job):
+        try:
+            await job.step("call", effects.does("call", failures=1))
+        except Exception:
+            await asyncio.gather(job.step("mail", int), job.step("page", int))
+            raise
+        values = await asyncio.gather(job.step("a", lambda: 1), job.step("b", lambda: 2))
+        await job.sleep(0)
+        return values
+
+    assert value_of(run(handler), "discarded") == [1, 2]
+
+
+@pytest.mark.parametrize(("later", "warnings"), [("new ab", []), ("ba", []), ("abc", []), ("bc", ["changed"])])
+def test_a_changed_handler_continues(run, effects, later, warnings):
+    versions = [later, "ab"]
+
+    async def handler(task, job):
+        *first, names = versions.pop().split()
+        for name in first:
+            await job.step(name, effects.does(name))
+        values = await asyncio.gather(*(job.step(name, effects.does(name, name)) for name in names))
+        await job.sleep(0)
+        return "".join(values)
+
+    assert value_of(run(handler), *warnings) == later.split()[-1]
+    assert set(effects.values()) == {1}
+
+
+def test_a_sleep_does_not_take_the_record_of_a_removed_one(run, hub, mailbox):
+    async def handler(task, job):
+        if job.attempt == 1:
+            await job.sleep(0)
+        await job.step("notify", int)
+        assert job.attempt > 1
+        await job.sleep(0.01)
+
+    value_of(stream := run(handler), "changed")
+    assert [each.kind for each in hub.steps(mailbox, stream.id).result(TIMEOUT_S)] == ["sleep", "step", "sleep"]
+
+
+@pytest.mark.parametrize(("keys", "warnings"), [(["", ""], ["keys"]), (["a", "b"], [])])
+def test_steps_that_overlap_after_other_work_or_in_threads_need_keys(run, keys, warnings):
+    async def on_loop(task, job):
+        both, has_started = asyncio.Barrier(2), threading.Event()
+
+        async def second():
+            await asyncio.to_thread(has_started.wait, TIMEOUT_S)
+            await job.step("pay", both.wait, key=keys[1])
+
+        await asyncio.gather(job.step("pay", lambda: has_started.set() or both.wait(), key=keys[0]), second())
+
+    def in_threads(task, job):
+        both = threading.Barrier(2, timeout=TIMEOUT_S)
+        with ThreadPoolExecutor() as pool:
+            list(pool.map(lambda key: job.step("pay", both.wait, key=key), keys))
+
+    value_of(run(on_loop), *warnings)
+    value_of(run(in_threads), *warnings)
+
+
+def test_a_handler_that_continues_after_an_unrecorded_error_gets_a_warning(run):
+    def busy():
+        raise RetryLater(1)
+
+    def handler(task, job):
+        with contextlib.suppress(RetryLater):
+            job.step("first", busy)
+        job.step("fallback", int)
+
+    value_of(run(handler), "unrecorded")
+
+
+def test_a_thread_can_run_several_event_loops_one_after_the_other(run):
+    def handler(task, job):
+        async def pair():
+            return await asyncio.gather(job.step("a", lambda: 1), job.step("b", lambda: 2))
+
+        values = [asyncio.run(pair()), job.step("c", lambda: 3), asyncio.run(pair())]
+        job.sleep(0)
+        return values
+
+    assert value_of(run(handler)) == [[1, 2], 3, [1, 2]]
+
+
+@pytest.mark.parametrize(("has_keys", "warnings"), [(False, ["keys"]), (True, [])])
+def test_steps_in_the_order_of_a_set_need_keys(run, has_keys, warnings):
+    def put(job, name):
+        return job.step("put", int, key=name if has_keys else "")
+
+    async def starts_in_any_order(task, job):
+        async def branch(name):
+            await put(job, name)
+
+        for each in asyncio.as_completed(list(map(branch, "ab"))):
+            await each
+
+    async def loops_over_done(task, job):
+        done, _ = await asyncio.wait([asyncio.create_task(job.step(name, name.upper)) for name in "ab"])
+        for each in done:
+            await put(job, each.result())
+
+    def in_threads(task, job):
+        with ThreadPoolExecutor() as pool:
+            for each in as_completed([pool.submit(job.step, name, name.upper) for name in "ab"]):
+                put(job, each.result())
+
+    for handler in starts_in_any_order, loops_over_done, in_threads:
+        value_of(run(handler), *warnings)
+
+
+def test_a_timeout_of_wait_that_leaves_no_trace_gets_a_warning(run):
+    async def handler(task, job):
+        slow = asyncio.create_task(job.step("slow", lambda: asyncio.sleep(1)))
+        await asyncio.wait([slow], timeout=0.2)
+        await slow
+
+    value_of(run(handler), "unrecorded")

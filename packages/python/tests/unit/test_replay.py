@@ -1,0 +1,192 @@
+"""The pure parts of replay version 2."""
+
+import math
+import pickle
+
+import pytest
+
+from agenthub import HubError, PermanentError, Retry, StepError
+from agenthub._steps.entries import Entry
+from agenthub._steps.errors import Failure, Failures
+from agenthub._steps.journal import Tries, fold
+from agenthub._steps.order import CANCELLED, LIVE, Order, OrderedCall
+from agenthub._steps.retry_policy import StepPolicy, delay_ms
+from agenthub.v1.stream_pb2 import StreamEvent
+
+ATTEMPT = {"attempt": {"attempt": 1}}
+QUESTION = {"question": {"step": "q"}}
+
+
+def step(id, state="SUCCEEDED", **fields):
+    return {"step": {"id": id, "state": f"STEP_STATE_{state}", **fields}}
+
+
+def handed(id, **fields):
+    return {"hand_over": {"id": id, **fields}}
+
+
+def cancelled(id):
+    return handed(id, cancelled_after_ms=0)
+
+
+def chunk(text):
+    return {"output": {"text": text, "step": "a"}}
+
+
+def suspended(position):
+    return {"suspended": {"scopes": [{"position": position}]}}
+
+
+def folded(*events, continues=False):
+    return fold([StreamEvent(**each) for each in events], continues, version=2)
+
+
+def play(entries, script):
+    """`+` calls a step and `?` a request, `!` ends a call, `-` cancels it, and `~` gives up. `*` marks a new entry."""
+    order, seen = Order(Entry(id, number, *counts) for number, (id, *counts) in enumerate(entries)), []
+    for action in script.split():
+        seen.append(action)
+        if action == "~":
+            order.skip_loose() or order.diverge()
+        elif action[0] in "+?":
+            order.add(OrderedCall(action[1], "step" if action[0] == "+" else "request"))
+        else:
+            order.set_outcome(order.pending[action[1]], LIVE if action[0] == "!" else CANCELLED)
+        while (call := order.expected()) and call.is_ready:
+            seen.append(call.id + "*" * bool(order.hand_over(call)))
+    return " ".join(seen)
+
+
+@pytest.mark.parametrize(
+    ("entries", "trace"),
+    [
+        ([], "+a !a a +b !b b"),
+        ([], "+a +b !b b* !a a* +c !c c"),
+        ([], "+a -a a*"),
+        ([("b", 0, 2), ("a", 1, 2)], "+a !a +b !b b a"),
+        ([("a", 0, 2)], "+a !a +b a !b b*"),
+        ([("b", 0, 2), ("a", 1, 2, 5)], "+a !a +b !b b -a a"),
+        ([("b", 0, 2), ("a", 1, 2, 5)], "+a +b -a !b b a"),
+        ([("a", 1, 2)], "?r +a !a !r r a"),
+        ([("a", 0, 2)], "?r !r +a !a a r*"),
+        ([("a", 0, 1)], "+n !n n +a !a a"),
+        ([("x", 0, 3), ("b", 1, 3), ("a", 2, 3)], "+n !n n +a +b !a ~ !b b a"),
+        ([("x", 1, 9, None, True), ("b", 2, 9, None, True)], "+a +b !a !b ~ b a*"),
+    ],
+)
+def test_outcomes_follow_the_entries_and_then_their_arrival(entries, trace):
+    assert play(entries, " ".join(each for each in trace.split() if not each[0].isalpha())) == trace
+
+
+@pytest.mark.parametrize(
+    ("events", "remaining"),
+    [
+        ([handed("a"), handed("b"), handed("a")], "b a"),
+        ([cancelled("a"), step("x", "FAILED"), handed("b"), cancelled("c"), step("x", "DISCARDED")], "a b?"),
+        ([step("x", "FAILED"), cancelled("a"), handed("x"), step("x", "DISCARDED"), handed("b")], "a b"),
+        ([handed("a"), cancelled("b"), cancelled("c"), step("b", "DISCARDED")], "a"),
+    ],
+)
+def test_a_discard_drops_the_later_cancellations_and_loosens_the_later_entries(events, remaining):
+    assert " ".join(each.id + "?" * each.is_loose for each in folded(*events).entries[""].remaining()) == remaining
+
+
+def test_a_discarded_cancellation_keeps_the_result_of_its_step():
+    assert "a" in folded(step("a"), cancelled("a"), step("a", "DISCARDED")).steps
+
+
+def test_the_tries_since_the_last_discard_count():
+    tried = step("a", "FAILED", retry_after_ms=7)
+    journal = folded(tried, step("a", "FAILED"), step("a", "DISCARDED"), tried)
+    assert (journal.steps, journal.tries) == ({}, {"a": Tries(ever=3, counted=1, delay_ms=7)})
+
+
+@pytest.mark.parametrize(
+    ("events", "continues", "missing"),
+    [
+        ([chunk("1"), step("a")], True, ""),
+        ([chunk("0"), ATTEMPT, chunk("1"), step("a")], False, "1"),
+        ([chunk("1"), QUESTION, chunk("2"), step("a")], False, "2"),
+        ([chunk("1"), chunk("2"), step("a"), ATTEMPT, chunk("1"), QUESTION], False, "2"),
+        ([chunk("1"), step("a", "FAILED", error={"final": True})], False, ""),
+    ],
+)
+def test_a_step_repeats_the_chunks_that_readers_lack(events, continues, missing):
+    assert "".join(each.text for each in folded(*events, continues=continues).missing_chunks("a")) == missing
+
+
+@pytest.mark.parametrize(
+    ("events", "continues", "position"),
+    [
+        ([suspended(1), QUESTION, suspended(2)], True, 2),
+        ([suspended(1), QUESTION, suspended(2)], False, 1),
+        ([suspended(1)], False, None),
+        ([suspended(1), QUESTION, {"question": {}}], True, None),
+    ],
+)
+def test_output_is_muted_up_to_the_suspension_that_readers_have_kept(events, continues, position):
+    assert folded(*events, continues=continues).mark.positions.get("") == position
+
+
+@pytest.mark.parametrize("event", [step("a", chunk_count=1), {"step": {"id": "a", "state": 99}}])
+def test_missing_chunks_and_unknown_states_are_data_loss(event):
+    with pytest.raises(HubError) as raised:
+        folded(event)
+    assert raised.value.code.name == "DATA_LOSS"
+
+
+@pytest.mark.parametrize(
+    ("kind", "is_final", "later", "escapes", "verdict"),
+    [
+        ("step", False, [], False, "discard"),
+        ("step", False, ["step"], True, "discard"),
+        ("step", False, ["step"], False, "replay warning"),
+        ("step", False, ["wait"], False, ""),
+        ("step", True, [], True, "replay"),
+        ("step", True, ["step"], True, "replay confirmation"),
+        ("request", False, [], True, "discard"),
+        ("request", False, ["request"], True, "replay confirmation"),
+        ("cancellation", False, [], False, "discard"),
+        ("cancellation", False, ["step"], False, ""),
+    ],
+)
+def test_what_a_failed_handler_discards(kind, is_final, later, escapes, verdict):
+    failures, failure = Failures(), Failure(kind, "a", PermanentError(), is_final=is_final)
+    failures.add(failure)
+    for each in later:
+        failures.count_call(each)
+    error = failure.error if escapes else ValueError()
+    plan = failures.replay_plan(error, {})
+    planned = [field.name.replace("discard", "replay") for field, _ in plan.ListFields()] if plan else []
+    assert ["discard"] * len(failures.to_discard(error)) + planned == verdict.split()
+
+
+@pytest.mark.parametrize(
+    ("failures", "random", "expected"), [(1, 0, 500), (1, 1, 1000), (3, 1, 4000), (9999, 1, 60000)]
+)
+def test_the_delay_doubles_up_to_its_limit(failures, random, expected):
+    assert delay_ms(Retry(), failures, random) == expected
+
+
+@pytest.mark.parametrize(
+    ("options", "expected"),
+    [
+        ((None, None), (Retry(2), 9)),
+        ((True, 1), (Retry(), 1)),
+        ((3, -1), (Retry(3), 0)),
+        ((False, math.inf), (None, None)),
+    ],
+)
+def test_an_option_replaces_its_default(options, expected):
+    assert StepPolicy(Retry(2), 9).overridden(*options) == StepPolicy(*expected)
+
+
+@pytest.mark.parametrize("options", [{"max_attempts": 0}, {"backoff_s": -1}, {"max_backoff_s": "1m"}])
+def test_an_invalid_policy_is_refused(options):
+    with pytest.raises(ValueError, match=next(iter(options))):
+        Retry(**options)
+
+
+def test_a_pickled_error_keeps_its_fields_and_its_own_attributes_win():
+    error = pickle.loads(pickle.dumps(StepError("a", "E", "m", fields={"code": 1, "type": "card"}, final=True)))
+    assert (error.code, error.type, error.final) == (1, "E", True)
