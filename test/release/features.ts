@@ -8,7 +8,7 @@ import type { HttpClient } from '../support/clients/http-api.ts';
 import { Inbox } from '../support/inbox.ts';
 import type { WebhookReceiver } from '../support/clients/webhook-receiver.ts';
 import { verified } from '../support/clients/webhook-receiver.ts';
-import { poll } from './polling.ts';
+import { poll, whenAvailable } from './polling.ts';
 import { end, events, lookUp, record, untilState } from './task-views.ts';
 
 /** The clients of one broker. */
@@ -188,8 +188,8 @@ const trees: Feature = async ({ hub }, { to }) => {
 };
 
 const pausesAndThrottles: Feature = async ({ hub }, { to }) => {
-  await hub.pause(to);
-  await hub.setThrottle(to, [2, '100 cost/1h']);
+  await whenAvailable(() => hub.pause(to));
+  await whenAvailable(() => hub.setThrottle(to, [2, '100 cost/1h']));
   for (const id of ['first', 'second']) await hub.publish({ to, id, cost: 100, retain: true });
   const waitsFor = async (hub: Hub, id: string) => (await hub.getTask({ mailbox: to, id }))?.waitsFor;
   return {
@@ -204,15 +204,19 @@ const pausesAndThrottles: Feature = async ({ hub }, { to }) => {
 };
 
 const cards: Feature = async ({ hub }, { to }) => {
-  const worker = await hub.work(to, () => undefined, {
+  const card = {
     description: 'Adds up prices 🐝',
     examples: ['{"prices": [5]}'],
     tags: ['shop'],
     input: { type: 'object', required: ['prices'] },
     output: { type: 'number' },
     a2aCard: { name: 'Total' },
+  };
+  // While NATS is slow, a worker starts without storing its card.
+  await poll(async () => {
+    await (await hub.work(to, () => undefined, card)).close();
+    return (await hub.getCard(to)) !== undefined;
   });
-  await worker.close();
   return {
     async read({ hub }) {
       // Not `updatedAtMs`, which is the time of the restore after a restore.

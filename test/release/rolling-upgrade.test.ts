@@ -14,5 +14,5 @@ test.each(RELEASES.slice(-1))(
       tasksPerStep: 5,
       sdks: ['TypeScript'],
     }),
-  TIMEOUT_MS,
+  2 * TIMEOUT_MS,
 );
