@@ -2557,9 +2557,11 @@ type WaitSummary struct {
 	// The last `Question` event of the task is one of these.
 	IsShown bool `protobuf:"varint,7,opt,name=is_shown,json=isShown,proto3" json:"is_shown,omitempty"`
 	// These three are set once it has ended. The number is that of its `WaitEnded`.
-	EndNumber     uint32        `protobuf:"varint,8,opt,name=end_number,json=endNumber,proto3" json:"end_number,omitempty"`
-	End           WaitEnd       `protobuf:"varint,9,opt,name=end,proto3,enum=agenthub.v1.WaitEnd" json:"end,omitempty"`
-	Inputs        []*EarlyInput `protobuf:"bytes,10,rep,name=inputs,proto3" json:"inputs,omitempty"`
+	EndNumber uint32        `protobuf:"varint,8,opt,name=end_number,json=endNumber,proto3" json:"end_number,omitempty"`
+	End       WaitEnd       `protobuf:"varint,9,opt,name=end,proto3,enum=agenthub.v1.WaitEnd" json:"end,omitempty"`
+	Inputs    []*EarlyInput `protobuf:"bytes,10,rep,name=inputs,proto3" json:"inputs,omitempty"`
+	// For a question: how many timers of the task have ended since it was opened.
+	TimersSince   uint32 `protobuf:"varint,11,opt,name=timers_since,json=timersSince,proto3" json:"timers_since,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2662,6 +2664,13 @@ func (x *WaitSummary) GetInputs() []*EarlyInput {
 		return x.Inputs
 	}
 	return nil
+}
+
+func (x *WaitSummary) GetTimersSince() uint32 {
+	if x != nil {
+		return x.TimersSince
+	}
+	return 0
 }
 
 type EarlyInput struct {
@@ -3469,7 +3478,7 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\bwarnings\x18\t \x03(\v2\x1a.agenthub.v1.ReplayWarningR\bwarnings\x128\n" +
 	"\vreplay_plan\x18\n" +
 	" \x01(\v2\x17.agenthub.v1.ReplayPlanR\n" +
-	"replayPlan\"\xd8\x02\n" +
+	"replayPlan\"\xfb\x02\n" +
 	"\vWaitSummary\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12)\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x15.agenthub.v1.WaitKindR\x04kind\x12\x1d\n" +
@@ -3483,7 +3492,8 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"end_number\x18\b \x01(\rR\tendNumber\x12&\n" +
 	"\x03end\x18\t \x01(\x0e2\x14.agenthub.v1.WaitEndR\x03end\x12/\n" +
 	"\x06inputs\x18\n" +
-	" \x03(\v2\x17.agenthub.v1.EarlyInputR\x06inputs\"H\n" +
+	" \x03(\v2\x17.agenthub.v1.EarlyInputR\x06inputs\x12!\n" +
+	"\ftimers_since\x18\v \x01(\rR\vtimersSince\"H\n" +
 	"\n" +
 	"EarlyInput\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +

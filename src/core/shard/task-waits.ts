@@ -34,6 +34,8 @@ export interface TaskWait {
   readonly questionNumbers: readonly number[];
   /** Whether it is the task's open question, as readers see it. */
   readonly isShown: boolean;
+  /** For a question: how many timers of the task have ended since it was opened. */
+  readonly timersSince: number;
   readonly ended?: WaitOutcome | undefined;
 }
 
@@ -80,14 +82,16 @@ export function earliestTimer(waits: readonly TaskWait[]): TaskWait | undefined 
 /**
  * Chooses the question of a suspension among open waits. Questions for people precede named inputs, and those that were
  * opened together are shown one after the other. A question that was opened later replaces the shown one, which may have
- * lost a race that the broker can't see.
+ * lost a race that the broker can't see. So may a question that was open when a timer ended.
  */
 export function questionToShow(waits: readonly TaskWait[]): TaskWait | undefined {
   const asks = waits.filter(({ kind }) => kind === 'ask');
   const candidates = asks.length > 0 ? asks : waits.filter(isQuestion);
   const shown = shownWait({ waits: candidates });
   const shownSince = shown?.questionNumbers.at(-1) ?? 0;
-  const unseen = candidates.find((wait) => wait.questionNumbers.length === 0 && wait.number > shownSince);
+  const [unseen] = candidates
+    .filter((wait) => wait.questionNumbers.length === 0 && wait.number > shownSince)
+    .sort((a, b) => a.timersSince - b.timersSince);
   return unseen ?? shown ?? candidates.at(-1);
 }
 
@@ -98,6 +102,11 @@ export function withShown(waits: readonly TaskWait[], shown: TaskWait, number: n
   return waits.map((wait) =>
     wait === shown ? { ...wait, questionNumbers, isShown: true } : { ...wait, isShown: false },
   );
+}
+
+/** The waits after a timer has ended. */
+export function afterTimer(waits: readonly TaskWait[]): TaskWait[] {
+  return waits.map((wait) => (isQuestion(wait) ? { ...wait, timersSince: wait.timersSince + 1 } : wait));
 }
 
 /** The open waits that an input may be meant for. The input is ambiguous if there are several. */

@@ -43,9 +43,18 @@ export function waitMessageOf({ ended, ...wait }: TaskWait): MessageInitShape<ty
 
 /** The inverse of {@link waitMessageOf}. @throws HubError `invalid` */
 export function taskWaitOf(message: pb.WaitSummary): TaskWait {
-  const { id, inputName, number, questionNumbers, isShown, end, endNumber, inputs } = message;
+  const { id, inputName, number, questionNumbers, isShown, timersSince, end, endNumber, inputs } = message;
   const untilMs = Number(message.untilMs) || Infinity;
-  const wait = { id, kind: waitKindOf(message.kind), inputName, number, untilMs, questionNumbers, isShown };
+  const wait = {
+    id,
+    kind: waitKindOf(message.kind),
+    inputName,
+    number,
+    untilMs,
+    questionNumbers,
+    isShown,
+    timersSince,
+  };
   if (endNumber === 0) return wait;
   const ended = { end: nameOf(ENDS, end, 'wait.end'), number: endNumber, inputs: inputs.map(earlyInputOf) };
   return { ...wait, ended };

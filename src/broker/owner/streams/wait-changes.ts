@@ -1,6 +1,6 @@
 /** Opens and ends the waits of a journal with replay version 2. Pure: each function only changes the batch. */
 import type { EarlyInput, TaskWait, WaitEnd } from '../../../core/shard/task-waits.ts';
-import { isOpen, openWaits } from '../../../core/shard/task-waits.ts';
+import { afterTimer, isOpen, openWaits } from '../../../core/shard/task-waits.ts';
 import { milliseconds } from '../../../wire/codec/milliseconds.ts';
 import type { WaitOpened } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import { waitEndedOf, waitKindOf } from '../../../wire/records/task-waits.ts';
@@ -20,6 +20,7 @@ export function openWait(batch: EventBatch, opened: WaitOpened, now: number): vo
     untilMs: durationMs === undefined ? Infinity : Number(milliseconds(now) + durationMs),
     questionNumbers: [],
     isShown: false,
+    timersSince: 0,
   };
   batch.update({ waits: [...batch.waits.filter((other) => other.id !== id), wait] });
   takeEarlyInputs(batch, wait, now);
@@ -66,7 +67,8 @@ export function endWait(
   batch.add({ case: 'waitEnded', value: { ...waitEndedOf(wait.id, ended), atMs: milliseconds(now) } });
   const index = batch.waits.findIndex(({ id }) => id === wait.id);
   const remains = end === 'withdrawn' ? [] : [{ ...wait, isShown: false, questionNumbers: [], ended }];
-  batch.update({ waits: batch.waits.toSpliced(index, 1, ...remains) });
+  const waits = batch.waits.toSpliced(index, 1, ...remains);
+  batch.update({ waits: end === 'elapsed' || end === 'woken' ? afterTimer(waits) : waits });
 }
 
 function takeEarlyInputs(batch: EventBatch, wait: TaskWait, now: number): void {

@@ -185,6 +185,14 @@ describe('a suspended task', () => {
     expect(run.steps).toEqual(['ask manager waiting', 'sleep s succeeded', 'ask director succeeded yes']);
   });
 
+  test('shows the question that has followed a timer, although it has never shown the earlier one', () => {
+    const run = new WaitingRun([ask('manager'), sleep('s', 100n)]);
+    expect(run.ends()).toEqual(['s ELAPSED']);
+    run.add(ask('director'));
+    run.idle('manager', 'director');
+    expect(run.questions).toEqual(['director']);
+  });
+
   test('closes a question that the handler does not ask any more', () => {
     const run = new WaitingRun([ask('old'), sleep('s', HOUR)]);
     run.idle('old', 's');
