@@ -34,6 +34,8 @@ type journal struct {
 	premature []*pb.Suspended
 	// Whether a step has a cost.
 	hasCost bool
+	// The handler has a saved state or answers to [Suspend], with which it may skip the calls of earlier runs.
+	hasOwnState bool
 
 	// In replay version 1: the waits that have ended, by ID, with their input. A sleep has none.
 	waits map[string]*pb.Input
@@ -49,6 +51,8 @@ type recordedStep struct {
 	// Serialized; see serializeResult.
 	result []byte
 	chunks []*pb.Content
+	// The ID of the step or wait whose record follows in the same scope, or empty.
+	next string
 }
 
 type failedTries struct {
@@ -70,6 +74,8 @@ type recordedScope struct {
 	asks, failed []string
 	// The number of the last event of a step or a wait inside the scope.
 	last int
+	// The ID of the last step or wait that has a record directly in the scope.
+	lastID string
 }
 
 // foldJournal reads all events of a task.
@@ -161,7 +167,7 @@ func (j *journal) readStep(step *pb.Step) error {
 	if !hasResult || !hasChunks {
 		return &Error{Code: codes.DataLoss, Message: fmt.Sprintf("the journal lacks a part of the result or the output of step %q", step.Name)}
 	}
-	j.addStep(&recordedStep{step, result, chunks})
+	j.addStep(&recordedStep{Step: step, result: result, chunks: chunks})
 	return nil
 }
 
@@ -229,6 +235,11 @@ func (j *journal) endWait(end *pb.WaitEnded) {
 // number notes that the last event belongs to a step or a wait.
 func (j *journal) number(id string) {
 	put(&j.numbers, id, j.count)
+	scope := j.scopeAround(id)
+	if previous := j.steps[scope.lastID]; previous != nil && scope.lastID != id {
+		previous.next = id
+	}
+	scope.lastID = id
 	for ; id != ""; id = outerStepID(id) {
 		j.scopeAround(id).last = j.count
 	}

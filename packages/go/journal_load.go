@@ -30,8 +30,7 @@ func (j *job) resume(ctx context.Context, task *Task) error {
 	for _, each := range folded.inputs {
 		task.Inputs = append(task.Inputs, inputOf(each))
 	}
-	// A handler with its own state may skip the calls of earlier runs.
-	if task.State != nil || len(task.Inputs) > 0 {
+	if folded.hasOwnState = task.State != nil || len(task.Inputs) > 0; folded.hasOwnState {
 		folded.makeOptional("")
 	}
 	j.session.mu.Lock()

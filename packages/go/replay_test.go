@@ -230,6 +230,15 @@ func TestRemovedBranchWarnsAndTheTaskContinues(t *testing.T) {
 	r.expectEvents("old kept")
 }
 
+func TestAnotherReactionToARecordedErrorWarns(t *testing.T) {
+	r := newTrial(t)
+	r.start(func(ctx context.Context, task *Task) (any, error) {
+		failed := do(ctx, task, "charge", nil, func(context.Context) error { return errOutage }).(*StepError)
+		return nil, errors.Join(r.say(ctx, task, fmt.Sprint(failed.Cause == errOutage)), rerun(ctx, task, 1))
+	})
+	r.expect("", "changed")
+}
+
 func TestContinuingAfterAnUnrecordedErrorWarns(t *testing.T) {
 	r := newTrial(t)
 	r.start(func(ctx context.Context, task *Task) (any, error) {

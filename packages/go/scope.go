@@ -60,6 +60,9 @@ type scope struct {
 	// The answered questions of a step that was cut off, which its body has not asked again yet.
 	unasked map[string]bool
 
+	// The recorded error that the scope has just got, if an earlier run has continued after it.
+	replayedError *recordedStep
+
 	mute      mute
 	errors    scopeErrors
 	unwinding unwinding
@@ -215,6 +218,9 @@ func (s *scope) close(err error) {
 	}
 	s.ended = true
 	if !j.suspended && s.fault != errWaitAbandoned && j.output.ctx.Err() == nil && !j.output.ended && !s.outer.within((*scope).hasTimedOut) {
+		if err == nil {
+			s.checkReaction(nil)
+		}
 		s.settleErrors(err)
 	}
 }

@@ -185,6 +185,7 @@ func (c *scopeCall) enterOrder() {
 		s.stepIDs.sleeps = max(s.stepIDs.sleeps, int(record.GetSleepsBefore()))
 		j.warn(warningOfSleeps(s.name()))
 	}
+	s.checkReaction(c)
 	s.endTurn()
 	s.advance()
 }

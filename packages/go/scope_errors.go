@@ -71,6 +71,21 @@ func (s *scope) noteOutcome(c *scopeCall) {
 	}
 }
 
+// checkReaction warns if a scope continues after a recorded error in another way than an earlier run. next is its next call, or
+// nil if it has succeeded without one.
+func (s *scope) checkReaction(next *scopeCall) {
+	failed, journal := s.replayedError, s.job.journal
+	if s.replayedError = nil; failed == nil || !journal.has(failed.next) {
+		return
+	}
+	// The records of concurrent calls are not in the order of the calls.
+	step, wait := journal.steps[failed.next], journal.opened[failed.next]
+	wasSequential := (step != nil && !step.Concurrent) || (wait != nil && !wait.Concurrent)
+	if next == nil || (wasSequential && !next.isConcurrent && !next.isSubtask() && journal.numbers[next.id] == 0) {
+		s.job.warn(warningOfReaction(failed.Name))
+	}
+}
+
 func (e *scopeErrors) noteUnrecorded(c *scopeCall) { e.unrecorded = &callFailure{scopeCall: c} }
 
 func (c *scopeCall) label() string {

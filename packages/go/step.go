@@ -109,6 +109,9 @@ func (c *stepCall) replay(call *scopeCall, recorded *recordedStep) (err error) {
 	if recorded.chunks = nil; recorded.Error != nil {
 		failure := stepErrorOf(c.name, recorded.Error)
 		failure.Cause = &recordedError{recorded.Error}
+		if call.isOrdered() && !call.isConcurrent && !j.journal.hasOwnState {
+			call.scope.replayedError = recorded
+		}
 		return call.deliver(failure)
 	}
 	if j.unlocked(func() { err = j.failForResult(c.accept(recorded.result)) }); err != nil {

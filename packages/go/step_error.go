@@ -2,7 +2,10 @@ package agenthub
 
 import (
 	"cmp"
+	"encoding/json"
 	"fmt"
+	"reflect"
+	"strings"
 
 	pb "agenthub/agenthubv1"
 )
@@ -26,7 +29,8 @@ type StepError struct {
 	// Final is true if a [RetryPolicy] allows no further try. Every attempt gets this error, so the handler may undo earlier
 	// work. A final error is permanent.
 	Final bool
-	// Cause is the body's error, for logs. If an earlier run has executed the step, it is a stand-in with the same message.
+	// Cause is the body's error, for logs. If an earlier run has executed the step, it is a stand-in, which
+	// [errors.Is] matches by the end of its message, and from which [errors.As] gets the Type with only its JSON fields.
 	Cause error
 
 	// A JSON object, or empty.
@@ -87,6 +91,20 @@ func (e *recordedError) Error() string { return e.record.Message }
 
 func (e *recordedError) MarshalJSON() ([]byte, error) {
 	return []byte(cmp.Or(e.record.Fields, "{}")), nil
+}
+
+// Is recognizes a wrapped error by its message, which is all that the record has of it.
+func (e *recordedError) Is(target error) bool {
+	return e.record.Message == messageOf(target) || strings.HasSuffix(e.record.Message, ": "+messageOf(target))
+}
+
+// As rebuilds an error of the recorded type from its JSON fields.
+func (e *recordedError) As(target any) bool {
+	if strings.TrimPrefix(reflect.TypeOf(target).Elem().String(), "*") != e.record.Type {
+		return false
+	}
+	fields, _ := e.MarshalJSON()
+	return json.Unmarshal(fields, target) == nil
 }
 
 // panicError is a panic in the body of a step.

@@ -183,6 +183,9 @@ func TestFieldsOfAnErrorAndACancellationInsideABodyAreRecorded(t *testing.T) {
 			r.record("charge")
 			return &paymentError{Code: "expired", Status: 402, Err: context.Canceled}
 		}).(*StepError)
+		if cause := (*paymentError)(nil); !errors.As(err.Cause, &cause) || cause.Status != 402 || errors.Is(err.Cause, errOutage) {
+			t.Errorf("run %d: %+v", r.runs.Load(), cause)
+		}
 		r.record(fmt.Sprint(err.Fields()["code"], err.Fields()["Status"], ":", err.Cause))
 		return nil, task.Sleep(ctx, 0, nil)
 	})

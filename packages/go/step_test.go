@@ -241,7 +241,7 @@ func TestCaughtStepErrorIsTheSameInEveryRun(t *testing.T) {
 		m.record(fmt.Sprint("cause:", errors.Is(failed.Cause, fs.ErrNotExist)))
 		return nil, task.Sleep(ctx, 0, nil)
 	})
-	m.expectEvents("cause:true cause:false")
+	m.expectEvents("cause:true cause:true")
 }
 
 func TestPanicOfAStepInAGoroutineFailsTheAttemptWithItsStack(t *testing.T) {

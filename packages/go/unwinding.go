@@ -1,6 +1,7 @@
 package agenthub
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"runtime"
@@ -50,8 +51,8 @@ func (j *job) suspend(found *idleness) {
 		j.wait = &pb.Suspension{Idle: found.message(j)}
 		j.suspension = &suspension{time.Now(), found.quiet, found.earlierMistakes(j)}
 	}
-	if slices.ContainsFunc(found.waits, (*scopeCall).losesDeadline) {
-		j.client.warnOnce("the deadline of a ctx does not end a wait while its task is suspended: use AskOptions.Timeout")
+	if j.suspension != nil && slices.ContainsFunc(found.waits, (*scopeCall).losesDeadline) {
+		j.warn(warningOfDeadline())
 	}
 	for _, s := range found.scopes {
 		for _, c := range s.calls {
@@ -69,9 +70,20 @@ func (j *job) suspend(found *idleness) {
 	}
 }
 
+// losesDeadline reports whether a wait may outlast a deadline that the program has set, for it or for a step around it.
 func (c *scopeCall) losesDeadline() bool {
-	_, hasDeadline := c.ctx.Deadline()
-	return hasDeadline && c.kind == callWait && c.scope.outer == nil
+	duration := maxWait
+	if ms := c.scope.job.journal.opened[c.waitID].DurationMs; ms != nil {
+		duration = time.Duration(*ms) * time.Millisecond
+	}
+	for each := c; each != nil; each = each.scope.step {
+		// The timeout of an enclosing step is meant to start again.
+		inherited, _ := cmp.Or(each.scope.ctx, context.Background()).Deadline()
+		if deadline, ok := each.ctx.Deadline(); ok && !deadline.Equal(inherited) && deadline.Sub(c.calledAt) < duration {
+			return true
+		}
+	}
+	return false
 }
 
 // awaitUnwinding settles the task of a handler that is working, or has dropped the error of its wait. It takes the lock.

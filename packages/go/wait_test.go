@@ -255,7 +255,7 @@ func TestRecordedAnswerWinsOverAPassedDeadline(t *testing.T) {
 	r := newTrial(t)
 	r.start(func(ctx context.Context, task *Task) (any, error) {
 		remaining := time.Duration(3-2*r.runs.Load()) * time.Hour
-		ctx, cancel := context.WithTimeout(ctx, remaining)
+		ctx, cancel := context.WithTimeout(ctx, 2*remaining)
 		defer cancel()
 		return Ask[string](ctx, task, "OK?", &AskOptions{Timeout: remaining})
 	})
@@ -308,4 +308,20 @@ func TestAgentTakesMoreThanAHundredMessages(t *testing.T) {
 		}
 	}
 	r.expect("")
+}
+
+func TestDeadlineThatASuspensionLosesWarnsButNotTheTimeoutOfAStep(t *testing.T) {
+	r := newTrial(t)
+	r.start(func(ctx context.Context, task *Task) (any, error) {
+		return Step(ctx, task, "tool", func(ctx context.Context) (any, error) {
+			limited, cancel := context.WithTimeout(ctx, time.Hour)
+			defer cancel()
+			return nil, errors.Join(errorOf(Ask[any](ctx, task, "OK?", nil)), task.Sleep(limited, 2*time.Hour, nil))
+		}, &StepOptions{Timeout: 3 * time.Hour})
+	})
+	r.until(EventQuestion)
+	r.expectWarnings()
+	r.send("", true)
+	r.until(EventWait)
+	r.expectWarnings("unrecorded")
 }

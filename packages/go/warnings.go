@@ -56,6 +56,16 @@ func warningOfSleeps(scope string) *pb.ReplayWarning {
 	return newWarning("changed", "the sleeps without a key in %s differ from those of an earlier run: give each sleep a key", scope)
 }
 
+func warningOfReaction(step string) *pb.ReplayWarning {
+	return newWarning("changed", "the handler reacts to the error of step %q in another way than an earlier run: "+
+		"branch on the Type and the Fields of a StepError, not on its Cause", step)
+}
+
+func warningOfDeadline() *pb.ReplayWarning {
+	return newWarning("unrecorded", "the deadline of a ctx does not end a wait while its task is suspended: "+
+		"use the timeout in AskOptions, or a race with Sleep")
+}
+
 func warningOfKeys(step string) *pb.ReplayWarning {
 	return newWarning("keys", "several goroutines run step %q without a key, so they may get each other's results: set StepOptions.Key", step)
 }
