@@ -60,7 +60,7 @@ export function inheritedFrom({ state, queues }: OwnerView, slot: number): Inher
   );
   // An SDK without steps can't say that it answers the child itself, and its callers expect no question then.
   const holder = queues.leaseTable.consumer(slot);
-  const answersQuestions = holder !== undefined && holder.sink.readsJournals !== true;
+  const answersQuestions = holder !== undefined && !holder.sink.replayVersion;
   const depth = (above?.depth ?? 0) + 1;
   return {
     contextId,
