@@ -99,7 +99,7 @@ export const STEP_BUGS: Readonly<Record<string, PlantedBug>> = {
         original(...args.with(3, journal.attemptsAtProgress)),
       ),
     simulation: 'steps',
-    hint: 3,
+    hint: 10,
     symptom: /is a dead letter after/,
   },
   'a task with steps goes to an old worker': {

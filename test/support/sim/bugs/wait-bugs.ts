@@ -80,7 +80,7 @@ export const WAIT_BUGS: Readonly<Record<string, PlantedBug>> = {
         (self, original, [slot]) => !!self.journalOf(slot).header || original(slot),
       ),
     simulation: 'waits',
-    hint: 1,
+    hint: 10,
     symptom: /readers keep/,
   },
   'an answer goes to another open question': {
@@ -112,7 +112,7 @@ export const WAIT_BUGS: Readonly<Record<string, PlantedBug>> = {
         },
       ),
     simulation: 'waits',
-    hint: 1,
+    hint: 2,
     symptom: /has not taken an input|takes the inputs/,
   },
   'the first timer ends the others too': {
@@ -164,14 +164,14 @@ export const WAIT_BUGS: Readonly<Record<string, PlantedBug>> = {
   'the end of a sub-task does not continue its suspended parent': {
     plant: () => replace(SubtaskWaits, 'apply', () => undefined),
     simulation: 'waits',
-    hint: 1,
+    hint: 4,
     symptom: NEVER_ENDS,
   },
   'a cleanup is published after a success that it does not name': {
     plant: () =>
       replace(CleanupWriter, 'publish', (_, original, args) => original(...args.with(1, Outcome.failed))),
     simulation: 'waits',
-    hint: 1,
+    hint: 2,
     symptom: /its parent has no such outcome/,
   },
   'a cleanup is not published after a cancellation or an expiry': {
@@ -186,11 +186,11 @@ export const WAIT_BUGS: Readonly<Record<string, PlantedBug>> = {
   'a replayed task registers its published cleanup again': {
     plant: () => replace(CleanupWriter, 'has', () => false),
     simulation: 'waits',
-    hint: 1,
+    hint: 7,
     symptom: /is published twice|is registered again/,
   },
-  'waits are lost in a migration': inMigration(withoutLaterWaits, 3),
-  'cleanups are lost in a migration': inMigration(withoutCleanups, 3),
+  'waits are lost in a migration': inMigration(withoutLaterWaits, 15),
+  'cleanups are lost in a migration': inMigration(withoutCleanups, 6),
   'waits are lost in a restore': inRestore(withoutLaterWaits, 1),
   'cleanups are lost in a restore': inRestore(withoutCleanups, 1),
 };

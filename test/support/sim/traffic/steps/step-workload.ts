@@ -138,6 +138,9 @@ export class StepWorkload {
   restored(): void {
     this.calls.repeat(40, () => this.administer());
     for (const plan of this.tasks.plans.values()) this.tellLedger(plan);
+    // The backup has these cleanups, even if the broker refuses each later registration.
+    for (const { fields } of this.tasks.all.flatMap(({ cleanups }) => [...cleanups.keys()]))
+      this.parts.world.ledger.publishing(fields, fields.id);
     for (const task of this.tasks.all) if (!task.hasEnded) this.attendAgain(task);
   }
 

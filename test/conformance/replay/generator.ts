@@ -1,0 +1,158 @@
+/** Draws handlers that follow the rules of the manual, so that none of them may get a replay warning. */
+import { SeededRandom } from '../../support/random.ts';
+import type { Block, Instruction, Join, Program, Step } from './program.ts';
+
+const HOUR_MS = 3_600_000;
+/** Long enough to free the worker, even after the jitter. */
+const LONG_BACKOFF_MS = 11_000;
+const MAX_DEPTH = 3;
+/** After so many calls, a program only completes its open blocks. */
+const CALLS = 9;
+
+/** What the concurrency of a language requires and allows. */
+export interface Dialect {
+  readonly needsKeys: boolean;
+  readonly canCancel: boolean;
+}
+
+/** What an instruction may do where it stands. */
+interface Place {
+  readonly depth: number;
+  readonly isInStep: boolean;
+  readonly mayWait: boolean;
+  /** False in all inner steps too. */
+  readonly mayEmit: boolean;
+  /** Whether it is in a branch of its scope, and whether the time that the branch takes decides anything. */
+  readonly isInBranch: boolean;
+  readonly isTimed: boolean;
+  /** Whether a `try` catches its error, and whether its error would end the attempt at once. */
+  readonly mayThrow: boolean;
+  readonly mayEndAttempt: boolean;
+  /** Whether its scope throws an error of its own. That may be a wrapped error, so the next try repeats a call that has failed. */
+  readonly isInFailingStep: boolean;
+  /** Only one `receive` of a name may be pending. */
+  readonly ownsMail: boolean;
+}
+
+const HANDLER: Place = {
+  ...{ depth: 0, isInStep: false, isInFailingStep: false, isInBranch: false, isTimed: false },
+  ...{ mayWait: true, mayEmit: true, mayThrow: false, mayEndAttempt: true, ownsMail: true },
+};
+
+type Choice<T> = readonly [weight: number | false, draw: () => T];
+
+/** The same seed and dialect give the same program. Every 50th seed has a long back-off. */
+export function randomProgram(seed: number, { needsKeys, canCancel }: Dialect): Program {
+  const random = new SeededRandom(seed);
+  const hasKeys = needsKeys || seed % 3 === 0;
+  let longBackoffs = seed % 50 === 0 ? 1 : 0;
+  let calls = 0;
+
+  const choose = <T>(...choices: Choice<T>[]): T => {
+    const lots = choices.flatMap(([weight, draw]) => Array<() => T>(weight || 0).fill(draw));
+    return lots[random.below(lots.length)]!();
+  };
+  const delays = (maxMs: number): number[] => [0, 0, 0].map(() => random.below(maxMs));
+  const inner = (place: Place, changes: Partial<Place> = {}): Place => ({
+    ...place,
+    depth: place.depth + 1,
+    ...changes,
+  });
+
+  const block = (place: Place, length: number): Block => Array.from({ length }, () => instruction(place));
+
+  function instruction(place: Place): Instruction {
+    const { depth, isInStep, isInBranch, isTimed, mayEmit, mayWait, mayEndAttempt } = place;
+    const nests = depth < MAX_DEPTH && calls < CALLS;
+    const nested = (): Block => block(inner(place), 1 + random.below(2));
+    return choose<Instruction>(
+      [6, () => call(place)],
+      [mayEmit && !(hasKeys && isInBranch) && (isInStep ? 12 : 4), () => ({ do: 'emit', varies: !mayWait })],
+      [hasKeys && !isTimed && 2, () => ({ do: 'pause', delaysMs: delays(25) })],
+      [mayEndAttempt && (isInBranch ? 4 : 1), () => ({ do: 'outage' })],
+      [nests && 6, () => join(place)],
+      [nests && 2, () => attempt(place)],
+      [nests && depth < 2 && 1, () => ({ do: 'loop', times: 2, body: nested() })],
+      [nests && 1, () => ({ do: 'switch', branches: [nested(), nested()] })],
+    );
+  }
+
+  function call(place: Place): Instruction {
+    const { mayWait, ownsMail } = place;
+    const fails = random.chance(0.3) && !place.isInFailingStep;
+    const timeoutMs = fails ? 1 + random.below(40) : 0;
+    calls++;
+    return choose<Instruction>(
+      [14, () => step(place)],
+      [mayWait && 3, () => ({ do: 'ask', timeoutMs })],
+      [mayWait && 3, () => ({ do: 'receive', name: ownsMail ? 'mail' : '', timeoutMs })],
+      [mayWait && 2, () => ({ do: 'sleep', ms: 1 + random.below(40) })],
+      [ownsMail && 1, () => ({ do: 'take', name: 'news' })],
+      [3, () => ({ do: 'request', fails })],
+      [1, () => ({ do: random.chance(0.5) ? 'publish' : 'cleanup', fails: false })],
+    );
+  }
+
+  function step(place: Place): Step {
+    const maxAttempts = random.chance(place.mayThrow ? 0.8 : 0.4) ? 1 + random.below(3) : 0;
+    const mayFail = maxAttempts > 0 || !place.isInFailingStep;
+    const failures = mayFail && random.chance(maxAttempts > 0 ? 0.6 : 0.15) ? 1 + random.below(2) : 0;
+    const timeoutMs = mayFail && random.chance(0.08) ? 15 : 0;
+    const isSlow = place.mayWait && failures === 1 && maxAttempts > 1 && longBackoffs-- > 0;
+    const mayWait = place.mayWait && random.chance(0.4);
+    const mayThrow = maxAttempts > 0 && random.chance(0.3);
+    // A question commits the output before it, even if the try fails later.
+    const mayEmit = place.mayEmit && !(mayWait && maxAttempts > 0);
+    const scope = { isInStep: true, isInBranch: false, isTimed: false, mayEndAttempt: false };
+    const length = timeoutMs > 0 || place.depth >= MAX_DEPTH ? 0 : random.below(calls < CALLS ? 3 : 2);
+    return {
+      do: 'step',
+      name: random.chance(0.7) ? 'charge' : 'lookup',
+      delaysMs: delays(30),
+      ...{ failures, maxAttempts, timeoutMs, backoffMs: isSlow ? LONG_BACKOFF_MS : 2 },
+      // Only a final error is safe to compensate.
+      rethrows: place.mayThrow && maxAttempts > 0,
+      body: block(
+        inner(place, { ...scope, mayWait, mayEmit, mayThrow, isInFailingStep: failures > 0 }),
+        length,
+      ),
+    };
+  }
+
+  function join(place: Place): Join {
+    const kind = (['allSettled', 'all', 'all', 'race', 'race'] as const)[random.below(5)]!;
+    const cancels = random.chance(0.5) && canCancel;
+    const hasLosers = kind === 'race' || (kind === 'all' && place.mayThrow);
+    const branches = Array.from({ length: random.chance(0.75) ? 2 : 3 }, (_, index): Block => {
+      if (kind === 'race' && index > 0 && place.mayWait && random.chance(0.2))
+        return [{ do: 'sleep', ms: HOUR_MS }];
+      const branch = inner(place, {
+        isInBranch: true,
+        isTimed: place.isTimed || hasLosers,
+        mayEndAttempt: place.mayEndAttempt && kind === 'all' && !hasKeys,
+        ownsMail: place.ownsMail && index === 0 && !hasLosers,
+      });
+      // A cancelled `receive` must leave its input to the next one.
+      if (kind === 'race' && index === 0 && cancels && place.ownsMail && place.mayWait && random.chance(0.4))
+        return [{ do: 'receive', name: 'mail', timeoutMs: 0 }];
+      return [...block(branch, random.below(2)), call(branch)];
+    });
+    return { do: kind, cancels, branches };
+  }
+
+  function attempt(place: Place): Instruction {
+    const after = inner(place, { mayEndAttempt: false });
+    const guarded = { ...after, mayThrow: true };
+    return {
+      do: 'try',
+      body: [...block(guarded, random.below(2)), step(guarded)],
+      catch: block(after, 1),
+      finally: block({ ...after, mayThrow: false }, random.below(2)),
+    };
+  }
+
+  const body: Instruction[] = [];
+  while (calls < CALLS - 3) body.push(instruction(HANDLER));
+  // The last step makes all facts the arguments of an effect.
+  return { hasKeys, body: [...body, { do: 'emit', varies: false }, step({ ...HANDLER, depth: MAX_DEPTH })] };
+}

@@ -1,0 +1,100 @@
+import type {
+  ClientFrame,
+  Delivery,
+  ServerFrame,
+  Settlement,
+  Write,
+} from '../../../src/wire/gen/agenthub/v1/session_pb.ts';
+import { Lease, leaseBytes } from '../../../src/wire/native/frames/lease.ts';
+import type { Interceptor, Link } from './session-proxy.ts';
+
+/** How long an interrupted run goes on without a response, so that it does all that its SDK allows. */
+const UNNOTICED_MS = 20;
+/** No worker reaches this number. */
+const OWN_BATCH = 2n ** 40n;
+
+/** Changes messages as a faulty SDK or broker would. */
+export interface Mutation {
+  readonly delivery?: (delivery: Delivery, run: number) => void;
+  readonly write?: (write: Write) => void;
+  readonly settlement?: (settlement: Settlement) => void;
+  /** The worker is told that a lost write was stored. */
+  readonly acknowledgesLosses?: boolean;
+}
+
+/** The messages between the workers of one task and the broker. A *point* is a write or a settlement, counted from 1. */
+export interface Traffic {
+  readonly isInterruptedAt: (point: number) => boolean;
+  readonly mutation: Mutation;
+  /** Called when a run that was not interrupted fails its attempt. */
+  readonly failed: (error: string) => void;
+  runs: number;
+  points: number;
+  interruptions: number;
+}
+
+/**
+ * Interrupts single runs, while their worker continues with other tasks. As after a crash, the broker gets no further write
+ * or settlement of the run, and the attempt fails. Each delivery gets the number of its run as a header.
+ */
+export class Interrupter implements Interceptor {
+  /** By the id of the task. */
+  readonly tasks = new Map<string, Traffic>();
+  private readonly leases = new Map<string, { readonly traffic: Traffic; isLost: boolean }>();
+  private readonly falselyAcknowledged = new Set<bigint>();
+
+  fromBroker(frame: ServerFrame, link: Link): void {
+    for (const delivery of frame.delivery) {
+      const traffic = this.tasks.get(delivery.task?.id ?? '');
+      if (!traffic) continue;
+      delivery.task!.headers['run'] = String(++traffic.runs);
+      traffic.mutation.delivery?.(delivery, traffic.runs);
+      this.leases.set(delivery.lease.join(), { traffic, isLost: false });
+    }
+    for (const ack of frame.writeAck) if (this.falselyAcknowledged.delete(ack.batch)) ack.refused = [];
+    link.toWorker({ ...frame, settleAck: frame.settleAck.filter(({ batch }) => batch !== OWN_BATCH) });
+  }
+
+  fromWorker(frame: ClientFrame, link: Link): void {
+    for (const settlement of frame.settle.flatMap(({ settlements }) => settlements)) {
+      const { traffic, isLost } = this.pass(settlement, link) ?? {};
+      traffic?.mutation.settlement?.(settlement);
+      if (!isLost && settlement.verdict.case === 'failed') traffic?.failed(settlement.verdict.value.error);
+    }
+    const delayed = frame.write.filter(({ batch, writes }) => {
+      const runs = writes.map((write) => this.pass(write, link));
+      runs.forEach((run, index) => run?.traffic.mutation.write?.(writes[index]!));
+      const lost = runs.find((run) => run?.isLost);
+      if (lost?.traffic.mutation.acknowledgesLosses) this.falselyAcknowledged.add(batch);
+      return lost && !this.falselyAcknowledged.has(batch);
+    });
+    link.toBroker({ ...frame, write: frame.write.filter((batch) => !delayed.includes(batch)) });
+    if (delayed.length > 0) setTimeout(() => link.toBroker({ write: delayed }), UNNOTICED_MS);
+  }
+
+  /** A lost message stays in its batch, with a lease that the broker refuses. */
+  private pass(message: Write | Settlement, link: Link) {
+    const { lease } = message;
+    const run = this.leases.get(lease.join());
+    if (run && !run.isLost && run.traffic.isInterruptedAt(++run.traffic.points)) {
+      run.isLost = true;
+      run.traffic.interruptions++;
+      setTimeout(() => endAttempt(lease, link), UNNOTICED_MS);
+    }
+    if (run?.isLost) message.lease = ofNoTask(lease);
+    return run;
+  }
+}
+
+function endAttempt(lease: Uint8Array, link: Link): void {
+  const verdict = { case: 'failed', value: { error: 'interrupted', retryable: true } } as const;
+  link.toWorker({ abort: [{ lease, reason: 'interrupted' }] });
+  link.toBroker({ settle: [{ batch: OWN_BATCH, settlements: [{ lease, verdict }] }] });
+}
+
+function ofNoTask(bytes: Uint8Array): Uint8Array {
+  const lease = new Lease();
+  lease.read(bytes, 0, bytes.length);
+  lease.tag = ~lease.tag >>> 0;
+  return leaseBytes(lease);
+}

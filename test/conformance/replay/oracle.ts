@@ -1,0 +1,146 @@
+/** Judges a task by what its handler, its services and its reader have seen. It knows nothing of the journal. */
+import type { Note, Program } from './program.ts';
+
+/** Everything that was seen of one task. */
+export interface Evidence {
+  readonly program: Program;
+  readonly notes: Note[];
+  readonly questions: string[];
+  /** The output that the reader has at the end. */
+  readonly chunks: string[];
+  readonly warnings: string[];
+  /** Unplanned failures of attempts or of the task. */
+  readonly failures: string[];
+  /** The run that has completed the task; 0 if none has. */
+  lastRun: number;
+}
+
+/** Each rule yields its violations. */
+export const RULES = {
+  'the task succeeds': ({ failures }) => failures,
+  'later runs repeat the facts behind an effect': repeatsFacts,
+  'an effect has one key of its own': hasOneKey,
+  'an effect has one set of arguments': hasSameArguments,
+  'a finished step or try never runs again': runsOnce,
+  'an outcome goes to its own call': getsOwnOutcome,
+  'an input is taken once': takesInputsOnce,
+  'the reader ends with the right text': hasRightText,
+  'there is no replay warning': ({ warnings }) => warnings,
+} satisfies Record<string, (evidence: Evidence) => Iterable<string>>;
+
+export type Rule = keyof typeof RULES;
+
+/** The first violation of each rule, as `rule: details`. */
+export function judge(evidence: Evidence): string[] {
+  return Object.entries(RULES).flatMap(([rule, check]) =>
+    [...check(evidence)].slice(0, 1).map((details) => `${rule}: ${details}`),
+  );
+}
+
+const only = (notes: readonly Note[], ...kinds: Note['kind'][]): Note[] =>
+  notes.filter(({ kind }) => kinds.includes(kind));
+const effectsOf = (notes: readonly Note[]): Note[] => only(notes, 'begins', 'ends', 'subtask');
+const upTo = (mark: string, text: string): string => text.split(mark)[0]!;
+/** The path of the step that contains this path. */
+const stepAround = (path: string): string => path.slice(0, path.lastIndexOf('/') + 1);
+const tryOf = ({ scope }: Note): number => Number(scope.split(':')[1]);
+
+function* repeatsFacts({ program, notes }: Evidence): Iterable<string> {
+  // Without keys, the order of a scope's facts is a fact too.
+  const placeOf = (fact: string, index: number): string =>
+    program.hasKeys ? upTo('=', fact) : `${stepAround(upTo('=', fact))}#${index}`;
+  const binding = new Map<string, { fact: string; run: number }>();
+  for (const { facts, run } of effectsOf(notes).toSorted((a, b) => b.run - a.run))
+    facts.forEach((fact, index) => binding.set(placeOf(fact, index), { fact, run }));
+  for (const { facts, run } of only(notes, 'fact')) {
+    const fact = facts.at(-1)!;
+    const first = binding.get(placeOf(fact, facts.length - 1));
+    if (first && first.run <= run && first.fact !== fact)
+      yield `run ${first.run} has acted on "${first.fact}", and run ${run} gets "${fact}"`;
+  }
+}
+
+function* hasOneKey({ notes }: Evidence): Iterable<string> {
+  yield* conflicts(effectsOf(notes).map(({ path, value }) => [path, value]));
+  yield* conflicts(effectsOf(notes).map(({ path, value }) => [value, path]));
+}
+
+function* hasSameArguments({ notes, questions }: Evidence): Iterable<string> {
+  yield* conflicts(effectsOf(notes).map(({ kind, path, facts }) => [`${path} ${kind}`, facts.join()]));
+  yield* conflicts(questions.map((question) => [upTo('@', question), question]));
+}
+
+function* runsOnce({ notes }: Evidence): Iterable<string> {
+  const begun = only(notes, 'begins');
+  for (const body of begun) {
+    const before = notes.filter(({ path, run }) => path === body.path && run < body.run);
+    // The end of an attempt may discard an error that is not final, unless an effect depends on it.
+    if (only(before, 'fact').some(({ value }) => !value.startsWith('error')))
+      yield `${body.scope} follows the step's outcome`;
+    if (only(before, 'begins').some((other) => tryOf(other) > tryOf(body)))
+      yield `${body.scope} follows a later try`;
+  }
+  yield* duplicates(begun.filter(({ path }) => stepAround(path) === '').map(({ scope }) => scope));
+  yield* duplicates(only(notes, 'subtask').map(({ path }) => path));
+}
+
+/** Results, answers and errors name their calls. The error of a step may be that of an inner step. */
+function* getsOwnOutcome({ notes }: Evidence): Iterable<string> {
+  for (const { path, value } of only(notes, 'fact')) {
+    const origin = /(\S+)@/.exec(value)?.[1] ?? path;
+    if (origin !== path && !origin.startsWith(`${path}/`)) yield `${path} gets "${value}"`;
+  }
+}
+
+function takesInputsOnce(evidence: Evidence): Iterable<string> {
+  return duplicates(
+    only(undisturbed(evidence), 'fact').flatMap(({ value }) => value.match(/input\S+/g) ?? []),
+  );
+}
+
+function* hasRightText(evidence: Evidence): Iterable<string> {
+  const { chunks, lastRun } = evidence;
+  if (lastRun === 0) return;
+  const notes = undisturbed(evidence);
+  const expected = only(notes, 'chunk').map(({ value }) => value);
+  const outcomes = new Map(only(notes, 'fact').map(({ path, value }) => [path, value]));
+  // The handler has gone on without the step that has emitted such a chunk.
+  const isOfLoser = (path: string): boolean => {
+    const steps = [...path.matchAll(/\//g)].map(({ index }) => path.slice(0, index));
+    if (steps.some((step) => outcomes.get(step)?.startsWith('final'))) return false;
+    return steps.some((step) => step.includes('?') && !outcomes.has(step));
+  };
+  yield* duplicates(chunks.map((chunk) => upTo(' ', chunk)));
+  for (const chunk of expected) if (!chunks.includes(chunk)) yield `"${chunk}" is missing`;
+  for (const chunk of chunks)
+    if (!expected.includes(chunk) && !isOfLoser(upTo(' ', chunk))) yield `"${chunk}" is surplus`;
+  // Only the chunks of branches may interleave.
+  const branchOf = (chunk: string): string => /^\S*[?&]\d/.exec(chunk)?.[0] ?? '';
+  for (const branch of Map.groupBy(expected, branchOf).values()) {
+    const read = chunks.filter((chunk) => branch.includes(chunk));
+    if (read.join() !== branch.join()) yield `[${read.join()}] is out of order`;
+  }
+}
+
+/** The notes of the last run, where each step has the notes of the execution that its outcome names. */
+function undisturbed({ notes, lastRun }: Evidence): Note[] {
+  const expand = (own: Note[]): Note[] =>
+    own.flatMap((note) => {
+      // A final error has no output.
+      const scope = note.kind === 'fact' && /^(?:error )?(\S+@\d+:\d+)/.exec(note.value)?.[1];
+      const isOwn = scope && upTo('@', scope) === note.path;
+      const execution = isOwn ? notes.filter((inner) => inner.scope === scope) : [];
+      return [...expand(execution.slice(execution.findLastIndex(({ kind }) => kind === 'begins'))), note];
+    });
+  return expand(notes.filter(({ run, scope }) => run === lastRun && scope === ''));
+}
+
+function* conflicts(pairs: readonly (readonly [string, string])[]): Iterable<string> {
+  const last = new Map(pairs);
+  for (const [name, value] of pairs)
+    if (last.get(name) !== value) yield `${name} has "${value}" and "${last.get(name)}"`;
+}
+
+function duplicates(items: readonly string[]): string[] {
+  return items.filter((item, index) => items.indexOf(item) < index).map((item) => `${item} occurs twice`);
+}

@@ -1,0 +1,121 @@
+/** Bugs that the oracle must detect. They change messages on their way, so they apply to every SDK, and need no hooks. */
+import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
+import type { StreamEvent } from '../../../src/wire/gen/agenthub/v1/stream_pb.ts';
+import { StepState, StreamEventSchema } from '../../../src/wire/gen/agenthub/v1/stream_pb.ts';
+import type { Mutation } from './interrupter.ts';
+import type { Rule } from './oracle.ts';
+
+type Event = StreamEvent['event'];
+
+interface PlantedBug extends Mutation {
+  readonly breaks: Rule;
+  /** A seed that detects the bug in TypeScript, which is tried first. */
+  readonly hint: number;
+}
+
+/** Changes the events that a run gets. Returning false replaces the event by one of an unknown kind. */
+function misread(change: (event: Event, all: readonly Event[]) => unknown): Mutation {
+  return {
+    delivery({ task }) {
+      const journal = task?.continuation?.journal;
+      if (!journal) return;
+      const decode = (): Event[] => journal.events.map((bytes) => fromBinary(StreamEventSchema, bytes).event);
+      const all = decode();
+      journal.events = decode().map((event) =>
+        toBinary(StreamEventSchema, create(StreamEventSchema, change(event, all) === false ? {} : { event })),
+      );
+    },
+  };
+}
+
+export const PLANTED_BUGS: Readonly<Record<string, PlantedBug>> = {
+  'a later run gets outcomes in the order of its calls': {
+    ...misread((event) => {
+      if (event.case === 'step' || event.case === 'waitOpened') event.value.concurrent = false;
+      return event.case !== 'handOver';
+    }),
+    breaks: 'an effect has one set of arguments',
+    hint: 1,
+  },
+  'an effect begins before its causes are stored': {
+    acknowledgesLosses: true,
+    breaks: 'later runs repeat the facts behind an effect',
+    hint: 1,
+  },
+  'a replayed error lacks its fields': {
+    ...misread((event) => {
+      if (event.case === 'step' && event.value.error) event.value.error.fields = '';
+    }),
+    breaks: 'later runs repeat the facts behind an effect',
+    hint: 1,
+  },
+  'the idempotency key depends on the run': {
+    delivery: (delivery, run) => void (delivery.acceptedAtMs += BigInt(run)),
+    breaks: 'an effect has one key of its own',
+    hint: 1,
+  },
+  'a later run forgets a final error': {
+    ...misread(
+      (event) => !(event.case === 'step' && event.value.error?.final && event.value.chunkCount === 0),
+    ),
+    breaks: 'a finished step or try never runs again',
+    hint: 1,
+  },
+  'a later run forgets the failed tries': {
+    ...misread(
+      (event) =>
+        !(event.case === 'step' && event.value.retryAfterMs !== undefined && event.value.chunkCount === 0),
+    ),
+    breaks: 'a finished step or try never runs again',
+    hint: 1,
+  },
+  'steps of one name get the same result': {
+    ...misread((event, all) => {
+      if (event.case !== 'step' || event.value.state !== StepState.SUCCEEDED) return;
+      const steps = all.flatMap((other) => (other.case === 'step' ? [other.value] : []));
+      const { result, resultBytes } = steps.find(
+        ({ name, state }) => name === event.value.name && state === StepState.SUCCEEDED,
+      )!;
+      Object.assign(event.value, { result, resultBytes });
+    }),
+    breaks: 'an outcome goes to its own call',
+    hint: 1,
+  },
+  'every wait gets the first input': {
+    ...misread((event, all) => {
+      const first = all.findIndex(
+        (other) => (other.case === 'input' || other.case === 'earlyInput') && other.value.name !== '',
+      );
+      if (event.case === 'waitEnded' && first >= 0) event.value.inputNumbers.fill(first + 1);
+    }),
+    breaks: 'an input is taken once',
+    hint: 1,
+  },
+  'the output before a wait is emitted again': {
+    ...misread((event) => {
+      if (event.case === 'suspended') event.value.scopes = [];
+    }),
+    breaks: 'the reader ends with the right text',
+    hint: 1,
+  },
+  'the output of a finished step is not repeated after a crash': {
+    write: (write) => void (write.chunks = write.chunks.filter(({ repeated }) => !repeated)),
+    breaks: 'the reader ends with the right text',
+    hint: 1,
+  },
+  'a hand-over waits for a call that never comes': {
+    ...misread((event) => {
+      if (event.case === 'handOver') event.value.calls += 100;
+    }),
+    breaks: 'there is no replay warning',
+    hint: 1,
+  },
+  'a suspension names no wait': {
+    settlement({ verdict }) {
+      if (verdict.case === 'released' && verdict.value.suspension?.idle)
+        verdict.value.suspension.idle.waits = [];
+    },
+    breaks: 'the task succeeds',
+    hint: 1,
+  },
+};

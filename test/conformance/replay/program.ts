@@ -1,0 +1,86 @@
+/**
+ * A handler as data, and what its interpreters report.
+ *
+ * A *path* names one execution of an instruction: the path of its block, a dot, and its index. A *fact* is `path=outcome`.
+ * A handler passes the facts that it knows to each effect, and bases its decisions on them. Each run gives a step another
+ * result and another duration, so only a correct replay gives a later run the same facts.
+ */
+export interface Program {
+  /**
+   * With keys, a branch may do its own I/O, and knows only its own facts until it is joined. Without keys, steps share their
+   * names, and the branches of a scope share one list of facts.
+   */
+  readonly hasKeys: boolean;
+  readonly body: Block;
+}
+
+export type Block = readonly Instruction[];
+
+export type Instruction =
+  | Step
+  | Join
+  /** The chunk has the path, the digest of the facts and, if it `varies`, the run and the try. */
+  | { readonly do: 'emit'; readonly varies: boolean }
+  /** The handler's own I/O. */
+  | { readonly do: 'pause'; readonly delaysMs: Delays }
+  | { readonly do: 'sleep'; readonly ms: number }
+  /** A timeout is a fact. 0: no timeout. */
+  | { readonly do: 'ask'; readonly timeoutMs: number }
+  /** An empty name stands for the path. */
+  | { readonly do: 'receive'; readonly name: string; readonly timeoutMs: number }
+  | { readonly do: 'take'; readonly name: string }
+  /** The failure of a sub-task is a fact. */
+  | { readonly do: 'request' | 'publish' | 'cleanup'; readonly fails: boolean }
+  | { readonly do: 'loop'; readonly times: number; readonly body: Block }
+  /** The digest of the facts selects the branch. */
+  | { readonly do: 'switch'; readonly branches: readonly Block[] }
+  | { readonly do: 'try'; readonly body: Block; readonly catch: Block; readonly finally: Block }
+  /** A step without `retry` whose error ends the first two attempts. */
+  | { readonly do: 'outage' };
+
+/** The number of the run selects one of these. */
+type Delays = readonly number[];
+
+/** Its result, or the field `origin` of its error, is `path@run:try`. */
+export interface Step {
+  readonly do: 'step';
+  readonly name: string;
+  /** The body begins with this pause. */
+  readonly delaysMs: Delays;
+  readonly body: Block;
+  /** So many tries fail at their end. */
+  readonly failures: number;
+  /** 0: no retry policy. */
+  readonly maxAttempts: number;
+  readonly backoffMs: number;
+  /** 0: no timeout. */
+  readonly timeoutMs: number;
+  /** Its error is always a fact. With this flag, the error also goes to the next `try`. */
+  readonly rethrows: boolean;
+}
+
+/** Concurrent branches. Their paths have a `?` if the handler may go on without them. */
+export interface Join {
+  readonly do: 'allSettled' | 'all' | 'race';
+  readonly branches: readonly Block[];
+  /** Whether the remaining branches are cancelled. Otherwise they run until their scope ends. */
+  readonly cancels: boolean;
+}
+
+/** One line of an interpreter's output, or the arrival of a sub-task. */
+export interface Note {
+  readonly task: string;
+  /** From 1. */
+  readonly run: number;
+  /** The execution of a step's body, as `path@run:try`; empty for the handler. */
+  readonly scope: string;
+  readonly path: string;
+  /**
+   * The `value` of a `fact` is the outcome, that of a `chunk` is its text, and that of `expects` is the name of an input.
+   * The others are effects, whose value is their key: a body `begins` or `ends`, and a `subtask` arrives.
+   */
+  readonly kind: 'fact' | 'chunk' | 'expects' | 'begins' | 'ends' | 'subtask';
+  readonly value: string;
+  /** The facts of the branch, with the new one. For `begins`: those of the caller at the call. */
+  readonly facts: readonly string[];
+}

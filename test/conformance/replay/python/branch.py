@@ -1,0 +1,131 @@
+"""What the interpreters for asyncio and for threads share. ../program.ts describes the programs."""
+
+import json
+import sys
+import threading
+import zlib
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field, replace
+from typing import Any
+
+from agenthub import AnswerTimeout, Retry, StepError, TaskFailedError
+
+Op = dict[str, Any]
+
+_output = threading.Lock()
+
+
+class DeclinedError(Exception):
+    def __init__(self, origin: str) -> None:
+        super().__init__("declined")
+        self.origin = origin
+
+
+@dataclass
+class Scope:
+    name: str = ""
+    has_ended: bool = False
+
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(self, *_: object) -> None:
+        self.has_ended = True
+
+
+@dataclass
+class Branch:
+    job: Any
+    task: str
+    run: int
+    has_keys: bool
+    scope: Scope = field(default_factory=Scope)
+    facts: list[str] = field(default_factory=list)
+
+    @property
+    def digest(self) -> int:
+        return zlib.crc32(",".join(self.facts).encode())
+
+    def note(self, kind: str, path: str, value: str) -> None:
+        place = {"task": self.task, "run": self.run, "scope": self.scope.name, "path": path}
+        if not self.scope.has_ended:
+            with _output:
+                sys.stdout.write(json.dumps(place | {"kind": kind, "value": value, "facts": self.facts}) + "\n")
+
+    def learn(self, path: str, outcome: str) -> None:
+        self.facts.append(f"{path}={outcome}")
+        self.note("fact", path, outcome)
+
+    @contextmanager
+    def learning_errors(self, op: Op, path: str) -> Iterator[None]:
+        try:
+            yield
+        except AnswerTimeout:
+            self.learn(path, "timeout")
+        except TaskFailedError as error:
+            self.learn(path, error.result.error)
+        except StepError as error:
+            if op["do"] != "step":
+                raise
+            self.learn(path, f"{'final' if error.final else 'error'} {error.fields.get('origin')} {error.type} {error}")
+            if op["rethrows"]:
+                raise
+
+    def copy(self) -> "Branch":
+        return replace(self, facts=list(self.facts))
+
+    def forks(self, op: Op, path: str) -> list[tuple["Branch", list[Op], str]]:
+        mark = "&" if op["do"] == "allSettled" else "?"
+        return [
+            (self.copy() if self.has_keys else self, block, f"{path}{mark}{index}")
+            for index, block in enumerate(op["branches"])
+        ]
+
+    def merge(self, forks: list["Branch"]) -> None:
+        self.facts += [fact for fork in forks for fact in fork.facts[len(self.facts) :]]
+
+    def key(self, path: str) -> str:
+        return path if self.has_keys else ""
+
+    def delay_s(self, op: Op) -> float:
+        return op["delaysMs"][self.run % len(op["delaysMs"])] / 1000
+
+    def chunk(self, op: Op, path: str) -> str:
+        text = f"{path} {self.digest} {self.scope.name if op['varies'] else ''}"
+        self.note("chunk", path, text)
+        return text
+
+    def expect(self, op: Op, path: str) -> str:
+        self.note("expects", path, op["name"] or path)
+        return op["name"] or path
+
+    def subtask(self, op: Op, path: str) -> dict[str, Any]:
+        return {
+            "payload": {"task": self.task, "path": path, "facts": list(self.facts), "fails": op["fails"]},
+            "headers": {"run": str(self.run), "scope": self.scope.name},
+        }
+
+    def step_options(self, op: Op, path: str) -> dict[str, Any]:
+        retry = op["maxAttempts"] > 0 and Retry(max_attempts=op["maxAttempts"], backoff_s=op["backoffMs"] / 1000)
+        return {"key": self.key(path), "retry": retry, "timeout_s": timeout_s(op)}
+
+    def begin_body(self, path: str) -> "Branch":
+        inner = replace(self, scope=Scope(f"{path}@{self.run}:{self.job.step_attempt}"))
+        inner.note("begins", path, self.job.step_key)
+        return replace(inner, facts=[])
+
+    def end_body(self, op: Op, path: str) -> str:
+        self.note("ends", path, self.job.step_key)
+        if self.job.step_attempt <= op["failures"]:
+            raise DeclinedError(self.scope.name)
+        return self.scope.name
+
+    def outage(self) -> str:
+        if self.job.attempt <= 2:
+            raise ConnectionError("outage")
+        return "available"
+
+
+def timeout_s(op: Op) -> float | None:
+    return op["timeoutMs"] / 1000 or None

@@ -1,0 +1,105 @@
+"""A worker that interprets programs with threads. Arguments: the broker's address, and the mailbox."""
+
+import sys
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor, as_completed
+
+from branch import Branch, Op, timeout_s
+
+from agenthub import Hub, StepError, SyncJob, Task
+
+
+def run_block(branch: Branch, block: list[Op], path: str) -> Branch:
+    for index, op in enumerate(block):
+        if not branch.scope.has_ended:
+            with branch.learning_errors(op, f"{path}.{index}"):
+                execute(branch, op, f"{path}.{index}")
+    return branch
+
+
+def execute(branch: Branch, op: Op, path: str) -> None:
+    match op["do"]:
+        case "emit":
+            branch.job.emit(branch.chunk(op, path))
+        case "pause":
+            time.sleep(branch.delay_s(op))
+        case "loop":
+            for turn in range(op["times"]):
+                run_block(branch, op["body"], f"{path}l{turn}")
+        case "switch":
+            index = branch.digest % len(op["branches"])
+            run_block(branch, op["branches"][index], f"{path}s{index}")
+        case "try":
+            try:
+                run_block(branch, op["body"], f"{path}t")
+            except StepError:
+                run_block(branch, op["catch"], f"{path}c")
+            finally:
+                run_block(branch, op["finally"], f"{path}f")
+        case "allSettled" | "all" | "race":
+            join(branch, op, path)
+        case _:
+            branch.learn(path, call(branch, op, path))
+
+
+def call(branch: Branch, op: Op, path: str) -> str:
+    job = branch.job
+    match op["do"]:
+        case "sleep":
+            job.sleep(op["ms"] / 1000, key=branch.key(path))
+            return "slept"
+        case "ask":
+            return job.ask(f"{path}@{branch.digest}", timeout_s=timeout_s(op))
+        case "receive":
+            return job.receive(branch.expect(op, path), timeout_s=timeout_s(op))
+        case "take":
+            return " ".join(job.take_inputs(branch.expect(op, path)))
+        case "request":
+            return job.request("children", **branch.subtask(op, path)).result().text()
+        case "publish":
+            job.publish("children", **branch.subtask(op, path)).result()
+            return "published"
+        case "cleanup":
+            job.cleanup("children", on=["succeeded"], **branch.subtask(op, path)).result()
+            return "registered"
+        case "outage":
+            return job.step(path, branch.outage)
+        case _:
+            return step(branch.copy(), op, path)
+
+
+def step(caller: Branch, op: Op, path: str) -> str:
+    def body() -> str:
+        inner = caller.begin_body(path)
+        with inner.scope:
+            time.sleep(inner.delay_s(op))
+            run_block(inner, op["body"], f"{path}/")
+            return inner.end_body(op, path)
+
+    return caller.job.step(op["name"], body, **caller.step_options(op, path))
+
+
+def join(branch: Branch, op: Op, path: str) -> None:
+    pool = ThreadPoolExecutor(len(op["branches"]))
+    futures = [pool.submit(branch.job.bind(run_block), *fork) for fork in branch.forks(op, path)]
+    pool.shutdown(wait=op["do"] == "allSettled")
+    if op["do"] == "race":
+        futures = [next(as_completed(futures))]
+    elif op["do"] == "all":
+        for future in as_completed(futures):
+            future.result()
+    branch.merge([future.result() for future in futures])
+
+
+def handle(task: Task, job: SyncJob) -> int:
+    program = task.json()
+    branch = Branch(job, task.id, int(task.headers["run"]), program["hasKeys"])
+    with branch.scope:
+        run_block(branch, program["body"], "")
+    return branch.run
+
+
+hub = Hub(sys.argv[1])
+hub.work(sys.argv[2], handle, concurrency=100)
+threading.Event().wait()

@@ -1,0 +1,127 @@
+import { setTimeout as delay } from 'node:timers/promises';
+import type { Hub, StreamEvent, TaskRef } from '../../../src/client/index.ts';
+import { HubError } from '../../../src/client/index.ts';
+import { until } from '../../support/inbox.ts';
+import type { Mutation, Traffic } from './interrupter.ts';
+import type { Evidence } from './oracle.ts';
+import { judge } from './oracle.ts';
+import type { Note, Program } from './program.ts';
+
+/** Only ends tasks that hang. */
+const LIMIT_MS = Number(process.env['HANDLER_LIMIT_MS'] ?? 90_000);
+
+/** What happens to one task. */
+export interface Plan {
+  readonly program: Program;
+  /** The points at which it is interrupted. */
+  readonly points: readonly number[];
+  readonly mutation: Mutation;
+}
+
+/** One task with its caller, who reads its output, answers its questions, and sends its inputs. */
+export class Trial {
+  readonly plan: Plan;
+  readonly task: TaskRef;
+  readonly traffic: Traffic;
+  readonly evidence: Evidence;
+  violations: string[] = [];
+  private readonly hub: Hub;
+  private readonly stop = new AbortController();
+  private readonly inputs = new Map<string, Promise<void>>();
+  private committedChunks = 0;
+
+  constructor(hub: Hub, task: TaskRef, plan: Plan) {
+    const { program, points, mutation } = plan;
+    this.hub = hub;
+    this.task = task;
+    this.plan = plan;
+    this.evidence = { program, notes: [], questions: [], chunks: [], warnings: [], failures: [], lastRun: 0 };
+    this.traffic = {
+      ...{ mutation, runs: 0, points: 0, interruptions: 0 },
+      isInterruptedAt: (point) => points.includes(point),
+      failed: (error) => void (error.includes('outage') || this.fail(error)),
+    };
+  }
+
+  /** Runs the task to its end, and sets {@link violations}. */
+  async run(): Promise<void> {
+    const { hub, task, evidence } = this;
+    const { signal } = this.stop;
+    const timer = setTimeout(() => this.fail('it does not end'), LIMIT_MS);
+    try {
+      const input = { to: task.mailbox, id: task.id, payload: evidence.program, maxAttempts: 50 };
+      for await (const event of hub.stream(input, { signal })) this.read(event);
+      await until(() => signal.aborted || this.isComplete());
+    } catch (error) {
+      if (!signal.aborted) throw error;
+      await hub.cancel(task);
+    } finally {
+      clearTimeout(timer);
+    }
+    await Promise.all(this.inputs.values());
+    const { replayWarnings } = (await hub.getTask({ ...task, includeHistory: true }))!;
+    evidence.warnings.push(...replayWarnings.map(({ kind, message }) => `${kind}: ${message}`));
+    this.violations = judge(evidence);
+  }
+
+  note(note: Note): void {
+    this.evidence.notes.push(note);
+    if (note.kind === 'expects') this.send(note.path, `input${note.path}`, { name: note.value });
+  }
+
+  /** Ends the trial early. */
+  fail(reason: string): void {
+    this.evidence.failures.push(reason);
+    this.stop.abort();
+  }
+
+  report(): string {
+    const { program, points } = this.plan;
+    const lines = this.evidence.notes.map(
+      ({ run, path, kind, value }) => `  run ${run}: ${path} ${kind} ${value}`,
+    );
+    return [
+      ...this.violations,
+      `interrupted at [${points.join()}]: ${JSON.stringify(program)}`,
+      ...lines,
+    ].join('\n');
+  }
+
+  /** Whether the last note and the cleanups have arrived, which may follow the task's end. */
+  private isComplete(): boolean {
+    const { notes, lastRun, program } = this.evidence;
+    const hasArrived = (cleanup: Note): boolean =>
+      notes.some(({ kind, path }) => kind === 'subtask' && path === cleanup.path);
+    const last = `.${program.body.length - 1}`;
+    return (
+      notes.some(({ kind, run, path }) => kind === 'fact' && run === lastRun && path === last) &&
+      notes.filter(({ value }) => value === 'registered').every(hasArrived)
+    );
+  }
+
+  /** Like a reader of release 0.2.0: an attempt discards the output since the last question. */
+  private read(event: StreamEvent): void {
+    const { chunks, questions } = this.evidence;
+    if (event.kind === 'output') chunks.push(event.content.text());
+    else if (event.kind === 'attempt') chunks.length = this.committedChunks;
+    else if (event.kind === 'end' && event.result.outcome !== 'succeeded') this.fail(event.result.error);
+    else if (event.kind === 'end') this.evidence.lastRun = Number(event.result.text());
+    else if (event.kind === 'question') {
+      this.committedChunks = chunks.length;
+      if (event.inputName) return;
+      questions.push(event.content.text());
+      this.send(String(event.number), `${event.content.text()} ${event.number}`, { question: event.number });
+    }
+  }
+
+  private send(id: string, text: string, address: { name: string } | { question: number }): void {
+    const send = async (): Promise<void> => {
+      await delay((7 * this.evidence.notes.length) % 40);
+      await this.hub.answer(this.task, text, address).catch((error: unknown) => {
+        const isLate = error instanceof HubError && ['precondition', 'not_found'].includes(error.code);
+        if (!isLate) this.fail(String(error));
+      });
+    };
+    if (!this.inputs.has(id)) this.inputs.set(id, send());
+  }
+}
