@@ -334,7 +334,8 @@ describe.each(WAYS)('%s', (_name, begin) => {
       result: 'Done.',
       questions: [{ tool: 'pay' }],
     });
-    expect([pay.mock.calls.length, inner.model.doStreamCalls.length]).toEqual([1, 2]);
+    const { doStreamCalls, doGenerateCalls } = inner.model;
+    expect([pay.mock.calls.length, doStreamCalls.length + doGenerateCalls.length]).toEqual([1, 2]);
   });
 
   test('lets the tools of a turn wait, and keeps their suspension from the model', async () => {

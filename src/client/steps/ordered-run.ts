@@ -86,7 +86,7 @@ export class OrderedRun extends Run {
     try {
       given = validate(scope);
     } catch (error) {
-      return Promise.reject(unrecorded(method, error) as Error);
+      return Promise.reject(unrecorded(method, error));
     }
     const call = new Call(given);
     call.sleepsBefore = sleepsBefore;

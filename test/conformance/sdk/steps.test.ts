@@ -241,7 +241,8 @@ describe.each(SDKS)('the %s SDK', (sdk) => {
       { do: 'sleep', ms: HOUR_MS },
       output('d'),
       { do: 'receive', name: 'paid' },
-      caught({ do: 'ask', text: 'More?', timeoutMs: 1 }),
+      // Readers see only a question that is still open when its task is suspended.
+      caught({ do: 'ask', text: 'More?', timeoutMs: 2_000 }),
       step('thank', output('e')),
       inAttempt(1, output('wrong'), fail),
       returnNotes,

@@ -213,7 +213,10 @@ describe('onQuestion', () => {
     await scene.hub.work(scene.child, (_task, { ask }) => ask('Colour?'));
     const ending = await scene.run(async ({ request, ask }) => {
       const onQuestion = () =>
-        Promise.all([ask('Colour?').catch(({ code }: HubError) => forwarded.resolve(code)), abort.abort()]);
+        Promise.all([
+          ask('Colour?').catch(({ code }: HubError) => forwarded.resolve(code)),
+          Promise.resolve().then(() => abort.abort()),
+        ]);
       await request({ to: scene.child }, { onQuestion, signal: abort.signal }).catch(() => {});
       return forwarded.promise;
     });
