@@ -41,6 +41,7 @@ export const MAPPED_FIELDS: Readonly<Record<string, Readonly<Record<string, 'nam
   'agenthub.v1.ReadEventsRequest': { mailbox: 'name' },
   'agenthub.v1.ReadJournalRequest': { mailbox: 'name' },
   'agenthub.v1.ReserveCostRequest': { mailbox: 'name' },
+  'agenthub.v1.ReadWaitEndsRequest': { mailbox: 'name' },
   'agenthub.v1.WakeTaskRequest': { mailbox: 'name' },
   'agenthub.v1.SendInputRequest': { mailbox: 'name' },
   'agenthub.v1.SearchTasksRequest': { mailbox: 'name', requester: 'name', executor: 'name' },
@@ -85,6 +86,8 @@ const WITHOUT_NAMES: ReadonlySet<string> = new Set(
   Step StepError StepPart Wait SubtaskQuestion SubtaskQuestionClosed OpenSubtaskQuestion JournalStart JournalSummary
   CostAccount DeliveryCost StepEstimate RunningCost
   EarlyInput HeldLease ReadJournalResponse ReserveCostResponse WakeTaskResponse
+  JournalHeader JournalEntry HandOver WaitOpened WaitEnded WaitSummary Idle Suspended ScopePosition ReplayWarning ReplayPlan
+  ReadWaitEndsResponse
   SealedEvents SealedPart SealedInputId
   EraseTasksRequest EraseTasksResponse HeaderSelector GetErasureRequest GetErasureResponse ListErasuresRequest
   ListErasuresResponse

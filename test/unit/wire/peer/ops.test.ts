@@ -96,15 +96,13 @@ const gatewayOperations = fc.array(
     op(
       'attach',
       uint32,
-      fc
-        .tuple(attachment, fc.constantFrom(1, 2))
-        .map(([one, replayVersion]) => ({
-          ...one,
-          listener: false,
-          replayVersion,
-          taskIds: [],
-          borrows: true,
-        })),
+      fc.tuple(attachment, fc.constantFrom(1, 2)).map(([one, replayVersion]) => ({
+        ...one,
+        listener: false,
+        replayVersion,
+        taskIds: [],
+        borrows: true,
+      })),
     ),
     op('detach', uint32, uint32),
     op('window', uint32, uint32, uint32),
