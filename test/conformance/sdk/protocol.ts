@@ -105,6 +105,11 @@ export type JournalStep =
    * `{ step, message }` with the step's name and the original message, and a timeout of an answer as `'timeout'`.
    */
   | { readonly do: 'try'; readonly steps: readonly Step[] }
+  /**
+   * Runs an empty step, and then `steps` as if the body of that step had left them running. Notes their return value, or
+   * `'precondition'` after an error with that code.
+   */
+  | { readonly do: 'inEndedStep'; readonly steps: readonly Step[] }
   /** Notes the answer. With `boolean`, the answer has the language's boolean type, and thus a schema. */
   | { readonly do: 'ask'; readonly text: string; readonly boolean?: boolean; readonly timeoutMs?: number }
   /** Notes the untyped input. */

@@ -388,6 +388,8 @@ func (in interpreter) run(ctx context.Context, steps []step) (any, error) {
 		case "step":
 			body := func(ctx context.Context) (any, error) { return in.run(ctx, step.Steps) }
 			err = note(agenthub.Step(ctx, task, step.Name, body, &agenthub.StepOptions{Key: step.Key, Cost: step.Cost}))
+		case "inEndedStep":
+			err = note(in.inEndedStep(ctx, step.Steps))
 		case "parallel":
 			err = note(in.parallel(ctx, step.Branches))
 		case "try":
@@ -433,6 +435,22 @@ func (in interpreter) parallel(ctx context.Context, branches [][]step) (any, err
 	}
 	running.Wait()
 	return values, cmp.Or(errs...)
+}
+
+func (in interpreter) inEndedStep(ctx context.Context, steps []step) (any, error) {
+	var ended context.Context
+	keep := func(ctx context.Context) (any, error) {
+		ended = ctx
+		return nil, nil
+	}
+	if _, err := agenthub.Step(ctx, in.task, "ended", keep, nil); err != nil {
+		return nil, err
+	}
+	value, err := in.run(ended, steps)
+	if status.Code(err) == codes.FailedPrecondition {
+		return "precondition", nil
+	}
+	return value, err
 }
 
 func (in interpreter) try(ctx context.Context, steps []step) (any, error) {

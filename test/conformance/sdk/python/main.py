@@ -18,6 +18,7 @@ from agenthub import (
     Content,
     Erasure,
     Hub,
+    HubError,
     Job,
     Message,
     PermanentError,
@@ -193,6 +194,17 @@ def in_parallel(agent: str, job: Job, branches: list[list[Json]]) -> list[object
     return [each.result() for each in running]
 
 
+def in_ended_step(agent: str, job: Job, steps: list[Json]) -> object:
+    leftovers: list[Callable[[], object]] = []
+    job.step("ended", lambda: leftovers.append(job.bind(partial(execute, agent, job, steps))))
+    try:
+        return leftovers[0]()
+    except HubError as error:
+        if error.code.name != "FAILED_PRECONDITION":
+            raise
+        return "precondition"
+
+
 def timeout_of(step: Json) -> float | None:
     return step["timeoutMs"] / 1000 if "timeoutMs" in step else None
 
@@ -242,6 +254,8 @@ def execute(agent: str, job: Job, steps: list[Json]) -> object:
             case "step":
                 body = partial(execute, agent, job, step["steps"])
                 notes.append(job.step(step["name"], body, key=step.get("key", ""), cost=step.get("cost")))
+            case "inEndedStep":
+                notes.append(in_ended_step(agent, job, step["steps"]))
             case "parallel":
                 notes.append(in_parallel(agent, job, step["branches"]))
             case "try":

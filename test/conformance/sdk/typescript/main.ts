@@ -1,4 +1,5 @@
 /** The driver of the TypeScript SDK. ../protocol.ts describes what it does. */
+import { AsyncLocalStorage } from 'node:async_hooks';
 import { once } from 'node:events';
 import { createInterface } from 'node:readline';
 import { z } from 'zod';
@@ -22,6 +23,7 @@ import {
   Admin,
   AnswerTimeout,
   connect,
+  HubError,
   PermanentError,
   RetryLater,
   StepError,
@@ -203,6 +205,16 @@ async function noteOf(
     case 'step': {
       const { name, key, cost, steps } = step;
       return context.step(name, (running) => handle(steps, { ...place, ...running }), { key, cost });
+    }
+    case 'inEndedStep': {
+      let leftover = (): Promise<unknown> => handle(step.steps, place);
+      await context.step('ended', () => {
+        leftover = AsyncLocalStorage.bind(leftover);
+      });
+      return leftover().catch((error: unknown) => {
+        if (error instanceof HubError && error.code === 'precondition') return error.code;
+        throw error;
+      });
     }
     case 'parallel': {
       const outcomes = await Promise.allSettled(step.branches.map((branch) => handle(branch, place)));
