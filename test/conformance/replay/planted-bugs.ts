@@ -35,19 +35,19 @@ export const PLANTED_BUGS: Readonly<Record<string, PlantedBug>> = {
       return event.case !== 'handOver';
     }),
     breaks: 'an effect has one set of arguments',
-    hint: 1,
+    hint: 3,
   },
   'an effect begins before its causes are stored': {
     acknowledgesLosses: true,
     breaks: 'later runs repeat the facts behind an effect',
-    hint: 1,
+    hint: 2,
   },
   'a replayed error lacks its fields': {
     ...misread((event) => {
       if (event.case === 'step' && event.value.error) event.value.error.fields = '';
     }),
     breaks: 'later runs repeat the facts behind an effect',
-    hint: 1,
+    hint: 3,
   },
   'the idempotency key depends on the run': {
     delivery: (delivery, run) => void (delivery.acceptedAtMs += BigInt(run)),
@@ -59,7 +59,7 @@ export const PLANTED_BUGS: Readonly<Record<string, PlantedBug>> = {
       (event) => !(event.case === 'step' && event.value.error?.final && event.value.chunkCount === 0),
     ),
     breaks: 'a finished step or try never runs again',
-    hint: 1,
+    hint: 3,
   },
   'a later run forgets the failed tries': {
     ...misread(
@@ -67,7 +67,7 @@ export const PLANTED_BUGS: Readonly<Record<string, PlantedBug>> = {
         !(event.case === 'step' && event.value.retryAfterMs !== undefined && event.value.chunkCount === 0),
     ),
     breaks: 'a finished step or try never runs again',
-    hint: 1,
+    hint: 3,
   },
   'steps of one name get the same result': {
     ...misread((event, all) => {
@@ -79,7 +79,7 @@ export const PLANTED_BUGS: Readonly<Record<string, PlantedBug>> = {
       Object.assign(event.value, { result, resultBytes });
     }),
     breaks: 'an outcome goes to its own call',
-    hint: 1,
+    hint: 2,
   },
   'every wait gets the first input': {
     ...misread((event, all) => {
@@ -96,7 +96,7 @@ export const PLANTED_BUGS: Readonly<Record<string, PlantedBug>> = {
       if (event.case === 'suspended') event.value.scopes = [];
     }),
     breaks: 'the reader ends with the right text',
-    hint: 1,
+    hint: 2,
   },
   'the output of a finished step is not repeated after a crash': {
     write: (write) => void (write.chunks = write.chunks.filter(({ repeated }) => !repeated)),

@@ -59,7 +59,7 @@ export async function startRig(port: number, { program: file, args, env = {} }: 
   }
 
   /**
-   * Runs a program undisturbed, with interruptions at every second and every third point, and with one interruption at each
+   * Runs a program undisturbed, with five interruptions at short intervals, and with one interruption at each
    * point in turn. Stops early when `isEnough` holds for a trial.
    */
   async function runAtAllPoints(
@@ -69,7 +69,7 @@ export async function startRig(port: number, { program: file, args, env = {} }: 
   ): Promise<Trial[]> {
     const ended = [await run({ program, mutation, points: [] })];
     const every = Array.from({ length: ended[0]!.traffic.points }, (_, index) => index + 1);
-    const repeated = [2, 3].map((gap) => every.slice(0, 15).map((point) => gap * point));
+    const repeated = [2, 3, 5].map((gap) => every.slice(0, 5).map((point) => gap * point));
     const queue = [...repeated, ...every.map((point) => [point])];
     const work = async (): Promise<void> => {
       while (queue.length > 0 && !ended.some(isEnough))

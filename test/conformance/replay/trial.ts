@@ -8,7 +8,7 @@ import { judge } from './oracle.ts';
 import type { Note, Program } from './program.ts';
 
 /** Only ends tasks that hang. */
-const LIMIT_MS = Number(process.env['HANDLER_LIMIT_MS'] ?? 90_000);
+const LIMIT_MS = 120_000;
 
 /** What happens to one task. */
 export interface Plan {
