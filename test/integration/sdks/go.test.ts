@@ -2,7 +2,8 @@
 import { describeGoTests } from '../../support/clients/go-tests.ts';
 
 /** The tests in which goroutines share the state of a task. */
-const CONCURRENT = 'Step|Wait|Suspen|Replay|Concurrent|Goroutine|Errgroup|Race';
+const CONCURRENT =
+  'Step|Wait|Suspen|Replay|Concurrent|Goroutine|Errgroup|Race|Select|Cancelled|Branch|Receive|Tries|Timeout';
 
 await describeGoTests('-race', `-run=${CONCURRENT}`);
 await describeGoTests(`-skip=${CONCURRENT}`);
