@@ -20,7 +20,8 @@ describe.each(AGENTS)(
   `a task of $file passes between the workers of ${release.name} and this checkout`,
   (agent) => {
     test.each([
-      { kills: ['policy', 'refunds', 'answer'] },
+      // LangGraph's concurrent tools are one step, so the journal does not show when the first of them has finished.
+      { kills: [agent.file === 'with_langgraph.py' ? 'plan' : 'policy', 'refunds', 'answer'] },
       { kills: ['decide', 'approval'] },
       { kills: ['approval', 'answer'] },
     ] as const)('at $kills', ({ kills }) => expectAgentToContinue(release, broker, agent, kills));

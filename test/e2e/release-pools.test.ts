@@ -4,6 +4,8 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { buffer } from 'node:stream/consumers';
 import { expect, test } from '@jest/globals';
+import { findPools } from '../../src/cluster/nats/store.ts';
+import { silent } from '../../src/std/logger.ts';
 import { poll, whenAvailable } from '../release/polling.ts';
 import { Sandbox } from '../release/sandbox.ts';
 import type { Version } from '../release/versions.ts';
@@ -60,15 +62,17 @@ test.each(RELEASES.filter(({ level }) => level >= 4))(
     await writer.close();
     for (const broker of released.toReversed()) await broker.stop('SIGTERM');
 
-    // The pool has no broker yet, so only its stored settings can apply.
     const gateway = await sandbox.serve(CURRENT.cli, ...nats);
+    // The pool has no broker yet that could store its settings again.
+    const pools = await findPools({ servers: [regions.us[0]!.url], prefix: 'agenthub', logger: silent });
+    expect(pools.find(({ name }) => name === 'eu')?.residency).toEqual({ tags: ['eu'], isConfined: true });
+    await serveEu(CURRENT);
     await using hub = await release.connect(gateway.grpc, 'outsider');
     await expect(hub.request({ to: 'vault@eu' })).rejects.toThrow('cluster.poolPayloads');
     await hub.publish({ to: 'vault@eu', payload: upload(after!), requester: '' });
     for (const marker of markers)
       expect(regions.search(marker)).toEqual({ us: [], eu: expect.arrayContaining(['agenthub-blobs-eu']) });
 
-    await serveEu(CURRENT);
     const received = new Inbox<Buffer>();
     await hub.work('vault@eu', async (task) => received.push(await buffer(task.open())), { concurrency: 1 });
     for (const payload of [before, after]) expect((await received.next()).equals(payload!)).toBe(true);
