@@ -38,7 +38,7 @@ export function recordingTools(agent: Agent, tools: ToolSet): ToolSet {
 
 async function run(agent: Agent, name: string, tool: Tool, input: unknown, call: Options): Promise<unknown> {
   const execute = (step: RunningStep, abortSignal: AbortSignal): Promise<unknown> =>
-    runningTool.run({ ...step, context: agent.job }, async () =>
+    runningTool.run({ ...step, signal: step.signal, context: agent.job }, async () =>
       toStored(await lastValue(tool.execute!(input, { ...call, abortSignal }))),
     );
   try {

@@ -45,6 +45,28 @@ export type TryOutcome =
       readonly hasOutput: boolean;
     };
 
+/** The signal is created on demand, because it is expensive, and most bodies don't use it. */
+class TryInfo implements RunningStep {
+  readonly idempotencyKey: string;
+  readonly attempt: number;
+  readonly isLastAttempt: boolean;
+  readonly #run: Run;
+  readonly #scope: Scope;
+  #signal: AbortSignal | undefined;
+
+  constructor(run: Run, scope: Scope, attempt: number, isLastAttempt: boolean) {
+    this.idempotencyKey = idempotencyKeyOf(run.host.origin, scope.id);
+    this.attempt = attempt;
+    this.isLastAttempt = isLastAttempt;
+    this.#run = run;
+    this.#scope = scope;
+  }
+
+  get signal(): AbortSignal {
+    return (this.#signal ??= AbortSignal.any([this.#run.host.signal(), this.#scope.signal]));
+  }
+}
+
 /** One try of a step. */
 export class StepTry {
   private readonly run: Run;
@@ -120,15 +142,7 @@ export class StepTry {
 
   private async callBody(scope: Scope): Promise<unknown> {
     const { run, step, attempt } = this;
-    let signal: AbortSignal | undefined;
-    const running: RunningStep = {
-      idempotencyKey: idempotencyKeyOf(run.host.origin, step.id),
-      attempt,
-      isLastAttempt: this.isLast,
-      get signal() {
-        return (signal ??= AbortSignal.any([run.host.signal(), scope.signal]));
-      },
-    };
+    const running = new TryInfo(run, scope, attempt, this.isLast);
     const value = await run.within(scope, () => step.body(running));
     return value instanceof Upload && run.deps.session.hasReplayLevel
       ? readUpload(value, this.limit.bytes)

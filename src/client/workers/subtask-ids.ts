@@ -1,4 +1,4 @@
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import type { TaskFields } from '../../wire/native/tasks/task.ts';
 
 const ID_DIGITS = 32;
@@ -72,11 +72,13 @@ function headersOf(headers: TaskFields['headers']): string[] {
 
 /** The hash from which all SDKs derive the ids of sub-tasks and steps. */
 export function idOf(parts: readonly IdPart[]): string {
-  const hash = createHash('sha256');
-  const length = Buffer.alloc(4);
+  const bytes = Buffer.allocUnsafe(parts.reduce((size, part) => size + 4 + Buffer.byteLength(part), 0));
+  let at = 0;
   for (const part of parts) {
-    length.writeUInt32BE(Buffer.byteLength(part));
-    hash.update(length).update(part);
+    const length = typeof part === 'string' ? bytes.write(part, at + 4) : part.length;
+    if (typeof part !== 'string') bytes.set(part, at + 4);
+    at = bytes.writeUInt32BE(length, at) + length;
   }
-  return hash.digest('hex').slice(0, ID_DIGITS);
+  // Each call of a handler needs several ids, and one call of `hash` is much faster than a `Hash` object.
+  return hash('sha256', bytes).slice(0, ID_DIGITS);
 }
