@@ -116,7 +116,15 @@ export class Metrics {
   readonly stalls = new Counter();
   /** Stored events of tasks, by kind. */
   readonly streamEvents = counters(['output', 'attempt', 'question', 'input', 'step', 'wait']);
-  readonly replayWarnings = counters(['changed', 'keys', 'discarded', 'unrecorded', 'receive', 'late']);
+  readonly replayWarnings = counters([
+    'changed',
+    'keys',
+    'discarded',
+    'unrecorded',
+    'receive',
+    'late',
+    'subtask',
+  ]);
   readonly streamBytes = new Counter();
   /** Task records that were passed to the history: `stored`, `failed`. */
   readonly historyRecords = counters(['stored', 'failed']);

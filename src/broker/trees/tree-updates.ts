@@ -8,7 +8,7 @@ import { toHubError } from '../../std/errors.ts';
 import { ByteWriter } from '../../wire/codec/bytes.ts';
 import { REPLAY_LEVEL } from '../../wire/feature-level.ts';
 import type { CancelTasks, TaskEnded, TreeMessage } from '../../wire/records/tree-message.ts';
-import { readTreeMessage, writeTreeMessage } from '../../wire/records/tree-message.ts';
+import { ANCESTOR_ERASED, readTreeMessage, writeTreeMessage } from '../../wire/records/tree-message.ts';
 import { PendingTransition } from '../owner/log/uncommitted.ts';
 import type { Owner } from '../owner/owner.ts';
 import { parentOf } from '../owner/tasks/task-fields.ts';
@@ -120,8 +120,10 @@ export class TreeUpdates {
       }
     }
     // If the id was in use when the sub-task was created, the task with that id is somebody else's.
-    else if (isInTree(parentOf(owner.state, slot), message))
+    else if (isInTree(parentOf(owner.state, slot), message)) {
+      if (message.reason === ANCESTOR_ERASED) owner.streams.cleanups.eraseAll(slot);
       owner.tasks.transitions.cancel(slot, message.reason, now);
+    }
     const value = message.kind === 'ended' ? resultStatus(owner, slot, message) : undefined;
     const respond = (): void => done(undefined, { presence: Presence.here, value });
     if (message.kind === 'cancel') owner.settled(respond);

@@ -178,6 +178,16 @@ export class TreeLedger implements LedgerChange {
       .flatMap((node) => [node, ...this.unsuccessful(node.number)]);
   }
 
+  /** A task that was published without a request before the last replay, and has neither succeeded nor run since then. */
+  leftBehind(): TreeNode | undefined {
+    return this.nodes.find(
+      (node) =>
+        !(node.outcome === SUCCEEDED || node.detached || node.keepsResult) &&
+        (node.replays ?? 0) < this.replays &&
+        this.find(node.mailbox, node.id) === node,
+    );
+  }
+
   /**
    * The change for a replay of the root. Unless the replay keeps the tree, the change applies to an empty ledger. It then has
    * the names of the nodes, and the first time of acceptance, because the root's first step may have been cut off.

@@ -33,6 +33,7 @@ export interface EndedRun {
   readonly hasSteps: boolean;
   readonly privateId: boolean;
   readonly firstAcceptedAt: number;
+  readonly isErased?: boolean;
 }
 
 /** Tells the root of a tree which children an idle task awaits. Needs feature level 5. */
@@ -47,6 +48,9 @@ export interface AwaitTasks extends TreeName {
 export interface WakeTask extends TreeName {
   readonly kind: 'wake';
 }
+
+/** The reason of a {@link CancelTasks} that also deletes the cleanups of its tasks. */
+export const ANCESTOR_ERASED = 'an ancestor of it was erased';
 
 /** Cancels descendants of a root. */
 export interface CancelTasks extends TreeName {
@@ -73,6 +77,7 @@ export type TreeMessage = TaskEnded | CancelTasks | QuestionReport | AwaitTasks 
 
 const Code = { ended: 1, cancel: 2, question: 3, await: 4, wake: 5, endedWithRun: 6 } as const;
 const HAS_REPLAYS = 0x80;
+const RunFlag = { hasSteps: 1, isErased: 2 } as const;
 
 /** Writes a message. The caller appends the serialized result, if the message has a recipient. */
 export function writeTreeMessage(writer: ByteWriter, message: TreeMessage): void {
@@ -108,7 +113,7 @@ export function writeTreeMessage(writer: ByteWriter, message: TreeMessage): void
   writer.f64(message.finishedAt);
   writer.text(message.recipient);
   if (!message.run) return;
-  writer.u8(message.run.hasSteps ? 1 : 0);
+  writer.u8((message.run.hasSteps ? RunFlag.hasSteps : 0) | (message.run.isErased ? RunFlag.isErased : 0));
   writer.u8(message.run.privateId ? 1 : 0);
   writer.f64(message.run.firstAcceptedAt);
 }
@@ -149,9 +154,17 @@ function readFields(reader: ByteReader): TreeMessage {
     startedAt: reader.f64(),
     finishedAt: reader.f64(),
     recipient: reader.text(),
-    ...(code === Code.endedWithRun && {
-      run: { hasSteps: reader.u8() === 1, privateId: reader.u8() === 1, firstAcceptedAt: reader.f64() },
-    }),
+    ...(code === Code.endedWithRun && { run: readRun(reader) }),
+  };
+}
+
+function readRun(reader: ByteReader): EndedRun {
+  const flags = reader.u8();
+  return {
+    hasSteps: (flags & RunFlag.hasSteps) !== 0,
+    privateId: reader.u8() === 1,
+    firstAcceptedAt: reader.f64(),
+    ...((flags & RunFlag.isErased) !== 0 && { isErased: true }),
   };
 }
 

@@ -147,6 +147,24 @@ export function testContinuation(fixture: SubtasksFixture): void {
     await expect(tree.requestReplay()).rejects.toThrow('its cleanup undo');
   });
 
+  test.each([
+    [false, ['subtask']],
+    [true, []],
+  ])(
+    'a root warns of a published child that has not continued (published again: %s)',
+    async (again, kinds) => {
+      const tree = await start();
+      await tree.step(await tree.start('child', {}));
+      await tree.fail(tree.root);
+      await tree.replay();
+      if (again) await tree.start('child', {});
+      await tree.root.complete();
+      const request = { mailbox: tree.mailbox, taskId: 'root', includeHistory: true };
+      const { record } = await fixture.deployment.near.call(Broker.method.getTask, request);
+      expect(record?.replayWarnings.map(({ kind }) => kind)).toEqual(kinds);
+    },
+  );
+
   test('a child whose journal was purged runs again only after a confirmation, with the same keys', async () => {
     const tree = await start();
     const first = await tree.start('child', KEPT);

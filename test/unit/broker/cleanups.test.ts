@@ -1,4 +1,5 @@
 import { expect, jest, test } from '@jest/globals';
+import { findTaskIn } from '../../../src/broker/tasks/views.ts';
 import { JOURNAL_LEVEL, REPLAY_LEVEL } from '../../../src/wire/feature-level.ts';
 import { Outcome } from '../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { SimBrokers } from '../../support/sim/fakes/sim-brokers.ts';
@@ -17,7 +18,7 @@ function setUp(level: number, fields = {}) {
   world.clock.advance(100);
   const parent = { mailbox: 'trips', id: 'trip', detached: true, cleanupOn: [Outcome.EXPIRED] };
   client.send({ publish: [{ batch: 2n, tasks: [{ id: 'seat', to: 'undo', parent, ...fields }] }] });
-  return { world, refusals, delivered: () => client.deliveries.map(({ task }) => task.id) };
+  return { world, client, refusals, delivered: () => client.deliveries.map(({ task }) => task.id) };
 }
 
 test('the delay and the time to live of a cleanup begin when its parent expires', () => {
@@ -43,4 +44,24 @@ test('a cleanup is refused while a broker would publish it at once', () => {
   const { world, delivered, refusals } = setUp(JOURNAL_LEVEL);
   world.clock.advance(3000);
   expect([refusals, delivered()]).toMatchObject([[{ field: 'task.parent.cleanup_on' }], []]);
+});
+
+test.each(['root', 'child'])('erasing the %s cancels its descendants without their cleanups', (erased) => {
+  const { world, client, delivered, refusals } = setUp(REPLAY_LEVEL);
+  let batch = 3n;
+  const publish = (task) => {
+    client.send({ publish: [{ batch: batch++, tasks: [task] }] });
+    world.clock.advance(50);
+  };
+  let parent;
+  for (const id of ['root', 'child', 'grandchild', 'leaf']) {
+    publish({ id, to: id, parent });
+    parent = { mailbox: id, id };
+    publish({ id, to: 'undo', parent: { ...parent, detached: true, cleanupOn: [Outcome.CANCELLED] } });
+  }
+  const find = (id) => findTaskIn(world.ownerOf(id).broker.owners, id, id);
+  const { owner, slot } = find(erased);
+  owner.tasks.eraser.erase(slot, world.clock.now());
+  world.clock.advance(2500);
+  expect([refusals, delivered(), find('leaf').outcome]).toEqual([[], ['seat'], Outcome.CANCELLED]);
 });

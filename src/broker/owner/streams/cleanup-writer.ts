@@ -99,6 +99,12 @@ export class CleanupWriter {
     logWriter.touch();
   }
 
+  /** Deletes the cleanups of an unfinished task. The operation that ends the task must follow. */
+  eraseAll(slot: number): void {
+    const erased = this.of(slot).map((cleanup) => withoutTask(cleanup, cleanup.isPublished));
+    if (erased.length > 0) this.write(slot, erased);
+  }
+
   /** Why a replay of the task needs a confirmation, or ''. Before the task's end is written, pass its `outcome`. */
   confirmationOf(slot: number, outcome = 0): string {
     const cleanup = this.of(slot).find(

@@ -4,6 +4,7 @@ import { isQuestion, openWaits, withoutPassed } from '../../../core/shard/task-w
 import { HubError } from '../../../std/errors.ts';
 import { milliseconds } from '../../../wire/codec/milliseconds.ts';
 import type { JournalEntry } from '../../../wire/gen/agenthub/v1/session_pb.ts';
+import type { HandOver } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import { StepState } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import type { JournalHeader } from '../../../wire/gen/agenthub/v1/task_pb.ts';
 import { planOf, warningOf } from '../../../wire/records/journal-summary.ts';
@@ -26,11 +27,13 @@ export function addEntry(batch: EventBatch, { entry }: JournalEntry, context: En
   if (entry.case === 'header') return setHeader(batch, entry.value);
   if (entry.case === 'warning') return addWarning(batch, warningOf(entry.value));
   requireHeader(batch);
-  if (entry.case === 'handOver') batch.add(entry);
+  if (entry.case === 'handOver') addHandOver(batch, entry.value);
   else if (entry.case === 'withdrawWait') withdrawWait(batch, entry.value, context.now);
   else if (entry.case === 'replayPlan') batch.update({ replayPlan: planOf(entry.value) });
   else if (entry.case === 'openWait') {
-    const waits = withoutPassed(batch.waits, context.readNumber, entry.value.inputName);
+    const { concurrent, inputName } = entry.value;
+    // Beside a concurrent wait, an earlier wait with the same name may still be pending.
+    const waits = withoutPassed(batch.waits, context.readNumber, concurrent ? '' : inputName);
     batch.update({ waits, attemptsAtProgress: context.attempts });
     openWait(batch, entry.value, context.now);
   }
@@ -58,6 +61,14 @@ export function addReplay(batch: EventBatch, now: number): void {
 /** @throws HubError `precondition` unless the journal has replay version 2. */
 export function requireHeader({ journal }: EventBatch): void {
   if (!journal.header) throw new HubError('precondition', 'the journal needs a header for replay version 2');
+}
+
+/** Drops a wait whose named inputs the handler has got, because no withdrawal can follow. */
+function addHandOver(batch: EventBatch, value: HandOver): void {
+  batch.add({ case: 'handOver', value });
+  const wait = batch.waits.find(({ id }) => id === value.id);
+  if (wait?.ended && wait.inputName !== '' && value.cancelledAfterMs === undefined)
+    batch.update({ waits: batch.waits.filter((other) => other !== wait) });
 }
 
 function setHeader(batch: EventBatch, { replayVersion, keyNamespace }: JournalHeader): void {

@@ -43,8 +43,11 @@ export function addIdle(
 
 /** Drops the waits that the handler has passed, and the questions that it does not ask any more. Returns the awaited waits. */
 export function keepAwaited(batch: EventBatch, ids: ReadonlySet<string>, now: number): TaskWait[] {
-  for (const { id, kind, isShown } of openWaits(batch.journal))
-    if (!ids.has(id) && (kind === 'ask' || isShown)) withdrawWait(batch, id, now);
+  const names = new Set(batch.waits.filter(({ id }) => ids.has(id)).map(({ inputName }) => inputName));
+  for (const { id, kind, isShown, inputName } of openWaits(batch.journal)) {
+    const takesAwaitedInput = kind === 'receive' && names.has(inputName);
+    if (!ids.has(id) && (kind === 'ask' || isShown || takesAwaitedInput)) withdrawWait(batch, id, now);
+  }
   endDueWaits(batch, now);
   batch.update({ keepsOutput: true, waits: batch.waits.filter((wait) => isOpen(wait) || ids.has(wait.id)) });
   const awaited = batch.waits.filter(({ id }) => ids.has(id));

@@ -32,6 +32,9 @@ import type { EventWriter } from '../streams/event-writer.ts';
 import type { FailureWriter } from './failure-writer.ts';
 import type { TreeWriter } from '../trees/tree-writer.ts';
 
+/** How long a dead sub-task waits for the entry that replaces it, in milliseconds. */
+const RESERVATION_MS = 60_000;
+
 /** Defaults for tasks that don't set their own values. */
 export interface DeliveryDefaults {
   readonly maxAttempts: number;
@@ -89,6 +92,8 @@ export class Transitions {
   private readonly uncommittedOutcomes = new Map<string, number>();
   /** The error of each task's last failed attempt, by order. It explains waits and expiries, also without a history. */
   private readonly lastErrors = new BoundedCache<string>(1_000, (error) => 1 + error.length / 200);
+  /** When each reservation ends, by order. See {@link reserve}. */
+  private readonly reservations = new BoundedCache<number>(100_000);
 
   constructor(options: TransitionsOptions) {
     this.options = options;
@@ -202,12 +207,12 @@ export class Transitions {
 
   /**
    * Deletes a dead letter, a result or a waiting task without notifying anybody. A sub-task is cancelled instead, because
-   * its parent may await it. Returns false if the entry is leased or has a pending transition.
+   * its parent may await it. Returns false if the entry is leased or reserved, or has a pending transition.
    */
   purge(slot: number, now: number): boolean {
     const { state, logWriter, outbox, watchBuffer } = this.options;
     const { tasks } = state;
-    if (!this.isIdle(slot)) return false;
+    if (!this.isIdle(slot) || this.isReserved(slot, now)) return false;
     if (state.isKept(slot)) {
       // A `drop` preserves the outcome of the task in the deduplication window.
       logWriter.record.drop(tasks.order[slot]!, tasks.tag[slot]!, slot);
@@ -248,7 +253,7 @@ export class Transitions {
     const { tasks } = state;
     if (tasks.state[slot] !== State.dead || uncommitted.transition[slot] !== PendingTransition.none)
       return false;
-    if (state.isKept(slot) || state.isCutOff(slot)) return false;
+    if (state.isKept(slot) || state.isCutOff(slot) || this.isReserved(slot, now)) return false;
     if (tasks.deliveries[slot]! >= MAX_DELIVERIES) return false;
     uncommitted.transition[slot] = PendingTransition.requeuing;
     events.restart(slot, now);
@@ -271,6 +276,15 @@ export class Transitions {
       uncommitted.transition[slot] = PendingTransition.ending;
     } else logWriter.record.resolved(id, partition, Outcome.rejected);
     logWriter.touch();
+  }
+
+  /** Keeps a dead sub-task from a purge and a replay, after which its next run would be dropped as a duplicate. */
+  reserve(slot: number, now: number): void {
+    this.reservations.set(this.options.state.tasks.order[slot]!, now + RESERVATION_MS);
+  }
+
+  private isReserved(slot: number, now: number): boolean {
+    return (this.reservations.get(this.options.state.tasks.order[slot]!) ?? 0) > now;
   }
 
   /** Call when the ended task in this slot is about to run again. */

@@ -17,6 +17,8 @@ import { entryBody } from '../../../wire/records/entry.ts';
 import { encodeLedger } from '../../../wire/records/tree-ledger.ts';
 import type { TaskName } from '../../../core/task-name.ts';
 import type { TaskEnded } from '../../../wire/records/tree-message.ts';
+import { ANCESTOR_ERASED } from '../../../wire/records/tree-message.ts';
+import { addWarning } from '../streams/entry-events.ts';
 import type { EventWriter } from '../streams/event-writer.ts';
 import type { LogWriter } from '../log/log-writer.ts';
 import type { LeaseTable } from '../queues/lease-table.ts';
@@ -219,7 +221,11 @@ export class TreeWriter {
       return this.change(slot, { nodes: [ended] });
     this.change(slot, { nodes: [this.closeQuestion(slot, ended, now)] });
     this.overdraft.ended(slot, qualifiedTaskOf(report));
-    this.cancelOrphans(slot, node.number, `its ancestor ${task.id} ${ENDINGS[outcome]}`, now);
+    // All levels at once, because the reports of the cancelled children don't mention the erasure.
+    if (run?.isErased) {
+      const attached = ledger.unsuccessful(node.number).filter((one) => one.outcome === 0 && !one.detached);
+      this.cancel(slot, attached, ANCESTOR_ERASED, now);
+    } else this.cancelOrphans(slot, node.number, `its ancestor ${task.id} ${ENDINGS[outcome]}`, now);
   }
 
   /** Closes the open question of a current node in the root's events, if it has one. Returns the node without it. */
@@ -237,7 +243,7 @@ export class TreeWriter {
    * Call when a task ends, before its result is written. Cancels its descendants if it is a root. If it is a sub-task,
    * returns the report that the caller must send to its root.
    */
-  end(slot: number, { outcome, finishedAtMs }: ResultOutcome): TreeReport | undefined {
+  end(slot: number, { outcome, finishedAtMs, isErased = false }: ResultOutcome): TreeReport | undefined {
     const { state, shardMap, leaseTable, level } = this.options;
     const ledger = this.ledgerOf(slot);
     if (!ledger && (state.tasks.flags[slot]! & Flag.child) === 0) return undefined;
@@ -245,8 +251,10 @@ export class TreeWriter {
     // The replay of a dead letter with steps keeps the ledger.
     const account = ledger && withoutReservations(ledger);
     if (account) this.change(slot, { account, nodes: [] });
+    if (ledger?.replays && outcome === Outcome.succeeded) this.warnOfLeftBehind(slot, ledger);
     this.overdraft.rootEnded(slot);
-    this.cancelOrphans(slot, ROOT, `its ancestor ${id} ${ENDINGS[outcome]}`, finishedAtMs);
+    const reason = isErased ? ANCESTOR_ERASED : `its ancestor ${id} ${ENDINGS[outcome]}`;
+    this.cancelOrphans(slot, ROOT, reason, finishedAtMs);
     const parent = parentOf(state, slot);
     if (!parent) return undefined;
     const hasRun = leaseTable.delivery(slot) > 0 || outcome === Outcome.succeeded;
@@ -263,7 +271,7 @@ export class TreeWriter {
       finishedAt: finishedAtMs,
       recipient: '',
       ...(affectsReplay && {
-        run: { hasSteps, privateId: parent.privateId, firstAcceptedAt: this.firstAcceptedAt(slot) },
+        run: { hasSteps, isErased, privateId: parent.privateId, firstAcceptedAt: this.firstAcceptedAt(slot) },
       }),
     } as const;
     return { destination: shardMap.shardOf(message.root.mailbox), message };
@@ -306,6 +314,15 @@ export class TreeWriter {
     this.pending.set(slot, (this.pending.get(slot) ?? 0) + 1);
     const { order, tag } = state.tasks;
     logWriter.record.events(order[slot]!, tag[slot]!, slot, { ledger: encodeLedger(change) });
+  }
+
+  /** A sub-task continues when it is published again, which a finished step does not do. */
+  private warnOfLeftBehind(slot: number, ledger: TreeLedger): void {
+    const { events, level } = this.options;
+    const node = level() < REPLAY_LEVEL ? undefined : ledger.leftBehind();
+    if (!node) return;
+    const message = `the sub-task ${node.id} in ${node.mailbox} has not continued after the replay; publish sub-tasks outside steps`;
+    events.appendAlways(slot, (batch) => addWarning(batch, { kind: 'subtask', message }));
   }
 
   private cancelOrphans(slot: number, number: number, reason: string, now: number): void {

@@ -98,6 +98,18 @@ describe('a running handler', () => {
     expect(run.steps).toEqual(['receive r1 abandoned', 'receive r2 succeeded a']);
   });
 
+  test('can give an input back until its hand-over, although another wait has the same name', () => {
+    const run = new WaitingRun([receive('r1', 'm')]);
+    run.say('a', { name: 'm' });
+    expect([run.ends(), run.ends()]).toEqual([['r1 INPUT'], []]);
+    run.add(ask('r2', { kind: WaitKind.RECEIVE, inputName: 'm', concurrent: true }));
+    run.add(entry('handOver', { id: 'r1', cancelledAfterMs: 0 }), entry('withdrawWait', 'r1'));
+    expect(run.ends()).toEqual(['r2 INPUT']);
+    run.add(entry('handOver', { id: 'r2', position: 1 }));
+    run.pass(10);
+    expect(run.stream.journal.waits ?? []).toEqual([]);
+  });
+
   test('can receive any number of inputs, without a growing summary', () => {
     const run = new WaitingRun([]);
     for (let turn = 0; turn < 120; turn++) {
@@ -203,6 +215,16 @@ describe('a suspended task', () => {
     run.say('yes');
     expect(run.next().task.continuation.journal.continuesAttempt).toBe(true);
     expect(run.steps[0]).toBe('ask old abandoned');
+  });
+
+  test('gives an input to the awaited receive, not to one that a failed attempt has left open', () => {
+    const run = new WaitingRun([receive('old', 'm')]);
+    run.fail();
+    run.next();
+    run.add(receive('new', 'm'));
+    run.idle('new');
+    run.say('a', { name: 'm' });
+    expect(run.steps).toEqual(['receive old abandoned', 'receive new succeeded a']);
   });
 
   test('has readers discard the output of a released run, although an answer has followed it', () => {

@@ -1,4 +1,4 @@
-import { describe, expect, test } from '@jest/globals';
+import { describe, expect, jest, test } from '@jest/globals';
 import { exportTask } from '../../../../../src/broker/queries/backup/task-export.ts';
 import { BulkOperations } from '../../../../../src/broker/admin/bulk-operations.ts';
 import { RetentionSweeper } from '../../../../../src/broker/owner/tasks/retention.ts';
@@ -97,6 +97,35 @@ test('the dead letter of a child with steps outlasts its retention until its roo
   run.delivery = root;
   run.settle('completed', {});
   expect('slot' in sweep()).toBe(false);
+});
+
+test.each(['purge', 'redrive'])('a %s spares a dead child whose next run is on its way', (operation) => {
+  const run = new Run();
+  const start = () => {
+    const root = run.next();
+    run.write({ slot: SlotChange.RELEASE });
+    run.publish({ ...CHILD, to: TASK.mailbox, parent: { ...TASK, detached: operation === 'redrive' } });
+    return { root, child: run.next() };
+  };
+  const first = start();
+  run.write({ steps: [stepOf('pay')] });
+  run.fail(false);
+  run.delivery = first.root;
+  run.fail(false);
+  run.delivery = first.child;
+  run.pass(100);
+  const { owner, slot } = find(run, CHILD.id);
+  const { trees, tasks } = owner;
+  tasks.transitions.redrive(find(run).slot, run.cluster.clock.now());
+  const addChild = trees.writer.addChild.bind(trees.writer);
+  const spy = jest.spyOn(trees.writer, 'addChild').mockImplementationOnce((...args) => {
+    tasks.transitions[operation](slot, run.cluster.clock.now());
+    return addChild(...args);
+  });
+  const { task } = start().child;
+  expect(spy).toHaveBeenCalledTimes(1);
+  expect([task.id, task.parent?.replays]).toEqual([CHILD.id, 1]);
+  expect(Buffer.concat(task.continuation.journal.events).toString()).toContain('pay');
 });
 
 describe('a restore', () => {
