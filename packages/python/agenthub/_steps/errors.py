@@ -1,5 +1,6 @@
 """Decides which errors of a failed scope the next attempt and a replay discard. Pure."""
 
+import bisect
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Literal
@@ -33,6 +34,8 @@ class Failure:
     calls: int = 0
     steps: int = 0
     waits: int = 0
+    step_number: int = 0
+    """The count of steps after its own call."""
 
     def discard(self) -> stream_pb2.Step:
         """The event that makes a later run repeat the call. Readers skip it if they have not seen a failure."""
@@ -46,20 +49,22 @@ class Failures:
     def __init__(self) -> None:
         self.all: list[Failure] = []
         self._calls = self._steps = self._waits = 0
+        self._step_numbers: dict[str, int] = {}
         # By the branch that has got them, or under None if no other branch had a call.
         self._without_reaction: dict[object, list[Failure]] = {}
 
     def add(self, failure: Failure, branch: object = None) -> None:
         failure.calls, failure.steps, failure.waits = self._calls, self._steps, self._waits
+        failure.step_number = self._step_numbers.get(failure.id, 0)
         self.all.append(failure)
         self._without_reaction.setdefault(branch, []).append(failure)
 
-    def count_call(self, kind: str, branch: object = None) -> None:
+    def count_call(self, kind: str, call_id: str = "", branch: object = None) -> None:
         """`branch` is None for code that may have got the error of any branch."""
         self._calls += 1
         self._waits += kind == "wait"
         if kind == "step":
-            self._steps += 1
+            self._steps = self._step_numbers[call_id] = self._steps + 1
             for each in list(self._without_reaction) if branch is None else (None, branch):
                 for failure in self._without_reaction.pop(each, ()):
                     failure.has_reaction = True
@@ -82,6 +87,14 @@ class Failures:
             elif each in blamed and (is_permanent or each.kind != "timeout"):
                 discards.append(each)
         return discards
+
+    def with_lasting_reaction(self, discards: list[Failure]) -> Iterator[Failure]:
+        """The discarded steps after which the handler has made a step that stays, unlike a failed fallback."""
+        steps = [each for each in discards if each.name and each.kind != "request"]
+        discarded = sorted(each.step_number for each in steps)
+        for each in steps:
+            if each.has_reaction and self._steps - each.steps > len(discarded) - bisect.bisect(discarded, each.steps):
+                yield each
 
     def replay_plan(self, error: BaseException, steps: Mapping[str, RecordedStep]) -> stream_pb2.ReplayPlan | None:
         """What a replay of the dead letter discards besides `to_discard`."""

@@ -61,7 +61,7 @@ class Output:
     @property
     def has_failed(self) -> bool:
         """Whether a write was refused, or the task was aborted."""
-        return self._error is not None
+        return self._error is not None or self._aborted.is_set()
 
     @property
     def is_writing(self) -> bool:

@@ -28,7 +28,7 @@ async def in_turn(scope: Scope, call: Call, runner: Runner, work: Coroutine[Any,
                 raise
             cancel(scope, call, cancellation)
         with lock:
-            if is_direct := call.rank != CANCELLED and scope.turns.is_direct(call):
+            if is_direct := call.rank != CANCELLED and not call.is_concurrent and scope.turns.is_direct(call):
                 scope.hand_over(call)
                 scope.resume(call)
         if not is_direct:
@@ -57,7 +57,8 @@ async def take_turn(scope: Scope, call: Call, runner: Runner) -> None:
             if not postpone(scope, call, cancellation):
                 cancel(scope, call, cancellation)
     with lock:
-        if scope.turns.is_closed and call.rank != CANCELLED and (call.kind == "wait" or call.was_cancelled):
+        is_unwanted = scope.turns.is_closed if call.was_cancelled else call.kind == "wait" and scope.has_ended
+        if is_unwanted and call.rank != CANCELLED:
             raise scope.lose_wait(runner.cancellation)
         entry = scope.hand_over(call)
     try:
@@ -71,6 +72,8 @@ async def take_turn(scope: Scope, call: Call, runner: Runner) -> None:
                 if not scope.turns.is_closed:
                     scope.turns.write(call, entry)
     with lock:
+        if call.rank != CANCELLED and scope.shared.recorder.loses_entries:
+            raise runner.cancellation("the task was aborted, or has failed")
         scope.resume(call)
 
 

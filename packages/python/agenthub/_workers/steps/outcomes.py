@@ -15,9 +15,10 @@ from agenthub._workers.steps.run import Run
 from agenthub._workers.steps.scope import Scope
 from agenthub.v1 import stream_pb2
 
-# Together within the broker's limit of 8 KiB.
+# The broker's limit for the type and the message together.
+ERROR_BYTES = 8 * 1024
 TYPE_BYTES = 256
-MESSAGE_BYTES = 8 * 1024 - TYPE_BYTES
+MESSAGE_BYTES = ERROR_BYTES - TYPE_BYTES
 FIELDS_BYTES = 8 * 1024
 # Exceptions often have these as slots, properties or attributes of their class.
 COMPUTED_FIELDS = "code", "errno", "filename", "status", "status_code", "strerror"
@@ -43,7 +44,7 @@ def recorded_error(run: Run, scope: Scope, error: BaseException) -> stream_pb2.S
     is_final = any(isinstance(each, StepError) and each.final for each in chain)
     return stream_pb2.StepError(
         type=shortened(kind, TYPE_BYTES),
-        message=shortened(message, MESSAGE_BYTES),
+        message=shortened(message, ERROR_BYTES - len(shortened(kind, TYPE_BYTES).encode())),
         permanent=verdict.permanent or is_final,
         fields=fields_of(error) if is_ordered else "",
         final=is_final,

@@ -52,6 +52,11 @@ class Recorder:
         self._buffered: list[Callable[[], HubFuture[None]]] = []
         self._warnings: set[ReplayWarning] = set()
 
+    @property
+    def loses_entries(self) -> bool:
+        """After an abort or a refused write, the next run may get concurrent outcomes in another order."""
+        return self.is_ordered and self._output.has_failed
+
     def begin_call(self, *, is_subtask: bool) -> None:
         """Writes what was buffered, because the call may depend on it."""
         if self.has_begun or (is_subtask and not self._buffered):

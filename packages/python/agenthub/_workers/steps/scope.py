@@ -149,10 +149,20 @@ class Scope:
             self.checks.reaction(call)
             # A pool reuses its threads for other branches.
             branch = call.branch if loop_of(call.branch) or sys.exception() else call
-            self.failures.count_call(call.kind, None if call.branch is self.owner else branch)
+            self.failures.count_call(call.kind, call.id, None if call.branch is self.owner else branch)
         if self._unrecorded and (self._unrecorded[1] in (None, call.branch) or call.branch is self.owner):
             recorder.warn(warnings.unrecorded_error(self._unrecorded[0]))
             self._unrecorded = None
+
+    def passes_at_once(self, step_id: str, step: RecordedStep, sleeps_before: int) -> bool:
+        """A shortcut from `enter` to `resume` for the plain results of which a long replay consists."""
+        is_plain = not (step.is_concurrent or step.error or step.chunks) and step.sleeps_before == sleeps_before
+        if not is_plain or self.failures.all or self._unrecorded or not self.turns.passes_at_once(step_id):
+            return False
+        self.turns.skipped_ms += step.duration_ms
+        if self.is_muted:
+            self.is_muted = self.shared.recorder.journal.mark.covers(self.id, self.turns.order.handed, step.number)
+        return True
 
     def hand_over(self, call: Call) -> stream_pb2.HandOver | None:
         """Records the outcome whose turn has come. Returns its entry, if it has got one. `resume` must follow."""
@@ -209,11 +219,13 @@ class Scope:
 
     def discard_failures(self, error: BaseException) -> None:
         """Makes the calls run again whose errors have led to the error that has ended the scope."""
-        recorder = self.shared.recorder
-        for failure in self.failures.to_discard(error) if self.has_calls and self.failures.all else ():
+        if not self.has_calls or not self.failures.all:
+            return
+        recorder, discards = self.shared.recorder, self.failures.to_discard(error)
+        for failure in discards:
             recorder.discard(failure.discard())
-            if failure.has_reaction and failure.kind in ("step", "cancellation") and failure.name:
-                recorder.warn(warnings.discarded_error(failure.name))
+        for failure in self.failures.with_lasting_reaction(discards):
+            recorder.warn(warnings.discarded_error(failure.name))
 
     def count_running(self, change: int) -> None:
         """Counts a step of this scope."""

@@ -69,18 +69,17 @@ class Step:
 
     async def _reach(self, runner: Runner) -> Any:
         run, outer = self._run, self._outer
-        call = self._call = Call(self._id, "step", self._name)
         with run.lock:
             recorded = run.journal.steps.get(self._id)
-            if is_admitted := run.admit(runner, outer, self._id, is_recorded=recorded is not None):
-                call.record_number = recorded.number if recorded else 0
-                outer.enter(call, recorded, self._sleeps_before)
-                if not recorded:
-                    outer.count_running(1)
-                    if not self._key:
-                        outer.checks.step_without_key(call, self._numbered_in)
+            is_admitted = run.admit(runner, outer, self._id, is_recorded=recorded is not None)
+            has_passed = is_admitted and recorded and outer.passes_at_once(self._id, recorded, self._sleeps_before)
+            if is_admitted and not has_passed:
+                self._enter(recorded)
         if not is_admitted:
             raise await run.suspended(runner)
+        if recorded and has_passed:
+            return self._result.decode(recorded.result)
+        call = self._call
         if recorded:
             return await in_turn(outer, call, runner, self._pass(runner, recorded))
         try:
@@ -91,6 +90,16 @@ class Step:
         finally:
             with run.lock:
                 outer.count_running(-1)
+
+    def _enter(self, recorded: RecordedStep | None) -> None:
+        outer = self._outer
+        call = self._call = Call(self._id, "step", self._name)
+        call.record_number = recorded.number if recorded else 0
+        outer.enter(call, recorded, self._sleeps_before)
+        if not recorded:
+            outer.count_running(1)
+            if not self._key:
+                outer.checks.step_without_key(call, self._numbered_in)
 
     async def _pass(self, runner: Runner, recorded: RecordedStep) -> Any:
         run = self._run

@@ -152,6 +152,8 @@ class SubtaskCall:
             handing.cancel(scope, call, error)
             scope.turns.offer(call, CANCELLED, partial(self._hand_over, call, None, partial(turn.set_result, None)))
         turn.result()
+        if self._run.recorder.loses_entries:
+            raise CancelledError("the task was aborted, or has failed")
         return True
 
     def _hand_over(self, call: Call, error: BaseException | None, complete: Callable[[], None]) -> None:
@@ -170,7 +172,10 @@ class SubtaskCall:
         scope.hand_over(call)
 
         def resume(_: object = None) -> None:
-            complete()
+            if call.interrupt and call.rank != CANCELLED and call.is_concurrent and run.recorder.loses_entries:
+                call.interrupt(CancelledError("the task was aborted, or has failed"))
+            else:
+                complete()
             scope.resume(call)
 
         # The function of a step has effects of its own.

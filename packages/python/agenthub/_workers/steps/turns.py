@@ -103,6 +103,15 @@ class Turns:
         if call.is_concurrent or self.order.remaining:
             self.advance()
 
+    def passes_at_once(self, call_id: str) -> bool:
+        """Counts a recorded call that was alone, together with its outcome, if it is alone again."""
+        order = self.order
+        if order.pending or order.has_entry(call_id) or self._current or self._pause.is_on:
+            return False
+        order.calls += 1
+        order.handed += 1
+        return True
+
     def is_direct(self, call: Call) -> bool:
         """Whether the call starts and ends without waiting for a turn."""
         return self.is_closed or not (call.is_concurrent or self._pause.is_on or self._current)
@@ -166,7 +175,7 @@ class Turns:
     def advance(self) -> None:
         """Gives the next turn, or lets calls start."""
         self._shared.on_activity()
-        if self._is_advancing:
+        if self._is_advancing or not self.order.pending:
             return
         self._is_advancing = True
         try:

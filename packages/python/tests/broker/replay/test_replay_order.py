@@ -10,6 +10,7 @@ from replaying import forever, race, value_of
 from waiting import TIMEOUT_S
 
 from agenthub import RetryLater
+from agenthub._workers.steps.recorder import Recorder
 
 
 async def in_task_group(*coroutines):
@@ -241,3 +242,25 @@ def test_a_timeout_of_wait_that_leaves_no_trace_gets_a_warning(run):
         await slow
 
     value_of(run(handler), "unrecorded")
+
+
+def test_no_outcome_of_a_race_arrives_after_its_entry_was_lost(run, monkeypatch):
+    runs, hand_over = [], Recorder.hand_over
+
+    def lose_the_first(recorder, entry):
+        monkeypatch.setattr(Recorder, "hand_over", hand_over)
+        recorder._session.abort([recorder._delivery.lease])
+
+    def handler(task, job):
+        runs.append(outcomes := [])
+
+        def body():
+            with ThreadPoolExecutor() as pool:
+                futures = [pool.submit(job.bind(job.step), name, name.upper) for name in "ab"]
+            outcomes.extend(each.result() for each in futures if not each.exception())
+
+        job.step("race", body)
+
+    monkeypatch.setattr(Recorder, "hand_over", lose_the_first)
+    value_of(run(handler))
+    assert runs == [[], ["A", "B"]]

@@ -10,7 +10,7 @@ import pytest
 from replaying import HOUR_S, race, value_of
 from waiting import TIMEOUT_S
 
-from agenthub import Suspended
+from agenthub import AnswerTimeout, PermanentError, Suspended
 
 
 @pytest.mark.parametrize("cancel", [False, True])
@@ -251,3 +251,16 @@ def test_below_level_5_waits_take_place_one_after_the_other(run):
 def test_below_level_5_the_new_calls_fail_at_once(run, handler):
     result = run(handler, level=4).result
     assert ("feature level 5" in result.error, result.attempts) == (True, 1)
+
+
+@pytest.mark.parametrize("timeout_s", [0, 0.001, 0.01, 0.1])
+def test_a_timeout_that_a_step_has_followed_stays_whether_or_not_the_task_was_suspended(run, timeout_s):
+    def handler(task, job):
+        with contextlib.suppress(AnswerTimeout):
+            job.ask("Now?", timeout_s=timeout_s)
+        if job.attempt == 2:
+            raise PermanentError("gone")
+        job.step("fallback", int)
+        raise ConnectionError
+
+    assert [(each.name, each.state) for each in run(handler).seen if each.kind == "step"] == [("fallback", "succeeded")]
