@@ -6,7 +6,7 @@ from collections.abc import Callable
 from agenthub._base.futures import HubFuture
 from agenthub._steps.errors import Failure
 from agenthub._steps.order import Kind, OrderedCall
-from agenthub._workers.steps.branches import current_branch
+from agenthub._workers.steps.branches import Branch, current_branch
 
 
 class Call(OrderedCall):
@@ -20,6 +20,8 @@ class Call(OrderedCall):
     """Set while the call waits for something that needs no worker."""
     wait_id = ""
     """The open wait for which it is blocked."""
+    waiter: Branch | None = None
+    """The thread that is blocked for the outcome of a sub-task."""
     needs_worker = False
     """A request has a timeout or a callback."""
     interrupt: Callable[[BaseException], None] | None = None

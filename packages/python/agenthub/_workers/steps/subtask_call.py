@@ -16,6 +16,7 @@ from agenthub._steps.order import CANCELLED, LIVE, Kind
 from agenthub._tasks.events import QuestionEvent
 from agenthub._tasks.messages import Result, TaskFailedError
 from agenthub._workers.steps import handing
+from agenthub._workers.steps.branches import current_branch
 from agenthub._workers.steps.call import Call
 from agenthub._workers.steps.inspection import timeouts_of
 from agenthub._workers.steps.outcomes import MESSAGE_BYTES, shortened
@@ -114,18 +115,20 @@ class SubtaskCall:
     def blocking(self, *, has_timeout: bool) -> Iterator[None]:
         """Surrounds the wait of a thread for the outcome."""
         turns, call = self._scope.turns, self.call
-        needs_worker = call.needs_worker
+        needs_worker, branch = call.needs_worker, current_branch()
         with self._run.lock:
             call.needs_worker |= has_timeout
             self._has_timeout |= has_timeout
             if not self._is_handed and (running_loop() or threading.current_thread() is call.branch):
                 turns.awaited = call
-            turns.end_pause()
+            call.waiter = branch
+            turns.end_pause(branch)
         try:
             yield
         finally:
             with self._run.lock:
-                call.needs_worker = needs_worker
+                call.needs_worker, call.waiter = needs_worker, None
+                turns.note_wake_up(branch)
                 if turns.awaited is call:
                     turns.awaited = None
 

@@ -28,6 +28,8 @@ MAX_SKIPPED_S = 600
 THREAD_PAUSE_S = 0.02
 SUBTASK_PAUSE_S = 0.005
 FULL_PAUSES = 4
+# The pause of a thread that is blocked for a sub-task begins when that thread has woken, or after this time.
+WAKE_UP_S = 2.0
 # An event loop may stop before the end of its turns.
 LOOP_CHECK_S = 0.5
 
@@ -91,6 +93,7 @@ class Turns:
         if is_thread:
             if not is_aside or call.branch is self._reacting:
                 self._pause.until = 0.0
+                self._pause.watch(None)
             # Other calls may be about to come, whose outcomes go first.
             if call.is_subtask or (not call.entry and (call.record_number if call.is_concurrent else is_new_in_replay)):
                 self._pause.begin(None, SUBTASK_PAUSE_S)
@@ -161,15 +164,24 @@ class Turns:
         if call is self.awaited:
             self.awaited = None
         if call.is_concurrent and not self.is_closed and not (self.awaited and self.awaited.branch is call.branch):
-            self._reacting = call.branch
+            self._reacting = call.waiter or call.branch
+            self._pause.watch(call.waiter if call.is_subtask else call.branch)
+            if call.waiter:
+                self._pause.begin(None, WAKE_UP_S)
             self._begin_burst(follows_io=False)
             share = FULL_PAUSES / max(len(self.order.pending), FULL_PAUSES)
             self._pause.begin(loop_of(call.branch), SUBTASK_PAUSE_S * share if call.is_subtask else THREAD_PAUSE_S)
         self.advance()
 
-    def end_pause(self) -> None:
+    def note_wake_up(self, branch: Branch) -> None:
+        if branch is self._reacting and self._pause.until:
+            self._pause.until = time.monotonic() + THREAD_PAUSE_S
+            self.advance()
+
+    def end_pause(self, branch: Branch) -> None:
         """Called when a thread has reacted by reading the outcome of a sub-task."""
-        self._pause.end()
+        if self._reacting in (None, branch) or loop_of(branch):
+            self._pause.end()
         self.advance()
 
     def advance(self) -> None:
