@@ -208,7 +208,7 @@ export function viewSlot(
   const progress = broker.progress.of(addresseeOf(owner.state, slot), fields.id);
   const taskState = stateOf(owner, slot, now);
   const waits = taskState === TaskState.QUEUED || taskState === TaskState.DELAYED;
-  const open = openQuestion(state, slot) ?? questionOfRun(state, slot);
+  const open = openQuestion(state, slot) ?? questionOfRun(state, slot, now);
   const { serialKey, fairnessKey } = keysOf(state, slot);
   return {
     id: fields.id,

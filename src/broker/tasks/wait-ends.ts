@@ -1,6 +1,7 @@
 import { create } from '@bufbuild/protobuf';
+import type { JournalSummary } from '../../core/shard/journal-summary.ts';
 import type { TaskStream } from '../../core/shard/task-streams.ts';
-import { nextTimeOf } from '../../core/shard/task-waits.ts';
+import { loneUnseenAsk, nextTimeOf } from '../../core/shard/task-waits.ts';
 import type { Clock } from '../../std/clock.ts';
 import type { Done } from '../../std/done.ts';
 import { REPLAY_LEVEL } from '../../wire/feature-level.ts';
@@ -11,6 +12,7 @@ import {
 } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { waitEndedOf } from '../../wire/records/task-waits.ts';
 import { featureRefusal } from '../feature-gate.ts';
+import { suspensionExpectedBy } from '../owner/streams/open-wait.ts';
 import { rpcMethodOf } from '../rpc/method.ts';
 import type { Router } from '../rpc/router.ts';
 import type { LeaseCall, LeaseClaim } from './lease-rpc.ts';
@@ -53,11 +55,12 @@ export class WaitEnds {
     const { owner } = call;
     const slot = slotOfClaim(owner, call);
     if (typeof slot !== 'number') return done(slot, undefined);
-    const response = endsAfter(owner.state.streams.get(slot), call.argument.after);
+    const stream = owner.state.streams.get(slot);
+    const response = endsAfter(stream, call.argument.after);
     if (response.ends.length > 0 || clock.elapsed() >= deadline || !owner.serving)
       return done(undefined, response);
-    owner.tasks.waits.endDue(slot, clock.now());
-    const dueInMs = nextTimeOf(owner.streams.events.journalOf(slot)) - clock.now();
+    const dueInMs = (): number => dueTimeOf(owner.streams.events.journalOf(slot), stream) - clock.now();
+    if (dueInMs() <= 0) owner.tasks.waits.endDue(slot, clock.now());
     let isWaiting = true;
     const drop = (): void => {
       isWaiting = false;
@@ -68,9 +71,18 @@ export class WaitEnds {
       drop();
       this.readLocally(call, deadline, done);
     };
-    const timer = clock.after(Math.max(1, Math.min(dueInMs, deadline - clock.elapsed())), wake);
+    const timer = clock.after(Math.max(1, Math.min(dueInMs(), deadline - clock.elapsed())), wake);
     owner.streams.waiters.add(slot, { wake, drop });
   }
+}
+
+/** The timeout of a question waits for the suspension that shows the question to readers. */
+function dueTimeOf(journal: JournalSummary, stream: TaskStream | undefined): number {
+  const ask = loneUnseenAsk(journal);
+  if (!ask) return nextTimeOf(journal);
+  // The commit of the question wakes the call.
+  if (!stream || stream.count < ask.number) return Infinity;
+  return Math.max(ask.untilMs, suspensionExpectedBy(stream));
 }
 
 function endsAfter(stream: TaskStream | undefined, after: number): ReadWaitEndsResponse {

@@ -86,7 +86,8 @@ export class OrderedRun extends Run {
     try {
       given = validate(scope);
     } catch (error) {
-      return Promise.reject(unrecorded(method, error));
+      const invalid = unrecorded(method, error) as Error;
+      return Promise.reject(invalid);
     }
     const call = new Call(given);
     call.sleepsBefore = sleepsBefore;

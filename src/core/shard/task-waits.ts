@@ -68,6 +68,12 @@ export function shownWait({ waits }: WithWaits): TaskWait | undefined {
   return waits?.find(({ isShown }) => isShown);
 }
 
+/** The task's only open wait, if that is a question for a person which readers have not seen. */
+export function loneUnseenAsk(journal: WithWaits): TaskWait | undefined {
+  const [wait, other] = openWaits(journal);
+  return wait?.kind === 'ask' && wait.questionNumbers.length === 0 && !other ? wait : undefined;
+}
+
 /** When the next open wait ends by itself, in Unix milliseconds; otherwise `Infinity`. */
 export function nextTimeOf(journal: WithWaits): number {
   return openWaits(journal).reduce((time, { untilMs }) => Math.min(time, untilMs), Infinity);

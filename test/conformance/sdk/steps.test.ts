@@ -66,8 +66,6 @@ async function startWorker(driver: Driver, name = 'worker'): Promise<Agent> {
 
 async function untilAsked(agent: Agent, text: string): Promise<void> {
   await until(async () => {
-    // A running task has its question before the event that shows it.
-    if ((await agent.getTask(task))?.state !== 'suspended') return false;
     const question = await agent.getQuestion(task);
     return question !== null && 'text' in question.content && question.content.text === text;
   });
@@ -241,8 +239,7 @@ describe.each(SDKS)('the %s SDK', (sdk) => {
       { do: 'sleep', ms: HOUR_MS },
       output('d'),
       { do: 'receive', name: 'paid' },
-      // Readers see only a question that is still open when its task is suspended.
-      caught({ do: 'ask', text: 'More?', timeoutMs: 2_000 }),
+      caught({ do: 'ask', text: 'More?', timeoutMs: 1 }),
       step('thank', output('e')),
       inAttempt(1, output('wrong'), fail),
       returnNotes,

@@ -336,7 +336,7 @@ def test_a_timeout_can_be_caught_and_an_answer_that_the_type_refuses_is_asked_ag
     assert run(handler, {"name": "nobody"}, {"name": "Ada"}).result.text() == "Ada"
 
 
-def test_a_timeout_that_has_failed_the_task_is_discarded_but_not_one_before_a_retry(run, hub, mailbox):
+def test_a_timeout_that_has_failed_the_task_is_discarded_but_not_one_before_a_retry(run):
     async def handler(task, job):
         try:
             await job.ask("Refund?", timeout_s=0)
@@ -346,9 +346,7 @@ def test_a_timeout_that_has_failed_the_task_is_discarded_but_not_one_before_a_re
             raise
 
     stream = run(handler)
-    assert [(each.kind, each.state) for each in hub.steps(mailbox, stream.id).result(TIMEOUT_S)] == [
-        ("ask", "timed_out")
-    ]
+    assert [each.kind for each in stream.seen].count("question") == 1
     assert steps_of(stream) == [("", "discarded")]
 
 

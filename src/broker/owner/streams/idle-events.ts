@@ -4,6 +4,7 @@ import type { TaskWait } from '../../../core/shard/task-waits.ts';
 import {
   earliestTimer,
   isOpen,
+  loneUnseenAsk,
   nextTimeOf,
   openWaits,
   questionToShow,
@@ -48,7 +49,8 @@ export function keepAwaited(batch: EventBatch, ids: ReadonlySet<string>, now: nu
     const takesAwaitedInput = kind === 'receive' && names.has(inputName);
     if (!ids.has(id) && (kind === 'ask' || isShown || takesAwaitedInput)) withdrawWait(batch, id, now);
   }
-  endDueWaits(batch, now);
+  // Readers get such a question even if its time has passed. The timer of the suspended task then ends it.
+  if (!loneUnseenAsk(batch.journal)) endDueWaits(batch, now);
   batch.update({ keepsOutput: true, waits: batch.waits.filter((wait) => isOpen(wait) || ids.has(wait.id)) });
   const awaited = batch.waits.filter(({ id }) => ids.has(id));
   if (awaited.length < ids.size) throw invalid('idle.waits', 'must name waits that were opened');

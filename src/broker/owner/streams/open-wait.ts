@@ -3,10 +3,13 @@ import type { StateView } from '../../../core/shard/state-view.ts';
 import type { TaskStream } from '../../../core/shard/task-streams.ts';
 import { State } from '../../../core/shard/task-table.ts';
 import type { TaskWait } from '../../../core/shard/task-waits.ts';
-import { nextTimeOf, openWaits, shownWait } from '../../../core/shard/task-waits.ts';
+import { loneUnseenAsk, nextTimeOf, openWaits, shownWait } from '../../../core/shard/task-waits.ts';
 import type { Question, StreamEvent, Wait } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import { QuestionSchema } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import { decodeEvents } from '../../../wire/native/streams/stream-events.ts';
+
+/** How long a handler may take to suspend its task after its only pending call has become a question. */
+const SUSPENSION_MS = 1000;
 
 /** A question, and its event number. */
 export interface NumberedQuestion {
@@ -22,12 +25,28 @@ export function openQuestion(state: StateView, slot: number): NumberedQuestion |
 }
 
 /** The question that an unfinished task asks while its handler runs or is about to run, unless its event is stored away. */
-export function questionOfRun({ tasks, streams }: StateView, slot: number): NumberedQuestion | undefined {
+export function questionOfRun(
+  { tasks, streams }: StateView,
+  slot: number,
+  now: number,
+): NumberedQuestion | undefined {
   const stream = streams.get(slot);
-  if (!stream || tasks.state[slot] === State.dead) return undefined;
+  if (!stream || tasks.state[slot] === State.dead || now < suspensionExpectedBy(stream)) return undefined;
   const wait = shownWait(stream.journal) ?? openWaits(stream.journal).find(({ kind }) => kind === 'ask');
   const question = wait && questionIn(stream, wait);
   return question && { question, number: wait.questionNumbers.at(-1) ?? wait.number };
+}
+
+/** If a question is the handler's only pending call: by when a suspension should show it, in Unix milliseconds. Otherwise 0. */
+export function suspensionExpectedBy(
+  stream: Pick<TaskStream, 'journal' | 'count' | 'hasEvent' | 'slice'>,
+): number {
+  const { journal, count } = stream;
+  if (loneUnseenAsk(journal)?.number !== count || !stream.hasEvent(count)) return 0;
+  const { event } = decodeEvents(stream.slice(count - 1))[0]!;
+  return event.case === 'waitOpened' && !event.value.concurrent
+    ? Number(event.value.atMs) + SUSPENSION_MS
+    : 0;
 }
 
 /** The question of a wait, if one of its events is in memory. */

@@ -205,6 +205,14 @@ describe('a suspended task', () => {
     expect(run.questions).toEqual(['director']);
   });
 
+  test('shows a single question whose time has passed, and then its timeout', () => {
+    const run = new WaitingRun([ask('q', { durationMs: 1n })]);
+    run.pass(20);
+    run.idle('q');
+    run.next();
+    expect(run.kinds).toBe('attempt waitOpened suspended question input waitEnded');
+  });
+
   test('closes a question that the handler does not ask any more', () => {
     const run = new WaitingRun([ask('old'), sleep('s', HOUR)]);
     run.idle('old', 's');

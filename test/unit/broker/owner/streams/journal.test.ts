@@ -2,7 +2,6 @@
 import { fromBinary } from '@bufbuild/protobuf';
 import { describe, expect, test } from '@jest/globals';
 import { leaseClaimOf } from '../../../../../src/api/sessions/lease-claim.ts';
-import { replay } from '../../../../../src/broker/tasks/bulk.ts';
 import { Flag } from '../../../../../src/core/shard/task-table.ts';
 import { limitReached } from '../../../../../src/std/errors.ts';
 import { WaitCause } from '../../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
