@@ -93,7 +93,9 @@ class Link:
         # Set while the session waits for the welcome at a redirect address.
         self._redirect_timer: threading.Timer | None = None
         self._avoided_until: dict[str, float] = {}
-        self.lock = threading.Condition()
+        self.mutex = threading.RLock()
+        """The lock inside `lock`, which is several times faster to enter."""
+        self.lock = threading.Condition(self.mutex)
         """The lock of the session. It also guards the state of the workers and the requests."""
         self.numbers = itertools.count(1)
         self.outgoing = SendQueue(self.numbers, self._durability)

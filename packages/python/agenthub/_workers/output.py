@@ -153,11 +153,13 @@ class Output:
             or overtakes(part, self._pending[-1].write)
         ):
             self._writes += 1
-            self._pending.append(PendingWrite(session_pb2.Write(lease=self._lease, number=self._writes)))
-        pending = self._pending[-1]
-        if part.HasField("state"):
-            pending.write.ClearField("state")
-        pending.write.MergeFrom(part)
+            part.lease, part.number = self._lease, self._writes
+            self._pending.append(pending := PendingWrite(part))
+        else:
+            pending = self._pending[-1]
+            if part.HasField("state"):
+                pending.write.ClearField("state")
+            pending.write.MergeFrom(part)
         pending.size += size
         if len(self._pending) == 1:
             self._send()

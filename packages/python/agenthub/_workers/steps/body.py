@@ -1,7 +1,7 @@
 """Calls the function of a step once."""
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from functools import partial
 
 from agenthub._base.errors import Suspended
@@ -12,12 +12,12 @@ from agenthub._workers.steps.runners import Runner
 from agenthub._workers.steps.scope import Scope, current_scope
 
 
-async def run_body(
+def run_body(
     run: Run, runner: Runner, scope: Scope, function: Callable[[], object], timeout_s: float | None
-) -> object:
+) -> Awaitable[object]:
     """Returns or raises when the function and the steps inside it have ended. A timeout does not wait for them."""
     if timeout_s is None:
-        return await call_in_scope(run, runner, scope, function)
+        return call_in_scope(run, runner, scope, function)
 
     def time_out() -> Exception:
         with run.lock:
@@ -28,7 +28,7 @@ async def run_body(
             scope.detach()
         return StepTimeout(f"the function has not ended within {timeout_s:g} s")
 
-    return await runner.limit(partial(call_in_scope, run, runner, scope, function), timeout_s, time_out)
+    return runner.limit(partial(call_in_scope, run, runner, scope, function), timeout_s, time_out)
 
 
 async def call_in_scope(run: Run, runner: Runner, scope: Scope, function: Callable[[], object]) -> object:

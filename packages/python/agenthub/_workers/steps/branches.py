@@ -4,14 +4,14 @@ import asyncio
 import threading
 from typing import Any
 
-from agenthub._base.event_loops import running_loop
-
 Branch = asyncio.Task[Any] | threading.Thread
 
 
 def current_branch() -> Branch:
-    loop = running_loop()
-    return (loop and asyncio.current_task(loop)) or threading.current_thread()
+    try:
+        return asyncio.current_task() or threading.current_thread()
+    except RuntimeError:
+        return threading.current_thread()
 
 
 def loop_of(branch: Branch | None) -> asyncio.AbstractEventLoop | None:

@@ -3,6 +3,7 @@
 import asyncio
 import gc
 import inspect
+import os
 import sys
 import threading
 import traceback
@@ -12,17 +13,25 @@ from typing import Any
 
 from agenthub._workers.steps.branches import Branch
 
+OWN_FOLDER = os.path.dirname(__file__)
 SET_ITERATOR = type(iter(set[object]()))
+
+
+def coroutines_of(branch: Branch | None) -> Iterator[Any]:
+    """The coroutines in which a task is suspended, without those that run a step."""
+    coroutine = coroutine_in(branch.get_coro()) if isinstance(branch, asyncio.Task) else None
+    while inspect.iscoroutine(coroutine):
+        if not coroutine.cr_code.co_filename.startswith(OWN_FOLDER):
+            yield coroutine
+        coroutine = coroutine_in(coroutine.cr_await)
 
 
 def held_by(branch: Branch | None) -> Iterator[tuple[CodeType, Any]]:
     """The variables, the context managers and the iterators of each coroutine in which a task is suspended."""
-    coroutine = coroutine_in(branch.get_coro()) if isinstance(branch, asyncio.Task) else None
-    while inspect.iscoroutine(coroutine):
+    for coroutine in coroutines_of(branch):
         for each in gc.get_referents(coroutine):
             for held in gc.get_referents(each) if isinstance(each, CellType) else [each]:
                 yield coroutine.cr_code, held.__self__ if inspect.ismethod(held) else held
-        coroutine = coroutine_in(coroutine.cr_await)
 
 
 def coroutine_in(awaited: object) -> object:

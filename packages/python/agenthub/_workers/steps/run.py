@@ -72,7 +72,7 @@ class Run:
         self._abandon = options.abandon
         self._session = options.session
         self.link = options.session.link
-        self.lock = options.session.lock
+        self.lock = options.session.link.mutex
         self.calls = LeaseCalls(self.link, options.mailbox, options.delivery, options.aborted)
         self.output = output
         self.delivered = list(delivered)

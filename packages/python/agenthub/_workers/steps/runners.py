@@ -7,7 +7,7 @@ import functools
 import inspect
 import threading
 import time
-from collections.abc import Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, Protocol, TypeVar
 
 from agenthub._base.errors import StepMisuse
@@ -33,7 +33,7 @@ class Runner(Protocol):
     cancellation: type[BaseException]
     """The exception that ends the caller quietly."""
 
-    async def wait(self, future: HubFuture[T]) -> T: ...
+    def wait(self, future: HubFuture[T]) -> Awaitable[T]: ...
 
     async def call_blocking(self, function: Callable[[], T]) -> T: ...
 
@@ -99,8 +99,8 @@ class LoopRunner:
     def __init__(self, threads: Threads) -> None:
         self._threads = threads
 
-    async def wait(self, future: HubFuture[T]) -> T:
-        return await future
+    def wait(self, future: HubFuture[T]) -> Awaitable[T]:
+        return future
 
     async def call_blocking(self, function: Callable[[], T]) -> T:
         return await call_in_thread(self._threads, function)
@@ -136,10 +136,13 @@ class LoopRunner:
         adopt()
         if is_lambda(function):
             returned = call_lambda(name, function)
+        elif is_async(function):
+            returned = function()
         else:
-            returned = function() if is_async(function) else await self._call_adopted(function, adopt)
+            returned = await self._call_adopted(function, adopt)
+            if inspect.isawaitable(returned):
+                adopt()
         if inspect.isawaitable(returned):
-            adopt()
             returned = await returned
         if inspect.isgenerator(returned):
             return await self._call_adopted(functools.partial(emit_all, returned, output), adopt)

@@ -266,7 +266,8 @@ class Step:
         recorder = self._run.recorder
         with self._run.lock:
             if recorder.is_ordered:
-                step.concurrent, step.sleeps_before = self._call.is_concurrent, self._sleeps_before
+                if self._call.is_concurrent or self._sleeps_before:
+                    step.concurrent, step.sleeps_before = self._call.is_concurrent, self._sleeps_before
                 if not self._call.is_concurrent and not (self._error and self._has_no_outcome(scope, self._error)):
                     self._outer.turns.unmarked = self._call
             return recorder.step(step, result)
