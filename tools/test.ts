@@ -11,7 +11,8 @@ import { join, relative } from 'node:path';
 import { buildArgv, runCLI } from 'jest';
 import { ServeProcess } from '../test/support/brokers/serve.ts';
 
-const ROOT = `${import.meta.dirname}/..`;
+// Jest ignores `--config` unless this is exactly the working directory.
+const ROOT = join(import.meta.dirname, '..');
 const SLOWEST_FILES = 10;
 
 const selection = process.argv.slice(2);

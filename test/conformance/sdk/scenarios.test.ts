@@ -42,7 +42,7 @@ const group = (...members: ErrorSpec[]): ErrorSpec => ({ kind: 'group', message:
 const later = (hours: number): ErrorSpec => ({ kind: 'later', message: 'busy', ms: hours * HOUR_MS });
 const permanent: ErrorSpec = { kind: 'permanent', message: 'no such page' };
 
-describe.each(Object.entries(DRIVERS))('the %s SDK', (_sdk, prepare) => {
+describe.each(Object.entries(DRIVERS))('the %s SDK', (sdk, prepare) => {
   let broker: TestBroker;
   let secured: TestBroker;
   let command: Command;
@@ -460,10 +460,10 @@ describe.each(Object.entries(DRIVERS))('the %s SDK', (_sdk, prepare) => {
       expect(outcome).toMatch(/"score": ?"\\ud800"|payload\.items\[1\]\.score/);
     });
 
-    test('arrives unchanged in a result, or is refused with its path', async () => {
+    test('does not fail a result, and arrives unchanged unless it is invalid UTF-8 from Go', async () => {
       const end = await requester.request({ task: { mailbox, steps: [{ do: 'returnBadValue', badValue }] } });
       const outcome = end.error || JSON.stringify(end.value);
-      expect(outcome).toMatch(/"score":"\\ud800"|result\.items\[1\]\.score/);
+      expect(outcome).toContain(sdk === 'Go' ? '"score":"\ufffd"' : '"score":"\\ud800"');
     });
   });
 

@@ -8,6 +8,7 @@ import pytest
 from agenthub import AnswerTimeout, App
 from agenthub.testing._obstacles import PATIENCE_S, Obstacles
 from agenthub.testing._script import Script, TaskKey
+from agenthub.testing._scripted_waits import ScriptedWaits
 from agenthub.v1 import session_pb2, task_pb2
 
 ROOT = TaskKey("type:a", "root")
@@ -42,17 +43,17 @@ def receiving(number=1):
 )
 def test_only_a_wait_that_nothing_can_end_is_an_obstacle(tasks, message):
     obstacles = Obstacles(app, ROOT)
-    obstacles.check(tasks, 0)
+    obstacles.check(tasks, 0, is_idle=not obstacles.has_work(tasks))
     with pytest.raises(AssertionError, match=message) if message else nullcontext():
-        obstacles.check(tasks, PATIENCE_S)
+        obstacles.check(tasks, PATIENCE_S, is_idle=not obstacles.has_work(tasks))
 
 
 def test_each_question_has_its_own_patience():
     obstacles = Obstacles(app, ROOT)
-    obstacles.check([receiving(1)], 0)
-    obstacles.check([receiving(2)], PATIENCE_S)
+    obstacles.check([receiving(1)], 0, is_idle=True)
+    obstacles.check([receiving(2)], PATIENCE_S, is_idle=True)
     with pytest.raises(AssertionError):
-        obstacles.check([receiving(2)], 2 * PATIENCE_S)
+        obstacles.check([receiving(2)], 2 * PATIENCE_S, is_idle=True)
 
 
 @pytest.mark.parametrize("first", ["yes", AnswerTimeout])
@@ -61,5 +62,10 @@ def test_a_question_whose_suspension_was_lost_takes_no_second_answer(first):
         return session_pb2.Suspension(step=step, question=task_pb2.Content(text="Sure?"), timeout_ms=1000)
 
     script = Script([first, "no"], {})
-    assert [script.assign(ROOT, asking(step)).value for step in "aab"] == [first, first, "no"]
+    waits, suspensions = ScriptedWaits(ROOT.mailbox, script), [asking(step) for step in "aab"]
+    for suspension in suspensions:
+        waits.suspending(suspension, 0)
+    times_out = first is AnswerTimeout
+    assert [each.timeout_ms for each in suspensions] == ([1, 1, 0] if times_out else [0, 0, 0])
+    assert [each and each.reply.value for each in map(waits.take, "ab")] == [None if times_out else first, "no"]
     assert len(script.questions) == 2

@@ -126,7 +126,7 @@ export const TREE_BUGS: Readonly<Record<string, PlantedBug>> = {
   'a new owner does not withhold results': {
     plant: forgetWithholding,
     simulation: 'cluster-trees',
-    hint: 33,
+    hint: 115,
     symptom: /has a result before the ledger has its cost/,
   },
 };

@@ -112,7 +112,7 @@ export const WAIT_BUGS: Readonly<Record<string, PlantedBug>> = {
         },
       ),
     simulation: 'waits',
-    hint: 2,
+    hint: 19,
     symptom: /has not taken an input|takes the inputs/,
   },
   'the first timer ends the others too': {
@@ -171,7 +171,7 @@ export const WAIT_BUGS: Readonly<Record<string, PlantedBug>> = {
     plant: () =>
       replace(CleanupWriter, 'publish', (_, original, args) => original(...args.with(1, Outcome.failed))),
     simulation: 'waits',
-    hint: 2,
+    hint: 6,
     symptom: /its parent has no such outcome/,
   },
   'a cleanup is not published after a cancellation or an expiry': {
