@@ -147,6 +147,12 @@ export const tasks: Dashboard = dashboard({
           'Chunks of output, attempts, questions and inputs.',
           sumBy(['kind'], rate('agenthub_stream_events_total')),
         ),
+        timeSeries(
+          'Replay warnings',
+          'ops',
+          'Runs of a handler that may differ from an earlier run. `agenthub task get` has the cause.',
+          sumBy(['kind'], rate('agenthub_replay_warnings_total')),
+        ),
         timeSeries('Event bytes', 'Bps', 'Written to the streams of tasks.', {
           expr: `sum(${rate('agenthub_stream_written_bytes_total')})`,
           legend: 'written',
