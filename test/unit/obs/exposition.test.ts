@@ -185,7 +185,11 @@ describe('NodeProcess', () => {
 });
 
 test.each([
-  ...DEAD_LETTER_REASONS.map((reason) => `agenthub_dead_letters_total{reason="${reason}"}`),
+  // Users see a cut-off sub-task as cancelled, and not as a dead letter.
+  ...DEAD_LETTER_REASONS.filter((reason) => reason !== 'cancelled').map(
+    (reason) => `agenthub_dead_letters_total{reason="${reason}"}`,
+  ),
+  'agenthub_replay_warnings_total{kind="discarded"}',
   'agenthub_refused_total{reason="exhausted"}',
   'agenthub_denied_total{reason="permission"}',
   'agenthub_log_append_failures_total{reason="unavailable"}',

@@ -178,8 +178,11 @@ describe('a sub-task', () => {
     const tasks = children(8, { keepResult: true, requester: 'eve' });
     publisher.publish(tasks);
     for (const { id } of tasks) a.broker.cancel(OCR, id, '', () => {});
-    cluster.clock.advance(3000);
+    cluster.clock.advance(300);
     expect(queued()).toEqual({ [`dead:reply:${home}`]: 8, 'reply:eve': 8 });
+    // Unread failures expire, because they could answer the requests of a replayed root.
+    cluster.clock.advance(3000);
+    expect(queued()).toEqual({ [`dead:reply:${home}`]: 8 });
   });
 
   test.each([4, 3])('runs again after a replay of its root, with %d partitions by then', (spread) => {

@@ -66,6 +66,9 @@ SubtaskQuestion.task_id Wait.step Wait.input_name ReadJournalRequest.task_id Hel
 WakeTaskRequest.task_id SendInputRequest.name Throttle.warnings Placement.warnings
 EraseTasksRequest.context_id TaskSelector.id HeaderSelector.name HeaderSelector.value GetErasureRequest.id Erasure.id
 Erasure.requested_by Erasure.warnings
+JournalHeader.key_namespace Idle.waits Idle.subtasks ScopePosition.scope StepError.fields JournalEntry.withdraw_wait HandOver.id
+WaitOpened.id WaitOpened.schema WaitOpened.input_name WaitEnded.id ReplayWarning.kind ReplayWarning.message ReplayPlan.discard
+ReplayPlan.confirmation ReplayDeadLettersResponse.unconfirmed_reason
 `;
 
 describe('mapping of messages', () => {

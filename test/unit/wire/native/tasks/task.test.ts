@@ -49,7 +49,7 @@ function fieldsOf(message: Task): TaskFields {
     delayMs: Number(delayMs),
     ttlMs: Number(ttlMs),
   };
-  const parent = message.parent && { ...message.parent, $typeName: undefined };
+  const parent = message.parent && { ...message.parent, $typeName: undefined, cleanupOn: undefined };
   return { ...rest, ...times, parent, budget: Number(message.budget) };
 }
 
