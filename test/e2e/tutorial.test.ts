@@ -45,12 +45,13 @@ async function saveAndReload(file: string): Promise<void> {
 
 function terminal(command: string): CliProcess {
   const env = { ...user.env, ...(address && { AGENTHUB_CLIENT_HOST: address }) };
-  return new CliProcess([], env, ['bash', '-c', `cd "$0" && ${command}`, folder]);
+  // If its input is a socket, a top-level bash reads ~/.bashrc, which may put another Python first.
+  return new CliProcess([], env, ['bash', '--norc', '-c', `cd "$0" && ${command}`, folder]);
 }
 
 async function outputOf(command: string): Promise<string> {
   const { code, stdout, stderr } = await terminal(command).ended;
-  expect({ code, stdout, stderr }).toMatchObject({ code: 0 });
+  if (code !== 0) throw new Error(`${command} has exited with ${code}:\n${stdout}${stderr}\n${dev.stderr}`);
   return stdout;
 }
 
