@@ -25,7 +25,7 @@ func encodeResult(ctx context.Context, answer any) (payload []byte, contentType 
 		}
 	}
 	source, _ = answer.(*UploadSource)
-	payload, contentType, err = encodePayload("result", mendedPayload(answer))
+	payload, contentType, err = encodePayload("result", sanitizedPayload(answer))
 	return payload, contentType, source, err
 }
 

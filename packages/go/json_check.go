@@ -23,15 +23,15 @@ type loss struct {
 
 // findLoss visits a value as [json.Marshal] does, and returns its first loss, or nil. marshalErr is the error of
 // json.Marshal for the value: it has no path, so the search is for its cause, too.
-func findLoss(value reflect.Value, marshalErr error, mendsText bool) *loss {
-	search := lossSearch{marshalErr: marshalErr, mendsText: mendsText}
+func findLoss(value reflect.Value, marshalErr error, sanitizesText bool) *loss {
+	search := lossSearch{marshalErr: marshalErr, sanitizesText: sanitizesText}
 	return search.visit(value)
 }
 
 type lossSearch struct {
 	marshalErr error
 	// Invalid UTF-8 in a string is no loss.
-	mendsText bool
+	sanitizesText bool
 	// The references on the path to the current value.
 	ancestors map[reference]bool
 }
@@ -96,7 +96,7 @@ func (s *lossSearch) visit(value reflect.Value) *loss {
 		if value.Type() == numberType {
 			return s.locateError(json.Number(value.String()))
 		}
-		if !s.mendsText {
+		if !s.sanitizesText {
 			return checkString(value.String())
 		}
 	case reflect.Float32, reflect.Float64:

@@ -28,7 +28,7 @@ func (t *Task) Emit(ctx context.Context, chunk any) error {
 	if t.job == nil {
 		return nil
 	}
-	content, err := t.job.session.sendableContent("chunk", mendedContent(chunk))
+	content, err := t.job.session.sendableContent("chunk", sanitizedContent(chunk))
 	if err != nil {
 		return Permanent(err)
 	}

@@ -24,12 +24,12 @@ func encode(root string, content any) ([]byte, string, error) {
 	case string:
 		return []byte(content), plainText, nil
 	}
-	inner, mendsText := content.(mended)
-	if mendsText {
+	inner, sanitizesText := content.(sanitized)
+	if sanitizesText {
 		content = inner.value
 	}
 	payload, err := json.Marshal(content)
-	if loss := findLoss(reflect.ValueOf(content), err, mendsText); loss != nil {
+	if loss := findLoss(reflect.ValueOf(content), err, sanitizesText); loss != nil {
 		return nil, "", fmt.Errorf("agenthub: %s%s %w", root, loss.path, loss.reason)
 	}
 	if err != nil {
@@ -38,25 +38,25 @@ func encode(root string, content any) ([]byte, string, error) {
 	return payload, jsonText, nil
 }
 
-// mended is a JSON-serializable value in whose strings invalid UTF-8 becomes U+FFFD. What a handler produces is paid for, so a
+// sanitized is a JSON-serializable value in whose strings invalid UTF-8 becomes U+FFFD. What a handler produces is paid for, so a
 // text that was cut inside a character must not fail its task.
-type mended struct{ value any }
+type sanitized struct{ value any }
 
-// mendedPayload wraps a value that is sent as JSON.
-func mendedPayload(value any) any {
+// sanitizedPayload wraps a value that is sent as JSON.
+func sanitizedPayload(value any) any {
 	switch value.(type) {
 	case nil, []byte, string, *UploadSource, *Result, Result, *Task, embedsContent:
 		return value
 	}
-	return mended{value}
+	return sanitized{value}
 }
 
-// mendedContent also mends a text, because that of a chunk or a question is a protobuf string.
-func mendedContent(value any) any {
+// sanitizedContent also sanitizes a text, because that of a chunk or a question is a protobuf string.
+func sanitizedContent(value any) any {
 	if text, ok := value.(string); ok && !utf8.ValidString(text) {
 		return strings.ToValidUTF8(text, "\uFFFD")
 	}
-	return mendedPayload(value)
+	return sanitizedPayload(value)
 }
 
 // decode reads what encode has made. A string is text, not JSON. Paths in errors begin with root.

@@ -36,7 +36,7 @@ func serializeResult(value any) ([]byte, error) {
 			value = Content{[]byte(result), rawStringType}
 		}
 	}
-	content, err := encodeContent("result", mendedContent(value))
+	content, err := encodeContent("result", sanitizedContent(value))
 	if err != nil {
 		return nil, err
 	}

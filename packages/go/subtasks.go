@@ -183,7 +183,7 @@ func (j *job) newChild(ctx context.Context, input TaskInput, options *SubtaskOpt
 		// The broker keeps a result only for a requester.
 		input.Requester = cmp.Or(input.Requester, j.client.agent)
 	}
-	input.Payload = mendedPayload(input.Payload)
+	input.Payload = sanitizedPayload(input.Payload)
 	child, err := j.client.taskMessage(input)
 	if err != nil {
 		return nil, err

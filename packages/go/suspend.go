@@ -22,7 +22,7 @@ func (*suspendError) Error() string { return "the task is suspended" }
 
 // suspended returns the settlement of a suspension, or a permanent error if the broker would not accept it.
 func (s *session) suspended(request *suspendError) (*pb.Settlement, error) {
-	question, err := s.sendableContent("question", mendedContent(request.question))
+	question, err := s.sendableContent("question", sanitizedContent(request.question))
 	if err != nil {
 		return nil, Permanent(err)
 	}

@@ -57,7 +57,7 @@ type SleepOptions struct {
 // An answer that can't be decoded into T is logged, and the question is asked again. With T any, the answer is a string,
 // decoded JSON or bytes.
 func Ask[T any](ctx context.Context, task *Task, question any, options *AskOptions) (T, error) {
-	content, err := encodeContent("question", mendedContent(question))
+	content, err := encodeContent("question", sanitizedContent(question))
 	if err != nil {
 		var none T
 		return none, misuse(err)
