@@ -219,3 +219,20 @@ func TestStepOfAUnitTestIsRetriedWithoutDelays(t *testing.T) {
 		}
 	}
 }
+
+func TestAbortedStepDoesNotReturnTheErrorOfItsInnerStep(t *testing.T) {
+	r := newTrial(t)
+	r.start(func(ctx context.Context, task *Task) (any, error) {
+		err := do(ctx, task, "pay", nil, func(ctx context.Context) error {
+			inner := do(ctx, task, "charge", retrying(1), func(context.Context) error { return errOutage })
+			if _, err := r.client.Cancel(context.Background(), r.name, "task"); err != nil {
+				return err
+			}
+			<-ctx.Done()
+			return inner
+		})
+		r.record(fmt.Sprint(err != nil, errors.As(err, new(*StepError))))
+		return nil, err
+	})
+	r.expectEvents("true false")
+}

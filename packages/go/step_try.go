@@ -204,6 +204,9 @@ func (r *stepRun) endBody(body *scope, err error, start time.Time) (*pb.Step, er
 	switch err = cmp.Or(body.fault, err); {
 	case r.interruption != nil:
 		return nil, r.interruption
+	// The caller must not take the error of an inner step for the recorded outcome of this step.
+	case j.output.ctx.Err() != nil && errors.As(err, new(*StepError)):
+		return nil, context.Cause(j.output.ctx)
 	case j.output.ctx.Err() != nil:
 		return nil, cmp.Or(err, context.Cause(j.output.ctx))
 	case r.scope.within((*scope).hasTimedOut):

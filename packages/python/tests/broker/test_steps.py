@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import queue
 import threading
 from concurrent.futures import CancelledError, ThreadPoolExecutor
 from datetime import timedelta
@@ -404,6 +405,27 @@ def test_an_abort_ends_the_wait_for_a_running_step(hub, mailbox):
     hub.cancel(mailbox, "a")
     assert ended.wait(TIMEOUT_S)
     release.set()
+
+
+def test_an_aborted_step_does_not_raise_the_error_of_its_inner_step(hub, mailbox):
+    raised = queue.Queue()
+
+    def handler(task, job):
+        def pay():
+            try:
+                job.step("charge", lambda: 1 / 0)
+            finally:
+                hub.cancel(mailbox, task.id)
+                job.aborted.wait(TIMEOUT_S)
+
+        try:
+            job.step("pay", pay)
+        except (StepError, CancelledError) as error:
+            raised.put(type(error))
+
+    hub.work(mailbox, handler)
+    hub.publish(mailbox)
+    assert raised.get(timeout=TIMEOUT_S) is CancelledError
 
 
 def test_a_step_is_refused_before_its_function_runs_while_the_cluster_is_being_upgraded(hub, mailbox):

@@ -220,6 +220,9 @@ class Step:
                 if not run.unwinding and not scope.has_lost_wait:
                     scope.discard_failures(error)
             if not (failure := recorded_error(run, scope, error)):
+                if isinstance(error, StepError):
+                    # The caller must not take the error of an inner step for the recorded outcome of this step.
+                    run.check_can_record(runner)
                 raise
             self._apply_policy(scope, failure)
             self._error = step_error(self._name, failure)
