@@ -4,8 +4,6 @@ import asyncio
 import gc
 import inspect
 import os
-import sys
-import threading
 import traceback
 from collections.abc import Iterator
 from types import CellType, CodeType
@@ -74,17 +72,3 @@ def is_in_as_completed(task: Branch) -> bool:
 def thread_uses_as_completed() -> bool:
     """`concurrent.futures.as_completed` gives the futures that have already ended in the order of a set."""
     return any("as_completed" in frame.f_code.co_names for frame, _ in traceback.walk_stack(inspect.currentframe()))
-
-
-def is_held_up(thread: threading.Thread) -> bool:
-    """Whether another thread has not left the SDK yet or, as far as Linux tells, needs a processor."""
-    frame = sys._current_frames().get(thread.ident or 0)  # noqa: SLF001 - documented despite its name.
-    if not frame or thread is threading.current_thread():
-        return False
-    if frame.f_code is threading.Condition.__exit__.__code__ or frame.f_globals.get("__package__") == __package__:
-        return True
-    try:
-        with open(f"/proc/self/task/{thread.native_id}/stat", "rb") as file:
-            return file.read().rpartition(b") ")[2].startswith(b"R")
-    except OSError:
-        return False

@@ -1,19 +1,18 @@
 """Gives a handler the time to react to one outcome before it gets the next."""
 
 import asyncio
-import threading
 import time
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 from functools import partial
 
 from agenthub._base.event_loops import call_on_loop
-from agenthub._workers.steps.inspection import is_held_up
+from agenthub._workers.steps.thread_reaction import ThreadReaction
 
 LOOP_TURNS = 20
-# A thread's pause is extended by so many seconds, at most so often, while the thread waits for a processor.
+# While threads react, a pause is extended by so many seconds. The limit keeps branches with their own I/O concurrent.
 EXTENSION_S = 0.01
-MAX_EXTENSIONS = 200
+MAX_EXTENSIONS = 100
 
 
 class Pause:
@@ -25,7 +24,7 @@ class Pause:
         self.loop: asyncio.AbstractEventLoop | None = None
         self.until = 0.0
         self._turns = 0
-        self._thread: threading.Thread | None = None
+        self.reaction: ThreadReaction | None = None
         self._extensions = 0
 
     @property
@@ -33,8 +32,8 @@ class Pause:
         if self.loop and not self.loop.is_running():
             self.loop = None
         if self.until and self.until <= time.monotonic():
-            self._extensions -= 1
-            is_extended = self._thread and self._extensions >= 0 and is_held_up(self._thread)
+            is_extended = bool(self.reaction and self._extensions < MAX_EXTENSIONS and self.reaction.is_running())
+            self._extensions += is_extended
             self.until = time.monotonic() + EXTENSION_S if is_extended else 0.0
         return bool(self.loop or self.until)
 
@@ -47,12 +46,12 @@ class Pause:
             self.loop = loop
             call_on_loop(loop, partial(loop.call_soon, self._turn, loop))
 
-    def watch(self, branch: object) -> None:
-        """Names the branch that has got the outcome. On a busy machine, its time may pass before it has run."""
-        self._thread, self._extensions = branch if isinstance(branch, threading.Thread) else None, MAX_EXTENSIONS
+    def renew_extensions(self) -> None:
+        """All pauses until the next call of this method share `MAX_EXTENSIONS`."""
+        self._extensions = 0
 
     def end(self) -> None:
-        self.loop, self.until, self._thread = None, 0.0, None
+        self.loop, self.until, self.reaction = None, 0.0, None
 
     def _turn(self, loop: asyncio.AbstractEventLoop) -> None:
         if loop is not self.loop:

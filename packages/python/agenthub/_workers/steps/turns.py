@@ -17,6 +17,7 @@ from agenthub._workers.steps.branches import Branch, loop_of
 from agenthub._workers.steps.call import Call
 from agenthub._workers.steps.pause import Pause
 from agenthub._workers.steps.recorder import Recorder
+from agenthub._workers.steps.thread_reaction import ThreadReaction
 from agenthub.v1 import stream_pb2
 
 # How long a replay waits for the next call, and for a call that may only have been a reaction to a discarded error.
@@ -58,6 +59,7 @@ class Turns:
     # The call that has been given its turn, and the branch that has had the last one.
     _current: Call | None = None
     _reacting: Branch | None = None
+    _owner: Branch | None = None
     _burst = 0
     _follows_io = False
     _is_advancing = False
@@ -88,12 +90,13 @@ class Turns:
         self.order.add(call)
         if self.is_closed:
             return
-        self._stalled_since = 0.0
+        self._stalled_since, self._owner = 0.0, owner
+        if not is_aside:
+            self._pause.renew_extensions()
         is_new_in_replay = bool(self.order.remaining) and not call.was_alone
         if is_thread:
             if not is_aside or call.branch is self._reacting:
-                self._pause.until = 0.0
-                self._pause.watch(None)
+                self._pause.until, self._pause.reaction = 0.0, None
             # Other calls may be about to come, whose outcomes go first.
             if call.is_subtask or (not call.entry and (call.record_number if call.is_concurrent else is_new_in_replay)):
                 self._pause.begin(None, SUBTASK_PAUSE_S)
@@ -165,7 +168,9 @@ class Turns:
             self.awaited = None
         if call.is_concurrent and not self.is_closed and not (self.awaited and self.awaited.branch is call.branch):
             self._reacting = call.waiter or call.branch
-            self._pause.watch(call.waiter if call.is_subtask else call.branch)
+            self._pause.reaction = None
+            if isinstance(thread := call.waiter if call.is_subtask else call.branch, threading.Thread):
+                self._pause.reaction = ThreadReaction(thread, self._owner, self.order.pending.values())
             if call.waiter:
                 self._pause.begin(None, WAKE_UP_S)
             self._begin_burst(follows_io=False)

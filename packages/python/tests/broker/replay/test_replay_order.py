@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import threading
+import time
 from concurrent.futures import FIRST_COMPLETED, ThreadPoolExecutor, as_completed, wait
 
 import pytest
@@ -60,6 +61,30 @@ def test_a_race_has_one_winner_and_its_loser_starts_once(run, effects, cancel):
 
     value_of(run(handler, answers=[True]))
     assert (winners, effects) == (["b", "b"], {"slow": 1})
+
+
+@pytest.mark.parametrize("slow", ["the winner", "the handler"])
+def test_a_race_of_threads_keeps_its_winner_if_a_thread_is_slow_in_a_later_run(run, slow):
+    winners, is_decided = [], threading.Event()
+
+    def delay(thread):
+        time.sleep(0.2 if winners and thread == slow else 0)
+
+    def handler(task, job):
+        def first():
+            job.step("first", lambda: None)
+            delay("the winner")
+            return "first"
+
+        with ThreadPoolExecutor() as pool:
+            offers = [pool.submit(first), pool.submit(job.step, "second", lambda: is_decided.wait(TIMEOUT_S))]
+            delay("the handler")
+            winners.append([each.result() for each in wait(offers, return_when=FIRST_COMPLETED).done])
+            is_decided.set()
+        job.sleep(0.001)
+        return winners
+
+    assert value_of(run(handler)) == [["first"], ["first"]]
 
 
 def test_a_race_of_threads_has_one_winner(run):
