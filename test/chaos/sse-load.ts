@@ -21,6 +21,14 @@ interface End {
   readonly result?: { readonly text: string };
 }
 
+interface Reader {
+  /** How many streams it has finished. */
+  finished: number;
+  /** The text of its current stream, and the address from which it reads that text. */
+  text: string;
+  address: string;
+}
+
 /** Publishes tasks over HTTP, reads each with an `EventSource`, and compares the joined text with the task's result. */
 export class SseLoad {
   /** How often a reader has reconnected with a cursor. */
@@ -29,21 +37,20 @@ export class SseLoad {
   restarted = 0;
   private readonly options: SseLoadOptions;
   private readonly aborted = new AbortController();
-  /** For each reader: how many streams it has finished, and the text of its current stream. */
-  private readonly readers: { finished: number; text: string }[];
+  private readonly readers: Reader[];
   private readonly running: Promise<unknown>;
   private stopped = false;
 
   constructor(options: SseLoadOptions) {
     this.options = options;
-    this.readers = Array.from({ length: options.streams }, () => ({ finished: 0, text: '' }));
+    this.readers = Array.from({ length: options.streams }, () => ({ finished: 0, text: '', address: '' }));
     this.running = Promise.all(this.readers.map((_, index) => this.run(index)));
     this.running.catch(() => this.abort());
   }
 
-  /** The number of streams of which a part has been read. */
-  get halfRead(): number {
-    return this.readers.filter(({ text }) => text !== '').length;
+  /** Whether a reader at that address has only the first chunk of its stream, so that a fault now interrupts it. */
+  hasBegunAt(address: string): boolean {
+    return this.readers.some((reader) => reader.address === address && reader.text.endsWith(':0\n'));
   }
 
   /** Resolves when every reader has finished another stream. Rejects if a reader has failed. */
@@ -94,13 +101,15 @@ export class SseLoad {
   }
 
   /** Reads a stream to its end, and checks that the events are numbered consecutively. */
-  private async read(path: string, reader: { text: string }): Promise<End> {
+  private async read(path: string, reader: Reader): Promise<End> {
     const { promise, resolve, reject } = Promise.withResolvers<End>();
     let cursor = 0;
     const source = new EventSource(this.urlOf(path), {
       fetch: (_, init) => {
         if (cursor > 0) this.resumed++;
-        return fetch(this.urlOf(path), init);
+        const url = new URL(this.urlOf(path));
+        reader.address = url.host;
+        return fetch(url, init);
       },
     });
     const on = <T>(name: string, handle: (data: T) => void): void =>

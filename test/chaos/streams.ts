@@ -61,8 +61,7 @@ export function testStreamFaults(streams: number, faults: number): void {
       const addresses = brokers.map(({ http }) => http);
       load = new SseLoad({ addresses, mailboxes: MAILBOXES, streams, random });
 
-      const killBroker = async (): Promise<void> => {
-        const index = random.below(BROKERS);
+      const killBroker = async (index: number): Promise<void> => {
         await brokers[index]!.end('SIGKILL');
         await serve(index, ports[index]!);
       };
@@ -78,8 +77,9 @@ export function testStreamFaults(streams: number, faults: number): void {
       const another = soak(faults);
       for (let round = 0; another(round); round++) {
         await load.progress();
-        await until(() => load!.halfRead > 0);
-        await kinds[round % kinds.length]!();
+        const index = random.below(BROKERS);
+        await until(() => load!.hasBegunAt(addresses[index]!));
+        await kinds[round % kinds.length]!(index);
       }
       await load.stop();
 
