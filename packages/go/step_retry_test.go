@@ -231,8 +231,8 @@ func TestAbortedStepDoesNotReturnTheErrorOfItsInnerStep(t *testing.T) {
 			<-ctx.Done()
 			return inner
 		})
-		r.record(fmt.Sprint(err != nil, errors.As(err, new(*StepError))))
+		r.record(fmt.Sprint(err != nil, ":", errors.As(err, new(*StepError))))
 		return nil, err
 	})
-	r.expectEvents("true false")
+	r.expectEvents("true:false")
 }
