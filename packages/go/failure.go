@@ -114,7 +114,7 @@ func isNilPointer(content any) bool {
 // typeName is the name of an error's type, such as fs.PathError, or empty for types that only carry or mark a message.
 func typeName(err error) string {
 	switch err := err.(type) {
-	case permanentError, laterError, *suspendError, unrecordedError, *StepError:
+	case permanentError, laterError, *suspendError, unrecordedError, cancelledError, *StepError:
 		return ""
 	case *panicError:
 		return "panic"

@@ -6,6 +6,7 @@ import (
 	"runtime/metrics"
 	"slices"
 	"strconv"
+	"sync/atomic"
 	"time"
 )
 
@@ -47,41 +48,69 @@ const (
 	maxPollingPause = 200 * time.Microsecond
 	// The counts of the scheduler are approximate, so they must stay the same for this time.
 	minPause = 20 * time.Microsecond
+	// The longest time beyond a deadline for goroutines that the operating system has not run.
+	maxExtension = 200 * time.Millisecond
 )
 
+// lastingSyscalls estimates how many goroutines stay in a system call, such as a read of standard input. They count as blocked,
+// unlike one that writes a log message. It is nil before the first reading.
+var lastingSyscalls atomic.Pointer[uint64]
+
 // scheduler reads how many goroutines of the process are not blocked.
-type scheduler [3]metrics.Sample
+type scheduler struct {
+	counts [3]metrics.Sample
+	// Go 1.25 lacks the counts.
+	hasCounts bool
+	// The values of lastingSyscalls and processCPU at the first reading.
+	syscalls uint64
+	cpu      time.Duration
+}
 
 func readScheduler() *scheduler {
-	s := &scheduler{
+	s := &scheduler{cpu: processCPU(), counts: [...]metrics.Sample{
 		{Name: "/sched/goroutines/running:goroutines"},
 		{Name: "/sched/goroutines/runnable:goroutines"},
 		{Name: "/sched/goroutines/not-in-go:goroutines"},
+	}}
+	metrics.Read(s.counts[:])
+	if s.hasCounts = s.counts[0].Value.Kind() == metrics.KindUint64; s.hasCounts {
+		s.syscalls = s.counts[2].Value.Uint64()
+		if lasting := lastingSyscalls.Load(); lasting != nil && *lasting <= s.syscalls {
+			s.syscalls = *lasting
+		} else {
+			lastingSyscalls.Store(&s.syscalls)
+		}
 	}
-	metrics.Read(s[:])
 	return s
 }
 
-// letRun returns when all other goroutines of the process have blocked, or at the deadline. A goroutine that has entered a
-// system call since s was read, as for a log message, has not blocked. Go 1.25 lacks the counts, so the deadline decides.
-func (s *scheduler) letRun(deadline time.Time) {
-	hasCounts := s[0].Value.Kind() == metrics.KindUint64
-	now, start := *s, time.Now()
-	for lastBusy := start; time.Now().Before(deadline); {
+// letRun returns when all other goroutines of the process have blocked, or at the deadline. The deadline is extended while
+// the process has used less than cpu since s was read. Without the counts, only the deadline decides.
+func (s *scheduler) letRun(deadline time.Time, cpu time.Duration) {
+	end := deadline
+	if s.hasCounts {
+		end = end.Add(maxExtension)
+	}
+	now, begin := s.counts, time.Now()
+	for start, lastBusy := begin, begin; time.Now().Before(deadline) || (time.Now().Before(end) && processCPU()-s.cpu < cpu); {
 		metrics.Read(now[:])
-		isRunnable := !hasCounts || now[1].Value.Uint64() > 0
+		isRunnable := !s.hasCounts || now[1].Value.Uint64() > 0
 		switch {
-		case !isRunnable && now[0].Value.Uint64() <= 1 && now[2].Value.Uint64() <= s[2].Value.Uint64():
+		case !isRunnable && now[0].Value.Uint64() <= 1 && now[2].Value.Uint64() <= s.syscalls:
 			if time.Since(lastBusy) >= minPause {
 				return
 			}
 			continue
 		case time.Since(start) > maxPollingPause:
-			time.Sleep(min(time.Until(deadline), time.Millisecond))
+			time.Sleep(min(time.Until(end), time.Millisecond))
 			start = time.Now().Add(2*minPause - maxPollingPause)
 		case isRunnable:
 			runtime.Gosched()
 		}
 		lastBusy = time.Now()
+	}
+	if s.hasCounts && time.Since(begin) > maxTurn {
+		lasting := now[2].Value.Uint64()
+		lastingSyscalls.Store(&lasting)
 	}
 }

@@ -12,8 +12,10 @@ import (
 )
 
 const (
-	// The longest pause in which a handler may react to an outcome, or its goroutines may make their calls.
+	// The pause in which a handler may react to an outcome, or its goroutines may make their calls.
 	maxTurn = 10 * time.Millisecond
+	// On a loaded machine, that pause is extended until the process has had this much CPU time.
+	turnCPU = 30 * time.Millisecond
 	// How long a replay waits for a call that may have depended on a discarded error.
 	optionalCallDelay = 250 * time.Millisecond
 	// How long a replay waits for any other call, before it assumes that the handler has changed.
@@ -22,8 +24,9 @@ const (
 
 // turn is the time in which a scope reacts to one outcome, and gets no other.
 type turn struct {
-	limit  time.Duration
-	before *scheduler
+	limit, cpu time.Duration
+	branch     branch
+	before     *scheduler
 	// Set as the last action of the call. A channel would wake another thread, which might then overtake the caller.
 	returnedAt atomic.Pointer[time.Time]
 	isAwaited  bool
@@ -35,7 +38,7 @@ func (t *turn) await() {
 			time.Sleep(time.Millisecond)
 		}
 	}
-	t.before.letRun(t.returnedAt.Load().Add(t.limit))
+	t.before.letRun(t.returnedAt.Load().Add(t.limit), t.cpu)
 }
 
 // advance makes all moves that the order allows. Like everything in this file, it needs the lock of the session.
@@ -85,7 +88,7 @@ func (s *scope) gather() {
 	}
 }
 
-func letGoroutinesRun() { readScheduler().letRun(time.Now().Add(maxTurn)) }
+func letGoroutinesRun() { readScheduler().letRun(time.Now().Add(maxTurn), turnCPU) }
 
 func (s *scope) advanceAfter(pause, then func()) {
 	go func() {
@@ -131,13 +134,16 @@ func (s *scope) handOver(c *scopeCall) {
 		c.cancellation = c.ctx.Err()
 	}
 	if c.cancellation != nil && c.entry == nil && !s.recordsCancellations() {
-		c.interrupt(c.cancellation)
+		c.interrupt(withCause(c.ctx, c.cancellation))
 		c.withdraw()
 		return
 	}
 	if record := s.order.handOver(&c.orderedCall, c.cancellation != nil); record != nil {
 		if c.cancellation != nil {
 			record.CancelledAfterMs, record.TimedOut = proto.Uint32(milliseconds(time.Since(c.calledAt))), c.cancellation == context.DeadlineExceeded
+		}
+		if record.TimedOut && hasCause(c.ctx, context.DeadlineExceeded) {
+			j.warn(warningOfCause())
 		}
 		s.recordEntry(record, true)
 	} else if c.hasDeadline && c.entry == nil && s.order.head() == nil {
@@ -164,13 +170,14 @@ func (s *scope) beginTurn(c *scopeCall) {
 		limit = maxPollingPause
 	}
 	s.silentTurns++
-	c.turn = &turn{limit: max(limit/time.Duration(s.silentTurns), minPause), before: readScheduler()}
+	turns := time.Duration(s.silentTurns)
+	c.turn = &turn{limit: max(limit/turns, minPause), cpu: turnCPU / turns, branch: c.branch, before: readScheduler()}
 	s.turn = c.turn
 }
 
-// endTurn applies a new call, which shows that the scope has reacted.
-func (s *scope) endTurn() {
-	if s.silentTurns = 0; s.turn != nil && s.turn.returnedAt.Load() != nil {
+// endTurn applies a new call. Only a call of the goroutine that has got the outcome shows that it has reacted.
+func (s *scope) endTurn(caller branch) {
+	if s.silentTurns = 0; s.turn != nil && s.turn.branch == caller && s.turn.returnedAt.Load() != nil {
 		s.turn = nil
 	}
 }

@@ -276,6 +276,43 @@ func TestFailureAndTimeoutOfARequestAreTheSameInEveryRun(t *testing.T) {
 	}
 }
 
+func TestCancelledCallsWrapTheCauseInEveryRun(t *testing.T) {
+	r := newTrial(t)
+	r.start(func(ctx context.Context, task *Task) (any, error) {
+		check := func(err, want error) {
+			if !errors.Is(err, want) || !errors.Is(err, errOutage) {
+				t.Errorf("run %d: %v", r.runs.Load(), err)
+			}
+		}
+		child := TaskInput{To: r.name + "-unserved"}
+		limited, stop := context.WithTimeoutCause(ctx, time.Second, errOutage)
+		defer stop()
+		check(errorOf(task.Request(limited, child, nil)), context.DeadlineExceeded)
+		cancelled, cancel := context.WithCancelCause(ctx)
+		cancel(errOutage)
+		check(r.say(cancelled, task, "step"), context.Canceled)
+		check(task.Sleep(cancelled, time.Hour, nil), context.Canceled)
+		check(errorOf(task.Request(cancelled, child, nil)), context.Canceled)
+		check(errorOf(task.Publish(cancelled, child, nil)), context.Canceled)
+		check(do(cancelled, &Task{}, "step", nil, context.Cause), context.Canceled)
+		if err := rerun(ctx, task, 1); err != nil {
+			return nil, err
+		}
+		return nil, r.say(cancelled, task, "last")
+	})
+	r.expect("context canceled: 503")
+}
+
+func TestTimeoutWithAnUnrecordedCauseWarns(t *testing.T) {
+	r := newTrial(t)
+	r.start(func(ctx context.Context, task *Task) (any, error) {
+		limited, stop := context.WithTimeoutCause(ctx, 0, errOutage)
+		defer stop()
+		return errors.Is(r.say(limited, task, "late"), errOutage), nil
+	})
+	r.expect("true", "unrecorded")
+}
+
 func TestSequentialParentHasNoJournal(t *testing.T) {
 	r := newTrial(t)
 	r.start(func(ctx context.Context, task *Task) (any, error) {

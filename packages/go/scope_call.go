@@ -186,7 +186,7 @@ func (c *scopeCall) enterOrder() {
 		j.warn(warningOfSleeps(s.name()))
 	}
 	s.checkReaction(c)
-	s.endTurn()
+	s.endTurn(c.branch)
 	s.advance()
 }
 
@@ -263,13 +263,12 @@ func (c *scopeCall) deliver(failure error) error {
 	case !c.hasEnded || (s.outer != nil && j.awaitBarrier() != nil):
 		return context.Cause(j.output.ctx)
 	case c.cancellation != nil:
-		return c.cancellation
+		return withCause(c.ctx, c.cancellation)
 	}
 	return failure
 }
 
-// cancel makes the end of the call's context its outcome, or repeats a recorded cancellation. The error is not the cause of
-// the context, because a later run could not reproduce that.
+// cancel makes the end of the call's context its outcome, or repeats a recorded cancellation.
 func (c *scopeCall) cancel() error {
 	j := c.scope.job
 	switch {

@@ -39,7 +39,7 @@ type StepOptions struct {
 //
 // An error or a panic of body is stored as well, and returned as a [*StepError]. With a [RetryPolicy], that error is final.
 // Without one, the step runs again if the error ends the attempt. [RetryLater] is not stored, and is returned unchanged. If
-// body fails after ctx was cancelled, the error is that of ctx, in later runs too.
+// body fails after ctx was cancelled, the error is that of ctx, in later runs too. It also wraps the cause of ctx, if any.
 //
 // Inside body, pass on the ctx of body: that makes output, cost, sub-tasks and other steps part of this step. The ctx ends
 // with the step. Step is safe for concurrent use, and the task is not settled while a step runs, unless its ctx is done.
@@ -185,7 +185,7 @@ func (c *stepCall) runWithoutJournal(ctx context.Context, task *Task) error {
 			return err
 		}
 		if ctx.Err() == context.Canceled || (ctx.Err() != nil && c.Retry.isSet()) {
-			return ctx.Err()
+			return withCause(ctx, ctx.Err())
 		}
 		if failure, passed := c.failureOf(err, try); failure == nil {
 			return passed

@@ -2,6 +2,7 @@ package agenthub
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"fmt"
 	"reflect"
@@ -114,6 +115,28 @@ type panicError struct {
 }
 
 func (e *panicError) Error() string { return fmt.Sprint(e.value) }
+
+// cancelledError wraps the error of a context and its cause.
+type cancelledError struct{ error }
+
+func (e cancelledError) Unwrap() error { return e.error }
+
+func newCancelledError(err, cause error) error {
+	return cancelledError{fmt.Errorf("%w: %w", err, cause)}
+}
+
+// hasCause reports whether ctx has ended with err, and with a cause other than err.
+func hasCause(ctx context.Context, err error) bool {
+	return ctx.Err() == err && context.Cause(ctx) != err
+}
+
+// withCause adds the cause of ctx, if any, to the error of a cancelled call.
+func withCause(ctx context.Context, err error) error {
+	if hasCause(ctx, err) {
+		return newCancelledError(err, context.Cause(ctx))
+	}
+	return err
+}
 
 // unrecordedError is an error of the SDK, and not of a step's body, so the enclosing steps don't record it.
 type unrecordedError struct{ cause error }

@@ -2,7 +2,6 @@ package agenthub
 
 import (
 	"context"
-	"fmt"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/proto"
@@ -10,7 +9,7 @@ import (
 	pb "agenthub/agenthubv1"
 )
 
-// The type in the record of a request whose sub-task has not succeeded. Other SDKs also record the timeout of a request.
+// The type in the record of a request whose sub-task has not succeeded. Any other type means that the request has timed out.
 const taskFailedType = "TaskFailedError"
 
 // runSubtask publishes or requests a sub-task with send, and hands the outcome over. The caller holds the lock of the session,
@@ -40,6 +39,11 @@ func (c *scopeCall) runSubtask(child *pb.Task, send func(context.Context) error)
 		return err
 	case hasFailed:
 		return c.deliver(c.recordFailure(child, failed))
+	case c.kind == callRequest && hasCause(ctx, context.DeadlineExceeded) && c.scope.recordsCancellations():
+		// A later run does not wait for the deadline, so its context has no cause.
+		cause := newStepError("", context.Cause(ctx))
+		c.recordError(child, &pb.StepError{Type: cause.Type, Message: cause.Message, Fields: cause.fields}, nil)
+		return c.deliver(withCause(ctx, context.DeadlineExceeded))
 	case ctx.Err() != nil:
 		// The error of this run also says why the time has passed.
 		if outcome := c.cancel(); outcome != context.Cause(ctx) {
@@ -52,25 +56,29 @@ func (c *scopeCall) runSubtask(child *pb.Task, send func(context.Context) error)
 
 // recordFailure returns the error as later runs get it.
 func (c *scopeCall) recordFailure(child *pb.Task, failed *TaskFailedError) error {
-	j := c.scope.job
 	// The texts have arrived in a protobuf message, so they are valid.
 	data, _ := proto.Marshal(failed.Result.message())
 	result, _ := proto.Marshal(&pb.Content{Value: &pb.Content_Data{Data: data}})
+	failure := &pb.StepError{
+		Type: taskFailedType, Message: truncate(failed.Error(), maxErrorBytes), Permanent: classify(failed).kind == kindPermanent,
+	}
+	return c.scope.job.session.requestErrorOf(c.recordError(child, failure, result))
+}
+
+func (c *scopeCall) recordError(child *pb.Task, failure *pb.StepError, result []byte) *recordedStep {
+	j := c.scope.job
 	record := &recordedStep{result: result, Step: &pb.Step{
 		Id: c.id, Name: "request", Key: child.Id, State: pb.StepState_STEP_STATE_FAILED, Subtask: true,
-		Concurrent: c.isConcurrent, SleepsBefore: uint32(c.sleepsBefore),
-		Error: &pb.StepError{
-			Type: taskFailedType, Message: truncate(failed.Error(), maxErrorBytes), Permanent: classify(failed).kind == kindPermanent,
-		},
+		Concurrent: c.isConcurrent, SleepsBefore: uint32(c.sleepsBefore), Error: failure,
 	}}
 	j.journal.extend().addStep(record)
 	j.recordOutcome(bufferedRecord{failure: record}, true)
-	return j.session.requestErrorOf(record)
+	return record
 }
 
 func (s *session) requestErrorOf(record *recordedStep) error {
 	if record.Error.GetType() != taskFailedType {
-		return fmt.Errorf("agenthub: %s: %w", record.Error.GetMessage(), context.DeadlineExceeded)
+		return newCancelledError(context.DeadlineExceeded, &recordedError{record.Error})
 	}
 	var message pb.Result
 	if content, err := parseResult(record.result); err != nil || content == nil || proto.Unmarshal(content.GetData(), &message) != nil {

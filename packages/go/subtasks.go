@@ -53,10 +53,10 @@ func (t *Task) Request(ctx context.Context, input TaskInput, options *SubtaskOpt
 			return err
 		})
 	})
-	switch err {
-	case nil, ErrLargePayload:
+	switch _, isCancelled := err.(cancelledError); {
+	case err == nil, err == ErrLargePayload:
 		return result, err
-	case context.Canceled, context.DeadlineExceeded:
+	case isCancelled, err == context.Canceled, err == context.DeadlineExceeded:
 		return nil, errNoResult(child, err)
 	}
 	return nil, err

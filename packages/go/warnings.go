@@ -66,6 +66,11 @@ func warningOfDeadline() *pb.ReplayWarning {
 		"use the timeout in AskOptions, or a race with Sleep")
 }
 
+func warningOfCause() *pb.ReplayWarning {
+	return newWarning("unrecorded", "later runs get the timeout of a ctx without its cause: "+
+		"use context.WithTimeout, and test for context.DeadlineExceeded")
+}
+
 func warningOfKeys(step string) *pb.ReplayWarning {
 	return newWarning("keys", "several goroutines run step %q without a key, so they may get each other's results: set StepOptions.Key", step)
 }
