@@ -86,6 +86,7 @@ func TestDecodeReturnsThePublishedValue(t *testing.T) {
 }
 
 func TestRequestAndHandlerOutliveKilledBroker(t *testing.T) {
+	t.Parallel()
 	b := startBroker(t)
 	thinker, asker := connectAgent(t, b.address, "thinker"), connectAgent(t, b.address, "asker")
 	begun, done := make(chan bool, 10), make(chan bool)
@@ -110,6 +111,7 @@ func TestRequestAndHandlerOutliveKilledBroker(t *testing.T) {
 }
 
 func TestCallsDuringAnOutageCompleteAfterTheReconnect(t *testing.T) {
+	t.Parallel()
 	b := startBroker(t)
 	client := connectAgent(t, b.address, "ann")
 	finish := make(chan bool)
@@ -271,6 +273,7 @@ func TestCancelledRequestEndsItsHandler(t *testing.T) {
 }
 
 func TestRequestAbandonedDuringAnOutageIsCancelledAfterTheReconnect(t *testing.T) {
+	t.Parallel()
 	b := startBroker(t)
 	client := connectAgent(t, b.address, "hasty")
 	startWorker(t, client, "type:greet", echo, nil)
@@ -338,6 +341,7 @@ func TestEachTaskOfBatchHasItsOutcome(t *testing.T) {
 }
 
 func TestUnavailableDurabilityIsRefused(t *testing.T) {
+	t.Parallel()
 	b := startBroker(t, "--data-log", "memory")
 	client, err := Connect(t.Context(), b.address, &Options{Durability: DurabilityStored, Logger: quiet})
 	if err != nil {
@@ -380,6 +384,7 @@ func TestTemporaryRefusalIsRetried(t *testing.T) {
 }
 
 func TestOversizedMessagesDoNotEndTheConnection(t *testing.T) {
+	t.Parallel()
 	b := startBroker(t, "--limits-task-bytes", "1KiB", "--grpc-max-message-bytes", "128KiB")
 	client := connectAgent(t, b.address, "wordy")
 	startWorker(t, client, "wordy", func(_ context.Context, task *Task) (any, error) {
@@ -572,6 +577,7 @@ func TestResultsWaitForTheirReader(t *testing.T) {
 }
 
 func TestWatchReportsEventsAcrossReconnects(t *testing.T) {
+	t.Parallel()
 	b := startBroker(t)
 	p := startProxy(t, b.address)
 	spy, asker := connectAgent(t, p.address, "spy"), connectAgent(t, b.address, "asker")
@@ -740,6 +746,7 @@ func TestWorkReturnsTheRefusal(t *testing.T) {
 }
 
 func TestWorkerComesBackWhenPolicyAllowsItAgain(t *testing.T) {
+	t.Parallel()
 	policy := filepath.Join(t.TempDir(), "policy.yaml")
 	allow := func(work string) {
 		rule := "rules: [{ who: [loopback], be: ['*'], publish: ['*'], work: [" + work + "] }]"

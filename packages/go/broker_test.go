@@ -4,11 +4,14 @@ import (
 	"bufio"
 	"context"
 	"errors"
+	"flag"
 	"io"
 	"log/slog"
 	"net"
 	"os"
 	"os/exec"
+	"runtime"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -20,6 +23,8 @@ import (
 var address string
 
 func TestMain(m *testing.M) {
+	// Most parallel tests wait for timers. The command line overrides this default.
+	flag.Set("test.parallel", strconv.Itoa(max(4, runtime.GOMAXPROCS(0))))
 	os.Exit(func() int {
 		dir, err := os.MkdirTemp("", "agenthub-go-")
 		if err != nil {
@@ -62,6 +67,7 @@ func (b *broker) start(port string) error {
 	command := []string{"-c", `"$0" "$@" & exec >&-; read -r _; kill -9 $!; wait`, "node_modules/.bin/node"}
 	b.process = exec.Command("sh", append(append(command, flags...), b.flags...)...)
 	b.process.Dir = "../.."
+	b.process.Env = append([]string{"NODE_COMPILE_CACHE=node_modules/.cache/compiled"}, b.process.Environ()...)
 	b.process.Stderr = os.Stderr
 	var err error
 	if b.life, err = b.process.StdinPipe(); err != nil {

@@ -50,6 +50,7 @@ func readUntil(t *testing.T, stream *Stream, kind EventKind) (lines []string) {
 }
 
 func TestStreamContinuesWithoutGapsAfterTheBrokerIsKilled(t *testing.T) {
+	t.Parallel()
 	b := startBroker(t)
 	restarted := make(chan bool)
 	startWorker(t, connectAgent(t, b.address, "writer"), "writer", func(ctx context.Context, task *Task) (any, error) {
