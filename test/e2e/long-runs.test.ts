@@ -1,7 +1,9 @@
-/** Handlers of the SDK whose journals are ten times as large as a log record holds, under the default limits. */
+/** Handlers with large journals, many messages or many sub-tasks, under the default limits. */
 import { expect, jest, test } from '@jest/globals';
 import { connect } from '../../src/client/index.ts';
 import { brokers } from '../support/brokers/broker.ts';
+import { pytestFailures } from '../support/clients/pytest.ts';
+import { preparePython } from '../support/clients/python.ts';
 
 const { start } = brokers();
 jest.setTimeout(120_000);
@@ -47,3 +49,9 @@ test('a handler that exceeds limits.journalBytes fails once, with the name of th
   await expect(hub.request({ to: 'type:loop' })).rejects.toThrow(/raise the limit \(limits.journalBytes\)/);
   expect(runs).toBe(1);
 });
+
+test('a Python handler takes 1,000 messages, and uses 5,000 sub-tasks', async () => {
+  expect(await pytestFailures(await preparePython(), await start({ data: { log: 'file' } }), 'long')).toBe(
+    '',
+  );
+}, 600_000);
