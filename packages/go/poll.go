@@ -31,6 +31,20 @@ const (
 	followSpacing = 5 * time.Millisecond
 )
 
+// missingResult is why a result will not arrive, or empty, and since when the lookups have said so.
+type missingResult struct {
+	why   string
+	since time.Time
+}
+
+// isLost applies a lookup. Each reason has its own grace period: an import may bring back a missing task, which then ends.
+func (m *missingResult) isLost(why string, now time.Time) bool {
+	if why != m.why {
+		m.why, m.since = why, now
+	}
+	return why != "" && now.Sub(m.since) >= resultGrace
+}
+
 // poller calls GetTask for a request whose task was accepted.
 //
 // The broker pushes progress and result only to the session that published a task first. A request that may not be the
@@ -77,7 +91,7 @@ func (p poller) run(ctx context.Context, observations chan<- observation) {
 	following := p.duplicate != DuplicateNo
 	awaitsPush := !following
 	var latest *pb.Progress
-	var missingSince time.Time
+	var missing missingResult
 	for pause, due := p.firstPause(), true; due; due = sleep(ctx, pause) {
 		if following && pause > 0 && !p.client.inbox.awaitFollowTurn(ctx) {
 			return
@@ -93,12 +107,7 @@ func (p poller) run(ctx context.Context, observations chan<- observation) {
 			return
 		}
 		view := found.GetTask()
-		switch why := p.whyMissing(view, err); {
-		case why == "":
-			missingSince = time.Time{}
-		case missingSince.IsZero():
-			missingSince = time.Now()
-		case time.Since(missingSince) >= resultGrace:
+		if why := p.whyMissing(view, err); missing.isLost(why, time.Now()) {
 			send(observation{err: fmt.Errorf("agenthub: task %s for %s %s", p.task.Id, p.task.To, why)})
 			return
 		}
@@ -117,7 +126,7 @@ func (p poller) run(ctx context.Context, observations chan<- observation) {
 			if view != nil && !finalStates[view.State] {
 				p.waitAtBroker(ctx, report)
 			}
-		case missingSince.IsZero():
+		case missing.why == "":
 			pause = min(max(2*pause, firstLookupDelay), maxLookupInterval)
 		default:
 			pause = resultGrace

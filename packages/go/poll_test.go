@@ -167,3 +167,12 @@ func TestFollowersShareTwoHundredCallsPerSecond(t *testing.T) {
 		}
 	})
 }
+
+func TestEachReasonForAMissingResultHasItsOwnGracePeriod(t *testing.T) {
+	var missing missingResult
+	for i, why := range []string{"", "", "unknown", "", "unknown", "ended", "ended"} {
+		if got := missing.isLost(why, time.Unix(int64(i)*60, 0)); got != (i == 6) {
+			t.Errorf("lookup %d gives %v", i, got)
+		}
+	}
+}

@@ -11,6 +11,9 @@ const MAX_INTERVAL_MS = 60_000;
 const GRACE_MS = 30_000;
 const ENDED = new Set<TaskState>(['succeeded', 'failed', 'cancelled', 'expired', 'dead', 'finished']);
 
+/** Each has its own grace period: an import may bring back a missing task, which then ends. */
+type Finding = 'missing' | 'ended';
+
 /**
  * Checks whether a request can still get its result, and calls `onLost` when the task ended so long ago that the result
  * would have arrived.
@@ -45,7 +48,7 @@ export class LostResultDetector {
   begin(): void {
     if (this.cancelled) return;
     this.timer?.cancel();
-    this.scheduleCheck(FIRST_CHECK_MS, false);
+    this.scheduleCheck(FIRST_CHECK_MS);
   }
 
   /**
@@ -57,7 +60,7 @@ export class LostResultDetector {
    */
   beginLate(isSubtask: boolean): void {
     if (this.cancelled || this.timer) return;
-    this.scheduleCheck(isSubtask ? FIRST_SUBTASK_CHECK_MS : MAX_INTERVAL_MS, false);
+    this.scheduleCheck(isSubtask ? FIRST_SUBTASK_CHECK_MS : MAX_INTERVAL_MS);
   }
 
   /** Ends the checks. Called when the request has ended. */
@@ -66,11 +69,11 @@ export class LostResultDetector {
     this.timer?.cancel();
   }
 
-  private scheduleCheck(ms: number, hasEnded: boolean): void {
-    this.timer = this.clock.after(ms, () => void this.check(ms, hasEnded));
+  private scheduleCheck(ms: number, finding?: Finding): void {
+    this.timer = this.clock.after(ms, () => void this.check(ms, finding));
   }
 
-  private async check(ms: number, hadEnded: boolean): Promise<void> {
+  private async check(ms: number, previous: Finding | undefined): Promise<void> {
     const { timer } = this;
     // A failed lookup does not mean that the task is lost.
     const state = await this.lookUp().then(
@@ -79,9 +82,10 @@ export class LostResultDetector {
     );
     if (this.cancelled || this.timer !== timer) return;
     if (state === undefined || (!this.hasGeneratedId && ENDED.has(state))) {
-      if (hadEnded) this.onLost(state);
-      else this.scheduleCheck(GRACE_MS, true);
+      const finding = state === undefined ? 'missing' : 'ended';
+      if (finding === previous) this.onLost(state);
+      else this.scheduleCheck(GRACE_MS, finding);
     } else if (!this.hasGeneratedId || state === 'unknown')
-      this.scheduleCheck(Math.min(2 * ms, MAX_INTERVAL_MS), false);
+      this.scheduleCheck(Math.min(2 * ms, MAX_INTERVAL_MS));
   }
 }

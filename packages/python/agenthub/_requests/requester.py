@@ -63,8 +63,8 @@ class Pending:
     # When the task was last checked or, before that, requested; and the seconds from then until the next check.
     checked_at: float = field(default_factory=time.monotonic)
     check_interval_s: float = field(default_factory=lambda: GRACE_S / 6)
-    # Whether the last check has found that no result will arrive.
-    is_missing: bool = False
+    # Why no result will arrive, according to the last check. An import may bring back a missing task, which then ends.
+    why_missing: str = ""
 
 
 class Requester:
@@ -262,10 +262,10 @@ class Requester:
 
     def _check(self, pending: Pending) -> None:
         why = self._diagnose(pending)
-        if why and pending.is_missing:
+        if why and why == pending.why_missing:
             mailbox, task_id = pending.key
             self._end(pending, RuntimeError(f"task {task_id} for {mailbox} {why}"))
-        pending.is_missing, pending.checked_at = bool(why), time.monotonic()
+        pending.why_missing, pending.checked_at = why, time.monotonic()
         pending.check_interval_s = GRACE_S if why else min(2 * pending.check_interval_s, GRACE_S)
 
     def _diagnose(self, pending: Pending) -> str:

@@ -3,6 +3,8 @@
 import threading
 from types import SimpleNamespace
 
+import grpc
+
 from agenthub import TaskFailedError
 from agenthub._requests.request import OpenRequest
 from agenthub._requests.requester import Pending, Requester
@@ -30,3 +32,18 @@ def test_the_creator_of_a_dead_task_waits_one_more_lookup_for_the_pushed_result(
     assert not request.done()
     requester._look_up(pending)
     assert isinstance(request.exception(0), TaskFailedError)
+
+
+def test_a_missing_task_that_returns_and_ends_gets_a_new_grace_period():
+    ended = broker_pb2.TaskView(state=broker_pb2.TASK_STATE_SUCCEEDED)
+    found = iter([grpc.StatusCode.NOT_FOUND, ended, ended])
+    session, warnings = SimpleNamespace(lock=threading.RLock(), link=None), SimpleNamespace(report=lambda *_: None)
+    requester = Requester(session, None, None, "planner", warnings, None)
+    requester._look_up = lambda _: next(found)
+    request = OpenRequest()
+    pending = Pending(("clerk", "a"), keep_result=False, requests={request: Span()})
+    requester._check(pending)
+    requester._check(pending)
+    assert not request.done()
+    requester._check(pending)
+    assert "already delivered" in str(request.exception(0))
