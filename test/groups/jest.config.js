@@ -1,7 +1,7 @@
 import config from '../../jest.config.js';
 import { MEMBERS } from './members.ts';
 
-/** The same tests as in the main configuration, with most unit tests in groups: `make test` without `TESTS`. */
+/** The same tests as in the main configuration, with most files in groups: `make test` without `TESTS`. */
 export default {
   ...config,
   rootDir: '../..',

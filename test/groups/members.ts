@@ -1,15 +1,16 @@
-/** Loading its modules takes most of a unit test file's time. So `make test` runs these files in groups that share the modules. */
+/** Each test file needs seconds to load its modules. So `make test` runs most files in groups that share the modules. */
 import { globSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 
 const ROOT = join(import.meta.dirname, '../..');
 const CANDIDATES = [
-  'test/unit/{api,auth,broker,client,cluster,config,console,core,frontend,std,wire}/**/*.test.ts',
-  'test/operator/plan/*.test.ts',
+  'test/unit/**/*.test.ts',
+  'test/operator/{api,controller,obs,plan}/**/*.test.ts',
+  'test/integration/{a2a,access,admin,client,cluster,front-ends,grpc,http,mcp,nats,tasks}/*.test.ts',
 ];
-/** Mocks, patched classes as in the simulations, snapshots, the state of the process, and `await` at the top level. */
+/** Mocks that outlive a test, patched classes as in the simulations, snapshots, the state of the process, and top-level `await`. */
 const NEEDS_ISOLATION =
-  /\b(jest|process|globalThis)\.|prototype|sim\/(worlds|checkers|bugs)|node:v8|MatchSnapshot|^(\S.*)?\bawait\b/m;
+  /(?<!using \w+ = )\bjest\.(?!fn)|\b(process(?!\.execPath)|globalThis)\.|prototype|sim\/(worlds|checkers|bugs)|node:v8|MatchSnapshot|^(\S.*)?\bawait\b/m;
 
 /** The test files that run in a group, as paths from the root of the repository. */
 export const MEMBERS: readonly string[] = globSync(CANDIDATES, { cwd: ROOT })
