@@ -179,6 +179,11 @@ export class Migrator {
     return this.directResultsAmong([...this.options.awaitedResults.orders, ...this.uncheckedResults()]);
   }
 
+  /** Whether the rules place the task in another shard or partition. */
+  isMisplaced(slot: number): boolean {
+    return slot !== NONE && this.destination(slot) !== undefined;
+  }
+
   private directResultsAmong(orders: readonly number[]): number[] {
     const { state } = this.options;
     return orders.map((order) => state.at(order)).filter((slot) => slot !== NONE && state.isDirect(slot));
@@ -263,10 +268,6 @@ export class Migrator {
       }
       restart(candidates, []);
     }
-  }
-
-  private isMisplaced(slot: number): boolean {
-    return slot !== NONE && this.destination(slot) !== undefined;
   }
 
   /** Whether the task belongs elsewhere, and can move now. Defers it if it can't. */

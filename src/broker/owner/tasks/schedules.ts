@@ -26,7 +26,7 @@ const INHERITED = Flag.wantsResult | Flag.runLimit | KEY_FLAGS | Flag.busyPolicy
 /** The retry interval for a schedule that this broker can't evaluate, in milliseconds. */
 const UNSUPPORTED_RETRY_MS = 3_600_000;
 
-/** The retry interval for a schedule whose last run is in another shard, in milliseconds. */
+/** The retry interval for a schedule that waits for a migration, in milliseconds. */
 const MOVING_RETRY_MS = 250;
 
 /** Options of {@link Schedules}. */
@@ -40,6 +40,7 @@ export interface SchedulesOptions {
   readonly leaseTable: LeaseTable;
   readonly timers: TaskTimers;
   readonly isKeyMoving: IsKeyMoving;
+  readonly isMisplaced: (slot: number) => boolean;
   readonly logger: Logger;
 }
 
@@ -57,14 +58,15 @@ export class Schedules {
 
   /**
    * Call when a schedule is due. Creates one run, however many occurrences have passed, and none while the previous run
-   * is live. If that run is still in the former shard of the mailbox, the schedule stays due.
+   * is live. If that run or the schedule is still in the former shard of the mailbox, the schedule stays due.
    */
   due(slot: number, now: number): void {
-    const { state, logWriter, uncommitted, shard, logger, isKeyMoving, timers } = this.options;
+    const { state, logWriter, uncommitted, shard, logger, isKeyMoving, isMisplaced, timers } = this.options;
     const { tasks } = state;
     const { id, repeat, ttlMs } = fieldsOf(state, slot);
     const last = tasks.accepted[slot]!;
-    if (isKeyMoving(state.mailboxes.name(tasks.mailbox[slot]!), runId(id, last)))
+    // A run that migrates would precede the earlier tasks of its serial key in the new shard.
+    if (isMisplaced(slot) || isKeyMoving(state.mailboxes.name(tasks.mailbox[slot]!), runId(id, last)))
       return timers.after(slot, MOVING_RETRY_MS);
     let [latest, next] = [last, now + UNSUPPORTED_RETRY_MS];
     try {

@@ -128,6 +128,7 @@ export class TaskGroup implements Lifecycle {
     });
     this.schedules = new Schedules({
       ...options,
+      isMisplaced: (slot) => this.migrator.isMisplaced(slot),
       idKey,
       state,
       logWriter,

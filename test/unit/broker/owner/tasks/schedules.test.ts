@@ -191,6 +191,25 @@ describe('schedules', () => {
     expect(ids()).toEqual([FIRST]);
   });
 
+  test('a run that is due during a migration does not overtake an earlier task with its serial key', () => {
+    pools.level = 3;
+    const keyed = { to: 'type:ocr', serialKey: 'ann' };
+    pools.publish({ ...DAILY, ...keyed });
+    pools.clock.advance(HOUR - (pools.clock.now() % HOUR) - 50);
+    const { migrator } = pools.owners[pools.tasks[0]!.shard]!.tasks;
+    {
+      using _slow = jest.spyOn(migrator, 'scanAll').mockImplementation(() => {});
+      pools.applyRules([{ pool: 'other', taskTypes: 'ocr', spread: 3 }], true);
+      pools.publish({ ...keyed, id: 'earlier' });
+      pools.clock.advance(100);
+    }
+    migrator.scanAll();
+    pools.clock.advance(HOUR);
+    const { state, queues } = pools.owners[pools.tasks[0]!.shard]!;
+    expect(ids()).toEqual(['daily', FIRST, 'earlier']);
+    expect([...queues.serialKeys.holders()].map((slot) => fieldsOf(state, slot).id)).toEqual(['earlier']);
+  });
+
   test('a schedule on a partitioned capability has one live run at a time', () => {
     pools.applyRules([{ pool: 'other', taskTypes: 'ocr', spread: 3 }], true);
     const schedules = Array.from({ length: 9 }, (_, index) => `daily-${index}`);
