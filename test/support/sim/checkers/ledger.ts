@@ -309,7 +309,12 @@ export class Ledger implements Observer {
   answered(nonce: string, refusal: Refusal | undefined): void {
     const history = this.history(nonce);
     if (refusal) {
-      if (isDefinite(refusal)) history.refusals++;
+      // After the end of its parent, a resent sub-task is refused even if only its first acknowledgement was lost.
+      const isLateRepeat =
+        history.fields.parent &&
+        history.receipts > history.tries &&
+        refusal.code === Number(status.FAILED_PRECONDITION);
+      if (isDefinite(refusal) && !isLateRepeat) history.refusals++;
       if (refusal.code === Number(status.ALREADY_EXISTS)) this.checkRejection(history, nonce);
     } else this.acknowledged(history);
   }
@@ -825,7 +830,8 @@ export class Ledger implements Observer {
     history.lastDelivery = delivery;
     history.deliveries++;
     if (!first || delivery > 1 || redriven || history.dueAt > 0 || this.unordered.has(mailbox)) return;
-    if (fields.serialKey || grant.isOvertaking) return;
+    // The runs of a schedule share an implicit serial key.
+    if (fields.serialKey || scheduleOf(history.id) !== history.id || grant.isOvertaking) return;
     const lane = this.fair.has(fields.to) ? `${fields.fairnessKey ?? ''} ${fields.type}` : '';
     this.inOrder(what, `${mailbox} ${fields.priority || 2} ${lane}`, session, order);
   }

@@ -25,6 +25,8 @@ export class TreeTask {
   exists = false;
   /** Its outcome in the log; 0 until it has ended. */
   outcome = 0;
+  /** A root reports this to its parent. Unless the root has succeeded, its ledger still gets the costs of its descendants. */
+  descendantCostAtEnd = 0;
   /** Whether an ancestor that it is attached to has ended. */
   isOrphan = false;
   /** How many results of it have reached the log of a reply mailbox. */
@@ -82,6 +84,7 @@ export class TreeTask {
   ended(outcome: number): void {
     if (this.outcome !== 0) return;
     this.outcome = outcome;
+    this.descendantCostAtEnd = this.descendantCost;
     for (const child of this.children ?? []) child.ancestorEnded();
   }
 
