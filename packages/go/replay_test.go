@@ -203,6 +203,31 @@ func TestOverlappingStepsWithoutKeysWarn(t *testing.T) {
 	r.expect("", "keys")
 }
 
+func TestOverlappingEqualWaitsWarn(t *testing.T) {
+	for name, wait := range map[string]func(context.Context, *Task, *AskOptions) (bool, error){
+		"Ask": func(ctx context.Context, task *Task, o *AskOptions) (bool, error) {
+			return Ask[bool](ctx, task, "a", o)
+		},
+		"Receive": func(ctx context.Context, task *Task, o *AskOptions) (bool, error) {
+			return Receive[bool](ctx, task, "a", o)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newTrial(t)
+			r.start(func(ctx context.Context, task *Task) (any, error) {
+				branch := func(ctx context.Context) error {
+					if _, err := wait(ctx, task, &AskOptions{Timeout: time.Second}); !errors.Is(err, ErrAnswerTimeout) {
+						return err
+					}
+					return nil
+				}
+				return nil, concurrently(ctx, branch, branch)
+			})
+			r.expect("", "keys")
+		})
+	}
+}
+
 func TestStepThatAnotherBranchHasCancelledByItsOwnErrorRunsInTheNextAttempt(t *testing.T) {
 	r := newTrial(t)
 	r.start(func(ctx context.Context, task *Task) (any, error) {

@@ -54,8 +54,7 @@ type scopeCall struct {
 }
 
 type namesake struct {
-	kind callKind
-	name string
+	call, name string
 }
 
 // call admits a call, and runs it with the lock of the session, which the caller does not hold.
@@ -192,17 +191,20 @@ func (c *scopeCall) enterOrder() {
 
 // checkNamesake warns about a pending call that only its number tells from this one.
 func (c *scopeCall) checkNamesake() {
-	if c.name.key != "" || (c.kind != callStep && c.name.parts[0] != "receive") || c.ctx.Err() != nil {
+	parts := c.name.parts
+	if c.name.key != "" || (c.kind != callStep && parts[0] != "receive" && parts[0] != "ask") || c.ctx.Err() != nil {
 		return
 	}
-	s, key := c.scope, namesake{c.kind, c.name.parts[1]}
+	s, key := c.scope, namesake{parts[0], parts[len(parts)-1]}
 	switch other := s.namesakes[key]; {
 	case other == nil || other.hasEnded || other.ctx.Err() != nil || other.entry.isCancellation():
 		put(&s.namesakes, key, c)
 	case c.kind == callStep:
 		s.job.warn(warningOfKeys(key.name))
-	case other.index <= s.callsAtOutcome && !s.job.isVersion1():
+	case key.call == "receive" && other.index <= s.callsAtOutcome && !s.job.isVersion1():
 		s.job.warn(warningOfReceives(key.name))
+	case !s.job.isVersion1():
+		s.job.warn(warningOfEqualWaits())
 	}
 }
 

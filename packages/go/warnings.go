@@ -75,6 +75,11 @@ func warningOfKeys(step string) *pb.ReplayWarning {
 	return newWarning("keys", "several goroutines run step %q without a key, so they may get each other's results: set StepOptions.Key", step)
 }
 
+func warningOfEqualWaits() *pb.ReplayWarning {
+	return newWarning("keys", "several goroutines make equal calls of Ask or Receive, so they may get each other's answers: "+
+		"put the item into the question, or into the name of the input")
+}
+
 func warningOfReceives(name string) *pb.ReplayWarning {
 	return newWarning("receive", "an earlier Receive of %q is still pending, and takes the next input: "+
 		"cancel its ctx, or use the timeout in AskOptions instead of a race", name)

@@ -14,6 +14,8 @@ export interface CallName {
   /** The name of the step or the input, or the mailbox of the sub-task; otherwise ''. */
   readonly name: string;
   readonly key: string;
+  /** Of an `ask`: equal for equal questions. */
+  readonly questionId?: string | undefined;
 }
 
 /** A recorded error that a scope has got. */

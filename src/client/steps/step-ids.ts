@@ -52,7 +52,7 @@ export class StepIds {
 
   /** The id depends on the question, so that an answer never applies to another one. */
   ask(question: ContentValue): string {
-    return this.counted(['ask', question.case === 'data' ? 'bytes' : question.case, question.value]);
+    return this.counted(partsOf(question));
   }
 
   private counted(parts: readonly IdPart[]): string {
@@ -78,6 +78,15 @@ export class StepIds {
   private idOf(parts: readonly IdPart[]): string {
     return this.prefix + idOf(parts).slice(0, OWN_DIGITS);
   }
+}
+
+/** Identifies a question, whichever call asks it. */
+export function questionIdOf(question: ContentValue): string {
+  return idOf(partsOf(question));
+}
+
+function partsOf(question: ContentValue): IdPart[] {
+  return ['ask', question.case === 'data' ? 'bytes' : question.case, question.value];
 }
 
 /** The id of the delay that follows so many failures of a step. */

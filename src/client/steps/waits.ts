@@ -9,6 +9,7 @@ import type { AskOptions, SleepOptions, TakeOptions } from './context.ts';
 import { OrderedRun } from './ordered-run.ts';
 import type { Scope } from './scope.ts';
 import type { SequentialRun } from './sequential-run.ts';
+import { questionIdOf } from './step-ids.ts';
 import { requiredName, shortName } from './values.ts';
 import type { GivenWait } from './waits/given-wait.ts';
 import { orderedWait } from './waits/ordered-wait.ts';
@@ -22,11 +23,11 @@ const TAKE_OPTION_NAMES = optionNames<TakeOptions>({ answer: true });
 
 /** See `TaskContext.ask`. */
 export function ask(run: AnyRun, question: unknown, options: AskOptions): Promise<unknown> {
-  return wait(run, 'ask', ({ ids }) => ({
-    ...termsOf(options),
-    id: ids.ask(encodeContent(wellFormed(question), 'question')),
-    question,
-  }));
+  return wait(run, 'ask', ({ ids }) => {
+    const terms = termsOf(options);
+    const content = encodeContent(wellFormed(question), 'question');
+    return { ...terms, id: ids.ask(content), questionId: questionIdOf(content), question };
+  });
 }
 
 /** See `TaskContext.receive`. */

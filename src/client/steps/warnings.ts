@@ -39,6 +39,12 @@ export const WARNINGS = {
     kind: 'keys',
     message: `concurrent calls of ${call} follow I/O outside steps, so a later run may swap their results; give each a key`,
   }),
+  equalWaits: (call: string) => ({
+    kind: 'keys',
+    message:
+      `equal concurrent calls of ${call} follow I/O outside steps, so a later run may swap their answers; ` +
+      'put the item into the question, or into the name of the input',
+  }),
   receive: (call: string) => ({
     kind: 'receive',
     message:

@@ -27,6 +27,8 @@ class OrderedCall:
     rank: int | None = None
     """None until it has an outcome."""
     has_started = False
+    handed_before = 0
+    """The number of outcomes before the call."""
 
     def __init__(self, call_id: str, kind: Kind) -> None:
         self.id = call_id
@@ -70,6 +72,7 @@ class Order(Generic[C]):
 
     def add(self, call: C) -> None:
         self.calls += 1
+        call.handed_before = self.handed
         if self._entries and (entry := self._entries.pop(call.id, None)):
             call.entry, call.is_concurrent = entry, True
             if self._has_diverged:

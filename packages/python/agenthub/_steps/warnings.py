@@ -10,6 +10,16 @@ CHANGED_ORDER = ReplayWarning(
 CHANGED_SLEEPS = ReplayWarning(
     "changed", "the sleeps without a key differ from an earlier run, so one may be skipped: give each sleep a key"
 )
+EQUAL_WAITS = ReplayWarning(
+    "keys",
+    "equal calls of `ask` or `receive` may get each other's answers in a later run: put the item into the question, or "
+    "into the name of the input",
+)
+LATE_AS_COMPLETED = ReplayWarning(
+    "unrecorded",
+    "`as_completed` gives calls that have already ended in another order in each run: read their results in the order "
+    "of the calls, or make no other call before `as_completed`",
+)
 LATE = ReplayWarning(
     "late", "the handler was still working when its task was suspended: put the work beside a wait into a step"
 )
@@ -19,7 +29,7 @@ LOCAL_TIMEOUT = ReplayWarning(
     "`job.sleep` beside it",
 )
 TIMEOUT_OF_WAIT = ReplayWarning(
-    "unrecorded", "a later run may not get the timeout of `asyncio.wait`: wait for `job.sleep` beside the calls instead"
+    "unrecorded", "the timeout of `asyncio.wait` may differ between runs: wait for `job.sleep` beside the calls instead"
 )
 
 

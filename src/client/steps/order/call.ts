@@ -37,6 +37,7 @@ export class Call implements CallName {
   readonly kind: ReturnType<typeof kindOf>;
   readonly name: string;
   readonly key: string;
+  readonly questionId: string | undefined;
   /** The number of earlier calls in its scope, and of earlier sleeps without a key. */
   index = 0;
   sleepsBefore = 0;
@@ -61,12 +62,13 @@ export class Call implements CallName {
   onEnd: (() => void) | undefined;
   private readonly resolvers: PromiseWithResolvers<unknown>;
 
-  constructor({ id, method, name, key }: CallName) {
+  constructor({ id, method, name, key, questionId }: CallName) {
     this.id = id;
     this.method = method;
     this.kind = kindOf(method);
     this.name = name;
     this.key = key;
+    this.questionId = questionId;
     this.resolvers = this.kind === 'wait' ? ObservedPromise.withResolvers() : Promise.withResolvers();
   }
 

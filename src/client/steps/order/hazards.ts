@@ -3,7 +3,7 @@ import type { ReplayWarning } from '../warnings.ts';
 import { describeCall, WARNINGS } from '../warnings.ts';
 import type { Call } from './call.ts';
 
-/** The pending calls with one name. */
+/** The pending calls that differ only in their numbers. */
 interface Group {
   count: number;
   /** The batch of the first one, and the number of outcomes before it. */
@@ -15,9 +15,9 @@ interface Group {
 
 /** The hazards of one scope. */
 export class Hazards {
-  private readonly steps = new Map<string, Group>();
-  private readonly receives = new Map<string, Group>();
-  private readonly members = new Set<Call>();
+  private readonly groups = new Map<string, Group>();
+  /** Each with the name of its group. */
+  private readonly members = new Map<Call, string>();
   private handed = 0;
   /** The call whose unrecorded error was the last outcome. */
   private unrecorded: Call | undefined;
@@ -25,24 +25,22 @@ export class Hazards {
   /** @param followsIo whether no outcome has caused the call's batch, and calls of earlier batches are pending */
   called(call: Call, followsIo: boolean): ReplayWarning | undefined {
     if (this.unrecorded !== undefined) return WARNINGS.unrecorded(describeCall(this.unrecorded));
-    const groups = this.groupsOf(call);
-    if (groups === undefined || call.entry?.cancelledAfterMs !== undefined) return undefined;
-    const group = groups.get(call.name) ?? { count: 0, batch: call.batch, handed: this.handed, followsIo };
-    groups.set(call.name, group);
+    const name = groupNameOf(call);
+    if (name === undefined || call.entry?.cancelledAfterMs !== undefined) return undefined;
+    const group = this.groups.get(name) ?? { count: 0, batch: call.batch, handed: this.handed, followsIo };
+    this.groups.set(name, group);
     group.count++;
-    this.members.add(call);
-    if (call.method === 'receive')
-      return group.handed < this.handed ? WARNINGS.receive(describeCall(call)) : undefined;
-    return group.batch !== call.batch && (followsIo || group.followsIo)
-      ? WARNINGS.keys(describeCall(call))
-      : undefined;
+    this.members.set(call, name);
+    if (call.method === 'receive' && group.handed < this.handed) return WARNINGS.receive(describeCall(call));
+    if (group.batch === call.batch || !(followsIo || group.followsIo)) return undefined;
+    return WARNINGS[call.method === 'step' ? 'keys' : 'equalWaits'](describeCall(call));
   }
 
   /** Call when a call is cancelled. */
   remove(call: Call): void {
-    if (!this.members.delete(call)) return;
-    const groups = this.groupsOf(call)!;
-    if (--groups.get(call.name)!.count === 0) groups.delete(call.name);
+    const name = this.members.get(call);
+    this.members.delete(call);
+    if (name !== undefined && --this.groups.get(name)!.count === 0) this.groups.delete(name);
   }
 
   handedOver(call: Call): void {
@@ -50,9 +48,8 @@ export class Hazards {
     this.handed++;
     this.unrecorded = call.outcome?.kind === 'unrecorded' ? call : undefined;
   }
+}
 
-  private groupsOf({ method, key }: Call): Map<string, Group> | undefined {
-    if (method === 'receive') return this.receives;
-    return method === 'step' && key === '' ? this.steps : undefined;
-  }
+function groupNameOf({ method, name, key, questionId }: Call): string | undefined {
+  return method === 'receive' || (method === 'step' && key === '') ? `${method} ${name}` : questionId;
 }

@@ -186,6 +186,20 @@ describe('warnings', () => {
   });
 
   test.each([
+    ['ask', 'a', ['keys']],
+    ['ask', 'b', []],
+    ['receive', 'a', ['keys']],
+    ['receive', 'b', []],
+  ] as const)('%s of "a", and after I/O of "%s"', async (method, second, warnings) => {
+    const ending = await scene.run(async (context) => {
+      const first = context[method]('a');
+      await delay(1);
+      await Promise.race([first, context[method](second), context.step('end', () => {})]);
+    });
+    expect(ending).toMatchObject({ outcome: 'succeeded', warnings });
+  });
+
+  test.each([
     [false, ['changed']],
     [1, []],
   ])('a branch on the class of a cause, with retry: %s', async (retry, warnings) => {

@@ -14,6 +14,7 @@ from agenthub._workers.steps.inspection import (
     loops_over_set,
     thread_uses_as_completed,
     timer_of_wait,
+    will_call_as_completed,
 )
 from agenthub._workers.steps.turns import Shared
 
@@ -27,20 +28,19 @@ class Checks:
     def __init__(self, shared: Shared, order: Order[Call]) -> None:
         self._lock, self._recorder = shared.lock, shared.recorder
         self._order = order
-        # By name: the steps without a key, each with the branch that has given it its number.
-        self._steps: dict[str, list[tuple[Call, Branch]]] = {}
-        # By name: the receives, each with the number of outcomes before it.
-        self._receives: dict[str, list[tuple[Call, int]]] = {}
+        # By step name or question: the calls without a key, each with the branch that has given it its number.
+        self._numbered: dict[str | bytes, list[tuple[Call, Branch]]] = {}
+        self._receives: dict[str, list[Call]] = {}
         self._failed: Call | None = None
         # Inspecting is slow. So it is repeated for a name only after concurrent calls, of which this is the last.
         self._last_concurrent = ""
-        self._inspected: dict[str, str] = {}
+        self._inspected: dict[str | bytes, str] = {}
         self._watched_burst = 0
 
     def overlap(self, call: Call, owner: Branch | None) -> None:
         """Called for each call that may have others beside it."""
         self._last_concurrent = call.id
-        if call.burst != self._watched_burst and not call.record_number and (loop := loop_of(call.branch)):
+        if call.burst != self._watched_burst and (loop := loop_of(call.branch)):
             self._watched_burst = call.burst
             loop.call_soon(self._watch_timeout, loop, owner)
 
@@ -57,31 +57,37 @@ class Checks:
         if not call or not (call.is_subtask or call.entry or self._recorder.journal.has_seen(call.id)):
             self._recorder.warn(warnings.changed_reaction(failed.name))
 
-    def step_without_key(self, call: Call, numbered_in: Branch) -> None:
-        steps = self._steps.setdefault(call.name, [])
-        if steps and self._inspected.get(call.name) != self._last_concurrent:
-            self._inspected[call.name] = self._last_concurrent
-            self._inspect_order(call.name, numbered_in, steps[-1][1])
-        while steps and steps[-1][0].id not in self._order.pending:
-            steps.pop()
-        if steps and steps[-1][1] is not numbered_in:
-            other = steps[-1][0]
+    def without_key(self, call: Call, subject: str | bytes, numbered_in: Branch) -> None:
+        """`subject` is the name of a step, or the question of a wait."""
+        calls = self._numbered.setdefault(subject, [])
+        if calls and self._inspected.get(subject) != self._last_concurrent:
+            self._inspected[subject] = self._last_concurrent
+            self._inspect_order(call, numbered_in, calls[-1][1])
+        while calls and calls[-1][0].id not in self._order.pending:
+            calls.pop()
+        if calls and calls[-1][1] is not numbered_in:
+            other = calls[-1][0]
             has_gap = call.burst != other.burst and (call.follows_io or other.follows_io)
             if has_gap or isinstance(numbered_in, threading.Thread):
-                self._recorder.warn(warnings.missing_keys(call.name))
-        steps.append((call, numbered_in))
+                self._recorder.warn(warnings.missing_keys(call.name) if call.kind == "step" else warnings.EQUAL_WAITS)
+        calls.append((call, numbered_in))
 
-    def receive(self, call: Call, position: int) -> None:
-        """`position` is the number of outcomes before the call."""
+    def resumed_owner(self, call: Call) -> None:
+        """Called in the scope's own branch after a concurrent call, during which it could not read other outcomes."""
+        other_outcomes = self._order.handed - call.handed_before - 1
+        if other_outcomes > 1 and will_call_as_completed():
+            self._recorder.warn(warnings.LATE_AS_COMPLETED)
+
+    def receive(self, call: Call) -> None:
         receives = self._receives.setdefault(call.name, [])
-        while receives and receives[-1][0].id not in self._order.pending:
+        while receives and receives[-1].id not in self._order.pending:
             receives.pop()
-        if receives and receives[-1][1] < position and call.has_started:
+        if receives and receives[-1].handed_before < call.handed_before and call.has_started:
             self._recorder.warn(warnings.second_receive(call.name))
-        receives.append((call, position))
+        receives.append(call)
 
-    def _inspect_order(self, name: str, branch: Branch, previous: Branch) -> None:
-        warning = warnings.unordered_steps(name)
+    def _inspect_order(self, call: Call, branch: Branch, previous: Branch) -> None:
+        warning = warnings.unordered_steps(call.name) if call.kind == "step" else warnings.EQUAL_WAITS
         if not (loop := loop_of(branch)):
             if branch is previous and self._last_concurrent and thread_uses_as_completed():
                 self._warn(warning)
@@ -94,12 +100,18 @@ class Checks:
         """A later run repeats the timeout of `asyncio.wait` only if a call or a cancellation has followed it."""
         if not (timer := timer_of_wait(owner)):
             return
+        if timer.when() <= loop.time():
+            self._before_timeout(loop)
+            return
         # A long timeout must not keep the run in memory.
         before_timeout = weakref.WeakMethod(self._before_timeout)
         loop.call_at(timer.when() - 0.001, lambda: not timer.cancelled() and (call := before_timeout()) and call(loop))
 
     def _before_timeout(self, loop: asyncio.AbstractEventLoop) -> None:
         order, calls, pending = self._order, self._order.calls, list(self._order.pending.values())
+        # An earlier run may have got these outcomes before the timeout.
+        if any(each.entry and each.entry.calls <= calls and not each.was_cancelled for each in pending):
+            self._warn(warnings.TIMEOUT_OF_WAIT)
 
         def check() -> None:
             if pending and order.calls == calls and all(each.rank != CANCELLED for each in pending):

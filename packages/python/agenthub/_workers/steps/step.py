@@ -99,7 +99,7 @@ class Step:
         if not recorded:
             outer.count_running(1)
             if not self._key:
-                outer.checks.step_without_key(call, self._numbered_in)
+                outer.checks.without_key(call, self._name, self._numbered_in)
 
     async def _pass(self, runner: Runner, recorded: RecordedStep) -> Any:
         run = self._run

@@ -9,7 +9,7 @@ from agenthub._steps.errors import Failure
 from agenthub._tasks.step_errors import AnswerTimeout
 from agenthub._workers.contents import check_suspension
 from agenthub._workers.steps.arguments import checked_schema
-from agenthub._workers.steps.branches import loop_of
+from agenthub._workers.steps.branches import current_branch, loop_of
 from agenthub._workers.steps.call import Call
 from agenthub._workers.steps.handing import in_turn
 from agenthub._workers.steps.run import Run
@@ -28,7 +28,7 @@ class Wait:
 
     def __init__(self, run: Run, scope: Scope, opened: stream_pb2.WaitOpened, codec: Codec) -> None:
         self._run, self._scope, self._opened, self._codec = run, scope, opened, codec
-        self._id = opened.id
+        self._id, self._numbered_in = opened.id, current_branch()
 
     async def reach(self, runner: Runner) -> Any:
         run, scope = self._run, self._scope
@@ -37,8 +37,9 @@ class Wait:
             if is_admitted := run.admit(runner, scope, self._id, is_recorded=run.journal.has_ended(self._id)):
                 recorded = run.journal.wait_records.by_id.get(self._id)
                 call.record_number = recorded.end_number if recorded else 0
-                self._position = scope.turns.order.handed
                 scope.enter(call, recorded, self._opened.sleeps_before)
+                if not recorded and run.recorder.is_ordered and self._opened.HasField("question"):
+                    scope.checks.without_key(call, self._opened.question.SerializeToString(), self._numbered_in)
         if not is_admitted:
             raise await run.suspended(runner)
         return await in_turn(scope, call, runner, self._outcome(runner))
@@ -60,7 +61,7 @@ class Wait:
         if not run.journal.has_ended(self._id):
             if self._opened.kind == stream_pb2.WAIT_KIND_RECEIVE:
                 with run.lock:
-                    self._scope.checks.receive(self._call, self._position)
+                    self._scope.checks.receive(self._call)
             await run.block(runner, self._scope, self._call, self._id)
         with run.lock:
             if not (recorded := records.by_id.get(self._id)):

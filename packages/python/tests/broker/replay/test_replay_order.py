@@ -10,7 +10,7 @@ import pytest
 from replaying import forever, race, value_of
 from waiting import TIMEOUT_S
 
-from agenthub import RetryLater
+from agenthub import AnswerTimeout, RetryLater
 from agenthub._workers.steps.recorder import Recorder
 
 
@@ -289,3 +289,59 @@ def test_no_outcome_of_a_race_arrives_after_its_entry_was_lost(run, monkeypatch)
     monkeypatch.setattr(Recorder, "hand_over", lose_the_first)
     value_of(run(handler))
     assert runs == [[], ["A", "B"]]
+
+
+@pytest.mark.parametrize(("questions", "warnings"), [("aa", ["keys"]), ("ab", [])])
+@pytest.mark.parametrize("method", ["ask", "receive"])
+def test_equal_waits_in_threads_or_under_as_completed_warn(run, method, questions, warnings):
+    async def on_loop(task, job):
+        async def branch(question):
+            with contextlib.suppress(AnswerTimeout):
+                await getattr(job, method)(question, timeout_s=0.001)
+
+        for each in asyncio.as_completed([branch(question) for question in questions]):
+            await each
+        return 1
+
+    def in_threads(task, job):
+        both = threading.Barrier(2, timeout=TIMEOUT_S)
+
+        def branch(question):
+            both.wait()
+            with contextlib.suppress(AnswerTimeout):
+                getattr(job, method)(question, timeout_s=0.5)
+
+        with ThreadPoolExecutor() as pool:
+            return list(pool.map(branch, questions))
+
+    for handler in on_loop, in_threads:
+        value_of(run(handler), *warnings)
+
+
+def test_as_completed_over_calls_that_have_ended_warns(run):
+    async def on_loop(task, job):
+        quotes = [asyncio.ensure_future(job.step("quote", lambda: 1, key=key)) for key in "ab"]
+        await job.step("prepare", lambda: asyncio.gather(*quotes))
+        return [await each for each in asyncio.as_completed(quotes)]
+
+    def in_thread(task, job):
+        quotes = [job.request(f"{task.to}-quote", key) for key in "ab"]
+        job.step("prepare", lambda: len(wait(quotes).done))
+        return next(as_completed(quotes)).result().text()
+
+    for handler in on_loop, in_thread:
+        value_of(run(handler, workers={"quote": lambda task, job: task.text()}), "unrecorded")
+
+
+@pytest.mark.parametrize("timeout_s", [0, 0.05])
+def test_a_timeout_of_asyncio_wait_warns_if_it_precedes_recorded_results(run, timeout_s):
+    timeouts = [TIMEOUT_S, timeout_s]
+
+    async def handler(task, job):
+        asyncio.get_running_loop().call_later(0, time.sleep, 0.1)
+        quotes = [asyncio.ensure_future(job.step("quote", lambda: 1, key=key)) for key in "abcd"]
+        done, _ = await asyncio.wait(quotes, timeout=timeouts.pop(0))
+        await job.sleep(0.001)
+        return len(done)
+
+    value_of(run(handler), "unrecorded")
