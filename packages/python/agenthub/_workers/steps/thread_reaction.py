@@ -2,10 +2,12 @@
 
 import concurrent.futures
 import concurrent.futures.thread
+import contextlib
+import gc
 import sys
 import threading
 import traceback
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from types import FrameType
 
 from agenthub._workers.steps.branches import Branch
@@ -14,6 +16,8 @@ from agenthub._workers.steps.call import Call
 RACES = concurrent.futures.wait.__code__, concurrent.futures.as_completed.__code__
 JOINS = "Thread.join", "Thread._wait_for_tstate_lock"
 
+_inspection = threading.Lock()
+
 
 class ThreadReaction:
     """Lasts until the thread with the outcome, and the threads that wait for it, have ended or blocked."""
@@ -21,10 +25,14 @@ class ThreadReaction:
     def __init__(self, thread: threading.Thread, owner: Branch | None, pending: Iterable[Call]) -> None:
         """`owner` runs the function of the scope, and `pending` is a view of the scope's calls."""
         self._thread, self._owner, self._pending = thread, owner, pending
-        self._work_item = work_item_of(top_frames().get(thread.ident))
+        with top_frames() as frames:
+            self._work_item = work_item_of(frames.get(thread.ident))
 
     def is_running(self) -> bool:
-        frames = top_frames()
+        with top_frames() as frames:
+            return self._is_running_in(frames)
+
+    def _is_running_in(self, frames: dict[int | None, FrameType]) -> bool:
         frames.pop(threading.get_ident())
         frame = frames.get(self._thread.ident) if self._thread.is_alive() else None
         if frame and work_item_of(frame) is self._work_item and not is_blocked(frame):
@@ -36,8 +44,17 @@ class ThreadReaction:
         return any(is_leaving_race(each) for each in frames.values())
 
 
-def top_frames() -> dict[int | None, FrameType]:
-    return dict(sys._current_frames().items())  # noqa: SLF001 - documented despite its name.
+@contextlib.contextmanager
+def top_frames() -> Iterator[dict[int | None, FrameType]]:
+    """Pauses the garbage collector, which can deadlock Python 3.11 here: https://github.com/python/cpython/issues/106883."""
+    with _inspection:
+        was_enabled = gc.isenabled()
+        gc.disable()
+        try:
+            yield dict(sys._current_frames().items())  # noqa: SLF001 - documented despite its name.
+        finally:
+            if was_enabled:
+                gc.enable()
 
 
 def work_item_of(top: FrameType | None) -> FrameType | None:
