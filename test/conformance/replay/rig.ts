@@ -48,7 +48,7 @@ export async function startRig(port: number, { program: file, args, env = {} }: 
   }
 
   async function run(plan: Plan): Promise<Trial> {
-    if (worker.exitCode !== null) throw new Error(`the worker has exited: ${log}`);
+    if ((worker.exitCode ?? worker.signalCode) !== null) throw new Error(`the worker has exited: ${log}`);
     const id = `task-${++tasks}`;
     const trial = new Trial(hub, { mailbox: MAILBOX, id }, plan);
     trials.set(id, trial);
