@@ -1,4 +1,4 @@
 /** The seeds that follow those of `make test`, and the planted bugs in the other interpreters. */
 import { describeRandomHandlers } from '../conformance/replay/suite.ts';
 
-describeRandomHandlers('8-50', (interpreter) => interpreter !== 'TypeScript');
+describeRandomHandlers('5-50', (interpreter) => interpreter !== 'TypeScript');
