@@ -69,7 +69,11 @@ export async function expectRollingUpgrade(release: Release, upgrade: UpgradeCas
   backlogResults.catch(() => {}); // Awaited below, unless the test fails first.
   const load = await startLoad(requester, worker);
   const runStep = async (): Promise<void> => {
-    await poll(async () => (await owners(requester)).size === upgrade.brokers);
+    await poll(async () => {
+      // If the last released broker misses its heartbeats, the others raise the feature level, and that broker exits.
+      for (const broker of released) broker.checkExit();
+      return (await owners(requester)).size === upgrade.brokers;
+    });
     await load.complete(upgrade.tasksPerStep);
   };
   const replace = async (index: number): Promise<BrokerProcess> => {

@@ -27,6 +27,8 @@ const ENV = {
 export interface ServerProcess {
   /** Sends the signal, and resolves with the exit code. */
   stop(signal: NodeJS.Signals): Promise<number | null>;
+  /** @throws Error with its log if it has exited without {@link stop}. */
+  checkExit(): void;
 }
 
 /** A running `agenthub serve`. */
@@ -120,7 +122,11 @@ export class Sandbox implements AsyncDisposable {
       await closed;
       return child.exitCode;
     };
-    return { grpc, http, stop };
+    const checkExit = (): void => {
+      if (!child.killed && (child.exitCode ?? child.signalCode) !== null)
+        throw new Error(`agenthub ${command} has exited: ${stderr}`);
+    };
+    return { grpc, http, stop, checkExit };
   }
 
   /** Registers a process for disposal. Resolves when it has ended. */
