@@ -349,7 +349,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
   'a schedule starts a run while the previous one is live': {
     plant: () => replace(Schedules, 'isLive', () => false),
     simulation: 'clusters',
-    hint: 2,
+    hint: 12,
   },
   'a duplicate frame on a link is processed twice': {
     plant: () =>
