@@ -14,6 +14,8 @@ from agenthub._workers.steps.branches import Branch
 from agenthub._workers.steps.call import Call
 
 RACES = concurrent.futures.wait.__code__, concurrent.futures.as_completed.__code__
+# These wait only until a new thread has a processor.
+STARTS = "Thread.start", "ThreadPoolExecutor.submit"
 JOINS = "Thread.join", "Thread._wait_for_tstate_lock"
 
 _inspection = threading.Lock()
@@ -25,15 +27,14 @@ class ThreadReaction:
     def __init__(self, thread: threading.Thread, owner: Branch | None, pending: Iterable[Call]) -> None:
         """`owner` runs the function of the scope, and `pending` is a view of the scope's calls."""
         self._thread, self._owner, self._pending = thread, owner, pending
-        with top_frames() as frames:
-            self._work_item = work_item_of(frames.get(thread.ident))
+        with without_collection():
+            self._work_item = work_item_of(top_frames().get(thread.ident))
 
     def is_running(self) -> bool:
-        with top_frames() as frames:
-            return self._is_running_in(frames)
+        with without_collection():
+            return self._is_running_in(top_frames())
 
     def _is_running_in(self, frames: dict[int | None, FrameType]) -> bool:
-        frames.pop(threading.get_ident())
         frame = frames.get(self._thread.ident) if self._thread.is_alive() else None
         if frame and work_item_of(frame) is self._work_item and not is_blocked(frame):
             return True
@@ -45,16 +46,20 @@ class ThreadReaction:
 
 
 @contextlib.contextmanager
-def top_frames() -> Iterator[dict[int | None, FrameType]]:
-    """Pauses the garbage collector, which can deadlock Python 3.11 here: https://github.com/python/cpython/issues/106883."""
+def without_collection() -> Iterator[None]:
+    """A garbage collection in `top_frames` can deadlock Python 3.11: https://github.com/python/cpython/issues/106883."""
     with _inspection:
         was_enabled = gc.isenabled()
         gc.disable()
         try:
-            yield dict(sys._current_frames().items())  # noqa: SLF001 - documented despite its name.
+            yield
         finally:
             if was_enabled:
                 gc.enable()
+
+
+def top_frames() -> dict[int | None, FrameType]:
+    return dict(sys._current_frames().items())  # noqa: SLF001 - documented despite its name.
 
 
 def work_item_of(top: FrameType | None) -> FrameType | None:
@@ -68,6 +73,8 @@ def is_blocked(top: FrameType) -> bool:
     """Whether the thread waits for another thread. A notified thread only waits for a processor."""
     if top.f_code is not threading.Condition.wait.__code__:
         return top.f_code.co_qualname in JOINS
+    if any(frame.f_code.co_qualname in STARTS for frame, _ in traceback.walk_stack(top)):
+        return False
     variables = top.f_locals
     return variables.get("waiter") in getattr(variables.get("self"), "_waiters", ())
 
