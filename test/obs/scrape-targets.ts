@@ -218,9 +218,13 @@ export class ScrapeTargets {
       },
       { concurrency: 20 },
     );
-    await worker.work('flaky', (_, { attempt }) => {
-      if (attempt === 1) throw new Error('bad luck');
-      return 'done';
+    await worker.work('flaky', async (_, { attempt, step }) => {
+      try {
+        return await step('try', () => (attempt === 1 ? Promise.reject(new Error('bad luck')) : 'done'));
+      } finally {
+        // After an error that is not final, this step causes a replay warning.
+        await step('undo', () => {});
+      }
     });
     await worker.work('picky', () => {
       throw new PermanentError('no point');
