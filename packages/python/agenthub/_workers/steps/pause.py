@@ -46,6 +46,13 @@ class Pause:
             self.loop = loop
             call_on_loop(loop, partial(loop.call_soon, self._turn, loop))
 
+    def note_call(self) -> None:
+        """Ends the reaction of the current thread. If its branch has ended, other threads may still have to react."""
+        if self.until and self.reaction and self.reaction.has_next_work_item():
+            self.until = time.monotonic()
+        else:
+            self.until, self.reaction = 0.0, None
+
     def renew_extensions(self) -> None:
         """All pauses until the next call of this method share `MAX_EXTENSIONS`."""
         self._extensions = 0

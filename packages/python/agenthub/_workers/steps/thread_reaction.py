@@ -4,6 +4,7 @@ import concurrent.futures
 import concurrent.futures.thread
 import contextlib
 import gc
+import inspect
 import sys
 import threading
 import traceback
@@ -29,6 +30,12 @@ class ThreadReaction:
         self._thread, self._owner, self._pending = thread, owner, pending
         with without_collection():
             self._work_item = work_item_of(top_frames().get(thread.ident))
+
+    def has_next_work_item(self) -> bool:
+        """Whether the current thread had the outcome, and its pool has since given it another function."""
+        return (
+            threading.current_thread() is self._thread and work_item_of(inspect.currentframe()) is not self._work_item
+        )
 
     def is_running(self) -> bool:
         with without_collection():

@@ -96,7 +96,7 @@ class Turns:
         is_new_in_replay = bool(self.order.remaining) and not call.was_alone
         if is_thread:
             if not is_aside or call.branch is self._reacting:
-                self._pause.until, self._pause.reaction = 0.0, None
+                self._pause.note_call()
             # Other calls may be about to come, whose outcomes go first.
             if call.is_subtask or (not call.entry and (call.record_number if call.is_concurrent else is_new_in_replay)):
                 self._pause.begin(None, SUBTASK_PAUSE_S)

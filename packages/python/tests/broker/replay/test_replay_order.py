@@ -63,8 +63,9 @@ def test_a_race_has_one_winner_and_its_loser_starts_once(run, effects, cancel):
     assert (winners, effects) == (["b", "b"], {"slow": 1})
 
 
+@pytest.mark.parametrize("threads", [1, 2])
 @pytest.mark.parametrize("slow", ["the winner", "the handler"])
-def test_a_race_of_threads_keeps_its_winner_if_a_thread_is_slow_in_a_later_run(run, monkeypatch, slow):
+def test_a_race_of_threads_keeps_its_winner_if_a_thread_is_slow_in_a_later_run(run, monkeypatch, slow, threads):
     # As on a busy machine, the pause has passed before the winner has left the SDK.
     monkeypatch.setattr("agenthub._workers.steps.turns.THREAD_PAUSE_S", 0)
     winners, is_decided = [], threading.Event()
@@ -78,7 +79,7 @@ def test_a_race_of_threads_keeps_its_winner_if_a_thread_is_slow_in_a_later_run(r
             delay("the winner")
             return "first"
 
-        with ThreadPoolExecutor() as pool:
+        with ThreadPoolExecutor(threads) as pool:
             offers = [pool.submit(first), pool.submit(job.step, "second", lambda: is_decided.wait(TIMEOUT_S))]
             delay("the handler")
             winners.append([each.result() for each in wait(offers, return_when=FIRST_COMPLETED).done])
