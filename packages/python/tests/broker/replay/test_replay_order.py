@@ -322,6 +322,8 @@ def test_equal_waits_in_threads_or_under_as_completed_warn(run, method, question
 
 
 def test_as_completed_over_calls_that_have_ended_warns(run):
+    is_preparing = threading.Event()
+
     async def on_loop(task, job):
         quotes = [asyncio.ensure_future(job.step("quote", lambda: 1, key=key)) for key in "ab"]
         await job.step("prepare", lambda: asyncio.gather(*quotes))
@@ -329,11 +331,11 @@ def test_as_completed_over_calls_that_have_ended_warns(run):
 
     def in_thread(task, job):
         quotes = [job.request(f"{task.to}-quote", key) for key in "ab"]
-        job.step("prepare", lambda: len(wait(quotes).done))
+        job.step("prepare", lambda: is_preparing.set() or len(wait(quotes).done))
         return next(as_completed(quotes)).result().text()
 
     for handler in on_loop, in_thread:
-        value_of(run(handler, workers={"quote": lambda task, job: task.text()}), "unrecorded")
+        value_of(run(handler, workers={"quote": lambda task, job: is_preparing.wait(TIMEOUT_S)}), "unrecorded")
 
 
 @pytest.mark.parametrize("timeout_s", [0, 0.05])
