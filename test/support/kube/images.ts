@@ -189,4 +189,5 @@ export async function unlessWritten(
   return true;
 }
 
-if (import.meta.main) await prepareImages();
+// Without `await`, so that a group of tests can load this module.
+if (import.meta.main) void prepareImages();

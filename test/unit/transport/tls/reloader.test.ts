@@ -10,6 +10,7 @@ import { VirtualClock } from '../../../support/clock.ts';
 const RELOAD_MS = 1000;
 const authority = new Authority();
 const [first, second] = [authority.issue('first'), authority.issue('second')];
+const issuedAt = Date.now();
 afterAll(() => authority.remove());
 
 describe('CertificateReloader', () => {
@@ -21,7 +22,7 @@ describe('CertificateReloader', () => {
   let used: string[];
 
   beforeEach(() => {
-    clock = new VirtualClock({ start: Date.now() });
+    clock = new VirtualClock({ start: issuedAt });
     secret = new MountedSecret(first, authority.cert);
     [counted, errors, used] = [[], [], []];
     const logger: Logger = { ...silent, error: (_, message) => errors.push(message) };
