@@ -197,7 +197,6 @@ function possibleCosts(task: TreeTask, node: TreeNode): number[] {
   else own = history.deliveries > 0 ? [0, estimate] : [0];
   // A task that was cut off counts at least its estimate.
   if (task.mayReportLate && !node.costReported) own.push(estimate);
-  const descendants =
-    task.outcome !== Outcome.succeeded ? [descendantCost, task.descendantCostAtEnd] : [descendantCost];
-  return own.flatMap((cost) => descendants.map((more) => cost + more));
+  const descendants = task.outcome === Outcome.succeeded ? descendantCost : task.descendantCostAtEnd;
+  return own.map((cost) => cost + descendants);
 }
