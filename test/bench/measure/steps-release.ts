@@ -32,6 +32,9 @@ flushes every commit. The history is off, which is not the default. A ratio is t
 - **Steps**: ${TASKS} tasks at once on asyncio, each with 50 steps of 2 KB.
 - **Resuming**: from an answer until a handler with 1,000 steps has passed its question; the median of ${RESUMPTIONS} answers.
 - **Tasks without steps**: the load of [session throughput](native.md), and ${TASKS} requests at once from Python.
+
+The CPU of the Python process limits the steps. Its time for the order of outcomes, for retries and for replay warnings is spread
+over many functions, none of which takes more than 4 %.
 `;
 
 /** Compares tasks with and without steps with the revision `--baseline`, or with the latest release. */
