@@ -151,6 +151,9 @@ const (
 	WaitCause_WAIT_CAUSE_OLD_WORKERS WaitCause = 18
 	// A worker holds it, and a step waits for a throttle that counts cost.
 	WaitCause_WAIT_CAUSE_STEP_COST WaitCause = 19
+	// A service that its handler needs is unavailable, as this task or others of its mailbox have found. `error` has the
+	// service's error, if this task has got it.
+	WaitCause_WAIT_CAUSE_OUTAGE WaitCause = 20
 )
 
 // Enum value maps for WaitCause.
@@ -176,6 +179,7 @@ var (
 		17: "WAIT_CAUSE_SLEEP",
 		18: "WAIT_CAUSE_OLD_WORKERS",
 		19: "WAIT_CAUSE_STEP_COST",
+		20: "WAIT_CAUSE_OUTAGE",
 	}
 	WaitCause_value = map[string]int32{
 		"WAIT_CAUSE_UNSPECIFIED": 0,
@@ -198,6 +202,7 @@ var (
 		"WAIT_CAUSE_SLEEP":       17,
 		"WAIT_CAUSE_OLD_WORKERS": 18,
 		"WAIT_CAUSE_STEP_COST":   19,
+		"WAIT_CAUSE_OUTAGE":      20,
 	}
 )
 
@@ -3716,7 +3721,7 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\x14TASK_STATE_DELIVERED\x10\t\x12\x17\n" +
 	"\x13TASK_STATE_FINISHED\x10\n" +
 	"\x12\x18\n" +
-	"\x14TASK_STATE_SUSPENDED\x10\v*\xe4\x03\n" +
+	"\x14TASK_STATE_SUSPENDED\x10\v*\xfb\x03\n" +
 	"\tWaitCause\x12\x1a\n" +
 	"\x16WAIT_CAUSE_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fWAIT_CAUSE_TURN\x10\x01\x12\x14\n" +
@@ -3738,7 +3743,8 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\x13WAIT_CAUSE_SUBTASKS\x10\x10\x12\x14\n" +
 	"\x10WAIT_CAUSE_SLEEP\x10\x11\x12\x1a\n" +
 	"\x16WAIT_CAUSE_OLD_WORKERS\x10\x12\x12\x18\n" +
-	"\x14WAIT_CAUSE_STEP_COST\x10\x132\xe5\t\n" +
+	"\x14WAIT_CAUSE_STEP_COST\x10\x13\x12\x15\n" +
+	"\x11WAIT_CAUSE_OUTAGE\x10\x142\xe5\t\n" +
 	"\x06Broker\x12A\n" +
 	"\aConnect\x12\x18.agenthub.v1.ClientFrame\x1a\x18.agenthub.v1.ServerFrame(\x010\x01\x12D\n" +
 	"\aPublish\x12\x1b.agenthub.v1.PublishRequest\x1a\x1c.agenthub.v1.PublishResponse\x12D\n" +

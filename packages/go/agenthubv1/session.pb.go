@@ -1105,7 +1105,11 @@ type Failed struct {
 	Payload     []byte `protobuf:"bytes,4,opt,name=payload,proto3" json:"payload,omitempty"`
 	ContentType string `protobuf:"bytes,5,opt,name=content_type,json=contentType,proto3" json:"content_type,omitempty"`
 	// The stack trace. The dead letter keeps up to 8,192 characters of it; the requester's result does not include it.
-	Stack         string `protobuf:"bytes,6,opt,name=stack,proto3" json:"stack,omitempty"`
+	Stack string `protobuf:"bytes,6,opt,name=stack,proto3" json:"stack,omitempty"`
+	// With `retryable`: a service that the handler needs is unavailable. The task is postponed without using an attempt,
+	// for at least `retry_after_ms`, and the mailbox's circuit breaker counts the failure. It is an ordinary failure if
+	// the task has only one attempt, or has failed in this way for `delivery.maxOutageMs` since its last finished step.
+	Outage        bool `protobuf:"varint,7,opt,name=outage,proto3" json:"outage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1182,6 +1186,13 @@ func (x *Failed) GetStack() string {
 	return ""
 }
 
+func (x *Failed) GetOutage() bool {
+	if x != nil {
+		return x.Outage
+	}
+	return false
+}
+
 type Released struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Milliseconds before the task may be delivered again, for example because a model or a site is busy.
@@ -1190,7 +1201,10 @@ type Released struct {
 	// suspension, it fails the task with an error that names the cause. Needs `Welcome.level` 3.
 	Suspension *Suspension `protobuf:"bytes,2,opt,name=suspension,proto3" json:"suspension,omitempty"`
 	// No other task of the mailbox starts during `after_ms` either. Ignored with `suspension`.
-	HoldMailbox   bool `protobuf:"varint,3,opt,name=hold_mailbox,json=holdMailbox,proto3" json:"hold_mailbox,omitempty"`
+	HoldMailbox bool `protobuf:"varint,3,opt,name=hold_mailbox,json=holdMailbox,proto3" json:"hold_mailbox,omitempty"`
+	// If it is not empty: the error of an unavailable service, which a step tries again. The mailbox's circuit breaker
+	// counts the failure, and may extend `after_ms`. Ignored with `suspension`.
+	Outage        string `protobuf:"bytes,4,opt,name=outage,proto3" json:"outage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1244,6 +1258,13 @@ func (x *Released) GetHoldMailbox() bool {
 		return x.HoldMailbox
 	}
 	return false
+}
+
+func (x *Released) GetOutage() string {
+	if x != nil {
+		return x.Outage
+	}
+	return ""
 }
 
 // A question or a sleep. The fields after `state` need `Welcome.level` 4.
@@ -3192,20 +3213,22 @@ const file_agenthub_v1_session_proto_rawDesc = "" +
 	"payloadRef\x1a:\n" +
 	"\fHeadersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb5\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xcd\x01\n" +
 	"\x06Failed\x12\x14\n" +
 	"\x05error\x18\x01 \x01(\tR\x05error\x12\x1c\n" +
 	"\tretryable\x18\x02 \x01(\bR\tretryable\x12$\n" +
 	"\x0eretry_after_ms\x18\x03 \x01(\rR\fretryAfterMs\x12\x18\n" +
 	"\apayload\x18\x04 \x01(\fR\apayload\x12!\n" +
 	"\fcontent_type\x18\x05 \x01(\tR\vcontentType\x12\x14\n" +
-	"\x05stack\x18\x06 \x01(\tR\x05stack\"\x81\x01\n" +
+	"\x05stack\x18\x06 \x01(\tR\x05stack\x12\x16\n" +
+	"\x06outage\x18\a \x01(\bR\x06outage\"\x99\x01\n" +
 	"\bReleased\x12\x19\n" +
 	"\bafter_ms\x18\x01 \x01(\rR\aafterMs\x127\n" +
 	"\n" +
 	"suspension\x18\x02 \x01(\v2\x17.agenthub.v1.SuspensionR\n" +
 	"suspension\x12!\n" +
-	"\fhold_mailbox\x18\x03 \x01(\bR\vholdMailbox\"\xa8\x02\n" +
+	"\fhold_mailbox\x18\x03 \x01(\bR\vholdMailbox\x12\x16\n" +
+	"\x06outage\x18\x04 \x01(\tR\x06outage\"\xa8\x02\n" +
 	"\n" +
 	"Suspension\x120\n" +
 	"\bquestion\x18\x01 \x01(\v2\x14.agenthub.v1.ContentR\bquestion\x12*\n" +
