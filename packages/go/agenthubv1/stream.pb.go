@@ -846,7 +846,9 @@ type StepError struct {
 	// The fields of the error as a JSON object of at most 8 KiB, or empty.
 	Fields string `protobuf:"bytes,4,opt,name=fields,proto3" json:"fields,omitempty"`
 	// The step has a retry policy, and no try follows. Only a replay of the dead letter discards the error.
-	Final         bool `protobuf:"varint,5,opt,name=final,proto3" json:"final,omitempty"`
+	Final bool `protobuf:"varint,5,opt,name=final,proto3" json:"final,omitempty"`
+	// Set if a service was unavailable: the delay that the service has asked for, or 0.
+	OutageMs      *uint32 `protobuf:"varint,6,opt,name=outage_ms,json=outageMs,proto3,oneof" json:"outage_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -914,6 +916,13 @@ func (x *StepError) GetFinal() bool {
 		return x.Final
 	}
 	return false
+}
+
+func (x *StepError) GetOutageMs() uint32 {
+	if x != nil && x.OutageMs != nil {
+		return *x.OutageMs
+	}
+	return 0
 }
 
 // The SDK has given the handler the outcome of a call that overlapped another call of its scope, or that was cancelled.
@@ -3331,13 +3340,16 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\asubtask\x18\x0e \x01(\bR\asubtask\x12\x16\n" +
 	"\x06result\x18\x0f \x01(\fR\x06resultB\a\n" +
 	"\x05_costB\x11\n" +
-	"\x0f_retry_after_ms\"\x85\x01\n" +
+	"\x0f_retry_after_ms\"\xb5\x01\n" +
 	"\tStepError\x12\x12\n" +
 	"\x04type\x18\x01 \x01(\tR\x04type\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x1c\n" +
 	"\tpermanent\x18\x03 \x01(\bR\tpermanent\x12\x16\n" +
 	"\x06fields\x18\x04 \x01(\tR\x06fields\x12\x14\n" +
-	"\x05final\x18\x05 \x01(\bR\x05final\"\xb3\x01\n" +
+	"\x05final\x18\x05 \x01(\bR\x05final\x12 \n" +
+	"\toutage_ms\x18\x06 \x01(\rH\x00R\boutageMs\x88\x01\x01B\f\n" +
+	"\n" +
+	"_outage_ms\"\xb3\x01\n" +
 	"\bHandOver\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1a\n" +
 	"\bposition\x18\x02 \x01(\rR\bposition\x12\x14\n" +
@@ -3713,6 +3725,7 @@ func file_agenthub_v1_stream_proto_init() {
 		(*StreamEvent_Suspended)(nil),
 	}
 	file_agenthub_v1_stream_proto_msgTypes[3].OneofWrappers = []any{}
+	file_agenthub_v1_stream_proto_msgTypes[4].OneofWrappers = []any{}
 	file_agenthub_v1_stream_proto_msgTypes[5].OneofWrappers = []any{}
 	file_agenthub_v1_stream_proto_msgTypes[6].OneofWrappers = []any{}
 	file_agenthub_v1_stream_proto_msgTypes[19].OneofWrappers = []any{}

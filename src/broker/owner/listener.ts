@@ -152,6 +152,7 @@ export class TaskListener implements StateListener {
 
   private makeReady(slot: number): void {
     if (this.trees.messages.withholds(slot) || this.tasks.waits.endSleep(slot, this.now)) return;
+    if (this.queues.outages.withholds(slot)) return;
     this.queues.ready.add(slot);
     this.delivery.dispatcher.mark(this.state.tasks.mailbox[slot]!);
     this.queues.timers.expiry(slot);
@@ -201,6 +202,7 @@ export class TaskListener implements StateListener {
 
   deadLettered(slot: number): void {
     this.tasks.failures.deadLettered(slot);
+    this.queues.outages.clear(slot);
     this.streams.waiters.changed(slot);
     this.log.uncommitted.ensureCapacity(this.state.tasks.capacity);
     this.queues.leaseTable.clear(slot);
@@ -217,6 +219,7 @@ export class TaskListener implements StateListener {
     this.streams.events.clear(slot);
     this.streams.waitQuestions.clear(slot);
     this.streams.cleanups.clear(slot);
+    this.queues.outages.clear(slot);
     this.offload.sealer.clear(slot);
     this.delivery.prefetcher.clear(slot);
     this.trees.writer.clear(slot);

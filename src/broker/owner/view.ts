@@ -13,6 +13,7 @@ import type { Owner } from './owner.ts';
 import type { Audience } from './queues/audience.ts';
 import type { Gate } from './queues/gate.ts';
 import type { LeaseTable } from './queues/lease-table.ts';
+import type { Outages } from './queues/outages.ts';
 import type { PartitionWorkers } from './queues/partition-workers.ts';
 import type { Throttling } from './queues/throttling.ts';
 import type { EventWaiters } from './streams/event-waiters.ts';
@@ -53,6 +54,7 @@ export interface OwnerView extends Only<
     readonly leaseTable: LeaseTableView;
     readonly serialKeys: Only<SerialKeys, 'queueOf'>;
     readonly throttling: ThrottlingView;
+    readonly outages: Only<Outages, 'isPostponed'>;
   };
   readonly streams: {
     readonly quota: Only<StreamQuota, 'fill' | 'recordsFull'>;
@@ -98,7 +100,7 @@ interface LeaseTableView extends Only<
   readonly windows: Only<LeaseTable['windows'], 'isWaiting'>;
 }
 
-type GateView = Only<Gate, 'isHeld' | 'heldMs' | 'usageOf' | 'wait' | 'waitsForCost'>;
+type GateView = Only<Gate, 'isHeld' | 'heldMs' | 'isProbing' | 'usageOf' | 'wait' | 'waitsForCost'>;
 
 interface ThrottlingView extends Only<Throttling, 'isPaused'> {
   gate(mailbox: number): GateView | undefined;

@@ -78,6 +78,7 @@ export function causeOf(owner: OwnerView, slot: number, now: number): WaitCause 
   const { tasks, types } = state;
   if (tasks.state[slot] === State.suspended) return WaitCause.INPUT;
   if (!ready.has(slot) && openSleep(state, slot, now)) return WaitCause.SLEEP;
+  if (owner.queues.outages.isPostponed(slot)) return WaitCause.OUTAGE;
   if (tasks.notBefore[slot]! > now && !ready.has(slot))
     // An imported task has attempts, but no deliveries in this cluster.
     return tasks.deliveries[slot]! + tasks.attempts[slot]! > 0 ? WaitCause.BACKOFF : WaitCause.DELAY;
@@ -92,6 +93,7 @@ export function causeOf(owner: OwnerView, slot: number, now: number): WaitCause 
     return workers.some((worker) => acceptsType(worker, type)) ? WaitCause.OLD_WORKERS : WaitCause.TYPE;
   if (ready.isBlocked(slot)) return WaitCause.SERIAL_KEY;
   if (!owner.delivery.dispatcher.canDeliver(now)) return WaitCause.OWNER;
+  if (owner.queues.throttling.gate(tasks.mailbox[slot]!)?.isProbing) return WaitCause.OUTAGE;
   if (throttledFor(owner, slot, now) > 0) return WaitCause.THROTTLE;
   const free = workers.filter((worker) => worker.credit > 0 && isWilling(worker));
   if (free.length === 0) return WaitCause.CREDIT;

@@ -25,6 +25,7 @@ const PREDICATES: Readonly<Record<TaskCause, string>> = {
   sleep: 'sleeps',
   'old-workers': 'has no worker whose SDK supports its journal',
   'step-cost': 'has a step that waits for a cost limit',
+  outage: 'waits for an unavailable service',
   unknown: 'has not ended',
 };
 

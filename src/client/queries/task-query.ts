@@ -45,9 +45,9 @@ export function hasEnded(state: TaskState): boolean {
 /**
  * What a task waits for: its `turn`; the end of a `delay`, a `backoff` or a `sleep`; any worker (`no-worker`); a worker
  * that accepts its `type`; a worker whose SDK supports steps (`old-workers`); a worker with a free slot (`credit`); a
- * worker that holds no other suspected poison task (`suspect`); a `throttle`; a `paused` mailbox; its `serial-key`; or
- * the broker (`log`, `owner`). A running task waits for the `work`, its `subtasks` or a cost limit (`step-cost`), and
- * then for its `ending` to be stored. A suspended task waits for `input`.
+ * worker that holds no other suspected poison task (`suspect`); a `throttle`; a `paused` mailbox; its `serial-key`; the
+ * end of an `outage`; or the broker (`log`, `owner`). A running task waits for the `work`, its `subtasks` or a cost
+ * limit (`step-cost`), and then for its `ending` to be stored. A suspended task waits for `input`.
  */
 export type TaskCause = keyof typeof CAUSES_BY_NAME;
 

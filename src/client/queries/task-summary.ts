@@ -23,6 +23,7 @@ const WAIT_REASONS: Readonly<Record<TaskCause, string>> = {
   sleep: 'sleeping',
   'old-workers': 'its workers are too old for steps',
   'step-cost': 'a step waits for a cost limit',
+  outage: 'a service is unavailable',
 };
 
 /** Maximum length of a reason in a list. Errors of models may quote pages of their input. */

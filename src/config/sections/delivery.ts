@@ -17,6 +17,11 @@ export function deliverySection() {
       '0',
       'Time limit for an attempt, unless the task has its own (`max_run_ms`). Then the worker is told to stop, and the task is retried. 0: no limit.',
     ),
+    maxOutageMs: key(
+      duration(0, DAY),
+      '1h',
+      "How long a task is postponed without using attempts while its model's provider is unavailable. 0: such failures use attempts, and mailboxes have no circuit breaker.",
+    ),
     balance: key(
       oneOf('round-robin', 'capacity'),
       'round-robin',

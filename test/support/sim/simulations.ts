@@ -92,6 +92,14 @@ export const SIMULATIONS = {
       return (seed, trace) => new ThrottleWorld(seed, trace).run();
     },
   },
+  outages: {
+    title: 'a backlog whose provider is down',
+    seeds: { short: 4, long: 100 },
+    load: async () => {
+      const { OutageWorld } = await import('./worlds/outage-world.ts');
+      return (seed, trace) => new OutageWorld(seed, trace).run();
+    },
+  },
   'shared-limits': {
     title: 'a cluster with faults, whose mailboxes share limits',
     seeds: { short: 3, long: 200 },

@@ -23,6 +23,7 @@ export const CAUSE_LABELS: Readonly<Record<WaitCause, string>> = {
   sleep: 'sleeps',
   'old-workers': 'has no worker that supports its journal',
   'step-cost': 'waits for a cost limit',
+  outage: 'waits for an unavailable service',
 };
 
 /** The broker stops counting the tasks ahead at this number. */
@@ -90,6 +91,10 @@ function explainWait(task: Task, wait: Wait, now: number): string {
       return `The task has steps, but the workers of ${mailbox} use an SDK that is too old for its journal. Upgrade them.`;
     case 'step-cost':
       return `A step of the task waits until a cost limit of ${mailbox} has room for its estimate.`;
+    case 'outage':
+      return wait.error
+        ? `A service is unavailable, so the task is postponed: ${wait.error}`
+        : `Other tasks of ${mailbox} have found a service unavailable. Few tasks start until it works again. ${position}`;
     case 'suspect':
       return 'Two workers have crashed while they ran the task. It waits for a worker that holds no other suspect task.';
     case 'log':

@@ -43,6 +43,7 @@ WaitCause = Literal[
     "sleep",
     "old_workers",
     "step_cost",
+    "outage",
     "unknown",
 ]
 """Why a task has not ended. broker.proto explains each cause."""

@@ -386,6 +386,12 @@ export class Dispatcher {
     );
   }
 
+  private hasWorkerForTask(slot: number): boolean {
+    const { tasks, types } = this.options.state;
+    const eligible = this.eligibility(slot, (tasks.flags[slot]! & Flag.suspect) !== 0);
+    return this.hasWorkerFor(tasks.mailbox[slot]!, types.text(tasks.type[slot]!), eligible);
+  }
+
   /** Whether a later task may find a worker, although the first one has found none. */
   private hasOtherWorker(mailbox: number): boolean {
     const { subscriptions, partitions } = this.options;
@@ -394,15 +400,19 @@ export class Dispatcher {
     return partition !== undefined && !partition.isAwaiting && partition.hasCandidate;
   }
 
-  /** The task that is next at a gate: the first of its mailbox, or a sub-task that overtakes it at an exhausted limit. */
-  private nextAt({ exhausted }: Gate, first: number): number {
-    const { state, ready } = this.options;
-    const { flags, mailbox, type } = state.tasks;
+  /**
+   * The task that is next at a gate: the first of its mailbox, a sub-task that overtakes it at an exhausted limit, or the
+   * last one as a probe in an outage.
+   */
+  private nextAt({ exhausted, breaker }: Gate, first: number): number {
+    const { state, ready, clock } = this.options;
+    const { flags, mailbox } = state.tasks;
+    if (!exhausted && breaker?.prefersNewest(clock.elapsed())) {
+      const last = ready.lastWithPriorityOf(first);
+      return this.hasWorkerForTask(last) ? last : first;
+    }
     if (!exhausted || flags[first]! & Flag.child) return first;
-    const child = ready.peekChild(mailbox[first]!, (slot) => {
-      const eligible = this.eligibility(slot, (flags[slot]! & Flag.suspect) !== 0);
-      return this.hasWorkerFor(mailbox[slot]!, state.types.text(type[slot]!), eligible);
-    });
+    const child = ready.peekChild(mailbox[first]!, (slot) => this.hasWorkerForTask(slot));
     return child !== NONE && overtakes(claimantOf(state, child), claimantOf(state, first), exhausted)
       ? child
       : first;

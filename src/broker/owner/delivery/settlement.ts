@@ -27,7 +27,7 @@ export function settle(
   bytes: Uint8Array,
   now: number,
 ): void {
-  const { leaseTable, throttling, abortedLeases } = owner.queues;
+  const { leaseTable, throttling, abortedLeases, outages } = owner.queues;
   const { transitions } = owner.tasks;
   const { events } = owner.streams;
   const { costs } = owner.trees;
@@ -46,23 +46,30 @@ export function settle(
     const by = { executor: leaseTable.executor(slot), payload: undefined };
     return transitions.deadLetter(slot, 'rejected', `the task can't be suspended: ${wait.message}`, now, by);
   }
+  if (wait) outages.clear(slot);
   if (wait && 'question' in wait) return transitions.suspend(slot, now);
   if (wait) return transitions.requeue(slot, now, wait.untilMs);
   const { kind, mailbox } = owner.state.tasks;
   if (scan.holdsMailbox && kind[slot] === Kind.task) throttling.hold(mailbox[slot]!, scan.retryAfterMs);
-  if (scan.verdict === Verdict.released) return transitions.requeue(slot, now, now + scan.retryAfterMs);
+  const isOutage = scan.isOutage && kind[slot] === Kind.task;
+  if (scan.verdict === Verdict.released) {
+    if (isOutage) transitions.countOutage(slot, textOf(bytes, scan.errorStart, scan.errorEnd));
+    return transitions.requeue(slot, now, now + scan.retryAfterMs);
+  }
   if (hasEvents) events.supersedeOutput(slot, { session, lease }, now);
   if (scan.verdict === Verdict.completed) {
     const isHolder = leaseTable.isHolder(slot, session, lease);
     if (!isHolder) leaseTable.abort(slot, 'completed under another lease');
     const executor = isHolder ? leaseTable.executor(slot) : leaseTable.agentOf(session, slot);
+    outages.succeeded(slot);
     return transitions.succeed(slot, executor, payloadIn(bytes, scan), now);
   }
   const error = textOf(bytes, scan.errorStart, scan.errorEnd);
   const stack = textOf(bytes, scan.stackStart, scan.stackEnd);
   const by = { executor: leaseTable.executor(slot), payload: payloadIn(bytes, scan), stack };
-  if (scan.retryable) transitions.retry(slot, error, scan.retryAfterMs, now, by);
-  else transitions.deadLetter(slot, 'rejected', error, now, by);
+  if (!scan.retryable) transitions.deadLetter(slot, 'rejected', error, now, by);
+  else if (isOutage) transitions.postpone(slot, error, scan.retryAfterMs, now, by);
+  else transitions.retry(slot, error, scan.retryAfterMs, now, by);
 }
 
 /** Writes the question or the wait of a suspension. Returns the error if it can never be stored, and throws any other. */

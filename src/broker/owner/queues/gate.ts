@@ -1,3 +1,4 @@
+import type { CircuitBreaker } from '../../../core/circuit-breaker.ts';
 import type { Claimant } from '../../../core/cost/claimant.ts';
 import { ANY_ROOT, Rank } from '../../../core/cost/claimant.ts';
 import type { Run } from '../../../core/cost/run.ts';
@@ -24,6 +25,8 @@ export interface GateOptions extends Pick<MeterOptions, 'report'> {
 export class Gate {
   /** The limit on cost that has held up other work since the last root was allowed to start. */
   exhausted: Limit | undefined;
+  /** Set while the mailbox's handlers report an outage. */
+  breaker: CircuitBreaker | undefined;
   private readonly options: GateOptions;
   /** By {@link meterName}, and sorted by it. */
   private meters = new Map<string, Meter>();
@@ -68,6 +71,11 @@ export class Gate {
     return this.heldMs > 0;
   }
 
+  /** Whether the {@link breaker} limits the starts. */
+  get isProbing(): boolean {
+    return this.breaker?.isOpen(this.options.clock.elapsed()) === true;
+  }
+
   /** Milliseconds until all holds have ended. */
   get heldMs(): number {
     return Math.max(0, this.heldUntil - this.options.clock.elapsed());
@@ -80,7 +88,8 @@ export class Gate {
 
   /** Whether the gate has no state worth keeping. */
   get isIdle(): boolean {
-    return this.runs.size === 0 && !this.isHeld && this.meters.values().every((meter) => meter.used() === 0);
+    if (this.runs.size > 0 || this.isHeld || this.breaker) return false;
+    return this.meters.values().every((meter) => meter.used() === 0);
   }
 
   /** Lets no task start for at least this long, and returns the milliseconds until all holds have ended. */
@@ -121,6 +130,7 @@ export class Gate {
   /** Counts a delivery. With a slot, the task runs until {@link ended}. */
   start(cost: number, slot?: number): void {
     const now = this.options.clock.elapsed();
+    this.breaker?.started(now);
     for (const { limit, window, credit } of this.meters.values()) {
       const amount = limit.countsCost ? cost : 1;
       window?.add(amount, now);
@@ -261,7 +271,7 @@ export class Gate {
   /** Like {@link wait}, without regard to other mailboxes. */
   private localWait(cost: number, { rank }: Claimant): number {
     if (this.isPaused || this.resuming.size > 0 || !this.line.isEmpty) return Infinity;
-    let ms = this.heldMs;
+    let ms = Math.max(this.heldMs, this.breaker?.wait(this.options.clock.elapsed()) ?? 0);
     for (const meter of this.meters.values()) ms = Math.max(ms, meter.wait(needOf(meter, cost), rank));
     return ms;
   }

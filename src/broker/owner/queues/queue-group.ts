@@ -17,6 +17,7 @@ import { KeyScheduler } from './key-scheduler.ts';
 import { LeaseSlots } from './lease-slots.ts';
 import type { LeaseTableOptions } from './lease-table.ts';
 import { LeaseTable } from './lease-table.ts';
+import { Outages } from './outages.ts';
 import type { PartitionsOptions } from './partitions.ts';
 import { Partitions } from './partitions.ts';
 import { StepReservations } from './step-reservations.ts';
@@ -45,12 +46,14 @@ export class QueueGroup implements Lifecycle {
   readonly serialKeys: SerialKeys;
   readonly keyScheduler: KeyScheduler;
   readonly throttling: Throttling;
+  readonly outages: Outages;
   readonly stepReservations: StepReservations;
 
   constructor(
     options: GroupOptions<
       | 'balance'
       | 'delivery'
+      | 'shardMap'
       | 'abortGraceMs'
       | 'poisonDetector'
       | 'isKeyMoving'
@@ -111,16 +114,19 @@ export class QueueGroup implements Lifecycle {
       poll,
     });
     this.throttling = new Throttling({ ...options, state, leaseTable, abortedLeases, poll });
+    this.outages = new Outages({ ...options, state, timers, throttling: this.throttling });
     this.stepReservations = new StepReservations({ ...options, state, throttling: this.throttling, poll });
     this.leaseSlots = new LeaseSlots({ state, leaseTable, throttling: this.throttling, mark });
   }
 
   housekeep(): void {
     this.partitions.repayAll();
+    this.outages.prune();
   }
 
   stop(): void {
     this.throttling.close();
+    this.outages.close();
     this.abortedLeases.close();
   }
 }

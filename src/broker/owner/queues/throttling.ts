@@ -1,3 +1,4 @@
+import type { CircuitBreaker } from '../../../core/circuit-breaker.ts';
 import type { Run } from '../../../core/cost/run.ts';
 import { runOf } from '../../../core/cost/run.ts';
 import type { ShardState } from '../../../core/shard/state.ts';
@@ -108,6 +109,13 @@ export class Throttling {
       this.deleteIfUnlimited(name);
     });
     this.holdTimers.set(name, timer);
+  }
+
+  /** Makes the starts of the mailbox pass a circuit breaker, or none. */
+  setBreaker(name: string, breaker: CircuitBreaker | undefined): void {
+    this.refresh();
+    (this.gateOf(name) ?? this.createGate(name, NO_LIMITS)).breaker = breaker;
+    this.deleteIfUnlimited(name);
   }
 
   /** Call when a task runs that this owner has not delivered. */
@@ -221,7 +229,7 @@ export class Throttling {
 
   private deleteIfUnlimited(name: string): void {
     const gate = this.gates.get(name);
-    if (!gate || gate.isHeld || this.throttles.of(name)) return;
+    if (!gate || gate.isHeld || gate.breaker || this.throttles.of(name)) return;
     gate.close();
     this.gates.delete(name);
     this.options.clock.soon(() => this.poll(name));

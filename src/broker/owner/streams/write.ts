@@ -1,6 +1,8 @@
 import { Kind } from '../../../core/shard/task-table.ts';
 import { HubError, invalid, messageOf } from '../../../std/errors.ts';
+import { decode } from '../../../wire/codec/decode.ts';
 import { SlotChange } from '../../../wire/gen/agenthub/v1/session_pb.ts';
+import { StepSchema, StepState } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import type { Lease } from '../../../wire/native/frames/lease.ts';
 import type { WriteScan } from '../../../wire/native/frames/write-scan.ts';
 import { checkedEntries } from '../../../wire/native/streams/journal-entries.ts';
@@ -44,8 +46,19 @@ export function applyWrite(
   if (scan.entries.count === 0) events.write(slot, holder, scan, bytes, now);
   else owner.tasks.waits.change(slot, now, () => events.write(slot, holder, scan, bytes, now));
   if (scan.steps.count > 0) endSteps(owner, slot, lease, scan.stepIds(bytes));
+  if (!owner.queues.outages.isEmpty) countProgress(owner, slot, scan, bytes);
   if (scan.slot === SlotChange.RELEASE) leaseSlots.release(slot);
   owner.log.logWriter.touch();
+}
+
+/** Any finished step ends the postponement of its task, but only a paid one shows that a provider works. */
+function countProgress({ queues }: Owner, slot: number, { steps }: WriteScan, bytes: Uint8Array): void {
+  for (let index = 0; index < steps.count; index++) {
+    const { state, cost } = decode(StepSchema, bytes.subarray(steps.start(index), steps.end(index)));
+    if (state !== StepState.SUCCEEDED) continue;
+    if (cost === undefined) queues.outages.clear(slot);
+    else queues.outages.succeeded(slot);
+  }
 }
 
 /** A handler may still make a call after its task was suspended. */

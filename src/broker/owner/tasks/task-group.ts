@@ -58,7 +58,7 @@ export class TaskGroup implements Lifecycle {
     state: ShardState,
     { idKey, logWriter, outbox, outboxRelay, uncommitted }: LogGroup,
     { contents }: OffloadGroup,
-    { leaseTable, timers, audience, serialKeys, keyScheduler, subscriptions }: QueueGroup,
+    { leaseTable, timers, audience, serialKeys, keyScheduler, subscriptions, outages }: QueueGroup,
     { quota, events, waitWriter, waitQuestions, cleanups, waiters, watchBuffer }: StreamGroup,
     { writer: trees, questions, messages }: TreeGroup,
     { dispatcher }: Pick<AwaitedResultsOptions, 'dispatcher'>,
@@ -89,6 +89,7 @@ export class TaskGroup implements Lifecycle {
       endedTasks,
       trees,
       leaseTable,
+      outages,
       watchBuffer,
     });
     this.transitions = transitions;

@@ -21,6 +21,7 @@ import { endedState } from '../../../wire/native/tasks/task-state.ts';
 import { REPLAY_LEVEL } from '../../../wire/feature-level.ts';
 import { hasRunKey } from './serial-key.ts';
 import { addresseeOf, deadLetterOutcome, fieldsOf, recipientOf } from './task-fields.ts';
+import type { Outages, Postponement } from '../queues/outages.ts';
 import type { LeaseTable } from '../queues/lease-table.ts';
 import { PendingTransition, type Uncommitted } from '../log/uncommitted.ts';
 import type { LogWriter } from '../log/log-writer.ts';
@@ -42,6 +43,8 @@ export interface DeliveryDefaults {
   readonly backoffMaxMs: number;
   /** The run-time limit of one attempt, in milliseconds; 0 means unlimited. */
   readonly maxRunMs: number;
+  /** How long a task is postponed while a service is unavailable, in milliseconds. */
+  readonly maxOutageMs: number;
 }
 
 /** The executor of a failed task, and what it returned. */
@@ -71,6 +74,7 @@ export interface TransitionsOptions {
   readonly trees: TreeWriter;
   readonly uncommitted: Uncommitted;
   readonly leaseTable: LeaseTable;
+  readonly outages: Outages;
   readonly poisonDetector: PoisonDetector;
   readonly watchBuffer: WatchBuffer;
   readonly shard: number;
@@ -183,7 +187,8 @@ export class Transitions {
 
   /** The error of the task's last failed attempt; '' if there is none or it was evicted. */
   failureOf(slot: number): string {
-    return this.lastErrors.get(this.options.state.tasks.order[slot]!) ?? '';
+    const { state, outages } = this.options;
+    return this.lastErrors.get(state.tasks.order[slot]!) ?? outages.of(slot)?.error ?? '';
   }
 
   /** Dead-letters a task whose deadline has passed. `isServed` says whether its mailbox has workers. */
@@ -329,21 +334,41 @@ export class Transitions {
     by: Failure = NO_EXECUTOR,
     addFlags = 0,
   ): void {
-    const { state, leaseTable, events, delivery, random } = this.options;
+    const { state, leaseTable, events } = this.options;
     const { tasks } = state;
     if (tasks.kind[slot] === Kind.result)
-      return this.requeue(slot, now, now + (retryAfterMs || delivery.backoffInitialMs), true);
+      return this.requeue(slot, now, now + (retryAfterMs || this.options.delivery.backoffInitialMs), true);
     const attempts = leaseTable.attempts(slot) + 1;
     const journal = events.journalOf(slot);
     if (attemptsLeft(attempts, this.maxAttemptsOf(slot), journal) <= 0)
       return this.deadLetter(slot, 'attempts', error, now, by);
-    const initialMs = fieldsOf(state, slot).backoffMs || delivery.backoffInitialMs;
-    const failures = failuresSinceProgress(attempts, journal);
-    const pause =
-      retryAfterMs || backoff(failures, { initialMs, maxMs: delivery.backoffMaxMs }, random.float());
+    const pause = retryAfterMs || this.backoffOf(slot, failuresSinceProgress(attempts, journal));
     this.lastErrors.set(tasks.order[slot]!, truncateMessage(error));
     this.options.failures.add(slot, this.failedAttempt(slot, error, now, by));
     this.requeue(slot, now, now + pause, true, addFlags);
+  }
+
+  /** Like {@link retry}, for a task that has found a service unavailable. See `agenthub.v1.Failed.outage`. */
+  postpone(slot: number, error: string, retryAfterMs: number, now: number, by: Failure): void {
+    const { failures, delivery } = this.options;
+    const postponement = this.countOutage(slot, error);
+    const minMs = Math.min(retryAfterMs, delivery.maxOutageMs);
+    if (!postponement || this.maxAttemptsOf(slot) === 1) return this.retry(slot, error, minMs, now, by);
+    if (postponement.failures === 1) failures.add(slot, this.failedAttempt(slot, error, now, by));
+    this.requeue(slot, now, now + Math.max(minMs, this.backoffOf(slot, postponement.failures)));
+  }
+
+  /** Counts the error of an unavailable service, which becomes the task's last error. */
+  countOutage(slot: number, error: string): Postponement | undefined {
+    const { state, outages } = this.options;
+    this.lastErrors.delete(state.tasks.order[slot]!);
+    return outages.failed(slot, truncateMessage(error));
+  }
+
+  private backoffOf(slot: number, failures: number): number {
+    const { state, delivery, random } = this.options;
+    const initialMs = fieldsOf(state, slot).backoffMs || delivery.backoffInitialMs;
+    return backoff(failures, { initialMs, maxMs: delivery.backoffMaxMs }, random.float());
   }
 
   /**

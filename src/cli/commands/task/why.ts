@@ -147,6 +147,10 @@ export function explainTask(info: TaskInfo, wait: TaskWait | undefined, now: num
       return `it has steps, but the workers of ${mailbox} that accept it use an SDK that is too old for its journal: upgrade them; agenthub agents lists the connected agents`;
     case WaitCause.STEP_COST:
       return `${info.executor || 'a worker'} holds it, and one of its steps waits until a cost limit of ${mailbox} has room for its estimate. agenthub mailboxes shows the limits`;
+    case WaitCause.OUTAGE:
+      return wait.error === ''
+        ? `other tasks of ${mailbox} have found a service unavailable, so few tasks start until it works again; ${position}`
+        : `a service is unavailable, so it is postponed${wait.untilMs > 0n ? ` for at least ${until}` : ''}: ${wait.error}`;
     case WaitCause.LOG:
       return 'the log is almost full: nothing is delivered until running tasks have ended, or the log gets more space';
     case WaitCause.OWNER:

@@ -272,6 +272,8 @@ export class SettlementScan {
   suspension: Uint8Array | undefined;
   /** Whether the mailbox of a released task waits for {@link retryAfterMs} too. */
   holdsMailbox = false;
+  /** Whether the error of a failed or released task is that of an unavailable service. */
+  isOutage = false;
   /** The real cost of the delivery, if the worker has reported it. */
   cost: number | undefined;
   /** The positions of the result's headers, as serialized entries. */
@@ -299,6 +301,7 @@ export class SettlementScan {
     this.retryAfterMs = 0;
     this.suspension = undefined;
     this.holdsMailbox = false;
+    this.isOutage = false;
     this.cost = undefined;
     this.headers.clear();
     outer.open(bytes, start, end);
@@ -369,7 +372,7 @@ export class SettlementScan {
         inner.expectBytes('failed.stack');
         this.stackStart = inner.start;
         this.stackEnd = inner.stop;
-      }
+      } else if (inner.field === 7) this.isOutage = inner.value !== 0;
     }
   }
 
@@ -383,6 +386,12 @@ export class SettlementScan {
         inner.expectBytes('released.suspension');
         this.suspension = bytes.subarray(inner.start, inner.stop);
       } else if (inner.field === 3) this.holdsMailbox = inner.value !== 0;
+      else if (inner.field === 4) {
+        inner.expectBytes('released.outage');
+        this.errorStart = inner.start;
+        this.errorEnd = inner.stop;
+        this.isOutage = inner.stop > inner.start;
+      }
     }
   }
 }

@@ -79,6 +79,7 @@ export const CAUSES_BY_NAME = {
   sleep: WaitCause.SLEEP,
   'old-workers': WaitCause.OLD_WORKERS,
   'step-cost': WaitCause.STEP_COST,
+  outage: WaitCause.OUTAGE,
 } as const;
 
 type CauseName = keyof typeof CAUSES_BY_NAME;

@@ -7,6 +7,7 @@ import { MIXED_BUGS } from './mixed-bugs.ts';
 import { OFFLOAD_BUGS } from './offload-bugs.ts';
 import { PARTITION_BUGS } from './partition-bugs.ts';
 import { RESULT_BUGS } from './result-bugs.ts';
+import { OUTAGE_BUGS } from './outage-bugs.ts';
 import { SHARED_LIMIT_BUGS } from './shared-limit-bugs.ts';
 import { STEP_BUGS } from './step-bugs.ts';
 import { STREAM_BUGS } from './stream-bugs.ts';
@@ -23,6 +24,7 @@ export const BUGS = {
   streams: STREAM_BUGS,
   keys: KEY_BUGS,
   partitions: PARTITION_BUGS,
+  outages: OUTAGE_BUGS,
   'shared limits': SHARED_LIMIT_BUGS,
   'sub-tasks': TREE_BUGS,
   offloading: OFFLOAD_BUGS,

@@ -1,6 +1,7 @@
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import type { MessageInitShape } from '@bufbuild/protobuf';
 import { Broker } from '../../../../src/broker/broker.ts';
+import type { DeliveryDefaults } from '../../../../src/broker/owner/tasks/transitions.ts';
 import { BusPeers } from '../../../../src/cluster/bus-peers.ts';
 import { Links } from '../../../../src/cluster/links.ts';
 import { Membership } from '../../../../src/cluster/membership.ts';
@@ -33,7 +34,17 @@ export const GRACE_MS = 10_000;
 
 /** Options of {@link SimBrokers}. */
 export type SimBrokersOptions = Partial<
-  Pick<SimBrokers, 'taskBytes' | 'namespaces' | 'level' | 'history' | 'cacheBytes' | 'throttles'> & {
+  Pick<
+    SimBrokers,
+    | 'taskBytes'
+    | 'namespaces'
+    | 'level'
+    | 'history'
+    | 'cacheBytes'
+    | 'throttles'
+    | 'delivery'
+    | 'mailboxDepth'
+  > & {
     seed: number;
   }
 >;
@@ -54,6 +65,8 @@ export class SimBrokers {
   readonly history: History;
   readonly cacheBytes: number;
   readonly throttles: Throttles;
+  readonly delivery: Partial<DeliveryDefaults>;
+  readonly mailboxDepth: number;
 
   constructor(
     shards: number,
@@ -64,6 +77,8 @@ export class SimBrokers {
       history = NO_HISTORY,
       cacheBytes = Infinity,
       throttles = Throttles.none,
+      delivery = {},
+      mailboxDepth = 1000,
       seed = 1,
     }: SimBrokersOptions = {},
   ) {
@@ -71,6 +86,8 @@ export class SimBrokers {
     this.bus = new SimBus(this.random);
     this.throttles = throttles;
     this.cacheBytes = cacheBytes;
+    this.delivery = delivery;
+    this.mailboxDepth = mailboxDepth;
     this.level = level;
     this.history = history;
     this.taskBytes = taskBytes;
@@ -131,6 +148,8 @@ export class SimBroker {
       history,
       cacheBytes,
       throttles,
+      delivery,
+      mailboxDepth,
     }: SimBrokers,
     id: string,
   ) {
@@ -167,7 +186,7 @@ export class SimBroker {
         taskBytes,
         batchTasks: 100,
         mailboxes: 1000,
-        mailboxDepth: 1000,
+        mailboxDepth,
         mailboxBytes: 1024 * 1024,
         memoryHighWaterBytes: Infinity,
       },
@@ -177,6 +196,8 @@ export class SimBroker {
         backoffMaxMs: 1000,
         maxRunMs: 0,
         balance: 'round-robin',
+        maxOutageMs: 0,
+        ...delivery,
       },
       retention: {
         taskMs: 1e9,
