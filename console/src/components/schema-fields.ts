@@ -36,6 +36,19 @@ export function fieldOf(root: unknown, label: string): Field {
   return { ...fieldFor(resolve(root, root), label, true), label };
 }
 
+/** The field `reason`, if the schema is that of an approval: a boolean, or an object with `approved` and a reason. */
+export function reasonFieldOf(root: unknown): Field | undefined {
+  const types = [resolve(root, root)['type']].flat();
+  const fields = fieldsOf(root);
+  const reason = fields.find(({ name, kind, required }) => name === 'reason' && kind === 'text' && !required);
+  const isApproval =
+    types.includes('boolean') &&
+    types.includes('object') &&
+    fields.length === 2 &&
+    fields.some(({ name, choices }) => name === 'approved' && choices.join() === 'true,false');
+  return isApproval ? reason : undefined;
+}
+
 /** The payload for the values of a form. Throws like {@link jsonOf}. */
 export function payloadOf(fields: readonly Field[], values: Values): string {
   const members = fields.flatMap((field, index) => {

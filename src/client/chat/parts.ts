@@ -32,6 +32,8 @@ export interface ToolPart {
   readonly call: ToolCall;
   readonly isOfSubtask: boolean;
   state: 'requested' | 'approved' | 'denied' | 'succeeded' | 'failed';
+  /** The reason that came with the decision. */
+  reason?: string;
 }
 
 /** The tool call that a question wants approved; undefined for any other question. */
@@ -45,11 +47,6 @@ export function toolCallIn(question: Content): ToolCall | undefined {
   if (!isObject(value) || value['type'] !== 'tool-approval') return undefined;
   const { tool, toolCallId: key, arguments: input = {} } = value;
   return typeof tool === 'string' && typeof key === 'string' ? { tool, key, input } : undefined;
-}
-
-/** Whether an answer approves a tool call. The answer after a timeout does not. */
-export function isApproval(answer: Content): boolean {
-  return answer.kind !== 'bytes' && answer.text().trim() === 'true';
 }
 
 /** The chunks that create a part in its current state. */
@@ -69,9 +66,16 @@ export function chunksOf(part: TextPart | ToolPart): Chunk[] {
 }
 
 /** The user's decision, if there is one. */
-export function decisionChunks({ id, state }: ToolPart): Chunk[] {
+export function decisionChunks({ id, state, reason }: ToolPart): Chunk[] {
   if (state === 'requested') return [];
-  return [{ type: 'tool-approval-response', approvalId: id, approved: state !== 'denied' }];
+  return [
+    {
+      type: 'tool-approval-response',
+      approvalId: id,
+      approved: state !== 'denied',
+      ...(reason && { reason }),
+    },
+  ];
 }
 
 /** How the call has ended, if it has. The browser gets neither the tool's result nor its error. */

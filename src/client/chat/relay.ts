@@ -1,16 +1,18 @@
 /** Follows the events of a turn for one response. */
 import type { QuestionEvent, StreamEvent, SubtaskQuestionEvent } from '../events/stream-event.ts';
+import { answerFor } from './decision.ts';
 import type { Chunk } from './parts.ts';
 import { toolCallIn } from './parts.ts';
 import type { Reply } from './reply.ts';
 import { NOT_STORED } from './reply.ts';
+import type { Decision } from './request.ts';
 import type { ChatTasks } from './tasks.ts';
 
 /** The turn that a response is about. */
 export interface Reading {
   readonly taskId: string;
   /** Set if a page continues its answer: whether the user has approved, by the event number of the question. */
-  readonly decisions?: ReadonlyMap<number, boolean>;
+  readonly decisions?: ReadonlyMap<number, Decision>;
   /** Set if a page resumes a turn that has ended. */
   readonly hasEnded?: boolean;
 }
@@ -41,7 +43,7 @@ export async function* relay(
     const isApproval = asksForApproval(event);
     if (isApproval) {
       const decision = decisions?.get(event.number);
-      if (decision !== undefined) await tasks.answer(taskId, event.number, decision);
+      if (decision !== undefined) await tasks.answer(taskId, event.number, answerFor(decision, event.schema));
       else isLast = await tasks.isOpen(taskId, event.number);
       if (!isLast && event.kind === 'subtaskQuestion')
         chunks.push(...reply.decide(event.number, await tasks.decisionOn(event, signal)));

@@ -2,8 +2,10 @@
 import type { EndEvent, QuestionEvent, StepEvent, StreamEvent } from '../events/stream-event.ts';
 import type { TaskResult } from '../messages.ts';
 import type { Content } from '../values/content.ts';
+import { decisionIn } from './decision.ts';
 import type { Chunk, TextPart, ToolPart } from './parts.ts';
-import { chunksOf, decisionChunks, isApproval, outcomeChunks, toolCallIn } from './parts.ts';
+import { chunksOf, decisionChunks, outcomeChunks, toolCallIn } from './parts.ts';
+import type { Decision } from './request.ts';
 import { approvalIdOf } from './request.ts';
 
 /**
@@ -69,7 +71,7 @@ export class Reply {
         return this.ask(event.number, event.content, true);
       case 'input':
         return [
-          ...this.decide(this.lastQuestion, isApproval(event.content)),
+          ...this.decide(this.lastQuestion, decisionIn(event.content)),
           ...this.close(this.lastQuestion),
         ];
       case 'subtaskQuestionClosed':
@@ -82,12 +84,15 @@ export class Reply {
   }
 
   /** Sets the decision on an approval. The events lack that of a sub-task; if it is unknown, the part is removed. */
-  decide(question: number, isApproved: boolean | undefined): Chunk[] {
+  decide(question: number, decision: Decision | undefined): Chunk[] {
     const id = approvalIdOf(this.taskId, question);
     const part = this.tools.find((each) => each.id === id);
     if (part === undefined) return [];
-    if (isApproved === undefined) return this.remove([part]);
-    part.state = isApproved ? 'approved' : 'denied';
+    if (decision === undefined) return this.remove([part]);
+    const { approved, reason } =
+      typeof decision === 'boolean' ? { approved: decision, reason: '' } : decision;
+    part.state = approved ? 'approved' : 'denied';
+    part.reason = reason;
     return [...decisionChunks(part), ...outcomeChunks(part)];
   }
 

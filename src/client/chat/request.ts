@@ -31,12 +31,15 @@ export interface NewTurn {
   readonly turn: Turn;
 }
 
+/** Whether a tool call is approved. It is an object only if there is a reason. */
+export type Decision = boolean | { readonly approved: boolean; readonly reason: string };
+
 /** A request to continue a turn. */
 export interface Continuation {
   readonly kind: 'continue';
   readonly taskId: string;
   /** Whether the user has approved, by the event number of the question. */
-  readonly decisions: ReadonlyMap<number, boolean>;
+  readonly decisions: ReadonlyMap<number, Decision>;
 }
 
 /** An error response. The user may see its message. */
@@ -147,16 +150,23 @@ function textOf({ parts }: UiMessage): string {
 /** Takes only the decisions from the browser. The tools and their arguments are those in the journal. */
 function continuationOf(conversation: string, { id: taskId, parts }: UiMessage): Continuation {
   if (!isTurnOf(conversation, taskId)) throw new Refusal(404, 'This chat has no such answer.');
-  const decisions = new Map<number, boolean>();
+  const decisions = new Map<number, Decision>();
   for (const { state, approval } of parts) {
     if (state !== 'approval-responded') continue;
-    const { id, approved } = isObject(approval) ? approval : ({} as Fields);
+    const { id, approved, reason } = isObject(approval) ? approval : ({} as Fields);
     const number = typeof id === 'string' && id.startsWith(`${taskId}:`) ? id.slice(taskId.length + 1) : '';
     if (!EVENT_NUMBER.test(number) || typeof approved !== 'boolean')
       throw new Refusal(400, 'An approval must have the "id" of its request, and a boolean "approved".');
-    decisions.set(Number(number), approved);
+    if (typeof (reason ?? '') !== 'string')
+      throw new Refusal(400, 'The "reason" of an approval must be text.');
+    decisions.set(Number(number), decisionOf(approved, reason));
   }
   return { kind: 'continue', taskId, decisions };
+}
+
+/** An empty reason counts as none. */
+export function decisionOf(approved: boolean, reason: unknown): Decision {
+  return typeof reason === 'string' && reason !== '' ? { approved, reason: reason.toWellFormed() } : approved;
 }
 
 /** Whether the value is a JSON object. */

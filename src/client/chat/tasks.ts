@@ -3,8 +3,8 @@ import { HubError } from '../../std/errors.ts';
 import type { SubtaskQuestionEvent } from '../events/stream-event.ts';
 import type { Hub } from '../hub.ts';
 import type { Payload, TaskInput } from '../messages.ts';
-import { isApproval } from './parts.ts';
-import type { NewTurn } from './request.ts';
+import { decisionIn } from './decision.ts';
+import type { Decision, NewTurn } from './request.ts';
 import { isTurnOf } from './request.ts';
 
 /** The fields of a turn's task that a back end can't choose. */
@@ -91,10 +91,10 @@ export class ChatTasks {
   }
 
   /** Answers an approval, unless it has an answer or its task has ended. */
-  async answer(id: string, question: number, isApproved: boolean): Promise<void> {
+  async answer(id: string, question: number, decision: Decision): Promise<void> {
     try {
       // `onQuestion` uses the same id, so only the first answer counts.
-      await this.hub.answer({ mailbox: this.mailbox, id }, isApproved, {
+      await this.hub.answer({ mailbox: this.mailbox, id }, decision, {
         id: `question-${question}`,
         question,
       });
@@ -104,11 +104,11 @@ export class ChatTasks {
   }
 
   /** Reads from a sub-task's events how its closed question was answered; undefined if they can't be read. */
-  async decisionOn(asked: SubtaskQuestionEvent, signal: AbortSignal): Promise<boolean | undefined> {
+  async decisionOn(asked: SubtaskQuestionEvent, signal: AbortSignal): Promise<Decision | undefined> {
     let wasAsked = false;
     try {
       for await (const event of this.hub.events(asked.subtask, { signal })) {
-        if (wasAsked && event.kind === 'input') return isApproval(event.content);
+        if (wasAsked && event.kind === 'input') return decisionIn(event.content);
         if (event.kind !== 'question') continue;
         // A sub-task that runs again after a replay has lost its earlier events.
         if (event.atMs > asked.atMs) return undefined;

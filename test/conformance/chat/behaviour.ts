@@ -3,6 +3,7 @@ import { randomUUID } from 'node:crypto';
 import { beforeEach, expect, test } from '@jest/globals';
 import type { Hub } from '../../../src/client/index.ts';
 import { Admin, PermanentError } from '../../../src/client/index.ts';
+import { APPROVAL_SCHEMA } from '../../support/fixtures/approval.ts';
 import { Inbox, until } from '../../support/inbox.ts';
 import { API, Page } from './page.ts';
 
@@ -289,6 +290,41 @@ export function chatBehaviour(setup: () => { hub: Hub; backEnd: BackEnd }): void
     expect([page.answer, refunds]).toEqual([['I can refund it.', ...rest], expected]);
     await page.resumeStream();
     expect([page.messages.length, page.answer]).toEqual([2, ['I can refund it.', ...rest]]);
+  });
+
+  const reason = 'Zu viel 💸';
+  const union = { anyOf: [{ type: 'boolean' }, { ...APPROVAL_SCHEMA, type: 'object' }] };
+
+  test.each([
+    ['a refusal with its reason', APPROVAL_SCHEMA, false, reason, { approved: false, reason }],
+    ['an approval with its reason', union, true, reason, { approved: true, reason }],
+    ['a boolean for an empty reason', APPROVAL_SCHEMA, true, '', true],
+    ['a boolean if its schema has no reason', { type: 'boolean' }, false, reason, false],
+    ['a boolean if it has no schema', undefined, false, reason, false],
+  ])('a task or a sub-task gets %s', async (_, answer, approved, given, expected) => {
+    const answers = [];
+    await hub.work(mailbox, async (task, context) => {
+      if (task.text() === 'Delegate.') await context.request({ to: mailbox });
+      else answers.push(await context.ask(approval(), { answer }));
+    });
+    for (const text of ['Ask.', 'Delegate.']) {
+      const page = await ask(text);
+      await page.decide(approved, given);
+      await settled(page, 'succeeded');
+      await page.resumeStream();
+      expect(page.answer).toEqual([approved ? REFUNDED : DENIED]);
+      expect(page.lastMessage!.parts[0].approval.reason).toBe(expected.reason);
+    }
+    expect(answers).toEqual([expected, expected]);
+  });
+
+  test('a reason that is no text is refused, and the approval stays open', async () => {
+    await workOnRefunds();
+    const page = await ask();
+    await page.decide(false, 7);
+    await until(() => page.status === 'error');
+    expect(page.error!.message).toBe('The "reason" of an approval must be text.');
+    expect(await stateOf(taskOf(page))).toBe('suspended');
   });
 
   test('the arguments are those in the journal, and only the first decision counts', async () => {

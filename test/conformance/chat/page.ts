@@ -40,9 +40,9 @@ export class Page extends AbstractChat<UIMessage> {
   }
 
   /** Presses a button of the open approval. */
-  decide(approved: boolean) {
+  decide(approved: boolean, reason?: string) {
     const { approval } = this.lastMessage!.parts.find((part) => part.state === 'approval-requested');
-    return this.addToolApprovalResponse({ id: approval.id, approved });
+    return this.addToolApprovalResponse({ id: approval.id, approved, reason });
   }
 }
 

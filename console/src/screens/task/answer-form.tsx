@@ -7,7 +7,14 @@ import { FieldInputs } from '../../components/field-inputs.tsx';
 import type { Body } from '../../components/free-input.tsx';
 import { FreeInput, freeBody } from '../../components/free-input.tsx';
 import type { Field, Values } from '../../components/schema-fields.ts';
-import { choiceText, fieldOf, fieldsOf, jsonOf, payloadOf } from '../../components/schema-fields.ts';
+import {
+  choiceText,
+  fieldOf,
+  fieldsOf,
+  jsonOf,
+  payloadOf,
+  reasonFieldOf,
+} from '../../components/schema-fields.ts';
 import { useNow } from '../../components/time.tsx';
 import { duration } from '../../format.ts';
 
@@ -43,9 +50,12 @@ export function AnswerForm({ task: { mailbox, id }, question }: AnswerFormProps)
   const sender = { send: action.mutate, disabled: action.isPending || action.isSuccess };
   const whole = fieldOf(schema, LABEL);
   const fields = fieldsOf(schema);
+  const reason = reasonFieldOf(schema);
   return (
     <div className="answer">
-      {whole.kind === 'choice' && whole.choices.length <= MAX_BUTTONS ? (
+      {reason ? (
+        <ApprovalAnswer field={reason} {...sender} />
+      ) : whole.kind === 'choice' && whole.choices.length <= MAX_BUTTONS ? (
         <ChoiceAnswer choices={whole.choices} {...sender} />
       ) : fields.length > 0 ? (
         <FieldsAnswer fields={fields} encode={(values) => payloadOf(fields, values)} {...sender} />
@@ -66,11 +76,33 @@ interface Sender {
   readonly disabled: boolean;
 }
 
-function ChoiceAnswer({ choices, send, disabled }: Sender & Pick<Field, 'choices'>): ReactNode {
+function ApprovalAnswer({ field, ...sender }: Sender & { readonly field: Field }): ReactNode {
+  const [values, setValues] = useState<Values>(['']);
+  const reason = values[0]!.trim();
+  const encode = (choice: string): string =>
+    reason === '' ? choice : JSON.stringify({ approved: choice === 'true', reason });
+  return (
+    <>
+      <FieldInputs fields={[{ ...field, label: 'Reason' }]} values={values} onChange={setValues} />
+      <ChoiceAnswer choices={['true', 'false']} encode={encode} {...sender} />
+    </>
+  );
+}
+
+interface ChoiceAnswerProps extends Sender, Pick<Field, 'choices'> {
+  /** The JSON for a choice. Default: the choice itself. */
+  readonly encode?: (choice: string) => string;
+}
+
+function ChoiceAnswer({ choices, encode = String, send, disabled }: ChoiceAnswerProps): ReactNode {
   return (
     <div className="actions" role="group" aria-label={LABEL}>
       {choices.map((text) => (
-        <button key={text} disabled={disabled} onClick={() => send(() => freeBody({ text, isJson: true }))}>
+        <button
+          key={text}
+          disabled={disabled}
+          onClick={() => send(() => freeBody({ text: encode(text), isJson: true }))}
+        >
           <bdi>{BOOLEAN_LABELS[text] ?? choiceText(text)}</bdi>
         </button>
       ))}

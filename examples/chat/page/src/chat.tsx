@@ -55,7 +55,7 @@ export function Chat({ saved, onNewChat }: { saved: SavedChat; onNewChat: () => 
                 key={message.id}
                 message={message}
                 isLast={message === last}
-                onDecide={(id, approved) => act(() => chat.addToolApprovalResponse({ id, approved }))}
+                onDecide={(decision) => act(() => chat.addToolApprovalResponse(decision))}
               />
             ))}
           </ol>

@@ -1,11 +1,12 @@
 import type { DynamicToolUIPart, ToolUIPart } from 'ai';
 import { getToolName, isToolUIPart } from 'ai';
+import { useState } from 'react';
 import type { ChatMessage } from './storage.ts';
 
 interface Deciding {
   /** A later message has cancelled the turn, and with it an open approval. */
   readonly isLast: boolean;
-  readonly onDecide: (id: string, approved: boolean) => void;
+  readonly onDecide: (decision: { id: string; approved: boolean; reason?: string }) => void;
 }
 
 export function Message({ message, ...deciding }: Deciding & { message: ChatMessage }) {
@@ -27,20 +28,27 @@ export function Message({ message, ...deciding }: Deciding & { message: ChatMess
 
 function Approval({ part, isLast, onDecide }: Deciding & { part: ToolUIPart | DynamicToolUIPart }) {
   const tool = getToolName(part);
+  const [reason, setReason] = useState('');
   return (
     <div className="approval" role="group" aria-label={`Approval of ${tool}`}>
       <strong>{tool}</strong>
       <pre>{JSON.stringify(part.input, null, 2)}</pre>
       {part.state === 'approval-requested' && isLast ? (
         <div className="choices">
-          <button className="primary" onClick={() => onDecide(part.approval.id, true)}>
+          <button className="primary" onClick={() => onDecide({ id: part.approval.id, approved: true })}>
             Approve
           </button>
-          <button onClick={() => onDecide(part.approval.id, false)}>Deny</button>
+          <button onClick={() => onDecide({ id: part.approval.id, approved: false, reason })}>Deny</button>
+          <input
+            aria-label="Reason for denying"
+            placeholder="Reason for denying (optional)"
+            value={reason}
+            onChange={(event) => setReason(event.target.value)}
+          />
         </div>
       ) : (
         <p className="outcome">
-          {part.approval?.approved ? 'Approved.' : 'Not approved.'} {part.errorText}
+          {part.approval?.approved ? 'Approved.' : 'Not approved.'} {part.approval?.reason} {part.errorText}
         </p>
       )}
     </div>

@@ -49,6 +49,8 @@ class ToolPart:
     call: ToolCall
     is_of_subtask: bool
     state: Literal["requested", "approved", "denied", "succeeded", "failed"] = "requested"
+    reason: str = ""
+    """The reason that came with the decision."""
 
     def chunks(self) -> list[Chunk]:
         """The chunks that create the part in its current state."""
@@ -64,7 +66,8 @@ class ToolPart:
         """The user's decision, if there is one."""
         if self.state == "requested":
             return []
-        return [{"type": "tool-approval-response", "approvalId": self.id, "approved": self.state != "denied"}]
+        reason = {"reason": self.reason} if self.reason else {}
+        return [{"type": "tool-approval-response", "approvalId": self.id, "approved": self.state != "denied", **reason}]
 
     def outcome_chunks(self) -> list[Chunk]:
         """How the call has ended, if it has. The browser gets neither the tool's result nor its error."""
@@ -94,11 +97,6 @@ def tool_call_in(question: Content) -> ToolCall | None:
 def exact_integer(digits: str) -> int | str:
     """An integer that a browser would round becomes a string."""
     return number if abs(number := int(digits)) <= MAX_SAFE_INTEGER else digits
-
-
-def is_approval(answer: Content) -> bool:
-    """Whether an answer approves a tool call. The answer after a timeout does not."""
-    return answer.kind != "bytes" and answer.text().strip() == "true"
 
 
 def server_sent_event(chunk: Chunk) -> bytes:

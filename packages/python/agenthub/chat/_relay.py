@@ -4,10 +4,12 @@ import math
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from agenthub._tasks.events import StreamEvent
+from agenthub._tasks.events import QuestionEvent, StreamEvent
+from agenthub.chat._decision import answer_for
 from agenthub.chat._http import Write
 from agenthub.chat._parts import tool_call_in
 from agenthub.chat._reply import NOT_STORED, Reply
+from agenthub.chat._request import Decision
 from agenthub.chat._tasks import ChatTasks
 
 
@@ -16,7 +18,7 @@ class Reading:
     """The turn that a response is about."""
 
     task_id: str
-    decisions: Mapping[int, bool] | None = None
+    decisions: Mapping[int, Decision] | None = None
     """Set if a page continues its answer: whether the user has approved, by the event number of the question."""
     has_ended: bool = False
     """Set if a page resumes a turn that has ended."""
@@ -41,15 +43,15 @@ async def relay(tasks: ChatTasks, reading: Reading, reply: Reply, write: Write) 
                 return
             is_first = False
             chunks, is_last = reply.add(event), event.kind == "end"
-            if is_approval := asks_for_approval(event):
+            if approval := approval_in(event):
                 if (decision := decisions.get(event.number)) is not None:
-                    await tasks.answer(reading.task_id, event.number, decision)
+                    await tasks.answer(reading.task_id, event.number, answer_for(decision, approval.schema))
                 else:
                     is_last = await tasks.is_open(reading.task_id, event.number)
                 if not is_last and event.kind == "subtask_question":
                     chunks += reply.decide(event.number, await tasks.decision_on(event))
             # The decision on the task's own approval is a later event.
-            has_caught_up = event.number >= seen and not (is_approval and event.kind == "question")
+            has_caught_up = event.number >= seen and not (approval and event.kind == "question")
             if has_started:
                 await write(chunks)
             elif is_last or has_caught_up:
@@ -60,6 +62,6 @@ async def relay(tasks: ChatTasks, reading: Reading, reply: Reply, write: Write) 
     await write(reply.finish())
 
 
-def asks_for_approval(event: StreamEvent) -> bool:
+def approval_in(event: StreamEvent) -> QuestionEvent | None:
     question = event.question if event.kind == "subtask_question" else event
-    return question.kind == "question" and tool_call_in(question.content) is not None
+    return question if question.kind == "question" and tool_call_in(question.content) else None

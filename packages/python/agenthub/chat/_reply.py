@@ -7,8 +7,9 @@ from agenthub._base.errors import LargePayloadError
 from agenthub._tasks.content import Content
 from agenthub._tasks.events import EndEvent, QuestionEvent, StepEvent, StreamEvent
 from agenthub._tasks.messages import Result
-from agenthub.chat._parts import Chunk, TextPart, ToolPart, is_approval, tool_call_in
-from agenthub.chat._request import approval_id_of
+from agenthub.chat._decision import decision_in_answer
+from agenthub.chat._parts import Chunk, TextPart, ToolPart, tool_call_in
+from agenthub.chat._request import Decision, approval_id_of
 
 TurnState = Literal["running", "waiting", "approval", "succeeded", "stopped", "failed"]
 
@@ -59,21 +60,24 @@ class Reply:
             case "subtask_question":
                 return self._ask(event.number, event.question.content, True)
             case "input":
-                return self.decide(self._last_question, is_approval(event.content)) + self._close(self._last_question)
+                decision = decision_in_answer(event.content)
+                return self.decide(self._last_question, decision) + self._close(self._last_question)
             case "subtask_question_closed":
                 return self._close(event.question_number)
             case "end":
                 return self._end(event)
         return []
 
-    def decide(self, question: int, is_approved: bool | None) -> list[Chunk]:
+    def decide(self, question: int, decision: Decision | None) -> list[Chunk]:
         """Sets the decision on an approval. The events lack that of a sub-task; if it is unknown, the part is removed."""
         id = approval_id_of(self._task_id, question)
         if not (part := next((each for each in self._tools() if each.id == id), None)):
             return []
-        if is_approved is None:
+        if decision is None:
             return self._remove([part])
-        part.state = "approved" if is_approved else "denied"
+        if not isinstance(decision, bool):
+            part.reason, decision = decision["reason"], decision["approved"]
+        part.state = "approved" if decision else "denied"
         return part.decision_chunks() + part.outcome_chunks()
 
     def finish(self) -> list[Chunk]:

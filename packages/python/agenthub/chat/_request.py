@@ -45,12 +45,21 @@ class NewTurn:
     turn: Turn
 
 
+class DecisionWithReason(TypedDict):
+    approved: bool
+    reason: str
+
+
+Decision = bool | DecisionWithReason
+"""Whether a tool call is approved. It is an object only if there is a reason."""
+
+
 @dataclass(frozen=True)
 class Continuation:
     """A request to continue a turn."""
 
     task_id: str
-    decisions: Mapping[int, bool]
+    decisions: Mapping[int, Decision]
     """Whether the user has approved, by the event number of the question."""
 
 
@@ -163,10 +172,19 @@ def continuation_of(conversation: str, message: UiMessage) -> Continuation:
     return Continuation(task_id, dict(decision_in(task_id, each) for each in approvals))
 
 
-def decision_in(task_id: str, approval: object) -> tuple[int, bool]:
+def decision_in(task_id: str, approval: object) -> tuple[int, Decision]:
     match approval:
-        case {"id": str(id), "approved": bool(approved)}:
+        case {"id": str(id), "approved": bool(approved), **others}:
             owner, _, number = id.partition(":")
             if owner == task_id and EVENT_NUMBER.fullmatch(number):
-                return int(number), approved
+                if not isinstance(reason := others.get("reason"), str | None):
+                    raise Refusal(400, 'The "reason" of an approval must be text.')
+                return int(number), decision_of(approved, reason)
     raise Refusal(400, 'An approval must have the "id" of its request, and a boolean "approved".')
+
+
+def decision_of(approved: bool, reason: object) -> Decision:
+    """An empty reason counts as none."""
+    if isinstance(reason, str) and reason:
+        return DecisionWithReason(approved=approved, reason=well_formed(reason))
+    return approved

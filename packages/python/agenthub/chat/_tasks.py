@@ -12,8 +12,8 @@ from agenthub._hub import Hub
 from agenthub._queries.browse import ListedState
 from agenthub._tasks.events import StreamEvent, SubtaskQuestionEvent
 from agenthub._tasks.fields import TaskFields
-from agenthub.chat._parts import is_approval
-from agenthub.chat._request import NewTurn, is_turn_of
+from agenthub.chat._decision import decision_in_answer
+from agenthub.chat._request import Decision, NewTurn, is_turn_of
 
 # The fields of a turn's task that a back end can't choose.
 RESERVED_FIELDS = ("id", "context_id", "serial_key", "if_busy", "retain", "repeat")
@@ -92,20 +92,20 @@ class ChatTasks:
         asked = (task.question, *task.subtask_questions) if task else ()
         return any(each and each.number == question for each in asked)
 
-    async def answer(self, id: str, question: int, is_approved: bool) -> None:
+    async def answer(self, id: str, question: int, decision: Decision) -> None:
         """Answers an approval, unless it has an answer or its task has ended."""
         with ignoring(StatusCode.FAILED_PRECONDITION, StatusCode.NOT_FOUND):
             # `on_question` uses the same id, so only the first answer counts.
-            await self._hub.answer(self._mailbox, id, is_approved, id=f"question-{question}", question=question)
+            await self._hub.answer(self._mailbox, id, decision, id=f"question-{question}", question=question)
 
-    async def decision_on(self, asked: SubtaskQuestionEvent) -> bool | None:
+    async def decision_on(self, asked: SubtaskQuestionEvent) -> Decision | None:
         """Reads from a sub-task's events how its closed question was answered; None if they can't be read."""
         question, was_asked = asked.question, False
         with ignoring(StatusCode.PERMISSION_DENIED, StatusCode.NOT_FOUND):
             async with aclosing(aiter(self._hub.events(asked.mailbox, asked.task_id))) as events:
                 async for event in events:
                     if was_asked and event.kind == "input":
-                        return is_approval(event.content)
+                        return decision_in_answer(event.content)
                     if event.kind != "question" or (was_asked and 0 < event.opened_number == question.opened_number):
                         continue
                     # A sub-task that runs again after a replay has lost its earlier events.
