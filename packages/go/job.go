@@ -30,6 +30,7 @@ type job struct {
 	recorder recorder
 	open     openWaits
 	idle     idleWatch
+	gate     stepGate
 	// What the task waits for. It becomes the settlement. In replay version 1, it is the first wait that the journal lacks.
 	wait *pb.Suspension
 	// Whether the run has ended, so that the handler must return.
@@ -49,6 +50,7 @@ type job struct {
 func (j *job) endSteps(err error) (*pb.Settlement, error) {
 	j.session.mu.Lock()
 	defer j.session.mu.Unlock()
+	err = cmp.Or(j.gate.awaitAbortIfHolding(&j.handler), err)
 	if j.wait != nil && j.isVersion1() {
 		err = errSuspended
 	}

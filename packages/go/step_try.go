@@ -126,10 +126,15 @@ func (r *stepRun) runTry() (record *pb.Step, err error) {
 	if err := r.reserveCost(ctx); err != nil {
 		return nil, err
 	}
+	if err := j.gate.pass(r.scope); err != nil {
+		return nil, r.interrupt(err)
+	}
 	ctx, stop := spec.limit(ctx, r.id)
 	defer stop()
 	body := r.newBody(ctx, spec.Retry.isSet())
 	body.chunks = r.unrecordedChunks
+	j.gate.started(body)
+	defer j.gate.ended(body)
 	key, limit := j.recorder.header.GetKeyNamespace(), j.session.stepResultBytes()
 	j.unlocked(func() {
 		ctx, span := startStepSpan(ctx, r.id, spec.name, spec.Key)
@@ -160,6 +165,9 @@ func (r *stepRun) runTry() (record *pb.Step, err error) {
 
 func (r *stepRun) reserveCost(ctx context.Context) (err error) {
 	if j := r.job; r.spec.Cost > 0 {
+		if err := j.gate.pass(r.scope); err != nil {
+			return r.interrupt(err)
+		}
 		j.unlocked(func() {
 			if j.mayLimitCost() {
 				err = j.reserveCost(ctx, r.id, r.spec.Cost)
@@ -195,6 +203,7 @@ func (r *stepRun) endBody(body *scope, err error, start time.Time) (*pb.Step, er
 	j, spec := r.job, r.spec
 	j.session.mu.Lock()
 	defer j.session.mu.Unlock()
+	err = cmp.Or(j.gate.awaitAbortIfHolding(body), err)
 	body.close(err)
 	r.body = nil
 	// A step that a wait has cut off counts its estimate when it ends.

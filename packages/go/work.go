@@ -42,7 +42,7 @@ type WorkOptions struct {
 	// Agent is the name of the worker in results. Default: that of the client.
 	Agent string
 	// Grace is how long running handlers may continue after the ctx of Work is done. Default: 10 seconds. Negative: no
-	// time.
+	// time. A task with steps is requeued between two steps, from half of that time on.
 	Grace time.Duration
 	// Steps are the defaults for the steps of the handler. Default: those of the client.
 	Steps StepDefaults
@@ -213,6 +213,7 @@ type worker struct {
 	running    sync.WaitGroup
 	// Guarded by the lock of the session.
 	deliveries uint64
+	grace      gracePeriod
 }
 
 func (w *worker) deliver(delivery *pb.Delivery, held *lease) {
@@ -230,6 +231,7 @@ func (w *worker) stop(a *attachment, grace time.Duration) error {
 	s.mu.Lock()
 	s.detach(a, nil)
 	s.releaseUnstarted(a)
+	w.grace = gracePeriod{time.Now(), grace}
 	if end := time.Now().Add(grace); end.After(s.graceEnd) {
 		s.graceEnd = end
 	}
@@ -276,7 +278,7 @@ func (w *worker) run(ctx context.Context, delivery *pb.Delivery, held *lease, he
 	settlement = failure("the handler called runtime.Goexit", true)
 	j := &job{client: w.client, session: s, lease: held, delivery: delivery, slot: slot}
 	j.output = output{session: s, lease: held, ctx: ctx}
-	j.handler.job, j.recorder.header = j, header
+	j.handler.job, j.recorder.header, j.gate.grace = j, header, &w.grace
 	// The task must be settled even after a panic or runtime.Goexit, and only after its last write.
 	defer func() {
 		if refusal := j.finish(); refusal != nil {

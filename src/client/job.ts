@@ -7,6 +7,7 @@ import { Content, Input } from './values/content.ts';
 import { addCost } from './publishing/cost.ts';
 import type { Delivery } from './connection/delivery.ts';
 import { TaskSuspended, unrecordedErrors } from './failures.ts';
+import type { GracePeriod } from './workers/grace-period.ts';
 import type { LeaseWriter } from './workers/lease-writer.ts';
 import type { ReceivedTask, TaskResult } from './messages.ts';
 import type { TaskHandle } from './publishing/publisher.ts';
@@ -131,6 +132,8 @@ export interface JobDependencies extends RunDependencies {
   readonly isUnthrottled: () => boolean;
   /** Settles the task as if its handler, which will not end, had thrown the error. */
   readonly abandonHandler: (job: Job, error: unknown) => void;
+  readonly grace: GracePeriod;
+  readonly requeue: (delivery: Delivery) => void;
 }
 
 /** A running task. */
@@ -412,6 +415,8 @@ export class Job implements TaskContext {
       suspend: (suspension) => (this.ownSuspension ??= suspension),
       endHandler: () => (this.hasEnded = true),
       abandonHandler: (error) => this.deps.abandonHandler(this, error),
+      grace: this.deps.grace,
+      requeue: () => this.deps.requeue(this.delivery),
     };
     this.run = new (journal.isOrdered ? OrderedRun : SequentialRun)(host, journal, this.deps);
     if (this.stopReason !== undefined) this.run.stop(this.stopReason);

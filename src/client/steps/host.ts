@@ -1,6 +1,7 @@
 import type { Suspension } from '../../wire/native/frames/client-batch.ts';
 import type { StreamDependencies } from '../events/event-reader.ts';
 import type { Processing } from '../traces.ts';
+import type { GracePeriod } from '../workers/grace-period.ts';
 import type { LeaseWriter } from '../workers/lease-writer.ts';
 import type { HeldTask } from './lease-calls.ts';
 import type { StepDefaults } from './retry-policy.ts';
@@ -35,6 +36,9 @@ export interface RunHost extends Omit<HeldTask, 'signal'> {
   readonly endHandler: () => void;
   /** Settles the task as if the handler had thrown the error. */
   readonly abandonHandler: (error: unknown) => void;
+  readonly grace: GracePeriod;
+  /** Aborts the handler, and requeues the task without using an attempt. */
+  readonly requeue: () => void;
 }
 
 /** How a handler or a step's body has ended with an exception. */

@@ -11,6 +11,7 @@ import { count, optionNames } from '../checks.ts';
 import type { Delivery, Receiver } from '../connection/delivery.ts';
 import { forwarded } from './forwarding.ts';
 import { runHandler } from './generator-handler.ts';
+import { GracePeriod } from './grace-period.ts';
 import { isThenable } from '../async/guarded.ts';
 import { failureOf } from './handler-error.ts';
 import type { JobDependencies, TaskContext } from '../job.ts';
@@ -96,13 +97,15 @@ export interface Worker {
   readonly closed: Promise<void>;
   /**
    * Stops taking tasks, requeues those that have not started, and lets running handlers finish. After `graceMs`
-   * (default: 30 s) they are aborted, and their tasks are requeued.
+   * (default: 30 s) they are aborted, and their tasks are requeued. A task with steps is requeued between two
+   * steps, from half of that time on.
    */
   close(options?: { readonly graceMs?: number | undefined }): Promise<void>;
 }
 
 const CONCURRENCY = 10;
 const GRACE_MS = 30_000;
+const CLOSING = 'the worker is closing';
 /** If no handler has started for this long, prefetched tasks are requeued for other workers. */
 const STALLED_MS = 250;
 
@@ -195,6 +198,11 @@ export class TaskWorker implements Worker, Receiver, ObservedWorker {
       waitingHandlers: this.waitingHandlers,
       isUnthrottled,
       abandonHandler,
+      grace: new GracePeriod(),
+      requeue: (delivery) => {
+        this.aborted(delivery, CLOSING);
+        session.settler.released(delivery);
+      },
     };
     this.blockedWorkers = blockedWorkers;
     this.end = Promise.withResolvers();
@@ -263,6 +271,7 @@ export class TaskWorker implements Worker, Receiver, ObservedWorker {
   }
 
   close({ graceMs = GRACE_MS }: { readonly graceMs?: number | undefined } = {}): Promise<void> {
+    this.jobDeps.grace.begin(this.clock.elapsed(), graceMs);
     this.closing ??= this.finish(graceMs);
     return this.closing;
   }
@@ -284,7 +293,7 @@ export class TaskWorker implements Worker, Receiver, ObservedWorker {
         },
         'the grace period has ended, so running tasks are aborted and requeued; set it above the longest task',
       );
-    this.abortAll(new HubError('cancelled', 'the worker is closing'));
+    this.abortAll(new HubError('cancelled', CLOSING));
     for (const delivery of late) this.session.settler.released(delivery);
     await this.session.settler.whenAcknowledged();
     this.end.resolve();

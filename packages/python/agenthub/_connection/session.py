@@ -19,6 +19,7 @@ from agenthub._base.enums import CancelOutcome, enum_name
 from agenthub._base.errors import refused
 from agenthub._base.event_loops import OneWakeUp, running_loop
 from agenthub._base.futures import HubFuture, running_future
+from agenthub._base.grace_period import GracePeriod
 from agenthub._base.logs import log
 from agenthub._base.threads import start_timer
 from agenthub._connection.link import Link
@@ -83,6 +84,7 @@ class Session:
         # The attachments whose mailboxes have no throttle, according to the current connection.
         self._unthrottled: set[int] = set()
         self.closing = False
+        self.grace = GracePeriod()
         # When the grace period of the latest `close` ends, on the monotonic clock.
         self._grace_end = 0.0
         # The held leases, each with the event that is set when it is lost.
@@ -126,6 +128,7 @@ class Session:
             if grace_s is None:
                 grace_s = self._grace_end - time.monotonic() if self.closing else DEFAULT_GRACE_S
             self._grace_end = time.monotonic() + grace_s
+            self.grace.begin(time.monotonic(), grace_s)
             self.closing = True
             self._hooks.closing()
         if running_loop():

@@ -1,0 +1,76 @@
+import { unlessAborted } from '../../std/timeout.ts';
+import type { Clock } from '../../std/clock.ts';
+import type { RunHost } from './host.ts';
+import type { Journal } from './journal.ts';
+import type { Recorder } from './recorder.ts';
+import type { Scope } from './scope.ts';
+
+const CHECK_MS = 50;
+
+/** Holds the steps that a stopping worker may not finish, and requeues the task when its running steps have ended. */
+export class StepGate {
+  private readonly host: RunHost;
+  private readonly recorder: Recorder;
+  private readonly clock: Clock;
+  /** Set until the durations of earlier runs are needed. */
+  private unread: Journal | undefined;
+  /** When each try has started whose outcome is not stored yet. */
+  private readonly running = new Map<Scope, number>();
+  /** The longest duration so far, by the number of steps around a step. */
+  private readonly longestMs: number[] = [];
+  /** The scopes around the held steps. */
+  private holding: Set<Scope> | undefined;
+
+  constructor(host: RunHost, journal: Journal, recorder: Recorder, clock: Clock) {
+    this.host = host;
+    this.unread = journal;
+    this.recorder = recorder;
+    this.clock = clock;
+  }
+
+  /** Whether a step may start in the scope. Otherwise call {@link hold}. */
+  admits(outer: Scope): boolean {
+    const { grace } = this.host;
+    if (!grace.hasBegun) return true;
+    for (const [id, { durationMs }] of this.unread?.steps ?? [])
+      this.note(id.split('/').length - 1, durationMs);
+    this.unread = undefined;
+    if (this.holdsStepIn(outer)) return false;
+    return grace.admits(this.clock.elapsed(), this.longestMs[outer.depth] ?? 0, this.running.get(outer));
+  }
+
+  /** Rejects when the task is aborted. */
+  hold(outer: Scope): Promise<never> {
+    if (this.holding === undefined) this.requeueWhenIdle();
+    this.holding ??= new Set();
+    for (let scope: Scope | undefined = outer; scope; scope = scope.outer) this.holding.add(scope);
+    return unlessAborted(new Promise<never>(() => {}), this.host.signal());
+  }
+
+  /** Whether the scope can't end in this run. */
+  holdsStepIn(scope: Scope): boolean {
+    return this.holding?.has(scope) === true;
+  }
+
+  started(body: Scope): void {
+    this.running.set(body, this.clock.elapsed());
+  }
+
+  ended(body: Scope): void {
+    this.note(body.depth - 1, this.clock.elapsed() - this.running.get(body)!);
+    this.running.delete(body);
+  }
+
+  private note(depth: number, ms: number): void {
+    this.longestMs[depth] = Math.max(this.longestMs[depth] ?? 0, ms);
+  }
+
+  private requeueWhenIdle(): void {
+    this.clock.after(CHECK_MS, () => {
+      if (this.host.signal().aborted || !this.host.delivery.held) return;
+      const isWorking = [...this.running.keys()].some((body) => !this.holdsStepIn(body) && !body.isBlocked);
+      if (isWorking || this.recorder.unacknowledged) this.requeueWhenIdle();
+      else this.host.requeue();
+    });
+  }
+}
