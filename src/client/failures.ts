@@ -69,10 +69,12 @@ export class StepError extends Error implements StepFailure {
   readonly fields: Readonly<Record<string, unknown>>;
   /** Whether the step has used up its `retry`. Unless the error is caught, the task fails permanently. */
   readonly final: boolean;
+  /** Set if a model was unavailable to an adapter: the delay that its provider has asked for, or 0. */
+  readonly outageMs?: number | undefined;
 
   constructor(
     step: string,
-    failure: StepFailure & Partial<Pick<StepError, 'fields' | 'final'>>,
+    failure: StepFailure & Partial<Pick<StepError, 'fields' | 'final' | 'outageMs'>>,
     options?: ErrorOptions,
   ) {
     super(failure.message, options);
@@ -81,6 +83,7 @@ export class StepError extends Error implements StepFailure {
     this.permanent = failure.permanent;
     this.fields = failure.fields ?? {};
     this.final = failure.final ?? false;
+    this.outageMs = failure.outageMs;
     addFields(this, this.fields);
   }
 }

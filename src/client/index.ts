@@ -65,6 +65,7 @@ export type {
   Stored,
   TakeOptions,
 } from './steps/context.ts';
+export { OUTAGE_RETRY } from './steps/retry-policy.ts';
 export type { RetryOptions, StepDefaults } from './steps/retry-policy.ts';
 export type { ReplayWarning } from './steps/warnings.ts';
 export type { CleanupOptions } from './workers/cleanup.ts';

@@ -8,6 +8,8 @@ import { addCost } from './publishing/cost.ts';
 import type { Delivery } from './connection/delivery.ts';
 import { TaskSuspended, unrecordedErrors } from './failures.ts';
 import type { GracePeriod } from './workers/grace-period.ts';
+import type { Failure } from './workers/handler-error.ts';
+import { failureOf } from './workers/handler-error.ts';
 import type { LeaseWriter } from './workers/lease-writer.ts';
 import type { ReceivedTask, TaskResult } from './messages.ts';
 import type { TaskHandle } from './publishing/publisher.ts';
@@ -27,6 +29,8 @@ import { readJournal } from './steps/lease-calls.ts';
 import type { RunDependencies, RunHost, Thrown } from './steps/host.ts';
 import { OrderedRun } from './steps/ordered-run.ts';
 import type { Scope } from './steps/scope.ts';
+import type { OutageDelay } from './steps/outages.ts';
+import { COMPENSATED } from './steps/outages.ts';
 import { SequentialRun } from './steps/sequential-run.ts';
 import { step } from './steps/step.ts';
 import { publish, request } from './steps/subtask-calls.ts';
@@ -317,6 +321,19 @@ export class Job implements TaskContext {
    */
   get sawAbort(): boolean {
     return this.controller?.signal.aborted === true;
+  }
+
+  /** Set if a step waits for the end of an outage. */
+  get outageDelay(): OutageDelay | undefined {
+    return this.run?.outageDelay;
+  }
+
+  /** How to settle the task after an error. */
+  failureOf(error: unknown): Failure {
+    const [failure, outage] = [failureOf(error), this.run?.outage];
+    if (failure.kind !== 'attempt' || outage === undefined) return failure;
+    if (outage.isFinal) return { ...failure, kind: 'permanent', text: `${COMPENSATED}: ${failure.text}` };
+    return this.deps.skipsRetryDelays ? failure : { ...failure, outageMs: outage.retryAfterMs };
   }
 
   /** Takes over what earlier deliveries of the task left. Returns a promise if the handler must wait for a journal. */

@@ -27,7 +27,7 @@ from agenthub._requests.publishing import PublishAck
 from agenthub._requests.questions import InputAck
 from agenthub._requests.request import Request
 from agenthub._steps.listing import StepInfo
-from agenthub._steps.retry_policy import Retry
+from agenthub._steps.retry_policy import OUTAGE_RETRY, Retry
 from agenthub._tasks.content import Content
 from agenthub._tasks.events import (
     AskingTask,
@@ -52,6 +52,7 @@ from agenthub._workers.sync_job import SyncJob
 from agenthub._workers.worker import Worker
 
 __all__ = [
+    "OUTAGE_RETRY",
     "AgentInfo",
     "Answer",
     "AnswerTimeout",

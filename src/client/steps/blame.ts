@@ -1,6 +1,7 @@
 /** Decides which failed calls run again after a scope has ended with an error. Pure. */
 import { AnswerTimeout, StepError } from '../failures.ts';
 import { errorsIn, failureOf } from '../workers/handler-error.ts';
+import type { EscapedOutage, Role } from './outages.ts';
 import type { ReplayWarning } from './warnings.ts';
 import { describeCall, WARNINGS } from './warnings.ts';
 
@@ -16,6 +17,9 @@ export interface CallName {
   readonly key: string;
   /** Of an `ask`: equal for equal questions. */
   readonly questionId?: string | undefined;
+  readonly role?: Role | undefined;
+  /** Whether the step or its handler has a retry policy, so that the handler may take an error for final. */
+  readonly hasRetry?: boolean | undefined;
 }
 
 /** A recorded error that a scope has got. */
@@ -40,6 +44,7 @@ export interface Verdict {
   readonly compensated?: CallName | undefined;
   /** The warning that such a replay adds. */
   readonly warning?: ReplayWarning | undefined;
+  readonly outage?: EscapedOutage | undefined;
 }
 
 interface Tracked extends Failure {
@@ -47,6 +52,17 @@ interface Tracked extends Failure {
   readonly at: number;
   /** Whether the scope has begun a step or a sub-task before it has got another outcome. */
   hasReaction: boolean;
+}
+
+/** A call that has followed an outage. */
+interface LaterCall {
+  readonly id: string;
+  readonly number: number;
+  /** Whether it is a step or a sub-task that no adapter has made. */
+  readonly isOwnWork: boolean;
+  readonly isAlone: boolean;
+  /** The scope's last outcome before the call, if that was a failure. */
+  readonly after: Tracked | undefined;
 }
 
 /** Whether a call is a step, a wait or a sub-task. */
@@ -64,6 +80,9 @@ export class Blame {
   private readonly last = { step: 0, wait: 0, subtask: 0, joined: 0 };
   private readonly names = new Set<string>();
 
+  /** Set from the first outage on. */
+  private later: LaterCall[] | undefined;
+
   called(method: Method, name: string, isAlone: boolean): void {
     const kind = kindOf(method);
     this.last[kind] = ++this.count;
@@ -73,29 +92,67 @@ export class Blame {
     this.names.add(name);
   }
 
+  /** Call after {@link called}, once the arguments of the call are validated. */
+  identified({ id, method, role }: CallName, isAlone: boolean): void {
+    const isOwnWork = role === undefined && kindOf(method) !== 'wait';
+    this.later?.push({ id, number: this.count, isOwnWork, isAlone, after: this.latest });
+  }
+
   /** Call when the scope gets an outcome. */
   handed(failure?: Failure): void {
     this.latest = failure && { ...failure, at: this.count, hasReaction: false };
     if (this.latest !== undefined) this.failures.push(this.latest);
+    if (failure && isOutage(failure)) this.later ??= [];
   }
 
-  /** @param canPlan whether a `ReplayPlan` can be written for the scope */
-  verdictOn(error: unknown, canPlan: boolean): Verdict {
-    const isPermanent = failureOf(error).kind === 'permanent';
-    const blamed = this.behind(error, isPermanent);
-    if (blamed.length === 0) return this.withoutBlame();
+  /**
+   * @param canPlan whether a `ReplayPlan` can be written for the scope
+   * @param hasRecordsIn whether the journal has outcomes inside a step
+   */
+  verdictOn(error: unknown, canPlan: boolean, hasRecordsIn?: (step: string) => boolean): Verdict {
+    const { kind } = failureOf(error);
+    const isPermanent = kind === 'permanent';
+    const causes = this.behind(error, isPermanent);
+    if (causes.length === 0) return this.withoutBlame();
+    const outages = causes.some(isOutage) ? this.failures.filter(isOutage) : [];
+    const futile = new Set(outages.map(({ call }) => call.id).filter((id) => !hasRecordsIn?.(id)));
+    const series = this.seriesOf(outages, futile);
+    const blamed = [...series.union(new Set(causes))];
+    const escaped = kind === 'later' ? [] : blamed.filter(isOutage);
+    const compensated = new Set(escaped.filter((one) => this.isCompensated(one, futile)));
+    const retryAfterMs = escaped.reduce((ms, one) => Math.max(ms, (one.error as StepError).outageMs!), 0);
     // Sub-tasks and waits have no option that makes their errors final.
     const stays = (one: Tracked): boolean =>
-      isFinal(one) || (canPlan && isPermanent && one.call.method !== 'step' && this.isFollowed(one));
+      isFinal(one) ||
+      (canPlan && compensated.has(one)) ||
+      (canPlan && isPermanent && one.call.method !== 'step' && this.isFollowed(one));
     const [kept, discarded] = [blamed.filter(stays), blamed.filter((one) => !stays(one))];
     return {
       discarded: discarded.map(({ call }) => call),
       warnings: discarded
-        .filter((one) => this.isFollowed(one))
+        .filter((one) => !series.has(one) && this.isFollowed(one))
         .map(({ call }) => WARNINGS.discarded(describeCall(call))),
       replayed: kept.map(({ call }) => call),
       compensated: kept.find((one) => this.hasLaterWork(one))?.call,
+      outage: escaped.length > 0 ? { retryAfterMs, isFinal: compensated.size > 0 } : undefined,
     };
+  }
+
+  /** The outages after which all calls, such as retries and fallbacks, have met an outage and left no result. */
+  private seriesOf(outages: readonly Tracked[], futile: ReadonlySet<string>): Set<Tracked> {
+    const numbers = new Set(this.later?.filter(({ id }) => futile.has(id)).map(({ number }) => number));
+    let start = this.count;
+    while (numbers.has(start)) start--;
+    return new Set(outages.filter(({ at }) => at >= start));
+  }
+
+  private isCompensated(outage: Tracked, futile: ReadonlySet<string>): boolean {
+    const follows = ({ number, isAlone, after }: LaterCall): boolean =>
+      number > outage.at && (!outage.isConcurrent || isAlone || after !== undefined);
+    return (
+      outage.call.hasRetry === true &&
+      this.later!.some((one) => one.isOwnWork && !futile.has(one.id) && follows(one))
+    );
   }
 
   /** A timeout counts only if the error is permanent, so that a replay asks again, but a retry does not. */
@@ -141,6 +198,10 @@ export class Blame {
   private hasLaterWork({ at }: Tracked): boolean {
     return Math.max(this.last.step, this.last.subtask) > at;
   }
+}
+
+function isOutage({ error }: Failure): boolean {
+  return error instanceof StepError && error.outageMs !== undefined;
 }
 
 function isFinal({ error }: Failure): boolean {

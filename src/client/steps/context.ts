@@ -1,6 +1,7 @@
 /** The public types of steps and waits. */
 import type { Upload } from '../transfers/upload.ts';
 import type { JsonSchema, Schema, StandardSchema } from '../values/schema.ts';
+import type { ROLE, Role } from './outages.ts';
 import type { StepDefaults } from './retry-policy.ts';
 
 /** The calls of a handler that its task's journal records. They need feature level 4 on all brokers. */
@@ -91,6 +92,8 @@ export interface StepOptions extends StepDefaults {
   readonly cost?: number | undefined;
   /** Parses the stored result in every run. A plain JSON Schema has no effect. */
   readonly result?: Schema | undefined;
+  /** Only for the adapters of frameworks. */
+  readonly [ROLE]?: Role | undefined;
 }
 
 /** Options of `context.ask` and `context.receive`. */

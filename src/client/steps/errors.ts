@@ -11,6 +11,7 @@ import { errorsIn, failureOf, typeOf } from '../workers/handler-error.ts';
 export interface RecordedError extends StepFailure {
   readonly fields: string;
   readonly final: boolean;
+  readonly outageMs?: number | undefined;
 }
 
 const NO_FIELDS = new Set(['name', 'message', 'stack', 'cause']);

@@ -10,7 +10,7 @@ import type { TaskOrigin } from './step-ids.ts';
 /** What the runs of one worker share. */
 export interface RunDependencies extends StreamDependencies {
   readonly steps?: StepDefaults | undefined;
-  /** For tests of handlers: the next try of a step follows at once. */
+  /** For tests of handlers: the next try of a step follows at once, and an outage is an ordinary failure. */
   readonly skipsRetryDelays?: boolean | undefined;
 }
 

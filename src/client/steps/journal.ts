@@ -14,7 +14,8 @@ import { RecordedWaits } from './journal/waits.ts';
 import { outerOf } from './step-ids.ts';
 
 /** A step that has succeeded or failed, or a request that has failed. */
-export interface RecordedStep extends StepChunks, Pick<Step, 'concurrent' | 'sleepsBefore' | 'resultBytes'> {
+export interface RecordedStep
+  extends StepChunks, Pick<Step, 'concurrent' | 'sleepsBefore' | 'resultBytes' | 'durationMs'> {
   /** The number of its event. */
   readonly number: number;
   /** Set if it has failed. */
@@ -27,13 +28,16 @@ export interface RecordedStep extends StepChunks, Pick<Step, 'concurrent' | 'sle
 export interface Tries {
   /** The number of its failed records, including the discarded ones. */
   readonly failures: number;
-  /** The number of its failed tries since it was last discarded. */
+  /** The number of its failed tries since it was last discarded, without the postponed ones. */
   readonly count: number;
-  /** The last of those tries. */
-  readonly last?: Step;
+  /** The last of those tries, unless a postponed one has followed it. */
+  readonly last?: Step | undefined;
+  /** The number of tries since the discard after which it has waited for the end of an outage, and the first one's time. */
+  readonly postponed: number;
+  readonly outageSinceMs?: number | undefined;
 }
 
-const NO_TRIES: Tries = { failures: 0, count: 0 };
+const NO_TRIES: Tries = { failures: 0, count: 0, postponed: 0 };
 const NO_CHUNKS: StepChunks = { hasChunks: false, missingChunks: [] };
 
 /** The events of a task, folded for one delivery. A run adds its own records, which the next try of a step replays. */
@@ -107,6 +111,17 @@ export class Journal implements Suspensions {
     return this.tries.get(step) ?? NO_TRIES;
   }
 
+  /** Counts a try after which the step waits for the end of an outage. `atMs` is 0 if the time is unknown. */
+  addPostponement(step: string, atMs: number): void {
+    const { failures, count, postponed, outageSinceMs = atMs || undefined } = this.triesOf(step);
+    this.tries.set(step, { failures: failures + 1, count, postponed: postponed + 1, outageSinceMs });
+  }
+
+  /** Whether another execution of the step would find outcomes of its own steps and waits. */
+  hasRecordsIn(step: string): boolean {
+    return [...this.steps.keys(), ...this.waits.ids].some((id) => id.startsWith(`${step}/`));
+  }
+
   /** The failed steps, at any depth, that a failed step has ended with or has quoted in its error. */
   causesOf(step: string): string[] {
     const message = this.steps.get(step)?.error?.message ?? '';
@@ -148,6 +163,7 @@ export class Journal implements Suspensions {
       resultBytes,
       concurrent,
       sleepsBefore,
+      durationMs: step.durationMs,
       hasChunks,
       missingChunks,
     });
@@ -199,8 +215,11 @@ export class Journal implements Suspensions {
   }
 
   private addFailure(step: Step): void {
-    const { failures, count } = this.triesOf(step.id);
-    this.tries.set(step.id, { failures: failures + 1, count: count + 1, last: step });
+    const tries = this.triesOf(step.id);
+    if (step.retryAfterMs !== undefined && step.error?.outageMs !== undefined)
+      this.addPostponement(step.id, Number(step.atMs));
+    else
+      this.tries.set(step.id, { ...tries, failures: tries.failures + 1, count: tries.count + 1, last: step });
     this.handOvers.get(step.id)?.makeOptional();
     this.waits.endTry(step.id);
   }
@@ -211,7 +230,7 @@ export class Journal implements Suspensions {
     this.handOvers.get(outerOf(id))?.discard(id, failedAt);
     this.steps.delete(id);
     this.waits.discard(id);
-    this.tries.set(id, { failures: this.triesOf(id).failures, count: 0 });
+    this.tries.set(id, { ...NO_TRIES, failures: this.triesOf(id).failures });
   }
 }
 

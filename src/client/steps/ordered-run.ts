@@ -171,6 +171,7 @@ export class OrderedRun extends Run {
     call.recordedAt = (step ?? wait)?.number;
     call.isConcurrent = record?.concurrent ?? false;
     scope.blame.called(call.method, call.name, scheduler.pending.size === 0);
+    scope.blame.identified(call, scheduler.pending.size === 0);
     scheduler.add(call);
     if (record === undefined && call.kind !== 'subtask' && call.entry === undefined)
       this.checkBranch(scope, call.id);

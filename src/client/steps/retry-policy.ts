@@ -11,7 +11,15 @@ export interface RetryOptions {
   readonly backoffMs?: number | undefined;
   /** The longest delay. Default: 60 s, or `backoffMs` if that is longer. */
   readonly maxBackoffMs?: number | undefined;
+  /**
+   * For so long, the errors of an unavailable service postpone the task, and don't count as tries. If it is set, a request
+   * that the service has refused as invalid is not repeated. Default: 0.
+   */
+  readonly outageMs?: number | undefined;
 }
+
+/** The `retry` for a call of a model: it waits for up to an hour while the provider is unavailable. */
+export const OUTAGE_RETRY: RetryOptions = Object.freeze({ outageMs: 3_600_000 });
 
 /** The options of a step that a worker or a connection can set for all its steps. */
 export interface StepDefaults {
@@ -30,7 +38,12 @@ export type RetryPolicy = Readonly<Record<keyof RetryOptions, number>>;
 /** A longer delay is a wait, which frees the worker. */
 export const MAX_LOCAL_DELAY_MS = 5_000;
 
-const RETRY_NAMES = optionNames<RetryOptions>({ maxAttempts: true, backoffMs: true, maxBackoffMs: true });
+const RETRY_NAMES = optionNames<RetryOptions>({
+  maxAttempts: true,
+  backoffMs: true,
+  maxBackoffMs: true,
+  outageMs: true,
+});
 const DEFAULT_NAMES = optionNames<StepDefaults>({ retry: true, timeoutMs: true });
 
 /** Undefined if the step is not retried. @throws HubError `invalid`, naming the field. */
@@ -43,7 +56,8 @@ export function retryPolicyOf(retry: StepDefaults['retry'], field = 'retry'): Re
   if (maxAttempts !== Infinity) count(maxAttempts, `${field}.maxAttempts`, 1);
   checkTimeout(backoffMs, `${field}.backoffMs`);
   checkTimeout(maxBackoffMs, `${field}.maxBackoffMs`);
-  return { maxAttempts, backoffMs, maxBackoffMs };
+  checkTimeout(retry.outageMs, `${field}.outageMs`);
+  return { maxAttempts, backoffMs, maxBackoffMs, outageMs: retry.outageMs ?? 0 };
 }
 
 /** The milliseconds between the failed try with the number `attempt` and the next one. */

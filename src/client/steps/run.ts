@@ -6,9 +6,11 @@ import type { Method } from './blame.ts';
 import type { RunDependencies, RunHost, Thrown } from './host.ts';
 import type { Journal } from './journal.ts';
 import type { Call } from './order/call.ts';
+import type { EscapedOutage, OutageDelay } from './outages.ts';
 import { Recorder } from './recorder.ts';
 import { planOf } from './replay-plan.ts';
 import { Scope } from './scope.ts';
+import { StepGate } from './step-gate.ts';
 import { SpinGuard } from './waits/spin-guard.ts';
 import { ignoreIfUnhandled } from './waits/unhandled.ts';
 
@@ -34,6 +36,9 @@ export abstract class Run {
   readonly journal: Journal;
   readonly deps: RunDependencies;
   readonly recorder: Recorder;
+  readonly gate: StepGate;
+  /** Set if the run restarts because of an outage. */
+  outageDelay: OutageDelay | undefined;
   protected readonly root: Scope;
   /** Why nothing more can be written. */
   protected stopped: Thrown | undefined;
@@ -45,6 +50,7 @@ export abstract class Run {
     this.journal = journal;
     this.deps = deps;
     this.recorder = new Recorder(host, journal, deps);
+    this.gate = new StepGate(host, journal, this.recorder, deps.clock);
     this.root = new Scope('', undefined, host.span, host.abandonHandler);
   }
 
@@ -61,6 +67,11 @@ export abstract class Run {
   /** Whether the task continues in another run, whatever the handler returns or throws. */
   get isSuspended(): boolean {
     return this.host.isSuspended();
+  }
+
+  /** The outage that has ended the handler, if any. */
+  get outage(): EscapedOutage | undefined {
+    return this.root.outage;
   }
 
   protected get place(): Place | undefined {
@@ -124,7 +135,8 @@ export abstract class Run {
     scope.end();
     if (thrown === undefined || !this.recorder.hasBegun || this.stopped || !this.hasFailed(scope)) return;
     const canPlan = scope === this.root && this.journal.isOrdered;
-    const verdict = scope.blame.verdictOn(thrown.error, canPlan);
+    const verdict = scope.blame.verdictOn(thrown.error, canPlan, (id) => this.journal.hasRecordsIn(id));
+    scope.outage = verdict.outage;
     const plan = canPlan && planOf(verdict, this.journal);
     if (plan) this.recorder.add({ case: 'replayPlan', value: plan });
     for (const warning of verdict.warnings) this.recorder.warn(warning);

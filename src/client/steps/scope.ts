@@ -5,6 +5,7 @@ import type { CallName } from './blame.ts';
 import { Blame } from './blame.ts';
 import type { Muting } from './journal/muting.ts';
 import type { Scheduler } from './order/scheduler.ts';
+import type { EscapedOutage } from './outages.ts';
 import { StepIds } from './step-ids.ts';
 
 /** One execution of the handler or of a step's body, with the calls that it makes. */
@@ -37,6 +38,8 @@ export class Scope {
   waitedAt = -Infinity;
   /** Set by an adapter if another try would fail in the same way. */
   isLastTry = false;
+  /** The outage that has ended its code, if any. */
+  outage: EscapedOutage | undefined;
   /** Whether the code has ended. Inner steps may still run. */
   isClosed = false;
   /** Whether the inner steps have ended too, so that the counts are final. */

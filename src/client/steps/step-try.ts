@@ -8,10 +8,12 @@ import { Upload } from '../transfers/upload.ts';
 import type { Schema } from '../values/schema.ts';
 import type { CallName } from './blame.ts';
 import type { RunningStep } from './context.ts';
+import type { RecordedError } from './errors.ts';
 import { isRecorded, recordedErrorOf, stepErrorOf } from './errors.ts';
 import type { Thrown } from './host.ts';
 import { reserveCost } from './lease-calls.ts';
 import type { Call } from './order/call.ts';
+import { diagnoseTry, isWithinOutage } from './outages.ts';
 import type { NewStep } from './recorder.ts';
 import type { RetryPolicy } from './retry-policy.ts';
 import { delayAfter } from './retry-policy.ts';
@@ -31,6 +33,8 @@ export interface GivenStep extends CallName {
   readonly estimate: number;
   readonly schema: Schema | undefined;
   readonly retry: RetryPolicy | undefined;
+  /** Whether `retry` is an option of this call, and no default. */
+  readonly hasOwnRetry: boolean;
   readonly timeoutMs: number;
 }
 
@@ -42,6 +46,8 @@ export type TryOutcome =
       readonly kind: 'retry';
       readonly cause: unknown;
       readonly afterMs: number;
+      /** Whether the step waits for the end of an outage. */
+      readonly isPostponed: boolean;
       readonly hasOutput: boolean;
     };
 
@@ -87,12 +93,14 @@ export class StepTry {
   /** Rejects with an error that is not recorded. */
   async execute(): Promise<TryOutcome> {
     const { run, step } = this;
-    if (step.estimate > 0 && run.host.mayLimitCost())
+    if (step.estimate > 0 && run.host.mayLimitCost() && run.gate.admits(step.outer))
       await reserveCost(step.id, step.estimate, { ...run.host, signal: run.host.signal() }, run.deps);
     run.checkCanWrite();
     if (step.outer.dropReason !== undefined) throw step.outer.dropReason;
+    if (!run.gate.admits(step.outer)) return run.gate.hold(step.outer);
     const ended = Promise.withResolvers<unknown>();
     const scope = new Scope(step.id, step.outer, step.outer.span?.step(step), ended.reject);
+    run.gate.started(scope);
     try {
       const result = await this.runBody(scope, ended);
       return await ('error' in result
@@ -102,6 +110,7 @@ export class StepTry {
       scope.span?.failed(error);
       throw error;
     } finally {
+      run.gate.ended(scope);
       scope.span?.end(scope.cost);
     }
   }
@@ -154,6 +163,7 @@ export class StepTry {
     const { clock } = this.run.deps;
     const { name, timeoutMs } = this.step;
     this.timer = clock.after(ms, () => {
+      if (this.run.gate.holdsStepIn(scope)) return;
       const remainingMs = scope.isBlocked
         ? Math.max(1, timeoutMs)
         : scope.waitedAt + timeoutMs - clock.elapsed();
@@ -186,34 +196,99 @@ export class StepTry {
     return { kind: 'value', value };
   }
 
-  private async recordError(scope: Scope, cause: unknown): Promise<TryOutcome> {
+  private recordError(scope: Scope, cause: unknown): Promise<TryOutcome> {
     if (!isRecorded(cause)) throw cause;
     scope.span?.failed(cause);
-    const { name, retry } = this.step;
-    const { deps, journal, host } = this.run;
-    const { hasOutput } = scope;
-    const found = recordedErrorOf(cause);
-    if (retry !== undefined && !(found.final || found.permanent || this.isLast || scope.isLastTry)) {
-      const afterMs = deps.skipsRetryDelays ? 0 : delayAfter(this.attempt, retry, deps.random.float());
-      const fields = {
-        err: cause,
-        task: host.taskId,
-        mailbox: host.mailbox,
-        step: name,
-        attempt: this.attempt,
-        afterMs,
-      };
-      deps.logger.warn(fields, 'a step failed, and is tried again');
-      if (journal.isOrdered)
-        await this.record(scope, { state: StepState.FAILED, error: found, retryAfterMs: afterMs });
-      return { kind: 'retry', cause, afterMs, hasOutput };
+    const { retry, role, hasOwnRetry } = this.step;
+    const { kind, retryAfterMs } = diagnoseTry(cause, scope.outage, this.step, this.run.deps.clock.now());
+    const found = { ...recordedErrorOf(cause) };
+    found.permanent ||= kind === 'hopeless';
+    found.final ||= scope.outage?.isFinal === true;
+    const canRecover = !found.final && !found.permanent;
+    if (kind === 'outage' && canRecover) {
+      const outage = { ...found, outageMs: retryAfterMs };
+      if (role === undefined && retry?.outageMs) {
+        if (this.canPostpone(retry)) return this.recordPostponement(scope, cause, outage, retry);
+      } else if (role !== undefined || !hasOwnRetry || this.isLast)
+        return this.recordFailure(scope, cause, outage);
     }
-    const final = found.final || retry !== undefined;
-    const error = journal.isOrdered
-      ? { ...found, final }
-      : { ...found, permanent: found.permanent || final, fields: '' };
+    return this.recordOrdinary(scope, cause, found);
+  }
+
+  private recordOrdinary(scope: Scope, cause: unknown, error: RecordedError): Promise<TryOutcome> {
+    const { retry } = this.step;
+    const { skipsRetryDelays, random } = this.run.deps;
+    if (retry === undefined) return this.recordFailure(scope, cause, error);
+    if (error.final || error.permanent || this.isLast || scope.isLastTry)
+      return this.recordFailure(scope, cause, { ...error, final: true });
+    return this.recordRetry(
+      scope,
+      cause,
+      error,
+      skipsRetryDelays ? 0 : delayAfter(this.attempt, retry, random.float()),
+    );
+  }
+
+  private canPostpone(retry: RetryPolicy): boolean {
+    const { deps, journal } = this.run;
+    return !deps.skipsRetryDelays && isWithinOutage(retry, journal.triesOf(this.step.id), deps.clock.now());
+  }
+
+  private recordPostponement(
+    scope: Scope,
+    cause: unknown,
+    error: RecordedError,
+    retry: RetryPolicy,
+  ): Promise<TryOutcome> {
+    const { run, step } = this;
+    const { deps, journal } = run;
+    const backoffMs = delayAfter(journal.triesOf(step.id).postponed + 1, retry, deps.random.float());
+    const afterMs = Math.max(backoffMs, error.outageMs!);
+    if (!journal.isOrdered) journal.addPostponement(step.id, deps.clock.now());
+    else if (afterMs >= (run.outageDelay?.afterMs ?? 0))
+      run.outageDelay = {
+        afterMs,
+        error: `the step ${JSON.stringify(step.name)} has failed: ${error.type}: ${error.message}`,
+      };
+    return this.recordRetry(scope, cause, error, afterMs);
+  }
+
+  private async recordRetry(
+    scope: Scope,
+    cause: unknown,
+    error: RecordedError,
+    afterMs: number,
+  ): Promise<TryOutcome> {
+    const { deps, journal, host } = this.run;
+    const { attempt, step } = this;
+    const fields = {
+      err: cause,
+      task: host.taskId,
+      mailbox: host.mailbox,
+      step: step.name,
+      attempt,
+      afterMs,
+    };
+    deps.logger.warn(fields, 'a step failed, and is tried again');
+    if (journal.isOrdered)
+      await this.record(scope, { state: StepState.FAILED, error, retryAfterMs: afterMs });
+    return {
+      kind: 'retry',
+      cause,
+      afterMs,
+      hasOutput: scope.hasOutput,
+      isPostponed: error.outageMs !== undefined,
+    };
+  }
+
+  private async recordFailure(scope: Scope, cause: unknown, found: RecordedError): Promise<TryOutcome> {
+    const { name } = this.step;
+    const { isOrdered } = this.run.journal;
+    const error = isOrdered
+      ? found
+      : { ...found, permanent: found.permanent || found.final, final: false, fields: '' };
     await this.record(scope, { state: StepState.FAILED, error });
-    return { kind: 'failure', error: stepErrorOf(name, error, { cause }), hasOutput };
+    return { kind: 'failure', error: stepErrorOf(name, error, { cause }), hasOutput: scope.hasOutput };
   }
 
   private record({ chunkCount, cost }: Scope, outcome: NewStep): Promise<void> | undefined {

@@ -12,13 +12,14 @@ import type { RecordedStep } from './journal.ts';
 import type { Outcome } from './order/call.ts';
 import type { CallSite } from './ordered-run.ts';
 import { OrderedRun } from './ordered-run.ts';
+import { ROLE } from './outages.ts';
 import { MAX_LOCAL_DELAY_MS, retryPolicyOf, timeoutOf } from './retry-policy.ts';
 import type { Run } from './run.ts';
 import { never } from './run.ts';
 import type { Scope } from './scope.ts';
 import type { SequentialRun } from './sequential-run.ts';
 import { retryIdOf } from './step-ids.ts';
-import type { GivenStep } from './step-try.ts';
+import type { GivenStep, TryOutcome } from './step-try.ts';
 import { StepTry } from './step-try.ts';
 import { decodeResult, requiredName, shortName } from './values.ts';
 
@@ -53,6 +54,9 @@ export function step(
       estimate: count(options.cost, 'cost'),
       retry: retryPolicyOf(options.retry ?? run.deps.steps?.retry),
       timeoutMs: timeoutOf(options.timeoutMs ?? run.deps.steps?.timeoutMs),
+      role: options[ROLE],
+      hasOwnRetry: Boolean(options.retry),
+      hasRetry: [options.retry, run.deps.steps?.retry].some(Boolean),
       id: outer.ids.step(name, key),
       method: 'step',
       name,
@@ -65,6 +69,7 @@ export function step(
   if (run instanceof OrderedRun) return run.call('step', validate, orderedStep);
   return run.call('step', name, async (outer) => {
     const given = validate(outer);
+    outer.blame.identified(given, true);
     const recorded = run.journal.steps.get(given.id);
     if (run.endsMuting(given.id, recorded !== undefined)) await run.unmute();
     if (recorded !== undefined) return replaySequential(run, given, recorded);
@@ -77,15 +82,16 @@ async function orderedStep(site: CallSite, given: GivenStep): Promise<Outcome> {
   const { run, scope, scheduler, call } = site;
   const recorded = run.journal.steps.get(given.id);
   if (recorded !== undefined) {
-    repeatChunks(run, given, recorded);
+    // The output of a failed call of a model is only the beginning of a response.
+    if (given.role !== 'model' || recorded.error === undefined) repeatChunks(run, given, recorded);
     if (recorded.error !== undefined)
       return { kind: 'failure', error: stepErrorOf(given.name, recorded.error) };
     return { kind: 'value', value: await resultOf(run, given, recorded) };
   }
   const startable = scheduler.whenStartable(call);
   if (startable !== undefined) await startable;
-  if (!run.journal.muting.has(given.id) && run.journal.triesOf(given.id).count === 0)
-    scope.muting = undefined;
+  const { count: tried, postponed } = run.journal.triesOf(given.id);
+  if (!run.journal.muting.has(given.id) && tried + postponed === 0) scope.muting = undefined;
   return executeOrdered(site, given);
 }
 
@@ -99,7 +105,7 @@ async function executeOrdered(site: CallSite, given: GivenStep): Promise<Outcome
     if (!scheduler.isOpen(call) || scope.hasEnded || (run.suspender.isRestarting && scope.depth === 0)) break;
     const outcome = await new StepTry(run, given, failed + 1, call).execute();
     if (outcome.kind === 'value') return outcome;
-    if (outcome.hasOutput && (outcome.kind === 'retry' || outcome.error.final)) {
+    if (mustRestart(given, outcome)) {
       run.checkCanWrite();
       run.suspender.restart();
       break;
@@ -110,6 +116,12 @@ async function executeOrdered(site: CallSite, given: GivenStep): Promise<Outcome
   call.body = BLOCKED;
   run.suspender.changed();
   return never();
+}
+
+/** Only a new delivery makes readers discard the output of a failed try, and passes the circuit breaker. */
+function mustRestart({ role }: GivenStep, outcome: Exclude<TryOutcome, { kind: 'value' }>): boolean {
+  if (outcome.kind === 'retry') return outcome.hasOutput || outcome.isPostponed;
+  return outcome.hasOutput && (outcome.error.final || role === 'model');
 }
 
 async function delayRetry({ run, scope, call }: CallSite): Promise<void> {
@@ -149,7 +161,7 @@ async function replaySequential(
 }
 
 async function executeSequential(run: SequentialRun, given: GivenStep): Promise<unknown> {
-  for (let attempt = 1; ; attempt++) {
+  for (let attempt = 1; ;) {
     const outcome = await new StepTry(run, given, attempt).execute();
     if (outcome.kind === 'value') return outcome.value;
     if (outcome.kind === 'failure') {
@@ -163,6 +175,7 @@ async function executeSequential(run: SequentialRun, given: GivenStep): Promise<
           cause: outcome.cause,
         }),
       );
+    if (!outcome.isPostponed) attempt++;
     await sleep(run.deps.clock, outcome.afterMs, run.host.signal());
   }
 }

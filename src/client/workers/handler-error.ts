@@ -14,7 +14,14 @@ import {
 
 /** How to settle the task of a handler that has thrown. */
 export type Failure =
-  Postponement | { readonly kind: 'attempt' | 'permanent'; readonly text: string; readonly stack: string };
+  | Postponement
+  | {
+      readonly kind: 'attempt' | 'permanent';
+      readonly text: string;
+      readonly stack: string;
+      /** Set if a model is unavailable: the delay that its provider has asked for, or 0. */
+      readonly outageMs?: number;
+    };
 
 interface Postponement {
   readonly kind: 'later';

@@ -93,7 +93,14 @@ export class Settler {
   }
 
   /** Fails a task. If its lease is no longer held, only reports that the work has {@link stopped}. */
-  failed(delivery: Delivery, error: string, canRetry: boolean, retryAfterMs: number, stack = ''): void {
+  failed(
+    delivery: Delivery,
+    error: string,
+    canRetry: boolean,
+    retryAfterMs: number,
+    stack = '',
+    isOutage = false,
+  ): void {
     if (!delivery.held) return this.stopped(delivery);
     this.open();
     this.writer.failed(
@@ -104,6 +111,7 @@ export class Settler {
       clampMs(retryAfterMs),
       stack,
       delivery.cost,
+      isOutage,
     );
     this.added(delivery);
   }
@@ -112,10 +120,17 @@ export class Settler {
    * Hands a task back, to be delivered again after `afterMs` at the earliest. If its lease is no longer held, only
    * reports that the work has {@link stopped}.
    */
-  released(delivery: Delivery, afterMs = 0, holdMailbox = false): void {
+  released(delivery: Delivery, afterMs = 0, holdMailbox = false, outage = ''): void {
     if (!delivery.held) return this.stopped(delivery);
     this.open();
-    this.writer.released(delivery.frame, delivery.lease, clampMs(afterMs), holdMailbox, delivery.cost);
+    this.writer.released(
+      delivery.frame,
+      delivery.lease,
+      clampMs(afterMs),
+      holdMailbox,
+      delivery.cost,
+      truncateMessage(outage),
+    );
     this.added(delivery);
   }
 
@@ -129,8 +144,9 @@ export class Settler {
 
   /** Settles a task whose handler has thrown. */
   threw(delivery: Delivery, failure: Failure): void {
-    if (failure.kind === 'later') this.released(delivery, failure.afterMs);
-    else this.failed(delivery, failure.text, failure.kind === 'attempt', 0, failure.stack);
+    if (failure.kind === 'later') return this.released(delivery, failure.afterMs);
+    const { kind, text, stack, outageMs } = failure;
+    this.failed(delivery, text, kind === 'attempt', outageMs ?? 0, stack, outageMs !== undefined);
   }
 
   /**

@@ -414,7 +414,9 @@ export class TaskWorker implements Worker, Receiver, ObservedWorker {
   }
 
   private suspended(delivery: Delivery, suspension: Suspension | undefined): void {
-    if (suspension === undefined) this.session.settler.released(delivery);
+    const outage = this.jobs.get(delivery)?.outageDelay;
+    if (suspension === undefined)
+      this.session.settler.released(delivery, outage?.afterMs, false, outage?.error);
     else this.session.settler.suspended(delivery, suspension);
     this.done(delivery);
   }
@@ -475,8 +477,9 @@ export class TaskWorker implements Worker, Receiver, ObservedWorker {
     const job = this.jobs.get(delivery);
     job?.processing?.failed(error);
     const fields = { err: error, task: job?.task?.id, mailbox: this.mailbox, attempt: delivery.attempt };
-    const failure = failureOf(error);
+    const failure = job?.failureOf(error) ?? failureOf(error);
     if (failure.kind === 'later') this.logger.debug(fields, 'a task is requeued with a delay');
+    else if (failure.outageMs !== undefined) this.logger.warn(fields, 'a task has met an outage');
     else {
       // An aborted handler is expected to throw.
       this.logger[delivery.held ? 'warn' : 'debug'](

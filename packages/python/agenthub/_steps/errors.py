@@ -8,6 +8,7 @@ from typing import Literal
 from agenthub._steps import warnings
 from agenthub._steps.ids import scope_of
 from agenthub._steps.journal import RecordedStep
+from agenthub._steps.outages import EscapedOutage
 from agenthub._tasks.failures import chain_of, classify
 from agenthub.v1 import stream_pb2
 
@@ -30,6 +31,12 @@ class Failure:
     """The cancelled step has failed, but the handler has not got that error."""
     has_reaction: bool = False
     """The code that has got the error has called a step since."""
+    outage_ms: int | None = None
+    """See `StepError.outage_ms`."""
+    has_retry: bool = False
+    """The step or its handler has a retry policy, so the handler may take the error for final."""
+    has_inner_records: bool = False
+    branch: object = None
     # The counts of the scope when it has got the error.
     calls: int = 0
     steps: int = 0
@@ -52,22 +59,41 @@ class Failures:
         self._step_numbers: dict[str, int] = {}
         # By the branch that has got them, or under None if no other branch had a call.
         self._without_reaction: dict[object, list[Failure]] = {}
+        # The steps and sub-tasks that no adapter has made, each with the count of calls, its id and its branch.
+        self._own_work: list[tuple[int, str, object]] = []
 
     def add(self, failure: Failure, branch: object = None) -> None:
         failure.calls, failure.steps, failure.waits = self._calls, self._steps, self._waits
         failure.step_number = self._step_numbers.get(failure.id, 0)
+        failure.branch = branch
         self.all.append(failure)
         self._without_reaction.setdefault(branch, []).append(failure)
 
-    def count_call(self, kind: str, call_id: str = "", branch: object = None) -> None:
+    def count_call(self, kind: str, call_id: str = "", branch: object = None, *, is_own: bool = True) -> None:
         """`branch` is None for code that may have got the error of any branch."""
         self._calls += 1
         self._waits += kind == "wait"
+        if is_own and kind != "wait":
+            self._own_work.append((self._calls, call_id, branch))
         if kind == "step":
             self._steps = self._step_numbers[call_id] = self._steps + 1
             for each in list(self._without_reaction) if branch is None else (None, branch):
                 for failure in self._without_reaction.pop(each, ()):
                     failure.has_reaction = True
+
+    def judge_outage(self, error: BaseException, *, can_plan: bool) -> EscapedOutage | None:
+        """The outage that has led to the error, if any. With `can_plan`, compensated failures become final."""
+        outages = [each for each in self._blamed(error) if each.outage_ms is not None]
+        if not outages or classify(error).retry_later_ms:
+            return None
+        failed = {each.id for each in self.all if each.outage_ms is not None and not each.has_inner_records}
+        last = {branch: calls for calls, call_id, branch in self._own_work if call_id not in failed}
+        is_final = False
+        for each in outages:
+            branches = last if each.branch is None else (None, each.branch)
+            if each.has_retry and any(last.get(branch, 0) > each.calls for branch in branches):
+                is_final, each.is_final = True, can_plan
+        return EscapedOutage(max(each.outage_ms or 0 for each in outages), is_final)
 
     def to_discard(self, error: BaseException) -> list[Failure]:
         """The calls that must run again, because their errors have led to the error that has ended the scope.
@@ -114,7 +140,9 @@ class Failures:
                         "other calls have followed the failure of a sub-task, and may have undone earlier work, which "
                         "a replay does not repeat"
                     )
-            elif failure.is_final and (failure.steps < self._steps or any(causes.values())):
+            elif failure.is_final and (
+                failure.steps < self._steps or failure.outage_ms is not None or any(causes.values())
+            ):
                 plan.confirmation = (
                     f"other steps have followed the final error of the step {failure.name!r}, and may have undone "
                     "earlier steps, which a replay does not repeat"
@@ -134,9 +162,20 @@ class Failures:
         """If any run has gone on to another call, that call was made because of the failure, so the failure stays."""
         # The chain omits the cancellation that is the cause of a TimeoutError.
         chain = {id(each) for link in chain_of(error) for each in (link, link.__cause__)}
-        return [
+        blamed = {
             each for each in self.all if id(each.error) in chain or (each.calls == self._calls and not each.was_handled)
-        ]
+        }
+        if any(each.outage_ms is not None for each in blamed):
+            blamed.update(self._outage_series())
+        return [each for each in self.all if each in blamed]
+
+    def _outage_series(self) -> Iterator[Failure]:
+        """The outages after which all calls, such as retries and fallbacks, have met an outage and left no result."""
+        outages = [each for each in self.all if each.outage_ms is not None]
+        numbers = sorted(each.step_number for each in outages if not each.has_inner_records)
+        for each in outages:
+            if self._calls - each.calls == len(numbers) - bisect.bisect(numbers, each.steps):
+                yield each
 
 
 def inner_steps(steps: Mapping[str, RecordedStep]) -> dict[str, list[str]]:

@@ -2,7 +2,7 @@
 
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import grpc
 
@@ -36,10 +36,21 @@ class Tries:
 
     ever: int = 0
     counted: int = 0
-    """Those since the last discard."""
+    """Those since the last discard, without the postponed ones."""
     delay_ms: int = 0
     """The delay after the last one."""
     at_ms: int = 0
+    postponed: int = 0
+    """Those since the last discard after which the step has waited for the end of an outage."""
+    outage_since_ms: int = 0
+
+    def after(self, failed: stream_pb2.Step) -> "Tries":
+        tries = replace(self, ever=self.ever + 1, at_ms=failed.at_ms)
+        if failed.HasField("retry_after_ms") and failed.error.HasField("outage_ms"):
+            # The delay passes at the broker, before the next delivery.
+            since_ms = self.outage_since_ms or failed.at_ms
+            return replace(tries, postponed=self.postponed + 1, outage_since_ms=since_ms, delay_ms=0)
+        return replace(tries, counted=self.counted + 1, delay_ms=failed.retry_after_ms)
 
 
 def fold(events: Iterable[stream_pb2.StreamEvent], continues_attempt: bool, version: int = 1) -> "Journal":
@@ -152,6 +163,10 @@ class Journal:
         """Whether the call has ever had a record, even if that was discarded or withdrawn."""
         return call_id in self._numbers
 
+    def has_records_in(self, step_id: str) -> bool:
+        """Whether another execution of the step would find outcomes of its own steps and waits."""
+        return any(each.startswith(f"{step_id}/") for each in (*self.steps, *self.wait_records.by_id))
+
     def has_ended(self, wait_id: str) -> bool:
         wait = self.wait_records.by_id.get(wait_id)
         return wait.end_number > 0 if wait else wait_id in self.waits
@@ -159,7 +174,7 @@ class Journal:
     def _add_step(self, step: stream_pb2.Step) -> None:
         step_id, state = step.id, step.state
         if state == stream_pb2.STEP_STATE_DISCARDED:
-            self._discard(step_id)
+            self._discard(step_id, drops_result=bool(step.name) and not step.subtask)
             return
         self._numbers[step_id] = self.count
         self.has_cost = self.has_cost or step.HasField("cost")
@@ -171,7 +186,7 @@ class Journal:
         error = None
         if state == stream_pb2.STEP_STATE_FAILED:
             error, tries = step.error, self.tries.get(step_id, Tries())
-            self.tries[step_id] = Tries(tries.ever + 1, tries.counted + 1, step.retry_after_ms, step.at_ms)
+            self.tries[step_id] = tries.after(step)
             if step_id in self.entries:
                 self.entries[step_id].loose_until = self.count
             if step.HasField("retry_after_ms"):
@@ -196,11 +211,11 @@ class Journal:
             raise data_loss(f"the journal lacks output of step {step.name!r}")
         return chunks[len(chunks) - count if self.version == 1 else 0 :]
 
-    def _discard(self, call_id: str) -> None:
+    def _discard(self, call_id: str, *, drops_result: bool) -> None:
         self.entries[scope_of(call_id)].discard(self.count, call_id, self._numbers.get(call_id, self.count))
         self._numbers[call_id] = self.count
         # A step may have succeeded just before a cancellation, which alone is discarded then.
-        if (step := self.steps.get(call_id)) and step.error:
+        if (step := self.steps.get(call_id)) and (step.error or drops_result):
             del self.steps[call_id]
             self.followed_errors.discard(call_id)
         if tries := self.tries.get(call_id):

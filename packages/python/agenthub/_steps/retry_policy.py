@@ -20,14 +20,21 @@ class Retry:
     """The longest delay after the first failure."""
     max_backoff_s: float = 60
     """The longest delay after any failure."""
+    outage_s: float = 0
+    """For so long, the errors of an unavailable service postpone the task, and don't count as tries. If it is set, a
+    request that the service has refused as invalid is not repeated."""
 
     def __post_init__(self) -> None:
         if type(self.max_attempts) is not int or self.max_attempts < 1:
             raise invalid("max_attempts", "an integer of at least 1", self.max_attempts)
-        for name, seconds in ("backoff_s", self.backoff_s), ("max_backoff_s", self.max_backoff_s):
+        for name in "backoff_s", "max_backoff_s", "outage_s":
+            seconds = getattr(self, name)
             if not isinstance(seconds, int | float) or not 0 <= seconds * 1000 <= MAX_UINT32:
                 raise invalid(name, "a number of seconds, from 0 to 49 days", seconds)
 
+
+OUTAGE_RETRY = Retry(outage_s=3600)
+"""The `retry` for a call of a model: it waits for up to an hour while the provider is unavailable."""
 
 RetryOption = bool | int | Retry | None
 Timeout = float | timedelta | None

@@ -29,6 +29,9 @@ class StepError(Exception):
     the same class name, message and fields, which is an instance of the original class if that name is unambiguous.
     """
 
+    outage_ms: int | None = None
+    """Set if a model was unavailable to an adapter: the delay that its provider has asked for, or 0."""
+
     def __init__(
         self,
         step: str,
@@ -81,4 +84,7 @@ def step_error(name: str, recorded: stream_pb2.StepError) -> StepError:
     except (RecursionError, ValueError):
         parsed = None
     fields = parsed if isinstance(parsed, dict) else None
-    return StepError(name, recorded.type, recorded.message, recorded.permanent, fields=fields, final=recorded.final)
+    error = StepError(name, recorded.type, recorded.message, recorded.permanent, fields=fields, final=recorded.final)
+    if recorded.HasField("outage_ms"):
+        error.outage_ms = recorded.outage_ms
+    return error

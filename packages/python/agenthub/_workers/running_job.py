@@ -4,6 +4,7 @@ from collections.abc import Callable
 
 from agenthub._base.abort import Aborted
 from agenthub._connection.session import Session
+from agenthub._steps.outages import EscapedOutage
 from agenthub._workers.job import Job
 from agenthub._workers.output import Output
 from agenthub._workers.steps.branches import Branch
@@ -39,6 +40,16 @@ class RunningJob(Job):
     def suspension(self) -> session_pb2.Suspension | None:
         """The question or the sleep, if the handler has suspended its task."""
         return self._run.suspension if self._run else self._suspension
+
+    @property
+    def release(self) -> session_pb2.Released:
+        """What the task is settled with after a restart."""
+        return self._open_run().release
+
+    @property
+    def outage(self) -> EscapedOutage | None:
+        """The outage that has ended the handler, if any."""
+        return self._run.root.outage if self._run else None
 
     @property
     def reported_cost(self) -> int | None:

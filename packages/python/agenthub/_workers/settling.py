@@ -14,6 +14,7 @@ from agenthub._connection.session import Session
 from agenthub._connection.transfers import Transfer
 from agenthub._payloads.upload import Upload
 from agenthub._requests.large_results import AUTO_UPLOAD_HEADER
+from agenthub._steps.outages import COMPENSATED
 from agenthub._tasks.failures import classify, describe, is_cancellation, is_suspension, stack_of, unreadable_of
 from agenthub._tasks.tracing import Span
 from agenthub._workers.forwarding import encode_result, needs_upload, upload_of
@@ -51,6 +52,8 @@ def settlement_of(
             settlement.released.SetInParent()
             if suspension is not RESTART:
                 settlement.released.suspension.CopyFrom(suspension)
+            else:
+                settlement.released.MergeFrom(job.release)
         elif upload := upload_of(value):
             settlement.completed.CopyFrom(upload_result(session.link, mailbox, upload, job.signal, span.headers()))
         else:
@@ -132,7 +135,14 @@ def failure_settlement(
     if not verdict.retry_later_ms:
         settlement.failed.error, settlement.failed.stack = describe(error), stack_of(error)
         settlement.failed.retryable = not verdict.permanent
-        if session.failure_counts(settlement):
+        if (outage := job.outage) and not verdict.permanent:
+            if outage.is_final:
+                settlement.failed.retryable, settlement.failed.error = False, f"{COMPENSATED}: {describe(error)}"
+            else:
+                settlement.failed.outage, settlement.failed.retry_after_ms = True, outage.retry_after_ms
+        if settlement.failed.outage:
+            log.warning("task %s for %s has met an outage: %s", job.signal.task_id, job.task.to, describe(error))
+        elif session.failure_counts(settlement):
             log.warning(
                 "task %s for %s has failed in attempt %d",
                 job.signal.task_id,

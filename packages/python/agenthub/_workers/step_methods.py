@@ -7,6 +7,7 @@ from typing import Any, TypeVar, overload
 from agenthub._base.errors import StepMisuse
 from agenthub._payloads.schemas import Schema
 from agenthub._steps.ids import idempotency_key
+from agenthub._steps.outages import Role
 from agenthub._steps.retry_policy import RetryOption, Timeout
 from agenthub._workers.steps import waits
 from agenthub._workers.steps.run import Run
@@ -112,7 +113,7 @@ class StepMethods:
         An exception of the function is recorded, and raised as `StepError`. With `retry`, which is True, a number of
         attempts or a `Retry`, the handler gets only the last error, and that is final. Without it, the step runs again
         if its error ends the attempt. `timeout_s` limits each try. Both default to the worker's `step_retry` and
-        `step_timeout_s`; False and `math.inf` turn them off.
+        `step_timeout_s`; False and `math.inf` turn them off. Give the call of a model `retry=OUTAGE_RETRY`.
 
         A generator or an async iterable emits its items, like a handler.
 
@@ -197,3 +198,21 @@ class StepMethods:
 
     def _open_run(self) -> Run:
         raise NotImplementedError
+
+
+def adapter_step(
+    job: StepMethods,
+    role: Role,
+    name: str,
+    function: Callable[[], object],
+    *,
+    key: str = "",
+    cost: int | None = None,
+    retry: RetryOption = None,
+    timeout_s: Timeout = None,
+    result: Schema | None = object,
+) -> Any:
+    """Like `Job.step`. The program gets the outage of a model at once, which postpones the task if it escapes."""
+    step = job._step_type(job._open_run(), name, function, key, cost, result, retry, timeout_s)  # noqa: SLF001
+    step.role = role
+    return step.call()

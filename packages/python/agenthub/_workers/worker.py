@@ -3,6 +3,7 @@
 import asyncio
 import contextvars
 import threading
+import time
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from functools import partial
@@ -12,6 +13,7 @@ from agenthub._base.abort import Aborted, current_abort
 from agenthub._base.arguments import checked_seconds
 from agenthub._base.event_loops import MustRun, call_on_loop, running_loop
 from agenthub._base.futures import HubFuture, running_future
+from agenthub._base.grace_period import GracePeriod
 from agenthub._base.threads import start_timer
 from agenthub._connection.session import CLOSE_ABORT_GRACE_S, DEFAULT_GRACE_S, abort_late
 from agenthub._requests.sender import Sender
@@ -56,6 +58,7 @@ class Worker:
         self._handler = handler
         self._attach = attach
         self._draining = False
+        self._grace = GracePeriod()
         self._closed: HubFuture[None] = running_future()
         # The attempts that have started, and an ordered set of those that wait for a slot to start.
         self._running: set[Attempt] = set()
@@ -68,6 +71,7 @@ class Worker:
         """Stops taking tasks, and returns when the running handlers have finished, or after `grace_s`.
 
         Remaining handlers are aborted, and have five more seconds. Their tasks are requeued without using an attempt.
+        A task with steps is requeued between two steps, from half of `grace_s` on.
         On an event loop and in a handler it returns at once; see `wait_closed`.
         """
         self._session.link.check_process()
@@ -75,6 +79,7 @@ class Worker:
         with self._lock:
             self._stop()
             if not self._draining:
+                self._grace.begin(time.monotonic(), grace_s)
                 threading.Thread(target=self._drain, args=[grace_s], daemon=True).start()
                 self._draining = True
         if not running_loop() and current_abort.get() is None:
@@ -229,6 +234,7 @@ class Worker:
             attempt.aborted,
             span,
             self._handler.steps,
+            self._grace,
             abandon=partial(self._threads.run, partial(self._finish, attempt, job, span, lambda: None)),
         )
 

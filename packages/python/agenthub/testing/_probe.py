@@ -87,6 +87,9 @@ class Probe:
         """Called before a settlement is sent. Changes the delays in it that no call to the broker can end."""
         released = settlement.released
         self._errors[key_of(task)] = error if settlement.HasField("failed") or released.after_ms else None
+        if settlement.failed.outage:
+            # Otherwise a mock that always fails would be called for an hour.
+            settlement.failed.outage, settlement.failed.retry_after_ms = False, 0
         if released.after_ms:
             released.after_ms = SHORTEST_MS
         if released.HasField("suspension"):

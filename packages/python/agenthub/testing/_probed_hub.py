@@ -18,7 +18,7 @@ from agenthub._workers.steps.scope import Scope
 from agenthub._workers.steps.step import Step
 from agenthub._workers.worker import AttachedWorker, Attempt
 from agenthub.testing._probe import Probe, key_of
-from agenthub.v1 import session_pb2
+from agenthub.v1 import session_pb2, stream_pb2
 
 
 class Crash(asyncio.CancelledError):
@@ -102,6 +102,9 @@ class ProbedWorker(AttachedWorker):
 class UndelayedStep(Step):
     def _retry_delay_ms(self, retry: Retry, failures: int) -> int:
         return 0
+
+    def _postpone(self, retry: Retry, failure: stream_pb2.StepError, requested_ms: int) -> bool:
+        return False
 
 
 class ProbedStep(UndelayedStep):

@@ -22,6 +22,10 @@ export class RecordedWaits {
   /** The ids of the questions that the current try of each step has asked. */
   private readonly questions = new Map<string, Set<string>>();
 
+  get ids(): Iterable<string> {
+    return this.byId.keys();
+  }
+
   get(id: string): RecordedWait | undefined {
     return this.byId.get(id);
   }

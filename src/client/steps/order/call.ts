@@ -1,6 +1,7 @@
 import type { CallName, Method } from '../blame.ts';
 import { kindOf } from '../blame.ts';
 import type { Entry } from '../journal/hand-overs.ts';
+import type { Role } from '../outages.ts';
 
 /** How a call has ended. Later runs get an equal outcome, unless it is `unrecorded`. */
 export type Outcome =
@@ -38,6 +39,8 @@ export class Call implements CallName {
   readonly name: string;
   readonly key: string;
   readonly questionId: string | undefined;
+  readonly role: Role | undefined;
+  readonly hasRetry: boolean | undefined;
   /** The number of earlier calls in its scope, and of earlier sleeps without a key. */
   index = 0;
   sleepsBefore = 0;
@@ -62,13 +65,15 @@ export class Call implements CallName {
   onEnd: (() => void) | undefined;
   private readonly resolvers: PromiseWithResolvers<unknown>;
 
-  constructor({ id, method, name, key, questionId }: CallName) {
+  constructor({ id, method, name, key, questionId, role, hasRetry }: CallName) {
     this.id = id;
     this.method = method;
     this.kind = kindOf(method);
     this.name = name;
     this.key = key;
     this.questionId = questionId;
+    this.role = role;
+    this.hasRetry = hasRetry;
     this.resolvers = this.kind === 'wait' ? ObservedPromise.withResolvers() : Promise.withResolvers();
   }
 

@@ -207,6 +207,7 @@ export class SettleWriter extends BatchWriter {
     retryAfterMs: number,
     stack = '',
     cost?: number,
+    isOutage = false,
   ): void {
     const { writer } = this;
     const start = this.item(bytes, lease, 0x1a);
@@ -226,11 +227,19 @@ export class SettleWriter extends BatchWriter {
       writer.u8(0x32);
       writer.string(stack);
     }
+    if (isOutage) writeOptional(writer, 0x38, 1);
     this.done(start, cost);
   }
 
   /** @param afterMs the minimum time before the task is delivered again. */
-  released(bytes: Uint8Array, lease: number, afterMs: number, holdMailbox = false, cost?: number): void {
+  released(
+    bytes: Uint8Array,
+    lease: number,
+    afterMs: number,
+    holdMailbox = false,
+    cost?: number,
+    outage = '',
+  ): void {
     const { writer } = this;
     const start = this.item(bytes, lease, 0x22);
     if (afterMs > 0) {
@@ -241,6 +250,7 @@ export class SettleWriter extends BatchWriter {
       writer.u8(0x18);
       writer.u8(1);
     }
+    writeText(writer, 0x22, outage);
     this.done(start, cost);
   }
 

@@ -30,6 +30,8 @@ class Call(OrderedCall):
     """The number of the event with its outcome, or 0."""
     burst = 0
     """Calls have the same number if the handler has made them together. 0 if that is unknown."""
+    is_own = True
+    """The handler has made it, and no adapter."""
     follows_io = False
     """Its branch has waited for something of its own, while other calls were pending."""
 

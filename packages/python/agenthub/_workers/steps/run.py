@@ -11,6 +11,7 @@ from agenthub._base.abort import Aborted
 from agenthub._base.errors import HubError, InvalidOutput, StepMisuse, Suspended
 from agenthub._base.event_loops import running_loop
 from agenthub._base.futures import HubFuture, running_future
+from agenthub._base.grace_period import GracePeriod
 from agenthub._base.threads import Threads
 from agenthub._connection.session import Session
 from agenthub._steps.journal import fold
@@ -28,6 +29,7 @@ from agenthub._workers.steps.pending_call import PendingCall
 from agenthub._workers.steps.recorder import Recorder
 from agenthub._workers.steps.runners import LoopRunner, Runner, ThreadRunner, run_in_thread
 from agenthub._workers.steps.scope import Scope, callback_scope, current_scope
+from agenthub._workers.steps.step_gate import StepGate
 from agenthub._workers.steps.turns import Shared
 from agenthub._workers.steps.unwinding import Unwinding, park, suspension_of
 from agenthub._workers.steps.wait_ends import WaitEnds
@@ -50,6 +52,7 @@ class RunOptions:
     aborted: Aborted
     span: Span
     policy: StepPolicy
+    grace: GracePeriod
     abandon: Callable[[], None]
     """Settles the suspended task without waiting for its handler."""
 
@@ -79,10 +82,13 @@ class Run:
         """The task, its state and its inputs. An error from parsing one of them is permanent."""
         self.suspension = suspension
         """What the task is settled with, once that is decided."""
+        self.release = session_pb2.Released()
+        """What the task is settled with after a restart."""
         self.recorder = Recorder(options.session, options.delivery, output)
         self.journal = self.recorder.journal
         shared = Shared(self.lock, self.recorder, options.threads.timers, lambda: self.idling.note_activity())
         self.root = Scope(shared, options.span)
+        self.gate = StepGate(shared, options.session, options.grace, self.delivery.lease, self.aborted)
         self.ends = WaitEnds(shared, self.calls, options.threads, self.delivery.task.continuation.journal.event_count)
         self.idling: Idling = Idling(self.root, output, self.ends, self._unwind)
         self.unwinding: Unwinding | None = None
@@ -304,12 +310,12 @@ class Run:
         root = self.root
         if not self.unwinding:
             run_in_thread(self.until_idle(self._thread_runner, root))
+        if self.gate.holds_step_in(root):
+            raise CancelledError("the task was aborted")
         if self._fatal:
             raise StepMisuse(self._fatal)
         if error is not None and root.has_calls:
             with self.lock:
-                if plan := root.failures.replay_plan(error, self.journal.steps):
-                    self.recorder.plan_replay(plan)
                 root.discard_failures(error)
         elif self.idling.restarts:
             self.suspension = RESTART

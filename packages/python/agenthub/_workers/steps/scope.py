@@ -15,6 +15,7 @@ from agenthub._steps.errors import Failures
 from agenthub._steps.ids import StepIds
 from agenthub._steps.journal import RecordedStep
 from agenthub._steps.order import CANCELLED
+from agenthub._steps.outages import EscapedOutage
 from agenthub._steps.wait_records import RecordedWait
 from agenthub._tasks.cost import MAX_COST
 from agenthub._tasks.tracing import Span
@@ -41,6 +42,7 @@ class Scope:
     """Whether nobody waits for the function anymore. In a thread, it may still run."""
     has_timed_out = False
     omits_calls = False
+    outage: EscapedOutage | None = None
     has_lost_wait = False
     """Whether the end of an outer function has ended a wait of this one, which then has no outcome to record."""
     resumed_at = 0.0
@@ -149,7 +151,9 @@ class Scope:
             self.checks.reaction(call)
             # A pool reuses its threads for other branches.
             branch = call.branch if loop_of(call.branch) or sys.exception() else call
-            self.failures.count_call(call.kind, call.id, None if call.branch is self.owner else branch)
+            self.failures.count_call(
+                call.kind, call.id, None if call.branch is self.owner else branch, is_own=call.is_own
+            )
         if self._unrecorded and (self._unrecorded[1] in (None, call.branch) or call.branch is self.owner):
             recorder.warn(warnings.unrecorded_error(self._unrecorded[0]))
             self._unrecorded = None
@@ -223,7 +227,11 @@ class Scope:
         """Makes the calls run again whose errors have led to the error that has ended the scope."""
         if not self.has_calls or not self.failures.all:
             return
-        recorder, discards = self.shared.recorder, self.failures.to_discard(error)
+        recorder, is_root = self.shared.recorder, not self.ancestors
+        self.outage = self.failures.judge_outage(error, can_plan=is_root and recorder.is_ordered)
+        if is_root and (plan := self.failures.replay_plan(error, recorder.journal.steps)):
+            recorder.plan_replay(plan)
+        discards = self.failures.to_discard(error)
         for failure in discards:
             recorder.discard(failure.discard())
         for failure in self.failures.with_lasting_reaction(discards):

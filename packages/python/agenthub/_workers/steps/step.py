@@ -16,9 +16,11 @@ from agenthub._payloads.schemas import Schema
 from agenthub._payloads.upload import Upload
 from agenthub._steps.errors import Failure
 from agenthub._steps.ids import retry_id
-from agenthub._steps.journal import RecordedStep
+from agenthub._steps.journal import RecordedStep, Tries
+from agenthub._steps.outages import Role, diagnose_try, is_within_outage
 from agenthub._steps.retry_policy import MAX_LOCAL_DELAY_MS, Retry, RetryOption, Timeout, delay_ms
 from agenthub._steps.stand_ins import stand_in_for
+from agenthub._tasks.failures import describe
 from agenthub._tasks.step_errors import StepError, step_error
 from agenthub._workers.output import READY
 from agenthub._workers.steps.arguments import check_step, checked_policy
@@ -37,6 +39,7 @@ from agenthub.v1 import stream_pb2
 class Step:
     """One call of `Job.step`. It gets its id at once, so that the order of the calls counts, and not their timing."""
 
+    role: Role = "handler"
     _call: Call
     # The error of the last try, and the delay after it if another try follows.
     _error: StepError | None = None
@@ -55,6 +58,7 @@ class Step:
     ) -> None:
         check_step(name, function, key, cost)
         self._policy = checked_policy(run.policy, retry, timeout_s, name)
+        self._has_own_retry = bool(retry)
         self._result = StepResult(run, name, function, result)
         self._run, self._name, self._function, self._key, self._estimate = run, name, function, key, cost
         self._outer = run.call_scope()
@@ -94,6 +98,7 @@ class Step:
     def _enter(self, recorded: RecordedStep | None) -> None:
         outer = self._outer
         call = self._call = Call(self._id, "step", self._name)
+        call.is_own = self.role == "handler"
         call.record_number = recorded.number if recorded else 0
         outer.enter(call, recorded, self._sleeps_before)
         if not recorded:
@@ -104,7 +109,8 @@ class Step:
     async def _pass(self, runner: Runner, recorded: RecordedStep) -> Any:
         run = self._run
         self._outer.turns.skipped_ms += recorded.duration_ms
-        if recorded.chunks:
+        # The output of a failed call of a model is only the beginning of a response.
+        if recorded.chunks and not (recorded.error and self.role == "model" and run.recorder.is_ordered):
             with run.lock:
                 room = run.repeat(self._outer, run.journal.missing_chunks(self._id))
             if room is not READY:
@@ -122,7 +128,7 @@ class Step:
             started = outer.turns.start(self._call)
         if started is not READY:
             await runner.wait(started)
-        if (tries := run.journal.tries.get(self._id)) and tries.counted:
+        if (tries := run.journal.tries.get(self._id)) and (tries.counted or tries.postponed):
             attempt += tries.counted
             await self._delay(runner, tries.delay_ms, tries.at_ms)
         elif outer.is_muted and self._id not in run.journal.mark.positions:
@@ -132,7 +138,7 @@ class Step:
             value = await self._try(runner, attempt)
             if self._delay_ms is None:
                 return value
-            attempt += 1
+            attempt += not self._is_postponed
             await self._delay(runner, self._delay_ms)
 
     async def _try(self, runner: Runner, attempt: int) -> Any:
@@ -150,27 +156,40 @@ class Step:
                 raise run.refusal(outer, runner.cancellation)
             outer.inner[self._id] = scope
         try:
-            if self._estimate and run.may_limit_cost():
+            if self._estimate and run.may_limit_cost() and run.gate.admits(scope):
                 await runner.call_blocking(
                     partial(run.calls.reserve, self._id, self._estimate, lambda: scope.is_cancelled)
                 )
                 run.check_can_record(runner)
+            if not run.gate.start(scope):
+                await run.gate.hold(runner, scope)
             value = await (self._run_traced if run.traces.records_spans else self._run_and_record)(runner, scope)
         finally:
             with run.lock:
+                run.gate.end(scope)
                 del outer.inner[self._id]
                 if not scope.is_complete:
                     scope.is_cancelled = True
                     scope.close()
         if self._error and self._must_restart(scope, self._error):
+            with run.lock:
+                if self._is_postponed and (after_ms := self._delay_ms or 0) >= run.release.after_ms:
+                    run.release.after_ms, run.release.outage = after_ms, describe(self._error)
             run.idling.restarts = True
             await run.block(runner, outer, self._call)
         return value
 
+    @property
+    def _is_postponed(self) -> bool:
+        """Whether the step waits for the end of an outage."""
+        return self._delay_ms is not None and self._error is not None and self._error.outage_ms is not None
+
     def _must_restart(self, scope: Scope, error: StepError) -> bool:
-        """Only a new delivery makes readers discard the output of a failed try."""
+        """Only a new delivery makes readers discard the output of a failed try, and passes the circuit breaker."""
         has_output = scope.chunk_count > 0 or self._run.journal.chunks.has_uncommitted(self._id)
-        return has_output and self._run.recorder.is_ordered and (error.final or self._delay_ms is not None)
+        is_cut_response = self.role == "model" and not self._outer.is_abandoned
+        drops_output = error.final or self._delay_ms is not None or is_cut_response
+        return self._run.recorder.is_ordered and ((has_output and drops_output) or self._is_postponed)
 
     async def _delay(self, runner: Runner, delay_ms: int, since_ms: int = 0) -> None:
         run = self._run
@@ -216,6 +235,8 @@ class Step:
             if isinstance(returned, Upload):
                 returned = await runner.call_blocking(partial(self._result.read_upload, returned))
         except (Exception, asyncio.CancelledError) as error:
+            if run.gate.holds_step_in(scope):
+                await run.gate.hold(runner, scope)
             with run.lock:
                 if not run.unwinding and not scope.has_lost_wait:
                     scope.discard_failures(error)
@@ -224,7 +245,7 @@ class Step:
                     # The caller must not take the error of an inner step for the recorded outcome of this step.
                     run.check_can_record(runner)
                 raise
-            self._apply_policy(scope, failure)
+            self._apply_policy(scope, failure, error)
             self._error = step_error(self._name, failure)
             self._error.__cause__ = error
             if self._delay_ms is None or run.recorder.is_ordered:
@@ -236,13 +257,35 @@ class Step:
         await runner.wait(self._record(scope, started, result, None))
         return value
 
-    def _apply_policy(self, scope: Scope, failure: stream_pb2.StepError) -> None:
-        if not (retry := self._policy.retry):
-            return
-        if failure.permanent or scope.is_last_attempt:
-            failure.permanent, failure.final = True, self._run.recorder.is_ordered
-        else:
+    def _apply_policy(self, scope: Scope, failure: stream_pb2.StepError, error: BaseException) -> None:
+        retry = self._policy.retry
+        found = diagnose_try(error, scope.outage, self.role, retry, time.time())
+        is_compensated = scope.outage is not None and scope.outage.is_final
+        failure.permanent |= found.kind == "hopeless" or is_compensated
+        if found.kind == "outage" and not failure.permanent:
+            if retry and retry.outage_s and self.role == "handler":
+                if self._postpone(retry, failure, found.retry_after_ms):
+                    return
+            elif self.role != "handler" or not self._has_own_retry or scope.is_last_attempt:
+                failure.outage_ms = found.retry_after_ms
+                return
+        if retry and not (failure.permanent or scope.is_last_attempt):
             self._delay_ms = self._retry_delay_ms(retry, scope.attempt)
+        elif retry or is_compensated:
+            failure.permanent, failure.final = True, self._run.recorder.is_ordered
+
+    def _postpone(self, retry: Retry, failure: stream_pb2.StepError, requested_ms: int) -> bool:
+        """Returns False if the outage has lasted too long."""
+        journal, now_s = self._run.journal, time.time()
+        tries = journal.tries.get(self._id, Tries())
+        if not is_within_outage(retry, tries, now_s):
+            return False
+        failure.outage_ms = requested_ms
+        self._delay_ms = max(self._retry_delay_ms(retry, tries.postponed + 1), requested_ms)
+        if not self._run.recorder.is_ordered:
+            unrecorded = stream_pb2.Step(error=failure, retry_after_ms=self._delay_ms, at_ms=round(now_s * 1000))
+            journal.tries[self._id] = tries.after(unrecorded)
+        return True
 
     def _count_estimate(self, scope: Scope, estimate: int) -> None:
         with self._run.lock:
@@ -279,4 +322,9 @@ class Step:
         return self._delay_ms is not None or self._must_restart(scope, error)
 
     def _fail(self, error: StepError, *, was_handled: bool) -> None:
-        self._call.failure = Failure("step", self._id, error, self._name, error.final, was_handled)
+        run = self._run
+        failure = self._call.failure = Failure("step", self._id, error, self._name, error.final, was_handled)
+        if error.outage_ms is not None:
+            failure.outage_ms, failure.has_retry = error.outage_ms, bool(self._policy.retry or run.policy.retry)
+            with run.lock:
+                failure.has_inner_records = run.journal.has_records_in(self._id)

@@ -1,0 +1,39 @@
+"""Decides what follows a failed try of a step, which depends on whether a service is unavailable. Pure."""
+
+from dataclasses import dataclass
+from typing import Literal
+
+from agenthub._steps.journal import Tries
+from agenthub._steps.retry_policy import Retry
+from agenthub._steps.service_errors import OTHER, Diagnosis, diagnose
+
+Role = Literal["handler", "model", "framework"]
+"""Who makes a step: the handler, or an adapter for a call of a model or for anything else."""
+
+COMPENSATED = (
+    "the task does not wait for the end of the outage, because steps or sub-tasks have followed the error, and may have "
+    "undone earlier work; to wait first, run the agent inside a step with retry=OUTAGE_RETRY"
+)
+
+
+@dataclass(frozen=True)
+class EscapedOutage:
+    """The error of an unavailable model has ended a handler or the function of a step."""
+
+    retry_after_ms: int
+    is_final: bool
+    """The handler relies on `retry`, and may have compensated for the error."""
+
+
+def diagnose_try(
+    error: BaseException, escaped: EscapedOutage | None, role: Role, retry: Retry | None, now_s: float
+) -> Diagnosis:
+    """The error of a tool, or of a step with an ordinary `retry`, is no outage."""
+    if escaped:
+        return Diagnosis("outage", escaped.retry_after_ms)
+    return diagnose(error, now_s) if role == "model" or (role == "handler" and retry and retry.outage_s) else OTHER
+
+
+def is_within_outage(retry: Retry, tries: Tries, now_s: float) -> bool:
+    """Whether the step still waits for the service."""
+    return (now_s - tries.outage_since_ms / 1000 if tries.postponed else 0) < retry.outage_s

@@ -1,0 +1,116 @@
+/** Recognizes the errors of HTTP clients, model providers and frameworks, without importing them. Pure. */
+import { hiddenCauses } from '../failures.ts';
+
+/** After an `outage`, the same request may succeed later. A `hopeless` request would be refused again. */
+export interface Diagnosis {
+  readonly kind: 'outage' | 'hopeless' | 'other';
+  /** The delay that the service has asked for, or 0. */
+  readonly retryAfterMs: number;
+}
+
+/** The diagnosis of an error that says nothing about a service. */
+export const OTHER: Diagnosis = { kind: 'other', retryAfterMs: 0 };
+const HOPELESS: Diagnosis = { kind: 'hopeless', retryAfterMs: 0 };
+const HOPELESS_STATUSES = [400, 404, 413, 422];
+const MAX_RETRY_AFTER_MS = 3_600_000;
+const MAX_ERRORS = 100;
+
+const OUTAGE_CLASS = /(Connection|Timeout|RateLimit)Error$|^StepTimeout$/;
+const NETWORK_CODE =
+  /^(ECONN(REFUSED|RESET|ABORTED)|ETIMEDOUT|EPIPE|E(HOST|NET)UNREACH|ENOTFOUND|EAI_AGAIN|UND_ERR_(SOCKET|\w+_TIMEOUT|RES_CONTENT_LENGTH_MISMATCH)|ERR_STREAM_PREMATURE_CLOSE|ERR_HTTP2_(STREAM|SESSION)_ERROR)$/;
+/** Clients report these mistakes in a key, a URL or a certificate as connection errors. */
+const MISTAKE_CODE = /CERT|^UNABLE_TO_VERIFY|^ERR_INVALID_|^UND_ERR_INVALID_ARG$/;
+
+const SPENT_QUOTA = /insufficient_quota|billing_hard_limit|spend_limit|quotaId\W+\w*PerDay/;
+/** An error inside a stream has no status, and some frameworks keep its code only in their message. */
+const CODE = String.raw`(?:^|\b(?:code|type|status)['"]?[=:] ?['"]?)`;
+const OUTAGE_CODE = new RegExp(
+  `${CODE}((internal_)?server_error|api_error|overloaded(_error)?|server_is_overloaded|service_unavailable(_error)?` +
+    '|rate_limit_(error|exceeded)|timeout_error|UNAVAILABLE|RESOURCE_EXHAUSTED)\\b',
+);
+const HOPELESS_CODE = new RegExp(`${CODE}(context_length_exceeded|invalid_prompt|request_too_large)\\b`);
+const RETRY_DELAY = /retryDelay\W+(\d+(?:\.\d+)?)s/;
+const NUMBER = /^\d+(\.\d+)?$/;
+
+/** The outermost HTTP status decides, or else the innermost known error. Never throws. */
+export function diagnose(error: unknown, nowMs: number): Diagnosis {
+  let budget = MAX_ERRORS;
+  const visit = (one: unknown): Diagnosis | undefined => {
+    if (typeof one !== 'object' || one === null || budget-- <= 0) return undefined;
+    const status = statusOf(one);
+    return (status === 0 ? combined(innerOf(one).map(visit)) : undefined) ?? ownDiagnosis(one, status, nowMs);
+  };
+  try {
+    return visit(error) ?? OTHER;
+  } catch {
+    // A getter of the error has thrown.
+    return OTHER;
+  }
+}
+
+function ownDiagnosis(error: object, status: number, nowMs: number): Diagnosis | undefined {
+  const [text, code] = [textOf(error), textAt(error, 'code')];
+  if ([0, 429].includes(status) && SPENT_QUOTA.test(text)) return OTHER;
+  const retryAfterMs = Math.round(Math.min(Math.max(requestedMs(error, text, nowMs), 0), MAX_RETRY_AFTER_MS));
+  const outage = { kind: 'outage', retryAfterMs } as const;
+  if ([408, 429].includes(status) || (status >= 500 && status !== 501)) return outage;
+  if (status > 0) return HOPELESS_STATUSES.includes(status) ? HOPELESS : OTHER;
+  if (MISTAKE_CODE.test(code)) return OTHER;
+  const hasClass = [error, error.constructor].some((one) => OUTAGE_CLASS.test(textAt(one, 'name')));
+  if (hasClass || NETWORK_CODE.test(code) || OUTAGE_CODE.test(text)) return outage;
+  return HOPELESS_CODE.test(text) ? HOPELESS : undefined;
+}
+
+/** The members of a group are alternatives, such as fallback models, so one that may recover is enough. */
+function combined(members: readonly (Diagnosis | undefined)[]): Diagnosis | undefined {
+  if (members.every((one) => one === undefined)) return undefined;
+  const delays = members.flatMap((one) => (one?.kind === 'outage' ? one.retryAfterMs : []));
+  if (delays.length > 0) return { kind: 'outage', retryAfterMs: Math.max(...delays) };
+  return members.every((one) => one === HOPELESS) ? HOPELESS : OTHER;
+}
+
+function innerOf(error: object): unknown[] {
+  const named = ['lastError', 'errors', 'cause', 'error'].map((name) => at(error, name));
+  return [hiddenCauses.get(error as Error) ?? named.find(Boolean)].flat();
+}
+
+/** 0 without the status of an HTTP error. */
+function statusOf(error: object): number {
+  const values = [error, at(error, 'response')].flatMap((owner) =>
+    ['statusCode', 'status', 'code'].map((name) => textAt(owner, name)),
+  );
+  return Number(values.find((value) => /^[45]\d\d$/.test(value)) ?? 0);
+}
+
+function textOf(error: object): string {
+  const bodies = [at(error, 'error'), at(error, 'error', 'error'), at(error, 'response', 'data', 'error')];
+  const codes = [error, ...bodies].flatMap((owner) =>
+    ['code', 'type', 'status'].map((name) => `${name}=${textAt(owner, name)}`),
+  );
+  return [textAt(error, 'message'), ...codes, textAt(error, 'responseBody')].join(' ');
+}
+
+function requestedMs(error: object, text: string, nowMs: number): number {
+  const [ms, after] = [headerOf(error, 'retry-after-ms'), headerOf(error, 'retry-after')];
+  if (NUMBER.test(ms)) return Number(ms);
+  if (NUMBER.test(after)) return Number(after) * 1_000;
+  return Date.parse(after) - nowMs || Number(RETRY_DELAY.exec(text)?.[1] ?? 0) * 1_000;
+}
+
+/** The errors of the AI Gateway have the status, but only their causes have the headers. */
+function headerOf(error: object, name: string): string {
+  const headers = [error, at(error, 'response'), at(error, 'cause')]
+    .flatMap((owner) => [at(owner, 'responseHeaders'), at(owner, 'headers')])
+    .find(Boolean);
+  if (typeof at(headers, 'get') === 'function') return (headers as Headers).get(name) ?? '';
+  return textAt(headers, Object.keys(headers ?? {}).find((key) => key.toLowerCase() === name) ?? name);
+}
+
+function at(owner: unknown, ...path: string[]): unknown {
+  return path.reduce((value, name) => (value as Record<string, unknown> | undefined)?.[name], owner);
+}
+
+function textAt(owner: unknown, name: string): string {
+  const value = at(owner, name);
+  return typeof value === 'string' || typeof value === 'number' ? String(value) : '';
+}
