@@ -19,7 +19,8 @@ Histograms have the series \`_bucket\`, \`_sum\` and \`_count\`; summaries have 
 
 Cardinality does not depend on the number of agents. The first 200 task types (\`metrics.taskTypes\`) have their own
 series, and later ones share \`task_type="other"\`. Likewise, the 200 capabilities with the highest demand
-(\`metrics.mailboxes\`, \`metrics.maxMailboxes\`) have two series each. No other label has values that clients choose. A broker
+(\`metrics.mailboxes\`, \`metrics.maxMailboxes\`) have two series each, and the first 200 that report cost have one.
+No other label has values that clients choose. A broker
 has a few hundred series, plus ${SERIES_PER_TYPE} for each of those task types.
 
 Through a ServiceMonitor, the brokers' label \`namespace\` is [stored as \`exported_namespace\`](../operating/observability.md#the-namespace-label).

@@ -121,7 +121,10 @@ export class Exposition {
     );
   }
 
-  #addNamespaces({ namespaces }: Metrics): void {
+  #addNamespaces({ namespaces, cost }: Metrics): void {
+    registerCollected(this.#registry, METRICS.mailboxCost, () =>
+      cost.all().map(({ labels, counter }) => ({ labels, value: counter.value })),
+    );
     registerCollected(this.#registry, METRICS.namespaceTasks, () =>
       [...namespaces.entries()].flatMap(([namespace, { accepted, delivered }]) => [
         { labels: { namespace, status: 'accepted' }, value: accepted.value },

@@ -2,6 +2,7 @@ import type { Clock } from '../std/clock.ts';
 import { ERRORS } from '../std/errors.ts';
 import { FlowSampler } from './flow-sampler.ts';
 import { Counter, Histogram, Labelled, Rate } from './instruments.ts';
+import { MailboxCounters } from './mailbox-counters.ts';
 import { BATCH_BOUNDS, LATENCY_BOUNDS } from './metric-definitions.ts';
 
 /** The maximum number of values of labels that come from our own code; a guard against bugs. */
@@ -17,6 +18,9 @@ export interface MetricsOptions {
   readonly taskTypes: number;
   /** The same for namespaces. Default: 100. */
   readonly namespaces?: number;
+  /** Globs of the mailboxes that get metrics of their own, and how many of them do. Default: none. */
+  readonly mailboxes?: readonly string[];
+  readonly maxMailboxes?: number;
 }
 
 /** Metrics of one task type. Keep this object instead of looking it up again. */
@@ -145,11 +149,21 @@ export class Metrics {
   /** By namespace, without the default one; those beyond the limit share `other`. */
   readonly namespaces: Labelled<NamespaceMetrics>;
 
+  /** The cost that workers have reported. */
+  readonly cost: MailboxCounters;
+
   readonly #tasksPerSecond: Rate;
   readonly #resultsPerSecond: Rate;
   readonly #progressPerSecond: Rate;
 
-  constructor({ clock, taskTypes, namespaces = DEFAULT_MAX_NAMESPACES }: MetricsOptions) {
+  constructor({
+    clock,
+    taskTypes,
+    namespaces = DEFAULT_MAX_NAMESPACES,
+    mailboxes = [],
+    maxMailboxes = 0,
+  }: MetricsOptions) {
+    this.cost = new MailboxCounters(mailboxes, maxMailboxes);
     this.taskTypes = new Labelled(taskTypes, () => new TaskTypeMetrics());
     this.namespaces = new Labelled(namespaces, () => new NamespaceMetrics());
     this.#tasksPerSecond = new Rate(clock, () => this.accepted);

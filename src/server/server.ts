@@ -132,8 +132,8 @@ export async function startBroker(
   // Resources are closed in reverse order: at once if the start fails, otherwise on stop.
   await using open = new AsyncDisposableStack();
   open.defer(logInternalErrors(clock, logger));
-  const { taskTypes, namespaces: maxNamespaces } = config.metrics;
-  const metrics = new Metrics({ clock, taskTypes, namespaces: maxNamespaces });
+  const { taskTypes, namespaces: maxNamespaces, mailboxes, maxMailboxes } = config.metrics;
+  const metrics = new Metrics({ clock, taskTypes, namespaces: maxNamespaces, mailboxes, maxMailboxes });
   const throttles = openThrottles(config.delivery, { clock, logger, metrics });
   open.defer(() => throttles.close());
   const auth = createAuth(config, { clock, logger, metrics });

@@ -205,6 +205,7 @@ export class ScrapeTargets {
       'type:steady',
       async (task, context) => {
         context.progress(50);
+        context.reportCost(3);
         await new Promise((resolve) => setTimeout(resolve, 2));
         return task.text();
       },

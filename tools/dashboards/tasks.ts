@@ -30,6 +30,12 @@ export const tasks: Dashboard = dashboard({
           'Tasks that run or could start now, which autoscalers follow. Below the backlog if the mailbox is paused, throttled or has serial keys.',
           topWithNamespace(series('agenthub_mailbox_demand'), 'mailbox'),
         ),
+        timeSeries(
+          'Cost per minute by capability',
+          'short',
+          'What handlers and their steps report, such as tokens or cents. A sub-task counts in its own mailbox.',
+          topWithNamespace(`60 * ${rate('agenthub_mailbox_cost_total')} > 0`, 'mailbox'),
+        ),
       ],
     },
     {

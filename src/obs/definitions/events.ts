@@ -23,6 +23,13 @@ export const EVENT_METRICS = {
     unit: 'refusals',
     help: 'Refusals because of a limit of the namespace: agents, sessions, queued, queuedBytes, tasksPerSecond.',
   },
+  mailboxCost: {
+    name: 'agenthub_mailbox_cost_total',
+    type: 'counter',
+    labels: ['namespace', 'mailbox'],
+    unit: 'cost',
+    help: 'Cost that handlers and their steps have reported, in the unit that they use. A sub-task counts only in its own mailbox. Mailboxes outside metrics.mailboxes, and those after the first metrics.maxMailboxes, count as other.',
+  },
   streamEvents: {
     name: 'agenthub_stream_events_total',
     type: 'counter',

@@ -6,10 +6,12 @@ import {
   withoutReservations,
 } from '../../../core/cost/account.ts';
 import { checkStepCount, sumOf, withoutSteps, withStep } from '../../../core/cost/step-estimates.ts';
+import { bareName, nameOfNamespace, namespaceOf } from '../../../core/namespace.ts';
 import type { ShardState } from '../../../core/shard/state.ts';
 import { Kind, NONE } from '../../../core/shard/task-table.ts';
 import { TreeLedger } from '../../../core/shard/tree-ledger.ts';
 import { stepRefusal } from '../../../core/shard/tree-limits.ts';
+import type { Metrics } from '../../../obs/metrics.ts';
 import { BoundedCache } from '../../../std/collections/bounded-cache.ts';
 import type { HubError } from '../../../std/errors.ts';
 import { JOURNAL_LEVEL } from '../../../wire/feature-level.ts';
@@ -18,7 +20,7 @@ import { STREAMS_VERSION } from '../../../wire/records/entry.ts';
 import type { LogWriter } from '../log/log-writer.ts';
 import { leaseKey } from '../queues/aborted-leases.ts';
 import type { LeaseTable } from '../queues/lease-table.ts';
-import { fieldsOf } from '../tasks/task-fields.ts';
+import { addresseeOf, fieldsOf } from '../tasks/task-fields.ts';
 import type { BudgetUpdates } from './budget-updates.ts';
 import { memberAt } from './budget-updates.ts';
 import type { TreeMember } from './membership.ts';
@@ -34,6 +36,9 @@ interface AbortedLease {
   readonly member: TreeMember | undefined;
   /** The cost of the task without this delivery. */
   readonly otherCost: number;
+  readonly mailbox: string;
+  /** The part of its reports that the metric has. */
+  counted: number;
 }
 
 /** Options of {@link CostWriter}. */
@@ -43,6 +48,7 @@ export interface CostWriterOptions {
   readonly leaseTable: LeaseTable;
   readonly writer: TreeWriter;
   readonly updates: BudgetUpdates;
+  readonly metrics: Metrics;
   /** The feature level of the cluster. */
   readonly level: () => number;
 }
@@ -65,8 +71,9 @@ export class CostWriter {
 
   /** Counts the sum that a delivery has reported so far. Ignores a repeated or an earlier report. */
   report(slot: number, lease: LeaseId, cost: number): void {
-    const entry = deliveryCostOf(this.ownCost(slot), lease);
-    if (cost > (entry.reported ?? -1)) this.replace(slot, { ...entry, reported: cost });
+    const added = cost - (this.reportOf(slot, lease) ?? 0);
+    this.store(slot, lease, cost);
+    this.count(addresseeOf(this.options.state, slot), added);
   }
 
   /** Counts the whole cost of a delivery. Call before the transition that ends the delivery. */
@@ -74,6 +81,7 @@ export class CostWriter {
     const { state, writer, level } = this.options;
     if (state.tasks.kind[slot] !== Kind.task || level() < STREAMS_VERSION) return;
     const own = this.ownCost(slot);
+    this.count(addresseeOf(state, slot), cost - (this.reportOf(slot, lease) ?? 0));
     if (!own.account) return writer.change(slot, { reportedCost: (own.reportedCost ?? 0) + cost, nodes: [] });
     const entry = deliveryCostOf(own, lease);
     const settled = { ...entry, reported: Math.max(cost, entry.reported ?? 0), isSettled: true };
@@ -127,18 +135,26 @@ export class CostWriter {
     const member = memberAt(state, slot);
     const lease = leaseTable.leaseOf(slot);
     const { reportedCost = 0, descendantCost = 0 } = writer.ledgerOf(slot) ?? {};
-    const otherCost = reportedCost - (this.reportOf(slot, lease) ?? 0) + descendantCost;
-    this.abortedLeases.set(leaseKey(lease), { member, otherCost });
+    const counted = this.reportOf(slot, lease) ?? 0;
+    const otherCost = reportedCost - counted + descendantCost;
+    this.abortedLeases.set(leaseKey(lease), {
+      member,
+      otherCost,
+      mailbox: addresseeOf(state, slot),
+      counted,
+    });
   }
 
-  /** Counts the report of a lease, if that was aborted, and the task or its root is unfinished. */
+  /** Counts the report of a lease, if that was aborted. A budget gets it only if the task or its root is unfinished. */
   reportLate(lease: LeaseId, cost: number): void {
     const { state, leaseTable, logWriter, updates } = this.options;
     const aborted = this.abortedLeases.get(leaseKey(lease));
     if (!aborted) return;
+    this.count(aborted.mailbox, cost - aborted.counted);
+    aborted.counted = Math.max(aborted.counted, cost);
     const { order, tag } = lease;
     const slot = state.find(order, tag, lease.slot);
-    if (slot !== NONE && !leaseTable.hasEnded(slot)) return this.report(slot, lease, cost);
+    if (slot !== NONE && !leaseTable.hasEnded(slot)) return this.store(slot, lease, cost);
     const { member, otherCost } = aborted;
     if (member) logWriter.after(() => updates.sendLate(member, otherCost + cost));
   }
@@ -157,6 +173,19 @@ export class CostWriter {
     const account = withoutReservations(this.ownCost(slot), held);
     if (account) this.write(slot, { account });
     else updates.send(slot);
+  }
+
+  /** Adds to the metric after the commit, because a worker repeats an uncommitted report at the next owner. */
+  private count(mailbox: string, added: number): void {
+    const { logWriter, metrics } = this.options;
+    if (added <= 0) return;
+    const counter = metrics.cost.of(nameOfNamespace(namespaceOf(mailbox)), bareName(mailbox));
+    logWriter.after(() => counter.add(added));
+  }
+
+  private store(slot: number, lease: LeaseId, cost: number): void {
+    const entry = deliveryCostOf(this.ownCost(slot), lease);
+    if (cost > (entry.reported ?? -1)) this.replace(slot, { ...entry, reported: cost });
   }
 
   private replace(slot: number, entry: DeliveryCost): void {
