@@ -84,12 +84,17 @@ export class AdminClient {
   }
 
   replayDeadLetters(request: pb.ReplayDeadLettersRequest): Promise<pb.ReplayDeadLettersResponse> {
-    return this.#mailboxCommand(
-      'replayDeadLetters',
-      request,
-      (qualified) => this.#services.bulk.replay(qualified),
-      request.confirm ? ' (confirmed)' : '',
-    );
+    const caller = this.#caller;
+    return caller.names.call(request, (qualified) => {
+      const { mailbox, confirm, budget } = qualified;
+      // Acting as the agent of the mailbox is not sufficient, or an agent could lift the limit that its requester has set.
+      const needsGrant = budget > 0n && !caller.currentPermissions().hasManageRule(mailbox);
+      this.#require('replayDeadLetters', needsGrant ? undefined : mailbox);
+      const notes = (confirm ? ' (confirmed)' : '') + (budget > 0n ? ` (budget ${budget})` : '');
+      return caller.audited('replayDeadLetters', caller.names.unqualify(mailbox) + notes, () =>
+        this.#services.bulk.replay(qualified),
+      );
+    });
   }
 
   purgeMailbox(request: pb.PurgeMailboxRequest): Promise<pb.PurgeMailboxResponse> {
@@ -280,13 +285,12 @@ export class AdminClient {
     operation: Operation,
     request: Request,
     run: (qualified: Request) => Promise<Response>,
-    auditNote = '',
   ): Promise<Response> {
     const { names } = this.#caller;
     return names.call(request, (qualified) => {
       const { mailbox } = qualified;
       this.#require(operation, mailbox);
-      return this.#caller.audited(operation, names.unqualify(mailbox) + auditNote, () => run(qualified));
+      return this.#caller.audited(operation, names.unqualify(mailbox), () => run(qualified));
     });
   }
 

@@ -9,7 +9,7 @@ const LACKING: Readonly<Record<number, string>> = {
   [STREAMS_VERSION]:
     'without output streams, suspension, retained tasks, cards, keys, pauses, large payloads and sub-tasks',
   [JOURNAL_LEVEL]: 'without steps, waits and named inputs',
-  [REPLAY_LEVEL]: 'without concurrent waits, replay warnings and cleanups',
+  [REPLAY_LEVEL]: 'without concurrent waits, replay warnings, cleanups and raised budgets',
 };
 
 /**

@@ -34,7 +34,7 @@ import type { EraseOptions, Erasure, ErasureSelector, ErasureWaitOptions } from 
 import { ErasureClient } from './queries/erasures.ts';
 import type { TaskRef } from './events/event-reader.ts';
 import { isCancelledByCaller } from './failures.ts';
-import { checkStreamsLevel } from './connection/feature-level.ts';
+import { checkStreamsLevel, requestRefusal } from './connection/feature-level.ts';
 import { guarded, ignorableIf } from './async/guarded.ts';
 import { Inbox } from './publishing/inbox.ts';
 import { Listener } from './workers/listener.ts';
@@ -644,7 +644,9 @@ export class Hub implements AsyncDisposable {
     method: UnaryMethod<I, O>,
     request: MessageInitShape<I>,
   ): Promise<MessageShape<O>> {
-    return this.session.call(method, create(method.input, request), this.options.callMs);
+    const message = create(method.input, request);
+    const refusal = requestRefusal(this.featureLevel, message);
+    return refusal ? Promise.reject(refusal) : this.session.call(method, message, this.options.callMs);
   }
 
   /**

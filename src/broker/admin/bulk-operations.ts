@@ -6,7 +6,7 @@ import type { Clock } from '../../std/clock.ts';
 import { promised } from '../../std/done.ts';
 import { HubError, invalid, toHubError } from '../../std/errors.ts';
 import { idKey } from '../../std/hash/id-hash.ts';
-import { RETURN_LEVEL } from '../../wire/feature-level.ts';
+import { REPLAY_LEVEL, RETURN_LEVEL } from '../../wire/feature-level.ts';
 import type * as pb from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import {
   Admin,
@@ -43,7 +43,7 @@ export class BulkOperations {
       rpcMethodOf(Admin.method.replayDeadLetters),
       false,
       (request, _owners, done) =>
-        replay(broker, clock, request, (replayed, skipped, { count, reason }, error) =>
+        replay(broker, clock, request, (replayed, skipped, { unconfirmed, unraised }, error) =>
           error
             ? done(error, undefined)
             : done(
@@ -51,8 +51,10 @@ export class BulkOperations {
                 create(ReplayDeadLettersResponseSchema, {
                   replayed: BigInt(replayed),
                   skipped: BigInt(skipped),
-                  unconfirmed: BigInt(count),
-                  unconfirmedReason: reason,
+                  unconfirmed: BigInt(unconfirmed.count),
+                  unconfirmedReason: unconfirmed.reason,
+                  unraised: BigInt(unraised.count),
+                  unraisedReason: unraised.reason,
                 }),
               ),
         ),
@@ -75,16 +77,22 @@ export class BulkOperations {
     );
   }
 
-  /** Requeues dead letters in their source mailbox. @throws HubError `precondition` if some stay for lack of `confirm`. */
+  /** Requeues dead letters in their source mailbox. @throws HubError `precondition` if some stay for `confirm` or `budget`. */
   async replay(request: pb.ReplayDeadLettersRequest): Promise<pb.ReplayDeadLettersResponse> {
     this.checkFilters(request);
+    const { budget } = request;
+    if (budget > Number.MAX_SAFE_INTEGER)
+      throw invalid('budget', `must be at most ${Number.MAX_SAFE_INTEGER}`);
+    if (budget > 0n) requireFeature(this.broker.cluster.level, REPLAY_LEVEL, 'budget');
     const responses = await this.callPartitions(this.replayRpc, request);
     const replayed = responses.reduce((sum, response) => sum + response.replayed, 0n);
     const skipped = responses.reduce((sum, response) => sum + response.skipped, 0n);
     const unconfirmed = responses.filter((response) => response.unconfirmed > 0n);
     // A client of an earlier release would ignore a count in the response, and report success.
     if (unconfirmed.length > 0) throw confirmationNeeded(replayed, unconfirmed);
-    return create(ReplayDeadLettersResponseSchema, { replayed, skipped });
+    const unraised = responses.filter((response) => response.unraised > 0n);
+    if (unraised.length > 0) throw budgetRefused(replayed, unraised);
+    return create(ReplayDeadLettersResponseSchema, { replayed, skipped, budget });
   }
 
   /** Removes tasks from a mailbox. */
@@ -162,6 +170,14 @@ function confirmationNeeded(replayed: bigint, responses: readonly pb.ReplayDeadL
   return new HubError('precondition', `${others}${subject} ${responses[0]!.unconfirmedReason}. ${advice}`, {
     field: 'confirm',
   });
+}
+
+function budgetRefused(replayed: bigint, responses: readonly pb.ReplayDeadLettersResponse[]): HubError {
+  const count = responses.reduce((sum, { unraised }) => sum + unraised, 0n);
+  const others = replayed > 0n ? `replayed ${replayed}, but ` : '';
+  const subject = count === 1n ? '1 dead letter:' : `${count} dead letters, such as`;
+  const message = `${others}this budget can't help ${subject} ${responses[0]!.unraisedReason}`;
+  return new HubError('precondition', message, { field: 'budget' });
 }
 
 function hasFilters({ group, untilMs }: BulkOperation): boolean {

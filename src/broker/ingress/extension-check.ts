@@ -51,7 +51,8 @@ function levelOf(
   { journal, sealed, ledger }: Extensions,
   events: readonly StreamEvent[],
 ): number | undefined {
-  if (ledger && decodeLedger(ledger).nodes.some(({ hasSteps }) => hasSteps)) return REPLAY_LEVEL;
+  const tree = ledger && decodeLedger(ledger);
+  if (tree?.budget ?? tree?.nodes.some(({ hasSteps }) => hasSteps)) return REPLAY_LEVEL;
   if (journal?.header ?? events.some(needsReplayLevel)) return REPLAY_LEVEL;
   return (journal ?? sealed ?? events.some(needsJournal)) ? JOURNAL_LEVEL : undefined;
 }

@@ -1,12 +1,14 @@
 import { deadMailbox, isReplyQueue } from '../../core/mailbox-name.ts';
-import { checkQualified } from '../../core/namespace.ts';
+import { bareName, checkQualified } from '../../core/namespace.ts';
 import { Kind, MAX_DELIVERIES, State } from '../../core/shard/task-table.ts';
+import { raiseRefusal } from '../../core/shard/tree-budget.ts';
+import { TreeLedger } from '../../core/shard/tree-ledger.ts';
 import type { Clock } from '../../std/clock.ts';
 import { HubError } from '../../std/errors.ts';
 import { runSliced } from '../../std/slices.ts';
 import type { Broker } from '../broker.ts';
 import type { Owner } from '../owner/owner.ts';
-import { addresseeOf, fieldsOf } from '../owner/tasks/task-fields.ts';
+import { addresseeOf, fieldsOf, parentOf } from '../owner/tasks/task-fields.ts';
 import { scanTasks } from '../queries/scan.ts';
 import type { Verdicts } from '../trees/replay-survey.ts';
 import { findTaskIn } from './views.ts';
@@ -24,11 +26,8 @@ export interface BulkOperation {
   readonly untilMs: bigint;
 }
 
-/** The dead letters that stay because their replay needs a confirmation, with the reason of the first one. */
-export interface Unconfirmed {
-  readonly count: number;
-  readonly reason: string;
-}
+/** The dead letters that stay because they need a confirmation, or can't get the budget, with the reason of the first one. */
+export type Refused = Record<'unconfirmed' | 'unraised', { count: number; reason: string }>;
 
 /**
  * Deletes the queued tasks, dead letters or results of a mailbox, including its reply queues, without notifying
@@ -88,8 +87,8 @@ export function purgeHeldBack(
 export function replay(
   broker: Pick<Broker, 'servedHere' | 'replaySurvey'>,
   clock: Clock,
-  operation: BulkOperation & { readonly confirm?: boolean },
-  done: (count: number, skipped: number, unconfirmed: Unconfirmed, error?: HubError) => void,
+  operation: BulkOperation & { readonly confirm?: boolean; readonly budget?: bigint },
+  done: (count: number, skipped: number, refused: Refused, error?: HubError) => void,
 ): void {
   const { mailbox } = operation;
   if (mailbox.startsWith(deadMailbox(''))) {
@@ -99,7 +98,8 @@ export function replay(
   }
   checkQualified(mailbox, 'mailbox');
   let skipped = 0;
-  const unconfirmed = { count: 0, reason: '' };
+  const budget = Number(operation.budget ?? 0n) || undefined;
+  const refused = { unconfirmed: { count: 0, reason: '' }, unraised: { count: 0, reason: '' } };
   let verdicts: Verdicts | undefined;
   let failure: HubError | undefined;
   const survey: Prepare = (owner, slots, next) =>
@@ -108,17 +108,26 @@ export function replay(
       verdicts = found;
       next();
     });
-  const redrive = ({ state, streams, tasks }: Owner, slot: number): boolean => {
+  const redrive = (owner: Owner, slot: number): boolean => {
+    const { state, streams, tasks } = owner;
     const ofSubtask = verdicts?.get(state.deadLetters.get(slot));
     if (ofSubtask === undefined) return false;
     const { kind, deliveries } = state.tasks;
     const isFinal =
       kind[slot] !== Kind.result && (fieldsOf(state, slot).noReplay || deliveries[slot]! >= MAX_DELIVERIES);
+    const refuses = (cause: keyof Refused, reason: string): boolean => {
+      if (reason !== '' && refused[cause].count++ === 0)
+        refused[cause].reason = `task ${fieldsOf(state, slot).id}: ${reason}`;
+      return reason !== '';
+    };
+    // A selection without ids may have the root of a sub-task too.
+    const checksBudget = budget !== undefined && (!isFinal || operation.taskIds.length > 0);
+    if (checksBudget && refuses('unraised', budgetRefusal(owner, slot, budget))) return false;
     if (isFinal) skipped++;
     const reason = isFinal || operation.confirm ? '' : streams.cleanups.confirmationOf(slot) || ofSubtask;
-    if (reason !== '' && unconfirmed.count++ === 0)
-      unconfirmed.reason = `task ${fieldsOf(state, slot).id}: ${reason}`;
-    return !isFinal && reason === '' && tasks.transitions.redrive(slot, clock.now());
+    return (
+      !isFinal && !refuses('unconfirmed', reason) && tasks.transitions.redrive(slot, clock.now(), budget)
+    );
   };
   const deadLetters = { ...operation, mailbox: deadMailbox(mailbox) };
   applyToMatching(
@@ -126,9 +135,18 @@ export function replay(
     clock,
     deadLetters,
     redrive,
-    (count) => done(count, skipped, unconfirmed, failure),
+    (count) => done(count, skipped, refused, failure),
     survey,
   );
+}
+
+/** Why the dead letter in this slot can't get the budget, or ''. */
+function budgetRefusal({ state, trees }: Owner, slot: number, budget: number): string {
+  const parent = parentOf(state, slot);
+  if (parent && !parent.detached)
+    return `a sub-task uses the budget of its root; replay ${parent.rootId} in ${bareName(parent.rootMailbox)}`;
+  const kept = trees.writer.keepsTree(slot) ? trees.writer.ledgerOf(slot) : undefined;
+  return raiseRefusal({ ...fieldsOf(state, slot), ledger: kept ?? new TreeLedger() }, budget);
 }
 
 /** Runs before each batch of tasks is changed. */

@@ -23,7 +23,13 @@ import { entryBody, entryHash, entryMaxAttempts } from '../../wire/records/entry
 import { readFailure } from '../../wire/records/failure-text.ts';
 import type { Owner } from '../owner/owner.ts';
 import { openQuestion, questionOfRun } from '../owner/streams/open-wait.ts';
-import { addresseeOf, deadLetterOutcome, fieldsOf, keysOf } from '../owner/tasks/task-fields.ts';
+import {
+  addresseeOf,
+  currentBodyOf,
+  deadLetterOutcome,
+  fieldsOf,
+  keysOf,
+} from '../owner/tasks/task-fields.ts';
 import type { OwnerView } from '../owner/view.ts';
 import { scanTasks } from '../queries/scan.ts';
 import type { ProgressFanout } from '../sessions/progress.ts';
@@ -237,7 +243,9 @@ export function viewSlot(
     ...(deadLetter ? viewDeadLetter(deadLetter) : {}),
     ...(progress ? { progress } : {}),
     ...(tasks.kind[slot] === Kind.schedule ? { repeat: fields.repeat } : {}),
-    ...(withContent && tasks.kind[slot] !== Kind.result ? { task: fromBinary(TaskSchema, body) } : {}),
+    ...(withContent && tasks.kind[slot] !== Kind.result
+      ? { task: fromBinary(TaskSchema, currentBodyOf(state, slot)) }
+      : {}),
   };
 }
 

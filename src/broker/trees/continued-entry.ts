@@ -6,7 +6,7 @@ import { invalid } from '../../std/errors.ts';
 import { ByteWriter } from '../../wire/codec/bytes.ts';
 import { Scanner } from '../../wire/codec/scanner.ts';
 import { readTaskParent, writeParent } from '../../wire/native/tasks/task-parent.ts';
-import { TaskField } from '../../wire/native/tasks/task-scan.ts';
+import { readTaskFields, TaskField } from '../../wire/native/tasks/task-scan.ts';
 import { encodeEntry, entryBody, entryHash, readEntryHead } from '../../wire/records/entry.ts';
 import { movedEntry } from '../../wire/records/moved-entry.ts';
 import type { Extensions, TaskSnapshot } from '../../wire/records/task-snapshot.ts';
@@ -49,6 +49,9 @@ export function continuedEntry(published: Uint8Array, earlier: EarlierRun, now: 
     );
   // The earlier node has counted the cost. Only a detached task needs its ledger, for its own tree and budget.
   if (!parent.detached) return withState(entry, earlier.accepted, { ...extensions, ledger: undefined }, now);
+  // A raised budget stays, unless the parent now allows more.
+  const { budget } = readTaskFields(task);
+  if (budget === 0 || budget > (ledger.budget ?? 0)) ledger.budget = undefined;
   const keepsTree = hasSteps || ledger.hasSteps;
   const change = ledger.afterReplay(keepsTree, earlier.accepted);
   if (!keepsTree)

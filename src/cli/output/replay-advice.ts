@@ -27,13 +27,21 @@ export function replayRefusal({ noReplay, parent }: Task): string | undefined {
 
 /** What can be done about a dead letter, given its {@link deadTask}. */
 export function replayAdvice(
-  { mailbox, id, hasSteps }: TaskRef & { readonly hasSteps?: boolean },
+  {
+    mailbox,
+    id,
+    hasSteps,
+    deadError = '',
+  }: TaskRef & { readonly hasSteps?: boolean; readonly deadError?: string },
   task: Task | undefined,
 ): string {
   if (!task)
     return 'a replay would fail again, because its payload is damaged; restore a backup, or publish it again';
+  const isSpent = task.budget > 0n && deadError.includes('(task.budget)');
+  const goal = hasSteps ? 'to continue after its finished steps' : 'to try again';
+  const command = isSpent ? 'agenthub dead replay --budget <total>' : 'agenthub dead replay';
   return (
     replayRefusal(task) ??
-    `${hasSteps ? 'to continue after its finished steps' : 'to try again'}: ${commandWith('agenthub dead replay', withoutPartition(sourceMailbox(mailbox)), id)}`
+    `${goal}${isSpent ? ` with a budget above ${task.budget}` : ''}: ${commandWith(command, withoutPartition(sourceMailbox(mailbox)), id)}`
   );
 }

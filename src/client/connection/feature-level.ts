@@ -1,5 +1,7 @@
+import { isMessage } from '@bufbuild/protobuf';
 import { HubError } from '../../std/errors.ts';
-import { JOURNAL_LEVEL } from '../../wire/feature-level.ts';
+import { JOURNAL_LEVEL, REPLAY_LEVEL } from '../../wire/feature-level.ts';
+import { ReplayDeadLettersRequestSchema } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 
 /** The lowest feature level with task events, suspension, history, the registry and scheduling keys. */
 export const STREAMS_LEVEL = 3;
@@ -28,4 +30,10 @@ export function checkJournalLevel(brokerLevel: number, clusterLevel: number, fea
 /** @throws HubError `precondition` if the broker's `level` is below {@link STREAMS_LEVEL}. */
 export function checkStreamsLevel(level: number, feature: string, field?: string): void {
   if (level < STREAMS_LEVEL) throw brokerTooOld(feature, field);
+}
+
+/** The error for a request with a field that a broker of this level would ignore. */
+export function requestRefusal(level: number, request: unknown): HubError | undefined {
+  const raisesBudget = isMessage(request, ReplayDeadLettersRequestSchema) && request.budget > 0n;
+  return raisesBudget && level < REPLAY_LEVEL ? brokerTooOld('raising a budget', 'budget') : undefined;
 }

@@ -50,6 +50,14 @@ export function stepShortfall(
   return { left: Math.max(room - (total - needed), 0), isFinal };
 }
 
+/** Why a replay can't raise the budget of a dead root to `raised`, or ''. */
+export function raiseRefusal(root: Budget, raised: number): string {
+  if (root.budget === 0) return 'it has no budget to raise; replay it without one';
+  const spent = root.budget - budgetLeft(root) - refundableCost(root, ROOT);
+  if (raised > Math.max(root.budget, spent)) return '';
+  return `it has used ${spent} of its budget of ${root.budget}; the new budget is a total, and must exceed both`;
+}
+
 /** Negative if the tree has exceeded its budget. */
 function budgetLeft({ ledger, cost, budget }: Budget): number {
   return budget - countedCost(cost, runningCostOf(ledger)) - ledger.descendantCost;

@@ -69,6 +69,7 @@ export interface LedgerChange {
   readonly replays?: number | undefined;
   readonly awaitsSubtasks?: boolean | undefined;
   readonly earlierCost?: number | undefined;
+  readonly budget?: number | undefined;
   /** Added to {@link TreeLedger.routedInputs}. */
   readonly routedInputs?: ReadonlyMap<bigint, RoutedInput> | undefined;
 }
@@ -93,6 +94,8 @@ export class TreeLedger implements LedgerChange {
   awaitsSubtasks: boolean | undefined;
   /** Of a detached sub-task that continues: the part of its tree's cost that its earlier nodes have counted. */
   earlierCost: number | undefined;
+  /** Replaces the task's own budget, if a replay has raised that. */
+  budget: number | undefined;
   /** The latest inputs that the root has got for its descendants, oldest first, by their {@link inputHash}. */
   routedInputs: Map<bigint, RoutedInput> | undefined;
   /** What all nodes count against the budget. */
@@ -108,6 +111,7 @@ export class TreeLedger implements LedgerChange {
     this.replays = replays ?? this.replays;
     this.awaitsSubtasks = change.awaitsSubtasks ?? this.awaitsSubtasks;
     this.earlierCost = change.earlierCost ?? this.earlierCost;
+    this.budget = change.budget ?? this.budget;
     if (routedInputs) this.addRoutedInputs(routedInputs);
     this.firstAcceptedAt = firstAcceptedAt ?? this.firstAcceptedAt;
     this.reportedCost = reportedCost ?? this.reportedCost;
@@ -192,13 +196,14 @@ export class TreeLedger implements LedgerChange {
    * The change for a replay of the root. Unless the replay keeps the tree, the change applies to an empty ledger. It then has
    * the names of the nodes, and the first time of acceptance, because the root's first step may have been cut off.
    */
-  afterReplay(keepsTree: boolean, acceptedAt: number): LedgerChange {
+  afterReplay(keepsTree: boolean, acceptedAt: number, budget = this.budget): LedgerChange {
     return keepsTree
-      ? { nodes: [], replays: this.replays + 1 }
+      ? { nodes: [], replays: this.replays + 1, budget }
       : {
           nodes: [],
           earlier: this.earlierAfterReplay(),
           firstAcceptedAt: this.firstAcceptedAt ?? acceptedAt,
+          budget,
         };
   }
 

@@ -67,7 +67,11 @@ function budgetRefusal(
 ): HubError | undefined {
   if (!shortfall) return undefined;
   const message = `the ${what} has an estimated cost of ${cost}, and ${shortfall.left} remains of the tree's budget of ${budget}`;
-  return shortfall.isFinal ? finalRefusal('task.budget', message) : limitReached('task.budget', message);
+  if (!shortfall.isFinal) return limitReached('task.budget', message);
+  return finalRefusal(
+    'task.budget',
+    `${message}; to continue, replay the dead letter of the root with a higher budget`,
+  );
 }
 
 function finalRefusal(limit: string, problem: string): HubError {

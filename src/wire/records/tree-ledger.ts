@@ -46,7 +46,7 @@ export function decodeLedger(bytes: Uint8Array): LedgerChange {
 function hasRootFields(fields: RootFields): boolean {
   const { reportedCost, account, earlier, firstAcceptedAt, routedInputs, replays = 0 } = fields;
   const first = reportedCost ?? account ?? earlier ?? firstAcceptedAt ?? routedInputs;
-  return (first ?? fields.awaitsSubtasks ?? fields.earlierCost) !== undefined || replays > 0;
+  return (first ?? fields.awaitsSubtasks ?? fields.earlierCost ?? fields.budget) !== undefined || replays > 0;
 }
 
 function encodeRootFields(fields: RootFields): Uint8Array {
@@ -59,6 +59,7 @@ function encodeRootFields(fields: RootFields): Uint8Array {
     replays,
     ...(fields.awaitsSubtasks === undefined ? {} : { awaitsSubtasks: fields.awaitsSubtasks }),
     earlierCost: BigInt(fields.earlierCost ?? 0),
+    budget: BigInt(fields.budget ?? 0),
     routedInputs: Array.from(routedInputs ?? [], ([idHash, input]) => ({ idHash, ...input })),
   });
   return toBinary(TreeLedgerSchema, message);
@@ -74,6 +75,7 @@ function decodeRootFields(bytes: Uint8Array): RootFields {
     routedInputs,
     awaitsSubtasks,
     earlierCost,
+    budget,
   } = decode(TreeLedgerSchema, bytes);
   return {
     reportedCost: reportedCost === undefined ? undefined : Number(reportedCost),
@@ -81,6 +83,7 @@ function decodeRootFields(bytes: Uint8Array): RootFields {
     ...(replays > 0 && { replays }),
     ...(awaitsSubtasks !== undefined && { awaitsSubtasks }),
     ...(earlierCost > 0n && { earlierCost: Number(earlierCost) }),
+    ...(budget > 0n && { budget: Number(budget) }),
     ...(routedInputs.length > 0 && {
       routedInputs: new Map(routedInputs.map(({ idHash, node, event }) => [idHash, { node, event }])),
     }),

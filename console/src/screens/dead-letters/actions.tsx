@@ -3,7 +3,21 @@ import { useState } from 'react';
 import { ApiError, request } from '../../api/request.ts';
 import { confirmAction, ConfirmDialog } from '../../components/action.tsx';
 import { openDialog } from '../../components/dialog.tsx';
+import { FieldInputs } from '../../components/field-inputs.tsx';
+import type { Field, Values } from '../../components/schema-fields.ts';
 import { plural } from '../../format.ts';
+
+const BUDGET: Field = {
+  name: 'budget',
+  label: 'New budget',
+  description: 'For tasks that have spent their budget: the new total of each, including what it has spent.',
+  required: false,
+  kind: 'integer',
+  choices: [],
+  initial: '',
+  minimum: 1,
+  maximum: Number.MAX_SAFE_INTEGER,
+};
 
 /** Some dead letters of a mailbox. */
 export interface Selection {
@@ -21,11 +35,12 @@ export function confirmReplay(selection: Selection): void {
 function ReplayDialog({ mailbox, count, query }: Selection): ReactNode {
   const [needsConfirmation, setNeedsConfirmation] = useState(false);
   const [confirm, setConfirm] = useState(false);
+  const [values, setValues] = useState<Values>(['']);
   async function run(): Promise<string> {
     try {
       const { replayed, skipped } = await request('post', '/v1/mailboxes/{mailbox}/dead-letters/replay', {
         path: { mailbox },
-        query: { ...query, confirm: confirm || undefined },
+        query: { ...query, confirm: confirm || undefined, budget: values[0] ? Number(values[0]) : undefined },
       });
       return `Replayed ${plural(replayed, 'task')}.${skipped ? ` Skipped ${skipped}, because sub-tasks and A2A tasks can’t be replayed.` : ''}`;
     } catch (error) {
@@ -44,6 +59,7 @@ function ReplayDialog({ mailbox, count, query }: Selection): ReactNode {
         Each task returns to <bdi>{mailbox}</bdi> with its attempts reset, and runs again. A task with steps
         continues after its finished steps.
       </p>
+      <FieldInputs fields={[BUDGET]} values={values} onChange={setValues} />
       {needsConfirmation && (
         <label className="checkbox">
           <input

@@ -115,8 +115,11 @@ function positionOf({ ahead = 0 }: Wait): string {
     : `${number(ahead)} or more tasks are ahead of it.`;
 }
 
-function explainOutcome({ state, attempts, executor, deadLetter }: Task): string {
-  const kept = deadLetter ? ' It is kept as a dead letter.' : '';
+function explainOutcome({ state, attempts, executor, deadLetter, error }: Task): string {
+  const remedy = error?.includes('(task.budget)')
+    ? ' To continue, replay the root of its tree with a higher budget, under Dead letters.'
+    : '';
+  const kept = deadLetter ? ` It is kept as a dead letter.${remedy}` : '';
   switch (state) {
     case 'succeeded':
       return `${executor ?? 'A worker'} has completed the task${attempts > 1 ? ` in attempt ${attempts}` : ''}.`;

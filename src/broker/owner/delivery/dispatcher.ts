@@ -11,6 +11,7 @@ import type { Metrics } from '../../../obs/metrics.ts';
 import type { Clock } from '../../../std/clock.ts';
 import { Delivery, NO_BYTES } from '../../../wire/native/frames/delivery.ts';
 import type { LeaseId } from '../../../wire/native/frames/lease.ts';
+import { withRaisedBudget } from '../../../wire/native/tasks/task-budget.ts';
 import { afterLabels } from '../../../wire/native/tasks/task-labels.ts';
 import { entryBodyStart } from '../../../wire/records/entry.ts';
 import { TaskState } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
@@ -386,12 +387,6 @@ export class Dispatcher {
     );
   }
 
-  private hasWorkerForTask(slot: number): boolean {
-    const { tasks, types } = this.options.state;
-    const eligible = this.eligibility(slot, (tasks.flags[slot]! & Flag.suspect) !== 0);
-    return this.hasWorkerFor(tasks.mailbox[slot]!, types.text(tasks.type[slot]!), eligible);
-  }
-
   /** Whether a later task may find a worker, although the first one has found none. */
   private hasOtherWorker(mailbox: number): boolean {
     const { subscriptions, partitions } = this.options;
@@ -400,19 +395,15 @@ export class Dispatcher {
     return partition !== undefined && !partition.isAwaiting && partition.hasCandidate;
   }
 
-  /**
-   * The task that is next at a gate: the first of its mailbox, a sub-task that overtakes it at an exhausted limit, or the
-   * last one as a probe in an outage.
-   */
-  private nextAt({ exhausted, breaker }: Gate, first: number): number {
-    const { state, ready, clock } = this.options;
-    const { flags, mailbox } = state.tasks;
-    if (!exhausted && breaker?.prefersNewest(clock.elapsed())) {
-      const last = ready.lastWithPriorityOf(first);
-      return this.hasWorkerForTask(last) ? last : first;
-    }
+  /** The task that is next at a gate: the first of its mailbox, or a sub-task that overtakes it at an exhausted limit. */
+  private nextAt({ exhausted }: Gate, first: number): number {
+    const { state, ready } = this.options;
+    const { flags, mailbox, type } = state.tasks;
     if (!exhausted || flags[first]! & Flag.child) return first;
-    const child = ready.peekChild(mailbox[first]!, (slot) => this.hasWorkerForTask(slot));
+    const child = ready.peekChild(mailbox[first]!, (slot) => {
+      const eligible = this.eligibility(slot, (flags[slot]! & Flag.suspect) !== 0);
+      return this.hasWorkerFor(mailbox[slot]!, state.types.text(type[slot]!), eligible);
+    });
     return child !== NONE && overtakes(claimantOf(state, child), claimantOf(state, first), exhausted)
       ? child
       : first;
@@ -541,7 +532,7 @@ export class Dispatcher {
       this.options.prefetcher.bodyOf(slot) ??
       (stream &&
         withContinuation(
-          bytes.subarray(delivery.start, delivery.end),
+          withRaisedBudget(bytes.subarray(delivery.start, delivery.end), stream.ledger),
           continuationOf(stream, this.options.events.continuesAttempt(slot)),
         ));
     if (body) {

@@ -10,6 +10,7 @@ import type { HubError } from '../../../std/errors.ts';
 import type { Logger } from '../../../std/logger.ts';
 import { NO_BYTES } from '../../../wire/native/frames/delivery.ts';
 import { continuationOf, withContinuation } from '../../../wire/native/streams/continuation.ts';
+import { withRaisedBudget } from '../../../wire/native/tasks/task-budget.ts';
 import { entryBody } from '../../../wire/records/entry.ts';
 import { decodeExtensions } from '../../../wire/records/task-snapshot.ts';
 import type { EventWriter } from '../streams/event-writer.ts';
@@ -140,7 +141,7 @@ export class Prefetcher {
     contents.load(slot, (error, task) => {
       if (error) return done(error, undefined);
       const whole = streamOf(decodeExtensions(task.extensions ?? NO_BYTES));
-      const body = entryBody(task.entry, 0);
+      const body = withRaisedBudget(entryBody(task.entry, 0), whole.ledger);
       contents.loadSealedInputs(
         whole,
         onValue(done, (inputs) =>

@@ -7,11 +7,13 @@ import { onValue } from '../../../std/done.ts';
 import type { HubError } from '../../../std/errors.ts';
 import { NO_BYTES } from '../../../wire/native/frames/delivery.ts';
 import { readTaskRecord } from '../../../wire/native/streams/task-record.ts';
+import { withRaisedBudget } from '../../../wire/native/tasks/task-budget.ts';
 import { entryBody } from '../../../wire/records/entry.ts';
 import { asFailedResult, splitRecord } from '../../../wire/records/offloaded.ts';
 import type { Extensions } from '../../../wire/records/task-snapshot.ts';
 import { applyExtensions, encodeExtensions, extensionsOf } from '../../../wire/records/task-snapshot.ts';
-import { bodyOf, encodeRecord, entryOf } from '../tasks/task-fields.ts';
+import { decodeLedger } from '../../../wire/records/tree-ledger.ts';
+import { currentBodyOf, encodeRecord, entryOf } from '../tasks/task-fields.ts';
 import type { PackReader, RangeBytes } from './pack-reader.ts';
 import type { SealedStore } from './sealed-store.ts';
 import { loadInputs, loadPart } from './sealed-store.ts';
@@ -49,11 +51,12 @@ export class TaskContents {
     });
   }
 
-  /** Reads the serialized task or result. */
+  /** Reads the serialized task or result. See `currentBodyOf`. */
   loadBody(slot: number, done: Done<Uint8Array>): void {
     const range = this.state.offloaded.get(slot);
-    if (range) this.read([range], done, (bytesOf) => entryBody(bytesOf(range), 0));
-    else done(undefined, bodyOf(this.state, slot));
+    const ledger = this.state.streams.get(slot)?.ledger;
+    if (range) this.read([range], done, (bytesOf) => withRaisedBudget(entryBody(bytesOf(range), 0), ledger));
+    else done(undefined, currentBodyOf(this.state, slot));
   }
 
   /** Like {@link loadBody}, for a result. A damaged result becomes a failure, because its requester is waiting. */
@@ -100,7 +103,9 @@ export class TaskContents {
     this.packReader.readEach(rangesOf({ entry, events }), (intact, error) => {
       if (error && error.code !== 'corrupt') return done(error, undefined);
       const wholeEntry = entry && intact.get(rangeKey(entry));
-      const task = wholeEntry ? entryBody(wholeEntry, 0) : parts.task;
+      const task = wholeEntry
+        ? withRaisedBudget(entryBody(wholeEntry, 0), parts.ledger && decodeLedger(parts.ledger))
+        : parts.task;
       const chunks = [...rangesOf({ events }).map((range) => intact.get(rangeKey(range))), parts.events];
       const all = chunks.every((chunk) => chunk !== undefined) ? Buffer.concat(chunks) : NO_BYTES;
       done(undefined, encodeRecord({ ...parts, task, events: all }));

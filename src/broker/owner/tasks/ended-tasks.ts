@@ -19,7 +19,7 @@ import type { LogWriter } from '../log/log-writer.ts';
 import type { LeaseTable } from '../queues/lease-table.ts';
 import type { TaskContents } from '../offload/task-contents.ts';
 import type { SummaryBatcher } from './summary-batcher.ts';
-import { bodyOf, offloadedPayloadBytes } from './task-fields.ts';
+import { currentBodyOf, offloadedPayloadBytes } from './task-fields.ts';
 import type { TreeWriter } from '../trees/tree-writer.ts';
 
 /** How many bytes of summaries may wait for their offloaded payloads. Further summaries are indexed without payloads. */
@@ -87,7 +87,7 @@ export class EndedTasks {
     const { tasks } = state;
     const { fields } = this;
     if (tasks.kind[slot] !== Kind.task) return;
-    const task = bodyOf(state, slot);
+    const task = currentBodyOf(state, slot);
     fields.read(task, 0, task.length);
     const eventCount = events.count(slot);
     const isRoot = (trees.ledgerOf(slot)?.nodes.length ?? 0) > 0;

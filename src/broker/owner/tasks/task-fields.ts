@@ -6,6 +6,7 @@ import { Outcome } from '../../../core/shard/state.ts';
 import { Flag, KEY_FLAGS, State } from '../../../core/shard/task-table.ts';
 import type { TaskFields } from '../../../wire/native/tasks/task-scan.ts';
 import { readTaskFields } from '../../../wire/native/tasks/task-scan.ts';
+import { withRaisedBudget } from '../../../wire/native/tasks/task-budget.ts';
 import type { TaskKeys } from '../../../wire/native/tasks/task-keys.ts';
 import { NO_KEYS, readTaskKeys } from '../../../wire/native/tasks/task-keys.ts';
 import { entryBody, entryBodyStart, entryOrigin } from '../../../wire/records/entry.ts';
@@ -35,9 +36,16 @@ export function bodyOf({ tasks, batches }: StateView, slot: number): Buffer {
   return entryBody(batches.bytes(tasks.batch[slot]!), tasks.offset[slot]!);
 }
 
-/** Decodes the fields of the task in this slot. */
+/** Like {@link bodyOf}, as workers and readers get the task: with the budget that a replay has raised. */
+export function currentBodyOf(state: StateView, slot: number): Uint8Array {
+  return withRaisedBudget(bodyOf(state, slot), state.streams.get(slot)?.ledger);
+}
+
+/** Decodes the fields of the task in this slot. The budget is the current one. */
 export function fieldsOf(state: StateView, slot: number): TaskFields {
-  return readTaskFields(bodyOf(state, slot));
+  const fields = readTaskFields(bodyOf(state, slot));
+  const budget = fields.budget > 0 ? state.streams.get(slot)?.ledger?.budget : undefined;
+  return budget === undefined ? fields : { ...fields, budget };
 }
 
 /** Decodes the keys of the task in this slot. A kept result has the key by which its task was partitioned. */
@@ -141,7 +149,7 @@ export function copiedTask(state: ShardState, slot: number): CopiedTask {
 
 /** The pending record of the task in this slot, which ends with this serialized result. */
 export function buildRecord(state: ShardState, slot: number, result: Uint8Array, startedAt: number): Buffer {
-  const task = bodyOf(state, slot);
+  const task = currentBodyOf(state, slot);
   const stream = state.streams.get(slot);
   const record = encodeRecord({
     events: stream?.slice() ?? NO_BYTES,

@@ -251,9 +251,9 @@ export class Transitions {
 
   /**
    * Returns a dead letter to its mailbox. Returns false if the slot holds no dead letter, or the task has run out of
-   * delivery numbers.
+   * delivery numbers. `budget` replaces the task's budget, and needs `REPLAY_LEVEL`.
    */
-  redrive(slot: number, now: number): boolean {
+  redrive(slot: number, now: number, budget?: number): boolean {
     const { state, uncommitted, logWriter, events, trees } = this.options;
     const { tasks } = state;
     if (tasks.state[slot] !== State.dead || uncommitted.transition[slot] !== PendingTransition.none)
@@ -267,7 +267,7 @@ export class Transitions {
     if (this.options.level() >= REPLAY_LEVEL && hasRunKey(state, slot))
       logWriter.record.events(tasks.order[slot]!, tasks.tag[slot]!, slot, { serialFlags: Flag.replayed });
     logWriter.record.redrive(tasks.order[slot]!, tasks.tag[slot]!, slot);
-    trees.replayed(slot, now);
+    trees.replayed(slot, now, budget);
     logWriter.touch();
     return true;
   }

@@ -278,13 +278,13 @@ export class TreeWriter {
   }
 
   /** Call right after the replay of a dead letter is written. Closes the questions that were open at its end. */
-  replayed(slot: number, now: number): void {
+  replayed(slot: number, now: number, budget?: number): void {
     const { state, logWriter, level } = this.options;
     if (level() < RETURN_LEVEL) return;
     const { order, tag, accepted } = state.tasks;
     const ledger = this.ledgerOf(slot);
     for (const node of ledger?.asking() ?? []) this.closeQuestion(slot, node, now);
-    const change = (ledger ?? new TreeLedger()).afterReplay(this.keepsTree(slot), accepted[slot]!);
+    const change = (ledger ?? new TreeLedger()).afterReplay(this.keepsTree(slot), accepted[slot]!, budget);
     logWriter.record.events(order[slot]!, tag[slot]!, slot, { ledger: encodeLedger(change) });
   }
 

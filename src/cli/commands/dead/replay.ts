@@ -1,3 +1,4 @@
+import { randomUUID } from 'node:crypto';
 import { sourceMailbox } from '../../../core/mailbox-name.ts';
 import { HubError } from '../../../std/errors.ts';
 import { Admin } from '../../../wire/gen/agenthub/v1/admin_pb.ts';
@@ -5,6 +6,7 @@ import type { Cli } from '../../cli.ts';
 import type { Command } from '../../command.ts';
 import { addBulkAction } from '../../bulk.ts';
 import type { Caller } from '../../caller.ts';
+import { integerParser } from '../../options.ts';
 import { REPLAY_REFUSALS, deadTask, replayRefusal } from '../../output/replay-advice.ts';
 
 /** `agenthub dead replay` */
@@ -16,10 +18,17 @@ export function addDeadReplay(dead: Command, cli: Cli): void {
       'Put dead letters back into their mailbox, with a new set of attempts. A task with steps continues at the step that has failed: it keeps its finished steps, its answers and its idempotency keys.',
     )
     .option('--confirm', 'also replay tasks whose work a cleanup or a compensation may have undone')
+    .option(
+      '--budget <cost>',
+      'raise the budget of each task to this total, which includes what the task has spent',
+      integerParser(1, Number.MAX_SAFE_INTEGER),
+    )
     .examples(
       ['agenthub dead replay planner order-17', 'one task'],
       ['agenthub dead replay planner --all', 'all tasks'],
+      ['agenthub dead replay planner order-17 --budget 80000', 'a task that has spent its budget'],
     );
+  let supportChecked: Promise<void> | undefined;
   addBulkAction(
     command,
     cli,
@@ -30,23 +39,33 @@ export function addDeadReplay(dead: Command, cli: Cli): void {
       whySkipped,
     },
     async (broker, mailbox, taskIds) => {
-      const { confirm = false } = command.opts<{ confirm?: boolean }>();
+      const { confirm = false, budget = 0 } = command.opts<{ confirm?: boolean; budget?: number }>();
+      if (budget > 0) await (supportChecked ??= checkSupport(broker, mailbox, budget));
       try {
         const { replayed, skipped } = await broker.call(Admin.method.replayDeadLetters, {
           mailbox: sourceMailbox(mailbox),
           taskIds,
           confirm,
+          budget: BigInt(budget),
         });
         return { changed: replayed, skipped };
       } catch (error) {
-        if (!(error instanceof HubError) || error.field !== 'confirm') throw error;
-        const refusal = `${error.message} with --confirm`;
+        if (!(error instanceof HubError) || (error.field !== 'confirm' && error.field !== 'budget'))
+          throw error;
+        const refusal = error.field === 'confirm' ? `${error.message} with --confirm` : error.message;
         // With --all, only the message has the number of the replayed tasks.
         if (taskIds.length === 0) throw new HubError('precondition', refusal, { cause: error });
         return { changed: 0n, refusal };
       }
     },
   );
+}
+
+/** An older broker would replay the tasks with their old budgets. Not every caller may ask for the broker's version. */
+async function checkSupport(broker: Caller, mailbox: string, budget: number): Promise<void> {
+  const noTask = { mailbox: sourceMailbox(mailbox), taskIds: [randomUUID()], budget: BigInt(budget) };
+  if ((await broker.call(Admin.method.replayDeadLetters, noTask)).budget === 0n)
+    throw new HubError('precondition', 'this broker is too old for --budget; upgrade the broker');
 }
 
 async function whySkipped(broker: Caller, mailbox: string, ids: string[]): Promise<string> {

@@ -11,7 +11,7 @@ import type { App } from '../context.ts';
 import { deadLetterGroupDocument, deadLetterGroupSchema } from '../documents/dead-letter-group.ts';
 import { taskSchema, viewDocument } from '../documents/task.ts';
 import { boundOf, timeSchema } from '../documents/time.ts';
-import { boolean, commonHeaders, mailboxPath, paging, repeated, text } from '../parameters.ts';
+import { boolean, commonHeaders, integer, mailboxPath, paging, repeated, text } from '../parameters.ts';
 import { json, missingPools, nextPageOf, nextPageToken, okOrProblem } from '../responses.ts';
 
 /** Adds the routes that group, list, replay and delete dead letters. */
@@ -39,8 +39,8 @@ export function addDeadLetterRoutes(app: App): void {
   });
 
   app.openapi(replayRoute, async (context) => {
-    const { confirm = false, ...query } = context.req.valid('query');
-    const request = { ...context.req.valid('param'), ...selectionOf(query), confirm };
+    const { confirm = false, budget = 0, ...query } = context.req.valid('query');
+    const request = { ...context.req.valid('param'), ...selectionOf(query), confirm, budget: BigInt(budget) };
     const { replayed, skipped } = await context.var.client.admin.replayDeadLetters(
       create(ReplayDeadLettersRequestSchema, request),
     );
@@ -134,6 +134,11 @@ const replayRoute = createRoute({
         .optional()
         .describe(
           'Also replay the tasks whose work a cleanup or a compensation may have undone. Otherwise only the others are replayed, and the response is 409 with the field `confirm`.',
+        ),
+      budget: integer(1, Number.MAX_SAFE_INTEGER)
+        .optional()
+        .describe(
+          'Raise the budget of each task to this total, which includes what the task has spent. If that is not possible for some tasks, only the others are replayed, and the response is 409 with the field `budget`.',
         ),
     }),
   },
