@@ -22,7 +22,6 @@ export class CircuitBreaker {
   private failedAt = -Infinity;
   private probeAt = -Infinity;
   private credit = 0;
-  private starts = 0;
 
   constructor(intervalMs: number) {
     this.intervalMs = intervalMs;
@@ -38,11 +37,6 @@ export class CircuitBreaker {
     return this.failures === 0 || this.doublings(now) >= DOUBLINGS;
   }
 
-  /** True for every second start while the breaker is open. The oldest tasks may all be those of one customer. */
-  prefersNewest(now: number): boolean {
-    return this.starts % 2 === 0 && this.isOpen(now);
-  }
-
   /** The time until a task may start. */
   wait(now: number): number {
     return this.credit === 0 && this.isOpen(now) ? Math.max(0, this.probeAt - now) : 0;
@@ -51,7 +45,6 @@ export class CircuitBreaker {
   /** Counts the start of a task. */
   started(now: number): void {
     if (!this.isOpen(now)) return;
-    this.starts++;
     if (this.credit > 0) this.credit--;
     else this.probeAt = now + this.intervalMs / 2 ** this.doublings(now);
   }

@@ -222,13 +222,6 @@ export class ReadyQueues {
     return returned !== undefined && (first === NONE || this.before(returned, first)) ? returned : first;
   }
 
-  /** The last task that has arrived in order, with the mailbox and the priority of this one; or else this one. */
-  lastWithPriorityOf(slot: number): number {
-    const { mailbox, priority } = this.state.tasks;
-    const last = this.tails[mailbox[slot]! * PRIORITY_LEVELS + priority[slot]!]!;
-    return last === NONE ? slot : last;
-  }
-
   /** The next sub-task of the mailbox, wherever it waits, or `NONE`. `isAccepted` is asked about one task of each group. */
   peekChild(mailbox: number, isAccepted: (slot: number) => boolean): number {
     return this.children.first(mailbox, isAccepted);

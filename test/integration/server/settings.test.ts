@@ -81,6 +81,7 @@ const OTHERS: Others = {
     backoffInitialMs: '1ms',
     backoffMaxMs: '2ms',
     maxRunMs: '1m',
+    maxOutageMs: '1m',
     balance: 'capacity',
     throttles: 'type:*=1, clerk=100/1s',
     throttlesFile: '/dev/null',

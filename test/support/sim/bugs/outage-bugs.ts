@@ -24,12 +24,6 @@ export const OUTAGE_BUGS: Readonly<Record<string, PlantedBug>> = {
     hint: 3,
     symptom: /has refused \d+ calls|held up by another customer/,
   },
-  'only the oldest tasks are probes': {
-    plant: () => replace(CircuitBreaker, 'prefersNewest', () => false),
-    simulation: 'outages',
-    hint: 16,
-    symptom: /held up by another customer/,
-  },
   'a circuit breaker never closes': {
     plant: () => replace(CircuitBreaker, 'wait', () => 60_000),
     simulation: 'outages',

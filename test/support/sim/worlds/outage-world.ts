@@ -25,7 +25,7 @@ function draw(random: SeededRandom) {
     failMs: pick(5, 1500, 6000),
     callMs: pick(100, 3000),
     retryAfterMs: pick(0, 0, 20_000),
-    /** Only the first tasks fail, and another customer publishes a task every few seconds. */
+    /** Only the first tasks fail, and a customer with another fairness key publishes a task every few seconds. */
     isOneCustomer: random.chance(0.4),
     /** Each task finishes a free step before its call. */
     hasSteps: random.chance(0.5),
@@ -101,8 +101,11 @@ export class OutageWorld {
   }
 
   private publish(client: SimClient, id: string): void {
+    const fairnessKey = this.plan.isOneCustomer ? id.split('-')[0] : '';
     this.open.set(id, { at: this.cluster.clock.now() });
-    client.send({ publish: [{ batch: ++this.batches, tasks: [{ id, to: MAILBOX, noReply: true }] }] });
+    client.send({
+      publish: [{ batch: ++this.batches, tasks: [{ id, to: MAILBOX, fairnessKey, noReply: true }] }],
+    });
     this.cluster.clock.advance(0);
   }
 

@@ -102,6 +102,16 @@ test('postponed tasks expire at their deadline', () => {
   expect(state.deadLetters.size).toBe(100);
 });
 
+test('first deliveries keep the order of acceptance', () => {
+  const { clock, client, worker, publish } = setUp();
+  publish(100);
+  clock.advance(20_000);
+  worker.verdict = COMPLETED;
+  clock.advance(5000);
+  const ids = new Set(client.deliveries.map(({ task }) => task.id));
+  expect([...ids]).toEqual(Array.from({ length: 100 }, (_, n) => `t${n}`));
+});
+
 test('a postponed task keeps its serial key', () => {
   const { clock, client, worker, publish } = setUp();
   publish(3, { serialKey: 'chat' });
