@@ -115,6 +115,11 @@ export const SIMULATIONS = {
     seeds: { short: 1, long: 100 },
     load: async () => (await import('./worlds/cost-worlds.ts')).runStepCosts,
   },
+  'raised-budgets': {
+    title: 'a cluster whose dead roots are replayed with a higher budget',
+    seeds: { short: 1, long: 50 },
+    load: async () => (await import('./worlds/cost-worlds.ts')).runRaisedBudgets,
+  },
   'waiting-parents': {
     title: 'a cluster without faults, whose waiting parents have estimates far above a shared limit',
     seeds: { short: 1, long: 5 },

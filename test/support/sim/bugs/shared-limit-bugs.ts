@@ -1,5 +1,7 @@
 import { Gate } from '../../../../src/broker/owner/queues/gate.ts';
 import { CostWriter } from '../../../../src/broker/owner/trees/cost-writer.ts';
+import type { LedgerChange } from '../../../../src/core/shard/tree-ledger.ts';
+import { TreeLedger } from '../../../../src/core/shard/tree-ledger.ts';
 import type { UsageReport } from '../../../../src/core/shared-limit.ts';
 import { SharedLimit } from '../../../../src/core/shared-limit.ts';
 import type { PlantedBug } from './planted-bug.ts';
@@ -29,6 +31,16 @@ export const SHARED_LIMIT_BUGS: Readonly<Record<string, PlantedBug>> = {
     plant: () => replace(CostWriter, 'endSteps', () => {}),
     simulation: 'step-costs',
     hint: 3,
+    symptom: /is refused, although the tree needs at most/,
+  },
+  'the next change of a ledger forgets its raised budget': {
+    plant: () =>
+      replace<TreeLedger, [LedgerChange]>(TreeLedger, 'apply', (ledger, original, args) => {
+        ledger.budget = undefined;
+        return original(...args);
+      }),
+    simulation: 'raised-budgets',
+    hint: 1,
     symptom: /is refused, although the tree needs at most/,
   },
   'a step does not wait for its throttles': {

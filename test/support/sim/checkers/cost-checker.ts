@@ -35,6 +35,10 @@ export interface CostTask {
   readonly children: readonly CostTask[];
   readonly handlers: Handler[];
   hasEnded: boolean;
+  /** Set for a root that fails if its budget refuses one of its first steps. A replay gives it this budget. */
+  readonly raisedBudget?: number;
+  /** Whether that replay is in the log. */
+  isRaised?: boolean;
 }
 
 /** One delivery of a task. */
@@ -92,6 +96,11 @@ export class CostChecker {
         ended(state, args[0]);
         return original(...args);
       }),
+      replace<ShardState, [number]>(ShardState, 'redrive', (state, original, args) => {
+        const task = this.taskAt(state, args[0]);
+        if (task?.raisedBudget) task.isRaised = true;
+        return original(...args);
+      }),
       replace<{ options: LeaseTableOptions }, [number]>(
         LeaseTable,
         'reclaim',
@@ -122,7 +131,7 @@ export class CostChecker {
       const period = this.paidBodies.filter(({ at }) => at <= body.at && at > body.at - limit.perMs + LAG_MS);
       if (limit.perMs > 0) this.checkLimit(limit, period, 'cost');
     }
-    const { budget = 0 } = this.tasks.get(rootId)!.fields;
+    const budget = this.budgetOf(rootId);
     const spent = sum(this.handlersOf(rootId), ({ acknowledgedCost }) => acknowledgedCost);
     if (budget > 0 && spent > budget && !this.reclaimed.has(rootId))
       this.fail(`the tree of ${rootId} has spent ${spent} of its budget of ${budget}`);
@@ -131,7 +140,7 @@ export class CostChecker {
   /** Call when the budget has refused a step. Other handlers may count with more than they hold, for a moment. */
   refused(handler: Handler, step: CostStep): void {
     const { rootId } = handler.task;
-    const { budget = 0 } = this.tasks.get(rootId)!.fields;
+    const budget = this.budgetOf(rootId);
     const members = [...this.tasks.values()].filter((task) => task.rootId === rootId);
     const stepsOf = (one: Handler): CostStep[] => {
       const { before, after } = one.task;
@@ -143,6 +152,12 @@ export class CostChecker {
       sum(this.handlersOf(rootId), (one) => one.cost + sum(stepsOf(one), ({ estimate }) => estimate));
     if (budget === 0 || most <= budget)
       this.fail(`a step of ${rootId} is refused, although the tree needs at most ${most} of ${budget}`);
+  }
+
+  /** The current budget of a root. */
+  private budgetOf(rootId: string): number {
+    const { fields, isRaised, raisedBudget } = this.tasks.get(rootId)!;
+    return (isRaised ? raisedBudget : fields.budget) ?? 0;
   }
 
   /** Does not throw, because the broker would catch the error. */

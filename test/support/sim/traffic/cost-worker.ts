@@ -32,6 +32,7 @@ interface Run extends Handler {
   /** The first one is in flight. */
   readonly writes: Write[];
   number: number;
+  wasRefused?: boolean;
 }
 
 /** A worker whose handlers run steps with estimates, wait for sub-tasks, and run more steps. It reports like the SDKs. */
@@ -51,14 +52,24 @@ export class CostWorker extends SimClient {
   protected override work(lease: string, job: Job): void {
     const task = this.checker.tasks.get(job.delivered.task!.id)!;
     const isRunning = (): boolean => this.held.get(lease) === job;
-    const run = { lease, task, isRunning, cost: task.ownCost, acknowledgedCost: 0, writes: [], number: 0 };
+    const run: Run = {
+      lease,
+      task,
+      isRunning,
+      cost: task.ownCost,
+      acknowledgedCost: 0,
+      writes: [],
+      number: 0,
+    };
     job.timer = { cancel() {} };
     this.runs.set(lease, run);
     task.handlers.push(run);
     const finish = (): void => this.settle(lease, 'completed', '', 0, { cost: run.cost });
-    this.runSteps(run, task.before, () =>
-      this.awaitChildren(run, () => this.runSteps(run, task.after, finish)),
-    );
+    this.runSteps(run, task.before, () => {
+      if (run.wasRefused && task.raisedBudget && !task.isRaised)
+        this.settle(lease, 'rejected', 'the budget is spent', 0, { cost: run.cost });
+      else this.awaitChildren(run, () => this.runSteps(run, task.after, finish));
+    });
   }
 
   protected override aborted(lease: string): void {
@@ -80,6 +91,7 @@ export class CostWorker extends SimClient {
       this.reserve(run, step, (refusal) => {
         if (!refusal) return this.runBody(run, step, ended);
         this.checker.refused(run, step);
+        run.wasRefused = true;
         ended();
       });
     }

@@ -1,4 +1,5 @@
 import { NO_LISTENER } from '../../../../src/broker/owner/log/state-machine.ts';
+import { replay } from '../../../../src/broker/tasks/bulk.ts';
 import type { Throttle } from '../../../../src/core/throttles.ts';
 import { Throttles } from '../../../../src/core/throttles.ts';
 import type { TaskFields } from '../../../../src/wire/native/tasks/task.ts';
@@ -44,6 +45,31 @@ export function runStepCosts(seed: number, trace?: Trace): void {
   for (const root of roots.filter(() => random.chance(0.2)))
     world.clock.after(WARM_UP_MS + random.below(2000), () => cancel(world, root));
   run(world, roots, hasFaults ? [] : limits);
+}
+
+/**
+ * Runs a seed of a cluster with faults, whose roots fail for their budget and are replayed with a higher one. Their later steps
+ * and their sub-tasks must get that budget, and no more. @throws InvariantViolation
+ */
+export function runRaisedBudgets(seed: number, trace?: Trace): void {
+  const random = new SeededRandom(~seed);
+  const world = createWorld(seed, trace, [], { ...faultsWithin(random), faultPhaseMs: WARM_UP_MS + 4000 });
+  const before = [
+    { id: 'fits', estimate: 60, cost: 60 },
+    { id: 'exceeds', estimate: 110, cost: 100 },
+  ];
+  const roots = Array.from({ length: 8 }, (_, index) => {
+    const root = drawTask(random, `r${index}`, `r${index}`, 0);
+    const raisedBudget = random.chance(0.5) ? 170 + random.below(200) : 5000;
+    return { ...root, fields: { ...root.fields, cost: 0, budget: 100 }, before, raisedBudget };
+  });
+  const raiseBudgets = (): void => {
+    for (const root of roots.filter(({ hasEnded, isRaised }) => hasEnded && !isRaised))
+      if (random.chance(0.3)) raise(world, root);
+    if (!world.faultsStopped) world.clock.after(random.below(500), raiseBudgets);
+  };
+  world.clock.after(WARM_UP_MS, raiseBudgets);
+  run(world, roots, []);
 }
 
 /**
@@ -116,6 +142,18 @@ function run(world: ClusterWorld, roots: readonly CostTask[], exactLimits: reado
 function cancel({ ledger, brokers }: ClusterWorld, { fields: { to, id } }: CostTask): void {
   ledger.history(id).cancelRequested = true;
   brokers[0]?.cancel(to, id, '', () => {});
+}
+
+function raise(
+  { ledger, brokers, clock }: ClusterWorld,
+  { fields: { to, id }, raisedBudget }: CostTask,
+): void {
+  ledger.redriving(ledger.history(id));
+  for (const broker of brokers) {
+    const mailbox = broker.mailboxOf(to, id);
+    const operation = { mailbox, taskIds: [id], group: '', untilMs: 0n, budget: BigInt(raisedBudget!) };
+    if (broker.ownerOf(mailbox)?.serving) replay(broker, clock, operation, () => {});
+  }
 }
 
 function drawTask(
