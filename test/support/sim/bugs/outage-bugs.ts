@@ -21,7 +21,7 @@ export const OUTAGE_BUGS: Readonly<Record<string, PlantedBug>> = {
   'postponed tasks pass no circuit breaker of their own': {
     plant: () => replace(Outages, 'withholds', () => false),
     simulation: 'outages',
-    hint: 3,
+    hint: 11,
     symptom: /has refused \d+ calls|held up by another customer/,
   },
   'a circuit breaker never closes': {
