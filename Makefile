@@ -254,7 +254,7 @@ python: .tools/python/linters
 	@$(RUFF) check --quiet $(PYTHON_CODE)
 	@$(RUFF) format --quiet --check $(PYTHON_CODE)
 	@.tools/python/bin/mypy --no-error-summary --cache-dir $(CACHE)/mypy --config-file $(PYTHON_RULES) \
-	  --exclude agenthub/frameworks/ packages/python/agenthub packages/python/pytest_agenthub packages/python/tests/static_types.py \
+	  --exclude 'agenthub/frameworks/[a-z]' packages/python/agenthub packages/python/pytest_agenthub packages/python/tests/static_types.py \
 	  packages/server/agenthub_server examples/chat/backend.py examples/python examples/kubernetes
 
 go:

@@ -8,17 +8,28 @@ import { IS_FULL_FORM } from '../../support/full-form.ts';
 
 const { start } = brokers();
 
-// The short form is the file about tools and approvals, which depend most on the replay.
+/** `BROKER_FLAGS` of `agenthub.testing`. A broker in this process starts faster than one of pytest. */
+const FOR_HARNESS = {
+  delivery: { backoffInitialMs: 1, backoffMaxMs: 1 },
+  session: { graceMs: 0, heartbeatMs: 60_000, timeoutMs: 3_600_000 },
+};
+
+// The short form has the tests with the mark `short`, and the files that depend most on the replay.
 test.each([
-  ['pydantic-ai', 'test_tool_calls.py'],
-  ['openai-agents', 'test_tools.py'],
-  ['langchain', 'test_langchain_agents.py'],
+  ['shared', 'python', 'test_values_and_snapshots.py or test_run_identity.py or test_own_errors.py'],
+  ['pydantic_ai', 'pydantic-ai', 'test_tool_calls.py'],
+  ['openai_agents', 'openai-agents', 'test_tools.py'],
+  ['langchain', 'langchain', 'test_langchain_agents.py'],
 ])(
-  'the adapter for %s passes its tests',
-  async (name, shortForm) => {
-    const python = { path: pythonOf(name), env: NO_TELEMETRY };
-    const tests = join('frameworks', name.replace('-', '_'), IS_FULL_FORM ? '' : shortForm);
-    expect(await pytestFailures(python, await start(), tests)).toBe('');
+  'the tests in frameworks/%s pass',
+  async (folder, environment, shortForm) => {
+    const env = {
+      ...NO_TELEMETRY,
+      TEST_HARNESS_BROKER: `127.0.0.1:${(await start(FOR_HARNESS)).embedded.grpcPort}`,
+      PYTEST_ADDOPTS: IS_FULL_FORM ? '' : `-k "short or ${shortForm}"`,
+    };
+    const python = { path: pythonOf(environment), env };
+    expect(await pytestFailures(python, await start(), join('frameworks', folder))).toBe('');
   },
   600_000,
 );

@@ -30,6 +30,13 @@ class StepIds:
             raise StepMisuse(f"the step {name!r} is inside {MAX_DEPTH} other steps: nest fewer steps")
         return self._with_key("step", name, key) if key else self.next("step", name)
 
+    def peek(self, name: str, key: str) -> str:
+        """The id that `step` would return."""
+        if key:
+            return self._prefix + digest("step", name, "key", key)[:OWN_DIGITS]
+        parts = "step", name, *self._occasion
+        return self._prefix + numbered_id(parts, self._occurrences.get(parts, 0))
+
     def sleep(self, key: str) -> str:
         """Raises StepMisuse if the key was used before."""
         if key:

@@ -3,9 +3,9 @@
 import builtins
 import contextlib
 import traceback
-from collections.abc import Iterator
 from typing import Any
 
+from agenthub._steps.classes import DERIVED, subclasses
 from agenthub._tasks.messages import TaskFailedError
 from agenthub._tasks.step_errors import StepError
 
@@ -28,23 +28,21 @@ def stand_in_for(error: StepError) -> Exception:
 
 def instance_of(base: type[Exception], error: StepError) -> Exception:
     """A subclass has the fields, because the class itself may compute them and its text from other attributes."""
-    message = error.message
     members = {name: value for name, value in error.fields.items() if not name.startswith("_")}
-    kind: Any = type(error.type.replace("\0", ""), (base,), members | {"__str__": lambda _: message})
-    instance: Exception = kind.__new__(kind, message)
+    kind = derived_class(error.type.replace("\0", ""), (base,), error.message, members)
+    instance: Exception = kind.__new__(kind, error.message)
     return instance
+
+
+def derived_class(name: str, bases: tuple[type, ...], text: str, members: dict[str, Any]) -> Any:
+    """A class for one error, whose `str` is the text."""
+    return type(name, bases, members | {DERIVED: True, "__str__": lambda _: text})
 
 
 def class_named(name: str) -> type[Exception] | None:
     """The built-in class with the name, or else the only loaded one."""
     if name not in CLASSES:
-        found = {each for each in subclasses(Exception) if each.__name__ == name and each.__module__ != __name__}
+        found = {each for each in subclasses(Exception) if each.__name__ == name}
         if len(found := found & {getattr(builtins, name, None)} or found) == 1:
             CLASSES[name] = found.pop()
     return CLASSES.get(name)
-
-
-def subclasses(kind: type[Exception]) -> Iterator[type[Exception]]:
-    yield kind
-    for each in kind.__subclasses__():
-        yield from subclasses(each)

@@ -10,13 +10,15 @@ import grpc
 
 from agenthub._base.errors import HubError, InvalidOutput, PermanentError, RetryLater, StepMisuse, Suspended
 from agenthub._tasks.messages import Payload, TaskFailedError
-from agenthub._tasks.step_errors import AnswerTimeout, StepError
+from agenthub._tasks.step_errors import AnswerTimeout, StepError, failure_of
 
 MAX_DEPTH = 16
 ERROR_CHARS = 4096
 STACK_CHARS = 8192
 # One long message must not displace the frames.
 STACK_ENTRY_CHARS = 1024
+
+PERMANENT = "_agenthub_permanent"
 
 CANCELLATIONS = asyncio.CancelledError, concurrent.futures.CancelledError
 
@@ -33,8 +35,16 @@ class Verdict:
     hold_mailbox: bool = False
 
 
+def mark_permanent(error: BaseException) -> None:
+    """Makes an exception of any class count as a `PermanentError`."""
+    vars(error)[PERMANENT] = True
+
+
 def classify(error: BaseException, unreadable: Sequence[BaseException] = (), ancestors: Ancestors = ()) -> Verdict:
     """The outermost exception with a verdict decides. `unreadable` has the errors from parsing what was delivered."""
+    if PERMANENT in vars(error):
+        return Verdict(permanent=True)
+    error = failure_of(error) or error
     if isinstance(error, (PermanentError, AnswerTimeout)) or any(error is each for each in unreadable):
         return Verdict(permanent=True)
     if isinstance(error, HubError) and is_final(error):
@@ -92,6 +102,8 @@ def stack_of(error: BaseException) -> str:
 def chain_of(error: BaseException, ancestors: Ancestors = ()) -> Iterator[BaseException]:
     """The exception, and all that it wraps or groups."""
     yield error
+    if (failure := failure_of(error)) and failure is not error:
+        yield failure
     for each in inner_errors(error, ancestors):
         yield from chain_of(each, (*ancestors, error))
 
@@ -115,11 +127,14 @@ def is_cancellation(error: BaseException) -> bool:
 def describe_chain(error: BaseException, ancestors: Ancestors) -> str:
     if isinstance(error, StepError):
         # The text has the message of the cause, and is the same in every run.
-        return str(error)
+        return str(failure_of(error))
     text = "".join(traceback.format_exception_only(error)).strip()
     if type(error) in (PermanentError, InvalidOutput, StepMisuse):
         # The name of the class tells the requester nothing.
         text = text.partition(": ")[2] or text
+    if failure := failure_of(error):
+        text += f": the step {failure.step!r} has failed"
+        ancestors = *ancestors, failure
     inner = "; ".join(describe_chain(each, (*ancestors, error)) for each in inner_errors(error, ancestors))
     return f"{text}: {inner}" if inner else text
 

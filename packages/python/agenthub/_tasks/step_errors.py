@@ -78,6 +78,17 @@ class StepTimeout(TimeoutError):
     """A try of a step has exceeded its `timeout_s`. The handler gets a `StepError` with this type."""
 
 
+def link_failure(error: BaseException, failure: StepError) -> None:
+    """Makes the SDK treat an exception like the error of a step. Unlike a cause, the link survives `raise ... from`."""
+    vars(error)["_agenthub_failure"] = failure
+
+
+def failure_of(error: BaseException) -> StepError | None:
+    """The error of a step that the exception is, or that `link_failure` has given it."""
+    failure: StepError | None = vars(error).get("_agenthub_failure", error if isinstance(error, StepError) else None)
+    return failure
+
+
 def step_error(name: str, recorded: stream_pb2.StepError) -> StepError:
     try:
         parsed = json.loads(recorded.fields or "{}")

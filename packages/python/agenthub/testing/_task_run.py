@@ -1,9 +1,10 @@
 """What a test sees of a task."""
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from agenthub._steps.listing import StepInfo
+from agenthub._steps.notes import plain_result
 from agenthub._tasks.content import Content
 from agenthub._tasks.events import StreamEvent
 from agenthub._tasks.messages import Result
@@ -36,5 +37,5 @@ class TaskRun:
 
 def step_runs(listed: Iterable[StepInfo], runs: Mapping[str, int]) -> list[StepRun]:
     """Keeps the last execution of each step, and drops the waits. `runs` has the number of calls by step id."""
-    last = {step.id: step for step in listed if step.kind == "step"}
+    last = {step.id: replace(step, result=plain_result(step.result)) for step in listed if step.kind == "step"}
     return [StepRun(**vars(step), runs=runs.get(step.id, 0)) for step in sorted(last.values(), key=lambda s: s.number)]

@@ -9,7 +9,7 @@ from agenthub._base.errors import StepMisuse
 from agenthub._base.logs import log
 from agenthub._payloads.values import well_formed
 from agenthub._tasks.failures import chain_of, classify, is_cancellation, is_suspension, unreadable_of
-from agenthub._tasks.step_errors import StepError
+from agenthub._tasks.step_errors import StepError, failure_of
 from agenthub._workers.steps.branches import current_branch, is_cancelling
 from agenthub._workers.steps.run import Run
 from agenthub._workers.steps.scope import Scope
@@ -37,6 +37,7 @@ def recorded_error(run: Run, scope: Scope, error: BaseException) -> stream_pb2.S
     verdict, chain = classify(error, unreadable_of(run.delivered)), list(chain_of(error))
     if verdict.retry_later_ms or any(isinstance(each, StepMisuse) or each in run.calls.refusals for each in chain):
         return None
+    error = failure_of(error) or error
     if isinstance(error, StepError):
         kind, message = error.type, error.message
     else:

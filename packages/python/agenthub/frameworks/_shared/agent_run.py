@@ -1,0 +1,126 @@
+"""One run of an agent in a handler."""
+
+from functools import partial
+from typing import Any, Literal, Self
+
+from agenthub._base.digests import digest
+from agenthub._steps.errors import Failure
+from agenthub._workers.job import Job
+from agenthub.frameworks._shared.calling import Function, dispatch, resolved
+from agenthub.frameworks._shared.identity import Identity
+from agenthub.frameworks._shared.options import Options
+from agenthub.frameworks._shared.refusals import run_of
+from agenthub.frameworks._shared.stalls import watched
+from agenthub.frameworks._shared.state import state_for
+from agenthub.frameworks._shared.steps import FrameworkStep, IsPermanent
+
+Kind = Literal["model", "tool", "decision", "other"]
+
+
+class AgentRun(Identity):
+    """Its steps return coroutines on an event loop, and block in a thread.
+
+    `prompt` tells the run from others of the agent. With `step_errors`, the errors of steps are also `StepError`s.
+    `numbered_in_v1` says that the adapter of release 0.3.0 has already numbered its runs.
+    """
+
+    def __init__(
+        self,
+        job: Job,
+        agent: str,
+        prompt: object,
+        options: Options,
+        *,
+        deps: object = None,
+        key: str = "",
+        step_errors: bool = False,
+        numbered_in_v1: bool = False,
+    ) -> None:
+        self.job, self.options, self._step_errors = job, options, step_errors
+        state = self._shared_state = state_for(job, deps, options.state)
+        fingerprint = state.fingerprint if state else fingerprint_of(deps)
+        super().__init__(job, agent, prompt, fingerprint, key, numbered_in_v1=numbered_in_v1)
+        self._scope = run_of(job).call_scope()
+        self._caller = state.delegate(self._scope.id) if state else None
+        # The last response, and the steps that have succeeded since.
+        self._turn: list[tuple[Kind, FrameworkStep]] = []
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.end()
+
+    def end(self) -> None:
+        super().end()
+        caller, self._caller = self._caller, None
+        if caller:
+            caller.delegations -= 1
+
+    def model(
+        self, name: str, function: Function, key: str = "", *, is_permanent: IsPermanent = None, watch: bool = True
+    ) -> Any:
+        """A call of a model. The function calls `Options.report_usage`, and `note_chunk` for each event."""
+        call = partial(watched, function, self.options.stall_timeout_s) if watch else function
+        return dispatch(self._record("model", name, call, key, is_permanent))
+
+    def tool(self, name: str, function: Function, key: str, *, is_permanent: IsPermanent = None) -> Any:
+        return dispatch(self._record("tool", name, function, key, is_permanent))
+
+    def decide(
+        self, name: str, function: Function, key: str = "", *, is_permanent: IsPermanent = None, released: bool = False
+    ) -> Any:
+        """A callback that may decide differently next time. `released` says that release 0.3.0 had this step."""
+        if self.is_legacy and not released:
+            return dispatch(resolved(function()))
+        return dispatch(self._record("decision", name, function, key, is_permanent))
+
+    def step(
+        self,
+        name: str,
+        function: Function,
+        key: str = "",
+        *,
+        is_permanent: IsPermanent = None,
+        retry: bool | None = None,
+    ) -> Any:
+        """A step that does not depend on the last response."""
+        return dispatch(self._record("other", name, function, key, is_permanent, retry))
+
+    def reject_response(self, error: BaseException, *, with_tools: bool = False) -> bool:
+        """If the error ends the attempt, the next one requests the last response again, and decides about it again.
+
+        Returns False if a tool has already acted on the response, because a new response would repeat that effect.
+        """
+        kinds, run = [kind for kind, _ in self._turn], run_of(self.job)
+        if "model" not in kinds or ("tool" in kinds and not with_tools):
+            return False
+        turn, self._turn = self._turn, []
+        was_handled = not any(step.has_run or step.id == run.journal.last_id for _, step in turn)
+        with run.lock:
+            self._scope.prepare()
+            for kind, step in turn:
+                if kind != "other":
+                    self._scope.failures.add(Failure("step", step.id, error, step.name, was_handled=was_handled))
+        return True
+
+    async def _record(
+        self, kind: Kind, name: str, function: Function, key: str, is_permanent: IsPermanent, retry: bool | None = None
+    ) -> Any:
+        is_model = kind == "model"
+        step = FrameworkStep(self.job, name, function, key, is_model, self._step_errors, is_permanent, retry=retry)
+        step.state = None if is_model else self._shared_state
+        # A later run does not reach the steps inside a finished one.
+        if run_of(self.job).scope().id != self._scope.id:
+            return await step.call()
+        step.new_note = self._starts_to_store
+        if is_model:
+            self._turn = []
+        value = await step.call()
+        self._note_stored(step.note)
+        self._turn.append((kind, step))
+        return value
+
+
+def fingerprint_of(deps: object) -> str:
+    return "" if deps is None else digest(ascii(deps))[:8]

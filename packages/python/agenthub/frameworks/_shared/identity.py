@@ -1,0 +1,152 @@
+"""Keeps the steps of the runs of an agent apart, in the same way in every run of the handler."""
+
+import contextlib
+import json
+import threading
+from collections import Counter, defaultdict
+from collections.abc import Iterator
+from contextvars import ContextVar
+from typing import Any
+
+from agenthub._base.arguments import invalid
+from agenthub._base.digests import digest
+from agenthub._steps.ids import scope_of
+from agenthub._steps.notes import Note, note_of
+from agenthub._workers.job import Job
+from agenthub._workers.steps.scope import current_scope
+from agenthub.frameworks._keys import UniqueKeys, bounded_key, state_of
+from agenthub.frameworks._shared.numbering import Numbering, Start, Swapped
+from agenthub.frameworks._shared.refusals import refuse, run_of, warn
+from agenthub.frameworks._shared.values import Dumper
+
+ADVICE = "start each run inside `with agenthub.frameworks.run_key(...)`"
+# A record also names other runs that have no record yet, because a crash may cut off their first steps.
+MAX_OTHER_STARTS = 32
+
+# With the step in which the key was given. The agents in the run's tools have their own scopes.
+current_key: ContextVar[tuple[object, str]] = ContextVar("agenthub.run_key", default=(None, ""))
+
+
+@contextlib.contextmanager
+def run_key(key: str) -> Iterator[None]:
+    """Identifies the agent runs that start in the block by this key, instead of their prompts and their order.
+
+    Concurrent runs need that if their prompts differ between the runs of the handler, as with the current time.
+    """
+    if not isinstance(key, str) or not key:
+        raise invalid("the key of a run", "a text that is not empty", key)
+    token = current_key.set((current_scope.get(), joined_key(key)))
+    try:
+        yield
+    finally:
+        current_key.reset(token)
+
+
+def joined_key(key: str) -> str:
+    scope, outer = current_key.get()
+    escaped = key.translate({ord(each): f"%{ord(each):X}" for each in "%#/,"})
+    return ",".join(filter(None, (outer if scope is current_scope.get() else "", escaped)))
+
+
+class PromptDumper(Dumper):
+    def opaque(self, value: Any, path: str) -> Any:
+        return type(value).__name__
+
+
+class Series:
+    """The runs with one agent and one key."""
+
+    def __init__(self, recorded: list[Start]) -> None:
+        self.numbering = Numbering(recorded)
+        self.running: set[int] = set()
+        self.has_overlapped = False
+        self.legacy_keys: defaultdict[str, UniqueKeys] = defaultdict(UniqueKeys)
+
+
+class ScopeRuns:
+    """The runs in one execution of a handler or of a step."""
+
+    def __init__(self, _name: str) -> None:
+        self.lock = threading.Lock()
+        self._recorded: dict[str, list[Start]] | None = None
+        self._series: dict[str, Series] = {}
+
+    def series(self, job: Job, name: str) -> Series:
+        if self._recorded is None:
+            self._recorded = recorded_starts(job)
+        if name not in self._series:
+            self._series[name] = Series(self._recorded.get(name, []))
+        return self._series[name]
+
+
+def recorded_starts(job: Job) -> dict[str, list[Start]]:
+    run, starts = run_of(job), defaultdict[str, list[Start]](list)
+    scope_id = run.scope().id
+    for step_id, step in run.journal.steps.copy().items():
+        if scope_of(step_id) == scope_id:
+            for name, stored in note_of(step).get("runs", {}).items():
+                starts[name] += map(Start._make, stored)
+    return starts
+
+
+class Identity:
+    """The keys of one run's steps. The first run of an agent has those of release 0.3.0."""
+
+    def __init__(self, job: Job, agent: str, prompt: object, deps: str, key: str, *, numbered_in_v1: bool) -> None:
+        key, runs = joined_key(key), state_of(job, "", ScopeRuns)
+        self.is_legacy = not run_of(job).recorder.is_ordered
+        """Whether the journal has replay version 1."""
+        self._name, self._lock = digest(agent, key)[:12], runs.lock
+        hashed = digest(json.dumps(PromptDumper().dump(prompt), sort_keys=True))[:16]
+        subject = f"runs of the agent {agent!r}" if agent else "runs of agents without a name"
+        with self._lock:
+            series = self._series = runs.series(job, self._name)
+            try:
+                self._start = series.numbering.start(hashed, deps)
+            except Swapped:
+                raise refuse(job, f"{subject} have started in another order than before: {ADVICE}") from None
+            series.has_overlapped |= bool(series.running)
+            series.running.add(number := self._start.number)
+        is_shared = self.is_legacy and not (numbered_in_v1 or key)
+        if series.has_overlapped and is_shared:
+            raise refuse(job, f"two {subject} run at the same time in a journal of replay version 1: {ADVICE}")
+        if series.has_overlapped and series.numbering.has_guessed:
+            warn(job, "keys", f"concurrent {subject} have new prompts, and may get each other's steps: {ADVICE}")
+        self.suffix = (key and f"@{key}") + ("" if is_shared or number == 1 else f"#{number}")
+        self._keys = series.legacy_keys if is_shared else defaultdict[str, UniqueKeys](UniqueKeys)
+        self._counts: Counter[str] = Counter()
+        self._is_stored = self.is_legacy
+
+    def counted_key(self, name: str) -> str:
+        """The key for the next of the run's steps with this name, which must follow each other."""
+        with self._lock:
+            self._counts[name] += 1
+            return self.suffix and bounded_key(f"{self.suffix}/{self._counts[name]}")
+
+    def call_key(self, text: str, kind: str = "tool") -> str:
+        """A key that no other call of this kind has. Some providers repeat their ids in every turn."""
+        with self._lock:
+            return self._qualified(self._keys[kind].next(text))
+
+    def peek_call_key(self, text: str, kind: str = "tool") -> str:
+        """The key that `call_key` would return."""
+        return self._qualified(self._keys[kind].peek(text))
+
+    def end(self) -> None:
+        self._series.running.discard(self._start.number)
+
+    def _qualified(self, key: str) -> str:
+        return bounded_key(f"{self.suffix}/{key}") if self.suffix else key
+
+    def _starts_to_store(self) -> Note:
+        if self._is_stored:
+            return {}
+        with self._lock:
+            others = list(self._series.numbering.unstored.values())[:MAX_OTHER_STARTS]
+        return {"runs": {self._name: sorted({self._start, *others})}}
+
+    def _note_stored(self, note: Note) -> None:
+        with self._lock:
+            self._is_stored = True
+            for number, *_ in note.get("runs", {}).get(self._name, ()):
+                self._series.numbering.unstored.pop(number, None)

@@ -1,0 +1,64 @@
+"""The options that all adapters have."""
+
+import math
+from collections.abc import Callable, Collection
+from dataclasses import dataclass
+from typing import Any, SupportsFloat
+
+from agenthub._base.arguments import invalid
+from agenthub._tasks.cost import MAX_COST
+from agenthub._workers.current import current_job
+from agenthub.frameworks._shared.refusals import refuse
+
+DEFAULT_STALL_TIMEOUT_S = 120.0
+
+
+@dataclass(frozen=True)
+class ModelUsage:
+    """The tokens of one call of a model, for an adapter's option `cost`."""
+
+    input_tokens: int
+    """Includes the cached ones."""
+    output_tokens: int
+    cached_input_tokens: int = 0
+    raw: Any = None
+    """The framework's own usage object."""
+
+
+StateOption = bool | Collection[str]
+CostFunction = Callable[[str, ModelUsage], SupportsFloat]
+
+
+@dataclass(frozen=True)
+class Options:
+    """Raises ValueError for an invalid option."""
+
+    state: StateOption = False
+    cost: CostFunction | None = None
+    stall_timeout_s: float | None = DEFAULT_STALL_TIMEOUT_S
+
+    def __post_init__(self) -> None:
+        state, seconds = self.state, self.stall_timeout_s
+        has_names = isinstance(state, list | tuple | set | frozenset) and all(isinstance(each, str) for each in state)
+        if not (isinstance(state, bool) or has_names):
+            raise invalid("state", "True, False, or a list of field names", state)
+        if self.cost is not None and not callable(self.cost):
+            raise invalid("cost", "a function of a model's name and its usage", self.cost)
+        if seconds is not None and not (type(seconds) in (int, float) and seconds > 0):
+            raise invalid("stall_timeout_s", "a positive number of seconds, or None", seconds)
+
+    def report_usage(self, model: str, usage: ModelUsage) -> None:
+        """Adds the cost of one call to the running step. A faulty `cost` fails the task, because a retry pays again."""
+        job = current_job()
+        try:
+            cost = whole_cost(self.cost(model, usage) if self.cost else usage.input_tokens + usage.output_tokens)
+        except Exception as error:
+            raise refuse(job, f"the function `cost` has failed for the model {model!r}: {error!r}") from error
+        job.report_cost(cost)
+
+
+def whole_cost(cost: object) -> int:
+    """Rounds up, so that small calls are not free. Ignores the error of binary fractions, as in `100 * 0.07`."""
+    if isinstance(cost, bool) or not isinstance(cost, SupportsFloat) or not 0 <= float(cost) <= MAX_COST:
+        raise ValueError(f"a cost must be a number from 0 to {MAX_COST}, not {cost!r}")
+    return math.ceil(float(cost) * (1 - 1e-14))

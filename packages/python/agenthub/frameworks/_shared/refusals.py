@@ -1,0 +1,31 @@
+"""How an adapter says that a later run may behave differently."""
+
+from agenthub._base.errors import StepMisuse
+from agenthub._tasks.failures import chain_of, classify, is_suspension
+from agenthub._tasks.step_errors import ReplayWarning
+from agenthub._workers.current import running_job
+from agenthub._workers.job import Job
+from agenthub._workers.steps.run import Run
+
+
+def run_of(job: Job) -> Run:
+    return job._open_run()  # noqa: SLF001 - not public, so not a method.
+
+
+def refuse(job: Job, message: str) -> StepMisuse:
+    """Returns an error that fails the task even if the program or the framework catches it."""
+    return run_of(job).fail(message)
+
+
+def warn(job: Job, kind: str, message: str) -> None:
+    """Records a replay warning. The message must be the same in every run."""
+    run = run_of(job)
+    with run.lock:
+        run.recorder.warn(ReplayWarning(kind, message))
+
+
+def is_signal(error: BaseException) -> bool:
+    """Whether the exception is meant for the worker, so that it must not become a text for the model."""
+    refusals = run_of(job).calls.refusals if (job := running_job()) else ()
+    is_refusal = any(isinstance(each, StepMisuse) or each in refusals for each in chain_of(error))
+    return is_refusal or is_suspension(error) or classify(error).retry_later_ms > 0

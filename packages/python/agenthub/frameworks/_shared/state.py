@@ -1,0 +1,165 @@
+"""Records what steps change in the deps or the context of an agent, and repeats those changes in later runs."""
+
+import itertools
+import threading
+from collections.abc import MutableMapping
+from dataclasses import dataclass, field
+
+from agenthub._base.digests import digest
+from agenthub._steps.notes import Note
+from agenthub._workers.job import Job
+from agenthub.frameworks._shared.options import StateOption
+from agenthub.frameworks._shared.refusals import refuse, run_of, warn
+from agenthub.frameworks._shared.snapshots import WHOLE, Snapshot, apply_changes, fields_of
+
+SEQUENTIALLY = "run the tools that share this state sequentially, for example by turning parallel tool calls off"
+
+
+@dataclass(eq=False)
+class Writer:
+    """A step whose function may be changing the state."""
+
+    id: str
+    name: str
+    before: Snapshot
+    beside: list["Writer"] = field(default_factory=list)
+    may_have_changed: bool = True
+    delegations: int = 0
+    """The running agents that the step has started before any change. Their steps are writers themselves."""
+
+
+class State:
+    """One object in one run of a handler. All agents that get the object share this instance."""
+
+    def __init__(self, job: Job, root: object) -> None:
+        self._job, self._root = job, root
+        self._lock = threading.RLock()
+        self._is_whole = False
+        self._names: set[str] = set()
+        self._writers: dict[str, Writer] = {}
+        # Concurrent steps may reach the program in another order than they have ended. So changes have a version.
+        self._epoch, self._count = run_of(job).delivery.task.continuation.journal.event_count, itertools.count()
+        self._versions: dict[str, list[int]] = {}
+        # What a later run will have when it applies the next changes.
+        self._base = self._snapshot()
+        self.fingerprint = digest(*self._base.texts.values())[:8]
+        """Tells runs with equal prompts apart."""
+
+    def declare(self, option: StateOption) -> None:
+        if isinstance(option, bool):
+            self._is_whole |= option
+            return
+        self._names.update(option)
+        fields = fields_of(self._root)
+        if WHOLE in fields or not isinstance(self._root, MutableMapping):
+            for name in sorted(set(option) - fields.keys() - set(dir(self._root))):
+                raise refuse(self._job, f"`state` names the field {name!r}, which {type(self._root).__name__} lacks")
+
+    def begin(self, step_id: str, name: str) -> None:
+        """Called before each try of a step."""
+        with self._lock:
+            if writer := self._writers.get(step_id):
+                writer.may_have_changed = True
+                return
+            writer = Writer(step_id, name, self._snapshot(), self._others(step_id))
+            if all(each.delegations for each in writer.beside):
+                self._base = writer.before
+            for other in writer.beside:
+                other.beside.append(writer)
+            self._writers[step_id] = writer
+
+    def changes(self, step_id: str) -> Note:
+        """Called after each try. Returns what the step must store."""
+        with self._lock:
+            if not (writer := self._writers.get(step_id)):
+                return {}
+            now = self._snapshot()
+            changed = now.changed_since(writer.before)
+            for name in itertools.filterfalse(self._is_declared, changed):
+                self._warn(name)
+            names = list(filter(self._is_declared, changed))
+            writer.may_have_changed = bool(names)
+            if not names:
+                return {}
+            # A later run skips the steps inside this one.
+            has_inner = run_of(self._job).scope().has_calls and not writer.beside
+            try:
+                changes = now.changes(names, writer.before if has_inner else self._base)
+            except TypeError as error:
+                advice = "list only fields with data in `state`"
+                raise refuse(self._job, f"the step {writer.name!r} has changed state, but {error}: {advice}") from None
+            self._base, version = now, [self._epoch, next(self._count)]
+            self._versions |= dict.fromkeys(names, version)
+            beside = {each.id: each.name for each in writer.beside if each.may_have_changed and not each.delegations}
+            return {"state": changes | {"beside": beside}, "version": version}
+
+    def end(self, step_id: str) -> None:
+        with self._lock:
+            self._writers.pop(step_id, None)
+
+    def delegate(self, step_id: str) -> Writer | None:
+        """Called when a step starts an agent. The caller must decrement `delegations` when the agent has ended."""
+        with self._lock:
+            if not (writer := self._writers.get(step_id)) or self._changed_by(writer, self._snapshot()):
+                return None
+            writer.delegations += 1
+            return writer
+
+    def replay(self, step_id: str, name: str, note: Note) -> None:
+        """Applies what an earlier run of the step has stored."""
+        version, changes = note["version"], note["state"]
+        names = [*changes["values"], *changes["removed"]]
+        with self._lock:
+            now = self._snapshot()
+            if version[0] < self._epoch and (conflict := self._conflict(step_id, names, changes["beside"], now)):
+                raise refuse(self._job, f"the state after {name!r} can't be restored, as {conflict}: {SEQUENTIALLY}")
+            names = [each for each in names if self._versions.get(each, []) < version]
+            try:
+                apply_changes(self._root, now, changes, names)
+            except (LookupError, TypeError, ValueError) as error:
+                raise refuse(self._job, f"the state after {name!r} can't be restored: {error}") from error
+            self._versions |= dict.fromkeys(names, version)
+            if self._writers:
+                self._base = self._snapshot()
+
+    def _conflict(self, step_id: str, names: list[str], beside: dict[str, str], now: Snapshot) -> str:
+        for other_id, other in beside.items():
+            if other_id not in run_of(self._job).journal.steps:
+                return f"the step {other!r} has run beside it, and would repeat its changes"
+        live = {name for name, version in self._versions.items() if version[0] == self._epoch}
+        if any(not each.delegations for each in self._others(step_id)):
+            live.update(now.changed_since(self._base))
+        return "a concurrent step has changed that state first in this run" if live.intersection(names) else ""
+
+    def _others(self, step_id: str) -> list[Writer]:
+        return [each for each in self._writers.values() if not step_id.startswith(each.id)]
+
+    def _changed_by(self, writer: Writer, now: Snapshot) -> bool:
+        """What was recorded since the writer has begun is the work of other steps."""
+        return any(map(self._is_declared, set(now.changed_since(writer.before)) & set(now.changed_since(self._base))))
+
+    def _is_declared(self, name: str) -> bool:
+        return self._is_whole or name in self._names
+
+    def _snapshot(self) -> Snapshot:
+        return Snapshot(self._root, self._is_declared)
+
+    def _warn(self, name: str) -> None:
+        what, option = ("the content", True) if name == WHOLE else (f"the field {name!r:.80}", f"[{name!r:.80}]")
+        warn(
+            self._job,
+            "unrecorded",
+            f"{what} of the agent's deps or context has changed during a step, and a later run will lack that change: "
+            f"if it belongs to this task alone, pass `state={option}` to the adapter",
+        )
+
+
+def state_for(job: Job, root: object, option: StateOption) -> State | None:
+    """None for a value that can't change."""
+    if root is None or isinstance(root, str | bytes | int | float):
+        return None
+    # A state refers to its job, so a weak dictionary of jobs would keep both for ever.
+    states: dict[int, State] = vars(run_of(job)).setdefault("agent_states", {})
+    state = states.get(id(root)) or states.setdefault(id(root), State(job, root))
+    state.declare(option)
+    return state

@@ -1,0 +1,117 @@
+"""The step in which an adapter records a JSON value or an error, together with the changes of state."""
+
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import Any
+
+from agenthub._steps.notes import Note, with_note, without_note
+from agenthub._tasks.step_errors import StepError
+from agenthub._workers.job import Job
+from agenthub._workers.step_methods import adapter_step
+from agenthub._workers.steps.outcomes import recorded_error
+from agenthub.frameworks._shared.calling import Function, dispatch, resolved
+from agenthub.frameworks._shared.errors import carrier_of, own_error, take_note
+from agenthub.frameworks._shared.refusals import run_of
+from agenthub.frameworks._shared.state import State
+
+# The tokens of a call are unknown before it. With any estimate, the call is subject to the budget and the throttles.
+NOMINAL_ESTIMATE = 1
+
+IsPermanent = Callable[[Exception], bool] | None
+
+
+def recorded_step(
+    job: Job,
+    name: str,
+    function: Function,
+    key: str = "",
+    *,
+    calls_model: bool = False,
+    step_errors: bool = False,
+    is_permanent: IsPermanent = None,
+) -> Any:
+    """Like `Job.step`, but an error keeps its class. With `step_errors`, the error is also a `StepError`."""
+    return dispatch(FrameworkStep(job, name, function, key, calls_model, step_errors, is_permanent).call())
+
+
+def next_step_id(job: Job, name: str, key: str) -> str:
+    run = run_of(job)
+    with run.lock:
+        return run.call_scope().prepare().peek(name, key)
+
+
+def is_recorded(job: Job, name: str, key: str = "") -> bool:
+    """Whether the next step with this name and key would get its outcome from the journal."""
+    return next_step_id(job, name, key) in run_of(job).journal.steps
+
+
+@dataclass
+class FrameworkStep:
+    job: Job
+    name: str
+    function: Function
+    key: str
+    calls_model: bool
+    step_errors: bool
+    is_permanent: IsPermanent
+    state: State | None = None
+    new_note: Callable[[], Note] = dict
+    retry: bool | None = None
+
+    id: str = field(default="", init=False)
+    has_run: bool = field(default=False, init=False)
+    note: Note = field(default_factory=dict, init=False)
+    """What the record has besides the outcome."""
+    _carrier: StepError | None = field(default=None, init=False)
+    _raised: Exception | None = field(default=None, init=False)
+
+    async def call(self) -> Any:
+        self.id, error = next_step_id(self.job, self.name, self.key), None
+        try:
+            value, self.note = without_note(await resolved(self._step()))
+        except StepError as failure:
+            self.note = take_note(self.job, failure)
+            raised = self._raised if self._carrier in (failure, failure.__cause__) else None
+            error = own_error(self.job, failure, raised, self.note, step_errors=self.step_errors)
+        finally:
+            if self.state:
+                self.state.end(self.id)
+        if self.state and not self.has_run and "state" in self.note:
+            self.state.replay(self.id, self.name, self.note)
+        if error is not None:
+            raise error
+        return value
+
+    def _step(self) -> object:
+        return adapter_step(
+            self.job,
+            "model" if self.calls_model else "framework",
+            self.name,
+            # A lambda runs on the caller's event loop.
+            lambda: dispatch(self._try()),
+            key=self.key,
+            retry=self.retry,
+            cost=NOMINAL_ESTIMATE if self.calls_model else None,
+        )
+
+    async def _try(self) -> object:
+        run = run_of(self.job)
+        self.id, self.has_run = run.scope().id, True
+        if self.calls_model:
+            # Otherwise a call that fails would count with the estimate.
+            self.job.report_cost(0)
+        if self.state:
+            self.state.begin(self.id, self.name)
+        try:
+            value = await resolved(self.function())
+        except Exception as error:
+            if not (recorded := recorded_error(run, run.scope(), error)):
+                raise
+            recorded.permanent |= bool(self.is_permanent and self.is_permanent(error))
+            self._raised = error
+            self._carrier = await carrier_of(self.job, error, recorded, self._note(), step_errors=self.step_errors)
+            raise self._carrier from error
+        return with_note(value, self._note())
+
+    def _note(self) -> Note:
+        return self.new_note() | (self.state.changes(self.id) if self.state else {})

@@ -1,0 +1,157 @@
+"""An OpenAI-compatible server in the test's process. It answers as a function of the request, and logs requests."""
+
+import contextlib
+import json
+import threading
+import zlib
+from dataclasses import dataclass, field, replace
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+from mock_formats import chat_completion, chat_events, response, response_events
+
+
+@dataclass(frozen=True)
+class Call:
+    """A tool call. Without an `id`, the id derives from the request. Arguments that are text are sent unchanged."""
+
+    name: str
+    arguments: dict | str = field(default_factory=dict)
+    id: str = ""
+
+
+@dataclass(frozen=True)
+class Reply:
+    """With `cut`, a stream ends before its finish event. With `stall`, it stays silent there."""
+
+    text: str = ""
+    calls: list | tuple = ()
+    reasoning: str = ""
+    finish: str = ""
+    cut: bool = False
+    stall: bool = False
+    delay_s: float = 0
+
+
+@dataclass(frozen=True)
+class HttpError:
+    status: int
+    headers: dict = field(default_factory=dict)
+    code: str | None = None
+
+
+class Request:
+    """A request to either API. `repeats` counts the equal requests before it."""
+
+    def __init__(self, body, repeats):
+        self.body, self.repeats, self.model = body, repeats, body.get("model")
+        items = body.get("messages") or body.get("input") or []
+        items = [{"role": "user", "content": items}] if isinstance(items, str) else items
+        kinds = [each.get("role") or each.get("type") for each in items]
+
+        def texts(*wanted):
+            return [text_of(each.get("content", each.get("output"))) for each, k in zip(items, kinds) if k in wanted]
+
+        self.system = "\n".join(filter(None, [body.get("instructions"), *texts("system", "developer")]))
+        self.prompt = ["", *texts("user")][-1]
+        self.results = texts("tool", "function_call_output")
+        self.tools = [each.get("function", each).get("name") for each in body.get("tools") or ()]
+        by_model = [kind in ("assistant", "function_call", "reasoning") for kind in kinds]
+        self.turn = sum(now and not before for before, now in zip([False, *by_model], by_model))
+
+
+def text_of(content):
+    return "".join(part.get("text", "") for part in content) if isinstance(content, list) else content or ""
+
+
+def turns(*replies):
+    """A model that answers by the number of earlier responses, and repeats its last reply. A reply may be a model."""
+
+    def model(request):
+        reply = replies[min(request.turn, len(replies) - 1)]
+        return reply(request) if callable(reply) else reply
+
+    return model
+
+
+class MockProvider(ThreadingHTTPServer):
+    request_queue_size = 256
+
+    def __init__(self):
+        super().__init__(("127.0.0.1", 0), Handler)
+        self.url = f"http://127.0.0.1:{self.server_port}/v1"
+        self.lock, self.released = threading.Lock(), threading.Event()
+        self.reset(turns("done"))
+        threading.Thread(target=self.serve_forever, args=(0.01,), daemon=True).start()
+
+    def reset(self, model):
+        """Also ends stalled streams."""
+        self.released.set()
+        self.model, self.requests, self.mistakes, self.released = model, [], [], threading.Event()
+
+    def __exit__(self, *_):
+        self.released.set()
+        self.shutdown()
+        self.server_close()
+
+    def answer(self, body):
+        with self.lock:
+            request = Request(body, sum(each.body == body for each in self.requests))
+            self.requests.append(request)
+        try:
+            reply = self.model(request)
+        except Exception as error:  # noqa: BLE001 - the test raises it.
+            self.mistakes.append(error)
+            reply = HttpError(400, code=repr(error))
+        name = f"{zlib.crc32(ascii((request.system, request.prompt)).encode()):08x}_{request.turn}"
+        if isinstance(reply, str):
+            reply = Reply(reply)
+        elif isinstance(reply, Call | list):
+            reply = Reply(calls=reply if isinstance(reply, list) else [reply])
+        if isinstance(reply, Reply):
+            reply = replace(reply, calls=[completed(call, f"call_{name}_{n}") for n, call in enumerate(reply.calls)])
+        return reply, name
+
+
+def completed(call, call_id):
+    arguments = call.arguments if isinstance(call.arguments, str) else json.dumps(call.arguments)
+    return Call(call.name, arguments, call.id or call_id)
+
+
+class Handler(BaseHTTPRequestHandler):
+    disable_nagle_algorithm = True
+
+    def handle(self):
+        with contextlib.suppress(ConnectionError):
+            super().handle()
+
+    def log_message(self, *_):
+        pass
+
+    def do_POST(self):
+        size, released = int(self.headers["content-length"]), self.server.released
+        if len(data := self.rfile.read(size)) < size:
+            return
+        body, is_chat = json.loads(data), self.path.endswith("/chat/completions")
+        reply, name = self.server.answer(body)
+        if isinstance(reply, HttpError):
+            error = {"message": f"status {reply.status}", "type": "mock_error", "code": reply.code, "param": None}
+            self._send(reply.status, "application/json", json.dumps({"error": error}), reply.headers)
+            return
+        released.wait(reply.delay_s)
+        is_whole = not (reply.cut or reply.stall)
+        if body.get("stream"):
+            events = map(json.dumps, (chat_events if is_chat else response_events)(reply, name, body))
+            lines = [*events, "[DONE]"] if is_chat and is_whole else events
+            self._send(200, "text/event-stream", "".join(f"data: {line}\n\n" for line in lines), {})
+            if reply.stall:
+                released.wait()
+        elif is_whole:
+            whole = (chat_completion if is_chat else response)(reply, name, body)
+            self._send(200, "application/json", json.dumps(whole), {})
+
+    def _send(self, status, kind, text, headers):
+        self.send_response(status)
+        for name, value in {"content-type": kind, **headers}.items():
+            self.send_header(name, value)
+        self.end_headers()
+        self.wfile.write(text.encode())

@@ -1,0 +1,131 @@
+import asyncio
+import contextlib
+import threading
+from decimal import Decimal
+
+import pytest
+
+from agenthub import TaskFailedError
+from agenthub.frameworks import ModelUsage, StreamStalled
+from agenthub.frameworks._shared import AgentRun, Options, note_chunk, note_stream_end
+from agenthub.frameworks._shared.options import whole_cost
+
+
+def parse(job, responses, *, has_tool=False):
+    def respond():
+        job.emit(text := responses.pop(0))
+        return text
+
+    run = AgentRun(job, "", "", Options())
+    text = run.model("model", respond)
+    checked = run.decide("guardrail", lambda: text)
+    if has_tool:
+        run.tool("tool:pay", lambda: None, "1")
+    try:
+        return int(checked)
+    except ValueError as error:
+        run.reject_response(error)
+        raise
+
+
+@pytest.mark.parametrize("crash_after", [None, 1, 2])
+@pytest.mark.parametrize("outer_retry", [None, False, 2])
+def test_a_response_that_has_failed_the_run_is_requested_again(harness, crash_after, outer_retry):
+    def handler(task, job):
+        if outer_retry is None:
+            return parse(job, responses)
+        return job.step("outer", lambda: parse(job, responses), retry=outer_retry)
+
+    responses = ["Sure:", "40"]
+    run = harness.run(handler, "type:a", crash_after=crash_after)
+    assert (run.result.json(), run.output) == (40, "40")
+
+
+def test_a_response_stays_if_the_program_has_handled_its_error(harness):
+    def handler(task, job):
+        with contextlib.suppress(ValueError):
+            return parse(job, responses)
+        return job.step("fallback", lambda: 1 // (job.attempt - 1))
+
+    responses = ["Sure:", "40"]
+    assert harness.run(handler, "type:a").result.json() == 1
+
+
+def test_a_response_stays_if_a_tool_has_acted_on_it(harness):
+    responses = ["Sure:", "40"]
+    run = harness.run(lambda task, job: parse(job, responses, has_tool=True), "type:a", check=False, max_attempts=2)
+    assert (run.result.outcome, [step.runs for step in run.steps]) == ("failed", [1, 1, 1])
+
+
+def test_only_silence_within_a_stream_is_a_stall(harness):
+    async def handler(task, job):
+        async def slow():
+            await asyncio.sleep(0.03)
+            note_chunk()
+            note_stream_end()
+            return await asyncio.sleep(0.03, "whole")
+
+        async def stalling():
+            note_chunk()
+            with contextlib.suppress(asyncio.CancelledError):
+                await asyncio.Event().wait()
+            return "half"
+
+        run = AgentRun(job, "", "", Options(stall_timeout_s=0.01))
+        with pytest.raises(StreamStalled):
+            await run.model("model", stalling)
+        return await run.model("model", slow)
+
+    assert harness.run(handler, "type:a", check_replay=True).result.text() == "whole"
+
+
+def test_a_stalled_thread_is_abandoned_and_readers_lose_its_text(harness):
+    def handler(task, job):
+        def respond():
+            job.emit("one ")
+            if job.attempt == 1:
+                note_chunk()
+                ended.wait()
+                note_chunk()
+            job.emit("two")
+
+        AgentRun(job, "", "", Options(stall_timeout_s=0.01)).model("model", respond)
+
+    ended = threading.Event()
+    try:
+        assert harness.run(handler, "type:a").output == "one two"
+    finally:
+        ended.set()
+
+
+@pytest.mark.parametrize(
+    ("cost", "whole"), [(0, 0), (1e-9, 1), (100 * 0.07, 7), (Decimal("2.1"), 3), (2**32 - 1, 2**32 - 1)]
+)
+def test_a_cost_is_rounded_up(cost, whole):
+    assert whole_cost(cost) == whole
+
+
+def priced(cost):
+    def handler(task, job):
+        run = AgentRun(job, "", "", Options(cost=cost))
+        with contextlib.suppress(Exception):
+            run.model("model", lambda: run.options.report_usage("mini", ModelUsage(10, 5)))
+
+    return handler
+
+
+@pytest.mark.parametrize(("cost", "total"), [(None, 15), (lambda model, usage: len(model) * usage.output_tokens, 20)])
+def test_a_call_costs_once(harness, cost, total):
+    assert harness.run(priced(cost), "type:a", crash_after=1).cost == total
+
+
+@pytest.mark.parametrize("prices", [{}, {"mini": -1}, {"mini": None}, {"mini": float("nan")}])
+def test_a_faulty_cost_function_fails_the_task(harness, prices):
+    with pytest.raises(TaskFailedError, match="`cost` has failed for the model 'mini'"):
+        harness.run(priced(lambda model, _: prices[model]), "type:a")
+
+
+@pytest.mark.parametrize(("name", "value"), [("state", "cart"), ("state", [1]), ("cost", 1), ("stall_timeout_s", 0)])
+def test_an_invalid_option_is_refused(name, value):
+    with pytest.raises(ValueError, match=name):
+        Options(**{name: value})

@@ -1,0 +1,134 @@
+import json
+import pickle
+
+import httpx2
+import pydantic
+import pytest
+
+from agenthub import StepError
+from agenthub.frameworks._shared import AgentRun, Options, mark_permanent, recorded_step, refuse
+
+
+class ApiError(Exception):
+    def __init__(self, status, *, body=""):
+        super().__init__(f"status {status} {body}")
+        request = httpx2.Request("POST", "http://model.test/v1?key=secret", headers={"authorization": "secret"})
+        self.headers = {"retry-after": "0", "set-cookie": "secret"}
+        self.response = httpx2.Response(status, headers=self.headers, request=request, text=body)
+        self.status_code, self.type = status, None
+
+
+class Positive(pydantic.BaseModel):
+    number: int
+    name: str
+
+    @pydantic.field_validator("number")
+    @classmethod
+    def check(cls, number):
+        raise ValueError("not positive")
+
+
+def throw(error, cause=None):
+    raise error from cause
+
+
+FAILURES = {
+    "plain": (lambda: throw(Exception("x", 1)), lambda e: e.args),
+    "key": (lambda: {}[1, 2], lambda e: e.args),
+    "os": (lambda: throw(OSError(2, "gone", "a.txt")), lambda e: (e.errno, e.filename)),
+    "unicode": (b"\xff".decode, lambda e: (e.object, e.start)),
+    "json": (lambda: json.loads("{"), lambda e: e.pos),
+    "long": (lambda: throw(ValueError("é" * 9000)), lambda e: e.args),
+    "http": (lambda: throw(ApiError(401, body="no")), lambda e: (e.type, e.response.text, e.headers["retry-after"])),
+    "group": (lambda: throw(ExceptionGroup("both", [KeyError(1), ApiError(401)])), lambda e: repr(e.exceptions)),
+    "validation": (lambda: Positive(number=0), lambda e: e.json()),
+}
+
+
+@pytest.mark.parametrize("step_errors", [False, True])
+def test_errors_are_equal_in_every_run_also_through_an_outer_step(harness, step_errors):
+    def observe(call):
+        seen = {}
+        for name, (fail, read) in FAILURES.items():
+            with pytest.raises(Exception) as original:
+                fail()
+            with pytest.raises(original.type) as raised:
+                call(name, fail)
+            seen[name] = raised.type.__name__, str(raised.value), read(raised.value)
+        return seen
+
+    def handler(task, job):
+        def step(name, function):
+            return recorded_step(job, name, function, step_errors=step_errors)
+
+        runs.append(observe(lambda name, fail: step(name, lambda: step("inner", fail))))
+        job.sleep(1)
+
+    runs = []
+    run = harness.run(handler, "type:a", max_attempts=1)
+    assert runs == [observe(lambda _, fail: fail())] * 2
+    assert "secret" not in str([step.error.fields for step in run.steps if step.error])
+
+
+def test_a_program_of_the_release_still_catches_a_step_error(harness):
+    def handler(task, job):
+        try:
+            recorded_step(job, "pay", lambda: throw(ValueError("no")), step_errors=True)
+        except StepError as e:
+            seen.append((e.step, e.type, e.message, e.fields, type(e.__cause__), pickle.loads(pickle.dumps(e)).args))
+        job.sleep(1)
+
+    seen = []
+    harness.run(handler, "type:a")
+    assert seen == [("pay", "ValueError", "no", {}, ValueError, ("no",))] * 2
+
+
+def test_reading_an_attribute_that_is_no_data_warns(harness):
+    def fail():
+        error = ValueError()
+        error.client = object()
+        raise error
+
+    def handler(task, job):
+        try:
+            recorded_step(job, "pay", fail)
+        except ValueError as error:
+            return error.client is None
+
+    with pytest.raises(AssertionError, match="the attribute 'client' of a ValueError can't be stored"):
+        harness.run(handler, "type:a", check_replay=True)
+
+
+@pytest.mark.parametrize("step_errors", [False, True])
+@pytest.mark.parametrize(("status", "calls"), [(400, 1), (401, 3), (503, 3)])
+def test_an_escaping_error_repeats_its_call_unless_that_is_hopeless(harness, status, calls, step_errors):
+    async def handler(task, job):
+        run = AgentRun(job, "", "", Options(), step_errors=step_errors)
+        try:
+            await run.model("model", lambda: throw(ApiError(status, body="<p>" * 5000 * (status == 503))))
+        except ApiError as error:
+            await run.step("log", lambda: None)
+            raise error from None
+
+    run = harness.run(handler, "type:a", check=False, max_attempts=3)
+    assert {step.name: step.runs for step in run.steps} == {"model": calls, "log": 1}
+    assert f"ApiError: status {status}" in run.result.error
+
+
+def test_a_marked_error_is_not_retried(harness):
+    def handler(task, job):
+        mark_permanent(error := ValueError("tripwire"))
+        raise ExceptionGroup("all", [error])
+
+    result = harness.run(handler, "type:a", check=False).result
+    assert (result.outcome, result.attempts) == ("failed", 1)
+
+
+def test_a_caught_refusal_fails_the_task(harness):
+    def handler(task, job):
+        with pytest.raises(Exception, match="unsupported"):
+            raise refuse(job, "unsupported")
+        return "fine"
+
+    result = harness.run(handler, "type:a", check=False).result
+    assert (result.error, result.attempts) == ("unsupported", 1)

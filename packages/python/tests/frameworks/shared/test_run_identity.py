@@ -1,0 +1,86 @@
+import asyncio
+import contextlib
+import itertools
+import random
+
+import pytest
+
+from agenthub import TaskFailedError
+from agenthub.frameworks import run_key
+from agenthub.frameworks._shared import AgentRun, Options
+from agenthub.frameworks._shared.numbering import Numbering, Swapped
+
+
+def test_in_any_order_a_run_gets_its_own_number_or_is_refused():
+    refusals = 0
+    for seed in range(500):
+        rng, first = random.Random(seed), Numbering()
+        starts = [first.start(f"prompt {n}", "") for n in range(rng.randint(1, 6))]
+        recorded = rng.choice([starts, rng.sample(starts, rng.randrange(len(starts)))])
+        order, later = rng.choice([starts, rng.sample(starts, len(starts))]), Numbering(recorded)
+        try:
+            again = [later.start(each.prompt, "") for each in order]
+        except Swapped:
+            refusals += 1
+            assert recorded != starts and order != starts, seed
+        else:
+            assert set(recorded) <= set(again) and len({each.number for each in again}) == len(starts), seed
+    assert refusals
+
+
+def letters(start, *, has_keys=False):
+    """A handler whose runs start in the opposite order after its sleep."""
+    names = ["Bob", "Ann"]
+
+    async def handler(task, job):
+        async def letter(name):
+            prompt, deps = start(name)
+            with (
+                run_key(name) if has_keys else contextlib.nullcontext(),
+                AgentRun(job, "writer", prompt, Options(), deps=deps) as run,
+            ):
+                return name, await run.model("model", lambda: f"Dear {name}", run.counted_key("model"))
+
+        names.reverse()
+        written = dict(await asyncio.gather(*map(letter, names)))
+        await job.sleep(1)
+        return written
+
+    return handler
+
+
+CLOCK = itertools.count()
+
+
+@pytest.mark.parametrize(
+    ("start", "has_keys", "keys"),
+    [
+        (lambda name: (name, None), False, {"", "#2/1"}),
+        (lambda name: ("Write.", {"to": name}), False, {"", "#2/1"}),
+        (lambda name: ("Write.", name), False, {"", "#2/1"}),
+        (lambda name: (next(CLOCK), None), True, {"@Ann/1", "@Bob/1"}),
+    ],
+)
+def test_runs_that_start_in_another_order_keep_their_responses(harness, start, has_keys, keys):
+    run = harness.run(letters(start, has_keys=has_keys), "type:a")
+    assert run.result.json() == {"Ann": "Dear Ann", "Bob": "Dear Bob"}
+    assert {step.key: step.runs for step in run.steps} == dict.fromkeys(keys, 1)
+
+
+def test_a_run_whose_steps_another_has_taken_is_refused(harness):
+    with pytest.raises(TaskFailedError, match="another order.*run_key"):
+        harness.run(letters(lambda name: (name if name == "Ann" else next(CLOCK), None)), "type:a")
+
+
+def test_concurrent_runs_with_changing_prompts_warn(harness):
+    with pytest.raises(AssertionError, match="keys: concurrent runs of the agent 'writer'"):
+        harness.run(letters(lambda name: (next(CLOCK), None)), "type:a", check_replay=True)
+
+
+def test_consecutive_runs_may_have_changing_prompts(harness):
+    def handler(task, job):
+        for name in "Ann", "Bob":
+            with AgentRun(job, "", next(CLOCK), Options()) as run:
+                yield run.tool("tool:greet", name.upper, run.call_key("call"))
+
+    assert harness.run(handler, "type:a", check_replay=True).output == "ANNBOB"
