@@ -69,6 +69,24 @@ export function testDeadLetters(fixture: ConsoleFixture): void {
     await own.expectIds(DEAD, []);
   });
 
+  test('a replay can raise a spent budget', async () => {
+    const { own } = fixture;
+    await own.work('flaky', (task, { step }) => step('model', () => `within ${task.budget}`, { cost: 80 }));
+    const task = await own.publish('flaky', 'survey', { budget: 50 });
+    await own.expectIds(DEAD, ['survey']);
+    const page = await fixture.open('task', task);
+    await expectText(page.getByRole('main'), 'with a higher budget, under Dead letters');
+    await page.getByRole('navigation').getByRole('link', { name: 'Dead letters' }).click();
+    const dialog = page.getByRole('dialog');
+    await press(page, 'Replay all');
+    await dialog.getByLabel('New budget').fill('40');
+    await press(dialog, 'Replay 1 task');
+    await expectText(dialog.getByRole('alert'), 'its budget of 50');
+    await dialog.getByLabel('New budget').fill('80');
+    await press(dialog, 'Replay 1 task');
+    await own.expectTask(task, { result: { text: 'within 80' } });
+  });
+
   test('one dead letter can be deleted, and so can its group, except for those that arrive after the count', async () => {
     const { own } = fixture;
     const { page, group } = await openGroup();

@@ -1,4 +1,5 @@
 import { test } from '@jest/globals';
+import { APPROVAL_SCHEMA } from '../support/fixtures/approval.ts';
 import type { ConsoleFixture } from './support/fixture.ts';
 import { ask } from './support/handlers.ts';
 import { expectText, expectTexts, named, press } from './support/page.ts';
@@ -46,6 +47,23 @@ export function testQuestions(fixture: ConsoleFixture): void {
     await named(page, 'textbox', 'Your answer').fill('Lemon');
     await press(page, 'Answer');
     await own.expectTask(task, { result: { text: 'Lemon' } });
+  });
+
+  test.each([
+    ['Yes', '', 'true'],
+    ['No', ' ', 'false'],
+    ['No', 'Too much', '{"approved":false,"reason":"Too much"}'],
+  ])('an approval is answered with %s and the reason "%s"', async (button, reason, text) => {
+    const { own } = fixture;
+    await own.work('clerk', async (_task, { ask }) =>
+      JSON.stringify(await ask('Refund?', { answer: APPROVAL_SCHEMA })),
+    );
+    const task = await own.publish('clerk', 'refund');
+    await own.expectTask(task, { state: 'suspended' });
+    const page = await fixture.open('questions');
+    await named(page, 'textbox', 'Reason').fill(reason);
+    await press(page, button);
+    await own.expectTask(task, { result: { text } });
   });
 
   test('a question whose schema has choices is answered with a button', async () => {

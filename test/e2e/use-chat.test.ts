@@ -198,8 +198,10 @@ describe('useChat', () => {
       expect(JSON.parse((await page.locator('pre').textContent())!)).toEqual({ order_id: 'A-17', euros: 40 });
       await page.evaluate(axe.source);
       expect(await page.evaluate('axe.run().then(({ violations }) => violations)')).toEqual([]);
+      await page.getByLabel('Reason for denying').fill('Too much.');
       await press(page, 'Deny');
       expect(await textsAt(page, 'Regenerate')).toEqual([PLAN, OFFER, 'I may not refund this order.']);
+      expect(await page.getByRole('group').textContent()).toContain('Not approved. Too much.');
       expect(await page.locator('li.user .text').allTextContents()).toEqual([markup]);
       expect(services.refunds).toEqual([]);
     });

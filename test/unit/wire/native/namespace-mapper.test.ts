@@ -68,7 +68,7 @@ EraseTasksRequest.context_id TaskSelector.id HeaderSelector.name HeaderSelector.
 Erasure.requested_by Erasure.warnings
 JournalHeader.key_namespace Idle.waits Idle.subtasks ScopePosition.scope StepError.fields JournalEntry.withdraw_wait HandOver.id
 WaitOpened.id WaitOpened.schema WaitOpened.input_name WaitEnded.id ReplayWarning.kind ReplayWarning.message ReplayPlan.discard
-ReplayPlan.confirmation ReplayDeadLettersResponse.unconfirmed_reason
+ReplayPlan.confirmation ReplayDeadLettersResponse.unconfirmed_reason ReplayDeadLettersResponse.unraised_reason
 `;
 
 describe('mapping of messages', () => {
