@@ -91,6 +91,9 @@ export class StepError extends Error implements StepFailure {
 /** The originals that the handler does not get as `cause`. They still describe the failure of the task. */
 export const hiddenCauses = new WeakMap<Error, unknown>();
 
+/** The errors of an adapter that are classified and described as another one, such as the `StepError` behind them. */
+export const standsFor = new WeakMap<Error, unknown>();
+
 /** Gives an error the fields whose names it does not have. */
 export function addFields(error: Error, fields: Readonly<Record<string, unknown>>): Error {
   for (const [name, value] of Object.entries(fields)) if (!(name in error)) Reflect.set(error, name, value);

@@ -311,6 +311,11 @@ export class Job implements TaskContext {
     return this.openRun().journal.isOrdered;
   }
 
+  /** For adapters, which read the journal, add warnings and fail the task. */
+  get currentRun(): OrderedRun | SequentialRun {
+    return this.openRun();
+  }
+
   /** The execution of the handler or of a step's body that the caller is part of. */
   get scope(): Scope {
     return this.openRun().scope;
@@ -331,9 +336,11 @@ export class Job implements TaskContext {
   /** How to settle the task after an error. */
   failureOf(error: unknown): Failure {
     const [failure, outage] = [failureOf(error), this.run?.outage];
-    if (failure.kind !== 'attempt' || outage === undefined) return failure;
+    if (failure.kind === 'later' || outage === undefined) return failure;
     if (outage.isFinal) return { ...failure, kind: 'permanent', text: `${COMPENSATED}: ${failure.text}` };
-    return this.deps.skipsRetryDelays ? failure : { ...failure, outageMs: outage.retryAfterMs };
+    return failure.kind === 'permanent' || this.deps.skipsRetryDelays
+      ? failure
+      : { ...failure, outageMs: outage.retryAfterMs };
   }
 
   /** Takes over what earlier deliveries of the task left. Returns a promise if the handler must wait for a journal. */
@@ -342,6 +349,11 @@ export class Job implements TaskContext {
     this.inputs = inputs.map((input) => new Input(input));
     this.firstAcceptedAtMs = Number(firstAcceptedAtMs) || undefined;
     return journal && this.loadJournal(journal);
+  }
+
+  /** See `Scope.failureBehind`. */
+  failureBehind(returned: unknown): Thrown | undefined {
+    return this.run?.root.failureBehind(returned);
   }
 
   abort(reason: HubError): void {

@@ -226,7 +226,7 @@ describe.each(WAYS)('%s', (_name, begin) => {
   });
 
   test.each([
-    ['a refused request', () => failing([httpError(400)], ['Done.'])],
+    ['a refused request', () => failing([httpError(401)], ['Done.'])],
     ['a broken stream', () => ['Do', failing([new Error('reset')], 0), 'ne.']],
     [
       'an error part',
@@ -257,7 +257,7 @@ describe.each(WAYS)('%s', (_name, begin) => {
   });
 
   test.each(['RangeError', 'AbortError'])("tells the model about a tool's %s, in every run", async (name) => {
-    const model = scriptedModel([call('look')], failing([httpError(400)], ['Sorry.']));
+    const model = scriptedModel([call('look')], failing([httpError(401)], ['Sorry.']));
     const tools = { look: toolOf(failing([Object.assign(new Error('too far'), { name })], 'seen')) };
     expect(await run((context) => answer(context, { model, tools }))).toMatchObject({ result: 'Sorry.' });
     expect(toolOutputsOf(model)).toEqual([{ type: 'error-text', value: `${name}: too far` }]);
@@ -392,7 +392,7 @@ describe.each(WAYS)('%s', (_name, begin) => {
     });
   });
 
-  test('keeps concurrent agents apart by their ids, and refuses them without', async () => {
+  test('keeps concurrent agents apart by their ids, or else by their order', async () => {
     const tools = { look: toolOf(() => 'seen') };
     const both = (ids: (string | undefined)[]) => (context: TaskContext) =>
       Promise.all(
@@ -403,7 +403,9 @@ describe.each(WAYS)('%s', (_name, begin) => {
     expect(new Set(steps)).toEqual(
       new Set(['model:a', 'model:b', 'tool:look a:call_0', 'tool:look b:call_0']),
     );
-    expect((await run(both([undefined, undefined]))).result).toMatch(/^failed: .*with its own `id`/);
+    expect(new Set((await run(both([undefined, undefined]))).steps)).toEqual(
+      new Set(['model', 'model #2/1', 'model #2/2', 'tool:look call_0', 'tool:look #2/call_0']),
+    );
   });
 });
 
@@ -535,7 +537,7 @@ describe('a reader of streamText', () => {
   });
 
   test('gets the text of a finished step, and the error of a failed one', async () => {
-    const model = scriptedModel(['One', ' two', call('look')], failing([httpError(400)], [' three']));
+    const model = scriptedModel(['One', ' two', call('look')], failing([httpError(401)], [' three']));
     const texts: string[] = [];
     await run(async (context) => {
       const { textStream } = streamText(

@@ -2,3 +2,4 @@
 export { durable } from './settings.ts';
 export { toolStep } from './tool-step.ts';
 export type { ToolStep } from './tool-step.ts';
+export type { DurableOptions, ModelUsage } from './options.ts';

@@ -1,125 +1,181 @@
-/** Runs each call of a model as a step. */
+/** Gives the AI SDK the outcome of a model step, in the form in which the model has given it. */
 import { AsyncLocalStorage } from 'node:async_hooks';
+import { setImmediate } from 'node:timers/promises';
 import type { LanguageModelMiddleware } from 'ai';
-import { generateId, simulateStreamingMiddleware } from 'ai';
-import type { Agent } from './agent.ts';
+import { simulateStreamingMiddleware } from 'ai';
+import { sleep } from '../../std/clock.ts';
+import { systemClock } from '../../std/system.ts';
+import type { ModelNotes, ModelOutcome, RecordedResponse, Turn } from './model-step.ts';
+import { hasTimedOut, modelStep } from './model-step.ts';
 import type { ModelCall, ModelResponse, ModelStream, StreamPart } from './response.ts';
-import { isProgress, ResponseBuilder } from './response.ts';
-import { withRetries } from './retries.ts';
-import { fromStored, toStored } from './stored-values.ts';
-import { runningTool } from './tool-step.ts';
+import { isProgress, unpack } from './response.ts';
+import type { Outcome } from './steps.ts';
+import { errorOf, recordOf, warn } from './steps.ts';
 
-/** A turn of an agent's loop. */
-export interface Turn {
-  readonly agent: Agent;
-  readonly maxRetries: number;
-  readonly number: number;
+/** The settings with which `streamText` reacts to errors. */
+export interface ErrorSettings {
+  readonly streamRetries?: number | undefined;
+  readonly onError?: ((event: { error: unknown }) => unknown) | undefined;
 }
 
-/** Gets the stream of a model call that is not recorded. */
-interface Listener {
-  readonly onOpen: (stream: ModelStream) => void;
-  readonly onPart: (part: StreamPart) => void;
-}
+/** More parts than the AI SDK reads ahead while it waits for `onError`. */
+const READ_AHEAD = 32;
+const ABORT_MARGIN_MS = 1_000;
 
-/** The middleware for the model call of one turn. */
-export function recordingMiddleware(turn: Turn): LanguageModelMiddleware {
+/** The middleware for the model calls of one turn. */
+export function recordingMiddleware(turn: Turn, settings: ErrorSettings): LanguageModelMiddleware {
   return {
-    wrapGenerate: (call) => respond(turn, call, turn.agent.signalWith(call.params.abortSignal)),
-    wrapStream: (call) => stream(turn, call),
+    async wrapGenerate(call) {
+      const { response, failure } = await modelStep(turn, call, signalOf(turn, call));
+      if (failure) throw modelErrorOf(failure);
+      return response!;
+    },
+    wrapStream: (call) => new StepStream(turn, call, settings).open(),
   };
 }
 
-/** Returns the recorded response, or else calls the model. */
-async function respond(
-  { agent, maxRetries, number }: Turn,
-  { model, params }: ModelCall,
-  signal: AbortSignal,
-  listener?: Listener,
-): Promise<ModelResponse> {
-  const { job } = agent;
-  const emitsText = runningTool.getStore()?.context !== job && params.responseFormat?.type !== 'json';
+/**
+ * Forwards the model's parts as they arrive, but its tool calls only after the step has finished. A failure that the
+ * program does not retry errors the stream, because `streamText` would resolve its result with half an answer.
+ */
+class StepStream {
+  private readonly turn: Turn;
+  private readonly call: ModelCall;
+  private readonly settings: ErrorSettings;
+  private readonly opened = Promise.withResolvers<Omit<ModelStream, 'stream'>>();
+  private readonly cancellation = new AbortController();
+  private readonly held: StreamPart[] = [];
+  private controller!: ReadableStreamDefaultController<StreamPart>;
+  private onDrained: (() => void) | undefined;
+  /** The readers of the stream run tools, which must not inherit the model's step. */
+  private readonly forward = AsyncLocalStorage.bind((part: StreamPart) => this.controller.enqueue(part));
 
-  async function readStream(abortSignal: AbortSignal): Promise<ModelResponse> {
-    const opened = await withRetries(maxRetries, abortSignal, () =>
-      model.doStream({ ...params, abortSignal }),
-    );
-    const { scope } = job;
-    scope.signal.throwIfAborted();
-    listener?.onOpen(opened);
-    const builder = new ResponseBuilder();
-    let unsent = '';
-    for await (const part of opened.stream) {
-      scope.signal.throwIfAborted();
-      builder.add(part);
-      // The handler has these parts, so the next try needs a new run of the handler.
-      if (listener) scope.addOutput(0);
-      listener?.onPart(part);
-      if (!emitsText || part.type !== 'text-delta') continue;
-      // A delta may end within a surrogate pair.
-      const [text = '', rest = ''] = (unsent + part.delta).split(/([\uD800-\uDBFF])$/);
-      unsent = rest;
-      if (text !== '') await job.emit(text.toWellFormed());
-    }
-    return builder.build();
+  constructor(turn: Turn, call: ModelCall, settings: ErrorSettings) {
+    this.turn = turn;
+    this.call = call;
+    this.settings = settings;
   }
 
-  const stored = await agent.modelStep(number, signal, async (_step, abortSignal) => {
-    // Otherwise a call that fails would count with the estimate.
-    job.reportCost(0);
-    const { request, response, ...result } = await (emitsText || listener
-      ? readStream(abortSignal)
-      : withRetries(maxRetries, abortSignal, () => model.doGenerate({ ...params, abortSignal })));
-    job.reportCost((result.usage.inputTokens.total ?? 0) + (result.usage.outputTokens.total ?? 0));
-    // Otherwise the AI SDK would generate these in every run.
-    const { id = generateId(), timestamp = new Date(), modelId } = response ?? {};
-    return toStored({ ...result, response: { id, timestamp, modelId } });
-  });
-  return fromStored(stored) as ModelResponse;
-}
-
-/**
- * Forwards the model's parts as they arrive, but its tool calls only after the step has finished. A failure errors the
- * stream: `streamText` would turn a rejection into an `error` part, and resolve its result with the earlier turns.
- */
-function stream(turn: Turn, call: ModelCall): Promise<ModelStream> {
-  const result = Promise.withResolvers<ModelStream>();
-  const cancellation = new AbortController();
-  const signal = AbortSignal.any([turn.agent.signalWith(call.params.abortSignal), cancellation.signal]);
-  let controller: ReadableStreamDefaultController<StreamPart>;
-  const parts = new ReadableStream<StreamPart>({
-    start: (given) => void (controller = given),
-    cancel: () => cancellation.abort(),
-  });
-  // The readers of the stream run tools, which must not inherit the model's step.
-  const forward = AsyncLocalStorage.bind((part: StreamPart) => controller.enqueue(part));
-
-  async function fill(): Promise<void> {
-    let isRecorded = true;
-    const held: StreamPart[] = [];
-    const response = await respond(turn, call, signal, {
-      onOpen(opened) {
-        isRecorded = false;
-        result.resolve({ ...opened, stream: parts });
-      },
-      onPart(part) {
-        const startsTools = part.type === 'finish' || (part.type === 'tool-call' && !part.providerExecuted);
-        if (startsTools || (held.length > 0 && !isProgress(part))) held.push(part);
-        else forward(part);
+  async open(): Promise<ModelStream> {
+    const { run } = this.turn;
+    run.isStreamed = true;
+    const stream = new ReadableStream<StreamPart>({
+      start: (controller) => void (this.controller = controller),
+      pull: () => this.onDrained?.(),
+      cancel: () => {
+        this.cancellation.abort();
+        this.onDrained?.();
       },
     });
-    const metadata = { type: 'response-metadata', ...response.response } as const;
-    for await (const part of isRecorded ? await replay(call, response) : [metadata, ...held]) forward(part);
-    controller.close();
+    this.fill().catch((error: unknown) => {
+      if (!this.cancellation.signal.aborted && !this.call.params.abortSignal?.aborted && !isAbort(error))
+        run.noteFailure(error);
+      this.controller.error(error);
+      this.opened.resolve({});
+    });
+    return { ...(await this.opened.promise), stream };
   }
 
-  void fill()
-    .catch((error: unknown) => controller.error(error))
-    .then(() => result.resolve({ stream: parts }));
-  return result.promise;
+  private async fill(): Promise<void> {
+    const { turn, call } = this;
+    const signal = AbortSignal.any([signalOf(turn, call), this.cancellation.signal]);
+    const record = recordOf(turn.run.agent.job, ...turn.run.nextModelStep);
+    // The AI SDK ends the program's stream at once, and without an error.
+    const onAbort = AsyncLocalStorage.bind(() => hasTimedOut(signal) && turn.run.noteFailure(signal.reason));
+    signal.addEventListener('abort', onAbort);
+    let outcome: ModelOutcome;
+    try {
+      outcome = await modelStep(turn, call, signal, {
+        onOpen: this.opened.resolve,
+        onPart: (part) => this.add(part),
+      });
+    } catch (error) {
+      await this.callOnError(error);
+      throw error;
+    } finally {
+      signal.removeEventListener('abort', onAbort);
+    }
+    const { response, failure, beginning } = outcome;
+    if (beginning) return this.untilAborted(record ? unpack(beginning) : [], record?.durationMs ?? 0, signal);
+    if (failure) {
+      const error = modelErrorOf(failure);
+      await this.report(failure.error, outcome);
+      throw error;
+    }
+    const { headers, ...metadata } = response!.response ?? {};
+    this.opened.resolve({ request: response!.request ?? {}, response: headers ? { headers } : {} });
+    if (!outcome.isLive) for (const part of await partsOf(call, response!)) this.add(part);
+    for (const part of [{ type: 'response-metadata', ...metadata } as const, ...this.held])
+      this.forward(part);
+    this.controller.close();
+  }
+
+  private add(part: StreamPart): void {
+    const startsTools = part.type === 'finish' || (part.type === 'tool-call' && !part.providerExecuted);
+    if (startsTools || (this.held.length > 0 && !isProgress(part))) this.held.push(part);
+    else this.forward(part);
+  }
+
+  /** Only the program can make the AI SDK end a stream as aborted, so it gets the same parts and the same time again. */
+  private async untilAborted(parts: StreamPart[], durationMs: number, signal: AbortSignal): Promise<never> {
+    this.opened.resolve({});
+    for (const part of parts) this.add(part);
+    await sleep(systemClock, durationMs + ABORT_MARGIN_MS, signal);
+    signal.throwIfAborted();
+    warn(
+      this.turn.run.agent.job,
+      'an earlier run has aborted a stream, but this run has not; read that stream inside a step',
+      'changed',
+    );
+    throw new DOMException('an earlier run has aborted this stream', 'AbortError');
+  }
+
+  private async callOnError(error: unknown): Promise<void> {
+    try {
+      await this.settings.onError?.({ error });
+    } catch {
+      // The AI SDK also ignores the errors of callbacks.
+    }
+  }
+
+  /** Lets the AI SDK call `onError` and apply its retries, for which it cancels this stream. */
+  private async report(error: unknown, { notes, isLive }: Outcome<ModelNotes>): Promise<void> {
+    const { run } = this.turn;
+    const { job } = run.agent;
+    const { phase = 'request', hasOutput = false, isAborted = isAbort(error) } = notes;
+    if (isAborted || phase === 'transport') return;
+    // The AI SDK would retry an error part, but it does not retry a failed request.
+    if (phase === 'request' && this.settings.streamRetries !== undefined) return this.callOnError(error);
+    const wasRetried = recordOf(job, ...run.nextModelStep) !== undefined;
+    this.opened.resolve(wasRetried ? { response: { headers: { 'retry-after-ms': '0' } } } : {});
+    // `maxRetries` applies to an error before any output, and `streamRetries` to a later one.
+    if (hasOutput && (!isLive || this.held.length > 0))
+      for (const type of ['text-start', 'text-end'] as const) this.forward({ type, id: 'discarded' });
+    this.forward({ type: 'error', error });
+    for (let count = 0; count < READ_AHEAD; count++) this.forward({ type: 'response-metadata' });
+    while (!this.cancellation.signal.aborted && this.controller.desiredSize! <= 0)
+      await new Promise<void>((resolve) => (this.onDrained = resolve));
+    // An error discards the parts that are still on their way to the program.
+    await setImmediate();
+  }
 }
 
-async function replay(call: ModelCall, response: ModelResponse): Promise<ReadableStream<StreamPart>> {
+function signalOf({ run }: Turn, { params: { abortSignal } }: ModelCall): AbortSignal {
+  return AbortSignal.any([run.agent.job.signal, ...(abortSignal ? [abortSignal] : [])]);
+}
+
+/** The AI SDK recognizes an abort by the name of the error, which in replay version 1 only the cause has. */
+function modelErrorOf(failure: NonNullable<Outcome<ModelNotes>['failure']>): Error {
+  const { error, recorded } = failure;
+  return error === recorded && recorded.type === 'AbortError' ? (recorded.cause as Error) : errorOf(failure);
+}
+
+function isAbort(error: unknown): boolean {
+  return Error.isError(error) && [error.name, Reflect.get(error, 'type')].includes('AbortError');
+}
+
+async function partsOf(call: ModelCall, response: RecordedResponse): Promise<StreamPart[]> {
+  if (response.parts) return unpack(response.parts);
   const doGenerate = (): Promise<ModelResponse> => Promise.resolve(response);
-  return (await simulateStreamingMiddleware().wrapStream!({ ...call, doGenerate })).stream;
+  return Array.fromAsync((await simulateStreamingMiddleware().wrapStream!({ ...call, doGenerate })).stream);
 }

@@ -32,7 +32,7 @@ export class ResponseBuilder {
 
   /** @throws Error if the stream was cut off. */
   build(): ModelResponse {
-    if (this.finish === undefined) throw new Error("the model's stream has ended before its response");
+    if (this.finish === undefined || isMadeUp(this.finish)) throw cutStream();
     const { type, ...finish } = this.finish;
     return { content: this.content, warnings: this.warnings, response: this.metadata, ...finish };
   }
@@ -52,6 +52,48 @@ export class ResponseBuilder {
     if ('citations' in part) Object.assign(block, { citations: part.citations });
     if (part.type === `${type}-end`) this.openBlocks.delete(id);
   }
+}
+
+/** The code makes it an outage. */
+export function cutStream(): Error {
+  return Object.assign(new Error("the model's stream has ended before its response"), {
+    code: 'ERR_STREAM_PREMATURE_CLOSE',
+  });
+}
+
+/** The packages of some providers add such an end to a stream that has none. */
+function isMadeUp({ finishReason, usage }: Pick<ModelResponse, 'finishReason' | 'usage'>): boolean {
+  return (
+    finishReason.unified === 'other' &&
+    finishReason.raw === undefined &&
+    usage.outputTokens.total === undefined
+  );
+}
+
+/** A part of a stream, or consecutive deltas of one block. */
+export type PackedPart =
+  StreamPart | (Pick<Extract<StreamPart, { delta: string }>, 'type' | 'id'> & { deltas: string[] });
+
+/** Adds a part to the stored form of a stream. */
+export function pack(packed: PackedPart[], part: StreamPart): void {
+  if (part.type === 'ping') return;
+  const last = packed.at(-1);
+  if (!('delta' in part) || part.providerMetadata) packed.push(part);
+  else if (last && 'deltas' in last && last.type === part.type && last.id === part.id)
+    last.deltas.push(part.delta);
+  else packed.push({ type: part.type, id: part.id, deltas: [part.delta] });
+}
+
+/** The parts that were given to {@link pack}. */
+export function unpack(packed: readonly PackedPart[]): StreamPart[] {
+  return packed.flatMap((part): StreamPart[] =>
+    'deltas' in part ? part.deltas.map((delta) => ({ type: part.type, id: part.id, delta })) : [part],
+  );
+}
+
+/** The text of a response, without its reasoning. */
+export function textOf({ content }: Pick<ModelResponse, 'content'>): string {
+  return content.map((part) => (part.type === 'text' ? part.text : '')).join('');
 }
 
 function isOfBlock(part: StreamPart): part is BlockPart {

@@ -1,27 +1,34 @@
-import type { LanguageModel, PrepareStepFunction, ToolSet } from 'ai';
-import { gateway, simulateStreamingMiddleware, wrapLanguageModel } from 'ai';
+import type { GenerateTextOnStartCallback, LanguageModel, StreamTextTransform, ToolSet } from 'ai';
+import { simulateStreamingMiddleware } from 'ai';
 import { HubError } from '../../std/errors.ts';
 import { invalidField } from '../checks.ts';
+import { TaskSuspended } from '../failures.ts';
 import type { TaskContext } from '../job.ts';
 import { Job } from '../job.ts';
-import { Agent } from './agent.ts';
 import type { ToolApproval } from './approvals.ts';
 import { askingApproval } from './approvals.ts';
-import { recordingMiddleware } from './middleware.ts';
+import type { DecisionSettings } from './decisions.ts';
+import { recordingDecisions } from './decisions.ts';
+import type { DurableOptions } from './options.ts';
+import { checkOptions } from './options.ts';
+import type { Agent } from './steps.ts';
+import { refuse } from './steps.ts';
 import { recordingTools } from './tools.ts';
+import type { TurnSettings } from './turns.ts';
+import { Turns } from './turns.ts';
+import { checkingTransform, checkTools } from './unrecorded.ts';
 
 /** The settings that the adapter reads or replaces. */
-interface Settings {
+interface Settings extends TurnSettings, DecisionSettings {
   readonly id?: string;
-  readonly maxRetries?: number;
-  readonly tools?: ToolSet;
   readonly toolApproval?: ToolApproval;
-  readonly prepareStep?: PrepareStepFunction<ToolSet>;
+  readonly onStart?: GenerateTextOnStartCallback;
+  readonly experimental_onStart?: GenerateTextOnStartCallback;
+  readonly onStepError?: TurnSettings['onError'];
+  readonly experimental_transform?: StreamTextTransform<ToolSet> | StreamTextTransform<ToolSet>[];
   readonly prepareCall?: (call: Settings) => Settings | undefined | PromiseLike<Settings | undefined>;
 }
 
-/** The default of the AI SDK. */
-const MAX_RETRIES = 2;
 const UNSUPPORTED = {
   schema: 'replace generateObject and streamObject by generateText or streamText with `output`',
   experimental_steering: 'a later run would lack the steering messages',
@@ -31,52 +38,75 @@ const UNSUPPORTED = {
 /**
  * Adapts the settings of `ToolLoopAgent`, `generateText` or `streamText` to the handler of a task. Model calls and tool
  * calls become steps, the model's text becomes the task's output, its tokens become the task's cost, and tool approvals
- * become questions.
- *
- * Agents that run concurrently need different values of `id` in their settings.
+ * become questions. Any number of runs may use the result at once.
  *
  * @param context the second argument of the handler
- * @throws HubError `invalid` for a setting that can't be made durable.
+ * @throws HubError `invalid` for an invalid option, and for a setting that can't be made durable. The task then fails, even
+ * if the handler catches the error.
  */
 export function durable<Given extends { readonly model: LanguageModel }>(
   context: TaskContext,
   settings: Given,
+  options: DurableOptions = {},
 ): Given {
   if (!(context instanceof Job)) throw invalidField('context', 'must be the second argument of a handler');
   if (simulateStreamingMiddleware().specificationVersion !== 'v4')
     throw new HubError('precondition', 'durable() needs version 7 of the package "ai"');
-  const { id, prepareCall } = settings as Settings;
-  const agent = new Agent(context, id);
-  if (prepareCall === undefined) return adapted(agent, settings as Settings) as Given;
+  try {
+    checkOptions(options);
+  } catch (error) {
+    refuse(context, error as HubError);
+  }
+  const given = { ...settings, ...errorCallbacksOf(context, settings as Settings) };
+  const { id = '', prepareCall, onError } = given;
+  const agent = { job: context, id, options };
+  if (prepareCall === undefined) return adapted(agent, given) as Given;
   // `prepareCall` may replace any other setting.
   return {
-    ...settings,
-    prepareCall: async (call: Settings) => adapted(agent, (await prepareCall(call)) ?? call),
+    ...given,
+    prepareCall: async (call: Settings) =>
+      adapted(agent, { ...((await prepareCall(call)) ?? call), onError }),
   };
 }
 
 function adapted(agent: Agent, settings: Settings): Settings {
+  const { job } = agent;
   for (const [name, reason] of Object.entries(UNSUPPORTED)) {
-    if (Reflect.get(settings, name) !== undefined) throw invalidField(name, `is not supported: ${reason}`);
+    if (Reflect.get(settings, name) !== undefined)
+      refuse(job, invalidField(name, `is not supported: ${reason}`));
   }
-  const { tools, toolApproval, prepareStep, maxRetries = MAX_RETRIES } = settings;
+  if (typeof Reflect.get(settings, 'output') === 'string')
+    refuse(job, invalidField('output', `is not supported: ${UNSUPPORTED.schema}`));
+  const {
+    tools,
+    toolApproval,
+    experimental_transform: transforms,
+    onStart = settings.experimental_onStart,
+  } = settings;
+  const turns = new Turns(agent, settings);
   return {
     ...settings,
     ...(tools && {
-      tools: recordingTools(agent, tools),
-      toolApproval: askingApproval(agent, tools, toolApproval),
+      tools: recordingTools(turns, tools),
+      toolApproval: askingApproval(turns, tools, toolApproval),
     }),
-    // The model is wrapped last, because `prepareStep` may replace it.
-    async prepareStep(step) {
-      const prepared = await prepareStep?.(step);
-      const middleware = recordingMiddleware({ agent, maxRetries, number: step.stepNumber });
-      const model = wrapLanguageModel({ model: resolved(prepared?.model ?? step.model), middleware });
-      return { ...prepared, model };
+    ...(job.isOrdered && recordingDecisions(turns, settings)),
+    ...(transforms && { experimental_transform: [transforms, checkingTransform(job, turns.texts)].flat() }),
+    prepareStep: (step) => turns.prepare(step),
+    onStart(event) {
+      checkTools(job, event.tools);
+      turns.maxRetries.set(event.messages, event.maxRetries);
+      return onStart?.(event);
     },
   };
 }
 
-function resolved(model: LanguageModel): Exclude<LanguageModel, string> {
-  if (typeof model !== 'string') return model;
-  return (globalThis.AI_SDK_DEFAULT_PROVIDER ?? gateway).languageModel(model);
+/** A suspension and the abort of the task are no errors of the agent. */
+function errorCallbacksOf(job: Job, { onError, onStepError }: Settings): Settings {
+  const filtered = (callback: NonNullable<Settings['onError']>) => (event: { error: unknown }) =>
+    event.error instanceof TaskSuspended || job.signal.aborted ? undefined : callback(event);
+  return {
+    ...(onError && { onError: filtered(onError) }),
+    ...(onStepError && { onStepError: filtered(onStepError) }),
+  };
 }

@@ -1,5 +1,8 @@
-/** Converts responses and tool outputs to the JSON of a step's result, and back. Pure. */
+/** Converts responses, tool outputs and state to the JSON of a step's result, and back. Pure. */
 import { types } from 'node:util';
+import { isPlainObject } from '../values/schema.ts';
+
+type Entries = [string, unknown][];
 
 const TAG = '$type';
 const DECODERS = {
@@ -7,7 +10,14 @@ const DECODERS = {
   bytes: (text: string) => Buffer.from(text, 'base64'),
   url: (text: string) => new URL(text),
   /** An object that has the tag among its own keys. */
-  object: (entries: [string, unknown][]) => Object.fromEntries(entries),
+  object: (entries: Entries) => Object.fromEntries(entries),
+  // Replay version 1 has none of the following.
+  uint8: (text: string) => new Uint8Array(Buffer.from(text, 'base64')),
+  map: (entries: Entries) => new Map(entries),
+  set: (items: unknown[]) => new Set(items),
+  bigint: BigInt,
+  number: Number,
+  instance: instanceOf,
 };
 
 interface Tagged {
@@ -15,12 +25,28 @@ interface Tagged {
   readonly value: unknown;
 }
 
-/** Converts a value as `JSON.stringify` does, but keeps dates, bytes and URLs. */
-export function toStored(value: unknown): unknown {
-  // Text with half of a surrogate pair could not be stored.
-  if (typeof value === 'string') return value.toWellFormed();
+/** How {@link toStored} converts a value. */
+export interface Conversion {
+  /** Whether workers of release 0.3.0 must be able to read the result. */
+  readonly isLegacy?: boolean;
+  /** Called for each object that loses its class. */
+  readonly onInstance?: () => void;
+}
+
+/** The objects from {@link fromStored} that have lost their class. */
+export const formerInstances = new WeakSet<object>();
+
+/** Converts a value as `JSON.stringify` does, but keeps dates, bytes, URLs, maps, sets and all numbers. */
+export function toStored(value: unknown, { isLegacy = false, onInstance }: Conversion = {}): unknown {
+  // Release 0.3.0 can't store text with half of a surrogate pair.
+  if (typeof value === 'string') return isLegacy ? value.toWellFormed() : value;
   const json = JSON.stringify(value, function (this: Record<string, unknown>, key, converted: unknown) {
-    return tagged(this[key], converted) ?? converted;
+    const own = this[key];
+    const known = (isLegacy ? undefined : taggedSinceVersion2(own)) ?? tagged(own, converted);
+    if (known !== undefined || isLegacy || !isInstance(own)) return known ?? converted;
+    onInstance?.();
+    if (!isObject(converted) || Array.isArray(converted)) return converted;
+    return { [TAG]: 'instance', value: [Object.entries(converted), gettersOf(own)] };
   }) as string | undefined;
   return json === undefined ? undefined : JSON.parse(json);
 }
@@ -33,6 +59,20 @@ export function fromStored(stored: unknown): unknown {
   );
 }
 
+/** Adds what the adapter itself must remember to a stored value. No other stored value has this tag. */
+export function withNotes(value: unknown, notes: object): unknown {
+  return Object.values(notes).some((note) => note !== undefined) ? { [TAG]: 'noted', value, notes } : value;
+}
+
+/** The inverse of {@link withNotes}. */
+export function splitNotes(stored: unknown): { readonly value: unknown; readonly notes: object } {
+  return isObject(stored) && stored[TAG] === 'noted' ? (stored as never) : { value: stored, notes: {} };
+}
+
+export function isObject(value: unknown): value is Record<string, unknown> {
+  return typeof value === 'object' && value !== null;
+}
+
 /** @param converted the value after its `toJSON` */
 function tagged(value: unknown, converted: unknown): Tagged | undefined {
   if (types.isDate(value) && converted !== null) return { [TAG]: 'date', value: value.toISOString() };
@@ -41,6 +81,39 @@ function tagged(value: unknown, converted: unknown): Tagged | undefined {
   return hasTag(converted) ? { [TAG]: 'object', value: Object.entries(converted) } : undefined;
 }
 
+function taggedSinceVersion2(value: unknown): Tagged | undefined {
+  if (typeof value === 'bigint') return { [TAG]: 'bigint', value: String(value) };
+  if (typeof value === 'number' && !Number.isFinite(value)) return { [TAG]: 'number', value: String(value) };
+  if (types.isMap(value)) return { [TAG]: 'map', value: [...value] };
+  if (types.isSet(value)) return { [TAG]: 'set', value: [...value] };
+  if (!types.isUint8Array(value) || Buffer.isBuffer(value)) return undefined;
+  return { [TAG]: 'uint8', value: Buffer.from(value).toString('base64') };
+}
+
+function isInstance(value: unknown): value is object {
+  return isObject(value) && !Array.isArray(value) && !isPlainObject(value);
+}
+
+function gettersOf(instance: object): string[] {
+  const prototype = Reflect.getPrototypeOf(instance);
+  if (prototype === null || Reflect.getPrototypeOf(prototype) === null) return [];
+  const members = Object.entries(Object.getOwnPropertyDescriptors(prototype));
+  return [...members.flatMap(([name, member]) => ('get' in member ? name : [])), ...gettersOf(prototype)];
+}
+
+/** A missing method throws by itself, but a missing getter would give `undefined`. */
+function instanceOf([entries, getters]: [Entries, string[]]): object {
+  const data = Object.fromEntries(entries);
+  for (const name of getters) {
+    const get = (): never => {
+      throw new TypeError(`the getter ${JSON.stringify(name)} is not stored; let the tool return plain data`);
+    };
+    if (!Object.hasOwn(data, name)) Object.defineProperty(data, name, { get });
+  }
+  formerInstances.add(data);
+  return data;
+}
+
 function hasTag(value: unknown): value is Tagged {
-  return typeof value === 'object' && value !== null && Object.hasOwn(value, TAG);
+  return isObject(value) && Object.hasOwn(value, TAG);
 }

@@ -18,3 +18,8 @@ export function toolStep(): ToolStep {
   if (step !== undefined) return step;
   throw new HubError('precondition', 'toolStep() works only in a tool whose settings have passed durable()');
 }
+
+/** Runs a function of the program in its step. An agent inside that function emits no text. */
+export function runAsTool<T>(context: TaskContext, step: RunningStep, body: () => T): T {
+  return runningTool.run({ ...step, signal: step.signal, context }, body);
+}

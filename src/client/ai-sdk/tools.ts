@@ -1,13 +1,35 @@
 /** Runs each call of a tool as a step. */
+import { types } from 'node:util';
 import type { JSONValue, Tool, ToolExecutionOptions, ToolSet } from 'ai';
-import { StepError } from '../failures.ts';
+import type { StepError } from '../failures.ts';
+import { standsFor } from '../failures.ts';
 import type { RunningStep } from '../steps/context.ts';
-import type { Agent } from './agent.ts';
-import { fromStored, toStored } from './stored-values.ts';
-import { runningTool } from './tool-step.ts';
+import type { AgentRun } from './runs.ts';
+import { runStatefulStep } from './state.ts';
+import type { Outcome } from './steps.ts';
+import { warn } from './steps.ts';
+import { fromStored, isObject, toStored } from './stored-values.ts';
+import { runAsTool } from './tool-step.ts';
+import type { Turns } from './turns.ts';
+import { recordedTools, watchingAgents } from './unrecorded.ts';
 
 type Options = ToolExecutionOptions<unknown>;
 type ModelOutput = Awaited<ReturnType<NonNullable<Tool['toModelOutput']>>>;
+
+interface ToolNotes {
+  /** What a generator has yielded before its output; null if that was too much. */
+  earlier?: unknown[] | null | undefined;
+  /** The result of `toModelOutput`, if that function may need the class of the output. */
+  forModel?: unknown;
+  /** Whether the error is that of an agent in the tool. */
+  isOfAgent?: boolean;
+}
+
+/** Generators often yield a growing value, so the sum of their values may be very large. */
+const MAX_EARLIER_CHARS = 256 * 1024;
+
+/** The recorded results of `toModelOutput`, by the input of the call. */
+const modelOutputs = new WeakMap<object, ModelOutput>();
 
 /**
  * The output of a tool whose error must end the agent, such as `RetryLater`. The AI SDK sends every error of `execute` to
@@ -22,48 +44,150 @@ class Interruption {
 }
 
 /** Wraps the tools that have `execute`. */
-export function recordingTools(agent: Agent, tools: ToolSet): ToolSet {
-  const wrap = (name: string, tool: Tool): Tool => ({
-    ...tool,
-    execute: (input: unknown, call: Options) => run(agent, name, tool, input, call),
-    toModelOutput(result) {
-      if (result.output instanceof Interruption) throw result.output.error;
-      return tool.toModelOutput?.(result) ?? defaultModelOutput(result.output);
-    },
-  });
+export function recordingTools(turns: Turns, tools: ToolSet): ToolSet {
+  const wrap = (name: string, tool: Tool): Tool => {
+    const execute = (input: unknown, options: Options): unknown => {
+      const call = new ToolCall(turns.runWithMessages(options.messages), name, tool, input, options);
+      return types.isGeneratorFunction(tool.execute) ? call.outputs() : call.output();
+    };
+    recordedTools.add(execute);
+    return {
+      ...tool,
+      execute,
+      toModelOutput(result) {
+        if (result.output instanceof Interruption) throw result.output.error;
+        return (
+          modelOutputs.get(result.input as object) ??
+          tool.toModelOutput?.(result) ??
+          defaultModelOutput(result.output)
+        );
+      },
+    };
+  };
   return Object.fromEntries(
     Object.entries(tools).map(([name, tool]) => [name, tool.execute ? wrap(name, tool) : tool]),
   );
 }
 
-async function run(agent: Agent, name: string, tool: Tool, input: unknown, call: Options): Promise<unknown> {
-  const execute = (step: RunningStep, abortSignal: AbortSignal): Promise<unknown> =>
-    runningTool.run({ ...step, signal: step.signal, context: agent.job }, async () =>
-      toStored(await lastValue(tool.execute!(input, { ...call, abortSignal }))),
-    );
-  try {
-    const stored = await agent.step(`tool:${name}`, call.abortSignal, execute, {
-      key: agent.takeKey(call.toolCallId, input),
+class ToolCall {
+  private readonly run: AgentRun;
+  private readonly name: string;
+  private readonly tool: Tool;
+  private readonly input: unknown;
+  private readonly options: Options;
+  private notes: ToolNotes = {};
+  private onValue: ((value: unknown) => void) | undefined;
+
+  constructor(run: AgentRun, name: string, tool: Tool, input: unknown, options: Options) {
+    this.run = run;
+    this.name = `tool:${name}`;
+    this.tool = tool;
+    this.input = input;
+    this.options = options;
+  }
+
+  /** Rejects with an error for the model. */
+  async output(): Promise<unknown> {
+    const { run, name, input, options } = this;
+    let outcome: Outcome<ToolNotes>;
+    try {
+      outcome = await runStatefulStep(run, {
+        name,
+        key: run.takeKey(options.toolCallId, input),
+        signal: options.abortSignal,
+        body: (step, signal) => this.execute(step, signal),
+        notes: (thrown): ToolNotes =>
+          thrown ? { isOfAgent: standsFor.has(thrown.error as Error) } : this.notes,
+      });
+    } catch (error) {
+      return this.interrupt(error);
+    }
+    const { value, failure, notes, isLive } = outcome;
+    if (failure) {
+      const { error, recorded } = failure;
+      if (!isForModel(recorded, notes)) return this.interrupt(recorded);
+      // The model reads the name and the message, which must be the same in every run.
+      throw error === recorded
+        ? Object.assign(new Error(recorded.message, { cause: recorded.cause }), { name: recorded.type })
+        : error;
+    }
+    if (notes.forModel && isObject(input)) modelOutputs.set(input, fromStored(notes.forModel) as ModelOutput);
+    if (!isLive && notes.earlier === null)
+      warn(
+        run.agent.job,
+        `the preliminary results of ${name} were too large to be stored, so this run gets only the last one`,
+      );
+    if (!isLive) for (const stored of [...(notes.earlier ?? []), value]) this.onValue?.(fromStored(stored));
+    return fromStored(value);
+  }
+
+  /** The values of a generator. The AI SDK takes the last one as the output. */
+  async *outputs(): AsyncGenerator {
+    let output!: Promise<unknown>;
+    yield* new ReadableStream({
+      start: (controller) => {
+        const close = (): void => controller.close();
+        this.onValue = (value) => controller.enqueue(value);
+        output = this.output();
+        output.then(close, close);
+      },
     });
-    return fromStored(stored);
-  } catch (error) {
-    if (!isForModel(error)) return new Interruption(error);
-    // The model reads the name and the message, which must be the same in every run.
-    throw Object.assign(new Error(error.message, { cause: error.cause }), { name: error.type });
+    await output;
+  }
+
+  private interrupt(error: unknown): Interruption {
+    const interruption = new Interruption(error);
+    this.run.noteFailure(error);
+    this.onValue?.(interruption);
+    return interruption;
+  }
+
+  private async execute(step: RunningStep, abortSignal: AbortSignal): Promise<unknown> {
+    const { tool, input, options } = this;
+    const { job } = this.run.agent;
+    const notes: ToolNotes = (this.notes = {});
+    const output = await runAsTool(job, step, () =>
+      watchingAgents(() => this.lastValue(tool.execute!(input, { ...options, abortSignal }), step, notes)),
+    );
+    const hidden = job.scope.failureBehind(output);
+    if (hidden) throw hidden.error;
+    let instances = 0;
+    const stored = toStored(output, { isLegacy: !job.isOrdered, onInstance: () => instances++ });
+    if (instances > 0 && tool.toModelOutput) {
+      // An error of the conversion must not repeat the tool. The AI SDK gets that error from its own call.
+      const converted = Promise.resolve().then(() =>
+        tool.toModelOutput!({ toolCallId: options.toolCallId, input, output }),
+      );
+      notes.forModel = await converted.then(toStored, () => undefined);
+    }
+    return stored;
+  }
+
+  private async lastValue(output: unknown, step: RunningStep, notes: ToolNotes): Promise<unknown> {
+    if (!isObject(output) || !(Symbol.asyncIterator in output)) return output;
+    const { isStreamed, agent } = this.run;
+    const values: unknown[] = [];
+    let room = MAX_EARLIER_CHARS;
+    let last: unknown;
+    for await (last of output as AsyncIterable<unknown>) {
+      step.signal.throwIfAborted();
+      const stored = toStored(last, { isLegacy: !agent.job.isOrdered });
+      this.onValue?.(fromStored(stored));
+      if (!isStreamed || room < 0) continue;
+      room -= JSON.stringify(values.slice(-1)).length;
+      values.push(stored ?? null);
+    }
+    if (values.length > 1) notes.earlier = room < 0 ? null : values.slice(0, -1);
+    return last;
   }
 }
 
-/** A permanent error, such as a spent budget, must end the agent. After a failed sub-task, the model may find another way. */
-function isForModel(error: unknown): error is StepError {
-  return error instanceof StepError && (!error.permanent || error.type === 'TaskFailedError');
-}
-
-/** The output of a generator is the last value that it yields. */
-async function lastValue(output: unknown): Promise<unknown> {
-  if (typeof output !== 'object' || output === null || !(Symbol.asyncIterator in output)) return output;
-  let last: unknown;
-  for await (const value of output as AsyncIterable<unknown>) last = value;
-  return last;
+/**
+ * A permanent error, such as a spent budget, must end the agent. So must the outage of an inner agent, for whose end the
+ * task waits. After a failed sub-task or a refused request of an inner agent, the model may find another way.
+ */
+function isForModel(error: StepError, { isOfAgent = false }: ToolNotes): boolean {
+  return error.outageMs === undefined && (!error.permanent || isOfAgent || error.type === 'TaskFailedError');
 }
 
 function defaultModelOutput(output: unknown): ModelOutput {

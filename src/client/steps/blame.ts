@@ -79,6 +79,7 @@ export class Blame {
   /** The number of the last call of each kind. `joined`: one with a new name, after all branches have ended. */
   private readonly last = { step: 0, wait: 0, subtask: 0, joined: 0 };
   private readonly names = new Set<string>();
+  private doubted: { readonly call: CallName; readonly hasCaused: (error: unknown) => boolean }[] | undefined;
 
   /** Set from the first outage on. */
   private later: LaterCall[] | undefined;
@@ -98,6 +99,17 @@ export class Blame {
     this.later?.push({ id, number: this.count, isOwnWork, isAlone, after: this.latest });
   }
 
+  /** Notes a succeeded step whose result may still be rejected, such as the response of a model. */
+  doubt(call: CallName, hasCaused: (error: unknown) => boolean): void {
+    (this.doubted ??= []).push({ call, hasCaused });
+  }
+
+  /** The succeeded steps that run again, because each later run would reject their results with this error. */
+  rejectedBy(error: unknown): CallName[] {
+    const errors = this.doubted ? errorsIn(error) : [];
+    return (this.doubted ?? []).filter(({ hasCaused }) => errors.some(hasCaused)).map(({ call }) => call);
+  }
+
   /** Call when the scope gets an outcome. */
   handed(failure?: Failure): void {
     this.latest = failure && { ...failure, at: this.count, hasReaction: false };
@@ -114,12 +126,14 @@ export class Blame {
     const isPermanent = kind === 'permanent';
     const causes = this.behind(error, isPermanent);
     if (causes.length === 0) return this.withoutBlame();
-    const outages = causes.some(isOutage) ? this.failures.filter(isOutage) : [];
+    const outages = causes.some(isOutage)
+      ? this.failures.filter((one) => isOutage(one) && !isFinal(one))
+      : [];
     const futile = new Set(outages.map(({ call }) => call.id).filter((id) => !hasRecordsIn?.(id)));
     const series = this.seriesOf(outages, futile);
     const blamed = [...series.union(new Set(causes))];
     const escaped = kind === 'later' ? [] : blamed.filter(isOutage);
-    const compensated = new Set(escaped.filter((one) => this.isCompensated(one, futile)));
+    const compensated = new Set(escaped.filter((one) => isFinal(one) || this.isCompensated(one, futile)));
     const retryAfterMs = escaped.reduce((ms, one) => Math.max(ms, (one.error as StepError).outageMs!), 0);
     // Sub-tasks and waits have no option that makes their errors final.
     const stays = (one: Tracked): boolean =>
@@ -133,7 +147,7 @@ export class Blame {
         .filter((one) => !series.has(one) && this.isFollowed(one))
         .map(({ call }) => WARNINGS.discarded(describeCall(call))),
       replayed: kept.map(({ call }) => call),
-      compensated: kept.find((one) => this.hasLaterWork(one))?.call,
+      compensated: kept.find((one) => compensated.has(one) || this.hasLaterWork(one))?.call,
       outage: escaped.length > 0 ? { retryAfterMs, isFinal: compensated.size > 0 } : undefined,
     };
   }

@@ -39,7 +39,7 @@ export abstract class Run {
   readonly gate: StepGate;
   /** Set if the run restarts because of an outage. */
   outageDelay: OutageDelay | undefined;
-  protected readonly root: Scope;
+  readonly root: Scope;
   /** Why nothing more can be written. */
   protected stopped: Thrown | undefined;
   protected fatal: Thrown | undefined;
@@ -93,6 +93,7 @@ export abstract class Run {
   emit(chunk: SizedContent): Promise<void> {
     const scope = this.scope.live;
     if (scope.dropReason !== undefined) return Promise.resolve();
+    scope.streamFailure = undefined;
     const isMuted = this.isMuted(scope) && this.stopped === undefined;
     scope.addOutput(isMuted ? 0 : 1);
     if (isMuted) return Promise.resolve();
@@ -140,7 +141,8 @@ export abstract class Run {
     const plan = canPlan && planOf(verdict, this.journal);
     if (plan) this.recorder.add({ case: 'replayPlan', value: plan });
     for (const warning of verdict.warnings) this.recorder.warn(warning);
-    for (const call of verdict.discarded) this.recorder.discard(call);
+    for (const call of [...verdict.discarded, ...scope.blame.rejectedBy(thrown.error)])
+      this.recorder.discard(call);
   }
 
   /** Like {@link close}, for the handler. */

@@ -38,6 +38,8 @@ export class Scope {
   waitedAt = -Infinity;
   /** Set by an adapter if another try would fail in the same way. */
   isLastTry = false;
+  /** Set by an adapter whose framework may hide the error of a stream from the code. Further output clears it. */
+  streamFailure: { readonly error: unknown } | undefined;
   /** The outage that has ended its code, if any. */
   outage: EscapedOutage | undefined;
   /** Whether the code has ended. Inner steps may still run. */
@@ -95,6 +97,11 @@ export class Scope {
   /** This scope and the bodies inside it that have not ended, outermost first. */
   get tree(): Scope[] {
     return [this, ...[...(this.inner ?? [])].flatMap((scope) => scope.tree)];
+  }
+
+  /** The error with which the code fails instead of returning this, because it would succeed without any answer. */
+  failureBehind(returned: unknown): Scope['streamFailure'] {
+    return returned === undefined || returned === '' ? this.streamFailure : undefined;
   }
 
   /** Notes output, of which this run has written `chunks`. */

@@ -26,6 +26,13 @@ export class StepIds {
     return this.keyed(['step', name], key, `steps with the name ${JSON.stringify(name)}`);
   }
 
+  /** The id that {@link step} would return next. */
+  peekStep(name: string, key: string): string {
+    if (key !== '') return this.idOf(['step', name, 'key', key]);
+    const idAt = (occurrence: number): string => this.idOf(['step', name, 'occurrence', String(occurrence)]);
+    return idAt(this.counts.get(idAt(0)) ?? 0);
+  }
+
   /** @throws HubError `invalid` if an earlier sleep had this key. */
   sleep(key: string): string {
     if (key !== '') return this.keyed(['sleep', ''], key, 'sleeps');

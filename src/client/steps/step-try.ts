@@ -153,6 +153,8 @@ export class StepTry {
     const { run, step, attempt } = this;
     const running = new TryInfo(run, scope, attempt, this.isLast);
     const value = await run.within(scope, () => step.body(running));
+    const hidden = step.role === undefined ? scope.failureBehind(value) : undefined;
+    if (hidden) throw hidden.error;
     return value instanceof Upload && run.deps.session.hasReplayLevel
       ? readUpload(value, this.limit.bytes)
       : value;
@@ -203,7 +205,8 @@ export class StepTry {
     const { kind, retryAfterMs } = diagnoseTry(cause, scope.outage, this.step, this.run.deps.clock.now());
     const found = { ...recordedErrorOf(cause) };
     found.permanent ||= kind === 'hopeless';
-    found.final ||= scope.outage?.isFinal === true;
+    if (scope.outage?.isFinal)
+      return this.recordFailure(scope, cause, { ...found, final: true, outageMs: retryAfterMs });
     const canRecover = !found.final && !found.permanent;
     if (kind === 'outage' && canRecover) {
       const outage = { ...found, outageMs: retryAfterMs };

@@ -7,6 +7,7 @@ import {
   isFinalTreeRefusal,
   PermanentError,
   RetryLater,
+  standsFor,
   StepError,
   storedFailures,
   TaskFailedError,
@@ -82,7 +83,8 @@ export function typeOf(error: unknown): string {
 
 function treeOf(root: unknown): ErrorTree {
   let budget = MAX_ERRORS;
-  const visit = (error: unknown, ancestors: readonly unknown[]): ErrorTree => {
+  const visit = (given: unknown, ancestors: readonly unknown[]): ErrorTree => {
+    const error = standsFor.get(given as Error) ?? given;
     if (!Error.isError(error) || ancestors.length === MAX_DEPTH || budget <= 0)
       return { error, members: [], cause: undefined };
     const path = [...ancestors, error];
@@ -152,7 +154,8 @@ function isCancellation(error: unknown): boolean {
 function textOf({ error, members, cause }: ErrorTree): string {
   const message = messageOf(error);
   if (!Error.isError(error)) return message;
-  if (error instanceof StepError) {
+  // An adapter also gives the brand to the original error.
+  if (error instanceof StepError && !standsFor.has(error)) {
     const reason = cause ? textOf(cause) : `${error.type}: ${message}`;
     return `the step ${JSON.stringify(error.step)} has failed: ${reason}`;
   }

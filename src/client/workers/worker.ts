@@ -399,6 +399,8 @@ export class TaskWorker implements Worker, Receiver, ObservedWorker {
     outcome: unknown,
   ): void {
     if (job.isSettling) return discard(outcome);
+    const hidden = settle === this.failed ? undefined : job.failureBehind(outcome);
+    if (hidden) return this.handlerEnded(job, this.failed, hidden.error);
     const { delivery } = job;
     const written = job.end(settle === this.failed ? { error: outcome } : undefined);
     if (written === undefined) return void settle(delivery, outcome);

@@ -1,0 +1,94 @@
+/** Records what the program's functions decide about an agent's loop, so that later runs take the same path. */
+import type { StopCondition, ToolCallRepairFunction, ToolSet } from 'ai';
+import { hasToolCall, isLoopFinished, isStepCount } from 'ai';
+import type { AgentRun } from './runs.ts';
+import { runStatefulStep } from './state.ts';
+import { fingerprintOf } from './state-values.ts';
+import { errorOf, recordOf } from './steps.ts';
+import { fromStored, toStored } from './stored-values.ts';
+import { runAsTool } from './tool-step.ts';
+import type { Turns } from './turns.ts';
+
+type Condition = StopCondition<ToolSet>;
+type Repair = ToolCallRepairFunction<ToolSet>;
+type Refinements = Readonly<Record<string, ((input: unknown) => unknown) | undefined>>;
+
+/** The settings with such functions, except for approvals and `prepareStep`. */
+export interface DecisionSettings {
+  readonly stopWhen?: Condition | Condition[];
+  readonly repairToolCall?: Repair;
+  readonly experimental_repairToolCall?: Repair;
+  readonly experimental_refineToolInput?: Refinements;
+}
+
+/** Runs a function of the program as a step. */
+export async function decide<T>(
+  run: Pick<AgentRun, 'agent' | 'contexts'>,
+  name: string,
+  key: string,
+  decision: () => T | PromiseLike<T>,
+): Promise<T> {
+  const { value, failure } = await runStatefulStep(run, {
+    name,
+    key,
+    body: async (step) => toStored(await runAsTool(run.agent.job, step, decision)),
+  });
+  if (failure) throw errorOf(failure);
+  return fromStored(value) as T;
+}
+
+/** The replacements for those settings. */
+export function recordingDecisions(turns: Turns, settings: DecisionSettings): DecisionSettings {
+  const {
+    stopWhen = [],
+    repairToolCall = settings.experimental_repairToolCall,
+    experimental_refineToolInput: refinements,
+  } = settings;
+  const conditions = [stopWhen].flat();
+  return {
+    ...(!conditions.every(isBuiltIn) && { stopWhen: recordingStop(turns, conditions) }),
+    ...(repairToolCall && { repairToolCall: recordingRepair(turns, repairToolCall) }),
+    ...(refinements && { experimental_refineToolInput: recordingRefinements(turns, refinements) }),
+  };
+}
+
+/** These depend only on recorded steps. */
+function isBuiltIn(condition: Condition): boolean {
+  return [isStepCount(1), hasToolCall(), isLoopFinished()].some(
+    (one) => one.toString() === condition.toString(),
+  );
+}
+
+/** Only a stop needs a step: the next model step shows that the loop has continued. */
+function recordingStop(turns: Turns, conditions: readonly Condition[]): Condition {
+  const { job } = turns.agent;
+  return async (options) => {
+    // A condition may count its calls, so it is called in every run.
+    const verdicts = await Promise.all(conditions.map(async (condition) => condition(options)));
+    const run = turns.runWithSteps(options.steps);
+    if (run === undefined) return verdicts.some(Boolean);
+    const key = run.keyOf(String(options.steps.length));
+    const stops =
+      recordOf(job, 'stop', key) !== undefined ||
+      (verdicts.some(Boolean) && !recordOf(job, ...run.nextModelStep));
+    return stops && decide(run, 'stop', key, () => true);
+  };
+}
+
+function recordingRepair(turns: Turns, repair: Repair): Repair {
+  return (options) => {
+    const run = turns.runWithMessages(options.messages);
+    return decide(run, 'repair', run.uniqueKey('repair', options.toolCall.toolCallId), () => repair(options));
+  };
+}
+
+/** A refinement gets only the input, so the input identifies its step. */
+function recordingRefinements(turns: Turns, refinements: Refinements): Refinements {
+  const wrap = (name: string, refine: (input: unknown) => unknown) => (input: unknown) => {
+    const run = turns.runWithMessages([]);
+    return decide(run, name, run.uniqueKey(name, fingerprintOf(input)), () => refine(input));
+  };
+  return Object.fromEntries(
+    Object.entries(refinements).map(([tool, refine]) => [tool, refine && wrap(`refine:${tool}`, refine)]),
+  );
+}

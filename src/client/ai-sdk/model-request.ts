@@ -1,0 +1,138 @@
+/** Requests one response from a model, and emits its text. */
+import { InvalidResponseDataError, UnsupportedFunctionalityError, wrapLanguageModel } from 'ai';
+import { systemClock } from '../../std/system.ts';
+import { unlessAborted } from '../../std/timeout.ts';
+import type { ModelCall, ModelResponse, ModelStream, StreamPart } from './response.ts';
+import { cutStream, ResponseBuilder, textOf } from './response.ts';
+import { withRetries } from './retries.ts';
+import type { Agent } from './steps.ts';
+
+/** Gets the stream of a model call that is not recorded. */
+export interface Listener {
+  readonly onOpen: (stream: ModelStream) => void;
+  readonly onPart: (part: StreamPart) => void;
+}
+
+/** What a {@link ModelRequest} needs. Only `streamText` has a listener. */
+export interface RequestOptions {
+  readonly maxRetries: number;
+  readonly emitsText: boolean;
+  readonly needsBody: boolean;
+  readonly signal: AbortSignal;
+  readonly listener: Listener | undefined;
+}
+
+const STALL_TIMEOUT_MS = 120_000;
+const NO_OUTPUT = new Set(['stream-start', 'response-metadata', 'ping', 'raw']);
+/** A chunk of a task's output has a limited size. */
+const PIECE = /.{1,4096}/gsu;
+
+/** One try of a model step. */
+export class ModelRequest {
+  /** Where an error has come from. `streamText` treats these differently. */
+  phase: 'request' | 'part' | 'transport' = 'request';
+  hasOutput = false;
+  private readonly agent: Agent;
+  private readonly call: ModelCall;
+  private readonly options: RequestOptions;
+  private unsent = '';
+
+  constructor(agent: Agent, call: ModelCall, options: RequestOptions) {
+    this.agent = agent;
+    this.call = call;
+    this.options = options;
+  }
+
+  async send(): Promise<ModelResponse> {
+    const { model, params } = this.call;
+    const { maxRetries, signal, listener, emitsText, needsBody } = this.options;
+    if (listener || (emitsText && !needsBody && streamsAlike(model))) {
+      try {
+        return await this.stream();
+      } catch (error) {
+        if (listener || this.phase !== 'request' || !isUnsupported(error)) throw error;
+      }
+    }
+    const response = await withRetries(maxRetries, signal, () =>
+      model.doGenerate({ ...params, abortSignal: signal }),
+    );
+    for (const [piece] of textOf(response).matchAll(PIECE)) await this.emit(piece);
+    return response;
+  }
+
+  private async stream(): Promise<ModelResponse> {
+    const { model, params } = this.call;
+    const { maxRetries, signal, listener } = this.options;
+    const { scope } = this.agent.job;
+    const stall = new AbortController();
+    const abortSignal = AbortSignal.any([signal, stall.signal]);
+    const opened = await withRetries(maxRetries, signal, () => model.doStream({ ...params, abortSignal }));
+    scope.signal.throwIfAborted();
+    listener?.onOpen(opened);
+    const builder = new ResponseBuilder();
+    for await (const part of this.partsOf(opened, stall, abortSignal)) {
+      scope.signal.throwIfAborted();
+      if (part.type === 'error' && isMissingEnd(part.error)) Reflect.set(part.error, 'cause', cutStream());
+      builder.add(part);
+      this.hasOutput ||= !NO_OUTPUT.has(part.type);
+      // The handler has these parts, so the next try needs a new run of the handler.
+      if (listener && this.hasOutput) scope.addOutput(0);
+      listener?.onPart(part);
+      if (part.type === 'text-delta') await this.emit(part.delta);
+    }
+    const built = builder.build();
+    return { ...built, request: opened.request ?? {}, response: { ...built.response, ...opened.response } };
+  }
+
+  private async *partsOf(
+    { stream }: ModelStream,
+    stall: AbortController,
+    signal: AbortSignal,
+  ): AsyncGenerator<StreamPart> {
+    const { stallTimeoutMs: ms = STALL_TIMEOUT_MS } = this.agent.options;
+    const onStall = (): void => {
+      this.phase = 'part';
+      const message = `the model's stream was silent for ${ms} ms; raise stallTimeoutMs if the model thinks that long`;
+      stall.abort(Object.assign(new Error(message), { name: 'TimeoutError' }));
+    };
+    const reader = stream.getReader();
+    try {
+      for (;;) {
+        this.phase = 'transport';
+        const timer = ms < Infinity ? systemClock.after(ms, onStall) : undefined;
+        const { done, value } = await unlessAborted(reader.read(), signal).finally(() => timer?.cancel());
+        this.phase = 'part';
+        if (done) return;
+        yield value;
+      }
+    } finally {
+      reader.cancel().catch(() => {});
+    }
+  }
+
+  private async emit(delta: string): Promise<void> {
+    if (!this.options.emitsText) return;
+    // A delta may end within a surrogate pair.
+    const [text = '', rest = ''] = (this.unsent + delta).split(/([\uD800-\uDBFF])$/);
+    this.unsent = rest;
+    if (text !== '') await this.agent.job.emit(text.toWellFormed());
+  }
+}
+
+/** A stream would bypass a middleware's `wrapGenerate`, such as a guardrail. All wrapped models have the same methods. */
+function streamsAlike(model: ModelCall['model']): boolean {
+  const wrapped = wrapLanguageModel({ model, middleware: {} });
+  return typeof model.doStream === 'function' && model.doStream.toString() !== wrapped.doStream.toString();
+}
+
+/** The message is that of the AI SDK's mock models. */
+function isUnsupported(error: unknown): boolean {
+  return (
+    UnsupportedFunctionalityError.isInstance(error) ||
+    (Error.isError(error) && error.message === 'Not implemented')
+  );
+}
+
+function isMissingEnd(error: unknown): error is Error {
+  return InvalidResponseDataError.isInstance(error) && /stream ended/i.test(error.message);
+}

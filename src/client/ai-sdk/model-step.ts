@@ -1,0 +1,208 @@
+/** Runs each call of a model as a step. */
+import { generateId, NoObjectGeneratedError, NoOutputGeneratedError, ToolChoiceViolationError } from 'ai';
+import { messageOf } from '../../std/errors.ts';
+import type { RunningStep } from '../steps/context.ts';
+import type { Listener } from './model-request.ts';
+import { ModelRequest } from './model-request.ts';
+import type { ModelUsage } from './options.ts';
+import type { ModelCall, ModelResponse, PackedPart } from './response.ts';
+import { pack, ResponseBuilder, textOf, unpack } from './response.ts';
+import type { AgentRun } from './runs.ts';
+import type { Agent, Outcome } from './steps.ts';
+import { refuse, runStep, warn } from './steps.ts';
+import { fromStored, isObject, toStored } from './stored-values.ts';
+import { runningTool } from './tool-step.ts';
+
+/** A turn of an agent's loop. */
+export interface Turn {
+  readonly run: AgentRun;
+  readonly number: number;
+  readonly maxRetries: number;
+  readonly include: { readonly requestBody?: boolean; readonly responseBody?: boolean };
+  /** What `prepareStep` has decided about the tools. */
+  readonly prepared: object | undefined;
+  readonly onText: (text: string) => void;
+}
+
+/** What a model step records beside its response or its error. */
+export interface ModelNotes extends Partial<Pick<ModelRequest, 'phase' | 'hasOutput'>> {
+  readonly identity: readonly string[] | undefined;
+  readonly prepared: object | undefined;
+  readonly headerNames: string[] | undefined;
+  readonly isAborted?: boolean;
+}
+
+/** A step of `streamText` stores its parts instead of its content, so that later runs get the same events. */
+export type RecordedResponse = ModelResponse & { readonly parts?: PackedPart[] };
+
+/** Has a failure, a response, or the beginning of a stream that the program has aborted and may use. */
+export interface ModelOutcome extends Outcome<ModelNotes> {
+  readonly response?: RecordedResponse;
+  readonly beginning?: PackedPart[];
+}
+
+/** Whether a timeout has aborted the signal, as opposed to a decision of the program. */
+export function hasTimedOut({ reason }: AbortSignal): boolean {
+  return isObject(reason) && reason['name'] === 'TimeoutError';
+}
+
+/** Returns the recorded outcome, or else calls the model. */
+export async function modelStep(
+  turn: Turn,
+  call: ModelCall,
+  signal: AbortSignal,
+  listener?: Listener,
+): Promise<ModelOutcome> {
+  const { run, maxRetries, include, prepared } = turn;
+  const { agent } = run;
+  const { job } = agent;
+  const { scope, isOrdered } = job;
+  const [name, key] = run.nextModelStep;
+  const id = scope.ids.peekStep(name, key);
+  const identity = run.modelCalls === 0 ? run.identity : undefined;
+  const emitsText = runningTool.getStore()?.context !== job && call.params.responseFormat?.type !== 'json';
+  let request: ModelRequest;
+  let isPartial = false;
+  let headers: Record<string, string> | undefined;
+
+  async function body(step: RunningStep, abortSignal: AbortSignal): Promise<unknown> {
+    const parts: PackedPart[] = [];
+    // Otherwise a call that fails would count with the estimate.
+    job.reportCost(0);
+    request = new ModelRequest(agent, call, {
+      maxRetries,
+      emitsText,
+      needsBody: include.responseBody === true,
+      signal: abortSignal,
+      listener: listener && {
+        ...listener,
+        onPart(part) {
+          pack(parts, part);
+          listener.onPart(part);
+        },
+      },
+    });
+    const response = await request.send().catch((error: unknown) => {
+      isPartial =
+        isOrdered &&
+        run.isStreamed &&
+        request.hasOutput &&
+        signal.aborted &&
+        !step.signal.aborted &&
+        !hasTimedOut(signal);
+      if (!isPartial) throw error;
+    });
+    if (!response) return toStored(parts);
+    headers = response.response?.headers;
+    reportCost(agent, call.model.modelId, response.usage);
+    return toStored(kept(response, include, listener && isOrdered ? parts : undefined), {
+      isLegacy: !isOrdered,
+    });
+  }
+
+  const end = run.beginModelCall(turn.number, signal);
+  const outcome = await runStep<ModelNotes>(agent, {
+    name,
+    key,
+    callsModel: true,
+    signal,
+    body,
+    notes: (thrown) => ({
+      identity,
+      prepared,
+      ...(isPartial && { isAborted: true }),
+      headerNames: headers && Object.keys(headers),
+      ...(thrown && { phase: request.phase, hasOutput: request.hasOutput, isAborted: signal.aborted }),
+    }),
+  }).finally(end);
+  if (outcome.failure) return outcome;
+  const step = { id, method: 'step', name, key } as const;
+  if (outcome.notes.isAborted) {
+    scope.blame.doubt(step, (error) => error === signal.reason);
+    return { ...outcome, beginning: fromStored(outcome.value) as PackedPart[] };
+  }
+
+  const response = responseOf(outcome.value);
+  headers ??= outcome.notes.headerNames && missingHeaders(agent, outcome.notes.headerNames);
+  if (headers && isOrdered) response.response = { ...response.response, headers };
+  turn.onText(textOf(response));
+  const { modelCalls } = run;
+  const isCause = rejectionOf(response, call.params);
+  if (isOrdered) scope.blame.doubt(step, (error) => run.modelCalls === modelCalls && isCause(error));
+  return { ...outcome, response };
+}
+
+function kept(
+  { request, response = {}, ...result }: ModelResponse,
+  include: Turn['include'],
+  parts: PackedPart[] | undefined,
+): object {
+  // Otherwise the AI SDK would generate these in every run.
+  const { id = generateId(), timestamp = new Date(), modelId, body } = response;
+  return {
+    ...(parts ? { parts } : result),
+    ...(include.requestBody && { request: { body: request?.body } }),
+    response: { id, timestamp, modelId, ...(include.responseBody && { body }) },
+  };
+}
+
+function responseOf(stored: unknown): RecordedResponse {
+  const response = fromStored(stored) as RecordedResponse;
+  if (response.parts === undefined) return response;
+  const builder = new ResponseBuilder();
+  for (const part of unpack(response.parts)) builder.add(part);
+  return { ...builder.build(), ...response };
+}
+
+/** Recognizes the errors that this response causes. A response whose tools have run must stay, or they would run again. */
+function rejectionOf(
+  { response, content, finishReason }: ModelResponse,
+  { toolChoice, responseFormat }: ModelCall['params'],
+): (error: unknown) => boolean {
+  const called = content.flatMap((part) => (part.type === 'tool-call' ? part.toolName : []));
+  const isViolation =
+    toolChoice?.type === 'tool'
+      ? !called.includes(toolChoice.toolName)
+      : toolChoice?.type === (called.length > 0 ? 'none' : 'required');
+  const isOutput = called.length === 0 && responseFormat?.type === 'json';
+  const text = isOutput ? textOf({ content }) : undefined;
+  return (error) => {
+    if (NoObjectGeneratedError.isInstance(error)) return isOutput && error.response?.id === response?.id;
+    if (NoOutputGeneratedError.isInstance(error)) return text === '' && finishReason.unified !== 'stop';
+    return isViolation && ToolChoiceViolationError.isInstance(error);
+  };
+}
+
+function reportCost({ job, options }: Agent, model: string, raw: ModelResponse['usage']): void {
+  const usage: ModelUsage = {
+    inputTokens: raw.inputTokens.total ?? 0,
+    outputTokens: raw.outputTokens.total ?? 0,
+    cachedInputTokens: raw.inputTokens.cacheRead ?? 0,
+    raw,
+  };
+  if (options.cost === undefined) return job.reportCost(usage.inputTokens + usage.outputTokens);
+  try {
+    const cost = options.cost(model, usage);
+    if (typeof cost !== 'number' || !(cost >= 0)) throw new Error(`it has returned ${messageOf(cost)}`);
+    // Without the rounding, 100 * 0.07 would become 8.
+    job.reportCost(Math.ceil(Number(cost.toPrecision(15))));
+  } catch (error) {
+    refuse(
+      job,
+      `the option cost must give a number of at least 0 for ${JSON.stringify(model)}: ${messageOf(error)}`,
+    );
+  }
+}
+
+/** The values may be cookies, so the journal has only the names. */
+function missingHeaders({ job }: Agent, names: readonly string[]): Record<string, string> {
+  const get = (): void =>
+    warn(
+      job,
+      'the program reads the headers of a recorded response, which are not stored; read them in a middleware',
+    );
+  return Object.defineProperties(
+    {},
+    Object.fromEntries(names.map((name) => [name, { get, enumerable: true }])),
+  );
+}

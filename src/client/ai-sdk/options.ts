@@ -1,0 +1,59 @@
+/** The options of `durable`. Pure. */
+import { checkHandler, checkOptionNames, checkTimeout, invalidField, optionNames } from '../checks.ts';
+import { shortName } from '../steps/values.ts';
+import type { ModelResponse } from './response.ts';
+import type { ErrorClass } from './stored-errors.ts';
+
+/** The tokens of one model call. */
+export interface ModelUsage {
+  /** Includes the cached tokens. */
+  readonly inputTokens: number;
+  readonly outputTokens: number;
+  readonly cachedInputTokens: number;
+  /** The usage as the provider's package has reported it. */
+  readonly raw: ModelResponse['usage'];
+}
+
+/** The third argument of `durable`. */
+export interface DurableOptions {
+  /** Identifies a run among the concurrent runs of an agent. Default: its prompt, and then the order of starting. */
+  readonly key?: string | undefined;
+  /**
+   * The task's own state, whose changes by tools are stored and restored: `true` for all fields of `runtimeContext` and of
+   * the contexts in `toolsContext`, a list with the names of such fields, or an object that the tools refer to.
+   */
+  readonly state?: boolean | readonly string[] | object | undefined;
+  /** The cost of a call, from the model's id and the usage. A fraction is rounded up. Default: input plus output tokens. */
+  readonly cost?: ((model: string, usage: ModelUsage) => number) | undefined;
+  /** A response that has begun fails after so many milliseconds of silence. Default: 120 s. `Infinity` turns that off. */
+  readonly stallTimeoutMs?: number | undefined;
+  /** Your own classes of errors that tools or models throw, so that `instanceof` also holds for a recorded error. */
+  readonly errors?: readonly ErrorClass[] | undefined;
+}
+
+const NAMES = optionNames<DurableOptions>({
+  key: true,
+  state: true,
+  cost: true,
+  stallTimeoutMs: true,
+  errors: true,
+});
+
+/** @throws HubError `invalid`, naming the field. */
+export function checkOptions(options: DurableOptions): void {
+  checkOptionNames(options, NAMES);
+  const { key = '', state = false, cost, stallTimeoutMs, errors = [] } = options;
+  shortName(key, 'key');
+  if (cost !== undefined) checkHandler(cost, 'cost');
+  checkTimeout(stallTimeoutMs, 'stallTimeoutMs');
+  if (stallTimeoutMs === 0) throw invalidField('stallTimeoutMs', 'must be above 0; Infinity turns it off');
+  if (!isListOf(errors, 'function')) throw invalidField('errors', 'must be a list of classes');
+  // An empty list is more likely the state itself than a list of names.
+  const isNames = isListOf(state, 'string') && state.length > 0;
+  if (typeof state !== 'boolean' && !isNames && Object.prototype.toString.call(state) !== '[object Object]')
+    throw invalidField('state', 'must be a boolean, a list of field names, or an object such as { cart }');
+}
+
+function isListOf(value: unknown, type: string): value is unknown[] {
+  return Array.isArray(value) && value.every((item) => typeof item === type);
+}

@@ -1,0 +1,186 @@
+/** Gives the calls of each run of an agent the same names and keys in every run of the handler. */
+import { MAX_NAME_BYTES } from '../../wire/native/streams/step-events.ts';
+import type { Scope } from '../steps/scope.ts';
+import { idOf } from '../workers/subtask-ids.ts';
+import type { Contexts } from './state.ts';
+import { fingerprintOf } from './state-values.ts';
+import type { Agent } from './steps.ts';
+import { notesOf, recordOf, refuse, warn } from './steps.ts';
+
+/** Runs that were cut off in their first call have no record, so the search for records passes this many gaps. */
+const MAX_GAP = 64;
+const HASH_DIGITS = 16;
+const KEY_ADVICE = 'give each run its own key: durable(context, settings, { key })';
+
+/** By scope, because a later run skips the calls inside a finished step. */
+const runsByScope = new WeakMap<Scope, Map<string, Runs>>();
+
+/** One call of `generateText` or `streamText`. */
+export class AgentRun {
+  readonly agent: Agent;
+  /** The hashes of its prompt, with and without its contexts. */
+  readonly identity: readonly string[];
+  /** Those of its current turn. */
+  contexts: Contexts = {};
+  modelCalls = 0;
+  isStreamed = false;
+  private readonly runs: Runs;
+  private readonly prefix: string;
+  /** The keys that approvals have named, by the input of the tool call, because a response may repeat a call id. */
+  private readonly reservedKeys = new Map<unknown, string>();
+
+  /** Without `start`, this stands for the approved calls in a prompt, which precede the first turn. */
+  constructor(agent: Agent, start?: { readonly prompt: unknown; readonly contexts: Contexts }) {
+    this.agent = agent;
+    this.runs = runsOf(agent);
+    const isNumbered = start !== undefined && agent.job.isOrdered;
+    this.identity = isNumbered ? this.runs.identify(start.prompt, start.contexts) : [];
+    this.prefix = prefixOf(agent, isNumbered ? this.runs.claim(this.identity) : 1);
+  }
+
+  /** The name and the key of its next model step. */
+  get nextModelStep(): [string, string] {
+    return modelStepOf(this.agent, this.prefix, this.modelCalls + 1);
+  }
+
+  /** Call before a model step, and call the result after that step. */
+  beginModelCall(turn: number, signal: AbortSignal): () => void {
+    const { runs, agent } = this;
+    const overlaps = runs.running?.aborted === false || (turn > 0 && runs.last !== this);
+    if (overlaps && !agent.job.isOrdered)
+      refuse(agent.job, `two agents run concurrently in a journal of replay version 1; ${KEY_ADVICE}`);
+    this.modelCalls++;
+    this.reservedKeys.clear();
+    runs.last = this;
+    runs.running = signal;
+    return () => {
+      if (runs.running === signal) runs.running = undefined;
+    };
+  }
+
+  /** Call with an error that ends the run. `consumeStream` hides such an error from the program. */
+  noteFailure(error: unknown): void {
+    if (this.isStreamed) this.agent.job.scope.streamFailure = { error };
+  }
+
+  /** A key that differs from those of other runs. */
+  keyOf(text: string): string {
+    return shortened(this.qualified(text));
+  }
+
+  /** Returns a key that no other call of this kind has. Some providers repeat their call ids in every turn. */
+  uniqueKey(kind: string, toolCallId: string): string {
+    const { usedKeys } = this.runs;
+    const first = this.qualified(toolCallId);
+    let key = first;
+    for (let number = 2; usedKeys.has(`${kind} ${key}`); number++) key = `${first}#${number}`;
+    usedKeys.add(`${kind} ${key}`);
+    return shortened(key);
+  }
+
+  /** Returns the key that {@link takeKey} will give to this tool call. */
+  reserveKey(toolCallId: string, input: unknown): string {
+    const key = this.uniqueKey('tool', toolCallId);
+    this.reservedKeys.set(input, key);
+    return key;
+  }
+
+  /** The key of the step of a tool call. */
+  takeKey(toolCallId: string, input: unknown): string {
+    const key = this.reservedKeys.get(input) ?? this.uniqueKey('tool', toolCallId);
+    this.reservedKeys.delete(input);
+    return key;
+  }
+
+  private qualified(text: string): string {
+    return this.prefix + (this.agent.id === '' ? text : `${this.agent.id}:${text}`);
+  }
+}
+
+/** The runs with one id and one key, in one execution of a handler or of a step's body. */
+class Runs {
+  readonly usedKeys = new Set<string>();
+  /** For replay version 1: the run with the latest model call, and the signal of that call until its end. */
+  last: AgentRun | undefined;
+  running: AbortSignal | undefined;
+  private readonly agent: Agent;
+  private readonly occurrences = new Map<string, number>();
+  /** The number that each hash had in earlier executions. */
+  private readonly recorded = new Map<string, number>();
+  /** The numbers of the recorded runs whose first call has overlapped another call. */
+  private readonly concurrent = new Set<number>();
+  private readonly claimed = new Set<number>();
+  private firstFree = 1;
+  private searched = 0;
+
+  constructor(agent: Agent) {
+    this.agent = agent;
+  }
+
+  /** Equal prompts are counted, so that a run without a record does not take the record of a later one. */
+  identify(prompt: unknown, contexts: Contexts): string[] {
+    const ofPrompt = fingerprintOf(prompt);
+    return [fingerprintOf([ofPrompt, contexts]), ofPrompt].map((hash) => {
+      const occurrence = (this.occurrences.get(hash) ?? 0) + 1;
+      this.occurrences.set(hash, occurrence);
+      return `${hash.slice(0, HASH_DIGITS)}#${occurrence}`;
+    });
+  }
+
+  /** Returns the recorded number of a run, or else the first free one, because a prompt may contain the time. */
+  claim(identity: readonly string[]): number {
+    const { job } = this.agent;
+    while (this.claimed.has(this.firstFree)) this.firstFree++;
+    this.search();
+    const known = identity.map((hash) => this.recorded.get(hash)).find(Boolean);
+    const number = known ?? this.firstFree;
+    if (this.claimed.has(number))
+      refuse(
+        job,
+        `runs of an agent have started in another order, and one has got the responses of another; ${KEY_ADVICE}`,
+      );
+    if (known === undefined && this.concurrent.has(number) && new Set(this.recorded.values()).size > 1)
+      warn(
+        job,
+        `the prompts of concurrent runs have changed, so the runs may get each other's responses; ${KEY_ADVICE}`,
+        'keys',
+      );
+    this.claimed.add(number);
+    return number;
+  }
+
+  private search(): void {
+    const { agent } = this;
+    for (let end = this.firstFree + MAX_GAP; this.searched < end;) {
+      const number = ++this.searched;
+      const record = recordOf(agent.job, ...modelStepOf(agent, prefixOf(agent, number), 1));
+      if (record === undefined) continue;
+      end = number + MAX_GAP;
+      const { identity = [] }: { identity?: string[] } = notesOf(record);
+      for (const hash of identity) if (!this.recorded.has(hash)) this.recorded.set(hash, number);
+      if (record.concurrent) this.concurrent.add(number);
+    }
+  }
+}
+
+function runsOf(agent: Agent): Runs {
+  const { scope } = agent.job;
+  const name = JSON.stringify([agent.id, agent.options.key ?? '']);
+  const byName = runsByScope.get(scope) ?? new Map<string, Runs>();
+  const runs = byName.get(name) ?? new Runs(agent);
+  runsByScope.set(scope, byName.set(name, runs));
+  return runs;
+}
+
+function prefixOf({ options: { key } }: Agent, number: number): string {
+  const name = (key ? `@${encodeURIComponent(key)}` : '') + (number > 1 ? `#${number}` : '');
+  return name && `${name}/`;
+}
+
+function modelStepOf({ id }: Agent, prefix: string, call: number): [string, string] {
+  return [id === '' ? 'model' : `model:${id}`, prefix && shortened(`${prefix}${call}`)];
+}
+
+function shortened(key: string): string {
+  return Buffer.byteLength(key) > MAX_NAME_BYTES ? idOf([key]) : key;
+}

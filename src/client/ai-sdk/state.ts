@@ -1,0 +1,252 @@
+/** Stores with a step how its body has changed the declared state, and repeats those changes in later runs. */
+import { messageOf } from '../../std/errors.ts';
+import type { Scope } from '../steps/scope.ts';
+import type { DurableOptions } from './options.ts';
+import type { Origins } from './state-values.ts';
+import {
+  fingerprintOf,
+  hasHiddenState,
+  originsOf,
+  pathsIn,
+  pathTo,
+  restored,
+  setField,
+} from './state-values.ts';
+import type { Agent, AgentCall, Outcome } from './steps.ts';
+import { refuse, runStep, warn } from './steps.ts';
+import { fromStored, isObject, toStored } from './stored-values.ts';
+
+/** The settings in which the AI SDK passes state. */
+export interface Contexts {
+  readonly runtimeContext?: unknown;
+  readonly toolsContext?: unknown;
+}
+
+/** An object whose fields are state, with the names of the declared ones. */
+interface Owner {
+  readonly object: Record<string, unknown>;
+  readonly declared: boolean | readonly string[];
+}
+
+interface Changes {
+  readonly fields: readonly {
+    readonly owner: string;
+    readonly name: string;
+    readonly value: unknown;
+    readonly origins: Origins;
+  }[];
+  /** The steps that have run at the same time, whose changes may be among these. */
+  readonly beside: readonly string[];
+}
+
+/** `paths`: where the objects of the declared fields are. `values`: the stored form of those fields. */
+interface Snapshot {
+  readonly paths: Map<object, string>;
+  readonly values: Map<string, { readonly owner: string; readonly name: string; readonly json: string }>;
+}
+
+/** The steps of a scope whose bodies have begun, and have not been recorded. */
+const watchesByScope = new WeakMap<Scope, Set<Watch>>();
+
+/** Like `runStep`, for a body that may change state. */
+export async function runStatefulStep<Notes extends object>(
+  { agent, contexts }: { readonly agent: Agent; readonly contexts: Contexts },
+  call: AgentCall<Notes>,
+): Promise<Outcome<Notes>> {
+  const { scope, isOrdered } = agent.job;
+  const watch = new Watch(
+    agent,
+    call.name,
+    ownersOf(contexts, agent.options.state ?? false, scope, isOrdered),
+    scope,
+  );
+  try {
+    const outcome = await runStep<Partial<Notes> & { state: Changes | undefined }>(agent, {
+      ...call,
+      body(step, signal) {
+        watch.begin();
+        return call.body(step, signal).finally(() => watch.checkUndeclared());
+      },
+      notes: (thrown) => ({
+        ...(call.notes?.(thrown) as Partial<Notes>),
+        state: watch.changes(thrown === undefined),
+      }),
+    });
+    if (!outcome.isLive && outcome.notes.state) watch.apply(outcome.notes.state);
+    return outcome as Outcome<Notes>;
+  } finally {
+    watch.end();
+  }
+}
+
+/** The state around one step. */
+class Watch {
+  readonly owners: ReadonlyMap<string, Owner>;
+  /** The id of the step, once its body has begun. */
+  id = '';
+  private readonly agent: Agent;
+  private readonly step: string;
+  private readonly running: Set<Watch>;
+  private readonly beside = new Set<Watch>();
+  /** From before the first try, because a failed try may leave changes. */
+  private before: Snapshot | undefined;
+  private undeclared = '';
+  private hasReturned = false;
+
+  constructor(agent: Agent, step: string, owners: ReadonlyMap<string, Owner>, scope: Scope) {
+    this.agent = agent;
+    this.step = step;
+    this.owners = owners;
+    this.running = watchesByScope.get(scope) ?? new Set();
+    watchesByScope.set(scope, this.running);
+  }
+
+  begin(): void {
+    this.id = this.agent.job.scope.id;
+    this.hasReturned = false;
+    this.before ??= this.snapshot();
+    this.undeclared = this.fingerprint();
+    const objects = this.objects();
+    for (const other of objects.size > 0 ? this.running : []) {
+      if (other === this || other.hasReturned || objects.isDisjointFrom(other.objects())) continue;
+      this.beside.add(other);
+      other.beside.add(this);
+    }
+    this.running.add(this);
+  }
+
+  end(): void {
+    this.running.delete(this);
+  }
+
+  checkUndeclared(): void {
+    if (this.fingerprint() !== this.undeclared)
+      warn(
+        this.agent.job,
+        `${this.step} has changed its context, but a later run skips that step; declare the fields in the option state of durable()`,
+      );
+  }
+
+  /** @param isStored false after an error, which another try may follow */
+  changes(isStored: boolean): Changes | undefined {
+    const [before, after] = [this.before!, this.snapshot()];
+    const fields = [...new Map([...before.values, ...after.values])]
+      .filter(([path]) => before.values.get(path)?.json !== after.values.get(path)?.json)
+      .map(([path, { owner, name }]) => {
+        const value = this.owners.get(owner)!.object[name];
+        return { owner, name, value: toStored(value), origins: originsOf(value, path, before.paths) };
+      });
+    this.hasReturned = isStored;
+    // A later run applies the changes of the other steps after these.
+    if (isStored) for (const other of this.beside) if (!other.hasReturned) other.continueFrom(after);
+    return fields.length === 0 ? undefined : { fields, beside: [...this.beside].map(({ id }) => id) };
+  }
+
+  apply({ fields, beside }: Changes): void {
+    const { job } = this.agent;
+    if (!beside.every((id) => job.currentRun.journal.steps.has(id)))
+      refuse(
+        job,
+        `the state has changed while ${this.step} ran beside a tool that has not finished, so it can't be restored; set toolCallConcurrency to 1`,
+      );
+    const objects = new Map([...this.snapshot().paths].map(([object, path]) => [path, object]));
+    const onLoss = (): void =>
+      warn(
+        job,
+        `${this.step} has added an instance of a class to the state, which is restored without its class; use plain data`,
+      );
+    for (const { owner, name, value, origins } of fields) {
+      const { object } =
+        this.owners.get(owner) ?? refuse(job, `${this.step} has changed ${owner}, which this run lacks`);
+      if (value === undefined) Reflect.deleteProperty(object, name);
+      else
+        setField(
+          object,
+          name,
+          restored(fromStored(value), pathTo(owner, name), { objects, origins, onLoss }),
+        );
+    }
+  }
+
+  /** Takes over the fields that another step has stored in their present form. */
+  private continueFrom(stored: Snapshot): void {
+    const now = this.snapshot();
+    if (now.values.entries().every(([path, { json }]) => stored.values.get(path)?.json === json))
+      this.before = now;
+  }
+
+  private fields(isDeclared: boolean): [owner: string, name: string, value: unknown][] {
+    return [...this.owners].flatMap(([owner, { object, declared }]) =>
+      Object.entries(object)
+        .filter(
+          ([name]) => isDeclared === (typeof declared === 'boolean' ? declared : declared.includes(name)),
+        )
+        .map(([name, value]): [string, string, unknown] => [owner, name, value]),
+    );
+  }
+
+  private objects(): Set<object> {
+    const owners = [...this.owners.values()].flatMap(({ object, declared }) => (declared ? [object] : []));
+    return new Set([...owners, ...this.before!.paths.keys()]);
+  }
+
+  private fingerprint(): string {
+    return fingerprintOf(
+      this.fields(false).filter(([, , value]) => !this.before!.paths.has(value as object)),
+    );
+  }
+
+  private snapshot(): Snapshot {
+    const { job } = this.agent;
+    const snapshot: Snapshot = { paths: new Map(), values: new Map() };
+    for (const [owner, name, value] of this.fields(true)) {
+      const path = pathTo(owner, name);
+      try {
+        snapshot.values.set(path, { owner, name, json: JSON.stringify(toStored(value)) });
+      } catch (error) {
+        refuse(
+          job,
+          `${path} can't be stored, so name only the other fields in the option state: ${messageOf(error)}`,
+        );
+      }
+      pathsIn(value, path, snapshot.paths);
+    }
+    const owners = [...this.owners.values()].flatMap(({ object, declared }) =>
+      declared === true ? [object] : [],
+    );
+    if ([...owners, ...snapshot.paths.keys()].some(hasHiddenState))
+      warn(
+        job,
+        "the state has an object with private fields or toJSON, which can't be restored; use plain data",
+      );
+    return snapshot;
+  }
+}
+
+/** An agent in a tool inherits the declared state of that tool. Replay version 1 stores no state. */
+function ownersOf(
+  { runtimeContext, toolsContext }: Contexts,
+  state: NonNullable<DurableOptions['state']>,
+  scope: Scope,
+  isOrdered: boolean,
+): Map<string, Owner> {
+  const owners = new Map<string, Owner>();
+  const add = (name: string, object: unknown, declared: Owner['declared']): void => {
+    if (isObject(object) && !owners.values().some((owner) => owner.object === object))
+      owners.set(name, { object, declared: isOrdered && declared });
+  };
+  const around =
+    scope.outer &&
+    watchesByScope
+      .get(scope.outer)
+      ?.values()
+      .find(({ id }) => id === scope.id);
+  for (const [name, { object, declared }] of around?.owners ?? [])
+    if (declared) add(`outer.${name}`, object, declared);
+  const declared = Array.isArray(state) ? (state as string[]) : state === true;
+  if (!Array.isArray(state)) add('state', state, true);
+  add('runtimeContext', runtimeContext, declared);
+  for (const [tool, context] of Object.entries(toolsContext ?? {}))
+    add(`toolsContext.${tool}`, context, declared);
+  return owners;
+}

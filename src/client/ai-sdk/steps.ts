@@ -1,0 +1,166 @@
+/** Runs the calls of an agent as steps, with their values and errors as the AI SDK would get them. */
+import { HubError, messageOf } from '../../std/errors.ts';
+import { decode } from '../../wire/codec/decode.ts';
+import { ContentSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
+import { MAX_ERROR_BYTES } from '../../wire/native/streams/step-events.ts';
+import { standsFor, StepError, unrecordedErrors } from '../failures.ts';
+import type { Job } from '../job.ts';
+import type { RunningStep } from '../steps/context.ts';
+import { decodeFields, isRecorded } from '../steps/errors.ts';
+import type { Thrown } from '../steps/host.ts';
+import type { RecordedStep } from '../steps/journal.ts';
+import { ROLE } from '../steps/outages.ts';
+import { typeOf } from '../workers/handler-error.ts';
+import type { DurableOptions } from './options.ts';
+import type { StoredError } from './stored-errors.ts';
+import { fromStoredError, lostClassOf, toStoredError } from './stored-errors.ts';
+import { splitNotes, withNotes } from './stored-values.ts';
+
+/** What one call of `durable` was given. */
+export interface Agent {
+  readonly job: Job;
+  /** The setting `id`, or ''. */
+  readonly id: string;
+  readonly options: DurableOptions;
+}
+
+/** A call of a model, a tool or a function that decides. */
+export interface AgentCall<Notes> {
+  readonly name: string;
+  readonly key: string;
+  readonly callsModel?: boolean;
+  readonly signal?: AbortSignal | undefined;
+  /** Returns JSON. Its signal is aborted with the caller's, with the task, and at the timeout of the step. */
+  readonly body: (step: RunningStep, signal: AbortSignal) => Promise<unknown>;
+  /** What the record keeps beside the value or the error. Not used in replay version 1. */
+  readonly notes?: (thrown?: Thrown) => Notes;
+}
+
+/** The recorded outcome of an {@link AgentCall}. */
+export interface Outcome<Notes> {
+  readonly value?: unknown;
+  /** `error` is what the body has thrown, or an equal value. */
+  readonly failure?: { readonly error: unknown; readonly recorded: StepError };
+  readonly notes: Partial<Notes>;
+  /** Whether the body has run in this run of the handler. */
+  readonly isLive: boolean;
+}
+
+/** The tokens of a call are unknown before it. With any estimate, the call is subject to the budget and the throttles. */
+const MODEL_OPTIONS = { cost: 1, [ROLE]: 'model' } as const;
+const OTHER_OPTIONS = { [ROLE]: 'framework' } as const;
+
+/** Uses the worker's defaults for `retry` and `timeoutMs`. Rejects only with errors that are not recorded. */
+export async function runStep<Notes extends object>(
+  agent: Agent,
+  call: AgentCall<Notes>,
+): Promise<Outcome<Notes>> {
+  const { job } = agent;
+  const { name, key, signal } = call;
+  let isLive = false;
+  let original: Thrown | undefined;
+
+  async function runTry(step: RunningStep): Promise<unknown> {
+    isLive = true;
+    let value: unknown;
+    try {
+      value = await call.body(step, signal ? AbortSignal.any([signal, step.signal]) : step.signal);
+    } catch (error) {
+      const isRefusal = Error.isError(error) && 'isRetryable' in error && error.isRetryable === false;
+      job.scope.isLastTry = isRefusal || signal?.aborted === true;
+      if (!job.isOrdered || step.signal.aborted || !isRecorded(error)) throw error;
+      // A model may throw the same object again.
+      if (call.callsModel) standsFor.delete(error as Error);
+      original = { error };
+      throw carrierOf(job, name, error, call.notes?.(original) ?? {});
+    }
+    return job.isOrdered ? withNotes(value, call.notes?.() ?? {}) : value;
+  }
+
+  // Replay version 1 records a final error as a permanent one, which would not reach the model.
+  const options = {
+    key,
+    ...(call.callsModel ? MODEL_OPTIONS : OTHER_OPTIONS),
+    ...(!job.isOrdered && { retry: false }),
+  };
+  try {
+    return { ...splitNotes(await job.step(name, runTry, options)), isLive };
+  } catch (recorded) {
+    if (!(recorded instanceof StepError)) throw recorded;
+    const { thrown, notes = {} } = recorded.fields as { thrown?: StoredError; notes?: Partial<Notes> };
+    const error = thrown === undefined ? recorded : (original?.error ?? restored(agent, recorded, thrown));
+    return { failure: { error, recorded }, notes, isLive };
+  }
+}
+
+/** The error for the program. It has its own class, and is also the `StepError` that settles the task if it escapes. */
+export function errorOf({ error, recorded }: NonNullable<Outcome<object>['failure']>): Error {
+  if (!Error.isError(error) || error === recorded || !Object.isExtensible(error)) return recorded;
+  standsFor.set(error, recorded);
+  const brands = Object.getOwnPropertySymbols(StepError.prototype);
+  for (const name of [...brands, 'step', 'type', 'permanent', 'final', 'fields', 'outageMs']) {
+    const value: unknown = Reflect.get(recorded, name);
+    if (!(name in error)) Object.defineProperty(error, name, { value, writable: true, configurable: true });
+  }
+  return error;
+}
+
+/** The record that the caller's next step with this name and key will get, if there is one. */
+export function recordOf(job: Job, name: string, key: string): RecordedStep | undefined {
+  const { steps } = job.currentRun.journal;
+  return steps.size === 0 ? undefined : steps.get(job.scope.ids.peekStep(name, key));
+}
+
+/** Reads the notes of a step before its call. */
+export function notesOf(record: RecordedStep): object {
+  if (record.error) return decodeFields(record.error)['notes'] ?? {};
+  const { value } = decode(ContentSchema, Buffer.concat(record.parts));
+  return value.case === 'json' ? splitNotes(JSON.parse(value.value)).notes : {};
+}
+
+/** Fails the task, also if the program or the AI SDK catches the error. */
+export function refuse(job: Job, reason: string | HubError): never {
+  const error = typeof reason === 'string' ? new HubError('invalid', reason) : reason;
+  unrecordedErrors.add(error);
+  return job.currentRun.fail(error);
+}
+
+/** Records a replay warning. */
+export function warn(job: Job, message: string, kind = 'unrecorded'): void {
+  job.currentRun.recorder.warn({ kind, message }, job.isSettling);
+}
+
+/** The journal keeps the fields of this error. The SDK's own errors have a recorded form already. */
+function carrierOf(job: Job, step: string, error: unknown, notes: object): Error {
+  const inner = standsFor.get(error as Error) ?? error;
+  const isOwn = error instanceof HubError || (error instanceof StepError && error.name === 'StepError');
+  const statusCode: unknown = Error.isError(error) ? Reflect.get(error, 'statusCode') : undefined;
+  const json = JSON.stringify({ thrown: isOwn ? undefined : toStoredError(error), notes, statusCode });
+  const message = messageOf(error);
+  if ([json, message].some((text) => Buffer.byteLength(text) >= MAX_ERROR_BYTES))
+    warn(
+      job,
+      `the error of ${step} and its changes of state are too large to be stored whole; return the error as a value`,
+    );
+  const name = inner instanceof StepError ? inner.type : typeOf(error);
+  const carrier = Object.assign(new Error(message, { cause: error }), { name }, JSON.parse(json) as object);
+  standsFor.set(carrier, inner);
+  return carrier;
+}
+
+function restored(
+  { job, options: { errors = [] } }: Agent,
+  recorded: StepError,
+  thrown: StoredError,
+): unknown {
+  const lost = lostClassOf(thrown, errors);
+  if (lost !== undefined && !recorded.permanent)
+    warn(
+      job,
+      `the recorded error of ${recorded.step} is no instance of ${lost}; add that class to the option errors of durable()`,
+    );
+  const error = fromStoredError(thrown, errors);
+  // The description may have only the beginning of the message.
+  if (Error.isError(error) && error.message !== '') Reflect.set(error, 'message', recorded.message);
+  return error;
+}

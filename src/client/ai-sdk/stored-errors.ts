@@ -1,0 +1,124 @@
+/** Describes what a model or a tool has thrown, so that a later run can throw an equal value. Pure. */
+import * as ai from 'ai';
+import { isPlainObject } from '../values/schema.ts';
+import { isObject } from './stored-values.ts';
+
+/** A class of errors. */
+export type ErrorClass = abstract new (...args: never[]) => Error;
+
+/** A thrown value, or a part of one. */
+export type StoredError = string | number | boolean | null | undefined | StoredError[] | StoredObject;
+
+interface StoredObject {
+  /** Of an error: the names of its class and of the classes above. */
+  readonly classes?: string[];
+  /** The symbols by which `isInstance` of the AI SDK recognizes it. */
+  readonly markers?: string[];
+  readonly fields: Record<string, StoredError>;
+}
+
+/** A step's error has room for 8 KiB of fields, which also hold the changes of state. */
+const MAX_BYTES = 6_000;
+/** Tried in this order, until the description fits. */
+const LIMITS = [
+  { chars: MAX_BYTES, items: 100, depth: 6 },
+  { chars: 300, items: 3, depth: 4 },
+  { chars: 100, items: 0, depth: 2 },
+  { chars: 100, items: 0, depth: 1 },
+];
+const HIDDEN_FIELDS = ['name', 'message', 'cause', 'errors'];
+/** These may hold the prompt or credentials. */
+const OMITTED_FIELDS = new Set(['requestBodyValues', 'stack', 'config', 'request']);
+const KEPT_HEADER = /^retry-after|request-id$/i;
+const MARKER = 'vercel.ai.';
+const BUILT_IN = [
+  Error,
+  TypeError,
+  RangeError,
+  SyntaxError,
+  ReferenceError,
+  URIError,
+  EvalError,
+  AggregateError,
+];
+
+/** Undefined if the value is too large, or if one of its getters throws. */
+export function toStoredError(thrown: unknown): StoredError {
+  try {
+    return LIMITS.values()
+      .map((limits) => describe(thrown, limits))
+      .find((stored) => Buffer.byteLength(JSON.stringify([stored])) <= MAX_BYTES);
+  } catch {
+    return undefined;
+  }
+}
+
+/** Calls no constructor of the program. An error of an unknown class gets the nearest known class. */
+export function fromStoredError(stored: StoredError, own: readonly ErrorClass[]): unknown {
+  if (typeof stored !== 'object' || stored === null) return stored;
+  if (Array.isArray(stored)) return stored.map((item) => fromStoredError(item, own));
+  const { classes, markers = [], fields } = stored;
+  if (classes?.[0] === 'DOMException')
+    return new DOMException(fields['message'] as string, fields['name'] as string);
+  const restored = classes ? new Error() : {};
+  const type = classes?.map((name) => classNamed(name, own)).find(Boolean);
+  if (type) Object.setPrototypeOf(restored, type.prototype as object);
+  for (const marker of markers) Reflect.set(restored, Symbol.for(marker), true);
+  for (const [name, field] of Object.entries(fields)) {
+    const enumerable = !classes || !HIDDEN_FIELDS.includes(name);
+    Object.defineProperty(restored, name, {
+      value: fromStoredError(field, own),
+      enumerable,
+      writable: true,
+      configurable: true,
+    });
+  }
+  return restored;
+}
+
+/** The name of the error's class, if neither `instanceof` nor `isInstance` would recognize the restored error. */
+export function lostClassOf(stored: StoredError, own: readonly ErrorClass[]): string | undefined {
+  if (typeof stored !== 'object' || stored === null || Array.isArray(stored) || stored.markers)
+    return undefined;
+  const name = stored.classes?.[0];
+  return name === undefined || name === 'DOMException' || classNamed(name, own) ? undefined : name;
+}
+
+function describe(value: unknown, limits: (typeof LIMITS)[number]): StoredError {
+  if (typeof value === 'string') return value.slice(0, limits.chars);
+  if (typeof value === 'boolean' || value === null || Number.isFinite(value)) return value as StoredError;
+  if (!isObject(value) || limits.depth === 0) return undefined;
+  const inner = (part: unknown): StoredError => describe(part, { ...limits, depth: limits.depth - 1 });
+  if (Array.isArray(value)) return value.slice(0, limits.items).map((item) => inner(item) ?? null);
+  const isError = Error.isError(value) || value instanceof DOMException;
+  if (!isError && !isPlainObject(value)) return undefined;
+  const names = new Set([...Object.keys(value), ...HIDDEN_FIELDS]).difference(OMITTED_FIELDS);
+  const fields = [...names].map((name) => [name, inner(fieldOf(value, name))] as const);
+  const markers = Object.getOwnPropertySymbols(value)
+    .map((symbol) => Symbol.keyFor(symbol) ?? '')
+    .filter((key) => key.startsWith(MARKER));
+  return {
+    ...(isError && { classes: classesOf(value) }),
+    ...(markers.length > 0 && { markers }),
+    fields: Object.fromEntries(fields.filter(([, field]) => field !== undefined)),
+  };
+}
+
+function fieldOf(owner: object, name: string): unknown {
+  const value: unknown = Reflect.get(owner, name);
+  if (!/headers$/i.test(name) || !isObject(value)) return value;
+  return Object.fromEntries(Object.entries(value).filter(([header]) => KEPT_HEADER.test(header)));
+}
+
+function classesOf(error: object): string[] {
+  const prototype = Reflect.getPrototypeOf(error);
+  const name = prototype?.constructor.name;
+  return name === undefined || name === 'Error' ? [] : [name, ...classesOf(prototype!)];
+}
+
+function classNamed(name: string, own: readonly ErrorClass[]): ErrorClass | undefined {
+  const exported = Object.entries(ai).flatMap(([key, type]) =>
+    key.endsWith('Error') ? (type as ErrorClass) : [],
+  );
+  return [...own, ...BUILT_IN, ...exported].find((type) => type.name === name);
+}

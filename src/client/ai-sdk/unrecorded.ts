@@ -1,0 +1,60 @@
+/** Warns about the parts of a program that the adapter can't record. */
+import { channel } from 'node:diagnostics_channel';
+import type { StreamTextTransform, ToolSet } from 'ai';
+import { AI_SDK_TELEMETRY_TRACING_CHANNEL } from 'ai';
+import type { Job } from '../job.ts';
+import { warn } from './steps.ts';
+import { runningTool } from './tool-step.ts';
+
+/** The `execute` functions that run as steps. */
+export const recordedTools = new WeakSet<object>();
+
+const starts = channel(`tracing:${AI_SDK_TELEMETRY_TRACING_CHANNEL}:start`);
+let watchers = 0;
+
+/** Call with the tools of a run. */
+export function checkTools(job: Job, tools: ToolSet = {}): void {
+  const [name] =
+    Object.entries(tools).find(([, { execute }]) => execute && !recordedTools.has(execute)) ?? [];
+  if (name !== undefined)
+    warn(
+      job,
+      `the tool ${JSON.stringify(name)} is no step, so it may run again, and can't ask for an approval; pass all settings of its agent through durable()`,
+    );
+}
+
+/** Runs the body of a tool, and checks the tools of the agents that it starts. */
+export async function watchingAgents<T>(body: () => Promise<T>): Promise<T> {
+  if (watchers++ === 0) starts.subscribe(onStart);
+  try {
+    return await body();
+  } finally {
+    if (--watchers === 0) starts.unsubscribe(onStart);
+  }
+}
+
+/** The last transform of a stream. A transform that hides text from the handler does not hide it from the task's readers. */
+export function checkingTransform(job: Job, emitted: ReadonlySet<string>): StreamTextTransform<ToolSet> {
+  return () => {
+    let text = '';
+    return new TransformStream({
+      transform(part, controller) {
+        controller.enqueue(part);
+        if (part.type === 'start-step') text = '';
+        if (part.type === 'text-delta') text += part.text;
+        if (part.type === 'finish-step' && !emitted.has(text) && runningTool.getStore()?.context !== job)
+          warn(
+            job,
+            "experimental_transform has changed the text, but not the task's output; change the text in a middleware of the model",
+          );
+      },
+    });
+  };
+}
+
+function onStart(message: unknown): void {
+  const { type, event } = message as { type: string; event: { tools?: ToolSet } };
+  const step = runningTool.getStore();
+  if (step && (type === 'generateText' || type === 'streamText'))
+    checkTools(step.context as Job, event.tools);
+}
