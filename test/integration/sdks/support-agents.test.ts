@@ -205,6 +205,27 @@ describe.each(AGENTS)('%s', (file, environment) => {
     expect(services.calls).not.toContain('answer');
   });
 
+  longTest.each(['sub-task', 'last model call'])(
+    'continues at its refused %s with a raised budget',
+    async (what) => {
+      await converse();
+      const budget = what === 'sub-task' ? 1 : services.tokens - services.lastTokens;
+      services = new SupportServices();
+      const stream = send({ budget });
+      const { result, questions } = await converse(stream);
+      expect(result).toMatch(/^failed: .*higher budget/);
+      await hub.call(Admin.method.replayDeadLetters, {
+        mailbox: stream.mailbox,
+        taskIds: [stream.id],
+        budget: 1_000_000n,
+      });
+      const replayed = hub.events(stream);
+      await (questions.length === 0 ? converse(replayed) : whileWorking(Array.fromAsync(replayed)));
+      expect(replayed.text).toBe(BEFORE_APPROVAL + REFUNDED);
+      expect(services.calls.toSorted()).toEqual(UNDISTURBED.toSorted());
+    },
+  );
+
   test('as a sub-task, gets its approval from the root', async () => {
     await hub.work('type:front-desk', async (_task, { request }) =>
       (await request({ to: 'type:support', payload: QUESTION })).text(),
