@@ -90,7 +90,7 @@ class StepStream {
         onPart: (part) => this.add(part),
       });
     } catch (error) {
-      await this.callOnError(error);
+      await callOnError(this.settings, error);
       throw error;
     } finally {
       signal.removeEventListener('abort', onAbort);
@@ -130,22 +130,15 @@ class StepStream {
     throw new DOMException('an earlier run has aborted this stream', 'AbortError');
   }
 
-  private async callOnError(error: unknown): Promise<void> {
-    try {
-      await this.settings.onError?.({ error });
-    } catch {
-      // The AI SDK also ignores the errors of callbacks.
-    }
-  }
-
   /** Lets the AI SDK call `onError` and apply its retries, for which it cancels this stream. */
   private async report(error: unknown, { notes, isLive }: Outcome<ModelNotes>): Promise<void> {
     const { run } = this.turn;
     const { job } = run.agent;
     const { phase = 'request', hasOutput = false, isAborted = isAbort(error) } = notes;
-    if (isAborted || phase === 'transport') return;
-    // The AI SDK would retry an error part, but it does not retry a failed request.
-    if (phase === 'request' && this.settings.streamRetries !== undefined) return this.callOnError(error);
+    if (isAborted) return;
+    // The AI SDK would retry an error part, but it does not retry a failed request or a lost connection.
+    if (phase === 'transport' || (phase === 'request' && this.settings.streamRetries !== undefined))
+      return callOnError(this.settings, error);
     const wasRetried = recordOf(job, ...run.nextModelStep) !== undefined;
     this.opened.resolve(wasRetried ? { response: { headers: { 'retry-after-ms': '0' } } } : {});
     // `maxRetries` applies to an error before any output, and `streamRetries` to a later one.
@@ -157,6 +150,15 @@ class StepStream {
       await new Promise<void>((resolve) => (this.onDrained = resolve));
     // An error discards the parts that are still on their way to the program.
     await setImmediate();
+  }
+}
+
+/** For an error of a stream that the AI SDK does not report. */
+export async function callOnError({ onError }: ErrorSettings, error: unknown): Promise<void> {
+  try {
+    await onError?.({ error });
+  } catch {
+    // The AI SDK also ignores the errors of callbacks.
   }
 }
 

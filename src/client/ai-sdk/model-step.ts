@@ -1,7 +1,8 @@
 /** Runs each call of a model as a step. */
-import { generateId, NoObjectGeneratedError, NoOutputGeneratedError, ToolChoiceViolationError } from 'ai';
+import { generateId } from 'ai';
 import { messageOf } from '../../std/errors.ts';
 import type { RunningStep } from '../steps/context.ts';
+import { rejectionOf, violationOf } from './invalid-responses.ts';
 import type { Listener } from './model-request.ts';
 import { ModelRequest } from './model-request.ts';
 import type { ModelUsage } from './options.ts';
@@ -127,7 +128,11 @@ export async function modelStep(
   if (headers && isOrdered) response.response = { ...response.response, headers };
   turn.onText(textOf(response));
   const { modelCalls } = run;
-  const isCause = rejectionOf(response, call.params);
+  const violation = violationOf(response, call);
+  // `streamText` only reports this error, and resolves its result. A repair may still correct a call.
+  if (violation && isOrdered && !response.content.some(({ type }) => type === 'tool-call'))
+    run.noteFailure(violation);
+  const isCause = rejectionOf(response, call.params, violation !== undefined);
   if (isOrdered) scope.blame.doubt(step, (error) => run.modelCalls === modelCalls && isCause(error));
   return { ...outcome, response };
 }
@@ -152,25 +157,6 @@ function responseOf(stored: unknown): RecordedResponse {
   const builder = new ResponseBuilder();
   for (const part of unpack(response.parts)) builder.add(part);
   return { ...builder.build(), ...response };
-}
-
-/** Recognizes the errors that this response causes. A response whose tools have run must stay, or they would run again. */
-function rejectionOf(
-  { response, content, finishReason }: ModelResponse,
-  { toolChoice, responseFormat }: ModelCall['params'],
-): (error: unknown) => boolean {
-  const called = content.flatMap((part) => (part.type === 'tool-call' ? part.toolName : []));
-  const isViolation =
-    toolChoice?.type === 'tool'
-      ? !called.includes(toolChoice.toolName)
-      : toolChoice?.type === (called.length > 0 ? 'none' : 'required');
-  const isOutput = called.length === 0 && responseFormat?.type === 'json';
-  const text = isOutput ? textOf({ content }) : undefined;
-  return (error) => {
-    if (NoObjectGeneratedError.isInstance(error)) return isOutput && error.response?.id === response?.id;
-    if (NoOutputGeneratedError.isInstance(error)) return text === '' && finishReason.unified !== 'stop';
-    return isViolation && ToolChoiceViolationError.isInstance(error);
-  };
 }
 
 function reportCost({ job, options }: Agent, model: string, raw: ModelResponse['usage']): void {

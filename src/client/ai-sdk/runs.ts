@@ -59,8 +59,8 @@ export class AgentRun {
   }
 
   /** Call with an error that ends the run. `consumeStream` hides such an error from the program. */
-  noteFailure(error: unknown): void {
-    if (this.isStreamed) this.agent.job.scope.streamFailure = { error };
+  noteFailure(error: unknown, overridesResult = false): void {
+    if (this.isStreamed) this.agent.job.scope.streamFailure = { error, overridesResult };
   }
 
   /** A key that differs from those of other runs. */

@@ -49,6 +49,7 @@ export interface Outcome<Notes> {
 /** The tokens of a call are unknown before it. With any estimate, the call is subject to the budget and the throttles. */
 const MODEL_OPTIONS = { cost: 1, [ROLE]: 'model' } as const;
 const OTHER_OPTIONS = { [ROLE]: 'framework' } as const;
+const DETAILS = '$agenthub';
 
 /** Uses the worker's defaults for `retry` and `timeoutMs`. Rejects only with errors that are not recorded. */
 export async function runStep<Notes extends object>(
@@ -87,7 +88,7 @@ export async function runStep<Notes extends object>(
     return { ...splitNotes(await job.step(name, runTry, options)), isLive };
   } catch (recorded) {
     if (!(recorded instanceof StepError)) throw recorded;
-    const { thrown, notes = {} } = recorded.fields as { thrown?: StoredError; notes?: Partial<Notes> };
+    const { thrown, notes = {} } = detailsOf(recorded.fields);
     const error = thrown === undefined ? recorded : (original?.error ?? restored(agent, recorded, thrown));
     return { failure: { error, recorded }, notes, isLive };
   }
@@ -113,7 +114,7 @@ export function recordOf(job: Job, name: string, key: string): RecordedStep | un
 
 /** Reads the notes of a step before its call. */
 export function notesOf(record: RecordedStep): object {
-  if (record.error) return decodeFields(record.error)['notes'] ?? {};
+  if (record.error) return detailsOf(decodeFields(record.error)).notes ?? {};
   const { value } = decode(ContentSchema, Buffer.concat(record.parts));
   return value.case === 'json' ? splitNotes(JSON.parse(value.value)).notes : {};
 }
@@ -135,17 +136,23 @@ function carrierOf(job: Job, step: string, error: unknown, notes: object): Error
   const inner = standsFor.get(error as Error) ?? error;
   const isOwn = error instanceof HubError || (error instanceof StepError && error.name === 'StepError');
   const statusCode: unknown = Error.isError(error) ? Reflect.get(error, 'statusCode') : undefined;
-  const json = JSON.stringify({ thrown: isOwn ? undefined : toStoredError(error), notes, statusCode });
+  // As text, because the journal omits deeply nested fields.
+  const details = JSON.stringify({ thrown: isOwn ? undefined : toStoredError(error), notes });
+  const fields = { statusCode, [DETAILS]: details };
   const message = messageOf(error);
-  if ([json, message].some((text) => Buffer.byteLength(text) >= MAX_ERROR_BYTES))
+  if ([JSON.stringify(fields), message].some((text) => Buffer.byteLength(text) >= MAX_ERROR_BYTES))
     warn(
       job,
       `the error of ${step} and its changes of state are too large to be stored whole; return the error as a value`,
     );
   const name = inner instanceof StepError ? inner.type : typeOf(error);
-  const carrier = Object.assign(new Error(message, { cause: error }), { name }, JSON.parse(json) as object);
+  const carrier = Object.assign(new Error(message, { cause: error }), { name }, fields);
   standsFor.set(carrier, inner);
   return carrier;
+}
+
+function detailsOf({ [DETAILS]: json }: StepError['fields']): { thrown?: StoredError; notes?: object } {
+  return typeof json === 'string' ? (JSON.parse(json) as object) : {};
 }
 
 function restored(

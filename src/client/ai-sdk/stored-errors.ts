@@ -47,7 +47,7 @@ export function toStoredError(thrown: unknown): StoredError {
   try {
     return LIMITS.values()
       .map((limits) => describe(thrown, limits))
-      .find((stored) => Buffer.byteLength(JSON.stringify([stored])) <= MAX_BYTES);
+      .find((stored) => Buffer.byteLength(JSON.stringify(JSON.stringify([stored]))) <= MAX_BYTES);
   } catch {
     return undefined;
   }

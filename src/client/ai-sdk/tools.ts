@@ -4,6 +4,8 @@ import type { JSONValue, Tool, ToolExecutionOptions, ToolSet } from 'ai';
 import type { StepError } from '../failures.ts';
 import { standsFor } from '../failures.ts';
 import type { RunningStep } from '../steps/context.ts';
+import { failureOf } from '../workers/handler-error.ts';
+import { callOnError } from './middleware.ts';
 import type { AgentRun } from './runs.ts';
 import { runStatefulStep } from './state.ts';
 import type { Outcome } from './steps.ts';
@@ -47,7 +49,7 @@ class Interruption {
 export function recordingTools(turns: Turns, tools: ToolSet): ToolSet {
   const wrap = (name: string, tool: Tool): Tool => {
     const execute = (input: unknown, options: Options): unknown => {
-      const call = new ToolCall(turns.runWithMessages(options.messages), name, tool, input, options);
+      const call = new ToolCall(turns, name, tool, input, options);
       return types.isGeneratorFunction(tool.execute) ? call.outputs() : call.output();
     };
     recordedTools.add(execute);
@@ -70,6 +72,7 @@ export function recordingTools(turns: Turns, tools: ToolSet): ToolSet {
 }
 
 class ToolCall {
+  private readonly turns: Turns;
   private readonly run: AgentRun;
   private readonly name: string;
   private readonly tool: Tool;
@@ -78,8 +81,9 @@ class ToolCall {
   private notes: ToolNotes = {};
   private onValue: ((value: unknown) => void) | undefined;
 
-  constructor(run: AgentRun, name: string, tool: Tool, input: unknown, options: Options) {
-    this.run = run;
+  constructor(turns: Turns, name: string, tool: Tool, input: unknown, options: Options) {
+    this.turns = turns;
+    this.run = turns.runWithMessages(options.messages);
     this.name = `tool:${name}`;
     this.tool = tool;
     this.input = input;
@@ -137,7 +141,9 @@ class ToolCall {
 
   private interrupt(error: unknown): Interruption {
     const interruption = new Interruption(error);
-    this.run.noteFailure(error);
+    // Without the adapter, the stream would go on. So a program that returns a result does not expect this error.
+    this.run.noteFailure(error, failureOf(error).kind !== 'permanent');
+    if (this.run.isStreamed) void callOnError(this.turns.settings, error);
     this.onValue?.(interruption);
     return interruption;
   }

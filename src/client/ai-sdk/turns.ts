@@ -30,7 +30,7 @@ export class Turns {
   readonly texts = new Set<string>();
   /** The `maxRetries` of each run, by its first messages. The program may have added that setting after `durable`. */
   readonly maxRetries = new WeakMap<object, number>();
-  private readonly settings: TurnSettings;
+  readonly settings: TurnSettings;
   /** By a run's list of steps, and by the last message of each turn. */
   private readonly runs = new WeakMap<object, AgentRun>();
 

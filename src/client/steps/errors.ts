@@ -2,7 +2,14 @@
 import { messageOf } from '../../std/errors.ts';
 import { MAX_ERROR_BYTES, MAX_NAME_BYTES } from '../../wire/native/streams/step-events.ts';
 import type { StepFailure } from '../failures.ts';
-import { addFields, hiddenCauses, StepError, TaskSuspended, unrecordedErrors } from '../failures.ts';
+import {
+  addFields,
+  hiddenCauses,
+  standsFor,
+  StepError,
+  TaskSuspended,
+  unrecordedErrors,
+} from '../failures.ts';
 import { parseJson, stringifyJson } from '../values/json.ts';
 import { isPlainObject } from '../values/schema.ts';
 import { errorsIn, failureOf, typeOf } from '../workers/handler-error.ts';
@@ -27,13 +34,14 @@ export function isRecorded(error: unknown): boolean {
 
 /** What the journal keeps of an error. The error of an inner step keeps its type and its fields, and stays final. */
 export function recordedErrorOf(error: unknown): RecordedError {
-  const inner = error instanceof StepError ? error : undefined;
+  const behind = standsFor.get(error as Error) ?? error;
+  const inner = behind instanceof StepError ? behind : undefined;
   const type = inner?.type ?? truncated(typeOf(error), MAX_NAME_BYTES);
   return {
     type,
     message: truncated(messageOf(error), MAX_ERROR_BYTES - Buffer.byteLength(type)),
     permanent: inner?.permanent ?? failureOf(error).kind === 'permanent',
-    fields: fieldsOf(inner?.fields ?? error),
+    fields: fieldsOf(error instanceof StepError ? error.fields : error),
     final: errorsIn(error).some((one) => one instanceof StepError && one.final),
   };
 }

@@ -39,7 +39,7 @@ export class Scope {
   /** Set by an adapter if another try would fail in the same way. */
   isLastTry = false;
   /** Set by an adapter whose framework may hide the error of a stream from the code. Further output clears it. */
-  streamFailure: { readonly error: unknown } | undefined;
+  streamFailure: { readonly error: unknown; readonly overridesResult: boolean } | undefined;
   /** The outage that has ended its code, if any. */
   outage: EscapedOutage | undefined;
   /** Whether the code has ended. Inner steps may still run. */
@@ -101,7 +101,8 @@ export class Scope {
 
   /** The error with which the code fails instead of returning this, because it would succeed without any answer. */
   failureBehind(returned: unknown): Scope['streamFailure'] {
-    return returned === undefined || returned === '' ? this.streamFailure : undefined;
+    const isEmpty = returned === undefined || returned === '';
+    return isEmpty || this.streamFailure?.overridesResult ? this.streamFailure : undefined;
   }
 
   /** Notes output, of which this run has written `chunks`. */

@@ -1,0 +1,320 @@
+/** The adapter for Vercel's AI SDK with a provider's real package: the differential suite, and faults. */
+import { randomUUID } from 'node:crypto';
+import { afterAll, beforeAll, describe, expect, jest, test } from '@jest/globals';
+import { generateText, isStepCount, Output, streamText } from 'ai';
+import { durable, toolStep } from '../../../src/client/ai-sdk/index.ts';
+import type { Hub } from '../../../src/client/index.ts';
+import { connect, RetryLater, StepError } from '../../../src/client/index.ts';
+import type { Harness } from '../../../src/client/testing/index.ts';
+import { startHarness } from '../../../src/client/testing/index.ts';
+import { AGENT_PROGRAMS } from '../../support/frameworks/ai-sdk/agent-programs.ts';
+import { expectSameBehavior } from '../../support/frameworks/ai-sdk/differential.ts';
+import { ERROR_PROGRAMS } from '../../support/frameworks/ai-sdk/error-programs.ts';
+import { prompt, textOf, toolOf } from '../../support/frameworks/ai-sdk/helpers.ts';
+import type { Script } from '../../support/frameworks/ai-sdk/provider.ts';
+import { MockProvider, turns, use } from '../../support/frameworks/ai-sdk/provider.ts';
+import { VALUE_PROGRAMS } from '../../support/frameworks/ai-sdk/value-programs.ts';
+import { longTest } from '../../support/full-form.ts';
+
+const provider = new MockProvider();
+let harness: Harness;
+let hub: Hub;
+
+beforeAll(async () => {
+  await provider.start();
+  harness = await startHarness();
+  hub = await connect({ address: harness.address, env: {}, logger: false });
+});
+
+afterAll(async () => {
+  provider.stop();
+  await hub.close({ graceMs: 0 });
+  await harness.stop();
+});
+
+describe('the same behavior without the adapter, with it, and after each crash', () => {
+  for (const [title, program] of Object.entries({ ...AGENT_PROGRAMS, ...VALUE_PROGRAMS, ...ERROR_PROGRAMS }))
+    (program.isShort ? test : longTest)(title, () => expectSameBehavior(harness, provider, program));
+});
+
+/** Runs a task with two attempts and a default `retry`, on an ordinary worker. */
+async function run(script: Script, handler: (adapt, context) => unknown) {
+  provider.reset(script);
+  const to = `type:${randomUUID()}`;
+  const defaults = { model: provider.model(), prompt, stopWhen: isStepCount(9), maxRetries: 0, onError() {} };
+  await hub.work(
+    to,
+    (_task, context) =>
+      handler((settings, options) => durable(context, { ...defaults, ...settings }, options), context),
+    { steps: { retry: { maxAttempts: 2, backoffMs: 1 } } },
+  );
+  const stream = hub.stream({ to, maxAttempts: 2 });
+  const { result } = (await Array.fromAsync(stream)).at(-1);
+  const { replayWarnings } = await hub.getTask({ mailbox: to, id: stream.id, includeHistory: true });
+  return {
+    result: result.outcome === 'succeeded' ? result.text() : `${result.outcome}: ${result.error}`,
+    text: stream.text,
+    requests: provider.requests.length,
+    warnings: replayWarnings.map(({ message }) => message),
+    steps: await hub.steps(stream),
+  };
+}
+
+/** Fails the first attempt at its end, so that the result comes from the journal. */
+const replayed = (script: Script, handler: (adapt, context) => unknown) =>
+  run(script, async (adapt, context) => {
+    const result = await handler(adapt, context);
+    if (context.attempt === 1) throw new Error('crash');
+    return result;
+  });
+
+const consume = (settings) => streamText(settings).consumeStream();
+
+describe.each([
+  ['generateText', textOf, longTest],
+  ['consumeStream', consume, test],
+])('%s', (_name, answer, define) => {
+  define.each([{ status: 503 }, { fault: 'error' }, { fault: 'end' }, { fault: 'reset' }])(
+    'outlasts the outage %j',
+    async (fault) => {
+      const look = jest.fn(() => 'seen');
+      const script = (request) =>
+        turns(
+          { text: 'First. ', ...use('look') },
+          request.repeats < 3 ? { text: 'Half', ...fault } : 'Whole',
+        )(request);
+      expect(await run(script, (adapt) => answer(adapt({ tools: { look: toolOf(look) } })))).toMatchObject({
+        text: 'First. Whole',
+        requests: 5,
+        warnings: [],
+      });
+      expect(look).toHaveBeenCalledTimes(1);
+    },
+  );
+
+  longTest.each([
+    ['stallTimeoutMs', {}, { stallTimeoutMs: 300 }],
+    ['the timeout of the program', { timeout: 300 }, {}],
+  ])('requests a stalled stream again after %s', async (_what, settings, options) => {
+    const script = ({ repeats }) => (repeats < 2 ? { text: 'Half', fault: 'stall' } : 'Whole');
+    expect(await run(script, (adapt) => answer(adapt(settings, options)))).toMatchObject({
+      text: 'Whole',
+      warnings: [],
+    });
+  });
+
+  define('does not repeat a hopeless request', async () => {
+    expect(await run(turns({ status: 400 }), (adapt) => answer(adapt({})))).toMatchObject({
+      result: 'failed: the step "model" has failed: AI_APICallError: status 400',
+      requests: 1,
+    });
+  });
+
+  longTest('outlasts the outage of an agent in a tool', async () => {
+    const mail = jest.fn(() => 'sent');
+    const script = (request) =>
+      (request.model === 'main'
+        ? turns(use('expert'))
+        : turns(use('mail'), request.repeats < 3 ? { status: 503 } : 'Mailed'))(request);
+    const inner = { model: provider.model('expert'), tools: { mail: toolOf(mail) } };
+    expect(
+      await run(script, (adapt) => answer(adapt({ tools: { expert: toolOf(() => textOf(adapt(inner))) } }))),
+    ).toMatchObject({ text: 'Mailed', warnings: [] });
+    expect(mail).toHaveBeenCalledTimes(1);
+  });
+
+  longTest('outlasts an outage inside a step', async () => {
+    const script = ({ repeats }) => (repeats < 5 ? { status: 429 } : 'Whole');
+    expect(await run(script, (adapt, { step }) => step('agent', () => answer(adapt({}))))).toMatchObject({
+      text: 'Whole',
+      warnings: [],
+    });
+  });
+
+  longTest('continues after RetryLater from a tool', async () => {
+    const look = toolOf(jest.fn(() => 'seen').mockRejectedValueOnce(new RetryLater(1)));
+    expect(
+      (await run(turns(use('look')), (adapt) => answer(adapt({ tools: { look } })).then(() => 'done'))).text,
+    ).toBe('seen');
+  });
+
+  longTest('asks again after a response without the required tool', async () => {
+    const look = jest.fn(() => 'seen');
+    const settings = { tools: { look: toolOf(look) }, toolChoice: 'required', stopWhen: isStepCount(1) };
+    expect(
+      await run(
+        ({ repeats }) => (repeats === 0 ? 'No' : use('look')),
+        (adapt) => answer(adapt(settings)),
+      ),
+    ).toMatchObject({ text: '', requests: 2 });
+    expect(look).toHaveBeenCalledTimes(1);
+  });
+});
+
+test.each([generateText, streamText])(
+  '%p asks again only for the response that was invalid',
+  async (begin) => {
+    const script = ({ prompt: name, repeats }) => (name === 'Bob' && repeats === 0 ? 'Sure!' : `"${name}"`);
+    const handler = async (adapt) => {
+      const ask = async (name) => (await begin(adapt({ prompt: name, output: Output.json() }))).output;
+      return [await ask('Ann'), await ask('Bob')];
+    };
+    expect(await run(script, handler)).toMatchObject({ result: '["Ann","Bob"]', requests: 3, warnings: [] });
+  },
+);
+
+test('runs that start in another order keep their responses', async () => {
+  const seen = await replayed(
+    ({ prompt: name }) => `Dear ${name}`,
+    (adapt, { attempt }) =>
+      Promise.all(
+        (attempt === 1 ? ['Ann', 'Bob'] : ['Bob', 'Ann']).map((name) => textOf(adapt({ prompt: name }))),
+      ),
+  );
+  expect(seen).toMatchObject({ result: '["Dear Bob","Dear Ann"]', requests: 2, warnings: [] });
+});
+
+longTest(
+  "a run that has got another run's response fails the task, although the handler catches the error",
+  async () => {
+    const { result } = await replayed(turns('Hi'), (adapt, { attempt }) =>
+      Promise.allSettled(
+        (attempt === 1 ? ['Ann'] : ['Bob', 'Ann']).map((name) => textOf(adapt({ prompt: name }))),
+      ),
+    );
+    expect(result).toMatch(/^failed: .*its own key/);
+  },
+);
+
+longTest('a prompt may contain the time', async () => {
+  const seen = await replayed(turns('Hi'), (adapt, { attempt }) =>
+    textOf(adapt({ prompt: `It is ${attempt}:00` })),
+  );
+  expect(seen).toMatchObject({ result: 'Hi', requests: 1, warnings: [] });
+});
+
+longTest.each([1, 3])(
+  'a loop stops at its recorded turn, although its limit has become %i',
+  async (limit) => {
+    const seen = await replayed(
+      () => use('look'),
+      async (adapt, { attempt }) => {
+        const stopWhen = ({ steps }) => steps.length >= (attempt === 1 ? 2 : limit);
+        return (await generateText(adapt({ stopWhen, tools: { look: toolOf(() => 'seen') } }))).steps.length;
+      },
+    );
+    expect(seen).toMatchObject({ result: '2', requests: 2 });
+  },
+);
+
+longTest('a caught error is also a StepError, and the journal has neither prompts nor cookies', async () => {
+  const { result, steps } = await run(turns(use('look'), { status: 401 }), (adapt) =>
+    streamText(adapt({ tools: { look: toolOf(() => 'seen') } })).text.catch((error) => [
+      error instanceof StepError,
+      error.step,
+      error.fields,
+    ]),
+  );
+  expect(JSON.parse(result)).toMatchObject([true, 'model', { statusCode: 401 }]);
+  expect(result + steps[0].result.text()).not.toMatch(/Hello|private/);
+});
+
+longTest('the model gets the final error of a step inside a tool', async () => {
+  const look = toolOf(() => toolStep().context.step('query', () => Promise.reject(new RangeError('far'))));
+  expect((await replayed(turns(use('look')), (adapt) => textOf(adapt({ tools: { look } })))).result).toBe(
+    'RangeError: far',
+  );
+});
+
+longTest('onError gets a lost connection, but not the restart that discards half an answer', async () => {
+  const names = [];
+  const onError = ({ error }) => names.push(error.name);
+  const seen = await run(turns({ text: 'Half', fault: 'reset' }), (adapt) =>
+    consume(adapt({ onError })).then(() => 'Sorry'),
+  );
+  expect({ ...seen, names }).toMatchObject({ result: 'Sorry', text: '', names: ['AI_APICallError'] });
+});
+
+describe('tools that change state at the same time', () => {
+  const shop = (pause: (item: string) => unknown) =>
+    replayed(turns({ calls: ['tea', 'gin'].map((item) => ['add', { item }]) }), async (adapt) => {
+      const cart = [];
+      await textOf(
+        adapt({ tools: { add: toolOf(({ item }) => cart.push(item) && pause(item)) } }, { state: { cart } }),
+      );
+      return cart;
+    });
+
+  longTest('leave each change once', async () => {
+    expect((await shop((item) => toolStep().context.step('save', () => item))).result).toBe('["tea","gin"]');
+  });
+
+  longTest('fail the task if one was cut off', async () => {
+    const { result } = await shop((item) => item === 'gin' && Promise.reject(new RetryLater(1)));
+    expect(result).toMatch(/^failed: .*toolCallConcurrency/);
+  });
+});
+
+describe('a replay warning', () => {
+  class Item extends Error {}
+  const acting = (execute) => ({ tools: { act: toolOf(execute) }, toolsContext: { act: { cart: [] } } });
+  const upperCase = () =>
+    new TransformStream({
+      transform: (part, out) => out.enqueue({ ...part, text: part.text?.toUpperCase() }),
+    });
+
+  longTest.each([
+    ['the option state', (adapt) => textOf(adapt(acting((_input, { context }) => context.cart.push(1))))],
+    [
+      'without its class',
+      (adapt) =>
+        textOf(
+          adapt(
+            acting((_input, { context }) => context.cart.push(new Item())),
+            { state: true },
+          ),
+        ),
+    ],
+    ['the option errors', (adapt) => textOf(adapt(acting(() => Promise.reject(new Item()))))],
+    ['is no step', (adapt) => textOf({ ...adapt({}), ...acting(() => 1) })],
+    [
+      'through durable()',
+      (adapt) => textOf(adapt(acting(() => textOf({ model: provider.model(), ...acting(() => 1) })))),
+    ],
+    [
+      'experimental_transform',
+      (adapt) => consume(adapt({ ...acting(() => 'a'), experimental_transform: upperCase })),
+    ],
+    ['headers', async (adapt) => (await generateText(adapt({}))).finalStep.response.headers.date],
+    ['its own key', (adapt) => Promise.all([1, 2].map(() => textOf(adapt({ prompt: randomUUID() }))))],
+  ])('says "%s"', async (advice, handler) => {
+    expect((await replayed(turns(use('act')), handler)).warnings).toEqual([expect.stringContaining(advice)]);
+  });
+});
+
+describe('options', () => {
+  test('cost gets the model and the usage, and a fraction is rounded up', async () => {
+    const cost = jest.fn(() => 0.2);
+    expect((await replayed(turns('Hi'), (adapt) => textOf(adapt({}, { cost })))).steps).toMatchObject([
+      { cost: 1 },
+    ]);
+    expect(cost.mock.calls).toMatchObject([
+      ['main', { inputTokens: 10, outputTokens: 2, cachedInputTokens: 4 }],
+    ]);
+  });
+
+  longTest.each([
+    { cost: () => NaN },
+    { cost: () => -1 },
+    { cost: 1 },
+    { state: [] },
+    { stallTimeoutMs: 0 },
+    { errors: ['a'] },
+    { keys: 'a' },
+  ])('%p fails the task, although the handler catches the error', async (options) => {
+    const { result } = await run(turns('Hi'), (adapt) =>
+      Promise.allSettled([(async () => textOf(adapt({}, options)))()]),
+    );
+    expect(result).toMatch(new RegExp(`^failed: .*${Object.keys(options)[0]}`));
+  });
+});
