@@ -111,7 +111,9 @@ class Identity:
         if series.has_overlapped and is_shared:
             raise refuse(job, f"two {subject} run at the same time in a journal of replay version 1: {ADVICE}")
         if series.has_overlapped and series.numbering.has_guessed:
-            warn(job, "keys", f"concurrent {subject} have new prompts, and may get each other's steps: {ADVICE}")
+            warn(
+                job, "keys", f"concurrent {subject} have new prompts or deps, and may get each other's steps: {ADVICE}"
+            )
         self.suffix = (key and f"@{key}") + ("" if is_shared or number == 1 else f"#{number}")
         self._keys = series.legacy_keys if is_shared else defaultdict[str, UniqueKeys](UniqueKeys)
         self._counts: Counter[str] = Counter()

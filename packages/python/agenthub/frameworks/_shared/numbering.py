@@ -30,21 +30,28 @@ class Numbering:
         self.unstored: dict[int, Start] = {}
         """The starts that the journal lacks."""
         self.has_guessed = False
-        """Whether a run has taken a number that was recorded for another prompt."""
+        """Whether a run has taken a number that was recorded for another prompt, or for other deps."""
 
     def start(self, prompt: str, deps: str) -> Start:
         """Raises Swapped."""
-        own = self._by_prompt.get(prompt, [])
-        if free := [each for each in own if each.number not in self._taken]:
-            number = min(free, key=lambda each: each.deps != deps).number
-        elif any(self._taken[each.number].prompt != prompt for each in own):
-            raise Swapped
-        else:
-            while self._lowest_free in self._taken:
-                self._lowest_free += 1
-            number = self._lowest_free
-            self.has_guessed |= number in self._recorded
+        number = self._number_for(prompt, deps)
         start = self._taken[number] = Start(number, prompt, deps)
         if number not in self._recorded:
             self.unstored[number] = start
         return start
+
+    def _number_for(self, prompt: str, deps: str) -> int:
+        while self._lowest_free in self._taken:
+            self._lowest_free += 1
+        similar = self._by_prompt.get(prompt, [])
+        equal = [each for each in similar if each.deps == deps]
+        # Deps may differ between runs of the handler, so they count only where the prompt is not enough.
+        own = equal or (similar if len({each.deps for each in similar}) == 1 else [])
+        if free := [each.number for each in own if each.number not in self._taken]:
+            return free[0]
+        if any(self._taken[each.number] != each for each in equal) or any(
+            self._taken[each.number].prompt != prompt for each in own
+        ):
+            raise Swapped
+        self.has_guessed |= self._lowest_free in self._recorded
+        return self._lowest_free

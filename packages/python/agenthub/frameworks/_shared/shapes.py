@@ -12,7 +12,7 @@ import sys
 import types
 import uuid
 import zoneinfo
-from collections import Counter, OrderedDict, defaultdict, deque
+from collections import Counter, OrderedDict, UserDict, UserList, defaultdict, deque
 from collections.abc import Callable
 from typing import Any
 
@@ -71,9 +71,20 @@ def is_data(kind: Any) -> bool:
     is_native = any(base.__flags__ & IMMUTABLE_TYPE and base not in STANDARD for base in kind.__mro__[:-1])
     if is_native or hasattr(kind, "__del__"):
         return False
-    package = str(kind.__module__).partition(".")[0]
-    path = getattr(sys.modules.get(kind.__module__), "__file__", None) or ""
-    return is_record(kind) or not (package in sys.stdlib_module_names or package == "agenthub" or "-packages" in path)
+    return is_record(kind) or kind in (UserDict, UserList) or is_of_program(str(kind.__module__))
+
+
+def is_of_program(module: str) -> bool:
+    """A program may be installed like a library, but only the program imports the SDK."""
+    package = module.partition(".")[0]
+    if package in sys.stdlib_module_names or package == "agenthub":
+        return False
+    if "-packages" not in (getattr(sys.modules.get(module), "__file__", None) or ""):
+        return True
+    sdk = sys.modules["agenthub"]
+    exports = {id(sdk), *(id(each) for name, each in vars(sdk).items() if name in sdk.__all__ and callable(each))}
+    modules = (each for name, each in sys.modules.copy().items() if name.partition(".")[0] == package)
+    return any(id(value) in exports for each in modules for value in list(getattr(each, "__dict__", {}).values()))
 
 
 @functools.lru_cache(maxsize=1024)

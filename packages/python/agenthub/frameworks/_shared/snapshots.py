@@ -55,6 +55,9 @@ class Snapshot(Dumper):
     def changed_since(self, before: "Snapshot") -> list[str]:
         return [name for name in self.texts | before.texts if self.content_of(name) != before.content_of(name)]
 
+    def is_opaque(self, name: str) -> bool:
+        return repr(name) in self._opaque.get(name, ())
+
     def content_of(self, name: str) -> object:
         return self.texts.get(name), self._opaque.get(name)
 
@@ -65,7 +68,8 @@ class Snapshot(Dumper):
         tool has changed, and an object that is in two places stays one object.
         """
         known = {path: part for parts in before.parts.values() for path, part in parts.items()}
-        paths, origins = {id(part): path for path, part in known.items()}, {}
+        paths = {id(part): path for path, part in known.items()}
+        origins: dict[str, str] = {}
         for name in names:
             for path, part in self.parts.get(name, {}).items():
                 if path in self._opaque[name] and id(part) not in paths:

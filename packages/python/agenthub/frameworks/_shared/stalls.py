@@ -65,6 +65,7 @@ def watched(function: Function, seconds: float | None) -> Any:
 
 async def watch_on_loop(function: Function, silence: Silence) -> Any:
     loop, timeout = asyncio.get_running_loop(), asyncio.timeout(None)
+    timer: asyncio.TimerHandle
 
     def check() -> None:
         nonlocal timer

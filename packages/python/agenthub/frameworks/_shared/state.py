@@ -51,6 +51,10 @@ class State:
             return
         self._names.update(option)
         fields = fields_of(self._root)
+        for name in filter(self._snapshot().is_opaque, sorted(option)):
+            raise refuse(
+                self._job, f"`state` names the field {name!r}, but a {type(fields[name]).__name__} can't be stored"
+            )
         if WHOLE in fields or not isinstance(self._root, MutableMapping):
             for name in sorted(set(option) - fields.keys() - set(dir(self._root))):
                 raise refuse(self._job, f"`state` names the field {name!r}, which {type(self._root).__name__} lacks")

@@ -11,7 +11,7 @@ from agenthub.frameworks._shared import AgentRun, Options
 
 
 def start(job, state=True):
-    deps = SimpleNamespace(cart=[], token="secret")
+    deps = SimpleNamespace(cart=[], token="secret", client=object())
     return AgentRun(job, "", "", Options(state), deps=deps), deps
 
 
@@ -54,9 +54,10 @@ def test_an_undeclared_change_warns_and_is_not_stored(harness):
         harness.run(handler, "type:a", check_replay=True)
 
 
-def test_a_misspelled_field_is_refused(harness):
-    with pytest.raises(TaskFailedError, match="'card', which SimpleNamespace lacks"):
-        harness.run(lambda task, job: start(job, ["card"]), "type:a")
+@pytest.mark.parametrize(("name", "message"), [("card", "SimpleNamespace lacks"), ("client", "can't be stored")])
+def test_a_field_that_is_missing_or_no_data_is_refused(harness, name, message):
+    with pytest.raises(TaskFailedError, match=message):
+        harness.run(lambda task, job: start(job, [name]), "type:a")
 
 
 def test_the_changes_of_a_failed_try_are_stored_with_the_last_try(harness):

@@ -11,15 +11,17 @@ from agenthub.frameworks._shared import AgentRun, Options
 from agenthub.frameworks._shared.numbering import Numbering, Swapped
 
 
-def test_in_any_order_a_run_gets_its_own_number_or_is_refused():
+@pytest.mark.parametrize(("prompt", "deps"), [("to {}", ""), ("Write.", "{}")])
+def test_in_any_order_a_run_gets_its_own_number_or_is_refused(prompt, deps):
     refusals = 0
     for seed in range(500):
         rng, first = random.Random(seed), Numbering()
-        starts = [first.start(f"prompt {n}", "") for n in range(rng.randint(1, 6))]
-        recorded = rng.choice([starts, rng.sample(starts, rng.randrange(len(starts)))])
+        starts = [first.start(prompt.format(n), deps.format(n)) for n in range(rng.randint(1, 6))]
+        # Any record also names the first run.
+        recorded = rng.choice([starts, [starts[0], *rng.sample(starts, rng.randrange(len(starts)))]])
         order, later = rng.choice([starts, rng.sample(starts, len(starts))]), Numbering(recorded)
         try:
-            again = [later.start(each.prompt, "") for each in order]
+            again = [later.start(each.prompt, each.deps) for each in order]
         except Swapped:
             refusals += 1
             assert recorded != starts and order != starts, seed

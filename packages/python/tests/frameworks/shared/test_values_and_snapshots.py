@@ -5,6 +5,7 @@ import enum
 import io
 import json
 import random
+import sys
 import threading
 import uuid
 from collections import Counter, OrderedDict, defaultdict, deque
@@ -17,6 +18,7 @@ from zoneinfo import ZoneInfo
 import pydantic
 import pytest
 
+from agenthub import App
 from agenthub._steps.notes import NOTE, with_note, without_note
 from agenthub.frameworks._shared import dump_value, load_value
 from agenthub.frameworks._shared.snapshots import Snapshot, apply_changes
@@ -94,6 +96,12 @@ def through_json(value):
 def test_a_value_keeps_its_classes_and_is_not_validated_again(value):
     loaded = load_value(through_json(dump_value(value)))
     assert (type(loaded), repr(loaded), dump_value(loaded)) == (type(value), repr(value), dump_value(value))
+
+
+def test_the_classes_of_an_installed_program_are_data(monkeypatch):
+    monkeypatch.setitem(sys.modules, "shop.cart", SimpleNamespace(__file__="site-packages/shop/cart.py"))
+    monkeypatch.setitem(sys.modules, "shop.main", SimpleNamespace(App=App))
+    assert dump_value(type("Cart", (), {"__module__": "shop.cart"})()) == {"$": "shop.cart.Cart"}
 
 
 def test_what_is_no_data_is_neither_written_nor_created():
