@@ -24,7 +24,7 @@ spec:
       containers:
         - name: agent
           image: REGISTRY/summarizer:1
-          # The grace period is longer than the longest task.
+          # More than twice the longest step, such as a model call. Without steps, more than the longest task.
           args: ['summarizer:app', --agent=$(POD_NAME), --grace=570s]
           env:
             - { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }

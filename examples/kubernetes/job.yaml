@@ -26,12 +26,18 @@ spec:
       spec:
         serviceAccountName: shouter
         restartPolicy: Never
-        terminationGracePeriodSeconds: 45 # longer than --grace, for a node that is drained
+        terminationGracePeriodSeconds: 600 # longer than --grace, for a node that is drained
         containers:
           - name: agent
             image: REGISTRY/agenthub:dev
             args:
-              [work, 'type:shout', --agent=$(POD_NAME), --concurrency=1, --exit-when-idle, --exec=tr a-z A-Z]
+              - work
+              - type:shout
+              - --agent=$(POD_NAME)
+              - --concurrency=1
+              - --grace=570s # longer than the longest task
+              - --exit-when-idle
+              - --exec=tr a-z A-Z
             env:
               - { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
               - { name: AGENTHUB_CLIENT_HOST, value: hub }

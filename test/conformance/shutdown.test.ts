@@ -1,6 +1,9 @@
 /** test/e2e/shutdown.test.ts has the cases that must outlast timeouts. */
+import { setTimeout as sleep } from 'node:timers/promises';
 import { describe, expect, test } from '@jest/globals';
 import { Pod } from './shutdown/pod.ts';
+import { StepsPod } from './shutdown/steps.ts';
+import type { WorkerProgram } from './shutdown/workers.ts';
 import { WORKERS } from './shutdown/workers.ts';
 
 describe.each(WORKERS)('$name after SIGTERM', (worker) => {
@@ -35,4 +38,30 @@ describe.each(WORKERS)('$name after SIGTERM', (worker) => {
     expect((await pod.exited).stderr).toContain('the grace period has ended');
     await pod.expectQueued('long');
   });
+});
+
+async function stopDuringSteps(worker: WorkerProgram): Promise<void> {
+  await using pod = new StepsPod();
+  await pod.start(worker, 10);
+  await pod.runUntil('idle', 'start');
+  await pod.runUntil('nested', 'first', 'beside');
+  await pod.runUntil('short', 'first');
+
+  await pod.terminate();
+  pod.open('short', 'first');
+  await Promise.all([pod.expectUndisturbed('short'), sleep(5000)]);
+  pod.open('nested', 'first');
+  pod.open('idle', 'start');
+  await pod.untilState('idle', 'queued');
+  pod.open('nested', 'beside');
+
+  await pod.expectHandedOver({ idle: [], nested: ['beside', 'first'] });
+}
+
+test('after half of the grace period, running steps finish, and the next worker starts the others', async () => {
+  // All SDKs at once, because each mostly waits.
+  const failures = WORKERS.filter(({ hasSteps }) => hasSteps).map((worker) =>
+    stopDuringSteps(worker).catch((error: Error) => `${worker.name}: ${error.stack}`),
+  );
+  expect((await Promise.all(failures)).join('')).toBe('');
 });

@@ -2,6 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { jest, test } from '@jest/globals';
 import { Pod } from '../conformance/shutdown/pod.ts';
+import { StepsPod } from '../conformance/shutdown/steps.ts';
 import { WORKERS } from '../conformance/shutdown/workers.ts';
 
 const SESSION = { timeoutMs: '10s', graceMs: '10s' };
@@ -61,5 +62,33 @@ test.concurrent.each(WORKERS)(
 
     await pod.exited;
     await pod.expectCompletedOnce('long');
+  },
+);
+
+test.concurrent.each(WORKERS.filter(({ hasSteps }) => hasSteps))(
+  '$name: after SIGTERM, slow steps move early, a short step runs its inner steps, and a held step does not time out',
+  async (worker) => {
+    await using pod = new StepsPod();
+    await pod.start(worker, 30);
+    await pod.runUntil('slow', 'first');
+    await pod.publishBlocked('short', ['start', 'first']);
+    await sleep(20_000);
+    await pod.runUntil('limited', 'first', 'beside');
+
+    await pod.terminate();
+    await sleep(10_000);
+    pod.open('slow', 'first');
+    pod.open('short', 'start');
+    await sleep(5000);
+    pod.open('short', 'first');
+    pod.open('limited', 'first');
+    await sleep(7000);
+    pod.open('limited', 'beside');
+
+    await pod.expectHandedOver({
+      slow: ['beside', 'first'],
+      short: ['beside', 'first', 'second'],
+      limited: ['beside', 'first'],
+    });
   },
 );

@@ -15,6 +15,7 @@ import type { Proxy } from '../../support/network/proxy.ts';
 import { startProxy } from '../../support/network/proxy.ts';
 import { replacedFile } from '../../support/replaced-file.ts';
 import { ISSUER, keySet, Signer } from '../../support/access/signer.ts';
+import type { Command } from '../sdk/driver.ts';
 import type { WorkerProgram } from './workers.ts';
 
 const ADMIN_TOKEN = 'the-token-of-the-test';
@@ -28,12 +29,19 @@ export class Pod implements AsyncDisposable {
   /** Resolves if the process exits with 0, and otherwise rejects. */
   exited!: PromiseWithChild<{ stderr: string }>;
   private broker!: TestBroker;
+  private command!: Command;
   private signer!: Signer;
   private readonly dir = mkdtempSync(join(tmpdir(), 'agenthub-pod-'));
+  /** The path that each task has as its payload. */
+  readonly gate = join(this.dir, 'gate');
   private readonly resources = new AsyncDisposableStack();
 
   /** Starts the broker, with its `session` settings, and the worker, whose first token lasts `tokenS` seconds. */
-  async start(worker: WorkerProgram, graceS: number, { session = {}, tokenS = TOKEN_S } = {}): Promise<void> {
+  async start(
+    worker: WorkerProgram,
+    graceS: number,
+    { session = {}, tokenS = TOKEN_S, settings = {} } = {},
+  ): Promise<void> {
     const { resources, dir } = this;
     resources.defer(() => rmSync(dir, { recursive: true }));
     const { program, args, env } = await worker.prepare(graceS, resources);
@@ -44,12 +52,20 @@ export class Pod implements AsyncDisposable {
     );
     await this.hub.work('helper', () => 'helped');
     const variables = {
+      ...settings,
       AGENTHUB_BROKER_ADDR: this.proxy.address,
       AGENTHUB_CLIENT_TOKEN_FILE: await this.writeToken(tokenS),
     };
-    this.exited = promisify(execFile)(program, args, { env: { ...env, ...variables } });
+    this.command = { program, args, env: { ...env, ...variables } };
+    this.startWorker();
+  }
+
+  /** Starts the worker's process, or its successor. */
+  startWorker(): void {
+    const { program, args, env } = this.command;
+    this.exited = promisify(execFile)(program, args, { env });
     this.exited.catch(() => {});
-    resources.defer(() => void this.exited.child.kill('SIGKILL'));
+    this.resources.adopt(this.exited.child, (child) => void child.kill('SIGKILL'));
   }
 
   /** Replaces the worker's token with one that is valid for that many seconds, and returns the path of the file. */
@@ -59,7 +75,7 @@ export class Pod implements AsyncDisposable {
 
   /** Publishes a task with a single attempt, so that a lost delivery would end the task. */
   async publish(id: string): Promise<void> {
-    await this.hub.publish({ to: 'jobs', id, payload: join(this.dir, 'gate'), maxAttempts: 1, retain: true });
+    await this.hub.publish({ to: 'jobs', id, payload: this.gate, maxAttempts: 1, retain: true });
   }
 
   /** Publishes a task, and waits until its handler runs. */
@@ -84,7 +100,7 @@ export class Pod implements AsyncDisposable {
 
   /** Lets all handlers continue. */
   openGate(): void {
-    writeFileSync(join(this.dir, 'gate'), '');
+    writeFileSync(this.gate, '');
   }
 
   untilState(id: string, state: string): Promise<void> {

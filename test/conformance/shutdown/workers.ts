@@ -31,6 +31,8 @@ export interface WorkerProgram {
   readonly name: string;
   /** Whether the handler can't ignore an abort, so that no delivered task ever waits for a slot. */
   readonly alwaysStops?: boolean;
+  /** Whether the variable `STEPS` selects the handler that steps.ts describes. */
+  readonly hasSteps?: boolean;
   /** Prepares the command for a grace period in seconds. */
   prepare(graceS: number, resources: AsyncDisposableStack): Command | Promise<Command>;
 }
@@ -38,16 +40,18 @@ export interface WorkerProgram {
 export const WORKERS: readonly WorkerProgram[] = [
   {
     name: 'TypeScript',
+    hasSteps: true,
     prepare: (graceS) => ({
       program: process.execPath,
       args: [join(HERE, 'typescript/main.ts'), `${graceS}`],
       env: { NODE_COMPILE_CACHE: COMPILED },
     }),
   },
-  { name: 'Python with threads', prepare: (graceS) => python('with_threads.py', graceS) },
-  { name: 'Python with asyncio', prepare: (graceS) => python('with_asyncio.py', graceS) },
+  { name: 'Python with threads', hasSteps: true, prepare: (graceS) => python('with_threads.py', graceS) },
+  { name: 'Python with asyncio', hasSteps: true, prepare: (graceS) => python('with_asyncio.py', graceS) },
   {
     name: 'Go',
+    hasSteps: true,
     prepare: async (graceS) => ({ program: await (goProgram ??= buildGo()), args: [`${graceS}`] }),
   },
   { name: 'agenthub work --exec', prepare: (graceS) => work(graceS, '--stream', '--exec', SCRIPT) },

@@ -1,6 +1,8 @@
 """The worker of ../workers.ts, which shuts down as docs/reference/python.md describes for asyncio."""
 
 import asyncio
+import contextlib
+import os
 import signal
 import sys
 from pathlib import Path
@@ -23,10 +25,40 @@ async def handle(task, job):
     return f"started {answer.text()}"
 
 
+async def with_steps(task, job):
+    async def reach(name):
+        with Path(f"{task.text()}.{task.id}").open("a") as calls:  # noqa: ASYNC230
+            calls.write(f"{name} ")
+        while not Path(f"{task.text()}.{task.id}.{name}").exists():
+            await asyncio.sleep(0.02)
+
+    async def call(name):
+        await job.step(name, lambda: reach(name))
+
+    async def tool():
+        await call("first")
+        await job.emit("text")
+        await call("second")
+
+    await reach("start")
+    timeout_s = 0.7 * float(sys.argv[1]) if task.id == "limited" else None
+    try:
+        await asyncio.gather(call("beside"), job.step("tool", tool, timeout_s=timeout_s))
+        await call("last")
+    except BaseException:  # noqa: BLE001
+        with contextlib.suppress(BaseException):
+            await call("undo")
+        return "undone"
+    return "done"
+
+
 async def main():
     async with Hub() as hub:
         asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, lambda: hub.close(grace_s=float(sys.argv[1])))
-        hub.work("jobs", handle, concurrency=2)
+        if os.environ.get("STEPS"):
+            hub.work("jobs", with_steps, concurrency=10)
+        else:
+            hub.work("jobs", handle, concurrency=2)
         await hub.wait_closed()
 
 

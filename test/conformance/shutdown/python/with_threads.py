@@ -1,8 +1,11 @@
 """The worker of ../workers.ts, which shuts down as docs/reference/python.md describes for threads."""
 
+import contextlib
+import os
 import signal
 import sys
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from agenthub import Hub
@@ -21,7 +24,41 @@ def handle(task, job):
     return f"started {answer.text()}"
 
 
+def with_steps(task, job):
+    def reach(name):
+        with Path(f"{task.text()}.{task.id}").open("a") as calls:
+            calls.write(f"{name} ")
+        while not Path(f"{task.text()}.{task.id}.{name}").exists():
+            time.sleep(0.02)
+
+    def call(name):
+        job.step(name, lambda: reach(name))
+
+    def tool():
+        call("first")
+        job.emit("text")
+        call("second")
+
+    reach("start")
+    timeout_s = 0.7 * float(sys.argv[1]) if task.id == "limited" else None
+    try:
+        with ThreadPoolExecutor() as pool:
+            for branch in [pool.submit(call, "beside"), pool.submit(job.step, "tool", tool, timeout_s=timeout_s)]:
+                branch.result()
+        call("last")
+    except Exception:  # noqa: BLE001
+        with contextlib.suppress(Exception):
+            call("undo")
+        return "undone"
+    return "done"
+
+
 hub = Hub()
 signal.signal(signal.SIGTERM, lambda *_: hub.close(grace_s=float(sys.argv[1])))
-hub.work("jobs", handle, concurrency=2)
+if os.environ.get("STEPS"):
+    # Unlike the other programs, this one closes only its worker with the grace period.
+    worker = hub.work("jobs", with_steps, concurrency=10)
+    signal.signal(signal.SIGTERM, lambda *_: (worker.close(float(sys.argv[1])), hub.close()))
+else:
+    hub.work("jobs", handle, concurrency=2)
 hub.wait()

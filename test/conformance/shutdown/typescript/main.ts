@@ -3,6 +3,7 @@ import { existsSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Handler } from '../../../../src/client/index.ts';
 import { connect } from '../../../../src/client/index.ts';
+import { withSteps } from './steps.ts';
 
 const handle: Handler = async (task, context) => {
   await context.emit('started ');
@@ -18,5 +19,7 @@ const handle: Handler = async (task, context) => {
 
 await using hub = await connect();
 process.on('SIGTERM', () => void hub.close({ graceMs: Number(process.argv[2]) * 1000 }));
-const worker = await hub.work('jobs', handle, { concurrency: 2 });
+const worker = await (process.env['STEPS']
+  ? hub.work('jobs', withSteps)
+  : hub.work('jobs', handle, { concurrency: 2 }));
 await worker.closed;
