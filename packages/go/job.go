@@ -33,6 +33,8 @@ type job struct {
 	gate     stepGate
 	// What the task waits for. It becomes the settlement. In replay version 1, it is the first wait that the journal lacks.
 	wait *pb.Suspension
+	// The settlement of a run that restarts because of an outage.
+	outage *pb.Released
 	// Whether the run has ended, so that the handler must return.
 	suspended bool
 	// Set together with wait in replay version 2.
@@ -61,7 +63,7 @@ func (j *job) endSteps(err error) (*pb.Settlement, error) {
 	case j.wait != nil:
 		return j.session.suspensionSettlement(j.wait)
 	case j.idle.isRestarting && (j.suspended || err == nil || classify(err).kind == kindSuspend):
-		return release(0), nil
+		return &pb.Settlement{Verdict: &pb.Settlement_Released{Released: cmp.Or(j.outage, &pb.Released{})}}, nil
 	}
 	return nil, err
 }

@@ -56,10 +56,13 @@ type recordedStep struct {
 }
 
 type failedTries struct {
-	// The tries since the step was last discarded, and all its failures.
+	// The tries since the step was last discarded, without the postponed ones, and all its failures.
 	count, ever int
-	// Nil if count is 0.
+	// Nil if count is 0, or after a postponed try.
 	last *pb.Step
+	// The tries since the discard after which the step has waited for the end of an outage, and the time of the first one.
+	postponed     int
+	outageSinceMs int64
 }
 
 type recordedWait struct {
@@ -180,7 +183,9 @@ func (j *journal) addStep(step *recordedStep) {
 			scope := j.scopeAround(step.Id)
 			scope.failed = append(scope.failed, step.Id)
 		}
-		if step.RetryAfterMs != nil {
+		if isPostponed(step.Step) {
+			tries = tries.withPostponement(step.AtMs)
+		} else if step.RetryAfterMs != nil {
 			tries.count, tries.last = tries.count+1, step.Step
 		}
 		put(&j.tries, step.Id, tries)

@@ -26,6 +26,9 @@ type RetryPolicy struct {
 	Backoff time.Duration
 	// MaxBackoff limits the delay. Default: one minute, or Backoff if that is longer.
 	MaxBackoff time.Duration
+	// Outage is how long the errors of an unavailable service postpone the task, and don't count as tries. If it is set, a
+	// request that the service has refused as invalid is not repeated. See [OutageRetry].
+	Outage time.Duration
 }
 
 // StepDefaults apply to the steps that lack these [StepOptions].
@@ -48,8 +51,8 @@ func StepAttempt(ctx context.Context) (number int, isLast bool) {
 func (p *RetryPolicy) isSet() bool { return p != nil && p.MaxAttempts >= 0 }
 
 func (p *RetryPolicy) check() error {
-	if p != nil && (p.Backoff < 0 || p.MaxBackoff < 0) {
-		return errors.New("agenthub: Backoff and MaxBackoff of a RetryPolicy must not be negative")
+	if p != nil && (p.Backoff < 0 || p.MaxBackoff < 0 || p.Outage < 0) {
+		return errors.New("agenthub: Backoff, MaxBackoff and Outage of a RetryPolicy must not be negative")
 	}
 	return nil
 }

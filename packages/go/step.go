@@ -142,7 +142,7 @@ func (c *stepCall) failureOf(err error, try int) (*StepError, error) {
 		return nil, misuse(errors.New("agenthub: Suspend is not possible inside a step: use Ask, or return from the step first"))
 	}
 	failure := newStepError(c.name, err)
-	failure.Final = failure.Final || c.Retry.isLast(try) || (c.Retry.isSet() && kind == kindPermanent)
+	failure.Final = failure.Final || c.Retry.isLast(try) || (c.Retry.isSet() && kind == kindPermanent) || c.Retry.diagnose(err).isHopeless
 	failure.Permanent = failure.Final || kind == kindPermanent
 	return failure, nil
 }

@@ -46,14 +46,14 @@ func (r *stepRun) execute() error {
 		return r.cancel()
 	}
 	tries := j.journal.tries[r.id]
-	if _, wasCutOff := j.journal.muting.last.positions[r.id]; !wasCutOff && tries.count == 0 {
+	if _, wasCutOff := j.journal.muting.last.positions[r.id]; !wasCutOff && tries.count+tries.postponed == 0 {
 		r.scope.mute = mute{}
 	}
 	if !r.spec.Retry.isSet() {
 		tries = failedTries{}
 	}
 	failed := tries.last
-	for r.try = tries.count + 1; ; r.try++ {
+	for r.try = tries.count + 1; ; {
 		if (failed != nil && !r.awaitDelay(failed)) || !r.awaitRestart(r.scope.outer == nil) || j.awaitBarrier() != nil || r.ctx.Err() != nil {
 			return r.cancel()
 		}
@@ -66,9 +66,9 @@ func (r *stepRun) execute() error {
 		case err == nil:
 			return r.deliver(nil)
 		}
-		// Only a new attempt makes readers discard output.
+		// Only a new attempt makes readers discard output, and passes the circuit breaker.
 		hasOutput := record.ChunkCount > 0 || j.journal.reader.tentative[r.id] > 0
-		if hasOutput && !j.isVersion1() && (record.Error.Final || record.RetryAfterMs != nil) {
+		if (hasOutput || isPostponed(record)) && !j.isVersion1() && (record.Error.Final || record.RetryAfterMs != nil) {
 			if j.idle.isRestarting = true; !r.awaitRestart(true) {
 				return r.cancel()
 			}
@@ -76,7 +76,9 @@ func (r *stepRun) execute() error {
 		if record.RetryAfterMs == nil {
 			return r.deliver(err)
 		}
-		failed = record
+		if failed = record; !isPostponed(record) {
+			r.try++
+		}
 	}
 }
 
@@ -248,6 +250,7 @@ func (r *stepRun) endBody(body *scope, err error, start time.Time) (*pb.Step, er
 		failure.Final, failure.fields = false, ""
 	}
 	record.State, record.Error = pb.StepState_STEP_STATE_FAILED, failure.message()
+	r.postpone(record, failure)
 	return record, failure
 }
 

@@ -76,10 +76,15 @@ function innerOf(error: object): unknown[] {
 
 /** 0 without the status of an HTTP error. */
 function statusOf(error: object): number {
-  const values = [error, at(error, 'response')].flatMap((owner) =>
+  const values = [error, at(error, 'response') ?? responseIn(error)].flatMap((owner) =>
     ['statusCode', 'status', 'code'].map((name) => textAt(owner, name)),
   );
   return Number(values.find((value) => /^[45]\d\d$/.test(value)) ?? 0);
+}
+
+/** `fetch` does not throw for a status. A program may throw the body as the message, and the response as the cause. */
+function responseIn(error: object): unknown {
+  return at(error, 'cause', 'ok') === false ? at(error, 'cause') : undefined;
 }
 
 function textOf(error: object): string {
@@ -87,7 +92,8 @@ function textOf(error: object): string {
   const codes = [error, ...bodies].flatMap((owner) =>
     ['code', 'type', 'status'].map((name) => `${name}=${textAt(owner, name)}`),
   );
-  return [textAt(error, 'message'), ...codes, textAt(error, 'responseBody')].join(' ');
+  const details = JSON.stringify(at(error, 'error', 'details'));
+  return [textAt(error, 'message'), ...codes, details, textAt(error, 'responseBody')].join(' ');
 }
 
 function requestedMs(error: object, text: string, nowMs: number): number {

@@ -39,6 +39,8 @@ export type Step =
   /** Waits until the gate with this name is opened, even if the task is aborted. */
   | { readonly do: 'awaitGate'; readonly text: string }
   | { readonly do: 'awaitAbort' }
+  /** Reads the URL in `text` with the language's own HTTP client. Throws unless the whole response is a success. */
+  | { readonly do: 'fetch'; readonly text: string }
   /** Goes on at once. When the gate with this name is opened, shortens the time limit of the attempt to 1 ms. */
   | { readonly do: 'expireAtGate'; readonly text: string }
   /** Requests sub-tasks concurrently, in the way that the SDK documents, and waits for all of them. */
@@ -93,8 +95,14 @@ export type JournalStep =
       readonly name: string;
       readonly key?: string;
       readonly cost?: number;
+      /** Sets the SDK's policy for outages, with two tries, a back-off of 1 ms, and this duration unless it is 0. */
+      readonly outageMs?: number;
+      /** Makes the step as an adapter would. Go has no adapters. */
+      readonly role?: 'model' | 'framework';
       readonly steps: readonly Step[];
     }
+  /** Runs `steps`, and notes their value. After a `StepError`, runs `undo`, and throws the error again. Not in Go. */
+  | { readonly do: 'compensate'; readonly steps: readonly Step[]; readonly undo: readonly Step[] }
   /**
    * Runs the lists concurrently, and waits until all have ended. Notes the list of their return values. If branches fail,
    * the error of the first one in the list is thrown.
@@ -136,6 +144,7 @@ export interface TaskSpec {
   readonly cost?: number;
   readonly budget?: number;
   readonly fairnessKey?: string;
+  readonly serialKey?: string;
 }
 
 /** How a requested task has ended. */
@@ -251,7 +260,8 @@ export interface Operations {
     readonly timeoutMs?: number;
   }): null;
   close(args: object): null;
-  work(args: { readonly mailbox: string; readonly concurrency: number }): null;
+  /** `retry` is the default of the handler's steps. Not in Go. */
+  work(args: { readonly mailbox: string; readonly concurrency: number; readonly retry?: boolean }): null;
   /** Stops the worker of one mailbox, and returns when its handlers have finished. */
   stop(args: { readonly mailbox: string }): null;
   /** Returns whether the task was a duplicate; null means unknown. */

@@ -3,7 +3,8 @@ import { randomUUID } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import type { Handler, Hub } from '../../../src/client/index.ts';
-import { AnswerTimeout } from '../../../src/client/index.ts';
+import { AnswerTimeout, OUTAGE_RETRY } from '../../../src/client/index.ts';
+import { ROLE } from '../../../src/client/steps/outages.ts';
 import type { Harness, RunOptions } from '../../../src/client/testing/index.ts';
 import { startHarness } from '../../../src/client/testing/index.ts';
 import { brokers } from '../../support/brokers/broker.ts';
@@ -45,6 +46,19 @@ const seatBooking =
 test('the pytest fixture checks replays', async () => {
   expect(await pytestFailures(await preparePython(), await start(), 'testing/test_check_replay.py')).toBe('');
 }, 600_000);
+
+test.each([{ retry: OUTAGE_RETRY }, { [ROLE]: 'model' as const }])(
+  'an outage is an ordinary failure (%#)',
+  async (options) => {
+    let calls = 0;
+    const down = (): never => {
+      calls++;
+      throw Object.assign(new Error('down'), { status: 503, headers: { 'retry-after': '600' } });
+    };
+    await expect(run((_task, { step }) => step('model', down, options))).rejects.toThrow('down');
+    expect(calls).toBe(5);
+  },
+);
 
 describe('checkReplay passes', () => {
   test('concurrent branches, with a crash after each step', async () => {

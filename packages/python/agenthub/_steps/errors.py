@@ -88,11 +88,11 @@ class Failures:
             return None
         failed = {each.id for each in self.all if each.outage_ms is not None and not each.has_inner_records}
         last = {branch: calls for calls, call_id, branch in self._own_work if call_id not in failed}
-        is_final = False
+        is_final = any(each.is_final for each in outages)
         for each in outages:
             branches = last if each.branch is None else (None, each.branch)
             if each.has_retry and any(last.get(branch, 0) > each.calls for branch in branches):
-                is_final, each.is_final = True, can_plan
+                is_final, each.is_final = True, each.is_final or can_plan
         return EscapedOutage(max(each.outage_ms or 0 for each in outages), is_final)
 
     def to_discard(self, error: BaseException) -> list[Failure]:
@@ -171,7 +171,7 @@ class Failures:
 
     def _outage_series(self) -> Iterator[Failure]:
         """The outages after which all calls, such as retries and fallbacks, have met an outage and left no result."""
-        outages = [each for each in self.all if each.outage_ms is not None]
+        outages = [each for each in self.all if each.outage_ms is not None and not each.is_final]
         numbers = sorted(each.step_number for each in outages if not each.has_inner_records)
         for each in outages:
             if self._calls - each.calls == len(numbers) - bisect.bisect(numbers, each.steps):

@@ -56,6 +56,9 @@ def diagnosis_of(error: BaseException, now_s: float, ancestors: Ancestors) -> Di
     status, classes = status_of(error), [each.__name__ for each in type(error).__mro__]
     if any(map(MISTAKE_CLASS.search, classes)):
         return OTHER
+    if "PayloadEncodingError" in classes:
+        # aiohttp's parser gives a cut response the code 400.
+        return Diagnosis("outage")
     # A StepError has the status of its cause, but not the headers.
     if not status or type(error) is StepError:
         # urllib has the cause in `reason`.

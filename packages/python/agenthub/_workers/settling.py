@@ -135,10 +135,10 @@ def failure_settlement(
     if not verdict.retry_later_ms:
         settlement.failed.error, settlement.failed.stack = describe(error), stack_of(error)
         settlement.failed.retryable = not verdict.permanent
-        if (outage := job.outage) and not verdict.permanent:
+        if outage := job.outage:
             if outage.is_final:
                 settlement.failed.retryable, settlement.failed.error = False, f"{COMPENSATED}: {describe(error)}"
-            else:
+            elif not verdict.permanent:
                 settlement.failed.outage, settlement.failed.retry_after_ms = True, outage.retry_after_ms
         if settlement.failed.outage:
             log.warning("task %s for %s has met an outage: %s", job.signal.task_id, job.task.to, describe(error))

@@ -8,7 +8,18 @@ import traceback
 import pytest
 from pydantic import BaseModel
 
-from agenthub import AnswerTimeout, App, Hub, PermanentError, RetryLater, StepError, TaskFailedError, current_job
+from agenthub import (
+    OUTAGE_RETRY,
+    AnswerTimeout,
+    App,
+    Hub,
+    PermanentError,
+    RetryLater,
+    StepError,
+    TaskFailedError,
+    current_job,
+)
+from agenthub._workers.step_methods import adapter_step
 from agenthub.testing import Harness
 
 DAY_S = 86400
@@ -198,6 +209,19 @@ def test_a_retry_waits_neither_for_a_back_off_nor_for_retry_later(agenthub):
 
     run = agenthub.run(lambda task, job: job.step("flaky", flaky), "type:a", backoff_s=DAY_S)
     assert (runs_of(run), run.steps[0].state) == ([("flaky", 4)], "succeeded")
+
+
+@pytest.mark.parametrize("role", ["handler", "model"])
+def test_an_outage_is_an_ordinary_failure(agenthub, role):
+    calls = []
+
+    def down():
+        calls.append(role)
+        raise ConnectionError("down")
+
+    with pytest.raises(TaskFailedError, match="down"):
+        agenthub.run(lambda task, job: adapter_step(job, role, "model", down, retry=OUTAGE_RETRY), "type:a")
+    assert len(calls) == 5
 
 
 def test_inputs_and_timeouts_are_scripted(agenthub):

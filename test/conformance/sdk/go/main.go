@@ -8,7 +8,9 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"math"
+	"net/http"
 	"os"
 	"strings"
 	"sync"
@@ -51,6 +53,7 @@ type erasureSpec struct {
 type taskSpec struct {
 	Mailbox, ID, BadValue string
 	FairnessKey           string
+	SerialKey             string
 	Steps                 json.RawMessage
 	KeepResult, Retain    bool
 	MaxRunMs, TTLMs       time.Duration
@@ -74,6 +77,7 @@ type step struct {
 	Name               string
 	Cost               int64
 	Ms, TimeoutMs      time.Duration
+	OutageMs           *time.Duration
 	Boolean            bool
 	InheritFairnessKey bool
 	Answers            map[string]contentSpec
@@ -364,6 +368,8 @@ func (in interpreter) run(ctx context.Context, steps []step) (any, error) {
 			write(object{"event": step.Text})
 		case "awaitGate":
 			<-gate(step.Text)
+		case "fetch":
+			err = fetch(step.Text)
 		case "awaitAbort":
 			<-ctx.Done()
 		case "expireAtGate":
@@ -387,7 +393,7 @@ func (in interpreter) run(ctx context.Context, steps []step) (any, error) {
 			notes = append(notes, result.TaskID)
 		case "step":
 			body := func(ctx context.Context) (any, error) { return in.run(ctx, step.Steps) }
-			err = note(agenthub.Step(ctx, task, step.Name, body, &agenthub.StepOptions{Key: step.Key, Cost: step.Cost}))
+			err = note(agenthub.Step(ctx, task, step.Name, body, &agenthub.StepOptions{Key: step.Key, Cost: step.Cost, Retry: step.retry()}))
 		case "inEndedStep":
 			err = note(in.inEndedStep(ctx, step.Steps))
 		case "parallel":
@@ -425,6 +431,31 @@ func (in interpreter) run(ctx context.Context, steps []step) (any, error) {
 		}
 	}
 	return nil, nil
+}
+
+func (s step) retry() *agenthub.RetryPolicy {
+	if s.OutageMs == nil {
+		return nil
+	}
+	outage := cmp.Or(*s.OutageMs*time.Millisecond, agenthub.OutageRetry().Outage)
+	return &agenthub.RetryPolicy{MaxAttempts: 2, Backoff: time.Millisecond, Outage: outage}
+}
+
+type statusError struct{ *http.Response }
+
+func (e statusError) Error() string { return e.Status }
+
+func fetch(url string) error {
+	response, err := http.Get(url)
+	if err != nil {
+		return err
+	}
+	defer response.Body.Close()
+	if response.StatusCode != http.StatusOK {
+		return statusError{response}
+	}
+	_, err = io.ReadAll(response.Body)
+	return err
 }
 
 func (in interpreter) parallel(ctx context.Context, branches [][]step) (any, error) {
@@ -525,7 +556,7 @@ func (spec *errorSpec) build() error {
 
 func (spec taskSpec) input() agenthub.TaskInput {
 	input := agenthub.TaskInput{
-		To: spec.Mailbox, ID: spec.ID, Payload: spec.Steps, FairnessKey: spec.FairnessKey,
+		To: spec.Mailbox, ID: spec.ID, Payload: spec.Steps, FairnessKey: spec.FairnessKey, SerialKey: spec.SerialKey,
 		Retain: spec.Retain, TTL: spec.TTLMs * time.Millisecond, Cost: spec.Cost, Budget: spec.Budget,
 		KeepResult: spec.KeepResult, MaxRun: spec.MaxRunMs * time.Millisecond, MaxAttempts: spec.MaxAttempts,
 	}

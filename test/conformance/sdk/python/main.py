@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Any, NoReturn
+from urllib.request import urlopen
 
 import agenthub
 from agenthub import (
@@ -34,6 +35,7 @@ from agenthub import (
     TaskRecord,
     Worker,
 )
+from agenthub._workers.step_methods import adapter_step
 
 Json = dict[str, Any]
 
@@ -107,6 +109,8 @@ def fields_of(task: Json) -> TaskFields:
         fields["budget"] = task["budget"]
     if "fairnessKey" in task:
         fields["fairness_key"] = task["fairnessKey"]
+    if "serialKey" in task:
+        fields["serial_key"] = task["serialKey"]
     return fields
 
 
@@ -205,6 +209,12 @@ def in_ended_step(agent: str, job: Job, steps: list[Json]) -> object:
         return "precondition"
 
 
+def retry_of(step: Json) -> agenthub.Retry | None:
+    if "outageMs" not in step:
+        return None
+    return agenthub.Retry(2, 0.001, outage_s=step["outageMs"] / 1000 or agenthub.OUTAGE_RETRY.outage_s)
+
+
 def timeout_of(step: Json) -> float | None:
     return step["timeoutMs"] / 1000 if "timeoutMs" in step else None
 
@@ -253,7 +263,19 @@ def execute(agent: str, job: Job, steps: list[Json]) -> object:
                 return {"state": job.state and spec_of(job.state), "inputs": [spec_of(each) for each in job.inputs]}
             case "step":
                 body = partial(execute, agent, job, step["steps"])
-                notes.append(job.step(step["name"], body, key=step.get("key", ""), cost=step.get("cost")))
+                call = partial(adapter_step, job, step["role"]) if "role" in step else job.step
+                notes.append(
+                    call(step["name"], body, key=step.get("key", ""), cost=step.get("cost"), retry=retry_of(step))
+                )
+            case "compensate":
+                try:
+                    notes.append(execute(agent, job, step["steps"]))
+                except StepError:
+                    execute(agent, job, step["undo"])
+                    raise
+            case "fetch":
+                with urlopen(step["text"]) as response:
+                    response.read()
             case "inEndedStep":
                 notes.append(in_ended_step(agent, job, step["steps"]))
             case "parallel":
@@ -412,7 +434,9 @@ def run(agent: str, op: str, args: Json) -> object:
         case "close":
             hub.close()
         case "work":
-            workers[args["mailbox"]] = hub.work(args["mailbox"], partial(handle, agent), args["concurrency"])
+            workers[args["mailbox"]] = hub.work(
+                args["mailbox"], partial(handle, agent), args["concurrency"], step_retry=args.get("retry")
+            )
         case "stop":
             workers[args["mailbox"]].close()
         case "publish":

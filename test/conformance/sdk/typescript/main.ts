@@ -24,11 +24,13 @@ import {
   AnswerTimeout,
   connect,
   HubError,
+  OUTAGE_RETRY,
   PermanentError,
   RetryLater,
   StepError,
   TaskFailedError,
 } from '../../../../src/client/index.ts';
+import { ROLE } from '../../../../src/client/steps/outages.ts';
 import type {
   BadValue,
   Call,
@@ -102,6 +104,12 @@ function specOf(content: Content): ContentSpec {
     : { hex: Buffer.from(content.payload).toString('hex') };
 }
 
+async function download(url: string): Promise<void> {
+  const response = await fetch(url);
+  const body = await response.text();
+  if (!response.ok) throw new Error(`${response.status} ${body}`, { cause: response });
+}
+
 function explode(): never {
   throw new QuotaError('crashed');
 }
@@ -137,6 +145,9 @@ async function handle(steps: readonly Step[], place: Place): Promise<unknown> {
         break;
       case 'awaitGate':
         await gate(step.text).promise;
+        break;
+      case 'fetch':
+        await download(step.text);
         break;
       case 'awaitAbort':
         if (!context.signal.aborted) await once(context.signal, 'abort');
@@ -203,8 +214,17 @@ async function noteOf(
   const { context } = place;
   switch (step.do) {
     case 'step': {
-      const { name, key, cost, steps } = step;
-      return context.step(name, (running) => handle(steps, { ...place, ...running }), { key, cost });
+      const { name, key, cost, steps, outageMs, role } = step;
+      const retry =
+        outageMs === undefined
+          ? undefined
+          : { maxAttempts: 2, backoffMs: 1, outageMs: outageMs || OUTAGE_RETRY.outageMs };
+      return context.step(name, (running) => handle(steps, { ...place, ...running }), {
+        key,
+        cost,
+        retry,
+        [ROLE]: role,
+      });
     }
     case 'inEndedStep': {
       let leftover = (): Promise<unknown> => handle(step.steps, place);
@@ -223,6 +243,11 @@ async function noteOf(
         return outcome.value ?? null;
       });
     }
+    case 'compensate':
+      return handle(step.steps, place).catch(async (error: unknown) => {
+        if (error instanceof StepError) await handle(step.undo, place);
+        throw error;
+      });
     case 'try':
       return handle(step.steps, place).catch((error: unknown) => {
         if (error instanceof StepError) return { step: error.step, message: error.message };
@@ -366,6 +391,7 @@ async function run({ agent, op, args }: Call): Promise<unknown> {
         mailbox,
         (task, context) => handle(task.json<Step[]>()!, { hub, agent, context }),
         {
+          steps: { retry: args.retry },
           concurrency,
         },
       );

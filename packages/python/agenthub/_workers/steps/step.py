@@ -262,6 +262,8 @@ class Step:
         found = diagnose_try(error, scope.outage, self.role, retry, time.time())
         is_compensated = scope.outage is not None and scope.outage.is_final
         failure.permanent |= found.kind == "hopeless" or is_compensated
+        if is_compensated:
+            failure.outage_ms = found.retry_after_ms
         if found.kind == "outage" and not failure.permanent:
             if retry and retry.outage_s and self.role == "handler":
                 if self._postpone(retry, failure, found.retry_after_ms):

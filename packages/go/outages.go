@@ -1,0 +1,50 @@
+package agenthub
+
+import (
+	"cmp"
+	"math/rand/v2"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	pb "agenthub/agenthubv1"
+)
+
+// OutageRetry returns the policy for a call of a model: it waits for up to an hour while the provider is unavailable.
+func OutageRetry() *RetryPolicy { return &RetryPolicy{Outage: time.Hour} }
+
+// diagnose finds nothing under an ordinary policy.
+func (p *RetryPolicy) diagnose(err error) diagnosis {
+	if !p.isSet() || p.Outage == 0 || classify(err).kind == kindPermanent {
+		return diagnosis{}
+	}
+	return diagnose(err, time.Now())
+}
+
+// isPostponed reports whether the step waits for the end of an outage after this try.
+func isPostponed(try *pb.Step) bool {
+	return try.RetryAfterMs != nil && try.Error != nil && try.Error.OutageMs != nil
+}
+
+// withPostponement counts such a try. Its delay passes at the broker, before the next delivery.
+func (t failedTries) withPostponement(atMs int64) failedTries {
+	t.postponed, t.outageSinceMs, t.last = t.postponed+1, cmp.Or(t.outageSinceMs, atMs), nil
+	return t
+}
+
+// postpone changes the record of a failed try if a service is unavailable, unless that has lasted too long.
+func (r *stepRun) postpone(record *pb.Step, failure *StepError) {
+	j, policy := r.job, r.spec.Retry
+	found, tries := policy.diagnose(failure.Cause), j.journal.tries[r.id]
+	if !found.isOutage || (tries.outageSinceMs != 0 && time.Since(time.UnixMilli(tries.outageSinceMs)) >= policy.Outage) {
+		return
+	}
+	afterMs := milliseconds(max(policy.delayAfter(tries.postponed+1, rand.Float64()), found.retryAfter))
+	record.Error.Final, record.Error.Permanent = false, false
+	record.RetryAfterMs, record.Error.OutageMs = &afterMs, proto.Uint32(milliseconds(found.retryAfter))
+	if j.isVersion1() {
+		put(&j.journal.tries, r.id, tries.withPostponement(time.Now().UnixMilli()))
+	} else if afterMs >= j.outage.GetAfterMs() {
+		j.outage = &pb.Released{AfterMs: afterMs, Outage: truncate(describe(failure), maxErrorBytes)}
+	}
+}

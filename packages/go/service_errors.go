@@ -1,0 +1,149 @@
+package agenthub
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net"
+	"net/http"
+	"net/url"
+	"reflect"
+	"regexp"
+	"slices"
+	"strconv"
+	"time"
+)
+
+const (
+	maxRetryAfter = time.Hour
+	// An error inside a stream has no status, and clients keep its code only in their message.
+	codePrefix = `(?:^|\b(?:code|type|status)['"]?[=:] ?['"]?)`
+)
+
+var (
+	hopelessStatuses = []int{400, 404, 413, 422}
+	spentQuota       = regexp.MustCompile(`insufficient_quota|billing_hard_limit|spend_limit|quotaId\W+\w*PerDay`)
+	outageCode       = regexp.MustCompile(codePrefix + `((internal_)?server_error|api_error|overloaded(_error)?|server_is_overloaded|` +
+		`service_unavailable(_error)?|rate_limit_(error|exceeded)|timeout_error|UNAVAILABLE|RESOURCE_EXHAUSTED)\b`)
+	hopelessCode = regexp.MustCompile(codePrefix + `(context_length_exceeded|invalid_prompt|request_too_large)\b`)
+	delayInBody  = regexp.MustCompile(`retryDelay\W+(\d+(?:\.\d+)?)s`)
+	// Package net/http does not export these errors.
+	lostConnection = regexp.MustCompile(`^(stream error: |http2: (server sent GOAWAY|client connection lost)|http: server closed idle)`)
+)
+
+// diagnosis is what an error says about a service. After an outage, the same request may succeed later. A hopeless request
+// would be refused again.
+type diagnosis struct {
+	isOutage, isHopeless bool
+	// The delay that the service has asked for.
+	retryAfter time.Duration
+}
+
+// diagnose recognizes the errors of HTTP clients and model providers, without importing them. The outermost HTTP status
+// decides, or else the innermost known error.
+func diagnose(err error, now time.Time) diagnosis {
+	budget := maxDescribedErrors
+	var visit func(error) (diagnosis, bool)
+	visit = func(err error) (diagnosis, bool) {
+		if budget--; budget < 0 || isNilPointer(err) {
+			return diagnosis{}, false
+		}
+		status := httpStatusOf(err)
+		if status != 0 {
+			return ownDiagnosis(err, status, now)
+		}
+		// The members of a group are alternatives, such as fallback models, so one that may recover is enough.
+		all, isKnown := diagnosis{isHopeless: true}, false
+		for _, cause := range describedCausesOf(err) {
+			member, ok := visit(cause)
+			all = diagnosis{all.isOutage || member.isOutage, all.isHopeless && member.isHopeless, max(all.retryAfter, member.retryAfter)}
+			isKnown = isKnown || ok
+		}
+		if isKnown {
+			return all, true
+		}
+		return ownDiagnosis(err, 0, now)
+	}
+	found, _ := visit(err)
+	return found
+}
+
+func ownDiagnosis(err error, status int, now time.Time) (found diagnosis, isKnown bool) {
+	text := err.Error() + " type=" + exportedField[string](err, "Type") + " code=" + exportedField[string](err, "Code")
+	switch {
+	case (status == 0 || status == 429) && spentQuota.MatchString(text):
+		return diagnosis{}, true
+	case status == 408, status == 429, status >= 500 && status != 501, status == 0 && (isNetworkError(err) || outageCode.MatchString(text)):
+		seconds := min(max(requestedSeconds(err, text, now), 0), maxRetryAfter.Seconds())
+		return diagnosis{isOutage: true, retryAfter: time.Duration(seconds * float64(time.Second))}, true
+	case slices.Contains(hopelessStatuses, status), status == 0 && hopelessCode.MatchString(text):
+		return diagnosis{isHopeless: true}, true
+	}
+	return diagnosis{}, status != 0
+}
+
+func isNetworkError(err error) bool {
+	switch err := err.(type) {
+	case *net.OpError:
+		// A remote error is the refusal of a TLS handshake.
+		return err.Op != "remote error" && !errors.Is(err, context.Canceled)
+	case *net.DNSError, *stepTimeoutError:
+		return true
+	case *url.Error:
+		return err.Timeout() || errors.Is(err, io.EOF)
+	case net.Error:
+		return err.Timeout()
+	}
+	return err == io.ErrUnexpectedEOF || lostConnection.MatchString(err.Error())
+}
+
+// httpStatusOf returns 0 without the status of an HTTP error.
+func httpStatusOf(err error) int {
+	statuses := []int{exportedField[int](err, "StatusCode"), exportedField[int](err, "HTTPStatusCode"), exportedField[int](err, "Status"), exportedField[int](err, "Code")}
+	if response := exportedField[*http.Response](err, "Response"); response != nil {
+		statuses = append(statuses, response.StatusCode)
+	}
+	if coded, ok := err.(interface{ HTTPStatusCode() int }); ok {
+		statuses = append(statuses, coded.HTTPStatusCode())
+	}
+	for _, status := range statuses {
+		if status >= 400 && status < 600 {
+			return status
+		}
+	}
+	return 0
+}
+
+func requestedSeconds(err error, text string, now time.Time) (seconds float64) {
+	header := exportedField[http.Header](err, "Header")
+	if response := exportedField[*http.Response](err, "Response"); response != nil {
+		header = response.Header
+	}
+	if ms, err := strconv.ParseFloat(header.Get("Retry-After-Ms"), 64); err == nil && ms >= 0 {
+		return ms / 1000
+	}
+	if seconds, err := strconv.ParseFloat(header.Get("Retry-After"), 64); err == nil && seconds >= 0 {
+		return seconds
+	}
+	if date, err := http.ParseTime(header.Get("Retry-After")); err == nil {
+		return date.Sub(now).Seconds()
+	}
+	if match := delayInBody.FindStringSubmatch(text); match != nil {
+		seconds, _ = strconv.ParseFloat(match[1], 64)
+	}
+	return seconds
+}
+
+// exportedField returns an exported field of an error's struct, or the zero value.
+func exportedField[T any](err error, name string) (found T) {
+	owner := reflect.Indirect(reflect.ValueOf(err))
+	if owner.Kind() != reflect.Struct {
+		return found
+	}
+	if field, ok := owner.Type().FieldByName(name); ok {
+		if value, err := owner.FieldByIndexErr(field.Index); err == nil && value.CanInterface() {
+			found, _ = value.Interface().(T)
+		}
+	}
+	return found
+}

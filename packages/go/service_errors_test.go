@@ -1,0 +1,81 @@
+package agenthub
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"testing"
+	"time"
+)
+
+type responseError struct {
+	*http.Response
+	body string
+}
+
+func (e responseError) Error() string { return e.body }
+
+func TestDiagnosisVectors(t *testing.T) {
+	var vectors struct {
+		NowMs     int64
+		Responses []struct {
+			Status       int
+			Headers      map[string]string
+			Body         json.RawMessage
+			Kind         string
+			RetryAfterMs time.Duration
+		}
+	}
+	text, err := os.ReadFile("../../test/conformance/sdk/service-errors.json")
+	if err := errors.Join(err, json.Unmarshal(text, &vectors)); err != nil || len(vectors.Responses) == 0 {
+		t.Fatal("no vectors", err)
+	}
+	for _, each := range vectors.Responses {
+		response := &http.Response{StatusCode: each.Status, Header: http.Header{}}
+		for name, value := range each.Headers {
+			response.Header.Set(name, value)
+		}
+		got := diagnose(fmt.Errorf("no plan: %w", responseError{response, string(each.Body)}), time.UnixMilli(vectors.NowMs))
+		if want := (diagnosis{each.Kind == "outage", each.Kind == "hopeless", each.RetryAfterMs * time.Millisecond}); got != want {
+			t.Errorf("%d %v %s: got %+v, want %+v", each.Status, each.Headers, each.Body, got, want)
+		}
+	}
+}
+
+func TestDiagnosisWithoutStatus(t *testing.T) {
+	silent := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }))
+	defer silent.Close()
+	untrusted := httptest.NewTLSServer(nil)
+	_, timeout := (&http.Client{Timeout: time.Millisecond}).Get(silent.URL)
+	_, certificate := http.Get(untrusted.URL)
+	untrusted.Close()
+	_, refused := http.Get(untrusted.URL)
+	_, invalid := http.Get("no-url")
+	hopeless := responseError{Response: &http.Response{StatusCode: 400}}
+	for _, err := range []error{timeout, refused, &stepTimeoutError{}, errors.Join(hopeless, refused)} {
+		if got := diagnose(err, time.Now()); got != (diagnosis{isOutage: true}) {
+			t.Errorf("%v: got %+v", err, got)
+		}
+	}
+	for _, err := range []error{certificate, invalid, io.EOF, context.Canceled, responseError{}, (*responseError)(nil), errors.Join(hopeless, invalid)} {
+		if got := diagnose(err, time.Now()); got != (diagnosis{}) {
+			t.Errorf("%v: got %+v", err, got)
+		}
+	}
+}
+
+func TestOutageWithoutJournalCountsTries(t *testing.T) {
+	tries := 0
+	_, err := Step(t.Context(), &Task{}, "model", func(context.Context) (any, error) {
+		tries++
+		return nil, io.ErrUnexpectedEOF
+	}, &StepOptions{Retry: OutageRetry()})
+	if err == nil || tries != defaultStepAttempts {
+		t.Errorf("%d tries, %v", tries, err)
+	}
+}

@@ -1,0 +1,53 @@
+import { readFileSync } from 'node:fs';
+import { createOpenAICompatible } from '@ai-sdk/openai-compatible';
+import { expect, test } from '@jest/globals';
+import { diagnose } from '../../../../src/client/steps/service-errors.ts';
+
+interface Vector extends ResponseInit {
+  readonly body?: object;
+  readonly kind: string;
+  readonly retryAfterMs?: number;
+}
+
+const path = new URL('../../../conformance/sdk/service-errors.json', import.meta.url);
+const { nowMs, responses } = JSON.parse(readFileSync(path, 'utf8')) as { nowMs: number; responses: Vector[] };
+
+async function errorOfAiSdk(response: Response): Promise<unknown> {
+  const provider = createOpenAICompatible({
+    name: 'mock',
+    baseURL: 'http://127.0.0.1',
+    fetch: () => Promise.resolve(response),
+  });
+  for await (const part of (await provider('m').doStream({ prompt: [] })).stream)
+    if (part.type === 'error') return part.error;
+  return undefined;
+}
+
+test.each(responses)('the shared vector %j', async ({ body = {}, kind, retryAfterMs = 0, ...init }) => {
+  const text = JSON.stringify(body);
+  const response = new Response(init.status === 200 ? `data: ${text}\n\n` : text, init);
+  const errors = [
+    new Error(text, { cause: response }),
+    await errorOfAiSdk(response).catch((error: unknown) => error),
+  ];
+  for (const cause of errors)
+    expect(diagnose(new Error('no plan', { cause }), nowMs)).toEqual({ kind, retryAfterMs });
+});
+
+class APIConnectionError extends Error {}
+const cycle = new Error('cycle');
+cycle.cause = cycle;
+
+test.each<[string, unknown]>([
+  ['outage', new DOMException('', 'TimeoutError')],
+  ['outage', new APIConnectionError()],
+  ['outage', new AggregateError([{ status: 400 }, { code: 'ECONNREFUSED' }])],
+  ['hopeless', { errors: [{ status: 503 }], lastError: { status: 400 } }],
+  ['other', new AggregateError([{ status: 400 }, new TypeError()])],
+  ['other', new APIConnectionError('', { cause: { code: 'CERT_HAS_EXPIRED' } })],
+  ['other', AbortSignal.abort().reason],
+  ['other', cycle],
+  ['other', null],
+])('an error without a response is %s (%#)', (kind, error) => {
+  expect(diagnose(error, nowMs).kind).toBe(kind);
+});
