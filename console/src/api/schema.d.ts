@@ -1017,7 +1017,7 @@ export interface components {
         /** @description A record that only later runs of the handler need. Ignore the event. */
         JournalEvent: Record<string, never>;
         /** @enum {string} */
-        WaitCause: "unknown" | "turn" | "delay" | "backoff" | "no-worker" | "type" | "credit" | "work" | "log" | "owner" | "ending" | "throttle" | "suspect" | "input" | "serial-key" | "paused" | "subtasks" | "sleep" | "old-workers" | "step-cost";
+        WaitCause: "unknown" | "turn" | "delay" | "backoff" | "no-worker" | "type" | "credit" | "work" | "log" | "owner" | "ending" | "throttle" | "suspect" | "input" | "serial-key" | "paused" | "subtasks" | "sleep" | "old-workers" | "step-cost" | "outage";
         Failure: {
             /** @description From 1. Repeats after a lost worker that did not count as an attempt. */
             attempt: number;
@@ -5980,6 +5980,8 @@ export interface operations {
                 until?: string;
                 /** @description Also replay the tasks whose work a cleanup or a compensation may have undone. Otherwise only the others are replayed, and the response is 409 with the field `confirm`. */
                 confirm?: boolean;
+                /** @description Raise the budget of each task to this total, which includes what the task has spent. If that is not possible for some tasks, only the others are replayed, and the response is 409 with the field `budget`. */
+                budget?: number;
             };
             header?: {
                 /** @description The namespace to work in. Default: the caller's own. */

@@ -772,7 +772,8 @@ type ReplayDeadLettersRequest struct {
 	// others are replayed, and the call fails with FAILED_PRECONDITION for the field `confirm`, with the counts and a reason.
 	Confirm bool `protobuf:"varint,5,opt,name=confirm,proto3" json:"confirm,omitempty"`
 	// The new `Task.budget` of each replayed task, which includes what the task has spent. 0 keeps the budgets. Needs
-	// feature level 5.
+	// feature level 5, and a `manage` rule or the `admin` grant. A dead letter stays unless it has a lower budget, and has
+	// spent less than this. The others are replayed, and the call fails with FAILED_PRECONDITION for the field `budget`.
 	Budget        uint64 `protobuf:"varint,6,opt,name=budget,proto3" json:"budget,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -858,8 +859,14 @@ type ReplayDeadLettersResponse struct {
 	// Only between brokers, because a caller gets an error: how many dead letters need `confirm`, and why the first one does.
 	Unconfirmed       uint64 `protobuf:"varint,3,opt,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`
 	UnconfirmedReason string `protobuf:"bytes,4,opt,name=unconfirmed_reason,json=unconfirmedReason,proto3" json:"unconfirmed_reason,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// The same for the dead letters that can't get the `budget`.
+	Unraised       uint64 `protobuf:"varint,5,opt,name=unraised,proto3" json:"unraised,omitempty"`
+	UnraisedReason string `protobuf:"bytes,6,opt,name=unraised_reason,json=unraisedReason,proto3" json:"unraised_reason,omitempty"`
+	// The `budget` of the request. Brokers before release 0.4.0 ignore that field, so they return 0. To find out without
+	// replaying a task, first make the call for an unused id.
+	Budget        uint64 `protobuf:"varint,7,opt,name=budget,proto3" json:"budget,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReplayDeadLettersResponse) Reset() {
@@ -918,6 +925,27 @@ func (x *ReplayDeadLettersResponse) GetUnconfirmedReason() string {
 		return x.UnconfirmedReason
 	}
 	return ""
+}
+
+func (x *ReplayDeadLettersResponse) GetUnraised() uint64 {
+	if x != nil {
+		return x.Unraised
+	}
+	return 0
+}
+
+func (x *ReplayDeadLettersResponse) GetUnraisedReason() string {
+	if x != nil {
+		return x.UnraisedReason
+	}
+	return ""
+}
+
+func (x *ReplayDeadLettersResponse) GetBudget() uint64 {
+	if x != nil {
+		return x.Budget
+	}
+	return 0
 }
 
 type PurgeMailboxRequest struct {
@@ -4665,12 +4693,15 @@ const file_agenthub_v1_admin_proto_rawDesc = "" +
 	"\x05group\x18\x03 \x01(\tR\x05group\x12\x19\n" +
 	"\buntil_ms\x18\x04 \x01(\x03R\auntilMs\x12\x18\n" +
 	"\aconfirm\x18\x05 \x01(\bR\aconfirm\x12\x16\n" +
-	"\x06budget\x18\x06 \x01(\x04R\x06budget\"\xa2\x01\n" +
+	"\x06budget\x18\x06 \x01(\x04R\x06budget\"\xff\x01\n" +
 	"\x19ReplayDeadLettersResponse\x12\x1a\n" +
 	"\breplayed\x18\x01 \x01(\x04R\breplayed\x12\x18\n" +
 	"\askipped\x18\x02 \x01(\x04R\askipped\x12 \n" +
 	"\vunconfirmed\x18\x03 \x01(\x04R\vunconfirmed\x12-\n" +
-	"\x12unconfirmed_reason\x18\x04 \x01(\tR\x11unconfirmedReason\"{\n" +
+	"\x12unconfirmed_reason\x18\x04 \x01(\tR\x11unconfirmedReason\x12\x1a\n" +
+	"\bunraised\x18\x05 \x01(\x04R\bunraised\x12'\n" +
+	"\x0funraised_reason\x18\x06 \x01(\tR\x0eunraisedReason\x12\x16\n" +
+	"\x06budget\x18\a \x01(\x04R\x06budget\"{\n" +
 	"\x13PurgeMailboxRequest\x12\x18\n" +
 	"\amailbox\x18\x01 \x01(\tR\amailbox\x12\x19\n" +
 	"\btask_ids\x18\x02 \x03(\tR\ataskIds\x12\x14\n" +

@@ -2011,7 +2011,9 @@ type TreeLedger struct {
 	// The other fields need feature level 5. The last `Idle` of the task has listed sub-tasks.
 	AwaitsSubtasks *bool `protobuf:"varint,8,opt,name=awaits_subtasks,json=awaitsSubtasks,proto3,oneof" json:"awaits_subtasks,omitempty"`
 	// Of a detached sub-task that continues: the part of its tree's cost that its earlier nodes have counted.
-	EarlierCost   uint64 `protobuf:"varint,9,opt,name=earlier_cost,json=earlierCost,proto3" json:"earlier_cost,omitempty"`
+	EarlierCost uint64 `protobuf:"varint,9,opt,name=earlier_cost,json=earlierCost,proto3" json:"earlier_cost,omitempty"`
+	// Replaces `Task.budget`, unless it is 0. A replay of the dead letter has raised the budget.
+	Budget        uint64 `protobuf:"varint,10,opt,name=budget,proto3" json:"budget,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2105,6 +2107,13 @@ func (x *TreeLedger) GetAwaitsSubtasks() bool {
 func (x *TreeLedger) GetEarlierCost() uint64 {
 	if x != nil {
 		return x.EarlierCost
+	}
+	return 0
+}
+
+func (x *TreeLedger) GetBudget() uint64 {
+	if x != nil {
+		return x.Budget
 	}
 	return 0
 }
@@ -3439,7 +3448,7 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\bexecutor\x18\x02 \x01(\tR\bexecutor\x12\x13\n" +
 	"\x05at_ms\x18\x03 \x01(\x03R\x04atMs\x12\x14\n" +
 	"\x05error\x18\x04 \x01(\tR\x05error\x12\x14\n" +
-	"\x05stack\x18\x05 \x01(\tR\x05stack\"\xcc\x03\n" +
+	"\x05stack\x18\x05 \x01(\tR\x05stack\"\xe4\x03\n" +
 	"\n" +
 	"TreeLedger\x12(\n" +
 	"\rreported_cost\x18\x01 \x01(\x04H\x00R\freportedCost\x88\x01\x01\x12+\n" +
@@ -3450,7 +3459,9 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\rrouted_inputs\x18\x06 \x03(\v2\x18.agenthub.v1.RoutedInputR\froutedInputs\x122\n" +
 	"\aaccount\x18\a \x01(\v2\x18.agenthub.v1.CostAccountR\aaccount\x12,\n" +
 	"\x0fawaits_subtasks\x18\b \x01(\bH\x01R\x0eawaitsSubtasks\x88\x01\x01\x12!\n" +
-	"\fearlier_cost\x18\t \x01(\x04R\vearlierCostB\x10\n" +
+	"\fearlier_cost\x18\t \x01(\x04R\vearlierCost\x12\x16\n" +
+	"\x06budget\x18\n" +
+	" \x01(\x04R\x06budgetB\x10\n" +
 	"\x0e_reported_costB\x12\n" +
 	"\x10_awaits_subtasks\"b\n" +
 	"\vCostAccount\x12\x18\n" +
