@@ -85,7 +85,8 @@ SOURCES_adk := examples/adk
 SOURCES_strands := examples/strands
 SOURCES_pydantic-ai := packages/python/agenthub/frameworks/pydantic_ai* examples/support/with_pydantic_ai.py
 SOURCES_openai-agents := packages/python/agenthub/frameworks/openai_agents* examples/support/with_openai_agents.py
-SOURCES_langchain := packages/python/agenthub/frameworks/lang* examples/support/with_lang*.py
+SOURCES_langchain := packages/python/agenthub/frameworks/lang* packages/python/agenthub/frameworks/deepagents \
+  examples/support/with_lang*.py
 
 types-%: .tools/python/linters .tools/%/installed
 	@grep ^types- tools/lint/requirements.txt | xargs .tools/$*/bin/pip install --quiet --disable-pip-version-check

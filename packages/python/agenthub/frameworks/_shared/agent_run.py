@@ -58,11 +58,21 @@ class AgentRun(Identity):
             caller.delegations -= 1
 
     def model(
-        self, name: str, function: Function, key: str = "", *, is_permanent: IsPermanent = None, watch: bool = True
+        self,
+        name: str,
+        function: Function,
+        key: str = "",
+        *,
+        is_permanent: IsPermanent = None,
+        watch: bool = True,
+        has_state: bool = False,
     ) -> Any:
-        """A call of a model. The function calls `Options.report_usage`, and `note_chunk` for each event."""
+        """A call of a model. The function calls `Options.report_usage`, and `note_chunk` for each event.
+
+        With `has_state`, the function may change the state, as a tool does.
+        """
         call = partial(watched, function, self.options.stall_timeout_s) if watch else function
-        return dispatch(self._record("model", name, call, key, is_permanent))
+        return dispatch(self._record("model", name, call, key, is_permanent, has_state=has_state))
 
     def tool(self, name: str, function: Function, key: str, *, is_permanent: IsPermanent = None) -> Any:
         return dispatch(self._record("tool", name, function, key, is_permanent))
@@ -95,6 +105,10 @@ class AgentRun(Identity):
         kinds, run = [kind for kind, _ in self._turn], run_of(self.job)
         if "model" not in kinds or ("tool" in kinds and not with_tools):
             return False
+        with run.lock:
+            # Inner steps would keep their results for the old response.
+            if any(kind != "other" and run.journal.has_records_in(step.id) for kind, step in self._turn[1:]):
+                return False
         turn, self._turn = self._turn, []
         was_handled = not any(step.has_run or step.id == run.journal.last_id for _, step in turn)
         with run.lock:
@@ -105,20 +119,30 @@ class AgentRun(Identity):
         return True
 
     async def _record(
-        self, kind: Kind, name: str, function: Function, key: str, is_permanent: IsPermanent, retry: bool | None = None
+        self,
+        kind: Kind,
+        name: str,
+        function: Function,
+        key: str,
+        is_permanent: IsPermanent,
+        retry: bool | None = None,
+        *,
+        has_state: bool = True,
     ) -> Any:
         is_model = kind == "model"
         step = FrameworkStep(self.job, name, function, key, is_model, self._step_errors, is_permanent, retry=retry)
-        step.state = None if is_model else self._shared_state
+        step.state = self._shared_state if has_state else None
         # A later run does not reach the steps inside a finished one.
         if run_of(self.job).scope().id != self._scope.id:
             return await step.call()
         step.new_note = self._starts_to_store
         if is_model:
             self._turn = []
+        # The guardrail of the input may end after the response, but does not depend on it.
+        turn = self._turn if is_model or self._turn else []
         value = await step.call()
         self._note_stored(step.note)
-        self._turn.append((kind, step))
+        turn.append((kind, step))
         return value
 
 

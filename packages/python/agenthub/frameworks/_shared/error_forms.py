@@ -8,10 +8,12 @@ from typing import Any
 
 from agenthub._steps.classes import DERIVED, class_id, class_with_id
 from agenthub._steps.stand_ins import derived_class
+from agenthub._tasks.messages import Result
 from agenthub._tasks.step_errors import StepError
 from agenthub._workers.steps.outcomes import shortened
 from agenthub.frameworks._shared import shapes
 from agenthub.frameworks._shared.values import TAG, Dumper, Loader
+from agenthub.v1 import task_pb2
 
 # Other headers may be cookies.
 HEADERS = "retry-after", "retry-after-ms", "x-should-retry", "content-type"
@@ -30,6 +32,8 @@ class AttributeDumper(Dumper):
 
     def opaque(self, value: Any, path: str) -> Any:
         kind = type(value)
+        if kind is Result:
+            return {TAG: "result", "value": self.dump(value.fields.SerializeToString(deterministic=True))}
         package = kind.__module__.partition(".")[0]
         if not package.startswith("httpx") or kind.__name__ not in ("Request", "Response"):
             return super().opaque(value, path)
@@ -47,6 +51,8 @@ class AttributeDumper(Dumper):
 
 class AttributeLoader(Loader):
     def load(self, stored: Any, path: str = "") -> Any:
+        if isinstance(stored, dict) and stored.get(TAG) == "result":
+            return Result(task_pb2.Result.FromString(self.load(stored["value"])))
         if not (isinstance(stored, dict) and stored.get(TAG) == "http" and stored["package"].startswith("httpx")):
             return super().load(stored, path)
         httpx = sys.modules[stored["package"]]

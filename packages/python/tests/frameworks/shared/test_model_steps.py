@@ -57,6 +57,29 @@ def test_a_response_stays_if_a_tool_has_acted_on_it(harness):
     assert (run.result.outcome, [step.runs for step in run.steps]) == ("failed", [1, 1, 1])
 
 
+def test_a_guardrail_beside_a_rejected_response_does_not_decide_again(harness):
+    async def handler(task, job):
+        run, has_responded = AgentRun(job, "", "", Options()), asyncio.Event()
+        guardrail = asyncio.create_task(run.decide("guardrail", has_responded.wait))
+        is_valid = await run.model("model", lambda: job.attempt > 1)
+        has_responded.set()
+        if await guardrail and not is_valid:
+            run.reject_response(error := ValueError())
+            raise error
+
+    assert {step.name: step.runs for step in harness.run(handler, "type:a").steps} == {"guardrail": 1, "model": 2}
+
+
+def test_a_response_stays_if_a_decision_about_it_has_inner_steps(harness):
+    def handler(task, job):
+        run = AgentRun(job, "", "", Options())
+        run.model("model", str)
+        run.decide("output", lambda: job.step("judge", lambda: True))
+        return run.reject_response(ValueError())
+
+    assert harness.run(handler, "type:a", crash_after=3).result.json() is False
+
+
 def test_only_silence_within_a_stream_is_a_stall(harness):
     async def handler(task, job):
         async def slow():

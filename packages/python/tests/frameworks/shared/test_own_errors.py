@@ -5,8 +5,8 @@ import httpx2
 import pydantic
 import pytest
 
-from agenthub import StepError
-from agenthub.frameworks._shared import AgentRun, Options, mark_permanent, recorded_step, refuse
+from agenthub import App, StepError, TaskFailedError
+from agenthub.frameworks._shared import AgentRun, Options, is_signal, mark_permanent, recorded_step, refuse
 
 
 class ApiError(Exception):
@@ -113,6 +113,21 @@ def test_an_escaping_error_repeats_its_call_unless_that_is_hopeless(harness, sta
     run = harness.run(handler, "type:a", check=False, max_attempts=3)
     assert {step.name: step.runs for step in run.steps} == {"model": calls, "log": 1}
     assert f"ApiError: status {status}" in run.result.error
+
+
+@pytest.mark.parametrize(("estimate", "expected"), [(1, False), (100, True)])
+def test_a_failed_subtask_is_a_signal_only_if_it_lacks_budget(harness, estimate, expected):
+    app = App()
+    app.handler("type:child")(lambda task, job: job.step("pay", lambda: 1 / 0, cost=estimate, retry=1))
+
+    @app.handler("type:a")
+    def handler(task, job):
+        try:
+            recorded_step(job, "tool", lambda: job.request("type:child").result())
+        except TaskFailedError as error:
+            return is_signal(error), error.result.outcome
+
+    assert harness.run(app, "type:a", budget=10, check_replay=True).result.json() == [expected, "failed"]
 
 
 def test_a_marked_error_is_not_retried(harness):

@@ -1,0 +1,54 @@
+"""Journals of replay version 1 keep the keys and the stored forms of release 0.3.0."""
+
+import pytest
+
+from agenthub import Hub, StepError, TaskFailedError
+from agenthub._workers.steps import recorder
+from agenthub.frameworks._shared import AgentRun, Options, recorded_step
+from agenthub.v1 import task_pb2
+
+
+@pytest.fixture(autouse=True)
+def version_1(monkeypatch):
+    monkeypatch.setattr(recorder, "header_of", lambda *_: task_pb2.JournalHeader())
+
+
+def test_runs_share_their_keys_and_add_neither_notes_nor_decisions(harness):
+    def handler(task, job):
+        for prompt in "ab":
+            with AgentRun(job, "", prompt, Options()) as run:
+                run.model("model", prompt.upper, run.counted_key("model"))
+                run.tool("tool", run.decide("guardrail", prompt.upper).lower, run.call_key("call"))
+
+    with Hub(harness.address, namespace=harness.namespace) as hub:
+        steps = hub.steps("type:a", harness.run(handler, "type:a", crash_after=3).result.task_id).result()
+    assert [(step.key, step.result.text()) for step in steps] == [("", "A"), ("call", "a"), ("", "B"), ("call#2", "b")]
+
+
+def test_concurrent_runs_need_keys(harness):
+    def handler(task, job):
+        return [AgentRun(job, "", "", Options(), key=key).suffix for key in task.json()]
+
+    assert harness.run(handler, "type:a", ["a", "b"]).result.json() == ["@a", "@b"]
+    with pytest.raises(TaskFailedError, match="at the same time.*run_key"):
+        harness.run(handler, "type:a", ["", ""])
+
+
+@pytest.mark.parametrize(
+    ("error", "step_errors"),
+    [
+        (ValueError("no"), False),
+        (ValueError("no"), True),
+        (StepError("", "ValueError", 'no\n{"class": "builtins.ValueError", "args": ["no"], "attributes": {}}'), False),
+    ],
+)
+def test_a_recorded_error_has_its_class(harness, error, step_errors):
+    def fail():
+        raise error
+
+    def handler(task, job):
+        with pytest.raises(ValueError, match="^no$") as raised:
+            recorded_step(job, "tool", fail, step_errors=step_errors)
+        return isinstance(raised.value, StepError)
+
+    assert harness.run(handler, "type:a", crash_after=1, max_attempts=2).result.json() == step_errors
