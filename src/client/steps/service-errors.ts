@@ -15,7 +15,8 @@ const HOPELESS_STATUSES = [400, 404, 413, 422];
 const MAX_RETRY_AFTER_MS = 3_600_000;
 const MAX_ERRORS = 100;
 
-const OUTAGE_CLASS = /(Connection|Timeout|RateLimit)Error$|^StepTimeout$/;
+/** With `Connection: close`, `fetch` reports a cut body as an error of its parser, without a code. */
+const OUTAGE_CLASS = /(Connection|Timeout|RateLimit|HTTPParser)Error$|^StepTimeout$/;
 const NETWORK_CODE =
   /^(ECONN(REFUSED|RESET|ABORTED)|ETIMEDOUT|EPIPE|E(HOST|NET)UNREACH|ENOTFOUND|EAI_AGAIN|UND_ERR_(SOCKET|\w+_TIMEOUT|RES_CONTENT_LENGTH_MISMATCH)|ERR_STREAM_PREMATURE_CLOSE|ERR_HTTP2_(STREAM|SESSION)_ERROR)$/;
 /** Clients report these mistakes in a key, a URL or a certificate as connection errors. */
