@@ -17,6 +17,8 @@ export interface Reply {
   readonly calls?: readonly { name: string; arguments: object }[];
   /** Refuses the request with this HTTP status. */
   readonly status?: number;
+  /** More headers of that refusal. */
+  readonly headers?: Record<string, string>;
   /** Is called after half of the words. The rest follows when it resolves. */
   readonly pause?: (() => Promise<unknown>) | undefined;
   /** Is called with the reply's input and output tokens, when the reply is complete. */
@@ -36,7 +38,7 @@ export function mockOpenAi(model: (prompt: Prompt) => Reply): RequestListener {
     const request = (await json(incoming)) as CompletionRequest;
     const reply = model(promptOf(request));
     if (reply.status) {
-      const headers = { 'content-type': 'application/json', 'x-should-retry': 'false' };
+      const headers = { 'content-type': 'application/json', 'x-should-retry': 'false', ...reply.headers };
       return void response.writeHead(reply.status, headers).end('{"error":{"message":"refused"}}');
     }
     const words = reply.text?.split(/(?= )/) ?? [];
