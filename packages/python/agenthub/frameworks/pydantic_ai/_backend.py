@@ -1,33 +1,35 @@
 """Runs each durable operation of Pydantic AI as a step."""
 
-import asyncio
 from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 from typing import Any, TypeVar
 
-import anyio
 from pydantic_ai.durable_exec import (
     BoundDurableOperation,
     DurableOperation,
     DurableOperationBackend,
+    EventStreamHandlerId,
     EventStreamHandlerParams,
     ModelCompactMessagesId,
+    ModelCountTokensId,
     ModelRequestId,
-    ModelRequestParams,
+    ToolsetCallToolId,
     durable_unit_scope,
     record_durable_unit,
 )
-from pydantic_ai.exceptions import ModelRequestTimeout
-from pydantic_ai.models import Model
 
 from agenthub._workers.current import current_job
-from agenthub.frameworks.pydantic_ai._errors import step_with_original_errors
-from agenthub.frameworks.pydantic_ai._names import names_of
+from agenthub.frameworks._shared import recorded_step
+from agenthub.frameworks.pydantic_ai._failures import is_hopeless
+from agenthub.frameworks.pydantic_ai._model_steps import model_step, report_cost
+from agenthub.frameworks.pydantic_ai._names import counted_name, name_of
+from agenthub.frameworks.pydantic_ai._run import Run, current_run
+from agenthub.frameworks.pydantic_ai._tool_steps import tool_step
 
 Params = TypeVar("Params")
 Wire = TypeVar("Wire")
 Result = TypeVar("Result")
 
-Body = Callable[[], Awaitable[object]]
 # A step has no options, but Pydantic AI expects a mapping of them for each tool.
 NoOptions = dict[str, object]
 
@@ -35,11 +37,11 @@ NoOptions = dict[str, object]
 class StepBackend(DurableOperationBackend[NoOptions]):
     """Not a `CallableOperationBackend`, which hides the id of a tool call and the usage of a response."""
 
-    def __init__(self, agent: str) -> None:
-        self._agent = agent
+    def __init__(self, agent: str, run: Run | None) -> None:
+        self._agent, self._run = agent, run
 
     def bind(self, operation: DurableOperation[Params, Wire, Result]) -> "StepOperation[Params, Wire, Result]":
-        return StepOperation(self._agent, operation)
+        return StepOperation(self._agent, self._run, operation)
 
     def config_for_tool(
         self, operation: DurableOperation[Params, Wire, Result], *, tool: object | None, tool_name: str
@@ -56,8 +58,8 @@ class StepBackend(DurableOperationBackend[NoOptions]):
 class StepOperation(BoundDurableOperation[Params, Wire, Result]):
     """Each call is one step."""
 
-    def __init__(self, agent: str, operation: DurableOperation[Params, Wire, Result]) -> None:
-        self._agent = agent
+    def __init__(self, agent: str, run: Run | None, operation: DurableOperation[Params, Wire, Result]) -> None:
+        self._agent, self._run = agent, run
         self._operation = operation
 
     @property
@@ -65,73 +67,61 @@ class StepOperation(BoundDurableOperation[Params, Wire, Result]):
         return self._operation
 
     async def __call__(self, params: Params, *, config: object | None = None) -> Result:
-        operation = self._operation
-        is_paid = isinstance(operation.operation_id, ModelRequestId | ModelCompactMessagesId)
-        tool = operation.invocation_label(params) if operation.invocation_label else ""
-        name, key = names_of(self._agent).of(operation.operation_id, tool, tool_call_id_of(params))
         has_run = False
 
-        async def body() -> object:
+        async def execute(params: Params) -> Result:
             nonlocal has_run
             has_run = True
             with durable_unit_scope():
-                result = await operation.handler(params)
-            if is_paid:
-                report_tokens(result)
-            return operation.result_codec.dump(result)
+                return await self._operation.handler(params)
 
         try:
-            if isinstance(params, ModelRequestParams) and (timeout := timeout_of(params)):
-                payload = await step_with_recorded_timeout(name, key, body, timeout, params)
-            else:
-                payload = await step_with_original_errors(name, key, body, calls_model=is_paid)
+            result: Result = await self._step(params, execute)
         finally:
             record_durable_unit(executed=has_run)
-        return operation.result_codec.load(payload)
+        return result
+
+    async def _step(self, params: Any, execute: Callable[[Params], Awaitable[Result]]) -> Any:
+        operation, kind, run = self._operation, self._operation.operation_id, self._run or running_run(params)
+        if run and isinstance(kind, ModelRequestId):
+            return await model_step(run, operation, params, execute, is_streamed=kind.streaming)
+        if run and isinstance(kind, ToolsetCallToolId):
+            return await tool_step(run, operation, params, execute)
+
+        async def body() -> object:
+            result = await execute(params)
+            if run and isinstance(kind, ModelCompactMessagesId):
+                report_cost(run, result)
+            return operation.result_codec.dump(result)
+
+        name = name_of(kind, operation.invocation_label(params) if operation.invocation_label else "")
+        call_id = tool_call_id_of(params)
+        name, key = run.next_step(name, call_id) if run else (counted_name(name, self._agent), "")
+        return operation.result_codec.load(
+            await self._recorder(run, call_id)(name, body, key, is_permanent=is_hopeless)
+        )
+
+    def _recorder(self, run: Run | None, call_id: str) -> Callable[..., Any]:
+        kind = self._operation.operation_id
+        if not run:
+            return partial(recorded_step, current_job())
+        if isinstance(kind, ModelCompactMessagesId | ModelCountTokensId):
+            return run.steps.model
+        depends_on_response = call_id or isinstance(kind, EventStreamHandlerId)
+        return partial(run.steps.decide, released=True) if depends_on_response else run.steps.step
+
+
+def running_run(params: object) -> Run | None:
+    """For the operations of a workspace, which Pydantic AI binds before the run exists."""
+    run = current_run.get()
+    return run if run and run.id == getattr(context_of(params), "run_id", None) else None
+
+
+def context_of(params: object) -> object:
+    return getattr(params, "ctx", None) or getattr(params, "run_context", None)
 
 
 def tool_call_id_of(params: object) -> str:
     """The id of the tool call to which an operation belongs, or ''."""
-    if isinstance(params, EventStreamHandlerParams):
-        owner: object = params.event
-    else:
-        owner = getattr(params, "ctx", None) or getattr(params, "run_context", None)
+    owner = params.event if isinstance(params, EventStreamHandlerParams) else context_of(params)
     return getattr(owner, "tool_call_id", None) or ""
-
-
-def report_tokens(result: Any) -> None:
-    # The result of a streamed request may wrap its response.
-    usage = getattr(result, "response", result).usage
-    current_job().report_cost(usage.input_tokens + usage.output_tokens)
-
-
-def timeout_of(params: ModelRequestParams) -> ModelRequestTimeout | None:
-    """The error for the setting `request_timeout`, if the request has that setting."""
-    model = params.run_context.model
-    settings = {**(isinstance(model, Model) and model.settings or {}), **(params.model_settings or {})}
-    seconds = settings.get("request_timeout")
-    return ModelRequestTimeout(model.model_name, seconds) if isinstance(seconds, int | float) else None
-
-
-async def step_with_recorded_timeout(
-    name: str, key: str, body: Body, timeout: ModelRequestTimeout, params: ModelRequestParams
-) -> object:
-    """Pydantic AI enforces `request_timeout` by cancelling the step, and a cancelled step runs again.
-
-    If the agent has meanwhile used another model, later steps would no longer fit. So the step fails with the timeout.
-    """
-    deadline, recording = anyio.current_effective_deadline(), anyio.CancelScope()
-
-    async def timed_body() -> object:
-        try:
-            return await body()
-        except asyncio.CancelledError:
-            run_seconds = params.run_context.remaining_time()
-            if anyio.current_time() < deadline or (run_seconds is not None and run_seconds <= 0):
-                raise
-            recording.shield = True
-            raise timeout from None
-
-    with recording:
-        payload = await step_with_original_errors(name, key, timed_body, calls_model=True)
-    return payload

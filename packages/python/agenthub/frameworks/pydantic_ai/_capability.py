@@ -1,20 +1,23 @@
 """The capability that an agent lists, and that connects the other parts to Pydantic AI."""
 
+import contextlib
 import copy
+import itertools
 from collections.abc import Mapping
-from contextvars import ContextVar
 from dataclasses import replace
 from datetime import datetime
-from typing import Any
+from typing import Any, Self, cast
 
 from pydantic_ai import (
     AgentRunResult,
+    ApprovalRequired,
     DeferredToolRequests,
     DeferredToolResults,
+    ExternalToolset,
+    FunctionToolset,
     RunContext,
     ToolCallPart,
     ToolDefinition,
-    ToolDenied,
     UserError,
 )
 from pydantic_ai.agent import AbstractAgent, EventStreamHandler
@@ -24,41 +27,56 @@ from pydantic_ai.capabilities import (
     CombinedCapability,
     HandleDeferredToolCalls,
     ValidatedToolArgs,
+    WrapModelRequestHandler,
+    WrapOutputProcessHandler,
     WrapRunHandler,
     WrapToolExecuteHandler,
 )
 from pydantic_ai.durable_exec import JSON_CODEC, BaseDurabilityCapability, DurabilityEngineSpec, replay_scope
-from pydantic_ai.models import Model
+from pydantic_ai.messages import ModelResponse
+from pydantic_ai.models import Model, ModelRequestContext
+from pydantic_ai.models.wrapper import WrapperModel
+from pydantic_ai.output import OutputContext
 from pydantic_ai.tools import AgentDepsT
 
 from agenthub._base.errors import Suspended
 from agenthub._workers.current import current_job, running_job
-from agenthub.frameworks._approvals import approve, is_answered
-from agenthub.frameworks._steps import can_wait
+from agenthub.frameworks._shared import DEFAULT_STALL_TIMEOUT_S, CostFunction, Options, StateOption, refuse
 from agenthub.frameworks.pydantic_ai import _waits
+from agenthub.frameworks.pydantic_ai._approvals import ask_about_all, denial_of, has_unread_answer
+from agenthub.frameworks.pydantic_ai._availability import PreparedFunctions, with_recorded_availability
 from agenthub.frameworks.pydantic_ai._backend import StepBackend
-from agenthub.frameworks.pydantic_ai._names import UNNAMED, names_of
-from agenthub.frameworks.pydantic_ai._streaming import EmittingModel
+from agenthub.frameworks.pydantic_ai._binding import (
+    RUN_MODEL_ID,
+    AgentView,
+    OutputValidators,
+    is_wrapped,
+)
+from agenthub.frameworks.pydantic_ai._decisions import decide
+from agenthub.frameworks.pydantic_ai._failures import judge
+from agenthub.frameworks.pydantic_ai._names import UNNAMED
+from agenthub.frameworks.pydantic_ai._run import Run, consulting_run, stable_id
+from agenthub.frameworks.pydantic_ai._streaming import WatchedModel
+from agenthub.frameworks.pydantic_ai._toolsets import DISPATCHER, RecordedToolset, Toolset
+from agenthub.frameworks.pydantic_ai._usage import warn_of_shared_usage
+from agenthub.frameworks.pydantic_ai._verdicts import Verdicts
 
-RUN_MODEL_ID = "agenthub-run-model"
 
-# How many agent runs enclose the caller. An agent that runs inside a tool has a depth above 1.
-run_depth: ContextVar[int] = ContextVar("agenthub.pydantic_ai.run_depth", default=0)
-
-
-def unstorable(error: Exception) -> UserError:
-    return UserError(f"the result of a step must be a value that Pydantic can write as JSON: {error}")
+def unstorable(error: Exception) -> Exception:
+    return refuse(current_job(), f"the result of a step must be a value that Pydantic can write as JSON: {error}")
 
 
 class AgentHubDurability(BaseDurabilityCapability[AgentDepsT]):
-    """Records the model calls and the tool calls of an agent as steps of the running handler's task.
+    """Records the model calls, the tool calls and the decisions of an agent as steps of the running handler's task.
 
-    It also emits the model's text, reports its tokens as cost, and asks for the approval of tool calls with `Job.ask`.
-    Outside a handler, the agent runs as without this capability.
+    It also emits the model's text, reports its cost, and asks for the approval of tool calls with `Job.ask`. Outside a
+    handler, the agent runs as without this capability.
 
-    `name` replaces the agent's name in the names of steps. Agents that run concurrently in one handler need distinct
-    names. With `stream=False`, the agent emits nothing. `models` and `event_stream_handler` are those of Pydantic AI's
-    other durable engines.
+    `state` declares `deps`, or the named fields of it, as the task's own, so that the changes of tools are restored.
+    `cost` computes the cost of a call from the model's name and usage, in place of the number of tokens. A stream that
+    is silent for `stall_timeout_s` counts as an outage. `name` replaces the agent's name in the names of steps. With
+    `stream=False`, the agent emits nothing. `models` and `event_stream_handler` are those of Pydantic AI's other
+    durable engines.
     """
 
     engine_spec = DurabilityEngineSpec(
@@ -69,7 +87,6 @@ class AgentHubDurability(BaseDurabilityCapability[AgentDepsT]):
         serialization_failure=unstorable,
         # A run whose MCP steps are all recorded does not connect to the server.
         toolset_lifecycles={"function": "enter-always", "mcp": "enter-in-durable-unit", "dynamic": "enter-never"},
-        unsupported_runtime_toolset_kinds=frozenset({"function", "mcp", "dynamic"}),
         control_flow_error_types=(Suspended,),
     )
 
@@ -78,78 +95,161 @@ class AgentHubDurability(BaseDurabilityCapability[AgentDepsT]):
         *,
         name: str | None = None,
         stream: bool = True,
+        state: StateOption = False,
+        cost: CostFunction | None = None,
+        stall_timeout_s: float | None = DEFAULT_STALL_TIMEOUT_S,
         models: Mapping[str, Model] | None = None,
         event_stream_handler: EventStreamHandler[AgentDepsT] | None = None,
     ) -> None:
         super().__init__(name=name, models=models, event_stream_handler=event_stream_handler)
+        self._options = Options(state, cost, stall_timeout_s)
         self._is_streaming = stream
         self._given_models = dict(models or {})
         self._given_handler = event_stream_handler
-        self.agent_model: object = None
-        """The model that the agent was built with."""
+        # Each run in a handler has its own copy of the capability.
+        self._run: Run | None = None
 
-    def register_model(self, model_id: str, model: Model) -> None:
-        super().register_model(model_id, model)
-        self._given_models[model_id] = model
-
-    def for_agent(self, agent: AbstractAgent[AgentDepsT, Any]) -> AbstractCapability[AgentDepsT]:
-        named = copy.copy(self)
-        # Not the name that the first run infers from a variable, which depends on the caller.
-        named.name = self.name or agent.name or UNNAMED
-        named.agent_model = agent.model
-        return super(AgentHubDurability, named).for_agent(agent)
-
-    async def for_run(self, ctx: RunContext[AgentDepsT]) -> AbstractCapability[AgentDepsT]:
-        """Registers the model of this run, because steps run in its process.
-
-        Otherwise Pydantic AI would refuse an instance from `run` or `override`, and would build a model that has a
-        name again for each step, with a new connection.
-        """
-        agent, model = self.agent, ctx.model
-        if not self.in_durable_context or agent is None or not isinstance(model, Model):
-            return self
-        if any(model is each for each in (self.agent_model, *self._given_models.values())):
-            return self
-        # A copy, so that concurrent runs don't share their models.
-        own, models = copy.copy(self), self._given_models | {ctx.model_id or RUN_MODEL_ID: model}
-        BaseDurabilityCapability.__init__(own, name=self.name, models=models, event_stream_handler=self._given_handler)
-        bound = own.for_agent(agent)
-        # The agent already has the capabilities that `for_agent` may add before this one.
-        return bound.capabilities[-1] if isinstance(bound, CombinedCapability) else bound
-
-    def get_ordering(self) -> CapabilityOrdering:
-        # The agent's own handlers decide first, and the task's caller gets the approvals that remain.
-        ordering = super().get_ordering()
-        return replace(ordering, wrapped_by=(*ordering.wrapped_by, HandleDeferredToolCalls))
+    @property
+    def agent(self) -> AbstractAgent[AgentDepsT, Any] | None:
+        view = super().agent
+        return view.wrapped if isinstance(view, AgentView) else view
 
     @property
     def in_durable_context(self) -> bool:
         return running_job() is not None
 
     def get_durable_operation_backend(self) -> StepBackend:
-        return StepBackend(self.name)
+        return StepBackend(self.name, self._run)
+
+    def get_ordering(self) -> CapabilityOrdering:
+        # The agent's own handlers decide first, and the task's caller gets the approvals that remain.
+        ordering = super().get_ordering()
+        return replace(ordering, wrapped_by=(*ordering.wrapped_by, HandleDeferredToolCalls))
+
+    def register_model(self, model_id: str, model: Model) -> None:
+        super().register_model(model_id, model)
+        self._given_models[model_id] = model
+
+    def for_agent(self, agent: AbstractAgent[AgentDepsT, Any]) -> AbstractCapability[AgentDepsT]:
+        return copy.copy(self)._attach(agent, OutputValidators(agent, self))  # noqa: SLF001
+
+    def _attach(self, agent: AbstractAgent[AgentDepsT, Any], validators: OutputValidators) -> AbstractCapability[Any]:
+        # Not the name that the first run infers from a variable, which depends on the caller.
+        self.name = self.name or agent.name or UNNAMED
+        self._validators = validators
+        return super().for_agent(AgentView(agent))
+
+    async def for_run(self, ctx: RunContext[AgentDepsT]) -> AbstractCapability[AgentDepsT]:
+        if not self.in_durable_context or self.agent is None or not isinstance(ctx.model, Model):
+            return self
+        own = copy.copy(self)._begin(ctx, ctx.model)  # noqa: SLF001
+        return own if is_wrapped(self, self.agent) else own._with_verdicts()  # noqa: SLF001
+
+    def _begin(self, ctx: RunContext[AgentDepsT], model: Model) -> Self:
+        assert self.agent
+        self._run, self._run_agent = Run(self.name, self._options, ctx), self.agent
+        self._leaf_numbers = itertools.count()
+        self._given_models = dict(self._given_models)
+        if not any(model is each for each in (self.agent.model, *self._given_models.values())):
+            # Pydantic AI would build a model that has a name again for each step, with a new connection.
+            self._given_models[ctx.model_id or RUN_MODEL_ID] = model
+        super().__init__(name=self.name, models=self._given_models, event_stream_handler=self._given_handler)
+        return self._bound_with(DISPATCHER)
+
+    def _bound_with(self, toolset: Toolset) -> Self:
+        bound = super().for_agent(AgentView(self._run_agent, toolset))
+        # The agent already has the capabilities that `for_agent` may add before this one.
+        return cast(Self, bound.capabilities[-1] if isinstance(bound, CombinedCapability) else bound)
+
+    def _with_verdicts(self) -> AbstractCapability[AgentDepsT]:
+        if not self._run or self._run.is_legacy:
+            return self
+        return CombinedCapability([Verdicts(self._run, self._dispatcher(), self._record_leaf), self])
+
+    def _dispatcher(self) -> Toolset:
+        return super().get_wrapper_toolset(DISPATCHER) or DISPATCHER
+
+    def get_wrapper_toolset(self, toolset: Toolset) -> Toolset | None:
+        if not (run := self._run):
+            return None
+        return with_recorded_availability(run, toolset).visit_and_replace(self._record_leaf)
+
+    def _record_leaf(self, leaf: Toolset) -> Toolset:
+        run = self._run
+        if not run or isinstance(leaf, ExternalToolset):
+            return leaf
+        if not isinstance(leaf, FunctionToolset):
+            # Pydantic AI also records the list of an MCP or dynamic toolset, but refuses one without an id.
+            with contextlib.suppress(UserError):
+                if durable := BaseDurabilityCapability.get_wrapper_toolset(self._bound_with(leaf), leaf):
+                    return durable
+                # Release 0.3.0 has recorded no other class, so the steps of such tools are not nested.
+                if run.is_legacy:
+                    return leaf
+        elif any(tool.prepare for tool in leaf.tools.values()):
+            leaf = PreparedFunctions(leaf, run, f"functions-{next(self._leaf_numbers)}")
+        return RecordedToolset(leaf, run, self._dispatcher())
 
     async def wrap_run(self, ctx: RunContext[AgentDepsT], *, handler: WrapRunHandler) -> AgentRunResult[Any]:
-        if not self.in_durable_context:
+        if not (run := self._run):
             return await handler()
-        token = run_depth.set(run_depth.get() + 1)
-        try:
-            with names_of(self.name).exclusive(), replay_scope():
+        if run.outer and run.outer.usage is run.usage and run.outer.calls.keys() - {None} and self.in_durable_unit:
+            warn_of_shared_usage(run)
+        with run.running(), replay_scope():
+            try:
                 return await super().wrap_run(ctx, handler=handler)
-        finally:
-            run_depth.reset(token)
+            except Exception as error:
+                judge(run, error)
+                raise
+
+    async def wrap_model_request(
+        self, ctx: RunContext[AgentDepsT], *, request_context: ModelRequestContext, handler: WrapModelRequestHandler
+    ) -> ModelResponse:
+        return await super().wrap_model_request(ctx, request_context=self._registered(request_context), handler=handler)
+
+    async def before_model_request(
+        self, ctx: RunContext[AgentDepsT], request_context: ModelRequestContext
+    ) -> ModelRequestContext:
+        return await super().before_model_request(ctx, self._registered(request_context))
+
+    async def prepare_model_request(
+        self, ctx: RunContext[AgentDepsT], request_context: ModelRequestContext
+    ) -> ModelRequestContext:
+        return await super().prepare_model_request(ctx, self._registered(request_context))
+
+    def _registered(self, request: ModelRequestContext) -> ModelRequestContext:
+        """Steps run in this process, so they can use any model that a fallback or a hook selects."""
+        if self._run and not is_durable(request.model):
+            self.register_model(f"{RUN_MODEL_ID}-{id(request.model)}", request.model)
+        return request
 
     def get_wrapper_model(self, model: Model) -> Model | None:
-        is_emitting = self._is_streaming and self.in_durable_unit and run_depth.get() == 1
-        return EmittingModel(model) if is_emitting else None
+        if not self._run or not self.in_durable_unit:
+            return None
+        return WatchedModel(model, emits=self._is_streaming and not self._run.outer)
+
+    async def wrap_output_process(
+        self,
+        ctx: RunContext[AgentDepsT],
+        *,
+        output_context: OutputContext,
+        output: Any,
+        handler: WrapOutputProcessHandler,
+    ) -> Any:
+        run, call = self._run, output_context.tool_call
+        if not run or ctx.partial_output or not (output_context.has_function or self._validators.may_exist):
+            return await handler(output)
+        return await decide(run, run.next_step("output", call.tool_call_id if call else ""), lambda: handler(output))
 
     async def handle_deferred_tool_calls(
         self, ctx: RunContext[AgentDepsT], *, requests: DeferredToolRequests
     ) -> DeferredToolResults | None:
-        if not self.in_durable_context or not requests.approvals:
-            return None
-        approvals = {call.tool_call_id: await self._ask_for_approval(call) for call in requests.approvals}
-        return requests.build_results(approvals=approvals)
+        run = self._run
+        return (
+            await ask_about_all(run, requests)
+            if run and requests.approvals and consulting_run.get() is not run
+            else None
+        )
 
     async def wrap_tool_execute(
         self,
@@ -160,34 +260,34 @@ class AgentHubDurability(BaseDurabilityCapability[AgentDepsT]):
         args: ValidatedToolArgs,
         handler: WrapToolExecuteHandler,
     ) -> Any:
-        """Keeps a refusal in force, even if the rule that has required the approval decides differently in this run."""
-        if not self.in_durable_context:
+        """Keeps an answer in force, even if the rule that has required the approval decides differently in this run."""
+        if not (run := self._run):
             return await handler(args)
-        names, call_id = names_of(self.name), call.tool_call_id
-        can_ask = can_wait() and not names.is_approved(call_id)
-        has_answer = can_ask and is_answered(
-            current_job(), call.tool_name, names.upcoming_call_key(call_id), call.args_as_dict()
-        )
-        if has_answer and not await self._ask_for_approval(call):
-            return ToolDenied()
+        if has_unread_answer(run, call):
+            # Release 0.3.0 has asked here, and its journals have the keys that follow from that.
+            if not (ctx.tool_call_approved or run.is_legacy):
+                raise ApprovalRequired
+            if denial := await denial_of(run, call):
+                return denial
         try:
             return await super().wrap_tool_execute(ctx, call=call, tool_def=tool_def, args=args, handler=handler)
         finally:
-            names.forget_approval(call_id)
+            run.approved.pop(call.tool_call_id, None)
 
-    async def _ask_for_approval(self, call: ToolCallPart) -> bool:
-        names = names_of(self.name)
-        key = names.next_call_key(call.tool_call_id)
-        # The model's arguments are the same in every run. The validated ones may have a random default.
-        if is_approved := await approve(current_job(), call.tool_name, key, call.args_as_dict()):
-            names.reserve_call_key(call.tool_call_id, key)
-        return is_approved
+    def get_default_conversation_id(self, run_id: str) -> str | None:
+        return stable_id() if self.in_durable_context else None
 
     async def get_run_start_time(self, run_id: str) -> datetime | None:
         return await _waits.start_time(self.name) if self.in_durable_context else None
 
     async def durable_sleep(self, seconds: float) -> None:
-        await _waits.sleep(self.name, seconds)
+        await (_waits.sleep(self._run, seconds) if self._run else super().durable_sleep(seconds))
 
-    def external_event_waiter(self) -> _waits.InputWaiter:
-        return _waits.InputWaiter(self.name)
+    def external_event_waiter(self) -> _waits.InputWaiter | None:
+        return _waits.InputWaiter(self._run) if self._run else None
+
+
+def is_durable(model: Model) -> bool:
+    """Whether the model already makes its requests in steps."""
+    is_engine = type(model).__module__.startswith("pydantic_ai.durable_exec")
+    return is_engine or (isinstance(model, WrapperModel) and is_durable(model.wrapped))

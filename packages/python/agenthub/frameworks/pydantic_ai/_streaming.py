@@ -1,10 +1,11 @@
-"""Emits the text of a model inside its step, whether or not the agent was asked to stream."""
+"""Watches the stream of a model inside its step, and emits its text even if the agent was not asked to stream."""
 
 from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Any, cast
 
 from pydantic_ai import ModelMessage, ModelResponse, ModelSettings, RunContext
+from pydantic_ai.exceptions import ModelConnectionError
 from pydantic_ai.messages import ModelResponseStreamEvent, PartDeltaEvent, PartStartEvent, TextPart, TextPartDelta
 from pydantic_ai.models import Model, ModelRequestParameters, StreamedResponse
 from pydantic_ai.models.fallback import FallbackModel
@@ -12,13 +13,22 @@ from pydantic_ai.models.function import FunctionModel
 from pydantic_ai.models.wrapper import WrapperModel
 
 from agenthub._workers.current import current_job
+from agenthub.frameworks._shared import note_chunk, note_stream_end
+from agenthub.frameworks.pydantic_ai._events import streamed_events
 
 # In these modes, the text of a response is the JSON of a structured output.
 JSON_MODES = "native", "prompted"
+# Pydantic AI accepts a stream of these APIs that ends before its finish reason.
+APIS_WITH_FINISH_REASON = tuple(f"pydantic_ai.models.{api}" for api in ("anthropic", "bedrock", "groq", "huggingface"))
+CHAT_COMPLETIONS_STREAM = "OpenAIStreamedResponse"
 
 
-class EmittingModel(WrapperModel):
-    """Streams every request, if the wrapped model can. Otherwise it emits the text of the finished response."""
+class WatchedModel(WrapperModel):
+    """To emit text, it streams every request. If the wrapped model can't stream, it emits the finished response."""
+
+    def __init__(self, wrapped: Model, *, emits: bool) -> None:
+        super().__init__(wrapped)
+        self._emits = emits
 
     async def request(
         self,
@@ -26,6 +36,8 @@ class EmittingModel(WrapperModel):
         model_settings: ModelSettings | None,
         model_request_parameters: ModelRequestParameters,
     ) -> ModelResponse:
+        if not self._emits:
+            return await self.wrapped.request(messages, model_settings, model_request_parameters)
         if can_stream(self.wrapped):
             async with self.request_stream(messages, model_settings, model_request_parameters) as stream:
                 async for _ in stream:
@@ -46,26 +58,53 @@ class EmittingModel(WrapperModel):
     ) -> AsyncGenerator[StreamedResponse]:
         async with super().request_stream(messages, model_settings, model_request_parameters, run_context) as stream:
             is_json = stream.model_request_parameters.output_mode in JSON_MODES
-            yield stream if is_json else cast(StreamedResponse, EmittingStream(stream))
+            yield cast(StreamedResponse, WatchedStream(stream, emits=self._emits and not is_json))
+            if is_cut(stream, {**self.profile, **(self.settings or {}), **(model_settings or {})}):
+                raise ModelConnectionError(self.model_name, "the stream has ended before its last event", phase="read")
 
 
-class EmittingStream:
+class WatchedStream:
     """A proxy of a `StreamedResponse`. A subclass would build a second response from the same events."""
 
-    def __init__(self, stream: StreamedResponse) -> None:
+    def __init__(self, stream: StreamedResponse, *, emits: bool) -> None:
         self._stream = stream
+        self._emits = emits
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._stream, name)
 
     async def __aiter__(self) -> AsyncIterator[ModelResponseStreamEvent]:
+        events = streamed_events.get()
+        note_chunk()
         async for event in self._stream:
+            # A slow reader is no silence of the model.
+            note_stream_end()
+            if events is not None:
+                events.append(event)
             match event:
-                case PartStartEvent(part=TextPart(content=text)):
+                case PartStartEvent(part=TextPart(content=text)) if self._emits:
                     await emit(text)
-                case PartDeltaEvent(delta=TextPartDelta(content_delta=text)):
+                case PartDeltaEvent(delta=TextPartDelta(content_delta=text)) if self._emits:
                     await emit(text)
             yield event
+            note_chunk()
+        note_stream_end()
+
+
+def is_cut(stream: StreamedResponse, settings: dict[str, object]) -> bool:
+    """Whether a stream has ended without an error, but before its last event. A proxy may end it in that way."""
+    response = stream.get()
+    if response.state in ("suspended", "interrupted") or "finish_reason" in (response.provider_details or {}):
+        return False
+    if any(kind.__name__ == CHAT_COMPLETIONS_STREAM for kind in type(stream).__mro__):
+        # Some compatible servers send no finish reason. Their usage also marks the end, unless every chunk has one.
+        repeats_usage = settings.get("openai_continuous_usage_stats") or settings.get(
+            "openai_chat_streaming_repeats_usage_totals"
+        )
+        has_ended = response.finish_reason == "content_filter" or (response.usage.output_tokens and not repeats_usage)
+        return not has_ended and settings.get("openai_chat_streaming_requires_finish_reason") is not False
+    expects_more = stream.state == "incomplete" or type(stream).__module__.startswith(APIS_WITH_FINISH_REASON)
+    return expects_more and response.finish_reason is None
 
 
 async def emit(text: str) -> None:

@@ -11,9 +11,12 @@ from pydantic_ai.durable_exec import ExternalEventError, ExternalEventWaiter
 
 from agenthub._tasks.step_errors import AnswerTimeout
 from agenthub._workers.current import current_job
+from agenthub._workers.step_methods import adapter_step
 from agenthub._workers.steps.scope import current_scope
-from agenthub.frameworks.pydantic_ai._errors import step_with_original_errors
-from agenthub.frameworks.pydantic_ai._names import names_of
+from agenthub.frameworks._shared import recorded_step
+from agenthub.frameworks.pydantic_ai._failures import is_hopeless
+from agenthub.frameworks.pydantic_ai._names import counted_name
+from agenthub.frameworks.pydantic_ai._run import Run
 
 # A shorter pause keeps its worker, because every suspension makes the handler pass all its steps again.
 MIN_SUSPENSION_S = 60
@@ -21,23 +24,24 @@ MIN_SUSPENSION_S = 60
 
 async def start_time(agent: str) -> datetime:
     """When the run has first started. Pydantic AI asks for that only if the run has a timeout."""
-    seconds = await current_job().step(names_of(agent).counted("start-time"), lambda: time.time())
+    seconds = await recorded_step(current_job(), counted_name("start-time", agent), time.time)
     return datetime.fromtimestamp(seconds, UTC)
 
 
-async def sleep(agent: str, seconds: float) -> None:
+async def sleep(run: Run, seconds: float) -> None:
     """A pause before a retry, or between the polls of a background response."""
     if seconds >= MIN_SUSPENSION_S and current_scope.get() is None:
-        await current_job().sleep(seconds)
+        await run.job.sleep(seconds)
     elif seconds > 0:
-        await current_job().step(names_of(agent).counted("pause"), lambda: asyncio.sleep(seconds), timeout_s=math.inf)
+        name, key = run.next_step("pause")
+        await adapter_step(run.job, "framework", name, lambda: asyncio.sleep(seconds), key=key, timeout_s=math.inf)
 
 
 class InputWaiter(ExternalEventWaiter):
     """Waits with `Job.receive`. The resume token is the name of the input."""
 
-    def __init__(self, agent: str) -> None:
-        self._agent = agent
+    def __init__(self, run: Run) -> None:
+        self._run = run
 
     async def wait(
         self, name: str, *, ask: Callable[[str], Awaitable[JsonValue]], timeout: timedelta | None
@@ -47,7 +51,8 @@ class InputWaiter(ExternalEventWaiter):
         async def hand_over_token() -> object:
             return {"token": job.step_key, "answer": await ask(job.step_key)}
 
-        asked = await step_with_original_errors(names_of(self._agent).counted(f"ask:{name}"), "", hand_over_token)
+        step, key = self._run.next_step(f"ask:{name}")
+        asked = await self._run.steps.step(step, hand_over_token, key, is_permanent=is_hopeless)
         answer: JsonValue = asked["answer"]
         if answer is None:
             try:

@@ -93,8 +93,8 @@ class Ended:
         return [f"{'  ' * step.depth}{step.name} {step.key}".rstrip() for step in steps]
 
 
-def run_task(address, handler, *, answers=(), during=None, defaults=None, **fields):
-    """`during(hub, stream)` runs beside the task."""
+def run_task(address, handler, *, answers=(), during=None, defaults=None, warns="", **fields):
+    """`during(hub, stream)` runs beside the task. `warns` is a part of the only replay warning."""
 
     async def run():
         mailbox, replies, chunks, questions = f"type:{uuid.uuid4().hex}", iter(answers), [], []
@@ -111,7 +111,8 @@ def run_task(address, handler, *, answers=(), during=None, defaults=None, **fiel
                     await hub.answer(mailbox, stream.id, next(replies))
             steps = await hub.steps(mailbox, stream.id)
             cost = (await hub.task_tree(mailbox, stream.id)).tasks[0].total_cost
-            assert (await hub.get_task(mailbox, stream.id, include_history=True)).replay_warnings == ()
+            warnings = (await hub.get_task(mailbox, stream.id, include_history=True)).replay_warnings
+            assert [warns in each.message for each in warnings] == ([True] if warns else []), warnings
             return Ended(stream.result, chunks, stream.text(), questions, steps, cost)
 
     return asyncio.run(asyncio.wait_for(run(), 60))

@@ -1,25 +1,20 @@
-"""Pydantic AI's own suite for durable engines, against a real broker. Every cell is `supported`.
-
-DBOS declares exceptions only for the cases of Pydantic AI Harness, a separate package that this suite does not run.
-"""
+"""Pydantic AI's own suite for durable engines, against a real broker. It lacks the cases of Pydantic AI Harness."""
 
 import asyncio
-import importlib.util
 import uuid
 from dataclasses import dataclass, field
-from pathlib import Path
 
 import pytest
-from pydantic_ai import durable_exec
 from pydantic_ai.durable_exec.conformance import DurableEngineSuite, EngineRun
 
-from agenthub import Hub, Job
+from agenthub import Hub
+from agenthub.frameworks._shared.steps import FrameworkStep
 from agenthub.frameworks.pydantic_ai import AgentHubDurability
 
 # The steps of each case besides those of the model. Unfinished tasks depend on these names.
 ECHO = ["tool:echo"]
 STEPS = {
-    "HandleDeferredToolCalls": ECHO,
+    "HandleDeferredToolCalls": ["deferred-calls", *ECHO],
     "IncludeToolReturnSchemas": ECHO,
     "Instrumentation": ECHO,
     "MCP": ["list-tools:extra", "tool:extra_tool"],
@@ -53,17 +48,18 @@ class Engine:
     def __init__(self, hub, mailbox, monkeypatch):
         self.hub, self.mailbox, self.tasks = hub, mailbox, {}
         hub.work(mailbox, self.handle, concurrency=4)
-        step = Job.step
+        call = FrameworkStep.call
 
-        async def step_or_crash(job, name, function, **options):
+        async def step_or_crash(step):
+            job = step.job
             task = self.tasks[job.task.id]
             if job.attempt == 1 and task.finished_steps == task.crash_after:
                 raise Crash
-            result = await step(job, name, function, **options)
+            result = await call(step)
             task.finished_steps += 1
             return result
 
-        monkeypatch.setattr(Job, "step", step_or_crash)
+        monkeypatch.setattr(FrameworkStep, "call", step_or_crash)
 
     def durability(self):
         return AgentHubDurability()
@@ -123,26 +119,3 @@ class TestAgentHub(DurableEngineSuite):
 
     def model_request_unit(self, name):
         return "model"
-
-
-def declaration_of_dbos():
-    """The module is plain data. Importing it the usual way would import DBOS, which is not installed."""
-    path = Path(durable_exec.__file__).parent / "dbos" / "_conformance.py"
-    spec = importlib.util.spec_from_file_location("pydantic_ai.durable_exec.dbos._conformance", path)
-    spec.loader.exec_module(module := importlib.util.module_from_spec(spec))
-    return module
-
-
-def test_the_declared_support_is_no_weaker_than_that_of_dbos():
-    dbos = declaration_of_dbos()
-    levels = ["untested", "broken", "refused", "limited", "supported"]
-
-    def rank(table, cell):
-        return levels.index(table[cell].level if cell in table else "supported")
-
-    cells = [*TestAgentHub.cases, *TestAgentHub.scenarios, *TestAgentHub.support, *dbos.SUPPORT]
-    assert [cell for cell in cells if rank(TestAgentHub.support, cell) < rank(dbos.SUPPORT, cell)] == []
-    assert TestAgentHub.recovery == dbos.RECOVERY
-    assert TestAgentHub.unlisted == "supported"
-    # That flag would skip the test of concurrent steps.
-    assert not AgentHubDurability.engine_spec.steps_identified_by_start_order

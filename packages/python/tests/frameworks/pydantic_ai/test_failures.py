@@ -10,7 +10,6 @@ from scripted import Script, answering, call, durable, failing
 
 from agenthub import PermanentError, RetryLater
 from agenthub.frameworks.pydantic_ai import AgentHubDurability
-from agenthub.frameworks.pydantic_ai._errors import rebuilt, recorded_message
 
 UNAVAILABLE = ModelHTTPError(503, "model", "<html>" + "\x00é" * 10_000, headers={"set-cookie": "secret"})
 
@@ -36,31 +35,43 @@ def with_fallback(first, second, **options):
     ],
     ids=repr,
 )
-def test_a_recorded_error_is_rebuilt_with_its_class_and_attributes(error):
-    copy = rebuilt(recorded_message(error))
-    assert (type(copy), str(copy), repr(copy), vars(copy)) == (type(error), str(error), repr(error), vars(error))
+def test_a_recorded_error_is_rebuilt_with_its_class_and_attributes(run, error):
+    def view(each):
+        public = {name: value for name, value in vars(each).items() if not name.startswith("_")}
+        return type(each), str(each), repr(each), public
+
+    copy, _ = caught_in_a_later_run(run, error)
+    assert (copy is not error, view(copy)) == (True, view(error))
 
 
-def test_a_large_error_fits_a_step_and_has_no_cookies():
-    message = recorded_message(UNAVAILABLE)
-    assert (len(message.encode()) < 7900, "secret" in message, rebuilt(message).status_code) == (True, False, 503)
+def test_a_large_error_fits_a_step_and_has_no_cookies(run):
+    copy, steps = caught_in_a_later_run(run, UNAVAILABLE)
+    assert ("secret" in repr((steps, copy.headers)), copy.status_code) == (False, 503)
 
 
-@pytest.mark.parametrize(
-    "message", ["", "plain", "text\n7", 'text\n{"class": "os.system", "args": []}', recorded_message(OSError(object()))]
-)
-def test_other_messages_give_no_exception(message):
-    assert rebuilt(message) is None
+def caught_in_a_later_run(run, error):
+    agent, caught = durable(Script([failing(error)])), []
+
+    async def handler(task, job):
+        with pytest.raises(type(error)) as raised:
+            await agent.run("Hello")
+        caught.append(raised.value)
+        await job.step("after", lambda: None)
+        if job.attempt == 1:
+            raise ConnectionError("the worker crashes")
+
+    steps = run(handler).steps
+    return caught[1], steps
 
 
-def test_the_next_attempt_continues_at_the_model_call_that_has_failed(run):
+def test_after_an_outage_the_same_attempt_continues_at_the_model_call_that_has_failed(run):
     model = Script(["One. ", call("note", "a")], ["Tw", failing(UNAVAILABLE), "o."])
 
     def note():
         pass
 
     ended = run(answering(durable(model, tools=[note])))
-    assert (ended.text, ended.result.attempts, len(model.requests)) == ("One. Two.", 2, 3)
+    assert (ended.text, ended.result.attempts, len(model.requests)) == ("One. Two.", 1, 3)
     assert (ended.labels(), ended.labels("failed")) == (["model", "tool:note a", "model"], ["model"])
 
 

@@ -190,7 +190,7 @@ def test_consecutive_runs_of_an_agent_have_their_own_steps(run):
 
     ended = run(handler)
     assert ended.output == ended.text == "Done.Done."
-    assert ended.labels() == ["model", "tool:echo a", "model", "model", "tool:echo a#2", "model"]
+    assert ended.labels() == ["model", "tool:echo a", "model", "model #2/1", "tool:echo #2/a", "model #2/2"]
 
 
 def test_concurrent_agents_with_names_keep_their_results_in_any_order(run):
@@ -209,7 +209,7 @@ def test_concurrent_agents_with_names_keep_their_results_in_any_order(run):
     assert [len(model.requests) for model in models.values()] == [2, 2]
 
 
-def test_concurrent_runs_of_one_agent_are_refused_unless_each_is_in_a_step(run):
+def test_concurrent_runs_of_one_agent_are_numbered_unless_each_is_in_a_step(run):
     agent = durable(Script(["Done."]))
 
     async def answer():
@@ -221,8 +221,7 @@ def test_concurrent_runs_of_one_agent_are_refused_unless_each_is_in_a_step(run):
     async def in_steps(task, job):
         return "".join(await asyncio.gather(job.step("run", answer, key="a"), job.step("run", answer, key="b")))
 
-    refused = run(bare).result
-    assert (refused.attempts, "give each agent its own `name`" in refused.error) == (1, True)
+    assert sorted(run(bare).labels()) == ["model", "model #2/1"]
     ended = run(in_steps)
     assert (ended.output, sorted(ended.labels())) == ("Done.Done.", ["  model", "  model", "run a", "run b"])
 

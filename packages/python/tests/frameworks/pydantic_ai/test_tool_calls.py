@@ -100,9 +100,10 @@ def test_a_result_that_is_not_json_fails_the_task_without_calling_the_tool_again
     assert (result.attempts, "can write as JSON" in result.error) == (1, True)
 
 
-def test_a_toolset_for_one_run_is_refused_because_it_would_not_be_recorded(run, refund):
-    result = run(answering(durable(Script(["Done."])), toolsets=[FunctionToolset([refund])])).result
-    assert "Pass them to the agent constructor" in result.error
+def test_a_toolset_for_one_run_is_recorded(run, refund, refunds):
+    agent = durable(Script([call("refund", "a", euros=40)], ["Done."]))
+    ended = run(answering(agent, toolsets=[FunctionToolset([refund])], crash=True), answers=[True])
+    assert (ended.labels(), refunds) == (["model", "tool:refund a", "model", "after"], [40])
 
 
 def test_a_tool_makes_a_sub_task_once(run, hub, mailbox):

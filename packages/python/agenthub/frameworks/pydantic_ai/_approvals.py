@@ -1,0 +1,31 @@
+"""Asks the task's caller about the tool calls that need an approval."""
+
+from pydantic_ai import DeferredToolRequests, DeferredToolResults, ToolCallPart, ToolDenied
+
+from agenthub.frameworks._shared import ask_approval, is_answered
+from agenthub.frameworks._steps import can_wait
+from agenthub.frameworks.pydantic_ai._run import Run
+
+
+async def ask_about_all(run: Run, requests: DeferredToolRequests) -> DeferredToolResults:
+    approvals = {call.tool_call_id: await denial_of(run, call) or True for call in requests.approvals}
+    return requests.build_results(approvals={**approvals})
+
+
+async def denial_of(run: Run, call: ToolCallPart) -> ToolDenied | None:
+    """Asks about the call, unless an earlier run has executed it because no rule required an approval then."""
+    if not has_unread_answer(run, call) and run.recorded_tool(call.tool_name, call.tool_call_id):
+        return None
+    key = run.next_call_key(call.tool_call_id)
+    # The model's arguments are the same in every run. The validated ones may have a random default.
+    if approval := await ask_approval(run.job, call.tool_name, key, call.args_as_dict()):
+        run.approved[call.tool_call_id] = key
+        return None
+    return ToolDenied(approval.reason) if approval.reason else ToolDenied()
+
+
+def has_unread_answer(run: Run, call: ToolCallPart) -> bool:
+    """Whether an earlier run has asked about the call, and this one has not."""
+    if not can_wait() or call.tool_call_id in run.approved:
+        return False
+    return is_answered(run.job, call.tool_name, run.upcoming_call_key(call.tool_call_id), call.args_as_dict())

@@ -1,0 +1,96 @@
+"""Records what a callback of the program has returned, or what it has told Pydantic AI with an exception."""
+
+import sys
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from functools import partial
+from typing import Any
+
+from pydantic import ValidationError
+from pydantic_ai import exceptions
+
+from agenthub.frameworks._shared import dump_value, is_recorded, load_value, resolved, warn
+from agenthub.frameworks._shared.error_forms import described, rebuilt
+from agenthub.frameworks._shared.errors import warn_of_attribute
+from agenthub.frameworks.pydantic_ai._failures import is_hopeless
+from agenthub.frameworks.pydantic_ai._run import Run
+from agenthub.frameworks.pydantic_ai._usage import SharedUsage, add_usage
+
+# A step that ends with one of these has not failed, and must not be retried.
+INSTRUCTIONS = (
+    exceptions.CallDeferred,
+    exceptions.ModelRetry,
+    exceptions.SkipModelRequest,
+    exceptions.SkipToolExecution,
+    exceptions.ToolFailed,
+    exceptions.ToolFailedError,
+    exceptions.ToolRetryError,
+    ValidationError,
+)
+# The step for the error of a hook that belongs to no call.
+STOPPED = "stopped"
+
+
+@dataclass
+class Outcome:
+    value: Any = None
+    error: Exception | None = None
+
+    def get(self) -> Any:
+        if self.error is not None:
+            raise self.error
+        return self.value
+
+    def dump(self) -> dict[str, object]:
+        try:
+            return {"raised": described(self.error, sys.maxsize)} if self.error else {"value": dump_value(self.value)}
+        except TypeError:
+            return {}
+
+
+async def outcome_of(function: Callable[[], object], errors: tuple[type[Exception], ...]) -> Outcome:
+    try:
+        return Outcome(await resolved(function()))
+    except errors as error:
+        return Outcome(error=error)
+
+
+async def decide(run: Run, step: tuple[str, str], function: Callable[[], object]) -> Any:
+    """Calls the function once for the task. The run that calls it gets the function's own value."""
+    if run.is_legacy:
+        return await resolved(function())
+    name, key = step
+    live: Outcome | None = None
+
+    async def body() -> object:
+        nonlocal live
+        with SharedUsage(run) as usage:
+            live = await outcome_of(function, INSTRUCTIONS)
+        return live.dump() | usage.stored
+
+    stored = await run.steps.decide(name, body, key, is_permanent=is_hopeless)
+    if live:
+        return live.get()
+    try:
+        raised = stored.get("raised") and rebuilt(stored["raised"], partial(warn_of_attribute, run.job))
+        outcome = Outcome(error=raised) if isinstance(raised, Exception) else Outcome(load_value(stored["value"]))
+    except LookupError:
+        advice = "return data, whose classes are defined or imported at the top of a module"
+        warn(run.job, "unrecorded", f"the result of {name!r} can't be restored, so its function runs again: {advice}")
+        return await resolved(function())
+    add_usage(run.usage, stored)
+    return outcome.get()
+
+
+def keep(run: Run, step: tuple[str, str], outcome: Outcome) -> Awaitable[Any]:
+    """Records an outcome that hooks have already reached. If the step has a record, that record holds instead."""
+    if outcome.error is None or isinstance(outcome.error, INSTRUCTIONS) or is_recorded(run.job, *step):
+        return decide(run, step, outcome.get)
+    failure: Awaitable[Any] = run.steps.step(step[0], outcome.get, step[1], retry=False)
+    return failure
+
+
+async def repeat_stop(run: Run) -> None:
+    """Raises the error with which a hook has ended the run before, if there is one."""
+    if run.has_record(STOPPED):
+        await keep(run, run.next_step(STOPPED), Outcome())

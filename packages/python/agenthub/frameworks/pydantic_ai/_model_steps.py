@@ -1,0 +1,135 @@
+"""The step of a model's request."""
+
+from collections.abc import Awaitable, Callable
+from functools import partial
+from typing import Any
+
+from pydantic_ai import ModelResponse, SystemPromptPart, ToolReturnPart
+from pydantic_ai.durable_exec import JSON_CODEC, DurableOperation, ModelRequestParams
+from pydantic_ai.exceptions import SkipModelRequest
+
+from agenthub._base.digests import digest
+from agenthub.frameworks._shared import ModelUsage, refuse, warn
+from agenthub.frameworks.pydantic_ai._decisions import repeat_stop
+from agenthub.frameworks.pydantic_ai._events import Events, dump_events, expanded, streamed_events
+from agenthub.frameworks.pydantic_ai._failures import is_hopeless
+from agenthub.frameworks.pydantic_ai._run import EXTRAS, MODEL_CALL, Run
+from agenthub.frameworks.pydantic_ai._timeouts import step_with_recorded_timeout
+
+CHANGED_RESULTS = (
+    "the agent's tool results differ from those that its model got in an earlier run: put what hooks, validators of "
+    "arguments and tools with `durable=False` depend on into steps"
+)
+
+
+async def model_step(
+    run: Run,
+    operation: DurableOperation[Any, Any, Any],
+    params: ModelRequestParams,
+    execute: Callable[[Any], Awaitable[Any]],
+    *,
+    is_streamed: bool,
+) -> Any:
+    if call := run.calls.get(MODEL_CALL):
+        if call.was_blocked:
+            raise SkipModelRequest(ModelResponse([]))
+        call.has_step = True
+    if not run.has_record("model"):
+        await repeat_stop(run)
+    if run.lost_usage:
+        warn(
+            run.job, "unrecorded", "the usage of an agent in a failed tool is not counted: catch the error in the tool"
+        )
+    run.has_acted = False
+    opening = digest_of_opening(run, params)
+    results, prompts = digest_of_results(params), new_system_prompts(params)
+
+    async def body() -> object:
+        events: Events = []
+        token = streamed_events.set(events if is_streamed else None)
+        try:
+            result = await execute(params)
+        finally:
+            streamed_events.reset(token)
+        report_cost(run, result)
+        payload: Any = operation.result_codec.dump(result)
+        extras: dict[str, object] = {
+            "results": results,
+            "opening": opening,
+            "system": [part.content for part in prompts],
+        }
+        if events and isinstance(result, ModelResponse):
+            extras["events"] = await dump_events(events, result, params.model_request_parameters)
+        return payload if run.is_legacy else payload | {EXTRAS: extras}
+
+    name, key = run.next_step("model")
+    step = partial(run.steps.model, name, key=key, is_permanent=is_hopeless)
+    payload = await step_with_recorded_timeout(step, body, params)
+    extras = payload.pop(EXTRAS, {})
+    if extras.get("results", results) != results:
+        warn(run.job, "changed", CHANGED_RESULTS)
+    check_opening(run, opening, extras.get("opening", opening))
+    restore_system_prompts(prompts, extras.get("system", []))
+    if is_streamed and extras.get("events"):
+        payload = {"response": payload, "events": expanded(extras["events"])}
+    return operation.result_codec.load(payload)
+
+
+async def recorded_response(run: Run) -> ModelResponse:
+    """The response of the next model step, which must have a record."""
+    name, key = run.next_step("model")
+    payload = await run.steps.model(name, dict, key)
+    payload.pop(EXTRAS, None)
+    response: ModelResponse = JSON_CODEC.load(ModelResponse, payload.get("response", payload))
+    return response
+
+
+def report_cost(run: Run, result: Any) -> None:
+    # The result of a streamed request may wrap its response.
+    response: ModelResponse = getattr(result, "response", result)
+    raw = response.usage
+    usage = ModelUsage(raw.input_tokens, raw.output_tokens, raw.cache_read_tokens, raw)
+    run.steps.options.report_usage(response.model_name or "", usage)
+
+
+def digest_of_results(params: ModelRequestParams) -> str:
+    """Identifies what the request says about the previous response. Prompts may contain the time, so they don't count."""
+    parts = (part for part in params.messages[-1].parts if isinstance(part, ToolReturnPart))
+    results = sorted(ascii((part.tool_name, part.model_response_str())) for part in parts)
+    return digest(str(params.run_context.run_step), *results)[:12]
+
+
+def digest_of_opening(run: Run, params: ModelRequestParams) -> str:
+    """Identifies the first request of a run, including what is still unknown when the run gets its number."""
+    if params.run_context.run_step != 1:
+        return ""
+    request, parameters = params.messages[-1], params.model_request_parameters
+    texts = [text for part in request.parts if isinstance(text := getattr(part, "content", None), str)]
+    instructions = [part.content for part in parameters.instruction_parts or ()]
+    tools = [tool.name for tool in parameters.function_tools]
+    outputs = [tool.parameters_json_schema for tool in parameters.output_tools]
+    return digest(ascii((run.agent, texts, instructions, tools, outputs)))[:12]
+
+
+def check_opening(run: Run, own: str, recorded: str) -> None:
+    """Instructions may change between the runs of a handler. But they must not be those of another run."""
+    if not own or run.steps.suffix.startswith("@"):
+        return
+    run.peers.openings.add(own)
+    if recorded != own:
+        run.peers.foreign_openings.add(recorded)
+    if run.peers.openings & run.peers.foreign_openings:
+        advice = "give each agent a `name`, or start each run inside `with agenthub.frameworks.run_key(...)`"
+        raise refuse(run.job, f"runs with equal prompts have started in another order than before: {advice}")
+
+
+def new_system_prompts(params: ModelRequestParams) -> list[SystemPromptPart]:
+    messages = params.run_context.messages
+    return [part for part in messages[0].parts if isinstance(part, SystemPromptPart)] if len(messages) == 1 else []
+
+
+def restore_system_prompts(parts: list[SystemPromptPart], recorded: list[str]) -> None:
+    """Unlike instructions, a system prompt is computed once, and is then sent with every request."""
+    if len(parts) == len(recorded):
+        for part, content in zip(parts, recorded, strict=True):
+            part.content = content

@@ -1,0 +1,144 @@
+"""What the parts of the adapter know about one run of an agent."""
+
+import itertools
+import uuid
+from collections.abc import Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+from dataclasses import dataclass
+from functools import cached_property
+from typing import Any
+
+from pydantic_ai import RunContext, TextPart, UserPromptPart
+
+from agenthub._steps.ids import idempotency_key
+from agenthub._workers.current import current_job
+from agenthub._workers.steps.branches import current_branch
+from agenthub.frameworks._keys import state_of
+from agenthub.frameworks._shared import AgentRun, Options, is_recorded
+from agenthub.frameworks._shared.refusals import run_of
+from agenthub.frameworks.pydantic_ai._names import UNNAMED, counted_name
+
+# The member of a step's result for what Pydantic AI's own form lacks.
+EXTRAS = "$pydantic_ai"
+# In place of the id of a tool call.
+MODEL_CALL = None
+
+
+@dataclass
+class GuardedCall:
+    """A call of a model or a tool, while the program's hooks run around its step."""
+
+    was_blocked: bool
+    """Whether the hooks of an earlier run have prevented the step."""
+    has_step: bool = False
+    signal: Exception | None = None
+    """An error of the step that is meant for the worker, and that no hook may handle."""
+
+
+class Run:
+    """Gives each operation a step name and a key that are the same in every run of the handler."""
+
+    def __init__(self, agent: str, options: Options, ctx: RunContext[Any]) -> None:
+        self.job, self.agent, self.id, self.usage = current_job(), agent, ctx.run_id, ctx.usage
+        self.outer = current_run.get()
+        """The run whose tool, hook or output function has started this one."""
+        self.is_legacy = not run_of(self.job).recorder.is_ordered
+        self.peers = state_of(self.job, "", Peers)
+        self.calls: dict[str | None, GuardedCall] = {}
+        self.approved: dict[str, str] = {}
+        """By call id: the key that the question has named, and that the step must get."""
+        self.tool_names: set[str] = set()
+        """As steps have them, without the prefixes of wrapper toolsets."""
+        self.lost_usage: set[str] = set()
+        """The ids of the tool calls that have failed after adding usage."""
+        self.has_acted = False
+        """Whether a tool has accepted a call of the last response."""
+        self._options, self._deps, self._prompt = options, ctx.deps, prompt_of(ctx)
+        self._upcoming_keys: dict[str, str] = {}
+
+    @cached_property
+    def steps(self) -> AgentRun:
+        """Created late, because nothing ends a run whose preparation fails."""
+        agent = "" if self.agent == UNNAMED else self.agent
+        return AgentRun(self.job, agent, self._prompt, self._options, deps=self._deps)
+
+    @contextmanager
+    def running(self) -> Iterator[None]:
+        with self.steps:
+            token = current_run.set(self)
+            self.peers.running.add(self)
+            self.peers.has_runs = True
+            try:
+                yield
+            finally:
+                self.peers.running.discard(self)
+                current_run.reset(token)
+
+    def next_step(self, name: str, place: str = "") -> tuple[str, str]:
+        """The name and the key. Concurrent steps of one name need a `place`, such as the id of their tool call."""
+        if place:
+            return name, self.steps.call_key(self._qualified(place), name)
+        step = self._upcoming_step(name)
+        del self._upcoming_keys[name]
+        return step
+
+    def has_record(self, name: str) -> bool:
+        """Whether the next step of this name without a place has a record."""
+        return not self.is_legacy and is_recorded(self.job, *self._upcoming_step(name))
+
+    def next_call_key(self, call_id: str) -> str:
+        return self.approved.pop(call_id, "") or self.steps.call_key(self._qualified(call_id))
+
+    def upcoming_call_key(self, call_id: str) -> str:
+        return self.approved.get(call_id) or self.steps.peek_call_key(self._qualified(call_id))
+
+    def recorded_tool(self, name: str, call_id: str) -> str | None:
+        """The name under which an earlier run has executed the call, if it has."""
+        key = self.upcoming_call_key(call_id)
+        return next((each for each in (name, *self.tool_names) if is_recorded(self.job, f"tool:{each}", key)), None)
+
+    def _upcoming_step(self, name: str) -> tuple[str, str]:
+        if name not in self._upcoming_keys:
+            self._upcoming_keys[name] = self.steps.counted_key(name)
+        return counted_name(name, self.agent), self._upcoming_keys[name]
+
+    def _qualified(self, place: str) -> str:
+        return place if self.agent == UNNAMED else f"{self.agent}/{place}"
+
+
+class Peers:
+    """The runs of all agents in one execution of a handler or of a step."""
+
+    def __init__(self, _name: str) -> None:
+        self.running: set[Run] = set()
+        self.numbers = itertools.count()
+        self.has_runs = False
+        self.openings: set[str] = set()
+        """The digests of the runs' first requests."""
+        self.foreign_openings: set[str] = set()
+        """The recorded digests that runs have found in place of their own."""
+
+
+current_run: ContextVar[Run | None] = ContextVar("agenthub.pydantic_ai.current_run", default=None)
+consulting_run: ContextVar[Run | None] = ContextVar("agenthub.pydantic_ai.consulting_run", default=None)
+"""Set while a step gives the deferred calls of this run to the handlers of its agent."""
+
+
+def prompt_of(ctx: RunContext[Any]) -> object:
+    parts = (part for message in ctx.messages for part in message.parts)
+    return [
+        ctx.model.model_name,
+        ctx.prompt,
+        *(part.content for part in parts if isinstance(part, UserPromptPart | TextPart)),
+    ]
+
+
+def stable_id() -> str | None:
+    """A UUID that every run of the handler gets again. Concurrent branches get none, because they might swap theirs."""
+    job = current_job()
+    if (run := run_of(job)).scope().owner is not current_branch():
+        return None
+    number = next(state_of(job, "", Peers).numbers)
+    key = idempotency_key(run.delivery, run.scope().id, run.recorder.key_namespace)
+    return str(uuid.uuid5(uuid.NAMESPACE_OID, f"{key}/{number}"))

@@ -1,0 +1,76 @@
+"""Records the tools of any toolset.
+
+Pydantic AI records only toolsets of its own classes that have an id and are known to the agent's constructor, because
+other engines run tools in another process. So one such toolset, the `Dispatcher`, makes the calls of all the others.
+"""
+
+from collections.abc import Awaitable, Callable
+from contextvars import ContextVar
+from dataclasses import dataclass
+from typing import Any, TypeVar
+
+from pydantic_ai import AbstractToolset, FunctionToolset, RunContext, ToolsetTool, WrapperToolset
+
+from agenthub.frameworks._shared import warn
+from agenthub.frameworks.pydantic_ai._run import Run
+
+T = TypeVar("T")
+Toolset = AbstractToolset[Any]
+Tools = dict[str, ToolsetTool[Any]]
+
+target: ContextVar[Toolset] = ContextVar("agenthub.pydantic_ai.target")
+
+
+class Dispatcher(FunctionToolset[Any]):
+    async def get_tools(self, ctx: RunContext[Any]) -> Tools:
+        return await target.get().get_tools(ctx)
+
+    async def call_tool(
+        self, name: str, tool_args: dict[str, Any], ctx: RunContext[Any], tool: ToolsetTool[Any]
+    ) -> Any:
+        return await target.get().call_tool(name, tool_args, ctx, tool)
+
+
+DISPATCHER = Dispatcher(id="agenthub")
+
+
+@dataclass
+class RecordedToolset(WrapperToolset[Any]):
+    run: Run
+    dispatcher: Toolset
+    """The `Dispatcher` inside Pydantic AI's durable wrapper."""
+
+    def visit_and_replace(self, visitor: Callable[[Toolset], Toolset]) -> Toolset:
+        return self
+
+    async def get_tools(self, ctx: RunContext[Any]) -> Tools:
+        tools = await self._dispatch(self.dispatcher.get_tools(ctx))
+        self.run.tool_names.update(tools)
+        return tools
+
+    async def call_tool(
+        self, name: str, tool_args: dict[str, Any], ctx: RunContext[Any], tool: ToolsetTool[Any]
+    ) -> Any:
+        if tool.tool_def.durable is False:
+            return await self.wrapped.call_tool(name, tool_args, ctx, tool)
+        before = attributes_of(self.wrapped)
+        result = await self._dispatch(self.dispatcher.call_tool(name, tool_args, ctx, tool))
+        if attributes_of(self.wrapped) != before:
+            advice = "keep that data in `deps`, and declare it with `state`"
+            warn(self.run.job, "unrecorded", f"a later run lacks what {name!r} has changed in its toolset: {advice}")
+        return result
+
+    async def _dispatch(self, call: Awaitable[T]) -> T:
+        token = target.set(self.wrapped)
+        try:
+            return await call
+        finally:
+            target.reset(token)
+
+
+def attributes_of(toolset: Toolset) -> object:
+    """What a tool may change in its toolset: the names of the tools, and the plain data of the program's own class."""
+    is_own = not type(toolset).__module__.startswith("pydantic_ai.")
+    values = {name: value for name, value in vars(toolset).items() if is_own and name != "tools"}
+    data = {name: repr(value) for name, value in values.items() if type(value) in (bool, dict, int, list, set, str)}
+    return data, list(toolset.tools) if isinstance(toolset, FunctionToolset) else None

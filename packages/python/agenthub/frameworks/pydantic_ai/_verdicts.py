@@ -1,0 +1,163 @@
+"""Keeps in force what the program's hooks have decided about a call.
+
+Hooks run in every run of the handler, because they may build state in memory. If they let a call pass, its step is the
+record of that decision. If they block the call, or reject its result, a further step records that.
+"""
+
+from collections.abc import Awaitable, Callable
+from typing import Any
+
+from pydantic_ai import (
+    AgentRunResult,
+    ApprovalRequired,
+    DeferredToolRequests,
+    DeferredToolResults,
+    ModelResponse,
+    ModelRetry,
+    RunContext,
+    ToolCallPart,
+    ToolDefinition,
+)
+from pydantic_ai.capabilities import (
+    AbstractCapability,
+    CapabilityOrdering,
+    HandleDeferredToolCalls,
+    ValidatedToolArgs,
+    WrapModelRequestHandler,
+    WrapRunHandler,
+    WrapToolExecuteHandler,
+)
+from pydantic_ai.exceptions import RetryModelRequest, SkipToolExecution
+from pydantic_ai.models import ModelRequestContext
+
+from agenthub.frameworks._shared import is_recorded, is_signal
+from agenthub.frameworks.pydantic_ai._approvals import ask_about_all
+from agenthub.frameworks.pydantic_ai._decisions import (
+    INSTRUCTIONS,
+    STOPPED,
+    Outcome,
+    decide,
+    keep,
+    outcome_of,
+    repeat_stop,
+)
+from agenthub.frameworks.pydantic_ai._failures import is_from_hook
+from agenthub.frameworks.pydantic_ai._model_steps import recorded_response
+from agenthub.frameworks.pydantic_ai._run import MODEL_CALL, GuardedCall, Run, consulting_run
+from agenthub.frameworks.pydantic_ai._toolsets import Toolset
+
+
+class Verdicts(AbstractCapability[Any]):
+    """Encloses the other capabilities of one run."""
+
+    def __init__(self, run: Run, dispatcher: Toolset, record_leaf: Callable[[Toolset], Toolset]) -> None:
+        self._run, self._dispatcher, self._record_leaf = run, dispatcher, record_leaf
+
+    def get_ordering(self) -> CapabilityOrdering:
+        return CapabilityOrdering(position="outermost")
+
+    def get_wrapper_toolset(self, toolset: Toolset) -> Toolset:
+        """Records the toolsets that other capabilities have added in this method."""
+        return toolset.visit_and_replace(self._record_leaf)
+
+    async def wrap_run(self, ctx: RunContext[Any], *, handler: WrapRunHandler) -> AgentRunResult[Any]:
+        try:
+            result = await handler()
+        except Exception as error:
+            if is_from_hook(error):
+                await keep(self._run, self._run.next_step(STOPPED), Outcome(error=error))
+            raise
+        await repeat_stop(self._run)
+        return result
+
+    async def wrap_model_request(
+        self, ctx: RunContext[Any], *, request_context: ModelRequestContext, handler: WrapModelRequestHandler
+    ) -> ModelResponse:
+        def recorded() -> Awaitable[Any] | None:
+            return recorded_response(self._run) if self._run.has_record("model") else None
+
+        place = str(ctx.run_step)
+        response: ModelResponse = await self._guard(
+            "model", place, MODEL_CALL, lambda: handler(request_context), recorded
+        )
+        return response
+
+    async def wrap_tool_execute(
+        self,
+        ctx: RunContext[Any],
+        *,
+        call: ToolCallPart,
+        tool_def: ToolDefinition,
+        args: ValidatedToolArgs,
+        handler: WrapToolExecuteHandler,
+    ) -> Any:
+        # Pydantic AI's own tools, such as the search for tools, have a kind and no step.
+        if tool_def.durable is False or tool_def.tool_kind:
+            return await handler(args)
+
+        async def replay(name: str) -> Any:
+            assert ctx.tool_manager and ctx.tool_manager.tools and ctx.root_capability
+            result = await self._dispatcher.call_tool(name, args, ctx, ctx.tool_manager.tools[call.tool_name])
+            after = ctx.root_capability.after_tool_execute
+            raise SkipToolExecution(await after(ctx, call=call, tool_def=tool_def, args=args, result=result))
+
+        def recorded() -> Awaitable[Any] | None:
+            return replay(name) if (name := self._run.recorded_tool(call.tool_name, call.tool_call_id)) else None
+
+        place = f"{ctx.run_step}/{call.tool_call_id}{'/approved' * ctx.tool_call_approved}"
+        return await self._guard(call.tool_name, place, call.tool_call_id, lambda: handler(args), recorded)
+
+    async def _guard(
+        self,
+        name: str,
+        place: str,
+        call_id: str | None,
+        hooks: Callable[[], object],
+        recorded: Callable[[], Awaitable[Any] | None],
+    ) -> Any:
+        """`recorded` gives the result of the call's own step, if an earlier run has let the call pass."""
+        run = self._run
+        blocked, rejected = run.next_step(f"blocked:{name}", place), run.next_step(f"rejected:{name}", place)
+        call = run.calls[call_id] = GuardedCall(was_blocked=is_recorded(run.job, *blocked))
+        try:
+            outcome = await outcome_of(hooks, (Exception,))
+        finally:
+            run.calls.pop(call_id, None)
+        error = call.signal or outcome.error
+        if error and is_signal(error):
+            raise error
+        if call.was_blocked:
+            return await keep(run, blocked, outcome)
+        is_instruction = isinstance(error, INSTRUCTIONS)
+        if isinstance(error, ApprovalRequired | RetryModelRequest) or (
+            error and not is_instruction and not is_from_hook(error)
+        ):
+            raise error
+        if not call.has_step:
+            return await (recorded() or keep(run, blocked, outcome))
+        # The step of a tool has its own instructions.
+        is_rejected = error and (not is_instruction or (call_id is MODEL_CALL and isinstance(error, ModelRetry)))
+        return await keep(run, rejected, outcome) if is_rejected or is_recorded(run.job, *rejected) else outcome.get()
+
+    async def handle_deferred_tool_calls(
+        self, ctx: RunContext[Any], *, requests: DeferredToolRequests
+    ) -> DeferredToolResults | None:
+        """Calls the agent's own handlers in a step, because they may ask a person or execute a call."""
+        run, root = self._run, ctx.root_capability
+        has_handler = any(isinstance(each, HandleDeferredToolCalls) for each in ctx.capabilities.values())
+        if not root or not has_handler or consulting_run.get() is run:
+            return None
+
+        async def consult() -> DeferredToolResults:
+            token = consulting_run.set(run)
+            try:
+                return await root.handle_deferred_tool_calls(ctx, requests=requests) or DeferredToolResults()
+            finally:
+                consulting_run.reset(token)
+
+        first = next(iter([*requests.approvals, *requests.calls]), None)
+        place = f"{ctx.run_step}/{first.tool_call_id if first else ''}"
+        results: DeferredToolResults = await decide(run, run.next_step("deferred-calls", place), consult)
+        if remaining := requests.remaining(results):
+            results.update(await ask_about_all(run, remaining))
+        return results if results != DeferredToolResults() else None

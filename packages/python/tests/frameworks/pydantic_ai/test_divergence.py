@@ -1,0 +1,95 @@
+"""Where a later run can't behave like the first one, the task fails or gets a warning."""
+
+import asyncio
+import contextlib
+import itertools
+import threading
+
+import pytest
+from pydantic_ai import ModelRetry, RunContext, RunUsage, TextOutput, Tool
+from pydantic_ai.capabilities import Hooks
+from scripted import Script, answering, call, durable, failing
+
+from agenthub import RetryLater
+
+
+def calling(tool, *capabilities):
+    return durable(Script([call("work", "a")], ["Done."]), *capabilities, tools=[Tool(tool, name="work")])
+
+
+def ignoring_errors():
+    return Hooks(tool_execute_error=lambda ctx, **_: "failed")
+
+
+def test_a_call_that_was_invalid_in_the_first_run_is_not_executed_later(run):
+    calls, fail_once = [], failing(ModelRetry("closed"))
+
+    async def check(ctx, *, args, **_):
+        await fail_once()
+        return args
+
+    result = run(answering(calling(lambda: calls.append(1), Hooks(before_tool_validate=check)), crash=True)).result
+    assert (calls, "has continued without calling the tool 'work'" in result.error) == ([], True)
+
+
+def test_runs_that_differ_only_in_their_instructions_do_not_swap(run):
+    agent = durable(Script(["Done."]))
+
+    async def handler(task, job):
+        names = ["Ann", "Bob"][:: 1 if job.attempt == 1 else -1]
+        await asyncio.gather(*(agent.run("Write.", instructions=name) for name in names), return_exceptions=True)
+        if job.attempt == 1:
+            raise ConnectionError("the worker crashes")
+
+    assert "run_key" in run(handler).result.error
+
+
+def test_a_feature_that_pydantic_ai_refuses_fails_the_task_even_if_the_error_is_caught(run):
+    async def cancel(ctx: RunContext):
+        ctx.cancel()
+
+    async def handler(task, job):
+        with contextlib.suppress(Exception):
+            await calling(cancel).run("Hello")
+
+    assert "`cancel` is not supported" in run(handler).result.error
+
+
+def test_an_error_hook_does_not_handle_retry_later(run):
+    ended = run(answering(calling(failing(RetryLater(0.001)), ignoring_errors())))
+    assert (ended.output, ended.labels()) == ("Done.", ["model", "tool:work a", "model"])
+
+
+def test_the_error_of_a_hook_that_ends_the_attempt_does_not_hold(run):
+    fail_once = failing(OSError("no database"))
+    assert run(answering(durable(Script(["Done."]), Hooks(before_run=lambda ctx: fail_once())))).output == "Done."
+
+
+def test_a_hook_that_changes_a_result_differently_warns(run):
+    numbers = itertools.count()
+    agent = calling(lambda: None, Hooks(after_tool_execute=lambda ctx, **_: next(numbers)))
+    assert run(answering(agent, crash=True), warns="tool results differ").output == "Done."
+
+
+def test_an_output_that_is_no_data_is_computed_again_with_a_warning(run):
+    def lock_for(text: str):
+        return threading.Lock()
+
+    answer = answering(durable(Script(["Done."]), output_type=TextOutput(lock_for)), crash=True)
+
+    async def handler(task, job):
+        return (await answer(task, job)).locked()
+
+    assert run(handler, warns="its function runs again").output == "false"
+
+
+@pytest.mark.parametrize("fails", [False, True])
+def test_usage_that_no_step_has_warns(run, fails):
+    usage = RunUsage()
+
+    async def delegate(ctx: RunContext):
+        await durable(Script(["Inner."])).run("Hello", usage=ctx.usage if fails else usage)
+        if fails:
+            raise ValueError
+
+    assert run(answering(calling(delegate, ignoring_errors()), usage=usage), warns="usage of an").output == "Done."

@@ -1,0 +1,76 @@
+"""What becomes of a task whose provider fails, with the real OpenAI client."""
+
+import pytest
+from mock_provider import Call, HttpError, Reply
+from programs import model_of
+from pydantic_ai import Agent, ModelRetry, UsageLimits
+from pydantic_ai.models.openai import OpenAIChatModel, OpenAIResponsesModel
+from scripted import answering, durable, failing
+
+from agenthub import Retry
+from agenthub.frameworks.pydantic_ai import AgentHubDurability
+
+RETRY = {"step_retry": Retry(max_attempts=2, backoff_s=0)}
+
+
+@pytest.mark.parametrize("api", [OpenAIChatModel, OpenAIResponsesModel])
+@pytest.mark.parametrize("fault", [HttpError(503), Reply("Half of", cut=True), Reply("Half of", stall=True)], ids=repr)
+def test_an_outage_uses_no_attempt_and_leaves_no_text(run, provider, api, fault):
+    provider.reset(lambda request: fault if request.repeats < 2 else "All of it.")
+    agent = Agent(model_of(provider, api=api), capabilities=[AgentHubDurability(stall_timeout_s=0.3)])
+    ended = run(answering(agent), defaults=RETRY, max_attempts=2)
+    assert (ended.output, ended.text, ended.result.attempts) == ("All of it.", "All of it.", 1)
+
+
+def test_a_cut_stream_of_the_program_is_requested_again(run, provider):
+    provider.reset(lambda request: "All of it." if request.repeats else Reply("Half of", cut=True))
+    agent = Agent(model_of(provider), capabilities=[AgentHubDurability(stream=False)])
+
+    async def handler(task, job):
+        async with agent.run_stream("Hello") as stream:
+            return await stream.get_output()
+
+    assert run(handler).output == "All of it."
+
+
+def test_a_profile_can_allow_streams_without_an_end(run, provider):
+    provider.reset(lambda request: Reply("All of it.", cut=True))
+    model = model_of(provider, profile={"openai_chat_streaming_requires_finish_reason": False})
+    assert run(answering(durable(model))).output == "All of it."
+
+
+def test_an_outage_of_an_agent_in_a_tool_uses_no_attempt(run, provider):
+    async def delegate():
+        return (await durable(model_of(provider)).run("Inner")).output
+
+    def model(request):
+        if request.tools:
+            return request.results[0] if request.results else Call("delegate")
+        return HttpError(429) if request.repeats < 2 else "Done."
+
+    provider.reset(model)
+    ended = run(answering(durable(model_of(provider), tools=[delegate])), defaults=RETRY)
+    assert (ended.output, ended.result.attempts, len(provider.requests)) == ("Done.", 1, 5)
+
+
+@pytest.mark.parametrize("reply", [HttpError(400), Reply(finish="content_filter"), Call("unknown")], ids=repr)
+def test_a_hopeless_run_is_not_repeated(run, provider, reply):
+    provider.reset(lambda request: reply)
+    handler = answering(durable(model_of(provider)), usage_limits=UsageLimits(request_limit=1))
+    result = run(handler, defaults=RETRY).result
+    assert (result.outcome, result.attempts, len(provider.requests)) == ("failed", 1, 1)
+
+
+@pytest.mark.parametrize("reply", [Call("final_result", {"response": "many"}), Call("unknown"), Call("fail")], ids=repr)
+def test_an_invalid_response_is_requested_again(run, provider, reply):
+    provider.reset(lambda request: Call("final_result", {"response": 7}) if request.repeats else reply)
+    agent = durable(model_of(provider), output_type=int, tools=[failing(ModelRetry("no"))], retries=0)
+    ended = run(answering(agent))
+    assert (ended.output, ended.result.attempts, len(provider.requests)) == ("7", 2, 2)
+
+
+def test_a_function_computes_the_cost(run, provider):
+    def cost(model, usage):
+        return {"large": 3}[model] * usage.input_tokens + usage.output_tokens
+
+    assert run(answering(Agent(model_of(provider, "large"), capabilities=[AgentHubDurability(cost=cost)]))).cost == 35
