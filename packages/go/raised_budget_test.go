@@ -30,3 +30,22 @@ func TestReplayWithAHigherBudgetContinuesAtTheRefusedStep(t *testing.T) {
 	r.expectEvents("find:50 read:80")
 	r.expect("")
 }
+
+func TestReplayWithAHigherBudgetContinuesSubtasksWhoseFailuresWereHandled(t *testing.T) {
+	r := newTrial(t)
+	r.publish(TaskInput{To: r.name, ID: "task", Budget: 10})
+	startWorker(t, r.client, r.name, func(ctx context.Context, task *Task) (any, error) {
+		search := func(ctx context.Context) error { return errorOf(task.Request(ctx, TaskInput{To: r.name}, nil)) }
+		text := "found"
+		if task.Parent == nil {
+			text = fmt.Sprint(do(ctx, task, "one", nil, search) == nil, ",", do(ctx, task, "two", nil, search) == nil)
+		}
+		return nil, do(ctx, task, "model", &StepOptions{Cost: 40}, func(context.Context) error { r.record(text); return nil })
+	}, nil)
+	r.until(EventEnd)
+	request := &pb.ReplayDeadLettersRequest{Mailbox: r.name, Budget: 120}
+	if err := errorOf(pb.NewAdminClient(r.client).ReplayDeadLetters(t.Context(), request)); err != nil {
+		t.Fatal(err)
+	}
+	r.expectEvents("found found true,true")
+}

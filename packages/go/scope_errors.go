@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+	"strings"
 
 	pb "agenthub/agenthubv1"
 )
@@ -162,9 +163,14 @@ type errorVerdict struct {
 
 func (e *scopeErrors) judge(err error, isPermanent bool) (verdict errorVerdict) {
 	raised, isBlamed := e.raisedBy(err), false
+	isSpent := isPermanent && namesBudget(err)
 	var lastKept *callFailure
 	for _, f := range e.failures {
 		isError := f.cancellation == nil && f.kind != callWait
+		// Sub-tasks that have failed for the same budget must continue once it is raised, even if their errors were handled.
+		if isSpent && isError && namesBudget(f.failure) {
+			raised[f.scopeCall] = true
+		}
 		switch {
 		case !raised[f.scopeCall] && e.isHandled(f):
 			if isError {
@@ -185,6 +191,9 @@ func (e *scopeErrors) judge(err error, isPermanent bool) (verdict errorVerdict) 
 	}
 	return verdict
 }
+
+// namesBudget reads the text, because only the text of a sub-task's error reaches its parent.
+func namesBudget(err error) bool { return strings.Contains(fmt.Sprint(err), "(task.budget)") }
 
 // settleErrors records which calls start again after the scope has ended with err.
 func (s *scope) settleErrors(err error) {

@@ -1,4 +1,5 @@
 /** Decides which failed calls run again after a scope has ended with an error. Pure. */
+import { HubError } from '../../std/errors.ts';
 import { AnswerTimeout, StepError } from '../failures.ts';
 import { errorsIn, failureOf } from '../workers/handler-error.ts';
 import type { EscapedOutage, Role } from './outages.ts';
@@ -174,7 +175,10 @@ export class Blame {
     const errors = new Set(errorsIn(error));
     const isTimeout = (one: Tracked): boolean => one.error instanceof AnswerTimeout;
     const lastTimeout = isPermanent ? this.failures.findLast(isTimeout) : undefined;
+    // Sub-tasks that have failed for the same budget must continue once it is raised, even if their errors were caught.
+    const isSpent = isPermanent && errors.values().some(namesBudget);
     return this.failures.filter((one) => {
+      if (isSpent && namesBudget(one.error)) return true;
       if (errors.has(one.error)) return isPermanent || !isTimeout(one);
       return !this.isHandled(one) && (!isTimeout(one) || one === lastTimeout);
     });
@@ -212,6 +216,11 @@ export class Blame {
   private hasLaterWork({ at }: Tracked): boolean {
     return Math.max(this.last.step, this.last.subtask) > at;
   }
+}
+
+/** Only the text of a sub-task's error reaches its parent. */
+function namesBudget(error: unknown): boolean {
+  return (error instanceof HubError || error instanceof StepError) && error.message.includes('(task.budget)');
 }
 
 function isOutage({ error }: Failure): boolean {

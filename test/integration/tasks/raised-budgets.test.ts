@@ -98,6 +98,25 @@ describe('a raised budget', () => {
     );
   });
 
+  test.each([
+    ['steps', false, (step, key, body) => step('tool', body, { key })],
+    ['steps with tries', true, (step, key, body) => step('tool', body, { key, retry: { maxAttempts: 3 } })],
+    ['requests', true, (_step, _key, body) => body()],
+  ])('continues all children, although the errors of their %s were caught', async (_, confirm, run) => {
+    await using hub = await hubOf(await start());
+    const reports = [];
+    await hub.work(CHILDREN, (_task, { step }) => step('model', () => 'found', { cost: 40 }));
+    await hub.work(ROOTS, async (_task, { step, request }) => {
+      const search = (key) => run(step, key, async () => (await request({ to: CHILDREN }, { key })).text());
+      const found = await Promise.all([...'abc'].map((key) => search(key).catch(() => 'nothing')));
+      await step('model', () => reports.push(found), { cost: 40 });
+    });
+    await expect(hub.request({ to: ROOTS, id: 'r', budget: 10 })).rejects.toThrow('with a higher budget');
+    await replay(hub, 160, { confirm });
+    await reaches(hub, 'succeeded');
+    expect(reports).toEqual([['found', 'found', 'found']]);
+  });
+
   test('of a task without steps admits a child, and stays in a later replay', async () => {
     await using hub = await hubOf(await start());
     const budgets = [];

@@ -167,6 +167,9 @@ class Failures:
         }
         if any(each.outage_ms is not None for each in blamed):
             blamed.update(self._outage_series())
+        if any(map(names_budget, chain_of(error))) and classify(error).permanent:
+            # Sub-tasks that have failed for the same budget must continue once it is raised.
+            blamed.update(each for each in self.all if names_budget(each.error))
         return [each for each in self.all if each in blamed]
 
     def _outage_series(self) -> Iterator[Failure]:
@@ -176,6 +179,11 @@ class Failures:
         for each in outages:
             if self._calls - each.calls == len(numbers) - bisect.bisect(numbers, each.steps):
                 yield each
+
+
+def names_budget(error: BaseException) -> bool:
+    """Only the text of a sub-task's error reaches its parent. The `__str__` of a handler's own error may raise."""
+    return any(isinstance(each, str) and "(task.budget)" in each for each in error.args)
 
 
 def inner_steps(steps: Mapping[str, RecordedStep]) -> dict[str, list[str]]:

@@ -3,7 +3,7 @@
 import pytest
 from waiting import TIMEOUT_S, state_of, until
 
-from agenthub import App, Retry
+from agenthub import App, Retry, StepError
 from agenthub.v1.admin_pb2 import ReplayDeadLettersRequest
 
 
@@ -21,3 +21,27 @@ def test_a_task_continues_at_the_refused_step(hub, mailbox, effects, retry):
     hub._link.call(lambda: hub._link.admin.ReplayDeadLetters, ReplayDeadLettersRequest(mailbox=mailbox, budget=80))
     until(lambda: state_of(hub, mailbox, "a") == "succeeded")
     assert (effects, budgets) == ({"find": 1, "read": 1}, [50, 80])
+
+
+@pytest.mark.parametrize("retry", [False, Retry(3)])
+def test_subtasks_continue_although_their_failures_were_caught(hub, mailbox, retry):
+    app, reports = App(step_retry=retry), []
+
+    def search(job, key):
+        try:
+            return job.step("tool", lambda: job.request(f"{mailbox}-child").result().text(), key=key)
+        except StepError:
+            return "nothing"
+
+    @app.handler(mailbox)
+    def handler(task, job):
+        found = [search(job, key) for key in "ab"]
+        job.step("model", lambda: reports.append(found), cost=40)
+
+    app.handler(f"{mailbox}-child")(lambda task, job: job.step("model", lambda: "found", cost=40))
+    app.attach(hub)
+    assert "with a higher budget" in str(hub.request(mailbox, id="a", budget=10).exception(TIMEOUT_S))
+    request = ReplayDeadLettersRequest(mailbox=mailbox, budget=120, confirm=bool(retry))
+    hub._link.call(lambda: hub._link.admin.ReplayDeadLetters, request)
+    until(lambda: state_of(hub, mailbox, "a") == "succeeded")
+    assert reports == [["found", "found"]]
