@@ -2,35 +2,73 @@
 
 import asyncio
 import contextlib
-import functools
 import inspect
-from collections.abc import Callable
-from typing import Any, ParamSpec, TypeVar
+from collections.abc import Callable, Coroutine
+from typing import Any, TypeAlias, Unpack, cast
 
 import agents
+from agents import Agent, RunResult, RunResultStreaming
+from agents.run import RunOptions
 
 from agenthub._base.event_loops import running_loop
 from agenthub._workers.current import running_job
-from agenthub.frameworks.openai_agents._run import AgentRun, ResumedStream
+from agenthub.frameworks._shared import CostFunction, Options, StateOption
+from agenthub.frameworks.openai_agents._agent_tools import record_agent_tools
+from agenthub.frameworks.openai_agents._run import ResumedStream, RunnerCall
 
 __all__ = ["Runner"]
 
-P = ParamSpec("P")
-T = TypeVar("T")
+_Input: TypeAlias = str | list[agents.TResponseInputItem] | agents.RunState[Any]
 
 
-def _in_handlers(method: Callable[P, T], start: Callable[[AgentRun], Any]) -> Callable[P, T]:
-    # Not async, so that the order of the calls identifies concurrent runs, and not their timing.
-    @functools.wraps(method)
-    def call(*args: P.args, **kwargs: P.kwargs) -> Any:
-        if (job := running_job()) is None:
-            return method(*args, **kwargs)
-        return start(AgentRun(job, inspect.signature(method).bind(*args, **kwargs).arguments))
-
-    return call
+class _Options(RunOptions[Any], total=False):
+    state: StateOption
+    cost: CostFunction | None
+    stall_timeout_s: float | None
 
 
-def _run_blocking(run: AgentRun) -> agents.RunResult:
+class Runner:
+    """Like `agents.Runner`, with the same arguments, results and errors. Outside a handler, it only calls that class.
+
+    In a handler, the calls of models, tools, guardrails and the session are steps. The model's text is emitted, and
+    approvals go through `Job.ask`. Each method has three more options, which agents in tools inherit:
+
+    - `state`: `True`, or names of fields. A later run of the handler gets the changes of these parts of `context`.
+    - `cost`: a function from a model's name and a `ModelUsage` to the cost of a call. By default, the tokens count.
+    - `stall_timeout_s`: how long a stream that has begun may be silent. The default is 120, and `None` is no limit.
+    """
+
+    # Not async, so that the order of the calls numbers concurrent runs, and not their timing.
+    @staticmethod
+    def run(starting_agent: Agent[Any], input: _Input, **options: Unpack[_Options]) -> Coroutine[Any, Any, RunResult]:
+        """Runs the agent until it has a final output."""
+        started = _start(agents.Runner.run, RunnerCall.run, starting_agent, input, **options)
+        return cast("Coroutine[Any, Any, RunResult]", started)
+
+    @staticmethod
+    def run_sync(starting_agent: Agent[Any], input: _Input, **options: Unpack[_Options]) -> RunResult:
+        """Like `run`, for a thread without a running event loop."""
+        return cast("RunResult", _start(agents.Runner.run_sync, _run_blocking, starting_agent, input, **options))
+
+    @staticmethod
+    def run_streamed(
+        starting_agent: Agent[Any], input: _Input, *args: Any, **options: Unpack[_Options]
+    ) -> RunResultStreaming:
+        """Starts the agent. Read `stream_events()` of the result to its end."""
+        started = _start(agents.Runner.run_streamed, ResumedStream, starting_agent, input, *args, **options)
+        return cast("RunResultStreaming", started)
+
+
+def _start(method: Callable[..., object], start: Callable[[RunnerCall], object], *args: Any, **kwargs: Any) -> object:
+    own = {name: kwargs.pop(name) for name in ("state", "cost", "stall_timeout_s") if name in kwargs}
+    if (job := running_job()) is None:
+        Options(**own)  # Validates them.
+        return method(*args, **kwargs)
+    record_agent_tools()
+    return start(RunnerCall(job, agents.Runner, inspect.signature(method).bind(*args, **kwargs).arguments, own))
+
+
+def _run_blocking(run: RunnerCall) -> RunResult:
     """Like the SDK, this keeps the thread's event loop, to which sessions and HTTP connections are bound."""
     if running_loop():
         raise RuntimeError("Runner.run_sync can't be called on an event loop: await Runner.run")
@@ -47,15 +85,3 @@ def _run_blocking(run: AgentRun) -> agents.RunResult:
         if orphans := [task for task in asyncio.all_tasks(loop) - earlier if task.cancel()]:
             loop.run_until_complete(asyncio.wait(orphans))
         raise
-
-
-class Runner:
-    """Like `agents.Runner`, with the same arguments and results. Outside a handler, it only calls `agents.Runner`.
-
-    In a handler, the calls of models, tools and the session are steps. The model's text is emitted, its tokens are
-    reported as cost, and approvals go through `Job.ask`. A model or a tool that fails the run raises `StepError`.
-    """
-
-    run = staticmethod(_in_handlers(agents.Runner.run, AgentRun.run))
-    run_sync = staticmethod(_in_handlers(agents.Runner.run_sync, _run_blocking))
-    run_streamed = staticmethod(_in_handlers(agents.Runner.run_streamed, ResumedStream))

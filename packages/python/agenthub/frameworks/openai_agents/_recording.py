@@ -1,77 +1,82 @@
-"""What the wrappers of models, tools and sessions share."""
+"""What the wrappers of agents, models, tools and sessions share during one call of the runner."""
 
-import asyncio
-import threading
+import dataclasses
 from collections import Counter
 from collections.abc import Callable
 from contextvars import ContextVar
 from typing import Any
-from weakref import ref
 
-from agenthub._base.errors import StepMisuse
-from agenthub._base.event_loops import running_loop
+from agents import Agent, RunConfig, RunContextWrapper
+
 from agenthub._workers.job import Job
-from agenthub.frameworks._keys import bounded_key, state_of
-from agenthub.frameworks._steps import record
-
-LOCK = threading.Lock()
+from agenthub.frameworks._keys import bounded_key
+from agenthub.frameworks._shared import AgentRun, Options
+from agenthub.frameworks.openai_agents._output import Output
 
 current_recording: ContextVar["Recording | None"] = ContextVar("agenthub.current_recording", default=None)
 
 
-def no_callers(_agent: str) -> list[object]:
-    """The list gets the task or thread that has made each call of the agent, or None if the call has ended."""
-    return []
-
-
 class Recording:
-    """The steps of one call of the runner. Their keys begin with the first agent's name, and `#2` in its second call."""
+    """The keys of its steps begin with the first agent's name, and with `#2` in the second run of that agent."""
 
-    def __init__(self, job: Job, agent_name: str) -> None:
-        self.job = job
-        self.outer = outer if (outer := current_recording.get()) and outer.job is job else None
+    def __init__(self, job: Job, arguments: dict[str, Any], config: RunConfig, options: dict[str, Any]) -> None:
+        current = current_recording.get()
+        self.job: Job = job
+        self.outer: Recording | None = current if current and current.job is job else None
         """The recording whose tool, guardrail or hook has made the call."""
-        self.is_guarded = False
-        """Whether output guardrails apply to the current agent."""
-        self._counts: Counter[str] = Counter()
-        name = self.outer.key(agent_name) if self.outer else agent_name
-        self._callers = state_of(job, name, no_callers)
-        # A weak reference, because a task refers to its job.
-        caller = ref(asyncio.current_task() if running_loop() else threading.current_thread())
-        with LOCK:
-            # The order of the calls is the same in every run only if one task or thread makes them.
-            if any(each not in (None, caller) for each in self._callers):
-                raise StepMisuse(
-                    f"concurrent branches run the agent {agent_name!r}, so a later run could mix up their steps: "
-                    "give each branch an `agent.clone(name=...)`, or put each branch into a step with its own key"
-                )
-            self._index = len(self._callers)
-            self._callers.append(caller)
-        self._prefix: str = f"{name}#{self._index + 1}" if self._index else name
+        self.config = config
+        """As the program has given it."""
+        self.agent: Agent[Any] = arguments["starting_agent"]
+        """The agent of the current turn."""
+        self.signal: Exception | None = None
+        """An error for the broker, which the SDK may have turned into text for the model."""
+        self.agent_errors: list[BaseException] = []
+        """The errors of the model calls, and of the agents in tools."""
+        self.tool_calls = 0
+        """How many tools have begun to act on the last response."""
+        self.invalid_calls: list[BaseException] = []
+        """The errors of tool calls whose arguments were invalid."""
+        self.cancel_stream: Callable[[], None] = lambda: None
+        self.is_stream_cancelled = False
+
+        agent, context = self.agent, arguments.get("context")
+        name = self.outer.key(agent.name) if self.outer else agent.name
+        instructions = agent.instructions if isinstance(agent.instructions, str) else None
+        model = config.model or agent.model
+        model_name = next((each for each in (model, getattr(model, "model", None)) if isinstance(each, str)), None)
+        inherited = dataclasses.replace(self.outer.run.options, state=False) if self.outer else Options()
+        self.run: AgentRun = AgentRun(
+            job,
+            name,
+            [arguments["input"], instructions, model_name, conversation_of(arguments)],
+            dataclasses.replace(inherited, **options),
+            deps=context.context if isinstance(context, RunContextWrapper) else context,
+            step_errors=True,
+            numbered_in_v1=True,
+        )
+        guardrails = len(agent.input_guardrails) + len(config.input_guardrails or ())
+        self.output = Output(job, 0 if self.run.is_legacy else guardrails)
+        self._prefix: str = name + self.run.suffix
+        self._counts: Counter[tuple[str, str]] = Counter()
+
+    @property
+    def has_output_guardrails(self) -> bool:
+        return bool(self.agent.output_guardrails or self.config.output_guardrails)
 
     def key(self, call_id: object) -> str:
         """The SDK refuses a call id that is repeated within a run, but another run may use the same id."""
         return bounded_key(f"{self._prefix}/{call_id}")
 
-    async def step(self, name: str, function: Callable[[], object], call_id: str = "") -> Any:
-        self._counts[name] += 1
-        key = self.key(call_id or self._counts[name])
-        return await record(self.job, name, function, key, calls_model=name == "model")
+    def next_key(self, step: str, call_id: str = "") -> str:
+        """Raises a pending signal, so that no step follows it."""
+        if self.signal:
+            raise self.signal
+        self._counts[step, call_id] += 1
+        count = self._counts[step, call_id]
+        return self.key(f"{call_id}#{count}" if call_id and count > 1 else call_id or count)
 
-    def end(self) -> None:
-        self._callers[self._index] = None
 
-
-class Proxy:
-    """Has the class and the attributes of its target, because the SDK treats its own classes specially."""
-
-    def __init__(self, target: Any, recording: Recording) -> None:
-        self.target, self.recording = target, recording
-
-    @property  # type: ignore[misc]
-    def __class__(self) -> Any:
-        return self.target.__class__
-
-    def __getattr__(self, name: str) -> Any:
-        # While a proxy is being copied, it has no target.
-        return getattr(object.__getattribute__(self, "target"), name)
+def conversation_of(arguments: dict[str, Any]) -> object:
+    # The property `session_id` of some sessions raises before their first use.
+    session_id = getattr(arguments.get("session"), "__dict__", {}).get("session_id")
+    return session_id or arguments.get("conversation_id") or arguments.get("previous_response_id")

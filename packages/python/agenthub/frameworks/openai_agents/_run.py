@@ -1,144 +1,162 @@
-"""One run of an agent in a handler: the SDK's runner gets copies of the agents, and is resumed after approvals."""
+"""One call of the runner in a handler. The SDK's runner gets recorded agents, and is resumed after approvals."""
 
 import contextlib
 import contextvars
-import copy
 import dataclasses
-import functools
 import json
 from collections.abc import AsyncIterator
+from functools import partial
 from typing import Any
 
 import agents
-from agents import Agent, Handoff, RunConfig, RunContextWrapper, RunResult, RunResultStreaming
+from agents import RunConfig, RunResult, RunResultStreaming
 
-from agenthub._base.errors import PermanentError, RetryLater, StepMisuse
-from agenthub._tasks.step_errors import StepError
 from agenthub._workers.job import Job
-from agenthub.frameworks._approvals import approve
-from agenthub.frameworks.openai_agents._models import RecordedProvider, recorded_model, without_retries
-from agenthub.frameworks.openai_agents._recording import Proxy, Recording, current_recording
-from agenthub.frameworks.openai_agents._sessions import RecordedSession
-from agenthub.frameworks.openai_agents._tools import recorded_tool
+from agenthub.frameworks._shared import ask_approval, refuse
+from agenthub.frameworks.openai_agents._agents import Wrappers
+from agenthub.frameworks.openai_agents._decisions import decide, recorded_guardrails
+from agenthub.frameworks.openai_agents._errors import error_of_run
+from agenthub.frameworks.openai_agents._models import recorded_model, recorded_provider, runner_settings
+from agenthub.frameworks.openai_agents._proxies import Proxy, call_program, original, original_fields
+from agenthub.frameworks.openai_agents._recording import Recording, current_recording
+from agenthub.frameworks.openai_agents._sessions import recorded_session
 
 
-class AgentRun:
-    """`options` has the arguments of the SDK's runner, by name."""
+class RunnerCall:
+    """`arguments` has the arguments of the SDK's `runner` by name, and `options` has those of the adapter."""
 
-    def __init__(self, job: Job, options: dict[str, Any]) -> None:
-        given, session = options.get("run_config") or {}, options.get("session")
-        self._config = config = RunConfig(**given) if isinstance(given, dict) else given
-        if isinstance(options["input"], agents.RunState) or config.input_queue is not None:
-            raise StepMisuse("a RunState or an input queue can't be recorded: pass the messages as the input")
+    def __init__(self, job: Job, runner: Any, arguments: dict[str, Any], options: dict[str, Any]) -> None:
+        given, session = arguments.get("run_config") or {}, arguments.get("session")
+        config = RunConfig(**given) if isinstance(given, dict) else given
+        if isinstance(arguments["input"], agents.RunState) or config.input_queue is not None:
+            raise refuse(job, "a RunState or an input queue can't be recorded: pass the messages as the input")
         if agents.is_openai_responses_compaction_aware_session(session):
-            raise StepMisuse("compaction can't be recorded: pass the underlying session, and compact it in a step")
+            raise refuse(job, "compaction can't be recorded: pass the underlying session, and compact it in a step")
         if config.sandbox is not None:
-            raise StepMisuse("a sandbox can't be recorded: call the SDK's own `Runner.run` in one step")
-        self._owns_provider = isinstance(given, dict) and "model_provider" not in given
-        self.recording = recording = Recording(job, options["starting_agent"].name)
-        # By the id of the original, which is kept so that no other object gets that id.
-        self._copies: dict[int, tuple[object, Any]] = {}
-        self._options: dict[str, Any] = options | {
-            "starting_agent": self._copy(options["starting_agent"]),
-            "session": None if session is None else RecordedSession(session, recording),
-            "run_config": dataclasses.replace(
-                config,
-                model=recorded_model(config.model, recording),
-                model_provider=RecordedProvider(config.model_provider, recording),
-                model_settings=without_retries(config.model_settings),
-            ),
+            raise refuse(job, "a sandbox can't be recorded: call the SDK's own `Runner.run` in one step")
+        self._runner, self._owns_provider = runner, isinstance(given, dict) and "model_provider" not in given
+        self.recording = recording = Recording(job, arguments, config, options)
+        wrappers, handlers = Wrappers(recording), arguments.get("error_handlers")
+        if session is not None:
+            session = recorded_session(recording, session, is_in_agent_tool=runner is not agents.Runner)
+        if handlers:
+            handlers = {
+                kind: each and partial(decide, recording, f"error-handler:{kind}", each)
+                for kind, each in handlers.items()
+            }
+        self._arguments: dict[str, Any] = arguments | {
+            "starting_agent": wrappers.agent(arguments["starting_agent"]),
+            "hooks": wrappers.hooks(arguments.get("hooks")),
+            "run_config": recorded_config(recording),
+            "session": session,
+            "error_handlers": handlers,
         }
 
     async def run(self) -> RunResult:
         token = current_recording.set(self.recording)
         try:
             async with self.running():
-                while await self.is_resumed(result := await agents.Runner.run(**self._options)):
-                    pass
-                return result
+                while True:
+                    result: RunResult = await self._runner.run(**self._arguments)
+                    if not await self.is_resumed(result):
+                        vars(result).update(original_fields(result))
+                        return result
         finally:
             current_recording.reset(token)
 
     def start_stream(self) -> RunResultStreaming:
         context = contextvars.copy_context()
         context.run(current_recording.set, self.recording)
-        return context.run(lambda: agents.Runner.run_streamed(**self._options))
+        result: RunResultStreaming = context.run(self._runner.run_streamed, **self._arguments)
+        return result
 
     @contextlib.asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
         try:
             yield
-        except agents.UserError as error:
-            # The SDK wraps the exceptions of a tool, but a handler catches those of AgentHub by their class.
-            if isinstance(inner := error.__cause__, (PermanentError, RetryLater, StepError)):
-                raise inner from inner.__cause__
-            raise
+        except Exception as error:
+            if (raised := self.recording.signal or error_of_run(self.recording, error)) is error:
+                raise
+            raise raised from raised.__cause__
         finally:
-            self.recording.end()
+            self.recording.run.end()
             if self._owns_provider:
-                await self._config.model_provider.aclose()
+                await self.recording.config.model_provider.aclose()
 
     async def is_resumed(self, result: RunResult | RunResultStreaming) -> bool:
         """Asks for the approvals that have interrupted the run, and makes its state the next input."""
         recording = self.recording
+        if recording.signal:
+            raise recording.signal
         if not result.interruptions:
-            if recording.is_guarded and not recording.outer and isinstance(result.final_output, str):
+            if recording.has_output_guardrails and not recording.outer and isinstance(result.final_output, str):
                 await recording.job.emit(result.final_output)
             return False
         state = result.to_state()
         for call in result.interruptions:
-            arguments: object = call.arguments or {}
-            with contextlib.suppress(ValueError):
-                arguments = json.loads(call.arguments or "", parse_constant=str)
-            is_approved = await approve(recording.job, call.name or "", recording.key(call.call_id), arguments)
-            (state.approve if is_approved else state.reject)(call)
-        self._options |= {"input": state, "context": None, "previous_response_id": None, "conversation_id": None}
+            answer = await ask_approval(recording.job, call.name or "", recording.key(call.call_id), arguments_of(call))
+            if answer.approved:
+                state.approve(call)
+            else:
+                state.reject(call, rejection_message=answer.reason or None)
+        self._arguments |= {"input": state, "context": None, "previous_response_id": None, "conversation_id": None}
         return True
 
-    def _copy(self, original: Any) -> Any:
-        """The copy of an agent, a handoff or a tool. Handoffs may form cycles."""
-        if isinstance(original, Handoff):
-            return dataclasses.replace(original, on_invoke_handoff=functools.partial(self._hand_off, original))
-        if id(original) in self._copies:
-            return self._copies[id(original)][1]
-        is_agent = isinstance(original, Agent)
-        # Unlike `clone`, `copy` keeps the default settings and the attributes of a subclass.
-        copied: Any = copy.copy(original) if is_agent else recorded_tool(original, self.recording, self._config)
-        self._copies[id(original)] = original, copied
-        if is_agent:
-            copied.get_all_tools = functools.partial(self._tools_of, copied)
-            copied.model = recorded_model(original.model, self.recording)
-            copied.model_settings = without_retries(original.model_settings)
-            copied.handoffs = list(map(self._copy, original.handoffs))
-        return copied
 
-    async def _tools_of(self, agent: Agent[Any], run_context: RunContextWrapper[Any]) -> list[agents.Tool]:
-        """The SDK calls this before each turn. The result includes the tools of MCP servers."""
-        self.recording.is_guarded = bool(agent.output_guardrails or self._config.output_guardrails)
-        return list(map(self._copy, await type(agent).get_all_tools(agent, run_context)))
+def recorded_config(recording: Recording) -> RunConfig:
+    config = recording.config
+    filters: dict[str, Any] = {
+        name: getattr(config, name) for name in ("call_model_input_filter", "handoff_input_filter")
+    }
+    return dataclasses.replace(
+        config,
+        model=recorded_model(recording, config.model),
+        model_provider=recorded_provider(recording),
+        model_settings=runner_settings(recording, config.model_settings),
+        input_guardrails=recorded_guardrails(recording, config.input_guardrails),
+        output_guardrails=recorded_guardrails(recording, config.output_guardrails),
+        **{name: each and partial(call_program, each) for name, each in filters.items()},
+    )
 
-    async def _hand_off(self, handoff: Handoff[Any, Any], context: RunContextWrapper[Any], arguments: str) -> Any:
-        return self._copy(await handoff.on_invoke_handoff(context, arguments))
+
+def arguments_of(call: agents.ToolApprovalItem) -> object:
+    """What the person is asked to approve."""
+    raw: Any = call.raw_item
+    fields = raw if isinstance(raw, dict) else raw.model_dump(mode="json", exclude_none=True)
+    if native := fields.get("action") or fields.get("operations") or fields.get("operation"):
+        return native
+    with contextlib.suppress(ValueError):
+        return json.loads(call.arguments or "", parse_constant=str)
+    return call.arguments or {}
 
 
 class ResumedStream(Proxy):
     """The result of the latest resumption, with the events of all resumptions."""
 
-    def __init__(self, run: AgentRun) -> None:
-        super().__init__(run.start_stream(), run.recording)
-        self._run, self._is_over = run, False
+    _call: RunnerCall
+
+    def __init__(self, call: RunnerCall) -> None:
+        super().__init__(call.start_stream(), _call=call, _is_over=False)
+        call.recording.cancel_stream = self.cancel
+
+    def __getattr__(self, name: str) -> Any:
+        return original(super().__getattr__(name))
+
+    def __str__(self) -> str:
+        return str(self.wrapped)
 
     def cancel(self, mode: str = "immediate") -> None:
         self._is_over = True
-        self.target.cancel(mode)
+        self._call.recording.is_stream_cancelled |= mode == "immediate"
+        self.wrapped.cancel(mode)
 
     async def stream_events(self) -> AsyncIterator[agents.StreamEvent]:
-        async with self._run.running():
+        async with self._call.running():
             while True:
-                async with contextlib.aclosing(self.target.stream_events()) as events:
+                async with contextlib.aclosing(self.wrapped.stream_events()) as events:
                     async for event in events:
-                        yield event
-                if self._is_over or not await self._run.is_resumed(self.target):
+                        yield original(event)
+                if self._is_over or not await self._call.is_resumed(self.wrapped):
                     break
-                self.target = self._run.start_stream()
+                self.wrapped = self._call.start_stream()
             self._is_over = True

@@ -25,7 +25,8 @@ def run(address, mailbox):
                     await hub.answer(mailbox, stream.id, answers.pop(0))
                 elif event.kind == "step" and event.state == "succeeded":
                     stream.steps.append(f"{event.name} {event.key}")
-                    stream.cost += event.cost or 0
+                    # The cost of another step is that of the model calls inside it.
+                    stream.cost += event.cost if event.name == "model" else 0
             stream.output = stream.result.text() if stream.result.outcome == "succeeded" else stream.result.error
             assert (await hub.get_task(mailbox, stream.id, include_history=True)).replay_warnings == ()
             return stream

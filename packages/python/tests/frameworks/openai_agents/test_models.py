@@ -9,6 +9,7 @@ import pytest
 from agents import Agent, GuardrailFunctionOutput, ModelResponse, ModelSettings, RunConfig, Usage
 from agents.testing import assistant_message
 from openai import AsyncOpenAI
+from openai.types.responses import ResponseTextDeltaEvent
 from pydantic import BaseModel
 from scripts import TOKENS, amounts, call, model_of, refund_tool
 
@@ -158,6 +159,37 @@ def test_a_consumer_of_the_stream_gets_the_same_text_items_and_usage_in_a_later_
     assert runs[0][::2] == ("One. Two.", 2 * TOKENS)
 
 
+def test_a_check_that_runs_beside_a_stream_stops_it_at_the_same_text_in_a_later_run(run):
+    class Writer(agents.Model):
+        get_response = None
+
+        async def stream_response(self, **_):
+            for index, letter in enumerate("abcdef"):
+                await asyncio.sleep(0)
+                if index == 3:
+                    await is_checked.wait()
+                yield ResponseTextDeltaEvent.construct(type="response.output_text.delta", delta=letter)
+            await asyncio.Event().wait()
+
+    async def handler():
+        result, text, check = Runner.run_streamed(Agent("a", model=Writer()), "Hello"), "", None
+        async for event in result.stream_events():
+            text += event.data.delta if event.type == "raw_response_event" else ""
+            if text == "a":
+                check = asyncio.create_task(Runner.run(checker, text))
+                check.add_done_callback(lambda _: is_checked.set())
+            if check and check.done():
+                result.cancel()
+        texts.append(text)
+        await current_job().ask({})
+        if len(texts) == 1:
+            raise ConnectionError
+
+    texts, is_checked, checker = [], asyncio.Event(), Agent("b", model=model_of("Stop."))
+    run(handler, "")
+    assert texts == ["abcd", "abcd"]
+
+
 def test_structured_output_is_parsed_and_not_emitted(run):
     class Verdict(BaseModel):
         euros: int
@@ -186,7 +218,7 @@ def test_a_model_that_cannot_stream_has_its_text_emitted_at_once(run, handler_of
 
 
 @pytest.mark.parametrize("place", ["agent", "run"])
-def test_the_broker_retries_in_place_of_the_sdk(run, place):
+def test_the_sdk_retries_within_the_attempt(run, place):
     settings = ModelSettings(retry=agents.ModelRetrySettings(max_retries=2, policy=lambda context: True))
     model = model_of(ConnectionError("lost"), call("refund", euros=4), "Done.")
     agent = Agent("a", model=model, tools=[refund_tool(needs_approval=True)[0]])
@@ -196,7 +228,7 @@ def test_the_broker_retries_in_place_of_the_sdk(run, place):
     async def handler():
         return (await Runner.run(agent, "Hello", run_config=config)).final_output, current_job().attempt
 
-    assert run(handler, True).result.json() == ["Done.", 2]
+    assert run(handler, True).result.json() == ["Done.", 1]
 
 
 def test_a_handler_takes_the_same_fallback_in_a_later_run(run):

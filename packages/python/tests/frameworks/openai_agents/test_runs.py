@@ -1,6 +1,7 @@
 """Several agents, several runs, and sessions."""
 
 import asyncio
+import contextlib
 
 import agents
 import pytest
@@ -93,16 +94,16 @@ def test_concurrent_agents_each_get_their_approval(run, handler_of):
     assert (sorted(amounts(refunds)), amounts(looks)) == ([1, 2], [0, 1, 2])
 
 
-@pytest.mark.parametrize("remedy", [None, "names", "steps"])
-def test_branches_that_run_the_same_agent_need_names_or_steps(run, remedy):
+@pytest.mark.parametrize("separation", [None, "names", "steps"])
+def test_branches_that_run_the_same_agent_keep_their_answers(run, separation):
     agent = Agent("a", model=echo_model(2))
 
     async def branch(text):
-        return (await Runner.run(agent.clone(name=text) if remedy == "names" else agent, text)).final_output
+        return (await Runner.run(agent.clone(name=text) if separation == "names" else agent, text)).final_output
 
     async def start(text):
         return await (
-            current_job().step("branch", lambda: branch(text), key=text) if remedy == "steps" else branch(text)
+            current_job().step("branch", lambda: branch(text), key=text) if separation == "steps" else branch(text)
         )
 
     async def handler():
@@ -110,10 +111,10 @@ def test_branches_that_run_the_same_agent_need_names_or_steps(run, remedy):
             tasks = [group.create_task(start(text)) for text in ("first", "second")]
         return " ".join(task.result() for task in tasks)
 
-    assert ("first second" if remedy else "concurrent branches run the agent 'a'") in run(handler).output
+    assert run(handler).output == "first second"
 
 
-def test_an_agent_as_a_tool_is_one_step_with_its_tokens_and_without_its_text(run, handler_of):
+def test_an_agent_as_a_tool_is_recorded_with_its_tokens_and_without_its_text(run, handler_of):
     inner = Agent("b", model=model_of("Inner."))
     model = model_of(call("b", input="Why?"), ConnectionError(), "Done.")
     totals = []
@@ -123,16 +124,15 @@ def test_an_agent_as_a_tool_is_one_step_with_its_tokens_and_without_its_text(run
             totals.append(context.usage.total_tokens)
 
     stream = run(handler_of(Agent("a", model=model, tools=[inner.as_tool("b", "")]), hooks=Hooks()))
-    assert stream.steps == ["model a/1", "tool:b a/b", "model a/2"]
+    assert stream.steps == ["model a/1", "model a/b/1", "tool:b a/b", "model a/2"]
     assert (stream.text(), outputs_seen(model), stream.cost, totals) == ("Done.", ["Inner."], 3 * TOKENS, [3 * TOKENS])
 
 
-@pytest.mark.parametrize(("config", "advice"), [(None, "inside `as_tool`"), (RunConfig(), "can't ask for an approval")])
-def test_an_agent_as_a_tool_is_refused_if_it_has_tools(run, handler_of, config, advice):
+def test_an_agent_as_a_tool_asks_for_an_approval(run, handler_of):
     refund, refunds = refund_tool(needs_approval=True)
-    tool = Agent("b", model=model_of(call("refund", euros=4)), tools=[refund]).as_tool("b", "", run_config=config)
-    assert advice in run(handler_of(Agent("a", model=model_of(call("b", input="Pay.")), tools=[tool]))).output
-    assert refunds == []
+    tool = Agent("b", model=model_of(call("refund", euros=4), "Paid."), tools=[refund]).as_tool("b", "")
+    stream = run(handler_of(Agent("a", model=model_of(call("b", input="Pay."), "Done."), tools=[tool])), True)
+    assert (stream.output, stream.questions[0]["toolCallId"], amounts(refunds)) == ("Done.", "a/b/refund", [4])
 
 
 def test_an_agent_in_a_function_tool_continues_after_its_finished_calls(run):
@@ -184,11 +184,15 @@ def test_a_write_to_a_session_that_was_cut_off_is_not_repeated(run, handler_of):
     [
         ({"input": agents.RunState(agents.RunContextWrapper(None), "Hello", Agent("a"))}, "pass the messages"),
         ({"run_config": RunConfig(input_queue=agents.RunInputQueue())}, "pass the messages"),
+        ({"starting_agent": Agent("a", model=model_of(), tools=[agents.ComputerTool(object)])}, "ComputerTool"),
         ({"run_config": RunConfig(sandbox={})}, "a sandbox"),
         ({"run_config": {"model_settings": {"reasoning": PERSISTENT}}}, "persistent reasoning"),
         ({"session": agents.OpenAIResponsesCompactionSession("1", SQLiteSession("1"))}, "the underlying session"),
     ],
 )
-def test_what_cannot_be_recorded_is_refused(run, options, advice):
-    agent = Agent("a", model=model_of())
-    assert advice in run(lambda: Runner.run(agent, **{"input": "Hello"} | options)).output
+def test_what_cannot_be_recorded_fails_the_task_even_if_the_error_is_caught(run, options, advice):
+    async def handler():
+        with contextlib.suppress(Exception):
+            await Runner.run(**{"starting_agent": Agent("a", model=model_of()), "input": "Hello"} | options)
+
+    assert advice in run(handler).output

@@ -99,14 +99,14 @@ def test_parallel_tools_run_at_the_same_time_with_their_own_keys(run, handler_of
     [
         (Order, Order(euros=4), Order(euros=4)),
         (list[Order], [Order(euros=4)], [Order(euros=4)]),
-        (None, Order(euros=4), "euros=4"),
+        (None, Order(euros=4), Order(euros=4)),
         (str, {"z": [1, None], "a": 1.5}, {"z": [1, None], "a": 1.5}),
         (None, None, None),
-        (None, {1: (2,)}, "{1: (2,)}"),
-        (None, b"\xff", r"b'\xff'"),
-        (threading.Event, range(3), "range(0, 3)"),
+        (None, {1: (2,)}, {1: (2,)}),
+        (None, b"\xff", b"\xff"),
+        (threading.Event, (1, 2), (1, 2)),
         (agents.ToolOutputImage, agents.ToolOutputImage(file_id="f"), agents.ToolOutputImage(file_id="f")),
-        (None, [agents.ToolOutputText(text="a")], [{"type": "text", "text": "a"}]),
+        (None, [agents.ToolOutputText(text="a")], [agents.ToolOutputText(text="a")]),
     ],
 )
 def test_the_model_gets_an_output_as_without_the_adapter_in_every_run(run, annotation, output, restored):
@@ -209,7 +209,7 @@ def test_a_tool_can_ask(run, handler_of):
 
 def test_the_default_retry_repeats_a_model_call_within_the_attempt(run, handler_of):
     refund, refunds = refund_tool()
-    model = model_of(call("refund", euros=1), ConnectionError(), "Done.")
+    model = model_of(call("refund", euros=1), ValueError(), "Done.")
     defaults = {"step_retry": Retry(backoff_s=0), "step_timeout_s": 3600}
     stream = run(handler_of(Agent("a", model=model, tools=[refund])), defaults=defaults, max_attempts=1)
     assert (stream.output, stream.text(), amounts(refunds)) == ("Done.", "Done.", [1])
@@ -245,16 +245,6 @@ def test_a_failed_subtask_reaches_the_model_but_a_spent_budget_ends_the_task(run
     assert "budget" in run(running(agent), budget=TOKENS).output
 
 
-def test_a_change_of_the_context_is_logged(run, caplog):
-    @function_tool
-    def note(context: agents.RunContextWrapper[list]) -> str:
-        context.context.append(1)
-        return "noted"
-
-    assert run(running(Agent("a", model=model_of(call("note"), "Done."), tools=[note]), context=[])).output == "Done."
-    assert "'note' has changed in the context" in caplog.text
-
-
 def test_the_tools_of_an_mcp_server_are_approved_and_recorded(run, handler_of):
     @dataclasses.dataclass
     class Server(MCPServer):
@@ -277,20 +267,6 @@ def test_the_tools_of_an_mcp_server_are_approved_and_recorded(run, handler_of):
     assert run(handler_of(agent), True).output == "Done."
     assert server.calls == ["look", "pay"]
     assert outputs_seen(model) == [[{"type": "input_text", "text": name}] for name in server.calls]
-
-
-@pytest.mark.parametrize(
-    "tool",
-    [
-        agents.ShellTool(executor=lambda request: ""),
-        agents.LocalShellTool(executor=lambda request: ""),
-        agents.CustomTool("custom", "", lambda context, text: ""),
-    ],
-)
-def test_another_kind_of_local_tool_is_refused_before_the_model_is_called(run, tool):
-    model = model_of()
-    assert "replace it with a function tool" in run(running(Agent("a", model=model, tools=[tool]))).output
-    assert model.calls == ()
 
 
 def test_a_tool_may_pass_the_configuration_to_the_runner_of_the_sdk(run):

@@ -1,0 +1,68 @@
+"""Decides which errors are for the model, for the program and for the broker."""
+
+import asyncio
+
+import agents
+
+from agenthub._tasks.failures import chain_of, classify, is_cancellation
+from agenthub._tasks.messages import TaskFailedError
+from agenthub._tasks.step_errors import StepError, failure_of, link_failure
+from agenthub.frameworks._shared import is_signal, mark_permanent
+from agenthub.frameworks._shared.error_forms import also_step_error
+from agenthub.frameworks.openai_agents._proxies import original_fields
+from agenthub.frameworks.openai_agents._recording import Recording
+
+# A later attempt would replay the same decisions and responses.
+HOPELESS = (
+    agents.InputGuardrailTripwireTriggered,
+    agents.OutputGuardrailTripwireTriggered,
+    agents.ToolInputGuardrailTripwireTriggered,
+    agents.ToolOutputGuardrailTripwireTriggered,
+    agents.MaxTurnsExceeded,
+    agents.ModelRefusalError,
+)
+
+
+def error_of_run(recording: Recording, error: Exception) -> Exception:
+    """What the program gets if the SDK's runner raises the error."""
+    vars(error).update(original_fields(error))
+    cause = error.__cause__
+    is_invalid = type(error) is agents.ModelBehaviorError or error in recording.invalid_calls
+    if is_invalid and not recording.tool_calls:
+        recording.run.reject_response(error, with_tools=True)
+    elif is_invalid or isinstance(error, HOPELESS):
+        # After a tool has acted, a new response would repeat the effect with another key.
+        mark_permanent(error)
+        recording.agent_errors.append(error)
+    elif type(error) is agents.UserError and isinstance(cause, Exception):
+        # The SDK wraps the exceptions of a tool, but a handler catches those of AgentHub by their class.
+        if is_signal(cause):
+            return cause
+        if failure := failure_of(cause):
+            error = also_step_error(error, failure)
+            error.__cause__ = cause
+            link_failure(error, failure)
+    if recording.outer and error in recording.agent_errors:
+        recording.outer.agent_errors.append(error)
+    return error
+
+
+def invalid_call(recording: Recording, step: str, message: str) -> Exception:
+    """Only another response can correct a tool's arguments, and no retry of its step."""
+    error = also_step_error(agents.ModelBehaviorError(message), StepError(step, "ModelBehaviorError", message))
+    recording.tool_calls -= 1
+    recording.invalid_calls.append(error)
+    return error
+
+
+def ends_attempt(recording: Recording, error: BaseException) -> bool:
+    """Whether the error of a tool is meant for the broker, and not for the model."""
+    if isinstance(error, asyncio.CancelledError):
+        return bool((task := asyncio.current_task()) and task.cancelling())
+    if is_signal(error) or is_cancellation(error):
+        return True
+    return classify(error).permanent and not isinstance(error, TaskFailedError) and error not in recording.agent_errors
+
+
+def is_outage(error: BaseException) -> bool:
+    return any(isinstance(each, StepError) and each.outage_ms is not None for each in chain_of(error))

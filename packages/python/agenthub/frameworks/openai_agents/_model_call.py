@@ -1,0 +1,161 @@
+"""One call of a model: its step, its text and its cost."""
+
+import asyncio
+import contextlib
+import dataclasses
+import inspect
+from collections.abc import Callable
+from functools import partial
+from typing import Any
+
+from agents import ModelBehaviorError, ModelResponse, ModelTimeoutError, Usage
+from agents.models.fake_id import FAKE_RESPONSES_ID
+
+from agenthub.frameworks._shared import ModelUsage, note_chunk, note_stream_end, refuse
+from agenthub.frameworks.openai_agents._events import EXTRAS, Json, append_event, derived_events, json_of, stored_events
+from agenthub.frameworks.openai_agents._internals import RESPONSE_DETAILS, TURN_DETAILS, checked_stream, details_of
+from agenthub.frameworks.openai_agents._recording import Recording
+from agenthub.frameworks.openai_agents._stream_replay import OUTCOMES, StreamReplay
+from agenthub.frameworks.openai_agents._usage import USAGE
+
+USAGE_FIELDS = "input_tokens", "input_tokens_details", "output_tokens", "output_tokens_details", "total_tokens"
+OPENING_EVENTS = "response.created", "response.in_progress", OUTCOMES
+TERMINAL_EVENTS = "response.completed", "response.incomplete", "response.failed", "response.error", "error"
+
+
+class ModelCall:
+    """`on_event` gets the events of a streamed run, without the last one."""
+
+    def __init__(
+        self, recording: Recording, model: Any, name: str, request: Json, on_event: Callable[[Any], None] | None = None
+    ) -> None:
+        settings, schema = request["model_settings"], request["output_schema"]
+        if getattr(getattr(settings.reasoning, "experimental", None), "persistent", None) is not None:
+            raise refuse(recording.job, "persistent reasoning can't be recorded: remove it from the model's settings")
+        self._recording, self._model, self._name, self._on_event = recording, model, name, on_event
+        self._timeout_s = recording.agent.model_settings.resolve(recording.config.model_settings).timeout
+        # Without this setting, only OpenAI's own endpoint reports the tokens of a Chat Completions stream.
+        settings = dataclasses.replace(settings, include_usage=settings.include_usage is not False)
+        self._request = request | {"model_settings": settings}
+        is_text = not schema or schema.is_plain_text()
+        self._is_emitted = is_text and not recording.outer and not recording.has_output_guardrails
+        self._deadline: asyncio.Timeout | None = None
+        self._replay = StreamReplay(recording.job)
+        self._events: list[Json] = []
+        self._held = ""
+
+    async def step(self) -> tuple[Json, Json]:
+        """The response, and the adapter's own fields."""
+        recording = self._recording
+        key, recording.tool_calls = recording.next_key("model"), 0
+        step = partial(recording.run.model, "model", self._try, key)
+        try:
+            response = dict(await (self._replay.feed(key, step, self._on_event) if self._on_event else step()))
+        except Exception as error:
+            recording.agent_errors.append(error)
+            raise
+        extras = response.pop(EXTRAS, {})
+        await recording.output.emit(extras.get("held", ""))
+        return response, extras
+
+    def stop(self) -> bool:
+        """Ends the step with the events so far. Returns False if the model is not being called."""
+        if self._deadline and not self._deadline.expired():
+            self._deadline.reschedule(0)
+        return self._deadline is not None
+
+    async def _try(self) -> Json:
+        self._events, self._held = [], ""
+        try:
+            response, extras = await self._respond_in_time()
+        except Exception as error:
+            # The SDK does not retry a stream after such an event, so a later run needs one too.
+            if begun := next((each for each in self._events if each["type"] not in OPENING_EVENTS), None):
+                vars(error)["first_stream_event"] = begun | ({"deltas": [""]} if "deltas" in begun else {})
+            raise
+        extras |= {"events": self._events or None, "held": self._held or None}
+        extras = {name: value for name, value in extras.items() if value is not None}
+        return response | {EXTRAS: extras} if extras else response
+
+    async def _respond_in_time(self) -> tuple[Json, Json]:
+        try:
+            async with asyncio.timeout(self._timeout_s) as deadline:
+                self._deadline = deadline
+                if self._on_event or not overrides_get_response(self._model):
+                    with contextlib.suppress(NotImplementedError):
+                        return await self._stream()
+                return await self._get_whole()
+        except TimeoutError:
+            if not deadline.expired():
+                raise
+            if self._recording.is_stream_cancelled:
+                return {"output": []}, {"is_cancelled": True}
+            raise ModelTimeoutError(self._timeout_s or 0) from None
+        finally:
+            self._deadline = None
+
+    async def _stream(self) -> tuple[Json, Json]:
+        last, items, stream = None, [], checked_stream(self._model, self._request)
+        async with contextlib.AsyncExitStack() as stack:
+            if inspect.isasyncgen(stream):
+                stack.push_async_callback(stream.aclose)
+            async for event in await stream if inspect.isawaitable(stream) else stream:
+                if event.type in TERMINAL_EVENTS:
+                    last = event
+                    self._report(usage_of(getattr(event, "response", None)))
+                else:
+                    # Time that a slow reader takes is no silence of the model.
+                    note_stream_end()
+                    await self._pass_on(event)
+                if event.type == "response.output_item.done":
+                    items.append(event.item)
+                note_chunk()
+        if last is None:
+            raise ModelBehaviorError("Model did not produce a final response!") from ConnectionError(
+                "the stream is cut"
+            )
+        if last.type != "response.completed":
+            reason = last.response.error or last.response.incomplete_details if hasattr(last, "response") else last
+            raise ModelBehaviorError(f"the model's stream has ended with `{last.type}`: {reason}")
+        return json_of(last.response.model_copy(update={"output": last.response.output or items})), details_of(last)
+
+    async def _get_whole(self) -> tuple[Json, Json]:
+        whole: ModelResponse = await self._model.get_response(**self._request)
+        self._report(whole.usage)
+        usage = USAGE.dump_python(whole.usage, mode="json")
+        response = {
+            "id": whole.response_id or FAKE_RESPONSES_ID,
+            "output": list(map(json_of, whole.output)),
+            "usage": {name: usage[name] for name in USAGE_FIELDS},
+        }
+        for event in stored_events(derived_events(response)):
+            await self._pass_on(event)
+        return response, {name: getattr(whole, name) for name in (*RESPONSE_DETAILS, *TURN_DETAILS)} | {"usage": usage}
+
+    async def _pass_on(self, event: Any) -> None:
+        if self._on_event:
+            self._replay.note_outcomes(self._events)
+            append_event(self._events, event)
+            self._on_event(event)
+        if event.type == "response.output_text.delta" and event.delta and self._is_emitted:
+            self._held += event.delta
+        if self._held and self._recording.output.is_open:
+            text, self._held = self._held, ""
+            await self._recording.job.emit(text)
+
+    def _report(self, usage: Usage) -> None:
+        tokens = usage.input_tokens, usage.output_tokens, usage.input_tokens_details.cached_tokens
+        self._recording.run.options.report_usage(self._name, ModelUsage(*tokens, raw=usage))
+
+
+def usage_of(response: object) -> Usage:
+    usage = getattr(response, "usage", None)
+    return Usage(requests=1, **{name: value for name in USAGE_FIELDS if (value := getattr(usage, name, None))})
+
+
+def overrides_get_response(model: object) -> bool:
+    """Whether a stream would bypass the program's own code, such as a fallback in a subclass."""
+    for owner in model, *type(model).__mro__:
+        if methods := getattr(owner, "__dict__", {}).keys() & {"get_response", "stream_response"}:
+            return methods == {"get_response"}
+    return False

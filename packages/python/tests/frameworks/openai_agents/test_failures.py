@@ -1,0 +1,143 @@
+"""What becomes of a task whose handler does not catch an error, and the warnings about later runs."""
+
+import threading
+
+import agents
+import pytest
+from agents import GuardrailFunctionOutput, ModelSettings, SQLiteSession, function_tool
+from mock_provider import Call, HttpError, Reply, turns
+from programs import agent_of, by_agent, output_of, report
+from pydantic import BaseModel
+from scripts import amounts, refund_tool
+
+from agenthub import Retry, current_job
+from agenthub.frameworks import run_key
+from agenthub.frameworks.openai_agents import Runner
+
+DEFAULTS = {"step_retry": Retry(max_attempts=2, backoff_s=0)}
+
+
+class Order(BaseModel):
+    euros: int
+
+
+def failing(times, failure, reply):
+    return lambda request: failure if request.repeats < times else reply
+
+
+def task_of(provider, build=agent_of, **options):
+    async def handler():
+        return (await Runner.run(build(provider), "Hello", **options)).final_output
+
+    return handler
+
+
+@pytest.mark.parametrize("chat", [False, True])
+@pytest.mark.parametrize("handler_of", ["run", "run_streamed"], indirect=True)
+@pytest.mark.parametrize(
+    "failure", [HttpError(503), Reply("Half", cut=True), Reply("Half", stall=True)], ids=["503", "cut", "stall"]
+)
+def test_an_outage_uses_no_attempt_and_leaves_no_text(run, provider, handler_of, chat, failure):
+    refund, refunds = refund_tool()
+    provider.reset(turns(Reply("One. ", [Call("refund")]), failing(2, failure, "Two.")))
+    handler = handler_of(agent_of(provider, chat=chat, tools=[refund]), stall_timeout_s=0.3)
+    stream = run(handler, max_attempts=2, defaults=DEFAULTS)
+    assert (stream.output, stream.text(), amounts(refunds)) == ("Two.", "One. Two.", [500])
+
+
+@pytest.mark.parametrize("place", ["tool", "guardrail"])
+def test_the_outage_of_an_inner_agent_postpones_the_task(run, provider, place):
+    refund, refunds = refund_tool()
+    inner = agent_of(provider, "b", tools=[refund])
+
+    @agents.input_guardrail
+    async def check(*_):
+        return GuardrailFunctionOutput((await Runner.run(inner, "Go.")).final_output, False)
+
+    options = {"tools": [inner.as_tool("b", "")]} if place == "tool" else {"input_guardrails": [check]}
+    outer = turns(Call("b", {"input": "Go."}), report) if place == "tool" else turns("Paid.")
+    provider.reset(by_agent(a=outer, b=turns(Call("refund"), failing(2, HttpError(429), "Paid."))))
+    stream = run(task_of(provider, lambda _: agent_of(provider, **options)), max_attempts=2, defaults=DEFAULTS)
+    assert (stream.output, stream.text(), amounts(refunds)) == ("Paid.", "Paid.", [500])
+
+
+def test_an_outage_that_cancels_a_guardrail_postpones_the_task(run, provider):
+    @agents.input_guardrail
+    async def check(*_):
+        return GuardrailFunctionOutput((await Runner.run(agent_of(provider, "b"), "Go.")).final_output, False)
+
+    provider.reset(by_agent(a=failing(1, HttpError(503), "Hi."), b=failing(1, Reply("Fine.", delay_s=2), "Fine.")))
+    stream = run(task_of(provider, run_config={"input_guardrails": [check]}), defaults=DEFAULTS)
+    assert (stream.output, stream.text()) == ("Hi.", "Hi.")
+
+
+@pytest.mark.parametrize("retries", [0, 1])
+def test_the_timeout_of_the_settings_ends_a_call_and_discards_its_text(run, provider, retries):
+    provider.reset(failing(2, Reply("Half", stall=True), "Whole."))
+    retry = agents.ModelRetrySettings(max_retries=retries, backoff={"initial_delay": 0.001}, policy=lambda _: True)
+    config = {"model_settings": ModelSettings(timeout=0.5, retry=retry)}
+    stream = run(task_of(provider, run_config=config), max_attempts=2)
+    assert (stream.output, stream.text()) == ("Whole.", "Whole.")
+
+
+@pytest.mark.parametrize("cause", ["status 400", "Max turns", "tripwire"])
+def test_a_hopeless_run_is_not_repeated(run, provider, handler_of, cause):
+    provider.reset(turns({"status 400": HttpError(400), "Max turns": Call("refund"), "tripwire": "Secret."}[cause]))
+    guardrail = agents.OutputGuardrail(lambda *_: GuardrailFunctionOutput(None, True))
+    agent = agent_of(provider, tools=[refund_tool()[0]], output_guardrails=[guardrail])
+    stream = run(handler_of(agent, max_turns=1), defaults=DEFAULTS)
+    assert (cause in stream.output, stream.result.attempts, len(provider.requests)) == (True, 1, 1)
+
+
+@pytest.mark.parametrize("invalid", ["Sure:", Call("unknown"), Call("transfer_to_b", "{"), Call("refund", "{")])
+def test_an_invalid_response_is_requested_again(run, provider, handler_of, invalid):
+    refund, refunds = refund_tool(is_enabled=lambda *_: True, failure_error_function=None)
+    provider.reset(turns(Call("refund"), failing(1, invalid, '{"euros": 4}')))
+    way = agents.handoff(agent_of(provider, "b"), on_handoff=lambda context, order: None, input_type=Order)
+    agent = agent_of(provider, tools=[refund], handoffs=[way], output_type=Order)
+    stream = run(handler_of(agent, session=SQLiteSession("1")), defaults=DEFAULTS)
+    assert (stream.output, amounts(refunds), len(provider.requests)) == ('{"euros": 4}', [500], 3)
+
+
+def test_the_cost_function_and_the_key_apply_to_agents_in_tools(run, provider):
+    def cost(model, usage):
+        return {"a": 100, "b": 1}[model] * usage.output_tokens
+
+    async def handler():
+        with run_key("ann"):
+            await Runner.run(agent_of(provider, tools=[agent_of(provider, "b").as_tool("b", "")]), "Hello", cost=cost)
+
+    provider.reset(by_agent(a=turns(Call("b", {"input": "Go."}), report), b=turns("Done.")))
+    stream = run(handler)
+    assert (stream.cost, stream.steps[0]) == (1005, "model a@ann/1")
+
+
+def test_a_handoff_that_chooses_another_agent_in_a_later_run_fails_the_task(run, provider):
+    async def choose(context, arguments):
+        return agent_of(provider, names.pop())
+
+    names, way = ["c", "b"], agents.Handoff("route", "", {}, choose, "b")
+    provider.reset(turns(Call("route"), HttpError(503)))
+    assert "make the choice in a step" in run(task_of(provider, lambda _: agent_of(provider, handoffs=[way]))).output
+
+
+@pytest.mark.parametrize("problem", ["output_info", "without its type", "session is empty", "session of `as_tool`"])
+def test_what_a_later_run_lacks_is_a_warning(compare, tmp_path, problem):
+    async def program(world):
+        output = range(3) if problem == "without its type" else "Fine."
+        tool = function_tool(lambda input: output, name_override="b")
+        guardrail = agents.InputGuardrail(lambda *_: GuardrailFunctionOutput(threading.Lock(), False))
+        options = {
+            "output_info": {"input_guardrails": [guardrail]},
+            "without its type": {"tool_use_behavior": "stop_on_first_tool"},
+            "session of `as_tool`": {"tools": [agent_of(world, "b").as_tool("b", "", session=SQLiteSession("2"))]},
+        }.get(problem, {})
+        session = SQLiteSession("1", tmp_path / "history") if problem == "session is empty" else SQLiteSession("1")
+        await session.clear_session()
+        answer = await output_of(world, agent_of(world, **{"tools": [tool]} | options), session=session)
+        if world.durable:
+            await current_job().sleep(60)
+        return answer
+
+    seen = compare(program, by_agent(a=turns(Call("b", {"input": "Go."}), "Done."), b=turns("Fine.")), warns=problem)
+    assert (seen.result, len(seen.warnings)) == ("range(0, 3)" if problem == "without its type" else "Done.", 1)
