@@ -1,89 +1,120 @@
 """Runs one hook of a middleware as a step."""
 
-import concurrent.futures
-import contextlib
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+import functools
+from collections.abc import Callable
+from dataclasses import dataclass
 from typing import Any
 
 from langgraph.config import get_config
-from langgraph.errors import GraphBubbleUp, GraphInterrupt
+from langgraph.constants import CONFIG_KEY_CHECKPOINTER
+from langgraph.errors import GraphInterrupt
 from langgraph.runtime import get_runtime
-from langgraph.types import Command
 
-from agenthub._base.errors import RetryLater, StepMisuse
 from agenthub._base.event_loops import running_loop
 from agenthub._workers.job import Job
-from agenthub.frameworks._keys import state_of
-from agenthub.frameworks._steps import record
-from agenthub.frameworks.langchain._keys import Keys
-from agenthub.frameworks.langchain._listener import Listener
+from agenthub.frameworks._shared import AgentRun, Options, dispatch, refuse, resolved
+from agenthub.frameworks._shared.refusals import run_of
+from agenthub.frameworks.langchain._effects import Effects
+from agenthub.frameworks.langchain._errors import NO_INTERRUPTS, Signal, recording_subtasks, wrapping_signals
+from agenthub.frameworks.langchain._invocations import current_invocation
+from agenthub.frameworks.langchain._listener import Listener, current_listener
 from agenthub.frameworks.langchain._results import Results
 
-
-class Signal(BaseException):
-    """Carries an exception that is no failure past retrying middleware, and past the step, which would record it."""
+Hook = Callable[..., Any]
 
 
-@contextlib.contextmanager
-def wrapping_signals() -> Iterator[None]:
-    try:
-        yield
-    except (RetryLater, StepMisuse, GraphBubbleUp, concurrent.futures.CancelledError) as error:
-        raise Signal(error) from None
+@dataclass(frozen=True)
+class Settings:
+    """The arguments of `durable`."""
+
+    options: Options
+    types: tuple[type, ...] = ()
+    has_model_hooks: bool = False
+    """Whether code of the program runs inside the steps of the model, and so may change the context there."""
 
 
 class Call(Listener):
-    """A call of a model or a tool, or a summary. Create it in the hook, outside the step."""
+    """A call of a model, a tool or a hook. Create it outside the step. `traits` tell agents without names apart."""
 
-    def __init__(self, job: Job, state: Any, types: Sequence[type]) -> None:
-        super().__init__(job)
-        execution = get_runtime().execution_info
-        if execution and execution.thread_id and not self.is_in_turn:
-            raise StepMisuse(
-                "the agent has a `thread_id`, so a checkpointer would get the input again in every run of the handler: "
-                "start the agent with `run_turn`, or remove both, which approvals don't need here"
+    def __init__(self, job: Job, state: Any, settings: Settings, traits: object = None) -> None:
+        super().__init__(job, settings.options)
+        config = get_config()
+        if config["configurable"].get(CONFIG_KEY_CHECKPOINTER) and not self.is_in_turn:
+            raise refuse(
+                job,
+                "the agent has a checkpointer, which would get the input again in every run of the handler: "
+                "start the agent with `run_turn`, or remove the checkpointer, which approvals don't need here",
             )
-        # After a checkpoint, earlier calls are not passed again, so their number can't tell equal ids apart.
-        self.node_task = execution.task_id if execution and self.is_in_turn else ""
-        self.keys = state_of(job, get_config().get("metadata", {}).get("lc_agent_name", ""), Keys)
-        self.commands: list[Command[Any]] = []
+        self.settings, self.node_task, self.invocation = settings, node_task(), current_invocation()
+        name, is_legacy = config.get("metadata", {}).get("lc_agent_name", ""), not run_of(job).recorder.is_ordered
+        self._agent, self._state, self._traits = name or "", state, traits
+        # Release 0.3.0 has appended "None" for a deep agent without a name.
+        self.suffix = f":{name}" if name else "None" if name is None and is_legacy else ""
+        """What the names or keys of the agent's steps end with."""
+        self.tool_key = ""
+        self.commands: list[Any] = []
         """The state updates of the middleware inside the step, which a later run does not call."""
-        self._results = Results(types, state["messages"])
+        self.has_run = False
+        self.results = Results(settings.types, state["messages"], is_legacy=is_legacy)
+        self.effects = Effects(job, state, self.results)
 
-    def step(self, name: str, function: Callable[[], object], key: str = "") -> Any:
-        """Only the step of a tool has a key."""
-        if running_loop():
-            raise StepMisuse("`invoke` and `stream` block the event loop: in a coroutine, use `ainvoke` or `astream`")
+    @property
+    def run(self) -> AgentRun:
+        if not self.invocation.run:
+            prompt, deps = [self._traits, prompt_of(self._state)], get_runtime().context
+            self.invocation.run = AgentRun(self.job, self._agent, prompt, self.options, deps=deps, step_errors=True)
+        return self.invocation.run
 
-        def body() -> Any:
-            with self.listening(), wrapping_signals():
-                return self._stored(name, function())
-
-        with self._unwrapping_signals(name):
-            return self._results.load(record(self.job, name, body, key, calls_model=not key))
-
-    async def astep(self, name: str, function: Callable[[], Awaitable[object]], key: str = "") -> Any:
-        async def body() -> Any:
-            with self.listening(), wrapping_signals():
-                return self._stored(name, await function())
-
-        with self._unwrapping_signals(name):
-            return self._results.load(await record(self.job, name, body, key, calls_model=not key))
-
-    def _stored(self, name: str, result: object) -> Any:
+    async def step(self, record: Hook, name: str, function: Callable[[], object], key: str, **options: Any) -> Any:
+        """`record` makes the step, like the methods of `AgentRun`."""
         try:
-            return self._results.dump(result)
-        except (RecursionError, TypeError) as error:
-            raise StepMisuse(f"the result of the step {name!r} can't be stored: {error}") from None
-
-    @contextlib.contextmanager
-    def _unwrapping_signals(self, name: str) -> Iterator[None]:
-        try:
-            yield
+            stored = await resolved(record(name, functools.partial(self._try, name, function), key, **options))
         except Signal as signal:
             error = signal.args[0]
             if isinstance(error, GraphInterrupt) and not self.is_in_turn:
-                raise StepMisuse(
-                    f"{name} calls `interrupt`: give the agent a checkpointer, and use `run_turn`"
-                ) from None
+                raise refuse(self.job, NO_INTERRUPTS) from None
             raise error from error.__cause__
+        try:
+            return self.results.load(self.effects.take(stored, is_replay=not self.has_run))
+        except LookupError as error:
+            advice = "list the class in `durable(types=[...])`"
+            raise refuse(self.job, f"the result of the step {name!r} can't be read: {error}: {advice}") from None
+
+    async def _try(self, name: str, function: Callable[[], object]) -> Any:
+        self.has_run, self.has_streamed, self.has_stale_text = True, False, False
+        with self.listening(), recording_subtasks(), wrapping_signals(), self.effects.observing():
+            result = await resolved(function())
+            try:
+                return self.effects.added_to(self.results.dump(result))
+            except (RecursionError, TypeError, ValueError) as error:
+                raise refuse(self.job, f"the result of the step {name!r} can't be stored: {error}") from None
+
+
+def node_task() -> str:
+    execution = get_runtime().execution_info
+    return execution.task_id if execution else ""
+
+
+def open_call() -> Call | None:
+    """The call whose step outer middleware has begun in this node."""
+    call = current_listener.get()
+    return call if isinstance(call, Call) and call.node_task == node_task() else None
+
+
+def is_in_turn() -> bool:
+    return (listener := current_listener.get()) is not None and listener.is_in_turn
+
+
+def prompt_of(state: Any) -> object:
+    """The parts of an input that have no random ids or times, and the nodes of the graphs around the agent."""
+    path = [each.partition(":")[0] for each in get_config()["configurable"]["checkpoint_ns"].split("|")[:-1]]
+    fields = {name: each for name, each in state.items() if name not in ("messages", "files")}
+    blocks = [block for each in state["messages"] for block in each.content_blocks]
+    return path, fields, [{name: part for name, part in block.items() if name != "id"} for block in blocks]
+
+
+def blocking(job: Job, function: Hook, *arguments: object) -> Any:
+    """Calls a coroutine function for a sync hook."""
+    if running_loop():
+        raise refuse(job, "`invoke` and `stream` block the event loop: in a coroutine, use `ainvoke` or `astream`")
+    return dispatch(function(job, *arguments))

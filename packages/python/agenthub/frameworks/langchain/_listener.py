@@ -5,35 +5,67 @@ import contextlib
 import functools
 from collections.abc import Iterator
 from contextvars import ContextVar
+from dataclasses import dataclass
 from typing import Any
+from uuid import UUID
 
 from langchain_core.callbacks import BaseCallbackHandler
+from langchain_core.exceptions import IncompleteStreamError
+from langchain_core.messages import AIMessage
 from langchain_core.outputs import LLMResult
 from langchain_core.tracers.context import register_configure_hook
 from langgraph.constants import TAG_NOSTREAM
 
 from agenthub._base.logs import log
+from agenthub._steps.outages import mark_origin
+from agenthub._tasks.failures import chain_of
 from agenthub._workers.job import Job
+from agenthub.frameworks._shared import (
+    DEFAULT_STALL_TIMEOUT_S,
+    ModelUsage,
+    Options,
+    StreamStalled,
+    note_chunk,
+    note_stream_end,
+)
 
 current_listener: ContextVar["Listener | None"] = ContextVar("agenthub.langchain.listener", default=None)
 register_configure_hook(current_listener, inheritable=False)
 
+# Their streams end with one of these fields. With a custom URL, LangChain does not check that.
+CHECKED_PROVIDERS = "openai", "azure", "anthropic"
+END_FIELDS = "finish_reason", "stop_reason", "status"
+CUT_STREAM = "the stream has ended without a finish reason: if the server never sends one, set `disable_streaming=True`"
+
+
+@dataclass
+class ModelCall:
+    model: str = ""
+    provider: str = ""
+    is_streamed: bool = False
+    has_text: bool = False
+
 
 class Listener(BaseCallbackHandler):
-    """Reports the tokens of all model calls as cost, and emits their text while `is_streaming` is set."""
+    """Reports the cost of all model calls, checks their streams, and emits their text while `is_streaming` is set."""
 
     run_inline = True
     raise_error = True
 
-    def __init__(self, job: Job, *, is_turn: bool = False) -> None:
+    def __init__(self, job: Job, options: Options, *, is_turn: bool = False) -> None:
         outer = current_listener.get()
         self.job = job
-        self.is_nested = outer is not None
-        """Whether the step is inside a tool or a node, whose agents don't write to the task's output."""
+        self.outer: Listener | None = outer
+        """That of the tool or the node around the step. The agents in those don't write to the task's output."""
+        self.options: Options = inherited(options, outer.options) if outer else options
         self.is_in_turn: bool = is_turn or (outer is not None and outer.is_in_turn)
         """Whether `run_turn` has started the graph, which then continues at its checkpoint."""
         self.is_streaming = False
         self.has_streamed = False
+        self.has_stale_text = False
+        """Whether a response was dropped after its first text."""
+        self._calls: dict[UUID, ModelCall] = {}
+        self._errors: list[BaseException] = outer._errors if outer else []  # noqa: SLF001
 
     @contextlib.contextmanager
     def listening(self) -> Iterator[None]:
@@ -43,21 +75,73 @@ class Listener(BaseCallbackHandler):
         finally:
             current_listener.reset(token)
 
-    def on_llm_new_token(self, token: Any, *, chunk: Any = None, tags: list[str] | None = None, **_: Any) -> None:
+    @contextlib.contextmanager
+    def marking_errors(self) -> Iterator[None]:
+        """A tool or a node may call both a model and other services. Only the model's errors can be outages."""
+        try:
+            yield
+        except Exception as error:
+            is_model = any(isinstance(each, StreamStalled) or each in self._errors for each in chain_of(error))
+            mark_origin(error, "model" if is_model else "framework")
+            raise
+
+    def on_chat_model_start(self, *_: Any, run_id: UUID, metadata: dict[str, Any] | None = None, **__: Any) -> None:
+        known = metadata or {}
+        self._calls[run_id] = ModelCall(known.get("ls_model_name", ""), known.get("ls_provider", ""))
+
+    def on_llm_new_token(
+        self, token: Any, *, run_id: UUID, chunk: Any = None, tags: list[str] | None = None, **_: Any
+    ) -> None:
         # ChatOpenAI reads with `asyncio.wait_for`, which loses a cancellation that arrives with a token in Python 3.11.
         if self.job.aborted.is_set():
             raise concurrent.futures.CancelledError("the task was aborted")
-        if self.is_streaming and TAG_NOSTREAM not in (tags or ()) and chunk and chunk.text:
-            self.has_streamed = True
-            self.job.emit(str(chunk.text))
+        note_chunk()
+        call = self._calls.setdefault(run_id, ModelCall())
+        call.is_streamed = True
+        if TAG_NOSTREAM not in (tags or ()) and chunk and chunk.text:
+            call.has_text = True
+            if self.is_streaming:
+                self.has_streamed = True
+                self.job.emit(str(chunk.text))
 
-    def on_llm_end(self, response: LLMResult, **_: Any) -> None:
+    def on_llm_error(self, error: BaseException, *, run_id: UUID, **_: Any) -> None:
+        self._errors.append(error)
+        self.has_stale_text |= self._end(run_id).has_text and not isinstance(error, GeneratorExit)
+
+    def on_llm_end(self, response: LLMResult, *, run_id: UUID, **_: Any) -> None:
+        call = self._end(run_id)
         # The candidates of one prompt each have the usage of the whole call.
         for candidates in filter(None, response.generations):
-            if usage := getattr(getattr(candidates[0], "message", None), "usage_metadata", None):
-                self.job.report_cost(usage["input_tokens"] + usage["output_tokens"])
-            else:
+            message: Any = getattr(candidates[0], "message", None)
+            if usage := getattr(message, "usage_metadata", None):
+                cached = usage.get("input_token_details", {}).get("cache_read") or 0
+                model = call.model or message.response_metadata.get("model_name", "")
+                self.options.report_usage(
+                    model, ModelUsage(usage["input_tokens"], usage["output_tokens"], cached, usage)
+                )
+            if is_cut(call, message):
+                self.has_stale_text |= call.has_text
+                self._errors.append(error := IncompleteStreamError(CUT_STREAM))
+                raise error
+            if not usage:
                 warn_of_missing_usage()
+
+    def _end(self, run_id: UUID) -> ModelCall:
+        call = self._calls.pop(run_id, ModelCall())
+        if not any(each.is_streamed for each in list(self._calls.values())):
+            note_stream_end()
+        return call
+
+
+def is_cut(call: ModelCall, message: AIMessage) -> bool:
+    is_checked = call.is_streamed and call.provider in CHECKED_PROVIDERS
+    return is_checked and all(message.response_metadata.get(each) in (None, "in_progress") for each in END_FIELDS)
+
+
+def inherited(own: Options, outer: Options) -> Options:
+    """The costs of one task need one unit, so an inner agent keeps the options that it does not set."""
+    timed = outer if own.stall_timeout_s == DEFAULT_STALL_TIMEOUT_S else own
+    return Options(own.state, own.cost or outer.cost, timed.stall_timeout_s)
 
 
 @functools.cache

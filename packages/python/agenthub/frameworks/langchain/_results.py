@@ -1,6 +1,7 @@
-"""Converts the results of steps from and to JSON. Reading creates only the classes of a fixed list."""
+"""Converts the results of steps from and to JSON. Reading imports nothing."""
 
 import base64
+import contextlib
 import dataclasses
 import json
 import math
@@ -15,8 +16,9 @@ from langgraph.checkpoint.serde.jsonplus import JsonPlusSerializer
 from langgraph.types import Command, Overwrite
 from pydantic import BaseModel, TypeAdapter
 
-from agenthub._base.errors import StepMisuse
 from agenthub._payloads.values import encode
+from agenthub._steps.classes import class_id
+from agenthub.frameworks._shared.values import Loader, dump_value
 
 TAG = "$"
 # Data classes whose fields may contain messages.
@@ -26,18 +28,29 @@ CONTAINERS = {kind.__name__: kind for kind in (ModelResponse, Command, Overwrite
 class Results:
     """`types` are the user's classes. `history` has the agent's messages when the step begins."""
 
-    def __init__(self, types: Iterable[type], history: Sequence[BaseMessage]) -> None:
+    def __init__(self, types: Iterable[type], history: Sequence[BaseMessage], *, is_legacy: bool = False) -> None:
+        self.is_legacy = is_legacy
+        """Whether release 0.3.0 must be able to read the results."""
         self._types = {kind.__qualname__: kind for kind in types}
         self._serializer = JsonPlusSerializer(allowed_msgpack_modules=list(self._types.values()))
         self._ids = [message.id for message in history]
+        self._loader = Loader()
+        self._loader.classes = {class_id(kind): kind for kind in self._types.values()}
+        self._history = list(history)
+        self._positions: dict[int, int] = {}
+
+    def refer_to(self, history: Sequence[BaseMessage]) -> None:
+        """Stores only the positions of these messages, because a hook may return the whole history in each turn."""
+        self._positions = {id(message): position for position, message in enumerate(history)}
 
     def dump(self, value: Any) -> Any:
         """Raises TypeError for a value that LangGraph can't store either."""
         if value is None or type(value) in (bool, int, str) or (type(value) is float and math.isfinite(value)):
             return value
-        if isinstance(value, list):
+        if type(value) is list or (self.is_legacy and isinstance(value, list)):
             return [self.dump(item) for item in value]
-        if isinstance(value, dict) and all(type(key) is str and key != TAG for key in value):
+        is_dict = type(value) is dict or (self.is_legacy and isinstance(value, dict))
+        if is_dict and all(type(key) is str and key != TAG for key in value):
             return {key: self.dump(item) for key, item in value.items()}
         if type(value) is tuple:
             return {TAG: "tuple", "value": self.dump(list(value))}
@@ -45,16 +58,39 @@ class Results:
             return self._dump_message(value)
         if type(value) in CONTAINERS.values():
             return {TAG: type(value).__name__, "value": self.dump(fields_of(value))}
+        exact = {}
+        with contextlib.suppress(TypeError):
+            exact = {TAG: "exact", "exact": dump_value(value)}
+            self._loader.classes[class_id(type(value))] = type(value)
+        if exact and not self.is_legacy:
+            return exact
+        stored = exact | self._serialized(value)
+        if (
+            stored[TAG] == "object"
+            and not self.is_legacy
+            and repr(validated(type(value), stored["value"])) != repr(value)
+        ):
+            raise TypeError(f"a {type(value).__name__} has parts that are no data, and its JSON form changes it")
+        return stored
+
+    def _serialized(self, value: Any) -> dict[str, Any]:
+        """The form of release 0.3.0, and of values that only their own serializer or that of LangGraph can store."""
         if type(value) is not Document and (isinstance(value, BaseModel) or dataclasses.is_dataclass(value)):
             return {TAG: "object", "class": type(value).__qualname__, "value": json.loads(encode(value, "value")[0])}
         kind, data = self._serializer.dumps_typed([value])
         return {TAG: kind, "value": base64.b64encode(data).decode()}
 
     def load(self, stored: Any) -> Any:
-        """Raises StepMisuse for a class that is not listed."""
+        """Raises LookupError for an unknown class."""
         match stored:
             case list():
                 return [self.load(item) for item in stored]
+            case {"$": _, "exact": value}:
+                return self._loader.load(value)
+            case {"$": "plain", "value": value}:
+                return self.load(value)
+            case {"$": "history", "position": position}:
+                return self._history[position]
             case {"$": "tuple", "value": items}:
                 return tuple(self.load(items))
             case {"$": "message", "value": fields}:
@@ -64,8 +100,8 @@ class Results:
                 return messages_from_dict([{"type": fields["type"], "data": fields}])[0]
             case {"$": "object", "class": name, "value": fields}:
                 if name not in self._types:
-                    raise StepMisuse(f"a step has returned the class {name}: list it, as in `durable(types=[{name}])`")
-                return TypeAdapter(self._types[name]).validate_json(json.dumps(fields), strict=False)
+                    raise LookupError(f"the class {name} is unknown")
+                return validated(self._types[name], fields)
             case {"$": "msgpack", "value": data}:
                 return self._serializer.loads_typed(("msgpack", base64.b64decode(data)))[0]
             case {"$": name, "value": fields}:
@@ -75,13 +111,20 @@ class Results:
         return stored
 
     def _dump_message(self, message: BaseMessage) -> dict[str, Any]:
+        if id(message) in self._positions:
+            return {TAG: "history", "position": self._positions[id(message)]}
+        fields = message.model_dump(exclude={"artifact"}) if self.is_legacy else dict(message)
         # Without an id, the message would get another one in each run.
-        fields = message.model_dump(exclude={"artifact"}) | {"id": message.id or str(uuid.uuid4())}
+        fields["id"] = message.id or str(uuid.uuid4())
         if hasattr(message, "artifact"):
             fields["artifact"] = message.artifact
         # The input's messages do get other ids in each run, so an edit or a removal finds its message by position.
         position = {"position": self._ids.index(message.id)} if message.id and message.id in self._ids else {}
         return {TAG: "message", **position, "value": self.dump(fields)}
+
+
+def validated(kind: type, fields: object) -> object:
+    return TypeAdapter[object](kind).validate_json(json.dumps(fields), strict=False)
 
 
 def fields_of(instance: Any) -> dict[str, Any]:

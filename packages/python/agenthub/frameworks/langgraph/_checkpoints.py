@@ -35,8 +35,16 @@ async def with_whole_writes(graph: Graph) -> AsyncIterator[Graph]:
         return run
 
     original: Any = graph.checkpointer
+
+    @functools.wraps(original.aput_writes)
+    async def put_writes(config: Any, writes: Any, *args: Any, **kwargs: Any) -> None:
+        # LangGraph would take a failed or cancelled node for finished if that node has already written a file.
+        if any(channel.startswith("__") and isinstance(value, BaseException) for channel, value in writes):
+            writes = [(channel, value) for channel, value in writes if channel.startswith("__")]
+        await original.aput_writes(config, writes, *args, **kwargs)
+
     checkpointer = copy.copy(original)
-    checkpointer.aput, checkpointer.aput_writes = whole(original.aput), whole(original.aput_writes)
+    checkpointer.aput, checkpointer.aput_writes = whole(original.aput), whole(put_writes)
     try:
         yield graph.copy({"checkpointer": checkpointer})
     finally:

@@ -18,6 +18,7 @@ from langchain.agents.middleware import (
     PIIMiddleware,
     SummarizationMiddleware,
     ToolRetryMiddleware,
+    before_agent,
     wrap_tool_call,
 )
 from langchain.agents.structured_output import ProviderStrategy, ToolStrategy
@@ -26,11 +27,11 @@ from langchain_core.documents import Document
 from langchain_core.messages import AIMessage, HumanMessage, RemoveMessage, ToolMessage
 from langgraph.checkpoint.memory import InMemorySaver
 from langgraph.types import Command, Overwrite, Send, interrupt
-from pydantic import BaseModel, Field
+from pydantic import BaseModel, Field, PrivateAttr
 from scripted import TOKENS, asking, call, model_of, reply, run
 from waiting import TIMEOUT_S
 
-from agenthub import PermanentError, Retry, RetryLater, current_job
+from agenthub import Retry, RetryLater, current_job
 from agenthub.frameworks.langchain import durable
 from agenthub.frameworks.langchain._results import Results
 
@@ -279,19 +280,18 @@ class Notes(AgentState):
 def test_the_state_update_of_inner_middleware_is_recorded(hub, method):
     class Noting(AgentMiddleware):
         state_schema = Notes
-        calls = 0
 
         def wrap_model_call(self, request, handler):
-            self.calls += 1
-            return ExtendedModelResponse(handler(request), Command(update={"note": self.calls}))
+            calls.append(request)
+            return ExtendedModelResponse(handler(request), Command(update={"note": len(calls)}))
 
         async def awrap_model_call(self, request, handler):
             response = await handler(request)
             return self.wrap_model_call(request, lambda _: response)
 
-    noting, states = Noting(), []
+    noting, states, calls = Noting(), [], []
     run(hub, handler_of(create_agent(model_of(reply("Hi.")), middleware=durable([noting])), method, states))
-    assert ([state["note"] for state in states], noting.calls) == ([1, 1], 1)
+    assert ([state["note"] for state in states], len(calls)) == ([1, 1], 1)
 
 
 class Item(BaseModel):
@@ -325,21 +325,28 @@ def test_commands_and_artifacts_keep_their_types_and_find_their_messages(hub):
     assert states[1]["messages"][1].artifact == [Document("Teapots", metadata={"page": 1}), ORDER]
 
 
+class Receipt(BaseModel):
+    """Only its own serializer can store the lock."""
+
+    total: int
+    _lock: object = PrivateAttr(default_factory=threading.Lock)
+
+
 def test_a_replay_with_the_missing_type_repeats_no_call(hub, address, mailbox):
     @tool(response_format="content_and_artifact")
     def search():
         """Searches."""
         searches.append(1)
-        return "found", ORDER
+        return "found", Receipt(total=3)
 
     def handler(task, job):
         state = create_agent(model, [search], middleware=durable(types=types)).invoke(asking())
-        return state["messages"][2].artifact == ORDER
+        return state["messages"][2].artifact.total == 3
 
     model, searches, types = model_of(reply("", call("search")), reply("Done.")), [], []
     failed = run(hub, handler, mailbox=mailbox)
-    assert "durable(types=[Order])" in failed.result.error
-    types.append(Order)
+    assert "Receipt is unknown: list the class in `durable(types=" in failed.result.error
+    types.append(Receipt)
     replay = [os.environ["AGENTHUB_COMMAND"], "dead", "replay", mailbox, failed.id]
     subprocess.run(replay, env=os.environ | {"AGENTHUB_BROKER_ADDR": address}, check=True)
     hub.work(mailbox, handler)
@@ -372,12 +379,17 @@ class Intruder:
         return {}
 
 
-def test_reading_creates_no_class_that_is_not_listed():
-    results = Results([], [])
-    stored, created = results.dump(Intruder()), Intruder.created
-    assert (results.load(stored), Intruder.created) == ({}, created)
-    with pytest.raises(PermanentError, match=r"durable\(types=\[Order\]\)"):
-        results.load(results.dump(ORDER))
+def test_reading_calls_no_constructor_and_creates_only_data():
+    stored, created = Results([], []).dump(Intruder()), Intruder.created
+    assert (type(Results([], []).load(stored)), Intruder.created) == (Intruder, created)
+    with pytest.raises(LookupError, match="no data"):
+        Results([], []).load({"$": "exact", "exact": {"$": "subprocess.Popen"}})
+
+
+def test_a_journal_of_replay_version_1_keeps_the_released_form_of_an_object():
+    released = {"$": "object", "class": "Order", "value": {"items": [{"dueDate": "2030-01-02"}]}}
+    assert Results([], [], is_legacy=True).dump(ORDER).items() >= released.items()
+    assert Results([Order], []).load(released) == ORDER
 
 
 @pytest.mark.parametrize(
@@ -448,16 +460,7 @@ def failure_of(hub, handler):
     return outcome.result.error
 
 
-def test_concurrent_invocations_of_one_agent_are_refused(hub):
-    agent = create_agent(model_of(reply("Hi.")), middleware=durable())
-
-    async def handler(task, job):
-        await asyncio.gather(agent.ainvoke(asking()), agent.ainvoke(asking()))
-
-    assert "give each a `name`" in failure_of(hub, handler)
-
-
-def test_invocations_that_take_turns_are_refused_too(hub):
+def test_invocations_that_take_turns_keep_their_responses(hub):
     is_waiting, may_continue = threading.Event(), threading.Event()
 
     def wait() -> str:
@@ -471,11 +474,44 @@ def test_invocations_that_take_turns_are_refused_too(hub):
     async def handler(task, job):
         slow = asyncio.create_task(agent.ainvoke(asking("slow")))
         await asyncio.to_thread(is_waiting.wait, TIMEOUT_S)
-        await agent.ainvoke(asking("fast"))
+        fast = await agent.ainvoke(asking("fast"))
         may_continue.set()
-        await slow
+        lengths = [len(state["messages"]) for state in (await slow, fast)]
+        await job.ask("Done?")
+        return lengths
 
-    assert "run concurrently" in failure_of(hub, handler)
+    assert (run(hub, handler).value, len(model.prompts)) == ([4, 2], 3)
+
+
+def test_swapped_agents_that_differ_only_after_their_first_hook_are_refused(hub):
+    def handler(task, job):
+        roles.reverse()
+        for role in roles:
+            middleware = durable([before_agent(lambda state, runtime: None)])
+            create_agent(model_of(reply(role)), system_prompt=role, middleware=middleware).invoke(asking())
+        job.ask("Done?")
+
+    roles = ["pro", "con"]
+    assert "its own `name`" in failure_of(hub, handler)
+
+
+def test_a_replay_with_more_budget_continues_the_subtask_of_a_tool(hub, address, mailbox):
+    def delegate() -> str:
+        """Delegates."""
+        return current_job().request(f"{mailbox}-expert", "?").result(TIMEOUT_S).text()
+
+    expert = model_of(reply("", call("refund", euros=1)), reply("Yes."))
+    agent = create_agent(expert, [refunding(refunds := [])], middleware=durable())
+    hub.work(f"{mailbox}-expert", handler_of(agent, "invoke", crashes=0))
+    model, middleware = model_of(reply("", call("delegate")), reply("Done.")), [ToolRetryMiddleware(initial_delay=0)]
+    handler = handler_of(create_agent(model, [delegate], middleware=durable(middleware)), "invoke", crashes=0)
+    failed = run(hub, handler, mailbox=mailbox, budget=2 * TOKENS)
+    assert "task.budget" in failed.result.error
+    replay = [os.environ["AGENTHUB_COMMAND"], "dead", "replay", mailbox, failed.id, "--budget", "100"]
+    subprocess.run(replay, env=os.environ | {"AGENTHUB_BROKER_ADDR": address}, check=True)
+    hub.work(mailbox, handler)
+    assert list(hub.events(mailbox, failed.id))[-1].result.text() == "Done."
+    assert (model.prompts[-1][-1].text, len(expert.prompts), len(refunds)) == ("Yes.", 2, 1)
 
 
 def test_conversations_may_alternate_between_invocations(hub):

@@ -1,0 +1,136 @@
+"""Runs a call of the agent's model as a step."""
+
+import itertools
+import math
+from collections.abc import Collection
+from dataclasses import replace
+from functools import partial
+from typing import Any
+
+from langchain.agents.middleware import ExtendedModelResponse, ModelRequest, ModelResponse
+from langchain_core.language_models import BaseChatModel
+from langchain_core.messages import AIMessage, AnyMessage
+from langgraph.types import Command
+
+from agenthub._base.digests import digest
+from agenthub._workers.job import Job
+from agenthub.frameworks._keys import state_of
+from agenthub.frameworks._shared import DEFAULT_STALL_TIMEOUT_S, is_recorded, recorded_step, refuse, resolved, watched
+from agenthub.frameworks.langchain._calls import Call, Hook, Settings, is_in_turn, open_call
+from agenthub.frameworks.langchain._errors import is_final, wrapping_signals
+from agenthub.frameworks.langchain._listener import Listener
+from agenthub.frameworks.langchain._restarts import can_discard_output, discard_output
+
+# Keeps a response while the run restarts.
+KEPT_STEP = "kept-response"
+
+
+class Twins:
+    """The traits of the agents with one name. A hook that begins a run knows only the input, and not the agent."""
+
+    def __init__(self, _name: str) -> None:
+        self.running: set[str] = set()
+        self.replaced: set[str] = set()
+        """Of the agents whose responses another one has got. That is right after a change of the code."""
+
+
+async def model_step(job: Job, settings: Settings, request: ModelRequest[Any], handler: Hook) -> Any:
+    """Under `run_turn`, the step of the node takes its place."""
+    if is_in_turn() or open_call():
+        return await resolved(handler(request))
+    traits = traits_of(request)
+    call = Call(job, request.state, replace(settings, types=(*settings.types, *schemas_of(request))), traits)
+    twins = state_of(job, call.suffix, Twins)
+    twins.running.add(traits)
+    changes: Any = {
+        "runtime": request.runtime.override(**call.effects.overrides),
+        "messages": refusals_first(request.messages, call.invocation.refused),
+    }
+    name, function = f"model{call.suffix}", partial(respond, call, traits, request.override(**changes), handler)
+    key = call.run.counted_key(name)
+    result = await call.step(
+        call.run.model, name, function, key, is_permanent=is_final, watch=False, has_state=settings.has_model_hooks
+    )
+    if result.get("agent", traits) != traits:
+        twins.replaced.add(result["agent"])
+    if not twins.running.isdisjoint(twins.replaced):
+        raise refuse(job, "agents with the same input have got each other's steps: give each agent its own `name`")
+    call.invocation.expect(result["response"].result, call.suffix)
+    updates = [item for command in result["commands"] for item in dict(command.update or {}).items()]
+    return ExtendedModelResponse(result["response"], Command(update=updates) if updates else None)
+
+
+async def respond(call: Call, traits: str, request: ModelRequest[Any], handler: Hook) -> object:
+    """Emits the text that was not streamed, and returns the result of the step."""
+    job = call.job
+    if is_recorded(job, KEPT_STEP):
+        kept = await resolved(recorded_step(job, KEPT_STEP, dict))
+        result = call.results.load(call.effects.take(kept, is_replay=True))
+    else:
+        response = await resolved(handler(request))
+        response = ModelResponse([response]) if isinstance(response, AIMessage) else response
+        result = {"response": response, "commands": call.commands, "agent": traits}
+        if call.has_stale_text and can_discard_output(job):
+            await resolved(recorded_step(job, KEPT_STEP, lambda: call.effects.added_to(call.results.dump(result))))
+            await discard_output(job)
+    if not (call.outer or call.has_streamed) and result["response"].structured_response is None:
+        for message in result["response"].result:
+            if isinstance(message, AIMessage) and message.text:
+                job.emit(str(message.text))
+    return result
+
+
+async def call_model(job: Job, settings: Settings, request: ModelRequest[Any], handler: Hook) -> Any:
+    """One try of the agent's own model, inside all retries and fallbacks."""
+    if not (call := open_call()):
+        listener = Listener(job, settings.options)
+        try:
+            with listener.listening():
+                return await watch(listener, request, handler)
+        finally:
+            if listener.outer:
+                listener.outer.has_stale_text |= listener.has_stale_text
+    call.has_stale_text |= call.has_streamed
+    # A structured response may arrive as text.
+    call.is_streaming, call.has_streamed = not call.outer and not request.response_format, False
+    try:
+        with wrapping_signals():
+            return await watch(call, request, handler)
+    except Exception:
+        call.has_stale_text |= call.has_streamed
+        raise
+    finally:
+        call.is_streaming = False
+
+
+async def watch(listener: Listener, request: ModelRequest[Any], handler: Hook) -> Any:
+    model, seconds = request.model, listener.options.stall_timeout_s
+    if isinstance(model, BaseChatModel):
+        # With a custom URL, ChatOpenAI does not ask for the usage of a stream by default.
+        fields: dict[str, Any] = {"stream_usage": True} if getattr(model, "stream_usage", False) is None else {}
+        unset = type(model).model_fields.keys() - model.model_fields_set
+        if listener.is_streaming and not model.disable_streaming and "streaming" not in model.model_fields_set:
+            fields["streaming"] = True
+        # ChatOpenAI has a limit of its own, with the same default.
+        if "stream_chunk_timeout" in unset and (seconds or math.inf) > DEFAULT_STALL_TIMEOUT_S:
+            fields["stream_chunk_timeout"] = None
+        request = request.override(model=model.model_copy(update=fields))
+    return await resolved(watched(partial(handler, request), seconds))
+
+
+def schemas_of(request: ModelRequest[Any]) -> list[type]:
+    strategies = getattr(request.response_format, "schema_specs", [request.response_format])
+    return [schema for each in strategies if isinstance(schema := getattr(each, "schema", None), type)]
+
+
+def traits_of(request: ModelRequest[Any]) -> str:
+    model = [getattr(request.model, name, None) for name in ("model_name", "model", "temperature")]
+    tools = sorted(getattr(each, "name", "") for each in request.tools)
+    names = [each for each in model if isinstance(each, str | float)], [each.__name__ for each in schemas_of(request)]
+    return digest(ascii((names, tools, request.system_prompt)))[:12]
+
+
+def refusals_first(messages: list[AnyMessage], refused: Collection[str | None]) -> list[AnyMessage]:
+    """HumanInTheLoopMiddleware adds its refusals before any tool of the response runs."""
+    groups = itertools.groupby(messages, lambda each: each.type)
+    return [message for _, group in groups for message in sorted(group, key=lambda each: each.id not in refused)]

@@ -1,0 +1,112 @@
+"""Asks for the approval of a tool call, and then runs the call as a step."""
+
+import uuid
+from collections.abc import Sequence
+from dataclasses import replace
+from functools import partial
+from typing import Any
+
+from langchain.agents.middleware import HumanInTheLoopMiddleware, ToolCallRequest
+from langchain_core.messages import ToolCall, ToolMessage, add_notification_metadata
+from langgraph.types import interrupt
+
+from agenthub._base.event_loops import running_loop
+from agenthub._workers.job import Job
+from agenthub.frameworks._keys import UniqueKeys, state_of
+from agenthub.frameworks._shared import (
+    APPROVAL_SCHEMA,
+    Approval,
+    approval_of,
+    approval_question,
+    ask_approval,
+    is_answered,
+    recorded_step,
+    refuse,
+    resolved,
+    watched,
+)
+from agenthub.frameworks._steps import can_wait
+from agenthub.frameworks.langchain._calls import Call, Hook, Settings, open_call
+from agenthub.frameworks.langchain._errors import is_final
+from agenthub.frameworks.langchain._invocations import Rules
+
+Approvals = HumanInTheLoopMiddleware[Any, Any, Any]
+
+
+async def tool_step(
+    job: Job, settings: Settings, approvals: Sequence[Approvals], request: ToolCallRequest, handler: Hook
+) -> Any:
+    """In a sub-agent, outer middleware may have begun the step, and have applied the rules of the invocation."""
+    tool, opened = request.tool_call, open_call()
+    call = opened or Call(job, request.state, settings)
+    call.tool_key = call.tool_key or key_of(call, tool)
+    rules: list[Rules] = [each.interrupt_on for each in approvals if id(each.interrupt_on) not in call.invocation.rules]
+    rules += () if opened else call.invocation.rules.values()
+    if await needs_approval(call, rules, request) and not (answer := await ask(call, tool)):
+        message = refusal(tool, answer.reason)
+        if not any(each.interrupt_mode == "per_call" for each in approvals):
+            call.invocation.refused.add(message.id)
+        return message
+    if opened:
+        return await resolved(handler(request))
+    call.effects.configs.append(request.runtime.config)
+    observed = replace(request, runtime=replace(request.runtime, **call.effects.overrides))
+
+    async def run() -> object:
+        # A sync tool must stay in its thread.
+        seconds = call.options.stall_timeout_s if running_loop() else None
+        with call.marking_errors():
+            return await resolved(watched(partial(handler, observed), seconds))
+
+    record = partial(recorded_step, job, step_errors=True) if call.is_in_turn else call.run.tool
+    # A model may invent a name of any length.
+    name = f"tool:{tool['name'].encode(errors='replace')[:200].decode(errors='ignore')}"
+    return await call.step(record, name, run, call.tool_key, is_permanent=is_final)
+
+
+def key_of(call: Call, tool: ToolCall) -> str:
+    if not call.is_in_turn and call.run:
+        return call.invocation.take(tool, call.suffix)
+    # After a checkpoint, earlier calls are not passed again, so their number can't tell equal ids apart.
+    return state_of(call.job, call.suffix, keys_in_turn).next(f"{tool['id']}:{call.node_task}{call.suffix}")
+
+
+def keys_in_turn(_agent: str) -> UniqueKeys:
+    return UniqueKeys()
+
+
+async def needs_approval(call: Call, all_rules: Sequence[Rules], request: ToolCallRequest) -> bool:
+    name, job = request.tool_call["name"], call.job
+    rules = [each[name] for each in all_rules if name in each]
+
+    def decide() -> bool:
+        applying = [rule for rule in rules if not (when := rule.get("when")) or when(request)]
+        if any(not {"approve", "reject"} <= set(rule["allowed_decisions"]) for rule in applying):
+            raise refuse(job, f"the approval of {name!r} is yes or no: allow the decisions 'approve' and 'reject'")
+        if applying and call.outer and not call.is_in_turn and not can_wait():
+            raise refuse(job, f"an agent inside a tool can't ask for the approval of {name!r}: make it a sub-task")
+        return bool(applying)
+
+    # If `when` decided differently in a later run, a refused call would be executed.
+    if not any(rule.get("when") for rule in rules):
+        return decide()
+    if call.is_in_turn:
+        return is_answered(job, name, call.tool_key, request.tool_call["args"]) or decide()
+    return bool(await resolved(call.run.decide(f"needs-approval:{name}", decide, call.tool_key, released=True)))
+
+
+async def ask(call: Call, tool: ToolCall) -> Approval:
+    subject = tool["name"], call.tool_key, tool["args"]
+    if call.is_in_turn:
+        return approval_of(interrupt(approval_question(*subject), response_schema=APPROVAL_SCHEMA))
+    answer: Approval = await resolved(ask_approval(call.job, *subject))
+    return answer
+
+
+def refusal(tool: ToolCall, reason: str) -> ToolMessage:
+    """The message of HumanInTheLoopMiddleware."""
+    advice = "The tool was not executed. Do not retry this tool call unless the user explicitly requests it."
+    detail = f"reason: {reason}" if reason else f"id {tool['id']}. {advice}"
+    text = f"User rejected the tool call for `{tool['name']}` with {detail}"
+    message = ToolMessage(text, id=str(uuid.uuid4()), name=tool["name"], tool_call_id=tool["id"], status="error")
+    return add_notification_metadata(message, source="hitl_interrupt_decision", data={"decision": "reject"})

@@ -1,0 +1,221 @@
+"""Advances a graph from one checkpoint to the next."""
+
+import uuid
+from collections.abc import AsyncGenerator, Callable
+from typing import Any, TypedDict, cast
+
+from langchain_core.messages import AIMessage, BaseMessage, ToolCall, ToolMessage
+from langchain_core.runnables import RunnableConfig
+from langchain_core.runnables.config import merge_configs
+from langgraph.constants import START
+from langgraph.errors import GraphRecursionError, is_invalid_resume
+from langgraph.types import Command, StateSnapshot
+
+from agenthub.frameworks._shared import AgentRun, dump_value, load_value, recorded_step, refuse, warn, watched
+from agenthub.frameworks._steps import continue_from_checkpoint, is_muted
+from agenthub.frameworks.langchain._errors import is_final
+from agenthub.frameworks.langchain._listener import Listener
+from agenthub.frameworks.langchain._restarts import can_discard_output, discard_output
+from agenthub.frameworks.langchain._stores import observed
+from agenthub.frameworks.langgraph._checkpoints import Graph
+
+# The key in the metadata of a checkpoint that names the turn that has written it.
+TURN = "agenthub_turn"
+NO_BREAKPOINTS = "`interrupt_before` and `interrupt_after` have no question to ask: call `interrupt` in a node"
+UNFINISHED = "The turn was stopped before this call had a result. The call may or may not have taken effect."
+
+
+class Position(TypedDict, total=False):
+    """The result of a step: where the graph stands."""
+
+    checkpoint: str | None
+    nodes: list[str]
+    """The nodes that run next."""
+    interrupt: dict[str, Any]
+    shown: list[str]
+    """The ids of the messages that were emitted by finished nodes beside the interrupted one."""
+    stored: Any
+    """The step's writes to a store in memory."""
+
+
+class Turn:
+    """One run of the handler. The graph pauses at each checkpoint, so the nodes between two of them are one step."""
+
+    def __init__(self, run: AgentRun, graph: Graph, input: Any, config: RunnableConfig, context: Any) -> None:
+        self._run, self._job, self._options = run, run.job, run.options
+        self._rounds = 0
+        self._writes: list[Any] = []
+        self._store = observed(graph.store, self._writes.append)
+        if self._store:
+            graph = graph.copy({"store": self._store})
+        self._graph, self._input, self._config, self._context = graph, input, config, context
+        self._events: AsyncGenerator[Any, None] | None = None
+
+    async def step(self, position: Position, answer: object, key: str) -> Position:
+        """Runs the graph up to its next checkpoint or interrupt."""
+        self._rounds = 0 if "interrupt" in position or position["nodes"] == [START] else self._rounds + 1
+        name = f"node:{'+'.join(dict.fromkeys(position['nodes']))}"[:60]
+        reached: Position = await self._run.model(
+            name, lambda: self._try(position, answer), key, is_permanent=is_final, watch=False, has_state=True
+        )
+        if self._store:
+            self._store.restore(load_value(reached.get("stored", [])))
+            self._writes.clear()
+        return reached
+
+    async def _try(self, position: Position, answer: object) -> Position:
+        self._check_limit()
+        listener = Listener(self._job, self._options, is_turn=True)
+        with listener.listening(), listener.marking_errors():
+            reached: Position = await watched(lambda: self._advance(position, answer), self._options.stall_timeout_s)
+        # The next run takes the text from the state. An interrupted node would run again instead.
+        if listener.has_stale_text and "interrupt" not in reached and can_discard_output(self._job):
+            await discard_output(self._job)
+        if self._writes:
+            try:
+                reached["stored"] = dump_value(self._writes)
+            except TypeError as error:
+                warn(self._job, "unrecorded", f"later runs may lack an item of the store: {error}; use plain data")
+        return reached
+
+    def _check_limit(self) -> None:
+        """LangGraph counts again whenever a run continues at a checkpoint, so a loop with waits would never end."""
+        if (limit := self._config.get("recursion_limit")) and self._rounds > limit:
+            raise GraphRecursionError(f"Recursion limit of {limit} reached: raise `recursion_limit`, or end the loop")
+
+    async def _advance(self, position: Position, answer: object) -> Position:
+        # A failed try has ended its stream.
+        if self._events and self._job.step_attempt == 1:
+            return await self._follow(position, self._job.emit)
+        self._events = None
+        continue_from_checkpoint()
+        state = await self._graph.aget_state(self._config)
+        has_moved = checkpoint_of(state.config) != position["checkpoint"]
+        if cast(Any, state.metadata or {}).get(TURN) != self._config["metadata"][TURN]:
+            if has_moved or position["nodes"] != [START]:
+                raise refuse(
+                    self._job,
+                    "the thread lacks the checkpoint of this task: either a later task has continued the thread, "
+                    "or the workers don't share a persistent checkpointer",
+                )
+            return await self._start(await self._first_input(state), position, self._job.emit)
+        # The step was cut off. Readers have discarded the text of its finished nodes, which don't run again.
+        for message in await self._added(state, position):
+            if message.text and message.id not in position.get("shown", ()):
+                await self._job.emit(str(message.text))
+        has_memory = self._options.state or self._store
+        if has_memory and self._job.step_attempt == 1 and (has_moved or has_finished_nodes(state, position)):
+            advice = "keep such data in the graph's state"
+            warn(self._job, "unrecorded", f"the context or the store may lack the changes of finished nodes: {advice}")
+        if has_moved:
+            return await self._position_of(state)
+        return await self._resume(position, answer)
+
+    async def state_at(self, checkpoint: str | None) -> StateSnapshot:
+        at: RunnableConfig = {"configurable": {"checkpoint_id": checkpoint}}
+        return await self._graph.aget_state(merge_configs(self._config, at))
+
+    async def aclose(self) -> None:
+        events, self._events = self._events, None
+        if events:
+            await events.aclose()
+
+    async def _resume(self, position: Position, answer: object) -> Position:
+        if not (interrupt := position.get("interrupt")):
+            return await self._start(None, position, self._job.emit)
+        # A node that has failed after the answer keeps the answer, and LangGraph would give a second copy to the
+        # node's next interrupt. The state does not show that, so a later run first tries without the answer.
+        run = uuid.uuid4().hex
+        if await recorded_step(self._job, "resume", lambda: run) != run:
+            texts: list[str] = []
+            reached = await self._start(None, position, lambda text: None if is_muted() else texts.append(text))
+            state = await self._graph.aget_state(self._config)
+            if all(each.id != interrupt["id"] for each in state.interrupts):
+                for text in texts:
+                    await self._job.emit(text)
+                return reached
+        return await self._start(Command(resume={interrupt["id"]: answer}), position, self._job.emit)
+
+    async def _start(self, input: Any, position: Position, emit: Callable[[str], Any]) -> Position:
+        events = self._graph.astream(
+            input, self._config, context=self._context, stream_mode=["messages", "checkpoints"], durability="sync"
+        )
+        self._events = cast(AsyncGenerator[Any, None], events)
+        return await self._follow(position, emit)
+
+    async def _follow(self, position: Position, emit: Callable[[str], Any]) -> Position:
+        assert self._events
+        try:
+            async for mode, event in self._events:
+                if mode == "messages":
+                    if isinstance(event[0], AIMessage) and event[0].text and (room := emit(str(event[0].text))):
+                        await room
+                # The checkpoint of the input may not be stored yet. After the last one, the graph must end.
+                elif event["next"] and event["metadata"]["source"] != "input":
+                    checkpoint = checkpoint_of(event["config"])
+                    if checkpoint != position["checkpoint"]:
+                        return Position(checkpoint=checkpoint, nodes=event["next"])
+        except Exception as error:
+            # After an invalid answer, the interrupt is still pending, so it is asked again.
+            if not is_invalid_resume(error):
+                raise
+        self._events = None
+        reached = await self._position_of(await self._graph.aget_state(self._config))
+        if reached["nodes"] and "interrupt" not in reached:
+            raise refuse(self._job, NO_BREAKPOINTS)
+        return reached
+
+    async def _position_of(self, state: StateSnapshot) -> Position:
+        position = Position(checkpoint=checkpoint_of(state.config), nodes=[task.name for task in state.tasks])
+        # One at a time: an answer may change what the other nodes ask.
+        if first := next(iter(state.interrupts), None):
+            position["interrupt"] = {"id": first.id, "value": first.value, "schema": first.response_schema}
+            position["shown"] = [str(message.id) for message in await self._added(state, position)]
+        return position
+
+    async def _added(self, state: StateSnapshot, since: Position) -> list[AIMessage]:
+        if since["nodes"] == [START]:
+            return []
+        known = {message.id for message in messages_in((await self.state_at(since["checkpoint"])).values)}
+        return [each for each in messages_in(state.values) if isinstance(each, AIMessage) and each.id not in known]
+
+    async def _first_input(self, state: StateSnapshot) -> Any:
+        """Adds the results that a failed or cancelled turn owes, because models refuse a tool call without one."""
+        if not state.tasks or not isinstance(self._input, dict) or "messages" not in self._input:
+            return self._input
+        stored = (await self.state_at(checkpoint_of(state.config))).values.get("messages", [])
+        # A new input discards the writes after the checkpoint, such as the results of finished tools.
+        results = [each for task in state.tasks for each in messages_in(task.result) if isinstance(each, ToolMessage)]
+        finished = {each.tool_call_id: each for each in results}
+        owed = [
+            finished.get(call["id"] or "") or ToolMessage(UNFINISHED, tool_call_id=call["id"], status="error")
+            for call in open_calls(stored)
+        ]
+        given = self._input["messages"]
+        return self._input | {"messages": [*owed, *(given if isinstance(given, list) else [given])]}
+
+
+def has_finished_nodes(state: StateSnapshot, position: Position) -> bool:
+    """The nodes that have finished beside an interrupt belong to an earlier step."""
+    return "interrupt" not in position and any(task.result is not None for task in state.tasks)
+
+
+def checkpoint_of(config: RunnableConfig) -> str | None:
+    return config["configurable"].get("checkpoint_id")
+
+
+def messages_in(values: object) -> list[BaseMessage]:
+    """The messages in the fields of a state or an update."""
+    fields = values.values() if isinstance(values, dict) else [values]
+    items = [item for field in fields for item in (field if isinstance(field, list) else [field])]
+    return [item for item in items if isinstance(item, BaseMessage)]
+
+
+def open_calls(messages: list[Any]) -> list[ToolCall]:
+    """The tool calls at the end of a conversation that have no result."""
+    answered = set()
+    for message in reversed(messages):
+        if not isinstance(message, ToolMessage):
+            return [call for call in getattr(message, "tool_calls", ()) if call["id"] not in answered]
+        answered.add(message.tool_call_id)
+    return []

@@ -1,0 +1,191 @@
+"""Graphs behave the same with `ainvoke`, with `run_turn`, and after a crash at each step."""
+
+import asyncio
+import operator
+from dataclasses import dataclass, field
+from typing import Annotated
+
+import openai
+import pytest
+from langchain.agents.middleware import HumanInTheLoopMiddleware
+from langgraph.errors import GraphRecursionError
+from langgraph.func import entrypoint, task
+from langgraph.graph import END, START, MessagesState, StateGraph
+from langgraph.prebuilt import ToolNode, tools_condition
+from langgraph.store.memory import InMemoryStore
+from langgraph.types import Command, Overwrite, RetryPolicy, Send, interrupt
+from mock_provider import Call, HttpError, turns
+from plain_or_durable import agent_of, chat, echo, effect_tool, last_text, suspend, turn
+from pydantic import BaseModel
+from scripted import asking
+from typing_extensions import TypedDict
+
+
+class Log(TypedDict):
+    log: Annotated[list, operator.add]
+
+
+class Private(Log):
+    secret: str
+
+
+def saying(world, text):
+    async def node(state):
+        return {"log": [(await chat(world).ainvoke(text or state["log"][-1])).content]}
+
+    return node
+
+
+def confirm(state):
+    return {"log": [interrupt("Sure?", response_schema=bool)]}
+
+
+def chain(*nodes, schema=Log, **options):
+    return StateGraph(schema, **options).add_sequence(list(zip("abc", nodes))).add_edge(START, "a")
+
+
+def private_state(world):
+    return chain(lambda state: {"secret": "fraud"}, saying(world, "no"), schema=Private, output_schema=Log)
+
+
+def branches(world):
+    graph = chain(saying(world, "a")).add_node("b", confirm).add_node("c", saying(world, "c"), defer=True)
+    return graph.add_edge(START, "b").add_edge(["a", "b"], "c")
+
+
+def map_reduce(world):
+    graph = StateGraph(Log).add_node("a", saying(world, ""))
+    return graph.add_conditional_edges(START, lambda state: [Send("a", {"log": [each]}) for each in "xy"])
+
+
+def loop(world):
+    return chain(saying(world, "a")).add_conditional_edges("a", lambda state: END if state["log"][1:] else "a")
+
+
+def command(world):
+    jump = Command(goto="z", update={"log": Overwrite(["new"])})
+    return chain(saying(world, "old"), lambda state: jump).add_node("z", saying(world, ""))
+
+
+def subgraph(world):
+    return chain(chain(saying(world, "inner"), confirm).compile(), saying(world, "outer"))
+
+
+def validated_state(world):
+    class Validated(BaseModel):
+        log: Annotated[list, operator.add]
+
+    return chain(confirm, lambda state: {"log": [len(state.log)]}, schema=Validated)
+
+
+@pytest.mark.parametrize(
+    ("build", "log"),
+    [
+        pytest.param(private_state, ["no"], marks=pytest.mark.short),
+        (branches, ["a", True, "c"]),
+        (map_reduce, ["x", "y"]),
+        (loop, ["a", "a"]),
+        (command, ["new", "new"]),
+        (subgraph, ["inner", True, "outer"]),
+        (validated_state, [True, 1]),
+    ],
+)
+def test_a_graph(compare, build, log):
+    async def program(world):
+        return await turn(world, build(world).compile(), {"log": []})
+
+    assert compare(program, echo).result == {"log": log}
+
+
+def test_a_tool_node(compare):
+    async def program(world):
+        async def respond(state):
+            return {"messages": [await chat(world).bind_tools(tools).ainvoke(state["messages"])]}
+
+        graph = chain(respond, schema=MessagesState).add_node(ToolNode(tools := [effect_tool(world, "mail")]))
+        graph.add_conditional_edges("a", tools_condition).add_edge("tools", "a")
+        return last_text(await turn(world, graph.compile(), asking()))
+
+    assert compare(program, turns(Call("mail"), echo)).result == "mail"
+
+
+def test_an_agent_with_a_refusal(compare):
+    async def program(world):
+        agent = agent_of(world, [effect_tool(world, "pay")], [HumanInTheLoopMiddleware({"pay": True})])
+        return last_text(await turn(world, agent, asking()))
+
+    seen = compare(program, turns(Call("pay"), echo), answer=lambda *_: {"approved": False, "reason": "Later."})
+    assert seen.result.endswith("Later.")
+
+
+def test_the_functional_api(compare):
+    async def program(world):
+        @task
+        async def draft(topic):
+            return (await chat(world).ainvoke(topic)).content
+
+        @entrypoint()
+        async def publish(topics):
+            return [*await asyncio.gather(*map(draft, topics)), interrupt("Sure?", response_schema=bool)]
+
+        return await turn(world, publish, ["x", "y"])
+
+    assert compare(program, echo).result == ["x", "y", True]
+
+
+def test_turns_that_start_in_another_order_each_time(compare):
+    async def program(world):
+        names = world.store["names"] = world.store.get("names", "xy")[::-1]
+        graph = chain(saying(world, "")).compile()
+        states = await asyncio.gather(*(turn(world, graph, {"log": [each]}) for each in names))
+        await suspend(world)
+        return {name: state["log"][-1] for name, state in zip(names, states)}
+
+    assert compare(program, echo).result == {"x": "x", "y": "y"}
+
+
+def test_a_retry_policy(compare):
+    async def program(world):
+        policy = RetryPolicy(initial_interval=0, jitter=False, retry_on=openai.InternalServerError)
+        graph = StateGraph(Log).add_node("a", saying(world, "a"), retry_policy=policy).add_edge(START, "a")
+        return await turn(world, graph.compile(), {"log": []})
+
+    assert compare(program, lambda request: "ok" if request.repeats else HttpError(500)).result == {"log": ["ok"]}
+
+
+@pytest.mark.parametrize(("reply", "kind"), [(HttpError(429), openai.RateLimitError), ("a", GraphRecursionError)])
+def test_an_except_clause(compare, reply, kind):
+    async def program(world):
+        graph = chain(saying(world, "a")).add_edge("a", "a").compile().with_config(recursion_limit=3)
+        with pytest.raises(kind):
+            await turn(world, graph, {"log": []})
+        return "caught"
+
+    assert compare(program, turns(reply)).result == "caught"
+
+
+@dataclass
+class Cart:
+    items: list = field(default_factory=list)
+
+
+def test_a_declared_context(compare):
+    def add(state, runtime):
+        runtime.context.items.append("tea")
+
+    async def program(world):
+        graph = chain(add, confirm, lambda state, runtime: {"log": runtime.context.items}, context_schema=Cart)
+        return await turn(world, graph.compile(), {"log": []}, context=Cart(), state=True)
+
+    assert compare(program, echo).result == {"log": [True, "tea"]}
+
+
+def test_a_store_in_memory(compare):
+    def save(state, runtime):
+        runtime.store.put(("users",), "ann", {"log": ["tea"]})
+
+    async def program(world):
+        graph = chain(save, confirm, lambda state, runtime: runtime.store.get(("users",), "ann").value)
+        return await turn(world, graph.compile(store=InMemoryStore()), {"log": []})
+
+    assert compare(program, echo).result == {"log": [True, "tea"]}
