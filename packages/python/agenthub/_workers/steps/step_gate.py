@@ -4,11 +4,9 @@ import asyncio
 import contextlib
 import math
 import time
-from functools import partial
 from typing import NoReturn
 
 from agenthub._base.abort import Aborted
-from agenthub._base.futures import HubFuture, running_future
 from agenthub._base.grace_period import GracePeriod
 from agenthub._connection.session import CLOSE_ABORT_GRACE_S, Session
 from agenthub._workers.steps.runners import Runner
@@ -64,16 +62,14 @@ class StepGate:
 
     async def hold(self, runner: Runner, body: Scope) -> NoReturn:
         """Raises when the task is aborted. Call it without the lock."""
-        aborted: HubFuture[None] = running_future()
         with self._shared.lock:
             if not self._holding:
                 self._check_later()
             self._holding.update(body.ancestors)
-            self._aborted.on_set(partial(aborted.set_result, None))
         while not self._aborted.is_set():
             # The program's timeout must not become the outcome of a step that had no chance to run.
             with contextlib.suppress(asyncio.CancelledError):
-                await runner.wait(aborted)
+                await runner.sleep(CHECK_S, self._aborted)
         # The abort is complete when its caller has released the lock.
         with self._shared.lock:
             raise runner.cancellation("the task was aborted")
