@@ -1,5 +1,5 @@
 /** Runs each call of a model as a step. */
-import { generateId } from 'ai';
+import { createIdGenerator } from 'ai';
 import { messageOf } from '../../std/errors.ts';
 import type { RunningStep } from '../steps/context.ts';
 import { rejectionOf, violationOf } from './invalid-responses.ts';
@@ -13,6 +13,9 @@ import type { Agent, Outcome } from './steps.ts';
 import { refuse, runStep, warn } from './steps.ts';
 import { fromStored, isObject, toStored } from './stored-values.ts';
 import { runningTool } from './tool-step.ts';
+
+/** Like the AI SDK. */
+const generateId = createIdGenerator({ prefix: 'aitxt', size: 24 });
 
 /** A turn of an agent's loop. */
 export interface Turn {

@@ -16,7 +16,7 @@ const DECODERS = {
   map: (entries: Entries) => new Map(entries),
   set: (items: unknown[]) => new Set(items),
   bigint: BigInt,
-  number: Number,
+  number: (text: string) => Number(text),
   instance: instanceOf,
 };
 

@@ -13,7 +13,7 @@ import { warn } from './steps.ts';
 import { fromStored, isObject, toStored } from './stored-values.ts';
 import { runAsTool } from './tool-step.ts';
 import type { Turns } from './turns.ts';
-import { recordedTools, watchingAgents } from './unrecorded.ts';
+import { checkClosure, recordedTools, watchingAgents } from './unrecorded.ts';
 
 type Options = ToolExecutionOptions<unknown>;
 type ModelOutput = Awaited<ReturnType<NonNullable<Tool['toModelOutput']>>>;
@@ -107,6 +107,7 @@ class ToolCall {
       return this.interrupt(error);
     }
     const { value, failure, notes, isLive } = outcome;
+    if (!isLive && !('state' in notes)) checkClosure(this.turns, name, this.tool.execute);
     if (failure) {
       const { error, recorded } = failure;
       if (!isForModel(recorded, notes)) return this.interrupt(recorded);
@@ -193,7 +194,9 @@ class ToolCall {
  * task waits. After a failed sub-task or a refused request of an inner agent, the model may find another way.
  */
 function isForModel(error: StepError, { isOfAgent = false }: ToolNotes): boolean {
-  return error.outageMs === undefined && (!error.permanent || isOfAgent || error.type === 'TaskFailedError');
+  if (error.outageMs !== undefined) return false;
+  if (!error.permanent) return true;
+  return (isOfAgent || error.type === 'TaskFailedError') && !error.message.includes('(task.budget)');
 }
 
 function defaultModelOutput(output: unknown): ModelOutput {

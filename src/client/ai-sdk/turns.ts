@@ -1,5 +1,12 @@
 /** Follows the loops of one agent, any number of which may share its settings. */
-import type { LanguageModel, ModelMessage, PrepareStepFunction, PrepareStepResult, ToolSet } from 'ai';
+import type {
+  LanguageModel,
+  ModelMessage,
+  PrepareStepFunction,
+  PrepareStepResult,
+  StopCondition,
+  ToolSet,
+} from 'ai';
 import { gateway, wrapLanguageModel } from 'ai';
 import type { ErrorSettings } from './middleware.ts';
 import { recordingMiddleware } from './middleware.ts';
@@ -15,6 +22,7 @@ type Step = Parameters<PrepareStepFunction<ToolSet>>[0];
 export interface TurnSettings extends ErrorSettings, Contexts {
   readonly maxRetries?: number;
   readonly tools?: ToolSet;
+  readonly stopWhen?: StopCondition<ToolSet> | StopCondition<ToolSet>[];
   readonly include?: Turn['include'];
   readonly experimental_include?: Turn['include'];
   readonly prepareStep?: PrepareStepFunction<ToolSet>;

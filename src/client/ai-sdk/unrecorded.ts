@@ -3,8 +3,10 @@ import { channel } from 'node:diagnostics_channel';
 import type { StreamTextTransform, ToolSet } from 'ai';
 import { AI_SDK_TELEMETRY_TRACING_CHANNEL } from 'ai';
 import type { Job } from '../job.ts';
+import { sharedVariable } from './closures.ts';
 import { warn } from './steps.ts';
 import { runningTool } from './tool-step.ts';
+import type { Turns } from './turns.ts';
 
 /** The `execute` functions that run as steps. */
 export const recordedTools = new WeakSet<object>();
@@ -20,6 +22,21 @@ export function checkTools(job: Job, tools: ToolSet = {}): void {
     warn(
       job,
       `the tool ${JSON.stringify(name)} is no step, so it may run again, and can't ask for an approval; pass all settings of its agent through durable()`,
+    );
+}
+
+/** Call when a run skips a finished tool that has stored no state. Any value of the option `state` turns this off. */
+export function checkClosure({ agent, settings }: Turns, step: string, execute: unknown): void {
+  if (agent.options.state !== undefined) return;
+  const { tools = {}, prepareStep, stopWhen } = settings;
+  const name = sharedVariable(
+    execute,
+    [prepareStep, stopWhen, ...Object.values(tools).map((tool) => tool.execute)].flat(),
+  );
+  if (name !== undefined)
+    warn(
+      agent.job,
+      `${step} changes the variable ${name}, but this run skips that step; keep the value in an object, and pass that as the option state of durable()`,
     );
 }
 

@@ -235,6 +235,17 @@ longTest('onError gets a lost connection, but not the restart that discards half
   expect({ ...seen, names }).toMatchObject({ result: 'Sorry', text: '', names: ['AI_APICallError'] });
 });
 
+longTest('a sub-task that has spent the budget ends the agent, and is no message for the model', async () => {
+  provider.reset(turns(use('ask')));
+  await hub.work('type:costly', (_task, { step }) => step('think', () => 1, { cost: 1_000 }));
+  const ask = toolOf(() => toolStep().context.request({ to: 'type:costly' }));
+  await hub.work('type:thrifty', (_task, context) =>
+    textOf(durable(context, { model: provider.model(), tools: { ask }, stopWhen: isStepCount(2) })),
+  );
+  await expect(hub.request({ to: 'type:thrifty', budget: 100 })).rejects.toThrow('(task.budget)');
+  expect(provider.requests).toHaveLength(1);
+});
+
 describe('tools that change state at the same time', () => {
   const shop = (pause: (item: string) => unknown) =>
     replayed(turns({ calls: ['tea', 'gin'].map((item) => ['add', { item }]) }), async (adapt) => {
@@ -274,6 +285,15 @@ describe('a replay warning', () => {
             { state: true },
           ),
         ),
+    ],
+    [
+      'the variable instructions',
+      (adapt) => {
+        let instructions = 'Sell';
+        return textOf(
+          adapt({ ...acting(() => (instructions = 'Refund')), prepareStep: () => ({ instructions }) }),
+        );
+      },
     ],
     ['the option errors', (adapt) => textOf(adapt(acting(() => Promise.reject(new Item()))))],
     ['is no step', (adapt) => textOf({ ...adapt({}), ...acting(() => 1) })],

@@ -85,9 +85,9 @@ export const ERROR_PROGRAMS: Record<string, Program> = {
       class SoldOut extends Error {
         item = 'tea';
       }
-      const fail = toolOf(({ index }) =>
-        Promise.reject([new SoldOut('none left'), 'closed', { code: 7 }][index]),
-      );
+      const fail = toolOf(({ index }) => {
+        throw [new SoldOut('none left'), 'closed', { code: 7 }][index] as Error;
+      });
       const { content, text } = await generateText(adapt({ prompt, tools: { fail } }, { errors: [SoldOut] }));
       return [text, content.find(({ error }) => error instanceof SoldOut).error.item];
     },
