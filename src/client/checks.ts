@@ -11,7 +11,7 @@ export function invalidField(field: string, what: string): HubError {
 }
 
 /** The names of all options in `T`, for {@link checkOptionNames}. */
-export function optionNames<T>(all: Readonly<Record<keyof T, true>>): ReadonlySet<string> {
+export function optionNames<T>(all: Readonly<Record<keyof T & string, true>>): ReadonlySet<string> {
   return new Set(Object.keys(all));
 }
 
