@@ -26,7 +26,7 @@ __all__ = ["create_deep_agent"]
 
 
 def create_deep_agent(
-    model: str | BaseChatModel,
+    model: str | BaseChatModel | None = None,
     tools: Any = None,
     *,
     types: Iterable[type] = (),
@@ -40,6 +40,7 @@ def create_deep_agent(
     Their files, summaries and memory survive a crash, and `interrupt_on` asks through `Job.ask`. `types`, `state`,
     `cost` and `stall_timeout_s` are those of `agenthub.frameworks.langchain.durable`.
     """
+    model = deepagents.graph.get_default_model() if model is None else model
     adapt = partial(durable, types=tuple(types), state=state, cost=cost, stall_timeout_s=stall_timeout_s)
     backend, given = arguments.pop("backend", None) or StateBackend(), list(arguments.get("middleware") or ())
     if (sources := arguments.get("memory")) is not None:

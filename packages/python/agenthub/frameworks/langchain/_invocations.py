@@ -46,7 +46,7 @@ class Invocation:
     def take(self, call: ToolCall, suffix: str) -> str:
         """The key of the call. Other middleware may have changed or added the call."""
         for key, each in sorted(self.expected.copy().items(), key=lambda item: item[1] != call):
-            if each["id"] == call["id"] and self.expected.pop(key, None):
+            if each["id"] == call["id"] and self.expected.pop(key, None) is not None:
                 return key
         return self._new_key(call, suffix)
 

@@ -50,7 +50,7 @@ def register_for_subagents() -> None:
             register_profile(provider)
 
 
-def default_providers(base: type) -> Iterator[str]:
+def default_providers(base: type[object]) -> Iterator[str]:
     """LangChain derives the provider of a model from the name of its class, unless the class names another one."""
     for kind in base.__subclasses__():
         if (name := kind.__name__.removeprefix("Chat").removesuffix("Chat").lower()).isidentifier():
