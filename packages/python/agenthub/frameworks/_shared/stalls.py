@@ -11,7 +11,7 @@ from agenthub._base.event_loops import running_loop
 from agenthub._workers.current import current_job
 from agenthub._workers.steps.branches import current_branch
 from agenthub._workers.steps.runners import call_in_thread
-from agenthub.frameworks._shared.calling import Function, resolved
+from agenthub.frameworks._shared.calling import Function, dispatch, resolved
 from agenthub.frameworks._shared.refusals import run_of
 
 
@@ -100,7 +100,7 @@ def watch_in_thread(function: Function, silence: Silence) -> Any:
         current_silence.set(silence)
         if owner is caller:
             scope.owner = current_branch()
-        return function()
+        return dispatch(resolved(function()))
 
     future = call_in_thread(run.threads, call)
     try:

@@ -102,7 +102,8 @@ def test_only_silence_within_a_stream_is_a_stall(harness):
     assert harness.run(handler, "type:a", check_replay=True).result.text() == "whole"
 
 
-def test_a_stalled_thread_is_abandoned_and_readers_lose_its_text(harness):
+@pytest.mark.parametrize("is_async", [False, True])
+def test_a_stalled_thread_is_abandoned_and_readers_lose_its_text(harness, is_async):
     def handler(task, job):
         def respond():
             job.emit("one ")
@@ -112,7 +113,11 @@ def test_a_stalled_thread_is_abandoned_and_readers_lose_its_text(harness):
                 note_chunk()
             job.emit("two")
 
-        AgentRun(job, "", "", Options(stall_timeout_s=0.01)).model("model", respond)
+        async def for_loops_and_threads():
+            respond()
+
+        run = AgentRun(job, "", "", Options(stall_timeout_s=0.01))
+        run.model("model", for_loops_and_threads if is_async else respond)
 
     ended = threading.Event()
     try:
