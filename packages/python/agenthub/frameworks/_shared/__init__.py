@@ -1,9 +1,15 @@
 """What the adapters share. It imports no framework."""
 
 from agenthub._tasks.failures import mark_permanent
-from agenthub.frameworks._approvals import approval_question, is_answered
 from agenthub.frameworks._shared.agent_run import AgentRun
-from agenthub.frameworks._shared.approvals import APPROVAL_SCHEMA, Approval, approval_of, ask_approval
+from agenthub.frameworks._shared.approvals import (
+    APPROVAL_SCHEMA,
+    Approval,
+    approval_of,
+    approval_question,
+    ask_approval,
+    is_answered,
+)
 from agenthub.frameworks._shared.calling import dispatch, resolved
 from agenthub.frameworks._shared.identity import run_key
 from agenthub.frameworks._shared.options import DEFAULT_STALL_TIMEOUT_S, CostFunction, ModelUsage, Options, StateOption

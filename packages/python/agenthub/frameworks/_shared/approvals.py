@@ -1,13 +1,15 @@
-"""The answer to an approval, which may have a reason."""
+"""The question with which every adapter asks for the approval of a tool call."""
 
 import contextlib
 import json
 from dataclasses import dataclass
 from typing import Any
 
+from agenthub._steps.ids import StepIds
+from agenthub._tasks.content import Content, encode_content
 from agenthub._workers.job import Job
-from agenthub.frameworks._approvals import approval_question
 from agenthub.frameworks._shared.calling import dispatch, resolved
+from agenthub.frameworks._shared.refusals import run_of
 
 # Not `anyOf`, which the console of release 0.3.0 can't show as a form.
 APPROVAL_SCHEMA: dict[str, Any] = {
@@ -34,6 +36,24 @@ def ask_approval(job: Job, tool: str, key: str, arguments: object) -> Any:
         return approval_of(await resolved(job.ask(approval_question(tool, key, arguments), answer=APPROVAL_SCHEMA)))
 
     return dispatch(ask())
+
+
+def is_answered(job: Job, tool: str, call_id: str, arguments: object) -> bool:
+    """Whether an earlier run has got an answer to this approval. Reads only the loaded journal."""
+    run = run_of(job)
+    if not run.journal.waits and not run.journal.wait_records.by_id:
+        return False
+    try:
+        question = encode_content(approval_question(tool, call_id, arguments), "question")
+    except TypeError:
+        return False
+    # `run_turn` asks outside the step of the node.
+    scopes = run.scope(), *run.scope().ancestors
+    return any(run.journal.has_ended(StepIds(scope.id).ask(Content(question))) for scope in scopes)
+
+
+def approval_question(tool: str, call_id: str, arguments: object) -> dict[str, object]:
+    return {"type": "tool-approval", "tool": tool, "toolCallId": call_id, "arguments": arguments}
 
 
 def approval_of(answer: object) -> Approval:
