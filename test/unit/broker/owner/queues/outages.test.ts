@@ -13,7 +13,7 @@ const FAILED = { case: 'failed', value: { error: '503', retryable: true, outage:
 const RELEASED = { case: 'released', value: { outage: '503', afterMs: 1000 } };
 const COMPLETED = { case: 'completed', value: {} };
 
-/** A broker, and a worker that settles each task with `worker.verdict`. */
+/** A broker, and a worker that settles each task with `worker.verdict`, unless `worker.keepsFailing` its id. */
 function setUp({ maxOutageMs = 60_000, window = 10 } = {}) {
   const cluster = new SimBrokers(1, { level: FEATURE_LEVEL, delivery: { maxOutageMs } });
   const { clock } = cluster;
@@ -23,16 +23,19 @@ function setUp({ maxOutageMs = 60_000, window = 10 } = {}) {
     hello: { incarnation: 1, readsJournals: true },
     attach: [{ attachment: 1, mailbox: MAILBOX, window }],
   });
-  const worker = { verdict: FAILED, finishesSteps: false };
+  const worker = { verdict: FAILED, finishesSteps: false, keepsFailing: (_id: string) => false };
   let batch = 0;
   client.onFrame = ({ delivery }) =>
     clock.after(10, () => {
       client.send({});
-      for (const { lease } of delivery) {
+      for (const { lease, task } of delivery) {
+        const fails = worker.keepsFailing(task.id);
         const steps = [{ id: String(batch).padStart(16, '0'), name: 'step', state: StepState.SUCCEEDED }];
-        if (worker.finishesSteps)
+        if (worker.finishesSteps && !fails)
           client.send({ write: [{ batch: ++batch, writes: [{ lease, number: 1, steps }] }] });
-        const settle = [{ batch: ++batch, settlements: [{ lease, verdict: worker.verdict }] }];
+        const settle = [
+          { batch: ++batch, settlements: [{ lease, verdict: fails ? FAILED : worker.verdict }] },
+        ];
         clock.after(10, () => client.send({ settle }));
       }
     });
@@ -50,7 +53,7 @@ function setUp({ maxOutageMs = 60_000, window = 10 } = {}) {
   const why = (id: string) =>
     waitOf(
       owner,
-      [...state.tasks.slots()].find((slot) => fieldsOf(state, slot).id === id)!,
+      [...state.tasks.slots()].find((slot) => fieldsOf(state, slot).id === id),
       clock.now(),
     );
   return { clock, broker, owner, state, client, worker, publish, why };
@@ -110,6 +113,27 @@ test('first deliveries keep the order of acceptance', () => {
   clock.advance(5000);
   const ids = new Set(client.deliveries.map(({ task }) => task.id));
   expect([...ids]).toEqual(Array.from({ length: 100 }, (_, n) => `t${n}`));
+});
+
+test('steps without a cost let the postponed tasks continue, although some keep failing', () => {
+  const { clock, state, worker, publish } = setUp({ window: 100 });
+  worker.verdict = RELEASED;
+  publish(100);
+  clock.advance(5000);
+  Object.assign(worker, { verdict: COMPLETED, finishesSteps: true, keepsFailing: (id) => id.endsWith('0') });
+  clock.advance(5000);
+  expect(state.tasks.count).toBe(10);
+});
+
+test('the fairness keys of postponed tasks take turns', () => {
+  const { clock, state, worker, publish } = setUp({ window: 200 });
+  publish(100, { fairnessKey: 'limited' });
+  clock.advance(2000);
+  publish(1, { id: 'other', fairnessKey: 'other' });
+  clock.advance(3000);
+  Object.assign(worker, { verdict: COMPLETED, keepsFailing: (id) => id !== 'other' });
+  clock.advance(6000);
+  expect(state.tasks.count).toBe(100);
 });
 
 test('a postponed task keeps its serial key', () => {
