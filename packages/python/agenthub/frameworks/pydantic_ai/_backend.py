@@ -39,8 +39,10 @@ class StepBackend(DurableOperationBackend[NoOptions]):
 
     def __init__(self, agent: str, run: Run | None) -> None:
         self._agent, self._run = agent, run
+        self.has_operations = False
 
     def bind(self, operation: DurableOperation[Params, Wire, Result]) -> "StepOperation[Params, Wire, Result]":
+        self.has_operations = True
         return StepOperation(self._agent, self._run, operation)
 
     def config_for_tool(

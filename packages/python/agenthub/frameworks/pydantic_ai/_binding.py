@@ -5,7 +5,7 @@ from typing import Any
 
 from pydantic_ai import Agent
 from pydantic_ai.agent import AbstractAgent, WrapperAgent
-from pydantic_ai.capabilities import AbstractCapability, WrapperCapability
+from pydantic_ai.capabilities import AbstractCapability, CombinedCapability, WrapperCapability
 
 from agenthub.frameworks.pydantic_ai._toolsets import Toolset
 
@@ -15,9 +15,13 @@ RUN_MODEL_ID = "agenthub-run-model"
 class AgentView(WrapperAgent[Any, Any]):
     """The agent with the toolsets to register. It always has a model, because a run can bring its own."""
 
-    def __init__(self, agent: AbstractAgent[Any, Any], *toolsets: Toolset) -> None:
+    def __init__(self, agent: AbstractAgent[Any, Any], *toolsets: Toolset, with_capabilities: bool = True) -> None:
         super().__init__(agent)
-        self._registered = toolsets
+        self._registered, self._with_capabilities = toolsets, with_capabilities
+
+    @property
+    def root_capability(self) -> CombinedCapability[Any]:
+        return self.wrapped.root_capability if self._with_capabilities else CombinedCapability([])
 
     @property
     def toolsets(self) -> Sequence[Toolset]:

@@ -88,6 +88,8 @@ class AgentHubDurability(BaseDurabilityCapability[AgentDepsT]):
         # A run whose MCP steps are all recorded does not connect to the server.
         toolset_lifecycles={"function": "enter-always", "mcp": "enter-in-durable-unit", "dynamic": "enter-never"},
         control_flow_error_types=(Suspended,),
+        # A token cancels an asyncio task, and the journal records the cancellation of a step.
+        accepts_cancellation_token=True,
     )
 
     def __init__(
@@ -108,6 +110,7 @@ class AgentHubDurability(BaseDurabilityCapability[AgentDepsT]):
         self._given_handler = event_stream_handler
         # Each run in a handler has its own copy of the capability.
         self._run: Run | None = None
+        self._agent_backend = StepBackend(self.name, None)
 
     @property
     def agent(self) -> AbstractAgent[AgentDepsT, Any] | None:
@@ -119,7 +122,7 @@ class AgentHubDurability(BaseDurabilityCapability[AgentDepsT]):
         return running_job() is not None
 
     def get_durable_operation_backend(self) -> StepBackend:
-        return StepBackend(self.name, self._run)
+        return StepBackend(self.name, self._run) if self._run else self._agent_backend
 
     def get_ordering(self) -> CapabilityOrdering:
         # The agent's own handlers decide first, and the task's caller gets the approvals that remain.
@@ -136,7 +139,7 @@ class AgentHubDurability(BaseDurabilityCapability[AgentDepsT]):
     def _attach(self, agent: AbstractAgent[AgentDepsT, Any], validators: OutputValidators) -> AbstractCapability[Any]:
         # Not the name that the first run infers from a variable, which depends on the caller.
         self.name = self.name or agent.name or UNNAMED
-        self._validators = validators
+        self._validators, self._agent_backend = validators, StepBackend(self.name, None)
         return super().for_agent(AgentView(agent))
 
     async def for_run(self, ctx: RunContext[AgentDepsT]) -> AbstractCapability[AgentDepsT]:
@@ -157,7 +160,9 @@ class AgentHubDurability(BaseDurabilityCapability[AgentDepsT]):
         return self._bound_with(DISPATCHER)
 
     def _bound_with(self, toolset: Toolset) -> Self:
-        bound = super().for_agent(AgentView(self._run_agent, toolset))
+        # Searching the capabilities for durable operations takes milliseconds, and most agents have none.
+        view = AgentView(self._run_agent, toolset, with_capabilities=self._agent_backend.has_operations)
+        bound = super().for_agent(view)
         # The agent already has the capabilities that `for_agent` may add before this one.
         return cast(Self, bound.capabilities[-1] if isinstance(bound, CombinedCapability) else bound)
 

@@ -12,6 +12,7 @@ from typing import Any, TypeVar
 from pydantic_ai import AbstractToolset, FunctionToolset, RunContext, ToolsetTool, WrapperToolset
 
 from agenthub.frameworks._shared import warn
+from agenthub.frameworks._shared.snapshots import Snapshot
 from agenthub.frameworks.pydantic_ai._run import Run
 
 T = TypeVar("T")
@@ -53,9 +54,9 @@ class RecordedToolset(WrapperToolset[Any]):
     ) -> Any:
         if tool.tool_def.durable is False:
             return await self.wrapped.call_tool(name, tool_args, ctx, tool)
-        before = attributes_of(self.wrapped)
+        before = snapshot_of(self.wrapped)
         result = await self._dispatch(self.dispatcher.call_tool(name, tool_args, ctx, tool))
-        if attributes_of(self.wrapped) != before:
+        if snapshot_of(self.wrapped).changed_since(before):
             advice = "keep that data in `deps`, and declare it with `state`"
             warn(self.run.job, "unrecorded", f"a later run lacks what {name!r} has changed in its toolset: {advice}")
         return result
@@ -68,9 +69,8 @@ class RecordedToolset(WrapperToolset[Any]):
             target.reset(token)
 
 
-def attributes_of(toolset: Toolset) -> object:
-    """What a tool may change in its toolset: the names of the tools, and the plain data of the program's own class."""
-    is_own = not type(toolset).__module__.startswith("pydantic_ai.")
-    values = {name: value for name, value in vars(toolset).items() if is_own and name != "tools"}
-    data = {name: repr(value) for name, value in values.items() if type(value) in (bool, dict, int, list, set, str)}
-    return data, list(toolset.tools) if isinstance(toolset, FunctionToolset) else None
+def snapshot_of(toolset: Toolset) -> Snapshot:
+    """What a tool may change in its toolset: the set of tools, and the attributes of the program's own class."""
+    is_own = not type(toolset).__module__.startswith(("pydantic_ai.", "agenthub."))
+    names = {"tools": list(toolset.tools)} if isinstance(toolset, FunctionToolset) else {}
+    return Snapshot((vars(toolset) if is_own else {}) | names, lambda _: False)

@@ -1,9 +1,19 @@
 """Programs that stream, parse structured output, or handle the errors of their models."""
 
+import asyncio
+
 import pytest
 from mock_provider import Call, HttpError, Reply, turns
 from programs import agent_of, model_of, pay_tool, report
-from pydantic_ai import ModelHTTPError, NativeOutput, PromptedOutput, ToolOutput, UnexpectedModelBehavior
+from pydantic_ai import (
+    CancellationToken,
+    ModelHTTPError,
+    NativeOutput,
+    PromptedOutput,
+    RunCancelled,
+    ToolOutput,
+    UnexpectedModelBehavior,
+)
 from pydantic_ai.capabilities import Hooks, ModelFallback, RetryOnModelErrors
 from pydantic_ai.models.fallback import FallbackModel
 from pydantic_ai.models.openai import OpenAIChatModel, OpenAIResponsesModel
@@ -92,3 +102,31 @@ def test_a_hook_turns_the_error_of_a_tool_into_a_result(compare):
         return (await agent_of(world, hooks, tools=[pay]).run("Pay.")).output
 
     assert compare(program, PAYING).result == "KeyError('account')"
+
+
+def test_a_response_names_the_model_that_a_run_or_a_hook_has_selected(compare):
+    async def program(world):
+        def select(ctx, request):
+            request.model = model_of(world, "large") if ctx.run_step > 1 else request.model
+            return request
+
+        agent = agent_of(world, Hooks(before_model_request=select), tools=[pay_tool(world)])
+        result = await agent.run("Pay.", model=model_of(world, "small"))
+        return [response.model_id for response in result.all_messages()[1::2]]
+
+    assert [request.model for request in compare(program, PAYING).requests] == ["small", "large"]
+
+
+def test_a_token_cancels_a_run(compare):
+    async def program(world):
+        async def pay():
+            await asyncio.Event().wait()
+
+        def cancel(ctx, *, args, **_):
+            token.cancel()
+            return args
+
+        token = CancellationToken()
+        await agent_of(world, Hooks(before_tool_execute=cancel), tools=[pay]).run("Pay.", cancellation_token=token)
+
+    assert isinstance(compare(program, PAYING).error, RunCancelled)
