@@ -1,5 +1,6 @@
 """One run of an agent in a handler."""
 
+from collections.abc import Iterable
 from functools import partial
 from typing import Any, Literal, Self
 
@@ -7,6 +8,7 @@ from agenthub._base.digests import digest
 from agenthub._steps.errors import Failure
 from agenthub._workers.job import Job
 from agenthub.frameworks._shared.calling import Function, dispatch, resolved
+from agenthub.frameworks._shared.fingerprints import Bindings
 from agenthub.frameworks._shared.identity import Identity
 from agenthub.frameworks._shared.options import Options
 from agenthub.frameworks._shared.refusals import run_of
@@ -21,6 +23,7 @@ class AgentRun(Identity):
     """Its steps return coroutines on an event loop, and block in a thread.
 
     `prompt` tells the run from others of the agent. With `step_errors`, the errors of steps are also `StepError`s.
+    Among equal prompts, `deps` and the values to which the program's `functions` are bound decide.
     `numbered_in_v1` says that the adapter of release 0.3.0 has already numbered its runs.
     """
 
@@ -32,14 +35,16 @@ class AgentRun(Identity):
         options: Options,
         *,
         deps: object = None,
+        functions: Iterable[object] = (),
         key: str = "",
         step_errors: bool = False,
         numbered_in_v1: bool = False,
     ) -> None:
         self.job, self.options, self._step_errors = job, options, step_errors
         state = self._shared_state = state_for(job, deps, options.state)
-        fingerprint = state.fingerprint if state else fingerprint_of(deps)
-        super().__init__(job, agent, prompt, fingerprint, key, numbered_in_v1=numbered_in_v1)
+        bindings: Bindings = vars(run_of(job)).setdefault("agent_bindings", Bindings())
+        fingerprint = digest(state.fingerprint if state else "", *map(bindings.hash_of, functions))[:8]
+        super().__init__(job, agent, [prompt, None if state else deps], fingerprint, key, numbered_in_v1=numbered_in_v1)
         self._scope = run_of(job).call_scope()
         self._caller = state.delegate(self._scope.id) if state else None
         # The last response, and the steps that have succeeded since.
@@ -144,7 +149,3 @@ class AgentRun(Identity):
         self._note_stored(step.note)
         turn.append((kind, step))
         return value
-
-
-def fingerprint_of(deps: object) -> str:
-    return "" if deps is None else digest(ascii(deps))[:8]

@@ -1,12 +1,10 @@
 """Keeps the steps of the runs of an agent apart, in the same way in every run of the handler."""
 
 import contextlib
-import json
 import threading
 from collections import Counter, defaultdict
 from collections.abc import Iterator
 from contextvars import ContextVar
-from typing import Any
 
 from agenthub._base.arguments import invalid
 from agenthub._base.digests import digest
@@ -15,9 +13,9 @@ from agenthub._steps.notes import Note, note_of
 from agenthub._workers.job import Job
 from agenthub._workers.steps.scope import current_scope
 from agenthub.frameworks._keys import UniqueKeys, bounded_key, state_of
+from agenthub.frameworks._shared.fingerprints import prompt_hash
 from agenthub.frameworks._shared.numbering import Numbering, Start, Swapped
 from agenthub.frameworks._shared.refusals import refuse, run_of, warn
-from agenthub.frameworks._shared.values import Dumper
 
 ADVICE = "start each run inside `with agenthub.frameworks.run_key(...)`"
 # A record also names other runs that have no record yet, because a crash may cut off their first steps.
@@ -46,11 +44,6 @@ def joined_key(key: str) -> str:
     scope, outer = current_key.get()
     escaped = key.translate({ord(each): f"%{ord(each):X}" for each in "%#/,"})
     return ",".join(filter(None, (outer if scope is current_scope.get() else "", escaped)))
-
-
-class PromptDumper(Dumper):
-    def opaque(self, value: Any, path: str) -> Any:
-        return type(value).__name__
 
 
 class Series:
@@ -97,7 +90,7 @@ class Identity:
         self.is_legacy = not run_of(job).recorder.is_ordered
         """Whether the journal has replay version 1."""
         self._name, self._lock = digest(agent, key)[:12], runs.lock
-        hashed = digest(json.dumps(PromptDumper().dump(prompt), sort_keys=True))[:16]
+        hashed = prompt_hash(prompt)
         subject = f"runs of the agent {agent!r}" if agent else "runs of agents without a name"
         with self._lock:
             series = self._series = runs.series(job, self._name)
@@ -114,6 +107,9 @@ class Identity:
             warn(
                 job, "keys", f"concurrent {subject} have new prompts or deps, and may get each other's steps: {ADVICE}"
             )
+        elif not key and series.numbering.has_other_prompt(self._start):
+            advice = f"read what decides about the runs and their prompts in a step, or {ADVICE}"
+            warn(job, "changed", f"one of the {subject} gets the steps of a run with another prompt: {advice}")
         self.suffix = (key and f"@{key}") + ("" if is_shared or number == 1 else f"#{number}")
         self._keys = series.legacy_keys if is_shared else defaultdict[str, UniqueKeys](UniqueKeys)
         self._counts: Counter[str] = Counter()

@@ -40,6 +40,10 @@ class Numbering:
             self.unstored[number] = start
         return start
 
+    def has_other_prompt(self, start: Start) -> bool:
+        """Whether the recorded run with this number differs in more than times. See `prompt_hash`."""
+        return self._recorded.get(start.number, start).prompt.partition(".")[0] != start.prompt.partition(".")[0]
+
     def _number_for(self, prompt: str, deps: str) -> int:
         while self._lowest_free in self._taken:
             self._lowest_free += 1

@@ -2,6 +2,9 @@ import asyncio
 import contextlib
 import itertools
 import random
+import time
+from datetime import UTC, datetime
+from functools import partial
 
 import pytest
 
@@ -36,10 +39,10 @@ def letters(start, *, has_keys=False):
 
     async def handler(task, job):
         async def letter(name):
-            prompt, deps = start(name)
+            prompt, deps, *functions = start(name)
             with (
                 run_key(name) if has_keys else contextlib.nullcontext(),
-                AgentRun(job, "writer", prompt, Options(), deps=deps) as run,
+                AgentRun(job, "writer", prompt, Options(), deps=deps, functions=functions) as run,
             ):
                 return name, await run.model("model", lambda: f"Dear {name}", run.counted_key("model"))
 
@@ -60,6 +63,8 @@ CLOCK = itertools.count()
         (lambda name: (name, None), False, {"", "#2/1"}),
         (lambda name: ("Write.", {"to": name}), False, {"", "#2/1"}),
         (lambda name: ("Write.", name), False, {"", "#2/1"}),
+        (lambda name: ("Write.", None, lambda: name), False, {"", "#2/1"}),
+        (lambda name: ("Write.", None, partial(print, {"to": name})), False, {"", "#2/1"}),
         (lambda name: (next(CLOCK), None), True, {"@Ann/1", "@Bob/1"}),
     ],
 )
@@ -79,10 +84,23 @@ def test_concurrent_runs_with_changing_prompts_warn(harness):
         harness.run(letters(lambda name: (next(CLOCK), None)), "type:a", check_replay=True)
 
 
-def test_consecutive_runs_may_have_changing_prompts(harness):
+@pytest.mark.parametrize("is_in_deps", [False, True])
+def test_a_run_that_gets_the_steps_of_a_vanished_one_warns(harness, is_in_deps):
+    def handler(task, job):
+        for order in sorted(orders):
+            prompt, deps = ("Refund.", order) if is_in_deps else (f"Refund {order}.", None)
+            with AgentRun(job, "", prompt, Options(), deps=deps) as run:
+                run.tool("tool:refund", partial(orders.remove, order), run.call_key("call"))
+
+    orders = set()
+    with pytest.raises(AssertionError, match="changed: .* with another prompt"):
+        harness.run(handler, "type:a", check_replay=lambda: orders.update([1, 2]))
+
+
+def test_consecutive_runs_may_have_the_time_in_their_prompts(harness):
     def handler(task, job):
         for name in "Ann", "Bob":
-            with AgentRun(job, "", next(CLOCK), Options()) as run:
+            with AgentRun(job, "", f"It is {datetime.now(UTC)}, or {time.time()}.", Options()) as run:
                 yield run.tool("tool:greet", name.upper, run.call_key("call"))
 
     assert harness.run(handler, "type:a", check_replay=True).output == "ANNBOB"

@@ -1,0 +1,65 @@
+"""Hashes what an agent's run begins with."""
+
+import contextlib
+import functools
+import inspect
+import json
+import re
+import uuid
+from collections.abc import Iterable
+from typing import Any
+
+from agenthub._base.digests import digest
+from agenthub.frameworks._shared import shapes
+from agenthub.frameworks._shared.values import Dumper
+
+# A time of day with its date, or a Unix time in seconds, milliseconds, microseconds or nanoseconds.
+TIME = re.compile(r"(\d{4}-\d\d-\d\d[T ])?\d?\d:\d\d(:\d\d(\.\d+)?)?( ?[AP]M)?|\b[12]\d{9}(\d{3}){0,3}(\.\d+)?\b")
+IDENTIFIERS = str, int, uuid.UUID
+MAX_DEPTH = 5
+MAX_PARTS = 64
+
+
+class PromptDumper(Dumper):
+    def opaque(self, value: Any, path: str) -> Any:
+        return type(value).__name__
+
+
+def prompt_hash(prompt: object) -> str:
+    """The part before the dot ignores times."""
+    text = json.dumps(PromptDumper().dump(prompt), sort_keys=True)
+    return f"{digest(TIME.sub('', text))[:8]}.{digest(text)[:12]}"
+
+
+class Bindings:
+    """Reads the names and ids to which functions are bound, such as the customer in the closure of a tool."""
+
+    def __init__(self) -> None:
+        # An object counts as it was first seen, because a later run skips the tools that have changed it.
+        self._seen: dict[tuple[int, int], tuple[object, str]] = {}
+
+    def hash_of(self, value: object, depth: int = MAX_DEPTH) -> str:
+        if issubclass(type(value), IDENTIFIERS):
+            return ascii(value)
+        if (place := (id(value), depth)) not in self._seen:
+            parts = list(parts_of(value))[:MAX_PARTS] if depth else []
+            self._seen[place] = value, digest(*(self.hash_of(each, depth - 1) for each in parts))
+        return self._seen[place][1]
+
+
+def parts_of(value: Any) -> Iterable[object]:
+    kind: Any = type(value)
+    if inspect.isfunction(value):
+        return *(value.__closure__ or ()), *(value.__defaults__ or ()), *(value.__kwdefaults__ or {}).values()
+    if inspect.ismethod(value):
+        return [value.__self__]
+    if kind is functools.partial:
+        return value.func, *value.args, *value.keywords.values()
+    if kind.__name__ == "cell":
+        with contextlib.suppress(ValueError):
+            return [value.cell_contents]
+    if issubclass(kind, tuple):
+        return list(value)
+    # The other fields of an object are more likely its state than its identity.
+    fields = value if kind is dict else shapes.attributes_of(value) if shapes.is_data(kind) else {}
+    return [each for each in list(fields.values()) if issubclass(type(each), IDENTIFIERS)]
