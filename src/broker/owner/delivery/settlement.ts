@@ -46,7 +46,8 @@ export function settle(
     const by = { executor: leaseTable.executor(slot), payload: undefined };
     return transitions.deadLetter(slot, 'rejected', `the task can't be suspended: ${wait.message}`, now, by);
   }
-  if (wait) outages.clear(slot);
+  // The delays between the tries of a step recur after each postponement, so they are no progress.
+  if (wait && !events.journalOf(slot).waits?.some(({ kind }) => kind === 'retry')) outages.clear(slot);
   if (wait && 'question' in wait) return transitions.suspend(slot, now);
   if (wait) return transitions.requeue(slot, now, wait.untilMs);
   const { kind, mailbox } = owner.state.tasks;

@@ -3,7 +3,9 @@ import { withoutPartition } from '../../../core/placement/rules.ts';
 import type { ShardMap } from '../../../core/placement/shard-map.ts';
 import type { ShardState } from '../../../core/shard/state.ts';
 import type { Clock, Timer } from '../../../std/clock.ts';
+import { keysOf } from '../tasks/task-fields.ts';
 import type { TaskTimers } from '../tasks/task-timers.ts';
+import { DueTasks } from './due-tasks.ts';
 import type { Throttling } from './throttling.ts';
 
 /** The time between two probes of a mailbox, which its partitions share, and the longest one of a partition. */
@@ -30,10 +32,9 @@ interface PostponedTask extends Postponement {
 interface MailboxOutage {
   /** Counts the first failure of each task, and limits all starts at the mailbox's gate. */
   readonly starts: CircuitBreaker;
-  /** Counts all failures, but only the successes of postponed tasks, and limits only these tasks. */
+  /** Counts all failures, but only the progress of postponed tasks, and limits only these tasks. */
   readonly retries: CircuitBreaker;
-  /** The postponed tasks whose delay has passed, in that order. */
-  readonly due: Set<number>;
+  readonly due: DueTasks;
   timer?: Timer;
 }
 
@@ -92,13 +93,17 @@ export class Outages {
   /** Call when the task has shown that the service works. Dispatch its mailbox afterwards. */
   succeeded(slot: number): void {
     if (this.isEmpty) return;
-    const now = this.options.clock.elapsed();
-    const wasPostponed = this.tasks.has(slot);
+    this.mailboxes.get(this.mailboxOf(slot))?.starts.succeeded(this.options.clock.elapsed());
+    this.progressed(slot);
+  }
+
+  /** Call when the task has finished a step. For a postponed task, that is usually the step that had failed. */
+  progressed(slot: number): void {
+    const task = this.tasks.get(slot);
+    const outage = task && this.mailboxes.get(task.mailbox);
     this.clear(slot);
-    const outage = this.mailboxes.get(this.mailboxOf(slot));
-    outage?.starts.succeeded(now);
-    if (!outage || !wasPostponed) return;
-    outage.retries.succeeded(now);
+    if (!outage) return;
+    outage.retries.succeeded(this.options.clock.elapsed());
     this.admit(outage);
   }
 
@@ -107,6 +112,7 @@ export class Outages {
     const task = this.tasks.size === 0 ? undefined : this.tasks.get(slot);
     if (!task || task.isAdmitted) return false;
     const outage = this.mailboxes.get(task.mailbox);
+    this.options.timers.expiry(slot);
     if (outage?.due.has(slot)) return true;
     if (
       !outage ||
@@ -115,13 +121,12 @@ export class Outages {
       task.isAdmitted = true;
       return false;
     }
-    this.options.timers.expiry(slot);
-    outage.due.add(slot);
+    outage.due.add(slot, keysOf(this.options.state, slot).fairnessKey);
     this.admit(outage);
     return true;
   }
 
-  /** Call when the task has made progress, has ended, or leaves the shard. */
+  /** Call when the task begins a wait, has ended, or leaves the shard. */
   clear(slot: number): void {
     const task = this.tasks.size === 0 ? undefined : this.tasks.get(slot);
     if (!task) return;
@@ -151,7 +156,7 @@ export class Outages {
     const intervalMs = Math.min(PROBE_INTERVAL_MS * partitions, MAX_PROBE_INTERVAL_MS, delivery.backoffMaxMs);
     // Postponed tasks leave every second probe to new tasks.
     const [starts, retries] = [new CircuitBreaker(intervalMs), new CircuitBreaker(2 * intervalMs)];
-    const outage = { starts, retries, due: new Set<number>() };
+    const outage = { starts, retries, due: new DueTasks() };
     this.mailboxes.set(mailbox, outage);
     throttling.setBreaker(mailbox, starts);
     return outage;
@@ -162,10 +167,9 @@ export class Outages {
     const { retries, due } = outage;
     const now = clock.elapsed();
     outage.timer?.cancel();
-    for (const slot of due) {
-      if (retries.wait(now) > 0) break;
+    while (due.size > 0 && retries.wait(now) === 0) {
+      const slot = due.take();
       retries.started(now);
-      due.delete(slot);
       this.tasks.get(slot)!.isAdmitted = true;
       timers.after(slot, 0);
     }

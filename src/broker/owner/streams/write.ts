@@ -51,12 +51,12 @@ export function applyWrite(
   owner.log.logWriter.touch();
 }
 
-/** Any finished step ends the postponement of its task, but only a paid one shows that a provider works. */
+/** Any finished step ends the postponement of its task, but only a paid one lets more new tasks start. */
 function countProgress({ queues }: Owner, slot: number, { steps }: WriteScan, bytes: Uint8Array): void {
   for (let index = 0; index < steps.count; index++) {
     const { state, cost } = decode(StepSchema, bytes.subarray(steps.start(index), steps.end(index)));
     if (state !== StepState.SUCCEEDED) continue;
-    if (cost === undefined) queues.outages.clear(slot);
+    if (cost === undefined) queues.outages.progressed(slot);
     else queues.outages.succeeded(slot);
   }
 }
