@@ -60,7 +60,9 @@ type failedTries struct {
 	count, ever int
 	// Nil if count is 0, or after a postponed try.
 	last *pb.Step
-	// The tries since the discard after which the step has waited for the end of an outage, and the time of the first one.
+	// Whether the step has waited for the end of an outage since the discard.
+	wasPostponed bool
+	// The number of such tries since an inner step last succeeded, and the time of the first one.
 	postponed     int
 	outageSinceMs int64
 }
@@ -189,6 +191,8 @@ func (j *journal) addStep(step *recordedStep) {
 			tries.count, tries.last = tries.count+1, step.Step
 		}
 		put(&j.tries, step.Id, tries)
+	} else {
+		j.endOutagesAround(step.Id)
 	}
 	if step.RetryAfterMs == nil {
 		put(&j.steps, step.Id, step)

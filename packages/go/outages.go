@@ -29,7 +29,17 @@ func isPostponed(try *pb.Step) bool {
 // withPostponement counts such a try. Its delay passes at the broker, before the next delivery.
 func (t failedTries) withPostponement(atMs int64) failedTries {
 	t.postponed, t.outageSinceMs, t.last = t.postponed+1, cmp.Or(t.outageSinceMs, atMs), nil
+	t.wasPostponed = true
 	return t
+}
+
+func (j *journal) endOutagesAround(step string) {
+	for id := outerStepID(step); id != ""; id = outerStepID(id) {
+		if tries := j.tries[id]; tries.postponed > 0 {
+			tries.postponed, tries.outageSinceMs = 0, 0
+			j.tries[id] = tries
+		}
+	}
 }
 
 // postpone changes the record of a failed try if a service is unavailable, unless that has lasted too long.

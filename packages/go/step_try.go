@@ -46,7 +46,7 @@ func (r *stepRun) execute() error {
 		return r.cancel()
 	}
 	tries := j.journal.tries[r.id]
-	if _, wasCutOff := j.journal.muting.last.positions[r.id]; !wasCutOff && tries.count+tries.postponed == 0 {
+	if _, wasCutOff := j.journal.muting.last.positions[r.id]; !wasCutOff && tries.count == 0 && !tries.wasPostponed {
 		r.scope.mute = mute{}
 	}
 	if !r.spec.Retry.isSet() {

@@ -32,7 +32,9 @@ export interface Tries {
   readonly count: number;
   /** The last of those tries, unless a postponed one has followed it. */
   readonly last?: Step | undefined;
-  /** The number of tries since the discard after which it has waited for the end of an outage, and the first one's time. */
+  /** Whether it has waited for the end of an outage since the discard. */
+  readonly wasPostponed?: boolean;
+  /** The number of such tries since an inner step last succeeded, and the first one's time. */
   readonly postponed: number;
   readonly outageSinceMs?: number | undefined;
 }
@@ -114,7 +116,13 @@ export class Journal implements Suspensions {
   /** Counts a try after which the step waits for the end of an outage. `atMs` is 0 if the time is unknown. */
   addPostponement(step: string, atMs: number): void {
     const { failures, count, postponed, outageSinceMs = atMs || undefined } = this.triesOf(step);
-    this.tries.set(step, { failures: failures + 1, count, postponed: postponed + 1, outageSinceMs });
+    this.tries.set(step, {
+      failures: failures + 1,
+      count,
+      wasPostponed: true,
+      postponed: postponed + 1,
+      outageSinceMs,
+    });
   }
 
   /** Whether another execution of the step would find outcomes of its own steps and waits. */
@@ -155,6 +163,7 @@ export class Journal implements Suspensions {
       );
     this.hasCost ||= step.cost !== undefined;
     if (error !== undefined) this.addFailure(step);
+    else if (this.tries.size > 0) this.endOutagesAround(id);
     if (step.retryAfterMs !== undefined) return;
     this.steps.set(id, {
       number,
@@ -212,6 +221,13 @@ export class Journal implements Suspensions {
     if (failure !== undefined && !concurrent) this.successors.set(failure, id);
     if (step?.error && !concurrent) this.lastFailures.set(scope, step);
     else this.lastFailures.delete(scope);
+  }
+
+  private endOutagesAround(step: string): void {
+    for (let id = outerOf(step); id !== ''; id = outerOf(id)) {
+      const tries = this.triesOf(id);
+      if (tries.postponed > 0) this.tries.set(id, { ...tries, postponed: 0, outageSinceMs: undefined });
+    }
   }
 
   private addFailure(step: Step): void {

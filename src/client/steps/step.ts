@@ -90,8 +90,8 @@ async function orderedStep(site: CallSite, given: GivenStep): Promise<Outcome> {
   }
   const startable = scheduler.whenStartable(call);
   if (startable !== undefined) await startable;
-  const { count: tried, postponed } = run.journal.triesOf(given.id);
-  if (!run.journal.muting.has(given.id) && tried + postponed === 0) scope.muting = undefined;
+  const { count: tried, wasPostponed } = run.journal.triesOf(given.id);
+  if (!run.journal.muting.has(given.id) && tried === 0 && !wasPostponed) scope.muting = undefined;
   return executeOrdered(site, given);
 }
 

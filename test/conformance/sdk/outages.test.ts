@@ -205,6 +205,13 @@ describe.each(Object.entries(DRIVERS))('the %s SDK', (sdk, prepare) => {
     });
   });
 
+  test('the duration begins again with each finished inner step', async () => {
+    const agentStep = step('agent', tool(...[...'abcd'].map((name) => call(name, [503]))));
+    mailbox += '-plain';
+    await start(false);
+    await expectText('abcd', { ...agentStep, outageMs: 1 });
+  });
+
   if (sdk === 'Go') return;
 
   test('a fallback comes first, and later runs take it again', async () => {

@@ -8,7 +8,7 @@ import grpc
 
 from agenthub._base.errors import HubError
 from agenthub._steps.entries import Entries
-from agenthub._steps.ids import scope_of
+from agenthub._steps.ids import scope_of, with_outer_ids
 from agenthub._steps.muting import Mark, VisibleChunks
 from agenthub._steps.parts import ResultParts
 from agenthub._steps.wait_records import WaitRecords
@@ -40,8 +40,10 @@ class Tries:
     delay_ms: int = 0
     """The delay after the last one."""
     at_ms: int = 0
+    was_postponed: bool = False
+    """The step has waited for the end of an outage since the last discard."""
     postponed: int = 0
-    """Those since the last discard after which the step has waited for the end of an outage."""
+    """The number of such tries since an inner step last succeeded."""
     outage_since_ms: int = 0
 
     def after(self, failed: stream_pb2.Step) -> "Tries":
@@ -49,7 +51,9 @@ class Tries:
         if failed.HasField("retry_after_ms") and failed.error.HasField("outage_ms"):
             # The delay passes at the broker, before the next delivery.
             since_ms = self.outage_since_ms or failed.at_ms
-            return replace(tries, postponed=self.postponed + 1, outage_since_ms=since_ms, delay_ms=0)
+            return replace(
+                tries, was_postponed=True, postponed=self.postponed + 1, outage_since_ms=since_ms, delay_ms=0
+            )
         return replace(tries, counted=self.counted + 1, delay_ms=failed.retry_after_ms)
 
 
@@ -194,12 +198,19 @@ class Journal:
             self._last_errors[scope_of(step_id)] = step_id
         elif state != stream_pb2.STEP_STATE_SUCCEEDED:
             raise data_loss(f"the journal has the unknown state {state} for step {step.name!r}")
+        elif self.tries:
+            self._end_outages_around(step_id)
         if (result := self._parts.take(step)) is None:
             raise data_loss(f"the journal lacks a part of the result of step {step.name!r}")
         chunks = () if error and error.final else self._chunks_of(step, step_id)
         self.steps[step_id] = RecordedStep(
             self.count, result, error, chunks, step.concurrent, step.sleeps_before, step.duration_ms
         )
+
+    def _end_outages_around(self, step_id: str) -> None:
+        for outer in with_outer_ids(scope_of(step_id)):
+            if (tries := self.tries.get(outer)) and tries.postponed:
+                self.tries[outer] = replace(tries, postponed=0, outage_since_ms=0)
 
     def _note_record(self, call: stream_pb2.Step | stream_pb2.WaitOpened) -> None:
         if (failed := self._last_errors.pop(scope_of(call.id), "")) in self.steps and not call.concurrent:

@@ -128,7 +128,7 @@ class Step:
             started = outer.turns.start(self._call)
         if started is not READY:
             await runner.wait(started)
-        if (tries := run.journal.tries.get(self._id)) and (tries.counted or tries.postponed):
+        if (tries := run.journal.tries.get(self._id)) and (tries.counted or tries.was_postponed):
             attempt += tries.counted
             await self._delay(runner, tries.delay_ms, tries.at_ms)
         elif outer.is_muted and self._id not in run.journal.mark.positions:
