@@ -18,6 +18,7 @@ export const TWO_FORMS = [
   'test/integration/sdks/ai-sdk.test.ts',
   'test/integration/sdks/incidents.test.ts',
   'test/integration/sdks/support-agents.test.ts',
+  'test/integration/tasks/raised-budgets.test.ts',
   'test/operator/operator.test.ts',
 ];
 

@@ -12,6 +12,7 @@ import { clusters } from '../../support/brokers/cluster.ts';
 import { TestTerminal } from '../../support/brokers/terminal.ts';
 import { backUpToPipe, itemsOf, restoreFromPipe } from '../../support/clients/backup.ts';
 import { HttpClient } from '../../support/clients/http-api.ts';
+import { longTest } from '../../support/full-form.ts';
 import { until } from '../../support/inbox.ts';
 import { NatsFixtures } from '../../support/nats/fixtures.ts';
 
@@ -185,7 +186,7 @@ describe('a raised budget', () => {
     await expectCompletion(target);
   });
 
-  test('survives a migration, and the loss of one of three brokers', async () => {
+  longTest('survives a migration, and the loss of one of three brokers', async () => {
     const all = (await startCluster(await nats.server(), 3, { shards: 6 })).brokers;
     await until(() =>
       all.every(({ broker }) => broker.cluster.level >= REPLAY_LEVEL && broker.owners.length === 2),
@@ -209,7 +210,7 @@ describe('a raised budget', () => {
     expect(reported()).toBe(0);
     await expectCompletion(other, ids);
     expect(reported()).toBe(40 * ids.length);
-  }, 60_000);
+  });
 });
 
 describe('a budget is refused', () => {
