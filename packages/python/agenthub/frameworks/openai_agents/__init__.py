@@ -60,7 +60,7 @@ class Runner:
 
 
 def _start(method: Callable[..., object], start: Callable[[RunnerCall], object], *args: Any, **kwargs: Any) -> object:
-    own = {name: kwargs.pop(name) for name in ("state", "cost", "stall_timeout_s") if name in kwargs}
+    own: dict[str, Any] = {name: kwargs.pop(name) for name in ("state", "cost", "stall_timeout_s") if name in kwargs}
     if (job := running_job()) is None:
         Options(**own)  # Validates them.
         return method(*args, **kwargs)

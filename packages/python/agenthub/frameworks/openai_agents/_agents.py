@@ -13,6 +13,7 @@ from agenthub.frameworks.openai_agents._models import recorded_model, runner_set
 from agenthub.frameworks.openai_agents._native_tools import recorded_native_tool, recorded_server
 from agenthub.frameworks.openai_agents._proxies import Proxy, call_program, original
 from agenthub.frameworks.openai_agents._recording import Recording
+from agenthub.frameworks.openai_agents._structured import RecordedSchema
 from agenthub.frameworks.openai_agents._tools import recorded_function_tool
 
 
@@ -67,6 +68,8 @@ class RecordedAgent(Proxy):
                 value = wrappers.of(value, recorded_model)
             case "model_settings":
                 value = runner_settings(recording, value)
+            case "output_type" if value not in (None, str):
+                value = wrappers.of(value, RecordedSchema)
             case "tools":
                 value = list(map(wrappers.tool, self._conditional_tools()))
             case "mcp_servers":

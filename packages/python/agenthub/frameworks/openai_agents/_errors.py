@@ -57,9 +57,11 @@ def invalid_call(recording: Recording, step: str, message: str) -> Exception:
 
 def ends_attempt(recording: Recording, error: BaseException) -> bool:
     """Whether the error of a tool is meant for the broker, and not for the model."""
+    if recording.job.aborted.is_set() or is_signal(error):
+        return True
     if isinstance(error, asyncio.CancelledError):
         return bool((task := asyncio.current_task()) and task.cancelling())
-    if is_signal(error) or is_cancellation(error):
+    if is_cancellation(error):
         return True
     return classify(error).permanent and not isinstance(error, TaskFailedError) and error not in recording.agent_errors
 

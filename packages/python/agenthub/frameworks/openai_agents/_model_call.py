@@ -11,11 +11,13 @@ from typing import Any
 from agents import ModelBehaviorError, ModelResponse, ModelTimeoutError, Usage
 from agents.models.fake_id import FAKE_RESPONSES_ID
 
+from agenthub._base.errors import RetryLater
 from agenthub.frameworks._shared import ModelUsage, note_chunk, note_stream_end, refuse
 from agenthub.frameworks.openai_agents._events import EXTRAS, Json, append_event, derived_events, json_of, stored_events
 from agenthub.frameworks.openai_agents._internals import RESPONSE_DETAILS, TURN_DETAILS, checked_stream, details_of
 from agenthub.frameworks.openai_agents._recording import Recording
 from agenthub.frameworks.openai_agents._stream_replay import OUTCOMES, StreamReplay
+from agenthub.frameworks.openai_agents._structured import RecordedSchema
 from agenthub.frameworks.openai_agents._usage import USAGE
 
 USAGE_FIELDS = "input_tokens", "input_tokens_details", "output_tokens", "output_tokens_details", "total_tokens"
@@ -37,6 +39,7 @@ class ModelCall:
         # Without this setting, only OpenAI's own endpoint reports the tokens of a Chat Completions stream.
         settings = dataclasses.replace(settings, include_usage=settings.include_usage is not False)
         self._request = request | {"model_settings": settings}
+        self._schema = schema if isinstance(schema, RecordedSchema) else None
         is_text = not schema or schema.is_plain_text()
         self._is_emitted = is_text and not recording.outer and not recording.has_output_guardrails
         self._deadline: asyncio.Timeout | None = None
@@ -55,6 +58,8 @@ class ModelCall:
             recording.agent_errors.append(error)
             raise
         extras = response.pop(EXTRAS, {})
+        if self._schema:
+            self._schema.expect(response, extras.get("parsed", {}))
         await recording.output.emit(extras.get("held", ""))
         return response, extras
 
@@ -65,17 +70,24 @@ class ModelCall:
         return self._deadline is not None
 
     async def _try(self) -> Json:
+        if self._first_event() and not self._recording.run.is_legacy:
+            # The program has read a part of a failed try, and only a new run of the handler discards that part.
+            raise RetryLater(0.001)
         self._events, self._held = [], ""
         try:
             response, extras = await self._respond_in_time()
         except Exception as error:
             # The SDK does not retry a stream after such an event, so a later run needs one too.
-            if begun := next((each for each in self._events if each["type"] not in OPENING_EVENTS), None):
+            if begun := self._first_event():
                 vars(error)["first_stream_event"] = begun | ({"deltas": [""]} if "deltas" in begun else {})
             raise
+        extras["parsed"] = self._schema.parse(response) if self._schema else None
         extras |= {"events": self._events or None, "held": self._held or None}
         extras = {name: value for name, value in extras.items() if value is not None}
         return response | {EXTRAS: extras} if extras else response
+
+    def _first_event(self) -> Json | None:
+        return next((each for each in self._events if each["type"] not in OPENING_EVENTS), None)
 
     async def _respond_in_time(self) -> tuple[Json, Json]:
         try:

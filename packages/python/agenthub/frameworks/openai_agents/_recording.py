@@ -48,9 +48,10 @@ class Recording:
         self.run: AgentRun = AgentRun(
             job,
             name,
-            [arguments["input"], instructions, model_name, conversation_of(arguments)],
+            [arguments["input"], instructions, model_name],
             dataclasses.replace(inherited, **options),
             deps=context.context if isinstance(context, RunContextWrapper) else context,
+            functions=[conversation_of(arguments), agent.instructions, *map(function_of, agent.tools)],
             step_errors=True,
             numbered_in_v1=True,
         )
@@ -74,6 +75,10 @@ class Recording:
         self._counts[step, call_id] += 1
         count = self._counts[step, call_id]
         return self.key(f"{call_id}#{count}" if call_id and count > 1 else call_id or count)
+
+
+def function_of(tool: object) -> object:
+    return getattr(tool, "__wrapped__", None) or getattr(tool, "on_invoke_tool", None)
 
 
 def conversation_of(arguments: dict[str, Any]) -> object:

@@ -105,9 +105,7 @@ class RunnerCall:
 
 def recorded_config(recording: Recording) -> RunConfig:
     config = recording.config
-    filters: dict[str, Any] = {
-        name: getattr(config, name) for name in ("call_model_input_filter", "handoff_input_filter")
-    }
+    model_filter, handoff_filter = config.call_model_input_filter, config.handoff_input_filter
     return dataclasses.replace(
         config,
         model=recorded_model(recording, config.model),
@@ -115,7 +113,8 @@ def recorded_config(recording: Recording) -> RunConfig:
         model_settings=runner_settings(recording, config.model_settings),
         input_guardrails=recorded_guardrails(recording, config.input_guardrails),
         output_guardrails=recorded_guardrails(recording, config.output_guardrails),
-        **{name: each and partial(call_program, each) for name, each in filters.items()},
+        call_model_input_filter=partial(call_program, model_filter) if model_filter else None,
+        handoff_input_filter=partial(call_program, handoff_filter) if handoff_filter else None,
     )
 
 

@@ -14,7 +14,7 @@ from agents.mcp import MCPServer
 from mcp.types import CallToolResult, TextContent, Tool
 from mock_provider import Call, HttpError, Reply, turns
 from programs import agent_of, by_agent, client_of, output_of, report, run, runner_of, tool_of
-from pydantic import BaseModel, field_validator
+from pydantic import BaseModel, Field, field_validator
 
 from agenthub import current_job
 
@@ -38,6 +38,10 @@ class Price(BaseModel):
 
 class Verdict(BaseModel):
     is_spam: bool
+
+
+class Ticket(BaseModel):
+    id: uuid.UUID = Field(default_factory=uuid.uuid4)
 
 
 class RecentItems(agents.SessionABC):
@@ -167,6 +171,36 @@ def test_branches_that_start_in_another_order_keep_their_answers(compare):
         return dict(zip(names, await asyncio.gather(*(output_of(world, agent, name) for name in names))))
 
     assert compare(program, lambda request: f"Dear {request.prompt}").result["Ann"] == "Dear Ann"
+
+
+@pytest.mark.parametrize("place", ["closure", "context", "session"])
+def test_branches_with_equal_prompts_keep_their_customers(compare, place):
+    async def serve(world, name):
+        if place == "session":
+            await (session := SQLiteSession(name)).add_items([{"role": "system", "content": name}])
+            return await output_of(world, agent_of(world), session=session)
+        if place == "context":
+            agent = agent_of(world, instructions=lambda context, _: context.context.items[0])
+            return await output_of(world, agent, context=Cart([name]))
+        return await output_of(world, agent_of(world, tools=[function_tool(lambda: name, name_override="look")]))
+
+    async def program(world):
+        (names := world.store.setdefault("names", ["Ann", "Bob"])).reverse()
+        return dict(zip(names, await asyncio.gather(*(serve(world, name) for name in names))))
+
+    seen = compare(program, turns(lambda request: request.system or Call("look"), report))
+    assert seen.result == {"Ann": "Ann", "Bob": "Bob"}
+
+
+def test_a_structured_output_keeps_its_generated_id(compare, mode):
+    async def program(world):
+        agent = agent_of(world, output_type=agents.AgentOutputSchema(Ticket, strict_json_schema=False))
+        ticket = await output_of(world, agent, **mode)
+        first = world.store.setdefault("ticket", ticket)
+        await run(world, agent_of(world, "b"))
+        return ticket == first
+
+    assert compare(program, turns("{}")).result
 
 
 def test_a_handoff_with_input_a_callback_and_a_filter(compare, mode):

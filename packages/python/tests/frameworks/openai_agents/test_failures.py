@@ -99,6 +99,17 @@ def test_an_invalid_response_is_requested_again(run, provider, handler_of, inval
     assert (stream.output, amounts(refunds), len(provider.requests)) == ('{"euros": 4}', [500], 3)
 
 
+@pytest.mark.parametrize(("failures", "output"), [(1, '{"euros": 4}'), (2, "the step 'model' has failed")])
+def test_the_events_of_a_failed_try_are_not_joined_with_those_of_the_next(run, provider, failures, output):
+    async def handler():
+        events = Runner.run_streamed(agent_of(provider, output_type=Order), "Hello").stream_events()
+        return "".join([getattr(each.data, "delta", "") async for each in events if each.type == "raw_response_event"])
+
+    provider.reset(failing(failures, Reply('{"eu', finish="length"), '{"euros": 4}'))
+    assert run(handler, defaults=DEFAULTS).output.startswith(output)
+    assert len(provider.requests) == 2
+
+
 def test_the_cost_function_and_the_key_apply_to_agents_in_tools(run, provider):
     def cost(model, usage):
         return {"a": 100, "b": 1}[model] * usage.output_tokens
