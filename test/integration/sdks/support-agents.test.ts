@@ -163,9 +163,7 @@ describe.each(AGENTS)('%s', (file, environment) => {
   });
 
   test('continues a replayed dead letter at the model call that has failed', async () => {
-    // The examples try each step three times, but the AI SDK marks this status as not retryable.
-    const tries = environment ? 3 : 1;
-    services.refuse('decide', 400, tries);
+    services.refuse('decide', 400);
     const stream = send({ maxAttempts: 1 });
     expect((await converse(stream)).result).toMatch(/^failed: .*refused/);
     await hub.call(Admin.method.replayDeadLetters, { mailbox: stream.mailbox, taskIds: [stream.id] });
@@ -173,7 +171,7 @@ describe.each(AGENTS)('%s', (file, environment) => {
       text: BEFORE_APPROVAL + REFUNDED,
       cost: services.tokens,
     });
-    expect(services.calls.toSorted()).toEqual([...UNDISTURBED, ...Array<Call>(tries).fill('decide')].sort());
+    expect(services.calls.toSorted()).toEqual([...UNDISTURBED, 'decide'].sort());
   });
 
   longTest.each<Call>(['decide', 'policy', 'refunds'])(
