@@ -85,13 +85,15 @@ const httpError = (statusCode: number) =>
 
 const prompt = 'Hello';
 const stopWhen = isStepCount(9);
+/** The default prints each error. */
+const onError = () => {};
 
 /** The ways to run an agent. Each returns its result, whose fields may be promises. */
 const WAYS = [
   ['generateText', (settings) => generateText({ prompt, stopWhen, ...settings })],
-  ['streamText', (settings) => streamText({ prompt, stopWhen, ...settings })],
+  ['streamText', (settings) => streamText({ prompt, stopWhen, onError, ...settings })],
   ['ToolLoopAgent.generate', (settings) => new ToolLoopAgent(settings).generate({ prompt })],
-  ['ToolLoopAgent.stream', (settings) => new ToolLoopAgent(settings).stream({ prompt })],
+  ['ToolLoopAgent.stream', (settings) => new ToolLoopAgent({ onError, ...settings }).stream({ prompt })],
 ];
 
 describe.each(WAYS)('%s', (_name, begin) => {
@@ -541,7 +543,7 @@ describe('a reader of streamText', () => {
     const texts: string[] = [];
     await run(async (context) => {
       const { textStream } = streamText(
-        durable(context, { model, prompt, stopWhen, tools: { look: toolOf(() => 1) } }),
+        durable(context, { model, prompt, stopWhen, onError, tools: { look: toolOf(() => 1) } }),
       );
       texts.push(await Array.fromAsync(textStream).then((parts) => parts.join('')));
     });

@@ -9,17 +9,11 @@ const CHANGE =
 const DECLARATION =
   /\b(?:const|let|var)\b[^=;]*?(?=[=;]|\bof\b)|(?:^[^(=]*|\bfunction\b[^(]*)\([^()]*\)|(?:\([^()]*\)|[\w$]+)\s*=>|,\s*[\w$]+\s*=(?!=)/g;
 
-/** The name of an outer variable that `writer` changes, and that one of the `readers` only reads. */
-export function sharedVariable(writer: unknown, readers: readonly unknown[]): string | undefined {
-  const { changed } = outerVariablesOf(writer);
-  if (changed.size === 0) return undefined;
-  return readers.flatMap((reader) => [...outerVariablesOf(reader).read]).find((name) => changed.has(name));
-}
-
-function outerVariablesOf(callback: unknown): Record<'changed' | 'read', Set<string>> {
-  const source = typeof callback === 'function' ? callback.toString() : '';
-  const code = source.replace(TEXT_OR_COMMENT, (text) => text.match(PLACEHOLDER)?.join(';') ?? '0');
+/** The name of an outer variable that the function changes. */
+export function changedVariable(callback: (...args: never[]) => unknown): string | undefined {
+  const code = callback
+    .toString()
+    .replace(TEXT_OR_COMMENT, (text) => text.match(PLACEHOLDER)?.join(';') ?? '0');
   const local = new Set(code.match(DECLARATION)?.join(' ').match(NAME));
-  const changed = new Set(code.matchAll(CHANGE).map((match) => match[1]!)).difference(local);
-  return { changed, read: new Set(code.match(NAME)).difference(local).difference(changed) };
+  return code.matchAll(CHANGE).find((match) => !local.has(match[1]!))?.[1];
 }

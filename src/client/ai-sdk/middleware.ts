@@ -3,14 +3,13 @@ import { AsyncLocalStorage } from 'node:async_hooks';
 import { setImmediate } from 'node:timers/promises';
 import type { LanguageModelMiddleware } from 'ai';
 import { simulateStreamingMiddleware } from 'ai';
-import { sleep } from '../../std/clock.ts';
-import { systemClock } from '../../std/system.ts';
+import { hasTimedOut, repeatAbort } from './aborts.ts';
 import type { ModelNotes, ModelOutcome, RecordedResponse, Turn } from './model-step.ts';
-import { hasTimedOut, modelStep } from './model-step.ts';
+import { modelStep } from './model-step.ts';
 import type { ModelCall, ModelResponse, ModelStream, StreamPart } from './response.ts';
 import { isProgress, unpack } from './response.ts';
 import type { Outcome } from './steps.ts';
-import { errorOf, recordOf, warn } from './steps.ts';
+import { errorOf, recordOf } from './steps.ts';
 
 /** The settings with which `streamText` reacts to errors. */
 export interface ErrorSettings {
@@ -20,7 +19,6 @@ export interface ErrorSettings {
 
 /** More parts than the AI SDK reads ahead while it waits for `onError`. */
 const READ_AHEAD = 32;
-const ABORT_MARGIN_MS = 1_000;
 
 /** The middleware for the model calls of one turn. */
 export function recordingMiddleware(turn: Turn, settings: ErrorSettings): LanguageModelMiddleware {
@@ -96,7 +94,11 @@ class StepStream {
       signal.removeEventListener('abort', onAbort);
     }
     const { response, failure, beginning } = outcome;
-    if (beginning) return this.untilAborted(record ? unpack(beginning) : [], record?.durationMs ?? 0, signal);
+    if (beginning) {
+      this.opened.resolve({});
+      if (record) for (const part of unpack(beginning)) this.add(part);
+      return repeatAbort(turn.run, record?.durationMs ?? 0, signal);
+    }
     if (failure) {
       const error = modelErrorOf(failure);
       await this.report(failure.error, outcome);
@@ -114,20 +116,6 @@ class StepStream {
     const startsTools = part.type === 'finish' || (part.type === 'tool-call' && !part.providerExecuted);
     if (startsTools || (this.held.length > 0 && !isProgress(part))) this.held.push(part);
     else this.forward(part);
-  }
-
-  /** Only the program can make the AI SDK end a stream as aborted, so it gets the same parts and the same time again. */
-  private async untilAborted(parts: StreamPart[], durationMs: number, signal: AbortSignal): Promise<never> {
-    this.opened.resolve({});
-    for (const part of parts) this.add(part);
-    await sleep(systemClock, durationMs + ABORT_MARGIN_MS, signal);
-    signal.throwIfAborted();
-    warn(
-      this.turn.run.agent.job,
-      'an earlier run has aborted a stream, but this run has not; read that stream inside a step',
-      'changed',
-    );
-    throw new DOMException('an earlier run has aborted this stream', 'AbortError');
   }
 
   /** Lets the AI SDK call `onError` and apply its retries, for which it cancels this stream. */

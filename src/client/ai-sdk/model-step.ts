@@ -2,6 +2,7 @@
 import { createIdGenerator } from 'ai';
 import { messageOf } from '../../std/errors.ts';
 import type { RunningStep } from '../steps/context.ts';
+import { hasTimedOut } from './aborts.ts';
 import { rejectionOf, violationOf } from './invalid-responses.ts';
 import type { Listener } from './model-request.ts';
 import { ModelRequest } from './model-request.ts';
@@ -11,7 +12,7 @@ import { pack, ResponseBuilder, textOf, unpack } from './response.ts';
 import type { AgentRun } from './runs.ts';
 import type { Agent, Outcome } from './steps.ts';
 import { refuse, runStep, warn } from './steps.ts';
-import { fromStored, isObject, toStored } from './stored-values.ts';
+import { fromStored, toStored } from './stored-values.ts';
 import { runningTool } from './tool-step.ts';
 
 /** Like the AI SDK. */
@@ -43,11 +44,6 @@ export type RecordedResponse = ModelResponse & { readonly parts?: PackedPart[] }
 export interface ModelOutcome extends Outcome<ModelNotes> {
   readonly response?: RecordedResponse;
   readonly beginning?: PackedPart[];
-}
-
-/** Whether a timeout has aborted the signal, as opposed to a decision of the program. */
-export function hasTimedOut({ reason }: AbortSignal): boolean {
-  return isObject(reason) && reason['name'] === 'TimeoutError';
 }
 
 /** Returns the recorded outcome, or else calls the model. */

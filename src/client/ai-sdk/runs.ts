@@ -12,13 +12,22 @@ const MAX_GAP = 64;
 const HASH_DIGITS = 16;
 const KEY_ADVICE = 'give each run its own key: durable(context, settings, { key })';
 
+const TIME = /\d{4}-\d\d-\d\d|\d?\d:\d\d(:\d\d(\.\d+)?)?|\b1\d{9}(\d{3})?\b/g;
+
+/** What tells a run apart from others. The closures of its tools' `functions` can't be read. */
+interface Start {
+  readonly prompt: unknown;
+  readonly contexts: Contexts;
+  readonly functions: readonly unknown[];
+}
+
 /** By scope, because a later run skips the calls inside a finished step. */
 const runsByScope = new WeakMap<Scope, Map<string, Runs>>();
 
 /** One call of `generateText` or `streamText`. */
 export class AgentRun {
   readonly agent: Agent;
-  /** The hashes of its prompt, with and without its contexts. */
+  /** The hashes of its prompt: with its contexts, without them, and without times. */
   readonly identity: readonly string[];
   /** Those of its current turn. */
   contexts: Contexts = {};
@@ -30,12 +39,12 @@ export class AgentRun {
   private readonly reservedKeys = new Map<unknown, string>();
 
   /** Without `start`, this stands for the approved calls in a prompt, which precede the first turn. */
-  constructor(agent: Agent, start?: { readonly prompt: unknown; readonly contexts: Contexts }) {
+  constructor(agent: Agent, start?: Start) {
     this.agent = agent;
     this.runs = runsOf(agent);
     const isNumbered = start !== undefined && agent.job.isOrdered;
-    this.identity = isNumbered ? this.runs.identify(start.prompt, start.contexts) : [];
-    this.prefix = prefixOf(agent, isNumbered ? this.runs.claim(this.identity) : 1);
+    this.identity = isNumbered ? this.runs.identify(start) : [];
+    this.prefix = prefixOf(agent, isNumbered ? this.runs.claim(this.identity, start) : 1);
   }
 
   /** The name and the key of its next model step. */
@@ -110,6 +119,8 @@ class Runs {
   /** The numbers of the recorded runs whose first call has overlapped another call. */
   private readonly concurrent = new Set<number>();
   private readonly claimed = new Set<number>();
+  /** The latest run with each prompt and contexts. */
+  private readonly twins = new Map<string, Pick<Start, 'functions'> & { readonly number: number }>();
   private firstFree = 1;
   private searched = 0;
 
@@ -118,17 +129,18 @@ class Runs {
   }
 
   /** Equal prompts are counted, so that a run without a record does not take the record of a later one. */
-  identify(prompt: unknown, contexts: Contexts): string[] {
+  identify({ prompt, contexts }: Start): string[] {
     const ofPrompt = fingerprintOf(prompt);
-    return [fingerprintOf([ofPrompt, contexts]), ofPrompt].map((hash) => {
+    const timeless = fingerprintOf([prompt], (text) => text.replace(TIME, ''));
+    return [fingerprintOf([ofPrompt, contexts]), ofPrompt, timeless].map((hash) => {
       const occurrence = (this.occurrences.get(hash) ?? 0) + 1;
       this.occurrences.set(hash, occurrence);
       return `${hash.slice(0, HASH_DIGITS)}#${occurrence}`;
     });
   }
 
-  /** Returns the recorded number of a run, or else the first free one, because a prompt may contain the time. */
-  claim(identity: readonly string[]): number {
+  /** Returns the recorded number of a run, or else the first free one. */
+  claim(identity: readonly string[], { functions }: Start): number {
     const { job } = this.agent;
     while (this.claimed.has(this.firstFree)) this.firstFree++;
     this.search();
@@ -139,12 +151,28 @@ class Runs {
         job,
         `runs of an agent have started in another order, and one has got the responses of another; ${KEY_ADVICE}`,
       );
-    if (known === undefined && this.concurrent.has(number) && new Set(this.recorded.values()).size > 1)
+    if (
+      known === undefined &&
+      !this.agent.options.key &&
+      this.recorded.values().some((one) => one === number)
+    )
       warn(
         job,
-        `the prompts of concurrent runs have changed, so the runs may get each other's responses; ${KEY_ADVICE}`,
+        `a run gets the recorded responses to another prompt; read what the prompt depends on in a step, or ${KEY_ADVICE}`,
+        'changed',
+      );
+    const [hash = ''] = identity[0]!.split('#');
+    const twin = this.twins.get(hash);
+    if (
+      twin?.functions.some((one, at) => one !== functions[at]) &&
+      [number, twin.number].some((one) => this.concurrent.has(one))
+    )
+      warn(
+        job,
+        `concurrent runs differ only in their tools, so they may get each other's results; ${KEY_ADVICE}`,
         'keys',
       );
+    this.twins.set(hash, { functions, number });
     this.claimed.add(number);
     return number;
   }

@@ -7,14 +7,14 @@ import { formerInstances, isObject } from './stored-values.ts';
 const MAX_DEPTH = 12;
 
 /** A hash of any value. It ignores the insides of connections and clients, which change by themselves. */
-export function fingerprintOf(root: unknown): string {
+export function fingerprintOf(root: unknown, normalize = (text: string) => text): string {
   const hash = createHash('sha256');
   const seen = new Set<object>();
   const visit = (value: unknown, depth: number): void => {
     if (typeof value === 'function' || depth > MAX_DEPTH) return;
     if (types.isUint8Array(value)) hash.update(value);
     else if (types.isDate(value) || value instanceof URL) hash.update(JSON.stringify(value));
-    else if (!isObject(value)) hash.update(`${typeof value} ${String(value)}`);
+    else if (!isObject(value)) hash.update(`${typeof value} ${normalize(String(value))}`);
     else if (!seen.has(value)) {
       seen.add(value);
       for (const part of partsOf(value)) visit(part, depth + 1);
@@ -89,9 +89,14 @@ export function setField(owner: object, name: string, value: unknown): void {
   else Reflect.defineProperty(owner, name, { value, enumerable: true, writable: true, configurable: true });
 }
 
+/** Whether the object is an instance of a class of the program. */
+export function hasClass(value: object): boolean {
+  return kindOf(value) === 'Object' && !isPlainObject(value);
+}
+
 /** Whether the stored form of an object may lack a part of its state. */
 export function hasHiddenState(value: object): boolean {
-  if (kindOf(value) !== 'Object' || isPlainObject(value)) return false;
+  if (!hasClass(value)) return false;
   return 'toJSON' in value || value.constructor.toString().includes('this.#');
 }
 

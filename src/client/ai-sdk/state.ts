@@ -5,6 +5,7 @@ import type { DurableOptions } from './options.ts';
 import type { Origins } from './state-values.ts';
 import {
   fingerprintOf,
+  hasClass,
   hasHiddenState,
   originsOf,
   pathsIn,
@@ -136,6 +137,8 @@ class Watch {
         const value = this.owners.get(owner)!.object[name];
         return { owner, name, value: toStored(value), origins: originsOf(value, path, before.paths) };
       });
+    if (after.paths.keys().some((object) => !before.paths.has(object) && hasClass(object)))
+      this.refuseInstance();
     this.hasReturned = isStored;
     // A later run applies the changes of the other steps after these.
     if (isStored) for (const other of this.beside) if (!other.hasReturned) other.continueFrom(after);
@@ -150,11 +153,7 @@ class Watch {
         `the state has changed while ${this.step} ran beside a tool that has not finished, so it can't be restored; set toolCallConcurrency to 1`,
       );
     const objects = new Map([...this.snapshot().paths].map(([object, path]) => [path, object]));
-    const onLoss = (): void =>
-      warn(
-        job,
-        `${this.step} has added an instance of a class to the state, which is restored without its class; use plain data`,
-      );
+    const onLoss = (): never => this.refuseInstance();
     for (const { owner, name, value, origins } of fields) {
       const { object } =
         this.owners.get(owner) ?? refuse(job, `${this.step} has changed ${owner}, which this run lacks`);
@@ -166,6 +165,13 @@ class Watch {
           restored(fromStored(value), pathTo(owner, name), { objects, origins, onLoss }),
         );
     }
+  }
+
+  private refuseInstance(): never {
+    refuse(
+      this.agent.job,
+      `${this.step} has added an instance of a class to the state, which a later run can't create; add plain data`,
+    );
   }
 
   /** Takes over the fields that another step has stored in their present form. */
@@ -215,7 +221,7 @@ class Watch {
       declared === true ? [object] : [],
     );
     if ([...owners, ...snapshot.paths.keys()].some(hasHiddenState))
-      warn(
+      refuse(
         job,
         "the state has an object with private fields or toJSON, which can't be restored; use plain data",
       );

@@ -4,12 +4,13 @@ import type { JSONValue, Tool, ToolExecutionOptions, ToolSet } from 'ai';
 import type { StepError } from '../failures.ts';
 import { standsFor } from '../failures.ts';
 import type { RunningStep } from '../steps/context.ts';
-import { failureOf } from '../workers/handler-error.ts';
+import { failureOf, typeOf } from '../workers/handler-error.ts';
+import { hasTimedOut, repeatAbort } from './aborts.ts';
 import { callOnError } from './middleware.ts';
 import type { AgentRun } from './runs.ts';
 import { runStatefulStep } from './state.ts';
 import type { Outcome } from './steps.ts';
-import { warn } from './steps.ts';
+import { recordOf, warn } from './steps.ts';
 import { fromStored, isObject, toStored } from './stored-values.ts';
 import { runAsTool } from './tool-step.ts';
 import type { Turns } from './turns.ts';
@@ -25,6 +26,8 @@ interface ToolNotes {
   forModel?: unknown;
   /** Whether the error is that of an agent in the tool. */
   isOfAgent?: boolean;
+  /** Whether the program has aborted the agent during the call. */
+  isAborted?: boolean;
 }
 
 /** Generators often yield a growing value, so the sum of their values may be very large. */
@@ -93,21 +96,30 @@ class ToolCall {
   /** Rejects with an error for the model. */
   async output(): Promise<unknown> {
     const { run, name, input, options } = this;
+    const { abortSignal } = options;
+    const key = run.takeKey(options.toolCallId, input);
+    const record = recordOf(run.agent.job, name, key);
     let outcome: Outcome<ToolNotes>;
     try {
       outcome = await runStatefulStep(run, {
         name,
-        key: run.takeKey(options.toolCallId, input),
-        signal: options.abortSignal,
+        key,
+        signal: abortSignal,
         body: (step, signal) => this.execute(step, signal),
-        notes: (thrown): ToolNotes =>
-          thrown ? { isOfAgent: standsFor.has(thrown.error as Error) } : this.notes,
+        notes: (thrown): ToolNotes => ({
+          ...(thrown ? { isOfAgent: standsFor.has(thrown.error as Error) } : this.notes),
+          ...(abortSignal?.aborted && !hasTimedOut(abortSignal) && { isAborted: true }),
+        }),
       });
+      // Otherwise the loop would go on.
+      if (record && abortSignal?.aborted === false && outcome.notes.isAborted)
+        await repeatAbort(run, record.durationMs, abortSignal);
     } catch (error) {
+      if (abortSignal?.aborted && error === abortSignal.reason) throw error;
       return this.interrupt(error);
     }
     const { value, failure, notes, isLive } = outcome;
-    if (!isLive && !('state' in notes)) checkClosure(this.turns, name, this.tool.execute);
+    if (!isLive && !('state' in notes)) checkClosure(run.agent, name, this.tool.execute!);
     if (failure) {
       const { error, recorded } = failure;
       if (!isForModel(recorded, notes)) return this.interrupt(recorded);
@@ -143,7 +155,7 @@ class ToolCall {
   private interrupt(error: unknown): Interruption {
     const interruption = new Interruption(error);
     // Without the adapter, the stream would go on. So a program that returns a result does not expect this error.
-    this.run.noteFailure(error, failureOf(error).kind !== 'permanent');
+    this.run.noteFailure(error, failureOf(error).kind !== 'permanent' && typeOf(error) !== 'AbortError');
     if (this.run.isStreamed) void callOnError(this.turns.settings, error);
     this.onValue?.(interruption);
     return interruption;

@@ -1,12 +1,5 @@
 /** Follows the loops of one agent, any number of which may share its settings. */
-import type {
-  LanguageModel,
-  ModelMessage,
-  PrepareStepFunction,
-  PrepareStepResult,
-  StopCondition,
-  ToolSet,
-} from 'ai';
+import type { LanguageModel, ModelMessage, PrepareStepFunction, PrepareStepResult, ToolSet } from 'ai';
 import { gateway, wrapLanguageModel } from 'ai';
 import type { ErrorSettings } from './middleware.ts';
 import { recordingMiddleware } from './middleware.ts';
@@ -22,7 +15,6 @@ type Step = Parameters<PrepareStepFunction<ToolSet>>[0];
 export interface TurnSettings extends ErrorSettings, Contexts {
   readonly maxRetries?: number;
   readonly tools?: ToolSet;
-  readonly stopWhen?: StopCondition<ToolSet> | StopCondition<ToolSet>[];
   readonly include?: Turn['include'];
   readonly experimental_include?: Turn['include'];
   readonly prepareStep?: PrepareStepFunction<ToolSet>;
@@ -106,7 +98,8 @@ export class Turns {
       initialMessages,
       Object.keys(this.settings.tools ?? {}),
     ];
-    const run = new AgentRun(this.agent, { prompt, contexts: { runtimeContext, toolsContext } });
+    const functions = Object.values(this.settings.tools ?? {}).map(({ execute }) => execute);
+    const run = new AgentRun(this.agent, { prompt, functions, contexts: { runtimeContext, toolsContext } });
     this.runs.set(steps, run);
     // The program may be falling back to this run.
     this.agent.job.scope.streamFailure = undefined;

@@ -3,10 +3,10 @@ import { channel } from 'node:diagnostics_channel';
 import type { StreamTextTransform, ToolSet } from 'ai';
 import { AI_SDK_TELEMETRY_TRACING_CHANNEL } from 'ai';
 import type { Job } from '../job.ts';
-import { sharedVariable } from './closures.ts';
+import { changedVariable } from './closures.ts';
+import type { Agent } from './steps.ts';
 import { warn } from './steps.ts';
 import { runningTool } from './tool-step.ts';
-import type { Turns } from './turns.ts';
 
 /** The `execute` functions that run as steps. */
 export const recordedTools = new WeakSet<object>();
@@ -25,18 +25,15 @@ export function checkTools(job: Job, tools: ToolSet = {}): void {
     );
 }
 
-/** Call when a run skips a finished tool that has stored no state. Any value of the option `state` turns this off. */
-export function checkClosure({ agent, settings }: Turns, step: string, execute: unknown): void {
-  if (agent.options.state !== undefined) return;
-  const { tools = {}, prepareStep, stopWhen } = settings;
-  const name = sharedVariable(
-    execute,
-    [prepareStep, stopWhen, ...Object.values(tools).map((tool) => tool.execute)].flat(),
-  );
+/** Call when a run skips a finished tool that has stored no state. */
+export function checkClosure(agent: Agent, step: string, execute: (...args: never[]) => unknown): void {
+  const { state } = agent.options;
+  const isDeclared = state === false || (typeof state === 'object' && !Array.isArray(state));
+  const name = isDeclared ? undefined : changedVariable(execute);
   if (name !== undefined)
     warn(
       agent.job,
-      `${step} changes the variable ${name}, but this run skips that step; keep the value in an object, and pass that as the option state of durable()`,
+      `${step} changes the variable ${name}, but this run skips that step; keep the value in an object, and pass that as the option state of durable(), or pass state: false if the task does not need the value`,
     );
 }
 

@@ -246,6 +246,24 @@ longTest('a sub-task that has spent the budget ends the agent, and is no message
   expect(provider.requests).toHaveLength(1);
 });
 
+longTest.each([generateText, streamText])(
+  '%p does not go on after a tool that has aborted it',
+  async (begin) => {
+    const seen = await replayed(turns(use('end')), async (adapt) => {
+      const abort = new AbortController();
+      const settings = adapt({ abortSignal: abort.signal, tools: { end: toolOf(() => abort.abort()) } });
+      return Promise.resolve(begin(settings))
+        .then(({ text }) => text)
+        .catch(({ name }) => name);
+    });
+    expect(seen).toMatchObject({
+      result: 'AbortError',
+      requests: 1,
+      warnings: [expect.stringContaining('stopWhen')],
+    });
+  },
+);
+
 describe('tools that change state at the same time', () => {
   const shop = (pause: (item: string) => unknown) =>
     replayed(turns({ calls: ['tea', 'gin'].map((item) => ['add', { item }]) }), async (adapt) => {
@@ -266,6 +284,27 @@ describe('tools that change state at the same time', () => {
   });
 });
 
+describe('state that a later run could not restore', () => {
+  class Line {
+    euros = 1;
+  }
+  class Cart {
+    #lines = [];
+    push(line) {
+      this.#lines.push(line);
+    }
+  }
+
+  longTest.each([
+    ['an instance of a class', []],
+    ['private fields', new Cart()],
+  ])('is refused in the first run: %s', async (reason, cart) => {
+    const tools = { add: toolOf(() => cart.push(new Line())) };
+    const seen = await run(turns(use('add')), (adapt) => textOf(adapt({ tools }, { state: { cart } })));
+    expect(seen).toMatchObject({ result: expect.stringMatching(`^failed: .*${reason}`), requests: 1 });
+  });
+});
+
 describe('a replay warning', () => {
   class Item extends Error {}
   const acting = (execute) => ({ tools: { act: toolOf(execute) }, toolsContext: { act: { cart: [] } } });
@@ -276,15 +315,10 @@ describe('a replay warning', () => {
 
   longTest.each([
     ['the option state', (adapt) => textOf(adapt(acting((_input, { context }) => context.cart.push(1))))],
+    ['another prompt', (adapt, { attempt }) => textOf(adapt({ prompt: `Refund order ${attempt}` }))],
     [
-      'without its class',
-      (adapt) =>
-        textOf(
-          adapt(
-            acting((_input, { context }) => context.cart.push(new Item())),
-            { state: true },
-          ),
-        ),
+      'only in their tools',
+      (adapt) => Promise.all(['Ann', 'Bob'].map((name) => textOf(adapt(acting(() => name))))),
     ],
     [
       'the variable instructions',
