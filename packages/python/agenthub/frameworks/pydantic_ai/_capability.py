@@ -29,6 +29,7 @@ from pydantic_ai.capabilities import (
     ValidatedToolArgs,
     WrapModelRequestHandler,
     WrapOutputProcessHandler,
+    WrapOutputValidateHandler,
     WrapRunHandler,
     WrapToolExecuteHandler,
 )
@@ -52,9 +53,9 @@ from agenthub.frameworks.pydantic_ai._binding import (
     OutputValidators,
     is_wrapped,
 )
-from agenthub.frameworks.pydantic_ai._decisions import decide
 from agenthub.frameworks.pydantic_ai._failures import judge
 from agenthub.frameworks.pydantic_ai._names import UNNAMED
+from agenthub.frameworks.pydantic_ai._outputs import may_vary, processed, validated
 from agenthub.frameworks.pydantic_ai._run import Run, consulting_run, stable_id
 from agenthub.frameworks.pydantic_ai._streaming import WatchedModel
 from agenthub.frameworks.pydantic_ai._toolsets import DISPATCHER, RecordedToolset, Toolset
@@ -191,8 +192,10 @@ class AgentHubDurability(BaseDurabilityCapability[AgentDepsT]):
                 # Release 0.3.0 has recorded no other class, so the steps of such tools are not nested.
                 if run.is_legacy:
                     return leaf
-        elif any(tool.prepare for tool in leaf.tools.values()):
-            leaf = PreparedFunctions(leaf, run, f"functions-{next(self._leaf_numbers)}")
+        else:
+            run.functions.extend(tool.function for tool in leaf.tools.values())
+            if any(tool.prepare for tool in leaf.tools.values()):
+                leaf = PreparedFunctions(leaf, run, f"functions-{next(self._leaf_numbers)}")
         return RecordedToolset(leaf, run, self._dispatcher())
 
     async def wrap_run(self, ctx: RunContext[AgentDepsT], *, handler: WrapRunHandler) -> AgentRunResult[Any]:
@@ -241,10 +244,22 @@ class AgentHubDurability(BaseDurabilityCapability[AgentDepsT]):
         output: Any,
         handler: WrapOutputProcessHandler,
     ) -> Any:
-        run, call = self._run, output_context.tool_call
-        if not run or ctx.partial_output or not (output_context.has_function or self._validators.may_exist):
+        has_code = output_context.has_function or self._validators.may_exist
+        if not self._run or ctx.partial_output or not (has_code or may_vary(output_context)):
             return await handler(output)
-        return await decide(run, run.next_step("output", call.tool_call_id if call else ""), lambda: handler(output))
+        return await processed(self._run, ctx, output_context, lambda: handler(output))
+
+    async def wrap_output_validate(
+        self,
+        ctx: RunContext[AgentDepsT],
+        *,
+        output_context: OutputContext,
+        output: Any,
+        handler: WrapOutputValidateHandler,
+    ) -> Any:
+        if not self._run or ctx.partial_output or not may_vary(output_context):
+            return await handler(output)
+        return await validated(self._run, ctx, output_context, lambda: handler(output))
 
     async def handle_deferred_tool_calls(
         self, ctx: RunContext[AgentDepsT], *, requests: DeferredToolRequests

@@ -48,6 +48,8 @@ class Run:
         self.calls: dict[str | None, GuardedCall] = {}
         self.approved: dict[str, str] = {}
         """By call id: the key that the question has named, and that the step must get."""
+        self.functions: list[object] = []
+        """Those of the tools. What they enclose may be all that tells this run from another."""
         self.tool_names: set[str] = set()
         """As steps have them, without the prefixes of wrapper toolsets."""
         self.lost_usage: set[str] = set()
@@ -61,7 +63,7 @@ class Run:
     def steps(self) -> AgentRun:
         """Created late, because nothing ends a run whose preparation fails."""
         agent = "" if self.agent == UNNAMED else self.agent
-        return AgentRun(self.job, agent, self._prompt, self._options, deps=self._deps)
+        return AgentRun(self.job, agent, self._prompt, self._options, deps=self._deps, functions=self.functions)
 
     @contextmanager
     def running(self) -> Iterator[None]:
@@ -83,9 +85,10 @@ class Run:
         del self._upcoming_keys[name]
         return step
 
-    def has_record(self, name: str) -> bool:
-        """Whether the next step of this name without a place has a record."""
-        return not self.is_legacy and is_recorded(self.job, *self._upcoming_step(name))
+    def has_record(self, name: str, place: str = "") -> bool:
+        """Whether the step that `next_step` would name has a record."""
+        step = (name, self.steps.peek_call_key(self._qualified(place), name)) if place else self._upcoming_step(name)
+        return not self.is_legacy and is_recorded(self.job, *step)
 
     def next_call_key(self, call_id: str) -> str:
         return self.approved.pop(call_id, "") or self.steps.call_key(self._qualified(call_id))

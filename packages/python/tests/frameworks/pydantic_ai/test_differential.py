@@ -111,6 +111,16 @@ def test_concurrent_runs_that_start_in_another_order(compare):
     assert compare(program, model).result == ({"Ann": "paid 3", "Robert": "paid 6"}, 4)
 
 
+def test_concurrent_agents_that_differ_only_in_the_closure_of_a_tool(compare):
+    async def program(world):
+        async def serve(name):
+            return name, (await agent_of(world, tools=[Tool(lambda: name, name="pay")]).run("Pay.")).output
+
+        return dict(await asyncio.gather(*map(serve, ["Ann", "Bob"][:: 1 if is_first(world) else -1])))
+
+    assert compare(program, PAYING).result == {"Ann": "Ann", "Bob": "Bob"}
+
+
 def test_concurrent_runs_with_keys(compare):
     async def program(world):
         async def write(name):

@@ -1,9 +1,23 @@
 """Programs whose callbacks would decide differently in a later run of the handler."""
 
+import uuid
+from typing import Annotated
+
 import pytest
 from mock_provider import Call, turns
 from programs import agent_of, is_first, pay_tool, report
-from pydantic_ai import FunctionToolset, ModelResponse, ModelRetry, RunContext, TextOutput, TextPart, Tool, ToolOutput
+from pydantic import AfterValidator, BaseModel, Field
+from pydantic_ai import (
+    FunctionToolset,
+    ModelResponse,
+    ModelRetry,
+    PromptedOutput,
+    RunContext,
+    TextOutput,
+    TextPart,
+    Tool,
+    ToolOutput,
+)
 from pydantic_ai.capabilities import HandleDeferredToolCalls, Hooks, PrepareTools
 from pydantic_ai.exceptions import SkipModelRequest, SkipToolExecution
 from test_differential import PAYING, Price
@@ -54,6 +68,44 @@ def test_an_output_validator_decides_once(compare):
         return (await agent.run("Write.")).output
 
     assert compare(program, turns("draft", "final")).result == "FINAL"
+
+
+class Ticket(BaseModel):
+    id: uuid.UUID = Field(default_factory=uuid.uuid4)
+
+
+@pytest.mark.parametrize(
+    ("output_type", "reply"),
+    [
+        (list[Ticket], Call("final_result", {"response": [{}]})),
+        (PromptedOutput([Ticket, int]), '{"result": {"kind": "Ticket", "data": {}}}'),
+    ],
+)
+def test_an_output_keeps_its_random_default(compare, output_type, reply):
+    async def program(world):
+        output = (await agent_of(world, output_type=output_type).run("Open.")).output
+        first = world.store.setdefault("output", output)
+        await agent_of(world).run("Confirm.")
+        return output == first
+
+    assert compare(program, lambda request: reply if request.prompt == "Open." else "Done.").result is True
+
+
+def test_the_validator_of_an_output_type_decides_once(compare):
+    async def program(world):
+        def is_free(seat):
+            if seat != world.store.get("free", 2):
+                raise ValueError("taken")
+            return seat
+
+        seat = (await agent_of(world, output_type=Annotated[int, AfterValidator(is_free)]).run("Book.")).output
+        world.store["free"] = 1
+        return (await agent_of(world).run(f"Seat {seat}.")).output
+
+    def model(request):
+        return Call("final_result", {"response": request.turn + 1}) if request.tools else request.prompt
+
+    assert compare(program, model).result == "Seat 2."
 
 
 def raising(condition, error, returned):

@@ -1,0 +1,58 @@
+"""Records an output on which the program's code has run. Any other output follows from the recorded response."""
+
+import functools
+from collections.abc import Callable
+from typing import Any
+
+from pydantic import PydanticUserError, TypeAdapter
+from pydantic_ai import RunContext
+from pydantic_ai.output import OutputContext
+
+from agenthub.frameworks._shared import is_recorded
+from agenthub.frameworks.pydantic_ai._decisions import INSTRUCTIONS, decide, keep, outcome_of
+from agenthub.frameworks.pydantic_ai._run import Run
+
+CONSTANT_FACTORIES = None, dict, list, set, str, tuple
+
+
+async def validated(run: Run, ctx: RunContext[Any], output: OutputContext, validate: Callable[[], object]) -> Any:
+    """Validates in every run, because Pydantic AI then notes the member of a union. The first verdict holds."""
+    outcome, place = await outcome_of(validate, INSTRUCTIONS), place_of(ctx, output)
+    rejected = run.next_step("rejected:output", place)
+    if outcome.error and run.has_record("output", place):
+        # That step supplies the value.
+        return None
+    return await keep(run, rejected, outcome) if outcome.error or is_recorded(run.job, *rejected) else outcome.value
+
+
+async def processed(run: Run, ctx: RunContext[Any], output: OutputContext, process: Callable[[], object]) -> Any:
+    return await decide(run, run.next_step("output", place_of(ctx, output)), process)
+
+
+def place_of(ctx: RunContext[Any], output: OutputContext) -> str:
+    return f"{ctx.run_step}/{output.tool_call.tool_call_id if output.tool_call else 'text'}"
+
+
+def may_vary(output: OutputContext) -> bool:
+    """Whether the same response may give another value, such as a default id or the time."""
+    if output.object_def is None:
+        return False
+    kind: Any = output.output_type
+    try:
+        return kind is None or type_has_code(kind)
+    except (PydanticUserError, TypeError):
+        return True
+
+
+@functools.lru_cache(maxsize=256)
+def type_has_code(kind: Any) -> bool:
+    return has_code(TypeAdapter(kind).core_schema)
+
+
+def has_code(schema: object) -> bool:
+    if not isinstance(schema, dict):
+        return isinstance(schema, list | tuple) and any(map(has_code, schema))
+    is_validator = isinstance(kind := schema.get("type"), str) and kind.startswith("function-")
+    has_initializer = schema.get("post_init") or schema.get("custom_init")
+    has_factory = schema.get("default_factory") not in CONSTANT_FACTORIES
+    return bool(is_validator or has_initializer or has_factory) or any(map(has_code, schema.values()))
