@@ -16,7 +16,7 @@ from agenthub.frameworks._shared import AgentRun, Options, dispatch, refuse, res
 from agenthub.frameworks._shared.refusals import run_of
 from agenthub.frameworks.langchain._effects import Effects
 from agenthub.frameworks.langchain._errors import NO_INTERRUPTS, Signal, recording_subtasks, wrapping_signals
-from agenthub.frameworks.langchain._invocations import current_invocation
+from agenthub.frameworks.langchain._invocations import current_invocation, warn_of_bare_calls, warn_of_missing_events
 from agenthub.frameworks.langchain._listener import Listener, current_listener
 from agenthub.frameworks.langchain._results import Results
 
@@ -47,11 +47,13 @@ class Call(Listener):
             )
         self.settings, self.node_task, self.invocation = settings, node_task(), current_invocation()
         name, is_legacy = config.get("metadata", {}).get("lc_agent_name", ""), not run_of(job).recorder.is_ordered
-        self._agent, self._state, self._traits = name or "", state, traits
+        self._agent, self._values, self._traits = name or "", state, traits
         # Release 0.3.0 has appended "None" for a deep agent without a name.
         self.suffix = f":{name}" if name else "None" if name is None and is_legacy else ""
         """What the names or keys of the agent's steps end with."""
         self.tool_key = ""
+        self.functions: list[Hook] = []
+        """The program's tools or its hook, whose closures tell agents with equal prompts apart."""
         self.commands: list[Any] = []
         """The state updates of the middleware inside the step, which a later run does not call."""
         self.has_run = False
@@ -61,8 +63,11 @@ class Call(Listener):
     @property
     def run(self) -> AgentRun:
         if not self.invocation.run:
-            prompt, deps = [self._traits, prompt_of(self._state)], get_runtime().context
-            self.invocation.run = AgentRun(self.job, self._agent, prompt, self.options, deps=deps, step_errors=True)
+            warn_of_bare_calls(self.job)
+            prompt, deps = [self._traits, prompt_of(self._values)], get_runtime().context
+            self.invocation.run = AgentRun(
+                self.job, self._agent, prompt, self.options, deps=deps, functions=self.functions, step_errors=True
+            )
         return self.invocation.run
 
     async def step(self, record: Hook, name: str, function: Callable[[], object], key: str, **options: Any) -> Any:
@@ -74,6 +79,8 @@ class Call(Listener):
             if isinstance(error, GraphInterrupt) and not self.is_in_turn:
                 raise refuse(self.job, NO_INTERRUPTS) from None
             raise error from error.__cause__
+        if not self.has_run:
+            warn_of_missing_events(self.job)
         try:
             return self.results.load(self.effects.take(stored, is_replay=not self.has_run))
         except LookupError as error:
@@ -108,7 +115,9 @@ def is_in_turn() -> bool:
 def prompt_of(state: Any) -> object:
     """The parts of an input that have no random ids or times, and the nodes of the graphs around the agent."""
     path = [each.partition(":")[0] for each in get_config()["configurable"]["checkpoint_ns"].split("|")[:-1]]
-    fields = {name: each for name, each in state.items() if name not in ("messages", "files")}
+    fields = {
+        name: each for name, each in state.items() if name not in ("messages", "files", "shell_session_resources")
+    }
     blocks = [block for each in state["messages"] for block in each.content_blocks]
     return path, fields, [{name: part for name, part in block.items() if name != "id"} for block in blocks]
 

@@ -21,7 +21,7 @@ class Effects:
     """Create it in the node, outside the step."""
 
     def __init__(self, job: Job, state: Any, results: Results) -> None:
-        self._job, self._state, self._results = job, state, results
+        self._job, self._values, self._results = job, state, results
         self._runtime: Runtime[Any] = get_runtime()
         self._stored: dict[str, list[Any]] = {}
         self.configs: list[RunnableConfig] = [get_config()]
@@ -51,7 +51,7 @@ class Effects:
 
     def added_to(self, result: Any) -> Any:
         """An object keeps its members, so that release 0.3.0 can read it."""
-        effects = self._stored | ({"files": files} if (files := changed_files(self._state)) else {})
+        effects = self._stored | ({"files": files} if (files := changed_files(self._values)) else {})
         if not effects:
             return result
         return (result if isinstance(result, dict) else {TAG: "plain", "value": result}) | {EFFECTS: effects}

@@ -63,6 +63,7 @@ async def hook_step(
                 mark_permanent(error)
             raise
     call = Call(job, state, settings, middleware.name)
+    call.functions = [hook]
     if runtime := injected.get("runtime"):
         injected = injected | {"runtime": runtime.override(**call.effects.overrides)}
     function = functools.partial(hook, state, **injected)

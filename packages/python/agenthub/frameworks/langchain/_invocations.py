@@ -5,6 +5,7 @@ from contextvars import ContextVar
 from dataclasses import dataclass, field
 from typing import Any, cast
 from uuid import UUID
+from weakref import WeakSet
 
 from langchain.agents.middleware import InterruptOnConfig
 from langchain_core.callbacks import BaseCallbackHandler
@@ -14,6 +15,7 @@ from langgraph.config import get_config
 from langgraph.errors import GraphInterrupt, GraphRecursionError
 
 from agenthub._workers.current import current_job, running_job
+from agenthub._workers.job import Job
 from agenthub._workers.steps.scope import Scope, current_scope
 from agenthub.frameworks._shared import AgentRun, mark_permanent, refuse, warn
 from agenthub.frameworks.langchain._errors import NO_INTERRUPTS, is_final
@@ -21,6 +23,7 @@ from agenthub.frameworks.langchain._listener import current_listener
 
 Rules = Mapping[str, InterruptOnConfig]
 
+EVENT_STREAMS = "langchain_core.tracers.event_stream", "langchain_core.tracers.log_stream"
 ADVICE = "use `durable` for all agents and middleware, or `create_deep_agent` of agenthub.frameworks.deepagents"
 
 
@@ -65,6 +68,8 @@ class Observer(BaseCallbackHandler):
         # By the id of the graph's run, and by the ids of the runs inside the graph.
         self._graphs: dict[UUID | None, Invocation] = {}
         self.members: dict[UUID | None, Invocation] = {}
+        self.with_bare_calls: WeakSet[Job] = WeakSet()
+        """The runs of handlers that have called a model outside all steps."""
 
     def on_chain_start(
         self, *_: Any, run_id: UUID, parent_run_id: UUID | None = None, tags: list[str] | None = None, **__: Any
@@ -91,6 +96,8 @@ class Observer(BaseCallbackHandler):
     def on_chat_model_start(self, *_: Any, parent_run_id: UUID | None = None, **__: Any) -> None:
         if (invocation := self._outside_step(parent_run_id)) and invocation.run:
             warn(invocation.run.job, "unrecorded", f"middleware calls a model again in each run: {ADVICE}")
+        elif (job := running_job()) and not current_scope.get():
+            self.with_bare_calls.add(job)
 
     def on_tool_start(self, serialized: dict[str, Any], *_: Any, parent_run_id: UUID | None = None, **__: Any) -> None:
         if not (invocation := self._outside_step(parent_run_id)):
@@ -107,6 +114,25 @@ class Observer(BaseCallbackHandler):
 
 OBSERVER = Observer()
 register_configure_hook(ContextVar("agenthub.langchain.observer", default=OBSERVER), inheritable=True)
+
+
+def warn_of_bare_calls(job: Job) -> None:
+    """Called when an agent starts, because the response to such a call may have chosen the agent or its input."""
+    if job in OBSERVER.with_bare_calls:
+        advice = "put that call into `job.step`, or make it an agent with `durable`"
+        warn(
+            job,
+            "unrecorded",
+            f"a model is called outside all steps, so it may decide differently in each run: {advice}",
+        )
+
+
+def warn_of_missing_events(job: Job) -> None:
+    """Called in a hook whose step was skipped."""
+    for handler in cast(Any, get_config()["callbacks"]).handlers:
+        if type(handler).__module__ in EVENT_STREAMS:
+            advice = "use `astream` with the modes 'messages', 'updates' and 'custom'"
+            warn(job, "unrecorded", f"`astream_events` lacks the events of the calls that a later run skips: {advice}")
 
 
 def current_invocation() -> Invocation:

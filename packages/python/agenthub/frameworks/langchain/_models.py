@@ -40,6 +40,9 @@ async def model_step(job: Job, settings: Settings, request: ModelRequest[Any], h
         return await resolved(handler(request))
     traits = traits_of(request)
     call = Call(job, request.state, replace(settings, types=(*settings.types, *schemas_of(request))), traits)
+    call.functions = [
+        found for each in request.tools for name in ("func", "coroutine") if (found := getattr(each, name, None))
+    ]
     twins = state_of(job, call.suffix, Twins)
     twins.running.add(traits)
     changes: Any = {

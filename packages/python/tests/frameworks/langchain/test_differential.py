@@ -252,6 +252,39 @@ def test_middleware_that_changes_itself_inside_a_step_gets_a_warning(compare):
     assert compare(program, MAILING, warns="attributes of Cap").result == "mail Hello"
 
 
+def test_a_model_call_outside_all_steps_gets_a_warning(compare):
+    def program(world):
+        return last_text(agent_of(world).invoke(asking(chat(world).invoke("sales").content)))
+
+    assert compare(program, echo, warns="outside all steps").result == "sales"
+
+
+def test_an_event_stream_that_lacks_skipped_calls_gets_a_warning(compare):
+    async def program(world):
+        kinds = [each["event"] async for each in agent_of(world).astream_events(asking())]
+        await suspend(world)
+        return kinds[-1]
+
+    assert compare(program, echo, warns="astream_events").result == "on_chain_end"
+
+
+def test_agents_that_differ_only_in_the_closures_of_their_tools(compare):
+    def agent_for(world, customer_id):
+        def who() -> str:
+            """Names the customer."""
+            return customer_id
+
+        return agent_of(world, [who]) | last_text
+
+    async def program(world):
+        names = world.store["names"] = world.store.get("names", ["Ann", "Bob"])[::-1]
+        texts = await asyncio.gather(*(agent_for(world, each).ainvoke(asking()) for each in names))
+        await suspend(world)
+        return dict(zip(names, texts))
+
+    assert compare(program, turns(Call("who"), echo)).result == {"Ann": "Ann", "Bob": "Bob"}
+
+
 BUILT_IN = {
     "summary": lambda world: mw.SummarizationMiddleware(
         chat(world, "aide"), trigger=("messages", 3), keep=("messages", 2)

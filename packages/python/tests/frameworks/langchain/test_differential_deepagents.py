@@ -11,7 +11,7 @@ from langchain.agents import create_agent
 from langchain.agents.middleware import HumanInTheLoopMiddleware, TodoListMiddleware
 from langchain_openai import ChatOpenAI
 from langgraph.store.memory import InMemoryStore
-from mock_provider import Call, HttpError, turns
+from mock_provider import Call, turns
 from plain_or_durable import agent_of, chat, echo, effect_tool, last_text, talk, turn
 from pydantic import BaseModel
 from scripted import asking, call, model_of, reply, run
@@ -167,19 +167,20 @@ def test_a_large_result_that_becomes_a_file(compare):
 
 
 @pytest.mark.parametrize("as_middleware", [False, True])
-def test_a_summary_after_an_overflow(compare, as_middleware):
+def test_a_summary_of_a_long_history(compare, as_middleware):
     def model(request):
-        if len(request.body["messages"]) > 15:
-            return HttpError(400, code="context_length_exceeded")
         return "The summary." if not request.tools else "Done." if request.results else Call("mail")
 
     async def program(world):
-        history = [("user", "Hello"), ("assistant", "Hi")] * 10
-        state = await deep(world, as_middleware=as_middleware).ainvoke({"messages": [*history, ("user", "Go")]})
+        history = [("user", "Hello"), ("assistant", "Hi " * 2200)] * 10
+        small = chat(world, profile={"max_input_tokens": 20_000})
+        state = await deep(world, model=small, as_middleware=as_middleware).ainvoke(
+            {"messages": [*history, ("user", "Go")]}
+        )
         return last_text(state), len(state["files"])
 
     seen = compare(program, model, normalize=without_random_names, warns="create_deep_agent" * as_middleware)
-    assert seen.result == ("Done.", 1)
+    assert (seen.error, seen.result) == (None, ("Done.", 1))
 
 
 @pytest.mark.parametrize(("mode", "start", "files"), [("deny", talk, {}), ("interrupt", turn, {"/a": "green tea"})])
