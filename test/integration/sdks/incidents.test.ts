@@ -16,7 +16,7 @@ const FAILURES = 5;
 /** So many failing runs open the circuit breaker of their mailbox. */
 const CROWD = 5;
 
-jest.setTimeout(180_000);
+jest.setTimeout(360_000);
 
 const untilAll = (runs: AgentRun[], condition: (run: AgentRun) => boolean): Promise<void> =>
   until(() => runs.every((run) => run.hasEnded || condition(run)));

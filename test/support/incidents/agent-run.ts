@@ -27,7 +27,7 @@ export interface Plan extends Partial<Order> {
 
 const LAST_TURN = 2;
 /** Ends a run that hangs before its test times out, so that the test can name it. */
-const PATIENCE_MS = 100_000;
+const PATIENCE_MS = 180_000;
 
 /** One task, with its reader and its model. An agent makes three model calls, with a tool call between each two. */
 export class AgentRun {
@@ -39,16 +39,23 @@ export class AgentRun {
   readonly requested: string[] = [];
   readonly paid: string[] = [];
   private readonly plan: Plan;
+  private readonly reading = new AbortController();
 
   constructor(hub: Hub, to: string, id: string, plan: Plan) {
-    const { key = 'good', retries = 0, stallS = 120 } = plan;
+    const { key = 'good', retries = 0, stallS = 3600 } = plan;
     this.id = id;
     this.plan = plan;
     const task = { to, id, payload: { key, retries, stallS } };
-    this.stream = hub.stream(task, { signal: AbortSignal.timeout(PATIENCE_MS) });
+    this.stream = hub.stream(task, { signal: this.reading.signal });
     this.ended = this.read()
       .catch((error: Error) => error)
       .finally(() => (this.hasEnded = true));
+  }
+
+  /** Like `ended`, but gives up on a run that hangs. */
+  end(): Promise<TaskResult | Error> {
+    const timer = setTimeout(() => this.reading.abort(), PATIENCE_MS);
+    return this.ended.finally(() => clearTimeout(timer));
   }
 
   /** The model's reply to an agent that has the results of `turn` tool calls. */

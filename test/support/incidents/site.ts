@@ -107,9 +107,16 @@ export class Site {
   /** Expects that the runs end like undisturbed ones, except for `differences`. */
   async expectEnded(runs: readonly AgentRun[], differences: Partial<Summary> = {}): Promise<void> {
     const summaries = await Promise.all(runs.map((run) => this.summaryOf(run)));
-    expect(Object.fromEntries(runs.map(({ id }, index) => [id, summaries[index]]))).toEqual(
-      Object.fromEntries(runs.map(({ id }) => [id, { ...UNDISTURBED, ...differences }])),
-    );
+    try {
+      expect(Object.fromEntries(runs.map(({ id }, index) => [id, summaries[index]]))).toEqual(
+        Object.fromEntries(runs.map(({ id }) => [id, { ...UNDISTURBED, ...differences }])),
+      );
+    } catch (error) {
+      const logs = this.workers.map(({ stderr }) => stderr.slice(-1500)).join('\n---\n');
+      throw new Error(`${(error as Error).message}\n\nThe ends of the workers' logs:\n${logs}`, {
+        cause: error,
+      });
+    }
   }
 
   async remove(): Promise<void> {
@@ -120,7 +127,7 @@ export class Site {
   }
 
   private async summaryOf(run: AgentRun): Promise<Summary> {
-    const end = await run.ended;
+    const end = await run.end();
     const result = 'outcome' in end ? end : undefined;
     const task = await this.hub.getTask(run.stream);
     return {
