@@ -5,6 +5,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
+from langchain_core.runnables import RunnableConfig
 from langgraph.config import get_config
 from langgraph.constants import CONFIG_KEY_CHECKPOINTER
 from langgraph.errors import GraphInterrupt
@@ -13,6 +14,7 @@ from langgraph.runtime import get_runtime
 from agenthub._base.event_loops import running_loop
 from agenthub._workers.job import Job
 from agenthub.frameworks._shared import AgentRun, Options, dispatch, refuse, resolved
+from agenthub.frameworks._shared.fingerprints import subject_hash
 from agenthub.frameworks._shared.refusals import run_of
 from agenthub.frameworks.langchain._effects import Effects
 from agenthub.frameworks.langchain._errors import NO_INTERRUPTS, Signal, recording_subtasks, wrapping_signals
@@ -64,9 +66,16 @@ class Call(Listener):
     def run(self) -> AgentRun:
         if not self.invocation.run:
             warn_of_bare_calls(self.job)
-            prompt, deps = [self._traits, prompt_of(self._values)], get_runtime().context
+            subject, values = identity_in(get_config())
+            prompt, deps = [subject, self._traits, prompt_of(self._values)], get_runtime().context
             self.invocation.run = AgentRun(
-                self.job, self._agent, prompt, self.options, deps=deps, functions=self.functions, step_errors=True
+                self.job,
+                self._agent,
+                prompt,
+                self.options,
+                deps=deps,
+                functions=[*values, *self.functions],
+                step_errors=True,
             )
         return self.invocation.run
 
@@ -110,6 +119,13 @@ def open_call() -> Call | None:
 
 def is_in_turn() -> bool:
     return (listener := current_listener.get()) is not None and listener.is_in_turn
+
+
+def identity_in(config: RunnableConfig) -> tuple[str, list[object]]:
+    """Whom the program's `configurable` names, and all its values. A thread is often random, so it only breaks ties."""
+    given = sorted(config.get("configurable", {}).items())
+    own = {name: each for name, each in given if not name.startswith(("__", "checkpoint_"))}
+    return subject_hash({name: each for name, each in own.items() if name != "thread_id"}), list(own.values())
 
 
 def prompt_of(state: Any) -> object:

@@ -119,7 +119,7 @@ register_configure_hook(ContextVar("agenthub.langchain.observer", default=OBSERV
 def warn_of_bare_calls(job: Job) -> None:
     """Called when an agent starts, because the response to such a call may have chosen the agent or its input."""
     if job in OBSERVER.with_bare_calls:
-        advice = "put that call into `job.step`, or make it an agent with `durable`"
+        advice = f"put that call into `job.step`, or {ADVICE}"
         warn(
             job,
             "unrecorded",

@@ -16,6 +16,7 @@ from agenthub._base.digests import digest
 from agenthub._workers.job import Job
 from agenthub.frameworks._keys import state_of
 from agenthub.frameworks._shared import DEFAULT_STALL_TIMEOUT_S, is_recorded, recorded_step, refuse, resolved, watched
+from agenthub.frameworks._shared.fingerprints import Bindings
 from agenthub.frameworks.langchain._calls import Call, Hook, Settings, is_in_turn, open_call
 from agenthub.frameworks.langchain._errors import is_final, wrapping_signals
 from agenthub.frameworks.langchain._listener import Listener
@@ -29,6 +30,7 @@ class Twins:
     """The traits of the agents with one name. A hook that begins a run knows only the input, and not the agent."""
 
     def __init__(self, _name: str) -> None:
+        self.bindings = Bindings()
         self.running: set[str] = set()
         self.replaced: set[str] = set()
         """Of the agents whose responses another one has got. That is right after a change of the code."""
@@ -44,6 +46,7 @@ async def model_step(job: Job, settings: Settings, request: ModelRequest[Any], h
         found for each in request.tools for name in ("func", "coroutine") if (found := getattr(each, name, None))
     ]
     twins = state_of(job, call.suffix, Twins)
+    traits = digest(traits, *map(twins.bindings.hash_of, call.functions))[:12]
     twins.running.add(traits)
     changes: Any = {
         "runtime": request.runtime.override(**call.effects.overrides),

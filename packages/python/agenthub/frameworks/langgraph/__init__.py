@@ -15,6 +15,7 @@ from langgraph.constants import START
 from agenthub._workers.current import current_job
 from agenthub._workers.job import Job, namespace_of
 from agenthub.frameworks._shared import DEFAULT_STALL_TIMEOUT_S, AgentRun, CostFunction, Options, StateOption, refuse
+from agenthub.frameworks.langchain._calls import identity_in
 from agenthub.frameworks.langchain._invocations import warn_of_bare_calls
 from agenthub.frameworks.langgraph._checkpoints import Graph, with_whole_writes
 from agenthub.frameworks.langgraph._questions import answer_to
@@ -55,7 +56,9 @@ async def run_turn(
         return {"config": own | {"metadata": {TURN: job.step_key}}, "checkpoint": checkpoint}
 
     warn_of_bare_calls(job)
-    with AgentRun(job, "run_turn", [list(graph.nodes), thread, input], options, deps=context, step_errors=True) as run:
+    subject, values = identity_in(config)
+    prompt = [list(graph.nodes), thread, subject, input]
+    with AgentRun(job, "run_turn", prompt, options, deps=context, functions=values, step_errors=True) as run:
         if run.is_legacy:
             # Release 0.3.0 has allowed concurrent turns.
             run.end()

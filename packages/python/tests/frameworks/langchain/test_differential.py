@@ -285,6 +285,22 @@ def test_agents_that_differ_only_in_the_closures_of_their_tools(compare):
     assert compare(program, turns(Call("who"), echo)).result == {"Ann": "Ann", "Bob": "Bob"}
 
 
+@pytest.mark.parametrize("field", ["user_id", "thread_id"])
+def test_runs_that_differ_only_in_their_config(compare, field):
+    def who(runtime: ToolRuntime) -> str:
+        """Names the customer."""
+        return runtime.config["configurable"][field]
+
+    async def program(world):
+        names = world.store["names"] = world.store.get("names", ["Ann", "Bob"])[::-1]
+        configs = [{"configurable": {field: each}} for each in names]
+        states = await agent_of(world, [who]).abatch([asking(), asking()], configs)
+        await suspend(world)
+        return dict(zip(names, map(last_text, states)))
+
+    assert compare(program, turns(Call("who"), echo)).result == {"Ann": "Ann", "Bob": "Bob"}
+
+
 BUILT_IN = {
     "summary": lambda world: mw.SummarizationMiddleware(
         chat(world, "aide"), trigger=("messages", 3), keep=("messages", 2)
