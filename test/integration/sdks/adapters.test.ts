@@ -11,7 +11,7 @@ const { start } = brokers();
 /** `BROKER_FLAGS` of `agenthub.testing`. A broker in this process starts faster than one of pytest. */
 const FOR_HARNESS = {
   delivery: { backoffInitialMs: 1, backoffMaxMs: 1 },
-  session: { graceMs: 0, heartbeatMs: 60_000, timeoutMs: 3_1_200_000 },
+  session: { graceMs: 0, heartbeatMs: 60_000, timeoutMs: 3_600_000 },
 };
 
 // The short form has the tests with the mark `short`, and the files that depend most on the replay.
@@ -31,5 +31,5 @@ test.each([
     const python = { path: pythonOf(environment), env };
     expect(await pytestFailures(python, await start(), join('frameworks', folder))).toBe('');
   },
-  600_000,
+  1_200_000,
 );

@@ -42,8 +42,11 @@ class AgentRun(Identity):
     ) -> None:
         self.job, self.options, self._step_errors = job, options, step_errors
         state = self._shared_state = state_for(job, deps, options.state)
+        self.functions = list(functions)
+        """A tool's step notices changes in their closures. An adapter may add those that it finds later."""
         bindings: Bindings = vars(run_of(job)).setdefault("agent_bindings", Bindings())
-        fingerprint = digest(state.fingerprint if state else "", *map(bindings.hash_of, functions))[:8]
+        fingerprint = digest(state.fingerprint if state else "", *map(bindings.hash_of, self.functions))[:8]
+        fingerprint = f"{state.subject if state else ''}.{fingerprint}"
         super().__init__(job, agent, [prompt, None if state else deps], fingerprint, key, numbered_in_v1=numbered_in_v1)
         self._scope = run_of(job).call_scope()
         self._caller = state.delegate(self._scope.id) if state else None
@@ -137,6 +140,7 @@ class AgentRun(Identity):
         is_model = kind == "model"
         step = FrameworkStep(self.job, name, function, key, is_model, self._step_errors, is_permanent, retry=retry)
         step.state = self._shared_state if has_state else None
+        step.functions = self.functions if kind == "tool" and not self.is_legacy else ()
         # A later run does not reach the steps inside a finished one.
         if run_of(self.job).scope().id != self._scope.id:
             return await step.call()

@@ -177,12 +177,35 @@ def instance_of(kind: Any, arguments: list[Any], attributes: dict[str, Any]) -> 
     return error
 
 
+class EitherText(str):
+    """For an attribute that programs compare with the value of either of an error's two classes."""
+
+    other: object = None
+
+    def __eq__(self, value: object) -> bool:
+        return str(self) == value or self.other == value
+
+    def __ne__(self, value: object) -> bool:
+        return not self == value
+
+    __hash__ = str.__hash__
+
+
+def either(own: str | None, recorded: str) -> EitherText:
+    text = EitherText(recorded if own is None else own)
+    text.other = None if own is None else recorded
+    return text
+
+
 def also_step_error(original: Any, failure: StepError) -> Exception:
-    """A copy that `except StepError` catches too. Where both classes have an attribute, the original's value counts."""
+    """A copy that `except StepError` catches too. Its `type` and `message` equal those of both classes."""
     kind, attributes = type(original), attributes_of(original)
     members = {"__reduce_ex__": lambda _, protocol: original.__reduce_ex__(protocol)}
     both = class_like(kind, (StepError, kind), text_of(original), members)
     added = {name: value for name, value in vars(failure).items() if name not in dir(original)}
+    for name in ("type", "message") & attributes.keys():
+        if type(own := attributes[name]) in (str, type(None)) and own != getattr(failure, name):
+            attributes[name] = either(own, getattr(failure, name))
     is_group = isinstance(original, BaseExceptionGroup)
     arguments = [original.message, original.exceptions] if is_group else list(original.args)
     error = instance_of(both, arguments, added | attributes | {ORIGINAL: original})

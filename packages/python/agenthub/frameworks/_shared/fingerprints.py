@@ -16,6 +16,8 @@ from agenthub.frameworks._shared.values import Dumper
 # A time of day with its date, or a Unix time in seconds, milliseconds, microseconds or nanoseconds.
 TIME = re.compile(r"(\d{4}-\d\d-\d\d[T ])?\d?\d:\d\d(:\d\d(\.\d+)?)?( ?[AP]M)?|\b[12]\d{9}(\d{3}){0,3}(\.\d+)?\b")
 IDENTIFIERS = str, int, uuid.UUID
+# Such fields may rightly differ between the runs of a handler.
+TRANSIENT = re.compile(r"^_|token|key|secret|password|url|dir|(request|trace|run|span|correlation)_?id", re.IGNORECASE)
 MAX_DEPTH = 5
 MAX_PARTS = 64
 
@@ -29,6 +31,16 @@ def prompt_hash(prompt: object) -> str:
     """The part before the dot ignores times."""
     text = json.dumps(PromptDumper().dump(prompt), sort_keys=True)
     return f"{digest(TIME.sub('', text))[:8]}.{digest(text)[:12]}"
+
+
+def subject_hash(fields: dict[str, Any]) -> str:
+    """The texts and ids in the deps, which may say whom or what a run is about."""
+    subject = {
+        name: str(each)
+        for name, each in fields.items()
+        if type(each) in (IDENTIFIERS if name.lower().endswith("id") else (str,)) and not TRANSIENT.search(name)
+    }
+    return prompt_hash(subject).partition(".")[0]
 
 
 class Bindings:

@@ -107,9 +107,9 @@ class Identity:
             warn(
                 job, "keys", f"concurrent {subject} have new prompts or deps, and may get each other's steps: {ADVICE}"
             )
-        elif not key and series.numbering.has_other_prompt(self._start):
+        elif not key and series.numbering.has_other_subject(self._start):
             advice = f"read what decides about the runs and their prompts in a step, or {ADVICE}"
-            warn(job, "changed", f"one of the {subject} gets the steps of a run with another prompt: {advice}")
+            warn(job, "changed", f"one of the {subject} gets the steps of a run with another prompt or deps: {advice}")
         self.suffix = (key and f"@{key}") + ("" if is_shared or number == 1 else f"#{number}")
         self._keys = series.legacy_keys if is_shared else defaultdict[str, UniqueKeys](UniqueKeys)
         self._counts: Counter[str] = Counter()

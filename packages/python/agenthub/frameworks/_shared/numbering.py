@@ -12,6 +12,11 @@ class Start(NamedTuple):
     prompt: str
     deps: str
 
+    @property
+    def subject(self) -> list[str]:
+        """Before its dot, each hash ignores what may rightly change, such as the time."""
+        return [each.partition(".")[0] for each in (self.prompt, self.deps)]
+
 
 class Swapped(Exception):
     """A run with another prompt has taken the number of this one."""
@@ -40,9 +45,9 @@ class Numbering:
             self.unstored[number] = start
         return start
 
-    def has_other_prompt(self, start: Start) -> bool:
-        """Whether the recorded run with this number differs in more than times. See `prompt_hash`."""
-        return self._recorded.get(start.number, start).prompt.partition(".")[0] != start.prompt.partition(".")[0]
+    def has_other_subject(self, start: Start) -> bool:
+        """Whether the recorded run with this number was about something else."""
+        return self._recorded.get(start.number, start).subject != start.subject
 
     def _number_for(self, prompt: str, deps: str) -> int:
         while self._lowest_free in self._taken:

@@ -1,6 +1,6 @@
 """The step in which an adapter records a JSON value or an error, together with the changes of state."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -9,9 +9,10 @@ from agenthub._tasks.step_errors import StepError
 from agenthub._workers.job import Job
 from agenthub._workers.step_methods import adapter_step
 from agenthub._workers.steps.outcomes import recorded_error
+from agenthub.frameworks._shared import closures
 from agenthub.frameworks._shared.calling import Function, dispatch, resolved
 from agenthub.frameworks._shared.errors import carrier_of, own_error, take_note
-from agenthub.frameworks._shared.refusals import run_of
+from agenthub.frameworks._shared.refusals import run_of, warn
 from agenthub.frameworks._shared.state import State
 
 # The tokens of a call are unknown before it. With any estimate, the call is subject to the budget and the throttles.
@@ -57,12 +58,14 @@ class FrameworkStep:
     state: State | None = None
     new_note: Callable[[], Note] = dict
     retry: bool | None = None
+    functions: Sequence[object] = ()
 
     id: str = field(default="", init=False)
     has_run: bool = field(default=False, init=False)
     note: Note = field(default_factory=dict, init=False)
     """What the record has besides the outcome."""
     _carrier: StepError | None = field(default=None, init=False)
+    _enclosed: dict[str, str] = field(default_factory=dict, init=False)
     _raised: Exception | None = field(default=None, init=False)
 
     async def call(self) -> Any:
@@ -78,6 +81,9 @@ class FrameworkStep:
                 self.state.end(self.id)
         if self.state and not self.has_run and "state" in self.note:
             self.state.replay(self.id, self.name, self.note)
+        for variable in () if self.has_run else closures.lost(self.note.get("closures", {}), self.functions):
+            advice = "keep that data in the agent's deps or context, and declare it with `state`"
+            warn(self.job, "unrecorded", f"this run lacks what an earlier one has changed in {variable}: {advice}")
         if error is not None:
             raise error
         return value
@@ -102,6 +108,7 @@ class FrameworkStep:
             self.job.report_cost(0)
         if self.state:
             self.state.begin(self.id, self.name)
+        self._enclosed = self._enclosed or closures.hashes_of(self.functions)
         try:
             value = await resolved(self.function())
         except Exception as error:
@@ -114,4 +121,9 @@ class FrameworkStep:
         return with_note(value, self._note())
 
     def _note(self) -> Note:
-        return self.new_note() | (self.state.changes(self.id) if self.state else {})
+        changed = closures.changed(self._enclosed, self.functions)
+        return (
+            self.new_note()
+            | ({"closures": changed} if changed else {})
+            | (self.state.changes(self.id) if self.state else {})
+        )

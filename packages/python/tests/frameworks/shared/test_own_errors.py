@@ -83,6 +83,23 @@ def test_a_program_of_the_release_still_catches_a_step_error(harness):
     assert seen == [("pay", "ValueError", "no", {}, ValueError, ("no",))] * 2
 
 
+@pytest.mark.parametrize("own", [None, "insufficient_quota"])
+def test_the_type_equals_that_of_both_classes(harness, own):
+    def handler(task, job):
+        error = ApiError(401)
+        error.type = own
+        try:
+            recorded_step(job, "model", lambda: throw(error), step_errors=True)
+        except StepError as e:
+            return [(e.type == each, e.type != each) for each in ("ApiError", own, "other")]
+
+    assert harness.run(handler, "type:a", check_replay=True).result.json() == [
+        [True, False],
+        [True, False],
+        [False, True],
+    ]
+
+
 def test_reading_an_attribute_that_is_no_data_warns(harness):
     def fail():
         error = ValueError()

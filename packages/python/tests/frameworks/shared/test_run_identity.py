@@ -84,11 +84,13 @@ def test_concurrent_runs_with_changing_prompts_warn(harness):
         harness.run(letters(lambda name: (next(CLOCK), None)), "type:a", check_replay=True)
 
 
-@pytest.mark.parametrize("is_in_deps", [False, True])
-def test_a_run_that_gets_the_steps_of_a_vanished_one_warns(harness, is_in_deps):
+@pytest.mark.parametrize(
+    "start", [lambda n: (f"Refund {n}.", None), lambda n: ("", n), lambda n: ("", {"order_id": n})]
+)
+def test_a_run_that_gets_the_steps_of_a_vanished_one_warns(harness, start):
     def handler(task, job):
         for order in sorted(orders):
-            prompt, deps = ("Refund.", order) if is_in_deps else (f"Refund {order}.", None)
+            prompt, deps = start(order)
             with AgentRun(job, "", prompt, Options(), deps=deps) as run:
                 run.tool("tool:refund", partial(orders.remove, order), run.call_key("call"))
 
@@ -100,7 +102,9 @@ def test_a_run_that_gets_the_steps_of_a_vanished_one_warns(harness, is_in_deps):
 def test_consecutive_runs_may_have_the_time_in_their_prompts(harness):
     def handler(task, job):
         for name in "Ann", "Bob":
-            with AgentRun(job, "", f"It is {datetime.now(UTC)}, or {time.time()}.", Options()) as run:
+            with AgentRun(
+                job, "", f"It is {datetime.now(UTC)}, or {time.time()}.", Options(), deps={"token": str(next(CLOCK))}
+            ) as run:
                 yield run.tool("tool:greet", name.upper, run.call_key("call"))
 
     assert harness.run(handler, "type:a", check_replay=True).output == "ANNBOB"
