@@ -36,8 +36,10 @@ def with_recorded_availability(run: Run, toolset: Toolset, place: str = "0") -> 
         return toolset
     inner = visit(toolset.wrapped, f"{place}.0")
     if type(toolset) is FilteredToolset:
+        run.callbacks.append(toolset.filter_func)
         return PreparedToolset(inner, partial(filtered, run, place, toolset))
     if type(toolset) is PreparedToolset:
+        run.callbacks.append(toolset.prepare_func)
         return PreparedToolset(inner, partial(prepared, run, place, toolset))
     return toolset if inner is toolset.wrapped else replace(toolset, wrapped=inner)
 

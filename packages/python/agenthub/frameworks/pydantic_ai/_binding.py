@@ -36,6 +36,7 @@ class OutputValidators:
     """Notes the calls of `output_validator`. An agent does not list its validators, and others need no output step."""
 
     def __init__(self, agent: AbstractAgent[Any, Any], capability: AbstractCapability[Any]) -> None:
+        self.functions: list[object] = []
         # A capability that is given to a run comes too late to see the calls.
         self.may_exist = not any(each is capability for each in agent.root_capability.capabilities)
         if isinstance(agent, Agent) and not self.may_exist:
@@ -44,6 +45,7 @@ class OutputValidators:
 
     def _note(self, function: Any, /) -> Any:
         self.may_exist = True
+        self.functions.append(function)
         return self._register(function)
 
 

@@ -55,7 +55,7 @@ from agenthub.frameworks.pydantic_ai._binding import (
 )
 from agenthub.frameworks.pydantic_ai._failures import judge
 from agenthub.frameworks.pydantic_ai._names import UNNAMED
-from agenthub.frameworks.pydantic_ai._outputs import may_vary, processed, validated
+from agenthub.frameworks.pydantic_ai._outputs import may_vary, output_functions, processed, validated
 from agenthub.frameworks.pydantic_ai._run import Run, consulting_run, stable_id
 from agenthub.frameworks.pydantic_ai._streaming import WatchedModel
 from agenthub.frameworks.pydantic_ai._toolsets import DISPATCHER, RecordedToolset, Toolset
@@ -152,6 +152,7 @@ class AgentHubDurability(BaseDurabilityCapability[AgentDepsT]):
     def _begin(self, ctx: RunContext[AgentDepsT], model: Model) -> Self:
         assert self.agent
         self._run, self._run_agent = Run(self.name, self._options, ctx), self.agent
+        self._run.callbacks += [*self._validators.functions, *output_functions(self.agent.output_type)]
         self._leaf_numbers = itertools.count()
         self._given_models = dict(self._given_models)
         if not any(model is each for each in (self.agent.model, *self._given_models.values())):
@@ -194,7 +195,8 @@ class AgentHubDurability(BaseDurabilityCapability[AgentDepsT]):
                     return leaf
         else:
             run.functions.extend(tool.function for tool in leaf.tools.values())
-            if any(tool.prepare for tool in leaf.tools.values()):
+            if prepares := [tool.prepare for tool in leaf.tools.values() if tool.prepare]:
+                run.callbacks += prepares
                 leaf = PreparedFunctions(leaf, run, f"functions-{next(self._leaf_numbers)}")
         return RecordedToolset(leaf, run, self._dispatcher())
 

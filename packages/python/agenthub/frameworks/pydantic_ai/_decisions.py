@@ -9,10 +9,10 @@ from typing import Any
 from pydantic import ValidationError
 from pydantic_ai import exceptions
 
-from agenthub.frameworks._shared import dump_value, is_recorded, load_value, resolved, warn
+from agenthub.frameworks._shared import closures, dump_value, is_recorded, load_value, resolved, warn
 from agenthub.frameworks._shared.error_forms import described, rebuilt
 from agenthub.frameworks._shared.errors import warn_of_attribute
-from agenthub.frameworks.pydantic_ai._failures import is_hopeless
+from agenthub.frameworks.pydantic_ai._failures import is_hopeless, is_verdict
 from agenthub.frameworks.pydantic_ai._run import Run
 from agenthub.frameworks.pydantic_ai._usage import SharedUsage, add_usage
 
@@ -64,11 +64,12 @@ async def decide(run: Run, step: tuple[str, str], function: Callable[[], object]
 
     async def body() -> object:
         nonlocal live
+        before = closures.hashes_of(run.callbacks)
         with SharedUsage(run) as usage:
             live = await outcome_of(function, INSTRUCTIONS)
-        return live.dump() | usage.stored
+        return live.dump() | usage.stored | {"closures": closures.changed(before, run.callbacks)}
 
-    stored = await run.steps.decide(name, body, key, is_permanent=is_hopeless)
+    stored = await run.steps.decide(name, body, key, is_permanent=lambda error: is_hopeless(error) or is_verdict(error))
     if live:
         return live.get()
     try:
@@ -78,6 +79,9 @@ async def decide(run: Run, step: tuple[str, str], function: Callable[[], object]
         advice = "return data, whose classes are defined or imported at the top of a module"
         warn(run.job, "unrecorded", f"the result of {name!r} can't be restored, so its function runs again: {advice}")
         return await resolved(function())
+    for variable in closures.lost(stored["closures"], run.callbacks):
+        advice = "return the value, or keep it in `deps` and declare it with `state`"
+        warn(run.job, "unrecorded", f"this run lacks what the step {name!r} has changed in {variable}: {advice}")
     add_usage(run.usage, stored)
     return outcome.get()
 
@@ -86,7 +90,7 @@ def keep(run: Run, step: tuple[str, str], outcome: Outcome) -> Awaitable[Any]:
     """Records an outcome that hooks have already reached. If the step has a record, that record holds instead."""
     if outcome.error is None or isinstance(outcome.error, INSTRUCTIONS) or is_recorded(run.job, *step):
         return decide(run, step, outcome.get)
-    failure: Awaitable[Any] = run.steps.step(step[0], outcome.get, step[1], retry=False)
+    failure: Awaitable[Any] = run.steps.step(step[0], outcome.get, step[1], retry=False, is_permanent=is_verdict)
     return failure
 
 

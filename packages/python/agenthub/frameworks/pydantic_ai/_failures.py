@@ -1,5 +1,7 @@
 """Decides what an error of Pydantic AI means for the task."""
 
+import dis
+
 from pydantic_ai import AgentRunError, UnexpectedModelBehavior, UserError
 from pydantic_ai.durable_exec import is_non_retryable
 from pydantic_ai.exceptions import ContentFilterError, RunCancelled
@@ -11,6 +13,9 @@ from agenthub.frameworks.pydantic_ai._run import Run
 
 # Pydantic AI has no class for the features that it refuses in a durable run.
 REFUSAL_TEXTS = "AgentHub", "durable step"
+# The modules that call hooks and output validators, and those that pass such a call to a thread.
+GUARDRAIL_CALLERS = "pydantic_ai.capabilities.", "pydantic_ai._output."
+THREAD_HELPERS = "pydantic_ai._utils.", "anyio.", "asyncio.", "concurrent."
 
 
 def is_hopeless(error: Exception) -> bool:
@@ -26,6 +31,19 @@ def is_from_hook(error: Exception) -> bool:
     """Whether the program has raised the error outside all steps, so that a later run may not raise it."""
     is_known = any(failure_of(each) or type(each).__module__.startswith("agenthub.") for each in chain_of(error))
     return not (is_known or isinstance(error, AgentRunError | UserError) or is_signal(error))
+
+
+def is_verdict(error: Exception) -> bool:
+    """Whether a hook or a validator has raised the error itself, as a guardrail does, and not a client that it calls."""
+    modules, entry, is_raised = list[str](), error.__traceback__, False
+    while entry:
+        module = f"{entry.tb_frame.f_globals.get('__name__')}."
+        if not module.startswith(THREAD_HELPERS) and modules[-1:] != [module]:
+            modules.append(module)
+        is_raised = dis.opname[entry.tb_frame.f_code.co_code[entry.tb_lasti]] == "RAISE_VARARGS"
+        entry = entry.tb_next
+    is_failure = error.__cause__ is not None or isinstance(error, OSError) or not is_from_hook(error)
+    return is_raised and not is_failure and len(modules) > 1 and modules[-2].startswith(GUARDRAIL_CALLERS)
 
 
 def judge(run: Run, error: Exception) -> None:

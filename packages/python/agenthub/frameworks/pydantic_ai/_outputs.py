@@ -6,7 +6,7 @@ from typing import Any
 
 from pydantic import PydanticUserError, TypeAdapter
 from pydantic_ai import RunContext
-from pydantic_ai.output import OutputContext
+from pydantic_ai.output import NativeOutput, OutputContext, PromptedOutput, TextOutput, ToolOutput
 
 from agenthub.frameworks._shared import is_recorded
 from agenthub.frameworks.pydantic_ai._decisions import INSTRUCTIONS, decide, keep, outcome_of
@@ -27,6 +27,17 @@ async def validated(run: Run, ctx: RunContext[Any], output: OutputContext, valid
 
 async def processed(run: Run, ctx: RunContext[Any], output: OutputContext, process: Callable[[], object]) -> Any:
     return await decide(run, run.next_step("output", place_of(ctx, output)), process)
+
+
+def output_functions(output_type: object) -> list[object]:
+    if isinstance(output_type, list | tuple):
+        return [function for each in output_type for function in output_functions(each)]
+    match output_type:
+        case ToolOutput(output=inner) | TextOutput(output_function=inner):
+            return [inner]
+        case NativeOutput() | PromptedOutput():
+            return output_functions(output_type.outputs)
+    return [output_type]
 
 
 def place_of(ctx: RunContext[Any], output: OutputContext) -> str:

@@ -5,7 +5,7 @@ import uuid
 from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Any
 
@@ -15,7 +15,7 @@ from agenthub._steps.ids import idempotency_key
 from agenthub._workers.current import current_job
 from agenthub._workers.steps.branches import current_branch
 from agenthub.frameworks._keys import state_of
-from agenthub.frameworks._shared import AgentRun, Options, is_recorded
+from agenthub.frameworks._shared import DEFAULT_STALL_TIMEOUT_S, AgentRun, Options, is_recorded
 from agenthub.frameworks._shared.refusals import run_of
 from agenthub.frameworks.pydantic_ai._names import UNNAMED, counted_name
 
@@ -50,20 +50,23 @@ class Run:
         """By call id: the key that the question has named, and that the step must get."""
         self.functions: list[object] = []
         """Those of the tools. What they enclose may be all that tells this run from another."""
+        self.callbacks: list[object] = []
+        """The known functions that run in the steps of decisions."""
         self.tool_names: set[str] = set()
         """As steps have them, without the prefixes of wrapper toolsets."""
         self.lost_usage: set[str] = set()
         """The ids of the tool calls that have failed after adding usage."""
         self.has_acted = False
         """Whether a tool has accepted a call of the last response."""
-        self._options, self._deps, self._prompt = options, ctx.deps, prompt_of(ctx)
+        self.options: Options = inherited(options, self.outer.options) if self.outer else options
+        self._deps, self._prompt = ctx.deps, prompt_of(ctx)
         self._upcoming_keys: dict[str, str] = {}
 
     @cached_property
     def steps(self) -> AgentRun:
         """Created late, because nothing ends a run whose preparation fails."""
         agent = "" if self.agent == UNNAMED else self.agent
-        return AgentRun(self.job, agent, self._prompt, self._options, deps=self._deps, functions=self.functions)
+        return AgentRun(self.job, agent, self._prompt, self.options, deps=self._deps, functions=self.functions)
 
     @contextmanager
     def running(self) -> Iterator[None]:
@@ -126,6 +129,12 @@ class Peers:
 current_run: ContextVar[Run | None] = ContextVar("agenthub.pydantic_ai.current_run", default=None)
 consulting_run: ContextVar[Run | None] = ContextVar("agenthub.pydantic_ai.consulting_run", default=None)
 """Set while a step gives the deferred calls of this run to the handlers of its agent."""
+
+
+def inherited(own: Options, outer: Options) -> Options:
+    """An inner agent must not add tokens to a budget in money."""
+    seconds = outer.stall_timeout_s if own.stall_timeout_s == DEFAULT_STALL_TIMEOUT_S else own.stall_timeout_s
+    return replace(own, cost=own.cost or outer.cost, stall_timeout_s=seconds)
 
 
 def prompt_of(ctx: RunContext[Any]) -> object:

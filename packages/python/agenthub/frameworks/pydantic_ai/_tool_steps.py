@@ -1,6 +1,5 @@
 """The step of a tool call."""
 
-import contextlib
 import copy
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
@@ -10,8 +9,7 @@ from pydantic_ai import BinaryContent, ToolReturn
 from pydantic_ai.durable_exec import DurableOperation, DynamicToolsetCallToolParams, ToolsetCallToolParams
 from pydantic_ai.exceptions import SkipToolExecution
 
-from agenthub.frameworks._shared import is_signal, load_value, refuse, warn
-from agenthub.frameworks._shared.values import Dumper
+from agenthub.frameworks._shared import dump_value, is_signal, load_value, refuse, warn
 from agenthub.frameworks.pydantic_ai._failures import is_hopeless
 from agenthub.frameworks.pydantic_ai._run import EXTRAS, Run
 from agenthub.frameworks.pydantic_ai._usage import add_usage, stored_usage
@@ -32,6 +30,7 @@ async def tool_step(
             raise SkipToolExecution(None)
         call.has_step = True
     was_skipped = call is not None and run.has_record("model")
+    live: list[object] = []
 
     async def body() -> object:
         if was_skipped:
@@ -46,8 +45,9 @@ async def tool_step(
             if usage.total_tokens != before.total_tokens:
                 run.lost_usage.add(call_id)
             raise
+        live.append(result)
         payload: Any = operation.result_codec.dump(result)
-        extras = stored_usage(before, usage) | ({} if run.is_legacy else exact_values(result, payload))
+        extras = stored_usage(before, usage) | ({} if run.is_legacy else exact_values(result))
         return payload | {EXTRAS: extras} if extras else payload
 
     try:
@@ -61,6 +61,11 @@ async def tool_step(
     extras = payload.pop(EXTRAS, {})
     add_usage(ctx.usage, extras)
     run.has_acted |= payload["kind"] not in RETRY_KINDS
+    if "inexact" in extras:
+        if live:
+            return live[-1]
+        advice = "return only data, without excluded fields and secrets"
+        warn(run.job, "unrecorded", f"hooks and the history get the result of {params.name!r} as JSON: {advice}")
     result = operation.result_codec.load(payload)
     owner, fields = values_of(result)
     for field in extras.keys() & fields:
@@ -78,21 +83,23 @@ def values_of(result: Any) -> tuple[Any, list[str]]:
     return result, [field for field in ("result", "metadata") if hasattr(result, field)]
 
 
-def exact_values(result: Any, payload: Any) -> dict[str, object]:
+def exact_values(result: Any) -> dict[str, object]:
     """Pydantic AI stores a value as JSON, so hooks and the history would get a dictionary in place of an instance."""
     owner, fields = values_of(result)
-    as_json, exact = payload if owner is result else payload["result"], {}
+    exact: dict[str, object] = {}
     for field in fields:
-        with contextlib.suppress(TypeError):
-            if (stored := ResultDumper().dump(getattr(owner, field))) != as_json.get(field):
-                exact[field] = stored
+        try:
+            if not is_plain(value := getattr(owner, field)):
+                exact[field] = dump_value(value)
+        except TypeError:
+            exact["inexact"] = True
     return exact
 
 
-class ResultDumper(Dumper):
-    """Refuses files, which are too large to be stored twice, and models with hidden fields, which may be secrets."""
-
-    def enters(self, value: Any, path: str) -> bool:
-        fields = getattr(type(value), "__pydantic_fields__", {}).values()
-        hides_fields = any(field.exclude for field in fields) or getattr(value, "__pydantic_private__", None)
-        return not (hides_fields or isinstance(value, BinaryContent)) and super().enters(value, path)
+def is_plain(value: Any) -> bool:
+    """Whether Pydantic AI restores the value itself. A file is too large to be stored twice."""
+    if type(value) is dict:
+        return all(type(key) is str and is_plain(each) for key, each in value.items())
+    if type(value) is list:
+        return all(map(is_plain, value))
+    return value is None or type(value) in (bool, float, int, str) or isinstance(value, BinaryContent)

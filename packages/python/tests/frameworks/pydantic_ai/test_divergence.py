@@ -6,6 +6,7 @@ import itertools
 import threading
 
 import pytest
+from pydantic import BaseModel, Field
 from pydantic_ai import ModelRetry, RunContext, RunUsage, TextOutput, Tool
 from pydantic_ai.capabilities import Hooks
 from scripted import Script, answering, call, durable, failing
@@ -93,3 +94,51 @@ def test_usage_that_no_step_has_warns(run, fails):
             raise ValueError
 
     assert run(answering(calling(delegate, ignoring_errors()), usage=usage), warns="usage of an").output == "Done."
+
+
+@pytest.mark.parametrize("place", ["before_run", "before_model_request", "before_tool_execute", "output"])
+def test_a_tripped_guardrail_is_not_retried(run, place):
+    calls = []
+
+    def guard(first, *_, **__):
+        calls.append(1)
+        raise ValueError("forbidden")
+
+    agent = calling(lambda: None, *([] if place == "output" else [Hooks(**{place: guard})]))
+    agent.output_validator(guard)
+    result = run(answering(agent), defaults={"step_retry": True}).result
+    assert ("forbidden" in result.error, result.attempts, calls) == (True, 1, [1])
+
+
+def test_an_error_of_the_code_that_reads_a_stream_is_retried(run):
+    async def handler(task, job):
+        async with durable(Script(["Done."])).run_stream("Hello") as stream:
+            if job.attempt == 1:
+                raise ValueError("busy")
+            return await stream.get_output()
+
+    assert run(handler).output == "Done."
+
+
+def test_an_output_function_that_fills_a_closure_warns(run):
+    async def handler(task, job):
+        drafts = []
+
+        def save(text: str):
+            drafts.append(text)
+            return text
+
+        return await answering(durable(Script(["Done."]), output_type=TextOutput(save)), crash=True)(task, job)
+
+    assert run(handler, warns="drafts in save").output == "Done."
+
+
+class Account(BaseModel):
+    password: str = Field(exclude=True)
+
+
+def test_a_result_with_an_excluded_field_keeps_its_class_only_in_the_first_run(run):
+    classes = []
+    hooks = Hooks(after_tool_execute=lambda ctx, *, result, **_: classes.append(type(result)))
+    ended = run(answering(calling(lambda: Account(password="hunter2"), hooks), crash=True), warns="as JSON")
+    assert (classes, "hunter2" in ended.steps[1].result.text()) == ([Account, dict], False)

@@ -74,3 +74,12 @@ def test_a_function_computes_the_cost(run, provider):
         return {"large": 3}[model] * usage.input_tokens + usage.output_tokens
 
     assert run(answering(Agent(model_of(provider, "large"), capabilities=[AgentHubDurability(cost=cost)]))).cost == 35
+
+
+def test_an_agent_in_a_tool_inherits_the_cost_function(run, provider):
+    async def delegate():
+        return (await durable(model_of(provider)).run("Inner")).output
+
+    provider.reset(lambda request: Call("delegate") if request.tools and not request.results else "Done.")
+    agent = Agent(model_of(provider), tools=[delegate], capabilities=[AgentHubDurability(cost=lambda *_: 100)])
+    assert run(answering(agent)).cost == 300
