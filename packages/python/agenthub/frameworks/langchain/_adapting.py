@@ -16,7 +16,8 @@ from langchain.agents.middleware import (
 from agenthub._workers.current import running_job
 from agenthub.frameworks._shared import warn
 from agenthub.frameworks.langchain._calls import Hook, Settings, is_in_turn, open_call
-from agenthub.frameworks.langchain._hooks import NODE_HOOKS, is_built_in, overrides, recorded_hooks, watch_attributes
+from agenthub.frameworks.langchain._decisions import is_built_in, watch_attributes
+from agenthub.frameworks.langchain._hooks import NODE_HOOKS, overrides, recorded_hooks
 from agenthub.frameworks.langchain._invocations import current_invocation
 from agenthub.frameworks.langchain._middleware import Middleware, ModelSteps
 from agenthub.frameworks.langchain._tools import Approvals

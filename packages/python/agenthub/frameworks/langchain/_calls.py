@@ -14,7 +14,7 @@ from langgraph.runtime import get_runtime
 from agenthub._base.event_loops import running_loop
 from agenthub._workers.job import Job
 from agenthub.frameworks._shared import AgentRun, Options, dispatch, refuse, resolved
-from agenthub.frameworks._shared.fingerprints import subject_hash
+from agenthub.frameworks._shared.fingerprints import subject_of
 from agenthub.frameworks._shared.refusals import run_of
 from agenthub.frameworks.langchain._effects import Effects
 from agenthub.frameworks.langchain._errors import NO_INTERRUPTS, Signal, recording_subtasks, wrapping_signals
@@ -23,6 +23,8 @@ from agenthub.frameworks.langchain._listener import Listener, current_listener
 from agenthub.frameworks.langchain._results import Results
 
 Hook = Callable[..., Any]
+
+VOLATILE_FIELDS = "messages", "files", "shell_session_resources"
 
 
 @dataclass(frozen=True)
@@ -121,18 +123,18 @@ def is_in_turn() -> bool:
     return (listener := current_listener.get()) is not None and listener.is_in_turn
 
 
-def identity_in(config: RunnableConfig) -> tuple[str, list[object]]:
+def identity_in(config: RunnableConfig) -> tuple[list[str], list[object]]:
     """Whom the program's `configurable` names, and all its values. A thread is often random, so it only breaks ties."""
     given = sorted(config.get("configurable", {}).items())
     own = {name: each for name, each in given if not name.startswith(("__", "checkpoint_"))}
-    return subject_hash({name: each for name, each in own.items() if name != "thread_id"}), list(own.values())
+    return subject_of({name: each for name, each in own.items() if name != "thread_id"}, 1), list(own.values())
 
 
 def prompt_of(state: Any) -> object:
     """The parts of an input that have no random ids or times, and the nodes of the graphs around the agent."""
     path = [each.partition(":")[0] for each in get_config()["configurable"]["checkpoint_ns"].split("|")[:-1]]
     fields = {
-        name: each for name, each in state.items() if name not in ("messages", "files", "shell_session_resources")
+        name: each for name, each in state.items() if name not in VOLATILE_FIELDS and not name.startswith(("_", "pii_"))
     }
     blocks = [block for each in state["messages"] for block in each.content_blocks]
     return path, fields, [{name: part for name, part in block.items() if name != "id"} for block in blocks]

@@ -2,6 +2,7 @@
 
 import concurrent.futures
 import contextlib
+import dis
 import traceback
 from collections.abc import Iterator
 
@@ -36,7 +37,15 @@ def is_verdict(error: Exception) -> bool:
     modules = [frame.f_globals.get("__name__", "") for frame, _ in traceback.walk_tb(error.__traceback__)]
     own = next((each for each in modules if each.partition(".")[0] not in FRAMEWORKS), None)
     is_failure = error.__cause__ is not None or isinstance(error, ConnectionError | TimeoutError)
-    return is_final(error) or (own == modules[-1] and not is_failure and not is_signal(error))
+    return is_final(error) or (own == modules[-1] and is_from_raise(error) and not is_failure and not is_signal(error))
+
+
+def is_from_raise(error: Exception) -> bool:
+    """A client that is written in C, such as sqlite3, adds no frame."""
+    last = error.__traceback__
+    while last and last.tb_next:
+        last = last.tb_next
+    return last is not None and dis.opname[last.tb_frame.f_code.co_code[last.tb_lasti]] == "RAISE_VARARGS"
 
 
 class Signal(BaseException):

@@ -53,6 +53,7 @@ async def model_step(job: Job, settings: Settings, request: ModelRequest[Any], h
         "messages": refusals_first(request.messages, call.invocation.refused),
     }
     name, function = f"model{call.suffix}", partial(respond, call, traits, request.override(**changes), handler)
+    call.run.functions += [each for each in call.functions if each not in call.run.functions]
     key = call.run.counted_key(name)
     result = await call.step(
         call.run.model, name, function, key, is_permanent=is_final, watch=False, has_state=settings.has_model_hooks

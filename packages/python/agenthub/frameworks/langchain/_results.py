@@ -6,7 +6,7 @@ import dataclasses
 import json
 import math
 import uuid
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
 from langchain.agents.middleware import ModelResponse
@@ -18,7 +18,9 @@ from pydantic import BaseModel, TypeAdapter
 
 from agenthub._payloads.values import encode
 from agenthub._steps.classes import class_id
-from agenthub.frameworks._shared.values import Loader, dump_value
+from agenthub._workers.current import current_job
+from agenthub.frameworks._shared import warn
+from agenthub.frameworks._shared.values import Dumper, Loader, dump_value
 
 TAG = "$"
 # Data classes whose fields may contain messages.
@@ -36,6 +38,7 @@ class Results:
         self._ids = [message.id for message in history]
         self._loader = Loader()
         self._loader.classes = {class_id(kind): kind for kind in self._types.values()}
+        self._dump_exactly: Callable[[Any], Any] = dump_value
         self._history = list(history)
         self._positions: dict[int, int] = {}
 
@@ -56,11 +59,13 @@ class Results:
             return {TAG: "tuple", "value": self.dump(list(value))}
         if isinstance(value, BaseMessage):
             return self._dump_message(value)
+        if type(value) is ModelResponse:
+            return self._dump_response(value)
         if type(value) in CONTAINERS.values():
             return {TAG: type(value).__name__, "value": self.dump(fields_of(value))}
         exact = {}
         with contextlib.suppress(TypeError):
-            exact = {TAG: "exact", "exact": dump_value(value)}
+            exact = {TAG: "exact", "exact": self._dump_exactly(value)}
             self._loader.classes[class_id(type(value))] = type(value)
         if exact and not self.is_legacy:
             return exact
@@ -70,7 +75,8 @@ class Results:
             and not self.is_legacy
             and repr(validated(type(value), stored["value"])) != repr(value)
         ):
-            raise TypeError(f"a {type(value).__name__} has parts that are no data, and its JSON form changes it")
+            problem = f"a {type(value).__name__} can be stored only as JSON, which changes it"
+            warn(current_job(), "unrecorded", f"{problem}: return data without clients and excluded fields")
         return stored
 
     def _serialized(self, value: Any) -> dict[str, Any]:
@@ -109,6 +115,14 @@ class Results:
             case dict():
                 return {key: self.load(item) for key, item in stored.items()}
         return stored
+
+    def _dump_response(self, response: ModelResponse[Any]) -> dict[str, Any]:
+        """The excluded fields of a structured response are no secrets, because the model's message has them too."""
+        self._dump_exactly = Dumper().dump
+        try:
+            return {TAG: ModelResponse.__name__, "value": self.dump(fields_of(response))}
+        finally:
+            self._dump_exactly = dump_value
 
     def _dump_message(self, message: BaseMessage) -> dict[str, Any]:
         if id(message) in self._positions:

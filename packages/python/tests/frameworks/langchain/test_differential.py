@@ -4,16 +4,17 @@ import asyncio
 import enum
 from dataclasses import dataclass, field
 from decimal import Decimal
-from typing import NotRequired
+from typing import Annotated, NotRequired
 
 import openai
 import pytest
-from langchain.agents import AgentState
+from langchain.agents import AgentState, create_agent
 from langchain.agents import middleware as mw
 from langchain.agents.structured_output import ProviderStrategy, ToolStrategy
 from langchain.tools import ToolRuntime, tool
 from langchain_core.messages import AIMessage, RemoveMessage, ToolMessage
 from langchain_core.runnables import RunnableParallel
+from langgraph.channels import UntrackedValue
 from langgraph.config import get_store, get_stream_writer
 from langgraph.graph import START, MessagesState, StateGraph
 from langgraph.graph.message import REMOVE_ALL_MESSAGES
@@ -23,6 +24,8 @@ from mock_provider import Call, HttpError, Reply, turns
 from plain_or_durable import THREAD, agent_of, chat, echo, effect_tool, last_text, suspend, talk
 from pydantic import BaseModel, Field, field_validator
 from scripted import asking
+
+from agenthub.frameworks.langchain import durable
 
 MAILING = turns(lambda request: Call("mail", {"item": request.prompt}, id="same"), echo)
 
@@ -133,14 +136,17 @@ def test_a_context_that_tools_and_prompts_change(compare, is_declared):
     assert (seen.result == ("added | ['tea']", Cart(["tea"], 3))) is is_declared
 
 
-class Refund(BaseModel):
+class Price(BaseModel):
     amount: int
-    reason: str = Field(exclude=True)
 
     @field_validator("amount")
     @classmethod
     def in_cents(cls, euros):
         return 100 * euros
+
+
+class Refund(Price):
+    reason: str = Field("", exclude=True)
 
 
 @pytest.mark.parametrize(
@@ -174,13 +180,25 @@ def test_a_command_an_artifact_and_a_direct_return(compare):
     @tool(response_format="content_and_artifact", return_direct=True)
     def export(runtime: ToolRuntime):
         """Exports."""
-        return repr(runtime.state["account"]), Refund(amount=1, reason="late")
+        return repr(runtime.state["account"]), Price(amount=1)
 
     def program(world):
         last = agent_of(world, [log_in, export], state_schema=Account).invoke(asking())["messages"][-1]
         return last.content, last.artifact.amount
 
     assert compare(program, turns(Call("log_in"), Call("export"))).result == ("{<Tier.GOLD: 1>: Decimal('1.10')}", 100)
+
+
+def test_an_artifact_with_an_excluded_field_gets_a_warning(compare):
+    @tool(response_format="content_and_artifact")
+    def export():
+        """Exports."""
+        return "ok", Refund(amount=0, reason="secret")
+
+    def program(world):
+        create_agent(chat(world), [export], middleware=durable(types=[Refund])).invoke(asking())
+
+    assert "secret" not in repr(compare(program, turns(Call("export"), echo), warns="only as JSON").run.steps)
 
 
 def test_a_large_photo(compare):
@@ -299,6 +317,26 @@ def test_runs_that_differ_only_in_their_config(compare, field):
         return dict(zip(names, map(last_text, states)))
 
     assert compare(program, turns(Call("who"), echo)).result == {"Ann": "Ann", "Bob": "Bob"}
+
+
+class Session(AgentState):
+    token: NotRequired[Annotated[str, UntrackedValue]]
+
+
+@pytest.mark.parametrize("target", ["closure", "messages", "context", "token"])
+def test_a_hook_whose_effect_is_not_stored(compare, target):
+    def program(world):
+        @mw.before_agent(state_schema=Session)
+        def load(state, runtime):
+            lists = {"closure": loaded, "messages": state["messages"], "context": runtime.context.items}
+            return lists[target].append(AIMessage("secret", id="1")) if target in lists else {"token": "secret"}
+
+        loaded, cart = [], Cart()
+        state = agent_of(world, middleware=[load], context_schema=Cart).invoke(asking(), context=cart)
+        return len(loaded) + len(cart.items) + len(state["messages"][2:]) + ("token" in state)
+
+    seen = compare(program, echo)
+    assert (seen.result, "secret" in repr(seen.run.steps)) == (1, False)
 
 
 BUILT_IN = {

@@ -1,5 +1,7 @@
 """Outages, broken streams, final errors and costs, with a real client of a provider."""
 
+import sqlite3
+
 import pytest
 from langchain.agents import create_agent
 from langchain.agents import middleware as mw
@@ -103,6 +105,15 @@ def test_a_guardrail_is_asked_again_after_a_failure_but_not_after_a_verdict(hub,
 
     errors, (kind, middleware) = [error], ("run_turn", durable([guard])) if is_turn else ("invoke", [guard])
     assert run(hub, handler_of(kind, chat(provider), middleware=middleware), defaults=RETRY).result.outcome == outcome
+
+
+def test_a_hook_is_retried_after_an_error_of_native_code(hub, provider, tmp_path):
+    @mw.before_agent
+    def load(state, runtime):
+        sqlite3.connect(paths.pop()).close()
+
+    paths = [":memory:", tmp_path / "missing" / "database"]
+    assert run(hub, handler_of("invoke", chat(provider), middleware=[load])).value == "done"
 
 
 def test_an_invalid_response_is_requested_again(hub, provider):
