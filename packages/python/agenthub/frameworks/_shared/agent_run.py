@@ -8,7 +8,7 @@ from agenthub._base.digests import digest
 from agenthub._steps.errors import Failure
 from agenthub._workers.job import Job
 from agenthub.frameworks._shared.calling import Function, dispatch, resolved
-from agenthub.frameworks._shared.fingerprints import Bindings
+from agenthub.frameworks._shared.fingerprints import Bindings, subject_hash
 from agenthub.frameworks._shared.identity import Identity
 from agenthub.frameworks._shared.options import Options
 from agenthub.frameworks._shared.refusals import run_of
@@ -46,7 +46,7 @@ class AgentRun(Identity):
         """A tool's step notices changes in their closures. An adapter may add those that it finds later."""
         bindings: Bindings = vars(run_of(job)).setdefault("agent_bindings", Bindings())
         fingerprint = digest(state.fingerprint if state else "", *map(bindings.hash_of, self.functions))[:8]
-        fingerprint = f"{state.subject if state else ''}.{fingerprint}"
+        fingerprint = f"{subject_hash(state.subject if state else [], self.functions)}.{fingerprint}"
         super().__init__(job, agent, [prompt, None if state else deps], fingerprint, key, numbered_in_v1=numbered_in_v1)
         self._scope = run_of(job).call_scope()
         self._caller = state.delegate(self._scope.id) if state else None

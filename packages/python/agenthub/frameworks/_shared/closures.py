@@ -21,7 +21,7 @@ def hashes_of(functions: Iterable[object]) -> dict[str, str]:
         name: value
         for function in functions
         for name, value in variables_of(function, MAX_DEPTH)
-        if type(value) in PLAIN or is_own(type(value).__module__)
+        if type(value) in PLAIN or shapes.is_of_program(type(value).__module__)
     }
     # Many tools may enclose one object.
     texts = Snapshot({str(id(value)): value for value in variables.values()}, lambda _: False).texts
@@ -36,9 +36,6 @@ def changed(before: dict[str, str], functions: Iterable[object]) -> dict[str, st
 def lost(changes: dict[str, str], functions: Iterable[object]) -> list[str]:
     """The variables that have their earlier values again. One that has outlived the run, such as a test's fake, has not."""
     return sorted(name for name, _ in changes.items() & hashes_of(functions).items()) if changes else []
-
-
-is_own = functools.cache(shapes.is_of_program)
 
 
 def variables_of(function: Any, depth: int) -> Iterator[tuple[str, object]]:

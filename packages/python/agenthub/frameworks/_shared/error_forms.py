@@ -27,6 +27,10 @@ Description = dict[str, Any]
 class AttributeDumper(Dumper):
     """Omits what may hold credentials: the program's objects, and the headers, query and body of a request."""
 
+    def dump(self, value: Any, path: str = "") -> Any:
+        is_headers = path.lower().endswith("headers'") and isinstance(value, Mapping)
+        return super().dump(safe_headers(value) if is_headers else value, path)
+
     def enters(self, value: Any, path: str) -> bool:
         return shapes.is_record(type(value)) and super().enters(value, path)
 
@@ -89,8 +93,8 @@ def described(error: BaseException, value_bytes: int, causes: int = MAX_CAUSES) 
     own: Any = original_of(error)
     kind = next(each for each in type(own).__mro__ if DERIVED not in vars(each))
 
-    def stored(value: object) -> Any:
-        dumped = AttributeDumper().dump(shortened(value, value_bytes) if isinstance(value, str) else value)
+    def stored(value: object, name: str = "") -> Any:
+        dumped = AttributeDumper().dump(shortened(value, value_bytes) if isinstance(value, str) else value, repr(name))
         if isinstance(dumped, dict) and dumped.get(TAG) == "http":
             if content := dumped.get("response", {}).get("content"):
                 dumped["response"]["content"] = shortened(content, value_bytes)
@@ -104,10 +108,15 @@ def described(error: BaseException, value_bytes: int, causes: int = MAX_CAUSES) 
         with contextlib.suppress(TypeError):
             arguments[index] = stored(value)
     for name, value in attributes_of(own).items():
-        if name in ("_request", "__notes__") or not name.startswith("_"):
+        # The properties of the program's class may read private attributes.
+        is_private = name.startswith("_") and name not in ("_request", "__notes__")
+        if is_private and (name.startswith("_agenthub") or not shapes.is_of_program(kind.__module__)):
+            continue
+        if is_private and shapes.SECRET.search(name):
+            missing.append(name)
+        else:
             try:
-                is_headers = name == "headers" and isinstance(value, Mapping)
-                attributes[name] = stored(safe_headers(value) if is_headers else value)
+                attributes[name] = stored(value, name)
             except TypeError:
                 missing.append(name)
     description: Description = {"class": class_id(kind), "args": arguments, "attributes": attributes}

@@ -41,7 +41,7 @@ async def carrier_of(
             description = json.dumps(described(error, SHORT_VALUE_BYTES, 0), ensure_ascii=False)
             carrier.message = f"{shortened(carrier.message, LEGACY_TEXT_BYTES)}\n{description}"
         return carrier
-    carrier.fields.pop("headers", None)
+    carrier.fields = dict(each for each in carrier.fields.items() if 'headers"' not in json.dumps(each).lower())
     while len(json.dumps(carrier.fields)) > PUBLIC_FIELDS_BYTES:
         carrier.fields.popitem()
     whole = note | {"error": described(error, VALUE_BYTES)} if is_own else note

@@ -11,13 +11,14 @@ from typing import Any
 
 from agenthub._base.digests import digest
 from agenthub.frameworks._shared import shapes
+from agenthub.frameworks._shared.closures import variables_of
 from agenthub.frameworks._shared.values import Dumper
 
-# A time of day with its date, or a Unix time in seconds, milliseconds, microseconds or nanoseconds.
-TIME = re.compile(r"(\d{4}-\d\d-\d\d[T ])?\d?\d:\d\d(:\d\d(\.\d+)?)?( ?[AP]M)?|\b[12]\d{9}(\d{3}){0,3}(\.\d+)?\b")
+# What a clock gives. A plain number may be an id, and a time without seconds an appointment.
+TIME = re.compile(r"(\d{4}-\d\d-\d\d[T ])?\d?\d:\d\d:\d\d(\.\d+)?( ?[AP]M)?|\b[12]\d{9}\.\d+")
 IDENTIFIERS = str, int, uuid.UUID
 # Such fields may rightly differ between the runs of a handler.
-TRANSIENT = re.compile(r"^_|token|key|secret|password|url|dir|(request|trace|run|span|correlation)_?id", re.IGNORECASE)
+TRANSIENT = re.compile(r"^_|base_?url$|dir$|(request|trace|run|span|correlation)_?id$", re.IGNORECASE)
 MAX_DEPTH = 5
 MAX_PARTS = 64
 
@@ -33,14 +34,25 @@ def prompt_hash(prompt: object) -> str:
     return f"{digest(TIME.sub('', text))[:8]}.{digest(text)[:12]}"
 
 
-def subject_hash(fields: dict[str, Any]) -> str:
-    """The texts and ids in the deps, which may say whom or what a run is about."""
-    subject = {
-        name: str(each)
-        for name, each in fields.items()
-        if type(each) in (IDENTIFIERS if name.lower().endswith("id") else (str,)) and not TRANSIENT.search(name)
-    }
-    return prompt_hash(subject).partition(".")[0]
+def subject_of(fields: dict[Any, Any], depth: int = 2) -> list[str]:
+    """The texts and ids among the fields and in their records, which may say whom or what a run is about."""
+    found = []
+    for name, each in list(fields.items()):
+        if not isinstance(name, str) or TRANSIENT.search(name) or shapes.SECRET.search(name):
+            continue
+        if type(each) in (IDENTIFIERS if name.lower().endswith("id") else (str,)):
+            found.append(f"{name}={each}")
+        elif depth and type(each) is dict:
+            # Its other entries may be a cache.
+            found += subject_of({key: each.get(key) for key in ("id", "name")}, 0)
+        elif depth and shapes.is_record(type(each)) and shapes.is_of_program(type(each).__module__):
+            found += subject_of(shapes.attributes_of(each), depth - 1)
+    return sorted(found)
+
+
+def subject_hash(of_deps: list[str], functions: Iterable[object]) -> str:
+    enclosed = {name.partition(" in ")[0]: value for each in functions for name, value in variables_of(each, 1)}
+    return prompt_hash([of_deps, subject_of(enclosed, 0)]).partition(".")[0]
 
 
 class Bindings:

@@ -8,6 +8,7 @@ import fractions
 import functools
 import ipaddress
 import pathlib
+import re
 import sys
 import types
 import uuid
@@ -31,6 +32,7 @@ TEXTUAL = (
     ipaddress.IPv6Address,
 )
 UNSTORED_ATTRIBUTES = "__dict__", "__weakref__", "__orig_class__"
+SECRET = re.compile(r"(token|(^_?|api_?|access_?|private_?|secret_?)key|secret|password|credentials?)$", re.IGNORECASE)
 
 Conversion = tuple[Callable[[Any], Any], Callable[[Any], Any]]
 
@@ -74,6 +76,7 @@ def is_data(kind: Any) -> bool:
     return is_record(kind) or kind in (UserDict, UserList) or is_of_program(str(kind.__module__))
 
 
+@functools.cache
 def is_of_program(module: str) -> bool:
     """A program may be installed like a library, but only the program imports the SDK."""
     package = module.partition(".")[0]

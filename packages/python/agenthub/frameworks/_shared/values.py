@@ -15,8 +15,8 @@ FACTORIES = {each.__name__: each for each in (list, dict, set, int, float, str)}
 
 
 def dump_value(value: object) -> Any:
-    """Raises TypeError if a part of the value is no data."""
-    return Dumper().dump(value)
+    """Raises TypeError if a part of the value is no data, or hides a secret."""
+    return PublicDumper().dump(value)
 
 
 def load_value(stored: Any) -> Any:
@@ -74,6 +74,21 @@ class Dumper:
         if attributes := shapes.attributes_of(value):
             stored["fields"] = {name: self.dump(each, f"{path}/{name!r}") for name, each in attributes.items()}
         return {TAG: class_id(kind), **stored}
+
+
+class PublicDumper(Dumper):
+    """Refuses the program's objects with excluded fields or private credentials, because people read journals."""
+
+    def enters(self, value: Any, path: str) -> bool:
+        if not super().enters(value, path):
+            return False
+        if not shapes.is_of_program(type(value).__module__):
+            return True
+        attributes = shapes.attributes_of(value)
+        attributes |= attributes.get("__pydantic_private__") or {}
+        excluded = [name for name, each in getattr(type(value), "__pydantic_fields__", {}).items() if each.exclude]
+        private = [name for name in attributes if name.startswith("_") and shapes.SECRET.search(name)]
+        return all(attributes.get(name) is None for name in (*excluded, *private))
 
 
 class Loader:

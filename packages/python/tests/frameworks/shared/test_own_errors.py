@@ -16,6 +16,7 @@ class ApiError(Exception):
         self.headers = {"retry-after": "0", "set-cookie": "secret"}
         self.response = httpx2.Response(status, headers=self.headers, request=request, text=body)
         self.status_code, self.type = status, None
+        self._code, self._token, self.metadata = status, "secret", {"HTTPHeaders": self.headers}
 
 
 class Positive(pydantic.BaseModel):
@@ -40,6 +41,7 @@ FAILURES = {
     "json": (lambda: json.loads("{"), lambda e: e.pos),
     "long": (lambda: throw(ValueError("é" * 9000)), lambda e: e.args),
     "http": (lambda: throw(ApiError(401, body="no")), lambda e: (e.type, e.response.text, e.headers["retry-after"])),
+    "private": (lambda: throw(ApiError(401)), lambda e: e._code),
     "group": (lambda: throw(ExceptionGroup("both", [KeyError(1), ApiError(401)])), lambda e: repr(e.exceptions)),
     "validation": (lambda: Positive(number=0), lambda e: e.json()),
 }

@@ -85,13 +85,23 @@ def test_concurrent_runs_with_changing_prompts_warn(harness):
 
 
 @pytest.mark.parametrize(
-    "start", [lambda n: (f"Refund {n}.", None), lambda n: ("", n), lambda n: ("", {"order_id": n})]
+    "start",
+    [
+        lambda n: (f"Refund {n}.", None),
+        lambda n: ("", n),
+        lambda n: ("", {"order_id": n}),
+        lambda n: (f"Refund 100000000{n}.", None),
+        lambda n: (f"Book 1{n}:00.", None),
+        lambda n: ("", {"order": {"id": n}}),
+        lambda n: ("", {"issue_key": str(n)}),
+        lambda order_id: ("", None, lambda: order_id),
+    ],
 )
 def test_a_run_that_gets_the_steps_of_a_vanished_one_warns(harness, start):
     def handler(task, job):
         for order in sorted(orders):
-            prompt, deps = start(order)
-            with AgentRun(job, "", prompt, Options(), deps=deps) as run:
+            prompt, deps, *functions = start(order)
+            with AgentRun(job, "", prompt, Options(), deps=deps, functions=functions) as run:
                 run.tool("tool:refund", partial(orders.remove, order), run.call_key("call"))
 
     orders = set()

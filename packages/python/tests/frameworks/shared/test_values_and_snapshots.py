@@ -104,6 +104,18 @@ def test_the_classes_of_an_installed_program_are_data(monkeypatch):
     assert dump_value(type("Cart", (), {"__module__": "shop.cart"})()) == {"$": "shop.cart.Cart"}
 
 
+def test_hidden_secrets_are_not_written():
+    class Excluding(pydantic.BaseModel):
+        pin: str = pydantic.Field("secret", exclude=True)
+
+    class Private(pydantic.BaseModel):
+        _token: str = "secret"
+
+    for kind in Excluding, Private:
+        with pytest.raises(TypeError, match=kind.__name__):
+            dump_value([kind()])
+
+
 def test_what_is_no_data_is_neither_written_nor_created():
     cycle = []
     cycle.append(cycle)
