@@ -9,11 +9,18 @@ const CHANGE =
 const DECLARATION =
   /\b(?:const|let|var)\b[^=;]*?(?=[=;]|\bof\b)|(?:^[^(=]*|\bfunction\b[^(]*)\([^()]*\)|(?:\([^()]*\)|[\w$]+)\s*=>|,\s*[\w$]+\s*=(?!=)/g;
 
-/** The name of an outer variable that the function changes. */
-export function changedVariable(callback: (...args: never[]) => unknown): string | undefined {
+/** The name of an outer variable that the function changes, other than in a field with a `declared` name. */
+export function changedVariable(
+  callback: (...args: never[]) => unknown,
+  declared: ReadonlySet<string> = new Set(),
+): string | undefined {
   const code = callback
     .toString()
     .replace(TEXT_OR_COMMENT, (text) => text.match(PLACEHOLDER)?.join(';') ?? '0');
   const local = new Set(code.match(DECLARATION)?.join(' ').match(NAME));
-  return code.matchAll(CHANGE).find((match) => !local.has(match[1]!))?.[1];
+  return code
+    .matchAll(CHANGE)
+    .find(
+      (match) => !local.has(match[1]!) && !match[0].split(/[^\w$]+/).some((name) => declared.has(name)),
+    )?.[1];
 }

@@ -1,11 +1,12 @@
 /** Records what the program's functions decide about an agent's loop, so that later runs take the same path. */
-import type { StopCondition, ToolCallRepairFunction, ToolSet } from 'ai';
-import { hasToolCall, isLoopFinished, isStepCount } from 'ai';
+import { isDeepStrictEqual } from 'node:util';
+import type { Output, StopCondition, ToolCallRepairFunction, ToolSet } from 'ai';
+import { hasToolCall, isLoopFinished, isStepCount, parsePartialJson } from 'ai';
 import type { AgentRun } from './runs.ts';
 import { runStatefulStep } from './state.ts';
 import { fingerprintOf } from './state-values.ts';
 import { errorOf, recordOf } from './steps.ts';
-import { fromStored, toStored } from './stored-values.ts';
+import { fromStored, isObject, toStored } from './stored-values.ts';
 import { runAsTool } from './tool-step.ts';
 import type { Turns } from './turns.ts';
 
@@ -16,6 +17,7 @@ type Refinements = Readonly<Record<string, ((input: unknown) => unknown) | undef
 /** The settings with such functions, except for approvals and `prepareStep`. */
 export interface DecisionSettings {
   readonly stopWhen?: Condition | Condition[];
+  readonly output?: Output.Output<unknown>;
   readonly repairToolCall?: Repair;
   readonly experimental_repairToolCall?: Repair;
   readonly experimental_refineToolInput?: Refinements;
@@ -47,6 +49,7 @@ export function recordingDecisions(turns: Turns, settings: DecisionSettings): De
   const conditions = [stopWhen].flat();
   return {
     ...(!conditions.every(isBuiltIn) && { stopWhen: recordingStop(turns, conditions) }),
+    ...(settings.output && { output: recordingOutput(turns, settings.output) }),
     ...(repairToolCall && { repairToolCall: recordingRepair(turns, repairToolCall) }),
     ...(refinements && { experimental_refineToolInput: recordingRefinements(turns, refinements) }),
   };
@@ -73,6 +76,21 @@ function recordingStop(turns: Turns, conditions: readonly Condition[]): Conditio
       (verdicts.some(Boolean) && !recordOf(job, ...run.nextModelStep));
     return stops && decide(run, 'stop', key, () => true);
   };
+}
+
+/** A schema may add values, such as a random id. An output that only repeats the response needs no step. */
+function recordingOutput(turns: Turns, output: Output.Output<unknown>): Output.Output<unknown> {
+  const parseCompleteOutput: typeof output.parseCompleteOutput = async (response, context) => {
+    const parsed = await output.parseCompleteOutput(response, context);
+    const stored = toStored(parsed);
+    const { value: json } = await parsePartialJson(response.text);
+    const given = [response.text, json, ...(isObject(json) ? Object.values(json) : [])];
+    if (given.some((one) => isDeepStrictEqual(one, stored))) return parsed;
+    const run = turns.runWithMessages([]);
+    const recorded = await decide(run, 'output', run.uniqueKey('output', context.response.id), () => stored);
+    return isDeepStrictEqual(recorded, stored) ? parsed : fromStored(recorded);
+  };
+  return Object.assign(Object.create(output) as typeof output, { parseCompleteOutput });
 }
 
 function recordingRepair(turns: Turns, repair: Repair): Repair {

@@ -5,14 +5,13 @@ import { idOf } from '../workers/subtask-ids.ts';
 import type { Contexts } from './state.ts';
 import { fingerprintOf } from './state-values.ts';
 import type { Agent } from './steps.ts';
-import { notesOf, recordOf, refuse, warn } from './steps.ts';
+import { inheritedOptions, notesOf, recordOf, refuse, warn } from './steps.ts';
+import { withoutTimes } from './times.ts';
 
 /** Runs that were cut off in their first call have no record, so the search for records passes this many gaps. */
 const MAX_GAP = 64;
 const HASH_DIGITS = 16;
 const KEY_ADVICE = 'give each run its own key: durable(context, settings, { key })';
-
-const TIME = /\d{4}-\d\d-\d\d|\d?\d:\d\d(:\d\d(\.\d+)?)?|\b1\d{9}(\d{3})?\b/g;
 
 /** What tells a run apart from others. The closures of its tools' `functions` can't be read. */
 interface Start {
@@ -27,7 +26,7 @@ const runsByScope = new WeakMap<Scope, Map<string, Runs>>();
 /** One call of `generateText` or `streamText`. */
 export class AgentRun {
   readonly agent: Agent;
-  /** The hashes of its prompt: with its contexts, without them, and without times. */
+  /** The hashes of its prompt: with its contexts, with those but without times, and alone. */
   readonly identity: readonly string[];
   /** Those of its current turn. */
   contexts: Contexts = {};
@@ -40,7 +39,7 @@ export class AgentRun {
 
   /** Without `start`, this stands for the approved calls in a prompt, which precede the first turn. */
   constructor(agent: Agent, start?: Start) {
-    this.agent = agent;
+    this.agent = { ...agent, options: { ...inheritedOptions(agent.job.scope), ...agent.options } };
     this.runs = runsOf(agent);
     const isNumbered = start !== undefined && agent.job.isOrdered;
     this.identity = isNumbered ? this.runs.identify(start) : [];
@@ -69,7 +68,9 @@ export class AgentRun {
 
   /** Call with an error that ends the run. `consumeStream` hides such an error from the program. */
   noteFailure(error: unknown, overridesResult = false): void {
-    if (this.isStreamed) this.agent.job.scope.streamFailure = { error, overridesResult };
+    const { scope } = this.agent.job;
+    if (this.isStreamed && !scope.streamFailure?.overridesResult)
+      scope.streamFailure = { error, overridesResult };
   }
 
   /** A key that differs from those of other runs. */
@@ -116,8 +117,8 @@ class Runs {
   private readonly occurrences = new Map<string, number>();
   /** The number that each hash had in earlier executions. */
   private readonly recorded = new Map<string, number>();
-  /** The numbers of the recorded runs whose first call has overlapped another call. */
-  private readonly concurrent = new Set<number>();
+  /** The numbers of the recorded runs. */
+  private readonly numbers = new Set<number>();
   private readonly claimed = new Set<number>();
   /** The latest run with each prompt and contexts. */
   private readonly twins = new Map<string, Pick<Start, 'functions'> & { readonly number: number }>();
@@ -131,8 +132,11 @@ class Runs {
   /** Equal prompts are counted, so that a run without a record does not take the record of a later one. */
   identify({ prompt, contexts }: Start): string[] {
     const ofPrompt = fingerprintOf(prompt);
-    const timeless = fingerprintOf([prompt], (text) => text.replace(TIME, ''));
-    return [fingerprintOf([ofPrompt, contexts]), ofPrompt, timeless].map((hash) => {
+    const { host, deps } = this.agent.job.currentRun;
+    const timeless = fingerprintOf([prompt, contexts], (text) =>
+      withoutTimes(text, host.origin.acceptedAtMs, deps.clock.now()),
+    );
+    return [fingerprintOf([ofPrompt, contexts]), timeless, ofPrompt].map((hash) => {
       const occurrence = (this.occurrences.get(hash) ?? 0) + 1;
       this.occurrences.set(hash, occurrence);
       return `${hash.slice(0, HASH_DIGITS)}#${occurrence}`;
@@ -152,24 +156,24 @@ class Runs {
         `runs of an agent have started in another order, and one has got the responses of another; ${KEY_ADVICE}`,
       );
     if (
-      known === undefined &&
+      !identity.slice(0, 2).some((one) => this.recorded.has(one)) &&
       !this.agent.options.key &&
-      this.recorded.values().some((one) => one === number)
+      this.numbers.has(number)
     )
       warn(
         job,
-        `a run gets the recorded responses to another prompt; read what the prompt depends on in a step, or ${KEY_ADVICE}`,
+        `a run gets the recorded responses to another prompt or context; read what these depend on in a step, or ${KEY_ADVICE}`,
         'changed',
       );
     const [hash = ''] = identity[0]!.split('#');
     const twin = this.twins.get(hash);
     if (
       twin?.functions.some((one, at) => one !== functions[at]) &&
-      [number, twin.number].some((one) => this.concurrent.has(one))
+      [number, twin.number].some((one) => this.numbers.has(one))
     )
       warn(
         job,
-        `concurrent runs differ only in their tools, so they may get each other's results; ${KEY_ADVICE}`,
+        `runs differ only in their tools, so they may get each other's results; ${KEY_ADVICE}`,
         'keys',
       );
     this.twins.set(hash, { functions, number });
@@ -186,7 +190,7 @@ class Runs {
       end = number + MAX_GAP;
       const { identity = [] }: { identity?: string[] } = notesOf(record);
       for (const hash of identity) if (!this.recorded.has(hash)) this.recorded.set(hash, number);
-      if (record.concurrent) this.concurrent.add(number);
+      this.numbers.add(number);
     }
   }
 }

@@ -13,7 +13,8 @@ export function fingerprintOf(root: unknown, normalize = (text: string) => text)
   const visit = (value: unknown, depth: number): void => {
     if (typeof value === 'function' || depth > MAX_DEPTH) return;
     if (types.isUint8Array(value)) hash.update(value);
-    else if (types.isDate(value) || value instanceof URL) hash.update(JSON.stringify(value));
+    else if (types.isAnyArrayBuffer(value)) hash.update(new Uint8Array(value));
+    else if (types.isDate(value) || value instanceof URL) hash.update(normalize(JSON.stringify(value)));
     else if (!isObject(value)) hash.update(`${typeof value} ${normalize(String(value))}`);
     else if (!seen.has(value)) {
       seen.add(value);

@@ -80,6 +80,16 @@ export async function runStatefulStep<Notes extends object>(
   }
 }
 
+/** The names of the fields that are stored. */
+export function declaredNames({ job, options: { state = false } }: Agent, contexts: Contexts): Set<string> {
+  const owners = [...ownersOf(contexts, state, job.scope, job.isOrdered)];
+  return new Set(
+    owners.flatMap(([name, { object, declared }]) =>
+      declared === true ? [name, ...Object.keys(object)] : declared || [],
+    ),
+  );
+}
+
 /** The state around one step. */
 class Watch {
   readonly owners: ReadonlyMap<string, Owner>;

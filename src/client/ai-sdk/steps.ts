@@ -10,10 +10,11 @@ import { decodeFields, isRecorded } from '../steps/errors.ts';
 import type { Thrown } from '../steps/host.ts';
 import type { RecordedStep } from '../steps/journal.ts';
 import { ROLE } from '../steps/outages.ts';
+import type { Scope } from '../steps/scope.ts';
 import { typeOf } from '../workers/handler-error.ts';
 import type { DurableOptions } from './options.ts';
 import type { StoredError } from './stored-errors.ts';
-import { fromStoredError, lostClassOf, toStoredError } from './stored-errors.ts';
+import { fromStoredError, isShortened, lostClassOf, toStoredError } from './stored-errors.ts';
 import { splitNotes, withNotes } from './stored-values.ts';
 
 /** What one call of `durable` was given. */
@@ -51,6 +52,15 @@ const MODEL_OPTIONS = { cost: 1, [ROLE]: 'model' } as const;
 const OTHER_OPTIONS = { [ROLE]: 'framework' } as const;
 const DETAILS = '$agenthub';
 
+const optionsByScope = new WeakMap<Scope, DurableOptions>();
+
+/** The options that an agent takes from the agent around it, so that both count cost in the same unit. */
+export function inheritedOptions(scope: Scope | undefined): DurableOptions {
+  if (scope === undefined) return {};
+  const { cost, stallTimeoutMs, errors } = optionsByScope.get(scope) ?? inheritedOptions(scope.outer);
+  return { cost, stallTimeoutMs, errors };
+}
+
 /** Uses the worker's defaults for `retry` and `timeoutMs`. Rejects only with errors that are not recorded. */
 export async function runStep<Notes extends object>(
   agent: Agent,
@@ -63,6 +73,7 @@ export async function runStep<Notes extends object>(
 
   async function runTry(step: RunningStep): Promise<unknown> {
     isLive = true;
+    optionsByScope.set(job.scope, agent.options);
     let value: unknown;
     try {
       value = await call.body(step, signal ? AbortSignal.any([signal, step.signal]) : step.signal);
@@ -165,6 +176,11 @@ function restored(
     warn(
       job,
       `the recorded error of ${recorded.step} is no instance of ${lost}; add that class to the option errors of durable()`,
+    );
+  if (isShortened(thrown))
+    warn(
+      job,
+      `the recorded error of ${recorded.step} has only a part of its fields; return large details as a value`,
     );
   const error = fromStoredError(thrown, errors);
   // The description may have only the beginning of the message.

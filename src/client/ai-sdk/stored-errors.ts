@@ -1,7 +1,8 @@
 /** Describes what a model or a tool has thrown, so that a later run can throw an equal value. Pure. */
+import { types } from 'node:util';
 import * as ai from 'ai';
 import { isPlainObject } from '../values/schema.ts';
-import { isObject } from './stored-values.ts';
+import { fromStored, isObject, toStored } from './stored-values.ts';
 
 /** A class of errors. */
 export type ErrorClass = abstract new (...args: never[]) => Error;
@@ -14,6 +15,9 @@ interface StoredObject {
   readonly classes?: string[];
   /** The symbols by which `isInstance` of the AI SDK recognizes it. */
   readonly markers?: string[];
+  /** Of a date, a map, a set or a big integer. */
+  readonly value?: unknown;
+  readonly isShortened?: boolean;
   readonly fields: Record<string, StoredError>;
 }
 
@@ -21,7 +25,7 @@ interface StoredObject {
 const MAX_BYTES = 6_000;
 /** Tried in this order, until the description fits. */
 const LIMITS = [
-  { chars: MAX_BYTES, items: 100, depth: 6 },
+  { chars: MAX_BYTES, items: MAX_BYTES, depth: 6 },
   { chars: 300, items: 3, depth: 4 },
   { chars: 100, items: 0, depth: 2 },
   { chars: 100, items: 0, depth: 1 },
@@ -57,6 +61,7 @@ export function toStoredError(thrown: unknown): StoredError {
 export function fromStoredError(stored: StoredError, own: readonly ErrorClass[]): unknown {
   if (typeof stored !== 'object' || stored === null) return stored;
   if (Array.isArray(stored)) return stored.map((item) => fromStoredError(item, own));
+  if ('value' in stored) return fromStored(stored.value);
   const { classes, markers = [], fields } = stored;
   if (classes?.[0] === 'DOMException')
     return new DOMException(fields['message'] as string, fields['name'] as string);
@@ -84,9 +89,17 @@ export function lostClassOf(stored: StoredError, own: readonly ErrorClass[]): st
   return name === undefined || name === 'DOMException' || classNamed(name, own) ? undefined : name;
 }
 
+/** Whether an error of the program has lost data. The AI SDK's errors keep their status, and lose only bodies and history. */
+export function isShortened(stored: StoredError): boolean {
+  return isObject(stored) && 'isShortened' in stored;
+}
+
 function describe(value: unknown, limits: (typeof LIMITS)[number]): StoredError {
   if (typeof value === 'string') return value.slice(0, limits.chars);
   if (typeof value === 'boolean' || value === null || Number.isFinite(value)) return value as StoredError;
+  const isWhole = limits.chars === MAX_BYTES;
+  if (typeof value === 'bigint' || types.isDate(value) || types.isMap(value) || types.isSet(value))
+    return isWhole ? { value: toStored(value), fields: {} } : undefined;
   if (!isObject(value) || limits.depth === 0) return undefined;
   const inner = (part: unknown): StoredError => describe(part, { ...limits, depth: limits.depth - 1 });
   if (Array.isArray(value)) return value.slice(0, limits.items).map((item) => inner(item) ?? null);
@@ -99,13 +112,15 @@ function describe(value: unknown, limits: (typeof LIMITS)[number]): StoredError 
     .filter((key) => key.startsWith(MARKER));
   return {
     ...(isError && { classes: classesOf(value) }),
-    ...(markers.length > 0 && { markers }),
+    ...(markers.length > 0 ? { markers } : !isWhole && { isShortened: true }),
     fields: Object.fromEntries(fields.filter(([, field]) => field !== undefined)),
   };
 }
 
 function fieldOf(owner: object, name: string): unknown {
   const value: unknown = Reflect.get(owner, name);
+  // The user and the query may be credentials.
+  if (name === 'url' && typeof value === 'string') return value.replace(/(?<=\/\/)[^/]*@|\?.*/g, '');
   if (!/headers$/i.test(name) || !isObject(value)) return value;
   return Object.fromEntries(Object.entries(value).filter(([header]) => KEPT_HEADER.test(header)));
 }

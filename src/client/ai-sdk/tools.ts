@@ -119,7 +119,7 @@ class ToolCall {
       return this.interrupt(error);
     }
     const { value, failure, notes, isLive } = outcome;
-    if (!isLive && !('state' in notes)) checkClosure(run.agent, name, this.tool.execute!);
+    if (!isLive) checkClosure(run, name, this.tool.execute!);
     if (failure) {
       const { error, recorded } = failure;
       if (!isForModel(recorded, notes)) return this.interrupt(recorded);

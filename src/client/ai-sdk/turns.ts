@@ -102,7 +102,7 @@ export class Turns {
     const run = new AgentRun(this.agent, { prompt, functions, contexts: { runtimeContext, toolsContext } });
     this.runs.set(steps, run);
     // The program may be falling back to this run.
-    this.agent.job.scope.streamFailure = undefined;
+    this.agent.job.scope.answersAgain();
     return run;
   }
 }

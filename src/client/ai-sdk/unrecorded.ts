@@ -4,7 +4,8 @@ import type { StreamTextTransform, ToolSet } from 'ai';
 import { AI_SDK_TELEMETRY_TRACING_CHANNEL } from 'ai';
 import type { Job } from '../job.ts';
 import { changedVariable } from './closures.ts';
-import type { Agent } from './steps.ts';
+import type { AgentRun } from './runs.ts';
+import { declaredNames } from './state.ts';
 import { warn } from './steps.ts';
 import { runningTool } from './tool-step.ts';
 
@@ -25,11 +26,14 @@ export function checkTools(job: Job, tools: ToolSet = {}): void {
     );
 }
 
-/** Call when a run skips a finished tool that has stored no state. */
-export function checkClosure(agent: Agent, step: string, execute: (...args: never[]) => unknown): void {
-  const { state } = agent.options;
-  const isDeclared = state === false || (typeof state === 'object' && !Array.isArray(state));
-  const name = isDeclared ? undefined : changedVariable(execute);
+/** Call when a run skips a finished tool. */
+export function checkClosure(
+  { agent, contexts }: AgentRun,
+  step: string,
+  execute: (...args: never[]) => unknown,
+): void {
+  if (agent.options.state === false) return;
+  const name = changedVariable(execute, declaredNames(agent, contexts));
   if (name !== undefined)
     warn(
       agent.job,

@@ -93,7 +93,7 @@ export abstract class Run {
   emit(chunk: SizedContent): Promise<void> {
     const scope = this.scope.live;
     if (scope.dropReason !== undefined) return Promise.resolve();
-    scope.streamFailure = undefined;
+    scope.answersAgain();
     const isMuted = this.isMuted(scope) && this.stopped === undefined;
     scope.addOutput(isMuted ? 0 : 1);
     if (isMuted) return Promise.resolve();

@@ -38,7 +38,7 @@ export class Scope {
   waitedAt = -Infinity;
   /** Set by an adapter if another try would fail in the same way. */
   isLastTry = false;
-  /** Set by an adapter whose framework may hide the error of a stream from the code. Further output clears it. */
+  /** Set by an adapter whose framework may hide the error of a stream from the code. */
   streamFailure: { readonly error: unknown; readonly overridesResult: boolean } | undefined;
   /** The outage that has ended its code, if any. */
   outage: EscapedOutage | undefined;
@@ -103,6 +103,11 @@ export class Scope {
   failureBehind(returned: unknown): Scope['streamFailure'] {
     const isEmpty = returned === undefined || returned === '';
     return isEmpty || this.streamFailure?.overridesResult ? this.streamFailure : undefined;
+  }
+
+  /** Call when the code gives another answer, which may be its fallback for a failed stream. */
+  answersAgain(): void {
+    if (!this.streamFailure?.overridesResult) this.streamFailure = undefined;
   }
 
   /** Notes output, of which this run has written `chunks`. */

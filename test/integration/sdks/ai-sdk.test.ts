@@ -2,6 +2,7 @@
 import { randomUUID } from 'node:crypto';
 import { afterAll, beforeAll, describe, expect, jest, test } from '@jest/globals';
 import { generateText, isStepCount, Output, streamText } from 'ai';
+import { z } from 'zod';
 import { durable, toolStep } from '../../../src/client/ai-sdk/index.ts';
 import type { Hub } from '../../../src/client/index.ts';
 import { connect, RetryLater, StepError } from '../../../src/client/index.ts';
@@ -264,6 +265,40 @@ longTest.each([generateText, streamText])(
   },
 );
 
+longTest('a random default in the output is the same in a later run', async () => {
+  const ids = [];
+  const output = Output.object({ schema: z.object({ id: z.string().default(randomUUID) }) });
+  await replayed(turns('{}'), async (adapt) => ids.push((await generateText(adapt({ output }))).output.id));
+  expect(ids).toEqual([expect.any(String), ids[0]]);
+});
+
+longTest("an inner agent counts with the outer agent's cost function", async () => {
+  const { steps } = await run(
+    ({ prompt: last, turn }) => (last === prompt && turn === 0 ? use('ask') : 'Hi'),
+    (adapt) =>
+      textOf(adapt({ tools: { ask: toolOf(() => textOf(adapt({ prompt: 'Inner' }))) } }, { cost: () => 5 })),
+  );
+  expect(steps.map(({ cost }) => cost)).toEqual([5, 5, 5, 5]);
+});
+
+longTest('further output does not hide RetryLater from the tool of a consumed stream', async () => {
+  const look = toolOf(jest.fn(() => 'seen').mockRejectedValueOnce(new RetryLater(1)));
+  const { text } = await run(turns(use('look')), (adapt, { emit }) =>
+    consume(adapt({ tools: { look } })).then(() => emit('.')),
+  );
+  expect(text).toMatch(/seen\.$/);
+});
+
+longTest('a recorded error keeps a date, but no credentials in its URL', async () => {
+  const error = Object.assign(new Error('late'), { at: new Date(7), url: 'https://a:b@shop.test/c?key=d' });
+  const { result } = await replayed(turns(use('fail')), async (adapt) => {
+    const { content } = await generateText(adapt({ tools: { fail: toolOf(() => Promise.reject(error)) } }));
+    const { at, url } = content.find(({ type }) => type === 'tool-error').error;
+    return `${at.getTime()} ${url}`;
+  });
+  expect(result).toBe('7 https://shop.test/c');
+});
+
 describe('tools that change state at the same time', () => {
   const shop = (pause: (item: string) => unknown) =>
     replayed(turns({ calls: ['tea', 'gin'].map((item) => ['add', { item }]) }), async (adapt) => {
@@ -326,6 +361,39 @@ describe('a replay warning', () => {
         let instructions = 'Sell';
         return textOf(
           adapt({ ...acting(() => (instructions = 'Refund')), prepareStep: () => ({ instructions }) }),
+        );
+      },
+    ],
+    ['or context', (adapt, { attempt }) => textOf(adapt({ runtimeContext: { customer: attempt } }))],
+    [
+      'responses to another',
+      (adapt, { attempt }) => textOf(adapt({ prompt: `Report for 2001-01-0${attempt}` })),
+    ],
+    [
+      'runs differ only',
+      async (adapt) => {
+        for (const name of ['Ann', 'Bob']) await textOf(adapt(acting(() => name)));
+      },
+    ],
+    [
+      'a part of its fields',
+      (adapt) =>
+        textOf(
+          adapt(
+            acting(() => Promise.reject(Object.assign(new Error('bad'), { rows: Array(9_000).fill(1) }))),
+          ),
+        ),
+    ],
+    [
+      'the variable total',
+      (adapt) => {
+        const cart = [];
+        let total = 0;
+        return textOf(
+          adapt(
+            acting(() => cart.push((total += 1))),
+            { state: { cart } },
+          ),
         );
       },
     ],
