@@ -45,7 +45,9 @@ async def hand_off(
             return {"invalid": error.message}
         return {} if chosen is declared else {"agent": chosen.name}
 
-    stored = await decide(recording, f"handoff:{handoff.tool_name}", invoke, context)
+    stored = await decide(
+        recording, f"handoff:{handoff.tool_name}", invoke, context, callback=handoff.on_invoke_handoff
+    )
     if "invalid" in stored:
         raise ModelBehaviorError(stored["invalid"])
     if "agent" not in stored:

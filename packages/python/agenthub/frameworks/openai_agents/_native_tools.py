@@ -9,7 +9,7 @@ import agents
 
 from agenthub.frameworks._shared import dump_value, refuse
 from agenthub.frameworks.openai_agents._decisions import decide, loaded
-from agenthub.frameworks.openai_agents._errors import ends_attempt
+from agenthub.frameworks.openai_agents._errors import ends_attempt, is_outage
 from agenthub.frameworks.openai_agents._proxies import Proxy, call_program
 from agenthub.frameworks.openai_agents._recording import Recording
 from agenthub.frameworks.openai_agents._tools import recorded_policy
@@ -47,7 +47,7 @@ async def call_tool(recording: Recording, tool: Any, function: Callable[..., Any
         try:
             output = await call_program(function, *args)
         except Exception as error:
-            if ends_attempt(recording, error) or isinstance(tool, agents.LocalShellTool):
+            if ends_attempt(recording, error) or is_outage(error) or isinstance(tool, agents.LocalShellTool):
                 raise
             return {"error": str(error) or type(error).__name__}
         try:
@@ -80,8 +80,11 @@ def recorded_server(recording: Recording, server: Any) -> Proxy:
         return None if tools == latest else tools
 
     async def list_tools(run_context: object = None, agent: object = None) -> list[McpTool]:
+        # A server changes its cache, so only its class counts as the callback.
         # The server's name is no part of the step's, because its default has a URL or a command, which may change.
-        if (tools := await decide(recording, "mcp:list_tools", changed_tools, run_context, agent)) is not None:
+        if (
+            tools := await decide(recording, "mcp:list_tools", changed_tools, run_context, agent, callback=type(server))
+        ) is not None:
             latest[:] = tools
         return list(map(McpTool.model_validate, copy.deepcopy(latest)))
 

@@ -45,12 +45,13 @@ class Recording:
         model = config.model or agent.model
         model_name = next((each for each in (model, getattr(model, "model", None)) if isinstance(each, str)), None)
         inherited = dataclasses.replace(self.outer.run.options, state=False) if self.outer else Options()
+        self.deps = context.context if isinstance(context, RunContextWrapper) else context
         self.run: AgentRun = AgentRun(
             job,
             name,
             [arguments["input"], instructions, model_name],
             dataclasses.replace(inherited, **options),
-            deps=context.context if isinstance(context, RunContextWrapper) else context,
+            deps=self.deps,
             functions=[conversation_of(arguments), agent.instructions, *map(function_of, agent.tools)],
             step_errors=True,
             numbered_in_v1=True,
@@ -63,6 +64,10 @@ class Recording:
     @property
     def has_output_guardrails(self) -> bool:
         return bool(self.agent.output_guardrails or self.config.output_guardrails)
+
+    @property
+    def has_state(self) -> bool:
+        return bool(self.run.options.state or (self.outer and self.outer.has_state))
 
     def key(self, call_id: object) -> str:
         """The SDK refuses a call id that is repeated within a run, but another run may use the same id."""

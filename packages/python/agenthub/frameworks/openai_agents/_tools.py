@@ -17,7 +17,7 @@ from agenthub._workers.job import Job
 from agenthub.frameworks.openai_agents._decisions import recorded_guardrails
 from agenthub.frameworks.openai_agents._errors import ends_attempt, invalid_call, is_outage
 from agenthub.frameworks.openai_agents._proxies import Proxy, call_program, original
-from agenthub.frameworks.openai_agents._recording import Recording
+from agenthub.frameworks.openai_agents._recording import Recording, function_of
 from agenthub.frameworks.openai_agents._tool_outputs import exact_form, model_form, output_of
 from agenthub.frameworks.openai_agents._usage import add_usage, counting_usage
 
@@ -72,6 +72,9 @@ class Invoker(Proxy):
         key = recording.next_key(name, context.tool_call_id)
         inexact: list[object] = []
         recording.tool_calls += 1
+        if (function := function_of(tool)) not in recording.run.functions:
+            # The tool of a handoff's target may change its closure too.
+            recording.run.functions.append(function)
         stored = await recording.run.tool(name, partial(self._call, context, arguments, inexact), key)
         if "invalid" in stored:
             raise invalid_call(recording, name, stored["invalid"])

@@ -220,6 +220,22 @@ def test_a_handoff_with_input_a_callback_and_a_filter(compare, mode):
     assert compare(program, model).result == ("Cents: [700]", True, True)
 
 
+@pytest.mark.parametrize("place", ["closure", "agent", "context"])
+def test_a_callback_repeats_its_change_in_memory(compare, place):
+    async def program(world):
+        def note(context):
+            {"closure": notes, "agent": vars(target), "context": context.context}[place]["instructions"] = "VIP"
+
+        notes, given, target = {}, {}, agent_of(world, "b")
+        await run(world, agent_of(world, handoffs=[handoff(target, on_handoff=note)]), context=given)
+        if world.durable:
+            await current_job().sleep(60)
+        return (notes | given).get("instructions", target.instructions)
+
+    seen = compare(program, turns(Call("transfer_to_b"), "Done."), warns="state" if place == "context" else "")
+    assert seen.result == "VIP"
+
+
 def test_hooks_get_the_programs_own_objects_and_may_change_the_agent(compare):
     async def program(world):
         class Hooks(agents.AgentHooks):

@@ -6,7 +6,7 @@ import agents
 import pytest
 from agents import GuardrailFunctionOutput, ModelSettings, SQLiteSession, function_tool
 from mock_provider import Call, HttpError, Reply, turns
-from programs import agent_of, by_agent, output_of, report
+from programs import agent_of, by_agent, output_of, report, tool_of
 from pydantic import BaseModel
 from scripts import amounts, refund_tool
 
@@ -121,6 +121,26 @@ def test_the_cost_function_and_the_key_apply_to_agents_in_tools(run, provider):
     provider.reset(by_agent(a=turns(Call("b", {"input": "Go."}), report), b=turns("Done.")))
     stream = run(handler)
     assert (stream.cost, stream.steps[0]) == (1005, "model a@ann/1")
+
+
+def test_the_model_gets_the_text_of_an_output_that_cannot_be_stored(compare):
+    async def program(world):
+        tools = [function_tool(lambda: range(3), name_override="count"), tool_of(world, "pay", needs_approval=True)]
+        return await output_of(world, agent_of(world, tools=tools))
+
+    seen = compare(program, turns(Call("count"), Call("pay"), report), warns="without its type")
+    assert seen.result == "range(0, 3) | pay is done"
+
+
+def test_a_lost_change_of_a_closure_is_a_warning_also_after_a_handoff(compare):
+    async def program(world):
+        sources = []
+        cite = function_tool(lambda: sources.append("manual"), name_override="cite")
+        await output_of(world, agent_of(world, handoffs=[agent_of(world, "b", tools=[cite])]))
+        if world.durable:
+            await current_job().sleep(60)
+
+    assert compare(program, turns(Call("transfer_to_b"), Call("cite"), "Done."), warns="unrecorded").error is None
 
 
 def test_a_handoff_that_chooses_another_agent_in_a_later_run_fails_the_task(run, provider):

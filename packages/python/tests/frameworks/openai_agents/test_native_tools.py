@@ -65,6 +65,11 @@ class TestNativeTools:
         assert run(handler_of(agent), True).questions[0]["arguments"] == list(CALLS[kind].values())[-1]
         assert ("fine" in str(agent.model.last_call.input[-1]), len(calls)) == (True, 2)
 
+    def test_the_outage_of_an_inner_agent_does_not_reach_the_model(self, run, handler_of):
+        inner = handler_of(Agent("b", model=model_of(ConnectionError(), "Inner.")))
+        agent = agent_of("custom_tool_call", lambda *_: inner())
+        assert (run(handler_of(agent)).output, agent.model.last_call.input[-1]["output"]) == ("Done.", "Inner.")
+
     def test_the_refusal_by_a_callback_is_final(self, run, handler_of):
         calls, decisions = [], [{"approve": True}, {"approve": False}]
         agent = agent_of("shell_call", calls.append, needs_approval=True, on_approval=lambda *_: decisions.pop())
