@@ -84,6 +84,13 @@ class RecordedAgent(Proxy):
                 value = partial(decide, recording, "tool-use-behavior", value)
         return value
 
+    def __setattr__(self, name: str, value: object) -> None:
+        # The SDK binds approvals to a private attribute, which concurrent runs of one agent must not overwrite.
+        if name.startswith("_"):
+            vars(self)[name] = value
+        else:
+            super().__setattr__(name, value)
+
     async def get_all_tools(self, run_context: RunContextWrapper[Any]) -> list[Any]:
         """The SDK calls this before each turn. It may copy tools, so their calls are wrapped afterwards."""
         agent = self._recording.agent = self.wrapped

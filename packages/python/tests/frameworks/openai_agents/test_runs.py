@@ -67,6 +67,26 @@ def test_concurrent_tasks_share_an_agent(hub, mailbox):
     assert [result.text() for result in asyncio.run(main())] == ["first", "second"]
 
 
+def test_an_approval_stays_valid_while_another_run_approves_a_call_of_the_same_agent(run):
+    class Interleaving(Agent):
+        async def get_all_tools(self, run_context):
+            # The SDK lists the tools between an approval and its call.
+            if run_context.context == "first" and run_context.usage.requests and not others:
+                others.append(True)
+                await Runner.run(agent, "second")
+            return await super().get_all_tools(run_context)
+
+    async def handler():
+        others.clear()
+        return (await Runner.run(agent, "first", context="first")).final_output
+
+    refund, refunds = refund_tool(needs_approval=True)
+    model = model_of(call("refund", "1", euros=1), call("refund", "2", euros=2), "Second.", "First.")
+    agent, others = Interleaving("a", model=model, tools=[refund]), []
+    stream = run(handler, True, True, True)
+    assert (len(stream.questions), amounts(refunds), stream.output) == (2, [2, 1], "First.")
+
+
 def test_gathered_runs_of_one_agent_keep_their_answers(run):
     agent = Agent("a", model=echo_model(2))
 
