@@ -18,7 +18,7 @@ from agenthub.frameworks._keys import state_of
 from agenthub.frameworks._shared import DEFAULT_STALL_TIMEOUT_S, is_recorded, recorded_step, refuse, resolved, watched
 from agenthub.frameworks._shared.fingerprints import Bindings
 from agenthub.frameworks.langchain._calls import Call, Hook, Settings, is_in_turn, open_call
-from agenthub.frameworks.langchain._errors import is_final, wrapping_signals
+from agenthub.frameworks.langchain._errors import FRAMEWORKS, is_final, wrapping_signals
 from agenthub.frameworks.langchain._listener import Listener
 from agenthub.frameworks.langchain._restarts import can_discard_output, discard_output
 
@@ -42,9 +42,7 @@ async def model_step(job: Job, settings: Settings, request: ModelRequest[Any], h
         return await resolved(handler(request))
     traits = traits_of(request)
     call = Call(job, request.state, replace(settings, types=(*settings.types, *schemas_of(request))), traits)
-    call.functions = [
-        found for each in request.tools for name in ("func", "coroutine") if (found := getattr(each, name, None))
-    ]
+    call.functions = own_functions(request)
     twins = state_of(job, call.suffix, Twins)
     traits = digest(traits, *map(twins.bindings.hash_of, call.functions))[:12]
     twins.running.add(traits)
@@ -123,6 +121,14 @@ async def watch(listener: Listener, request: ModelRequest[Any], handler: Hook) -
             fields["stream_chunk_timeout"] = None
         request = request.override(model=model.model_copy(update=fields))
     return await resolved(watched(partial(handler, request), seconds))
+
+
+def own_functions(request: ModelRequest[Any]) -> list[Hook]:
+    """Those of the program's tools. The closures of built-in tools have caches."""
+    functions = [getattr(each, name, None) for each in request.tools for name in ("func", "coroutine")]
+    return [
+        each for each in functions if each and str(getattr(each, "__module__", "")).partition(".")[0] not in FRAMEWORKS
+    ]
 
 
 def schemas_of(request: ModelRequest[Any]) -> list[type]:
