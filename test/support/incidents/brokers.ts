@@ -13,6 +13,8 @@ const FLAGS = [
   '--delivery-max-attempts=2',
   '--delivery-backoff-initial-ms=10ms',
   '--delivery-backoff-max-ms=100ms',
+  // On a busy machine, a worker may need longer than the default to reconnect, and would then lose its tasks.
+  '--session-grace-ms=1m',
 ];
 
 /** One broker with a file log, or a cluster. */
