@@ -31,7 +31,8 @@ class Private(Log):
 
 def saying(world, text):
     async def node(state):
-        return {"log": [(await chat(world).ainvoke(text or state["log"][-1])).content]}
+        # After a crash, readers get only the text that has become a message of the state.
+        return {"log": [(await chat(world, tags=["nostream"]).ainvoke(text or state["log"][-1])).content]}
 
     return node
 
