@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import dataclasses
 import inspect
 from collections.abc import Callable, Coroutine
 from typing import Any, TypeAlias, Unpack, cast
@@ -12,8 +13,9 @@ from agents.run import RunOptions
 
 from agenthub._base.event_loops import running_loop
 from agenthub._workers.current import running_job
-from agenthub.frameworks._shared import CostFunction, Options, StateOption
+from agenthub.frameworks._shared import CostFunction, StateOption
 from agenthub.frameworks.openai_agents._agent_tools import record_agent_tools
+from agenthub.frameworks.openai_agents._recording import RunnerOptions
 from agenthub.frameworks.openai_agents._run import ResumedStream, RunnerCall
 
 __all__ = ["Runner"]
@@ -25,17 +27,19 @@ class _Options(RunOptions[Any], total=False):
     state: StateOption
     cost: CostFunction | None
     stall_timeout_s: float | None
+    requires_finish_reason: bool
 
 
 class Runner:
     """Like `agents.Runner`, with the same arguments, results and errors. Outside a handler, it only calls that class.
 
     In a handler, the calls of models, tools, guardrails and the session are steps. The model's text is emitted, and
-    approvals go through `Job.ask`. Each method has three more options, which agents in tools inherit:
+    approvals go through `Job.ask`. Each method has these further options, which agents in tools inherit:
 
     - `state`: `True`, or names of fields. A later run of the handler gets the changes of these parts of `context`.
     - `cost`: a function from a model's name and a `ModelUsage` to the cost of a call. By default, the tokens count.
     - `stall_timeout_s`: how long a stream that has begun may be silent. The default is 120, and `None` is no limit.
+    - `requires_finish_reason`: False for a server whose complete streams have neither a finish reason nor usage.
     """
 
     # Not async, so that the order of the calls numbers concurrent runs, and not their timing.
@@ -60,9 +64,9 @@ class Runner:
 
 
 def _start(method: Callable[..., object], start: Callable[[RunnerCall], object], *args: Any, **kwargs: Any) -> object:
-    own: dict[str, Any] = {name: kwargs.pop(name) for name in ("state", "cost", "stall_timeout_s") if name in kwargs}
+    own = {each.name: kwargs.pop(each.name) for each in dataclasses.fields(RunnerOptions) if each.name in kwargs}
     if (job := running_job()) is None:
-        Options(**own)  # Validates them.
+        RunnerOptions(**own)  # Validates them.
         return method(*args, **kwargs)
     record_agent_tools()
     return start(RunnerCall(job, agents.Runner, inspect.signature(method).bind(*args, **kwargs).arguments, own))

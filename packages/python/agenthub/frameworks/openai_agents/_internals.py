@@ -60,5 +60,6 @@ class CheckedChunks(Proxy):
             yield chunk
         if not has_ended:
             raise agents.ModelBehaviorError(
-                "the model's stream has ended without a finish reason"
+                "the model's stream has ended without a finish reason: "
+                "if the server never sends one, pass `requires_finish_reason=False` to the runner"
             ) from ConnectionError()

@@ -107,7 +107,9 @@ class ModelCall:
             self._deadline = None
 
     async def _stream(self) -> tuple[Json, Json]:
-        last, items, stream = None, [], checked_stream(self._model, self._request)
+        model, request, is_checked = self._model, self._request, self._recording.options.requires_finish_reason
+        stream = checked_stream(model, request) if is_checked else model.stream_response(**request)
+        last, items = None, []
         async with contextlib.AsyncExitStack() as stack:
             if inspect.isasyncgen(stream):
                 stack.push_async_callback(stream.aclose)

@@ -16,6 +16,11 @@ from agenthub.frameworks.openai_agents._output import Output
 current_recording: ContextVar["Recording | None"] = ContextVar("agenthub.current_recording", default=None)
 
 
+@dataclasses.dataclass(frozen=True)
+class RunnerOptions(Options):
+    requires_finish_reason: bool = True
+
+
 class Recording:
     """The keys of its steps begin with the first agent's name, and with `#2` in the second run of that agent."""
 
@@ -44,13 +49,14 @@ class Recording:
         instructions = agent.instructions if isinstance(agent.instructions, str) else None
         model = config.model or agent.model
         model_name = next((each for each in (model, getattr(model, "model", None)) if isinstance(each, str)), None)
-        inherited = dataclasses.replace(self.outer.run.options, state=False) if self.outer else Options()
+        inherited = dataclasses.replace(self.outer.options, state=False) if self.outer else RunnerOptions()
+        self.options: RunnerOptions = dataclasses.replace(inherited, **options)
         self.deps = context.context if isinstance(context, RunContextWrapper) else context
         self.run: AgentRun = AgentRun(
             job,
             name,
             [arguments["input"], instructions, model_name],
-            dataclasses.replace(inherited, **options),
+            self.options,
             deps=self.deps,
             functions=[conversation_of(arguments), agent.instructions, *map(function_of, agent.tools)],
             step_errors=True,

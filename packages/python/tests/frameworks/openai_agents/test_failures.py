@@ -45,6 +45,12 @@ def test_an_outage_uses_no_attempt_and_leaves_no_text(run, provider, handler_of,
     assert (stream.output, stream.text(), amounts(refunds)) == ("Two.", "One. Two.", [500])
 
 
+def test_a_server_may_be_declared_to_send_no_finish_reason(run, provider):
+    provider.reset(turns(Reply("Whole", cut=True)))
+    handler = task_of(provider, lambda provider: agent_of(provider, chat=True), requires_finish_reason=False)
+    assert run(handler, max_attempts=1).text() == "Whole"
+
+
 @pytest.mark.parametrize("place", ["tool", "guardrail"])
 def test_the_outage_of_an_inner_agent_postpones_the_task(run, provider, place):
     refund, refunds = refund_tool()
