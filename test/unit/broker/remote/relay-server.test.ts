@@ -34,7 +34,11 @@ class FakeOwner {
     isHolder: () => true,
     executor: () => '',
   };
-  readonly queues = { leaseTable: this.leaseTable, abortedLeases: { settled: () => {} } };
+  readonly queues = {
+    leaseTable: this.leaseTable,
+    abortedLeases: { settled: () => {} },
+    outages: { succeeded: () => {} },
+  };
   readonly tasks = { transitions: { succeed: (slot: number) => this.done.add(slot) } };
   readonly state = { tasks: {} };
   readonly streams = { events: { count: () => 0 } };
