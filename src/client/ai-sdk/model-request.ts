@@ -80,7 +80,7 @@ export class ModelRequest {
       listener?.onPart(part);
       if (part.type === 'text-delta') await this.emit(part.delta);
     }
-    const built = builder.build();
+    const built = builder.build(this.agent.options);
     return { ...built, request: opened.request ?? {}, response: { ...built.response, ...opened.response } };
   }
 

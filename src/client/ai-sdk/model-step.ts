@@ -155,7 +155,7 @@ function responseOf(stored: unknown): RecordedResponse {
   if (response.parts === undefined) return response;
   const builder = new ResponseBuilder();
   for (const part of unpack(response.parts)) builder.add(part);
-  return { ...builder.build(), ...response };
+  return { ...builder.build({ requiresFinishReason: false }), ...response };
 }
 
 function reportCost({ job, options }: Agent, model: string, raw: ModelResponse['usage']): void {

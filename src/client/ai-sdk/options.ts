@@ -27,6 +27,8 @@ export interface DurableOptions {
   readonly cost?: ((model: string, usage: ModelUsage) => number) | undefined;
   /** A response that has begun fails after so many milliseconds of silence. Default: 120 s. `Infinity` turns that off. */
   readonly stallTimeoutMs?: number | undefined;
+  /** Set it to false for a server whose complete streams have neither a finish reason nor usage. Default: true. */
+  readonly requiresFinishReason?: boolean | undefined;
   /** Your own classes of errors that tools or models throw, so that `instanceof` also holds for a recorded error. */
   readonly errors?: readonly ErrorClass[] | undefined;
 }
@@ -36,6 +38,7 @@ const NAMES = optionNames<DurableOptions>({
   state: true,
   cost: true,
   stallTimeoutMs: true,
+  requiresFinishReason: true,
   errors: true,
 });
 

@@ -31,8 +31,12 @@ export class ResponseBuilder {
   }
 
   /** @throws Error if the stream was cut off. */
-  build(): ModelResponse {
-    if (this.finish === undefined || isMadeUp(this.finish)) throw cutStream();
+  build({
+    requiresFinishReason = true,
+  }: {
+    readonly requiresFinishReason?: boolean | undefined;
+  }): ModelResponse {
+    if (this.finish === undefined || (requiresFinishReason && isMadeUp(this.finish))) throw cutStream();
     const { type, ...finish } = this.finish;
     return { content: this.content, warnings: this.warnings, response: this.metadata, ...finish };
   }

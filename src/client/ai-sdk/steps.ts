@@ -57,8 +57,9 @@ const optionsByScope = new WeakMap<Scope, DurableOptions>();
 /** The options that an agent takes from the agent around it, so that both count cost in the same unit. */
 export function inheritedOptions(scope: Scope | undefined): DurableOptions {
   if (scope === undefined) return {};
-  const { cost, stallTimeoutMs, errors } = optionsByScope.get(scope) ?? inheritedOptions(scope.outer);
-  return { cost, stallTimeoutMs, errors };
+  const { cost, stallTimeoutMs, requiresFinishReason, errors } =
+    optionsByScope.get(scope) ?? inheritedOptions(scope.outer);
+  return { cost, stallTimeoutMs, requiresFinishReason, errors };
 }
 
 /** Uses the worker's defaults for `retry` and `timeoutMs`. Rejects only with errors that are not recorded. */

@@ -1,6 +1,7 @@
 /** The adapter for Vercel's AI SDK with a provider's real package: the differential suite, and faults. */
 import { randomUUID } from 'node:crypto';
 import { afterAll, beforeAll, describe, expect, jest, test } from '@jest/globals';
+import { ResponseBuilder } from '../../../src/client/ai-sdk/response.ts';
 import { generateText, isStepCount, Output, streamText } from 'ai';
 import { z } from 'zod';
 import { durable, toolStep } from '../../../src/client/ai-sdk/index.ts';
@@ -439,4 +440,16 @@ describe('options', () => {
     );
     expect(result).toMatch(new RegExp(`^failed: .*${Object.keys(options)[0]}`));
   });
+});
+
+test('a stream without a finish reason is complete only with requiresFinishReason: false', () => {
+  const builder = new ResponseBuilder();
+  builder.add({ type: 'text-delta', id: '0', delta: 'Whole' });
+  builder.add({
+    type: 'finish',
+    finishReason: { unified: 'other' },
+    usage: { inputTokens: {}, outputTokens: {} },
+  });
+  expect(() => builder.build({})).toThrow('has ended before its response');
+  expect(builder.build({ requiresFinishReason: false }).content).toMatchObject([{ text: 'Whole' }]);
 });
