@@ -14,6 +14,7 @@ import { keptImageEvents } from './images.ts';
 import { planIndexer } from './indexer.ts';
 import { eventsOf } from './status/events.ts';
 import type { PlannedEvent } from './status/events.ts';
+import { natsDowngradeEvents, refusedNatsDowngrade } from './nats/downgrade.ts';
 import type { RotationStep } from './nats/keys.ts';
 import type { Rotation } from './nats/rotation.ts';
 import { planNatsRotation } from './nats/rotation.ts';
@@ -95,6 +96,7 @@ export function plan(snapshot: Snapshot): Plan {
   const invalid = [
     ...conflicts,
     ...invalidConfig(context, snapshot.pods),
+    ...refusedNatsDowngrade(snapshot, context),
     ...outdatedImage(
       context,
       cluster.spec.pools.map(({ name }) => poolState(snapshot, name)),
@@ -206,7 +208,9 @@ export function plan(snapshot: Snapshot): Plan {
         (indexer !== 'keep' || !isOfIndexer(object)) &&
         (withExposure || !isOfExposure(object)),
     ),
-    events: [...events, ...(frozen ? [] : keptImageEvents(snapshot, context))],
+    events: frozen
+      ? events
+      : [...events, ...keptImageEvents(snapshot, context), ...natsDowngradeEvents(snapshot, context)],
     // The next plan sees the new Secrets, so it can run immediately unless something is blocked.
     requeueAfterMs: create.length > 0 && snapshot.blockers.length === 0 ? 0 : requeueDelay(input, now),
   };
