@@ -6,7 +6,7 @@ import type { Child } from '../resources/child.ts';
 import { backupNetworkPolicy } from '../resources/network-policy.ts';
 import { folderOf } from './location.ts';
 import { BACKUP_CONTAINER, backupPod } from './pod.ts';
-import { isSuspendedByLoss } from './state.ts';
+import { isSuspendedByLoss } from './loss.ts';
 
 /** February 31, so that nothing is restored even if someone resumes all CronJobs of a namespace. */
 const NEVER = '0 0 31 2 *';

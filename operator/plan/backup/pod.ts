@@ -1,4 +1,4 @@
-import { ACCEPTED_UNTIL_ENV } from '../../../src/wire/documents/store-record.ts';
+import { ACCEPTED_UNTIL_ENV, UNACCEPTED_LOSS_ENV } from '../../../src/wire/documents/store-record.ts';
 import type { BackupAccess } from '../../api/spec/backup.ts';
 import { HELPER_RESOURCES, withDefaultMemory } from '../../api/spec/pods.ts';
 import type { Context } from '../context.ts';
@@ -6,6 +6,7 @@ import { defaultPool, host, INTERNAL_KEYS, labels, nameOf, PORTS, selector } fro
 import { CONTAINER_SECURITY, podBasics, secretVariable, secretVolume } from '../resources/pod.ts';
 import { strategicMerge } from '../resources/strategic-merge.ts';
 import { locationParts } from './location.ts';
+import { isSuspendedByLoss } from './loss.ts';
 
 /** The container that takes or restores a backup. */
 export const BACKUP_CONTAINER = 'backup';
@@ -49,7 +50,7 @@ export function backupPod(
       secretVariable('AGENTHUB_CLIENT_TOKEN', nameOf.internalSecret(cluster), INTERNAL_KEYS.adminToken),
       ...certificates.flatMap(({ env }) => env),
       ...location.env,
-      ...(args[0] === 'backup' ? acceptanceVariables(context) : []),
+      ...(args[0] === 'backup' ? lossVariables(context) : []),
     ],
     resources: withDefaultMemory(backup.resources ?? HELPER_RESOURCES, HELPER_RESOURCES),
     securityContext: CONTAINER_SECURITY,
@@ -77,9 +78,10 @@ export function backupPod(
   return strategicMerge(template, backup.podTemplate ?? {});
 }
 
-/** Brokers still report a loss that only the annotation has accepted. */
-function acceptanceVariables({ cluster }: Context): readonly object[] {
+/** New brokers may not know of a loss, and others still report one that only the annotation has accepted. */
+function lossVariables({ cluster }: Context): readonly object[] {
   const { loss, lastReportTime: value } = cluster.status.store ?? {};
+  if (loss && isSuspendedByLoss(cluster)) return [{ name: UNACCEPTED_LOSS_ENV, value: loss.id }];
   return loss?.accepted && value !== undefined ? [{ name: ACCEPTED_UNTIL_ENV, value }] : [];
 }
 

@@ -1,10 +1,10 @@
-import type { BrokerCluster } from '../../api/brokercluster.ts';
 import type { BackupStatus, BrokerClusterStatus } from '../../api/status.ts';
 import type { Context } from '../context.ts';
 import { formatTime, parseTime } from '../format.ts';
 import type { PodView } from '../pod-view.ts';
 import type { ConditionResult } from '../status/merge-conditions.ts';
 import type { JobView } from './job-view.ts';
+import { isSuspendedByLoss } from './loss.ts';
 
 /** What the status of a cluster says about its backups. */
 export interface BackupState {
@@ -41,14 +41,6 @@ export function hasBrokerBelow(brokers: readonly PodView[], level: number): bool
   return brokers.some(
     ({ reports: { capacity } }) => capacity !== undefined && (capacity.featureLevel ?? 0) < level,
   );
-}
-
-/**
- * Whether the schedule waits until the user accepts a loss of data. New backups would displace those that have the lost
- * data. Memory storage loses its data with every restart of NATS.
- */
-export function isSuspendedByLoss({ spec, status }: BrokerCluster): boolean {
-  return status.store?.loss?.accepted === false && spec.durability.storage !== 'memory';
 }
 
 /** Corrects a condition that would report a finished or a reachable cluster before its restore has ended. */

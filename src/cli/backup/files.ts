@@ -4,6 +4,9 @@ import { mkdir, open, readdir, realpath, rm, stat, writeFile } from 'node:fs/pro
 import { dirname, join } from 'node:path';
 import { HubError, messageOf } from '../../std/errors.ts';
 import { renameFile, syncFolder } from '../../std/files.ts';
+import type { Screen } from '../../std/terminal.ts';
+import { warn } from '../output/output.ts';
+import { originsOf } from './origin.ts';
 import type { BackupReader, BackupStorage } from './storage.ts';
 import { backupName, clusterIdIn, newestFirst } from './storage.ts';
 
@@ -11,14 +14,16 @@ const READ_BYTES = 1024 * 1024;
 const PARTIAL_NAME = /^agenthub-.*\.backup\.[0-9a-f]{8}\.partial$/;
 
 /** Backups in the file system. */
-export const FILE_STORAGE: BackupStorage = {
-  prepare: prepareFolder,
-  write: writeAtomically,
-  prune,
-  list,
-  open: openFile,
-  [Symbol.dispose]() {},
-};
+export function fileStorage(screen: Screen): BackupStorage {
+  return {
+    prepare: prepareFolder,
+    write: writeAtomically,
+    prune: (written, keep) => prune(written, keep, screen),
+    list,
+    open: openFile,
+    [Symbol.dispose]() {},
+  };
+}
 
 /** Writes a file that only its owner can read. It appears under its name only when it is complete and durable. */
 async function writeAtomically(path: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
@@ -45,13 +50,26 @@ async function prepareFolder(folder: string, now: number): Promise<string> {
   return join(folder, backupName(now));
 }
 
-/** Keeps `keep` backups in the folder of `written`: that one, even if the clock was set back, and the newest others. */
-async function prune(written: string, keep = Infinity): Promise<void> {
+/** Keeps `keep` backups of the store of `written`: that one, even if the clock was set back, and the newest others. */
+async function prune(written: string, keep: number | undefined, screen: Screen): Promise<void> {
+  if (keep === undefined) return;
   // A name with a cluster id is a copy from a bucket.
   const others = (await list(dirname(written))).filter(
     (path) => path !== written && clusterIdIn(path) === '',
   );
-  for (const path of others.slice(keep - 1)) await rm(path, { force: true });
+  const storeOf = async (path: string): Promise<string | undefined> =>
+    (await originsOf({ open: openFile }, path))[0];
+  const store = await storeOf(written);
+  const own: string[] = [];
+  const foreign: string[] = [];
+  for (const path of others)
+    (store !== undefined && (await storeOf(path)) === store ? own : foreign).push(path);
+  for (const path of own.slice(keep - 1)) await rm(path, { force: true });
+  if (foreign.length > 0)
+    warn(
+      screen,
+      `${dirname(written)} has backups of other clusters or of unknown origin (${foreign.length}), which --keep never deletes; the newest is ${foreign[0]!}`,
+    );
 }
 
 /** Turns an error of the file system into one for the user. Other errors are unchanged. */

@@ -1,5 +1,5 @@
 import { HubError } from '../../std/errors.ts';
-import { ACCEPTED_UNTIL_ENV } from '../../wire/documents/store-record.ts';
+import { ACCEPTED_UNTIL_ENV, UNACCEPTED_LOSS_ENV } from '../../wire/documents/store-record.ts';
 import type { ExportBackupResponse } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import { warn } from '../output/output.ts';
 import type { Terminal } from '../terminal.ts';
@@ -10,8 +10,14 @@ export type LossCheck = (page: ExportBackupResponse) => void;
 /** After an unaccepted loss of data, refuses a backup into a folder, and warns once about any other backup. */
 export function lossCheck({ env, stderr }: Terminal, isFolder: boolean): LossCheck {
   const acceptedUntil = Date.parse(env[ACCEPTED_UNTIL_ENV] ?? '');
+  const operatorLoss = env[UNACCEPTED_LOSS_ENV];
   let warnedId: string | undefined;
   return ({ loss }) => {
+    if (isFolder && operatorLoss)
+      throw new HubError(
+        'precondition',
+        `the cluster has lost data (see its condition DataLost), and a new backup in --dir would displace those that have the data. Restore one of them, accept the loss with the annotation agenthub.io/accept-loss=${operatorLoss}, and create a new Job`,
+      );
     if (!loss || loss.id === warnedId || Number(loss.noticedAtMs) <= acceptedUntil) return;
     const report = `the cluster has lost data (${loss.kind}: ${loss.message})`;
     if (isFolder)

@@ -1,6 +1,6 @@
 import { HubError } from '../../std/errors.ts';
 import type { Cli } from '../cli.ts';
-import { FILE_STORAGE } from './files.ts';
+import { fileStorage } from './files.ts';
 import type { BackupStorage } from './storage.ts';
 
 /** The flags that say where backups are. */
@@ -22,7 +22,7 @@ export async function openStorage(
   { s3VirtualHosts = false }: StorageFlags,
   signal: AbortSignal,
 ): Promise<BackupStorage> {
-  if (!/^\s*(s3:|\w{2,}:\/\/)/i.test(path)) return FILE_STORAGE;
+  if (!/^\s*(s3:|\w{2,}:\/\/)/i.test(path)) return fileStorage(terminal.stderr);
   if (!/^s3:\/\/[\w.-]+(\/|$)/.test(path))
     throw new HubError(
       'invalid',

@@ -30,7 +30,11 @@ export function addBackup(program: Command, cli: Cli): void {
     )
     .argument('[file]', 'file or s3://bucket/key to write, or - for standard output')
     .option('--dir <folder>', 'write a backup named by its UTC time in this folder or s3://bucket/prefix')
-    .option('--keep <n>', 'then delete all but the newest n backups in --dir', integerParser(1))
+    .option(
+      '--keep <n>',
+      'then delete all but the newest n backups of this cluster in --dir',
+      integerParser(1),
+    )
     .option(...VIRTUAL_HOSTS_OPTION)
     .examples(
       ['agenthub backup hub.backup', 'write one file'],

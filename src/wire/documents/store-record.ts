@@ -49,6 +49,9 @@ export const CLOCK_TOLERANCE_MS = 5000;
  */
 export const ACCEPTED_UNTIL_ENV = 'BACKUP_LOSSES_ACCEPTED_UNTIL';
 
+/** The variable that gives `agenthub backup` the id of a loss that the operator reports. Brokers may not know of it. */
+export const UNACCEPTED_LOSS_ENV = 'BACKUP_UNACCEPTED_LOSS';
+
 /** Writes the record as JSON, with a fixed order of properties. */
 export function writeStoreRecord(value: StoreRecord): string {
   return JSON.stringify(record.parse(value));

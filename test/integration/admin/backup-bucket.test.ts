@@ -1,17 +1,20 @@
 import { randomBytes } from 'node:crypto';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { buffer, text } from 'node:stream/consumers';
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from '@jest/globals';
 import { connect, upload } from '../../../src/client/index.ts';
+import { readStoreRecord, UNACCEPTED_LOSS_ENV } from '../../../src/wire/documents/store-record.ts';
 import { Admin } from '../../../src/wire/gen/agenthub/v1/admin_pb.ts';
 import { Authority } from '../../support/access/authority.ts';
 import type { TestBroker } from '../../support/brokers/broker.ts';
 import { brokers } from '../../support/brokers/broker.ts';
 import { TestTerminal } from '../../support/brokers/terminal.ts';
 import { IS_FULL_FORM, longTest } from '../../support/full-form.ts';
+import { until } from '../../support/inbox.ts';
 import { NatsServer } from '../../support/nats/server.ts';
+import { replaceStore } from '../../support/nats/stores.ts';
 import { s3Front } from '../../support/s3/front.ts';
 import { BUCKET, S3_KEY, S3_READ_KEY, S3Server } from '../../support/s3/server.ts';
 
@@ -127,6 +130,54 @@ test('--keep deletes only earlier backups of its own cluster in its own folder',
 test("a restore does not take the backup of an empty successor for its predecessor's", async () => {
   const empty = keyOf(await backUp({}, 1, await pool.start()));
   expect(await restoreOnce(await pool.start())).toMatchObject(failure(5, `${urlOf(empty)}, ${urlOf(good)}`));
+});
+
+test('a loss that only the operator has noticed costs no backup', async () => {
+  const env = { [UNACCEPTED_LOSS_ENV]: 'copy-1' };
+  for (const place of [urlOf(folder), dir])
+    expect(await cli(source, ['backup', '--dir', place, '--keep', '1'], env)).toMatchObject(
+      failure(5, 'accept-loss=copy-1'),
+    );
+  expect(await s3.keys(folder)).toEqual([good]);
+});
+
+longTest('an older copy costs no backup, nor does an empty store that no broker notices', async () => {
+  await using cleanup = new AsyncDisposableStack();
+  const server = cleanup.adopt(await NatsServer.start(), (started) => started.remove());
+  const settings = {
+    shards: 1,
+    data: { log: 'jetstream' },
+    nats: { servers: server.url, streamPrefix: 't' },
+  };
+  const broker = await pool.start(settings);
+  const restart = async (change: () => void) => {
+    await broker.stop();
+    await server.stop();
+    change();
+    await server.start();
+    await broker.start();
+  };
+  cleanup.defer(() => broker.stop());
+  await restart(() => server.keepStore());
+  await publish(broker, 'lost');
+  const last = keyOf(await backUp({}, 1, broker));
+  const notes = join(broker.dir, 'nats-t.json');
+  await until(
+    () =>
+      readStoreRecord(readFileSync(notes, 'utf8'))!.marks['t-0']?.sequence ===
+      broker.broker.log.extent(0).last,
+  );
+  await restart(() => server.loseSince());
+  expect(await backUp({}, 1, broker)).toMatchObject(failure(5, 'RecordsLost'));
+  await restart(() => replaceStore(server));
+  expect(await backUp({}, 1, broker)).toMatchObject(failure(5, 'LogReplaced'));
+  await restart(() => {
+    replaceStore(server);
+    rmSync(notes);
+  });
+  const unaware = await backUp({}, 1, broker);
+  expect(unaware.stderr).toContain('has backups of other clusters (2)');
+  expect(await s3.keys(folder)).toEqual([good, last, keyOf(unaware)]);
 });
 
 test('wrong settings are named, and cost no backup', async () => {

@@ -314,6 +314,32 @@ test('--dir keeps the newest backups and other files, and restores the newest ba
   expect(JSON.parse((await cli(target, 'restore', '--dir', folder)).stdout).tasks).toBe(3);
 });
 
+test("--dir never deletes the backups of a replaced store, and restores its successor's only after a restore", async () => {
+  const [former, successor, target] = [await start(), await start(), await start()];
+  const folder = join(dir, 'replaced');
+  const backUp = async (broker: TestBroker) => {
+    const { stdout, stderr } = await cli(broker, 'backup', '--dir', folder, '--keep', '1');
+    return { file: JSON.parse(stdout).file, stderr };
+  };
+  await (await hubOf(former)).publish({ to: 'clerk' });
+  const good = await backUp(former);
+  const unreadable = join(folder, 'agenthub-20200101T000000.000Z.backup');
+  writeFileSync(unreadable, 'encrypted');
+  const empty = await backUp(successor);
+  expect(empty.stderr).toContain(`(2), which --keep never deletes; the newest is ${good.file}`);
+  expect(await cli(target, 'restore', '--dir', folder)).toMatchObject({
+    code: 5,
+    stderr: expect.stringContaining(`${empty.file}, ${good.file}`),
+  });
+  await cli(successor, 'restore', good.file);
+  const { file } = await backUp(successor);
+  expect(readdirSync(folder).sort()).toEqual([unreadable, good.file, file].map((path) => basename(path)));
+  expect(JSON.parse((await cli(target, 'restore', '--dir', folder)).stdout)).toMatchObject({
+    file,
+    tasks: 1,
+  });
+});
+
 test('a truncated file restores nothing, and a truncated pipe restores its intact part', async () => {
   const [source, target] = [await start(), await start()];
   await (await hubOf(source)).publishBatch(ids(5).map((id) => ({ to: 'clerk', id })));

@@ -64,7 +64,7 @@ describe('spec.backup.s3', () => {
     expect(objectOf(made, 'NetworkPolicy', 'hub-backup').spec.egress.slice(2)).toEqual(rules);
   });
 
-  test.each([true, false])('a pod learns of a loss only if it is accepted: %s', (accepted) => {
+  test.each([true, false])('a pod learns whether a loss is accepted: %s', (accepted) => {
     const lastReportTime = '2026-01-01T00:00:00.123Z';
     const store = {
       id: 'a',
@@ -74,6 +74,9 @@ describe('spec.backup.s3', () => {
     const { jobTemplate } = objectOf(planned({ backup }, {}, { store }), 'CronJob').spec;
     expect(envOf(jobTemplate.spec.template.spec.containers[0])['BACKUP_LOSSES_ACCEPTED_UNTIL']).toBe(
       accepted ? lastReportTime : undefined,
+    );
+    expect(envOf(jobTemplate.spec.template.spec.containers[0])['BACKUP_UNACCEPTED_LOSS']).toBe(
+      accepted ? undefined : 'copy-1',
     );
   });
 
