@@ -17,6 +17,7 @@ export const TWO_FORMS = [
   'test/integration/admin/backup-bucket.test.ts',
   'test/integration/cluster/planned-stop.test.ts',
   'test/integration/nats/data-loss.test.ts',
+  'test/integration/nats/full-store.test.ts',
   'test/integration/sdks/adapters.test.ts',
   'test/integration/sdks/ai-sdk.test.ts',
   'test/integration/sdks/incidents.test.ts',
