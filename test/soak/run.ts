@@ -35,10 +35,24 @@ export async function runAgent(
   }
 
   assert.equal(result.error, '');
-  const texts = result.json();
+  checkRun({ texts: result.json(), shown: stream.text, approved }, account);
+}
+
+/** What the user of one run has seen. */
+export interface SeenRun {
+  /** The result: the text of each model call. */
+  readonly texts: Readonly<Record<string, string>>;
+  /** The text of the stream. */
+  readonly shown: string;
+  /** The amount of each question. */
+  readonly approved: readonly string[];
+}
+
+/** Throws unless a run agrees with the provider's account. */
+export function checkRun({ texts, shown, approved }: SeenRun, account: Account): void {
   for (const call of ['plan', 'orders', 'policy', 'answer'])
     assert.ok(account.responses.get(call)?.includes(texts[call]), `the model has not written the ${call}`);
-  assert.equal(stream.text, texts.plan + texts.answer);
+  assert.equal(shown, texts.plan + texts.answer);
   assert.equal(approved.length, 1);
   assert.deepEqual(
     [...account.refunds].map((refund) => refund.split(' ').at(-1)),
