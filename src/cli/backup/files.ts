@@ -50,20 +50,23 @@ async function prepareFolder(folder: string, now: number): Promise<string> {
   return join(folder, backupName(now));
 }
 
-/** Keeps `keep` backups of the store of `written`: that one, even if the clock was set back, and the newest others. */
+/**
+ * Keeps `keep` backups of the store of `written` and of the stores that were restored into it: `written`, even if the clock
+ * was set back, and the newest others.
+ */
 async function prune(written: string, keep: number | undefined, screen: Screen): Promise<void> {
   if (keep === undefined) return;
   // A name with a cluster id is a copy from a bucket.
   const others = (await list(dirname(written))).filter(
     (path) => path !== written && clusterIdIn(path) === '',
   );
-  const storeOf = async (path: string): Promise<string | undefined> =>
-    (await originsOf({ open: openFile }, path))[0];
-  const store = await storeOf(written);
+  const lineage = await originsOf({ open: openFile }, written);
   const own: string[] = [];
   const foreign: string[] = [];
-  for (const path of others)
-    (store !== undefined && (await storeOf(path)) === store ? own : foreign).push(path);
+  for (const path of others) {
+    const [store] = await originsOf({ open: openFile }, path);
+    (store !== undefined && lineage.includes(store) ? own : foreign).push(path);
+  }
   for (const path of own.slice(keep - 1)) await rm(path, { force: true });
   if (foreign.length > 0)
     warn(

@@ -314,7 +314,7 @@ test('--dir keeps the newest backups and other files, and restores the newest ba
   expect(JSON.parse((await cli(target, 'restore', '--dir', folder)).stdout).tasks).toBe(3);
 });
 
-test("--dir never deletes the backups of a replaced store, and restores its successor's only after a restore", async () => {
+test('--dir keeps the backups of a replaced store until its successor has restored one', async () => {
   const [former, successor, target] = [await start(), await start(), await start()];
   const folder = join(dir, 'replaced');
   const backUp = async (broker: TestBroker) => {
@@ -333,7 +333,7 @@ test("--dir never deletes the backups of a replaced store, and restores its succ
   });
   await cli(successor, 'restore', good.file);
   const { file } = await backUp(successor);
-  expect(readdirSync(folder).sort()).toEqual([unreadable, good.file, file].map((path) => basename(path)));
+  expect(readdirSync(folder).sort()).toEqual([unreadable, file].map((path) => basename(path)));
   expect(JSON.parse((await cli(target, 'restore', '--dir', folder)).stdout)).toMatchObject({
     file,
     tasks: 1,
