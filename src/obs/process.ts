@@ -60,7 +60,7 @@ export class NodeProcess implements ProcessProbe, CpuProbe {
   readonly startedAtSeconds = performance.timeOrigin / 1000;
   readonly #clock: Clock;
   readonly #inUse = new MemoryInUse();
-  #gc: (() => void) | undefined;
+  #gc: NodeJS.GCFunction | undefined;
   readonly #cpu: Rate;
   readonly #loopBusy: Rate;
   readonly #recentCpu: Rate;
@@ -152,9 +152,11 @@ export class NodeProcess implements ProcessProbe, CpuProbe {
     if (this.#gc === undefined) {
       // The only way to get `gc` if Node was started without this flag.
       setFlagsFromString('--expose-gc');
-      this.#gc = runInNewContext('gc') as () => void;
+      this.#gc = runInNewContext('gc') as NodeJS.GCFunction;
     }
     this.#gc();
+    // V8 counts the freed buffers as external memory until the next collection.
+    this.#gc({ type: 'minor' });
   }
 
   gcPauses(): Iterable<readonly [kind: string, pauses: Histogram]> {

@@ -55,6 +55,7 @@ export class MemoryWatermark {
     if (this.needed <= this.options.mark || Math.abs(now - this.collectedAt) < COLLECT_MS) return;
     this.collectedAt = now;
     collect();
+    this.needed = memory() + this.reserve();
   }
 
   /** The memory that is needed, as a share of the watermark. */

@@ -49,6 +49,14 @@ test('a broker refuses tasks while its memory is above the watermark, and accept
   expect(mark.exceeded()).toBeUndefined();
 });
 
+test('garbage alone refuses no task', () => {
+  let collections = () => 0;
+  const { mark, collected } = markOf(() => (collections() === 0 ? 2 * MARK : MARK), 0, [{ id: 'a' }]);
+  collections = collected;
+  mark.check();
+  expect([collected(), mark.exceeded()]).toEqual([1, undefined]);
+});
+
 test('memory is still checked after the clock was set back', () => {
   let memory = 2 * MARK;
   const { clock, mark, collected } = markOf(() => memory, 0, [{ id: 'a', pool: 'p' }]);
