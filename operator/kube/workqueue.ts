@@ -4,14 +4,15 @@ import type { Random } from '../../src/std/clock.ts';
 
 /** Options of a {@link WorkQueue}. */
 export interface WorkQueueOptions {
-  /** Retry delays per key. Default: from 0.5 s, doubling up to 30 s, with 50 % jitter. */
+  /** Retry delays per key. Default: from 0.5 s, doubling up to 10 s, with 50 % jitter. */
   readonly backoff?: BackoffOptions;
   readonly random: Random;
   /** Called when a key is taken, with the time that it spent ready in the queue. */
   readonly taken?: ((waitedMs: number) => void) | undefined;
 }
 
-const BACKOFF: BackoffOptions = { initialMs: 500, maxMs: 30_000 };
+/** Shorter than the lifetime of cached reads, so that a retry need not repeat the reads that have succeeded. */
+const BACKOFF: BackoffOptions = { initialMs: 500, maxMs: 10_000 };
 
 /**
  * A deduplicating queue of keys with delays and per-key backoff. A key is never processed twice concurrently.

@@ -26,10 +26,10 @@ function failing() {
   return { controller, triesWithin };
 }
 
-test('a reconciliation that keeps failing is retried at least every 30 s', async () => {
+test('a reconciliation that keeps failing is retried at least every 10 s', async () => {
   const { controller, triesWithin } = failing();
   controller.enqueue('agents/hub');
-  for (let round = 0; round < 12; round++) expect(await triesWithin(30_000)).toBe(1);
+  for (let round = 0; round < 12; round++) expect(await triesWithin(10_000)).toBe(1);
   expect(await triesWithin(1000)).toBe(0);
   await controller.stop();
 });
