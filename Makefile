@@ -470,13 +470,13 @@ prometheus: .tools/bin/prometheus .tools/bin/promtool
 	@touch .tools/bin/prometheus .tools/bin/promtool
 
 .PHONY: kube-apiserver
-kube-apiserver: .tools/bin/kube-apiserver .tools/bin/etcd .tools/bin/helm
+kube-apiserver: .tools/bin/kube-apiserver .tools/bin/etcd .tools/bin/kubectl .tools/bin/helm
 
 # The tests of the operator and the chart need neither root nor nodes. `make kube-tools` builds all of Kubernetes.
-.tools/bin/kube-apiserver .tools/bin/etcd .tools/bin/helm &: tools/kube/go.mod tools/kube/go.sum
-	@echo 'Building kube-apiserver, etcd and helm: six minutes the first time.'
+.tools/bin/kube-apiserver .tools/bin/etcd .tools/bin/kubectl .tools/bin/helm &: tools/kube/go.mod tools/kube/go.sum
+	@echo 'Building kube-apiserver, etcd, kubectl and helm: six minutes the first time.'
 	@tools/kube/build.sh kube-apiserver
-	@touch .tools/bin/kube-apiserver .tools/bin/etcd .tools/bin/helm
+	@touch .tools/bin/kube-apiserver .tools/bin/etcd .tools/bin/kubectl .tools/bin/helm
 
 .tools/bin/kube-apiserver-oldest: $(wildcard tools/kube-oldest/*)
 	@echo 'Building the oldest supported kube-apiserver: five minutes the first time.'

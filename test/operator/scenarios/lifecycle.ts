@@ -38,6 +38,7 @@ import {
   namespace,
   natsConfig,
   operator,
+  pauseWorkloads,
   phase,
   proxy,
   replicas,
@@ -280,8 +281,7 @@ describe('the operator, on a real API server', () => {
     async () => {
       await make();
       await phase('Ready');
-      stopStepping = true;
-      await stepping;
+      await pauseWorkloads();
       await direct.delete(POD, at('hub-nats-0'), { gracePeriodSeconds: 0 });
       await phase('Degraded');
       expect(await columns()).toMatchObject({

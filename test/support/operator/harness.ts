@@ -79,9 +79,14 @@ export function useOperator(): void {
   afterEach(async () => {
     proxy.plan = () => undefined;
     await stopOperator();
-    stopStepping = true;
-    await stepping;
+    await pauseWorkloads();
   });
+}
+
+/** From now on, pods change only when the test calls `workloads.step`. */
+export async function pauseWorkloads(): Promise<void> {
+  stopStepping = true;
+  await stepping;
 }
 
 /** Grants the operator the permissions of the chart. */
