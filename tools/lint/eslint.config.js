@@ -54,6 +54,15 @@ const RAW_HTML = [
   message: 'Payloads, names and errors are untrusted: render them as text.',
 }));
 
+/** The globals of Node, its global types, and the globals of the code that tests run in a browser. */
+const TEST_GLOBALS = Object.fromEntries(
+  [
+    ...Object.getOwnPropertyNames(globalThis),
+    ...['NodeJS', 'RequestInit', 'ResponseInit'],
+    ...['document', 'history', 'location', 'EventSource', 'HTMLDetailsElement'],
+  ].map((name) => [name, 'readonly']),
+);
+
 export default ts.config(
   {
     ignores: [
@@ -120,6 +129,7 @@ export default ts.config(
   {
     files: ['test/**/*.ts'],
     ignores: ['test/support/fast-check.ts'],
+    languageOptions: { globals: TEST_GLOBALS },
     rules: {
       'no-restricted-imports': [
         'error',
@@ -135,6 +145,7 @@ export default ts.config(
       '@typescript-eslint/no-unsafe-member-access': 'off',
       '@typescript-eslint/no-unsafe-return': 'off',
       // tsc does not check the tests.
+      'no-undef': 'error',
       '@typescript-eslint/no-unused-vars': [
         'error',
         {
