@@ -864,7 +864,10 @@ type ReplayDeadLettersResponse struct {
 	UnraisedReason string `protobuf:"bytes,6,opt,name=unraised_reason,json=unraisedReason,proto3" json:"unraised_reason,omitempty"`
 	// The `budget` of the request. Brokers before release 0.4.0 ignore that field, so they return 0. To find out without
 	// replaying a task, first make the call for an unused id.
-	Budget        uint64 `protobuf:"varint,7,opt,name=budget,proto3" json:"budget,omitempty"`
+	Budget uint64 `protobuf:"varint,7,opt,name=budget,proto3" json:"budget,omitempty"`
+	// Set if a replayed task or one of its sub-tasks has steps and began over 24 hours ago: a service may have forgotten the
+	// idempotency key of a step that runs again. It is about the first such task.
+	Warning       string `protobuf:"bytes,8,opt,name=warning,proto3" json:"warning,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -946,6 +949,13 @@ func (x *ReplayDeadLettersResponse) GetBudget() uint64 {
 		return x.Budget
 	}
 	return 0
+}
+
+func (x *ReplayDeadLettersResponse) GetWarning() string {
+	if x != nil {
+		return x.Warning
+	}
+	return ""
 }
 
 type PurgeMailboxRequest struct {
@@ -4784,7 +4794,7 @@ const file_agenthub_v1_admin_proto_rawDesc = "" +
 	"\x05group\x18\x03 \x01(\tR\x05group\x12\x19\n" +
 	"\buntil_ms\x18\x04 \x01(\x03R\auntilMs\x12\x18\n" +
 	"\aconfirm\x18\x05 \x01(\bR\aconfirm\x12\x16\n" +
-	"\x06budget\x18\x06 \x01(\x04R\x06budget\"\xff\x01\n" +
+	"\x06budget\x18\x06 \x01(\x04R\x06budget\"\x99\x02\n" +
 	"\x19ReplayDeadLettersResponse\x12\x1a\n" +
 	"\breplayed\x18\x01 \x01(\x04R\breplayed\x12\x18\n" +
 	"\askipped\x18\x02 \x01(\x04R\askipped\x12 \n" +
@@ -4792,7 +4802,8 @@ const file_agenthub_v1_admin_proto_rawDesc = "" +
 	"\x12unconfirmed_reason\x18\x04 \x01(\tR\x11unconfirmedReason\x12\x1a\n" +
 	"\bunraised\x18\x05 \x01(\x04R\bunraised\x12'\n" +
 	"\x0funraised_reason\x18\x06 \x01(\tR\x0eunraisedReason\x12\x16\n" +
-	"\x06budget\x18\a \x01(\x04R\x06budget\"{\n" +
+	"\x06budget\x18\a \x01(\x04R\x06budget\x12\x18\n" +
+	"\awarning\x18\b \x01(\tR\awarning\"{\n" +
 	"\x13PurgeMailboxRequest\x12\x18\n" +
 	"\amailbox\x18\x01 \x01(\tR\amailbox\x12\x19\n" +
 	"\btask_ids\x18\x02 \x03(\tR\ataskIds\x12\x14\n" +

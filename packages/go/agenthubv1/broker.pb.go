@@ -2044,7 +2044,12 @@ type SendInputRequest struct {
 	QuestionNumber uint32 `protobuf:"varint,5,opt,name=question_number,json=questionNumber,proto3" json:"question_number,omitempty"`
 	// Answers only a question with this `input_name`. If the task does not wait for one, it keeps the input until it does.
 	// At most 256 bytes. Not possible with `question_number`. Needs feature level 4.
-	Name          string `protobuf:"bytes,6,opt,name=name,proto3" json:"name,omitempty"`
+	Name string `protobuf:"bytes,6,opt,name=name,proto3" json:"name,omitempty"`
+	// The user for whom the caller answers. The broker records the name without verifying it, and the name grants nothing.
+	// At most 512 bytes, without control characters. Needs feature level 5.
+	OnBehalfOf string `protobuf:"bytes,7,opt,name=on_behalf_of,json=onBehalfOf,proto3" json:"on_behalf_of,omitempty"`
+	// Only between brokers. The broker that authenticates the caller replaces it.
+	Sender        *InputSender `protobuf:"bytes,8,opt,name=sender,proto3" json:"sender,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2119,6 +2124,20 @@ func (x *SendInputRequest) GetName() string {
 		return x.Name
 	}
 	return ""
+}
+
+func (x *SendInputRequest) GetOnBehalfOf() string {
+	if x != nil {
+		return x.OnBehalfOf
+	}
+	return ""
+}
+
+func (x *SendInputRequest) GetSender() *InputSender {
+	if x != nil {
+		return x.Sender
+	}
+	return nil
 }
 
 type SendInputResponse struct {
@@ -3621,14 +3640,17 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\x12ReadEventsResponse\x120\n" +
 	"\x06events\x18\x01 \x03(\v2\x18.agenthub.v1.StreamEventR\x06events\x12!\n" +
 	"\ffirst_number\x18\x02 \x01(\rR\vfirstNumber\x121\n" +
-	"\bprogress\x18\x03 \x01(\v2\x15.agenthub.v1.ProgressR\bprogress\"\xcd\x01\n" +
+	"\bprogress\x18\x03 \x01(\v2\x15.agenthub.v1.ProgressR\bprogress\"\xa1\x02\n" +
 	"\x10SendInputRequest\x12\x18\n" +
 	"\amailbox\x18\x01 \x01(\tR\amailbox\x12\x17\n" +
 	"\atask_id\x18\x02 \x01(\tR\x06taskId\x12\x19\n" +
 	"\binput_id\x18\x03 \x01(\tR\ainputId\x12.\n" +
 	"\acontent\x18\x04 \x01(\v2\x14.agenthub.v1.ContentR\acontent\x12'\n" +
 	"\x0fquestion_number\x18\x05 \x01(\rR\x0equestionNumber\x12\x12\n" +
-	"\x04name\x18\x06 \x01(\tR\x04name\"I\n" +
+	"\x04name\x18\x06 \x01(\tR\x04name\x12 \n" +
+	"\fon_behalf_of\x18\a \x01(\tR\n" +
+	"onBehalfOf\x120\n" +
+	"\x06sender\x18\b \x01(\v2\x18.agenthub.v1.InputSenderR\x06sender\"I\n" +
 	"\x11SendInputResponse\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x12\x1c\n" +
 	"\tduplicate\x18\x02 \x01(\bR\tduplicate\"@\n" +
@@ -3871,10 +3893,11 @@ var file_agenthub_v1_broker_proto_goTypes = []any{
 	(CancelOutcome)(0),              // 55: agenthub.v1.CancelOutcome
 	(*StreamEvent)(nil),             // 56: agenthub.v1.StreamEvent
 	(*Content)(nil),                 // 57: agenthub.v1.Content
-	(*WaitEnded)(nil),               // 58: agenthub.v1.WaitEnded
-	(*StoreLoss)(nil),               // 59: agenthub.v1.StoreLoss
-	(*ClientFrame)(nil),             // 60: agenthub.v1.ClientFrame
-	(*ServerFrame)(nil),             // 61: agenthub.v1.ServerFrame
+	(*InputSender)(nil),             // 58: agenthub.v1.InputSender
+	(*WaitEnded)(nil),               // 59: agenthub.v1.WaitEnded
+	(*StoreLoss)(nil),               // 60: agenthub.v1.StoreLoss
+	(*ClientFrame)(nil),             // 61: agenthub.v1.ClientFrame
+	(*ServerFrame)(nil),             // 62: agenthub.v1.ServerFrame
 }
 var file_agenthub_v1_broker_proto_depIdxs = []int32{
 	43, // 0: agenthub.v1.PublishRequest.tasks:type_name -> agenthub.v1.Task
@@ -3910,56 +3933,57 @@ var file_agenthub_v1_broker_proto_depIdxs = []int32{
 	56, // 30: agenthub.v1.ReadEventsResponse.events:type_name -> agenthub.v1.StreamEvent
 	47, // 31: agenthub.v1.ReadEventsResponse.progress:type_name -> agenthub.v1.Progress
 	57, // 32: agenthub.v1.SendInputRequest.content:type_name -> agenthub.v1.Content
-	24, // 33: agenthub.v1.ReadJournalRequest.lease:type_name -> agenthub.v1.HeldLease
-	56, // 34: agenthub.v1.ReadJournalResponse.events:type_name -> agenthub.v1.StreamEvent
-	24, // 35: agenthub.v1.ReserveCostRequest.lease:type_name -> agenthub.v1.HeldLease
-	24, // 36: agenthub.v1.ReadWaitEndsRequest.lease:type_name -> agenthub.v1.HeldLease
-	58, // 37: agenthub.v1.ReadWaitEndsResponse.ends:type_name -> agenthub.v1.WaitEnded
-	0,  // 38: agenthub.v1.SearchTasksRequest.states:type_name -> agenthub.v1.TaskState
-	42, // 39: agenthub.v1.SearchTasksRequest.headers:type_name -> agenthub.v1.SearchTasksRequest.HeadersEntry
-	53, // 40: agenthub.v1.SearchTasksResponse.records:type_name -> agenthub.v1.TaskRecord
-	35, // 41: agenthub.v1.SearchTasksResponse.gaps:type_name -> agenthub.v1.HistoryGap
-	38, // 42: agenthub.v1.LocateResponse.parts:type_name -> agenthub.v1.MailboxPart
-	44, // 43: agenthub.v1.DescribeClusterResponse.durability:type_name -> agenthub.v1.Durability
-	41, // 44: agenthub.v1.DescribeClusterResponse.brokers:type_name -> agenthub.v1.BrokerView
-	59, // 45: agenthub.v1.DescribeClusterResponse.loss:type_name -> agenthub.v1.StoreLoss
-	60, // 46: agenthub.v1.Broker.Connect:input_type -> agenthub.v1.ClientFrame
-	2,  // 47: agenthub.v1.Broker.Publish:input_type -> agenthub.v1.PublishRequest
-	6,  // 48: agenthub.v1.Broker.GetTask:input_type -> agenthub.v1.GetTaskRequest
-	8,  // 49: agenthub.v1.Broker.GetTaskTree:input_type -> agenthub.v1.GetTaskTreeRequest
-	13, // 50: agenthub.v1.Broker.CancelTask:input_type -> agenthub.v1.CancelTaskRequest
-	15, // 51: agenthub.v1.Broker.ListTasks:input_type -> agenthub.v1.ListTasksRequest
-	17, // 52: agenthub.v1.Broker.WatchTasks:input_type -> agenthub.v1.WatchTasksRequest
-	20, // 53: agenthub.v1.Broker.ReadEvents:input_type -> agenthub.v1.ReadEventsRequest
-	25, // 54: agenthub.v1.Broker.ReadJournal:input_type -> agenthub.v1.ReadJournalRequest
-	27, // 55: agenthub.v1.Broker.ReserveCost:input_type -> agenthub.v1.ReserveCostRequest
-	29, // 56: agenthub.v1.Broker.ReadWaitEnds:input_type -> agenthub.v1.ReadWaitEndsRequest
-	31, // 57: agenthub.v1.Broker.WakeTask:input_type -> agenthub.v1.WakeTaskRequest
-	22, // 58: agenthub.v1.Broker.SendInput:input_type -> agenthub.v1.SendInputRequest
-	33, // 59: agenthub.v1.Broker.SearchTasks:input_type -> agenthub.v1.SearchTasksRequest
-	36, // 60: agenthub.v1.Broker.Locate:input_type -> agenthub.v1.LocateRequest
-	39, // 61: agenthub.v1.Broker.DescribeCluster:input_type -> agenthub.v1.DescribeClusterRequest
-	61, // 62: agenthub.v1.Broker.Connect:output_type -> agenthub.v1.ServerFrame
-	3,  // 63: agenthub.v1.Broker.Publish:output_type -> agenthub.v1.PublishResponse
-	7,  // 64: agenthub.v1.Broker.GetTask:output_type -> agenthub.v1.GetTaskResponse
-	9,  // 65: agenthub.v1.Broker.GetTaskTree:output_type -> agenthub.v1.GetTaskTreeResponse
-	14, // 66: agenthub.v1.Broker.CancelTask:output_type -> agenthub.v1.CancelTaskResponse
-	16, // 67: agenthub.v1.Broker.ListTasks:output_type -> agenthub.v1.ListTasksResponse
-	18, // 68: agenthub.v1.Broker.WatchTasks:output_type -> agenthub.v1.WatchTasksResponse
-	21, // 69: agenthub.v1.Broker.ReadEvents:output_type -> agenthub.v1.ReadEventsResponse
-	26, // 70: agenthub.v1.Broker.ReadJournal:output_type -> agenthub.v1.ReadJournalResponse
-	28, // 71: agenthub.v1.Broker.ReserveCost:output_type -> agenthub.v1.ReserveCostResponse
-	30, // 72: agenthub.v1.Broker.ReadWaitEnds:output_type -> agenthub.v1.ReadWaitEndsResponse
-	32, // 73: agenthub.v1.Broker.WakeTask:output_type -> agenthub.v1.WakeTaskResponse
-	23, // 74: agenthub.v1.Broker.SendInput:output_type -> agenthub.v1.SendInputResponse
-	34, // 75: agenthub.v1.Broker.SearchTasks:output_type -> agenthub.v1.SearchTasksResponse
-	37, // 76: agenthub.v1.Broker.Locate:output_type -> agenthub.v1.LocateResponse
-	40, // 77: agenthub.v1.Broker.DescribeCluster:output_type -> agenthub.v1.DescribeClusterResponse
-	62, // [62:78] is the sub-list for method output_type
-	46, // [46:62] is the sub-list for method input_type
-	46, // [46:46] is the sub-list for extension type_name
-	46, // [46:46] is the sub-list for extension extendee
-	0,  // [0:46] is the sub-list for field type_name
+	58, // 33: agenthub.v1.SendInputRequest.sender:type_name -> agenthub.v1.InputSender
+	24, // 34: agenthub.v1.ReadJournalRequest.lease:type_name -> agenthub.v1.HeldLease
+	56, // 35: agenthub.v1.ReadJournalResponse.events:type_name -> agenthub.v1.StreamEvent
+	24, // 36: agenthub.v1.ReserveCostRequest.lease:type_name -> agenthub.v1.HeldLease
+	24, // 37: agenthub.v1.ReadWaitEndsRequest.lease:type_name -> agenthub.v1.HeldLease
+	59, // 38: agenthub.v1.ReadWaitEndsResponse.ends:type_name -> agenthub.v1.WaitEnded
+	0,  // 39: agenthub.v1.SearchTasksRequest.states:type_name -> agenthub.v1.TaskState
+	42, // 40: agenthub.v1.SearchTasksRequest.headers:type_name -> agenthub.v1.SearchTasksRequest.HeadersEntry
+	53, // 41: agenthub.v1.SearchTasksResponse.records:type_name -> agenthub.v1.TaskRecord
+	35, // 42: agenthub.v1.SearchTasksResponse.gaps:type_name -> agenthub.v1.HistoryGap
+	38, // 43: agenthub.v1.LocateResponse.parts:type_name -> agenthub.v1.MailboxPart
+	44, // 44: agenthub.v1.DescribeClusterResponse.durability:type_name -> agenthub.v1.Durability
+	41, // 45: agenthub.v1.DescribeClusterResponse.brokers:type_name -> agenthub.v1.BrokerView
+	60, // 46: agenthub.v1.DescribeClusterResponse.loss:type_name -> agenthub.v1.StoreLoss
+	61, // 47: agenthub.v1.Broker.Connect:input_type -> agenthub.v1.ClientFrame
+	2,  // 48: agenthub.v1.Broker.Publish:input_type -> agenthub.v1.PublishRequest
+	6,  // 49: agenthub.v1.Broker.GetTask:input_type -> agenthub.v1.GetTaskRequest
+	8,  // 50: agenthub.v1.Broker.GetTaskTree:input_type -> agenthub.v1.GetTaskTreeRequest
+	13, // 51: agenthub.v1.Broker.CancelTask:input_type -> agenthub.v1.CancelTaskRequest
+	15, // 52: agenthub.v1.Broker.ListTasks:input_type -> agenthub.v1.ListTasksRequest
+	17, // 53: agenthub.v1.Broker.WatchTasks:input_type -> agenthub.v1.WatchTasksRequest
+	20, // 54: agenthub.v1.Broker.ReadEvents:input_type -> agenthub.v1.ReadEventsRequest
+	25, // 55: agenthub.v1.Broker.ReadJournal:input_type -> agenthub.v1.ReadJournalRequest
+	27, // 56: agenthub.v1.Broker.ReserveCost:input_type -> agenthub.v1.ReserveCostRequest
+	29, // 57: agenthub.v1.Broker.ReadWaitEnds:input_type -> agenthub.v1.ReadWaitEndsRequest
+	31, // 58: agenthub.v1.Broker.WakeTask:input_type -> agenthub.v1.WakeTaskRequest
+	22, // 59: agenthub.v1.Broker.SendInput:input_type -> agenthub.v1.SendInputRequest
+	33, // 60: agenthub.v1.Broker.SearchTasks:input_type -> agenthub.v1.SearchTasksRequest
+	36, // 61: agenthub.v1.Broker.Locate:input_type -> agenthub.v1.LocateRequest
+	39, // 62: agenthub.v1.Broker.DescribeCluster:input_type -> agenthub.v1.DescribeClusterRequest
+	62, // 63: agenthub.v1.Broker.Connect:output_type -> agenthub.v1.ServerFrame
+	3,  // 64: agenthub.v1.Broker.Publish:output_type -> agenthub.v1.PublishResponse
+	7,  // 65: agenthub.v1.Broker.GetTask:output_type -> agenthub.v1.GetTaskResponse
+	9,  // 66: agenthub.v1.Broker.GetTaskTree:output_type -> agenthub.v1.GetTaskTreeResponse
+	14, // 67: agenthub.v1.Broker.CancelTask:output_type -> agenthub.v1.CancelTaskResponse
+	16, // 68: agenthub.v1.Broker.ListTasks:output_type -> agenthub.v1.ListTasksResponse
+	18, // 69: agenthub.v1.Broker.WatchTasks:output_type -> agenthub.v1.WatchTasksResponse
+	21, // 70: agenthub.v1.Broker.ReadEvents:output_type -> agenthub.v1.ReadEventsResponse
+	26, // 71: agenthub.v1.Broker.ReadJournal:output_type -> agenthub.v1.ReadJournalResponse
+	28, // 72: agenthub.v1.Broker.ReserveCost:output_type -> agenthub.v1.ReserveCostResponse
+	30, // 73: agenthub.v1.Broker.ReadWaitEnds:output_type -> agenthub.v1.ReadWaitEndsResponse
+	32, // 74: agenthub.v1.Broker.WakeTask:output_type -> agenthub.v1.WakeTaskResponse
+	23, // 75: agenthub.v1.Broker.SendInput:output_type -> agenthub.v1.SendInputResponse
+	34, // 76: agenthub.v1.Broker.SearchTasks:output_type -> agenthub.v1.SearchTasksResponse
+	37, // 77: agenthub.v1.Broker.Locate:output_type -> agenthub.v1.LocateResponse
+	40, // 78: agenthub.v1.Broker.DescribeCluster:output_type -> agenthub.v1.DescribeClusterResponse
+	63, // [63:79] is the sub-list for method output_type
+	47, // [47:63] is the sub-list for method input_type
+	47, // [47:47] is the sub-list for extension type_name
+	47, // [47:47] is the sub-list for extension extendee
+	0,  // [0:47] is the sub-list for field type_name
 }
 
 func init() { file_agenthub_v1_broker_proto_init() }

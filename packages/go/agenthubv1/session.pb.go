@@ -1286,7 +1286,9 @@ type Suspension struct {
 	// Instead of a question: milliseconds until the task is delivered again, at most ten years.
 	SleepMs *uint64 `protobuf:"varint,7,opt,name=sleep_ms,json=sleepMs,proto3,oneof" json:"sleep_ms,omitempty"`
 	// In replay version 2, instead of all other fields.
-	Idle          *Idle `protobuf:"bytes,8,opt,name=idle,proto3" json:"idle,omitempty"`
+	Idle *Idle `protobuf:"bytes,8,opt,name=idle,proto3" json:"idle,omitempty"`
+	// See `Question.answerers`. Needs feature level 5.
+	Answerers     []string `protobuf:"bytes,9,rep,name=answerers,proto3" json:"answerers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1373,6 +1375,13 @@ func (x *Suspension) GetSleepMs() uint64 {
 func (x *Suspension) GetIdle() *Idle {
 	if x != nil {
 		return x.Idle
+	}
+	return nil
+}
+
+func (x *Suspension) GetAnswerers() []string {
+	if x != nil {
+		return x.Answerers
 	}
 	return nil
 }
@@ -3310,7 +3319,7 @@ const file_agenthub_v1_session_proto_rawDesc = "" +
 	"suspension\x18\x02 \x01(\v2\x17.agenthub.v1.SuspensionR\n" +
 	"suspension\x12!\n" +
 	"\fhold_mailbox\x18\x03 \x01(\bR\vholdMailbox\x12\x16\n" +
-	"\x06outage\x18\x04 \x01(\tR\x06outage\"\xa8\x02\n" +
+	"\x06outage\x18\x04 \x01(\tR\x06outage\"\xc6\x02\n" +
 	"\n" +
 	"Suspension\x120\n" +
 	"\bquestion\x18\x01 \x01(\v2\x14.agenthub.v1.ContentR\bquestion\x12*\n" +
@@ -3322,7 +3331,8 @@ const file_agenthub_v1_session_proto_rawDesc = "" +
 	"\n" +
 	"timeout_ms\x18\x06 \x01(\x04R\ttimeoutMs\x12\x1e\n" +
 	"\bsleep_ms\x18\a \x01(\x04H\x00R\asleepMs\x88\x01\x01\x12%\n" +
-	"\x04idle\x18\b \x01(\v2\x11.agenthub.v1.IdleR\x04idleB\v\n" +
+	"\x04idle\x18\b \x01(\v2\x11.agenthub.v1.IdleR\x04idle\x12\x1c\n" +
+	"\tanswerers\x18\t \x03(\tR\tanswerersB\v\n" +
 	"\t_sleep_ms\"f\n" +
 	"\x04Idle\x12\x14\n" +
 	"\x05waits\x18\x01 \x03(\tR\x05waits\x12\x1a\n" +

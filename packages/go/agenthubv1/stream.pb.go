@@ -574,7 +574,10 @@ type Question struct {
 	// In replay version 2: the event number of the `WaitOpened`. An input may name either number.
 	OpenedNumber uint32 `protobuf:"varint,7,opt,name=opened_number,json=openedNumber,proto3" json:"opened_number,omitempty"`
 	// An earlier event has shown this question. The handler has run since then, and the question is still open.
-	Repeated      bool `protobuf:"varint,8,opt,name=repeated,proto3" json:"repeated,omitempty"`
+	Repeated bool `protobuf:"varint,8,opt,name=repeated,proto3" json:"repeated,omitempty"`
+	// Who may answer, of those whom the policy allows it; empty means all of them. At most 32 patterns like the `who` of a
+	// rule, such as `group:clerks`. A pattern that begins with `!` excludes. At least one pattern is no exclusion.
+	Answerers     []string `protobuf:"bytes,9,rep,name=answerers,proto3" json:"answerers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -663,6 +666,13 @@ func (x *Question) GetRepeated() bool {
 		return x.Repeated
 	}
 	return false
+}
+
+func (x *Question) GetAnswerers() []string {
+	if x != nil {
+		return x.Answerers
+	}
+	return nil
 }
 
 // A step of the handler has ended. A later event with the same id replaces this one.
@@ -1025,8 +1035,10 @@ type WaitOpened struct {
 	// Unix milliseconds. Set by the broker.
 	AtMs int64 `protobuf:"varint,7,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
 	// As in `Step`.
-	Concurrent    bool   `protobuf:"varint,8,opt,name=concurrent,proto3" json:"concurrent,omitempty"`
-	SleepsBefore  uint32 `protobuf:"varint,9,opt,name=sleeps_before,json=sleepsBefore,proto3" json:"sleeps_before,omitempty"`
+	Concurrent   bool   `protobuf:"varint,8,opt,name=concurrent,proto3" json:"concurrent,omitempty"`
+	SleepsBefore uint32 `protobuf:"varint,9,opt,name=sleeps_before,json=sleepsBefore,proto3" json:"sleeps_before,omitempty"`
+	// See `Question.answerers`. The wait gets no input of another sender, not even an early one.
+	Answerers     []string `protobuf:"bytes,10,rep,name=answerers,proto3" json:"answerers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1122,6 +1134,13 @@ func (x *WaitOpened) GetSleepsBefore() uint32 {
 		return x.SleepsBefore
 	}
 	return 0
+}
+
+func (x *WaitOpened) GetAnswerers() []string {
+	if x != nil {
+		return x.Answerers
+	}
+	return nil
 }
 
 type WaitEnded struct {
@@ -2454,9 +2473,11 @@ type JournalSummary struct {
 	// The open waits, and the ended ones that the handler may not have got, oldest first.
 	Waits []*WaitSummary `protobuf:"bytes,7,rep,name=waits,proto3" json:"waits,omitempty"`
 	// The last run has suspended the task, and no later run has written output.
-	KeepsOutput   bool             `protobuf:"varint,8,opt,name=keeps_output,json=keepsOutput,proto3" json:"keeps_output,omitempty"`
-	Warnings      []*ReplayWarning `protobuf:"bytes,9,rep,name=warnings,proto3" json:"warnings,omitempty"`
-	ReplayPlan    *ReplayPlan      `protobuf:"bytes,10,opt,name=replay_plan,json=replayPlan,proto3" json:"replay_plan,omitempty"`
+	KeepsOutput bool             `protobuf:"varint,8,opt,name=keeps_output,json=keepsOutput,proto3" json:"keeps_output,omitempty"`
+	Warnings    []*ReplayWarning `protobuf:"bytes,9,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	ReplayPlan  *ReplayPlan      `protobuf:"bytes,10,opt,name=replay_plan,json=replayPlan,proto3" json:"replay_plan,omitempty"`
+	// The distinct senders of the named inputs in `early_inputs` and `waits`.
+	Senders       []*InputSender `protobuf:"bytes,11,rep,name=senders,proto3" json:"senders,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2561,6 +2582,13 @@ func (x *JournalSummary) GetReplayPlan() *ReplayPlan {
 	return nil
 }
 
+func (x *JournalSummary) GetSenders() []*InputSender {
+	if x != nil {
+		return x.Senders
+	}
+	return nil
+}
+
 type WaitSummary struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Id        string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -2579,7 +2607,9 @@ type WaitSummary struct {
 	End       WaitEnd       `protobuf:"varint,9,opt,name=end,proto3,enum=agenthub.v1.WaitEnd" json:"end,omitempty"`
 	Inputs    []*EarlyInput `protobuf:"bytes,10,rep,name=inputs,proto3" json:"inputs,omitempty"`
 	// For a question: how many timers of the task have ended since it was opened.
-	TimersSince   uint32 `protobuf:"varint,11,opt,name=timers_since,json=timersSince,proto3" json:"timers_since,omitempty"`
+	TimersSince uint32 `protobuf:"varint,11,opt,name=timers_since,json=timersSince,proto3" json:"timers_since,omitempty"`
+	// From `WaitOpened`.
+	Answerers     []string `protobuf:"bytes,12,rep,name=answerers,proto3" json:"answerers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2691,12 +2721,21 @@ func (x *WaitSummary) GetTimersSince() uint32 {
 	return 0
 }
 
+func (x *WaitSummary) GetAnswerers() []string {
+	if x != nil {
+		return x.Answerers
+	}
+	return nil
+}
+
 type EarlyInput struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// Its event number and its idempotency key.
-	Number        uint32 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`
-	Id            string `protobuf:"bytes,3,opt,name=id,proto3" json:"id,omitempty"`
+	Number uint32 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`
+	Id     string `protobuf:"bytes,3,opt,name=id,proto3" json:"id,omitempty"`
+	// The position of its sender in `JournalSummary.senders`, from 1; 0 if the sender is unknown.
+	Sender        uint32 `protobuf:"varint,4,opt,name=sender,proto3" json:"sender,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2750,6 +2789,13 @@ func (x *EarlyInput) GetId() string {
 		return x.Id
 	}
 	return ""
+}
+
+func (x *EarlyInput) GetSender() uint32 {
+	if x != nil {
+		return x.Sender
+	}
+	return 0
 }
 
 // The first events of a task, which are stored in blobs so that the rest fits into a log record.
@@ -3316,7 +3362,7 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\x0eAttemptStarted\x12\x18\n" +
 	"\aattempt\x18\x01 \x01(\rR\aattempt\x12\x1a\n" +
 	"\bexecutor\x18\x02 \x01(\tR\bexecutor\x12\x13\n" +
-	"\x05at_ms\x18\x03 \x01(\x03R\x04atMs\"\xff\x01\n" +
+	"\x05at_ms\x18\x03 \x01(\x03R\x04atMs\"\x9d\x02\n" +
 	"\bQuestion\x12.\n" +
 	"\acontent\x18\x01 \x01(\v2\x14.agenthub.v1.ContentR\acontent\x12\x13\n" +
 	"\x05at_ms\x18\x02 \x01(\x03R\x04atMs\x12\x12\n" +
@@ -3326,7 +3372,8 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"input_name\x18\x05 \x01(\tR\tinputName\x12\"\n" +
 	"\rtimeout_at_ms\x18\x06 \x01(\x03R\vtimeoutAtMs\x12#\n" +
 	"\ropened_number\x18\a \x01(\rR\fopenedNumber\x12\x1a\n" +
-	"\brepeated\x18\b \x01(\bR\brepeated\"\xe9\x03\n" +
+	"\brepeated\x18\b \x01(\bR\brepeated\x12\x1c\n" +
+	"\tanswerers\x18\t \x03(\tR\tanswerers\"\xe9\x03\n" +
 	"\x04Step\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x10\n" +
@@ -3365,7 +3412,7 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\x05calls\x18\x03 \x01(\rR\x05calls\x121\n" +
 	"\x12cancelled_after_ms\x18\x04 \x01(\rH\x00R\x10cancelledAfterMs\x88\x01\x01\x12\x1b\n" +
 	"\ttimed_out\x18\x05 \x01(\bR\btimedOutB\x15\n" +
-	"\x13_cancelled_after_ms\"\xc0\x02\n" +
+	"\x13_cancelled_after_ms\"\xde\x02\n" +
 	"\n" +
 	"WaitOpened\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12)\n" +
@@ -3380,7 +3427,9 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\n" +
 	"concurrent\x18\b \x01(\bR\n" +
 	"concurrent\x12#\n" +
-	"\rsleeps_before\x18\t \x01(\rR\fsleepsBeforeB\x0e\n" +
+	"\rsleeps_before\x18\t \x01(\rR\fsleepsBefore\x12\x1c\n" +
+	"\tanswerers\x18\n" +
+	" \x03(\tR\tanswerersB\x0e\n" +
 	"\f_duration_ms\"}\n" +
 	"\tWaitEnded\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12&\n" +
@@ -3487,7 +3536,7 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\vRoutedInput\x12\x17\n" +
 	"\aid_hash\x18\x01 \x01(\x06R\x06idHash\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\rR\x04node\x12\x14\n" +
-	"\x05event\x18\x03 \x01(\rR\x05event\"\xda\x03\n" +
+	"\x05event\x18\x03 \x01(\rR\x05event\"\x8e\x04\n" +
 	"\x0eJournalSummary\x12\x1b\n" +
 	"\thas_steps\x18\x01 \x01(\bR\bhasSteps\x120\n" +
 	"\x14attempts_at_progress\x18\x02 \x01(\rR\x12attemptsAtProgress\x12\x1d\n" +
@@ -3501,7 +3550,8 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\bwarnings\x18\t \x03(\v2\x1a.agenthub.v1.ReplayWarningR\bwarnings\x128\n" +
 	"\vreplay_plan\x18\n" +
 	" \x01(\v2\x17.agenthub.v1.ReplayPlanR\n" +
-	"replayPlan\"\xfb\x02\n" +
+	"replayPlan\x122\n" +
+	"\asenders\x18\v \x03(\v2\x18.agenthub.v1.InputSenderR\asenders\"\x99\x03\n" +
 	"\vWaitSummary\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12)\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x15.agenthub.v1.WaitKindR\x04kind\x12\x1d\n" +
@@ -3516,12 +3566,14 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\x03end\x18\t \x01(\x0e2\x14.agenthub.v1.WaitEndR\x03end\x12/\n" +
 	"\x06inputs\x18\n" +
 	" \x03(\v2\x17.agenthub.v1.EarlyInputR\x06inputs\x12!\n" +
-	"\ftimers_since\x18\v \x01(\rR\vtimersSince\"H\n" +
+	"\ftimers_since\x18\v \x01(\rR\vtimersSince\x12\x1c\n" +
+	"\tanswerers\x18\f \x03(\tR\tanswerers\"`\n" +
 	"\n" +
 	"EarlyInput\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\rR\x06number\x12\x0e\n" +
-	"\x02id\x18\x03 \x01(\tR\x02id\"=\n" +
+	"\x02id\x18\x03 \x01(\tR\x02id\x12\x16\n" +
+	"\x06sender\x18\x04 \x01(\rR\x06sender\"=\n" +
 	"\fSealedEvents\x12-\n" +
 	"\x05parts\x18\x01 \x03(\v2\x17.agenthub.v1.SealedPartR\x05parts\"\xd1\x02\n" +
 	"\n" +
@@ -3646,8 +3698,9 @@ var file_agenthub_v1_stream_proto_goTypes = []any{
 	(*Result)(nil),                // 39: agenthub.v1.Result
 	(*Task)(nil),                  // 40: agenthub.v1.Task
 	(*JournalHeader)(nil),         // 41: agenthub.v1.JournalHeader
-	(*PayloadRef)(nil),            // 42: agenthub.v1.PayloadRef
-	(Outcome)(0),                  // 43: agenthub.v1.Outcome
+	(*InputSender)(nil),           // 42: agenthub.v1.InputSender
+	(*PayloadRef)(nil),            // 43: agenthub.v1.PayloadRef
+	(Outcome)(0),                  // 44: agenthub.v1.Outcome
 }
 var file_agenthub_v1_stream_proto_depIdxs = []int32{
 	37, // 0: agenthub.v1.StreamEvent.output:type_name -> agenthub.v1.Content
@@ -3693,23 +3746,24 @@ var file_agenthub_v1_stream_proto_depIdxs = []int32{
 	29, // 40: agenthub.v1.JournalSummary.waits:type_name -> agenthub.v1.WaitSummary
 	13, // 41: agenthub.v1.JournalSummary.warnings:type_name -> agenthub.v1.ReplayWarning
 	14, // 42: agenthub.v1.JournalSummary.replay_plan:type_name -> agenthub.v1.ReplayPlan
-	1,  // 43: agenthub.v1.WaitSummary.kind:type_name -> agenthub.v1.WaitKind
-	2,  // 44: agenthub.v1.WaitSummary.end:type_name -> agenthub.v1.WaitEnd
-	30, // 45: agenthub.v1.WaitSummary.inputs:type_name -> agenthub.v1.EarlyInput
-	32, // 46: agenthub.v1.SealedEvents.parts:type_name -> agenthub.v1.SealedPart
-	42, // 47: agenthub.v1.SealedPart.events:type_name -> agenthub.v1.PayloadRef
-	42, // 48: agenthub.v1.SealedPart.results:type_name -> agenthub.v1.PayloadRef
-	42, // 49: agenthub.v1.SealedPart.inputs:type_name -> agenthub.v1.PayloadRef
-	33, // 50: agenthub.v1.SealedPart.input_ids:type_name -> agenthub.v1.SealedInputId
-	43, // 51: agenthub.v1.EarlierNode.outcome:type_name -> agenthub.v1.Outcome
-	43, // 52: agenthub.v1.TreeNode.outcome:type_name -> agenthub.v1.Outcome
-	26, // 53: agenthub.v1.TreeNode.running:type_name -> agenthub.v1.RunningCost
-	20, // 54: agenthub.v1.TaskRecords.records:type_name -> agenthub.v1.TaskRecord
-	55, // [55:55] is the sub-list for method output_type
-	55, // [55:55] is the sub-list for method input_type
-	55, // [55:55] is the sub-list for extension type_name
-	55, // [55:55] is the sub-list for extension extendee
-	0,  // [0:55] is the sub-list for field type_name
+	42, // 43: agenthub.v1.JournalSummary.senders:type_name -> agenthub.v1.InputSender
+	1,  // 44: agenthub.v1.WaitSummary.kind:type_name -> agenthub.v1.WaitKind
+	2,  // 45: agenthub.v1.WaitSummary.end:type_name -> agenthub.v1.WaitEnd
+	30, // 46: agenthub.v1.WaitSummary.inputs:type_name -> agenthub.v1.EarlyInput
+	32, // 47: agenthub.v1.SealedEvents.parts:type_name -> agenthub.v1.SealedPart
+	43, // 48: agenthub.v1.SealedPart.events:type_name -> agenthub.v1.PayloadRef
+	43, // 49: agenthub.v1.SealedPart.results:type_name -> agenthub.v1.PayloadRef
+	43, // 50: agenthub.v1.SealedPart.inputs:type_name -> agenthub.v1.PayloadRef
+	33, // 51: agenthub.v1.SealedPart.input_ids:type_name -> agenthub.v1.SealedInputId
+	44, // 52: agenthub.v1.EarlierNode.outcome:type_name -> agenthub.v1.Outcome
+	44, // 53: agenthub.v1.TreeNode.outcome:type_name -> agenthub.v1.Outcome
+	26, // 54: agenthub.v1.TreeNode.running:type_name -> agenthub.v1.RunningCost
+	20, // 55: agenthub.v1.TaskRecords.records:type_name -> agenthub.v1.TaskRecord
+	56, // [56:56] is the sub-list for method output_type
+	56, // [56:56] is the sub-list for method input_type
+	56, // [56:56] is the sub-list for extension type_name
+	56, // [56:56] is the sub-list for extension extendee
+	0,  // [0:56] is the sub-list for field type_name
 }
 
 func init() { file_agenthub_v1_stream_proto_init() }

@@ -903,7 +903,11 @@ type Input struct {
 	// The broker has written this input, because the question's timeout has passed. Its content is the JSON value `null`.
 	TimedOut bool `protobuf:"varint,4,opt,name=timed_out,json=timedOut,proto3" json:"timed_out,omitempty"`
 	// `SendInputRequest.name`.
-	Name          string `protobuf:"bytes,5,opt,name=name,proto3" json:"name,omitempty"`
+	Name string `protobuf:"bytes,5,opt,name=name,proto3" json:"name,omitempty"`
+	// The principal that has sent the input, such as `jwt:alice@example.org`. Set by the broker from feature level 5.
+	AnsweredBy string `protobuf:"bytes,6,opt,name=answered_by,json=answeredBy,proto3" json:"answered_by,omitempty"`
+	// `SendInputRequest.on_behalf_of`.
+	OnBehalfOf    string `protobuf:"bytes,7,opt,name=on_behalf_of,json=onBehalfOf,proto3" json:"on_behalf_of,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -973,6 +977,73 @@ func (x *Input) GetName() string {
 	return ""
 }
 
+func (x *Input) GetAnsweredBy() string {
+	if x != nil {
+		return x.AnsweredBy
+	}
+	return ""
+}
+
+func (x *Input) GetOnBehalfOf() string {
+	if x != nil {
+		return x.OnBehalfOf
+	}
+	return ""
+}
+
+// The principal that has sent an input, with its groups at that time.
+type InputSender struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Groups        []string               `protobuf:"bytes,2,rep,name=groups,proto3" json:"groups,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *InputSender) Reset() {
+	*x = InputSender{}
+	mi := &file_agenthub_v1_task_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *InputSender) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*InputSender) ProtoMessage() {}
+
+func (x *InputSender) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_task_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use InputSender.ProtoReflect.Descriptor instead.
+func (*InputSender) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_task_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *InputSender) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *InputSender) GetGroups() []string {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
+}
+
 // What earlier deliveries of a task left for the next one.
 type Continuation struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -990,7 +1061,7 @@ type Continuation struct {
 
 func (x *Continuation) Reset() {
 	*x = Continuation{}
-	mi := &file_agenthub_v1_task_proto_msgTypes[5]
+	mi := &file_agenthub_v1_task_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1002,7 +1073,7 @@ func (x *Continuation) String() string {
 func (*Continuation) ProtoMessage() {}
 
 func (x *Continuation) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_task_proto_msgTypes[5]
+	mi := &file_agenthub_v1_task_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1015,7 +1086,7 @@ func (x *Continuation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Continuation.ProtoReflect.Descriptor instead.
 func (*Continuation) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_task_proto_rawDescGZIP(), []int{5}
+	return file_agenthub_v1_task_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Continuation) GetState() *Content {
@@ -1064,7 +1135,7 @@ type JournalStart struct {
 
 func (x *JournalStart) Reset() {
 	*x = JournalStart{}
-	mi := &file_agenthub_v1_task_proto_msgTypes[6]
+	mi := &file_agenthub_v1_task_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1076,7 +1147,7 @@ func (x *JournalStart) String() string {
 func (*JournalStart) ProtoMessage() {}
 
 func (x *JournalStart) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_task_proto_msgTypes[6]
+	mi := &file_agenthub_v1_task_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1089,7 +1160,7 @@ func (x *JournalStart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JournalStart.ProtoReflect.Descriptor instead.
 func (*JournalStart) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_task_proto_rawDescGZIP(), []int{6}
+	return file_agenthub_v1_task_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *JournalStart) GetEvents() [][]byte {
@@ -1133,7 +1204,7 @@ type JournalHeader struct {
 
 func (x *JournalHeader) Reset() {
 	*x = JournalHeader{}
-	mi := &file_agenthub_v1_task_proto_msgTypes[7]
+	mi := &file_agenthub_v1_task_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1145,7 +1216,7 @@ func (x *JournalHeader) String() string {
 func (*JournalHeader) ProtoMessage() {}
 
 func (x *JournalHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_task_proto_msgTypes[7]
+	mi := &file_agenthub_v1_task_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1158,7 +1229,7 @@ func (x *JournalHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JournalHeader.ProtoReflect.Descriptor instead.
 func (*JournalHeader) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_task_proto_rawDescGZIP(), []int{7}
+	return file_agenthub_v1_task_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *JournalHeader) GetReplayVersion() uint32 {
@@ -1189,7 +1260,7 @@ type Repeat struct {
 
 func (x *Repeat) Reset() {
 	*x = Repeat{}
-	mi := &file_agenthub_v1_task_proto_msgTypes[8]
+	mi := &file_agenthub_v1_task_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1201,7 +1272,7 @@ func (x *Repeat) String() string {
 func (*Repeat) ProtoMessage() {}
 
 func (x *Repeat) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_task_proto_msgTypes[8]
+	mi := &file_agenthub_v1_task_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1214,7 +1285,7 @@ func (x *Repeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Repeat.ProtoReflect.Descriptor instead.
 func (*Repeat) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_task_proto_rawDescGZIP(), []int{8}
+	return file_agenthub_v1_task_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Repeat) GetCron() string {
@@ -1263,7 +1334,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_agenthub_v1_task_proto_msgTypes[9]
+	mi := &file_agenthub_v1_task_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1275,7 +1346,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_task_proto_msgTypes[9]
+	mi := &file_agenthub_v1_task_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1288,7 +1359,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_task_proto_rawDescGZIP(), []int{9}
+	return file_agenthub_v1_task_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Result) GetTaskId() string {
@@ -1410,7 +1481,7 @@ type Progress struct {
 
 func (x *Progress) Reset() {
 	*x = Progress{}
-	mi := &file_agenthub_v1_task_proto_msgTypes[10]
+	mi := &file_agenthub_v1_task_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1422,7 +1493,7 @@ func (x *Progress) String() string {
 func (*Progress) ProtoMessage() {}
 
 func (x *Progress) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_task_proto_msgTypes[10]
+	mi := &file_agenthub_v1_task_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1435,7 +1506,7 @@ func (x *Progress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Progress.ProtoReflect.Descriptor instead.
 func (*Progress) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_task_proto_rawDescGZIP(), []int{10}
+	return file_agenthub_v1_task_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Progress) GetTaskId() string {
@@ -1579,13 +1650,20 @@ const file_agenthub_v1_task_proto_rawDesc = "" +
 	"\fcontent_type\x18\x04 \x01(\tR\vcontentType\x12\x12\n" +
 	"\x04step\x18\x05 \x01(\tR\x04step\x12\x1a\n" +
 	"\brepeated\x18\x06 \x01(\bR\brepeatedB\a\n" +
-	"\x05value\"\x8d\x01\n" +
+	"\x05value\"\xd0\x01\n" +
 	"\x05Input\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12.\n" +
 	"\acontent\x18\x02 \x01(\v2\x14.agenthub.v1.ContentR\acontent\x12\x13\n" +
 	"\x05at_ms\x18\x03 \x01(\x03R\x04atMs\x12\x1b\n" +
 	"\ttimed_out\x18\x04 \x01(\bR\btimedOut\x12\x12\n" +
-	"\x04name\x18\x05 \x01(\tR\x04name\"\xcc\x01\n" +
+	"\x04name\x18\x05 \x01(\tR\x04name\x12\x1f\n" +
+	"\vanswered_by\x18\x06 \x01(\tR\n" +
+	"answeredBy\x12 \n" +
+	"\fon_behalf_of\x18\a \x01(\tR\n" +
+	"onBehalfOf\"9\n" +
+	"\vInputSender\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
+	"\x06groups\x18\x02 \x03(\tR\x06groups\"\xcc\x01\n" +
 	"\fContinuation\x12*\n" +
 	"\x05state\x18\x01 \x01(\v2\x14.agenthub.v1.ContentR\x05state\x12*\n" +
 	"\x06inputs\x18\x02 \x03(\v2\x12.agenthub.v1.InputR\x06inputs\x123\n" +
@@ -1670,7 +1748,7 @@ func file_agenthub_v1_task_proto_rawDescGZIP() []byte {
 }
 
 var file_agenthub_v1_task_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_agenthub_v1_task_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
+var file_agenthub_v1_task_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_agenthub_v1_task_proto_goTypes = []any{
 	(Priority)(0),         // 0: agenthub.v1.Priority
 	(BusyPolicy)(0),       // 1: agenthub.v1.BusyPolicy
@@ -1680,20 +1758,21 @@ var file_agenthub_v1_task_proto_goTypes = []any{
 	(*TaskParent)(nil),    // 5: agenthub.v1.TaskParent
 	(*Content)(nil),       // 6: agenthub.v1.Content
 	(*Input)(nil),         // 7: agenthub.v1.Input
-	(*Continuation)(nil),  // 8: agenthub.v1.Continuation
-	(*JournalStart)(nil),  // 9: agenthub.v1.JournalStart
-	(*JournalHeader)(nil), // 10: agenthub.v1.JournalHeader
-	(*Repeat)(nil),        // 11: agenthub.v1.Repeat
-	(*Result)(nil),        // 12: agenthub.v1.Result
-	(*Progress)(nil),      // 13: agenthub.v1.Progress
-	nil,                   // 14: agenthub.v1.Task.HeadersEntry
-	nil,                   // 15: agenthub.v1.Result.HeadersEntry
+	(*InputSender)(nil),   // 8: agenthub.v1.InputSender
+	(*Continuation)(nil),  // 9: agenthub.v1.Continuation
+	(*JournalStart)(nil),  // 10: agenthub.v1.JournalStart
+	(*JournalHeader)(nil), // 11: agenthub.v1.JournalHeader
+	(*Repeat)(nil),        // 12: agenthub.v1.Repeat
+	(*Result)(nil),        // 13: agenthub.v1.Result
+	(*Progress)(nil),      // 14: agenthub.v1.Progress
+	nil,                   // 15: agenthub.v1.Task.HeadersEntry
+	nil,                   // 16: agenthub.v1.Result.HeadersEntry
 }
 var file_agenthub_v1_task_proto_depIdxs = []int32{
 	0,  // 0: agenthub.v1.Task.priority:type_name -> agenthub.v1.Priority
-	14, // 1: agenthub.v1.Task.headers:type_name -> agenthub.v1.Task.HeadersEntry
-	11, // 2: agenthub.v1.Task.repeat:type_name -> agenthub.v1.Repeat
-	8,  // 3: agenthub.v1.Task.continuation:type_name -> agenthub.v1.Continuation
+	15, // 1: agenthub.v1.Task.headers:type_name -> agenthub.v1.Task.HeadersEntry
+	12, // 2: agenthub.v1.Task.repeat:type_name -> agenthub.v1.Repeat
+	9,  // 3: agenthub.v1.Task.continuation:type_name -> agenthub.v1.Continuation
 	1,  // 4: agenthub.v1.Task.if_busy:type_name -> agenthub.v1.BusyPolicy
 	5,  // 5: agenthub.v1.Task.parent:type_name -> agenthub.v1.TaskParent
 	4,  // 6: agenthub.v1.Task.payload_ref:type_name -> agenthub.v1.PayloadRef
@@ -1701,10 +1780,10 @@ var file_agenthub_v1_task_proto_depIdxs = []int32{
 	6,  // 8: agenthub.v1.Input.content:type_name -> agenthub.v1.Content
 	6,  // 9: agenthub.v1.Continuation.state:type_name -> agenthub.v1.Content
 	7,  // 10: agenthub.v1.Continuation.inputs:type_name -> agenthub.v1.Input
-	9,  // 11: agenthub.v1.Continuation.journal:type_name -> agenthub.v1.JournalStart
-	10, // 12: agenthub.v1.JournalStart.header:type_name -> agenthub.v1.JournalHeader
+	10, // 11: agenthub.v1.Continuation.journal:type_name -> agenthub.v1.JournalStart
+	11, // 12: agenthub.v1.JournalStart.header:type_name -> agenthub.v1.JournalHeader
 	2,  // 13: agenthub.v1.Result.outcome:type_name -> agenthub.v1.Outcome
-	15, // 14: agenthub.v1.Result.headers:type_name -> agenthub.v1.Result.HeadersEntry
+	16, // 14: agenthub.v1.Result.headers:type_name -> agenthub.v1.Result.HeadersEntry
 	4,  // 15: agenthub.v1.Result.payload_ref:type_name -> agenthub.v1.PayloadRef
 	16, // [16:16] is the sub-list for method output_type
 	16, // [16:16] is the sub-list for method input_type
@@ -1729,7 +1808,7 @@ func file_agenthub_v1_task_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_agenthub_v1_task_proto_rawDesc), len(file_agenthub_v1_task_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   13,
+			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

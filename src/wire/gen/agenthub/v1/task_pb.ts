@@ -12,7 +12,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file agenthub/v1/task.proto.
  */
 export const file_agenthub_v1_task: GenFile = /*@__PURE__*/
-  fileDesc("ChZhZ2VudGh1Yi92MS90YXNrLnByb3RvEgthZ2VudGh1Yi52MSLCBgoEVGFzaxIKCgJpZBgBIAEoCRIKCgJ0bxgCIAEoCRIMCgR0eXBlGAMgASgJEhEKCXJlcXVlc3RlchgEIAEoCRInCghwcmlvcml0eRgFIAEoDjIVLmFnZW50aHViLnYxLlByaW9yaXR5EhMKC2RlYWRsaW5lX21zGAYgASgDEhUKDW5vdF9iZWZvcmVfbXMYByABKAMSFAoMbWF4X2F0dGVtcHRzGAggASgNEhIKCmJhY2tvZmZfbXMYCSABKA0SEgoKbWF4X3J1bl9tcxgKIAEoDRIUCgxjb250ZW50X3R5cGUYCyABKAkSLwoHaGVhZGVycxgMIAMoCzIeLmFnZW50aHViLnYxLlRhc2suSGVhZGVyc0VudHJ5EhIKCmNvbnRleHRfaWQYDSABKAkSDwoHcGF5bG9hZBgOIAEoDBIQCghkZWxheV9tcxgPIAEoAxIOCgZ0dGxfbXMYECABKAMSEwoLa2VlcF9yZXN1bHQYESABKAgSIwoGcmVwZWF0GBIgASgLMhMuYWdlbnRodWIudjEuUmVwZWF0Eg4KBnJldGFpbhgTIAEoCBIQCghub19yZXBseRgUIAEoCBIvCgxjb250aW51YXRpb24YFSABKAsyGS5hZ2VudGh1Yi52MS5Db250aW51YXRpb24SEQoJbm9fcmVwbGF5GBYgASgIEhIKCnNlcmlhbF9rZXkYFyABKAkSKAoHaWZfYnVzeRgYIAEoDjIXLmFnZW50aHViLnYxLkJ1c3lQb2xpY3kSFAoMZmFpcm5lc3Nfa2V5GBkgASgJEhcKD2ZhaXJuZXNzX3dlaWdodBgaIAEoDRIUCgxhZmZpbml0eV9rZXkYGyABKAkSDAoEY29zdBgcIAEoDRInCgZwYXJlbnQYHSABKAsyFy5hZ2VudGh1Yi52MS5UYXNrUGFyZW50Eg4KBmJ1ZGdldBgeIAEoBBIsCgtwYXlsb2FkX3JlZhgfIAEoCzIXLmFnZW50aHViLnYxLlBheWxvYWRSZWYSGAoQY2FuY2Vsc19vd25fb25seRggIAEoCBouCgxIZWFkZXJzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASI2CgpQYXlsb2FkUmVmEgoKAmlkGAEgASgJEgwKBHNpemUYAiABKAQSDgoGc2hhMjU2GAMgASgMIoECCgpUYXNrUGFyZW50Eg8KB21haWxib3gYASABKAkSCgoCaWQYAiABKAkSEAoIZGV0YWNoZWQYAyABKAgSFAoMcm9vdF9tYWlsYm94GAQgASgJEg8KB3Jvb3RfaWQYBSABKAkSDQoFZGVwdGgYBiABKA0SGQoRYW5zd2Vyc19xdWVzdGlvbnMYByABKAgSDwoHcmVwbGF5cxgIIAEoDRIRCglub19idWRnZXQYCSABKAgSEQoJcGxhY2VtZW50GAogASgNEhIKCnByaXZhdGVfaWQYCyABKAgSKAoKY2xlYW51cF9vbhgMIAMoDjIULmFnZW50aHViLnYxLk91dGNvbWUieAoHQ29udGVudBIOCgR0ZXh0GAEgASgJSAASDgoEanNvbhgCIAEoCUgAEg4KBGRhdGEYAyABKAxIABIUCgxjb250ZW50X3R5cGUYBCABKAkSDAoEc3RlcBgFIAEoCRIQCghyZXBlYXRlZBgGIAEoCEIHCgV2YWx1ZSJqCgVJbnB1dBIKCgJpZBgBIAEoCRIlCgdjb250ZW50GAIgASgLMhQuYWdlbnRodWIudjEuQ29udGVudBINCgVhdF9tcxgDIAEoAxIRCgl0aW1lZF9vdXQYBCABKAgSDAoEbmFtZRgFIAEoCSKhAQoMQ29udGludWF0aW9uEiMKBXN0YXRlGAEgASgLMhQuYWdlbnRodWIudjEuQ29udGVudBIiCgZpbnB1dHMYAiADKAsyEi5hZ2VudGh1Yi52MS5JbnB1dBIqCgdqb3VybmFsGAMgASgLMhkuYWdlbnRodWIudjEuSm91cm5hbFN0YXJ0EhwKFGZpcnN0X2FjY2VwdGVkX2F0X21zGAQgASgDInoKDEpvdXJuYWxTdGFydBIOCgZldmVudHMYASADKAwSEwoLZXZlbnRfY291bnQYAiABKA0SGQoRY29udGludWVzX2F0dGVtcHQYAyABKAgSKgoGaGVhZGVyGAQgASgLMhouYWdlbnRodWIudjEuSm91cm5hbEhlYWRlciI+Cg1Kb3VybmFsSGVhZGVyEhYKDnJlcGxheV92ZXJzaW9uGAEgASgNEhUKDWtleV9uYW1lc3BhY2UYAiABKAkiKQoGUmVwZWF0EgwKBGNyb24YASABKAkSEQoJdGltZV96b25lGAIgASgJIpYDCgZSZXN1bHQSDwoHdGFza19pZBgBIAEoCRIKCgJ0bxgCIAEoCRIMCgR0eXBlGAMgASgJEhEKCXJlcXVlc3RlchgEIAEoCRIlCgdvdXRjb21lGAUgASgOMhQuYWdlbnRodWIudjEuT3V0Y29tZRIQCghleGVjdXRvchgGIAEoCRIPCgdwYXlsb2FkGAcgASgMEhQKDGNvbnRlbnRfdHlwZRgIIAEoCRINCgVlcnJvchgJIAEoCRIQCghhdHRlbXB0cxgKIAEoDRIWCg5maW5pc2hlZF9hdF9tcxgLIAEoAxIxCgdoZWFkZXJzGAwgAygLMiAuYWdlbnRodWIudjEuUmVzdWx0LkhlYWRlcnNFbnRyeRISCgpjb250ZXh0X2lkGA0gASgJEiwKC3BheWxvYWRfcmVmGB8gASgLMhcuYWdlbnRodWIudjEuUGF5bG9hZFJlZhouCgxIZWFkZXJzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4AUoECBcQGEoECB0QHkoECCAQISKsAQoIUHJvZ3Jlc3MSDwoHdGFza19pZBgBIAEoCRIKCgJ0bxgCIAEoCRIRCglyZXF1ZXN0ZXIYAyABKAkSEAoIZXhlY3V0b3IYBCABKAkSDwoHcGVyY2VudBgFIAEoDRIPCgdtZXNzYWdlGAYgASgJEg8KB3BheWxvYWQYByABKAwSFAoMY29udGVudF90eXBlGAggASgJEhUKDXVwZGF0ZWRfYXRfbXMYCSABKAMqigEKCFByaW9yaXR5EhgKFFBSSU9SSVRZX1VOU1BFQ0lGSUVEEAASEAoMUFJJT1JJVFlfTE9XEAESEwoPUFJJT1JJVFlfTUVESVVNEAISEQoNUFJJT1JJVFlfSElHSBADEhUKEVBSSU9SSVRZX0NSSVRJQ0FMEAQSEwoPUFJJT1JJVFlfVVJHRU5UEAUqjAEKCkJ1c3lQb2xpY3kSGwoXQlVTWV9QT0xJQ1lfVU5TUEVDSUZJRUQQABIVChFCVVNZX1BPTElDWV9RVUVVRRABEhcKE0JVU1lfUE9MSUNZX1JFUExBQ0UQAhIZChVCVVNZX1BPTElDWV9JTlRFUlJVUFQQAxIWChJCVVNZX1BPTElDWV9SRUpFQ1QQBCqQAQoHT3V0Y29tZRIXChNPVVRDT01FX1VOU1BFQ0lGSUVEEAASFQoRT1VUQ09NRV9TVUNDRUVERUQQARISCg5PVVRDT01FX0ZBSUxFRBACEhUKEU9VVENPTUVfQ0FOQ0VMTEVEEAMSEwoPT1VUQ09NRV9FWFBJUkVEEAQSFQoRT1VUQ09NRV9ERUxJVkVSRUQQBWIGcHJvdG8z");
+  fileDesc("ChZhZ2VudGh1Yi92MS90YXNrLnByb3RvEgthZ2VudGh1Yi52MSLCBgoEVGFzaxIKCgJpZBgBIAEoCRIKCgJ0bxgCIAEoCRIMCgR0eXBlGAMgASgJEhEKCXJlcXVlc3RlchgEIAEoCRInCghwcmlvcml0eRgFIAEoDjIVLmFnZW50aHViLnYxLlByaW9yaXR5EhMKC2RlYWRsaW5lX21zGAYgASgDEhUKDW5vdF9iZWZvcmVfbXMYByABKAMSFAoMbWF4X2F0dGVtcHRzGAggASgNEhIKCmJhY2tvZmZfbXMYCSABKA0SEgoKbWF4X3J1bl9tcxgKIAEoDRIUCgxjb250ZW50X3R5cGUYCyABKAkSLwoHaGVhZGVycxgMIAMoCzIeLmFnZW50aHViLnYxLlRhc2suSGVhZGVyc0VudHJ5EhIKCmNvbnRleHRfaWQYDSABKAkSDwoHcGF5bG9hZBgOIAEoDBIQCghkZWxheV9tcxgPIAEoAxIOCgZ0dGxfbXMYECABKAMSEwoLa2VlcF9yZXN1bHQYESABKAgSIwoGcmVwZWF0GBIgASgLMhMuYWdlbnRodWIudjEuUmVwZWF0Eg4KBnJldGFpbhgTIAEoCBIQCghub19yZXBseRgUIAEoCBIvCgxjb250aW51YXRpb24YFSABKAsyGS5hZ2VudGh1Yi52MS5Db250aW51YXRpb24SEQoJbm9fcmVwbGF5GBYgASgIEhIKCnNlcmlhbF9rZXkYFyABKAkSKAoHaWZfYnVzeRgYIAEoDjIXLmFnZW50aHViLnYxLkJ1c3lQb2xpY3kSFAoMZmFpcm5lc3Nfa2V5GBkgASgJEhcKD2ZhaXJuZXNzX3dlaWdodBgaIAEoDRIUCgxhZmZpbml0eV9rZXkYGyABKAkSDAoEY29zdBgcIAEoDRInCgZwYXJlbnQYHSABKAsyFy5hZ2VudGh1Yi52MS5UYXNrUGFyZW50Eg4KBmJ1ZGdldBgeIAEoBBIsCgtwYXlsb2FkX3JlZhgfIAEoCzIXLmFnZW50aHViLnYxLlBheWxvYWRSZWYSGAoQY2FuY2Vsc19vd25fb25seRggIAEoCBouCgxIZWFkZXJzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASI2CgpQYXlsb2FkUmVmEgoKAmlkGAEgASgJEgwKBHNpemUYAiABKAQSDgoGc2hhMjU2GAMgASgMIoECCgpUYXNrUGFyZW50Eg8KB21haWxib3gYASABKAkSCgoCaWQYAiABKAkSEAoIZGV0YWNoZWQYAyABKAgSFAoMcm9vdF9tYWlsYm94GAQgASgJEg8KB3Jvb3RfaWQYBSABKAkSDQoFZGVwdGgYBiABKA0SGQoRYW5zd2Vyc19xdWVzdGlvbnMYByABKAgSDwoHcmVwbGF5cxgIIAEoDRIRCglub19idWRnZXQYCSABKAgSEQoJcGxhY2VtZW50GAogASgNEhIKCnByaXZhdGVfaWQYCyABKAgSKAoKY2xlYW51cF9vbhgMIAMoDjIULmFnZW50aHViLnYxLk91dGNvbWUieAoHQ29udGVudBIOCgR0ZXh0GAEgASgJSAASDgoEanNvbhgCIAEoCUgAEg4KBGRhdGEYAyABKAxIABIUCgxjb250ZW50X3R5cGUYBCABKAkSDAoEc3RlcBgFIAEoCRIQCghyZXBlYXRlZBgGIAEoCEIHCgV2YWx1ZSKVAQoFSW5wdXQSCgoCaWQYASABKAkSJQoHY29udGVudBgCIAEoCzIULmFnZW50aHViLnYxLkNvbnRlbnQSDQoFYXRfbXMYAyABKAMSEQoJdGltZWRfb3V0GAQgASgIEgwKBG5hbWUYBSABKAkSEwoLYW5zd2VyZWRfYnkYBiABKAkSFAoMb25fYmVoYWxmX29mGAcgASgJIisKC0lucHV0U2VuZGVyEgwKBG5hbWUYASABKAkSDgoGZ3JvdXBzGAIgAygJIqEBCgxDb250aW51YXRpb24SIwoFc3RhdGUYASABKAsyFC5hZ2VudGh1Yi52MS5Db250ZW50EiIKBmlucHV0cxgCIAMoCzISLmFnZW50aHViLnYxLklucHV0EioKB2pvdXJuYWwYAyABKAsyGS5hZ2VudGh1Yi52MS5Kb3VybmFsU3RhcnQSHAoUZmlyc3RfYWNjZXB0ZWRfYXRfbXMYBCABKAMiegoMSm91cm5hbFN0YXJ0Eg4KBmV2ZW50cxgBIAMoDBITCgtldmVudF9jb3VudBgCIAEoDRIZChFjb250aW51ZXNfYXR0ZW1wdBgDIAEoCBIqCgZoZWFkZXIYBCABKAsyGi5hZ2VudGh1Yi52MS5Kb3VybmFsSGVhZGVyIj4KDUpvdXJuYWxIZWFkZXISFgoOcmVwbGF5X3ZlcnNpb24YASABKA0SFQoNa2V5X25hbWVzcGFjZRgCIAEoCSIpCgZSZXBlYXQSDAoEY3JvbhgBIAEoCRIRCgl0aW1lX3pvbmUYAiABKAkilgMKBlJlc3VsdBIPCgd0YXNrX2lkGAEgASgJEgoKAnRvGAIgASgJEgwKBHR5cGUYAyABKAkSEQoJcmVxdWVzdGVyGAQgASgJEiUKB291dGNvbWUYBSABKA4yFC5hZ2VudGh1Yi52MS5PdXRjb21lEhAKCGV4ZWN1dG9yGAYgASgJEg8KB3BheWxvYWQYByABKAwSFAoMY29udGVudF90eXBlGAggASgJEg0KBWVycm9yGAkgASgJEhAKCGF0dGVtcHRzGAogASgNEhYKDmZpbmlzaGVkX2F0X21zGAsgASgDEjEKB2hlYWRlcnMYDCADKAsyIC5hZ2VudGh1Yi52MS5SZXN1bHQuSGVhZGVyc0VudHJ5EhIKCmNvbnRleHRfaWQYDSABKAkSLAoLcGF5bG9hZF9yZWYYHyABKAsyFy5hZ2VudGh1Yi52MS5QYXlsb2FkUmVmGi4KDEhlYWRlcnNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBSgQIFxAYSgQIHRAeSgQIIBAhIqwBCghQcm9ncmVzcxIPCgd0YXNrX2lkGAEgASgJEgoKAnRvGAIgASgJEhEKCXJlcXVlc3RlchgDIAEoCRIQCghleGVjdXRvchgEIAEoCRIPCgdwZXJjZW50GAUgASgNEg8KB21lc3NhZ2UYBiABKAkSDwoHcGF5bG9hZBgHIAEoDBIUCgxjb250ZW50X3R5cGUYCCABKAkSFQoNdXBkYXRlZF9hdF9tcxgJIAEoAyqKAQoIUHJpb3JpdHkSGAoUUFJJT1JJVFlfVU5TUEVDSUZJRUQQABIQCgxQUklPUklUWV9MT1cQARITCg9QUklPUklUWV9NRURJVU0QAhIRCg1QUklPUklUWV9ISUdIEAMSFQoRUFJJT1JJVFlfQ1JJVElDQUwQBBITCg9QUklPUklUWV9VUkdFTlQQBSqMAQoKQnVzeVBvbGljeRIbChdCVVNZX1BPTElDWV9VTlNQRUNJRklFRBAAEhUKEUJVU1lfUE9MSUNZX1FVRVVFEAESFwoTQlVTWV9QT0xJQ1lfUkVQTEFDRRACEhkKFUJVU1lfUE9MSUNZX0lOVEVSUlVQVBADEhYKEkJVU1lfUE9MSUNZX1JFSkVDVBAEKpABCgdPdXRjb21lEhcKE09VVENPTUVfVU5TUEVDSUZJRUQQABIVChFPVVRDT01FX1NVQ0NFRURFRBABEhIKDk9VVENPTUVfRkFJTEVEEAISFQoRT1VUQ09NRV9DQU5DRUxMRUQQAxITCg9PVVRDT01FX0VYUElSRUQQBBIVChFPVVRDT01FX0RFTElWRVJFRBAFYgZwcm90bzM");
 
 /**
  * Work for one mailbox. The broker reads only the fields that it needs to route and keep the task. The receiver gets
@@ -501,6 +501,20 @@ export type Input = Message<"agenthub.v1.Input"> & {
    * @generated from field: string name = 5;
    */
   name: string;
+
+  /**
+   * The principal that has sent the input, such as `jwt:alice@example.org`. Set by the broker from feature level 5.
+   *
+   * @generated from field: string answered_by = 6;
+   */
+  answeredBy: string;
+
+  /**
+   * `SendInputRequest.on_behalf_of`.
+   *
+   * @generated from field: string on_behalf_of = 7;
+   */
+  onBehalfOf: string;
 };
 
 /**
@@ -509,6 +523,30 @@ export type Input = Message<"agenthub.v1.Input"> & {
  */
 export const InputSchema: GenMessage<Input> = /*@__PURE__*/
   messageDesc(file_agenthub_v1_task, 4);
+
+/**
+ * The principal that has sent an input, with its groups at that time.
+ *
+ * @generated from message agenthub.v1.InputSender
+ */
+export type InputSender = Message<"agenthub.v1.InputSender"> & {
+  /**
+   * @generated from field: string name = 1;
+   */
+  name: string;
+
+  /**
+   * @generated from field: repeated string groups = 2;
+   */
+  groups: string[];
+};
+
+/**
+ * Describes the message agenthub.v1.InputSender.
+ * Use `create(InputSenderSchema)` to create a new message.
+ */
+export const InputSenderSchema: GenMessage<InputSender> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_task, 5);
 
 /**
  * What earlier deliveries of a task left for the next one.
@@ -550,7 +588,7 @@ export type Continuation = Message<"agenthub.v1.Continuation"> & {
  * Use `create(ContinuationSchema)` to create a new message.
  */
 export const ContinuationSchema: GenMessage<Continuation> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_task, 5);
+  messageDesc(file_agenthub_v1_task, 6);
 
 /**
  * The beginning of the journal of a delivered task: its events, with the results of its steps.
@@ -593,7 +631,7 @@ export type JournalStart = Message<"agenthub.v1.JournalStart"> & {
  * Use `create(JournalStartSchema)` to create a new message.
  */
 export const JournalStartSchema: GenMessage<JournalStart> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_task, 6);
+  messageDesc(file_agenthub_v1_task, 7);
 
 /**
  * What the first write of a journal fixes until the task's end. Needs feature level 5.
@@ -621,7 +659,7 @@ export type JournalHeader = Message<"agenthub.v1.JournalHeader"> & {
  * Use `create(JournalHeaderSchema)` to create a new message.
  */
 export const JournalHeaderSchema: GenMessage<JournalHeader> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_task, 7);
+  messageDesc(file_agenthub_v1_task, 8);
 
 /**
  * When a schedule runs.
@@ -650,7 +688,7 @@ export type Repeat = Message<"agenthub.v1.Repeat"> & {
  * Use `create(RepeatSchema)` to create a new message.
  */
 export const RepeatSchema: GenMessage<Repeat> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_task, 8);
+  messageDesc(file_agenthub_v1_task, 9);
 
 /**
  * The outcome of a task. It stays in the mailbox `reply:<requester>` until a session of the requester has acknowledged
@@ -751,7 +789,7 @@ export type Result = Message<"agenthub.v1.Result"> & {
  * Use `create(ResultSchema)` to create a new message.
  */
 export const ResultSchema: GenMessage<Result> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_task, 9);
+  messageDesc(file_agenthub_v1_task, 10);
 
 /**
  * The interim state of a task. Best effort: only the latest one is kept, and none survives a restart.
@@ -816,7 +854,7 @@ export type Progress = Message<"agenthub.v1.Progress"> & {
  * Use `create(ProgressSchema)` to create a new message.
  */
 export const ProgressSchema: GenMessage<Progress> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_task, 10);
+  messageDesc(file_agenthub_v1_task, 11);
 
 /**
  * Five levels. A mailbox delivers higher ones first, and tasks of the same level in the order of their acceptance.
