@@ -1,4 +1,5 @@
 import pc from 'picocolors';
+import { visibleText } from './visible-text.ts';
 
 /** An output stream, which may be a terminal. */
 export interface Screen {
@@ -17,12 +18,19 @@ export function colorsOf(screen: Screen): Colors {
 }
 
 /** Replaces control characters with a space, so that untrusted text can't send escape sequences to the terminal. */
-export function printable(text: string): string {
+export function withoutControls(text: string): string {
   // eslint-disable-next-line no-control-regex
   return text.replaceAll(/[\u0000-\u0008\u000b-\u001f\u007f-\u009f]+/g, ' ');
 }
 
-/** Escapes the control characters that `JSON.stringify` leaves in strings: DEL and C1. The values stay the same. */
+/** Untrusted text for people: it is {@link withoutControls}, and no invisible character hides in it or reorders it. */
+export function printable(text: string): string {
+  return visibleText(withoutControls(text));
+}
+
+/** Escapes the controls and invisible characters that `JSON.stringify` leaves in strings. The values stay the same. */
 export function printableJson(json: string): string {
-  return json.replaceAll(/[\u007f-\u009f]/g, (control) => `\\u00${control.charCodeAt(0).toString(16)}`);
+  return visibleText(json, (character) =>
+    character.replaceAll(/./gs, (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`),
+  );
 }
