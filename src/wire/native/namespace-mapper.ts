@@ -81,6 +81,7 @@ const WITHOUT_NAMES: ReadonlySet<string> = new Set(
   SendInputResponse StreamEvent Suspension TaskRecord TaskRecords Write WriteAck WriteBatch
   ListThrottlesRequest ListThrottlesResponse PauseMailboxResponse RemoveThrottleRequest RemoveThrottleResponse
   BackupItem ExportBackupRequest ExportBackupResponse RestoreBackupRequest RestoreBackupResponse PayloadPart InitialRestore
+  UnfinishedErasure
   ExportPayloadRequest ExportPayloadResponse ImportPayloadRequest ImportPayloadResponse
   LimitUsage GetTaskTreeResponse TaskParent TreeLedger TreeNode EarlierNode RoutedInput PayloadRef
   Step StepError StepPart Wait SubtaskQuestion SubtaskQuestionClosed OpenSubtaskQuestion JournalStart JournalSummary

@@ -65,6 +65,7 @@ StepError.type StepError.message Question.step Question.schema Question.input_na
 SubtaskQuestion.task_id Wait.step Wait.input_name ReadJournalRequest.task_id HeldLease.session_id ReserveCostRequest.step
 WakeTaskRequest.task_id SendInputRequest.name Throttle.warnings Placement.warnings
 EraseTasksRequest.context_id TaskSelector.id HeaderSelector.name HeaderSelector.value GetErasureRequest.id Erasure.id
+BackupItem.cluster_id UnfinishedErasure.id UnfinishedErasure.namespace RestoreBackupResponse.warnings Erasure.out_of_reach
 Erasure.requested_by Erasure.warnings StoreLoss.id StoreLoss.kind StoreLoss.message
 JournalHeader.key_namespace Idle.waits Idle.subtasks ScopePosition.scope StepError.fields JournalEntry.withdraw_wait HandOver.id
 WaitOpened.id WaitOpened.schema WaitOpened.input_name WaitEnded.id ReplayWarning.kind ReplayWarning.message ReplayPlan.discard
