@@ -1,4 +1,5 @@
 /** The back end of the AI SDK's `useChat`: `agenthub/client/chat`. */
+export { eraseChat, eraseUserChats } from './erasure.ts';
 export { chatHandler } from './handler.ts';
 export type { ChatOptions } from './handler.ts';
 export type { Message, Turn } from './request.ts';

@@ -1,8 +1,9 @@
 /** Validates the requests of `useChat`, and derives the ids of their tasks. Pure. */
+import { TURN_ID } from '../../core/chat-turn.ts';
 import { idOf } from '../workers/subtask-ids.ts';
 
-const CHAT_ID = /^[\w-]{1,128}$/;
-const TURN_ID = /^(chat-[0-9a-f]{32})-[0-9a-f]{32}$/;
+/** A valid id of a chat. */
+export const CHAT_ID = /^[\w-]{1,128}$/;
 const EVENT_NUMBER = /^[1-9]\d{0,8}$/;
 
 /** A message of a conversation, in the form that most model APIs accept. */

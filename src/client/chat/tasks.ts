@@ -1,4 +1,5 @@
 /** The calls to the broker that start, find and stop the turns of a chat. */
+import { CHAT_USER_HEADER, USER_HEADER } from '../../core/chat-turn.ts';
 import { HubError } from '../../std/errors.ts';
 import type { SubtaskQuestionEvent } from '../events/stream-event.ts';
 import type { Hub } from '../hub.ts';
@@ -37,7 +38,9 @@ export class ChatTasks {
   async start(turn: NewTurn, payload: Payload, fields: TurnFields): Promise<string> {
     const { taskId, unusedId, conversation } = turn;
     const keys = { contextId: conversation, serialKey: conversation, ifBusy: 'interrupt' } as const;
-    const task = { requester: '', ...fields, ...keys, to: this.mailbox, payload, retain: true };
+    const { user } = turn.turn;
+    const headers = { [USER_HEADER]: user, ...fields.headers, [CHAT_USER_HEADER]: user };
+    const task = { requester: '', ...fields, ...keys, headers, to: this.mailbox, payload, retain: true };
     const { duplicate } = await this.hub.publish({ ...task, id: taskId });
     if (unusedId === undefined || duplicate !== true) return taskId;
     // An edit is a repeated request only if no other turn has followed.

@@ -18,6 +18,8 @@ from agenthub.chat._request import Decision, NewTurn, is_turn_of
 # The fields of a turn's task that a back end can't choose.
 RESERVED_FIELDS = ("id", "context_id", "serial_key", "if_busy", "retain", "repeat")
 UNFINISHED: tuple[ListedState, ...] = ("queued", "delayed", "running", "suspended")
+# Has the user's id, like the header "user", but is only on turns.
+CHAT_USER_HEADER = "agenthub-chat-user"
 # Without a broker, a publish would wait forever.
 PUBLISH_TIMEOUT_S = 30
 
@@ -38,6 +40,7 @@ class ChatTasks:
         """Publishes a turn, which cancels the chat's unfinished turns, and returns its id. A repeated one is dropped."""
         key = new.conversation
         fields = fields | TaskFields(context_id=key, serial_key=key, if_busy="interrupt", retain=True)
+        fields["headers"] = {"user": new.turn.user, **(fields.get("headers") or {}), CHAT_USER_HEADER: new.turn.user}
         is_duplicate = await self._publish(new.task_id, payload, fields)
         if not (new.unused_id and is_duplicate):
             return new.task_id

@@ -1,0 +1,10 @@
+/** How the chat routes of the SDKs mark their tasks. */
+
+/** The id of a turn, which begins with its conversation. */
+export const TURN_ID = /^(chat-[0-9a-f]{32})-[0-9a-f]{32}$/;
+
+/** Has the user's id, unless the back end sets this header itself. Other tasks of the user may have it too. */
+export const USER_HEADER = 'user';
+
+/** Has the user's id, and is only on turns. The routes of release 0.3.0 set no header. */
+export const CHAT_USER_HEADER = 'agenthub-chat-user';
