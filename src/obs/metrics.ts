@@ -130,6 +130,7 @@ export class Metrics {
     'receive',
     'late',
     'subtask',
+    'expired',
   ]);
   readonly streamBytes = new Counter();
   /** Task records that were passed to the history: `stored`, `failed`. */

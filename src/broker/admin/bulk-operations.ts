@@ -43,7 +43,7 @@ export class BulkOperations {
       rpcMethodOf(Admin.method.replayDeadLetters),
       false,
       (request, _owners, done) =>
-        replay(broker, clock, request, (replayed, skipped, { unconfirmed, unraised }, error) =>
+        replay(broker, clock, request, (replayed, skipped, { unconfirmed, unraised, warning }, error) =>
           error
             ? done(error, undefined)
             : done(
@@ -55,6 +55,7 @@ export class BulkOperations {
                   unconfirmedReason: unconfirmed.reason,
                   unraised: BigInt(unraised.count),
                   unraisedReason: unraised.reason,
+                  warning,
                 }),
               ),
         ),
@@ -87,12 +88,15 @@ export class BulkOperations {
     const responses = await this.callPartitions(this.replayRpc, request);
     const replayed = responses.reduce((sum, response) => sum + response.replayed, 0n);
     const skipped = responses.reduce((sum, response) => sum + response.skipped, 0n);
+    const [first = '', ...more] = responses.flatMap((response) => response.warning || []);
+    const warning = more.length > 0 ? `${first}. Other partitions have such tasks too` : first;
+    const others = replayed > 0n ? `replayed ${replayed}${warning && ` (${warning})`}, but ` : '';
     const unconfirmed = responses.filter((response) => response.unconfirmed > 0n);
     // A client of an earlier release would ignore a count in the response, and report success.
-    if (unconfirmed.length > 0) throw confirmationNeeded(replayed, unconfirmed);
+    if (unconfirmed.length > 0) throw confirmationNeeded(others, unconfirmed);
     const unraised = responses.filter((response) => response.unraised > 0n);
-    if (unraised.length > 0) throw budgetRefused(replayed, unraised);
-    return create(ReplayDeadLettersResponseSchema, { replayed, skipped, budget });
+    if (unraised.length > 0) throw budgetRefused(others, unraised);
+    return create(ReplayDeadLettersResponseSchema, { replayed, skipped, budget, warning });
   }
 
   /** Removes tasks from a mailbox. */
@@ -159,9 +163,8 @@ export class BulkOperations {
   }
 }
 
-function confirmationNeeded(replayed: bigint, responses: readonly pb.ReplayDeadLettersResponse[]): HubError {
+function confirmationNeeded(others: string, responses: readonly pb.ReplayDeadLettersResponse[]): HubError {
   const count = responses.reduce((sum, { unconfirmed }) => sum + unconfirmed, 0n);
-  const others = replayed > 0n ? `replayed ${replayed}, but ` : '';
   const subject =
     count === 1n
       ? '1 dead letter needs a confirmation:'
@@ -172,9 +175,8 @@ function confirmationNeeded(replayed: bigint, responses: readonly pb.ReplayDeadL
   });
 }
 
-function budgetRefused(replayed: bigint, responses: readonly pb.ReplayDeadLettersResponse[]): HubError {
+function budgetRefused(others: string, responses: readonly pb.ReplayDeadLettersResponse[]): HubError {
   const count = responses.reduce((sum, { unraised }) => sum + unraised, 0n);
-  const others = replayed > 0n ? `replayed ${replayed}, but ` : '';
   const subject = count === 1n ? '1 dead letter:' : `${count} dead letters, such as`;
   const message = `${others}this budget can't help ${subject} ${responses[0]!.unraisedReason}`;
   return new HubError('precondition', message, { field: 'budget' });

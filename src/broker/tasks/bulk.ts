@@ -88,7 +88,7 @@ export function replay(
   broker: Pick<Broker, 'servedHere' | 'replaySurvey'>,
   clock: Clock,
   operation: BulkOperation & { readonly confirm?: boolean; readonly budget?: bigint },
-  done: (count: number, skipped: number, refused: Refused, error?: HubError) => void,
+  done: (count: number, skipped: number, notes: Refused & { warning: string }, error?: HubError) => void,
 ): void {
   const { mailbox } = operation;
   if (mailbox.startsWith(deadMailbox(''))) {
@@ -98,6 +98,7 @@ export function replay(
   }
   checkQualified(mailbox, 'mailbox');
   let skipped = 0;
+  const late = { count: 0, first: '' };
   const budget = Number(operation.budget ?? 0n) || undefined;
   const refused = { unconfirmed: { count: 0, reason: '' }, unraised: { count: 0, reason: '' } };
   let verdicts: Verdicts | undefined;
@@ -125,17 +126,22 @@ export function replay(
     if (checksBudget && refuses('unraised', budgetRefusal(owner, slot, budget))) return false;
     if (isFinal) skipped++;
     const reason = isFinal || operation.confirm ? '' : streams.cleanups.confirmationOf(slot) || ofSubtask;
-    return (
-      !isFinal && !refuses('unconfirmed', reason) && tasks.transitions.redrive(slot, clock.now(), budget)
-    );
+    const warning = owner.trees.writer.lateWarningOf(slot, clock.now());
+    const isReplayed =
+      !isFinal && !refuses('unconfirmed', reason) && tasks.transitions.redrive(slot, clock.now(), budget);
+    if (isReplayed && warning !== '' && late.count++ === 0)
+      late.first = `task ${fieldsOf(state, slot).id}: ${warning}`;
+    return isReplayed;
   };
+  const summary = (): string =>
+    late.first + (late.count > 1 ? `. The same applies to ${late.count - 1} more` : '');
   const deadLetters = { ...operation, mailbox: deadMailbox(mailbox) };
   applyToMatching(
     broker,
     clock,
     deadLetters,
     redrive,
-    (count) => done(count, skipped, refused, failure),
+    (count) => done(count, skipped, { ...refused, warning: summary() }, failure),
     survey,
   );
 }

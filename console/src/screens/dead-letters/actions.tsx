@@ -38,11 +38,19 @@ function ReplayDialog({ mailbox, count, query }: Selection): ReactNode {
   const [values, setValues] = useState<Values>(['']);
   async function run(): Promise<string> {
     try {
-      const { replayed, skipped } = await request('post', '/v1/mailboxes/{mailbox}/dead-letters/replay', {
-        path: { mailbox },
-        query: { ...query, confirm: confirm || undefined, budget: values[0] ? Number(values[0]) : undefined },
-      });
-      return `Replayed ${plural(replayed, 'task')}.${skipped ? ` Skipped ${skipped}, because sub-tasks and A2A tasks can’t be replayed.` : ''}`;
+      const { replayed, skipped, warning } = await request(
+        'post',
+        '/v1/mailboxes/{mailbox}/dead-letters/replay',
+        {
+          path: { mailbox },
+          query: {
+            ...query,
+            confirm: confirm || undefined,
+            budget: values[0] ? Number(values[0]) : undefined,
+          },
+        },
+      );
+      return `Replayed ${plural(replayed, 'task')}.${skipped ? ` Skipped ${skipped}, because sub-tasks and A2A tasks can’t be replayed.` : ''}${warning ? ` Warning for ${warning}.` : ''}`;
     } catch (error) {
       if (error instanceof ApiError && error.field === 'confirm') setNeedsConfirmation(true);
       throw error;
@@ -57,7 +65,8 @@ function ReplayDialog({ mailbox, count, query }: Selection): ReactNode {
     >
       <p>
         Each task returns to <bdi>{mailbox}</bdi> with its attempts reset, and runs again. A task with steps
-        continues after its finished steps.
+        continues after its finished steps. Services may forget an idempotency key after 24 hours, so check
+        first whether the unfinished step of an older task has had its effect.
       </p>
       <FieldInputs fields={[BUDGET]} values={values} onChange={setValues} />
       {needsConfirmation && (

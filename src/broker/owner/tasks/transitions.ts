@@ -263,6 +263,7 @@ export class Transitions {
     if (tasks.deliveries[slot]! >= MAX_DELIVERIES) return false;
     uncommitted.transition[slot] = PendingTransition.requeuing;
     events.restart(slot, now);
+    trees.warnIfLate(slot, now);
     this.dropRecordOf(slot);
     // The redrive itself marks only a task with a serial key of its own.
     if (this.options.level() >= REPLAY_LEVEL && hasRunKey(state, slot))

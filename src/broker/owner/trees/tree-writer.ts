@@ -1,3 +1,4 @@
+import { lateReplayWarning } from '../../../core/shard/late-replay.ts';
 import { finalCost, withoutReservations } from '../../../core/cost/account.ts';
 import { bareName, namespaceOf, qualified } from '../../../core/namespace.ts';
 import type { ShardMap } from '../../../core/placement/shard-map.ts';
@@ -275,6 +276,18 @@ export class TreeWriter {
       }),
     } as const;
     return { destination: shardMap.shardOf(message.root.mailbox), message };
+  }
+
+  /** Why a replay of the task at this time may repeat the effect of a step in its tree, or ''. */
+  lateWarningOf(slot: number, now: number): string {
+    return this.keepsTree(slot) ? lateReplayWarning(this.firstAcceptedAt(slot), now) : '';
+  }
+
+  /** Call when an ended task is about to continue. Records its {@link lateWarningOf}, once. */
+  warnIfLate(slot: number, now: number): void {
+    const { events, level } = this.options;
+    const message = level() < REPLAY_LEVEL ? '' : this.lateWarningOf(slot, now);
+    if (message !== '') events.appendAlways(slot, (batch) => addWarning(batch, { kind: 'expired', message }));
   }
 
   /** Call right after the replay of a dead letter is written. Closes the questions that were open at its end. */

@@ -7,6 +7,7 @@ import type { Command } from '../../command.ts';
 import { addBulkAction } from '../../bulk.ts';
 import type { Caller } from '../../caller.ts';
 import { integerParser } from '../../options.ts';
+import { warn } from '../../output/output.ts';
 import { REPLAY_REFUSALS, deadTask, replayRefusal } from '../../output/replay-advice.ts';
 
 /** `agenthub dead replay` */
@@ -42,12 +43,13 @@ export function addDeadReplay(dead: Command, cli: Cli): void {
       const { confirm = false, budget = 0 } = command.opts<{ confirm?: boolean; budget?: number }>();
       if (budget > 0) await (supportChecked ??= checkSupport(broker, mailbox, budget));
       try {
-        const { replayed, skipped } = await broker.call(Admin.method.replayDeadLetters, {
+        const { replayed, skipped, warning } = await broker.call(Admin.method.replayDeadLetters, {
           mailbox: sourceMailbox(mailbox),
           taskIds,
           confirm,
           budget: BigInt(budget),
         });
+        if (warning !== '') warn(cli.terminal.stderr, warning);
         return { changed: replayed, skipped };
       } catch (error) {
         if (!(error instanceof HubError) || (error.field !== 'confirm' && error.field !== 'budget'))

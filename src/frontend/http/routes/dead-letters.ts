@@ -41,12 +41,13 @@ export function addDeadLetterRoutes(app: App): void {
   app.openapi(replayRoute, async (context) => {
     const { confirm = false, budget = 0, ...query } = context.req.valid('query');
     const request = { ...context.req.valid('param'), ...selectionOf(query), confirm, budget: BigInt(budget) };
-    const { replayed, skipped } = await context.var.client.admin.replayDeadLetters(
+    const { replayed, skipped, warning } = await context.var.client.admin.replayDeadLetters(
       create(ReplayDeadLettersRequestSchema, request),
     );
     return json(context, 200, {
       replayed: Number(replayed),
       ...(skipped > 0n ? { skipped: Number(skipped) } : {}),
+      ...(warning === '' ? {} : { warning }),
     });
   });
 
@@ -146,6 +147,12 @@ const replayRoute = createRoute({
     'How many were replayed.',
     z.object({
       replayed: z.int(),
+      warning: z
+        .string()
+        .optional()
+        .describe(
+          'Set if a replayed task with steps began over 24 hours ago, so services may have forgotten its idempotency keys.',
+        ),
       skipped: z
         .int()
         .optional()

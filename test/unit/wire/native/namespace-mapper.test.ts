@@ -70,6 +70,7 @@ Erasure.requested_by Erasure.warnings StoreLoss.id StoreLoss.kind StoreLoss.mess
 JournalHeader.key_namespace Idle.waits Idle.subtasks ScopePosition.scope StepError.fields JournalEntry.withdraw_wait HandOver.id
 WaitOpened.id WaitOpened.schema WaitOpened.input_name WaitEnded.id ReplayWarning.kind ReplayWarning.message ReplayPlan.discard
 ReplayPlan.confirmation ReplayDeadLettersResponse.unconfirmed_reason ReplayDeadLettersResponse.unraised_reason
+ReplayDeadLettersResponse.warning
 `;
 
 describe('mapping of messages', () => {
