@@ -12,9 +12,10 @@ import type { CallInfo } from '../transport/call-info.ts';
 import { NamespaceMapper } from '../wire/native/namespace-mapper.ts';
 import type { Actor, Audit, AuditTarget } from './audit.ts';
 import type { Authenticator } from './authenticator.ts';
-import type { Namespaces } from './policy/namespaces.ts';
+import { Namespaces } from './policy/namespaces.ts';
 import type { Action } from './policy/permissions.ts';
 import { Permissions } from './policy/permissions.ts';
+import { CHOOSE_NAMESPACE_VERB } from './policy/platform.ts';
 import type { Policy } from './policy/policy.ts';
 import type { Principal } from './policy/principal.ts';
 
@@ -24,7 +25,7 @@ const MAX_CACHED = 10_000;
 /** The header in which a call names a namespace other than the caller's own. */
 const NAMESPACE_KEY = 'agenthub-namespace';
 
-const CHOOSE_NAMESPACE: Action = { verb: 'admin', resource: 'namespaces' };
+const CHOOSE_NAMESPACE: Action = { verb: 'admin', resource: CHOOSE_NAMESPACE_VERB };
 
 /** An authenticated caller. */
 export interface Caller {
@@ -142,9 +143,19 @@ export class AccessControl {
       : (this.options.namespaces?.().of(principal) ?? DEFAULT_NAMESPACE);
   }
 
+  private whyTenantIsUnknown(principal: Principal): string | undefined {
+    return (this.options.namespaces?.() ?? Namespaces.none).whyTenantIsUnknown(principal);
+  }
+
   /** The reason why the principal may not use that namespace, or `undefined` if it may. */
   private namespaceRefusal(principal: Principal, namespace: string): HubError | undefined {
     const ownNamespace = this.namespaceOf(principal);
+    const why = this.whyTenantIsUnknown(principal);
+    if (why !== undefined && this.permissionsOf(principal, ownNamespace).isEmpty) {
+      const advice =
+        'for a member of the default namespace, add its name or group to the entry default of auth.namespacesFile';
+      return new HubError('permission', `${principal.name} has no namespace: ${why}; ${advice}`);
+    }
     if (namespace === ownNamespace) return undefined;
     const field = NAMESPACE_KEY;
     if (ownNamespace !== DEFAULT_NAMESPACE) {
@@ -167,10 +178,17 @@ export class AccessControl {
     const policy = this.options.policy();
     if (policy !== this.cachedPolicy || this.cache.size >= MAX_CACHED) this.cache.clear();
     this.cachedPolicy = policy;
-    const key = [namespace, principal.role, principal.name, ...principal.groups].join('\n');
+    const { role, name, groups, unknownGroups } = principal;
+    const why = this.whyTenantIsUnknown(principal);
+    const key = [namespace, why, unknownGroups, role, name, ...groups].join('\n');
     let permissions = this.cache.get(key);
-    if (permissions === undefined)
-      this.cache.set(key, (permissions = Permissions.of(principal, policy, namespace)));
+    if (permissions === undefined) {
+      permissions =
+        why === undefined
+          ? Permissions.of(principal, policy, namespace)
+          : Permissions.ofUnknownTenant(principal, policy, namespace, why);
+      this.cache.set(key, permissions);
+    }
     return permissions;
   }
 }

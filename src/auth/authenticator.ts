@@ -6,6 +6,7 @@ import type { Clock } from '../std/clock.ts';
 import { HubError, toHubError } from '../std/errors.ts';
 import type { Principal } from './policy/principal.ts';
 import { ANONYMOUS, loopback, principal } from './policy/principal.ts';
+import { quotedClaim } from './claims.ts';
 import type { JwtIssuer } from './jwt.ts';
 import { issuerOf } from './jwt.ts';
 import { isLocalPeer } from '../transport/local-caller.ts';
@@ -44,7 +45,7 @@ export interface Credentials {
 const JWT_CACHE_MS = 60_000;
 const JWT_CACHE_SIZE = 10_000;
 /** Longer tokens are rejected without being looked up. */
-const MAX_TOKEN = 16 * 1024;
+const MAX_TOKEN = 32 * 1024;
 
 /**
  * Authenticates callers. Several kinds of credentials can be accepted at once: static bearer tokens (RFC 6750), tokens
@@ -131,10 +132,16 @@ export class Authenticator {
   #findByToken(authorization: string) {
     const { tokens, adminTokens, issuers } = this.#options;
     const token = /^bearer +(\S+) *$/i.exec(authorization)?.[1];
-    if (token === undefined || token.length > MAX_TOKEN) {
+    if (token === undefined) {
       throw new HubError(
         'unauthenticated',
         'the authorization header is malformed; send "authorization: Bearer <token>"',
+      );
+    }
+    if (token.length > MAX_TOKEN) {
+      throw new HubError(
+        'unauthenticated',
+        `the token is too large: it has ${token.length} bytes, and at most ${MAX_TOKEN} are accepted; let its issuer include fewer groups`,
       );
     }
     for (const known of [...adminTokens(), ...tokens()]) {
@@ -145,12 +152,15 @@ export class Authenticator {
     if (issuerName === undefined) {
       throw new HubError(
         'unauthenticated',
-        'the token is not known to this broker; check it, or ask an administrator for one',
+        'the token is not known to this broker; check it, or ask an administrator for one' +
+          (issuers.length === 0
+            ? ''
+            : '. It is no signed JWT either: a provider may issue opaque tokens unless an audience is requested'),
       );
     }
     const issuer = issuers.find((one) => one.issuer === issuerName);
     if (issuer) return { token, issuer };
-    throw new HubError('unauthenticated', 'the token is from an issuer that this broker does not trust');
+    throw untrustedIssuer(issuerName, issuers);
   }
 
   #verifyJwt(token: string, issuer: JwtIssuer, resource: string | undefined, done: Done<Principal>): void {
@@ -169,6 +179,15 @@ export class Authenticator {
       (error: unknown) => done(toHubError(error), undefined),
     );
   }
+}
+
+function untrustedIssuer(name: string, trusted: readonly JwtIssuer[]): HubError {
+  const differsInSlash = trusted.some(({ issuer }) => `${issuer}/` === name || issuer === `${name}/`);
+  return new HubError(
+    'unauthenticated',
+    `the token is from an issuer that this broker does not trust: ${quotedClaim(name)}; ` +
+      `jwt.issuer or serviceAccounts.issuer must be exactly that text${differsInSlash ? ', but differs in the final slash' : ''}`,
+  );
 }
 
 /**

@@ -1,5 +1,6 @@
 import { isScalar } from '../config/kinds.ts';
 import type { RequiredClaims } from '../config/required-claims.ts';
+import type { Principal } from './policy/principal.ts';
 
 /**
  * The value of a claim, or `undefined`. Dots in `name` select nested objects (`realm_access.roles`) or are part of a
@@ -24,4 +25,24 @@ export function unmetClaim(claims: unknown, required: RequiredClaims): string | 
     const values = [claimAt(claims, name)].flat().filter(isScalar);
     return !values.some((value) => accepted.includes(String(value)));
   })?.[0];
+}
+
+/** The groups in a claim, and whether the principal may have others. */
+export function groupsIn(claims: unknown, name: string): Pick<Principal, 'groups' | 'unknownGroups'> {
+  const claimed = claimAt(claims, name);
+  if (claimed === undefined) {
+    // Entra ID replaces more than 200 groups with one of these claims.
+    const isOverage = ['hasgroups', `_claim_names.${name}`].some((mark) => claimAt(claims, mark));
+    return { groups: [], unknownGroups: isOverage ? 'overage' : 'missing' };
+  }
+  const items: unknown[] = [claimed].flat();
+  const groups = items.filter((group) => typeof group === 'string');
+  return groups.length === items.length ? { groups } : { groups, unknownGroups: 'malformed' };
+}
+
+/** The value of a claim for a message: quoted, short, and in printable ASCII, because anybody can write a token. */
+export function quotedClaim(value: unknown): string {
+  return JSON.stringify(value)
+    .slice(0, 200)
+    .replace(/[^ -~]/g, '?');
 }

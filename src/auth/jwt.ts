@@ -6,7 +6,7 @@ import type { Clock } from '../std/clock.ts';
 import { HubError } from '../std/errors.ts';
 import type { Principal } from './policy/principal.ts';
 import { principal } from './policy/principal.ts';
-import { claimAt, unmetClaim } from './claims.ts';
+import { claimAt, groupsIn, quotedClaim, unmetClaim } from './claims.ts';
 import { remoteKeys } from './jwks.ts';
 import type { WatchContext } from '../config/watched-file.ts';
 import { WatchedFile } from '../config/watched-file.ts';
@@ -133,10 +133,6 @@ export class JwtIssuer {
         `the token's claim ${nameClaim} is missing or not a string (${section}.nameClaim)`,
       );
     }
-    const claimed = claimAt(payload, groupsClaim);
-    const groups = (Array.isArray(claimed) ? claimed : [claimed]).filter(
-      (group) => typeof group === 'string',
-    );
     const expiresAt = (payload.exp ?? 0) * 1000 + clockSkewMs;
     if (source === 'jwt') {
       const namespaceClaim = typeof namespaces === 'string' ? claimAt(payload, namespaces) : undefined;
@@ -146,7 +142,12 @@ export class JwtIssuer {
           `the token's claim ${namespaces} is not a string (${section}.namespaceClaim)`,
         );
       }
-      return principal(source, name, { groups, namespace: namespaceNamed(namespaceClaim ?? ''), expiresAt });
+      return principal(source, name, {
+        ...groupsIn(payload, groupsClaim),
+        namespace: namespaceNamed(namespaceClaim ?? ''),
+        expiresAt,
+        ...(typeof namespaces === 'string' && !namespaceClaim && { missingNamespaceClaim: namespaces }),
+      });
     }
     const [namespace = '', account, ...more] = name.slice(SERVICE_ACCOUNT.length).split(':');
     if (!name.startsWith(SERVICE_ACCOUNT) || !account || more.length > 0) {
@@ -186,8 +187,13 @@ function refusal(error: unknown, section: string): HubError {
   if (error instanceof errors.JWTExpired)
     return unauthenticated('the token has expired; get a new one from its issuer');
   if (error instanceof errors.JWTClaimValidationFailed) {
+    const { aud } = error.payload;
+    const expected =
+      error.claim === 'aud'
+        ? `${section}.audience; the token has ${aud === undefined ? 'none' : quotedClaim(aud)}`
+        : `the ${section} configuration`;
     return unauthenticated(
-      `the token is not for this broker: its claim ${error.claim} does not match the ${section} configuration`,
+      `the token is not for this broker: its claim ${error.claim} does not match ${expected}`,
     );
   }
   if (error instanceof errors.JWKSNoMatchingKey) {

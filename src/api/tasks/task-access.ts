@@ -41,6 +41,7 @@ export function requireSearchAccess(
 
 /** See `Client.defaultRequester`. The name is unqualified. */
 export function defaultRequesterOf({ principal, permissions, names }: Caller): string {
+  if (permissions.ownRequester !== '') return permissions.ownRequester;
   const name = principal.name.slice(principal.name.indexOf(':') + 1);
   return permissions.limited && permissions.may({ verb: 'be', resource: names.qualify(name, 'requester') })
     ? name

@@ -74,10 +74,15 @@ export class Namespaces {
   static readonly none = new Namespaces([]);
   private readonly members: readonly { readonly namespace: string; readonly who: PrincipalMatcher }[];
   private readonly settings: ReadonlyMap<string, NamespaceSettings>;
-  /** Cache of {@link of}, which runs for every call. */
-  private readonly cache = new WeakMap<object, string>();
+  /** Cache of {@link assignedTo}, which runs for every call. */
+  private readonly cache = new WeakMap<object, string | undefined>();
+  /** Whether some group makes its members tenants. */
+  private readonly assignsByGroup: boolean;
 
   private constructor(entries: z.output<typeof documentSchema>['namespaces']) {
+    this.assignsByGroup = entries.some(
+      ({ name, who }) => isNamespace(name) && who.some((pattern) => pattern.startsWith('group:')),
+    );
     this.members = entries
       .filter(({ who }) => who.length > 0)
       .map(({ name, who }) => ({ namespace: namespaceNamed(name), who: new PrincipalMatcher(who) }));
@@ -115,13 +120,26 @@ export class Namespaces {
 
   /** The namespace of a principal: that of the first entry that names it, or else the default one. */
   of(principal: Pick<Principal, 'name' | 'groups'>): string {
-    if (this.members.length === 0) return DEFAULT_NAMESPACE;
-    let namespace = this.cache.get(principal);
-    if (namespace === undefined) {
-      namespace = this.members.find(({ who }) => who.has(principal))?.namespace ?? DEFAULT_NAMESPACE;
-      this.cache.set(principal, namespace);
-    }
-    return namespace;
+    return this.assignedTo(principal) ?? DEFAULT_NAMESPACE;
+  }
+
+  /** What a JWT lacks, if the JWT may be that of a tenant and would otherwise get the default namespace. */
+  whyTenantIsUnknown(principal: Principal): string | undefined {
+    const { source, namespace, missingNamespaceClaim, groups, unknownGroups } = principal;
+    if (source !== 'jwt' || namespace !== DEFAULT_NAMESPACE || this.assignedTo(principal) !== undefined)
+      return undefined;
+    if (missingNamespaceClaim !== undefined)
+      return `the token's claim ${missingNamespaceClaim} is missing or empty (jwt.namespaceClaim)`;
+    return this.assignsByGroup && (groups.length === 0 || unknownGroups !== undefined)
+      ? `groups decide the namespace, but the token does not list its groups (jwt.groupsClaim: ${unknownGroups ?? 'empty'})`
+      : undefined;
+  }
+
+  private assignedTo(principal: Pick<Principal, 'name' | 'groups'>): string | undefined {
+    if (this.members.length === 0) return undefined;
+    if (!this.cache.has(principal))
+      this.cache.set(principal, this.members.find(({ who }) => who.has(principal))?.namespace);
+    return this.cache.get(principal);
   }
 
   /** The settings of a namespace, or those for all without an entry. */

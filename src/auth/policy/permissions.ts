@@ -1,28 +1,17 @@
 import { bareName, DEFAULT_NAMESPACE, isIn, NAMESPACE_MARK } from '../../core/namespace.ts';
+import { ownRequesterOf } from '../../core/own-requester.ts';
 import { withoutPartition } from '../../core/placement/rules.ts';
 import { BROADCAST, routingKey, sourceMailbox, parseMailbox } from '../../core/mailbox-name.ts';
 import { HubError } from '../../std/errors.ts';
+import { NAMESPACE_ACTIONS } from './platform.ts';
 import type { Grant, Policy, Rule } from './policy.ts';
 import type { Principal } from './principal.ts';
 
-/** Administrative actions that can be limited to one namespace. */
-const NAMESPACE_ACTIONS: ReadonlySet<string> = new Set([
-  'listMailboxes',
-  'listAgents',
-  'replayDeadLetters',
-  'purgeMailbox',
-  'eraseTasks',
-  'pauseMailbox',
-  'resumeMailbox',
-  'setThrottle',
-  'removeThrottle',
-  'listThrottles',
-  'stats',
-  'describeCluster',
-]);
-
 /** Administrative actions that agents may use if there is no policy, in which case they can reach all agents anyway. */
 const AGENT_ACTIONS: ReadonlySet<string> = new Set(['metrics', 'listAgents']);
+
+const GROUP_OVERAGE =
+  'the provider has left the groups out of the token, because the user has too many; use roles, or only the groups of the application (jwt.groupsClaim)';
 
 /** Size of each cache. A full cache is cleared. */
 const CACHE_SIZE = 65_536;
@@ -60,6 +49,11 @@ export class Permissions {
   readonly who: string;
   /** Whether rules apply, so that each task must be checked with {@link mayPublish}. */
   readonly limited: boolean;
+  /** The unqualified requester that `be: ['#caller']` gives the principal, or ''. It has results, but receives no tasks. */
+  readonly ownRequester: string;
+  private readonly ownRequesterRule: Rule | undefined;
+  /** Why rules may be missing, for refusals. */
+  private readonly tokenProblem: string | undefined;
   /** The only namespace in which these permissions apply. */
   private readonly namespace: string;
   private readonly blanket: BlanketGrant;
@@ -77,6 +71,7 @@ export class Permissions {
     blanket: BlanketGrant,
     source: string,
     rules: readonly Rule[],
+    tokenProblem?: string,
   ) {
     this.who = who;
     this.namespace = namespace;
@@ -84,6 +79,9 @@ export class Permissions {
     this.limited = blanket === undefined;
     this.source = source;
     this.rules = rules;
+    this.tokenProblem = tokenProblem;
+    this.ownRequesterRule = rules.find(({ grantsOwnRequester }) => grantsOwnRequester);
+    this.ownRequester = this.ownRequesterRule ? ownRequesterOf(who) : '';
   }
 
   /**
@@ -100,7 +98,24 @@ export class Permissions {
     }
     if (role === 'admin' && source === 'token')
       return new Permissions(name, namespace, 'everything', policy.source, []);
-    return new Permissions(name, namespace, undefined, policy.source, policy.rulesFor(principal));
+    const problem = principal.unknownGroups === 'overage' ? GROUP_OVERAGE : undefined;
+    return new Permissions(name, namespace, undefined, policy.source, policy.rulesFor(principal), problem);
+  }
+
+  /** Like {@link of}, for a principal whose tenant is unknown for the reason `why`. */
+  static ofUnknownTenant(
+    principal: Principal,
+    policy: Policy | undefined,
+    namespace: string,
+    why: string,
+  ): Permissions {
+    const rules = policy?.platformRulesFor(principal) ?? [];
+    return new Permissions(principal.name, namespace, undefined, policy?.source ?? '', rules, why);
+  }
+
+  /** Whether no action is allowed, because no rule applies. */
+  get isEmpty(): boolean {
+    return this.limited && this.rules.length === 0;
   }
 
   /** Decides whether an action is allowed. Its names are qualified with their namespace. */
@@ -246,10 +261,17 @@ export class Permissions {
 
   private agentOwnerRule(mailbox: string): Rule | undefined {
     const agent = routingKey(mailbox);
+    if (this.isOwnRequester(agent) && parseMailbox(mailbox).kind !== 'reply')
+      return this.ruleGranting('be', agent);
     return mailbox !== BROADCAST && parseMailbox(agent).kind === 'agent' ? this.actAsRule(agent) : undefined;
   }
 
+  private isOwnRequester(agent: string): boolean {
+    return agent !== '' && agent === this.ownRequester;
+  }
+
   private actAsRule(agent: string): Rule | undefined {
+    if (this.isOwnRequester(agent)) return this.ownRequesterRule;
     const known = this.agents.get(agent);
     if (known !== undefined) return known;
     const rule = this.ruleGranting('be', agent);
@@ -281,10 +303,12 @@ export class Permissions {
     // Remote callers read this message, so it omits the path of the policy file.
     const labels = rules.slice(0, 5).map(({ number }) => number);
     const numbers = `${labels.join(', ')}${rules.length > labels.length ? ', …' : ''}`;
-    const which =
+    const named =
       rules.length === 0
         ? `no rule of the policy names ${who}`
         : `no rule of the policy allows it; rules that name ${who}: ${numbers}`;
+    const own = this.ownRequester && `its own requester is ${this.ownRequester}`;
+    const which = [named, own, this.tokenProblem].filter(Boolean).join('; ');
     return { allowed: false, rule: 0, why: why === undefined ? which : `${why} (${which})` };
   }
 }

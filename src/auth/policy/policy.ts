@@ -2,6 +2,7 @@ import { z } from 'zod';
 import { Glob } from '../../std/glob.ts';
 import { BROADCAST } from '../../core/mailbox-name.ts';
 import { HubError } from '../../std/errors.ts';
+import { CHOOSE_NAMESPACE_VERB, platformPatterns } from './platform.ts';
 import type { Principal } from './principal.ts';
 
 const MAX_RULES = 10_000;
@@ -11,15 +12,20 @@ const GROUP = 'group:';
 
 const patterns = z.array(z.string().min(1).max(MAX_PATTERN)).max(MAX_PATTERNS);
 
+/** In `be`, stands for the principal's own requester. No agent id can contain `#`. */
+const CALLER = '#caller';
+
+const mailboxes = patterns.refine((list) => !list.includes(CALLER), `${CALLER} is allowed only in be`);
+
 const ruleSchema = z.strictObject({
   name: z.string().min(1).max(200).optional(),
   who: patterns.min(1),
   be: patterns.default([]),
-  publish: patterns.default([]),
+  publish: mailboxes.default([]),
   types: patterns.min(1).default(['*']),
-  work: patterns.default([]),
-  read: patterns.default([]),
-  manage: patterns.default([]),
+  work: mailboxes.default([]),
+  read: mailboxes.default([]),
+  manage: mailboxes.default([]),
   admin: patterns.default([]),
 });
 
@@ -40,6 +46,8 @@ export interface Rule {
   readonly grants: Readonly<Record<Grant, Patterns>>;
   /** Task types that `publish` applies to. */
   readonly types: Patterns;
+  /** Whether each principal may be its own requester. */
+  readonly grantsOwnRequester: boolean;
 }
 
 /** A list of globs. */
@@ -87,6 +95,7 @@ export class Policy {
   private readonly rules: readonly {
     readonly rule: Rule;
     readonly who: PrincipalMatcher;
+    readonly platform: PrincipalMatcher;
   }[];
 
   private constructor(source: string, rules: z.output<typeof policySchema>['rules']) {
@@ -96,7 +105,7 @@ export class Policy {
         number: index + 1,
         label: `rule ${index + 1}${name === undefined ? '' : ` (${name})`}`,
         grants: {
-          be: new Patterns(grants.be),
+          be: new Patterns(grants.be.filter((pattern) => pattern !== CALLER)),
           publish: new Patterns(grants.publish),
           work: new Patterns(grants.work),
           read: new Patterns(grants.read),
@@ -104,8 +113,10 @@ export class Policy {
           admin: new Patterns(grants.admin),
         },
         types: new Patterns(types),
+        grantsOwnRequester: grants.be.includes(CALLER),
       },
       who: new PrincipalMatcher(who),
+      platform: new PrincipalMatcher(platformPatterns(who, grants.admin)),
     }));
   }
 
@@ -127,6 +138,14 @@ export class Policy {
   /** The rules that apply to a principal, in the order of the file. */
   rulesFor(principal: Pick<Principal, 'name' | 'groups'>): readonly Rule[] {
     return this.rules.filter(({ who }) => who.has(principal)).map(({ rule }) => rule);
+  }
+
+  /** Like {@link rulesFor}, for a principal whose tenant is unknown. An administrator of all namespaces keeps all rules. */
+  platformRulesFor(principal: Pick<Principal, 'name' | 'groups'>): readonly Rule[] {
+    const rules = this.rules.filter(({ platform }) => platform.has(principal)).map(({ rule }) => rule);
+    return rules.some(({ grants }) => grants.admin.matches(CHOOSE_NAMESPACE_VERB))
+      ? this.rulesFor(principal)
+      : rules;
   }
 }
 

@@ -25,6 +25,10 @@ export interface Principal {
   readonly expiresAt: number;
   /** Hash of its static token, if it used one. */
   readonly token?: string | undefined;
+  /** The claim that should have named the namespace, if that claim is missing or empty. */
+  readonly missingNamespaceClaim?: string | undefined;
+  /** Why `groups` may be incomplete. Then the absence of a group must grant nothing. */
+  readonly unknownGroups?: 'missing' | 'malformed' | 'overage' | undefined;
 }
 
 const MAX_NAME = 512;
@@ -43,6 +47,7 @@ export function principal(
     namespace = DEFAULT_NAMESPACE,
     expiresAt = Infinity,
     token,
+    ...claimProblems
   }: Partial<Omit<Principal, 'name' | 'source'>> = {},
 ): Principal {
   for (const text of [name, ...groups]) {
@@ -58,7 +63,7 @@ export function principal(
       `the namespace in the ${source} is not accepted; ${NAMESPACE_ADVICE}`,
     );
   }
-  return { name: `${source}:${name}`, source, namespace, groups, role, expiresAt, token };
+  return { name: `${source}:${name}`, source, namespace, groups, role, expiresAt, token, ...claimProblems };
 }
 
 /** The principal of callers from this machine without credentials. */

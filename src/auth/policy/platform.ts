@@ -1,0 +1,34 @@
+import { hasWildcard } from '../../std/glob.ts';
+
+/** Administrative actions that can be limited to one namespace. */
+export const NAMESPACE_ACTIONS: ReadonlySet<string> = new Set([
+  'listMailboxes',
+  'listAgents',
+  'replayDeadLetters',
+  'purgeMailbox',
+  'eraseTasks',
+  'pauseMailbox',
+  'resumeMailbox',
+  'setThrottle',
+  'removeThrottle',
+  'listThrottles',
+  'stats',
+  'describeCluster',
+]);
+
+/** The verb that allows a call to name any namespace. */
+export const CHOOSE_NAMESPACE_VERB = 'namespaces';
+
+const DOMAIN_PATTERN = /^jwt:\*@[^*?]+$/;
+
+/**
+ * The patterns of a rule's `who` that count for a token whose tenant is unknown. Any other pattern may have been written
+ * for tenants, who would get its rights in the default namespace, and through `admin: ['*']` in all namespaces.
+ */
+export function platformPatterns(who: readonly string[], admin: readonly string[]): readonly string[] {
+  if (admin.includes(CHOOSE_NAMESPACE_VERB)) return who;
+  const hasClusterVerb = admin.some((verb) => !hasWildcard(verb) && !NAMESPACE_ACTIONS.has(verb));
+  return who.filter((pattern) =>
+    hasWildcard(pattern) ? hasClusterVerb && DOMAIN_PATTERN.test(pattern) : pattern.startsWith('jwt:'),
+  );
+}
