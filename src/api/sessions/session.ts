@@ -266,6 +266,7 @@ export class Session implements LocalSession, ClientFrameVisitor {
         version: settings.version,
         level: FEATURE_LEVEL,
         namespace: this.namespace,
+        ownRequester: caller.permissions.ownRequester,
       },
     });
     this.announcedLevel = FEATURE_LEVEL;

@@ -42,7 +42,7 @@ ProgressUpdate.message ProgressUpdate.content_type PurgeMailboxRequest.task_ids 
 Refusal.field Refusal.limit Repeat.cron Repeat.time_zone Result.task_id Result.type Result.content_type Result.headers Result.context_id
 SetPlacementRequest.default_pool ShardView.owner ShardView.assigned ShardView.pool ShardView.pinned UnpinShardResponse.broker StatsResponse.broker
 StatsResponse.version Task.id Task.type Task.content_type Task.headers Task.context_id TaskView.id TaskView.type
-TaskView.session_id TaskView.dead_reason TaskWait.broker Welcome.session_id Welcome.broker Welcome.version Welcome.namespace
+TaskView.session_id TaskView.dead_reason TaskWait.broker Welcome.session_id Welcome.broker Welcome.own_requester Welcome.version Welcome.namespace
 TaskEvent.id TaskEvent.type AttemptFailure.executor AttemptFailure.stack
 WatchTasksRequest.types WatchTasksRequest.after WatchTasksResponse.next
 Released.outage Failed.stack TaskView.dead_stack ImportedTask.dead_executor ImportedTask.dead_stack
