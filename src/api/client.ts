@@ -40,6 +40,7 @@ import type { SubscriptionRequest, Subscriptions } from './sessions/subscription
 import type { TaskToken, TaskTokenRequest, TaskTokens } from './task-tokens/task-tokens.ts';
 import type { TaskAction } from './tasks/actions.ts';
 import { taskActions } from './tasks/actions.ts';
+import { isAnswerer } from './tasks/answers.ts';
 import type { TaskEvents } from './tasks/events.ts';
 import type { FollowOptions } from './tasks/follow.ts';
 import { resuming } from './tasks/follow.ts';
@@ -182,6 +183,7 @@ export class Client {
       const response = await this.#services.history.get(qualified, this.#caller);
       if (!response.task) throw taskNotFound(qualified);
       if (response.wait) await this.#services.trees.explain(qualified.taskId, response.wait, this.#caller);
+      response.isAnswerer = isAnswerer(this.#caller, request.answerers);
       return response;
     });
   }

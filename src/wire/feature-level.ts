@@ -37,5 +37,8 @@ export const RESIDENCY_LEVEL = 4;
 /** The feature level of replay version 2, replay warnings, cleanups, and sub-tasks that continue after a replay of their root. */
 export const REPLAY_LEVEL = 5;
 
+/** The feature level from which an input has its sender, and a question may have answerers. */
+export const SENDER_LEVEL = 5;
+
 /** The replay version of the journals that begin at {@link REPLAY_LEVEL}. */
 export const REPLAY_VERSION = 2;

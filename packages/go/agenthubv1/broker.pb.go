@@ -720,8 +720,10 @@ type GetTaskRequest struct {
 	IncludeHistory bool `protobuf:"varint,6,opt,name=include_history,json=includeHistory,proto3" json:"include_history,omitempty"`
 	// Return the failed attempts that the task's shard knows.
 	IncludeFailures bool `protobuf:"varint,7,opt,name=include_failures,json=includeFailures,proto3" json:"include_failures,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Patterns like `Question.answerers`, which `is_answerer` compares with the caller.
+	Answerers     []string `protobuf:"bytes,8,rep,name=answerers,proto3" json:"answerers,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetTaskRequest) Reset() {
@@ -803,6 +805,13 @@ func (x *GetTaskRequest) GetIncludeFailures() bool {
 	return false
 }
 
+func (x *GetTaskRequest) GetAnswerers() []string {
+	if x != nil {
+		return x.Answerers
+	}
+	return nil
+}
+
 type GetTaskResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Task  *TaskView              `protobuf:"bytes,1,opt,name=task,proto3" json:"task,omitempty"`
@@ -815,7 +824,9 @@ type GetTaskResponse struct {
 	Record *TaskRecord `protobuf:"bytes,4,opt,name=record,proto3" json:"record,omitempty"`
 	// Set if they were requested and the caller may read the task's events: the failed attempts of an unfinished task, or
 	// the last one of a dead letter. Those of an ended task are in `record`.
-	Failures      []*AttemptFailure `protobuf:"bytes,5,rep,name=failures,proto3" json:"failures,omitempty"`
+	Failures []*AttemptFailure `protobuf:"bytes,5,rep,name=failures,proto3" json:"failures,omitempty"`
+	// The request has `answerers`, and they include the caller. The policy may still refuse an answer.
+	IsAnswerer    bool `protobuf:"varint,6,opt,name=is_answerer,json=isAnswerer,proto3" json:"is_answerer,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -883,6 +894,13 @@ func (x *GetTaskResponse) GetFailures() []*AttemptFailure {
 		return x.Failures
 	}
 	return nil
+}
+
+func (x *GetTaskResponse) GetIsAnswerer() bool {
+	if x != nil {
+		return x.IsAnswerer
+	}
+	return false
 }
 
 type GetTaskTreeRequest struct {
@@ -3529,7 +3547,7 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\x0freplay_warnings\x18  \x03(\v2\x1a.agenthub.v1.ReplayWarningR\x0ereplayWarnings\"g\n" +
 	"\x13OpenSubtaskQuestion\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x128\n" +
-	"\bquestion\x18\x02 \x01(\v2\x1c.agenthub.v1.SubtaskQuestionR\bquestion\"\xfb\x01\n" +
+	"\bquestion\x18\x02 \x01(\v2\x1c.agenthub.v1.SubtaskQuestionR\bquestion\"\x99\x02\n" +
 	"\x0eGetTaskRequest\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x18\n" +
 	"\amailbox\x18\x02 \x01(\tR\amailbox\x12!\n" +
@@ -3537,13 +3555,16 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\aexplain\x18\x04 \x01(\bR\aexplain\x12%\n" +
 	"\x0einclude_result\x18\x05 \x01(\bR\rincludeResult\x12'\n" +
 	"\x0finclude_history\x18\x06 \x01(\bR\x0eincludeHistory\x12)\n" +
-	"\x10include_failures\x18\a \x01(\bR\x0fincludeFailures\"\xfe\x01\n" +
+	"\x10include_failures\x18\a \x01(\bR\x0fincludeFailures\x12\x1c\n" +
+	"\tanswerers\x18\b \x03(\tR\tanswerers\"\x9f\x02\n" +
 	"\x0fGetTaskResponse\x12)\n" +
 	"\x04task\x18\x01 \x01(\v2\x15.agenthub.v1.TaskViewR\x04task\x12)\n" +
 	"\x04wait\x18\x02 \x01(\v2\x15.agenthub.v1.TaskWaitR\x04wait\x12+\n" +
 	"\x06result\x18\x03 \x01(\v2\x13.agenthub.v1.ResultR\x06result\x12/\n" +
 	"\x06record\x18\x04 \x01(\v2\x17.agenthub.v1.TaskRecordR\x06record\x127\n" +
-	"\bfailures\x18\x05 \x03(\v2\x1b.agenthub.v1.AttemptFailureR\bfailures\"G\n" +
+	"\bfailures\x18\x05 \x03(\v2\x1b.agenthub.v1.AttemptFailureR\bfailures\x12\x1f\n" +
+	"\vis_answerer\x18\x06 \x01(\bR\n" +
+	"isAnswerer\"G\n" +
 	"\x12GetTaskTreeRequest\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x18\n" +
 	"\amailbox\x18\x02 \x01(\tR\amailbox\"Z\n" +

@@ -4,6 +4,7 @@ import { Permissions } from '../../auth/policy/permissions.ts';
 import type { Grant } from '../../auth/policy/policy.ts';
 import { Policy } from '../../auth/policy/policy.ts';
 import { ANONYMOUS } from '../../auth/policy/principal.ts';
+import { TASK_TOKEN_PREFIX } from '../../core/answerers.ts';
 import { replyMailbox } from '../../core/mailbox-name.ts';
 import { namespaceNamed } from '../../core/namespace.ts';
 import type { Clock } from '../../std/clock.ts';
@@ -73,7 +74,9 @@ export class TokenHolder implements TaskClient {
 
   taskActions(known: KnownTask): TaskAction[] {
     const { allow } = this.#claims;
-    return possibleChanges(known).filter((action) => allow.some((grant) => ACTIONS[grant] === action));
+    return possibleChanges(known, this.#caller({}).principal).filter((action) =>
+      allow.some((grant) => ACTIONS[grant] === action),
+    );
   }
 
   async *events(request: pb.ReadEventsRequest, signal: AbortSignal): AsyncIterable<EventPage> {
@@ -167,7 +170,7 @@ export class TokenHolder implements TaskClient {
 
   #caller(grants: Grants): Caller {
     const { namespace, iss } = this.#claims;
-    const principal = { ...ANONYMOUS, name: `task-token:${iss}`, namespace };
+    const principal = { ...ANONYMOUS, name: TASK_TOKEN_PREFIX + iss, namespace };
     const policy = Policy.read({ rules: [{ who: ['*'], ...grants }] }, 'the task token');
     return this.#options.access.delegated(principal, Permissions.of(principal, policy), this.#call);
   }

@@ -1,5 +1,8 @@
 import type { Caller } from '../../auth/access-control.ts';
+import type { Sender } from '../../core/answerers.ts';
+import { mayAnswer } from '../../core/answerers.ts';
 import { HubError } from '../../std/errors.ts';
+import type { TaskView } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { WaitCause } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { hasOpenQuestion, isUnfinished } from '../../wire/native/tasks/task-state.ts';
 import type { KnownTask } from './rerun.ts';
@@ -16,17 +19,25 @@ export function taskActions(caller: Caller, known: KnownTask): TaskAction[] {
   const { task: view } = known;
   if (view && isUnfinished(view)) {
     const names = { mailbox: qualify(view.mailbox), requester: qualify(view.requester) };
-    return mayChangeTask(permissions, names) ? possibleChanges(known) : [];
+    return mayChangeTask(permissions, names) ? possibleChanges(known, caller.principal) : [];
   }
   const task = rerunnableTask(known);
   return task instanceof HubError || rerunRefusal(caller, task) ? [] : ['rerun'];
 }
 
-/** The actions that the state of an unfinished task allows; none for an ended task. */
-export function possibleChanges({ task: view }: KnownTask): TaskAction[] {
+/** The actions that the state of an unfinished task allows this principal; none for an ended task. */
+export function possibleChanges({ task: view }: KnownTask, principal: Sender): TaskAction[] {
   if (!view || !isUnfinished(view)) return [];
   const actions: TaskAction[] = ['cancel'];
-  if (hasOpenQuestion(view)) actions.push('answer');
+  if (hasOpenQuestion(view) && mayAnswerAny(view, principal)) actions.push('answer');
   if (view.waitsFor === WaitCause.SLEEP) actions.push('wake');
   return actions;
+}
+
+function mayAnswerAny({ question, subtaskQuestions }: TaskView, principal: Sender): boolean {
+  const questions = [
+    ...(question ? [question] : []),
+    ...subtaskQuestions.map((open) => open.question?.question),
+  ];
+  return questions.length === 0 || questions.some((one) => mayAnswer(one?.answerers, principal));
 }

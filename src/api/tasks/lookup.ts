@@ -21,6 +21,7 @@ import { GetTaskRequestSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { CancelCall } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import { CancelOutcome } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import { QuestionSchema } from '../../wire/gen/agenthub/v1/stream_pb.ts';
+import { sendInputAs } from './answers.ts';
 import { mayReadOutput } from './output-access.ts';
 import { isRequestedBy, mayChangeTask } from './task-access.ts';
 
@@ -110,7 +111,11 @@ export class TaskLookup {
     this.authorizeChange(request, caller, (error, mailbox) => {
       if (error) done(error, undefined);
       else if (mailbox === undefined) done(taskNotFound(request), undefined);
-      else this.broker.inputs.send(request, done);
+      else
+        sendInputAs(caller, this.broker.inputs, request).then(
+          (response) => done(undefined, response),
+          (thrown: unknown) => done(toHubError(thrown), undefined),
+        );
     });
   }
 

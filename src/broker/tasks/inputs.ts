@@ -1,21 +1,19 @@
 import { create } from '@bufbuild/protobuf';
+import { idSuffix, storedId } from '../../core/shard/early-inputs.ts';
+import type { JournalSummary } from '../../core/shard/journal-summary.ts';
 import { heldInputs } from '../../core/shard/journal-summary.ts';
 import type { TaskStream } from '../../core/shard/task-streams.ts';
 import { TreeLedger } from '../../core/shard/tree-ledger.ts';
 import type { Clock, Random } from '../../std/clock.ts';
 import type { Done } from '../../std/done.ts';
 import { onValue } from '../../std/done.ts';
-import type { HubError } from '../../std/errors.ts';
-import { invalid, toHubError } from '../../std/errors.ts';
-import { JOURNAL_LEVEL } from '../../wire/feature-level.ts';
+import { toHubError } from '../../std/errors.ts';
+import { SENDER_LEVEL } from '../../wire/feature-level.ts';
 import type { SendInputRequest, SendInputResponse } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { Broker as BrokerDescriptor, SendInputResponseSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { streamOfRecord } from '../../wire/native/streams/event-page.ts';
-import { MAX_NAME_BYTES } from '../../wire/native/streams/step-events.ts';
 import { findInput } from '../../wire/native/streams/stream-events.ts';
-import { MAX_ID_BYTES } from '../../wire/native/tasks/task-scan.ts';
 import { decodeLedger } from '../../wire/records/tree-ledger.ts';
-import { featureRefusal } from '../feature-gate.ts';
 import { StorageWait } from '../owner/offload/storage-wait.ts';
 import type { Owner } from '../owner/owner.ts';
 import { parentOf } from '../owner/tasks/task-fields.ts';
@@ -32,6 +30,7 @@ import type { MailboxLocator, TaskCall, TaskResponse } from './task-rpc.ts';
 import { Presence, TaskRpc } from './task-rpc.ts';
 import { taskNotFound } from './views.ts';
 import { waitForAllEnds } from '../owner/log/read-barrier.ts';
+import { inputRefusal, isIdOfOtherInput } from './input-checks.ts';
 
 type Input = SendInputRequest | SubtaskAnswer;
 
@@ -127,29 +126,37 @@ export class Inputs {
         readBarrier.waitFor(logWriter.written, () => this.sendLocally(call, done)),
       );
     const stream = owner.state.streams.get(slot);
+    const input = this.asStored(call.argument, owner.streams.events.journalOf(slot));
+    const respondToRepeat = (duplicate: SendInputResponse): void => {
+      const { sender, inputId } = input;
+      if (!sender) return respond(duplicate);
+      loadEvent(call, duplicate.number, (error, events) => {
+        if (error && error.code !== 'corrupt') return done(error, undefined);
+        if (!isIdOfOtherInput(input, events, duplicate.number)) return respond(duplicate);
+        this.sendLocally({ ...call, argument: { ...input, inputId: inputId + idSuffix(sender) } }, done);
+      });
+    };
     const storedInputs = stream?.offloaded?.events?.inputCount ? stream.inputCount - stream.inputs.length : 0;
     if (storedInputs > checkedInputs)
       return owner.offload.contents.loadEvents(slot, stream!.sealedTotals.count, (error, whole) => {
         // A damaged task is resumed, so that its delivery makes it a dead letter.
         if (error && error.code !== 'corrupt') return done(error, undefined);
-        const earlier = duplicateIn(whole, call.argument.inputId);
-        if (earlier) respond(earlier);
+        const earlier = duplicateIn(whole, input.inputId);
+        if (earlier) respondToRepeat(earlier);
         else this.sendLocally(call, done, isCurrent, storedInputs);
       });
-    const duplicate = duplicateIn(stream, call.argument.inputId);
-    if (duplicate) return respond(duplicate);
+    const duplicate = duplicateIn(stream, input.inputId);
+    if (duplicate) return respondToRepeat(duplicate);
     // No pending transition shows that an early input, or the input of a running task, is still being written.
-    const early = heldInputs(owner.streams.events.journalOf(slot)).find(
-      ({ id }) => id === call.argument.inputId,
-    );
+    const early = heldInputs(owner.streams.events.journalOf(slot)).find(({ id }) => id === input.inputId);
     if (early)
       return owner.settled(() =>
-        respond(create(SendInputResponseSchema, { number: early.number, duplicate: true })),
+        respondToRepeat(create(SendInputResponseSchema, { number: early.number, duplicate: true })),
       );
     try {
-      const route = subtaskRoute(owner, slot, call.argument);
+      const route = subtaskRoute(owner, slot, input);
       if (route) return owner.settled(() => this.passOn(route, onValue(done, respond)));
-      const number = owner.tasks.waits.answer(slot, call.argument, this.clock.now());
+      const number = owner.tasks.waits.answer(slot, input, this.clock.now());
       owner.settled(() => respond(create(SendInputResponseSchema, { number })));
     } catch (error) {
       // Unlike a worker, the sender may not try again by itself.
@@ -164,6 +171,22 @@ export class Inputs {
       );
     }
   }
+
+  /** Below the feature level, the sender is dropped, because a gateway of release 0.3.0 passes on what its client claims. */
+  private asStored(input: Input, { earlyInputs, header }: JournalSummary): Input {
+    // A header proves the level, even if this broker has not learned of the level yet.
+    if (!header && this.router.options.cluster.level < SENDER_LEVEL) return { ...input, sender: undefined };
+    return input.name === ''
+      ? input
+      : { ...input, inputId: storedId(earlyInputs, input.inputId, input.sender) };
+  }
+}
+
+/** Reads events that include the one with this number, unless the task has ended. */
+function loadEvent(call: TaskCall<Input>, number: number, done: Done<TaskStream | undefined>): void {
+  const found = call.find();
+  if (found && 'slot' in found) found.owner.offload.contents.loadEvents(found.slot, number - 1, done);
+  else done(undefined, undefined);
 }
 
 /** The route of an input that is for a descendant of the task. @throws HubError `precondition` if it has no question. */
@@ -176,19 +199,6 @@ function subtaskRoute({ state, queues, trees }: Owner, slot: number, input: Inpu
   const isLive = !queues.leaseTable.hasEnded(slot);
   if (isLive && input.name === '') trees.questions.route(slot, input);
   return routeOf(trees.writer.ledgerOf(slot), input, isLive);
-}
-
-function inputRefusal(
-  { inputId, name, questionNumber }: SendInputRequest,
-  level: number,
-): HubError | undefined {
-  if (Buffer.byteLength(inputId) > MAX_ID_BYTES)
-    return invalid('input_id', `must have at most ${MAX_ID_BYTES} bytes`);
-  if (name === '') return undefined;
-  if (Buffer.byteLength(name) > MAX_NAME_BYTES)
-    return invalid('name', `must have at most ${MAX_NAME_BYTES} bytes`);
-  if (questionNumber !== 0) return invalid('name', 'is not possible with question_number');
-  return featureRefusal(level, JOURNAL_LEVEL, 'name');
 }
 
 function duplicateIn(stream: TaskStream | undefined, inputId: string): SendInputResponse | undefined {

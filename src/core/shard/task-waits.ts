@@ -1,4 +1,6 @@
 /** The waits of a task with replay version 2. See `agenthub.v1.WaitSummary`. */
+import type { Sender } from '../answerers.ts';
+import { mayAnswer } from '../answerers.ts';
 
 /** An input with a name, for which the task has not waited yet. */
 export interface EarlyInput {
@@ -6,6 +8,8 @@ export interface EarlyInput {
   /** Its idempotency key and its event number. */
   readonly id: string;
   readonly number: number;
+  /** Unset if the sender is unknown. */
+  readonly sender?: Sender | undefined;
 }
 
 /** What a handler waits for. */
@@ -26,6 +30,8 @@ export interface TaskWait {
   readonly id: string;
   readonly kind: WaitKind;
   readonly inputName: string;
+  /** Whose inputs it accepts. Unset if it accepts all. */
+  readonly answerers?: readonly string[] | undefined;
   /** The number of the event that has opened it. */
   readonly number: number;
   /** Unix milliseconds at which it ends by itself, or `Infinity`. */
@@ -116,9 +122,18 @@ export function afterTimer(waits: readonly TaskWait[]): TaskWait[] {
 }
 
 /** The open waits that an input may be meant for. The input is ambiguous if there are several. */
-export function waitsForInput(journal: WithWaits, name: string, questionNumber: number): TaskWait[] {
+export function waitsForInput(
+  journal: WithWaits,
+  name: string,
+  questionNumber: number,
+  sender?: Sender,
+): TaskWait[] {
   const questions = openWaits(journal).filter(isQuestion);
-  if (name !== '') return questions.filter(({ inputName }) => inputName === name).slice(0, 1);
+  if (name !== '') {
+    const named = questions.filter(({ inputName }) => inputName === name);
+    const allowed = named.find(({ answerers }) => mayAnswer(answerers, sender));
+    return allowed ? [allowed] : named.slice(0, 1);
+  }
   if (questionNumber !== 0)
     return questions.filter((wait) => [wait.number, ...wait.questionNumbers].includes(questionNumber));
   const seen = questions.filter((wait) => wait.isShown || (wait.kind === 'ask' && wait.questionNumbers[0]));
@@ -142,7 +157,10 @@ export function withoutPassed(
 
 /** The approximate size of the encoded waits. */
 export function waitBytes(waits: readonly TaskWait[]): number {
-  const textOf = ({ id, inputName, ended }: TaskWait): string =>
-    id + inputName + (ended?.inputs.map((input) => input.id + input.name).join('') ?? '');
+  const textOf = ({ id, inputName, answerers = [], ended }: TaskWait): string =>
+    id +
+    inputName +
+    answerers.join(', ') +
+    (ended?.inputs.map((input) => input.id + input.name).join('') ?? '');
   return waits.reduce((sum, wait) => sum + WAIT_BYTES + Buffer.byteLength(textOf(wait)), 0);
 }

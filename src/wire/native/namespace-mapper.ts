@@ -89,7 +89,7 @@ const WITHOUT_NAMES: ReadonlySet<string> = new Set(
   EarlyInput HeldLease ReadJournalResponse ReserveCostResponse WakeTaskResponse
   JournalHeader JournalEntry HandOver WaitOpened WaitEnded WaitSummary Idle Suspended ScopePosition ReplayWarning ReplayPlan
   StoreLoss ReadWaitEndsResponse
-  SealedEvents SealedPart SealedInputId
+  SealedEvents SealedPart SealedInputId InputSender
   EraseTasksRequest EraseTasksResponse HeaderSelector GetErasureRequest GetErasureResponse ListErasuresRequest
   ListErasuresResponse
   ResumeMailboxResponse SetThrottleRequest SetThrottleResponse Throttle

@@ -3,19 +3,22 @@ import type { JournalSummary, ReplayPlan, ReplayWarning } from '../../core/shard
 import { decode } from '../codec/decode.ts';
 import type * as pb from '../gen/agenthub/v1/stream_pb.ts';
 import { JournalSummarySchema } from '../gen/agenthub/v1/stream_pb.ts';
-import { earlyInputOf, taskWaitOf, waitMessageOf } from './task-waits.ts';
+import { SenderTable } from './sender-table.ts';
+import { earlyInputsOf, taskWaitOf, waitMessageOf } from './task-waits.ts';
 
 const MAX_TEXT_BYTES = 512;
 
 /** Serializes an `agenthub.v1.JournalSummary`. */
 export function encodeSummary(summary: JournalSummary): Uint8Array {
   const { replayPlan, waits = [], warnings = [], keepsOutput = false } = summary;
+  const table = new SenderTable();
   const message = create(JournalSummarySchema, {
     ...summary,
     stepBytes: BigInt(summary.stepBytes),
     repeatedBytes: BigInt(summary.repeatedBytes),
-    earlyInputs: [...summary.earlyInputs],
-    waits: waits.map(waitMessageOf),
+    earlyInputs: table.messagesOf(summary.earlyInputs),
+    waits: waits.map((wait) => waitMessageOf(wait, table)),
+    senders: table.senders,
     keepsOutput,
     warnings: [...warnings],
     replayPlan: replayPlan && { ...replayPlan, discard: [...replayPlan.discard] },
@@ -27,14 +30,15 @@ export function encodeSummary(summary: JournalSummary): Uint8Array {
 export function decodeSummary(bytes: Uint8Array): JournalSummary {
   const summary = decode(JournalSummarySchema, bytes);
   const { header, waits, warnings, replayPlan } = summary;
+  const senders = summary.senders.map(({ name, groups }) => ({ name, groups }));
   return {
     hasSteps: summary.hasSteps,
     attemptsAtProgress: summary.attemptsAtProgress,
     stepBytes: Number(summary.stepBytes),
     repeatedBytes: Number(summary.repeatedBytes),
-    earlyInputs: summary.earlyInputs.map(earlyInputOf),
+    earlyInputs: earlyInputsOf(summary.earlyInputs, senders),
     header: header && { replayVersion: header.replayVersion, keyNamespace: header.keyNamespace },
-    waits: waits.length > 0 ? waits.map(taskWaitOf) : undefined,
+    waits: waits.length > 0 ? waits.map((wait) => taskWaitOf(wait, senders)) : undefined,
     keepsOutput: summary.keepsOutput || undefined,
     warnings: warnings.length > 0 ? warnings.map(warningOf) : undefined,
     replayPlan: replayPlan && planOf(replayPlan),

@@ -1,9 +1,11 @@
 /** Converts the waits of a task from and to their messages. */
 import type { MessageInitShape } from '@bufbuild/protobuf';
 import { create } from '@bufbuild/protobuf';
+import type { Sender } from '../../core/answerers.ts';
 import type { EarlyInput, TaskWait, WaitEnd, WaitKind, WaitOutcome } from '../../core/shard/task-waits.ts';
 import { invalid } from '../../std/errors.ts';
 import * as pb from '../gen/agenthub/v1/stream_pb.ts';
+import type { SenderTable } from './sender-table.ts';
 
 const KINDS: Readonly<Record<WaitKind, pb.WaitKind>> = {
   ask: pb.WaitKind.ASK,
@@ -31,18 +33,22 @@ export function waitEndedOf(id: string, { end, inputs }: WaitOutcome): pb.WaitEn
 }
 
 /** A wait as the summary of its task stores it. */
-export function waitMessageOf({ ended, ...wait }: TaskWait): MessageInitShape<typeof pb.WaitSummarySchema> {
+export function waitMessageOf(
+  { ended, answerers = [], ...wait }: TaskWait,
+  senders: SenderTable,
+): MessageInitShape<typeof pb.WaitSummarySchema> {
   return {
     ...wait,
     kind: KINDS[wait.kind],
+    answerers: [...answerers],
     untilMs: wait.untilMs === Infinity ? 0n : BigInt(wait.untilMs),
     questionNumbers: [...wait.questionNumbers],
-    ...(ended && { end: ENDS[ended.end], endNumber: ended.number, inputs: [...ended.inputs] }),
+    ...(ended && { end: ENDS[ended.end], endNumber: ended.number, inputs: senders.messagesOf(ended.inputs) }),
   };
 }
 
 /** The inverse of {@link waitMessageOf}. @throws HubError `invalid` */
-export function taskWaitOf(message: pb.WaitSummary): TaskWait {
+export function taskWaitOf(message: pb.WaitSummary, senders: readonly Sender[]): TaskWait {
   const { id, inputName, number, questionNumbers, isShown, timersSince, end, endNumber, inputs } = message;
   const untilMs = Number(message.untilMs) || Infinity;
   const wait = {
@@ -54,15 +60,25 @@ export function taskWaitOf(message: pb.WaitSummary): TaskWait {
     questionNumbers,
     isShown,
     timersSince,
+    ...(message.answerers.length > 0 && { answerers: message.answerers }),
   };
   if (endNumber === 0) return wait;
-  const ended = { end: nameOf(ENDS, end, 'wait.end'), number: endNumber, inputs: inputs.map(earlyInputOf) };
+  const ended = {
+    end: nameOf(ENDS, end, 'wait.end'),
+    number: endNumber,
+    inputs: earlyInputsOf(inputs, senders),
+  };
   return { ...wait, ended };
 }
 
-/** An early input as a plain object. */
-export function earlyInputOf({ name, id, number }: pb.EarlyInput): EarlyInput {
-  return { name, id, number };
+/** Early inputs as plain objects. */
+export function earlyInputsOf(inputs: readonly pb.EarlyInput[], senders: readonly Sender[]): EarlyInput[] {
+  return inputs.map(({ name, id, number, sender }) => ({
+    name,
+    id,
+    number,
+    ...(sender > 0 && { sender: senders[sender - 1] }),
+  }));
 }
 
 function nameOf<Name extends string>(values: Record<Name, number>, value: number, field: string): Name {

@@ -1,4 +1,5 @@
 import { toBinary } from '@bufbuild/protobuf';
+import type { Sender } from '../../../core/answerers.ts';
 import type { StreamPosition } from '../../../core/shard/event-kinds.ts';
 import { advance, EventKind } from '../../../core/shard/event-kinds.ts';
 import type { JournalSummary } from '../../../core/shard/journal-summary.ts';
@@ -26,6 +27,10 @@ export interface SentInput {
   readonly id: string;
   readonly content: Content | undefined;
   readonly name: string;
+  /** Unset below feature level 5. Events have only its name, as `answeredBy`. */
+  readonly sender?: Sender | undefined;
+  readonly answeredBy?: string;
+  readonly onBehalfOf?: string;
 }
 
 /** The events that one operation appends to a task, and the task's summary and position after them. Pure, and reused. */

@@ -58,9 +58,17 @@ export function questionIn(
   const event = number ? decodeEvents(stream.slice(number - 1, number))[0]!.event : undefined;
   if (event?.case === 'question') return event.value;
   if (event?.case !== 'waitOpened') return undefined;
-  const { id: step, question: content, schema, inputName, atMs, durationMs } = event.value;
+  const { id: step, question: content, schema, inputName, answerers, atMs, durationMs } = event.value;
   const times = { atMs, timeoutAtMs: durationMs === undefined ? 0n : atMs + durationMs };
-  return create(QuestionSchema, { content, step, schema, inputName, ...times, openedNumber: wait.number });
+  return create(QuestionSchema, {
+    content,
+    step,
+    schema,
+    inputName,
+    answerers,
+    ...times,
+    openedNumber: wait.number,
+  });
 }
 
 /** When a suspended task continues without an input, in Unix milliseconds; otherwise `Infinity`. */

@@ -58,7 +58,14 @@ export class StreamGroup implements Lifecycle {
       events: this.events,
     });
     const waitQuestions = (this.waitQuestions = new WaitQuestions(state, contents));
-    this.waitWriter = new WaitWriter({ state, leaseTable, quota, events: this.events, waitQuestions });
+    this.waitWriter = new WaitWriter({
+      state,
+      leaseTable,
+      quota,
+      events: this.events,
+      waitQuestions,
+      level: options.level,
+    });
     this.waiters = new EventWaiters(options.clock);
     this.watchBuffer = new WatchBuffer({ ...options, state, leaseTable });
     this.archiver = new Archiver({ ...options, state, logWriter, quota, contents });

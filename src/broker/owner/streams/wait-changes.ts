@@ -1,14 +1,16 @@
 /** Opens and ends the waits of a journal with replay version 2. Pure: each function only changes the batch. */
+import { inputsFor, withoutTaken } from '../../../core/shard/early-inputs.ts';
 import type { EarlyInput, TaskWait, WaitEnd } from '../../../core/shard/task-waits.ts';
 import { afterTimer, isOpen, openWaits } from '../../../core/shard/task-waits.ts';
 import { milliseconds } from '../../../wire/codec/milliseconds.ts';
 import type { WaitOpened } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import { waitEndedOf, waitKindOf } from '../../../wire/records/task-waits.ts';
 import type { EventBatch, SentInput } from './event-batch.ts';
+import { hasRoomForSender } from './wait-limits.ts';
 
 /** Opens a wait, which replaces an earlier one with its id. The wait ends at once if its input has arrived. */
 export function openWait(batch: EventBatch, opened: WaitOpened, now: number): void {
-  const { id, inputName, durationMs } = opened;
+  const { id, inputName, answerers, durationMs } = opened;
   const earlier = findWait(batch, id);
   if (earlier && isOpen(earlier)) endWait(batch, earlier, 'withdrawn', now);
   batch.add({ case: 'waitOpened', value: { ...opened, atMs: milliseconds(now) } });
@@ -16,6 +18,7 @@ export function openWait(batch: EventBatch, opened: WaitOpened, now: number): vo
     id,
     kind: waitKindOf(opened.kind),
     inputName,
+    ...(answerers.length > 0 && { answerers }),
     number: batch.count,
     untilMs: durationMs === undefined ? Infinity : Number(milliseconds(now) + durationMs),
     questionNumbers: [],
@@ -49,7 +52,11 @@ export function answerWait(batch: EventBatch, wait: TaskWait, input: SentInput, 
   // Readers take an `input` event for the answer to the last question.
   batch.add(wait.isShown ? { case: 'input', value } : { case: 'earlyInput', value });
   const number = batch.count;
-  endWait(batch, wait, 'input', now, [{ name: wait.inputName, id: input.id, number }]);
+  // After a withdrawal, a later wait checks the sender of a named input again.
+  const sender = wait.inputName !== '' && hasRoomForSender(batch.journal, input.sender) && input.sender;
+  endWait(batch, wait, 'input', now, [
+    { name: wait.inputName, id: input.id, number, ...(sender && { sender }) },
+  ]);
   return number;
 }
 
@@ -73,10 +80,10 @@ export function endWait(
 
 function takeEarlyInputs(batch: EventBatch, wait: TaskWait, now: number): void {
   const { earlyInputs } = batch.journal;
-  const arrived = earlyInputs.filter(({ name }) => name === wait.inputName);
+  const arrived = inputsFor(earlyInputs, wait);
   if (wait.kind !== 'take' && arrived.length === 0) return;
   const taken = wait.kind === 'take' ? arrived : arrived.slice(0, 1);
-  batch.update({ earlyInputs: earlyInputs.filter((input) => !taken.includes(input)) });
+  batch.update({ earlyInputs: withoutTaken(earlyInputs, taken) });
   endWait(batch, wait, 'input', now, taken);
 }
 

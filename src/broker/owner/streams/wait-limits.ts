@@ -1,13 +1,20 @@
 /** The limits on the waits and the inputs of one task. Pure. */
+import type { Sender } from '../../../core/answerers.ts';
 import type { JournalSummary } from '../../../core/shard/journal-summary.ts';
+import { heldInputs } from '../../../core/shard/journal-summary.ts';
 import type { TaskStream } from '../../../core/shard/task-streams.ts';
 import type { TaskWait } from '../../../core/shard/task-waits.ts';
 import { waitBytes } from '../../../core/shard/task-waits.ts';
 import { limitReached } from '../../../std/errors.ts';
+import { SenderTable } from '../../../wire/records/sender-table.ts';
 import type { StreamLimits } from './stream-limits.ts';
 
 // The summary of a task lists its early inputs and its waits, and is written with each step.
 const MAX_EARLY_INPUTS = 100;
+/** Beyond those, each sender may have a few early inputs, so that one sender can't keep the others out. */
+const RESERVED_PER_SENDER = 10;
+const MAX_RESERVED = 100;
+const MAX_SENDER_BYTES = 96 * 1024;
 const MAX_WAIT_BYTES = 384 * 1024;
 
 /** @throws HubError `exhausted` if the task has had all the inputs that the configuration allows. */
@@ -17,12 +24,25 @@ export function checkInputCount(stream: TaskStream | undefined, { inputsPerTask 
 }
 
 /** @throws HubError `exhausted` if the task can't hold another early input. */
-export function checkEarlyInputRoom({ earlyInputs }: JournalSummary): void {
-  if (earlyInputs.length >= MAX_EARLY_INPUTS)
-    throw limitReached(
-      'limits.inputsPerTask',
-      `the task has not taken ${MAX_EARLY_INPUTS} earlier inputs yet`,
-    );
+export function checkEarlyInputRoom(journal: JournalSummary, sender?: Sender): void {
+  const { length } = journal.earlyInputs;
+  if ((length >= MAX_EARLY_INPUTS && !hasReservedRoom(journal, sender)) || !hasRoomForSender(journal, sender))
+    throw limitReached('limits.inputsPerTask', `the task has not taken ${length} earlier inputs yet`);
+}
+
+/** Whether the sender may add an early input, however many the other senders have added. */
+export function hasReservedRoom({ earlyInputs }: JournalSummary, sender: Sender | undefined): boolean {
+  if (!sender || earlyInputs.length >= MAX_EARLY_INPUTS + MAX_RESERVED) return false;
+  const own = earlyInputs.filter((input) => input.sender?.name === sender.name).length;
+  return own < RESERVED_PER_SENDER && own < earlyInputs.length;
+}
+
+/** Whether the summary can list this sender with its groups. */
+export function hasRoomForSender(journal: JournalSummary, sender: Sender | undefined): boolean {
+  const table = new SenderTable();
+  for (const input of heldInputs(journal)) table.add(input.sender);
+  table.add(sender);
+  return table.bytes <= MAX_SENDER_BYTES;
 }
 
 /** @throws HubError `exhausted` if a task can't have these waits at once. */

@@ -1,8 +1,10 @@
 import { create, toBinary } from '@bufbuild/protobuf';
+import { inputsFor, withoutTaken } from '../../../core/shard/early-inputs.ts';
 import type { ShardState } from '../../../core/shard/state.ts';
 import type { TaskWait } from '../../../core/shard/task-waits.ts';
 import { invalid } from '../../../std/errors.ts';
 import { milliseconds } from '../../../wire/codec/milliseconds.ts';
+import { SENDER_LEVEL } from '../../../wire/feature-level.ts';
 import type { Idle, Suspension } from '../../../wire/gen/agenthub/v1/session_pb.ts';
 import { QuestionSchema } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import type { Content } from '../../../wire/gen/agenthub/v1/task_pb.ts';
@@ -10,6 +12,7 @@ import { ContentSchema } from '../../../wire/gen/agenthub/v1/task_pb.ts';
 import { checkContent } from '../../../wire/native/frames/write-scan.ts';
 import { checkIdle } from '../../../wire/native/streams/journal-entries.ts';
 import { checkWait } from '../../../wire/native/streams/step-events.ts';
+import { requireFeature } from '../../feature-gate.ts';
 import type { LeaseTable } from '../queues/lease-table.ts';
 import { requireHeader } from './entry-events.ts';
 import type { EventBatch, SentInput, WrittenWait } from './event-batch.ts';
@@ -27,6 +30,8 @@ export interface WaitWriterOptions {
   readonly quota: StreamQuota;
   readonly events: EventWriter;
   readonly waitQuestions: WaitQuestions;
+  /** The feature level of the cluster. */
+  readonly level: () => number;
 }
 
 /** Writes the events of suspensions, inputs and timers, with the contract of {@link EventWriter}. */
@@ -41,6 +46,7 @@ export class WaitWriter {
   suspension(slot: number, holder: Holder, suspension: Suspension, now: number): WrittenWait {
     const { events, leaseTable } = this.options;
     checkWait(suspension);
+    if (suspension.answerers.length > 0) requireFeature(this.options.level(), SENDER_LEVEL, 'answerers');
     const saved = suspension.state && this.checked(suspension.state, 'state');
     return events.suspension(slot, holder, saved, now, (batch) => {
       const { idle, step } = suspension;
@@ -71,11 +77,16 @@ export class WaitWriter {
     const { state, events, quota } = this.options;
     this.checked(input.content, 'content');
     checkInputCount(state.streams.get(slot), quota.limits);
-    checkEarlyInputRoom(events.journalOf(slot));
+    checkEarlyInputRoom(events.journalOf(slot), input.sender);
     quota.checkRoom(slot);
     return events.appendChecked(slot, (batch) => {
       batch.add({ case: 'earlyInput', value: { ...input, atMs: milliseconds(now) } });
-      const early = { name: input.name, id: input.id, number: batch.count };
+      const early = {
+        name: input.name,
+        id: input.id,
+        number: batch.count,
+        ...(input.sender && { sender: input.sender }),
+      };
       batch.update({ earlyInputs: [...batch.journal.earlyInputs, early] });
       return batch.count;
     });
@@ -108,12 +119,20 @@ export class WaitWriter {
 
   private addQuestion(batch: EventBatch, slot: number, suspension: Suspension, now: number): WrittenWait {
     const { state, quota } = this.options;
-    const { question: content, step, schema, inputName, timeoutMs } = suspension;
+    const { question: content, step, schema, inputName, answerers, timeoutMs } = suspension;
     this.checked(content, 'question');
     checkInputCount(state.streams.get(slot), quota.limits);
     const atMs = milliseconds(now);
     const timeoutAtMs = timeoutMs > 0n ? atMs + timeoutMs : 0n;
-    const question = create(QuestionSchema, { content, atMs, step, schema, inputName, timeoutAtMs });
+    const question = create(QuestionSchema, {
+      content,
+      atMs,
+      step,
+      schema,
+      inputName,
+      answerers,
+      timeoutAtMs,
+    });
     batch.add({ case: 'question', value: question });
     return { question };
   }
@@ -130,15 +149,15 @@ export class WaitWriter {
 /** Adds a sleep, or takes an early input, in replay version 1. Returns `undefined` if the suspension needs a question. */
 function addWait(
   batch: EventBatch,
-  { step, sleepMs, inputName }: Suspension,
+  { step, sleepMs, inputName, answerers }: Suspension,
   now: number,
 ): WrittenWait | undefined {
   const { earlyInputs } = batch.journal;
-  const input = earlyInputs.find(({ name }) => name === inputName);
+  const [input] = inputsFor(earlyInputs, { inputName, answerers });
   if (sleepMs === undefined && !input) return undefined;
   const atMs = milliseconds(now);
   const untilMs = atMs + (sleepMs ?? 0n);
   batch.add({ case: 'wait', value: { step, atMs, untilMs, inputNumber: input?.number ?? 0, inputName } });
-  if (input) batch.update({ earlyInputs: earlyInputs.filter((other) => other !== input) });
+  if (input) batch.update({ earlyInputs: withoutTaken(earlyInputs, [input]) });
   return { untilMs: Number(untilMs) };
 }

@@ -1,3 +1,4 @@
+import { requireAnswerer } from '../../../core/answerers.ts';
 import type { ShardState } from '../../../core/shard/state.ts';
 import { Flag, Kind, State } from '../../../core/shard/task-table.ts';
 import type { TaskWait } from '../../../core/shard/task-waits.ts';
@@ -69,24 +70,25 @@ export class Waits {
   /**
    * Answers a question of the task, or keeps an input with a name for later. Returns the event number of the input.
    *
-   * @throws HubError `precondition` if the task does not wait for the input, `invalid`, or `exhausted` for a limit.
+   * @throws HubError `precondition` if the task does not wait for the input, `permission` if the sender is no answerer,
+   * `invalid`, or `exhausted` for a limit.
    */
   answer(slot: number, request: SendInputRequest, now: number): number {
     const { state, logWriter, leaseTable, events, waitWriter } = this.options;
-    const { inputId: id, content, questionNumber, name } = request;
+    const { questionNumber, name, sender } = request;
     if (leaseTable.hasEnded(slot)) throw notWaiting('has ended');
     // A timer that no worker has noticed yet precedes the input.
     this.endDue(slot, now);
     const open = openQuestion(state, slot);
     if (open?.question.openedNumber === 0 && ['', open.question.inputName].includes(name))
       return this.answerSingle(slot, request, open, now);
-    const waits = waitsForInput(events.journalOf(slot), name, questionNumber);
+    const waits = waitsForInput(events.journalOf(slot), name, questionNumber, sender);
     if (waits.length > 1) throw ambiguous(waits);
     if (waits[0]) return this.answerWait(slot, request, waits[0], now);
     if (name === '' && open && this.shown(slot)) throw otherQuestion(open.number, questionNumber);
     if (name === '') throw notWaiting(leaseTable.isHeld(slot) ? 'is running' : 'is queued');
     if (state.tasks.kind[slot] !== Kind.task) throw notWaiting('is a schedule');
-    const number = waitWriter.earlyInput(slot, { id, content, name }, now);
+    const number = waitWriter.earlyInput(slot, inputOf(request), now);
     logWriter.touch();
     return number;
   }
@@ -183,8 +185,22 @@ export function notWaiting(state: string): HubError {
   return new HubError('precondition', `the task does not wait for input: it ${state}`);
 }
 
-function answerOf({ inputId: id, content, name }: SendInputRequest, { schema }: Question): SentInput {
-  return { id, name, content: content && schema !== '' ? conforming(content, schema) : content };
+function inputOf({ inputId: id, content, name, sender, onBehalfOf }: SendInputRequest): SentInput {
+  if (!sender) return { id, name, content };
+  return {
+    id,
+    name,
+    content,
+    sender: { name: sender.name, groups: sender.groups },
+    answeredBy: sender.name,
+    onBehalfOf,
+  };
+}
+
+function answerOf(request: SendInputRequest, { schema, answerers }: Question): SentInput {
+  const { content, sender } = request;
+  requireAnswerer(answerers, sender);
+  return { ...inputOf(request), content: content && schema !== '' ? conforming(content, schema) : content };
 }
 
 function otherQuestion(open: number, given: number): HubError {

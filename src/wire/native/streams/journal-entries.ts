@@ -1,5 +1,6 @@
 /** Validates what workers write in replay version 2, besides their steps. */
 import { toBinary } from '@bufbuild/protobuf';
+import { checkAnswerers } from '../../../core/answerers.ts';
 import { invalid } from '../../../std/errors.ts';
 import { decode } from '../../codec/decode.ts';
 import { REPLAY_VERSION } from '../../feature-level.ts';
@@ -59,6 +60,10 @@ function checkOpened(opened: WaitOpened, chunkBytes: number): void {
   const { id, question, schema, inputName, durationMs } = opened;
   const kind = waitKindOf(opened.kind);
   checkStepId(id, 'wait.id');
+  if (opened.answerers.length > 0) {
+    if (kind === 'sleep' || kind === 'retry') throw invalid('wait.answerers', 'is not possible for a timer');
+    checkAnswerers(opened.answerers, 'wait.answerers');
+  }
   checkSchema(schema);
   checkLength(inputName, MAX_NAME_BYTES, 'wait.input_name');
   if ((kind === 'receive' || kind === 'take') !== (inputName !== ''))

@@ -1,4 +1,5 @@
 /** Validates what workers say about their steps, and removes the results of steps for readers. */
+import { checkAnswerers } from '../../../core/answerers.ts';
 import { EventKind } from '../../../core/shard/event-kinds.ts';
 import { invalid, limitReached } from '../../../std/errors.ts';
 import { isDeeperThan } from '../../../std/json-text.ts';
@@ -56,8 +57,16 @@ export function checkedPart(bytes: Uint8Array, chunkBytes: number): StepPart {
 }
 
 /** Validates the fields of a suspension that make it a step. @throws HubError `invalid` */
-export function checkWait({ question, step, schema, inputName, timeoutMs, sleepMs }: Suspension): void {
-  const hasOptions = schema !== '' || inputName !== '' || timeoutMs > 0n;
+export function checkWait({
+  question,
+  step,
+  schema,
+  inputName,
+  timeoutMs,
+  sleepMs,
+  answerers,
+}: Suspension): void {
+  const hasOptions = schema !== '' || inputName !== '' || timeoutMs > 0n || answerers.length > 0;
   if (step === '' && !hasOptions && sleepMs === undefined) return;
   checkStepId(step, 'step');
   if (sleepMs !== undefined && (question || hasOptions))
@@ -65,6 +74,7 @@ export function checkWait({ question, step, schema, inputName, timeoutMs, sleepM
   if (timeoutMs > MAX_WAIT_MS) throw invalid('timeout_ms', 'must be at most ten years');
   if ((sleepMs ?? 0n) > MAX_WAIT_MS) throw invalid('sleep_ms', 'must be at most ten years');
   checkLength(inputName, MAX_NAME_BYTES, 'input_name');
+  if (answerers.length > 0) checkAnswerers(answerers);
   checkSchema(schema);
 }
 
@@ -84,6 +94,7 @@ export function isOfStep({ event }: StreamEvent): boolean {
 
 /** Whether the event needs `REPLAY_LEVEL`. */
 export function needsReplayLevel({ event }: StreamEvent): boolean {
+  if (event.case === 'question') return event.value.answerers.length > 0;
   return EventKind[event.case ?? 'end'] >= EventKind.handOver;
 }
 

@@ -63,6 +63,8 @@ BackupItem.controls BackupItem.card BackupItem.damage PayloadPart.mailbox Export
 Content.step Input.name Suspension.step Suspension.schema Suspension.input_name StepPart.step Step.id Step.name Step.key
 StepError.type StepError.message Question.step Question.schema Question.input_name SubtaskQuestion.mailbox
 SubtaskQuestion.task_id Wait.step Wait.input_name ReadJournalRequest.task_id HeldLease.session_id ReserveCostRequest.step
+Question.answerers WaitOpened.answerers Suspension.answerers GetTaskRequest.answerers Input.answered_by Input.on_behalf_of
+SendInputRequest.on_behalf_of InputSender.name InputSender.groups
 WakeTaskRequest.task_id SendInputRequest.name Throttle.warnings Placement.warnings
 EraseTasksRequest.context_id TaskSelector.id HeaderSelector.name HeaderSelector.value GetErasureRequest.id Erasure.id
 BackupItem.cluster_id UnfinishedErasure.id UnfinishedErasure.namespace RestoreBackupResponse.warnings Erasure.out_of_reach

@@ -1,0 +1,43 @@
+import { create } from '@bufbuild/protobuf';
+import type { Caller } from '../../auth/access-control.ts';
+import type { Broker } from '../../broker/broker.ts';
+import { checkAnswerers, mayAnswer } from '../../core/answerers.ts';
+import { promised } from '../../std/done.ts';
+import { toHubError } from '../../std/errors.ts';
+import type { SendInputRequest, SendInputResponse } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import { InputSenderSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
+
+/** Sends an authorized input in the caller's name. Audits the input, or its refusal by the question's answerers. */
+export async function sendInputAs(
+  caller: Caller,
+  inputs: Broker['inputs'],
+  request: SendInputRequest,
+): Promise<SendInputResponse> {
+  const { name, groups } = caller.principal;
+  const sender = create(InputSenderSchema, { name, groups: [...groups] });
+  const response = await promised<SendInputResponse>((done) =>
+    inputs.send({ ...request, sender }, done),
+  ).catch((thrown: unknown) => {
+    const error = toHubError(thrown);
+    if (error.code === 'permission') caller.refuse(error);
+    throw error;
+  });
+  return caller.audited('sendInput', auditTarget(request, response), () => Promise.resolve(response));
+}
+
+/** See `GetTaskResponse.is_answerer`. @throws HubError `invalid` if a pattern is malformed. */
+export function isAnswerer({ principal }: Caller, answerers: readonly string[]): boolean {
+  if (answerers.length === 0) return false;
+  checkAnswerers(answerers);
+  return mayAnswer(answerers, principal);
+}
+
+/** The caller chooses the id and the user, so both are quoted. */
+function auditTarget(
+  { mailbox, taskId, onBehalfOf }: SendInputRequest,
+  { number, duplicate }: SendInputResponse,
+): string {
+  const event = `${duplicate ? 'duplicate of ' : ''}event ${number}`;
+  const user = onBehalfOf === '' ? '' : `, on behalf of ${JSON.stringify(onBehalfOf)}`;
+  return `task ${JSON.stringify(taskId)} in ${mailbox}, ${event}${user}`;
+}
