@@ -52,7 +52,7 @@ const (
 	UntilDeleted ErasureStage = iota
 	// UntilStarted waits only until the erasure is durable.
 	UntilStarted
-	// UntilDone waits until the bytes are gone.
+	// UntilDone waits until the state is [ErasureDone].
 	UntilDone
 )
 
@@ -72,7 +72,7 @@ const (
 	ErasureDeleting ErasureState = "deleting"
 	// ErasureScrubbing means that no API returns the data, and that its bytes are being removed from the files.
 	ErasureScrubbing ErasureState = "scrubbing"
-	// ErasureDone means that the bytes are gone, or that a dry run has its count.
+	// ErasureDone means that the bytes are gone unless there are warnings, or that a dry run has its count.
 	ErasureDone ErasureState = "done"
 )
 
@@ -97,8 +97,10 @@ type Erasure struct {
 	DoneAt    time.Time
 	// WaitingFor says what it waits for, or why its last step has failed, which is retried. It is usually empty.
 	WaitingFor string
-	// Warnings say what it could not reach.
+	// Warnings say why data may remain, for example because no task matched.
 	Warnings []string
+	// OutOfReach lists the kinds of copies that no erasure removes, such as backups.
+	OutOfReach []string
 }
 
 // Erase erases tasks with their descendants, and cancels those that are unfinished. This can't be undone. By default it
@@ -212,5 +214,6 @@ func erasureOf(message *pb.Erasure) *Erasure {
 		DoneAt:      optionalTime(message.GetDoneAtMs()),
 		WaitingFor:  message.GetWaitingFor(),
 		Warnings:    message.GetWarnings(),
+		OutOfReach:  message.GetOutOfReach(),
 	}
 }

@@ -1,6 +1,7 @@
 import type { Message } from '@bufbuild/protobuf';
 import { create } from '@bufbuild/protobuf';
 import type { Caller } from '../auth/access-control.ts';
+import type { AuditTarget } from '../auth/audit.ts';
 import { requireOperation } from '../auth/operations.ts';
 import type { BulkOperations } from '../broker/admin/bulk-operations.ts';
 import type { PodDrain } from '../broker/admin/drain.ts';
@@ -197,7 +198,11 @@ export class AdminClient {
       return this.#backupCommand('restoreBackup', 'initial', ({ initialRestore }) =>
         initialRestore.advance(initial),
       );
-    return this.#backupCommand('restoreBackup', `${items.length}`, ({ restorer }) => restorer.restore(items));
+    return this.#backupCommand<pb.RestoreBackupResponse>(
+      'restoreBackup',
+      (response) => [items.length, ...(response?.warnings ?? [])].join('; warning: '),
+      ({ restorer }) => restorer.restore(items),
+    );
   }
 
   exportPayload(request: pb.ExportPayloadRequest): Promise<pb.ExportPayloadResponse> {
@@ -275,7 +280,7 @@ export class AdminClient {
   /** Like a command, for messages whose names stay qualified, because they cover all namespaces. */
   async #backupCommand<Response>(
     operation: Operation,
-    target: string,
+    target: AuditTarget<Response>,
     run: (backups: Backups) => Promise<Response>,
   ): Promise<Response> {
     this.#require(operation);

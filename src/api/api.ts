@@ -32,6 +32,7 @@ import type { ClientServices, TaskClient } from './client.ts';
 import { Client } from './client.ts';
 import type { ControlStore } from './controls/control-store.ts';
 import { MailboxControls } from './controls/mailbox-controls.ts';
+import { auditErasureEnd } from './erasure-audit.ts';
 import { noticeServices } from './notices/client.ts';
 import type { PayloadsOptions } from './payloads/payloads.ts';
 import { Payloads } from './payloads/payloads.ts';
@@ -179,6 +180,11 @@ function createServices(options: ApiOptions): Omit<ClientServices, 'webhooks'> {
   const bulk = new BulkOperations(broker, clock);
   const controls = new MailboxControls(broker, options.controls, clock);
   const counts = new MailboxCounts(broker);
+  const erasures = new Erasures({
+    ...options,
+    collector: payloads.collector,
+    ended: (erasure) => auditErasureEnd(options.access.audit, erasure),
+  });
   return {
     clock,
     publisher,
@@ -216,8 +222,8 @@ function createServices(options: ApiOptions): Omit<ClientServices, 'webhooks'> {
       stats: new Stats({ ...options, shards }),
       bulk,
       controls,
-      backups: new Backups({ ...options, bulk, controls, cards, payloads }),
-      erasures: new Erasures({ ...options, collector: payloads.collector }),
+      backups: new Backups({ ...options, bulk, controls, cards, payloads, erasures }),
+      erasures,
       pod: new PodDrain({ broker, drain: options.drain, ...options.pod }),
       nats: new NatsStatus(options),
     },

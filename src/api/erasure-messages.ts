@@ -1,4 +1,5 @@
 import { create } from '@bufbuild/protobuf';
+import { OUT_OF_REACH } from '../broker/erasure/caveats.ts';
 import type { Selector } from '../core/erasure/selector.ts';
 import { parseMailbox, sourceMailbox } from '../core/mailbox-name.ts';
 import { checkQualified } from '../core/namespace.ts';
@@ -61,6 +62,7 @@ export function erasureMessage(erasure: ErasureDocument): Erasure {
     doneAtMs: wholeMs(erasure.doneAtMs),
     waitingFor: erasure.waitingFor ?? '',
     warnings: erasure.warnings,
+    outOfReach: [...OUT_OF_REACH],
   });
 }
 

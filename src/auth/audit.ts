@@ -11,6 +11,9 @@ import type { Logger } from '../std/logger.ts';
 const REFUSALS_PER_SECOND = 20;
 const MAX_CALLERS = 50;
 
+/** The calls that succeed before their work is done. */
+const ONLY_STARTS: ReadonlySet<string> = new Set(['eraseTasks']);
+
 /** The caller that an audit log entry is about. */
 export interface Actor {
   /** The name of the principal, or empty if it is unknown. */
@@ -50,7 +53,22 @@ export class Audit {
     this.metrics.audited.of(action).add();
     const result = error ? error.code : 'done';
     const more = error ? { error: error.message } : {};
-    this.logger.info({ ...actor, action, on, result, ...more }, `${action}: ${result}`);
+    this.logger.info(
+      { ...actor, action, on, result, ...more },
+      `${action}: ${!error && ONLY_STARTS.has(action) ? 'started' : result}`,
+    );
+  }
+
+  /** Logs the end of work that has outlasted the call that started it. */
+  ended(
+    actor: Actor,
+    action: string,
+    on: string,
+    outcome: { readonly tasks: number; readonly warnings: readonly string[] },
+  ): void {
+    this.metrics.audited.of(action).add();
+    const result = outcome.warnings.length > 0 ? 'warnings' : 'done';
+    this.logger.info({ ...actor, action, on, result, ...outcome }, `${action}: ${result}`);
   }
 
   /** Runs an action, and logs its outcome. */

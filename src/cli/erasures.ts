@@ -9,12 +9,12 @@ import { note, warn } from './output/output.ts';
 
 /** Describes the values of `--until`. */
 export const STAGES_HELP =
-  'started: it is durable; deleted: no API returns the data; done: the bytes are gone';
+  'started: it is durable; deleted: no API returns the data; done: the bytes are gone, unless there are warnings';
 
 const STATES: Readonly<Record<Erasure['state'], string>> = {
   deleting: 'deleting: the tasks are being found, cancelled and deleted',
   scrubbing: 'scrubbing: no API returns the data, and its bytes are being removed',
-  done: 'done: the bytes are gone',
+  done: "done: the bytes are gone from AgentHub's files",
   unknown: 'unknown to this version',
 };
 
@@ -33,7 +33,7 @@ export function erasureClient(cli: Cli, broker: Caller): ErasureClient {
 
 /** Prints the status of an erasure or of a dry run, and its warnings. */
 export function showErasure(cli: Cli, command: Command, erasure: Erasure): void {
-  const { id, state, dryRun, createdAtMs, deletedAtMs, doneAtMs } = erasure;
+  const { id, dryRun, createdAtMs, deletedAtMs, doneAtMs } = erasure;
   const now = cli.clock.now();
   const times = {
     started: pastTime(createdAtMs, now),
@@ -43,15 +43,23 @@ export function showErasure(cli: Cli, command: Command, erasure: Erasure): void 
   };
   cli.output(command).item(erasureView(erasure), {
     id,
-    state: dryRun ? `dry run, ${state === 'done' ? 'done' : 'counting'}: nothing is erased` : STATES[state],
+    state: stateText(erasure),
     selects: erasure.selects,
     tasks: count(erasure.tasks),
     unfinished: count(erasure.unfinished),
     'requested by': erasure.requestedBy,
     ...(dryRun ? {} : times),
     'waiting for': erasure.waitingFor,
+    'out of reach': erasure.outOfReach?.join('; '),
   });
   for (const warning of erasure.warnings) warn(cli.terminal.stderr, warning);
+}
+
+function stateText({ state, dryRun, tasks, warnings }: Erasure): string {
+  if (dryRun) return `dry run, ${state === 'done' ? 'done' : 'counting'}: nothing is erased`;
+  if (state === 'deleting' || state === 'unknown') return STATES[state];
+  if (tasks === 0) return `${state}: no task matched`;
+  return warnings.length > 0 ? `${state}: data may remain; read the warnings` : STATES[state];
 }
 
 /** An erasure as JSON, with the fields of the HTTP API. */

@@ -1349,13 +1349,15 @@ type Erasure struct {
 	CreatedAtMs int64 `protobuf:"varint,8,opt,name=created_at_ms,json=createdAtMs,proto3" json:"created_at_ms,omitempty"`
 	// When it should be done.
 	DueAtMs int64 `protobuf:"varint,9,opt,name=due_at_ms,json=dueAtMs,proto3" json:"due_at_ms,omitempty"`
-	// Since when no API returns the data, and since when its bytes are gone; 0 until then.
+	// Since when no API returns the data, and when the erasure ended; 0 until then.
 	DeletedAtMs int64 `protobuf:"varint,10,opt,name=deleted_at_ms,json=deletedAtMs,proto3" json:"deleted_at_ms,omitempty"`
 	DoneAtMs    int64 `protobuf:"varint,11,opt,name=done_at_ms,json=doneAtMs,proto3" json:"done_at_ms,omitempty"`
 	// What it waits for, or why its last step has failed. A failed step is retried.
 	WaitingFor string `protobuf:"bytes,12,opt,name=waiting_for,json=waitingFor,proto3" json:"waiting_for,omitempty"`
 	// What it could not reach.
-	Warnings      []string `protobuf:"bytes,13,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	Warnings []string `protobuf:"bytes,13,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// The kinds of copies that no erasure removes, such as backups. Empty before release 0.4.0.
+	OutOfReach    []string `protobuf:"bytes,14,rep,name=out_of_reach,json=outOfReach,proto3" json:"out_of_reach,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1477,6 +1479,13 @@ func (x *Erasure) GetWaitingFor() string {
 func (x *Erasure) GetWarnings() []string {
 	if x != nil {
 		return x.Warnings
+	}
+	return nil
+}
+
+func (x *Erasure) GetOutOfReach() []string {
+	if x != nil {
+		return x.OutOfReach
 	}
 	return nil
 }
@@ -2474,9 +2483,13 @@ type BackupItem struct {
 	//	*BackupItem_Record
 	//	*BackupItem_Payload
 	//	*BackupItem_Damage
-	Item          isBackupItem_Item `protobuf_oneof:"item"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Item isBackupItem_Item `protobuf_oneof:"item"`
+	// With `started_at_ms` and `task_token_keys`: see `ExportBackupResponse.cluster_id`. Empty before release 0.4.0.
+	ClusterId string `protobuf:"bytes,10,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	// With `started_at_ms`: the erasures that were not done then, so the backup may have their data.
+	UnfinishedErasures []*UnfinishedErasure `protobuf:"bytes,11,rep,name=unfinished_erasures,json=unfinishedErasures,proto3" json:"unfinished_erasures,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *BackupItem) Reset() {
@@ -2597,6 +2610,20 @@ func (x *BackupItem) GetDamage() string {
 	return ""
 }
 
+func (x *BackupItem) GetClusterId() string {
+	if x != nil {
+		return x.ClusterId
+	}
+	return ""
+}
+
+func (x *BackupItem) GetUnfinishedErasures() []*UnfinishedErasure {
+	if x != nil {
+		return x.UnfinishedErasures
+	}
+	return nil
+}
+
 type isBackupItem_Item interface {
 	isBackupItem_Item()
 }
@@ -2662,6 +2689,59 @@ func (*BackupItem_Payload) isBackupItem_Item() {}
 
 func (*BackupItem_Damage) isBackupItem_Item() {}
 
+type UnfinishedErasure struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// Empty for the default namespace.
+	Namespace     string `protobuf:"bytes,2,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UnfinishedErasure) Reset() {
+	*x = UnfinishedErasure{}
+	mi := &file_agenthub_v1_admin_proto_msgTypes[35]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UnfinishedErasure) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UnfinishedErasure) ProtoMessage() {}
+
+func (x *UnfinishedErasure) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_admin_proto_msgTypes[35]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UnfinishedErasure.ProtoReflect.Descriptor instead.
+func (*UnfinishedErasure) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{35}
+}
+
+func (x *UnfinishedErasure) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *UnfinishedErasure) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
 // A part of a large payload.
 type PayloadPart struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -2676,7 +2756,7 @@ type PayloadPart struct {
 
 func (x *PayloadPart) Reset() {
 	*x = PayloadPart{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[35]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2688,7 +2768,7 @@ func (x *PayloadPart) String() string {
 func (*PayloadPart) ProtoMessage() {}
 
 func (x *PayloadPart) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[35]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2701,7 +2781,7 @@ func (x *PayloadPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PayloadPart.ProtoReflect.Descriptor instead.
 func (*PayloadPart) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{35}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *PayloadPart) GetRef() *PayloadRef {
@@ -2742,7 +2822,7 @@ type ExportBackupRequest struct {
 
 func (x *ExportBackupRequest) Reset() {
 	*x = ExportBackupRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[36]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2754,7 +2834,7 @@ func (x *ExportBackupRequest) String() string {
 func (*ExportBackupRequest) ProtoMessage() {}
 
 func (x *ExportBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[36]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2767,7 +2847,7 @@ func (x *ExportBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportBackupRequest.ProtoReflect.Descriptor instead.
 func (*ExportBackupRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{36}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ExportBackupRequest) GetPageToken() string {
@@ -2795,7 +2875,7 @@ type ExportBackupResponse struct {
 
 func (x *ExportBackupResponse) Reset() {
 	*x = ExportBackupResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[37]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2807,7 +2887,7 @@ func (x *ExportBackupResponse) String() string {
 func (*ExportBackupResponse) ProtoMessage() {}
 
 func (x *ExportBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[37]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2820,7 +2900,7 @@ func (x *ExportBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportBackupResponse.ProtoReflect.Descriptor instead.
 func (*ExportBackupResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{37}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ExportBackupResponse) GetItems() []*BackupItem {
@@ -2870,7 +2950,7 @@ type RestoreBackupRequest struct {
 
 func (x *RestoreBackupRequest) Reset() {
 	*x = RestoreBackupRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[38]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2882,7 +2962,7 @@ func (x *RestoreBackupRequest) String() string {
 func (*RestoreBackupRequest) ProtoMessage() {}
 
 func (x *RestoreBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[38]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2895,7 +2975,7 @@ func (x *RestoreBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreBackupRequest.ProtoReflect.Descriptor instead.
 func (*RestoreBackupRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{38}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *RestoreBackupRequest) GetItems() []*BackupItem {
@@ -2917,14 +2997,17 @@ type RestoreBackupResponse struct {
 	// The items that were not restored. All others are durable.
 	Refused []*Refusal `protobuf:"bytes,1,rep,name=refused,proto3" json:"refused,omitempty"`
 	// The recorded state, if the request has `initial`.
-	Initial       *InitialRestore `protobuf:"bytes,2,opt,name=initial,proto3" json:"initial,omitempty"`
+	Initial *InitialRestore `protobuf:"bytes,2,opt,name=initial,proto3" json:"initial,omitempty"`
+	// For `started_at_ms` and `task_token_keys`: which erasures and revocations the user must repeat, and which keys were
+	// left out. Empty before release 0.4.0.
+	Warnings      []string `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RestoreBackupResponse) Reset() {
 	*x = RestoreBackupResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[39]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2936,7 +3019,7 @@ func (x *RestoreBackupResponse) String() string {
 func (*RestoreBackupResponse) ProtoMessage() {}
 
 func (x *RestoreBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[39]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2949,7 +3032,7 @@ func (x *RestoreBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreBackupResponse.ProtoReflect.Descriptor instead.
 func (*RestoreBackupResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{39}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *RestoreBackupResponse) GetRefused() []*Refusal {
@@ -2966,6 +3049,13 @@ func (x *RestoreBackupResponse) GetInitial() *InitialRestore {
 	return nil
 }
 
+func (x *RestoreBackupResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
 // The restore that gives a new cluster its data. The cluster stores this state with that data.
 type InitialRestore struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2978,7 +3068,7 @@ type InitialRestore struct {
 
 func (x *InitialRestore) Reset() {
 	*x = InitialRestore{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[40]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2990,7 +3080,7 @@ func (x *InitialRestore) String() string {
 func (*InitialRestore) ProtoMessage() {}
 
 func (x *InitialRestore) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[40]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3003,7 +3093,7 @@ func (x *InitialRestore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InitialRestore.ProtoReflect.Descriptor instead.
 func (*InitialRestore) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{40}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *InitialRestore) GetSource() string {
@@ -3031,7 +3121,7 @@ type ExportPayloadRequest struct {
 
 func (x *ExportPayloadRequest) Reset() {
 	*x = ExportPayloadRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[41]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3043,7 +3133,7 @@ func (x *ExportPayloadRequest) String() string {
 func (*ExportPayloadRequest) ProtoMessage() {}
 
 func (x *ExportPayloadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[41]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3056,7 +3146,7 @@ func (x *ExportPayloadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportPayloadRequest.ProtoReflect.Descriptor instead.
 func (*ExportPayloadRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{41}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ExportPayloadRequest) GetRef() *PayloadRef {
@@ -3082,7 +3172,7 @@ type ExportPayloadResponse struct {
 
 func (x *ExportPayloadResponse) Reset() {
 	*x = ExportPayloadResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[42]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3094,7 +3184,7 @@ func (x *ExportPayloadResponse) String() string {
 func (*ExportPayloadResponse) ProtoMessage() {}
 
 func (x *ExportPayloadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[42]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3107,7 +3197,7 @@ func (x *ExportPayloadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportPayloadResponse.ProtoReflect.Descriptor instead.
 func (*ExportPayloadResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{42}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ExportPayloadResponse) GetPart() *PayloadPart {
@@ -3126,7 +3216,7 @@ type ImportPayloadRequest struct {
 
 func (x *ImportPayloadRequest) Reset() {
 	*x = ImportPayloadRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[43]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3138,7 +3228,7 @@ func (x *ImportPayloadRequest) String() string {
 func (*ImportPayloadRequest) ProtoMessage() {}
 
 func (x *ImportPayloadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[43]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3151,7 +3241,7 @@ func (x *ImportPayloadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportPayloadRequest.ProtoReflect.Descriptor instead.
 func (*ImportPayloadRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{43}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ImportPayloadRequest) GetPart() *PayloadPart {
@@ -3169,7 +3259,7 @@ type ImportPayloadResponse struct {
 
 func (x *ImportPayloadResponse) Reset() {
 	*x = ImportPayloadResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[44]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3181,7 +3271,7 @@ func (x *ImportPayloadResponse) String() string {
 func (*ImportPayloadResponse) ProtoMessage() {}
 
 func (x *ImportPayloadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[44]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3194,7 +3284,7 @@ func (x *ImportPayloadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportPayloadResponse.ProtoReflect.Descriptor instead.
 func (*ImportPayloadResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{44}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{45}
 }
 
 type ShardView struct {
@@ -3231,7 +3321,7 @@ type ShardView struct {
 
 func (x *ShardView) Reset() {
 	*x = ShardView{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[45]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3243,7 +3333,7 @@ func (x *ShardView) String() string {
 func (*ShardView) ProtoMessage() {}
 
 func (x *ShardView) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[45]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3256,7 +3346,7 @@ func (x *ShardView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardView.ProtoReflect.Descriptor instead.
 func (*ShardView) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{45}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ShardView) GetShard() uint32 {
@@ -3379,7 +3469,7 @@ type ListShardsRequest struct {
 
 func (x *ListShardsRequest) Reset() {
 	*x = ListShardsRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[46]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3391,7 +3481,7 @@ func (x *ListShardsRequest) String() string {
 func (*ListShardsRequest) ProtoMessage() {}
 
 func (x *ListShardsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[46]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3404,7 +3494,7 @@ func (x *ListShardsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListShardsRequest.ProtoReflect.Descriptor instead.
 func (*ListShardsRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{46}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{47}
 }
 
 type ListShardsResponse struct {
@@ -3416,7 +3506,7 @@ type ListShardsResponse struct {
 
 func (x *ListShardsResponse) Reset() {
 	*x = ListShardsResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[47]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3428,7 +3518,7 @@ func (x *ListShardsResponse) String() string {
 func (*ListShardsResponse) ProtoMessage() {}
 
 func (x *ListShardsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[47]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3441,7 +3531,7 @@ func (x *ListShardsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListShardsResponse.ProtoReflect.Descriptor instead.
 func (*ListShardsResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{47}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ListShardsResponse) GetShards() []*ShardView {
@@ -3462,7 +3552,7 @@ type MoveShardRequest struct {
 
 func (x *MoveShardRequest) Reset() {
 	*x = MoveShardRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[48]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3474,7 +3564,7 @@ func (x *MoveShardRequest) String() string {
 func (*MoveShardRequest) ProtoMessage() {}
 
 func (x *MoveShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[48]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3487,7 +3577,7 @@ func (x *MoveShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveShardRequest.ProtoReflect.Descriptor instead.
 func (*MoveShardRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{48}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *MoveShardRequest) GetShard() uint32 {
@@ -3514,7 +3604,7 @@ type MoveShardResponse struct {
 
 func (x *MoveShardResponse) Reset() {
 	*x = MoveShardResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[49]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3526,7 +3616,7 @@ func (x *MoveShardResponse) String() string {
 func (*MoveShardResponse) ProtoMessage() {}
 
 func (x *MoveShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[49]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3539,7 +3629,7 @@ func (x *MoveShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveShardResponse.ProtoReflect.Descriptor instead.
 func (*MoveShardResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{49}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *MoveShardResponse) GetBroker() string {
@@ -3558,7 +3648,7 @@ type UnpinShardRequest struct {
 
 func (x *UnpinShardRequest) Reset() {
 	*x = UnpinShardRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[50]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3570,7 +3660,7 @@ func (x *UnpinShardRequest) String() string {
 func (*UnpinShardRequest) ProtoMessage() {}
 
 func (x *UnpinShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[50]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3583,7 +3673,7 @@ func (x *UnpinShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpinShardRequest.ProtoReflect.Descriptor instead.
 func (*UnpinShardRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{50}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *UnpinShardRequest) GetShard() uint32 {
@@ -3603,7 +3693,7 @@ type UnpinShardResponse struct {
 
 func (x *UnpinShardResponse) Reset() {
 	*x = UnpinShardResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[51]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3615,7 +3705,7 @@ func (x *UnpinShardResponse) String() string {
 func (*UnpinShardResponse) ProtoMessage() {}
 
 func (x *UnpinShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[51]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3628,7 +3718,7 @@ func (x *UnpinShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpinShardResponse.ProtoReflect.Descriptor instead.
 func (*UnpinShardResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{51}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *UnpinShardResponse) GetBroker() string {
@@ -3651,7 +3741,7 @@ type Pool struct {
 
 func (x *Pool) Reset() {
 	*x = Pool{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[52]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3663,7 +3753,7 @@ func (x *Pool) String() string {
 func (*Pool) ProtoMessage() {}
 
 func (x *Pool) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[52]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3676,7 +3766,7 @@ func (x *Pool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pool.ProtoReflect.Descriptor instead.
 func (*Pool) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{52}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Pool) GetName() string {
@@ -3719,7 +3809,7 @@ type AgentRange struct {
 
 func (x *AgentRange) Reset() {
 	*x = AgentRange{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[53]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3731,7 +3821,7 @@ func (x *AgentRange) String() string {
 func (*AgentRange) ProtoMessage() {}
 
 func (x *AgentRange) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[53]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3744,7 +3834,7 @@ func (x *AgentRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AgentRange.ProtoReflect.Descriptor instead.
 func (*AgentRange) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{53}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *AgentRange) GetPrefix() string {
@@ -3790,7 +3880,7 @@ type PlacementRule struct {
 
 func (x *PlacementRule) Reset() {
 	*x = PlacementRule{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[54]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3802,7 +3892,7 @@ func (x *PlacementRule) String() string {
 func (*PlacementRule) ProtoMessage() {}
 
 func (x *PlacementRule) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[54]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3815,7 +3905,7 @@ func (x *PlacementRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementRule.ProtoReflect.Descriptor instead.
 func (*PlacementRule) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{54}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *PlacementRule) GetPool() string {
@@ -3930,7 +4020,7 @@ type Placement struct {
 
 func (x *Placement) Reset() {
 	*x = Placement{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[55]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3942,7 +4032,7 @@ func (x *Placement) String() string {
 func (*Placement) ProtoMessage() {}
 
 func (x *Placement) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[55]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3955,7 +4045,7 @@ func (x *Placement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Placement.ProtoReflect.Descriptor instead.
 func (*Placement) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{55}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Placement) GetPools() []*Pool {
@@ -4001,7 +4091,7 @@ type GetPlacementRequest struct {
 
 func (x *GetPlacementRequest) Reset() {
 	*x = GetPlacementRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[56]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4013,7 +4103,7 @@ func (x *GetPlacementRequest) String() string {
 func (*GetPlacementRequest) ProtoMessage() {}
 
 func (x *GetPlacementRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[56]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4026,7 +4116,7 @@ func (x *GetPlacementRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPlacementRequest.ProtoReflect.Descriptor instead.
 func (*GetPlacementRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{56}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{57}
 }
 
 type GetPlacementResponse struct {
@@ -4038,7 +4128,7 @@ type GetPlacementResponse struct {
 
 func (x *GetPlacementResponse) Reset() {
 	*x = GetPlacementResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[57]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4050,7 +4140,7 @@ func (x *GetPlacementResponse) String() string {
 func (*GetPlacementResponse) ProtoMessage() {}
 
 func (x *GetPlacementResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[57]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4063,7 +4153,7 @@ func (x *GetPlacementResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPlacementResponse.ProtoReflect.Descriptor instead.
 func (*GetPlacementResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{57}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *GetPlacementResponse) GetPlacement() *Placement {
@@ -4086,7 +4176,7 @@ type SetPlacementRequest struct {
 
 func (x *SetPlacementRequest) Reset() {
 	*x = SetPlacementRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[58]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4098,7 +4188,7 @@ func (x *SetPlacementRequest) String() string {
 func (*SetPlacementRequest) ProtoMessage() {}
 
 func (x *SetPlacementRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[58]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4111,7 +4201,7 @@ func (x *SetPlacementRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPlacementRequest.ProtoReflect.Descriptor instead.
 func (*SetPlacementRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{58}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *SetPlacementRequest) GetVersion() uint64 {
@@ -4145,7 +4235,7 @@ type SetPlacementResponse struct {
 
 func (x *SetPlacementResponse) Reset() {
 	*x = SetPlacementResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[59]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4157,7 +4247,7 @@ func (x *SetPlacementResponse) String() string {
 func (*SetPlacementResponse) ProtoMessage() {}
 
 func (x *SetPlacementResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[59]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4170,7 +4260,7 @@ func (x *SetPlacementResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPlacementResponse.ProtoReflect.Descriptor instead.
 func (*SetPlacementResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{59}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *SetPlacementResponse) GetPlacement() *Placement {
@@ -4192,7 +4282,7 @@ type DrainRequest struct {
 
 func (x *DrainRequest) Reset() {
 	*x = DrainRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[60]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4204,7 +4294,7 @@ func (x *DrainRequest) String() string {
 func (*DrainRequest) ProtoMessage() {}
 
 func (x *DrainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[60]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4217,7 +4307,7 @@ func (x *DrainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainRequest.ProtoReflect.Descriptor instead.
 func (*DrainRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{60}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *DrainRequest) GetCancel() bool {
@@ -4250,7 +4340,7 @@ type DrainResponse struct {
 
 func (x *DrainResponse) Reset() {
 	*x = DrainResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[61]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4262,7 +4352,7 @@ func (x *DrainResponse) String() string {
 func (*DrainResponse) ProtoMessage() {}
 
 func (x *DrainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[61]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4275,7 +4365,7 @@ func (x *DrainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainResponse.ProtoReflect.Descriptor instead.
 func (*DrainResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{61}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *DrainResponse) GetDraining() bool {
@@ -4330,7 +4420,7 @@ type StatsRequest struct {
 
 func (x *StatsRequest) Reset() {
 	*x = StatsRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[62]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4342,7 +4432,7 @@ func (x *StatsRequest) String() string {
 func (*StatsRequest) ProtoMessage() {}
 
 func (x *StatsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[62]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4355,7 +4445,7 @@ func (x *StatsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatsRequest.ProtoReflect.Descriptor instead.
 func (*StatsRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{62}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *StatsRequest) GetCluster() bool {
@@ -4409,7 +4499,7 @@ type StatsResponse struct {
 
 func (x *StatsResponse) Reset() {
 	*x = StatsResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[63]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4421,7 +4511,7 @@ func (x *StatsResponse) String() string {
 func (*StatsResponse) ProtoMessage() {}
 
 func (x *StatsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[63]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4434,7 +4524,7 @@ func (x *StatsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatsResponse.ProtoReflect.Descriptor instead.
 func (*StatsResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{63}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *StatsResponse) GetBroker() string {
@@ -4660,7 +4750,7 @@ type Latency struct {
 
 func (x *Latency) Reset() {
 	*x = Latency{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[64]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4672,7 +4762,7 @@ func (x *Latency) String() string {
 func (*Latency) ProtoMessage() {}
 
 func (x *Latency) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[64]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4685,7 +4775,7 @@ func (x *Latency) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Latency.ProtoReflect.Descriptor instead.
 func (*Latency) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{64}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Latency) GetP50() float64 {
@@ -4826,7 +4916,7 @@ const file_agenthub_v1_admin_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value\"D\n" +
 	"\x12EraseTasksResponse\x12.\n" +
-	"\aerasure\x18\x01 \x01(\v2\x14.agenthub.v1.ErasureR\aerasure\"\xb0\x03\n" +
+	"\aerasure\x18\x01 \x01(\v2\x14.agenthub.v1.ErasureR\aerasure\"\xd2\x03\n" +
 	"\aErasure\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12!\n" +
 	"\frequested_by\x18\x02 \x01(\tR\vrequestedBy\x123\n" +
@@ -4845,7 +4935,9 @@ const file_agenthub_v1_admin_proto_rawDesc = "" +
 	"done_at_ms\x18\v \x01(\x03R\bdoneAtMs\x12\x1f\n" +
 	"\vwaiting_for\x18\f \x01(\tR\n" +
 	"waitingFor\x12\x1a\n" +
-	"\bwarnings\x18\r \x03(\tR\bwarnings\"#\n" +
+	"\bwarnings\x18\r \x03(\tR\bwarnings\x12 \n" +
+	"\fout_of_reach\x18\x0e \x03(\tR\n" +
+	"outOfReach\"#\n" +
 	"\x11GetErasureRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"D\n" +
 	"\x12GetErasureResponse\x12.\n" +
@@ -4907,7 +4999,7 @@ const file_agenthub_v1_admin_proto_rawDesc = "" +
 	"\x12ImportTasksRequest\x12/\n" +
 	"\x05tasks\x18\x01 \x03(\v2\x19.agenthub.v1.ImportedTaskR\x05tasks\"E\n" +
 	"\x13ImportTasksResponse\x12.\n" +
-	"\arefused\x18\x01 \x03(\v2\x14.agenthub.v1.RefusalR\arefused\"\xd8\x02\n" +
+	"\arefused\x18\x01 \x03(\v2\x14.agenthub.v1.RefusalR\arefused\"\xc8\x03\n" +
 	"\n" +
 	"BackupItem\x12$\n" +
 	"\rstarted_at_ms\x18\x01 \x01(\x03H\x00R\vstartedAtMs\x12(\n" +
@@ -4918,8 +5010,15 @@ const file_agenthub_v1_admin_proto_rawDesc = "" +
 	"\x04task\x18\x06 \x01(\v2\x19.agenthub.v1.ImportedTaskH\x00R\x04task\x12\x18\n" +
 	"\x06record\x18\a \x01(\fH\x00R\x06record\x124\n" +
 	"\apayload\x18\b \x01(\v2\x18.agenthub.v1.PayloadPartH\x00R\apayload\x12\x18\n" +
-	"\x06damage\x18\t \x01(\tH\x00R\x06damageB\x06\n" +
-	"\x04item\"~\n" +
+	"\x06damage\x18\t \x01(\tH\x00R\x06damage\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x18\n" +
+	" \x01(\tR\tclusterId\x12O\n" +
+	"\x13unfinished_erasures\x18\v \x03(\v2\x1e.agenthub.v1.UnfinishedErasureR\x12unfinishedErasuresB\x06\n" +
+	"\x04item\"A\n" +
+	"\x11UnfinishedErasure\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1c\n" +
+	"\tnamespace\x18\x02 \x01(\tR\tnamespace\"~\n" +
 	"\vPayloadPart\x12)\n" +
 	"\x03ref\x18\x01 \x01(\v2\x17.agenthub.v1.PayloadRefR\x03ref\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12\x12\n" +
@@ -4938,10 +5037,11 @@ const file_agenthub_v1_admin_proto_rawDesc = "" +
 	"\x04loss\x18\x05 \x01(\v2\x16.agenthub.v1.StoreLossR\x04loss\"|\n" +
 	"\x14RestoreBackupRequest\x12-\n" +
 	"\x05items\x18\x01 \x03(\v2\x17.agenthub.v1.BackupItemR\x05items\x125\n" +
-	"\ainitial\x18\x02 \x01(\v2\x1b.agenthub.v1.InitialRestoreR\ainitial\"~\n" +
+	"\ainitial\x18\x02 \x01(\v2\x1b.agenthub.v1.InitialRestoreR\ainitial\"\x9a\x01\n" +
 	"\x15RestoreBackupResponse\x12.\n" +
 	"\arefused\x18\x01 \x03(\v2\x14.agenthub.v1.RefusalR\arefused\x125\n" +
-	"\ainitial\x18\x02 \x01(\v2\x1b.agenthub.v1.InitialRestoreR\ainitial\"D\n" +
+	"\ainitial\x18\x02 \x01(\v2\x1b.agenthub.v1.InitialRestoreR\ainitial\x12\x1a\n" +
+	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"D\n" +
 	"\x0eInitialRestore\x12\x16\n" +
 	"\x06source\x18\x01 \x01(\tR\x06source\x12\x1a\n" +
 	"\bcomplete\x18\x02 \x01(\bR\bcomplete\"Y\n" +
@@ -5134,7 +5234,7 @@ func file_agenthub_v1_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_agenthub_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_agenthub_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 65)
+var file_agenthub_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 66)
 var file_agenthub_v1_admin_proto_goTypes = []any{
 	(SelectorKind)(0),                 // 0: agenthub.v1.SelectorKind
 	(ErasureState)(0),                 // 1: agenthub.v1.ErasureState
@@ -5173,40 +5273,41 @@ var file_agenthub_v1_admin_proto_goTypes = []any{
 	(*ImportTasksRequest)(nil),        // 34: agenthub.v1.ImportTasksRequest
 	(*ImportTasksResponse)(nil),       // 35: agenthub.v1.ImportTasksResponse
 	(*BackupItem)(nil),                // 36: agenthub.v1.BackupItem
-	(*PayloadPart)(nil),               // 37: agenthub.v1.PayloadPart
-	(*ExportBackupRequest)(nil),       // 38: agenthub.v1.ExportBackupRequest
-	(*ExportBackupResponse)(nil),      // 39: agenthub.v1.ExportBackupResponse
-	(*RestoreBackupRequest)(nil),      // 40: agenthub.v1.RestoreBackupRequest
-	(*RestoreBackupResponse)(nil),     // 41: agenthub.v1.RestoreBackupResponse
-	(*InitialRestore)(nil),            // 42: agenthub.v1.InitialRestore
-	(*ExportPayloadRequest)(nil),      // 43: agenthub.v1.ExportPayloadRequest
-	(*ExportPayloadResponse)(nil),     // 44: agenthub.v1.ExportPayloadResponse
-	(*ImportPayloadRequest)(nil),      // 45: agenthub.v1.ImportPayloadRequest
-	(*ImportPayloadResponse)(nil),     // 46: agenthub.v1.ImportPayloadResponse
-	(*ShardView)(nil),                 // 47: agenthub.v1.ShardView
-	(*ListShardsRequest)(nil),         // 48: agenthub.v1.ListShardsRequest
-	(*ListShardsResponse)(nil),        // 49: agenthub.v1.ListShardsResponse
-	(*MoveShardRequest)(nil),          // 50: agenthub.v1.MoveShardRequest
-	(*MoveShardResponse)(nil),         // 51: agenthub.v1.MoveShardResponse
-	(*UnpinShardRequest)(nil),         // 52: agenthub.v1.UnpinShardRequest
-	(*UnpinShardResponse)(nil),        // 53: agenthub.v1.UnpinShardResponse
-	(*Pool)(nil),                      // 54: agenthub.v1.Pool
-	(*AgentRange)(nil),                // 55: agenthub.v1.AgentRange
-	(*PlacementRule)(nil),             // 56: agenthub.v1.PlacementRule
-	(*Placement)(nil),                 // 57: agenthub.v1.Placement
-	(*GetPlacementRequest)(nil),       // 58: agenthub.v1.GetPlacementRequest
-	(*GetPlacementResponse)(nil),      // 59: agenthub.v1.GetPlacementResponse
-	(*SetPlacementRequest)(nil),       // 60: agenthub.v1.SetPlacementRequest
-	(*SetPlacementResponse)(nil),      // 61: agenthub.v1.SetPlacementResponse
-	(*DrainRequest)(nil),              // 62: agenthub.v1.DrainRequest
-	(*DrainResponse)(nil),             // 63: agenthub.v1.DrainResponse
-	(*StatsRequest)(nil),              // 64: agenthub.v1.StatsRequest
-	(*StatsResponse)(nil),             // 65: agenthub.v1.StatsResponse
-	(*Latency)(nil),                   // 66: agenthub.v1.Latency
-	(*Refusal)(nil),                   // 67: agenthub.v1.Refusal
-	(*PayloadRef)(nil),                // 68: agenthub.v1.PayloadRef
-	(*StoreLoss)(nil),                 // 69: agenthub.v1.StoreLoss
-	(Durability)(0),                   // 70: agenthub.v1.Durability
+	(*UnfinishedErasure)(nil),         // 37: agenthub.v1.UnfinishedErasure
+	(*PayloadPart)(nil),               // 38: agenthub.v1.PayloadPart
+	(*ExportBackupRequest)(nil),       // 39: agenthub.v1.ExportBackupRequest
+	(*ExportBackupResponse)(nil),      // 40: agenthub.v1.ExportBackupResponse
+	(*RestoreBackupRequest)(nil),      // 41: agenthub.v1.RestoreBackupRequest
+	(*RestoreBackupResponse)(nil),     // 42: agenthub.v1.RestoreBackupResponse
+	(*InitialRestore)(nil),            // 43: agenthub.v1.InitialRestore
+	(*ExportPayloadRequest)(nil),      // 44: agenthub.v1.ExportPayloadRequest
+	(*ExportPayloadResponse)(nil),     // 45: agenthub.v1.ExportPayloadResponse
+	(*ImportPayloadRequest)(nil),      // 46: agenthub.v1.ImportPayloadRequest
+	(*ImportPayloadResponse)(nil),     // 47: agenthub.v1.ImportPayloadResponse
+	(*ShardView)(nil),                 // 48: agenthub.v1.ShardView
+	(*ListShardsRequest)(nil),         // 49: agenthub.v1.ListShardsRequest
+	(*ListShardsResponse)(nil),        // 50: agenthub.v1.ListShardsResponse
+	(*MoveShardRequest)(nil),          // 51: agenthub.v1.MoveShardRequest
+	(*MoveShardResponse)(nil),         // 52: agenthub.v1.MoveShardResponse
+	(*UnpinShardRequest)(nil),         // 53: agenthub.v1.UnpinShardRequest
+	(*UnpinShardResponse)(nil),        // 54: agenthub.v1.UnpinShardResponse
+	(*Pool)(nil),                      // 55: agenthub.v1.Pool
+	(*AgentRange)(nil),                // 56: agenthub.v1.AgentRange
+	(*PlacementRule)(nil),             // 57: agenthub.v1.PlacementRule
+	(*Placement)(nil),                 // 58: agenthub.v1.Placement
+	(*GetPlacementRequest)(nil),       // 59: agenthub.v1.GetPlacementRequest
+	(*GetPlacementResponse)(nil),      // 60: agenthub.v1.GetPlacementResponse
+	(*SetPlacementRequest)(nil),       // 61: agenthub.v1.SetPlacementRequest
+	(*SetPlacementResponse)(nil),      // 62: agenthub.v1.SetPlacementResponse
+	(*DrainRequest)(nil),              // 63: agenthub.v1.DrainRequest
+	(*DrainResponse)(nil),             // 64: agenthub.v1.DrainResponse
+	(*StatsRequest)(nil),              // 65: agenthub.v1.StatsRequest
+	(*StatsResponse)(nil),             // 66: agenthub.v1.StatsResponse
+	(*Latency)(nil),                   // 67: agenthub.v1.Latency
+	(*Refusal)(nil),                   // 68: agenthub.v1.Refusal
+	(*PayloadRef)(nil),                // 69: agenthub.v1.PayloadRef
+	(*StoreLoss)(nil),                 // 70: agenthub.v1.StoreLoss
+	(Durability)(0),                   // 71: agenthub.v1.Durability
 }
 var file_agenthub_v1_admin_proto_depIdxs = []int32{
 	3,  // 0: agenthub.v1.MailboxView.usage:type_name -> agenthub.v1.LimitUsage
@@ -5222,85 +5323,86 @@ var file_agenthub_v1_admin_proto_depIdxs = []int32{
 	26, // 10: agenthub.v1.SetThrottleResponse.throttle:type_name -> agenthub.v1.Throttle
 	26, // 11: agenthub.v1.ListThrottlesResponse.throttles:type_name -> agenthub.v1.Throttle
 	33, // 12: agenthub.v1.ImportTasksRequest.tasks:type_name -> agenthub.v1.ImportedTask
-	67, // 13: agenthub.v1.ImportTasksResponse.refused:type_name -> agenthub.v1.Refusal
+	68, // 13: agenthub.v1.ImportTasksResponse.refused:type_name -> agenthub.v1.Refusal
 	33, // 14: agenthub.v1.BackupItem.task:type_name -> agenthub.v1.ImportedTask
-	37, // 15: agenthub.v1.BackupItem.payload:type_name -> agenthub.v1.PayloadPart
-	68, // 16: agenthub.v1.PayloadPart.ref:type_name -> agenthub.v1.PayloadRef
-	36, // 17: agenthub.v1.ExportBackupResponse.items:type_name -> agenthub.v1.BackupItem
-	69, // 18: agenthub.v1.ExportBackupResponse.loss:type_name -> agenthub.v1.StoreLoss
-	36, // 19: agenthub.v1.RestoreBackupRequest.items:type_name -> agenthub.v1.BackupItem
-	42, // 20: agenthub.v1.RestoreBackupRequest.initial:type_name -> agenthub.v1.InitialRestore
-	67, // 21: agenthub.v1.RestoreBackupResponse.refused:type_name -> agenthub.v1.Refusal
-	42, // 22: agenthub.v1.RestoreBackupResponse.initial:type_name -> agenthub.v1.InitialRestore
-	68, // 23: agenthub.v1.ExportPayloadRequest.ref:type_name -> agenthub.v1.PayloadRef
-	37, // 24: agenthub.v1.ExportPayloadResponse.part:type_name -> agenthub.v1.PayloadPart
-	37, // 25: agenthub.v1.ImportPayloadRequest.part:type_name -> agenthub.v1.PayloadPart
-	47, // 26: agenthub.v1.ListShardsResponse.shards:type_name -> agenthub.v1.ShardView
-	55, // 27: agenthub.v1.PlacementRule.range:type_name -> agenthub.v1.AgentRange
-	54, // 28: agenthub.v1.Placement.pools:type_name -> agenthub.v1.Pool
-	56, // 29: agenthub.v1.Placement.rules:type_name -> agenthub.v1.PlacementRule
-	57, // 30: agenthub.v1.GetPlacementResponse.placement:type_name -> agenthub.v1.Placement
-	56, // 31: agenthub.v1.SetPlacementRequest.rules:type_name -> agenthub.v1.PlacementRule
-	57, // 32: agenthub.v1.SetPlacementResponse.placement:type_name -> agenthub.v1.Placement
-	66, // 33: agenthub.v1.StatsResponse.routing:type_name -> agenthub.v1.Latency
-	66, // 34: agenthub.v1.StatsResponse.processing:type_name -> agenthub.v1.Latency
-	66, // 35: agenthub.v1.StatsResponse.end_to_end:type_name -> agenthub.v1.Latency
-	66, // 36: agenthub.v1.StatsResponse.append:type_name -> agenthub.v1.Latency
-	70, // 37: agenthub.v1.StatsResponse.durability:type_name -> agenthub.v1.Durability
-	47, // 38: agenthub.v1.StatsResponse.shards:type_name -> agenthub.v1.ShardView
-	4,  // 39: agenthub.v1.Admin.ListMailboxes:input_type -> agenthub.v1.ListMailboxesRequest
-	7,  // 40: agenthub.v1.Admin.ListAgents:input_type -> agenthub.v1.ListAgentsRequest
-	9,  // 41: agenthub.v1.Admin.ReplayDeadLetters:input_type -> agenthub.v1.ReplayDeadLettersRequest
-	11, // 42: agenthub.v1.Admin.PurgeMailbox:input_type -> agenthub.v1.PurgeMailboxRequest
-	13, // 43: agenthub.v1.Admin.EraseTasks:input_type -> agenthub.v1.EraseTasksRequest
-	18, // 44: agenthub.v1.Admin.GetErasure:input_type -> agenthub.v1.GetErasureRequest
-	20, // 45: agenthub.v1.Admin.ListErasures:input_type -> agenthub.v1.ListErasuresRequest
-	22, // 46: agenthub.v1.Admin.PauseMailbox:input_type -> agenthub.v1.PauseMailboxRequest
-	24, // 47: agenthub.v1.Admin.ResumeMailbox:input_type -> agenthub.v1.ResumeMailboxRequest
-	27, // 48: agenthub.v1.Admin.SetThrottle:input_type -> agenthub.v1.SetThrottleRequest
-	29, // 49: agenthub.v1.Admin.RemoveThrottle:input_type -> agenthub.v1.RemoveThrottleRequest
-	31, // 50: agenthub.v1.Admin.ListThrottles:input_type -> agenthub.v1.ListThrottlesRequest
-	34, // 51: agenthub.v1.Admin.ImportTasks:input_type -> agenthub.v1.ImportTasksRequest
-	38, // 52: agenthub.v1.Admin.ExportBackup:input_type -> agenthub.v1.ExportBackupRequest
-	40, // 53: agenthub.v1.Admin.RestoreBackup:input_type -> agenthub.v1.RestoreBackupRequest
-	43, // 54: agenthub.v1.Admin.ExportPayload:input_type -> agenthub.v1.ExportPayloadRequest
-	45, // 55: agenthub.v1.Admin.ImportPayload:input_type -> agenthub.v1.ImportPayloadRequest
-	48, // 56: agenthub.v1.Admin.ListShards:input_type -> agenthub.v1.ListShardsRequest
-	50, // 57: agenthub.v1.Admin.MoveShard:input_type -> agenthub.v1.MoveShardRequest
-	52, // 58: agenthub.v1.Admin.UnpinShard:input_type -> agenthub.v1.UnpinShardRequest
-	58, // 59: agenthub.v1.Admin.GetPlacement:input_type -> agenthub.v1.GetPlacementRequest
-	60, // 60: agenthub.v1.Admin.SetPlacement:input_type -> agenthub.v1.SetPlacementRequest
-	62, // 61: agenthub.v1.Admin.Drain:input_type -> agenthub.v1.DrainRequest
-	64, // 62: agenthub.v1.Admin.Stats:input_type -> agenthub.v1.StatsRequest
-	5,  // 63: agenthub.v1.Admin.ListMailboxes:output_type -> agenthub.v1.ListMailboxesResponse
-	8,  // 64: agenthub.v1.Admin.ListAgents:output_type -> agenthub.v1.ListAgentsResponse
-	10, // 65: agenthub.v1.Admin.ReplayDeadLetters:output_type -> agenthub.v1.ReplayDeadLettersResponse
-	12, // 66: agenthub.v1.Admin.PurgeMailbox:output_type -> agenthub.v1.PurgeMailboxResponse
-	16, // 67: agenthub.v1.Admin.EraseTasks:output_type -> agenthub.v1.EraseTasksResponse
-	19, // 68: agenthub.v1.Admin.GetErasure:output_type -> agenthub.v1.GetErasureResponse
-	21, // 69: agenthub.v1.Admin.ListErasures:output_type -> agenthub.v1.ListErasuresResponse
-	23, // 70: agenthub.v1.Admin.PauseMailbox:output_type -> agenthub.v1.PauseMailboxResponse
-	25, // 71: agenthub.v1.Admin.ResumeMailbox:output_type -> agenthub.v1.ResumeMailboxResponse
-	28, // 72: agenthub.v1.Admin.SetThrottle:output_type -> agenthub.v1.SetThrottleResponse
-	30, // 73: agenthub.v1.Admin.RemoveThrottle:output_type -> agenthub.v1.RemoveThrottleResponse
-	32, // 74: agenthub.v1.Admin.ListThrottles:output_type -> agenthub.v1.ListThrottlesResponse
-	35, // 75: agenthub.v1.Admin.ImportTasks:output_type -> agenthub.v1.ImportTasksResponse
-	39, // 76: agenthub.v1.Admin.ExportBackup:output_type -> agenthub.v1.ExportBackupResponse
-	41, // 77: agenthub.v1.Admin.RestoreBackup:output_type -> agenthub.v1.RestoreBackupResponse
-	44, // 78: agenthub.v1.Admin.ExportPayload:output_type -> agenthub.v1.ExportPayloadResponse
-	46, // 79: agenthub.v1.Admin.ImportPayload:output_type -> agenthub.v1.ImportPayloadResponse
-	49, // 80: agenthub.v1.Admin.ListShards:output_type -> agenthub.v1.ListShardsResponse
-	51, // 81: agenthub.v1.Admin.MoveShard:output_type -> agenthub.v1.MoveShardResponse
-	53, // 82: agenthub.v1.Admin.UnpinShard:output_type -> agenthub.v1.UnpinShardResponse
-	59, // 83: agenthub.v1.Admin.GetPlacement:output_type -> agenthub.v1.GetPlacementResponse
-	61, // 84: agenthub.v1.Admin.SetPlacement:output_type -> agenthub.v1.SetPlacementResponse
-	63, // 85: agenthub.v1.Admin.Drain:output_type -> agenthub.v1.DrainResponse
-	65, // 86: agenthub.v1.Admin.Stats:output_type -> agenthub.v1.StatsResponse
-	63, // [63:87] is the sub-list for method output_type
-	39, // [39:63] is the sub-list for method input_type
-	39, // [39:39] is the sub-list for extension type_name
-	39, // [39:39] is the sub-list for extension extendee
-	0,  // [0:39] is the sub-list for field type_name
+	38, // 15: agenthub.v1.BackupItem.payload:type_name -> agenthub.v1.PayloadPart
+	37, // 16: agenthub.v1.BackupItem.unfinished_erasures:type_name -> agenthub.v1.UnfinishedErasure
+	69, // 17: agenthub.v1.PayloadPart.ref:type_name -> agenthub.v1.PayloadRef
+	36, // 18: agenthub.v1.ExportBackupResponse.items:type_name -> agenthub.v1.BackupItem
+	70, // 19: agenthub.v1.ExportBackupResponse.loss:type_name -> agenthub.v1.StoreLoss
+	36, // 20: agenthub.v1.RestoreBackupRequest.items:type_name -> agenthub.v1.BackupItem
+	43, // 21: agenthub.v1.RestoreBackupRequest.initial:type_name -> agenthub.v1.InitialRestore
+	68, // 22: agenthub.v1.RestoreBackupResponse.refused:type_name -> agenthub.v1.Refusal
+	43, // 23: agenthub.v1.RestoreBackupResponse.initial:type_name -> agenthub.v1.InitialRestore
+	69, // 24: agenthub.v1.ExportPayloadRequest.ref:type_name -> agenthub.v1.PayloadRef
+	38, // 25: agenthub.v1.ExportPayloadResponse.part:type_name -> agenthub.v1.PayloadPart
+	38, // 26: agenthub.v1.ImportPayloadRequest.part:type_name -> agenthub.v1.PayloadPart
+	48, // 27: agenthub.v1.ListShardsResponse.shards:type_name -> agenthub.v1.ShardView
+	56, // 28: agenthub.v1.PlacementRule.range:type_name -> agenthub.v1.AgentRange
+	55, // 29: agenthub.v1.Placement.pools:type_name -> agenthub.v1.Pool
+	57, // 30: agenthub.v1.Placement.rules:type_name -> agenthub.v1.PlacementRule
+	58, // 31: agenthub.v1.GetPlacementResponse.placement:type_name -> agenthub.v1.Placement
+	57, // 32: agenthub.v1.SetPlacementRequest.rules:type_name -> agenthub.v1.PlacementRule
+	58, // 33: agenthub.v1.SetPlacementResponse.placement:type_name -> agenthub.v1.Placement
+	67, // 34: agenthub.v1.StatsResponse.routing:type_name -> agenthub.v1.Latency
+	67, // 35: agenthub.v1.StatsResponse.processing:type_name -> agenthub.v1.Latency
+	67, // 36: agenthub.v1.StatsResponse.end_to_end:type_name -> agenthub.v1.Latency
+	67, // 37: agenthub.v1.StatsResponse.append:type_name -> agenthub.v1.Latency
+	71, // 38: agenthub.v1.StatsResponse.durability:type_name -> agenthub.v1.Durability
+	48, // 39: agenthub.v1.StatsResponse.shards:type_name -> agenthub.v1.ShardView
+	4,  // 40: agenthub.v1.Admin.ListMailboxes:input_type -> agenthub.v1.ListMailboxesRequest
+	7,  // 41: agenthub.v1.Admin.ListAgents:input_type -> agenthub.v1.ListAgentsRequest
+	9,  // 42: agenthub.v1.Admin.ReplayDeadLetters:input_type -> agenthub.v1.ReplayDeadLettersRequest
+	11, // 43: agenthub.v1.Admin.PurgeMailbox:input_type -> agenthub.v1.PurgeMailboxRequest
+	13, // 44: agenthub.v1.Admin.EraseTasks:input_type -> agenthub.v1.EraseTasksRequest
+	18, // 45: agenthub.v1.Admin.GetErasure:input_type -> agenthub.v1.GetErasureRequest
+	20, // 46: agenthub.v1.Admin.ListErasures:input_type -> agenthub.v1.ListErasuresRequest
+	22, // 47: agenthub.v1.Admin.PauseMailbox:input_type -> agenthub.v1.PauseMailboxRequest
+	24, // 48: agenthub.v1.Admin.ResumeMailbox:input_type -> agenthub.v1.ResumeMailboxRequest
+	27, // 49: agenthub.v1.Admin.SetThrottle:input_type -> agenthub.v1.SetThrottleRequest
+	29, // 50: agenthub.v1.Admin.RemoveThrottle:input_type -> agenthub.v1.RemoveThrottleRequest
+	31, // 51: agenthub.v1.Admin.ListThrottles:input_type -> agenthub.v1.ListThrottlesRequest
+	34, // 52: agenthub.v1.Admin.ImportTasks:input_type -> agenthub.v1.ImportTasksRequest
+	39, // 53: agenthub.v1.Admin.ExportBackup:input_type -> agenthub.v1.ExportBackupRequest
+	41, // 54: agenthub.v1.Admin.RestoreBackup:input_type -> agenthub.v1.RestoreBackupRequest
+	44, // 55: agenthub.v1.Admin.ExportPayload:input_type -> agenthub.v1.ExportPayloadRequest
+	46, // 56: agenthub.v1.Admin.ImportPayload:input_type -> agenthub.v1.ImportPayloadRequest
+	49, // 57: agenthub.v1.Admin.ListShards:input_type -> agenthub.v1.ListShardsRequest
+	51, // 58: agenthub.v1.Admin.MoveShard:input_type -> agenthub.v1.MoveShardRequest
+	53, // 59: agenthub.v1.Admin.UnpinShard:input_type -> agenthub.v1.UnpinShardRequest
+	59, // 60: agenthub.v1.Admin.GetPlacement:input_type -> agenthub.v1.GetPlacementRequest
+	61, // 61: agenthub.v1.Admin.SetPlacement:input_type -> agenthub.v1.SetPlacementRequest
+	63, // 62: agenthub.v1.Admin.Drain:input_type -> agenthub.v1.DrainRequest
+	65, // 63: agenthub.v1.Admin.Stats:input_type -> agenthub.v1.StatsRequest
+	5,  // 64: agenthub.v1.Admin.ListMailboxes:output_type -> agenthub.v1.ListMailboxesResponse
+	8,  // 65: agenthub.v1.Admin.ListAgents:output_type -> agenthub.v1.ListAgentsResponse
+	10, // 66: agenthub.v1.Admin.ReplayDeadLetters:output_type -> agenthub.v1.ReplayDeadLettersResponse
+	12, // 67: agenthub.v1.Admin.PurgeMailbox:output_type -> agenthub.v1.PurgeMailboxResponse
+	16, // 68: agenthub.v1.Admin.EraseTasks:output_type -> agenthub.v1.EraseTasksResponse
+	19, // 69: agenthub.v1.Admin.GetErasure:output_type -> agenthub.v1.GetErasureResponse
+	21, // 70: agenthub.v1.Admin.ListErasures:output_type -> agenthub.v1.ListErasuresResponse
+	23, // 71: agenthub.v1.Admin.PauseMailbox:output_type -> agenthub.v1.PauseMailboxResponse
+	25, // 72: agenthub.v1.Admin.ResumeMailbox:output_type -> agenthub.v1.ResumeMailboxResponse
+	28, // 73: agenthub.v1.Admin.SetThrottle:output_type -> agenthub.v1.SetThrottleResponse
+	30, // 74: agenthub.v1.Admin.RemoveThrottle:output_type -> agenthub.v1.RemoveThrottleResponse
+	32, // 75: agenthub.v1.Admin.ListThrottles:output_type -> agenthub.v1.ListThrottlesResponse
+	35, // 76: agenthub.v1.Admin.ImportTasks:output_type -> agenthub.v1.ImportTasksResponse
+	40, // 77: agenthub.v1.Admin.ExportBackup:output_type -> agenthub.v1.ExportBackupResponse
+	42, // 78: agenthub.v1.Admin.RestoreBackup:output_type -> agenthub.v1.RestoreBackupResponse
+	45, // 79: agenthub.v1.Admin.ExportPayload:output_type -> agenthub.v1.ExportPayloadResponse
+	47, // 80: agenthub.v1.Admin.ImportPayload:output_type -> agenthub.v1.ImportPayloadResponse
+	50, // 81: agenthub.v1.Admin.ListShards:output_type -> agenthub.v1.ListShardsResponse
+	52, // 82: agenthub.v1.Admin.MoveShard:output_type -> agenthub.v1.MoveShardResponse
+	54, // 83: agenthub.v1.Admin.UnpinShard:output_type -> agenthub.v1.UnpinShardResponse
+	60, // 84: agenthub.v1.Admin.GetPlacement:output_type -> agenthub.v1.GetPlacementResponse
+	62, // 85: agenthub.v1.Admin.SetPlacement:output_type -> agenthub.v1.SetPlacementResponse
+	64, // 86: agenthub.v1.Admin.Drain:output_type -> agenthub.v1.DrainResponse
+	66, // 87: agenthub.v1.Admin.Stats:output_type -> agenthub.v1.StatsResponse
+	64, // [64:88] is the sub-list for method output_type
+	40, // [40:64] is the sub-list for method input_type
+	40, // [40:40] is the sub-list for extension type_name
+	40, // [40:40] is the sub-list for extension extendee
+	0,  // [0:40] is the sub-list for field type_name
 }
 
 func init() { file_agenthub_v1_admin_proto_init() }
@@ -5330,7 +5432,7 @@ func file_agenthub_v1_admin_proto_init() {
 		(*BackupItem_Payload)(nil),
 		(*BackupItem_Damage)(nil),
 	}
-	file_agenthub_v1_admin_proto_msgTypes[54].OneofWrappers = []any{
+	file_agenthub_v1_admin_proto_msgTypes[55].OneofWrappers = []any{
 		(*PlacementRule_Range)(nil),
 		(*PlacementRule_Agents)(nil),
 		(*PlacementRule_Region)(nil),
@@ -5342,7 +5444,7 @@ func file_agenthub_v1_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_agenthub_v1_admin_proto_rawDesc), len(file_agenthub_v1_admin_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   65,
+			NumMessages:   66,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -1,4 +1,3 @@
-import { hash } from 'node:crypto';
 import { create } from '@bufbuild/protobuf';
 import { z } from 'zod';
 import { firstPage, itemOf, PAGE_BYTES } from '../../broker/queries/backup/page.ts';
@@ -8,8 +7,9 @@ import { HubError, invalid } from '../../std/errors.ts';
 import { writeCard } from '../../wire/documents/card-document.ts';
 import { writeControls } from '../../wire/documents/controls-document.ts';
 import type { BackupItem, ExportBackupResponse } from '../../wire/gen/agenthub/v1/admin_pb.ts';
-import { ExportBackupResponseSchema } from '../../wire/gen/agenthub/v1/admin_pb.ts';
+import { BackupItemSchema, ExportBackupResponseSchema } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import { lossField } from '../../wire/native/store-loss.ts';
+import { clusterIdOf } from './cluster-id.ts';
 import type { Cursor } from './cursor.ts';
 import { CURSOR } from './cursor.ts';
 import type { BackupSources } from './sources.ts';
@@ -57,7 +57,7 @@ export class Exporter {
       page = await this.#at(page.next);
     const { items, next: cursor, totalTasks = 0n } = page;
     const nextPageToken = cursor ? JSON.stringify({ generation: broker.log.generation, cursor }) : '';
-    const clusterId = hash('sha256', broker.log.generation).slice(0, 12);
+    const clusterId = clusterIdOf(broker.log);
     return create(ExportBackupResponseSchema, {
       items,
       nextPageToken,
@@ -88,11 +88,17 @@ export class Exporter {
   }
 
   async #begin(): Promise<Page> {
-    const { clock, controls } = this.#sources;
-    const items = [itemOf({ case: 'startedAtMs', value: BigInt(Math.floor(clock.now())) })];
+    const { broker, clock, controls, erasures } = this.#sources;
+    const clusterId = clusterIdOf(broker.log);
+    const items = [
+      create(BackupItemSchema, {
+        item: { case: 'startedAtMs', value: BigInt(Math.floor(clock.now())) },
+        unfinishedErasures: erasures.unfinished().map(({ id, namespace }) => ({ id, namespace })),
+      }),
+    ];
     for (const keys of ['taskTokenKeys', 'webhookKeys'] as const) {
       const value = await this.#sources[keys].export();
-      if (value !== undefined) items.push(itemOf({ case: keys, value }));
+      if (value !== undefined) items.push({ ...itemOf({ case: keys, value }), clusterId });
     }
     items.push(itemOf({ case: 'controls', value: writeControls(await controls.all()) }));
     const totalTasks = BigInt(await this.#shards.countTasks());

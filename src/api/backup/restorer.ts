@@ -19,8 +19,17 @@ import { needsJournal, needsReplayLevel } from '../../wire/native/streams/step-e
 import { readTaskRecord } from '../../wire/native/streams/task-record.ts';
 import { storableRecord } from '../../wire/native/streams/storable-record.ts';
 import { checkCard, checkCardMailbox } from '../registry/card-checks.ts';
+import { clusterIdOf } from './cluster-id.ts';
 import { referencesIn } from './references.ts';
+import { erasureWarnings, KEYS_LEFT_OUT, KEYS_RESTORED, startOf } from './restore-warnings.ts';
 import type { BackupSources } from './sources.ts';
+
+/** What the items of one call share. */
+interface Batch {
+  readonly items: readonly BackupItem[];
+  readonly writes: Map<string, Promise<void>>;
+  readonly warnings: Set<string>;
+}
 
 /** Adds the items of a backup to this cluster. Restoring an item again changes nothing. */
 export class Restorer {
@@ -33,10 +42,10 @@ export class Restorer {
   /** See `RestoreBackup`. Tasks keep their order, and are restored after the other items. */
   async restore(items: readonly BackupItem[]): Promise<RestoreBackupResponse> {
     const refused: Refusal[] = [];
-    const writes = new Map<string, Promise<void>>();
+    const batch: Batch = { items, writes: new Map(), warnings: new Set() };
     await Promise.all(
-      items.map(({ item }, index) =>
-        this.#restore(item, writes).catch((error: unknown) =>
+      items.map((item, index) =>
+        this.#restore(item, batch).catch((error: unknown) =>
           refused.push(refusalOf(index, toHubError(error))),
         ),
       ),
@@ -47,24 +56,30 @@ export class Restorer {
     );
     const imported = await this.#sources.bulk.import({ tasks: tasks.map(({ task }) => task) });
     for (const refusal of imported.refused) refused.push({ ...refusal, index: tasks[refusal.index]!.index });
-    return create(RestoreBackupResponseSchema, { refused: refused.sort((a, b) => a.index - b.index) });
+    return create(RestoreBackupResponseSchema, {
+      refused: refused.sort((a, b) => a.index - b.index),
+      warnings: [...batch.warnings],
+    });
   }
 
-  async #restore(item: BackupItem['item'], writes: Map<string, Promise<void>>): Promise<void> {
+  async #restore(whole: BackupItem, batch: Batch): Promise<void> {
+    const { item } = whole;
     // Restarts the grace time of its blobs, also each time that a task is retried while the cluster is full.
     for (const { ref } of referencesIn(item)) (await this.#sources.payloads.hold(ref.id))[Symbol.dispose]();
     switch (item.case) {
+      case 'startedAtMs':
+        return await this.#warnOfErasures(whole, batch);
       case 'taskTokenKeys':
+        return await this.#taskTokenKeys(item.value, whole.clusterId, batch);
       case 'webhookKeys':
-        return await this.#sources[item.case].restore(item.value);
+        return await this.#sources.webhookKeys.restore(item.value);
       case 'controls':
         return await this.#controls(item.value);
       case 'card':
         return await this.#card(item.value);
       case 'record':
-        return await this.#record(item.value, writes);
+        return await this.#record(item.value, batch.writes);
       case 'task':
-      case 'startedAtMs':
       case 'damage':
         return;
       case 'payload':
@@ -72,6 +87,31 @@ export class Restorer {
       case undefined:
         throw invalid('item', 'is unknown to this version of AgentHub');
     }
+  }
+
+  async #warnOfErasures(first: BackupItem, { warnings }: Batch): Promise<void> {
+    const undone = await this.#sources.erasures.markRestored(startOf(first).getTime());
+    for (const warning of erasureWarnings(first, undone)) warnings.add(warning);
+  }
+
+  /** If a cluster lacks a key of its own backup, the key was deleted, which is how task tokens are revoked. */
+  async #taskTokenKeys(exported: string, clusterId: string, { items, warnings }: Batch): Promise<void> {
+    const { taskTokenKeys } = this.#sources;
+    if (await this.#isOwnBackup(clusterId, items)) {
+      const stored = await taskTokenKeys.stored();
+      if (exported.split(' ').some((key) => !stored.includes(key))) warnings.add(KEYS_LEFT_OUT);
+      return;
+    }
+    await taskTokenKeys.restore(exported);
+    warnings.add(KEYS_RESTORED);
+  }
+
+  /** A backup from before release 0.4.0 has no cluster id, but its first webhook key is that of its cluster. */
+  async #isOwnBackup(clusterId: string, items: readonly BackupItem[]): Promise<boolean> {
+    const { broker, webhookKeys } = this.#sources;
+    if (clusterId !== '') return clusterId === clusterIdOf(broker.log);
+    const [own] = await webhookKeys.stored();
+    return items.some(({ item }) => item.case === 'webhookKeys' && item.value.split(' ')[0] === own);
   }
 
   #controls(document: string): Promise<void> {

@@ -1,5 +1,6 @@
 import type { BulkOperations } from '../../broker/admin/bulk-operations.ts';
 import type { Broker } from '../../broker/broker.ts';
+import type { Erasures } from '../../broker/erasure/erasures.ts';
 import type { BrokerStatus } from '../../broker/queries/cluster/status.ts';
 import type { Clock } from '../../std/clock.ts';
 import type { MailboxControls } from '../controls/mailbox-controls.ts';
@@ -14,6 +15,7 @@ export interface BackupSources {
   readonly bulk: BulkOperations;
   readonly controls: MailboxControls;
   readonly payloads: Payloads;
+  readonly erasures: Pick<Erasures, 'unfinished' | 'markRestored'>;
   readonly cards: CardStore;
   readonly taskTokenKeys: SigningKeys;
   readonly webhookKeys: SigningKeys;

@@ -63,6 +63,11 @@ export class SigningKeys {
     return (await read(this.#store, this.#document))?.value;
   }
 
+  /** The stored keys as text, beginning with the cluster's own. */
+  async stored(): Promise<string[]> {
+    return (await read(this.#store, this.#document))?.value.split(' ') ?? [];
+  }
+
   /** Adds the keys that {@link export} has returned. Rejects with `invalid` for any other text. */
   async restore(exported: string): Promise<void> {
     const added = exported.split(' ');

@@ -13,9 +13,11 @@ import type { Collector } from '../payloads/collector.ts';
 import { UploadStore } from '../payloads/upload-store.ts';
 import { nothing } from '../rpc/method.ts';
 import type { BrokerResponse } from '../rpc/router.ts';
+import { withCaveats } from './caveats.ts';
 import { ErasureDocuments } from './erasure-documents.ts';
 import { FindingBlobs } from './finding-blobs.ts';
 import { DUE_MS } from './limits.ts';
+import { readRestores, recordRestore } from './restores.ts';
 import type { RunnerOptions } from './runner.ts';
 import { ErasureRunner } from './runner.ts';
 import { ShardErasure } from './shard-erasure.ts';
@@ -40,6 +42,9 @@ export interface ErasuresOptions {
   readonly collector: Pick<Collector, 'erase' | 'releaseEvicted' | 'scrub'>;
   /** Of this broker, from 0 to 1. */
   readonly status: { readonly utilization: number };
+  readonly logKind: string;
+  /** Gets the last status of each erasure and dry run that this broker ends. */
+  readonly ended: (erasure: ErasureDocument) => void;
   readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;
@@ -80,6 +85,7 @@ export class Erasures {
       scrubbed: [history, collector, shards],
       documents: this.#documents,
       blobs: new FindingBlobs(new UploadStore(broker.log), random),
+      ended: (erasure) => options.ended(withCaveats(erasure, options.logKind)),
       utilization: () =>
         Math.max(
           status.utilization,
@@ -122,19 +128,29 @@ export class Erasures {
       progress: { selector: hashSelector(selector, salt), untilMs: 0, parts: [] },
     };
     await this.#documents.create(erasure);
-    return erasure;
+    return withCaveats(erasure, this.#options.logKind);
   }
 
   /** The current state of an erasure of this namespace. Rejects with `unavailable`. */
   async get(namespace: string, id: string): Promise<ErasureDocument | undefined> {
     const erasure = ID.test(id) ? await this.#documents.get(id) : undefined;
-    return erasure?.namespace === namespace ? erasure : undefined;
+    return erasure?.namespace === namespace ? (await this.#withCaveats([erasure]))[0] : undefined;
   }
 
-  /** The erasures of a namespace without the dry runs, newest first. */
+  /** The erasures of a namespace without the dry runs, newest first. Rejects with `unavailable`. */
   list(namespace: string): Promise<ErasureDocument[]> {
     const listed = this.#documents.all().filter((one) => one.namespace === namespace && !one.isDryRun);
-    return Promise.resolve(listed.reverse());
+    return this.#withCaveats(listed.reverse());
+  }
+
+  /** The erasures of all namespaces that are not done, without the dry runs. */
+  unfinished(): ErasureDocument[] {
+    return this.#documents.all().filter(({ state, isDryRun }) => state !== 'done' && !isDryRun);
+  }
+
+  /** Adds a warning to the erasures that a restore of a backup from that time may undo, and resolves with them. */
+  markRestored(backupAtMs: number): Promise<ErasureDocument[]> {
+    return recordRestore(this.#options.store, backupAtMs, this.#documents.all());
   }
 
   /** Counts in all namespaces, without the dry runs. */
@@ -146,6 +162,12 @@ export class Erasures {
       if (this.#options.clock.now() > dueAtMs) counts.overdue++;
     }
     return counts;
+  }
+
+  async #withCaveats(erasures: readonly ErasureDocument[]): Promise<ErasureDocument[]> {
+    const { store, logKind } = this.#options;
+    const restores = await readRestores(store);
+    return erasures.map((erasure) => withCaveats(erasure, logKind, restores));
   }
 
   #check(): void {

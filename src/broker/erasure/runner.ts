@@ -25,6 +25,8 @@ export interface RunnerOptions extends Omit<DeletionOptions, 'scanner'>, Scanner
   readonly uploads: Pick<Collector, 'erase' | 'releaseEvicted'>;
   /** Of the busiest broker, from 0 to 1. */
   readonly utilization: () => number;
+  /** Called when an erasure or a dry run is done. Two runners may both call it. */
+  readonly ended?: (erasure: ErasureDocument) => void;
   readonly random: Random;
   readonly logger: Logger;
 }
@@ -180,11 +182,13 @@ export class ErasureRunner {
     change: (erasure: ErasureDocument, now: number) => Partial<ErasureDocument>,
   ): Promise<void> {
     const { documents, clock, logger } = this.#options;
-    const { state, tasks, isDryRun } = await documents.change(id, (erasure) => ({
+    const advanced = await documents.change(id, (erasure) => ({
       ...change(erasure, Math.floor(clock.now())),
       waitingFor: undefined,
       warnings: [...new Set([...erasure.warnings, ...warnings])],
     }));
+    const { state, tasks, isDryRun } = advanced;
+    if (state === 'done') this.#options.ended?.(advanced);
     if (!isDryRun) logger.info({ erasure: id, state, tasks }, 'an erasure has reached its next state');
   }
 

@@ -1,7 +1,8 @@
+import { erasureWarnings, KEYS_RESTORED } from '../../api/backup/restore-warnings.ts';
 import { namespaceOf, WEBHOOKS_NAMESPACE } from '../../core/namespace.ts';
 import type { HubError } from '../../std/errors.ts';
 import type { Screen } from '../../std/terminal.ts';
-import type { BackupItem, PayloadPart } from '../../wire/gen/agenthub/v1/admin_pb.ts';
+import type { BackupItem, PayloadPart, RestoreBackupResponse } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import { Admin } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import { payloadRefIn } from '../../wire/native/tasks/payload-ref.ts';
 import { isSchedule } from '../../wire/native/tasks/schedule.ts';
@@ -22,6 +23,8 @@ const BATCH_BYTES = 1024 * 1024;
 export class Restore {
   /** The number of items that the cluster has refused permanently, and the first error. */
   refused: { count: number; readonly first: HubError } | undefined;
+  /** What the user must know about erasures and revoked tokens. Each is printed at once, because the restore may fail later. */
+  readonly warnings = new Set<string>();
   readonly #options: RestoreOptions;
   readonly #batch: BackupItem[] = [];
   #batchBytes = 0;
@@ -36,10 +39,12 @@ export class Restore {
     const webhooks: Uint8Array[] = [];
     // A schedule that is due starts a run at once, unless its previous run has been restored.
     const schedules: Uint8Array[] = [];
+    let start: BackupItem | undefined;
     try {
       for await (const frame of frames) {
         const decoded = itemIn(frame.body);
         const { item } = decoded;
+        if (item.case === 'startedAtMs') start = decoded;
         if (item.case === 'damage') warn(this.#options.screen, `the backup lacks data: ${item.value}`);
         if (item.case === 'payload') await this.#addPart(decoded, item.value, frame);
         else if (isWebhook(decoded)) webhooks.push(new Uint8Array(frame.body));
@@ -52,13 +57,15 @@ export class Restore {
       for (const body of schedules) await this.#add(itemIn(body), body.length);
       await this.#flush();
     }
+    // An erasure that has started during the restore may have missed the later items.
+    if (start) await this.#add(start, 0);
+    await this.#flush();
   }
 
   async #add(item: BackupItem, bytes: number): Promise<void> {
     const isFull = this.#batch.length === BATCH_ITEMS || this.#batchBytes + bytes > BATCH_BYTES;
     const last = this.#batch.at(-1);
-    if (isFull || (last && (last.item.case !== item.item.case || isWebhook(last) !== isWebhook(item))))
-      await this.#flush();
+    if (isFull || (last && kindOf(last) !== kindOf(item))) await this.#flush();
     this.#batch.push(item);
     this.#batchBytes += bytes;
   }
@@ -77,10 +84,10 @@ export class Restore {
   }
 
   async #flush(): Promise<void> {
-    const { target, retries, tally } = this.#options;
+    const { retries, tally } = this.#options;
     const batch = this.#batch.splice(0);
     this.#batchBytes = 0;
-    const refused = await retries.send(batch, (items) => target.call(Admin.method.restoreBackup, { items }));
+    const refused = await retries.send(batch, (items) => this.#send(items));
     for (const [index, item] of batch.entries()) {
       const error = refused.get(index);
       if (!error) tally.add(item);
@@ -88,6 +95,19 @@ export class Restore {
       else if (item.item.case === 'controls') throw error;
       else (this.refused ??= { count: 0, first: error }).count++;
     }
+  }
+
+  async #send(items: BackupItem[]): Promise<RestoreBackupResponse> {
+    const { target, screen } = this.#options;
+    const response = await target.call(Admin.method.restoreBackup, { items });
+    const [first] = items;
+    const isOldBroker =
+      first?.item.case === 'startedAtMs' && response.warnings.length + response.refused.length === 0;
+    for (const warning of isOldBroker ? [...erasureWarnings(first, []), KEYS_RESTORED] : response.warnings) {
+      if (!this.warnings.has(warning)) warn(screen, warning);
+      this.warnings.add(warning);
+    }
+    return response;
   }
 }
 
@@ -99,6 +119,12 @@ export interface RestoreOptions {
   readonly tally: Tally;
   /** For warnings. */
   readonly screen: Screen;
+}
+
+/** All keys are of one kind, because a cluster recognizes an old backup of its own by the webhook key. */
+function kindOf(item: BackupItem): string | undefined {
+  if (item.item.case === 'taskTokenKeys' || item.item.case === 'webhookKeys') return 'keys';
+  return isWebhook(item) ? 'webhook' : item.item.case;
 }
 
 function isWebhook({ item }: BackupItem): boolean {

@@ -60,12 +60,12 @@ export class Tally implements Disposable {
     note(this.#screen, `${this.#label}: ${share === undefined ? '' : `${percent} %, `}${text}`);
   }
 
-  /** Ends the progress, and prints the totals. */
-  report(output: Output, file: string): void {
+  /** Ends the progress, and prints the totals. Only JSON repeats the warnings. */
+  report(output: Output, file: string, warnings: readonly string[]): void {
     this[Symbol.dispose]();
     const { counts } = this;
     output.item(
-      { file, startedAt: this.#startedAt, bytes: this.bytes, ...counts },
+      { file, startedAt: this.#startedAt, bytes: this.bytes, ...counts, warnings },
       {
         file,
         'backup began': this.#startedAt,

@@ -68,7 +68,10 @@ async function run(cli: Cli, command: Command, file: string | undefined, flags: 
   const chunks = encode(cli, download(first, source, retries, checkLoss), Number(first.totalTasks), tally);
   await (path === '-' ? writeTo(stdout, chunks) : storage.write(path, chunks));
   const output = cli.output(command);
-  tally.report(path === '-' ? new Output(stderr, output.json) : output, path);
+  const warnings = warningsOf(first.items);
+  // Standard error has the report of a backup to a pipe, which must stay valid JSON.
+  if (path !== '-' || !output.json) for (const warning of warnings) warn(stderr, warning);
+  tally.report(path === '-' ? new Output(stderr, output.json) : output, path, warnings);
   const { damaged } = tally.counts;
   // An older backup may have the only intact copy, so none is deleted.
   if (damaged > 0)
@@ -76,6 +79,13 @@ async function run(cli: Cli, command: Command, file: string | undefined, flags: 
       `the backup has everything except damaged data (${count(damaged)}); purge the damaged tasks`,
     );
   if (dir !== undefined) await storage.prune(path, keep);
+}
+
+function warningsOf(firstPage: readonly BackupItem[]): string[] {
+  const ids = firstPage.flatMap(({ unfinishedErasures }) => unfinishedErasures).map(({ id }) => id);
+  return ids.length === 0
+    ? []
+    : [`the backup may have the data of erasures that were in progress: ${ids.join(', ')}`];
 }
 
 async function* encode(

@@ -40,7 +40,7 @@ export function addRestore(program: Command, cli: Cli): void {
     .command('restore')
     .summary('Restore a backup into a running broker or cluster')
     .description(
-      'Add the contents of a backup to a running broker or cluster, with any kind of log and any number of shards. A file is verified first. Start the agents afterwards. If the restore is interrupted, run it again.',
+      'Add the contents of a backup to a running broker or cluster, with any kind of log and any number of shards. A file is verified first. Repeat the erasures that the warnings name, and then start the agents. If the restore is interrupted, run it again.',
     )
     .argument('[file]', 'file or s3://bucket/key to read, or - for standard input')
     .option('--dir <folder>', 'restore the newest backup in this folder or s3://bucket/prefix')
@@ -138,7 +138,7 @@ async function restoreFrom(
   await using buffer = new PartBuffer(size === undefined ? undefined : file);
   const restore = new Restore({ target, retries, buffer, tally, screen });
   await restore.run(readFrames(chunks(tally), file ? path : 'the input'));
-  tally.report(cli.output(command), path);
+  tally.report(cli.output(command), path, [...restore.warnings]);
   const { refused } = restore;
   if (refused)
     throw new BadOutcome(

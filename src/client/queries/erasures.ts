@@ -30,7 +30,7 @@ export const ERASURE_STAGES = ['started', 'deleted', 'done'] as const;
 
 /** Options of `Hub.waitForErasure`. */
 export interface ErasureWaitOptions {
-  /** `started`: the erasure is durable. `deleted`: no API returns the data. `done`: its bytes are gone, too. */
+  /** `started`: the erasure is durable. `deleted`: no API returns the data. `done`: its bytes are gone, unless it has warnings. */
   readonly until?: (typeof ERASURE_STAGES)[number] | undefined;
   /** Ends the wait, but not the erasure. */
   readonly signal?: AbortSignal | undefined;
@@ -67,8 +67,10 @@ export interface Erasure {
   readonly doneAtMs: number | undefined;
   /** What it waits for, or why its last step has failed, which is retried; otherwise ''. */
   readonly waitingFor: string;
-  /** What it could not reach. */
+  /** Why data may remain, for example because no task matched. Read them before you report the erasure as complete. */
   readonly warnings: readonly string[];
+  /** The kinds of copies that no erasure removes, such as backups. */
+  readonly outOfReach?: readonly string[];
 }
 
 /** Called before each pause of a wait, with the last status, and with the error if the last poll has failed. */
@@ -182,7 +184,7 @@ function selectorOf(
 }
 
 function erasureOf(erasure: pb.Erasure): Erasure {
-  const { id, requestedBy, dryRun, waitingFor, warnings } = erasure;
+  const { id, requestedBy, dryRun, waitingFor, warnings, outOfReach } = erasure;
   return {
     id,
     requestedBy,
@@ -196,6 +198,7 @@ function erasureOf(erasure: pb.Erasure): Erasure {
     doneAtMs: Number(erasure.doneAtMs) || undefined,
     waitingFor,
     warnings,
+    outOfReach,
   };
 }
 

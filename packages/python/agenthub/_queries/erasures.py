@@ -12,7 +12,8 @@ from agenthub._connection.link import CALL_S, Link
 from agenthub.v1 import admin_pb2
 
 ErasureStage = Literal["started", "deleted", "done"]
-"""What to wait for. `started`: the erasure is durable. `deleted`: no API returns the data. `done`: its bytes are gone."""
+"""What to wait for. `started`: the erasure is durable. `deleted`: no API returns the data.
+`done`: its bytes are gone, unless the erasure has warnings."""
 
 # The feature level from which a broker has erasures.
 ERASURE_LEVEL = 4
@@ -48,7 +49,9 @@ class Erasure:
     waiting_for: str
     """What it waits for, or why its last step has failed, which is retried; otherwise ''."""
     warnings: tuple[str, ...]
-    """What it could not reach."""
+    """Why data may remain, for example because no task matched."""
+    out_of_reach: tuple[str, ...] = ()
+    """The kinds of copies that no erasure removes, such as backups."""
 
 
 def erase_request(
@@ -150,4 +153,5 @@ def erasure_of(message: admin_pb2.Erasure) -> Erasure:
         done_at_ms=message.done_at_ms or None,
         waiting_for=message.waiting_for,
         warnings=tuple(message.warnings),
+        out_of_reach=tuple(message.out_of_reach),
     )

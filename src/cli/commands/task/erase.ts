@@ -38,7 +38,7 @@ export function addTaskErase(task: Command, cli: Cli): void {
       ['agenthub task erase --context chat-9 --dry-run', 'count the tasks of a conversation'],
       [
         'agenthub task erase --header user=u-17 --yes --until done',
-        "a user's tasks; wait until the bytes are gone",
+        "a user's tasks; wait until the erasure is done",
       ],
     )
     .action(async (id: string | undefined, flags: Flags) => {

@@ -17,7 +17,7 @@ export function addTaskErasures(task: Command, cli: Cli): void {
     .choiceOption('--until <stage>', `wait for that erasure. ${STAGES_HELP}`, ERASURE_STAGES)
     .examples(
       ['agenthub task erasures', 'those of the last 30 days'],
-      ['agenthub task erasures 5c1e0b7a92d4f368 --until done', 'wait until the bytes are gone'],
+      ['agenthub task erasures 5c1e0b7a92d4f368 --until done', 'wait until the erasure is done'],
     )
     .action(async (id: string | undefined, { until }: Pick<ErasureWaitOptions, 'until'>) => {
       if (id === undefined && until !== undefined) throw invalidFlag('--until', 'needs the id of an erasure');

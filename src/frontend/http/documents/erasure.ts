@@ -27,7 +27,8 @@ export const erasureSchema = z
       .string()
       .optional()
       .describe('What it waits for, or why its last step has failed. A failed step is retried.'),
-    warnings: z.array(z.string()).describe('What it could not reach.'),
+    warnings: z.array(z.string()).describe('Why data may remain, for example because no task matched.'),
+    outOfReach: z.array(z.string()).describe('The kinds of copies that no erasure removes, such as backups.'),
   })
   .openapi('Erasure');
 

@@ -17,7 +17,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file agenthub/v1/admin.proto.
  */
 export const file_agenthub_v1_admin: GenFile = /*@__PURE__*/
-  fileDesc("ChdhZ2VudGh1Yi92MS9hZG1pbi5wcm90bxILYWdlbnRodWIudjEipwIKC01haWxib3hWaWV3Eg8KB21haWxib3gYASABKAkSDQoFc2hhcmQYAiABKA0SDgoGcXVldWVkGAMgASgEEg8KB2RlbGF5ZWQYBCABKAQSDwoHcnVubmluZxgFIAEoBBINCgVieXRlcxgGIAEoBBIPCgd3b3JrZXJzGAcgASgNEhEKCWxpc3RlbmVycxgIIAEoDRIOCgZjcmVkaXQYCSABKA0SEQoJb2xkZXN0X21zGAogASgEEhEKCXN1c3BlbmRlZBgLIAEoBBIOCgZwYXVzZWQYDCABKAgSDgoGbGltaXRzGA0gAygJEiYKBXVzYWdlGA4gAygLMhcuYWdlbnRodWIudjEuTGltaXRVc2FnZRIVCg1oZWxkX3VudGlsX21zGA8gASgDIjYKCkxpbWl0VXNhZ2USDQoFbGltaXQYASABKAkSDAoEdXNlZBgCIAEoBBILCgNtYXgYAyABKAQiigEKFExpc3RNYWlsYm94ZXNSZXF1ZXN0Eg4KBnByZWZpeBgBIAEoCRIRCglwYWdlX3NpemUYAiABKA0SEgoKcGFnZV90b2tlbhgDIAEoCRIVCg1mdWxsZXN0X2ZpcnN0GAQgASgIEhIKCnRhc2tzX29ubHkYBSABKAgSEAoIY29udGFpbnMYBiABKAkidAoVTGlzdE1haWxib3hlc1Jlc3BvbnNlEisKCW1haWxib3hlcxgBIAMoCzIYLmFnZW50aHViLnYxLk1haWxib3hWaWV3EhcKD25leHRfcGFnZV90b2tlbhgCIAEoCRIVCg1taXNzaW5nX3Bvb2xzGAMgAygJIuABCglBZ2VudFZpZXcSDQoFYWdlbnQYASABKAkSEgoKc2Vzc2lvbl9pZBgCIAEoCRIOCgZjbGllbnQYAyABKAkSDwoHbWFpbGJveBgEIAEoCRIQCghsaXN0ZW5lchgFIAEoCBIOCgZ3aW5kb3cYBiABKA0SEQoJaW5fZmxpZ2h0GAcgASgNEg0KBXR5cGVzGAggAygJEgwKBHBlZXIYCSABKAkSEQoJY29ubmVjdGVkGAogASgIEhYKDmF0dGFjaGVkX2F0X21zGAsgASgDEhIKCmF0dGFjaG1lbnQYDCABKA0iSgoRTGlzdEFnZW50c1JlcXVlc3QSDgoGcHJlZml4GAEgASgJEhEKCXBhZ2Vfc2l6ZRgCIAEoDRISCgpwYWdlX3Rva2VuGAMgASgJIlUKEkxpc3RBZ2VudHNSZXNwb25zZRImCgZhZ2VudHMYASADKAsyFi5hZ2VudGh1Yi52MS5BZ2VudFZpZXcSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJIn8KGFJlcGxheURlYWRMZXR0ZXJzUmVxdWVzdBIPCgdtYWlsYm94GAEgASgJEhAKCHRhc2tfaWRzGAIgAygJEg0KBWdyb3VwGAMgASgJEhAKCHVudGlsX21zGAQgASgDEg8KB2NvbmZpcm0YBSABKAgSDgoGYnVkZ2V0GAYgASgEIrsBChlSZXBsYXlEZWFkTGV0dGVyc1Jlc3BvbnNlEhAKCHJlcGxheWVkGAEgASgEEg8KB3NraXBwZWQYAiABKAQSEwoLdW5jb25maXJtZWQYAyABKAQSGgoSdW5jb25maXJtZWRfcmVhc29uGAQgASgJEhAKCHVucmFpc2VkGAUgASgEEhcKD3VucmFpc2VkX3JlYXNvbhgGIAEoCRIOCgZidWRnZXQYByABKAQSDwoHd2FybmluZxgIIAEoCSJZChNQdXJnZU1haWxib3hSZXF1ZXN0Eg8KB21haWxib3gYASABKAkSEAoIdGFza19pZHMYAiADKAkSDQoFZ3JvdXAYAyABKAkSEAoIdW50aWxfbXMYBCABKAMiJgoUUHVyZ2VNYWlsYm94UmVzcG9uc2USDgoGcHVyZ2VkGAEgASgEIqABChFFcmFzZVRhc2tzUmVxdWVzdBIpCgR0YXNrGAEgASgLMhkuYWdlbnRodWIudjEuVGFza1NlbGVjdG9ySAASFAoKY29udGV4dF9pZBgCIAEoCUgAEi0KBmhlYWRlchgDIAEoCzIbLmFnZW50aHViLnYxLkhlYWRlclNlbGVjdG9ySAASDwoHZHJ5X3J1bhgEIAEoCEIKCghzZWxlY3RvciIrCgxUYXNrU2VsZWN0b3ISDwoHbWFpbGJveBgBIAEoCRIKCgJpZBgCIAEoCSItCg5IZWFkZXJTZWxlY3RvchIMCgRuYW1lGAEgASgJEg0KBXZhbHVlGAIgASgJIjsKEkVyYXNlVGFza3NSZXNwb25zZRIlCgdlcmFzdXJlGAEgASgLMhQuYWdlbnRodWIudjEuRXJhc3VyZSKxAgoHRXJhc3VyZRIKCgJpZBgBIAEoCRIUCgxyZXF1ZXN0ZWRfYnkYAiABKAkSKgoHc2VsZWN0cxgDIAEoDjIZLmFnZW50aHViLnYxLlNlbGVjdG9yS2luZBIPCgdkcnlfcnVuGAQgASgIEigKBXN0YXRlGAUgASgOMhkuYWdlbnRodWIudjEuRXJhc3VyZVN0YXRlEg0KBXRhc2tzGAYgASgEEhIKCnVuZmluaXNoZWQYByABKAQSFQoNY3JlYXRlZF9hdF9tcxgIIAEoAxIRCglkdWVfYXRfbXMYCSABKAMSFQoNZGVsZXRlZF9hdF9tcxgKIAEoAxISCgpkb25lX2F0X21zGAsgASgDEhMKC3dhaXRpbmdfZm9yGAwgASgJEhAKCHdhcm5pbmdzGA0gAygJIh8KEUdldEVyYXN1cmVSZXF1ZXN0EgoKAmlkGAEgASgJIjsKEkdldEVyYXN1cmVSZXNwb25zZRIlCgdlcmFzdXJlGAEgASgLMhQuYWdlbnRodWIudjEuRXJhc3VyZSIVChNMaXN0RXJhc3VyZXNSZXF1ZXN0Ij4KFExpc3RFcmFzdXJlc1Jlc3BvbnNlEiYKCGVyYXN1cmVzGAEgAygLMhQuYWdlbnRodWIudjEuRXJhc3VyZSImChNQYXVzZU1haWxib3hSZXF1ZXN0Eg8KB21haWxib3gYASABKAkiJwoUUGF1c2VNYWlsYm94UmVzcG9uc2USDwoHY2hhbmdlZBgBIAEoCCInChRSZXN1bWVNYWlsYm94UmVxdWVzdBIPCgdtYWlsYm94GAEgASgJIigKFVJlc3VtZU1haWxib3hSZXNwb25zZRIPCgdjaGFuZ2VkGAEgASgIIj8KCFRocm90dGxlEhEKCW1haWxib3hlcxgBIAEoCRIOCgZsaW1pdHMYAiADKAkSEAoId2FybmluZ3MYAyADKAkiNwoSU2V0VGhyb3R0bGVSZXF1ZXN0EhEKCW1haWxib3hlcxgBIAEoCRIOCgZsaW1pdHMYAiADKAkiPgoTU2V0VGhyb3R0bGVSZXNwb25zZRInCgh0aHJvdHRsZRgBIAEoCzIVLmFnZW50aHViLnYxLlRocm90dGxlIioKFVJlbW92ZVRocm90dGxlUmVxdWVzdBIRCgltYWlsYm94ZXMYASABKAkiKQoWUmVtb3ZlVGhyb3R0bGVSZXNwb25zZRIPCgdyZW1vdmVkGAEgASgIIhYKFExpc3RUaHJvdHRsZXNSZXF1ZXN0IkEKFUxpc3RUaHJvdHRsZXNSZXNwb25zZRIoCgl0aHJvdHRsZXMYASADKAsyFS5hZ2VudGh1Yi52MS5UaHJvdHRsZSLWAgoMSW1wb3J0ZWRUYXNrEg4KBHRhc2sYASABKAxIABIQCgZyZXN1bHQYAiABKAxIABIPCgdtYWlsYm94GAMgASgJEhEKCXJlc3VsdF9pZBgEIAEoCRISCgpzZXNzaW9uX2lkGAUgASgJEhAKCGF0dGVtcHRzGAYgASgNEhYKDmFjY2VwdGVkX2F0X21zGAcgASgDEhUKDW5vdF9iZWZvcmVfbXMYCCABKAMSEwoLZGVhZGxpbmVfbXMYCSABKAMSEwoLZGVhZF9yZWFzb24YCiABKAkSEgoKZGVhZF9lcnJvchgLIAEoCRISCgpkZWFkX2F0X21zGAwgASgDEhUKDWRlYWRfZXhlY3V0b3IYDSABKAkSEgoKZGVhZF9zdGFjaxgOIAEoCRISCgpleHRlbnNpb25zGA8gASgMEg8KB3N0YXJ0ZWQYECABKAhCCQoHY29udGVudCI+ChJJbXBvcnRUYXNrc1JlcXVlc3QSKAoFdGFza3MYASADKAsyGS5hZ2VudGh1Yi52MS5JbXBvcnRlZFRhc2siPAoTSW1wb3J0VGFza3NSZXNwb25zZRIlCgdyZWZ1c2VkGAEgAygLMhQuYWdlbnRodWIudjEuUmVmdXNhbCKAAgoKQmFja3VwSXRlbRIXCg1zdGFydGVkX2F0X21zGAEgASgDSAASGQoPdGFza190b2tlbl9rZXlzGAIgASgJSAASFgoMd2ViaG9va19rZXlzGAMgASgJSAASEgoIY29udHJvbHMYBCABKAlIABIOCgRjYXJkGAUgASgJSAASKQoEdGFzaxgGIAEoCzIZLmFnZW50aHViLnYxLkltcG9ydGVkVGFza0gAEhAKBnJlY29yZBgHIAEoDEgAEisKB3BheWxvYWQYCCABKAsyGC5hZ2VudGh1Yi52MS5QYXlsb2FkUGFydEgAEhAKBmRhbWFnZRgJIAEoCUgAQgYKBGl0ZW0iYgoLUGF5bG9hZFBhcnQSJAoDcmVmGAEgASgLMhcuYWdlbnRodWIudjEuUGF5bG9hZFJlZhIOCgZvZmZzZXQYAiABKAQSDAoEZGF0YRgDIAEoDBIPCgdtYWlsYm94GAQgASgJIikKE0V4cG9ydEJhY2t1cFJlcXVlc3QSEgoKcGFnZV90b2tlbhgBIAEoCSKmAQoURXhwb3J0QmFja3VwUmVzcG9uc2USJgoFaXRlbXMYASADKAsyFy5hZ2VudGh1Yi52MS5CYWNrdXBJdGVtEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCRITCgt0b3RhbF90YXNrcxgDIAEoBBISCgpjbHVzdGVyX2lkGAQgASgJEiQKBGxvc3MYBSABKAsyFi5hZ2VudGh1Yi52MS5TdG9yZUxvc3MibAoUUmVzdG9yZUJhY2t1cFJlcXVlc3QSJgoFaXRlbXMYASADKAsyFy5hZ2VudGh1Yi52MS5CYWNrdXBJdGVtEiwKB2luaXRpYWwYAiABKAsyGy5hZ2VudGh1Yi52MS5Jbml0aWFsUmVzdG9yZSJsChVSZXN0b3JlQmFja3VwUmVzcG9uc2USJQoHcmVmdXNlZBgBIAMoCzIULmFnZW50aHViLnYxLlJlZnVzYWwSLAoHaW5pdGlhbBgCIAEoCzIbLmFnZW50aHViLnYxLkluaXRpYWxSZXN0b3JlIjIKDkluaXRpYWxSZXN0b3JlEg4KBnNvdXJjZRgBIAEoCRIQCghjb21wbGV0ZRgCIAEoCCJMChRFeHBvcnRQYXlsb2FkUmVxdWVzdBIkCgNyZWYYASABKAsyFy5hZ2VudGh1Yi52MS5QYXlsb2FkUmVmEg4KBm9mZnNldBgCIAEoBCI/ChVFeHBvcnRQYXlsb2FkUmVzcG9uc2USJgoEcGFydBgBIAEoCzIYLmFnZW50aHViLnYxLlBheWxvYWRQYXJ0Ij4KFEltcG9ydFBheWxvYWRSZXF1ZXN0EiYKBHBhcnQYASABKAsyGC5hZ2VudGh1Yi52MS5QYXlsb2FkUGFydCIXChVJbXBvcnRQYXlsb2FkUmVzcG9uc2UiqAIKCVNoYXJkVmlldxINCgVzaGFyZBgBIAEoDRINCgVvd25lchgCIAEoCRINCgVlcG9jaBgDIAEoBBIWCg5maXJzdF9zZXF1ZW5jZRgEIAEoBBIVCg1sYXN0X3NlcXVlbmNlGAUgASgEEgsKA2xhZxgGIAEoBBINCgVieXRlcxgHIAEoBBINCgV0YXNrcxgIIAEoBBIRCgltYWlsYm94ZXMYCSABKAQSGAoQdGFza3NfcGVyX3NlY29uZBgKIAEoARIOCgZvdXRib3gYCyABKAQSEAoIYXNzaWduZWQYDCABKAkSDAoEcG9vbBgNIAEoCRIOCgZwaW5uZWQYDiABKAkSDwoHc3RhbGxlZBgPIAEoCBIWCg5vd25lZF9zaW5jZV9tcxgQIAEoAyITChFMaXN0U2hhcmRzUmVxdWVzdCI8ChJMaXN0U2hhcmRzUmVzcG9uc2USJgoGc2hhcmRzGAEgAygLMhYuYWdlbnRodWIudjEuU2hhcmRWaWV3IjEKEE1vdmVTaGFyZFJlcXVlc3QSDQoFc2hhcmQYASABKA0SDgoGYnJva2VyGAIgASgJIiMKEU1vdmVTaGFyZFJlc3BvbnNlEg4KBmJyb2tlchgBIAEoCSIiChFVbnBpblNoYXJkUmVxdWVzdBINCgVzaGFyZBgBIAEoDSIkChJVbnBpblNoYXJkUmVzcG9uc2USDgoGYnJva2VyGAEgASgJIkoKBFBvb2wSDAoEbmFtZRgBIAEoCRITCgtmaXJzdF9zaGFyZBgCIAEoDRIOCgZzaGFyZHMYAyABKA0SDwoHYnJva2VycxgEIAEoDSI5CgpBZ2VudFJhbmdlEg4KBnByZWZpeBgBIAEoCRINCgVmaXJzdBgCIAEoBBIMCgRsYXN0GAMgASgEIq8BCg1QbGFjZW1lbnRSdWxlEgwKBHBvb2wYASABKAkSKAoFcmFuZ2UYAiABKAsyFy5hZ2VudGh1Yi52MS5BZ2VudFJhbmdlSAASEAoGYWdlbnRzGAMgASgJSAASEAoGcmVnaW9uGAQgASgJSAASFAoKdGFza190eXBlcxgFIAEoCUgAEg4KBnNwcmVhZBgGIAEoDRITCgthdXRvX3NwcmVhZBgHIAEoCEIHCgVtYXRjaCKRAQoJUGxhY2VtZW50EiAKBXBvb2xzGAEgAygLMhEuYWdlbnRodWIudjEuUG9vbBIPCgd2ZXJzaW9uGAIgASgEEhQKDGRlZmF1bHRfcG9vbBgDIAEoCRIpCgVydWxlcxgEIAMoCzIaLmFnZW50aHViLnYxLlBsYWNlbWVudFJ1bGUSEAoId2FybmluZ3MYBSADKAkiFQoTR2V0UGxhY2VtZW50UmVxdWVzdCJBChRHZXRQbGFjZW1lbnRSZXNwb25zZRIpCglwbGFjZW1lbnQYASABKAsyFi5hZ2VudGh1Yi52MS5QbGFjZW1lbnQiZwoTU2V0UGxhY2VtZW50UmVxdWVzdBIPCgd2ZXJzaW9uGAEgASgEEhQKDGRlZmF1bHRfcG9vbBgCIAEoCRIpCgVydWxlcxgDIAMoCzIaLmFnZW50aHViLnYxLlBsYWNlbWVudFJ1bGUiQQoUU2V0UGxhY2VtZW50UmVzcG9uc2USKQoJcGxhY2VtZW50GAEgASgLMhYuYWdlbnRodWIudjEuUGxhY2VtZW50Ii4KDERyYWluUmVxdWVzdBIOCgZjYW5jZWwYASABKAgSDgoGc3RhdHVzGAIgASgIIogBCg1EcmFpblJlc3BvbnNlEhAKCGRyYWluaW5nGAEgASgIEhAKCGZpbmlzaGVkGAIgASgIEhMKC3NoYXJkc19sZWZ0GAMgASgNEhUKDXNlc3Npb25zX2xlZnQYBCABKA0SEwoLbGVhc2VzX2xlZnQYBSABKA0SEgoKdGFza3NfbGVmdBgGIAEoBCIfCgxTdGF0c1JlcXVlc3QSDwoHY2x1c3RlchgBIAEoCCLhBQoNU3RhdHNSZXNwb25zZRIOCgZicm9rZXIYASABKAkSDwoHdmVyc2lvbhgCIAEoCRIWCg51cHRpbWVfc2Vjb25kcxgDIAEoARIYChB0YXNrc19wZXJfc2Vjb25kGAQgASgBEhoKEnJlc3VsdHNfcGVyX3NlY29uZBgFIAEoARIbChNwcm9ncmVzc19wZXJfc2Vjb25kGAYgASgBEhsKE21lc3NhZ2VzX3Blcl9zZWNvbmQYByABKAESEAoIYWNjZXB0ZWQYCCABKAQSEQoJY29tcGxldGVkGAkgASgEEg4KBmZhaWxlZBgKIAEoBBIMCgRkZWFkGAsgASgEEhMKC3JlZGVsaXZlcmVkGAwgASgEEg8KB3JlZnVzZWQYDSABKAQSJQoHcm91dGluZxgOIAEoCzIULmFnZW50aHViLnYxLkxhdGVuY3kSKAoKcHJvY2Vzc2luZxgPIAEoCzIULmFnZW50aHViLnYxLkxhdGVuY3kSKAoKZW5kX3RvX2VuZBgQIAEoCzIULmFnZW50aHViLnYxLkxhdGVuY3kSJAoGYXBwZW5kGBEgASgLMhQuYWdlbnRodWIudjEuTGF0ZW5jeRIQCghzZXNzaW9ucxgSIAEoDRIOCgZhZ2VudHMYEyABKA0SDgoGcXVldWVkGBQgASgEEg8KB3J1bm5pbmcYFSABKAQSFAoMbWVtb3J5X2J5dGVzGBYgASgEEgsKA2NwdRgXIAEoARIeChZldmVudF9sb29wX3V0aWxpemF0aW9uGBggASgBEhEKCWxvZ19ieXRlcxgZIAEoBBIMCgRsb2FkGBogASgBEisKCmR1cmFiaWxpdHkYGyABKA4yFy5hZ2VudGh1Yi52MS5EdXJhYmlsaXR5EhAKCGRyYWluaW5nGBwgASgIEiYKBnNoYXJkcxgdIAMoCzIWLmFnZW50aHViLnYxLlNoYXJkVmlldxIPCgdicm9rZXJzGB4gASgNIkwKB0xhdGVuY3kSCwoDcDUwGAEgASgBEgsKA3A5MBgCIAEoARILCgNwOTkYAyABKAESCwoDbWF4GAQgASgBEg0KBWNvdW50GAUgASgEKn8KDFNlbGVjdG9yS2luZBIdChlTRUxFQ1RPUl9LSU5EX1VOU1BFQ0lGSUVEEAASFgoSU0VMRUNUT1JfS0lORF9UQVNLEAESHgoaU0VMRUNUT1JfS0lORF9DT05WRVJTQVRJT04QAhIYChRTRUxFQ1RPUl9LSU5EX0hFQURFUhADKn4KDEVyYXN1cmVTdGF0ZRIdChlFUkFTVVJFX1NUQVRFX1VOU1BFQ0lGSUVEEAASGgoWRVJBU1VSRV9TVEFURV9ERUxFVElORxABEhsKF0VSQVNVUkVfU1RBVEVfU0NSVUJCSU5HEAISFgoSRVJBU1VSRV9TVEFURV9ET05FEAMy0Q8KBUFkbWluElYKDUxpc3RNYWlsYm94ZXMSIS5hZ2VudGh1Yi52MS5MaXN0TWFpbGJveGVzUmVxdWVzdBoiLmFnZW50aHViLnYxLkxpc3RNYWlsYm94ZXNSZXNwb25zZRJNCgpMaXN0QWdlbnRzEh4uYWdlbnRodWIudjEuTGlzdEFnZW50c1JlcXVlc3QaHy5hZ2VudGh1Yi52MS5MaXN0QWdlbnRzUmVzcG9uc2USYgoRUmVwbGF5RGVhZExldHRlcnMSJS5hZ2VudGh1Yi52MS5SZXBsYXlEZWFkTGV0dGVyc1JlcXVlc3QaJi5hZ2VudGh1Yi52MS5SZXBsYXlEZWFkTGV0dGVyc1Jlc3BvbnNlElMKDFB1cmdlTWFpbGJveBIgLmFnZW50aHViLnYxLlB1cmdlTWFpbGJveFJlcXVlc3QaIS5hZ2VudGh1Yi52MS5QdXJnZU1haWxib3hSZXNwb25zZRJNCgpFcmFzZVRhc2tzEh4uYWdlbnRodWIudjEuRXJhc2VUYXNrc1JlcXVlc3QaHy5hZ2VudGh1Yi52MS5FcmFzZVRhc2tzUmVzcG9uc2USTQoKR2V0RXJhc3VyZRIeLmFnZW50aHViLnYxLkdldEVyYXN1cmVSZXF1ZXN0Gh8uYWdlbnRodWIudjEuR2V0RXJhc3VyZVJlc3BvbnNlElMKDExpc3RFcmFzdXJlcxIgLmFnZW50aHViLnYxLkxpc3RFcmFzdXJlc1JlcXVlc3QaIS5hZ2VudGh1Yi52MS5MaXN0RXJhc3VyZXNSZXNwb25zZRJTCgxQYXVzZU1haWxib3gSIC5hZ2VudGh1Yi52MS5QYXVzZU1haWxib3hSZXF1ZXN0GiEuYWdlbnRodWIudjEuUGF1c2VNYWlsYm94UmVzcG9uc2USVgoNUmVzdW1lTWFpbGJveBIhLmFnZW50aHViLnYxLlJlc3VtZU1haWxib3hSZXF1ZXN0GiIuYWdlbnRodWIudjEuUmVzdW1lTWFpbGJveFJlc3BvbnNlElAKC1NldFRocm90dGxlEh8uYWdlbnRodWIudjEuU2V0VGhyb3R0bGVSZXF1ZXN0GiAuYWdlbnRodWIudjEuU2V0VGhyb3R0bGVSZXNwb25zZRJZCg5SZW1vdmVUaHJvdHRsZRIiLmFnZW50aHViLnYxLlJlbW92ZVRocm90dGxlUmVxdWVzdBojLmFnZW50aHViLnYxLlJlbW92ZVRocm90dGxlUmVzcG9uc2USVgoNTGlzdFRocm90dGxlcxIhLmFnZW50aHViLnYxLkxpc3RUaHJvdHRsZXNSZXF1ZXN0GiIuYWdlbnRodWIudjEuTGlzdFRocm90dGxlc1Jlc3BvbnNlElAKC0ltcG9ydFRhc2tzEh8uYWdlbnRodWIudjEuSW1wb3J0VGFza3NSZXF1ZXN0GiAuYWdlbnRodWIudjEuSW1wb3J0VGFza3NSZXNwb25zZRJTCgxFeHBvcnRCYWNrdXASIC5hZ2VudGh1Yi52MS5FeHBvcnRCYWNrdXBSZXF1ZXN0GiEuYWdlbnRodWIudjEuRXhwb3J0QmFja3VwUmVzcG9uc2USVgoNUmVzdG9yZUJhY2t1cBIhLmFnZW50aHViLnYxLlJlc3RvcmVCYWNrdXBSZXF1ZXN0GiIuYWdlbnRodWIudjEuUmVzdG9yZUJhY2t1cFJlc3BvbnNlElYKDUV4cG9ydFBheWxvYWQSIS5hZ2VudGh1Yi52MS5FeHBvcnRQYXlsb2FkUmVxdWVzdBoiLmFnZW50aHViLnYxLkV4cG9ydFBheWxvYWRSZXNwb25zZRJYCg1JbXBvcnRQYXlsb2FkEiEuYWdlbnRodWIudjEuSW1wb3J0UGF5bG9hZFJlcXVlc3QaIi5hZ2VudGh1Yi52MS5JbXBvcnRQYXlsb2FkUmVzcG9uc2UoARJNCgpMaXN0U2hhcmRzEh4uYWdlbnRodWIudjEuTGlzdFNoYXJkc1JlcXVlc3QaHy5hZ2VudGh1Yi52MS5MaXN0U2hhcmRzUmVzcG9uc2USSgoJTW92ZVNoYXJkEh0uYWdlbnRodWIudjEuTW92ZVNoYXJkUmVxdWVzdBoeLmFnZW50aHViLnYxLk1vdmVTaGFyZFJlc3BvbnNlEk0KClVucGluU2hhcmQSHi5hZ2VudGh1Yi52MS5VbnBpblNoYXJkUmVxdWVzdBofLmFnZW50aHViLnYxLlVucGluU2hhcmRSZXNwb25zZRJTCgxHZXRQbGFjZW1lbnQSIC5hZ2VudGh1Yi52MS5HZXRQbGFjZW1lbnRSZXF1ZXN0GiEuYWdlbnRodWIudjEuR2V0UGxhY2VtZW50UmVzcG9uc2USUwoMU2V0UGxhY2VtZW50EiAuYWdlbnRodWIudjEuU2V0UGxhY2VtZW50UmVxdWVzdBohLmFnZW50aHViLnYxLlNldFBsYWNlbWVudFJlc3BvbnNlEj4KBURyYWluEhkuYWdlbnRodWIudjEuRHJhaW5SZXF1ZXN0GhouYWdlbnRodWIudjEuRHJhaW5SZXNwb25zZRI+CgVTdGF0cxIZLmFnZW50aHViLnYxLlN0YXRzUmVxdWVzdBoaLmFnZW50aHViLnYxLlN0YXRzUmVzcG9uc2ViBnByb3RvMw", [file_agenthub_v1_session, file_agenthub_v1_task]);
+  fileDesc("ChdhZ2VudGh1Yi92MS9hZG1pbi5wcm90bxILYWdlbnRodWIudjEipwIKC01haWxib3hWaWV3Eg8KB21haWxib3gYASABKAkSDQoFc2hhcmQYAiABKA0SDgoGcXVldWVkGAMgASgEEg8KB2RlbGF5ZWQYBCABKAQSDwoHcnVubmluZxgFIAEoBBINCgVieXRlcxgGIAEoBBIPCgd3b3JrZXJzGAcgASgNEhEKCWxpc3RlbmVycxgIIAEoDRIOCgZjcmVkaXQYCSABKA0SEQoJb2xkZXN0X21zGAogASgEEhEKCXN1c3BlbmRlZBgLIAEoBBIOCgZwYXVzZWQYDCABKAgSDgoGbGltaXRzGA0gAygJEiYKBXVzYWdlGA4gAygLMhcuYWdlbnRodWIudjEuTGltaXRVc2FnZRIVCg1oZWxkX3VudGlsX21zGA8gASgDIjYKCkxpbWl0VXNhZ2USDQoFbGltaXQYASABKAkSDAoEdXNlZBgCIAEoBBILCgNtYXgYAyABKAQiigEKFExpc3RNYWlsYm94ZXNSZXF1ZXN0Eg4KBnByZWZpeBgBIAEoCRIRCglwYWdlX3NpemUYAiABKA0SEgoKcGFnZV90b2tlbhgDIAEoCRIVCg1mdWxsZXN0X2ZpcnN0GAQgASgIEhIKCnRhc2tzX29ubHkYBSABKAgSEAoIY29udGFpbnMYBiABKAkidAoVTGlzdE1haWxib3hlc1Jlc3BvbnNlEisKCW1haWxib3hlcxgBIAMoCzIYLmFnZW50aHViLnYxLk1haWxib3hWaWV3EhcKD25leHRfcGFnZV90b2tlbhgCIAEoCRIVCg1taXNzaW5nX3Bvb2xzGAMgAygJIuABCglBZ2VudFZpZXcSDQoFYWdlbnQYASABKAkSEgoKc2Vzc2lvbl9pZBgCIAEoCRIOCgZjbGllbnQYAyABKAkSDwoHbWFpbGJveBgEIAEoCRIQCghsaXN0ZW5lchgFIAEoCBIOCgZ3aW5kb3cYBiABKA0SEQoJaW5fZmxpZ2h0GAcgASgNEg0KBXR5cGVzGAggAygJEgwKBHBlZXIYCSABKAkSEQoJY29ubmVjdGVkGAogASgIEhYKDmF0dGFjaGVkX2F0X21zGAsgASgDEhIKCmF0dGFjaG1lbnQYDCABKA0iSgoRTGlzdEFnZW50c1JlcXVlc3QSDgoGcHJlZml4GAEgASgJEhEKCXBhZ2Vfc2l6ZRgCIAEoDRISCgpwYWdlX3Rva2VuGAMgASgJIlUKEkxpc3RBZ2VudHNSZXNwb25zZRImCgZhZ2VudHMYASADKAsyFi5hZ2VudGh1Yi52MS5BZ2VudFZpZXcSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJIn8KGFJlcGxheURlYWRMZXR0ZXJzUmVxdWVzdBIPCgdtYWlsYm94GAEgASgJEhAKCHRhc2tfaWRzGAIgAygJEg0KBWdyb3VwGAMgASgJEhAKCHVudGlsX21zGAQgASgDEg8KB2NvbmZpcm0YBSABKAgSDgoGYnVkZ2V0GAYgASgEIrsBChlSZXBsYXlEZWFkTGV0dGVyc1Jlc3BvbnNlEhAKCHJlcGxheWVkGAEgASgEEg8KB3NraXBwZWQYAiABKAQSEwoLdW5jb25maXJtZWQYAyABKAQSGgoSdW5jb25maXJtZWRfcmVhc29uGAQgASgJEhAKCHVucmFpc2VkGAUgASgEEhcKD3VucmFpc2VkX3JlYXNvbhgGIAEoCRIOCgZidWRnZXQYByABKAQSDwoHd2FybmluZxgIIAEoCSJZChNQdXJnZU1haWxib3hSZXF1ZXN0Eg8KB21haWxib3gYASABKAkSEAoIdGFza19pZHMYAiADKAkSDQoFZ3JvdXAYAyABKAkSEAoIdW50aWxfbXMYBCABKAMiJgoUUHVyZ2VNYWlsYm94UmVzcG9uc2USDgoGcHVyZ2VkGAEgASgEIqABChFFcmFzZVRhc2tzUmVxdWVzdBIpCgR0YXNrGAEgASgLMhkuYWdlbnRodWIudjEuVGFza1NlbGVjdG9ySAASFAoKY29udGV4dF9pZBgCIAEoCUgAEi0KBmhlYWRlchgDIAEoCzIbLmFnZW50aHViLnYxLkhlYWRlclNlbGVjdG9ySAASDwoHZHJ5X3J1bhgEIAEoCEIKCghzZWxlY3RvciIrCgxUYXNrU2VsZWN0b3ISDwoHbWFpbGJveBgBIAEoCRIKCgJpZBgCIAEoCSItCg5IZWFkZXJTZWxlY3RvchIMCgRuYW1lGAEgASgJEg0KBXZhbHVlGAIgASgJIjsKEkVyYXNlVGFza3NSZXNwb25zZRIlCgdlcmFzdXJlGAEgASgLMhQuYWdlbnRodWIudjEuRXJhc3VyZSLHAgoHRXJhc3VyZRIKCgJpZBgBIAEoCRIUCgxyZXF1ZXN0ZWRfYnkYAiABKAkSKgoHc2VsZWN0cxgDIAEoDjIZLmFnZW50aHViLnYxLlNlbGVjdG9yS2luZBIPCgdkcnlfcnVuGAQgASgIEigKBXN0YXRlGAUgASgOMhkuYWdlbnRodWIudjEuRXJhc3VyZVN0YXRlEg0KBXRhc2tzGAYgASgEEhIKCnVuZmluaXNoZWQYByABKAQSFQoNY3JlYXRlZF9hdF9tcxgIIAEoAxIRCglkdWVfYXRfbXMYCSABKAMSFQoNZGVsZXRlZF9hdF9tcxgKIAEoAxISCgpkb25lX2F0X21zGAsgASgDEhMKC3dhaXRpbmdfZm9yGAwgASgJEhAKCHdhcm5pbmdzGA0gAygJEhQKDG91dF9vZl9yZWFjaBgOIAMoCSIfChFHZXRFcmFzdXJlUmVxdWVzdBIKCgJpZBgBIAEoCSI7ChJHZXRFcmFzdXJlUmVzcG9uc2USJQoHZXJhc3VyZRgBIAEoCzIULmFnZW50aHViLnYxLkVyYXN1cmUiFQoTTGlzdEVyYXN1cmVzUmVxdWVzdCI+ChRMaXN0RXJhc3VyZXNSZXNwb25zZRImCghlcmFzdXJlcxgBIAMoCzIULmFnZW50aHViLnYxLkVyYXN1cmUiJgoTUGF1c2VNYWlsYm94UmVxdWVzdBIPCgdtYWlsYm94GAEgASgJIicKFFBhdXNlTWFpbGJveFJlc3BvbnNlEg8KB2NoYW5nZWQYASABKAgiJwoUUmVzdW1lTWFpbGJveFJlcXVlc3QSDwoHbWFpbGJveBgBIAEoCSIoChVSZXN1bWVNYWlsYm94UmVzcG9uc2USDwoHY2hhbmdlZBgBIAEoCCI/CghUaHJvdHRsZRIRCgltYWlsYm94ZXMYASABKAkSDgoGbGltaXRzGAIgAygJEhAKCHdhcm5pbmdzGAMgAygJIjcKElNldFRocm90dGxlUmVxdWVzdBIRCgltYWlsYm94ZXMYASABKAkSDgoGbGltaXRzGAIgAygJIj4KE1NldFRocm90dGxlUmVzcG9uc2USJwoIdGhyb3R0bGUYASABKAsyFS5hZ2VudGh1Yi52MS5UaHJvdHRsZSIqChVSZW1vdmVUaHJvdHRsZVJlcXVlc3QSEQoJbWFpbGJveGVzGAEgASgJIikKFlJlbW92ZVRocm90dGxlUmVzcG9uc2USDwoHcmVtb3ZlZBgBIAEoCCIWChRMaXN0VGhyb3R0bGVzUmVxdWVzdCJBChVMaXN0VGhyb3R0bGVzUmVzcG9uc2USKAoJdGhyb3R0bGVzGAEgAygLMhUuYWdlbnRodWIudjEuVGhyb3R0bGUi1gIKDEltcG9ydGVkVGFzaxIOCgR0YXNrGAEgASgMSAASEAoGcmVzdWx0GAIgASgMSAASDwoHbWFpbGJveBgDIAEoCRIRCglyZXN1bHRfaWQYBCABKAkSEgoKc2Vzc2lvbl9pZBgFIAEoCRIQCghhdHRlbXB0cxgGIAEoDRIWCg5hY2NlcHRlZF9hdF9tcxgHIAEoAxIVCg1ub3RfYmVmb3JlX21zGAggASgDEhMKC2RlYWRsaW5lX21zGAkgASgDEhMKC2RlYWRfcmVhc29uGAogASgJEhIKCmRlYWRfZXJyb3IYCyABKAkSEgoKZGVhZF9hdF9tcxgMIAEoAxIVCg1kZWFkX2V4ZWN1dG9yGA0gASgJEhIKCmRlYWRfc3RhY2sYDiABKAkSEgoKZXh0ZW5zaW9ucxgPIAEoDBIPCgdzdGFydGVkGBAgASgIQgkKB2NvbnRlbnQiPgoSSW1wb3J0VGFza3NSZXF1ZXN0EigKBXRhc2tzGAEgAygLMhkuYWdlbnRodWIudjEuSW1wb3J0ZWRUYXNrIjwKE0ltcG9ydFRhc2tzUmVzcG9uc2USJQoHcmVmdXNlZBgBIAMoCzIULmFnZW50aHViLnYxLlJlZnVzYWwi0QIKCkJhY2t1cEl0ZW0SFwoNc3RhcnRlZF9hdF9tcxgBIAEoA0gAEhkKD3Rhc2tfdG9rZW5fa2V5cxgCIAEoCUgAEhYKDHdlYmhvb2tfa2V5cxgDIAEoCUgAEhIKCGNvbnRyb2xzGAQgASgJSAASDgoEY2FyZBgFIAEoCUgAEikKBHRhc2sYBiABKAsyGS5hZ2VudGh1Yi52MS5JbXBvcnRlZFRhc2tIABIQCgZyZWNvcmQYByABKAxIABIrCgdwYXlsb2FkGAggASgLMhguYWdlbnRodWIudjEuUGF5bG9hZFBhcnRIABIQCgZkYW1hZ2UYCSABKAlIABISCgpjbHVzdGVyX2lkGAogASgJEjsKE3VuZmluaXNoZWRfZXJhc3VyZXMYCyADKAsyHi5hZ2VudGh1Yi52MS5VbmZpbmlzaGVkRXJhc3VyZUIGCgRpdGVtIjIKEVVuZmluaXNoZWRFcmFzdXJlEgoKAmlkGAEgASgJEhEKCW5hbWVzcGFjZRgCIAEoCSJiCgtQYXlsb2FkUGFydBIkCgNyZWYYASABKAsyFy5hZ2VudGh1Yi52MS5QYXlsb2FkUmVmEg4KBm9mZnNldBgCIAEoBBIMCgRkYXRhGAMgASgMEg8KB21haWxib3gYBCABKAkiKQoTRXhwb3J0QmFja3VwUmVxdWVzdBISCgpwYWdlX3Rva2VuGAEgASgJIqYBChRFeHBvcnRCYWNrdXBSZXNwb25zZRImCgVpdGVtcxgBIAMoCzIXLmFnZW50aHViLnYxLkJhY2t1cEl0ZW0SFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJEhMKC3RvdGFsX3Rhc2tzGAMgASgEEhIKCmNsdXN0ZXJfaWQYBCABKAkSJAoEbG9zcxgFIAEoCzIWLmFnZW50aHViLnYxLlN0b3JlTG9zcyJsChRSZXN0b3JlQmFja3VwUmVxdWVzdBImCgVpdGVtcxgBIAMoCzIXLmFnZW50aHViLnYxLkJhY2t1cEl0ZW0SLAoHaW5pdGlhbBgCIAEoCzIbLmFnZW50aHViLnYxLkluaXRpYWxSZXN0b3JlIn4KFVJlc3RvcmVCYWNrdXBSZXNwb25zZRIlCgdyZWZ1c2VkGAEgAygLMhQuYWdlbnRodWIudjEuUmVmdXNhbBIsCgdpbml0aWFsGAIgASgLMhsuYWdlbnRodWIudjEuSW5pdGlhbFJlc3RvcmUSEAoId2FybmluZ3MYAyADKAkiMgoOSW5pdGlhbFJlc3RvcmUSDgoGc291cmNlGAEgASgJEhAKCGNvbXBsZXRlGAIgASgIIkwKFEV4cG9ydFBheWxvYWRSZXF1ZXN0EiQKA3JlZhgBIAEoCzIXLmFnZW50aHViLnYxLlBheWxvYWRSZWYSDgoGb2Zmc2V0GAIgASgEIj8KFUV4cG9ydFBheWxvYWRSZXNwb25zZRImCgRwYXJ0GAEgASgLMhguYWdlbnRodWIudjEuUGF5bG9hZFBhcnQiPgoUSW1wb3J0UGF5bG9hZFJlcXVlc3QSJgoEcGFydBgBIAEoCzIYLmFnZW50aHViLnYxLlBheWxvYWRQYXJ0IhcKFUltcG9ydFBheWxvYWRSZXNwb25zZSKoAgoJU2hhcmRWaWV3Eg0KBXNoYXJkGAEgASgNEg0KBW93bmVyGAIgASgJEg0KBWVwb2NoGAMgASgEEhYKDmZpcnN0X3NlcXVlbmNlGAQgASgEEhUKDWxhc3Rfc2VxdWVuY2UYBSABKAQSCwoDbGFnGAYgASgEEg0KBWJ5dGVzGAcgASgEEg0KBXRhc2tzGAggASgEEhEKCW1haWxib3hlcxgJIAEoBBIYChB0YXNrc19wZXJfc2Vjb25kGAogASgBEg4KBm91dGJveBgLIAEoBBIQCghhc3NpZ25lZBgMIAEoCRIMCgRwb29sGA0gASgJEg4KBnBpbm5lZBgOIAEoCRIPCgdzdGFsbGVkGA8gASgIEhYKDm93bmVkX3NpbmNlX21zGBAgASgDIhMKEUxpc3RTaGFyZHNSZXF1ZXN0IjwKEkxpc3RTaGFyZHNSZXNwb25zZRImCgZzaGFyZHMYASADKAsyFi5hZ2VudGh1Yi52MS5TaGFyZFZpZXciMQoQTW92ZVNoYXJkUmVxdWVzdBINCgVzaGFyZBgBIAEoDRIOCgZicm9rZXIYAiABKAkiIwoRTW92ZVNoYXJkUmVzcG9uc2USDgoGYnJva2VyGAEgASgJIiIKEVVucGluU2hhcmRSZXF1ZXN0Eg0KBXNoYXJkGAEgASgNIiQKElVucGluU2hhcmRSZXNwb25zZRIOCgZicm9rZXIYASABKAkiSgoEUG9vbBIMCgRuYW1lGAEgASgJEhMKC2ZpcnN0X3NoYXJkGAIgASgNEg4KBnNoYXJkcxgDIAEoDRIPCgdicm9rZXJzGAQgASgNIjkKCkFnZW50UmFuZ2USDgoGcHJlZml4GAEgASgJEg0KBWZpcnN0GAIgASgEEgwKBGxhc3QYAyABKAQirwEKDVBsYWNlbWVudFJ1bGUSDAoEcG9vbBgBIAEoCRIoCgVyYW5nZRgCIAEoCzIXLmFnZW50aHViLnYxLkFnZW50UmFuZ2VIABIQCgZhZ2VudHMYAyABKAlIABIQCgZyZWdpb24YBCABKAlIABIUCgp0YXNrX3R5cGVzGAUgASgJSAASDgoGc3ByZWFkGAYgASgNEhMKC2F1dG9fc3ByZWFkGAcgASgIQgcKBW1hdGNoIpEBCglQbGFjZW1lbnQSIAoFcG9vbHMYASADKAsyES5hZ2VudGh1Yi52MS5Qb29sEg8KB3ZlcnNpb24YAiABKAQSFAoMZGVmYXVsdF9wb29sGAMgASgJEikKBXJ1bGVzGAQgAygLMhouYWdlbnRodWIudjEuUGxhY2VtZW50UnVsZRIQCgh3YXJuaW5ncxgFIAMoCSIVChNHZXRQbGFjZW1lbnRSZXF1ZXN0IkEKFEdldFBsYWNlbWVudFJlc3BvbnNlEikKCXBsYWNlbWVudBgBIAEoCzIWLmFnZW50aHViLnYxLlBsYWNlbWVudCJnChNTZXRQbGFjZW1lbnRSZXF1ZXN0Eg8KB3ZlcnNpb24YASABKAQSFAoMZGVmYXVsdF9wb29sGAIgASgJEikKBXJ1bGVzGAMgAygLMhouYWdlbnRodWIudjEuUGxhY2VtZW50UnVsZSJBChRTZXRQbGFjZW1lbnRSZXNwb25zZRIpCglwbGFjZW1lbnQYASABKAsyFi5hZ2VudGh1Yi52MS5QbGFjZW1lbnQiLgoMRHJhaW5SZXF1ZXN0Eg4KBmNhbmNlbBgBIAEoCBIOCgZzdGF0dXMYAiABKAgiiAEKDURyYWluUmVzcG9uc2USEAoIZHJhaW5pbmcYASABKAgSEAoIZmluaXNoZWQYAiABKAgSEwoLc2hhcmRzX2xlZnQYAyABKA0SFQoNc2Vzc2lvbnNfbGVmdBgEIAEoDRITCgtsZWFzZXNfbGVmdBgFIAEoDRISCgp0YXNrc19sZWZ0GAYgASgEIh8KDFN0YXRzUmVxdWVzdBIPCgdjbHVzdGVyGAEgASgIIuEFCg1TdGF0c1Jlc3BvbnNlEg4KBmJyb2tlchgBIAEoCRIPCgd2ZXJzaW9uGAIgASgJEhYKDnVwdGltZV9zZWNvbmRzGAMgASgBEhgKEHRhc2tzX3Blcl9zZWNvbmQYBCABKAESGgoScmVzdWx0c19wZXJfc2Vjb25kGAUgASgBEhsKE3Byb2dyZXNzX3Blcl9zZWNvbmQYBiABKAESGwoTbWVzc2FnZXNfcGVyX3NlY29uZBgHIAEoARIQCghhY2NlcHRlZBgIIAEoBBIRCgljb21wbGV0ZWQYCSABKAQSDgoGZmFpbGVkGAogASgEEgwKBGRlYWQYCyABKAQSEwoLcmVkZWxpdmVyZWQYDCABKAQSDwoHcmVmdXNlZBgNIAEoBBIlCgdyb3V0aW5nGA4gASgLMhQuYWdlbnRodWIudjEuTGF0ZW5jeRIoCgpwcm9jZXNzaW5nGA8gASgLMhQuYWdlbnRodWIudjEuTGF0ZW5jeRIoCgplbmRfdG9fZW5kGBAgASgLMhQuYWdlbnRodWIudjEuTGF0ZW5jeRIkCgZhcHBlbmQYESABKAsyFC5hZ2VudGh1Yi52MS5MYXRlbmN5EhAKCHNlc3Npb25zGBIgASgNEg4KBmFnZW50cxgTIAEoDRIOCgZxdWV1ZWQYFCABKAQSDwoHcnVubmluZxgVIAEoBBIUCgxtZW1vcnlfYnl0ZXMYFiABKAQSCwoDY3B1GBcgASgBEh4KFmV2ZW50X2xvb3BfdXRpbGl6YXRpb24YGCABKAESEQoJbG9nX2J5dGVzGBkgASgEEgwKBGxvYWQYGiABKAESKwoKZHVyYWJpbGl0eRgbIAEoDjIXLmFnZW50aHViLnYxLkR1cmFiaWxpdHkSEAoIZHJhaW5pbmcYHCABKAgSJgoGc2hhcmRzGB0gAygLMhYuYWdlbnRodWIudjEuU2hhcmRWaWV3Eg8KB2Jyb2tlcnMYHiABKA0iTAoHTGF0ZW5jeRILCgNwNTAYASABKAESCwoDcDkwGAIgASgBEgsKA3A5ORgDIAEoARILCgNtYXgYBCABKAESDQoFY291bnQYBSABKAQqfwoMU2VsZWN0b3JLaW5kEh0KGVNFTEVDVE9SX0tJTkRfVU5TUEVDSUZJRUQQABIWChJTRUxFQ1RPUl9LSU5EX1RBU0sQARIeChpTRUxFQ1RPUl9LSU5EX0NPTlZFUlNBVElPThACEhgKFFNFTEVDVE9SX0tJTkRfSEVBREVSEAMqfgoMRXJhc3VyZVN0YXRlEh0KGUVSQVNVUkVfU1RBVEVfVU5TUEVDSUZJRUQQABIaChZFUkFTVVJFX1NUQVRFX0RFTEVUSU5HEAESGwoXRVJBU1VSRV9TVEFURV9TQ1JVQkJJTkcQAhIWChJFUkFTVVJFX1NUQVRFX0RPTkUQAzLRDwoFQWRtaW4SVgoNTGlzdE1haWxib3hlcxIhLmFnZW50aHViLnYxLkxpc3RNYWlsYm94ZXNSZXF1ZXN0GiIuYWdlbnRodWIudjEuTGlzdE1haWxib3hlc1Jlc3BvbnNlEk0KCkxpc3RBZ2VudHMSHi5hZ2VudGh1Yi52MS5MaXN0QWdlbnRzUmVxdWVzdBofLmFnZW50aHViLnYxLkxpc3RBZ2VudHNSZXNwb25zZRJiChFSZXBsYXlEZWFkTGV0dGVycxIlLmFnZW50aHViLnYxLlJlcGxheURlYWRMZXR0ZXJzUmVxdWVzdBomLmFnZW50aHViLnYxLlJlcGxheURlYWRMZXR0ZXJzUmVzcG9uc2USUwoMUHVyZ2VNYWlsYm94EiAuYWdlbnRodWIudjEuUHVyZ2VNYWlsYm94UmVxdWVzdBohLmFnZW50aHViLnYxLlB1cmdlTWFpbGJveFJlc3BvbnNlEk0KCkVyYXNlVGFza3MSHi5hZ2VudGh1Yi52MS5FcmFzZVRhc2tzUmVxdWVzdBofLmFnZW50aHViLnYxLkVyYXNlVGFza3NSZXNwb25zZRJNCgpHZXRFcmFzdXJlEh4uYWdlbnRodWIudjEuR2V0RXJhc3VyZVJlcXVlc3QaHy5hZ2VudGh1Yi52MS5HZXRFcmFzdXJlUmVzcG9uc2USUwoMTGlzdEVyYXN1cmVzEiAuYWdlbnRodWIudjEuTGlzdEVyYXN1cmVzUmVxdWVzdBohLmFnZW50aHViLnYxLkxpc3RFcmFzdXJlc1Jlc3BvbnNlElMKDFBhdXNlTWFpbGJveBIgLmFnZW50aHViLnYxLlBhdXNlTWFpbGJveFJlcXVlc3QaIS5hZ2VudGh1Yi52MS5QYXVzZU1haWxib3hSZXNwb25zZRJWCg1SZXN1bWVNYWlsYm94EiEuYWdlbnRodWIudjEuUmVzdW1lTWFpbGJveFJlcXVlc3QaIi5hZ2VudGh1Yi52MS5SZXN1bWVNYWlsYm94UmVzcG9uc2USUAoLU2V0VGhyb3R0bGUSHy5hZ2VudGh1Yi52MS5TZXRUaHJvdHRsZVJlcXVlc3QaIC5hZ2VudGh1Yi52MS5TZXRUaHJvdHRsZVJlc3BvbnNlElkKDlJlbW92ZVRocm90dGxlEiIuYWdlbnRodWIudjEuUmVtb3ZlVGhyb3R0bGVSZXF1ZXN0GiMuYWdlbnRodWIudjEuUmVtb3ZlVGhyb3R0bGVSZXNwb25zZRJWCg1MaXN0VGhyb3R0bGVzEiEuYWdlbnRodWIudjEuTGlzdFRocm90dGxlc1JlcXVlc3QaIi5hZ2VudGh1Yi52MS5MaXN0VGhyb3R0bGVzUmVzcG9uc2USUAoLSW1wb3J0VGFza3MSHy5hZ2VudGh1Yi52MS5JbXBvcnRUYXNrc1JlcXVlc3QaIC5hZ2VudGh1Yi52MS5JbXBvcnRUYXNrc1Jlc3BvbnNlElMKDEV4cG9ydEJhY2t1cBIgLmFnZW50aHViLnYxLkV4cG9ydEJhY2t1cFJlcXVlc3QaIS5hZ2VudGh1Yi52MS5FeHBvcnRCYWNrdXBSZXNwb25zZRJWCg1SZXN0b3JlQmFja3VwEiEuYWdlbnRodWIudjEuUmVzdG9yZUJhY2t1cFJlcXVlc3QaIi5hZ2VudGh1Yi52MS5SZXN0b3JlQmFja3VwUmVzcG9uc2USVgoNRXhwb3J0UGF5bG9hZBIhLmFnZW50aHViLnYxLkV4cG9ydFBheWxvYWRSZXF1ZXN0GiIuYWdlbnRodWIudjEuRXhwb3J0UGF5bG9hZFJlc3BvbnNlElgKDUltcG9ydFBheWxvYWQSIS5hZ2VudGh1Yi52MS5JbXBvcnRQYXlsb2FkUmVxdWVzdBoiLmFnZW50aHViLnYxLkltcG9ydFBheWxvYWRSZXNwb25zZSgBEk0KCkxpc3RTaGFyZHMSHi5hZ2VudGh1Yi52MS5MaXN0U2hhcmRzUmVxdWVzdBofLmFnZW50aHViLnYxLkxpc3RTaGFyZHNSZXNwb25zZRJKCglNb3ZlU2hhcmQSHS5hZ2VudGh1Yi52MS5Nb3ZlU2hhcmRSZXF1ZXN0Gh4uYWdlbnRodWIudjEuTW92ZVNoYXJkUmVzcG9uc2USTQoKVW5waW5TaGFyZBIeLmFnZW50aHViLnYxLlVucGluU2hhcmRSZXF1ZXN0Gh8uYWdlbnRodWIudjEuVW5waW5TaGFyZFJlc3BvbnNlElMKDEdldFBsYWNlbWVudBIgLmFnZW50aHViLnYxLkdldFBsYWNlbWVudFJlcXVlc3QaIS5hZ2VudGh1Yi52MS5HZXRQbGFjZW1lbnRSZXNwb25zZRJTCgxTZXRQbGFjZW1lbnQSIC5hZ2VudGh1Yi52MS5TZXRQbGFjZW1lbnRSZXF1ZXN0GiEuYWdlbnRodWIudjEuU2V0UGxhY2VtZW50UmVzcG9uc2USPgoFRHJhaW4SGS5hZ2VudGh1Yi52MS5EcmFpblJlcXVlc3QaGi5hZ2VudGh1Yi52MS5EcmFpblJlc3BvbnNlEj4KBVN0YXRzEhkuYWdlbnRodWIudjEuU3RhdHNSZXF1ZXN0GhouYWdlbnRodWIudjEuU3RhdHNSZXNwb25zZWIGcHJvdG8z", [file_agenthub_v1_session, file_agenthub_v1_task]);
 
 /**
  * @generated from message agenthub.v1.MailboxView
@@ -715,7 +715,7 @@ export type Erasure = Message<"agenthub.v1.Erasure"> & {
   dueAtMs: bigint;
 
   /**
-   * Since when no API returns the data, and since when its bytes are gone; 0 until then.
+   * Since when no API returns the data, and when the erasure ended; 0 until then.
    *
    * @generated from field: int64 deleted_at_ms = 10;
    */
@@ -739,6 +739,13 @@ export type Erasure = Message<"agenthub.v1.Erasure"> & {
    * @generated from field: repeated string warnings = 13;
    */
   warnings: string[];
+
+  /**
+   * The kinds of copies that no erasure removes, such as backups. Empty before release 0.4.0.
+   *
+   * @generated from field: repeated string out_of_reach = 14;
+   */
+  outOfReach: string[];
 };
 
 /**
@@ -1273,6 +1280,20 @@ export type BackupItem = Message<"agenthub.v1.BackupItem"> & {
     value: string;
     case: "damage";
   } | { case: undefined; value?: undefined };
+
+  /**
+   * With `started_at_ms` and `task_token_keys`: see `ExportBackupResponse.cluster_id`. Empty before release 0.4.0.
+   *
+   * @generated from field: string cluster_id = 10;
+   */
+  clusterId: string;
+
+  /**
+   * With `started_at_ms`: the erasures that were not done then, so the backup may have their data.
+   *
+   * @generated from field: repeated agenthub.v1.UnfinishedErasure unfinished_erasures = 11;
+   */
+  unfinishedErasures: UnfinishedErasure[];
 };
 
 /**
@@ -1281,6 +1302,30 @@ export type BackupItem = Message<"agenthub.v1.BackupItem"> & {
  */
 export const BackupItemSchema: GenMessage<BackupItem> = /*@__PURE__*/
   messageDesc(file_agenthub_v1_admin, 34);
+
+/**
+ * @generated from message agenthub.v1.UnfinishedErasure
+ */
+export type UnfinishedErasure = Message<"agenthub.v1.UnfinishedErasure"> & {
+  /**
+   * @generated from field: string id = 1;
+   */
+  id: string;
+
+  /**
+   * Empty for the default namespace.
+   *
+   * @generated from field: string namespace = 2;
+   */
+  namespace: string;
+};
+
+/**
+ * Describes the message agenthub.v1.UnfinishedErasure.
+ * Use `create(UnfinishedErasureSchema)` to create a new message.
+ */
+export const UnfinishedErasureSchema: GenMessage<UnfinishedErasure> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_admin, 35);
 
 /**
  * A part of a large payload.
@@ -1316,7 +1361,7 @@ export type PayloadPart = Message<"agenthub.v1.PayloadPart"> & {
  * Use `create(PayloadPartSchema)` to create a new message.
  */
 export const PayloadPartSchema: GenMessage<PayloadPart> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 35);
+  messageDesc(file_agenthub_v1_admin, 36);
 
 /**
  * @generated from message agenthub.v1.ExportBackupRequest
@@ -1335,7 +1380,7 @@ export type ExportBackupRequest = Message<"agenthub.v1.ExportBackupRequest"> & {
  * Use `create(ExportBackupRequestSchema)` to create a new message.
  */
 export const ExportBackupRequestSchema: GenMessage<ExportBackupRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 36);
+  messageDesc(file_agenthub_v1_admin, 37);
 
 /**
  * @generated from message agenthub.v1.ExportBackupResponse
@@ -1382,7 +1427,7 @@ export type ExportBackupResponse = Message<"agenthub.v1.ExportBackupResponse"> &
  * Use `create(ExportBackupResponseSchema)` to create a new message.
  */
 export const ExportBackupResponseSchema: GenMessage<ExportBackupResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 37);
+  messageDesc(file_agenthub_v1_admin, 38);
 
 /**
  * @generated from message agenthub.v1.RestoreBackupRequest
@@ -1407,7 +1452,7 @@ export type RestoreBackupRequest = Message<"agenthub.v1.RestoreBackupRequest"> &
  * Use `create(RestoreBackupRequestSchema)` to create a new message.
  */
 export const RestoreBackupRequestSchema: GenMessage<RestoreBackupRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 38);
+  messageDesc(file_agenthub_v1_admin, 39);
 
 /**
  * @generated from message agenthub.v1.RestoreBackupResponse
@@ -1426,6 +1471,14 @@ export type RestoreBackupResponse = Message<"agenthub.v1.RestoreBackupResponse">
    * @generated from field: agenthub.v1.InitialRestore initial = 2;
    */
   initial?: InitialRestore | undefined;
+
+  /**
+   * For `started_at_ms` and `task_token_keys`: which erasures and revocations the user must repeat, and which keys were
+   * left out. Empty before release 0.4.0.
+   *
+   * @generated from field: repeated string warnings = 3;
+   */
+  warnings: string[];
 };
 
 /**
@@ -1433,7 +1486,7 @@ export type RestoreBackupResponse = Message<"agenthub.v1.RestoreBackupResponse">
  * Use `create(RestoreBackupResponseSchema)` to create a new message.
  */
 export const RestoreBackupResponseSchema: GenMessage<RestoreBackupResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 39);
+  messageDesc(file_agenthub_v1_admin, 40);
 
 /**
  * The restore that gives a new cluster its data. The cluster stores this state with that data.
@@ -1459,7 +1512,7 @@ export type InitialRestore = Message<"agenthub.v1.InitialRestore"> & {
  * Use `create(InitialRestoreSchema)` to create a new message.
  */
 export const InitialRestoreSchema: GenMessage<InitialRestore> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 40);
+  messageDesc(file_agenthub_v1_admin, 41);
 
 /**
  * @generated from message agenthub.v1.ExportPayloadRequest
@@ -1483,7 +1536,7 @@ export type ExportPayloadRequest = Message<"agenthub.v1.ExportPayloadRequest"> &
  * Use `create(ExportPayloadRequestSchema)` to create a new message.
  */
 export const ExportPayloadRequestSchema: GenMessage<ExportPayloadRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 41);
+  messageDesc(file_agenthub_v1_admin, 42);
 
 /**
  * @generated from message agenthub.v1.ExportPayloadResponse
@@ -1500,7 +1553,7 @@ export type ExportPayloadResponse = Message<"agenthub.v1.ExportPayloadResponse">
  * Use `create(ExportPayloadResponseSchema)` to create a new message.
  */
 export const ExportPayloadResponseSchema: GenMessage<ExportPayloadResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 42);
+  messageDesc(file_agenthub_v1_admin, 43);
 
 /**
  * @generated from message agenthub.v1.ImportPayloadRequest
@@ -1517,7 +1570,7 @@ export type ImportPayloadRequest = Message<"agenthub.v1.ImportPayloadRequest"> &
  * Use `create(ImportPayloadRequestSchema)` to create a new message.
  */
 export const ImportPayloadRequestSchema: GenMessage<ImportPayloadRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 43);
+  messageDesc(file_agenthub_v1_admin, 44);
 
 /**
  * @generated from message agenthub.v1.ImportPayloadResponse
@@ -1530,7 +1583,7 @@ export type ImportPayloadResponse = Message<"agenthub.v1.ImportPayloadResponse">
  * Use `create(ImportPayloadResponseSchema)` to create a new message.
  */
 export const ImportPayloadResponseSchema: GenMessage<ImportPayloadResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 44);
+  messageDesc(file_agenthub_v1_admin, 45);
 
 /**
  * @generated from message agenthub.v1.ShardView
@@ -1641,7 +1694,7 @@ export type ShardView = Message<"agenthub.v1.ShardView"> & {
  * Use `create(ShardViewSchema)` to create a new message.
  */
 export const ShardViewSchema: GenMessage<ShardView> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 45);
+  messageDesc(file_agenthub_v1_admin, 46);
 
 /**
  * @generated from message agenthub.v1.ListShardsRequest
@@ -1654,7 +1707,7 @@ export type ListShardsRequest = Message<"agenthub.v1.ListShardsRequest"> & {
  * Use `create(ListShardsRequestSchema)` to create a new message.
  */
 export const ListShardsRequestSchema: GenMessage<ListShardsRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 46);
+  messageDesc(file_agenthub_v1_admin, 47);
 
 /**
  * @generated from message agenthub.v1.ListShardsResponse
@@ -1671,7 +1724,7 @@ export type ListShardsResponse = Message<"agenthub.v1.ListShardsResponse"> & {
  * Use `create(ListShardsResponseSchema)` to create a new message.
  */
 export const ListShardsResponseSchema: GenMessage<ListShardsResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 47);
+  messageDesc(file_agenthub_v1_admin, 48);
 
 /**
  * @generated from message agenthub.v1.MoveShardRequest
@@ -1695,7 +1748,7 @@ export type MoveShardRequest = Message<"agenthub.v1.MoveShardRequest"> & {
  * Use `create(MoveShardRequestSchema)` to create a new message.
  */
 export const MoveShardRequestSchema: GenMessage<MoveShardRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 48);
+  messageDesc(file_agenthub_v1_admin, 49);
 
 /**
  * @generated from message agenthub.v1.MoveShardResponse
@@ -1714,7 +1767,7 @@ export type MoveShardResponse = Message<"agenthub.v1.MoveShardResponse"> & {
  * Use `create(MoveShardResponseSchema)` to create a new message.
  */
 export const MoveShardResponseSchema: GenMessage<MoveShardResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 49);
+  messageDesc(file_agenthub_v1_admin, 50);
 
 /**
  * @generated from message agenthub.v1.UnpinShardRequest
@@ -1731,7 +1784,7 @@ export type UnpinShardRequest = Message<"agenthub.v1.UnpinShardRequest"> & {
  * Use `create(UnpinShardRequestSchema)` to create a new message.
  */
 export const UnpinShardRequestSchema: GenMessage<UnpinShardRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 50);
+  messageDesc(file_agenthub_v1_admin, 51);
 
 /**
  * @generated from message agenthub.v1.UnpinShardResponse
@@ -1750,7 +1803,7 @@ export type UnpinShardResponse = Message<"agenthub.v1.UnpinShardResponse"> & {
  * Use `create(UnpinShardResponseSchema)` to create a new message.
  */
 export const UnpinShardResponseSchema: GenMessage<UnpinShardResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 51);
+  messageDesc(file_agenthub_v1_admin, 52);
 
 /**
  * @generated from message agenthub.v1.Pool
@@ -1784,7 +1837,7 @@ export type Pool = Message<"agenthub.v1.Pool"> & {
  * Use `create(PoolSchema)` to create a new message.
  */
 export const PoolSchema: GenMessage<Pool> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 52);
+  messageDesc(file_agenthub_v1_admin, 53);
 
 /**
  * Agents named `<prefix><number>`, with a number from `first` to `last` without leading zeros.
@@ -1813,7 +1866,7 @@ export type AgentRange = Message<"agenthub.v1.AgentRange"> & {
  * Use `create(AgentRangeSchema)` to create a new message.
  */
 export const AgentRangeSchema: GenMessage<AgentRange> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 53);
+  messageDesc(file_agenthub_v1_admin, 54);
 
 /**
  * @generated from message agenthub.v1.PlacementRule
@@ -1881,7 +1934,7 @@ export type PlacementRule = Message<"agenthub.v1.PlacementRule"> & {
  * Use `create(PlacementRuleSchema)` to create a new message.
  */
 export const PlacementRuleSchema: GenMessage<PlacementRule> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 54);
+  messageDesc(file_agenthub_v1_admin, 55);
 
 /**
  * @generated from message agenthub.v1.Placement
@@ -1926,7 +1979,7 @@ export type Placement = Message<"agenthub.v1.Placement"> & {
  * Use `create(PlacementSchema)` to create a new message.
  */
 export const PlacementSchema: GenMessage<Placement> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 55);
+  messageDesc(file_agenthub_v1_admin, 56);
 
 /**
  * @generated from message agenthub.v1.GetPlacementRequest
@@ -1939,7 +1992,7 @@ export type GetPlacementRequest = Message<"agenthub.v1.GetPlacementRequest"> & {
  * Use `create(GetPlacementRequestSchema)` to create a new message.
  */
 export const GetPlacementRequestSchema: GenMessage<GetPlacementRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 56);
+  messageDesc(file_agenthub_v1_admin, 57);
 
 /**
  * @generated from message agenthub.v1.GetPlacementResponse
@@ -1956,7 +2009,7 @@ export type GetPlacementResponse = Message<"agenthub.v1.GetPlacementResponse"> &
  * Use `create(GetPlacementResponseSchema)` to create a new message.
  */
 export const GetPlacementResponseSchema: GenMessage<GetPlacementResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 57);
+  messageDesc(file_agenthub_v1_admin, 58);
 
 /**
  * @generated from message agenthub.v1.SetPlacementRequest
@@ -1987,7 +2040,7 @@ export type SetPlacementRequest = Message<"agenthub.v1.SetPlacementRequest"> & {
  * Use `create(SetPlacementRequestSchema)` to create a new message.
  */
 export const SetPlacementRequestSchema: GenMessage<SetPlacementRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 58);
+  messageDesc(file_agenthub_v1_admin, 59);
 
 /**
  * @generated from message agenthub.v1.SetPlacementResponse
@@ -2006,7 +2059,7 @@ export type SetPlacementResponse = Message<"agenthub.v1.SetPlacementResponse"> &
  * Use `create(SetPlacementResponseSchema)` to create a new message.
  */
 export const SetPlacementResponseSchema: GenMessage<SetPlacementResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 59);
+  messageDesc(file_agenthub_v1_admin, 60);
 
 /**
  * @generated from message agenthub.v1.DrainRequest
@@ -2032,7 +2085,7 @@ export type DrainRequest = Message<"agenthub.v1.DrainRequest"> & {
  * Use `create(DrainRequestSchema)` to create a new message.
  */
 export const DrainRequestSchema: GenMessage<DrainRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 60);
+  messageDesc(file_agenthub_v1_admin, 61);
 
 /**
  * @generated from message agenthub.v1.DrainResponse
@@ -2077,7 +2130,7 @@ export type DrainResponse = Message<"agenthub.v1.DrainResponse"> & {
  * Use `create(DrainResponseSchema)` to create a new message.
  */
 export const DrainResponseSchema: GenMessage<DrainResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 61);
+  messageDesc(file_agenthub_v1_admin, 62);
 
 /**
  * @generated from message agenthub.v1.StatsRequest
@@ -2096,7 +2149,7 @@ export type StatsRequest = Message<"agenthub.v1.StatsRequest"> & {
  * Use `create(StatsRequestSchema)` to create a new message.
  */
 export const StatsRequestSchema: GenMessage<StatsRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 62);
+  messageDesc(file_agenthub_v1_admin, 63);
 
 /**
  * Rates are per second over the last 10 s, latencies in milliseconds over the last minute.
@@ -2267,7 +2320,7 @@ export type StatsResponse = Message<"agenthub.v1.StatsResponse"> & {
  * Use `create(StatsResponseSchema)` to create a new message.
  */
 export const StatsResponseSchema: GenMessage<StatsResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 63);
+  messageDesc(file_agenthub_v1_admin, 64);
 
 /**
  * @generated from message agenthub.v1.Latency
@@ -2304,7 +2357,7 @@ export type Latency = Message<"agenthub.v1.Latency"> & {
  * Use `create(LatencySchema)` to create a new message.
  */
 export const LatencySchema: GenMessage<Latency> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 64);
+  messageDesc(file_agenthub_v1_admin, 65);
 
 /**
  * @generated from enum agenthub.v1.SelectorKind
