@@ -57,8 +57,8 @@ const ALLOWED = {
   ],
 };
 
-// nkeys.ts uses node:crypto, but its signatures depend only on its arguments.
-const PURE = '^src/(std/(?!(system|files|nkeys)\\.ts)|core/|auth/policy/|wire/)';
+// nkeys.ts and fingerprint.ts use node:crypto, but their results depend only on their arguments.
+const PURE = '^src/(std/(?!(system|files|nkeys|hash/fingerprint)\\.ts)|core/|auth/policy/|wire/)';
 
 const direction = Object.entries(ALLOWED).map(([folder, allowed]) => ({
   name: `imports-of-${folder.replaceAll('/', '-')}`,

@@ -9,6 +9,7 @@ import { GetTaskRequestSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { TaskRecord } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import type { Task } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { TaskSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
+import { derivedFrom } from '../../wire/native/tasks/task-lineage.ts';
 import { OPTION_LIST } from '../../wire/native/tasks/task-options.ts';
 import { TRACEPARENT, TRACESTATE } from '../../wire/native/tasks/trace-context.ts';
 import { isUnfinished } from '../../wire/native/tasks/task-state.ts';
@@ -139,7 +140,7 @@ function copyOf(task: Task, id: string, now: number): Task {
     if (copy === 'never' || (copy === 'unless-passed' && Number(task[name]) <= now))
       clearField(rerun, TaskSchema.field[name]);
   }
-  return rerun;
+  return derivedFrom(rerun, task);
 }
 
 function impossible(cause: string): HubError {

@@ -1,5 +1,6 @@
 import { Recorded } from '../../core/erasure/recorded.ts';
 import { noFindings } from '../../core/erasure/sweep.ts';
+import { Unlinked } from '../../core/erasure/unlinked.ts';
 import type { Clock } from '../../std/clock.ts';
 import type { ErasureDocument } from '../../wire/documents/erasure-document.ts';
 import type { ErasureDocuments } from './erasure-documents.ts';
@@ -33,6 +34,8 @@ export class Deletion {
   readonly #loadedParts = new Set<string>();
   /** The part of {@link #recorded} that is not durable yet. */
   #unsaved = noFindings();
+  /** Of the last round. */
+  #unlinked = new Unlinked();
 
   constructor(id: string, options: DeletionOptions) {
     this.#id = id;
@@ -51,6 +54,7 @@ export class Deletion {
         // Once all schedules are cancelled, further tasks are new data, which could keep the erasure busy forever.
         erasure = await this.#save(rounds > 0 || isClean);
       }
+      await this.#findParents(erasure, sweepStores);
       return erasure;
     });
     const { blobs } = this.#recorded;
@@ -62,9 +66,13 @@ export class Deletion {
   /** What users should know about the tasks that were found, given that the `others` delete their tasks too. */
   warnings(others: readonly Deletion[] = []): string[] {
     const count = this.#recorded.withKeptParent(others.map((other) => other.#recorded));
-    if (count === 0) return [];
+    const { warnings } = this.#unlinked;
+    if (count === 0) return warnings;
     const tasks = count === 1 ? '1 sub-task has' : `${count} sub-tasks have`;
-    return [`${tasks} a parent that is not erased, and that keeps the results and questions it has received`];
+    return [
+      ...warnings,
+      `${tasks} a parent that is not erased, and that keeps the results and questions it has received`,
+    ];
   }
 
   get #hasUnsaved(): boolean {
@@ -97,16 +105,27 @@ export class Deletion {
     sweepStores: SweepStores,
   ): Promise<number> {
     let erased = 0;
+    this.#unlinked = new Unlinked();
     for (const recorded of this.#recorded.lists()) {
       await sweepStores(
         { namespace, selector, untilMs, deletedAtMs, recorded, deletes: !isDryRun },
         (findings) => {
           this.#recorded.add(findings, this.#unsaved);
+          this.#unlinked.add(findings);
           erased += findings.erased;
         },
       );
     }
     return erased;
+  }
+
+  async #findParents({ namespace, progress }: ErasureDocument, sweepStores: SweepStores): Promise<void> {
+    const recorded = this.#unlinked.parents;
+    if (!progress || recorded === '') return;
+    await sweepStores(
+      { namespace, selector: progress.selector, untilMs: 0, recorded, deletes: false, listsStored: true },
+      (findings) => this.#unlinked.addStored(findings),
+    );
   }
 
   /** Makes the new findings durable, and updates the status. A dry run deletes nothing, so it can simply start again. */

@@ -134,7 +134,8 @@ export class ShardScan {
     if (!item) return false;
     const { found } = this.#sweeper;
     const deletes = this.#sweeper.visit(item, blocked);
-    this.#work += DIGEST_WORK * (item.headers.length + item.nodes.length + this.#sweeper.found - found);
+    const digests = item.headers.length + item.nodes.length + (item.lineage?.fingerprints.length ?? 0);
+    this.#work += DIGEST_WORK * (digests + this.#sweeper.found - found);
     return deletes;
   }
 

@@ -166,5 +166,9 @@ function merged(all: readonly Findings[]): Findings {
     blobs: all.flatMap(({ blobs }) => blobs),
     erased: all.reduce((sum, { erased }) => sum + erased, 0),
     blocked: all.find(({ blocked }) => blocked !== undefined)?.blocked,
+    neededParents: all.every(({ neededParents }) => neededParents)
+      ? all.flatMap(({ neededParents = [] }) => neededParents)
+      : undefined,
+    hasAnonymousTurns: all.some(({ hasAnonymousTurns }) => hasAnonymousTurns),
   };
 }

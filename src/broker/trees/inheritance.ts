@@ -1,9 +1,12 @@
+import type { Lineage } from '../../core/erasure/lineage.ts';
+import { lineageBelow } from '../../core/erasure/lineage.ts';
 import { bareName } from '../../core/namespace.ts';
 import { Flag } from '../../core/shard/task-table.ts';
 import { ByteWriter } from '../../wire/codec/bytes.ts';
 import { writeNumberField, writeTextField } from '../../wire/codec/fields.ts';
 import { Scanner } from '../../wire/codec/scanner.ts';
 import { Priority } from '../../wire/gen/agenthub/v1/task_pb.ts';
+import { LINEAGE_FIELD, readLineage, writeLineage } from '../../wire/native/tasks/task-lineage.ts';
 import type { ParentFields } from '../../wire/native/tasks/task-parent.ts';
 import { EMPTY_PARENT, readTaskParent, writeParent } from '../../wire/native/tasks/task-parent.ts';
 import { levelOf, priorityOf, rehashed, TaskField } from '../../wire/native/tasks/task-scan.ts';
@@ -22,6 +25,8 @@ const MAX_TRACE_HEADER = 512;
 /** The fields that a task passes on to its children. */
 export interface Inherited extends Pick<ReadTaskFields, 'contextId' | 'headers' | 'priority' | 'deadlineMs'> {
   readonly parent: ParentFields;
+  /** Absent if it comes from a broker of an earlier release. */
+  readonly lineage: Lineage | undefined;
 }
 
 const reader = new TaskReader();
@@ -31,19 +36,21 @@ const writer = new ByteWriter();
 export const inheritedCodec: Codec<Inherited> = {
   write(inherited) {
     writer.clear();
+    if (inherited.lineage) writeLineage(writer, inherited.lineage);
     writeInherited(inherited);
     return writer.take();
   },
   read(bytes) {
     const { contextId, headers, priority, deadlineMs, parent = EMPTY_PARENT } = readTask(bytes);
-    return { contextId, headers, priority, deadlineMs, parent };
+    return { contextId, headers, priority, deadlineMs, parent, lineage: readLineage(bytes, false) };
   },
 };
 
 /** What the children of the task in this slot inherit. */
 export function inheritedFrom({ state, queues }: OwnerView, slot: number): Inherited {
   const { tasks } = state;
-  const { id, contextId, headers, budget = 0, parent } = readTask(bodyOf(state, slot));
+  const body = bodyOf(state, slot);
+  const { id, to, contextId, headers, budget = 0, parent } = readTask(body);
   const mailbox = bareName(addresseeOf(state, slot));
   const above = tasks.flags[slot]! & Flag.child ? parent : undefined;
   const { rootMailbox, rootId, replays, noBudget } =
@@ -68,6 +75,7 @@ export function inheritedFrom({ state, queues }: OwnerView, slot: number): Inher
     priority: priorityOf(tasks.priority[slot]!),
     deadlineMs: tasks.flags[slot]! & Flag.deadline ? Math.floor(tasks.deadline[slot]!) : 0,
     parent: { ...EMPTY_PARENT, mailbox, id, rootMailbox, rootId, depth, answersQuestions, replays, noBudget },
+    lineage: lineageBelow({ mailbox, id, to, contextId, headers }, readLineage(body, above !== undefined)),
   };
 }
 
@@ -84,7 +92,12 @@ export function childEntry({ task, fields: own, head }: PublishedChild, inherite
     priority: inheritsPriority ? levelOf(inherited.priority) : head.priority,
     deadline: inheritsDeadline ? parentDeadline : head.deadline,
   });
-  copyExcept(task, [TaskField.parent, ...(inheritsDeadline ? [TaskField.deadline, TaskField.ttl] : [])]);
+  if (inherited.lineage) writeLineage(writer, inherited.lineage);
+  copyExcept(task, [
+    TaskField.parent,
+    LINEAGE_FIELD,
+    ...(inheritsDeadline ? [TaskField.deadline, TaskField.ttl] : []),
+  ]);
   const answersQuestions = parent.answersQuestions || inherited.parent.answersQuestions;
   writeInherited({
     contextId: own.contextId === '' ? inherited.contextId : '',
@@ -117,7 +130,13 @@ function readTask(bytes: Uint8Array): ReadTaskFields {
 }
 
 /** In protobuf, the last value of a field wins, so these replace the task's own. */
-function writeInherited({ contextId, headers, priority, deadlineMs, parent }: Inherited): void {
+function writeInherited({
+  contextId,
+  headers,
+  priority,
+  deadlineMs,
+  parent,
+}: Omit<Inherited, 'lineage'>): void {
   writeNumberField(writer, TaskField.priority, priority);
   writeNumberField(writer, TaskField.deadline, deadlineMs);
   writeHeaders(writer, (TaskField.headers << 3) | 2, headers);

@@ -17,6 +17,7 @@ export class ItemDigests {
   readonly #key: IdKey;
   #conversation: string | undefined;
   #headers: readonly string[] | undefined;
+  #lineage: readonly string[] | undefined;
 
   constructor(item: Item, key: IdKey) {
     const { task, parent, origins, blobs, nodes } = item;
@@ -31,6 +32,13 @@ export class ItemDigests {
     this.nodes = nodes.map(({ mailbox, id }) =>
       digestOf(key, qualified(namespaceOf(task.mailbox), mailbox), id),
     );
+  }
+
+  /** Whether the item's lineage says that the selector, which has this salt, selects an ancestor. */
+  descendsFrom({ ancestor }: HashedSelector): boolean {
+    const { lineage } = this.#item;
+    if (!lineage || ancestor === undefined) return false;
+    return (this.#lineage ??= lineage.fingerprints.map((one) => digestOf(this.#key, one))).includes(ancestor);
   }
 
   /** Whether the selector, which has this salt, selects the item. */

@@ -1,4 +1,5 @@
 import type { TaskName } from '../task-name.ts';
+import type { Lineage } from './lineage.ts';
 import type { HashedSelector } from './selector.ts';
 
 /**
@@ -21,6 +22,8 @@ export interface Sweep {
   readonly deletes: boolean;
   /** Makes the sweep report the blobs of all items of all namespaces, and nothing else. */
   readonly listsBlobs?: boolean | undefined;
+  /** Makes the sweep report the tasks in `recorded` that the store has with their headers, and nothing else. */
+  readonly listsStored?: boolean | undefined;
 }
 
 /** The sweep that only lists the blobs of a store. */
@@ -45,6 +48,10 @@ export interface Item {
   readonly parent: TaskName | undefined;
   /** The other tasks that it descends from: its root, a parent that it is detached from, its schedule or its broadcast. */
   readonly origins: readonly TaskName[];
+  /** Set if it is a sub-task or a rerun. */
+  readonly lineage?: Lineage | undefined;
+  /** Whether it has ancestors besides `parent` and `origins`. */
+  readonly hasUnnamedAncestors?: boolean;
   /** The ids of its uploads, and of its first blob of sealed events. */
   readonly blobs: readonly string[];
   /** The descendants in its ledger, if it is a root. Their mailboxes are not qualified. */
@@ -63,7 +70,7 @@ export interface LedgerNode extends TaskName {
 /** A task that belongs to an erasure. */
 export interface FoundTask {
   readonly digest: string;
-  /** The digest of {@link Item.parent}. */
+  /** The digest of {@link Item.parent}, unless the task's lineage says that the parent belongs to the erasure. */
   readonly parent?: string | undefined;
   readonly isUnfinished?: boolean | undefined;
 }
@@ -78,6 +85,10 @@ export interface Findings {
   erased: number;
   /** Why one of those items can't be deleted now. */
   blocked?: string | undefined;
+  /** The digests of the parents of other items, whose lineage has a gap. Release 0.3.0 omits them. */
+  readonly neededParents?: string[] | undefined;
+  /** The selector is for a user, and other items are turns of chats that don't name their user. */
+  hasAnonymousTurns?: boolean | undefined;
 }
 
 /** What a store has found in some of its items. */
@@ -99,5 +110,5 @@ export interface SweepPage extends Swept {
 
 /** The findings of a store that has nothing of an erasure. */
 export function noFindings(): Findings {
-  return { tasks: [], items: [], blobs: [], erased: 0 };
+  return { tasks: [], items: [], blobs: [], erased: 0, neededParents: [] };
 }

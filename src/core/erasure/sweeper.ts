@@ -1,10 +1,14 @@
 import type { IdKey } from '../../std/hash/id-hash.ts';
 import { idKey } from '../../std/hash/id-hash.ts';
 import { namespaceOf } from '../namespace.ts';
-import { hasDigest } from './digest.ts';
+import { DIGEST_LENGTH, hasDigest } from './digest.ts';
 import { ItemDigests } from './item-digests.ts';
 import type { Findings, Item, Sweep, Swept } from './sweep.ts';
 import { noFindings } from './sweep.ts';
+import { isAnonymousTurn, needsParent } from './unlinked.ts';
+
+/** Stands for the parent that the rerun of a sub-task does not name. No store has a task with this digest. */
+const UNNAMED_PARENT = '?'.repeat(DIGEST_LENGTH);
 
 /** The sweeps of one namespace that have the same salt. */
 interface Group {
@@ -78,12 +82,20 @@ class Matcher {
   }
 
   get found(): number {
-    return this.findings.tasks.length + this.findings.blobs.length;
+    const { tasks, blobs, neededParents } = this.findings;
+    return tasks.length + blobs.length + (neededParents?.length ?? 0);
   }
 
   /** Returns whether the sweep deletes the item. */
   visit(item: Item, digests: ItemDigests): boolean {
-    const { deletes, untilMs, deletedAtMs = Infinity } = this.sweep;
+    if (!this.sweep.listsStored) return this.#select(item, digests);
+    if ((item.isComplete || item.headers.length > 0) && this.#isRecorded(digests.task))
+      this.findings.tasks.push({ digest: digests.task });
+    return false;
+  }
+
+  #select(item: Item, digests: ItemDigests): boolean {
+    const { selector, deletes, untilMs, deletedAtMs = Infinity } = this.sweep;
     const { findings } = this;
     const { blobs, isUnfinished } = item;
     const { task, ancestors, details } = digests;
@@ -95,9 +107,12 @@ class Matcher {
     const belongs = (isRecorded && details !== undefined) || this.#belongs(item, digests, isTaskRecorded);
     // Nodes have no times, so a dry run reads a ledger that may have grown only when it finds the root.
     if (!ignoresLater || (belongs && !isRecorded)) this.#visitNodes(item, digests, belongs);
-    if (!belongs) return false;
-    if (!isRecorded || isUnfinished)
-      findings.tasks.push({ digest: task, parent: item.parent && ancestors[0], isUnfinished });
+    if (!belongs) {
+      this.#reportUnlinked(item, digests);
+      return false;
+    }
+    const parent = item.parent && !digests.descendsFrom(selector) ? ancestors[0] : undefined;
+    if (!isRecorded || isUnfinished) findings.tasks.push({ digest: task, parent, isUnfinished });
     if (!isRecorded && details !== undefined) findings.items.push(details);
     if (!isRecorded) findings.blobs.push(...blobs);
     if (isRecorded && deletes) findings.erased++;
@@ -106,11 +121,23 @@ class Matcher {
 
   #belongs(item: Item, digests: ItemDigests, isTaskRecorded: boolean): boolean {
     const { selector, untilMs } = this.sweep;
-    if (digests.ancestors.some((ancestor) => this.#isRecorded(ancestor))) return true;
-    const isSelected = digests.matches(selector);
+    const isSelected = digests.matches(selector) || digests.descendsFrom(selector);
+    const isBelowRecorded = digests.ancestors.some((ancestor) => this.#isRecorded(ancestor));
+    // The recorded ancestor may be a task of another user, which has only the id in common with the real one.
+    if (isBelowRecorded && (isSelected || !this.#knowsAncestors(item))) return true;
     // A task that has only the id in common with an erased one is another task.
     if (isTaskRecorded) return isSelected || !item.isComplete;
     return isSelected && (untilMs === 0 || item.atMs <= untilMs);
+  }
+
+  #knowsAncestors({ lineage }: Item): boolean {
+    return this.sweep.selector.ancestor !== undefined && lineage?.hasGap === false && !lineage.isScheduled;
+  }
+
+  #reportUnlinked(item: Item, { ancestors }: ItemDigests): void {
+    const { selector } = this.sweep;
+    if (needsParent(item, selector)) this.findings.neededParents?.push(ancestors[0] ?? UNNAMED_PARENT);
+    if (selector.selectsChats && isAnonymousTurn(item)) this.findings.hasAnonymousTurns = true;
   }
 
   /** A ledger also names the descendants of which the search index has no summary. */

@@ -1,4 +1,5 @@
 import { scheduleOf } from '../../core/cron.ts';
+import type { Lineage } from '../../core/erasure/lineage.ts';
 import type { Item, LedgerNode } from '../../core/erasure/sweep.ts';
 import { sourceMailbox } from '../../core/mailbox-name.ts';
 import {
@@ -22,6 +23,7 @@ import { readTaskRecord } from '../native/streams/task-record.ts';
 import { payloadRefIn } from '../native/tasks/payload-ref.ts';
 import { isErasedResult } from '../native/tasks/result.ts';
 import { labelsOf } from '../native/tasks/task-labels.ts';
+import { readLineage } from '../native/tasks/task-lineage.ts';
 import type { ParentFields } from '../native/tasks/task-parent.ts';
 import { hasParent, readTaskParent } from '../native/tasks/task-parent.ts';
 import { TaskField } from '../native/tasks/task-scan.ts';
@@ -42,6 +44,7 @@ interface Metadata {
   finishedAtMs: number;
   readonly headers: [string, string][];
   readonly parent: ParentFields | undefined;
+  readonly lineage: Lineage | undefined;
   readonly blobs: readonly string[];
 }
 
@@ -84,8 +87,11 @@ export function itemOfTask(
 export function itemOfResult(result: Uint8Array): Item | undefined {
   if (isErasedResult(result)) return undefined;
   const metadata = readMetadata(result);
-  const { to, headers, parent = metadata.parent } = readLabels(result);
-  return { ...itemOf(metadata.to, { ...metadata, to, headers, parent }), atMs: metadata.finishedAtMs };
+  const { to, headers, lineage, parent = metadata.parent } = readLabels(result);
+  return {
+    ...itemOf(metadata.to, { ...metadata, to, headers, parent, lineage }),
+    atMs: metadata.finishedAtMs,
+  };
 }
 
 /** Describes something that has only the name of its task. */
@@ -154,7 +160,7 @@ function nodesOf(ledger: Uint8Array | undefined): readonly LedgerNode[] {
   return ledger ? decode(TreeLedgerSchema, ledger).nodes : [];
 }
 
-function itemOf(mailbox: string, { id, to, contextId, headers, parent, blobs }: Metadata): Item {
+function itemOf(mailbox: string, { id, to, contextId, headers, parent, lineage, blobs }: Metadata): Item {
   const named = (name = '', taskId = ''): TaskName[] =>
     taskId === '' ? [] : [{ mailbox: qualified(namespaceOf(mailbox), name), id: taskId }];
   const above = named(parent?.mailbox, parent?.id);
@@ -173,7 +179,14 @@ function itemOf(mailbox: string, { id, to, contextId, headers, parent, blobs }: 
     blobs,
     parent: parent?.detached ? undefined : above[0],
     origins,
+    lineage,
+    hasUnnamedAncestors: parent !== undefined && hasUnnamedAncestors(parent),
   };
+}
+
+function hasUnnamedAncestors({ mailbox, id, rootMailbox, rootId, depth }: ParentFields): boolean {
+  const named = mailbox === rootMailbox && id === rootId ? 1 : 2;
+  return depth > named || scheduleOf(rootId) !== rootId;
 }
 
 /** The task that a webhook reports on. The type of a webhook is `webhook:<namespace of that task>`. */
@@ -193,6 +206,8 @@ function readLabels(result: Uint8Array): Metadata {
 
 function readMetadata(bytes: Uint8Array): Metadata {
   const ref = payloadRefIn(bytes);
+  // Release 0.1.0 accepted anything in this field.
+  const parent = hasParent(bytes, 0, bytes.length) ? readTaskParent(bytes, 0, bytes.length) : undefined;
   const metadata: Metadata = {
     id: '',
     to: '',
@@ -200,8 +215,8 @@ function readMetadata(bytes: Uint8Array): Metadata {
     contextId: '',
     finishedAtMs: 0,
     headers: [],
-    // Release 0.1.0 accepted anything in this field.
-    parent: hasParent(bytes, 0, bytes.length) ? readTaskParent(bytes, 0, bytes.length) : undefined,
+    parent,
+    lineage: readLineage(bytes, parent !== undefined),
     blobs: ref ? [ref.id] : [],
   };
   scanner.open(bytes, 0, bytes.length);

@@ -8,6 +8,8 @@ export const HASHED_SELECTOR = z.object({
   kind: z.enum(SELECTOR_KINDS),
   salt: z.string(),
   digest: z.string(),
+  ancestor: z.string().optional(),
+  selectsChats: z.boolean().optional(),
 });
 
 /** The {@link Sweep}s of one scan in JSON. */
@@ -20,6 +22,7 @@ export const SWEEPS: z.ZodType<readonly Sweep[]> = z.array(
     recorded: z.string(),
     deletes: z.boolean(),
     listsBlobs: z.boolean().optional(),
+    listsStored: z.boolean().optional(),
   }),
 );
 
@@ -32,6 +35,8 @@ export const FINDINGS: z.ZodType<Findings> = z.object({
   blobs: z.array(z.string()),
   erased: z.number(),
   blocked: z.string().optional(),
+  neededParents: z.array(z.string()).optional(),
+  hasAnonymousTurns: z.boolean().optional(),
 });
 
 /** A `Swept` in JSON. */

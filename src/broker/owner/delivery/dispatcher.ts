@@ -13,6 +13,7 @@ import { Delivery, NO_BYTES } from '../../../wire/native/frames/delivery.ts';
 import type { LeaseId } from '../../../wire/native/frames/lease.ts';
 import { withRaisedBudget } from '../../../wire/native/tasks/task-budget.ts';
 import { afterLabels } from '../../../wire/native/tasks/task-labels.ts';
+import { afterLineage } from '../../../wire/native/tasks/task-lineage.ts';
 import { entryBodyStart } from '../../../wire/records/entry.ts';
 import { TaskState } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { ReadBarrier } from '../log/read-barrier.ts';
@@ -541,6 +542,8 @@ export class Dispatcher {
       delivery.end = delivery.bytes.length;
     }
     if (delivery.isResult) delivery.start = afterLabels(delivery.bytes, delivery.start, delivery.end);
+    else if (tasks.flags[slot]! & Flag.child)
+      delivery.start = afterLineage(delivery.bytes, delivery.start, delivery.end);
     consumer.sink.deliver(delivery);
   }
 

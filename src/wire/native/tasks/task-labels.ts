@@ -1,6 +1,6 @@
 /**
- * The labels of a task are its headers, its parent, and whether it is the copy of a broadcast. A stored result begins with
- * them, so that an erasure finds the result after the task is gone. Deliveries and responses omit them.
+ * The labels of a task are its headers, its parent, its lineage, and whether it is the copy of a broadcast. A stored result
+ * begins with them, so that an erasure finds the result after the task is gone. Deliveries and responses omit them.
  *
  * They are a partial `agenthub.v1.Task` in a reserved field of `agenthub.v1.Result`, which release 0.2.0 ignores.
  */
@@ -8,13 +8,14 @@ import { BROADCAST } from '../../../core/mailbox-name.ts';
 import type { ByteWriter } from '../../codec/bytes.ts';
 import { writeTextField } from '../../codec/fields.ts';
 import { Scanner } from '../../codec/scanner.ts';
+import { LINEAGE_FIELD } from './task-lineage.ts';
 import { TreeField } from './task-parent.ts';
 import { TaskField } from './task-scan.ts';
 
 const LABELS_KEY = (32 << 3) | 2;
 /** The two bytes of that key as a varint. */
 const KEY_BYTES = [(LABELS_KEY & 0x7f) | 0x80, LABELS_KEY >> 7] as const;
-/** How many bytes of headers a result keeps, like a summary. The parent has the same limit of its own. */
+/** How many bytes of headers a result keeps, like a summary. The parent and the lineage share another such limit. */
 const MAX_BYTES = 16 * 1024;
 
 const scanner = new Scanner();
@@ -28,8 +29,9 @@ export function writeLabels(writer: ByteWriter, task: Uint8Array, isCopy: boolea
   scanner.open(task, 0, task.length);
   for (let at = 0; scanner.next(); at = scanner.at) {
     const bytes = scanner.at - at;
+    const isAncestry = scanner.field === TreeField.parent || scanner.field === LINEAGE_FIELD;
     if (scanner.field === TaskField.headers && headerBytes + bytes <= MAX_BYTES) headerBytes += bytes;
-    else if (scanner.field === TreeField.parent && parentBytes + bytes <= MAX_BYTES) parentBytes += bytes;
+    else if (isAncestry && parentBytes + bytes <= MAX_BYTES) parentBytes += bytes;
     else continue;
     writer.bytes(task, at, scanner.at);
   }
