@@ -1,3 +1,4 @@
+import { renameSync } from 'node:fs';
 import { open, rename } from 'node:fs/promises';
 import type { Clock } from './clock.ts';
 import { sleep } from './clock.ts';
@@ -15,7 +16,7 @@ interface RenameSystem {
   readonly rename: (from: string, to: string) => Promise<void>;
 }
 
-/** Renames a closed file. On Windows it retries for two seconds, because virus scanners open each new file for a moment. */
+/** Renames a file. On Windows it retries for two seconds, because virus scanners open each new file for a moment. */
 export async function renameFile(
   from: string,
   to: string,
@@ -25,11 +26,35 @@ export async function renameFile(
     try {
       return await system.rename(from, to);
     } catch (error) {
-      const { code = '' } = error as NodeJS.ErrnoException;
-      if (system.platform !== 'win32' || !IN_USE.has(code) || attempt === RENAME_ATTEMPTS) throw error;
+      if (!mayRetry(error, system.platform, attempt)) throw error;
     }
     await sleep(system.clock, RENAME_PAUSE_MS);
   }
+}
+
+/** Like {@link renameFile}, but blocks the thread. */
+export function renameFileSync(
+  from: string,
+  to: string,
+  system = { platform: process.platform, pause: block, rename: renameSync },
+): void {
+  for (let attempt = 1; ; attempt++) {
+    try {
+      return system.rename(from, to);
+    } catch (error) {
+      if (!mayRetry(error, system.platform, attempt)) throw error;
+    }
+    system.pause(RENAME_PAUSE_MS);
+  }
+}
+
+function mayRetry(error: unknown, platform: NodeJS.Platform, attempt: number): boolean {
+  const { code = '' } = error as NodeJS.ErrnoException;
+  return platform === 'win32' && IN_USE.has(code) && attempt < RENAME_ATTEMPTS;
+}
+
+function block(ms: number): void {
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
 }
 
 /** Makes the file names in a folder durable. Windows can't sync a folder. */

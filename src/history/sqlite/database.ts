@@ -1,7 +1,8 @@
-import { closeSync, existsSync, openSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { closeSync, existsSync, openSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import type { SQLInputValue, StatementSync } from 'node:sqlite';
 import { DatabaseSync } from 'node:sqlite';
 import { HubError } from '../../std/errors.ts';
+import { renameFileSync } from '../../std/files.ts';
 import { FileWipe } from './file-wipe.ts';
 import { SCHEMA, SCHEMA_VERSION } from './schema.ts';
 import { PAGE_BYTES } from './unused-bytes.ts';
@@ -139,6 +140,8 @@ export class Database {
   private setUp(): void {
     const { connection } = this;
     connection.exec('PRAGMA locking_mode = EXCLUSIVE');
+    // On macOS, a plain fsync leaves the data in the drive's cache. The setting also applies to checkpoints.
+    connection.exec('PRAGMA fullfsync = ON');
     const version = this.pragma('user_version');
     if (version > SCHEMA_VERSION) {
       throw new HubError(
@@ -192,6 +195,6 @@ export function quarantinePath(path: string): string {
 export function quarantine(path: string): string {
   const target = quarantinePath(path);
   rmSync(`${path}-wal`, { force: true });
-  renameSync(path, target);
+  renameFileSync(path, target);
   return target;
 }

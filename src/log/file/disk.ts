@@ -9,15 +9,15 @@ import {
   read,
   readdir,
   readdirSync,
-  rename,
   stat,
   unlink,
   writev,
 } from 'node:fs';
 import { open as openFile, readdir as listFolder, realpath, rm } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
+import { callbackify } from 'node:util';
 import { HubError } from '../../std/errors.ts';
-import { syncFolder } from '../../std/files.ts';
+import { renameFile, syncFolder } from '../../std/files.ts';
 import { BLOBS_FOLDER, DiskBlobs } from './disk-blobs.ts';
 import { DiskReserve } from './disk-reserve.ts';
 import { DiskSpace } from './disk-space.ts';
@@ -29,6 +29,10 @@ import type { Done, Storage, StorageError, StoredFile, WritableFile } from './st
 
 /** The file that is in the destination folder of a repair until the copy is complete. */
 export const REPAIR_MARKER = 'repair-incomplete';
+
+const rename: (from: string, to: string, done: (error: StorageError | null) => void) => void = callbackify(
+  (from: string, to: string) => renameFile(from, to),
+);
 
 const EMPTY = new Uint8Array(0);
 /** On other platforms, O_DSYNC is missing, or weaker than fdatasync. */

@@ -1,5 +1,7 @@
+import { globSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { describe, expect, test } from '@jest/globals';
-import { renameFile } from '../../../src/std/files.ts';
+import { renameFile, renameFileSync } from '../../../src/std/files.ts';
 import { systemClock, systemRandom } from '../../../src/std/system.ts';
 
 const WEEKS_MS = 5 * 7 * 24 * 60 * 60 * 1000;
@@ -85,13 +87,27 @@ test.each([
 ])('renameFile on $platform, after $failures times $code: $outcome', async (row) => {
   const { platform, code, failures } = row;
   let calls = 0;
-  const rename = async () => {
+  const rename = () => {
     if (++calls <= failures) throw Object.assign(new Error(code), { code });
   };
   const clock = { ...systemClock, after: (_ms, run) => systemClock.after(0, run) };
-  const outcome = await renameFile('a', 'b', { platform, clock, rename }).then(
+  const outcome = await renameFile('a', 'b', { platform, clock, rename: async () => rename() }).then(
     () => 'renamed',
     (error) => error.code,
   );
   expect({ outcome, calls }).toEqual({ outcome: row.outcome, calls: row.calls });
+  calls = 0;
+  const blocking = () => renameFileSync('a', 'b', { platform, pause() {}, rename });
+  if (row.outcome === 'renamed') blocking();
+  else expect(blocking).toThrow(row.outcome);
+  expect(calls).toBe(row.calls);
+});
+
+test('only the module with the retries imports a rename from Node.js', () => {
+  const cwd = join(import.meta.dirname, '../../../src');
+  const imported = /import {[^}]*\brename(Sync)?\b[^}]*} from 'node:fs/;
+  const files = globSync('**/*.ts', { cwd }).filter((file) =>
+    imported.test(readFileSync(join(cwd, file), 'utf8')),
+  );
+  expect(files).toEqual([join('std', 'files.ts')]);
 });
