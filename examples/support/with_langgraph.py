@@ -2,6 +2,7 @@
 
 import os
 from typing import Any
+from uuid import NAMESPACE_OID, uuid5
 
 import shop
 from langchain_core.messages import AIMessage, HumanMessage, SystemMessage
@@ -28,7 +29,8 @@ async def refund(order_id: str, euros: int, runtime: ToolRuntime) -> str:
     question = {"type": "tool-approval", "tool": "refund", "toolCallId": call_id, "arguments": arguments}
     if not interrupt(question, response_schema=bool):
         return "The refund was not approved."
-    return await shop.refund(order_id, euros, key=f"{current_job().step_key}:{call_id}")
+    key = uuid5(NAMESPACE_OID, f"{current_job().step_key}:{call_id}")
+    return await shop.refund(order_id, euros, key=str(key))
 
 
 async def ask_policy(question: str) -> str:

@@ -290,7 +290,7 @@ describe.each(AGENTS)('%s', (file, environment) => {
     expect(services.calls.toSorted()).toEqual([...UNDISTURBED, ...KILLED_IN].sort());
     const refund = { order_id: 'A-17', euros, key: services.refunds[0].key };
     expect(services.refunds).toEqual([refund, refund]);
-    expect(refund.key).not.toBe('');
+    expect(refund.key).toMatch(/^[\w-]{16,40}$/);
     expect(services.userMessages).toEqual(Array(IS_FULL_FORM ? 5 : 3).fill([QUESTION]));
   });
 
