@@ -1,21 +1,21 @@
-import { hash } from 'node:crypto';
-import type { CallToolResult, ServerContext } from '@modelcontextprotocol/server';
+import type { ServerContext } from '@modelcontextprotocol/server';
 import { McpServer } from '@modelcontextprotocol/server';
 import { z } from 'zod';
-import { stringifyJson } from '../../client/values/json.ts';
 import { HubError } from '../../std/errors.ts';
 import { ExactNumber } from '../../std/exact-json.ts';
 import { UNFINISHED_NAMES } from '../../wire/native/tasks/task-state.ts';
+import type { ApprovalOptions, ToolReply } from './approvals/approvals.ts';
+import { Approvals } from './approvals/approvals.ts';
+import { isApproval } from './approvals/form.ts';
 import type { BrokerClient } from './broker-client.ts';
 import type { CardTool, ToolTask } from './cards/card-tool.ts';
 import { TASK } from './cards/card-tool.ts';
 import { text } from './replies/content.ts';
 import { agentLines, explainDenial, MAX_TASKS, taskLines } from './replies/listings.ts';
+import { findQuestion, sendAnswer } from './tasks/answers.ts';
 import { notOpen } from './tasks/task-runner.ts';
 import { toolSetter } from './cards/tool-set.ts';
 import type { ToolWatch } from './cards/tool-watch.ts';
-import type { WaitOptions } from './tasks/waiting.ts';
-import { waitForReply } from './tasks/waiting.ts';
 
 const AGENT = z
   .string()
@@ -29,10 +29,10 @@ const EXACT_NUMBER = z
 const INSTRUCTIONS = `Other agents can do work for you. list_agents lists them; ask_agent gives one of them a \
 task. Each tool whose name starts with "type" gives a task to one kind of agent. \
 If a task takes long, you get its id, and get_result waits for the result. If an agent asks a question, \
-answer_question continues its task. You can run several tasks concurrently.`;
+answer_question continues its task. Only the user decides about approvals. You can run several tasks concurrently.`;
 
 /** Options of {@link mcpServer}. */
-export interface McpOptions<Broker extends BrokerClient> extends WaitOptions<Broker> {
+export interface McpOptions<Broker extends BrokerClient> extends ApprovalOptions<Broker> {
   /** Resolves with the connection to the broker. Called for each tool call, which fails if this rejects. */
   readonly connection: () => Promise<Broker>;
   /** The tools for cards: a fixed list, or one that changes. Default: none. */
@@ -55,6 +55,7 @@ export function mcpServer<Broker extends BrokerClient>(options: McpOptions<Broke
       debouncedNotificationMethods: ['notifications/tools/list_changed'],
     },
   );
+  const approvals = new Approvals(server, options);
 
   server.registerTool(
     'list_agents',
@@ -120,19 +121,18 @@ export function mcpServer<Broker extends BrokerClient>(options: McpOptions<Broke
       annotations: { readOnlyHint: true },
     },
     async ({ task_id: id, offset, agent }, context) =>
-      waitForReply(
-        await connection(),
-        { id, mailbox: tasks.mailboxOf(id) ?? agent, offset },
-        context,
-        options,
-      ),
+      approvals.reply(await connection(), context, () => ({
+        id,
+        mailbox: tasks.mailboxOf(id) ?? agent,
+        offset,
+      })),
   );
 
   server.registerTool(
     'answer_question',
     {
       description:
-        'Answer the question that an agent has asked about its task, and wait for the result, like ask_agent.',
+        'Answer the question that an agent has asked about its task, and wait for the result, like ask_agent. Never decide about an approval yourself.',
       inputSchema: z.object({
         task_id: z.string(),
         answer: z
@@ -150,14 +150,18 @@ export function mcpServer<Broker extends BrokerClient>(options: McpOptions<Broke
     },
     async ({ task_id: id, answer, question }, context) => {
       const broker = await connection();
-      const mailbox = tasks.mailboxOf(id) ?? (await broker.getTask({ id, mailbox: undefined }))?.mailbox;
-      if (mailbox === undefined) throw notOpen(id, 'not_found');
-      const { number } = await broker.answer({ mailbox, id }, answer, {
-        id: inputIdOf(question, answer),
-        question,
+      return approvals.reply(broker, context, async () => {
+        const mailbox = tasks.mailboxOf(id) ?? (await broker.getTask({ id, mailbox: undefined }))?.mailbox;
+        if (mailbox === undefined) throw notOpen(id, 'not_found');
+        const task = { mailbox, id };
+        const asked = approvals.asksPerson(context)
+          ? await findQuestion(broker, clock, task, question)
+          : undefined;
+        // The model's answer is dropped, and the wait shows the approval to the person.
+        if (asked && isApproval(asked)) return task;
+        // With the number, the answer can't reach an approval that was asked after the lookup.
+        return { ...task, input: await sendAnswer(broker, task, answer, asked?.number ?? question) };
       });
-      // The answer to a descendant has the number of its question, and leaves an earlier question of the task open.
-      return waitForReply(broker, { id, mailbox, input: number === question ? 0 : number }, context, options);
     },
   );
 
@@ -212,21 +216,16 @@ export function mcpServer<Broker extends BrokerClient>(options: McpOptions<Broke
   if (listChanged) server.server.onclose = cardTools.follow(setCardTools);
   else setCardTools(cardTools);
 
-  async function ask(task: ToolTask, context: ServerContext): Promise<CallToolResult> {
+  async function ask(task: ToolTask, context: ServerContext): Promise<ToolReply> {
     const broker = await connection();
     const { signal } = context.mcpReq;
     signal.throwIfAborted();
-    const id = await tasks.publish(broker, task);
-    signal.addEventListener('abort', () => tasks.abandon?.(id));
-    return waitForReply(broker, { id, mailbox: task.to }, context, options);
+    return approvals.reply(broker, context, async () => {
+      const id = await tasks.publish(broker, task);
+      signal.addEventListener('abort', () => tasks.abandon?.(id));
+      return { id, mailbox: task.to };
+    });
   }
 
   return server;
-}
-
-/** A repeated call has the same id, so it waits for the result again. Without the question, a repetition is not known. */
-function inputIdOf(question: number | undefined, answer: unknown): string | undefined {
-  return question === undefined
-    ? undefined
-    : `mcp-${question}-${hash('sha256', stringifyJson(answer, 'answer')).slice(0, 16)}`;
 }

@@ -1,12 +1,12 @@
 import { isDeepStrictEqual } from 'node:util';
 import type {
-  CallToolResult,
   jsonSchemaValidator,
   McpServer,
   RegisteredTool,
   ServerContext,
 } from '@modelcontextprotocol/server';
 import { fromJsonSchema } from '@modelcontextprotocol/server';
+import type { ToolReply } from '../approvals/approvals.ts';
 import type { CardTool, ToolTask } from './card-tool.ts';
 import { taskOf } from './card-tool.ts';
 import { listedNameOf } from './tool-name.ts';
@@ -17,7 +17,7 @@ import { listedNameOf } from './tool-name.ts';
  */
 export function toolSetter(
   server: McpServer,
-  ask: (task: ToolTask, context: ServerContext) => Promise<CallToolResult>,
+  ask: (task: ToolTask, context: ServerContext) => Promise<ToolReply>,
 ): (tools: readonly CardTool[]) => void {
   const current = new Map<string, { readonly tool: CardTool; readonly registered: RegisteredTool }>();
   server.server.use('tools/call', (request, context, next) => {

@@ -22,11 +22,13 @@ import { mcpServer } from '../tools.ts';
 import { ApiBroker } from './api-broker.ts';
 import type { ProtectedResource } from './protected-resource.ts';
 import { challengeOf, resourceUrl } from './protected-resource.ts';
+import { StatelessForms } from './stateless-forms.ts';
 
 /** MCP over Streamable HTTP. Each request gets its own server, so nothing ties a client to this broker. */
 export function mcpEndpoint(options: McpEndpointOptions): ExchangeHandler {
+  const forms = new StatelessForms(options.clock);
   return (exchange) =>
-    serve(exchange, options).catch((error: unknown) => sendError(exchange, error, options));
+    serve(exchange, forms, options).catch((error: unknown) => sendError(exchange, error, options));
 }
 
 /** The dependencies and limits of {@link mcpEndpoint}. */
@@ -52,7 +54,7 @@ const REFUSED = -32000;
 /** The port decides about these headers of a response. */
 const PORT_HEADERS = new Set(['cache-control', 'connection']);
 
-async function serve(exchange: Exchange, options: McpEndpointOptions): Promise<void> {
+async function serve(exchange: Exchange, forms: StatelessForms, options: McpEndpointOptions): Promise<void> {
   const { api, clock, version, taskBytes, budget, resource } = options;
   const { request, response, signal } = exchange;
   const call = {
@@ -72,12 +74,15 @@ async function serve(exchange: Exchange, options: McpEndpointOptions): Promise<v
   buffer.chargeTo(client.tenant);
   const parsedBody = parseMessage(await readBody({ request, buffer, taskBytes }));
   const broker = new ApiBroker(client, requester, exchange);
+  if (await forms.receive(parsedBody, broker)) return void response.writeHead(202).end();
+  forms.markClient(parsedBody, response);
+  const showForm = forms.isMarked(request) ? forms.show : undefined;
   const cardTools = await cardToolsFor(parsedBody, broker);
   const tasks = new TaskRunner(clock, signal);
   const connection = (): Promise<ApiBroker> => Promise.resolve(broker);
   const mayWait = isJSONRPCRequest(parsedBody) && parsedBody.method === 'tools/call';
   const handler = createMcpHandler(
-    () => mcpServer({ connection, tasks, cardTools, clock, version, waitMs }),
+    () => mcpServer({ connection, tasks, cardTools, clock, version, waitMs, showForm }),
     {
       // This server sends no notifications outside of calls.
       maxSubscriptions: 0,

@@ -4,6 +4,7 @@ import { TaskFailedError } from '../../../client/failures.ts';
 import type { StreamEvent, TaskResult } from '../../../client/index.ts';
 import { stringifyJson } from '../../../client/values/json.ts';
 import { toHubError } from '../../../std/errors.ts';
+import { isApproval } from '../approvals/form.ts';
 import type { BrokerClient } from '../broker-client.ts';
 import type { PageRequest } from './content.ts';
 import { blocksOfParts, blocksOfUpload, text } from './content.ts';
@@ -47,11 +48,12 @@ export async function questionReply(
     return text(`Task ${id} waits for the answer to a question that you may not read.`);
   const page = { id, mailbox, offset };
   const output = await outputBefore(number, eventsOf(page, source));
-  const call = JSON.stringify({ task_id: id, question: number });
   const advice = [
-    `To continue the task, call answer_question with ${call} and your answer. Ask the user if you don't know it.`,
+    nextAction(question),
     timeoutAtMs && `The question times out at ${new Date(timeoutAtMs).toISOString()}.`,
-    schema && `The answer must match this JSON Schema: ${stringifyJson(schema, 'schema')}`,
+    schema &&
+      !question.excludesCaller &&
+      `The answer must match this JSON Schema: ${stringifyJson(schema, 'schema')}`,
   ];
   const asker = subtask ? ` of its sub-task for ${subtask.mailbox}` : '';
   // The question is first, so that long output can't push it off the page.
@@ -65,6 +67,16 @@ export async function questionReply(
       ...text(advice.filter(Boolean).join('\n')).content,
     ],
   };
+}
+
+function nextAction(question: Question): string {
+  const { id, mailbox, number, answerers = [], excludesCaller } = question;
+  if (excludesCaller)
+    return `You may not answer this question: its answerers are ${answerers.join(', ')}. Tell the user that the task waits for them. Later, call get_result with ${JSON.stringify({ task_id: id, agent: mailbox })}.`;
+  const call = `call answer_question with ${JSON.stringify({ task_id: id, question: number })}`;
+  return isApproval(question)
+    ? `Only the user may approve this tool call, so don't decide yourself. Show the user the tool and all its arguments, and ask for a decision. Then ${call} and the user's decision.`
+    : `To continue the task, ${call} and the answer. Ask the user if you don't know it. If the question asks for an approval, only the user may decide.`;
 }
 
 async function streamedAnswer(page: PageRequest, source: OutputSource): Promise<ContentBlock[]> {

@@ -146,7 +146,9 @@ export function questionOf(info: TaskInfo | undefined, { input }: Waiter): Quest
   if (info === undefined) return undefined;
   // The reply has the output before the question, which is complete only when the handler has stopped.
   const own = info.state === 'suspended' ? info.question : undefined;
-  const question = own && own.number >= input ? own : info.subtaskQuestions[0];
+  const open = [...(own && own.number >= input ? [own] : []), ...info.subtaskQuestions];
+  // A question for others must not hide a question for the caller.
+  const question = open.find(({ excludesCaller }) => !excludesCaller) ?? open[0];
   return question && { ...question, id: info.id, mailbox: info.mailbox };
 }
 

@@ -8,7 +8,7 @@ import { retryable, toHubError } from '../../../std/errors.ts';
 import type { BrokerClient, TaskRef } from '../broker-client.ts';
 import { text } from '../replies/content.ts';
 import { answerReply, questionReply } from '../replies/reply.ts';
-import type { Reached, TaskRunner, Waiter } from './task-runner.ts';
+import type { Question, Reached, TaskRunner, Waiter } from './task-runner.ts';
 
 /** Timeout for finding out why there is no result yet. */
 const HINT_MS = 1000;
@@ -33,14 +33,15 @@ export interface WaitOptions<Broker extends BrokerClient> {
 
 /**
  * The answer or the question of a task or, if the task takes long, how to get them later. A cancelled call leaves the
- * task running.
+ * task running. `intercept` may replace the reply to a question.
  */
-export async function waitForReply<Broker extends BrokerClient>(
+export async function waitForReply<Broker extends BrokerClient, Reply>(
   broker: Broker,
   { id, mailbox, offset = 0, input = 0 }: AwaitedTask,
   { mcpReq }: ServerContext,
   { tasks, clock, waitMs }: WaitOptions<Broker>,
-): Promise<CallToolResult> {
+  intercept: (question: Question) => Promise<Reply> | undefined,
+): Promise<CallToolResult | Reply> {
   const within = async <T>(ms: number, run: (signal: AbortSignal) => Promise<T>): Promise<T> => {
     const timeout = new AbortController();
     const timer = clock.after(ms, () => timeout.abort());
@@ -59,6 +60,8 @@ export async function waitForReply<Broker extends BrokerClient>(
   const reached = await within(waitMs, (signal) =>
     tasks.wait(broker, { id, mailbox }, { signal, onProgress, input }),
   );
+  const intercepted = reached && !(reached instanceof TaskResult) ? intercept(reached) : undefined;
+  if (intercepted !== undefined) return intercepted;
   if (reached !== undefined)
     return within(OUTPUT_MS, (signal) => replyTo(broker, id, reached, offset, signal));
   mcpReq.signal.throwIfAborted();

@@ -152,7 +152,7 @@ const RESPONSE_HEADERS = new Map([
 ]);
 
 const EXPOSED_HEADERS =
-  'location, retry-after, x-request-id, accept-ranges, content-range, etag, repr-digest, www-authenticate';
+  'location, retry-after, x-request-id, accept-ranges, content-range, etag, repr-digest, www-authenticate, mcp-session-id';
 
 const PREFLIGHT_HEADERS = {
   'access-control-allow-methods': 'GET, POST, PUT, DELETE',
