@@ -1026,7 +1026,7 @@ type WaitOpened struct {
 	Kind WaitKind `protobuf:"varint,2,opt,name=kind,proto3,enum=agenthub.v1.WaitKind" json:"kind,omitempty"`
 	// Required for `ASK` and `RECEIVE`.
 	Question *Content `protobuf:"bytes,3,opt,name=question,proto3" json:"question,omitempty"`
-	// A JSON Schema for the answer, of at most 32 KiB. Optional.
+	// A JSON Schema for the answer, of at most 32 KiB. Optional. Early inputs that do not match are dropped.
 	Schema string `protobuf:"bytes,4,opt,name=schema,proto3" json:"schema,omitempty"`
 	// Required for `RECEIVE` and `TAKE`. At most 256 bytes.
 	InputName string `protobuf:"bytes,5,opt,name=input_name,json=inputName,proto3" json:"input_name,omitempty"`
@@ -1150,9 +1150,11 @@ type WaitEnded struct {
 	// The numbers of its `input` or `early_input` events: one, or any number for `WAIT_KIND_TAKE`.
 	InputNumbers []uint32 `protobuf:"varint,3,rep,packed,name=input_numbers,json=inputNumbers,proto3" json:"input_numbers,omitempty"`
 	// Unix milliseconds.
-	AtMs          int64 `protobuf:"varint,4,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	AtMs int64 `protobuf:"varint,4,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
+	// Those of `input_numbers` whose text the handler must read as JSON, because of the wait's schema.
+	JsonInputNumbers []uint32 `protobuf:"varint,5,rep,packed,name=json_input_numbers,json=jsonInputNumbers,proto3" json:"json_input_numbers,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *WaitEnded) Reset() {
@@ -1211,6 +1213,13 @@ func (x *WaitEnded) GetAtMs() int64 {
 		return x.AtMs
 	}
 	return 0
+}
+
+func (x *WaitEnded) GetJsonInputNumbers() []uint32 {
+	if x != nil {
+		return x.JsonInputNumbers
+	}
+	return nil
 }
 
 // A run of the handler has ended, because it was only waiting. A `Question` or a `Wait` may follow.
@@ -2477,7 +2486,10 @@ type JournalSummary struct {
 	Warnings    []*ReplayWarning `protobuf:"bytes,9,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	ReplayPlan  *ReplayPlan      `protobuf:"bytes,10,opt,name=replay_plan,json=replayPlan,proto3" json:"replay_plan,omitempty"`
 	// The distinct senders of the named inputs in `early_inputs` and `waits`.
-	Senders       []*InputSender `protobuf:"bytes,11,rep,name=senders,proto3" json:"senders,omitempty"`
+	Senders []*InputSender `protobuf:"bytes,11,rep,name=senders,proto3" json:"senders,omitempty"`
+	// The number and the size of all inputs that have arrived early. They have their own limits.
+	EarlyCount    uint32 `protobuf:"varint,12,opt,name=early_count,json=earlyCount,proto3" json:"early_count,omitempty"`
+	EarlyBytes    uint64 `protobuf:"varint,13,opt,name=early_bytes,json=earlyBytes,proto3" json:"early_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2587,6 +2599,20 @@ func (x *JournalSummary) GetSenders() []*InputSender {
 		return x.Senders
 	}
 	return nil
+}
+
+func (x *JournalSummary) GetEarlyCount() uint32 {
+	if x != nil {
+		return x.EarlyCount
+	}
+	return 0
+}
+
+func (x *JournalSummary) GetEarlyBytes() uint64 {
+	if x != nil {
+		return x.EarlyBytes
+	}
+	return 0
 }
 
 type WaitSummary struct {
@@ -2735,7 +2761,9 @@ type EarlyInput struct {
 	Number uint32 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`
 	Id     string `protobuf:"bytes,3,opt,name=id,proto3" json:"id,omitempty"`
 	// The position of its sender in `JournalSummary.senders`, from 1; 0 if the sender is unknown.
-	Sender        uint32 `protobuf:"varint,4,opt,name=sender,proto3" json:"sender,omitempty"`
+	Sender uint32 `protobuf:"varint,4,opt,name=sender,proto3" json:"sender,omitempty"`
+	// For the input of a wait: see `WaitEnded.json_input_numbers`.
+	IsJson        bool `protobuf:"varint,5,opt,name=is_json,json=isJson,proto3" json:"is_json,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2796,6 +2824,13 @@ func (x *EarlyInput) GetSender() uint32 {
 		return x.Sender
 	}
 	return 0
+}
+
+func (x *EarlyInput) GetIsJson() bool {
+	if x != nil {
+		return x.IsJson
+	}
+	return false
 }
 
 // The first events of a task, which are stored in blobs so that the rest fits into a log record.
@@ -3430,12 +3465,13 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\rsleeps_before\x18\t \x01(\rR\fsleepsBefore\x12\x1c\n" +
 	"\tanswerers\x18\n" +
 	" \x03(\tR\tanswerersB\x0e\n" +
-	"\f_duration_ms\"}\n" +
+	"\f_duration_ms\"\xab\x01\n" +
 	"\tWaitEnded\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12&\n" +
 	"\x03end\x18\x02 \x01(\x0e2\x14.agenthub.v1.WaitEndR\x03end\x12#\n" +
 	"\rinput_numbers\x18\x03 \x03(\rR\finputNumbers\x12\x13\n" +
-	"\x05at_ms\x18\x04 \x01(\x03R\x04atMs\"Z\n" +
+	"\x05at_ms\x18\x04 \x01(\x03R\x04atMs\x12,\n" +
+	"\x12json_input_numbers\x18\x05 \x03(\rR\x10jsonInputNumbers\"Z\n" +
 	"\tSuspended\x122\n" +
 	"\x06scopes\x18\x01 \x03(\v2\x1a.agenthub.v1.ScopePositionR\x06scopes\x12\x19\n" +
 	"\bquiet_ms\x18\x02 \x01(\rR\aquietMs\"A\n" +
@@ -3536,7 +3572,7 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\vRoutedInput\x12\x17\n" +
 	"\aid_hash\x18\x01 \x01(\x06R\x06idHash\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\rR\x04node\x12\x14\n" +
-	"\x05event\x18\x03 \x01(\rR\x05event\"\x8e\x04\n" +
+	"\x05event\x18\x03 \x01(\rR\x05event\"\xd0\x04\n" +
 	"\x0eJournalSummary\x12\x1b\n" +
 	"\thas_steps\x18\x01 \x01(\bR\bhasSteps\x120\n" +
 	"\x14attempts_at_progress\x18\x02 \x01(\rR\x12attemptsAtProgress\x12\x1d\n" +
@@ -3551,7 +3587,11 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\vreplay_plan\x18\n" +
 	" \x01(\v2\x17.agenthub.v1.ReplayPlanR\n" +
 	"replayPlan\x122\n" +
-	"\asenders\x18\v \x03(\v2\x18.agenthub.v1.InputSenderR\asenders\"\x99\x03\n" +
+	"\asenders\x18\v \x03(\v2\x18.agenthub.v1.InputSenderR\asenders\x12\x1f\n" +
+	"\vearly_count\x18\f \x01(\rR\n" +
+	"earlyCount\x12\x1f\n" +
+	"\vearly_bytes\x18\r \x01(\x04R\n" +
+	"earlyBytes\"\x99\x03\n" +
 	"\vWaitSummary\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12)\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x15.agenthub.v1.WaitKindR\x04kind\x12\x1d\n" +
@@ -3567,13 +3607,14 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\x06inputs\x18\n" +
 	" \x03(\v2\x17.agenthub.v1.EarlyInputR\x06inputs\x12!\n" +
 	"\ftimers_since\x18\v \x01(\rR\vtimersSince\x12\x1c\n" +
-	"\tanswerers\x18\f \x03(\tR\tanswerers\"`\n" +
+	"\tanswerers\x18\f \x03(\tR\tanswerers\"y\n" +
 	"\n" +
 	"EarlyInput\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\rR\x06number\x12\x0e\n" +
 	"\x02id\x18\x03 \x01(\tR\x02id\x12\x16\n" +
-	"\x06sender\x18\x04 \x01(\rR\x06sender\"=\n" +
+	"\x06sender\x18\x04 \x01(\rR\x06sender\x12\x17\n" +
+	"\ais_json\x18\x05 \x01(\bR\x06isJson\"=\n" +
 	"\fSealedEvents\x12-\n" +
 	"\x05parts\x18\x01 \x03(\v2\x17.agenthub.v1.SealedPartR\x05parts\"\xd1\x02\n" +
 	"\n" +
