@@ -1,5 +1,6 @@
 /** The requests to the OpenID provider. The console is a public client, which proves its requests with PKCE. */
 import * as oauth from 'oauth4webapi';
+import { renewalScope, signInScope, signOutParameters } from './dialects.ts';
 import { explained, SsoError } from './errors.ts';
 
 const TIMEOUT_MS = 10_000;
@@ -73,7 +74,7 @@ export async function authorizationRequest(
       client_id: provider.clientId,
       response_type: 'code',
       redirect_uri: redirectUri,
-      scope: [...new Set(['openid', ...provider.scopes])].join(' '),
+      scope: signInScope(provider),
       state: challenge.state,
       nonce: challenge.nonce,
       code_challenge: await oauth.calculatePKCECodeChallenge(challenge.verifier),
@@ -122,14 +123,23 @@ export function refresh(provider: Provider, old: Tokens): Promise<Tokens> {
     const { metadata } = provider;
     const client = clientOf(provider);
     const requestedAt = Date.now();
-    const response = await oauth.refreshTokenGrantRequest(
-      metadata,
-      client,
-      oauth.None(),
-      old.refreshToken!,
-      tokenRequestOptions(provider),
-    );
-    const issued = await oauth.processRefreshTokenResponse(metadata, client, response);
+    const renew = async (scope?: string): Promise<oauth.TokenEndpointResponse> => {
+      const response = await oauth.refreshTokenGrantRequest(
+        metadata,
+        client,
+        oauth.None(),
+        old.refreshToken!,
+        tokenRequestOptions(provider, scope),
+      );
+      return oauth.processRefreshTokenResponse(metadata, client, response);
+    };
+    const scope = renewalScope(provider);
+    const issued = await renew(scope).catch((error: unknown) => {
+      // The provider has granted fewer scopes than were requested. Without `scope`, it renews the granted ones.
+      if (scope && error instanceof oauth.ResponseBodyError && error.error === 'invalid_scope')
+        return renew();
+      throw error;
+    });
     const subject = oauth.getValidatedIdTokenClaims(issued)?.sub ?? old.subject;
     if (subject !== old.subject) throw new SsoError('The provider has issued a token for another user.');
     return {
@@ -164,8 +174,7 @@ export function signOutUrl(
   if (provider.metadata.end_session_endpoint === undefined) return undefined;
   return endpointOf(provider, 'end_session_endpoint', [
     ['client_id', provider.clientId],
-    ...(signOutHint === undefined ? [] : [['id_token_hint', signOutHint] as const]),
-    ['post_logout_redirect_uri', redirectUri],
+    ...Object.entries(signOutParameters(provider, signOutHint, redirectUri)),
   ]);
 }
 
@@ -203,10 +212,11 @@ function clientOf({ clientId }: Provider): oauth.Client {
 }
 
 /** Without its `resource` (RFC 8707), a token request may get a token for another audience. */
-function tokenRequestOptions(provider: Provider): oauth.TokenEndpointRequestOptions {
+function tokenRequestOptions(provider: Provider, scope?: string): oauth.TokenEndpointRequestOptions {
   const additionalParameters = [...new URLSearchParams(provider.parameters)].filter(
     ([name]) => name === 'resource',
   );
+  if (scope !== undefined) additionalParameters.push(['scope', scope]);
   return { ...requestOptions(provider), additionalParameters };
 }
 

@@ -11,6 +11,7 @@ import { secureContext } from '../tls/certificates.ts';
 import { closeUntrusted } from '../tls/close-untrusted.ts';
 import type { TlsSource } from '../tls/reloader.ts';
 import { ConnectionQuota } from './connection-quota.ts';
+import { MAX_HEADER_BYTES, refuseUnparsed } from './parse-errors.ts';
 import { routeCaller } from './route-caller.ts';
 import type { HttpResponse, Mount, Routes } from './route.ts';
 import { json } from './route.ts';
@@ -47,7 +48,6 @@ export interface HttpOptions {
   readonly tls?: TlsSource | undefined;
 }
 
-const MAX_HEADER_BYTES = 16 * 1024;
 /** The request ids that callers may choose. They are written to the log. */
 const REQUEST_ID = /^[\w.:-]{1,64}$/;
 /** How long pending responses may take when the server closes, in milliseconds. */
@@ -254,6 +254,7 @@ function newServer(
   const server = tls === undefined ? createServer(settings, serve) : newTlsServer(tls, settings, serve);
   server.maxConnections = options.maxConnections + (mount?.maxConnections ?? 0);
   server.timeout = requestTimeoutMs;
+  server.on('clientError', refuseUnparsed);
   return server;
 }
 

@@ -470,7 +470,7 @@ describe('refused requests', () => {
 
   test('headers above the limit are refused', async () => {
     const { port } = await start();
-    expect((await call(port, '/healthz', { headers: { 'x-long': 'x'.repeat(20_000) } })).status).toBe(431);
+    expect((await call(port, '/healthz', { headers: { 'x-long': 'x'.repeat(50_000) } })).status).toBe(431);
   });
 
   test('connections above the limit are refused', async () => {
