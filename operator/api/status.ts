@@ -176,6 +176,7 @@ export const statusSchema = z
       .object({
         backup: z.string().describe('The value of `spec.restore.backup`.'),
         completionTime: time('When a Job restored that backup, or found it restored.'),
+        warning: z.string().optional().describe('What you must repeat, because the backup predates it.'),
       })
       .optional()
       .describe('The completed restore of `spec.restore`.'),

@@ -52,7 +52,8 @@ export function planRestore(
   if (cluster.status.restore?.backup === backup) return done(cluster.status.restore);
   const wanted = restoreJob(context, backup);
   const job = restoreJobs.find(({ name }) => name === wanted.metadata.name);
-  if (job?.state === 'succeeded') return done({ backup, completionTime: formatTime(job.time) });
+  if (job?.state === 'succeeded')
+    return done({ backup, completionTime: formatTime(job.time), warning: warningOf(job) });
   const problem = obstacle(context, brokers) ?? (job && failureOf(job));
   return {
     status: cluster.status.restore,
@@ -130,6 +131,14 @@ function obstacle({ kinds }: Context, { pools }: Pick<ConditionInput, 'pools'>):
   )
     ? 'set spec.image to release 0.4.0 or later'
     : undefined;
+}
+
+/** A new cluster knows nothing of what has happened in the old one since the backup. */
+function warningOf({ name }: JobView): string {
+  return (
+    'a restore brings back data that was erased, and task tokens that were revoked, during or after the backup; ' +
+    `repeat those erasures and revocations. The log of Job ${name} identifies the backup`
+  );
 }
 
 function failureOf({ name, state, cause, lastError }: JobView): string | undefined {

@@ -22,6 +22,9 @@ export function eventsOf(input: ConditionInput, next: BrokerClusterStatus): read
   const record = (type: PlannedEvent['type'], reason: string, message: string): void =>
     void events.push({ type, reason, message });
 
+  if (next.restore?.warning !== undefined && next.restore.backup !== before.restore?.backup)
+    record('Warning', 'Restored', next.restore.warning);
+
   for (const pool of pools) {
     const previous = before.pools?.find(({ name }) => name === pool.pool.name);
     const where = pools.length > 1 ? `Pool ${pool.pool.name}: ` : '';

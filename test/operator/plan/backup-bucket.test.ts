@@ -141,6 +141,17 @@ describe('spec.restore', () => {
     expect(opened(planned(spec, withJob({ state: 'succeeded' })))).toBe(3);
   });
 
+  test('the status and one Event say that erasures and revocations must be repeated', () => {
+    const first = planned(spec, withJob({ state: 'succeeded' }));
+    const later = planned(spec, {}, first.status);
+    const message = expect.stringContaining('repeat those erasures and revocations');
+    expect([first, later].map(({ events }) => events.filter(({ reason }) => reason === 'Restored'))).toEqual([
+      [{ type: 'Warning', reason: 'Restored', message }],
+      [],
+    ]);
+    expect(later.status.restore.warning).toEqual(message);
+  });
+
   test('the status proves only the backup that it names', () => {
     const { status } = planned(spec, withJob({ state: 'succeeded' }));
     expect(objectOf(planned(spec, {}, status), 'Job')).toBeUndefined();
