@@ -128,6 +128,10 @@ func Connect(ctx context.Context, address string, options *Options) (*Client, er
 		<-c.session.terminated
 		return nil, fmt.Errorf("no connection to %s: %w", strings.Join(dialer.addresses, ","), err)
 	}
+	c.session.mu.Lock()
+	defer c.session.mu.Unlock()
+	c.agent = cmp.Or(options.Agent, c.session.ownRequester, c.agent)
+	c.inbox.agent = c.agent
 	return c, nil
 }
 

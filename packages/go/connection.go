@@ -286,7 +286,7 @@ func (s *session) welcomed(l *link, welcome *pb.Welcome) {
 	s.proxyCuts.connected(welcome.Broker, welcome.Resumed)
 	l.signal()
 	s.id, s.limits, s.level, s.clusterLevel = welcome.SessionId, welcome.Limits, welcome.Level, welcome.Level
-	s.namespace = welcome.Namespace
+	s.namespace, s.ownRequester = welcome.Namespace, welcome.OwnRequester
 	s.heartbeat = time.Duration(cmp.Or(welcome.HeartbeatMs, 3000)) * time.Millisecond
 	for _, each := range s.held {
 		if !welcome.Resumed {

@@ -34,6 +34,8 @@ type session struct {
 	limits *pb.Limits
 	// The namespace that the broker has named. Empty for the default one.
 	namespace string
+	// The requester that the policy gives this caller, or empty.
+	ownRequester string
 	// The feature level of the broker, and the one that all brokers of its cluster support.
 	level, clusterLevel uint32
 	heartbeat           time.Duration

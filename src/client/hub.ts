@@ -296,7 +296,7 @@ export class Hub implements AsyncDisposable {
    *
    * @throws HubError `invalid` if neither the argument nor the connection names an agent.
    */
-  results(agent = this.options.agent): AsyncIterableIterator<TaskResult> {
+  results(agent = this.defaultRequester): AsyncIterableIterator<TaskResult> {
     if (agent === '') {
       const message =
         'results() needs an agent: name one here or in connect(), and publish with it as the requester';
@@ -723,9 +723,8 @@ export class Hub implements AsyncDisposable {
 
   private prepareTask(task: TaskInput, idOf?: IdDerivation): OutgoingTask {
     checkIsTask(task);
-    const { agent } = this.options;
     if (task.id) this.chosenIds.set(task.id, true);
-    const outgoing = fieldsOf(task, this.session.taskIds, agent);
+    const outgoing = fieldsOf(task, this.session.taskIds, this.defaultRequester);
     checkSupported(outgoing, this.featureLevel);
     if (idOf === undefined) return outgoing;
     if (outgoing.upload === undefined) return this.withDerivedId(outgoing, idOf);
@@ -738,9 +737,13 @@ export class Hub implements AsyncDisposable {
     return { ...outgoing, id: derivedId, hasChosenId: true, hasDerivedId: true };
   }
 
+  private get defaultRequester(): string {
+    return this.options.agent || this.session.ownRequester;
+  }
+
   /** The agent that gets the results: the given one, that of the connection, or a name unique to the connection. */
   private requester(agent: string | undefined): string {
-    return agent || this.options.agent || `${GENERATED_NAME_PREFIX}${this.session.taskIds.token}`;
+    return agent || this.defaultRequester || `${GENERATED_NAME_PREFIX}${this.session.taskIds.token}`;
   }
 
   private agentFor({ agent }: Pick<WorkOptions, 'agent'>): string {

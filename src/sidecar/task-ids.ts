@@ -1,5 +1,6 @@
 import { hash } from 'node:crypto';
 import type { Message } from '@a2a-js/sdk';
+import { isOwnRequester } from '../core/own-requester.ts';
 import { BoundedCache } from '../std/collections/bounded-cache.ts';
 
 const REMEMBERED = 50_000;
@@ -18,7 +19,7 @@ export interface TaskIds {
 
 /** Options of {@link ServerIds}. */
 export interface ServerIdsOptions {
-  /** Whether each requester has its own contexts at the server. */
+  /** Whether each requester has its own contexts at the server. The requesters of `#caller` always have. */
   readonly separateContexts: boolean;
   readonly warn: (message: string) => void;
 }
@@ -51,7 +52,7 @@ export class ServerIds {
       },
       contextAtServer: (contextId) => {
         if (contextId === '') return '';
-        if (this.#options.separateContexts) return uuidOf(keyOf(contextId));
+        if (this.#options.separateContexts || isOwnRequester(requester)) return uuidOf(keyOf(contextId));
         this.#warnIfShared(contextId, requester);
         return contextId;
       },

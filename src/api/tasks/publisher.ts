@@ -18,17 +18,20 @@ export class Publisher {
   private readonly quotas: Quotas;
   private readonly payloads: Pick<Payloads, 'claim'>;
   private readonly lookup: Pick<TaskLookup, 'checkScheduleChange'>;
+  private readonly idCheck: IdCheck | undefined;
 
   constructor(
     broker: Pick<Broker, 'log' | 'advisor'>,
     quotas: Quotas,
     payloads: Pick<Payloads, 'claim'>,
     lookup: Pick<TaskLookup, 'checkScheduleChange'>,
+    idCheck?: IdCheck,
   ) {
     this.broker = broker;
     this.quotas = quotas;
     this.payloads = payloads;
     this.lookup = lookup;
+    this.idCheck = idCheck;
   }
 
   /**
@@ -77,7 +80,7 @@ export class Publisher {
   private prepare(
     caller: Caller,
     permissions: Permissions,
-    { bytes, tasks, checked, metadata }: Batch,
+    batch: Batch,
     {
       origin,
       reads,
@@ -86,8 +89,14 @@ export class Publisher {
       suggestions,
       guard,
     }: SessionContext & Partial<Pick<PublishContext, 'guard'>>,
-    done: (outcome: PublishOutcome) => void,
+    respond: (outcome: PublishOutcome) => void,
   ): () => void {
+    const { bytes, tasks, metadata } = batch;
+    // A batch with a guard of its own may name requesters that the caller may not be.
+    const wrapped =
+      permissions.ownRequester === '' || guard ? undefined : this.idCheck?.wrap(caller, batch, respond);
+    const checked = wrapped?.checked ?? batch.checked;
+    const done = wrapped?.done ?? respond;
     const { names } = caller;
     const reservation = this.quotas.reserveBytes(caller, tasks.bytes);
     let details: AckDetails | undefined;
@@ -129,6 +138,16 @@ export class Publisher {
     };
     return () => this.quotas.namespaceOf(caller).intake.publish(bytes, tasks, context);
   }
+}
+
+/** Checks the ids of a caller that has its own requester. */
+export interface IdCheck {
+  /** Returns the replacements for `batch.checked` and for `done`. */
+  wrap(
+    caller: Caller,
+    batch: Batch,
+    done: (outcome: PublishOutcome) => void,
+  ): { readonly checked: ReadonlySet<number>; readonly done: (outcome: PublishOutcome) => void };
 }
 
 /** Serialized `agenthub.v1.Task` messages that are published together. */

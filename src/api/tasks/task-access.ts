@@ -39,6 +39,18 @@ export function requireSearchAccess(
   caller.require({ verb: 'read', resource: mailbox === '' || text !== '' ? BROADCAST : mailbox }, 'mailbox');
 }
 
+/** Narrows a filter without a requester to the caller's own tasks, if the caller has no right to the others. */
+export function narrowToOwnTasks(
+  caller: Caller,
+  filter: { readonly mailbox: string; requester: string },
+): void {
+  const permissions = caller.currentPermissions();
+  if (filter.requester !== '' || permissions.ownRequester === '') return;
+  const resource = filter.mailbox || BROADCAST;
+  if (permissions.may({ verb: 'read', resource }) || permissions.may({ verb: 'manage', resource })) return;
+  filter.requester = caller.names.qualify(permissions.ownRequester, 'requester');
+}
+
 /** See `Client.defaultRequester`. The name is unqualified. */
 export function defaultRequesterOf({ principal, permissions, names }: Caller): string {
   if (permissions.ownRequester !== '') return permissions.ownRequester;

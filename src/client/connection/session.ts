@@ -125,6 +125,8 @@ export class Session implements ServerFrameVisitor {
   featureLevel = 0;
   /** The namespace of the session; empty for the default one. */
   namespace = '';
+  /** The requester that the policy gives this caller, or empty. */
+  ownRequester = '';
   /** The address that a broker has redirected the session to, or empty. */
   private redirectAddress = '';
   /**
@@ -452,6 +454,7 @@ export class Session implements ServerFrameVisitor {
     this.id = sessionId;
     this.featureLevel = welcome.level;
     this.namespace = welcome.namespace;
+    this.ownRequester = welcome.ownRequester;
     this.publisher.taskBytes = limits?.taskBytes || Infinity;
     this.settler.taskBytes = this.publisher.taskBytes;
     this.leaseUpdates.taskBytes = this.publisher.taskBytes;

@@ -15,7 +15,7 @@ import type { TaskRecord } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import { END_STATES, UNFINISHED_STATES } from '../../../wire/native/tasks/task-state.ts';
 import { maySeeDetails, redact } from '../lookup.ts';
 import { mayReadOutput } from '../output-access.ts';
-import { isRequestedBy, requireListAccess, requireSearchAccess } from '../task-access.ts';
+import { isRequestedBy, narrowToOwnTasks, requireListAccess, requireSearchAccess } from '../task-access.ts';
 import { readablePage } from './readable-page.ts';
 
 /** A task in a page of {@link TaskLists.searchUnfinished}. */
@@ -53,6 +53,7 @@ export class TaskLists {
     return names.call(unqualified, async (request) => {
       const { mailbox, states } = request;
       if (mailbox !== '') checkQualified(mailbox, 'mailbox');
+      narrowToOwnTasks(caller, request);
       requireListAccess(caller, request);
       if (mailbox !== '' && !isRequestedBy(permissions, request)) {
         const readDead = { verb: 'read', resource: deadMailbox(sourceMailbox(mailbox)) } as const;
@@ -75,6 +76,7 @@ export class TaskLists {
     const { names } = caller;
     const request = names.qualifyMessage(unqualified);
     if (request.mailbox !== '') checkQualified(request.mailbox, 'mailbox');
+    narrowToOwnTasks(caller, request);
     requireListAccess(caller, request);
     if (request.text !== '') requireSearchAccess(caller, request);
     const page = await this.services.shardTasks.search({ namespace: names.namespace, request });
@@ -96,6 +98,7 @@ export class TaskLists {
     const { caller } = this;
     return caller.names.call(unqualified, (request) => {
       if (request.mailbox !== '') checkQualified(request.mailbox, 'mailbox');
+      narrowToOwnTasks(caller, request);
       requireSearchAccess(caller, request);
       if (!request.states.every((state) => END_STATES.includes(state)))
         throw invalid(

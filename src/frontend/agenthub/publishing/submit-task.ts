@@ -24,8 +24,11 @@ const MAX_POLLS = 100;
 export async function submitTask(context: CallContext, task: NativeTask, message: Message): Promise<string> {
   const { client, random } = context;
   const { id, to, requester } = task;
-  const publish = async (run: number | string): Promise<boolean> =>
-    !(await client.publishTask({ ...task, id: runId(id, run) }, { checkDuplicate: true })).isDuplicate;
+  const publish = async (run: number | string): Promise<boolean> => {
+    const published = client.publishTask({ ...task, id: runId(id, run) }, { checkDuplicate: true });
+    // A conflict means that another user's task has the id.
+    return (await unless(['conflict'], published))?.isDuplicate === false;
+  };
   if (to === BROADCAST) {
     // A publish can't tell whether the id of a broadcast is in use, and a lookup misses concurrent and hidden tasks.
     const free = client.notices.claim(id);
