@@ -25,6 +25,7 @@ import type { Exchange } from '../../../transport/http/api/exchange.ts';
 import { ByteWriter } from '../../../wire/codec/bytes.ts';
 import { Admin } from '../../../wire/gen/agenthub/v1/admin_pb.ts';
 import {
+  Broker,
   CancelTaskRequestSchema,
   GetTaskRequestSchema,
   ListTasksRequestSchema,
@@ -137,6 +138,7 @@ export class ApiBroker implements BrokerClient {
     request: MessageInitShape<I>,
   ): Promise<MessageShape<O>> {
     const methods = new Map<DescMethod, (message: never) => Promise<Message>>([
+      [Broker.method.getTask, (message) => this.#client.getTask(message)],
       [Registry.method.listCards, (message) => this.#client.registry.list(message)],
       [Admin.method.listAgents, (message) => this.#administrator().admin.listAgents(message)],
       [Admin.method.listMailboxes, (message) => this.#administrator().admin.listMailboxes(message)],

@@ -4,6 +4,7 @@ import { stringifyJson } from '../../../client/values/json.ts';
 import type { TaskName } from '../../../core/task-name.ts';
 import type { Clock } from '../../../std/clock.ts';
 import { HubError } from '../../../std/errors.ts';
+import { Broker } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { BrokerClient } from '../broker-client.ts';
 
 /** Timeout for finding a question among a task's events. Without it, a wrong number would wait for that event. */
@@ -22,6 +23,17 @@ export async function sendAnswer(
   });
   // The answer to a descendant has the number of its question, and leaves an earlier question of the task open.
   return number === question ? 0 : number;
+}
+
+/** Whether the `answerers` of a question include the caller. Only the broker knows the caller's name and groups. */
+export async function isAnswerer(
+  broker: BrokerClient,
+  { mailbox, id }: TaskName,
+  { answerers = [] }: OpenQuestion,
+): Promise<boolean> {
+  if (answerers.length === 0) return true;
+  const request = { mailbox, taskId: id, answerers: [...answerers], includeHistory: true };
+  return (await broker.call(Broker.method.getTask, request)).isAnswerer;
 }
 
 /** The questions that a task shows: its own, and those of its descendants. */

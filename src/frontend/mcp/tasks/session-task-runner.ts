@@ -135,10 +135,10 @@ export class SessionTaskRunner extends TaskRunner<SessionClient> {
     waiter: Waiter,
   ): Promise<Question | undefined> {
     while (task.waiters.has(waiter)) {
-      const question = questionOf(
-        await broker.getTask({ mailbox: task.to, id }).catch(() => undefined),
-        waiter,
-      );
+      const question = await broker
+        .getTask({ mailbox: task.to, id })
+        .then((info) => questionOf(broker, info, waiter))
+        .catch(() => undefined);
       if (question !== undefined) return question;
       await sleep(this.clock, POLL_MS);
     }

@@ -7,6 +7,7 @@ import { sleep } from '../../../std/clock.ts';
 import { HubError, invalid, retryable, toHubError } from '../../../std/errors.ts';
 import type { BrokerClient, TaskRef } from '../broker-client.ts';
 import type { ToolTask } from '../cards/card-tool.ts';
+import { isAnswerer } from './answers.ts';
 import { mailboxIn, newTaskId } from './task-id.ts';
 
 /** The interval of lookups if a client can't follow a task, or a lookup has failed, in milliseconds. */
@@ -66,7 +67,8 @@ export class TaskRunner<Broker extends BrokerClient = BrokerClient> {
           info.result ??
           (hasEnded(info.state)
             ? await this.storedResult(broker, { id, mailbox }, info)
-            : (observe(info, waiter) ?? (await follow(broker, { id, mailbox }, { ...waiter, signal }))));
+            : ((await observe(broker, info, waiter)) ??
+              (await follow(broker, { id, mailbox }, { ...waiter, signal }))));
         if (reached !== undefined) return reached;
       } catch (error) {
         // The task is published, and an error that invites a retry would make the model publish it again.
@@ -117,6 +119,8 @@ export interface Waiter {
 /** The open question of a task, or of one of its descendants. */
 export interface Question extends OpenQuestion {
   readonly subtask?: TaskName;
+  /** Whether the caller is not among its `answerers`. */
+  readonly excludesCaller: boolean;
   readonly id: string;
   readonly mailbox: string;
 }
@@ -128,28 +132,38 @@ async function follow(broker: BrokerClient, task: TaskName, waiter: Waiter): Pro
     if (last?.kind === 'end') return resultOf(broker, task, last);
     // A later page may answer the question. An owner of release 0.2.0 sends empty pages instead of progress.
     const needsLookup = hasQuestion || (!last && !progress);
-    const question = needsLookup && observe(await broker.getTask(task), waiter);
+    const question = needsLookup && (await observe(broker, await broker.getTask(task), waiter));
     if (question) return question;
   }
   return undefined;
 }
 
 /** Reports the progress of a task that was looked up, or returns its open question. */
-function observe(info: TaskInfo | undefined, waiter: Waiter): Question | undefined {
-  const question = questionOf(info, waiter);
+async function observe(
+  broker: BrokerClient,
+  info: TaskInfo | undefined,
+  waiter: Waiter,
+): Promise<Question | undefined> {
+  const question = await questionOf(broker, info, waiter);
   if (!question && info?.progress) waiter.onProgress(info.progress);
   return question;
 }
 
 /** The task's own question, unless the waiter has answered it, or else the oldest open question of a descendant. */
-export function questionOf(info: TaskInfo | undefined, { input }: Waiter): Question | undefined {
+export async function questionOf(
+  broker: BrokerClient,
+  info: TaskInfo | undefined,
+  { input }: Waiter,
+): Promise<Question | undefined> {
   if (info === undefined) return undefined;
   // The reply has the output before the question, which is complete only when the handler has stopped.
   const own = info.state === 'suspended' ? info.question : undefined;
   const open = [...(own && own.number >= input ? [own] : []), ...info.subtaskQuestions];
+  const task = { id: info.id, mailbox: info.mailbox };
   // A question for others must not hide a question for the caller.
-  const question = open.find(({ excludesCaller }) => !excludesCaller) ?? open[0];
-  return question && { ...question, id: info.id, mailbox: info.mailbox };
+  for (const [first] of Map.groupBy(open, ({ answerers }) => answerers?.join('\n')).values())
+    if (await isAnswerer(broker, task, first!)) return { ...first!, ...task, excludesCaller: false };
+  return open[0] && { ...open[0], ...task, excludesCaller: true };
 }
 
 /** An incomplete end lacks either earlier events or the payload. */
