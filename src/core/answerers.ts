@@ -1,11 +1,14 @@
 /** Who may answer a question. See `agenthub.v1.Question.answerers`. Pure. */
 import { HubError, invalid } from '../std/errors.ts';
 import { Glob } from '../std/glob.ts';
+import { ownRequesterOf } from './own-requester.ts';
 
 /** The principal that has sent an input, with its groups at that time. */
 export interface Sender {
   readonly name: string;
   readonly groups: readonly string[];
+  /** Whether `groups` may be incomplete. */
+  readonly hasUnknownGroups: boolean;
 }
 
 /** The name of a task token's holder is this prefix, and the name of the token's creator. */
@@ -15,6 +18,11 @@ const GROUP_PREFIX = 'group:';
 const MAX_PATTERNS = 32;
 const MAX_PATTERN_BYTES = 512;
 const PATTERN = /^!?(\*|loopback|anonymous|(group|token|jwt|serviceaccount|cert|task-token):\P{Cc}+)$/u;
+
+/** A sender as a plain object. */
+export function plainSender({ name, groups, hasUnknownGroups }: Sender): Sender & { groups: string[] } {
+  return { name, groups: [...groups], hasUnknownGroups };
+}
 
 /** @throws HubError `invalid` unless the patterns are well-formed, and at least one of them is no exclusion. */
 export function checkAnswerers(answerers: readonly string[], field = 'answerers'): void {
@@ -60,14 +68,15 @@ function isExclusion(pattern: string): boolean {
 
 function matches(pattern: string, { name, groups }: Sender): boolean {
   const glob = new Glob(pattern);
-  if (!pattern.startsWith(GROUP_PREFIX)) return glob.matches(name);
+  // A handler may name the requester of its task, which is an escaped form of the principal.
+  if (!pattern.startsWith(GROUP_PREFIX)) return glob.matches(name) || pattern === ownRequesterOf(name);
   return groups.some((group) => glob.matches(GROUP_PREFIX + group));
 }
 
 /** An excluded principal must not answer through a task token, which has its creator's name and not the groups. */
 function excludes(pattern: string, sender: Sender): boolean {
   if (matches(pattern, sender)) return true;
-  if (!sender.name.startsWith(TASK_TOKEN_PREFIX)) return false;
-  const creator = sender.name.slice(TASK_TOKEN_PREFIX.length);
-  return pattern.startsWith(GROUP_PREFIX) || new Glob(pattern).matches(creator);
+  const isTaskToken = sender.name.startsWith(TASK_TOKEN_PREFIX);
+  if (pattern.startsWith(GROUP_PREFIX)) return isTaskToken || sender.hasUnknownGroups;
+  return isTaskToken && matches(pattern, { ...sender, name: sender.name.slice(TASK_TOKEN_PREFIX.length) });
 }

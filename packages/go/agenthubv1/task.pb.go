@@ -993,11 +993,13 @@ func (x *Input) GetOnBehalfOf() string {
 
 // The principal that has sent an input, with its groups at that time.
 type InputSender struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Groups        []string               `protobuf:"bytes,2,rep,name=groups,proto3" json:"groups,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Name   string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Groups []string               `protobuf:"bytes,2,rep,name=groups,proto3" json:"groups,omitempty"`
+	// The credentials may lack some groups, so every exclusion of a group applies.
+	HasUnknownGroups bool `protobuf:"varint,3,opt,name=has_unknown_groups,json=hasUnknownGroups,proto3" json:"has_unknown_groups,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *InputSender) Reset() {
@@ -1042,6 +1044,13 @@ func (x *InputSender) GetGroups() []string {
 		return x.Groups
 	}
 	return nil
+}
+
+func (x *InputSender) GetHasUnknownGroups() bool {
+	if x != nil {
+		return x.HasUnknownGroups
+	}
+	return false
 }
 
 // What earlier deliveries of a task left for the next one.
@@ -1660,10 +1669,11 @@ const file_agenthub_v1_task_proto_rawDesc = "" +
 	"\vanswered_by\x18\x06 \x01(\tR\n" +
 	"answeredBy\x12 \n" +
 	"\fon_behalf_of\x18\a \x01(\tR\n" +
-	"onBehalfOf\"9\n" +
+	"onBehalfOf\"g\n" +
 	"\vInputSender\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
-	"\x06groups\x18\x02 \x03(\tR\x06groups\"\xcc\x01\n" +
+	"\x06groups\x18\x02 \x03(\tR\x06groups\x12,\n" +
+	"\x12has_unknown_groups\x18\x03 \x01(\bR\x10hasUnknownGroups\"\xcc\x01\n" +
 	"\fContinuation\x12*\n" +
 	"\x05state\x18\x01 \x01(\v2\x14.agenthub.v1.ContentR\x05state\x12*\n" +
 	"\x06inputs\x18\x02 \x03(\v2\x12.agenthub.v1.InputR\x06inputs\x123\n" +

@@ -18,6 +18,7 @@ import type { TaskClient } from '../client.ts';
 import type { Download } from '../payloads/payloads.ts';
 import type { TaskAction } from '../tasks/actions.ts';
 import { possibleChanges } from '../tasks/actions.ts';
+import { senderOf } from '../tasks/answers.ts';
 import type { KnownTask } from '../tasks/rerun.ts';
 import { identityOf, notIdentifiable } from './task-identity.ts';
 import type { TaskClaims, TaskGrant } from './token.ts';
@@ -74,7 +75,7 @@ export class TokenHolder implements TaskClient {
 
   taskActions(known: KnownTask): TaskAction[] {
     const { allow } = this.#claims;
-    return possibleChanges(known, this.#caller({}).principal).filter((action) =>
+    return possibleChanges(known, senderOf(this.#caller({}))).filter((action) =>
       allow.some((grant) => ACTIONS[grant] === action),
     );
   }

@@ -5,6 +5,7 @@ import { HubError } from '../../std/errors.ts';
 import type { TaskView } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { WaitCause } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { hasOpenQuestion, isUnfinished } from '../../wire/native/tasks/task-state.ts';
+import { senderOf } from './answers.ts';
 import type { KnownTask } from './rerun.ts';
 import { rerunnableTask, rerunRefusal } from './rerun.ts';
 import { mayChangeTask } from './task-access.ts';
@@ -19,7 +20,7 @@ export function taskActions(caller: Caller, known: KnownTask): TaskAction[] {
   const { task: view } = known;
   if (view && isUnfinished(view)) {
     const names = { mailbox: qualify(view.mailbox), requester: qualify(view.requester) };
-    return mayChangeTask(permissions, names) ? possibleChanges(known, caller.principal) : [];
+    return mayChangeTask(permissions, names) ? possibleChanges(known, senderOf(caller)) : [];
   }
   const task = rerunnableTask(known);
   return task instanceof HubError || rerunRefusal(caller, task) ? [] : ['rerun'];

@@ -2,10 +2,21 @@ import { create } from '@bufbuild/protobuf';
 import type { Caller } from '../../auth/access-control.ts';
 import type { Broker } from '../../broker/broker.ts';
 import { checkAnswerers, mayAnswer } from '../../core/answerers.ts';
+import { bareName } from '../../core/namespace.ts';
 import { promised } from '../../std/done.ts';
 import { toHubError } from '../../std/errors.ts';
 import type { SendInputRequest, SendInputResponse } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import type { InputSender } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { InputSenderSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
+
+/** The caller as the sender of an input. */
+export function senderOf({ principal: { name, groups, unknownGroups } }: Caller): InputSender {
+  return create(InputSenderSchema, {
+    name,
+    groups: [...groups],
+    hasUnknownGroups: unknownGroups !== undefined,
+  });
+}
 
 /** Sends an authorized input in the caller's name. Audits the input, or its refusal by the question's answerers. */
 export async function sendInputAs(
@@ -13,8 +24,7 @@ export async function sendInputAs(
   inputs: Broker['inputs'],
   request: SendInputRequest,
 ): Promise<SendInputResponse> {
-  const { name, groups } = caller.principal;
-  const sender = create(InputSenderSchema, { name, groups: [...groups] });
+  const sender = senderOf(caller);
   const response = await promised<SendInputResponse>((done) =>
     inputs.send({ ...request, sender }, done),
   ).catch((thrown: unknown) => {
@@ -26,10 +36,10 @@ export async function sendInputAs(
 }
 
 /** See `GetTaskResponse.is_answerer`. @throws HubError `invalid` if a pattern is malformed. */
-export function isAnswerer({ principal }: Caller, answerers: readonly string[]): boolean {
+export function isAnswerer(caller: Caller, answerers: readonly string[]): boolean {
   if (answerers.length === 0) return false;
   checkAnswerers(answerers);
-  return mayAnswer(answerers, principal);
+  return mayAnswer(answerers, senderOf(caller));
 }
 
 /** The caller chooses the id and the user, so both are quoted. */
@@ -39,5 +49,5 @@ function auditTarget(
 ): string {
   const event = `${duplicate ? 'duplicate of ' : ''}event ${number}`;
   const user = onBehalfOf === '' ? '' : `, on behalf of ${JSON.stringify(onBehalfOf)}`;
-  return `task ${JSON.stringify(taskId)} in ${mailbox}, ${event}${user}`;
+  return `task ${JSON.stringify(taskId)} in ${bareName(mailbox)}, ${event}${user}`;
 }

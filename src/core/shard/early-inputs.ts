@@ -32,11 +32,11 @@ export function storedId(inputs: readonly EarlyInput[], id: string, sender: Send
 
 /** Makes an id that another sender has used distinct. */
 export function idSuffix({ name }: Sender): string {
-  return `~${inputHash(name).toString(16)}`;
+  return `#${inputHash(name).toString(16)}`;
 }
 
 /** Equal for the copies of one input. */
 function keyOf({ name, id, sender }: EarlyInput): string {
-  const suffix = sender && id.includes('~') ? idSuffix(sender) : undefined;
+  const suffix = sender && id.includes('#') ? idSuffix(sender) : undefined;
   return JSON.stringify([name, suffix && id.endsWith(suffix) ? id.slice(0, -suffix.length) : id]);
 }

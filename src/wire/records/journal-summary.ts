@@ -1,4 +1,5 @@
 import { create, toBinary } from '@bufbuild/protobuf';
+import { plainSender } from '../../core/answerers.ts';
 import type { JournalSummary, ReplayPlan, ReplayWarning } from '../../core/shard/journal-summary.ts';
 import { decode } from '../codec/decode.ts';
 import type * as pb from '../gen/agenthub/v1/stream_pb.ts';
@@ -30,7 +31,7 @@ export function encodeSummary(summary: JournalSummary): Uint8Array {
 export function decodeSummary(bytes: Uint8Array): JournalSummary {
   const summary = decode(JournalSummarySchema, bytes);
   const { header, waits, warnings, replayPlan } = summary;
-  const senders = summary.senders.map(({ name, groups }) => ({ name, groups }));
+  const senders = summary.senders.map(plainSender);
   return {
     hasSteps: summary.hasSteps,
     attemptsAtProgress: summary.attemptsAtProgress,

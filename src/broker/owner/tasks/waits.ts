@@ -1,4 +1,4 @@
-import { requireAnswerer } from '../../../core/answerers.ts';
+import { plainSender, requireAnswerer } from '../../../core/answerers.ts';
 import type { ShardState } from '../../../core/shard/state.ts';
 import { Flag, Kind, State } from '../../../core/shard/task-table.ts';
 import type { TaskWait } from '../../../core/shard/task-waits.ts';
@@ -191,7 +191,7 @@ function inputOf({ inputId: id, content, name, sender, onBehalfOf }: SendInputRe
     id,
     name,
     content,
-    sender: { name: sender.name, groups: sender.groups },
+    sender: plainSender(sender),
     answeredBy: sender.name,
     onBehalfOf,
   };
