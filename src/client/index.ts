@@ -57,6 +57,7 @@ export type { AnswerOptions, AnswerOutcome } from './publishing/answer.ts';
 export type { QuestionHandler } from './publishing/question-responder.ts';
 export type { TaskContext } from './job.ts';
 export type {
+  Answered,
   AskOptions,
   RunningStep,
   SleepOptions,

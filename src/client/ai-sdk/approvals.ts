@@ -1,7 +1,10 @@
 /** Turns the AI SDK's requests for approval into questions of the task. */
 import type * as ai from 'ai';
 import type { ToolApprovalStatus, ToolSet } from 'ai';
-import type { Job } from '../job.ts';
+import { messageOf } from '../../std/errors.ts';
+import { checkedAnswerers } from '../steps/waits/answerers.ts';
+import type { ApprovalRequest } from './approvers.ts';
+import { answerersOf, noteDecision } from './approvers.ts';
 import { decide } from './decisions.ts';
 import type { AgentRun } from './runs.ts';
 import { refuse } from './steps.ts';
@@ -76,21 +79,47 @@ async function approve(
           )
         : policy;
     const isQuestion = (typeof status === 'object' ? status?.type : status) === 'user-approval';
-    return isQuestion ? await ask(run.agent.job, { ...call, toolCallId }) : status;
+    return isQuestion ? await ask(run, { ...call, toolCallId }) : status;
   } catch (error) {
     run.noteFailure(error);
     throw error;
   }
 }
 
-async function ask(job: Job, { toolName: tool, toolCallId, input }: ToolCall): Promise<ToolApprovalStatus> {
+async function ask(
+  run: AgentRun,
+  { toolName: tool, toolCallId, input }: ToolCall,
+): Promise<ToolApprovalStatus> {
+  const { job } = run.agent;
   if (job.scope.depth > 0 && !job.isOrdered)
     refuse(job, `the tool ${JSON.stringify(tool)} needs approval inside a step; run its agent as a sub-task`);
-  const question = { type: 'tool-approval', tool, toolCallId, arguments: input };
-  const answer: unknown = await job.ask(question, { answer: ANSWER_SCHEMA });
+  const call = { tool, toolCallId, arguments: input };
+  const { value: answer, ...sender } = await job.ask(
+    { type: 'tool-approval', ...call },
+    { answer: ANSWER_SCHEMA, answerers: answerersFor(run, call), withSender: true },
+  );
   const { approved, reason } = isObject(answer) ? answer : { approved: answer, reason: '' };
+  noteDecision(job, {
+    ...call,
+    ...sender,
+    approved: approved === true,
+    reason: typeof reason === 'string' ? reason : '',
+  });
   return {
     type: approved === true ? 'approved' : 'denied',
     ...(typeof reason === 'string' && reason !== '' && { reason }),
   };
+}
+
+/** A function that returns nothing must not open the approval to everyone. */
+function answerersFor({ agent }: AgentRun, call: ApprovalRequest): readonly string[] | undefined {
+  const answerers = answerersOf(agent);
+  try {
+    return typeof answerers === 'function' ? checkedAnswerers(answerers(call)) : answerers;
+  } catch (error) {
+    return refuse(
+      agent.job,
+      `the function answerers has failed for the tool ${JSON.stringify(call.tool)}: ${messageOf(error)}`,
+    );
+  }
 }

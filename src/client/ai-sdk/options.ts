@@ -1,6 +1,8 @@
 /** The options of `durable`. Pure. */
 import { checkHandler, checkOptionNames, checkTimeout, invalidField, optionNames } from '../checks.ts';
 import { shortName } from '../steps/values.ts';
+import { checkedAnswerers } from '../steps/waits/answerers.ts';
+import type { Answerers } from './approvers.ts';
 import type { ModelResponse } from './response.ts';
 import type { ErrorClass } from './stored-errors.ts';
 
@@ -29,6 +31,8 @@ export interface DurableOptions {
   readonly stallTimeoutMs?: number | undefined;
   /** Set it to false for a server whose complete streams have no finish reason. Default: true. */
   readonly requiresFinishReason?: boolean | undefined;
+  /** Who may approve tool calls, also those of agents inside tools. Default: as for `ask`, which includes the requester. */
+  readonly answerers?: Answerers | undefined;
   /** Your own classes of errors that tools or models throw, so that `instanceof` also holds for a recorded error. */
   readonly errors?: readonly ErrorClass[] | undefined;
 }
@@ -40,13 +44,15 @@ const NAMES = optionNames<DurableOptions>({
   stallTimeoutMs: true,
   requiresFinishReason: true,
   errors: true,
+  answerers: true,
 });
 
 /** @throws HubError `invalid`, naming the field. */
 export function checkOptions(options: DurableOptions): void {
   checkOptionNames(options, NAMES);
-  const { key = '', state = false, cost, stallTimeoutMs, errors = [] } = options;
+  const { key = '', state = false, cost, stallTimeoutMs, errors = [], answerers } = options;
   shortName(key, 'key');
+  if (answerers !== undefined && typeof answerers !== 'function') checkedAnswerers(answerers);
   if (cost !== undefined) checkHandler(cost, 'cost');
   checkTimeout(stallTimeoutMs, 'stallTimeoutMs');
   if (stallTimeoutMs === 0) throw invalidField('stallTimeoutMs', 'must be above 0; Infinity turns it off');

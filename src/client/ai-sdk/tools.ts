@@ -6,6 +6,7 @@ import { standsFor } from '../failures.ts';
 import type { RunningStep } from '../steps/context.ts';
 import { failureOf, typeOf } from '../workers/handler-error.ts';
 import { hasTimedOut, repeatAbort } from './aborts.ts';
+import { passingOnAnswerers } from './approvers.ts';
 import { callOnError } from './middleware.ts';
 import type { AgentRun } from './runs.ts';
 import { runStatefulStep } from './state.ts';
@@ -184,7 +185,9 @@ class ToolCall {
     const { job } = this.run.agent;
     const notes: ToolNotes = (this.notes = {});
     const output = await runAsTool(job, step, () =>
-      watchingAgents(() => this.lastValue(tool.execute!(input, { ...options, abortSignal }), step, notes)),
+      passingOnAnswerers(this.run.agent, () =>
+        watchingAgents(() => this.lastValue(tool.execute!(input, { ...options, abortSignal }), step, notes)),
+      ),
     );
     const hidden = job.scope.failureBehind(output);
     if (hidden) throw hidden.error;

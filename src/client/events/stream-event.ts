@@ -60,6 +60,8 @@ export interface AttemptEvent {
 export interface QuestionTerms {
   /** The schema that the answer must match, if any. */
   readonly schema?: JsonSchema | undefined;
+  /** Who may answer, if the question restricts that. */
+  readonly answerers?: readonly string[] | undefined;
   /** Unix milliseconds at which the question times out, if ever. */
   readonly timeoutAtMs?: number | undefined;
   /** Set if the handler waits for an input with this name. */
@@ -219,9 +221,10 @@ export function streamEventOf(
 }
 
 /** Converts what a question says about its answer. */
-export function termsOf({ schema, timeoutAtMs, inputName }: Question): QuestionTerms {
+export function termsOf({ schema, timeoutAtMs, inputName, answerers }: Question): QuestionTerms {
   return {
     schema: schema === '' ? undefined : (parseJson(schema) as JsonSchema),
+    ...(answerers.length > 0 && { answerers }),
     timeoutAtMs: Number(timeoutAtMs) || undefined,
     inputName: inputName || undefined,
   };

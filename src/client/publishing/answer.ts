@@ -5,7 +5,7 @@ import { requiredName } from '../steps/values.ts';
 import { encodeContent } from '../values/content.ts';
 import type { StreamDependencies, TaskRef } from '../events/event-reader.ts';
 import { callWithRetries } from '../connection/retried-call.ts';
-import { checkStreamsLevel } from '../connection/feature-level.ts';
+import { checkStreamsLevel, UnsupportedError } from '../connection/feature-level.ts';
 
 /** Options of `Hub.answer`. */
 export interface AnswerOptions {
@@ -18,6 +18,8 @@ export interface AnswerOptions {
   readonly question?: number | undefined;
   /** Sends the input to `context.receive` with this name. The task keeps the input until its handler receives it. */
   readonly name?: string | undefined;
+  /** The user for whom a back end answers. It is recorded beside the caller, and grants nothing. Needs feature level 5. */
+  readonly onBehalfOf?: string | undefined;
 }
 
 /** An accepted input. */
@@ -28,7 +30,7 @@ export interface AnswerOutcome {
   readonly duplicate: boolean;
 }
 
-const OPTION_NAMES = optionNames<AnswerOptions>({ id: true, question: true, name: true });
+const OPTION_NAMES = optionNames<AnswerOptions>({ id: true, question: true, name: true, onBehalfOf: true });
 
 /** Sends an input. Temporary errors are retried with the same input id, for as long as a unary call may take. */
 export async function sendInput(
@@ -47,9 +49,15 @@ export async function sendInput(
     questionNumber: count(options.question, 'question'),
     // An unset variable must not answer whatever question is open.
     name: options.name === undefined ? '' : requiredName(options.name, 'name'),
+    onBehalfOf: name(options.onBehalfOf ?? '', 'onBehalfOf'),
   });
   checkStreamsLevel(deps.session.featureLevel, 'inputs');
   if (request.name !== '') deps.session.checkJournalLevel('named inputs');
+  // An older broker would drop the name.
+  if (request.onBehalfOf !== '' && !deps.session.hasReplayLevel)
+    throw new UnsupportedError(
+      'onBehalfOf needs feature level 5; upgrade all brokers, and raise cluster.featureLevel if it is set',
+    );
   const { number, duplicate } = await callWithRetries(Broker.method.sendInput, request, deps);
   return { number, duplicate: duplicate && Boolean(options.id) };
 }

@@ -52,7 +52,7 @@ export class OpenQuestions {
   }
 
   private openWait(
-    { id, kind, question: content, schema, atMs, durationMs }: WaitOpened,
+    { id, kind, question: content, schema, answerers, atMs, durationMs }: WaitOpened,
     number: number,
     now: number,
   ): void {
@@ -60,7 +60,14 @@ export class OpenQuestions {
     this.waits.set(id, number);
     if (kind !== WaitKind.ASK) return;
     const timeoutAtMs = durationMs === undefined ? 0n : atMs + durationMs;
-    const question = create(QuestionSchema, { content, schema, atMs, timeoutAtMs, openedNumber: number });
+    const question = create(QuestionSchema, {
+      content,
+      schema,
+      answerers,
+      atMs,
+      timeoutAtMs,
+      openedNumber: number,
+    });
     this.open.set(number, { question: questionEventOf(question, number), dueAt: now + UNSHOWN_MS });
   }
 

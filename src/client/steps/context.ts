@@ -1,5 +1,6 @@
 /** The public types of steps and waits. */
 import type { Upload } from '../transfers/upload.ts';
+import type { Input } from '../values/content.ts';
 import type { JsonSchema, Schema, StandardSchema } from '../values/schema.ts';
 import type { ROLE, Role } from './outages.ts';
 import type { StepDefaults } from './retry-policy.ts';
@@ -36,15 +37,15 @@ export interface StepContext {
    * @param question text, bytes or a JSON-serializable value
    * @throws AnswerTimeout after `timeoutMs`; HubError `cancelled` after an abort of `signal`; `precondition` if a broker is too old.
    */
-  readonly ask: <Answer extends Schema = JsonSchema>(
+  readonly ask: <Answer extends Schema = JsonSchema, WithSender extends boolean = false>(
     question: unknown,
-    options?: AskOptions<Answer>,
-  ) => Promise<Answered<Answer>>;
+    options?: AskOptions<Answer, WithSender>,
+  ) => Promise<Returned<Answer, WithSender>>;
   /** Like {@link ask}, but returns the next input with this name, which may have arrived before the call. */
-  readonly receive: <Answer extends Schema = JsonSchema>(
+  readonly receive: <Answer extends Schema = JsonSchema, WithSender extends boolean = false>(
     name: string,
-    options?: AskOptions<Answer>,
-  ) => Promise<Answered<Answer>>;
+    options?: AskOptions<Answer, WithSender>,
+  ) => Promise<Returned<Answer, WithSender>>;
   /**
    * Sleeps for `ms` milliseconds, at most ten years, and holds no worker meanwhile. Ends the handler and throws as
    * {@link ask} does. `Hub.wake` ends the sleep early.
@@ -56,10 +57,10 @@ export interface StepContext {
    *
    * @throws HubError `precondition` if the task's journal has begun below feature level 5.
    */
-  readonly takeInputs: <Answer extends Schema = JsonSchema>(
+  readonly takeInputs: <Answer extends Schema = JsonSchema, WithSender extends boolean = false>(
     name: string,
-    options?: TakeOptions<Answer>,
-  ) => Promise<Answered<Answer>[]>;
+    options?: TakeOptions<Answer, WithSender>,
+  ) => Promise<Returned<Answer, WithSender>[]>;
 }
 
 /** The work of a step. */
@@ -96,8 +97,26 @@ export interface StepOptions extends StepDefaults {
   readonly [ROLE]?: Role | undefined;
 }
 
+interface SenderOptions<WithSender extends boolean> {
+  /**
+   * Who may answer: patterns like the `who` of an access rule, such as `group:clerks`. A pattern that begins with `!`
+   * excludes. Needs feature level 5. Default: everyone whom the policy allows it, including the requester.
+   */
+  readonly answerers?: readonly string[] | undefined;
+  /** Whether to return each answer as an {@link Answered}. */
+  readonly withSender?: WithSender | undefined;
+}
+
+/** An answer with its sender and its time, which are the same in every run. */
+export interface Answered<Value = unknown> extends Pick<Input, 'answeredBy' | 'onBehalfOf' | 'atMs'> {
+  readonly value: Value;
+}
+
 /** Options of `context.ask` and `context.receive`. */
-export interface AskOptions<Answer extends Schema = Schema> {
+export interface AskOptions<
+  Answer extends Schema = Schema,
+  WithSender extends boolean = false,
+> extends SenderOptions<WithSender> {
   /** The schema of the answer. The broker refuses other answers. Default: any text, JSON or bytes. */
   readonly answer?: Answer | undefined;
   /** Milliseconds until the call throws `AnswerTimeout`, at most ten years. May be negative. Default: no limit. */
@@ -107,7 +126,10 @@ export interface AskOptions<Answer extends Schema = Schema> {
 }
 
 /** Options of `context.takeInputs`. */
-export interface TakeOptions<Answer extends Schema = Schema> {
+export interface TakeOptions<
+  Answer extends Schema = Schema,
+  WithSender extends boolean = false,
+> extends SenderOptions<WithSender> {
   /** Parses each input. A plain JSON Schema has no effect. */
   readonly answer?: Answer | undefined;
 }
@@ -131,4 +153,6 @@ export type Stored<Result> = Result extends Uint8Array | Upload
         ? { [Key in keyof Result]: Stored<Result[Key]> }
         : Result;
 
-type Answered<Answer> = [Answer] extends [StandardSchema<unknown, infer Parsed>] ? Parsed : unknown;
+type Returned<Answer, WithSender> = WithSender extends true ? Answered<ValueOf<Answer>> : ValueOf<Answer>;
+
+type ValueOf<Answer> = [Answer] extends [StandardSchema<unknown, infer Parsed>] ? Parsed : unknown;

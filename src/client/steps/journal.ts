@@ -13,6 +13,8 @@ import { foldSuspensions, lastIdOf, mutedIdsOf } from './journal/suspensions.ts'
 import { RecordedWaits } from './journal/waits.ts';
 import { outerOf } from './step-ids.ts';
 
+const PROGRESS = new Set<string | undefined>(['step', 'waitOpened', 'handOver', 'suspended']);
+
 /** A step that has succeeded or failed, or a request that has failed. */
 export interface RecordedStep
   extends StepChunks, Pick<Step, 'concurrent' | 'sleepsBefore' | 'resultBytes' | 'durationMs'> {
@@ -63,6 +65,10 @@ export class Journal implements Suspensions {
   /** The id in the last event of a call. An earlier run has continued after all others. */
   private lastId = '';
   private lastNumber = 0;
+  /** The number of the last event that shows progress of the handler in an earlier run. */
+  progressNumber = 0;
+  /** In replay version 1: the answerers of each question, by the id of its wait. */
+  readonly answerers = new Map<string, readonly string[]>();
   private readonly handOvers = new Map<string, HandOvers>();
   private readonly tries = new Map<string, Tries>();
   /** The ids of the steps directly inside each step, in the order of their records. */
@@ -81,6 +87,11 @@ export class Journal implements Suspensions {
     this.mutedIds = isOrdered ? undefined : mutedIdsOf(events, continuesAttempt);
     this.muting = foldMuting(events, continuesAttempt);
     if (events.length > 0) this.fold(events, foldChunks(events, continuesAttempt, isOrdered));
+    for (const [index, { event }] of events.entries()) {
+      if (PROGRESS.has(event.case)) this.progressNumber = index + 1;
+      if (event.case === 'question' && !isOrdered)
+        this.answerers.set(event.value.step, event.value.answerers);
+    }
     if (!isOrdered) this.lastId = lastIdOf(events);
   }
 

@@ -37,6 +37,13 @@ export interface TaskStep {
   readonly question: Content | undefined;
   /** The result or the answer. */
   readonly result: Content | undefined;
+  /** Who may answer, if the wait restricts that. */
+  readonly answerers?: readonly string[] | undefined;
+  /** The principal that has answered, and the user whom it has named. */
+  readonly answeredBy?: string | undefined;
+  readonly onBehalfOf?: string | undefined;
+/** When the answer has arrived, in Unix milliseconds. */
+readonly answeredAtMs?: number | undefined;
 }
 
 /** See `Hub.steps`. */

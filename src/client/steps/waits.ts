@@ -4,6 +4,7 @@ import { MAX_WAIT_MS } from '../../wire/native/streams/step-events.ts';
 import { checkOptionNames, checkSignal, invalidField, optionNames } from '../checks.ts';
 import { encodeContent } from '../values/content.ts';
 import { wellFormed } from '../values/payload.ts';
+import type { Schema } from '../values/schema.ts';
 import { checkSchema } from '../values/schema.ts';
 import type { AskOptions, SleepOptions, TakeOptions } from './context.ts';
 import { OrderedRun } from './ordered-run.ts';
@@ -11,18 +12,25 @@ import type { Scope } from './scope.ts';
 import type { SequentialRun } from './sequential-run.ts';
 import { questionIdOf } from './step-ids.ts';
 import { requiredName, shortName } from './values.ts';
+import { checkedAnswerers } from './waits/answerers.ts';
 import type { GivenWait } from './waits/given-wait.ts';
-import { orderedWait } from './waits/ordered-wait.ts';
+import { orderedWait, withdrawIfOutdated } from './waits/ordered-wait.ts';
 import { sequentialWait } from './waits/sequential-wait.ts';
 
 type AnyRun = OrderedRun | SequentialRun;
 
-const ASK_OPTION_NAMES = optionNames<AskOptions>({ answer: true, timeoutMs: true, signal: true });
+const ASK_OPTION_NAMES = optionNames<AskOptions>({
+  answer: true,
+  answerers: true,
+  withSender: true,
+  timeoutMs: true,
+  signal: true,
+});
 const SLEEP_OPTION_NAMES = optionNames<SleepOptions>({ key: true, signal: true });
-const TAKE_OPTION_NAMES = optionNames<TakeOptions>({ answer: true });
+const TAKE_OPTION_NAMES = optionNames<TakeOptions>({ answer: true, answerers: true, withSender: true });
 
 /** See `TaskContext.ask`. */
-export function ask(run: AnyRun, question: unknown, options: AskOptions): Promise<unknown> {
+export function ask(run: AnyRun, question: unknown, options: AskOptions<Schema, boolean>): Promise<unknown> {
   return wait(run, 'ask', ({ ids }) => {
     const terms = termsOf(options);
     const content = encodeContent(wellFormed(question), 'question');
@@ -31,7 +39,7 @@ export function ask(run: AnyRun, question: unknown, options: AskOptions): Promis
 }
 
 /** See `TaskContext.receive`. */
-export function receive(run: AnyRun, name: string, options: AskOptions): Promise<unknown> {
+export function receive(run: AnyRun, name: string, options: AskOptions<Schema, boolean>): Promise<unknown> {
   return wait(run, 'receive', ({ ids }) => ({
     ...termsOf(options),
     id: ids.receive(requiredName(name, 'name')),
@@ -51,11 +59,20 @@ export function sleep(run: AnyRun, ms: number, options: SleepOptions): Promise<u
 }
 
 /** See `TaskContext.takeInputs`. */
-export function takeInputs(run: AnyRun, name: string, options: TakeOptions): Promise<unknown> {
+export function takeInputs(
+  run: AnyRun,
+  name: string,
+  options: TakeOptions<Schema, boolean>,
+): Promise<unknown> {
   return wait(run, 'takeInputs', ({ ids }) => {
     checkOptionNames(options, TAKE_OPTION_NAMES);
     checkSchema(options.answer, 'answer');
-    return { id: ids.take(requiredName(name, 'name')), name, answer: options.answer };
+    return {
+      ...senderTermsOf(options),
+      id: ids.take(requiredName(name, 'name')),
+      name,
+      answer: options.answer,
+    };
   });
 }
 
@@ -65,16 +82,33 @@ function wait(
   fieldsOf: (scope: Scope) => Partial<GivenWait> & Pick<GivenWait, 'id'>,
 ): Promise<unknown> {
   const validate = (scope: Scope): GivenWait => ({ method, name: '', key: '', ...fieldsOf(scope) });
-  if (run instanceof OrderedRun) return run.call(method, validate, orderedWait);
+  if (run instanceof OrderedRun) {
+    const prepare = (scope: Scope): GivenWait => {
+      const given = validate(scope);
+      withdrawIfOutdated(run, given);
+      return given;
+    };
+    return run.call(method, prepare, orderedWait);
+  }
   return run.call(method, '', (scope) => sequentialWait(run, scope, validate(scope)));
 }
 
-function termsOf(options: AskOptions): Pick<GivenWait, 'answer' | 'ms' | 'signal'> {
+function termsOf(options: AskOptions<Schema, boolean>): Partial<GivenWait> {
   checkOptionNames(options, ASK_OPTION_NAMES);
   const { answer, timeoutMs = Infinity, signal } = options;
   checkSchema(answer, 'answer');
   checkSignal(signal, 'signal');
-  return { answer, ms: timeoutMs === Infinity ? undefined : waitMs(timeoutMs, 'timeoutMs'), signal };
+  return {
+    ...senderTermsOf(options),
+    answer,
+    ms: timeoutMs === Infinity ? undefined : waitMs(timeoutMs, 'timeoutMs'),
+    signal,
+  };
+}
+
+function senderTermsOf({ answerers, withSender = false }: TakeOptions<Schema, boolean>): Partial<GivenWait> {
+  if (typeof withSender !== 'boolean') throw invalidField('withSender', 'must be a boolean');
+  return { answerers: answerers === undefined ? undefined : checkedAnswerers(answerers), withSender };
 }
 
 /** The time until a date may be negative. */

@@ -11,7 +11,7 @@ import type { Payload } from '../messages.ts';
 import type { TaskInfo } from '../queries/task-query.ts';
 import type { AppWorker } from './app-worker.ts';
 import type { Probe } from './probe.ts';
-import { quoted } from './script.ts';
+import { OnBehalfOf, quoted } from './script.ts';
 
 const PAUSE_MS = 10;
 /** How many lists in a row must show no activity. The end of a sub-task takes a moment to reach its parent. */
@@ -96,8 +96,11 @@ export class Driver {
     const wait = (await unless(OUTDATED, this.hub.steps(task)))?.findLast((step) => step.id === id);
     if ((id !== '' && wait?.state !== 'waiting') || !unsent.delete(id)) return true;
     const target = inputName === '' ? { question: wait?.number } : { name: inputName };
-    await unless(OUTDATED, this.hub.answer(task, (await value) as Payload, target)).catch((error: unknown) =>
-      fail(`the broker refuses ${inspect(value)} for ${quoted(question)}: ${messageOf(error)}`),
+    const given: unknown = await value;
+    const [content, onBehalfOf] = given instanceof OnBehalfOf ? [given.value, given.user] : [given];
+    await unless(OUTDATED, this.hub.answer(task, content as Payload, { ...target, onBehalfOf })).catch(
+      (error: unknown) =>
+        fail(`the broker refuses ${inspect(value)} for ${quoted(question)}: ${messageOf(error)}`),
     );
     return true;
   }

@@ -142,6 +142,7 @@ async function runOnce(
     result,
     steps: lastExecutions(await hub.steps(probe.root)),
     questions: script.questions,
+    answerers: script.answerers,
     output: stream.text,
     cost: tree[0]?.totalCost ?? 0,
     events,

@@ -4,5 +4,6 @@ export type { BrokerOptions, LocalBroker } from './local-broker.ts';
 export { startHarness } from './harness.ts';
 export type { Harness, RunOptions } from './harness.ts';
 export type { StartWorkers } from './app-worker.ts';
+export { OnBehalfOf } from './script.ts';
 export type { Answers, Inputs } from './script.ts';
 export type { TaskRun } from './trial.ts';

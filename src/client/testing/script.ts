@@ -9,6 +9,17 @@ export type Answers = readonly unknown[] | ((question: Content) => unknown);
 /** For each name that `receive` waits for, the inputs in order. */
 export type Inputs = Readonly<Record<string, readonly unknown[]>>;
 
+/** A scripted answer or input that names its user. */
+export class OnBehalfOf {
+  readonly user: string;
+  readonly value: unknown;
+
+  constructor(user: string, value: unknown) {
+    this.user = user;
+    this.value = value;
+  }
+}
+
 /** A scripted value for one wait. */
 export interface Reply {
   readonly question: Content;
@@ -20,6 +31,7 @@ export interface Reply {
 /** The answers and inputs that are left. */
 export class Script {
   readonly questions: Content[] = [];
+  readonly answerers: (readonly string[])[] = [];
   private readonly answers: unknown[] | ((question: Content) => unknown);
   private readonly inputs = new Map<string, unknown[]>();
 
@@ -33,7 +45,13 @@ export class Script {
   }
 
   /** Undefined for an input that the script lacks, because a handler may send it. @throws AssertionError */
-  next(mailbox: string, question: Content, inputName: string): Reply | undefined {
+  next(
+    mailbox: string,
+    question: Content,
+    inputName: string,
+    answerers: readonly string[],
+  ): Reply | undefined {
+    if (inputName === '') this.answerers.push(answerers);
     if (inputName === '') return { question, inputName, value: this.answer(mailbox, question) };
     const values = this.inputs.get(inputName) ?? [];
     return values.length === 0 ? undefined : { question, inputName, value: values.shift() };

@@ -3,6 +3,7 @@ import type { Idle, Suspension } from '../../wire/gen/agenthub/v1/session_pb.ts'
 import type { WaitOpened } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import { WaitKind } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import { AnswerTimeout } from '../failures.ts';
+import { SCRIPTED_ANSWERERS } from '../steps/waits/answerers.ts';
 import { Content } from '../values/content.ts';
 import type { Reply, Script } from './script.ts';
 import { quoted } from './script.ts';
@@ -30,7 +31,7 @@ export class ScriptedWaits {
     this.script = script;
   }
 
-  /** Changes the duration of a wait before the broker gets it. @throws AssertionError */
+  /** Changes the duration and the answerers of a wait before the broker gets it. @throws AssertionError */
   opening(wait: WaitOpened, nowMs: number): void {
     if (wait.kind === WaitKind.SLEEP) {
       // The broker wakes the earliest sleep. Without the skipped time, a polling loop would never reach its deadline.
@@ -43,6 +44,7 @@ export class ScriptedWaits {
       if (this.unsent.has(wait.id)) wait.durationMs = undefined;
       else if (this.unanswered.get(wait.id)?.hasTimeout) wait.durationMs = 1n;
     }
+    if (wait.answerers.length > 0) wait.answerers = [...SCRIPTED_ANSWERERS];
   }
 
   withdrawn(id: string): void {
@@ -53,7 +55,7 @@ export class ScriptedWaits {
 
   /** @throws AssertionError if nothing could continue the task. */
   suspending({ idle, question }: Suspension, nowMs: number): void {
-    if (!idle) this.assign({ id: '', question, inputName: '' }, nowMs);
+    if (!idle) this.assign({ id: '', question, inputName: '', answerers: [] }, nowMs);
     this.idle = idle ?? { waits: [''], subtasks: [] };
     const waits = this.idle.waits.map((id) => this.unanswered.get(id));
     if (waits[0] && this.idle.subtasks.length === 0 && waits.every((wait) => wait?.hasTimeout === false))
@@ -73,12 +75,12 @@ export class ScriptedWaits {
   }
 
   private assign(
-    wait: Pick<WaitOpened, 'id' | 'question' | 'inputName' | 'durationMs'>,
+    wait: Pick<WaitOpened, 'id' | 'question' | 'inputName' | 'durationMs' | 'answerers'>,
     nowMs: number,
   ): void {
     // A crash may have lost the write for which the reply was taken.
     if (this.unsent.has(wait.id) || this.unanswered.has(wait.id)) return;
-    const reply = this.script?.next(this.mailbox, new Content(wait.question), wait.inputName);
+    const reply = this.script?.next(this.mailbox, new Content(wait.question), wait.inputName, wait.answerers);
     if (reply === undefined) return;
     if (reply.value === AnswerTimeout || reply.value instanceof AnswerTimeout)
       this.unanswered.set(wait.id, { question: reply.question, hasTimeout: wait.durationMs !== undefined });

@@ -15,6 +15,8 @@ export interface TaskRun {
   readonly steps: readonly TaskStep[];
   /** The questions that the task and its sub-tasks have asked, in order. */
   readonly questions: readonly Content[];
+  /** For each question, who may answer it; empty if anyone may. Scripted answers are always accepted. */
+  readonly answerers: readonly (readonly string[])[];
   /** The text with which a reader ends, without the chunks of failed attempts. */
   readonly output: string;
   /** The cost of the task and its sub-tasks. */

@@ -54,11 +54,17 @@ export class Input extends Content {
   readonly id: string;
   /** Unix milliseconds at which the broker accepted the input. */
   readonly atMs: number;
+  /** The principal that has sent the input, such as `jwt:alice@example.org`; undefined below feature level 5. */
+  readonly answeredBy: string | undefined;
+  /** The user whom that principal has named. The broker does not verify the name. */
+  readonly onBehalfOf: string | undefined;
 
   constructor(input: WireInput) {
     super(input.content);
     this.id = input.id;
     this.atMs = Number(input.atMs);
+    this.answeredBy = input.answeredBy || undefined;
+    this.onBehalfOf = input.onBehalfOf || undefined;
   }
 }
 

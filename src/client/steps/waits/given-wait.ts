@@ -1,13 +1,16 @@
 /** What the waits of both replay versions share. */
 import { HubError } from '../../../std/errors.ts';
+import type { Input as WireInput } from '../../../wire/gen/agenthub/v1/task_pb.ts';
 import type { Suspension } from '../../../wire/native/frames/client-batch.ts';
 import { MAX_SCHEMA_BYTES } from '../../../wire/native/streams/step-events.ts';
 import { invalidField } from '../../checks.ts';
 import { AnswerTimeout } from '../../failures.ts';
+import { Input } from '../../values/content.ts';
 import type { Issue, Schema } from '../../values/schema.ts';
 import { jsonSchemaText } from '../../values/schema.ts';
 import { describeIssues } from '../../values/schema-issues.ts';
 import type { CallName } from '../blame.ts';
+import type { Answered } from '../context.ts';
 import type { Run } from '../run.ts';
 
 /** A validated call of a wait. */
@@ -15,6 +18,8 @@ export interface GivenWait extends CallName {
   readonly method: 'ask' | 'receive' | 'sleep' | 'takeInputs';
   readonly question?: unknown;
   readonly answer?: Schema | undefined;
+  readonly answerers?: string[] | undefined;
+  readonly withSender?: boolean | undefined;
   /** Milliseconds until it ends by itself. */
   readonly ms?: number | undefined;
   readonly signal?: AbortSignal | undefined;
@@ -26,6 +31,13 @@ export function encodeQuestion(run: Run, { question, answer }: GivenWait): Suspe
   if (Buffer.byteLength(schema) > MAX_SCHEMA_BYTES)
     throw invalidField('answer', `must have at most ${MAX_SCHEMA_BYTES} bytes as a JSON Schema`);
   return run.deps.session.writes.encodeSuspension(question, undefined, schema);
+}
+
+/** What the handler gets for an input with this value. */
+export function returnedFor({ withSender }: GivenWait, value: unknown, input: WireInput): unknown {
+  if (!withSender) return value;
+  const { answeredBy, onBehalfOf, atMs } = new Input(input);
+  return { value, answeredBy, onBehalfOf, atMs } satisfies Answered;
 }
 
 /** The error of a question whose time has passed. */

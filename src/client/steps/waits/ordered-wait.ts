@@ -7,12 +7,13 @@ import { WaitEnd, WaitKind } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import { clampMs } from '../../checks.ts';
 import type { Outcome } from '../order/call.ts';
 import { cancellationBy, recordedSignalOf } from '../order/cancellation.ts';
-import type { CallSite } from '../ordered-run.ts';
+import type { CallSite, OrderedRun } from '../ordered-run.ts';
 import { never } from '../run.ts';
 import { parseContent } from '../values.ts';
 import { WARNINGS } from '../warnings.ts';
+import { haveChanged } from './answerers.ts';
 import type { GivenWait } from './given-wait.ts';
-import { cancellationError, encodeQuestion, logRefused, timeoutError } from './given-wait.ts';
+import { cancellationError, encodeQuestion, logRefused, returnedFor, timeoutError } from './given-wait.ts';
 
 const KINDS = {
   ask: WaitKind.ASK,
@@ -23,6 +24,17 @@ const KINDS = {
 /** How long other branches of a body may take to repeat their questions. */
 const BRANCHES_MS = 3_000;
 const MINUTE_MS = 60_000;
+
+/** Withdraws a recorded wait that has other answerers, unless an earlier run has acted on its outcome. */
+export function withdrawIfOutdated({ journal, waits }: OrderedRun, { id, answerers }: GivenWait): void {
+  const recorded = journal.waits.get(id);
+  if (recorded === undefined || recorded.ended?.inputNumbers.length === 0) return;
+  if (
+    (recorded.number ?? Infinity) > journal.progressNumber &&
+    haveChanged(recorded.opened.answerers, answerers)
+  )
+    waits.withdraw(id);
+}
 
 /** Finds the outcome of a wait: in the journal, or at the broker. */
 export async function orderedWait(site: CallSite, wait: GivenWait): Promise<Outcome> {
@@ -84,6 +96,7 @@ async function awaitEnd(site: CallSite, wait: GivenWait, mustOpen: boolean): Pro
       kind: KINDS[wait.method],
       ...(asked && { question: { value: asked.question! }, schema: asked.schema! }),
       inputName: wait.name,
+      answerers: wait.answerers ?? [],
       durationMs: wait.ms === undefined ? undefined : BigInt(wait.ms),
       concurrent: call.isConcurrent,
       sleepsBefore: call.sleepsBefore,
@@ -117,7 +130,7 @@ async function outcomeOf(
       run.journal.waits.inputs.get(number) ??
       run.fail(new HubError('corrupt', 'the journal lacks the input of a wait'));
     const validation = await parseContent(input.content, wait.answer);
-    if (!validation.issues) values.push(validation.value);
+    if (!validation.issues) values.push(returnedFor(wait, validation.value, input));
     else if (!takesAll || call.recordedAt === undefined) logRefused(run, wait, validation.issues);
   }
   if (takesAll) return { kind: 'value', value: values };

@@ -5,8 +5,9 @@ import { TaskSuspended } from '../../failures.ts';
 import type { Scope } from '../scope.ts';
 import type { SequentialRun } from '../sequential-run.ts';
 import { parseContent } from '../values.ts';
+import { haveChanged } from './answerers.ts';
 import type { GivenWait } from './given-wait.ts';
-import { cancellationError, encodeQuestion, logRefused, timeoutError } from './given-wait.ts';
+import { cancellationError, encodeQuestion, logRefused, returnedFor, timeoutError } from './given-wait.ts';
 
 const OLD_JOURNAL =
   'in a task whose journal has begun before all brokers and its worker had release 0.4.0, or while cluster.featureLevel was 4';
@@ -25,9 +26,10 @@ export async function sequentialWait(run: SequentialRun, scope: Scope, wait: Giv
     run.failed(scope, wait, error, run.journal.wasPassed(id));
     throw error;
   }
-  if (input !== undefined) {
+  const isOutdated = !run.journal.wasPassed(id) && haveChanged(run.journal.answerers.get(id), wait.answerers);
+  if (input !== undefined && !isOutdated) {
     const validation = await parseContent(input.content, wait.answer);
-    if (!validation.issues) return pass(run, id).then(() => validation.value);
+    if (!validation.issues) return pass(run, id).then(() => returnedFor(wait, validation.value, input));
     logRefused(run, wait, validation.issues);
   }
   return suspend(run, scope, wait);
@@ -39,6 +41,13 @@ async function pass(run: SequentialRun, id: string): Promise<void> {
 
 async function suspend(run: SequentialRun, scope: Scope, wait: GivenWait): Promise<never> {
   const { id: step, name: inputName, ms, signal } = wait;
+  if (wait.answerers && !run.deps.session.hasReplayLevel)
+    throw new UnsupportedError(
+      'answerers need feature level 5; upgrade all brokers, and raise cluster.featureLevel if it is set',
+    );
+  // Such a journal does not record the answerers of a wait that takes an early input.
+  if (wait.answerers && wait.method === 'receive')
+    throw new UnsupportedError(`receive() can't have answerers ${OLD_JOURNAL}`);
   if (signal?.aborted) throw cancellationError(wait, signal);
   if (run.endsMuting(step, false)) await run.unmute();
   run.checkCanBegin(scope);
@@ -50,6 +59,7 @@ async function suspend(run: SequentialRun, scope: Scope, wait: GivenWait): Promi
       ...encodeQuestion(run, wait),
       step,
       inputName,
+      ...(wait.answerers && { answerers: wait.answerers }),
       timeoutMs: ms === undefined ? 0 : Math.max(1, ms),
     });
   throw new TaskSuspended();

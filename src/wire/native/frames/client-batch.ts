@@ -53,6 +53,7 @@ export interface Suspension {
   readonly step?: string;
   readonly schema?: string;
   readonly inputName?: string;
+  readonly answerers?: readonly string[];
   readonly timeoutMs?: number;
   readonly sleepMs?: number;
   /** A serialized `agenthub.v1.Idle`. */
@@ -268,6 +269,7 @@ export class SettleWriter extends BatchWriter {
     writeOptional(writer, 0x30, timeoutMs || undefined);
     writeOptional(writer, 0x38, sleepMs);
     if (idle !== undefined) writeMessages(writer, 0x42, [idle]);
+    for (const pattern of suspension.answerers ?? []) writeText(writer, 0x4a, pattern);
     writer.setLength(length);
     this.done(start, cost);
   }

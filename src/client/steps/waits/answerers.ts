@@ -1,0 +1,22 @@
+/** The option `answerers` of a wait. Pure. */
+import { checkAnswerers } from '../../../core/answerers.ts';
+import { invalidField } from '../../checks.ts';
+
+/** The test harness records these in place of a wait's own answerers, so that it can answer. */
+export const SCRIPTED_ANSWERERS: readonly string[] = ['*', 'group:agenthub-harness'];
+
+/** Returns a copy. @throws HubError `invalid` */
+export function checkedAnswerers(given: unknown): string[] {
+  const patterns: unknown[] = Array.isArray(given) ? [...(given as unknown[])] : [undefined];
+  if (!patterns.every((pattern) => typeof pattern === 'string'))
+    throw invalidField('answerers', "must be a list of patterns, such as ['group:clerks']");
+  checkAnswerers(patterns);
+  return patterns;
+}
+
+/** Whether the broker has enforced other answerers than the handler now requires. */
+export function haveChanged(recorded: readonly string[] = [], required?: readonly string[]): boolean {
+  const differs = (other: readonly string[]): boolean =>
+    new Set(recorded).symmetricDifference(new Set(other)).size > 0;
+  return required !== undefined && differs(required) && differs(SCRIPTED_ANSWERERS);
+}
