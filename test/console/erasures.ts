@@ -39,6 +39,21 @@ export function testErasures(fixture: ConsoleFixture): void {
     expect(await page.getByRole('main').textContent()).not.toContain('input of a');
   });
 
+  test('an erasure that matches no task is not shown as a success', async () => {
+    const page = await fixture.open('erasures');
+    await press(page, 'Erase by header');
+    await page.getByLabel('Name', { exact: true }).fill('User');
+    await page.getByRole('textbox', { name: /^Value/ }).fill('ann');
+    await press(page, 'Count the tasks');
+    await confirm(page, {
+      title: 'Erase 0 tasks?',
+      says: 'no task matched',
+      verb: 'Erase 0 tasks',
+      outcome: STARTED,
+    });
+    await expectText(page.getByRole('main'), 'Data may remain.', 'no task matched', 'Out of reach: backups');
+  });
+
   test('tasks are erased by a header, whose value is in no URL', async () => {
     const { own } = fixture;
     await own.publish('orders', 'a', { headers: { user: 'ann' } });
