@@ -16,6 +16,7 @@ export async function stopInFlight(
   release: Version,
   { grpc }: BrokerProcess,
   stop: () => Promise<void>,
+  usesNats: boolean,
 ): Promise<(next: BrokerProcess) => Promise<void>> {
   const hub = await release.connect(grpc, AGENT);
   await using cleanup = new AsyncDisposableStack();
@@ -38,7 +39,8 @@ export async function stopInFlight(
       reader.waitForErasure(id, { until: 'deleted' }),
       reader.erase(byUser('erased after')),
     ]);
-    const complete = { selects: 'header', tasks: MAILBOXES.length, warnings: [] };
+    const warnings = usesNats ? [expect.stringContaining('the files of the NATS servers')] : [];
+    const complete = { selects: 'header', tasks: MAILBOXES.length, warnings };
     expect(erasures).toMatchObject([{ ...complete, createdAtMs, dueAtMs }, complete]);
     for (const mailbox of MAILBOXES)
       expect((await lookUp(reader, { mailbox, id: 'erased before' })).record).toBeUndefined();

@@ -51,7 +51,9 @@ export async function expectStoredFeaturesToOpen(
     await released.stop(stored.signal);
     await indexer?.stop(stored.signal);
   };
-  const expectInFlightToEnd = await (hasLevel4 ? stopInFlight(release, released, stop) : stop());
+  const expectInFlightToEnd = await (hasLevel4
+    ? stopInFlight(release, released, stop, stored.log === 'jetstream')
+    : stop());
 
   const [current] = await start(CURRENT);
   await data.expectIntact(current);

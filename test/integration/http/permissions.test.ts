@@ -318,9 +318,32 @@ describe('erasure', () => {
     expect((await as('root').get('/v1/erasures')).json.erasures).toEqual([]);
     expect((await as('root').get(`/v1/erasures/${id}`)).status).toBe(404);
     const entry = { who: 'token:tenant', namespace: 'acme', action: 'eraseTasks', result: 'done' };
-    expect(audited.slice(-2)).toMatchObject([
+    expect(audited).toContainEqual(
+      expect.objectContaining({
+        ...entry,
+        action: 'endErasure',
+        on: `dry run by header: ${counted.id}`,
+        tasks: 1,
+        warnings: [],
+      }),
+    );
+    expect(audited.filter(({ action }) => action === 'eraseTasks').slice(-2)).toMatchObject([
       { ...entry, on: `dry run by header: ${counted.id}` },
       { ...entry, on: `erasure by header: ${id}` },
+    ]);
+    expect(JSON.stringify([audited, status])).not.toContain(SECRET);
+  });
+
+  test('the status and the audit log warn of a selector that matches no task, and do not quote it', async () => {
+    const { id, ...status } = await erased('root', { contextId: SECRET, dryRun: true });
+    const warnings = [expect.stringContaining('no task matched')];
+    expect(status).toMatchObject({
+      warnings,
+      outOfReach: expect.arrayContaining([expect.stringContaining('backups')]),
+    });
+    expect(audited.filter(({ on }) => on === `dry run by conversation: ${id}`)).toMatchObject([
+      { action: 'eraseTasks' },
+      { action: 'endErasure', result: 'warnings', tasks: 0, warnings },
     ]);
     expect(JSON.stringify([audited, status])).not.toContain(SECRET);
   });
