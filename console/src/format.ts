@@ -47,14 +47,6 @@ export function dateTime(time: string | number): string {
   return new Date(time).toLocaleString(undefined, { dateStyle: 'medium', timeStyle: 'medium' });
 }
 
-/** Escapes bidirectional controls, with which a name in a sentence could reverse the rest of the sentence. */
-export function escapeBidi(sentence: string): string {
-  return sentence.replace(
-    /\p{Bidi_Control}/gu,
-    (char) => `\\u${char.charCodeAt(0).toString(16).padStart(4, '0')}`,
-  );
-}
-
 const AGE_UNITS = [
   [86_400_000, 'd'],
   [3_600_000, 'h'],

@@ -9,6 +9,10 @@ import { responses } from './api/polling.ts';
 import { Loading } from './components/loaded.tsx';
 import { App } from './shell/app.tsx';
 import { resumeSso } from './sso/flow.ts';
+import { guardClicks } from './components/click-guard.ts';
+import { showToast } from './components/toast.tsx';
+
+guardClicks('.actions button, td input', showToast);
 
 const root = createRoot(document.getElementById('root')!);
 root.render(

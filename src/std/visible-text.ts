@@ -1,7 +1,7 @@
-/** The broker and the console share no code, so each has a copy of this file. A test compares the copies. */
+/** The broker, the console and the chat example share no code, so each has a copy of this file. A test compares them. */
 
-/** A letter of a script that is written from right to left, as the source of a regular expression with the flag `v`. */
-export const RTL_LETTER = String.raw`[\p{L}&&[\u0590-\u08ff\ufb1d-\ufdff\ufe70-\ufefc\u{10800}-\u{10fff}\u{1e800}-\u{1efff}]]`;
+/** A letter of a script that is written from right to left. */
+const RTL_LETTER = String.raw`[\p{L}&&[\u0590-\u08ff\ufb1d-\ufdff\ufe70-\ufefc\u{10800}-\u{10fff}\u{1e800}-\u{1efff}]]`;
 
 const HIDDEN = /[[\p{Cc}\p{Cs}\p{Zl}\p{Zp}\p{Default_Ignorable_Code_Point}\ufff9-\ufffc]--[\t\n]]/gv;
 

@@ -2,7 +2,7 @@ import { expect, test } from '@jest/globals';
 import axe from 'axe-core';
 import type { Page } from 'playwright-core';
 import type { ConsoleFixture } from './support/fixture.ts';
-import { FAILED, QUEUED, RUNNING } from './support/hostile.ts';
+import { escaped, FAILED, QUEUED, RUNNING } from './support/hostile.ts';
 import { expectText, expectTexts, named, press, rowOf, visit } from './support/page.ts';
 import { stopAt, TOUR } from './support/tour.ts';
 
@@ -28,8 +28,8 @@ export function testAppearance(fixture: ConsoleFixture, looks: readonly Look[]):
         await inspect(stop.screen);
       }
       await visit(page, 'mailboxes');
-      await press(rowOf(page, 'Mailboxes', QUEUED.mailbox), 'Purge');
-      await expectText(page.getByRole('dialog'), QUEUED.mailbox.replace('\u202e', '\\u202e'));
+      await press(rowOf(page, 'Mailboxes', escaped(QUEUED.mailbox)), 'Purge');
+      await expectText(page.getByRole('dialog'), escaped(QUEUED.mailbox));
       await inspect('dialog');
       await press(page, 'Back');
       await press(page, 'Sign out');
@@ -41,18 +41,17 @@ export function testAppearance(fixture: ConsoleFixture, looks: readonly Look[]):
 
   test('links with hostile names lead to their targets', async () => {
     const page = await fixture.open('mailboxes', {}, { namespace: 'default' });
-    await named(page, 'link', RUNNING.mailbox).click();
-    await named(page, 'link', RUNNING.id).click();
-    await named(named(page, 'region', 'Timeline'), 'link', QUEUED.mailbox).click();
-    const escaped = QUEUED.mailbox.replace('\u202e', '\\u202e');
-    await expectText(named(page, 'region', 'Status'), `No worker is attached to ${escaped}.`);
+    await named(page, 'link', escaped(RUNNING.mailbox)).click();
+    await named(page, 'link', escaped(RUNNING.id)).click();
+    await named(named(page, 'region', 'Timeline'), 'link', escaped(QUEUED.mailbox)).click();
+    await expectText(named(page, 'region', 'Status'), `No worker is attached to ${escaped(QUEUED.mailbox)}.`);
     await visit(page, 'task', FAILED);
     await named(page, 'link', 'Open the dead letters').click();
     await expectTexts(page.getByRole('heading', { level: 2 }), [expect.stringContaining('error<img')]);
   });
 }
 
-/** The serious findings of axe, horizontal scrolling, and elements that hostile text has created. */
+/** The serious findings of axe, horizontal scrolling, bidi overrides, and elements that hostile text has created. */
 function defectsOf(page: Page): Promise<string[]> {
   return page.evaluate(async () => {
     // Colors are final only after their transitions.
@@ -69,6 +68,7 @@ function defectsOf(page: Page): Promise<string[]> {
       ...violations
         .filter(({ impact }) => impact === 'serious' || impact === 'critical')
         .map(({ id, nodes: [node] }) => `${id} at ${node!.html.slice(0, 120)}: ${node!.failureSummary}`),
+      ...(document.body.textContent.match(/.{0,70}\u202e/g) ?? []).map((text) => `override after ${text}`),
       ...overflowing.map(({ localName, scrollWidth }) => `${localName} is ${scrollWidth} px wide`),
       ...Array.from(
         document.querySelectorAll('[onerror], body script'),

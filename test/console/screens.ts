@@ -5,6 +5,7 @@ import { testAppearance } from './appearance.ts';
 import { testCluster } from './cluster.ts';
 import { testCurl } from './curl.ts';
 import { testDeadLetters } from './dead-letters.ts';
+import { testDecisions } from './decisions.ts';
 import { testErasures } from './erasures.ts';
 import { testMailboxes } from './mailboxes.ts';
 import { testOverview } from './overview.ts';
@@ -26,6 +27,7 @@ export function describeScreens(fixture: ConsoleFixture, looks: readonly Look[])
   describe('one task', () => testTask(fixture));
   describe('copy as curl', () => testCurl(fixture));
   describe('questions', () => testQuestions(fixture));
+  describe('decisions', () => testDecisions(fixture));
   describe('dead letters', () => testDeadLetters(fixture));
   describe('erasures', () => testErasures(fixture));
   describe('with hostile text in the default namespace', () => {

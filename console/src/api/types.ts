@@ -26,6 +26,9 @@ export type TaskRef = Pick<Task, 'mailbox' | 'id'>;
 /** The open question of a task or of one of its descendants. */
 export type OpenQuestion = NonNullable<Task['question']>;
 
+/** Content from an event. An input also has its sender. */
+export type EventContent = Content & Partial<Pick<Schemas['InputEvent'], 'at' | 'answeredBy' | 'onBehalfOf'>>;
+
 /** A server-sent event of a task. The schema of its data is named after the event. */
 export type TaskEvent = {
   [Schema in keyof Schemas]: Schema extends `${infer Name}Event`

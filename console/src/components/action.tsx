@@ -4,10 +4,10 @@ import type { ReactNode } from 'react';
 import { useEffect, useRef } from 'react';
 import { refresh } from '../api/polling.ts';
 import { statusOf } from '../api/request.ts';
-import { escapeBidi } from '../format.ts';
 import { closeDialog, Dialog, openDialog } from './dialog.tsx';
 import { Notice } from './notice.tsx';
 import { showToast } from './toast.tsx';
+import { visibleText } from './visible-text.ts';
 
 /** Runs a change, shows the sentence that it returns as a toast, and refreshes the screen. */
 export function useAction<Argument = void>(
@@ -34,7 +34,7 @@ export function ActionError({ error }: { readonly error: Error | null }): ReactN
   const isUnknown = statusOf(error) === 0 || statusOf(error) === 503;
   return (
     <Notice tone="danger">
-      {escapeBidi(error.message)}
+      {visibleText(error.message)}
       {isUnknown && '. The action may have taken effect anyway.'}
     </Notice>
   );

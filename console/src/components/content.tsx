@@ -3,28 +3,40 @@ import { useState } from 'react';
 import { unescapeUnicode } from '../api/json.ts';
 import type { Content } from '../api/types.ts';
 import { bytes, number } from '../format.ts';
+import { directionOf, UserText } from './user-text.tsx';
 
 /** Laying out megabytes of text would freeze the page. */
 const VISIBLE_CHARACTERS = 20_000;
 const PREVIEW_CHARACTERS = 200;
 const JSON_TYPE = /^[^;]*[/+]json\s*(;|$)/i;
 
+interface ContentViewProps {
+  readonly content: Content;
+  readonly onShowAll?: () => void;
+}
+
 /** A payload, a result, a question or an answer. It is always shown as text, whatever its content type says. */
-export function ContentView({ content }: { readonly content: Content }): ReactNode {
+export function ContentView({ content, onShowAll }: ContentViewProps): ReactNode {
   const [showsAll, setShowsAll] = useState(false);
   const text = textOf(content, 2);
   const isCut = !showsAll && text.length > VISIBLE_CHARACTERS;
+  const shown = isCut ? `${text.slice(0, VISIBLE_CHARACTERS).toWellFormed()}…` : text;
+  const direction = content.text === undefined ? 'ltr' : directionOf(shown);
+  const showAll = (): void => {
+    setShowsAll(true);
+    onShowAll?.();
+  };
   return (
     <div className="content">
       {text === '' && !content.truncated ? (
         <p className="muted">Empty</p>
       ) : (
-        <pre className={content.text === undefined ? undefined : 'prose'} dir="auto">
-          {isCut ? `${text.slice(0, VISIBLE_CHARACTERS)}…` : text}
+        <pre className={content.text === undefined ? undefined : 'prose'} dir={direction}>
+          <UserText text={shown} direction={direction} />
         </pre>
       )}
       {isCut && (
-        <button type="button" onClick={() => setShowsAll(true)}>
+        <button type="button" onClick={showAll}>
           Show all {number(text.length)} characters
         </button>
       )}
@@ -33,9 +45,15 @@ export function ContentView({ content }: { readonly content: Content }): ReactNo
   );
 }
 
+/** Whether {@link ContentView} shows only the beginning at first. */
+export function isLong(content: Content): boolean {
+  return textOf(content, 2).length > VISIBLE_CHARACTERS;
+}
+
 /** The beginning of some content, for one line of a list. */
 export function previewOf(content: Content | undefined): string {
-  return content ? textOf(content, 0).slice(0, PREVIEW_CHARACTERS) : '';
+  const text = content ? textOf(content, 0) : '';
+  return text.length > PREVIEW_CHARACTERS ? `${text.slice(0, PREVIEW_CHARACTERS).toWellFormed()}…` : text;
 }
 
 function textOf({ text, json, data, large, contentType }: Content, indent: number): string {

@@ -1,9 +1,9 @@
 import { X } from 'lucide-react';
 import type { ReactNode } from 'react';
 import { useId, useLayoutEffect, useRef } from 'react';
-import { escapeBidi } from '../format.ts';
 import { createStore, useStore } from '../store.ts';
 import { IconButton } from './icon-button.tsx';
+import { visibleText } from './visible-text.ts';
 
 const current = createStore<ReactNode>(undefined);
 
@@ -40,7 +40,7 @@ export function Dialog({
   }, []);
   return (
     <dialog ref={element} aria-labelledby={id} onCancel={closeDialog}>
-      <h2 id={id}>{escapeBidi(title)}</h2>
+      <h2 id={id}>{visibleText(title)}</h2>
       {children}
       <IconButton icon={X} label="Close" onClick={closeDialog} />
     </dialog>

@@ -2,6 +2,8 @@ import type { ReactNode } from 'react';
 import { useId } from 'react';
 import type { Field, Values } from './schema-fields.ts';
 import { choiceText } from './schema-fields.ts';
+import { UserText } from './user-text.tsx';
+import { visibleText } from './visible-text.ts';
 
 interface FieldInputsProps {
   readonly fields: readonly Field[];
@@ -40,7 +42,9 @@ function FieldInput({ field, value, onChange }: FieldInputProps): ReactNode {
   return (
     <div className="field">
       <span>
-        <label htmlFor={id}>{label}</label>{' '}
+        <label htmlFor={id}>
+          <UserText text={label} />
+        </label>{' '}
         <small>{[kind === 'json' && 'JSON', !required && 'optional'].filter(Boolean).join(', ')}</small>
       </span>
       {kind === 'choice' && (
@@ -48,7 +52,7 @@ function FieldInput({ field, value, onChange }: FieldInputProps): ReactNode {
           <option value="" label=" " />
           {choices.map((choice) => (
             <option key={choice} value={choice}>
-              {choiceText(choice)}
+              {visibleText(choiceText(choice))}
             </option>
           ))}
         </select>
@@ -57,7 +61,16 @@ function FieldInput({ field, value, onChange }: FieldInputProps): ReactNode {
         <input {...common} type="number" step={kind === 'integer' ? 1 : 'any'} min={minimum} max={maximum} />
       )}
       {(kind === 'text' || kind === 'json') && <textarea {...common} className="growing" rows={1} />}
-      {description && <small id={`${id}-description`}>{description}</small>}
+      {kind !== 'choice' && visibleText(value) !== value && (
+        <small>
+          With its invisible characters: <UserText text={value} />
+        </small>
+      )}
+      {description && (
+        <small id={`${id}-description`}>
+          <UserText text={description} />
+        </small>
+      )}
     </div>
   );
 }

@@ -2,8 +2,9 @@ import type { UseQueryResult } from '@tanstack/react-query';
 import type { ReactNode } from 'react';
 import { useLatestError } from '../api/polling.ts';
 import { statusOf } from '../api/request.ts';
-import { dateTime, escapeBidi } from '../format.ts';
+import { dateTime } from '../format.ts';
 import { Notice } from './notice.tsx';
+import { visibleText } from './visible-text.ts';
 
 interface LoadedProps<T> {
   readonly query: UseQueryResult<T>;
@@ -17,14 +18,14 @@ export function Loaded<T>({ query, children }: LoadedProps<T>): ReactNode {
   const status = statusOf(error) ?? 0;
   const isRefused = status >= 400 && status < 500 && status !== 429;
   if (error && (data === undefined || isRefused))
-    return <Notice tone="danger">Could not load this: {escapeBidi(error.message)}</Notice>;
+    return <Notice tone="danger">Could not load this: {visibleText(error.message)}</Notice>;
   if (data === undefined) return <Loading />;
   return (
     <>
       {/* The banner reports a lost connection. */}
       {error && status !== 0 && (
         <Notice tone="warning">
-          This is from {dateTime(dataUpdatedAt)}. The latest update has failed: {escapeBidi(error.message)}
+          This is from {dateTime(dataUpdatedAt)}. The latest update has failed: {visibleText(error.message)}
         </Notice>
       )}
       {children(data)}

@@ -1,5 +1,7 @@
 import type { ReactNode } from 'react';
 import { useId } from 'react';
+import { UserText } from './user-text.tsx';
+import { visibleText } from './visible-text.ts';
 
 interface HeadedProps {
   readonly title: string;
@@ -13,11 +15,11 @@ interface HeadedProps {
 export function Page({ title, description, actions, children }: HeadedProps): ReactNode {
   return (
     <div className="page">
-      <title>{`${title} · AgentHub`}</title>
+      <title>{`${visibleText(title)} · AgentHub`}</title>
       <div className="heading">
         <div>
           <h1>
-            <bdi>{title}</bdi>
+            <UserText text={title} />
           </h1>
           {description && <p className="muted">{description}</p>}
         </div>
@@ -54,8 +56,10 @@ export function Facts({ facts }: { readonly facts: Readonly<Record<string, React
           value !== undefined &&
           value !== false && (
             <div key={label}>
-              <dt>{label}</dt>
-              <dd>{value}</dd>
+              <dt>
+                <UserText text={label} />
+              </dt>
+              <dd>{typeof value === 'string' ? <UserText text={value} /> : value}</dd>
             </div>
           ),
       )}

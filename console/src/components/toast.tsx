@@ -1,9 +1,9 @@
 import { X } from 'lucide-react';
 import type { ReactNode } from 'react';
 import { useEffect } from 'react';
-import { escapeBidi } from '../format.ts';
 import { createStore, useStore } from '../store.ts';
 import { IconButton } from './icon-button.tsx';
+import { visibleText } from './visible-text.ts';
 
 const VISIBLE_MS = 8000;
 
@@ -25,7 +25,7 @@ export function ToastHost(): ReactNode {
     <div role="status">
       {toast && (
         <div className="toast">
-          <span>{escapeBidi(toast.text)}</span>
+          <span>{visibleText(toast.text)}</span>
           <IconButton icon={X} label="Dismiss" onClick={() => current.set(undefined)} />
         </div>
       )}

@@ -13,6 +13,11 @@ export function text(label: string): string {
   return `${name(label)}#</pre><script>alert(2)</script>${'M'.repeat(300)}`;
 }
 
+/** How the console shows a {@link name} or a {@link text}. */
+export function escaped(hostile: string): string {
+  return hostile.replaceAll('\u202e', '<U+202E>');
+}
+
 /** A running task with a sub-task. */
 export const RUNNING = { mailbox: name('busy'), id: `${name('running')}#` };
 /** The sub-task, which has no worker. */

@@ -1,5 +1,5 @@
 import type { Page } from 'playwright-core';
-import { ANSWERED, ASKING, FAILED, name, QUEUED, RUNNING, text } from './hostile.ts';
+import { ANSWERED, ASKING, escaped, FAILED, name, QUEUED, RUNNING, text } from './hostile.ts';
 import { expectText, expectTexts, visit } from './page.ts';
 
 /** A screen of a populated namespace. */
@@ -90,9 +90,9 @@ export async function stopAt(
   shown: readonly string[],
 ): Promise<void> {
   await visit(page, screen, query);
-  await expectTexts(page.getByRole('heading', { level: 1 }), [heading]);
+  await expectTexts(page.getByRole('heading', { level: 1 }), [escaped(heading)]);
   if (screen === 'dead-letters') await page.getByText('Show the tasks').click();
-  await expectText(page.getByRole('main'), ...shown);
+  await expectText(page.getByRole('main'), ...shown.map(escaped));
   await expectTexts(page.getByText('Loading…'), []);
   await page.getByRole('group').evaluateAll((groups) => {
     for (const group of groups) if (group instanceof HTMLDetailsElement) group.open = true;

@@ -1,7 +1,7 @@
 import { expect, test } from '@jest/globals';
 import { parseJson, unescapeUnicode } from '../../../console/src/api/json.ts';
 import { routeUrl } from '../../../console/src/api/url.ts';
-import { ago, bytes, duration, escapeBidi, plural } from '../../../console/src/format.ts';
+import { ago, bytes, duration, plural } from '../../../console/src/format.ts';
 
 test.each([
   [-5, '0 ms'],
@@ -35,10 +35,6 @@ test('counts have separators and the right form of their noun', () => {
 
 test('sizes are written in binary units', () => {
   expect([0, 1023, 1536, 2 ** 50].map(bytes)).toEqual(['0 B', '1,023 B', '1.5 KiB', '1,024 TiB']);
-});
-
-test('bidirectional controls are escaped, and right-to-left letters stay', () => {
-  expect(escapeBidi('a\u202eb\u061c שלום')).toBe('a\\u202eb\\u061c שלום');
 });
 
 test('parsed JSON keeps all digits of its numbers, and ordinary numbers stay numbers', () => {

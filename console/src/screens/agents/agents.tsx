@@ -13,6 +13,7 @@ import { href, useRoute } from '../../route.ts';
 import { WORKER_COMMAND } from '../snippets.ts';
 import { CardSummary } from './card.tsx';
 import { Connections } from './connections.tsx';
+import { UserText } from '../../components/user-text.tsx';
 import './agents.css';
 
 const PAGE_SIZE = 24;
@@ -73,7 +74,7 @@ function Cards({ cards }: { readonly cards: readonly Card[] }): ReactNode {
         <li key={card.mailbox} className="panel">
           <h2>
             <a href={href('agent', { mailbox: card.mailbox })}>
-              <bdi>{card.mailbox}</bdi>
+              <UserText text={card.mailbox} />
             </a>
           </h2>
           <CardSummary card={card}>

@@ -2,6 +2,7 @@ import type { ReactNode } from 'react';
 import type { Card } from '../../api/types.ts';
 import { Badge } from '../../components/badge.tsx';
 import { number, plural } from '../../format.ts';
+import { UserText } from '../../components/user-text.tsx';
 
 /** The description, the tags and the load of an agent. `children` follow the load. */
 export function CardSummary({
@@ -15,13 +16,13 @@ export function CardSummary({
   return (
     <>
       <p className="description" dir="auto">
-        {description || <span className="muted">No description</span>}
+        {description ? <UserText text={description} /> : <span className="muted">No description</span>}
       </p>
       {tags.length > 0 && (
         <ul className="actions" aria-label="Tags">
           {[...new Set(tags)].map((tag) => (
             <li key={tag} className="tag">
-              {tag}
+              <UserText text={tag} />
             </li>
           ))}
         </ul>

@@ -10,6 +10,8 @@ import { Table } from '../../components/table.tsx';
 import { Ago } from '../../components/time.tsx';
 import { number } from '../../format.ts';
 import { href } from '../../route.ts';
+import { UserText } from '../../components/user-text.tsx';
+import { visibleText } from '../../components/visible-text.ts';
 
 const PAGE_SIZE = 50;
 
@@ -54,9 +56,9 @@ const COLUMNS = [
     kind: 'main',
     cell: ({ agent, client, peer }: Agent) => (
       <>
-        <bdi className="one-line">{agent}</bdi>
+        <bdi className="one-line">{visibleText(agent)}</bdi>
         <small className="one-line">
-          <bdi>{client}</bdi>
+          <UserText text={client} />
           {client && peer && ' · '}
           {peer}
         </small>
@@ -67,7 +69,7 @@ const COLUMNS = [
     label: 'Mailbox',
     cell: ({ mailbox }: Agent) => (
       <a className="one-line" href={href('agent', { mailbox })} title={mailbox}>
-        <bdi>{mailbox}</bdi>
+        <UserText text={mailbox} />
       </a>
     ),
   },

@@ -6,6 +6,8 @@ import { href } from '../../route.ts';
 import type { Edge } from './edges.ts';
 import { ANONYMOUS, edgesOf } from './edges.ts';
 import { layOut, NODE } from './graph-layout.ts';
+import { UserText } from '../../components/user-text.tsx';
+import { visibleText } from '../../components/visible-text.ts';
 
 /** More edges would be unreadable. */
 const MAX_EDGES = 30;
@@ -75,7 +77,7 @@ function Drawing({ edges }: { readonly edges: readonly Edge[] }): ReactNode {
               title={name}
               style={style}
             >
-              <bdi className="one-line">{labelOf(name)}</bdi>
+              <bdi className="one-line">{visibleText(labelOf(name))}</bdi>
             </a>
           );
         })}
@@ -83,7 +85,7 @@ function Drawing({ edges }: { readonly edges: readonly Edge[] }): ReactNode {
       <ul aria-label="Connections">
         {edges.map(({ from, to, tasks }, index) => (
           <li key={index}>
-            <bdi>{labelOf(from)}</bdi> sent {plural(tasks, 'task')} to <bdi>{to}</bdi>
+            <UserText text={labelOf(from)} /> sent {plural(tasks, 'task')} to <UserText text={to} />
           </li>
         ))}
       </ul>

@@ -6,6 +6,7 @@ import { openDialog } from '../../components/dialog.tsx';
 import { FieldInputs } from '../../components/field-inputs.tsx';
 import type { Field, Values } from '../../components/schema-fields.ts';
 import { plural } from '../../format.ts';
+import { UserText } from '../../components/user-text.tsx';
 
 const BUDGET: Field = {
   name: 'budget',
@@ -23,6 +24,8 @@ const BUDGET: Field = {
 export interface Selection {
   readonly mailbox: string;
   readonly count: number;
+  /** The id of the one task, or the error of the group. */
+  readonly name: string;
   readonly query: { readonly id: string[] } | { readonly group: string; readonly until: string };
 }
 
@@ -32,7 +35,7 @@ export function confirmReplay(selection: Selection): void {
 }
 
 /** Offers to confirm only after the broker has given its reason. */
-function ReplayDialog({ mailbox, count, query }: Selection): ReactNode {
+function ReplayDialog({ mailbox, count, name, query }: Selection): ReactNode {
   const [needsConfirmation, setNeedsConfirmation] = useState(false);
   const [confirm, setConfirm] = useState(false);
   const [values, setValues] = useState<Values>(['']);
@@ -64,9 +67,12 @@ function ReplayDialog({ mailbox, count, query }: Selection): ReactNode {
       run={run}
     >
       <p>
-        Each task returns to <bdi>{mailbox}</bdi> with its attempts reset, and runs again. A task with steps
-        continues after its finished steps. Services may forget an idempotency key after 24 hours, so check
-        first whether the unfinished step of an older task has had its effect.
+        Each task returns to <UserText text={mailbox} /> with its attempts reset, and runs again. A task with
+        steps continues after its finished steps. Services may forget an idempotency key after 24 hours, so
+        check first whether the unfinished step of an older task has had its effect.
+      </p>
+      <p>
+        Selected: <UserText text={name} />
       </p>
       <FieldInputs fields={[BUDGET]} values={values} onChange={setValues} />
       {needsConfirmation && (
@@ -85,15 +91,20 @@ function ReplayDialog({ mailbox, count, query }: Selection): ReactNode {
 }
 
 /** Asks, and then deletes dead letters. */
-export function confirmDelete({ mailbox, count, query }: Selection): void {
+export function confirmDelete({ mailbox, count, name, query }: Selection): void {
   confirmAction({
     title: `Delete ${plural(count, 'dead letter')}?`,
     verb: `Delete ${plural(count, 'task')}`,
     isDestructive: true,
     children: (
-      <p>
-        A deleted task of <bdi>{mailbox}</bdi> can’t be replayed. This can’t be undone.
-      </p>
+      <>
+        <p>
+          A deleted task of <UserText text={mailbox} /> can’t be replayed. This can’t be undone.
+        </p>
+        <p>
+          Selected: <UserText text={name} />
+        </p>
+      </>
     ),
     async run() {
       const { purged } = await request('delete', '/v1/mailboxes/{mailbox}/dead-letters', {

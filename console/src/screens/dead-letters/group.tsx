@@ -11,6 +11,7 @@ import { Ago } from '../../components/time.tsx';
 import { plural } from '../../format.ts';
 import { TaskSummary } from '../tasks/task-table.tsx';
 import { confirmDelete, confirmReplay } from './actions.tsx';
+import { UserText } from '../../components/user-text.tsx';
 
 const PAGE_SIZE = 20;
 
@@ -33,18 +34,19 @@ export function Group(props: GroupProps): ReactNode {
   const { mailbox, error, count, firstAt, lastAt } = group;
   const reason = REASONS[group.reason] ?? group.reason;
   const [isOpen, setOpen] = useState(false);
+  const name = previewOf({ text: error?.split('\n')[0] || reason });
   // `until` spares dead letters that arrive after the user has seen the count.
-  const selection = { mailbox, count, query: { group: group.group, until: lastAt } };
+  const selection = { mailbox, count, name, query: { group: group.group, until: lastAt } };
   return (
     <li className="panel">
       <div className="heading">
         <div>
           <h2>
-            <bdi>{previewOf({ text: error?.split('\n')[0] || reason })}</bdi>
+            <UserText text={name} />
           </h2>
           <p className="muted">
-            <Badge tone="danger">{plural(count, 'task')}</Badge> in <bdi>{mailbox}</bdi> · {reason} · first{' '}
-            <Ago time={firstAt} />, last <Ago time={lastAt} />
+            <Badge tone="danger">{plural(count, 'task')}</Badge> in <UserText text={mailbox} /> · {reason} ·
+            first <Ago time={firstAt} />, last <Ago time={lastAt} />
           </p>
         </div>
         <div className="actions">
@@ -66,7 +68,7 @@ function Members({ group: { mailbox, group }, mayReplay, mayDelete }: GroupProps
     path: { mailbox },
     query: { group, pageSize: PAGE_SIZE, pageToken: pages.token },
   });
-  const one = (id: string) => ({ mailbox, count: 1, query: { id: [id] } });
+  const one = (id: string) => ({ mailbox, count: 1, name: id, query: { id: [id] } });
   return (
     <Loaded query={query}>
       {({ tasks, nextPageToken }) => (

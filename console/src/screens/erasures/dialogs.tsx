@@ -6,8 +6,9 @@ import type { Erasure, ErasureRequest, Task } from '../../api/types.ts';
 import { ConfirmDialog } from '../../components/action.tsx';
 import { closeDialog, Dialog } from '../../components/dialog.tsx';
 import { Notice } from '../../components/notice.tsx';
-import { escapeBidi, number, plural } from '../../format.ts';
+import { number, plural } from '../../format.ts';
 import { href, navigate } from '../../route.ts';
+import { visibleText } from '../../components/visible-text.ts';
 
 /** Erases a task, or its conversation. */
 export function EraseTaskDialog({ task }: { readonly task: Task }): ReactNode {
@@ -87,7 +88,7 @@ function EraseDialog({
       >
         {children}
         <p className="muted">Nothing is erased until you have seen the number of tasks, and confirmed.</p>
-        {count.error && <Notice tone="danger">{escapeBidi(count.error.message)}</Notice>}
+        {count.error && <Notice tone="danger">{visibleText(count.error.message)}</Notice>}
         <div className="actions end">
           <button type="button" onClick={closeDialog}>
             Back
@@ -111,7 +112,7 @@ function ConfirmErasure({ selector, subject, dryRun }: Selection & { readonly dr
   return (
     <ConfirmDialog title={`Erase ${tasks}?`} verb={`Erase ${tasks}`} isDestructive run={run}>
       <p>
-        This erases {escapeBidi(subject)}, and all descendants: their input, output, steps, results and
+        This erases {visibleText(subject)}, and all descendants: their input, output, steps, results and
         history. Matching tasks that arrive before you confirm are erased, too.{' '}
         {dryRun.unfinished > 0 && (
           <strong>Unfinished tasks are cancelled: {number(dryRun.unfinished)}. </strong>
@@ -132,7 +133,7 @@ function ConfirmErasure({ selector, subject, dryRun }: Selection & { readonly dr
 export function Warnings({ of }: { readonly of: Erasure }): ReactNode {
   return of.warnings.map((warning) => (
     <Notice key={warning} tone="warning">
-      Warning: {escapeBidi(warning)}
+      Warning: {visibleText(warning)}
     </Notice>
   ));
 }

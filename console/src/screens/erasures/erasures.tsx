@@ -10,8 +10,10 @@ import { Page } from '../../components/page.tsx';
 import type { Column } from '../../components/table.tsx';
 import { Table } from '../../components/table.tsx';
 import { Ago, useNow } from '../../components/time.tsx';
-import { dateTime, escapeBidi, number } from '../../format.ts';
+import { dateTime, number } from '../../format.ts';
 import { EraseByHeaderDialog, Warnings } from './dialogs.tsx';
+import { UserText } from '../../components/user-text.tsx';
+import { visibleText } from '../../components/visible-text.ts';
 
 const STATES: Readonly<Record<Erasure['state'], { readonly tone: Tone; readonly meaning: string }>> = {
   deleting: { tone: 'warning', meaning: 'The tasks are being found, cancelled and deleted.' },
@@ -24,7 +26,7 @@ const COLUMNS: readonly Column<Erasure>[] = [
   { label: 'Status', kind: 'main', cell: (erasure) => <Status erasure={erasure} /> },
   { label: 'Selects', cell: ({ selects }) => selects },
   { label: 'Tasks', kind: 'number', cell: ({ tasks }) => number(tasks) },
-  { label: 'Requested by', cell: ({ requestedBy }) => <bdi>{requestedBy}</bdi> },
+  { label: 'Requested by', cell: ({ requestedBy }) => <UserText text={requestedBy} /> },
   { label: 'Started', cell: ({ createdAt }) => <Ago time={createdAt} /> },
   { label: 'Done', cell: (erasure) => <Done erasure={erasure} /> },
 ];
@@ -58,7 +60,7 @@ function Status({ erasure }: { readonly erasure: Erasure }): ReactNode {
   return (
     <div>
       <Badge tone={STATES[state].tone}>{state}</Badge> {STATES[state].meaning}
-      {waitingFor !== undefined && <div className="muted">Waiting for: {escapeBidi(waitingFor)}</div>}
+      {waitingFor !== undefined && <div className="muted">Waiting for: {visibleText(waitingFor)}</div>}
       <Warnings of={erasure} />
     </div>
   );

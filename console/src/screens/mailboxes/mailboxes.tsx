@@ -16,6 +16,7 @@ import { href, navigate, useRoute } from '../../route.ts';
 import { WORKER_COMMAND } from '../snippets.ts';
 import { MAILBOX_ACTIONS, MailboxActions, wholeMailbox } from './actions.tsx';
 import { Throttles } from './throttles.tsx';
+import { UserText } from '../../components/user-text.tsx';
 
 const PAGE_SIZE = 50;
 
@@ -116,7 +117,7 @@ function Name({ mailbox, paused, queued, delayed, workers, listeners, heldUntil 
   return (
     <div className="actions">
       <a href={href('tasks', { mailbox: wholeMailbox(mailbox) })}>
-        <bdi>{mailbox}</bdi>
+        <UserText text={mailbox} />
       </a>
       {paused && <Badge tone="warning">paused</Badge>}
       {heldUntil && <Badge tone="warning">held by a worker</Badge>}

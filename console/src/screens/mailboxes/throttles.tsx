@@ -9,7 +9,8 @@ import { Loaded } from '../../components/loaded.tsx';
 import { Notice } from '../../components/notice.tsx';
 import { Panel } from '../../components/page.tsx';
 import { Table } from '../../components/table.tsx';
-import { escapeBidi } from '../../format.ts';
+import { UserText } from '../../components/user-text.tsx';
+import { visibleText } from '../../components/visible-text.ts';
 
 /** The throttles that were set at run time. Nothing is shown if there are none. */
 export function Throttles(): ReactNode {
@@ -28,7 +29,7 @@ export function Throttles(): ReactNode {
             rows={throttles}
             keyOf={({ mailboxes }) => mailboxes}
             columns={[
-              { label: 'Mailboxes', kind: 'main', cell: ({ mailboxes }) => <bdi>{mailboxes}</bdi> },
+              { label: 'Mailboxes', kind: 'main', cell: ({ mailboxes }) => <UserText text={mailboxes} /> },
               {
                 label: 'Limits',
                 cell: ({ limits, warnings = [] }) => (
@@ -38,7 +39,7 @@ export function Throttles(): ReactNode {
                     ))}
                     {warnings.map((warning) => (
                       <Notice key={warning} tone="warning">
-                        Warning: {escapeBidi(warning)}.
+                        Warning: {visibleText(warning)}.
                       </Notice>
                     ))}
                   </>

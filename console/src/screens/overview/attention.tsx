@@ -7,6 +7,7 @@ import { EmptyState } from '../../components/empty-state.tsx';
 import { Panel } from '../../components/page.tsx';
 import { duration, number, plural } from '../../format.ts';
 import { href } from '../../route.ts';
+import { UserText } from '../../components/user-text.tsx';
 
 type Finding = Overview['attention']['unserved'];
 
@@ -88,7 +89,7 @@ function Item({ cause, finding }: { readonly cause: Cause; readonly finding: Fin
           {finding.top.map(({ mailbox, tasks, oldestMs, growthPerMinute }) => (
             <li key={mailbox}>
               <a href={cause.link(mailbox)}>
-                <bdi>{mailbox}</bdi>
+                <UserText text={mailbox} />
               </a>{' '}
               <span className="muted">
                 {plural(tasks, 'task')}

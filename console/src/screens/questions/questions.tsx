@@ -12,9 +12,9 @@ import { Pager, usePages } from '../../components/pager.tsx';
 import { SearchBox } from '../../components/search-box.tsx';
 import { Ago } from '../../components/time.tsx';
 import { taskHref, useRoute } from '../../route.ts';
-import { AnswerForm } from '../task/answer-form.tsx';
-import { keyOf } from '../task/tree.ts';
+import { questionKey, QuestionView } from '../task/open-question.tsx';
 import { isSearchable, withinReach } from '../tasks/filters.ts';
+import { UserText } from '../../components/user-text.tsx';
 
 const PAGE_SIZE = 20;
 
@@ -60,12 +60,7 @@ export function QuestionsScreen(): ReactNode {
                 onBlur={() => setTyping(false)}
                 onSubmit={() => setTyping(false)}
               >
-                {tasks.map((task) => (
-                  <Question
-                    key={`${keyOf(task)} ${task.question?.openedNumber ?? task.question?.number}`}
-                    task={task}
-                  />
-                ))}
+                <Questions tasks={tasks} />
               </ul>
               <Pager pages={pages} next={nextPageToken} />
             </>
@@ -80,31 +75,32 @@ export function QuestionsScreen(): ReactNode {
   );
 }
 
+/** Adds new questions at the end, so that they don't take the place of one that the user is reading. */
+function Questions({ tasks }: { readonly tasks: readonly Task[] }): ReactNode {
+  const [shown, setShown] = useState<readonly string[]>([]);
+  const byKey = new Map(tasks.map((task) => [questionKey(task), task]));
+  const keys = [...new Set([...shown, ...byKey.keys()])].filter((key) => byKey.has(key));
+  if (keys.some((key, index) => key !== shown[index])) setShown(keys);
+  return keys.map((key) => <Question key={key} task={byKey.get(key)!} />);
+}
+
 function Question({ task }: { readonly task: Task }): ReactNode {
-  const { mailbox, id, question, payload, actions } = task;
-  const isReadable = question && (question.text ?? question.json ?? question.data) !== undefined;
+  const { mailbox, id, question, payload } = task;
   return (
     <li className="panel">
       <p className="muted">
-        <bdi>{mailbox}</bdi> asked <Ago time={question?.at} /> in{' '}
+        <UserText text={mailbox} /> asked <Ago time={question?.at} /> in{' '}
         <a href={taskHref(task)}>
-          <bdi>{id}</bdi>
+          <UserText text={id} />
         </a>
       </p>
-      <div className="entry" data-kind="question">
-        {isReadable ? (
-          <ContentView content={question} />
-        ) : (
-          <p className="muted">You may not read this question.</p>
-        )}
-      </div>
       {payload && (
         <details>
           <summary>Input of the task</summary>
           <ContentView content={payload} />
         </details>
       )}
-      {question && actions?.includes('answer') && <AnswerForm task={task} question={question} />}
+      {question && <QuestionView task={task} question={question} />}
     </li>
   );
 }

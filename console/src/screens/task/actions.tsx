@@ -10,6 +10,7 @@ import { navigate, taskHref } from '../../route.ts';
 import { EraseTaskDialog } from '../erasures/dialogs.tsx';
 import { publishCommand } from '../snippets.ts';
 import { AffectedSubtasks } from './affected-subtasks.tsx';
+import { UserText } from '../../components/user-text.tsx';
 
 /** The buttons for what the user may do with a task. */
 export function TaskActions({ task }: { readonly task: Task }): ReactNode {
@@ -70,7 +71,8 @@ function confirmCancel(task: Task): void {
     isDestructive: true,
     children: (
       <p>
-        The task ends as cancelled, and its worker is told to stop. <AffectedSubtasks tasks={[task]} />
+        The task <UserText text={task.id} /> ends as cancelled, and its worker is told to stop.{' '}
+        <AffectedSubtasks tasks={[task]} />
       </p>
     ),
     run: async () => ((await cancelTask(task)) ? 'Cancelled the task.' : 'The task had ended already.'),
@@ -81,7 +83,11 @@ function confirmWake({ mailbox, id }: Task): void {
   confirmAction({
     title: 'Wake 1 task?',
     verb: 'Wake the task',
-    children: <p>The sleep of the task ends now, and a worker continues the task.</p>,
+    children: (
+      <p>
+        The sleep of the task <UserText text={id} /> ends now, and a worker continues the task.
+      </p>
+    ),
     async run() {
       await send('post', '/v1/mailboxes/{mailbox}/tasks/{id}/wake', { path: { mailbox, id } });
       return 'Woke the task.';
@@ -96,8 +102,8 @@ function confirmRerun(task: Task): void {
     verb: 'Run again',
     children: (
       <p>
-        This publishes a new task with the same input, which runs all steps again. The original stays as it
-        is.
+        This publishes a new task with the same input, which runs all steps again. The original,{' '}
+        <UserText text={task.id} />, stays as it is.
       </p>
     ),
     async run() {

@@ -1,7 +1,7 @@
 import type { ReactNode } from 'react';
 import { useRef, useState } from 'react';
-import { newKey, request } from '../../api/request.ts';
-import type { OpenQuestion, TaskRef } from '../../api/types.ts';
+import { newKey, request, statusOf } from '../../api/request.ts';
+import type { OpenQuestion, Task } from '../../api/types.ts';
 import { ActionError, useAction } from '../../components/action.tsx';
 import { FieldInputs } from '../../components/field-inputs.tsx';
 import type { Body } from '../../components/free-input.tsx';
@@ -17,6 +17,8 @@ import {
 } from '../../components/schema-fields.ts';
 import { useNow } from '../../components/time.tsx';
 import { duration } from '../../format.ts';
+import { UserText } from '../../components/user-text.tsx';
+import { visibleText } from '../../components/visible-text.ts';
 
 /** More choices than this are a list instead of buttons. */
 const MAX_BUTTONS = 8;
@@ -25,13 +27,14 @@ const BOOLEAN_LABELS: Readonly<Record<string, string>> = { true: 'Yes', false: '
 
 interface AnswerFormProps {
   /** The task that has asked, or its root. */
-  readonly task: TaskRef;
+  readonly task: Task;
   /** The broker refuses the answer if this question has closed meanwhile. */
   readonly question: OpenQuestion;
 }
 
 /** Sends the answer to a question: from buttons or fields if the question's schema allows that, or as free text. */
-export function AnswerForm({ task: { mailbox, id }, question }: AnswerFormProps): ReactNode {
+export function AnswerForm({ task, question }: AnswerFormProps): ReactNode {
+  const { mailbox, id } = task;
   const { number, schema, timeoutAt } = question;
   // Sending the same answer again after a failure must not be refused as a second answer.
   const keys = useRef(new Map<string, string>());
@@ -39,6 +42,7 @@ export function AnswerForm({ task: { mailbox, id }, question }: AnswerFormProps)
     const { body, contentType } = bodyOf();
     const sent = `${contentType} ${body}`;
     if (!keys.current.has(sent)) keys.current.set(sent, newKey());
+    await checkSameTask(task);
     await request('post', '/v1/mailboxes/{mailbox}/tasks/{id}/input', {
       path: { mailbox, id },
       query: { question: number },
@@ -68,6 +72,18 @@ export function AnswerForm({ task: { mailbox, id }, question }: AnswerFormProps)
       <ActionError error={action.error} />
     </div>
   );
+}
+
+/** A new task can have the id of an ended one, and then its questions have the same numbers. */
+async function checkSameTask({ mailbox, id, acceptedAt }: Task): Promise<void> {
+  const current = await request('get', '/v1/mailboxes/{mailbox}/tasks/{id}', { path: { mailbox, id } }).catch(
+    (error: unknown) => {
+      // A repeated answer may have ended the task.
+      if (statusOf(error) !== 404) throw error;
+    },
+  );
+  if (current && !current.finishedAt && current.acceptedAt !== acceptedAt)
+    throw new Error('The answer was not sent, because another task has this id now. Read its question.');
 }
 
 interface Sender {
@@ -103,7 +119,7 @@ function ChoiceAnswer({ choices, encode = String, send, disabled }: ChoiceAnswer
           disabled={disabled}
           onClick={() => send(() => freeBody({ text: encode(text), isJson: true }))}
         >
-          <bdi>{BOOLEAN_LABELS[text] ?? choiceText(text)}</bdi>
+          <UserText text={BOOLEAN_LABELS[text] ?? choiceText(text)} />
         </button>
       ))}
     </div>
@@ -143,7 +159,7 @@ function FreeAnswer({ schema, send, disabled }: Sender & { readonly schema: unkn
       {schema !== undefined && (
         <details>
           <summary>Schema of the answer</summary>
-          <pre>{JSON.stringify(schema, undefined, 2)}</pre>
+          <pre>{visibleText(JSON.stringify(schema, undefined, 2))}</pre>
         </details>
       )}
     </Form>

@@ -6,6 +6,8 @@ import { Panel } from '../../components/page.tsx';
 import { Ago } from '../../components/time.tsx';
 import { attemptsOf } from './attempt-list.ts';
 import type { Transcript } from './transcript.ts';
+import { UserText } from '../../components/user-text.tsx';
+import { visibleText } from '../../components/visible-text.ts';
 
 /** The attempts of a task, with the error and the stack trace of each one that has failed. */
 export function Attempts({ task, starts }: { readonly task: Task } & Pick<Transcript, 'starts'>): ReactNode {
@@ -19,14 +21,14 @@ export function Attempts({ task, starts }: { readonly task: Task } & Pick<Transc
             <div className="actions">
               <strong>Attempt {attempt}</strong>
               <StateBadge state={state} />
-              <bdi>{executor}</bdi>
+              <UserText text={executor} />
               <span className="muted">{at && <Ago time={at} />}</span>
             </div>
             {error !== undefined && <ContentView content={{ text: error }} />}
             {stack !== undefined && (
               <details>
                 <summary>Stack trace</summary>
-                <pre>{stack}</pre>
+                <pre>{visibleText(stack)}</pre>
               </details>
             )}
           </li>

@@ -1,12 +1,14 @@
 import type { ReactNode } from 'react';
-import { Fragment } from 'react';
 import { statusOf } from '../../api/request.ts';
 import type { Task } from '../../api/types.ts';
 import { ContentView } from '../../components/content.tsx';
 import { Notice } from '../../components/notice.tsx';
 import { taskHref } from '../../route.ts';
-import { AnswerForm } from './answer-form.tsx';
+import { questionKey, QuestionView } from './open-question.tsx';
+import { Sender } from './people.tsx';
 import type { LiveTranscript } from './use-transcript.ts';
+import { UserText } from '../../components/user-text.tsx';
+import { visibleText } from '../../components/visible-text.ts';
 import './output.css';
 
 /** An agent that emits many chunks other than text would otherwise slow the page down. */
@@ -32,58 +34,58 @@ interface OutputProps {
 /** The output, questions and answers of a task so far, and then its result or error. */
 export function Output({ task, transcript }: OutputProps): ReactNode {
   const { entries, earlyInputs, end, isInterrupted, refusal } = transcript;
-  const { error, question, subtaskQuestions = [], actions } = task;
-  const mayAnswer = actions?.includes('answer');
+  const { error, question, subtaskQuestions = [] } = task;
   // Many handlers stream their answer and also return it.
   const repeatsOutput = task.result?.text !== undefined && task.result.text === entries.at(-1)?.content.text;
   // The task document has the output in place of an empty result. The event `end` does not.
   const isOnlyOutput = end !== undefined && !end.incomplete && end.result === undefined;
   const result =
     isOnlyOutput || (repeatsOutput && entries.at(-1)?.kind === 'output') ? undefined : task.result;
-  // A running task has no event for its question yet.
-  const isQuestionMissing =
-    question?.openedNumber !== undefined &&
-    entries.every(({ openedNumber }) => openedNumber !== question.openedNumber);
+  // The events may be ahead of the task's document or behind it, so the open question comes from the document alone.
+  const openEntry = entries.findLast(
+    ({ kind, openedNumber, content }) =>
+      question &&
+      kind === 'question' &&
+      (openedNumber === undefined ? content.at === question.at : openedNumber === question.openedNumber),
+  );
+  const shown = entries.slice(-MAX_ENTRIES).filter((entry) => entry !== openEntry);
   const isEmpty =
-    entries.length + subtaskQuestions.length === 0 && !isQuestionMissing && !result && error === undefined;
+    entries.length + subtaskQuestions.length === 0 && !question && !result && error === undefined;
   return (
     <div className="output" data-streaming={task.state === 'running'}>
       {entries.length > MAX_ENTRIES && <small>Only the last {MAX_ENTRIES} parts are shown.</small>}
-      {entries.slice(-MAX_ENTRIES).map(({ kind, content }, index) => (
+      {shown.map(({ kind, content }, index) => (
         <div key={index} className="entry" data-kind={kind}>
           {LABELS[kind] && <small>{LABELS[kind]}</small>}
           {NOTES[kind] ? <p>{NOTES[kind]}</p> : <ContentView content={content} />}
+          <Sender {...content} />
         </div>
       ))}
-      {isQuestionMissing && (
-        <div className="entry" data-kind="question">
-          <small>{LABELS.question}</small>
-          <ContentView content={question} />
-        </div>
-      )}
-      {question && mayAnswer && (
-        <AnswerForm key={question.openedNumber ?? question.number} task={task} question={question} />
+      {question && (
+        <QuestionView key={questionKey(task)} task={task} question={question} label={LABELS.question} />
       )}
       {subtaskQuestions.map((open) => (
-        <Fragment key={open.number}>
-          <div className="entry" data-kind="subtask-question">
-            <small>
+        <QuestionView
+          key={questionKey(task, open)}
+          task={task}
+          question={open}
+          label={
+            <>
               Question of a sub-task in{' '}
               <a href={taskHref(open.subtask)}>
-                <bdi>{open.subtask.mailbox}</bdi>
+                <UserText text={open.subtask.mailbox} />
               </a>
-            </small>
-            <ContentView content={open} />
-          </div>
-          {mayAnswer && <AnswerForm task={task} question={open} />}
-        </Fragment>
+            </>
+          }
+        />
       ))}
       {earlyInputs.map(({ number, data }) => (
         <div key={number} className="entry" data-kind="input">
           <small>
-            Input <bdi>{data.name}</bdi>, which the task has not taken
+            Input <UserText text={data.name} />, which the task has not taken
           </small>
           <ContentView content={data} />
+          <Sender {...data} />
         </div>
       ))}
       {result && (
@@ -102,7 +104,7 @@ export function Output({ task, transcript }: OutputProps): ReactNode {
       {isInterrupted && <Notice tone="warning">The output is interrupted. Reconnecting…</Notice>}
       {end?.incomplete && !task.result && <small>The broker has not stored all output of this task.</small>}
       {refusal && (isEmpty || statusOf(refusal) !== 404) && (
-        <p className="muted">The output is not available: {refusal.message}</p>
+        <p className="muted">The output is not available: {visibleText(refusal.message)}</p>
       )}
     </div>
   );

@@ -4,9 +4,10 @@ import type { Task, WaitCause } from '../../api/types.ts';
 import { STATE_TONES, StateBadge } from '../../components/badge.tsx';
 import { Meter } from '../../components/meter.tsx';
 import { useNow } from '../../components/time.tsx';
-import { escapeBidi } from '../../format.ts';
 import { href, taskHref } from '../../route.ts';
 import { CAUSE_LABELS, explain } from './why.ts';
+import { UserText } from '../../components/user-text.tsx';
+import { visibleText } from '../../components/visible-text.ts';
 
 /** The causes that the screen of the mailbox explains further. */
 const MAILBOX_CAUSES: readonly (WaitCause | undefined)[] = ['paused', 'throttle', 'credit', 'step-cost'];
@@ -20,7 +21,7 @@ export function Status({ task }: { readonly task: Task }): ReactNode {
       <div className="actions">
         <StateBadge state={state} />
         <p>
-          {escapeBidi(explain(task, useNow()))}{' '}
+          {visibleText(explain(task, useNow()))}{' '}
           {wait?.cause === 'serial-key' && wait.blockedBy !== undefined && (
             <a href={taskHref({ mailbox, id: wait.blockedBy })}>Open that task</a>
           )}
@@ -38,9 +39,9 @@ export function Status({ task }: { readonly task: Task }): ReactNode {
             <li key={index}>
               <p className="muted">
                 <a href={taskHref(step)}>
-                  <bdi>{step.id}</bdi>
+                  <UserText text={step.id} />
                 </a>{' '}
-                in <bdi>{step.mailbox}</bdi> {CAUSE_LABELS[step.cause]}
+                in <UserText text={step.mailbox} /> {CAUSE_LABELS[step.cause]}
               </p>
             </li>
           ))}
@@ -48,7 +49,7 @@ export function Status({ task }: { readonly task: Task }): ReactNode {
       )}
       {progress && state === 'running' && (
         <Meter share={(progress.percent ?? 0) / 100}>
-          {progress.percent ?? 0} % <bdi>{progress.message}</bdi>
+          {progress.percent ?? 0} % <UserText text={progress.message} />
         </Meter>
       )}
     </section>

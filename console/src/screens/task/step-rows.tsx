@@ -10,6 +10,8 @@ import { dateTime, duration, number } from '../../format.ts';
 import type { NestedStep, TaskStep } from './steps.ts';
 import { nested, stepAt } from './steps.ts';
 import type { Scale } from './tree.ts';
+import { Answerers, Sender } from './people.tsx';
+import { UserText } from '../../components/user-text.tsx';
 
 const PAGE_ROWS = 50;
 
@@ -67,7 +69,7 @@ function StepRow({ task, scale, now, step, level }: RowProps & NestedStep): Reac
       >
         {/* The step around this one has not ended. */}
         {level === 0 && step.id.includes('/') && '… › '}
-        <bdi>{titleOf(step)}</bdi>
+        <UserText text={titleOf(step)} />
       </button>
       <span>
         <Badge tone={tone}>{label}</Badge>
@@ -104,13 +106,14 @@ function StepDetails({ task, step }: { readonly task: Task; readonly step: TaskS
       {error && (
         <div className="entry" data-kind="error">
           <small>
-            <bdi>{error.type || 'Error'}</bdi>
+            <UserText text={error.type || 'Error'} />
           </small>
           <ContentView content={{ text: error.message }} />
           {error.fields !== undefined && <ContentView content={{ json: error.fields }} />}
         </div>
       )}
       {step.input && <ContentView content={step.input} />}
+      {step.input && <Sender {...step.input} />}
       {hasResult &&
         !step.input &&
         (task.payload ? (
@@ -127,11 +130,13 @@ function StepResult({ task, step }: { readonly task: Task; readonly step: TaskSt
   const query = usePolled('/v1/mailboxes/{mailbox}/tasks/{id}/steps/{number}', { path }, { frozen: true });
   return (
     <Loaded query={query}>
-      {({ result }) =>
+      {({ result, answerers, answeredBy, onBehalfOf, endedAt }) =>
         result ? (
           <div className="entry" data-kind="result">
             <small>{step.kind === 'step' ? 'Result' : 'Answer'}</small>
             <ContentView content={result} />
+            <Answerers patterns={answerers} />
+            <Sender answeredBy={answeredBy} onBehalfOf={onBehalfOf} at={endedAt} />
           </div>
         ) : (
           <p className="muted">The broker no longer stores this result.</p>

@@ -1,11 +1,11 @@
-import type { Content, Step, TaskEvent } from '../../api/types.ts';
+import type { EventContent, Step, TaskEvent } from '../../api/types.ts';
 
 /** What the events of a task say about one step or wait. A wait that has not ended has its planned end as `until`. */
 export interface TaskStep extends Omit<Step, 'depth'> {
   /** Set for a wait that has the events `waitOpened` and `waitEnded`. Such waits may overlap. */
   readonly opened?: DataOf<'waitOpened'>['kind'];
   /** One of the inputs that the handler has taken together. Their rows have the same number. */
-  readonly input?: Content;
+  readonly input?: EventContent;
 }
 
 type EarlyInputs = readonly Extract<TaskEvent, { name: 'earlyInput' }>[];

@@ -5,7 +5,7 @@ import { Loaded } from '../../components/loaded.tsx';
 import { Notice } from '../../components/notice.tsx';
 import { Facts, Page, Panel } from '../../components/page.tsx';
 import { Ago } from '../../components/time.tsx';
-import { dateTime, duration, escapeBidi, number } from '../../format.ts';
+import { dateTime, duration, number } from '../../format.ts';
 import { href, taskHref, useRoute } from '../../route.ts';
 import { TaskActions } from './actions.tsx';
 import { Attempts } from './attempts.tsx';
@@ -13,6 +13,8 @@ import { Output } from './output.tsx';
 import { Status } from './status.tsx';
 import { Timeline } from './timeline.tsx';
 import { useTask } from './use-task.ts';
+import { UserText } from '../../components/user-text.tsx';
+import { visibleText } from '../../components/visible-text.ts';
 import './task.css';
 
 /** One task: why it waits, its input and output, its steps, its tree and its attempts. */
@@ -27,7 +29,7 @@ export function TaskScreen(): ReactNode {
         <>
           Task in{' '}
           <a href={href('tasks', { mailbox: path.mailbox })}>
-            <bdi>{path.mailbox}</bdi>
+            <UserText text={path.mailbox} />
           </a>
         </>
       }
@@ -39,7 +41,7 @@ export function TaskScreen(): ReactNode {
             <Status task={task} />
             {task.replayWarnings?.map(({ kind, message }, index) => (
               <Notice key={index} tone="warning">
-                {escapeBidi(`Replay warning (${kind}): ${message}`)}
+                {visibleText(`Replay warning (${kind}): ${message}`)}
               </Notice>
             ))}
             <div className="columns">
@@ -66,7 +68,11 @@ export function TaskScreen(): ReactNode {
 
 function Details({ task }: { readonly task: Task }): ReactNode {
   const { requester, executor, context, parent, acceptedAt, finishedAt, deadline, cost, headers = {} } = task;
-  const link = (target: string, text: string): ReactNode => <a href={target}>{text}</a>;
+  const link = (target: string, text: string): ReactNode => (
+    <a href={target}>
+      <UserText text={text} />
+    </a>
+  );
   return (
     <Panel title="Details">
       <Facts

@@ -13,6 +13,7 @@ import { StepRows } from './step-rows.tsx';
 import type { TaskStep } from './steps.ts';
 import type { Span, TreeTask } from './tree.ts';
 import { isUnfinished, keyOf, spansOf } from './tree.ts';
+import { UserText } from '../../components/user-text.tsx';
 
 const PAGE_ROWS = 100;
 
@@ -92,7 +93,7 @@ function Row({ task, span }: { readonly task: TreeTask; readonly span: Span }): 
         title={id}
         style={{ marginLeft: Math.min(depth, 8) * 14 }}
       >
-        <bdi>{mailbox}</bdi>
+        <UserText text={mailbox} />
         {detached && ' (detached)'}
       </a>
       <span>

@@ -1,11 +1,11 @@
-import type { Content, TaskEvent } from '../../api/types.ts';
+import type { EventContent, TaskEvent } from '../../api/types.ts';
 import type { TaskStep } from './steps.ts';
 import { applyToSteps } from './steps.ts';
 
 /** A part of what a task has said or was told. Consecutive chunks of text form one entry. */
 export interface Entry {
   readonly kind: 'output' | 'question' | 'input' | 'timeout' | 'withdrawn';
-  readonly content: Content;
+  readonly content: EventContent;
   /** Identifies a question that several events may show. */
   readonly openedNumber?: number | undefined;
 }

@@ -16,6 +16,7 @@ import { isUnfinished, keyOf } from '../task/tree.ts';
 import { useTranscript } from '../task/use-transcript.ts';
 import { Gaps } from './gaps.tsx';
 import { turnsOf } from './turns.ts';
+import { UserText } from '../../components/user-text.tsx';
 
 const PAGE_SIZE = 200;
 const TURNS_PER_STEP = 20;
@@ -85,14 +86,14 @@ function Turn({ task, reads }: { readonly task: Task; readonly reads: boolean })
     <li>
       <div className="request">
         <small>
-          <bdi>{task.requester ?? 'Requester'}</bdi> · <Ago time={task.acceptedAt} />
+          <UserText text={task.requester ?? 'Requester'} /> · <Ago time={task.acceptedAt} />
         </small>
         {task.payload && <ContentView content={task.payload} />}
       </div>
       <div className="panel response">
         <div className="actions spread">
           <a href={taskHref(task)}>
-            <bdi>{task.mailbox}</bdi>
+            <UserText text={task.mailbox} />
           </a>
           <StateBadge state={task.state} />
         </div>

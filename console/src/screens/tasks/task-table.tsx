@@ -9,6 +9,8 @@ import { duration } from '../../format.ts';
 import { href, taskHref } from '../../route.ts';
 import { isUnfinished, keyOf } from '../task/tree.ts';
 import { CAUSE_LABELS } from '../task/why.ts';
+import { UserText } from '../../components/user-text.tsx';
+import { visibleText } from '../../components/visible-text.ts';
 
 /** The tasks that the user has selected, by {@link keyOf}. */
 interface Selection {
@@ -91,7 +93,7 @@ export function TaskSummary({ task }: { readonly task: Task }): ReactNode {
     <>
       <Name name={task.id} link={taskHref(task)} />
       <small className={isFailed ? 'one-line toned' : 'one-line'} data-tone="danger">
-        {previewOf(isFailed ? { text: task.error! } : task.payload)}
+        <UserText text={previewOf(isFailed ? { text: task.error! } : task.payload)} />
       </small>
     </>
   );
@@ -99,8 +101,8 @@ export function TaskSummary({ task }: { readonly task: Task }): ReactNode {
 
 function Name({ name, link }: { readonly name: string; readonly link: string }): ReactNode {
   return (
-    <a className="one-line" href={link} title={name}>
-      <bdi>{name}</bdi>
+    <a className="one-line" href={link} title={visibleText(name)}>
+      <UserText text={name} />
     </a>
   );
 }

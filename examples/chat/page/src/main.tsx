@@ -2,10 +2,17 @@ import { useState } from 'react';
 import { createRoot } from 'react-dom/client';
 import { Chat } from './chat.tsx';
 import { loadChat, newChat } from './storage.ts';
+import { guardClicks } from './click-guard.ts';
 
 function Page() {
   const [saved, setSaved] = useState(loadChat);
   return <Chat key={saved.id} saved={saved} onNewChat={() => setSaved(newChat())} />;
 }
+
+const notice = document.getElementById('notice')!;
+guardClicks('.choices button, .bar button', (sentence) => {
+  notice.textContent = sentence;
+  notice.showPopover();
+});
 
 createRoot(document.getElementById('root')!).render(<Page />);

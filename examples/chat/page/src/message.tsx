@@ -2,6 +2,7 @@ import type { DynamicToolUIPart, ToolUIPart } from 'ai';
 import { getToolName, isToolUIPart } from 'ai';
 import { useState } from 'react';
 import type { ChatMessage } from './storage.ts';
+import { directionOf, UserText } from './user-text.tsx';
 
 interface Deciding {
   /** A later message has cancelled the turn, and with it an open approval. */
@@ -17,8 +18,8 @@ export function Message({ message, ...deciding }: Deciding & { message: ChatMess
         if (isToolUIPart(part)) return <Approval key={part.toolCallId} part={part} {...deciding} />;
         if (part.type !== 'text') return null;
         return (
-          <p key={index} className="text">
-            {part.text}
+          <p key={index} className="text" dir={directionOf(part.text)}>
+            <UserText text={part.text} />
           </p>
         );
       })}
@@ -31,8 +32,12 @@ function Approval({ part, isLast, onDecide }: Deciding & { part: ToolUIPart | Dy
   const [reason, setReason] = useState('');
   return (
     <div className="approval" role="group" aria-label={`Approval of ${tool}`}>
-      <strong>{tool}</strong>
-      <pre>{JSON.stringify(part.input, null, 2)}</pre>
+      <strong>
+        <UserText text={tool} />
+      </strong>
+      <pre>
+        <UserText text={JSON.stringify(part.input, null, 2)} direction="ltr" />
+      </pre>
       {part.state === 'approval-requested' && isLast ? (
         <div className="choices">
           <button className="primary" onClick={() => onDecide({ id: part.approval.id, approved: true })}>
@@ -48,7 +53,8 @@ function Approval({ part, isLast, onDecide }: Deciding & { part: ToolUIPart | Dy
         </div>
       ) : (
         <p className="outcome">
-          {part.approval?.approved ? 'Approved.' : 'Not approved.'} {part.approval?.reason} {part.errorText}
+          {part.approval?.approved ? 'Approved.' : 'Not approved.'} <UserText text={part.approval?.reason} />{' '}
+          {part.errorText}
         </p>
       )}
     </div>
