@@ -19,7 +19,7 @@ export function say(text: string): void {
 
 /** Replaces all control characters with spaces, including line breaks. */
 export function singleLine(text: string): string {
-  return text.replaceAll(/\p{Cc}+/gu, ' ');
+  return text.replaceAll(/[\p{Cc}\p{Bidi_Control}]+/gu, ' ');
 }
 
 function printable(text: string): string {

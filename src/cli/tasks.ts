@@ -70,6 +70,10 @@ export function showTasks(cli: Cli, command: Command, tasks: readonly TaskInfo[]
     ),
     ...unlessEmpty(tasks, { head: 'SESSION', value: ({ sessionId }: TaskInfo) => sessionId }),
     ...unlessEmpty(tasks, { head: 'WORKER', value: ({ executor }: TaskInfo) => executor }),
+    ...unlessEmpty(
+      tasks,
+      numberColumn('QUESTION', ({ question }: TaskInfo) => question?.number ?? ''),
+    ),
     ...unlessEmpty(tasks, { head: 'WHY', value: reasonOf }),
   ];
   output.list(tasks, columns, emptyText);

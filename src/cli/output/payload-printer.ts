@@ -4,7 +4,7 @@ import type { Body } from '../../client/messages.ts';
 import { unlessAborted } from '../../std/timeout.ts';
 import { HubError } from '../../std/errors.ts';
 import { withoutOpenEscape } from '../../std/json-escapes.ts';
-import { printable, printableJson } from '../../std/terminal.ts';
+import { withoutControls, printableJson } from '../../std/terminal.ts';
 import { withoutOpenSequence } from '../work/output-splitter.ts';
 import type { Terminal } from '../terminal.ts';
 import { withCharacters } from './views.ts';
@@ -62,7 +62,7 @@ async function* textOf(chunks: AsyncIterable<Buffer>, body: Body): AsyncGenerato
     const text = openEscape + decoder.decode(chunk, { stream: true });
     const complete = withoutOpenEscape(text);
     openEscape = text.slice(complete.length);
-    last = printable(withCharacters(complete, body));
+    last = withoutControls(withCharacters(complete, body));
     yield last;
   }
   const end = openEscape + decoder.decode();

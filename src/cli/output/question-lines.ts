@@ -1,6 +1,6 @@
 import type { TaskRef } from '../../client/index.ts';
 import { answerCommand } from './answer-command.ts';
-import { time } from './format.ts';
+import { indented, time } from './format.ts';
 import type { AnyQuestion } from './views.ts';
 import { payloadText, schemaText } from './views.ts';
 
@@ -11,7 +11,8 @@ export function questionLines(task: TaskRef, question: AnyQuestion): string[] {
   return [
     ...(content ? [`Question${whose}: ${payloadText(content)}`] : []),
     ...(schema ? [`The answer must match: ${schemaText(schema)}`] : []),
+    ...(question.answerers ? [`Who may answer: ${question.answerers.join(', ')}`] : []),
     ...(timeoutAtMs === undefined ? [] : [`The question times out at ${time(timeoutAtMs)}.`]),
     `To answer: ${answerCommand(task, number)}`,
-  ];
+  ].map(indented);
 }

@@ -1,5 +1,5 @@
 import type { AttemptEvent, InputEvent, QuestionEvent, StreamEvent, TaskRef } from '../../client/index.ts';
-import { printable } from '../../std/terminal.ts';
+import { withoutControls } from '../../std/terminal.ts';
 import { time } from './format.ts';
 import { note } from './output.ts';
 import { PayloadPrinter } from './payload-printer.ts';
@@ -107,7 +107,9 @@ export class StreamPrinter {
   private write(content: HasPayload): void {
     const { stdout } = this.terminal;
     if (stdout.isTTY !== true) return void stdout.write(content.payload);
-    const text = printable(withCharacters(this.decoder.decode(content.payload, { stream: true }), content));
+    const text = withoutControls(
+      withCharacters(this.decoder.decode(content.payload, { stream: true }), content),
+    );
     stdout.write(text);
     if (text !== '') this.isLineOpen = !text.endsWith('\n');
   }

@@ -13,7 +13,7 @@ import { shortDuration } from '../../std/duration.ts';
 import { unescapeUnicode } from '../../std/json-escapes.ts';
 import { eventBusContent } from '../../wire/eventbus/content.ts';
 import { mediaKind } from '../../wire/native/tasks/payload-text.ts';
-import { pastTime, time } from './format.ts';
+import { pastTime, time, indented } from './format.ts';
 import type { Fields } from './output.ts';
 import { optionFields, optionsView } from '../input/task-options.ts';
 import { parentFields } from '../input/task-parent.ts';
@@ -111,8 +111,9 @@ export function taskFields(info: TaskInfo, now: number): Fields {
         ? undefined
         : `${progress.percent} % ${progress.message} (${shortDuration(now - progress.updatedAtMs)} ago)`,
     asked: info.question && ago(info.question.atMs),
-    question: info.question?.content && payloadText(info.question.content),
+    question: info.question?.content && indented(payloadText(info.question.content)),
     schema: info.question?.schema && schemaText(info.question.schema),
+    answerers: info.question?.answerers?.join(', '),
     'times out': timeOf(info.question?.timeoutAtMs),
     'dead since': deadAtMs === undefined ? undefined : ago(deadAtMs),
     reason: info.deadReason,
@@ -151,8 +152,13 @@ export function contentOf(
 }
 
 function questionView(question: AnyQuestion): object {
-  const { number, atMs, content, subtask, schema, timeoutAtMs, inputName } = question;
-  const terms = { schema: schema && schemaText(schema), timeoutAt: timeOf(timeoutAtMs), inputName };
+  const { number, atMs, content, subtask, schema, timeoutAtMs, inputName, answerers } = question;
+  const terms = {
+    schema: schema && schemaText(schema),
+    timeoutAt: timeOf(timeoutAtMs),
+    inputName,
+    answerers,
+  };
   return { number, at: time(atMs), subtask, ...(content && payloadView(content)), ...terms };
 }
 
@@ -182,6 +188,8 @@ export function streamEventView(event: StreamEvent): object {
         at: time(event.content.atMs),
         id: event.content.id,
         name: event.name,
+        answeredBy: event.content.answeredBy,
+        onBehalfOf: event.content.onBehalfOf,
         timedOut: kind === 'input' ? event.timedOut : undefined,
         ...payloadView(event.content),
       };

@@ -10,6 +10,7 @@ import type { Cli } from '../cli.ts';
 import { explainTask } from '../commands/task/why.ts';
 import { questionLines } from './question-lines.ts';
 import { payloadText, schemaText } from './views.ts';
+import { indented } from './format.ts';
 
 /** Long enough that most tasks finish before the first poll. */
 const POLL_MS = 2_000;
@@ -81,7 +82,7 @@ export class WaitReporter implements Disposable {
     this.lastCause = cause;
     // The explanation would repeat the question of a sub-task.
     if (subtaskQuestions.length > 0 && !question) return;
-    if (question?.content) this.print(`Question: ${payloadText(question.content)}`);
+    if (question?.content) this.print(`Question: ${indented(payloadText(question.content))}`);
     if (question?.schema) this.print(`The answer must match: ${schemaText(question.schema)}`);
     this.print(explainTask(info, wait, this.clock.now()));
     const hint = await suggestMailbox(this.hub, this.task.to);

@@ -12,6 +12,8 @@ export class InteractiveWorker implements Disposable {
   private readonly decoder = new LineDecoder();
   /** Set while a prompt is open. Lines typed at other times are dropped, so that they answer no unseen task. */
   private onLine: ((line: Line) => void) | undefined;
+  /** Whether the next line may be meant for a task that was aborted during its prompt. */
+  private isLineStale = false;
 
   /** `onEnd` is called at the end of the input, such as after Ctrl-D. */
   constructor(terminal: Terminal, onEnd: () => void) {
@@ -43,8 +45,20 @@ export class InteractiveWorker implements Disposable {
   }
 
   private readonly read = (chunk: Buffer): void => {
-    for (const line of this.decoder.write(chunk)) this.onLine?.(line);
+    for (const line of this.decoder.write(chunk)) {
+      if (this.isLineStale) this.refuseLine();
+      else this.onLine?.(line);
+    }
   };
+
+  private refuseLine(): void {
+    this.isLineStale = false;
+    warn(
+      this.terminal.stderr,
+      'the answer was not sent: it may be meant for an earlier task, which was aborted',
+    );
+    if (this.onLine) this.terminal.stderr.write('> ');
+  }
 
   /** Resolves with the next line, or with undefined when the signal is aborted. */
   private async prompt(signal: AbortSignal): Promise<Line | undefined> {
@@ -57,6 +71,7 @@ export class InteractiveWorker implements Disposable {
     const line = await promise;
     signal.removeEventListener('abort', abort);
     this.onLine = undefined;
+    this.isLineStale = line === undefined;
     return line;
   }
 }

@@ -4,7 +4,7 @@ import type { Readable, Writable } from 'node:stream';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Hub, ReceivedTask, TaskContext, Upload } from '../../client/index.ts';
 import { PermanentError, RetryLater } from '../../client/failures.ts';
-import { printable } from '../../std/terminal.ts';
+import { withoutControls } from '../../std/terminal.ts';
 import { OutputSplitter } from './output-splitter.ts';
 import { OutputSpool } from './output-spool.ts';
 import { shellOf } from './shell.ts';
@@ -101,7 +101,7 @@ export async function runCommand(
   child.stderr.on('data', (chunk: Buffer) => {
     const text = decoder.decode(chunk, { stream: true });
     // Error messages of the command may quote the payload.
-    stderr.write(stderr.isTTY ? printable(text) : chunk);
+    stderr.write(stderr.isTTY ? withoutControls(text) : chunk);
     errorTail = (errorTail + text).slice(-ERROR_BYTES);
   });
   // The command may ignore its input.

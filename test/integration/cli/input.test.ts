@@ -113,6 +113,23 @@ describe('text input', () => {
     expect((await worked).code).toBe(0);
   });
 
+  test('an answer that was typed for a cancelled task does not reach the next task', async () => {
+    const keyboard = Object.assign(new PassThrough(), { isTTY: true });
+    const interactive = terminal(keyboard);
+    const worked = interactive.run('work', 'refunds');
+    await hub.publish({ to: 'refunds', id: 'small', payload: '5?' });
+    await until(() => interactive.stderr.text.endsWith('5?\n> '));
+    await cli('task', 'cancel', 'small', '--mailbox', 'refunds');
+    const pending = hub.request({ to: 'refunds', payload: '9000?' });
+    await until(() => interactive.stderr.text.includes('9000?\n> '));
+    keyboard.write('yes\n');
+    await until(() => interactive.stderr.text.includes('the answer was not sent'));
+    keyboard.write('no\n');
+    expect((await pending).text()).toBe('no');
+    interactive.interrupt();
+    await worked;
+  });
+
   test('a token in UTF-16 works in --token-file and auth hash', async () => {
     const path = file('token', utf16(`${TOKEN}\r\n`));
     const result = await new TestTerminal().run(

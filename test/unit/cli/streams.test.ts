@@ -63,6 +63,7 @@ test('task follow exits with 4 if the broker does not store all output of a task
 
 test.each([
   ['$(reboot)', "agenthub task answer '$(reboot)' <answer> --mailbox type:a --question 2"],
+  ['a\u202e1', "agenthub task answer $'a\\342\\200\\2561' <answer> --mailbox type:a --question 2"],
   ['--help', 'agenthub task answer --mailbox type:a --question 2 -- --help <answer>'],
 ])('the command that answers the task %s passes its id literally', (id, command) => {
   expect(answerCommand({ mailbox: 'type:a', id }, 2)).toBe(command);

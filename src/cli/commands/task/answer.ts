@@ -2,12 +2,14 @@ import { Option } from 'commander';
 import type { Cli } from '../../cli.ts';
 import type { Command } from '../../command.ts';
 import { integerParser, invalidFlag, MAX_EVENT_NUMBER } from '../../options.ts';
+import { confirmQuestion } from '../../input/confirm-question.ts';
 
 interface Flags {
   readonly mailbox: string;
   readonly question?: number;
   readonly name?: string;
   readonly id?: string;
+  readonly onBehalfOf?: string;
 }
 
 /** `agenthub task answer` */
@@ -16,7 +18,7 @@ export function addTaskAnswer(task: Command, cli: Cli): void {
     .command('answer')
     .summary('Answer the question of a task, so that a worker continues it')
     .description(
-      'Answer the question of a task or of one of its sub-tasks, so that a worker continues it. If the question has a schema that needs a value other than a string, write the answer as JSON.',
+      'Answer the question of a task or of one of its sub-tasks, so that a worker continues it. If the question has a schema that needs a value other than a string, write the answer as JSON.\n\nWithout --question, the answer goes to the question that is open at that moment. If the task has asked before, the command shows the open question, and in a terminal it asks for a confirmation.',
     )
     .argument('<id>', 'id of the task')
     .argument('<text>', 'the answer')
@@ -32,6 +34,7 @@ export function addTaskAnswer(task: Command, cli: Cli): void {
         'send an input with this name; the task keeps the input until its handler receives it',
       ).conflicts('question'),
     )
+    .option('--on-behalf-of <user>', 'the user for whom you answer; recorded beside your own identity')
     .option('--id <id>', 'idempotency key of the answer: repeating the command with it has no effect')
     .examples(
       [
@@ -40,11 +43,18 @@ export function addTaskAnswer(task: Command, cli: Cli): void {
       ],
       ['agenthub task answer order-17 true --mailbox planner --name paid', 'an input that may arrive early'],
     )
-    .action(async (id: string, text: string, { mailbox, question, name, id: inputId }: Flags) => {
+    .action(async (id: string, text: string, { mailbox, question, name, id: inputId, onBehalfOf }: Flags) => {
       // An unset variable must not answer whatever question is open.
       if (name === '') throw invalidFlag('--name', 'must not be empty');
+      if (onBehalfOf === '') throw invalidFlag('--on-behalf-of', 'must not be empty');
       await using hub = await cli.connect(command);
-      const { number, duplicate } = await hub.answer({ mailbox, id }, text, { id: inputId, question, name });
+      if (name === undefined) question ??= await confirmQuestion(hub, { mailbox, id }, cli.terminal);
+      const { number, duplicate } = await hub.answer({ mailbox, id }, text, {
+        id: inputId,
+        question,
+        name,
+        onBehalfOf,
+      });
       cli.output(command).item(
         { id, mailbox, number, duplicate },
         {
