@@ -40,13 +40,27 @@ export interface ToolPart {
 export function toolCallIn(question: Content): ToolCall | undefined {
   let value: unknown;
   try {
-    value = question.kind === 'json' ? question.json() : undefined;
+    value = question.kind === 'json' ? JSON.parse(question.text(), exactNumber) : undefined;
   } catch {
     return undefined;
   }
   if (!isObject(value) || value['type'] !== 'tool-approval') return undefined;
   const { tool, toolCallId: key, arguments: input = {} } = value;
   return typeof tool === 'string' && typeof key === 'string' ? { tool, key, input } : undefined;
+}
+
+/** A number that a browser would round becomes a string. */
+function exactNumber(_key: string, value: unknown, { source = '' }: { source?: string } = {}): unknown {
+  if (typeof value !== 'number') return value;
+  const isExact = /[.e]/i.test(source)
+    ? digitsOf(source) === digitsOf(String(value))
+    : Number.isSafeInteger(value);
+  return isExact ? value : source;
+}
+
+/** The significant digits of a number. */
+function digitsOf(number: string): string | undefined {
+  return /[1-9](\d*[1-9])?/.exec(number.replaceAll(/\.|e.*/gi, ''))?.[0];
 }
 
 /** The chunks that create a part in its current state. */
@@ -86,10 +100,7 @@ export function outcomeChunks({ id: toolCallId, state }: ToolPart): Chunk[] {
   return state === 'failed' ? [{ type: 'tool-output-error', toolCallId, errorText }] : [];
 }
 
-/** A chunk as a server-sent event. An integer that a browser would round becomes a string. */
+/** A chunk as a server-sent event. */
 export function serverSentEvent(chunk: Chunk): string {
-  const json = JSON.stringify(chunk, (_key, value: unknown) =>
-    typeof value === 'bigint' ? String(value) : value,
-  );
-  return `data: ${json}\n\n`;
+  return `data: ${JSON.stringify(chunk)}\n\n`;
 }

@@ -84,14 +84,25 @@ class ToolPart:
 
 def tool_call_in(question: Content) -> ToolCall | None:
     """The tool call that a question wants approved; None for any other question."""
+    if question.kind != "json":
+        return None
     try:
-        value = json.loads(question.payload, parse_int=exact_integer) if question.kind == "json" else None
+        value = json.loads(question.payload, parse_int=exact_integer, parse_float=exact_float)
     except (RecursionError, ValueError):
         return None
     match value:
         case {"type": "tool-approval", "tool": str(tool), "toolCallId": str(key), **others}:
             return ToolCall(tool, key, others.get("arguments", {}))
     return None
+
+
+def exact_float(text: str) -> float | str:
+    """A fraction that a browser would round becomes a string."""
+    return number if significant_digits(repr(number := float(text))) == significant_digits(text) else text
+
+
+def significant_digits(number: str) -> str:
+    return number.lower().partition("e")[0].replace(".", "").strip("-0")
 
 
 def exact_integer(digits: str) -> int | str:
