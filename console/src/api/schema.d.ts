@@ -796,6 +796,8 @@ export interface components {
             timeoutAt?: string;
             /** @description The task waits for an input with this name. */
             inputName?: string;
+            /** @description Only these principals and groups may answer. A pattern that begins with `!` excludes. */
+            answerers?: string[];
             /** @description The number of its `waitOpened` event. An input may name that number, too. */
             openedNumber?: number;
             /**
@@ -825,6 +827,10 @@ export interface components {
             /** Format: date-time */
             at?: string;
             name?: string;
+            /** @description The principal that has sent the input. */
+            answeredBy?: string;
+            /** @description The user whom that principal has named. The broker does not verify the name. */
+            onBehalfOf?: string;
             /**
              * @description The question has timed out or was withdrawn, and `json` is null.
              * @enum {boolean}
@@ -939,6 +945,10 @@ export interface components {
             /** Format: date-time */
             at?: string;
             name?: string;
+            /** @description The principal that has sent the input. */
+            answeredBy?: string;
+            /** @description The user whom that principal has named. The broker does not verify the name. */
+            onBehalfOf?: string;
         };
         /** @description A descendant asks. To answer, send this task an input with the number of the event as `question`. */
         SubtaskQuestionEvent: {
@@ -971,6 +981,8 @@ export interface components {
             timeoutAt?: string;
             /** @description The task waits for an input with this name. */
             inputName?: string;
+            /** @description Only these principals and groups may answer. A pattern that begins with `!` excludes. */
+            answerers?: string[];
             /** @description The descendant that asks. */
             subtask: {
                 mailbox: string;
@@ -996,6 +1008,8 @@ export interface components {
             /** @description A JSON Schema for the answer. */
             schema?: unknown;
             inputName?: string;
+            /** @description Only these principals and groups may answer. A pattern that begins with `!` excludes. */
+            answerers?: string[];
             /** Format: date-time */
             at: string;
             /** Format: date-time */
@@ -1111,6 +1125,8 @@ export interface components {
                 timeoutAt?: string;
                 /** @description The task waits for an input with this name. */
                 inputName?: string;
+                /** @description Only these principals and groups may answer. A pattern that begins with `!` excludes. */
+                answerers?: string[];
                 /** @description The number of its `waitOpened` event. An input may name that number, too. */
                 openedNumber?: number;
                 /**
@@ -1151,6 +1167,8 @@ export interface components {
                 timeoutAt?: string;
                 /** @description The task waits for an input with this name. */
                 inputName?: string;
+                /** @description Only these principals and groups may answer. A pattern that begins with `!` excludes. */
+                answerers?: string[];
                 /** @description The descendant that asks. */
                 subtask: {
                     mailbox: string;
@@ -1278,6 +1296,17 @@ export interface components {
             /** @description For a failed try: the delay before the next one. */
             retryAfterMs?: number;
             question?: components["schemas"]["Content"];
+            /** @description Only these principals and groups may answer. A pattern that begins with `!` excludes. */
+            answerers?: string[];
+            /** @description The principal that has sent the input. */
+            answeredBy?: string;
+            /** @description The user whom that principal has named. The broker does not verify the name. */
+            onBehalfOf?: string;
+            /**
+             * Format: date-time
+             * @description When the input has arrived, which may be before the wait began.
+             */
+            answeredAt?: string;
             /** @description The stored size of the result of a step, if it has one. */
             resultBytes?: number;
         };
@@ -1640,8 +1669,10 @@ export interface components {
             doneAt?: string;
             /** @description What it waits for, or why its last step has failed. A failed step is retried. */
             waitingFor?: string;
-            /** @description What it could not reach. */
+            /** @description Why data may remain, for example because no task matched. */
             warnings: string[];
+            /** @description The kinds of copies that no erasure removes, such as backups. */
+            outOfReach: string[];
         };
     };
     responses: never;
@@ -1842,6 +1873,8 @@ export interface operations {
                             timeoutAt?: string;
                             /** @description The task waits for an input with this name. */
                             inputName?: string;
+                            /** @description Only these principals and groups may answer. A pattern that begins with `!` excludes. */
+                            answerers?: string[];
                             /** @description The number of its `waitOpened` event. An input may name that number, too. */
                             openedNumber?: number;
                             /**
@@ -1882,6 +1915,8 @@ export interface operations {
                             timeoutAt?: string;
                             /** @description The task waits for an input with this name. */
                             inputName?: string;
+                            /** @description Only these principals and groups may answer. A pattern that begins with `!` excludes. */
+                            answerers?: string[];
                             /** @description The descendant that asks. */
                             subtask: {
                                 mailbox: string;
@@ -2399,6 +2434,8 @@ export interface operations {
                 question?: number;
                 /** @description The name under which the handler receives the input. The task keeps the input until then. */
                 name?: string;
+                /** @description The user for whom the caller answers. The name is recorded, and grants nothing. */
+                onBehalfOf?: string;
             };
             header?: {
                 /** @description The namespace to work in. Default: the caller's own. */
@@ -2808,6 +2845,17 @@ export interface operations {
                         /** @description For a failed try: the delay before the next one. */
                         retryAfterMs?: number;
                         question?: components["schemas"]["Content"];
+                        /** @description Only these principals and groups may answer. A pattern that begins with `!` excludes. */
+                        answerers?: string[];
+                        /** @description The principal that has sent the input. */
+                        answeredBy?: string;
+                        /** @description The user whom that principal has named. The broker does not verify the name. */
+                        onBehalfOf?: string;
+                        /**
+                         * Format: date-time
+                         * @description When the input has arrived, which may be before the wait began.
+                         */
+                        answeredAt?: string;
                         /** @description The stored size of the result of a step, if it has one. */
                         resultBytes?: number;
                         result?: components["schemas"]["Content"] & unknown;
@@ -6003,6 +6051,8 @@ export interface operations {
                 content: {
                     "application/json": {
                         replayed: number;
+                        /** @description Set if a replayed task with steps began over 24 hours ago, so services may have forgotten its idempotency keys. */
+                        warning?: string;
                         /** @description Dead letters that are never replayed: attached sub-tasks, and tasks with `no_replay`, such as A2A tasks. */
                         skipped?: number;
                     };

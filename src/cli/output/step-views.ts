@@ -4,6 +4,7 @@ import type { ListedStep } from '../../wire/native/streams/step-list.ts';
 import { bytes, clipped, count, time } from './format.ts';
 import type { Column } from './output.ts';
 import { numberColumn } from './output.ts';
+import { senderText } from './sender.ts';
 import { payloadText, payloadView } from './views.ts';
 
 /** How much of a question or an error a table shows. */
@@ -38,6 +39,10 @@ export function stepView(step: ListedStep): object {
     },
     retryAfterMs: step.retryAfterMs,
     question: question && payloadView(new Content(question)),
+    answerers: step.answerers,
+    answeredBy: step.answeredBy,
+    onBehalfOf: step.onBehalfOf,
+    answeredAt: step.answeredAtMs && time(step.answeredAtMs),
     resultBytes: step.resultBytes || undefined,
     result: result && payloadView(new Content(result)),
   };
@@ -82,6 +87,15 @@ export function stepColumns(now: number): Column<StepRow>[] {
     numberColumn('COST', ({ step: { cost } }) => (cost === undefined ? '' : count(cost))),
     { head: 'DETAILS', value: ({ step }) => detailsOf(step) },
   ];
+}
+
+/** One line for each wait whose sender is known. */
+export function answerLines(rows: readonly StepRow[]): string[] {
+  return rows.flatMap(({ step }) =>
+    step.answeredAtMs
+      ? [`Step ${step.number} was answered at ${time(step.answeredAtMs)} by ${senderText(step)}`]
+      : [],
+  );
 }
 
 function titleOf({ step: { kind, name, key, depth }, level }: StepRow): string {

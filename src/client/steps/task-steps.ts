@@ -42,8 +42,8 @@ export interface TaskStep {
   /** The principal that has answered, and the user whom it has named. */
   readonly answeredBy?: string | undefined;
   readonly onBehalfOf?: string | undefined;
-/** When the answer has arrived, in Unix milliseconds. */
-readonly answeredAtMs?: number | undefined;
+  /** When the answer has arrived, in Unix milliseconds. */
+  readonly answeredAtMs?: number | undefined;
 }
 
 /** See `Hub.steps`. */

@@ -6,6 +6,9 @@ import { partOf } from './parts.ts';
 /** The key in the metadata of a question that has its number. An answer may repeat it. */
 export const QUESTION_KEY = 'agenthub.question';
 
+/** The key in the metadata of an answer that names the user for whom the caller answers. */
+export const ON_BEHALF_OF_KEY = 'agenthub.onBehalfOf';
+
 /** An open question of a task, or of one of its descendants. */
 export interface OpenQuestion {
   /** Its event number in the task. */
@@ -17,7 +20,7 @@ export interface OpenQuestion {
 /** What A2A has no fields for. `undefined` for the question of a plain suspension. */
 export function questionMetadata(
   number: number,
-  { step, schema, timeoutAtMs }: Question,
+  { step, schema, timeoutAtMs, answerers }: Question,
   subtask?: SubtaskQuestion,
 ): Metadata | undefined {
   if (step === '' && !subtask) return undefined;
@@ -28,6 +31,7 @@ export function questionMetadata(
     [QUESTION_KEY]: number,
     ...(content && { 'agenthub.schema': content.value as unknown }),
     ...(timeoutAtMs > 0n && { 'agenthub.timeoutAt': new Date(Number(timeoutAtMs)).toISOString() }),
+    ...(answerers.length > 0 && { 'agenthub.answerers': answerers }),
     ...(subtask && { 'agenthub.subtask': { mailbox: subtask.mailbox, id: subtask.taskId } }),
   };
 }

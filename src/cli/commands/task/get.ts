@@ -18,7 +18,7 @@ import { warn } from '../../output/output.ts';
 import { PayloadPrinter } from '../../output/payload-printer.ts';
 import { questionLines } from '../../output/question-lines.ts';
 import { recordFields, recordView } from '../../output/record-views.ts';
-import { stepColumns, stepRows, stepView } from '../../output/step-views.ts';
+import { answerLines, stepColumns, stepRows, stepView } from '../../output/step-views.ts';
 import { getTask, noTask } from '../../tasks.ts';
 import { payloadText, taskFields, taskView } from '../../output/views.ts';
 
@@ -112,6 +112,7 @@ async function stepsOf(cli: Cli, broker: Caller, info: TaskInfo): Promise<Listed
 function showSteps(output: Output, steps: readonly ListedStep[], all: boolean, now: number): void {
   const rows = stepRows(steps).slice(all ? 0 : -MAX_STEPS);
   output.line(`\n${output.table(rows, stepColumns(now))}`);
+  for (const line of answerLines(rows)) output.line(printable(line));
   if (rows.length < steps.length) output.line(`To see all ${count(steps.length)} steps, add --all.`);
 }
 

@@ -16,7 +16,7 @@ import { InputSchema, TaskSchema } from '../../../wire/gen/agenthub/v1/task_pb.t
 import { traceContextOf, traceHeaders } from '../../../wire/native/tasks/trace-context.ts';
 import { A2A_MEDIA_TYPE, A2aHeader } from '../../../wire/a2a/media-type.ts';
 import { isTerminal } from '../../../wire/a2a/messages.ts';
-import { QUESTION_KEY } from '../../../wire/a2a/questions.ts';
+import { ON_BEHALF_OF_KEY, QUESTION_KEY } from '../../../wire/a2a/questions.ts';
 import type { AddressedRequest } from '../../../wire/a2a/request.ts';
 import { bodyOf, inputIdFor, inputOf } from '../../../wire/a2a/request.ts';
 import { TaskFold } from '../../../wire/a2a/task-fold.ts';
@@ -94,14 +94,18 @@ export class MessageSender {
     // Without an open question, the broker can still recognize the repeated answer to a descendant.
     const questionNumber =
       questionNamedIn(request.message) ?? task.question?.number ?? task.lastSubtaskQuestion;
+    const onBehalfOf = userNamedIn(request.message);
     if (questionNumber === 0) throw notWaiting(taskId, isTerminal(task.state));
     const config = request.configuration?.taskPushNotificationConfig;
     if (config && task.question) await this.#push.create({ ...config, taskId }, context);
     const { id: inputId, content } = input;
     const { number, duplicate } = await client
-      .sendInput(create(SendInputRequestSchema, { mailbox, taskId, inputId, content, questionNumber }))
+      .sendInput(
+        create(SendInputRequestSchema, { mailbox, taskId, inputId, content, questionNumber, onBehalfOf }),
+      )
       .catch((error: unknown) => {
-        if (toHubError(error).code !== 'precondition') throw error;
+        const { code, field } = toHubError(error);
+        if (code !== 'precondition' || field === 'on_behalf_of') throw error;
         throw task.question ? questionClosed(taskId) : notWaiting(taskId, isTerminal(task.state));
       });
     // Usually the input is the next event. Reading it back could fail, although the message is durable.
@@ -167,6 +171,13 @@ function questionNamedIn({ metadata }: Message): number | undefined {
   if (number === undefined) return undefined;
   if (typeof number === 'number' && Number.isInteger(number) && number > 0 && number < 2 ** 32) return number;
   throw malformed(`message.metadata.${QUESTION_KEY}`, 'must be the number that came with the question');
+}
+
+/** The user for whom a message says it answers, or ''. */
+function userNamedIn({ metadata }: Message): string {
+  const user: unknown = metadata?.[ON_BEHALF_OF_KEY] ?? '';
+  if (typeof user === 'string') return user;
+  throw malformed(`message.metadata.${ON_BEHALF_OF_KEY}`, 'must be a string');
 }
 
 function questionClosed(taskId: string): Error {

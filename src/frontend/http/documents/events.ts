@@ -2,6 +2,7 @@ import { z } from '@hono/zod-openapi';
 import type { Step, StreamEvent, Wait } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import { StepState } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import type { Input } from '../../../wire/gen/agenthub/v1/task_pb.ts';
+import { senderShape } from './answerers.ts';
 import { contentDocument, contentSchema } from './content.ts';
 import {
   questionDocument,
@@ -19,6 +20,7 @@ const inputSchema = z.object({
   ...contentSchema.shape,
   at: timeSchema.optional(),
   name: z.string().optional(),
+  ...senderShape,
 });
 
 /** The `data` of each server-sent event, by the name of the event. */
@@ -133,12 +135,22 @@ export function eventDocument({ event }: StreamEvent): EventDocument<keyof typeo
   }
 }
 
-function inputDocument({ id, content, atMs, name, timedOut }: Input): EventDocument<'input'> {
+function inputDocument({
+  id,
+  content,
+  atMs,
+  name,
+  timedOut,
+  answeredBy,
+  onBehalfOf,
+}: Input): EventDocument<'input'> {
   return {
     id,
     ...(content && contentDocument(content)),
     at: timeOf(atMs),
     name: name || undefined,
+    answeredBy: answeredBy || undefined,
+    onBehalfOf: onBehalfOf || undefined,
     timedOut: timedOut || undefined,
   };
 }

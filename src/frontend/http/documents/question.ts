@@ -1,6 +1,7 @@
 import { z } from '@hono/zod-openapi';
 import { JsonText } from '../../../transport/http/api/json.ts';
 import type { Question, SubtaskQuestion } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
+import { answerersDocument, answerersSchema } from './answerers.ts';
 import { contentDocument, contentSchema } from './content.ts';
 import { timeOf, timeSchema } from './time.ts';
 
@@ -12,6 +13,7 @@ export const questionSchema = z.object({
   schema: z.unknown().optional().describe('A JSON Schema for the answer. The broker refuses other answers.'),
   timeoutAt: timeSchema.optional().describe('When the task continues without an answer.'),
   inputName: z.string().optional().describe('The task waits for an input with this name.'),
+  answerers: answerersSchema,
   openedNumber: z
     .int()
     .optional()
@@ -37,6 +39,7 @@ export function questionDocument(question: Question): z.infer<typeof questionSch
     schema: schema === '' ? undefined : JsonText.of(schema),
     timeoutAt: timeOf(timeoutAtMs),
     inputName: inputName || undefined,
+    answerers: answerersDocument(question.answerers),
     openedNumber: question.openedNumber || undefined,
     repeated: question.repeated || undefined,
   };

@@ -2,6 +2,7 @@ import { z } from '@hono/zod-openapi';
 import { JsonText } from '../../../transport/http/api/json.ts';
 import type { StepError } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import type { ListedStep } from '../../../wire/native/streams/step-list.ts';
+import { answerersDocument, answerersSchema, senderShape } from './answerers.ts';
 import { contentDocument, contentSchema } from './content.ts';
 import { formatTime, timeSchema } from './time.ts';
 
@@ -32,6 +33,11 @@ export const stepSchema = z
       .optional(),
     retryAfterMs: z.int().optional().describe('For a failed try: the delay before the next one.'),
     question: contentSchema.optional(),
+    answerers: answerersSchema,
+    ...senderShape,
+    answeredAt: timeSchema
+      .optional()
+      .describe('When the input has arrived, which may be before the wait began.'),
     resultBytes: z.int().optional().describe('The stored size of the result of a step, if it has one.'),
   })
   .openapi('Step');
@@ -54,6 +60,10 @@ export function stepDocument(step: ListedStep): z.infer<typeof stepSchema> {
     error: error && stepErrorDocument(error),
     retryAfterMs: step.retryAfterMs,
     question: question && contentDocument(question),
+    answerers: answerersDocument(step.answerers),
+    answeredBy: step.answeredBy,
+    onBehalfOf: step.onBehalfOf,
+    answeredAt: step.answeredAtMs ? formatTime(step.answeredAtMs) : undefined,
     resultBytes: step.resultBytes || undefined,
   };
 }

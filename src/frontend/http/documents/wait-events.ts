@@ -1,6 +1,7 @@
 import { z } from '@hono/zod-openapi';
 import { JsonText } from '../../../transport/http/api/json.ts';
 import type { WaitEnded, WaitOpened } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
+import { answerersDocument, answerersSchema } from './answerers.ts';
 import { contentDocument, contentSchema } from './content.ts';
 import { formatTime, timeSchema } from './time.ts';
 
@@ -18,6 +19,7 @@ export const waitOpenedSchema = z
     question: contentSchema.optional(),
     schema: z.unknown().optional().describe('A JSON Schema for the answer.'),
     inputName: z.string().optional(),
+    answerers: answerersSchema,
     at: timeSchema,
     until: timeSchema.optional(),
   })
@@ -44,6 +46,7 @@ export function waitOpenedDocument(wait: WaitOpened): z.infer<typeof waitOpenedS
     question: question && contentDocument(question),
     schema: schema === '' ? undefined : JsonText.of(schema),
     inputName: inputName || undefined,
+    answerers: answerersDocument(wait.answerers),
     at: formatTime(atMs),
     until: durationMs === undefined ? undefined : formatTime(atMs + durationMs),
   };

@@ -62,7 +62,7 @@ export function addTaskRoutes(app: App): void {
   app.openapi(inputRoute, async (context) => {
     const { env, req } = context;
     const { mailbox, id: taskId } = req.valid('param');
-    const { question = 0, name = '' } = req.valid('query');
+    const { question = 0, name = '', onBehalfOf = '' } = req.valid('query');
     const { number, duplicate } = await context.var.client.sendInput(
       create(SendInputRequestSchema, {
         mailbox,
@@ -70,6 +70,7 @@ export function addTaskRoutes(app: App): void {
         inputId: req.valid('header')['idempotency-key'] ?? '',
         questionNumber: question,
         name,
+        onBehalfOf,
         content: contentOf(await readBody(env), req.header('content-type') ?? ''),
       }),
     );
@@ -167,6 +168,9 @@ const inputRoute = createRoute({
         .describe(
           'The name under which the handler receives the input. The task keeps the input until then.',
         ),
+      onBehalfOf: text
+        .optional()
+        .describe('The user for whom the caller answers. The name is recorded, and grants nothing.'),
     }),
     headers: commonHeaders.extend({
       'idempotency-key': idempotencyKey.describe('The id of the input. Sending it again has no effect.'),

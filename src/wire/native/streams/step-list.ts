@@ -35,6 +35,12 @@ export interface ListedStep {
   /** Set for a failed try that another one follows after so many milliseconds. */
   readonly retryAfterMs?: number | undefined;
   readonly question?: Content | undefined;
+  /** Who may answer, if the wait restricts that. */
+  readonly answerers?: readonly string[] | undefined;
+  /** From the input of a wait, if its sender was recorded. An early input is older than its wait. */
+  readonly answeredBy?: string | undefined;
+  readonly onBehalfOf?: string | undefined;
+  readonly answeredAtMs?: number | undefined;
   /** The result or the answer. Unset if there is none, or if the events lack the results. */
   readonly result?: Content | undefined;
   /** The size of the serialized result of a step. */
@@ -54,7 +60,7 @@ export class StepList {
   private readonly inputs = new Map<number, Input>();
   /** The waits of replay version 2 by id, each with its event number and its index in the list. */
   private readonly waits = new Map<string, { opened: WaitOpened; number: number; index: number }>();
-  /** The event numbers of the inputs that those waits have taken, by the numbers of the waits. */
+  /** The event numbers of the inputs that waits have taken, by the indexes of the waits in the list. */
   private readonly inputNumbers = new Map<number, number>();
   /** Whether `question` and `wait` events only show the waits of replay version 2. */
   private hasOpenedWaits = false;
@@ -67,6 +73,8 @@ export class StepList {
   steps(now: number): ListedStep[] {
     const { listed, finishedAtMs } = this;
     return listed.map((step, index) => {
+      const input = this.inputs.get(this.inputNumbers.get(index) ?? 0);
+      if (input && step.state === 'succeeded') return answered(step, input);
       if (step.state !== 'waiting') return step;
       if (this.hasOpenedWaits) return finishedAtMs === undefined ? step : abandoned(step);
       const isLast = index === listed.length - 1;
@@ -76,9 +84,19 @@ export class StepList {
     });
   }
 
-  /** The event number of the input that a wait of replay version 2 has taken. */
-  inputNumberOf({ number }: ListedStep): number | undefined {
-    return this.inputNumbers.get(number);
+  /** The event number of an input that a listed wait has taken, and that precedes the added events; the first above `after`. */
+  missingInput(after: number): number | undefined {
+    const missing = [...this.inputNumbers.values()].filter(
+      (number) => number > after && !this.inputs.has(number),
+    );
+    return missing.sort((a, b) => a - b)[0];
+  }
+
+  /** Adds only the inputs among earlier events. */
+  addInputs(events: readonly StreamEvent[], firstNumber: number): void {
+    for (const [index, { event }] of events.entries())
+      if (event.case === 'input' || event.case === 'earlyInput')
+        this.inputs.set(firstNumber + index, event.value);
   }
 
   /** Adds consecutive events, of which the first has this number. */
@@ -128,12 +146,15 @@ export class StepList {
     });
   }
 
-  private addQuestion({ step, inputName, content, atMs, timeoutAtMs }: Question, number: number): void {
+  private addQuestion(
+    { step, inputName, content, answerers, atMs, timeoutAtMs }: Question,
+    number: number,
+  ): void {
     this.question = step === '' || this.hasOpenedWaits ? undefined : this.listed.length;
     if (this.question === undefined) return;
     const kind = inputName === '' ? 'ask' : 'receive';
     this.listed.push({
-      ...waitOf(number, step, atMs, timeoutAtMs),
+      ...waitOf(number, step, atMs, timeoutAtMs, answerers),
       kind,
       name: inputName,
       question: content,
@@ -141,24 +162,28 @@ export class StepList {
   }
 
   private addAnswer(input: Input, number: number): void {
-    const { content, atMs, timedOut } = input;
+    const { atMs, timedOut } = input;
     this.inputs.set(number, input);
     if (this.question === undefined) return;
+    this.inputNumbers.set(this.question, number);
     this.listed[this.question] = {
       ...this.listed[this.question]!,
       state: timedOut ? 'timedOut' : 'succeeded',
       endedAtMs: Number(atMs),
-      result: timedOut ? undefined : content,
     };
   }
 
   private addWait({ step, atMs, untilMs, inputNumber, inputName, woken }: Wait, number: number): void {
     const wait = { ...waitOf(number, step, atMs, untilMs), name: inputName };
-    const result = this.inputs.get(inputNumber)?.content;
     const sleep = woken ? this.listed.pop() : undefined;
-    if (inputNumber > 0) this.listed.push({ ...wait, kind: 'receive', state: 'succeeded', result });
+    if (inputNumber > 0) this.addReceived(wait, inputNumber);
     else if (sleep) this.listed.push({ ...sleep, state: 'succeeded', endedAtMs: wait.endedAtMs });
     else if (!woken) this.listed.push({ ...wait, kind: 'sleep' });
+  }
+
+  private addReceived(wait: Omit<ListedStep, 'kind'>, inputNumber: number): void {
+    this.inputNumbers.set(this.listed.length, inputNumber);
+    this.listed.push({ ...wait, kind: 'receive', state: 'succeeded' });
   }
 
   private openWait(opened: WaitOpened, number: number): void {
@@ -166,27 +191,35 @@ export class StepList {
     const kind = LISTED_WAITS[opened.kind];
     const untilMs = durationMs === undefined ? 0n : atMs + durationMs;
     this.waits.set(id, { opened, number, index: this.listed.length });
-    if (kind) this.listed.push({ ...waitOf(number, id, atMs, untilMs), kind, name, question });
+    if (kind)
+      this.listed.push({ ...waitOf(number, id, atMs, untilMs, opened.answerers), kind, name, question });
   }
 
   private endWait({ id, end, inputNumbers, atMs }: WaitEnded): void {
     const wait = this.waits.get(id);
     if (!wait || wait.opened.kind === WaitKind.RETRY) return;
     const { opened, number, index } = wait;
-    const results = inputNumbers.map((one) => this.inputs.get(one)?.content);
-    if (inputNumbers[0]) this.inputNumbers.set(number, inputNumbers[0]);
     if (opened.kind === WaitKind.TAKE) {
-      const taken = { ...waitOf(number, id, atMs, atMs), name: opened.inputName };
-      for (const result of results)
-        this.listed.push({ ...taken, kind: 'receive', state: 'succeeded', result });
+      const taken = { ...waitOf(number, id, atMs, atMs, opened.answerers), name: opened.inputName };
+      for (const inputNumber of inputNumbers) this.addReceived(taken, inputNumber);
       return;
     }
-    const listed = { ...this.listed[index]!, result: results[0] };
+    if (inputNumbers[0]) this.inputNumbers.set(index, inputNumbers[0]);
+    const listed = this.listed[index]!;
     const hasElapsed = end === WaitEnd.ELAPSED;
     const state = hasElapsed && listed.kind !== 'sleep' ? 'timedOut' : 'succeeded';
     const endedAtMs = hasElapsed ? listed.endedAtMs : Number(atMs);
     this.listed[index] = end === WaitEnd.WITHDRAWN ? abandoned(listed) : { ...listed, state, endedAtMs };
   }
+}
+
+function answered(wait: ListedStep, { content, answeredBy, onBehalfOf, atMs }: Input): ListedStep {
+  const sender = answeredBy !== '' && {
+    answeredBy,
+    onBehalfOf: onBehalfOf || undefined,
+    answeredAtMs: Number(atMs),
+  };
+  return { ...wait, result: content, ...sender };
 }
 
 function abandoned(wait: ListedStep): ListedStep {
@@ -198,6 +231,7 @@ function waitOf(
   id: string,
   atMs: bigint,
   untilMs: bigint,
+  answerers: readonly string[] = [],
 ): Omit<ListedStep, 'kind' | 'name'> {
   return {
     number,
@@ -207,6 +241,7 @@ function waitOf(
     state: 'waiting',
     startedAtMs: Number(atMs),
     endedAtMs: Number(untilMs),
+    ...(answerers.length > 0 && { answerers }),
   };
 }
 

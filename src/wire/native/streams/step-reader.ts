@@ -52,6 +52,10 @@ async function listFrom(read: ReadPage, now: number, after: number, limit: numbe
     const hasMore = steps.length > limit && steps.at(-1)!.number > steps[limit - 1]!.number;
     if (hasMore && steps.slice(0, limit).every(({ state }) => state !== 'waiting')) break;
   }
+  for (let number = list.missingInput(0); number; number = list.missingInput(number)) {
+    const { events, firstNumber } = await read(number - 1);
+    list.addInputs(events, firstNumber);
+  }
   return list;
 }
 
@@ -60,12 +64,7 @@ export async function readStep(read: ReadPage, number: number, now: number): Pro
   const list = await listFrom(read, now, number - 1, 1);
   const [step] = list.steps(now);
   if (step?.number !== number) return undefined;
-  const hasResult = step.kind === 'receive' ? step.state === 'succeeded' : Boolean(step.resultBytes);
-  if (step.result || !hasResult) return step;
-  const inputNumber = list.inputNumberOf(step);
-  const input = inputNumber ? (await read(inputNumber - 1)).events[0]?.event : undefined;
-  if (input?.case === 'earlyInput' || input?.case === 'input')
-    return { ...step, result: input.value.content };
+  if (step.result || !step.resultBytes) return step;
   for (let distance = FIRST_DISTANCE; ; distance *= DISTANCE_FACTOR) {
     const after = Math.max(0, number - distance);
     const result = await resultSince(read, after, step);
@@ -73,17 +72,14 @@ export async function readStep(read: ReadPage, number: number, now: number): Pro
   }
 }
 
-/** The parts of a large result precede its step, and an early input precedes the wait that takes it. */
+/** The parts of a large result precede its step. */
 async function resultSince(
   read: ReadPage,
   after: number,
-  { id, name, number }: ListedStep,
+  { id, number }: ListedStep,
 ): Promise<ListedStep['result']> {
   const list = new StepList();
-  const isNeeded = ({ event }: StreamEvent): boolean =>
-    event.case === 'stepPart'
-      ? event.value.step === id
-      : event.case === 'earlyInput' && event.value.name === name;
+  const isNeeded = ({ event }: StreamEvent): boolean => event.case === 'stepPart' && event.value.step === id;
   for await (const { events, firstNumber } of pagesOf(read, after))
     for (const [index, event] of events.entries()) {
       if (firstNumber + index === number) return list.add([event], number).steps(0)[0]?.result;
