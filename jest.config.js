@@ -16,6 +16,7 @@ export const TWO_FORMS = [
   'test/conformance/sdk/outages.test.ts',
   'test/integration/admin/backup-bucket.test.ts',
   'test/integration/cluster/planned-stop.test.ts',
+  'test/integration/mcp/approvals.test.ts',
   'test/integration/nats/data-loss.test.ts',
   'test/integration/nats/full-store.test.ts',
   'test/integration/sdks/adapters.test.ts',

@@ -7,5 +7,5 @@ const KEY_LIFETIME_HOURS = 24;
  */
 export function lateReplayWarning(firstAcceptedAt: number, now: number): string {
   if (now - firstAcceptedAt < KEY_LIFETIME_HOURS * 3_600_000) return '';
-  return `the task began at ${new Date(firstAcceptedAt).toISOString()}, and services may forget an idempotency key after ${KEY_LIFETIME_HOURS} hours. A step that was cut off or has failed runs again, also in a sub-task: check that its effect, such as a payment, is not repeated`;
+  return `the task began at ${new Date(firstAcceptedAt).toISOString()}, and services may forget an idempotency key after ${KEY_LIFETIME_HOURS} hours. A step or handler that was cut off or has failed runs again, also in a sub-task: check that its effect, such as a payment, is not repeated`;
 }

@@ -4,7 +4,7 @@ import { bareName, namespaceOf, qualified } from '../../../core/namespace.ts';
 import type { ShardMap } from '../../../core/placement/shard-map.ts';
 import type { ShardState } from '../../../core/shard/state.ts';
 import { Outcome } from '../../../core/shard/state.ts';
-import { Flag } from '../../../core/shard/task-table.ts';
+import { Flag, Kind } from '../../../core/shard/task-table.ts';
 import type { LedgerChange, TreeNode } from '../../../core/shard/tree-ledger.ts';
 import { nodeBytes, ROOT, TreeLedger } from '../../../core/shard/tree-ledger.ts';
 import type { TreeLimits } from '../../../core/shard/tree-limits.ts';
@@ -280,7 +280,14 @@ export class TreeWriter {
 
   /** Why a replay of the task at this time may repeat the effect of a step in its tree, or ''. */
   lateWarningOf(slot: number, now: number): string {
-    return this.keepsTree(slot) ? lateReplayWarning(this.firstAcceptedAt(slot), now) : '';
+    const { tasks, deadLetters } = this.options.state;
+    // A first step that was cut off leaves no journal. Only a handler that has rejected its task is known to have ended.
+    const mayBeCutOff =
+      tasks.kind[slot] === Kind.task &&
+      tasks.deliveries[slot]! > 0 &&
+      deadLetters.get(slot)?.reason !== 'rejected';
+    const mayRepeat = mayBeCutOff || this.keepsTree(slot) || Boolean(this.ledgerOf(slot)?.nodes.length);
+    return mayRepeat ? lateReplayWarning(this.firstAcceptedAt(slot), now) : '';
   }
 
   /** Call when an ended task is about to continue. Records its {@link lateWarningOf}, once. */

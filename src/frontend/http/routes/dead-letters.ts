@@ -151,7 +151,7 @@ const replayRoute = createRoute({
         .string()
         .optional()
         .describe(
-          'Set if a replayed task with steps began over 24 hours ago, so services may have forgotten its idempotency keys.',
+          'Set if a replayed task began over 24 hours ago, so services may have forgotten its idempotency keys.',
         ),
       skipped: z
         .int()
