@@ -44,10 +44,18 @@ export function isStandardSchema(schema: unknown): schema is StandardSchema {
  *
  * @throws HubError `invalid`, naming the option.
  */
-export function jsonSchemaText(schema: Schema | undefined, side: Side, field: string = side): string {
+export function jsonSchemaText(
+  schema: Schema | undefined,
+  side: Side,
+  field: string = side,
+  libraryOptions?: Record<string, unknown>,
+): string {
   if (schema === undefined) return '';
   checkSchema(schema, field);
-  return stringifyJson(isStandardSchema(schema) ? convert(schema, side, field) : schema, field);
+  return stringifyJson(
+    isStandardSchema(schema) ? convert(schema, side, field, libraryOptions) : schema,
+    field,
+  );
 }
 
 /** Checks an optional schema. @throws HubError `invalid`, naming the field. */
@@ -60,12 +68,17 @@ export function checkSchema(schema: Schema | undefined, field: string): void {
     throw invalidField(field, 'must be one schema, not an object of schemas; wrap it, as in z.object({ … })');
 }
 
-function convert({ '~standard': standard }: StandardSchema, side: Side, field: string): JsonSchema {
+function convert(
+  { '~standard': standard }: StandardSchema,
+  side: Side,
+  field: string,
+  libraryOptions?: Record<string, unknown>,
+): JsonSchema {
   const problem = "can't be converted to JSON Schema";
   if (typeof standard.jsonSchema?.[side] !== 'function')
     throw invalidField(field, `${problem}: its library does not implement Standard JSON Schema`);
   try {
-    return standard.jsonSchema[side]({ target: 'draft-2020-12' });
+    return standard.jsonSchema[side]({ target: 'draft-2020-12', ...(libraryOptions && { libraryOptions }) });
   } catch (cause) {
     throw new HubError('invalid', `${field} ${problem}: ${messageOf(cause)}`, { field, cause });
   }

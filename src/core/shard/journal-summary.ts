@@ -23,6 +23,8 @@ export interface JournalSummary {
   /** Set for replay version 2. This field and the following ones need feature level 5. */
   readonly header?: { readonly replayVersion: number; readonly keyNamespace: string } | undefined;
   readonly waits?: readonly TaskWait[] | undefined;
+  /** The totals of all inputs that have arrived early. */
+  readonly early?: { readonly count: number; readonly bytes: number } | undefined;
   readonly keepsOutput?: boolean | undefined;
   readonly warnings?: readonly ReplayWarning[] | undefined;
   readonly replayPlan?: ReplayPlan | undefined;

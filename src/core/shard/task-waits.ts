@@ -10,6 +10,8 @@ export interface EarlyInput {
   readonly number: number;
   /** Unset if the sender is unknown. */
   readonly sender?: Sender | undefined;
+  /** Whether the wait that has taken it reads its text as JSON. */
+  readonly isJson?: boolean;
 }
 
 /** What a handler waits for. */

@@ -20,6 +20,8 @@ export function encodeSummary(summary: JournalSummary): Uint8Array {
     earlyInputs: table.messagesOf(summary.earlyInputs),
     waits: waits.map((wait) => waitMessageOf(wait, table)),
     senders: table.senders,
+    earlyCount: summary.early?.count ?? 0,
+    earlyBytes: BigInt(summary.early?.bytes ?? 0),
     keepsOutput,
     warnings: [...warnings],
     replayPlan: replayPlan && { ...replayPlan, discard: [...replayPlan.discard] },
@@ -40,6 +42,8 @@ export function decodeSummary(bytes: Uint8Array): JournalSummary {
     earlyInputs: earlyInputsOf(summary.earlyInputs, senders),
     header: header && { replayVersion: header.replayVersion, keyNamespace: header.keyNamespace },
     waits: waits.length > 0 ? waits.map((wait) => taskWaitOf(wait, senders)) : undefined,
+    early:
+      summary.earlyCount > 0 ? { count: summary.earlyCount, bytes: Number(summary.earlyBytes) } : undefined,
     keepsOutput: summary.keepsOutput || undefined,
     warnings: warnings.length > 0 ? warnings.map(warningOf) : undefined,
     replayPlan: replayPlan && planOf(replayPlan),
@@ -47,7 +51,7 @@ export function decodeSummary(bytes: Uint8Array): JournalSummary {
 }
 
 /** A warning as a task stores it. */
-export function warningOf({ kind, message }: pb.ReplayWarning): ReplayWarning {
+export function warningOf({ kind, message }: ReplayWarning): ReplayWarning {
   return { kind, message: truncated(message) };
 }
 

@@ -29,7 +29,12 @@ export function waitKindOf(kind: pb.WaitKind): WaitKind {
 
 /** The event of a wait's end, without its time. */
 export function waitEndedOf(id: string, { end, inputs }: WaitOutcome): pb.WaitEnded {
-  return create(pb.WaitEndedSchema, { id, end: ENDS[end], inputNumbers: inputs.map(({ number }) => number) });
+  return create(pb.WaitEndedSchema, {
+    id,
+    end: ENDS[end],
+    inputNumbers: inputs.map(({ number }) => number),
+    jsonInputNumbers: inputs.filter(({ isJson }) => isJson).map(({ number }) => number),
+  });
 }
 
 /** A wait as the summary of its task stores it. */
@@ -73,10 +78,11 @@ export function taskWaitOf(message: pb.WaitSummary, senders: readonly Sender[]):
 
 /** Early inputs as plain objects. */
 export function earlyInputsOf(inputs: readonly pb.EarlyInput[], senders: readonly Sender[]): EarlyInput[] {
-  return inputs.map(({ name, id, number, sender }) => ({
+  return inputs.map(({ name, id, number, sender, isJson }) => ({
     name,
     id,
     number,
+    ...(isJson && { isJson }),
     ...(sender > 0 && { sender: senders[sender - 1] }),
   }));
 }

@@ -2,12 +2,13 @@ import { toBinary } from '@bufbuild/protobuf';
 import type { Sender } from '../../../core/answerers.ts';
 import type { StreamPosition } from '../../../core/shard/event-kinds.ts';
 import { advance, EventKind } from '../../../core/shard/event-kinds.ts';
-import type { JournalSummary } from '../../../core/shard/journal-summary.ts';
+import type { JournalSummary, ReplayWarning } from '../../../core/shard/journal-summary.ts';
 import { NO_JOURNAL } from '../../../core/shard/journal-summary.ts';
 import type { TaskWait } from '../../../core/shard/task-waits.ts';
 import type { RunEvent } from '../../../obs/run-counters.ts';
 import { ByteWriter } from '../../../wire/codec/bytes.ts';
 import { milliseconds } from '../../../wire/codec/milliseconds.ts';
+import { REPLAY_LEVEL } from '../../../wire/feature-level.ts';
 import type { Question, Step } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import { StepSchema, StepState } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import type { Content } from '../../../wire/gen/agenthub/v1/task_pb.ts';
@@ -15,6 +16,10 @@ import type { WriteScan } from '../../../wire/native/frames/write-scan.ts';
 import { checkContent } from '../../../wire/native/frames/write-scan.ts';
 import { checkedPart, checkedStep } from '../../../wire/native/streams/step-events.ts';
 import { encodeEvent, writeEvent } from '../../../wire/native/streams/stream-events.ts';
+import { warningOf } from '../../../wire/records/journal-summary.ts';
+import type { EarlyChecks } from './early-checks.ts';
+
+const NOTICES_PER_KIND = 2;
 
 /** An event that the broker creates. */
 export type NewEvent = Exclude<NonNullable<Parameters<typeof encodeEvent>[1]['event']>, { case: undefined }>;
@@ -33,7 +38,7 @@ export interface SentInput {
   readonly onBehalfOf?: string;
 }
 
-/** The events that one operation appends to a task, and the task's summary and position after them. Pure, and reused. */
+/** The events that one operation appends to a task, and the task's summary and position after them. Reused. */
 export class EventBatch implements StreamPosition {
   readonly events = new ByteWriter();
   kinds: number[] = [];
@@ -43,13 +48,28 @@ export class EventBatch implements StreamPosition {
   count = 0;
   lastKind = 0;
   waitNumber = 0;
+  slot = 0;
+  /** The broker's own warnings about inputs and schemas. */
+  notices: ReplayWarning[] | undefined;
+  /** The schemas of the waits that this batch has opened, by event number. */
+  schemas: Map<number, string> | undefined;
+  readonly checks: EarlyChecks;
+  private readonly level: () => number;
+
+  /** @param level the feature level of the cluster */
+  constructor(checks: EarlyChecks, level: () => number) {
+    this.checks = checks;
+    this.level = level;
+  }
 
   get waits(): readonly TaskWait[] {
     return this.journal.waits ?? [];
   }
 
   /** Begins an empty batch for a task with this summary and position. */
-  begin(journal: JournalSummary, position: Readonly<StreamPosition>): void {
+  begin(slot: number, journal: JournalSummary, position: Readonly<StreamPosition>): void {
+    this.slot = slot;
+    this.notices = this.schemas = undefined;
     this.count = position.count;
     this.lastKind = position.lastKind;
     this.waitNumber = position.waitNumber;
@@ -62,6 +82,26 @@ export class EventBatch implements StreamPosition {
   add(event: NewEvent): void {
     encodeEvent(this.events, { event });
     this.added(EventKind[event.case]);
+  }
+
+  /** Adds an input that no wait has asked for, and counts it apart from the task's own events. */
+  addEarlyInput(event: Extract<NewEvent, { case: 'earlyInput' }>): void {
+    const before = this.events.length;
+    this.add(event);
+    if (this.level() < REPLAY_LEVEL) return;
+    const { count = 0, bytes = 0 } = this.journal.early ?? {};
+    this.update({ early: { count: count + 1, bytes: bytes + this.events.length - before } });
+  }
+
+  /** Adds a warning of the broker. A task keeps only the latest ones of a kind, so that they leave room for other kinds. */
+  notify(notice: ReplayWarning): void {
+    const warning = warningOf(notice);
+    const { warnings = [] } = this.journal;
+    if (warnings.some(({ message }) => message === warning.message)) return;
+    (this.notices ??= []).push(warning);
+    if (this.level() < REPLAY_LEVEL) return;
+    const oldest = warnings.filter(({ kind }) => kind === warning.kind).at(-NOTICES_PER_KIND);
+    this.update({ warnings: [...warnings.filter((one) => one !== oldest), warning] });
   }
 
   /** Adds the input that closes a question without an answer. */

@@ -8,6 +8,7 @@ import type { ShardState } from '../../../core/shard/state.ts';
 import type { StreamWriter } from '../../../core/shard/task-streams.ts';
 import { isOpen, isQuestion } from '../../../core/shard/task-waits.ts';
 import type { Metrics } from '../../../obs/metrics.ts';
+import type { Logger } from '../../../std/logger.ts';
 import { milliseconds } from '../../../wire/codec/milliseconds.ts';
 import { JOURNAL_LEVEL } from '../../../wire/feature-level.ts';
 import { SlotChange } from '../../../wire/gen/agenthub/v1/session_pb.ts';
@@ -20,6 +21,7 @@ import { requireFeature } from '../../feature-gate.ts';
 import type { LogWriter } from '../log/log-writer.ts';
 import { runCountersOf } from '../mailbox-labels.ts';
 import type { LeaseTable } from '../queues/lease-table.ts';
+import type { EarlyChecks } from './early-checks.ts';
 import { addEntry, addReplay } from './entry-events.ts';
 import { EventBatch } from './event-batch.ts';
 import type { StreamQuota } from './stream-quota.ts';
@@ -60,7 +62,9 @@ export interface EventWriterOptions {
   readonly leaseTable: LeaseTable;
   readonly quota: StreamQuota;
   readonly room: StreamRoom;
+  readonly earlyChecks: EarlyChecks;
   readonly metrics: Metrics;
+  readonly logger: Logger;
   /** The feature level of the cluster. */
   readonly level: () => number;
   /** The size of the task's ledger, which shares a log record with its unsealed events. */
@@ -76,10 +80,11 @@ export class EventWriter {
   /** The tails of the streams that this owner has written to, by slot. */
   private readonly tails = new Map<number, Tail>();
   /** The events of the current call. */
-  private readonly batch = new EventBatch();
+  private readonly batch: EventBatch;
 
   constructor(options: EventWriterOptions) {
     this.options = options;
+    this.batch = new EventBatch(options.earlyChecks, options.level);
   }
 
   /** The number of events of the task, including uncommitted ones. */
@@ -232,11 +237,12 @@ export class EventWriter {
   /** Call when the slot is about to be freed. */
   clear(slot: number): void {
     if (this.tails.size > 0) this.tails.delete(slot);
+    this.options.earlyChecks.clear(slot);
   }
 
   private begin(slot: number): EventBatch {
     const tail = this.tailOf(slot);
-    this.batch.begin(tail.journal, tail);
+    this.batch.begin(slot, tail.journal, tail);
     return this.batch;
   }
 
@@ -277,6 +283,8 @@ export class EventWriter {
   private checkSize(slot: number, state: Uint8Array | undefined): void {
     const { room } = this.options;
     const size = this.sizeOf(slot, this.batch, state);
+    const { kinds } = this.batch;
+    if (kinds.length === 1 && kinds[0] === EventKind.earlyInput) room.checkEarlyInput(size);
     room.checkLimits(size);
     room.checkFit(slot, size, this.growthOf(state), this.hasPending(slot));
   }
@@ -284,7 +292,8 @@ export class EventWriter {
   private growthOf(state: Uint8Array | undefined): Growth {
     const { kinds } = this.batch;
     if (state || kinds[0] === EventKind.input) return 'continuation';
-    const staysOpen = this.batch.waitNumber > 0 && !kinds.includes(EventKind.waitEnded);
+    const staysOpen =
+      this.batch.waitNumber > 0 && !kinds.includes(EventKind.wait) && !kinds.includes(EventKind.waitEnded);
     return staysOpen && kinds[0]! > EventKind.wait && kinds[0]! < EventKind.handOver ? 'duringWait' : 'other';
   }
 
@@ -326,9 +335,18 @@ export class EventWriter {
     room.sealAhead(slot, ledgerBytes(slot));
     metrics.streamBytes.add(events.length);
     for (const kind of kinds) metrics.streamEvents.of(KIND_NAMES[kind - 1]!).add();
-    for (const { kind } of journal?.warnings?.slice(tail.journal.warnings?.length) ?? [])
-      metrics.replayWarnings.of(kind).add();
+    for (const warning of journal?.warnings ?? [])
+      if (!tail.journal.warnings?.includes(warning)) metrics.replayWarnings.of(warning.kind).add();
     this.countSteps(slot);
+    if (writer) this.options.earlyChecks.clear(slot);
+    // The message may quote an input, and a log can't be erased.
+    for (const { kind } of this.batch.notices ?? [])
+      this.options.logger.warn(
+        { mailbox: shard.mailboxes.name(shard.tasks.mailbox[slot]!) },
+        kind === 'input'
+          ? 'an early input does not match the schema of its wait, and is dropped'
+          : "the broker does not check some keywords of an answer's schema",
+      );
   }
 
   /** Counts after the commit, because a worker repeats an uncommitted write at the next owner. */

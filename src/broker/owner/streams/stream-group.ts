@@ -6,6 +6,7 @@ import type { GroupOptions } from '../options.ts';
 import type { QueueGroup } from '../queues/queue-group.ts';
 import { Archiver } from './archiver.ts';
 import { CleanupWriter } from './cleanup-writer.ts';
+import { EarlyChecks } from './early-checks.ts';
 import { EventWaiters } from './event-waiters.ts';
 import type { EventWriterOptions } from './event-writer.ts';
 import { EventWriter } from './event-writer.ts';
@@ -46,7 +47,17 @@ export class StreamGroup implements Lifecycle {
   ) {
     const quota = (this.quota = new StreamQuota({ ...options, state, logWriter }));
     const room = (this.room = new StreamRoom({ state, quota, sealer }));
-    this.events = new EventWriter({ ...options, state, logWriter, leaseTable, quota, room, ledgerBytes });
+    const earlyChecks = new EarlyChecks(state, contents, options.clock);
+    this.events = new EventWriter({
+      ...options,
+      earlyChecks,
+      state,
+      logWriter,
+      leaseTable,
+      quota,
+      room,
+      ledgerBytes,
+    });
     this.cleanups = new CleanupWriter({
       ...options,
       state,

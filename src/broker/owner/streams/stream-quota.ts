@@ -11,6 +11,8 @@ const LOG_SHARE = 4;
 /** A namespace that holds less than 1/16 of a full quota may exceed it by half, so that one tenant can't fail the others. */
 const SMALL_SHARE = 16;
 const OVERDRAFT = 1.5;
+/** Early inputs are refused from this share of the quota. Dead letters alone may use half. */
+const EARLY_SHARE = 0.75;
 /** Failed attempts may take a quarter as much as events, in addition to them, and at most 16 MiB. */
 const FAILURE_SHARE = 4;
 const MAX_FAILURE_BYTES = 16 * 1024 * 1024;
@@ -98,9 +100,19 @@ export class StreamQuota {
     );
   }
 
+  /** Throws like {@link checkRoom}, but sooner, because handlers that write to a full shard fail. */
+  checkEarlyRoom(slot: number): void {
+    this.checkRoom(slot);
+    if (this.isFull(slot, EARLY_SHARE))
+      throw limitReached(
+        LIMIT,
+        'this shard has no room for more early inputs; send the input when the task waits for it',
+      );
+  }
+
   /** Whether live tasks and dead letters alone use up the quota, as far as the namespace of this task may use it. */
-  isFull(slot: number): boolean {
-    const { bytes } = this;
+  isFull(slot: number, share = 1): boolean {
+    const bytes = this.bytes * share;
     const { streams } = this.options.state;
     if (streams.bytes < bytes) return false;
     return streams.bytes >= bytes * OVERDRAFT || streams.namespaceBytes(slot) >= bytes / SMALL_SHARE;

@@ -4,6 +4,7 @@ import type { Sealer } from '../offload/sealer.ts';
 import type { StreamQuota } from './stream-quota.ts';
 import type { Growth, StreamSize } from './stream-size.ts';
 import {
+  earlyRefusal,
   isSealingBehind,
   ledgerRoom,
   limitRefusal,
@@ -35,6 +36,13 @@ export class StreamRoom {
   checkLimits(size: StreamSize): void {
     const { quota, sealer } = this.options;
     const refusal = limitRefusal(size, quota.limits, sealer.isEnabled);
+    if (refusal) throw refusal;
+  }
+
+  /** @throws HubError `exhausted` if an early input may not give the task this size. */
+  checkEarlyInput(size: StreamSize): void {
+    const { quota, sealer } = this.options;
+    const refusal = earlyRefusal(size, quota.limits, sealer.isEnabled);
     if (refusal) throw refusal;
   }
 

@@ -4,6 +4,7 @@ import type { SealedTotals } from '../../../core/shard/sealed-parts.ts';
 import type { HubError } from '../../../std/errors.ts';
 import { limitReached } from '../../../std/errors.ts';
 import type { StreamLimits } from './stream-limits.ts';
+import { earlyFactor } from './wait-limits.ts';
 
 /** The repeated chunks of a task may take this many times `limits.journalBytes`, in addition to it. */
 const REPEAT_FACTOR = 4;
@@ -37,7 +38,7 @@ export function limitRefusal(size: StreamSize, limits: StreamLimits, canSeal: bo
       `the output, the inputs and the state of a task may have at most ${outputLimit(limits, canSeal)} bytes; store large output elsewhere and send a reference`,
     );
   }
-  if (eventBytes - journal.repeatedBytes > journalBytes) {
+  if (eventBytes - journal.repeatedBytes - (journal.early?.bytes ?? 0) > journalBytes) {
     return limitReached(
       'limits.journalBytes',
       `the journal of a task may have at most ${journalBytes} bytes; split the work into sub-tasks, store large results elsewhere, or raise the limit`,
@@ -50,10 +51,32 @@ export function limitRefusal(size: StreamSize, limits: StreamLimits, canSeal: bo
   );
 }
 
+/** The error if the task's last event, an early input, exceeds the room for those, or takes room that the handler needs. */
+export function earlyRefusal(size: StreamSize, limits: StreamLimits, canSeal: boolean): HubError | undefined {
+  const { early, earlyInputs } = size.journal;
+  const limit = Math.min(limits.journalBytes, outputLimit(limits, canSeal));
+  const factor = earlyFactor(
+    { ...size.journal, earlyInputs: earlyInputs.slice(0, -1) },
+    earlyInputs.at(-1)?.sender,
+  );
+  // Below feature level 5, and without sealing, early inputs share their room with the task's own events.
+  const ownRoom = Math.min(
+    outputRoom(size, limits, canSeal),
+    limits.journalBytes - size.eventBytes + size.journal.repeatedBytes,
+  );
+  const fitsLimit = early ? early.bytes <= limit * factor : ownRoom >= limit * RESUME_SHARE;
+  const fitsRecord = canSeal || unsealedBytes(size) <= limits.recordBytes * (1 - RESUME_SHARE);
+  if (fitsLimit && fitsRecord) return undefined;
+  return limitReached(
+    fitsLimit || limit === limits.journalBytes ? 'limits.journalBytes' : 'limits.streamBytes',
+    'the task has no room for more early inputs; send the input when the task waits for it',
+  );
+}
+
 /** How many bytes `limits.streamBytes` leaves for more output, or for the ledger. */
 export function outputRoom(size: StreamSize, limits: StreamLimits, canSeal: boolean): number {
   const { eventBytes, stateBytes, ledgerBytes, journal } = size;
-  const outputBytes = eventBytes - journal.stepBytes - journal.repeatedBytes;
+  const outputBytes = eventBytes - journal.stepBytes - journal.repeatedBytes - (journal.early?.bytes ?? 0);
   return outputLimit(limits, canSeal) - outputBytes - stateBytes - ledgerBytes;
 }
 

@@ -1,5 +1,5 @@
-/** Opens and ends the waits of a journal with replay version 2. Pure: each function only changes the batch. */
-import { inputsFor, withoutTaken } from '../../../core/shard/early-inputs.ts';
+/** Opens and ends the waits of a journal with replay version 2. Each function only changes the batch. */
+import { inputsFor } from '../../../core/shard/early-inputs.ts';
 import type { EarlyInput, TaskWait, WaitEnd } from '../../../core/shard/task-waits.ts';
 import { afterTimer, isOpen, openWaits } from '../../../core/shard/task-waits.ts';
 import { milliseconds } from '../../../wire/codec/milliseconds.ts';
@@ -7,13 +7,16 @@ import type { WaitOpened } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import { waitEndedOf, waitKindOf } from '../../../wire/records/task-waits.ts';
 import type { EventBatch, SentInput } from './event-batch.ts';
 import { hasRoomForSender } from './wait-limits.ts';
+import { admitSchema, takeMatching } from './wait-schemas.ts';
 
 /** Opens a wait, which replaces an earlier one with its id. The wait ends at once if its input has arrived. */
 export function openWait(batch: EventBatch, opened: WaitOpened, now: number): void {
   const { id, inputName, answerers, durationMs } = opened;
+  admitSchema(batch, opened.schema);
   const earlier = findWait(batch, id);
   if (earlier && isOpen(earlier)) endWait(batch, earlier, 'withdrawn', now);
   batch.add({ case: 'waitOpened', value: { ...opened, atMs: milliseconds(now) } });
+  (batch.schemas ??= new Map()).set(batch.count, opened.schema);
   const wait: TaskWait = {
     id,
     kind: waitKindOf(opened.kind),
@@ -82,9 +85,9 @@ function takeEarlyInputs(batch: EventBatch, wait: TaskWait, now: number): void {
   const { earlyInputs } = batch.journal;
   const arrived = inputsFor(earlyInputs, wait);
   if (wait.kind !== 'take' && arrived.length === 0) return;
-  const taken = wait.kind === 'take' ? arrived : arrived.slice(0, 1);
-  batch.update({ earlyInputs: withoutTaken(earlyInputs, taken) });
-  endWait(batch, wait, 'input', now, taken);
+  const schema = batch.schemas?.get(wait.number) ?? batch.checks.schema(batch.slot, wait.number);
+  const taken = takeMatching(batch, arrived, schema, wait.kind === 'take' ? Infinity : 1);
+  if (wait.kind === 'take' || taken.length > 0) endWait(batch, wait, 'input', now, taken);
 }
 
 function findWait({ waits }: EventBatch, id: string): TaskWait | undefined {

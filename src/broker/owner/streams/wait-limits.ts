@@ -17,10 +17,30 @@ const MAX_RESERVED = 100;
 const MAX_SENDER_BYTES = 96 * 1024;
 const MAX_WAIT_BYTES = 384 * 1024;
 
-/** @throws HubError `exhausted` if the task has had all the inputs that the configuration allows. */
+/** @throws HubError `exhausted` if the task has had all the answers that the configuration allows. */
 export function checkInputCount(stream: TaskStream | undefined, { inputsPerTask }: StreamLimits): void {
-  if ((stream?.inputCount ?? 0) >= inputsPerTask)
+  if (stream && stream.inputCount - earlyCountOf(stream.journal) >= inputsPerTask)
     throw limitReached('limits.inputsPerTask', `a task may ask at most ${inputsPerTask} questions`);
+}
+
+/** @throws HubError `exhausted` if the task has had all the early inputs that the configuration allows. */
+export function checkEarlyCount(
+  journal: JournalSummary,
+  sender: Sender | undefined,
+  { inputsPerTask }: StreamLimits,
+): void {
+  if (earlyCountOf(journal) >= inputsPerTask * earlyFactor(journal, sender))
+    throw limitReached('limits.inputsPerTask', `a task may get at most ${inputsPerTask} early inputs`);
+}
+
+/** Multiplies the limits on early inputs, so that a sender who has reached one does not keep the others out. */
+export function earlyFactor(journal: JournalSummary, sender: Sender | undefined): number {
+  return hasReservedRoom(journal, sender) ? 2 : 1;
+}
+
+/** Below feature level 5, only the untaken ones are known. */
+function earlyCountOf({ early, earlyInputs }: JournalSummary): number {
+  return Math.max(early?.count ?? 0, earlyInputs.length);
 }
 
 /** @throws HubError `exhausted` if the task can't hold another early input. */
@@ -31,7 +51,7 @@ export function checkEarlyInputRoom(journal: JournalSummary, sender?: Sender): v
 }
 
 /** Whether the sender may add an early input, however many the other senders have added. */
-export function hasReservedRoom({ earlyInputs }: JournalSummary, sender: Sender | undefined): boolean {
+function hasReservedRoom({ earlyInputs }: JournalSummary, sender: Sender | undefined): boolean {
   if (!sender || earlyInputs.length >= MAX_EARLY_INPUTS + MAX_RESERVED) return false;
   const own = earlyInputs.filter((input) => input.sender?.name === sender.name).length;
   return own < RESERVED_PER_SENDER && own < earlyInputs.length;

@@ -1,5 +1,5 @@
 import { create, toBinary } from '@bufbuild/protobuf';
-import { inputsFor, withoutTaken } from '../../../core/shard/early-inputs.ts';
+import { inputsFor } from '../../../core/shard/early-inputs.ts';
 import type { ShardState } from '../../../core/shard/state.ts';
 import type { TaskWait } from '../../../core/shard/task-waits.ts';
 import { invalid } from '../../../std/errors.ts';
@@ -14,14 +14,16 @@ import { checkIdle } from '../../../wire/native/streams/journal-entries.ts';
 import { checkWait } from '../../../wire/native/streams/step-events.ts';
 import { requireFeature } from '../../feature-gate.ts';
 import type { LeaseTable } from '../queues/lease-table.ts';
+import { checkUnambiguous } from './answer-check.ts';
 import { requireHeader } from './entry-events.ts';
 import type { EventBatch, SentInput, WrittenWait } from './event-batch.ts';
 import type { EventWriter, Holder } from './event-writer.ts';
 import { addIdle, keepAwaited } from './idle-events.ts';
 import type { StreamQuota } from './stream-quota.ts';
 import { answerWait, endDueWaits, endWait } from './wait-changes.ts';
-import { checkEarlyInputRoom, checkInputCount } from './wait-limits.ts';
+import { checkEarlyCount, checkEarlyInputRoom, checkInputCount } from './wait-limits.ts';
 import type { WaitQuestions } from './wait-questions.ts';
+import { admitSchema, eventForVersion1, takeMatching } from './wait-schemas.ts';
 
 /** Options of {@link WaitWriter}. */
 export interface WaitWriterOptions {
@@ -55,6 +57,7 @@ export class WaitWriter {
       if (idle) return this.addIdle(batch, slot, idle, now);
       if (batch.journal.header && step !== '') throw invalid('step', 'needs replay version 1; use idle');
       if (batch.journal.header) keepAwaited(batch, new Set(), now);
+      admitSchema(batch, suspension.schema);
       return addWait(batch, suspension, now) ?? this.addQuestion(batch, slot, suspension, now);
     });
   }
@@ -65,6 +68,7 @@ export class WaitWriter {
    */
   input(slot: number, input: SentInput, wait: TaskWait | undefined, now: number): number {
     this.checked(input.content, 'content');
+    checkUnambiguous(input.content!);
     return this.options.events.appendChecked(slot, (batch) => {
       if (wait) return answerWait(batch, wait, input, now);
       batch.add({ case: 'input', value: { ...input, atMs: milliseconds(now) } });
@@ -74,13 +78,14 @@ export class WaitWriter {
 
   /** Appends an input for which the task does not wait yet, and returns its event number. */
   earlyInput(slot: number, input: SentInput, now: number): number {
-    const { state, events, quota } = this.options;
+    const { events, quota } = this.options;
     this.checked(input.content, 'content');
-    checkInputCount(state.streams.get(slot), quota.limits);
+    checkUnambiguous(input.content!);
+    checkEarlyCount(events.journalOf(slot), input.sender, quota.limits);
     checkEarlyInputRoom(events.journalOf(slot), input.sender);
-    quota.checkRoom(slot);
+    quota.checkEarlyRoom(slot);
     return events.appendChecked(slot, (batch) => {
-      batch.add({ case: 'earlyInput', value: { ...input, atMs: milliseconds(now) } });
+      batch.addEarlyInput({ case: 'earlyInput', value: { ...input, atMs: milliseconds(now) } });
       const early = {
         name: input.name,
         id: input.id,
@@ -147,17 +152,14 @@ export class WaitWriter {
 }
 
 /** Adds a sleep, or takes an early input, in replay version 1. Returns `undefined` if the suspension needs a question. */
-function addWait(
-  batch: EventBatch,
-  { step, sleepMs, inputName, answerers }: Suspension,
-  now: number,
-): WrittenWait | undefined {
-  const { earlyInputs } = batch.journal;
-  const [input] = inputsFor(earlyInputs, { inputName, answerers });
+function addWait(batch: EventBatch, suspension: Suspension, now: number): WrittenWait | undefined {
+  const { step, sleepMs, inputName, schema } = suspension;
+  const arrived = inputsFor(batch.journal.earlyInputs, suspension);
+  const [input] = arrived.length > 0 ? takeMatching(batch, arrived, schema, 1) : [];
   if (sleepMs === undefined && !input) return undefined;
   const atMs = milliseconds(now);
   const untilMs = atMs + (sleepMs ?? 0n);
-  batch.add({ case: 'wait', value: { step, atMs, untilMs, inputNumber: input?.number ?? 0, inputName } });
-  if (input) batch.update({ earlyInputs: withoutTaken(earlyInputs, [input]) });
+  const inputNumber = input ? eventForVersion1(batch, input) : 0;
+  batch.add({ case: 'wait', value: { step, atMs, untilMs, inputNumber, inputName } });
   return { untilMs: Number(untilMs) };
 }

@@ -17,6 +17,7 @@ import type { LogWriter } from '../log/log-writer.ts';
 import type { Uncommitted } from '../log/uncommitted.ts';
 import { PendingTransition } from '../log/uncommitted.ts';
 import type { LeaseTable } from '../queues/lease-table.ts';
+import { conforming } from '../streams/answer-check.ts';
 import type { SentInput, WrittenWait } from '../streams/event-batch.ts';
 import type { EventWriter, Holder } from '../streams/event-writer.ts';
 import type { NumberedQuestion } from '../streams/open-wait.ts';
@@ -24,7 +25,6 @@ import { openQuestion, openSleep } from '../streams/open-wait.ts';
 import type { WaitQuestions } from '../streams/wait-questions.ts';
 import type { WaitWriter } from '../streams/wait-writer.ts';
 import type { QuestionWriter } from '../trees/question-writer.ts';
-import { conforming } from './conforming-answer.ts';
 import type { Transitions } from './transitions.ts';
 
 /** How many event numbers the error for an ambiguous input lists. */

@@ -2,12 +2,10 @@
 import { HubError } from '../../../std/errors.ts';
 import type { Input as WireInput } from '../../../wire/gen/agenthub/v1/task_pb.ts';
 import type { Suspension } from '../../../wire/native/frames/client-batch.ts';
-import { MAX_SCHEMA_BYTES } from '../../../wire/native/streams/step-events.ts';
-import { invalidField } from '../../checks.ts';
 import { AnswerTimeout } from '../../failures.ts';
+import { answerSchemaText } from '../../values/answer-schema.ts';
 import { Input } from '../../values/content.ts';
 import type { Issue, Schema } from '../../values/schema.ts';
-import { jsonSchemaText } from '../../values/schema.ts';
 import { describeIssues } from '../../values/schema-issues.ts';
 import type { CallName } from '../blame.ts';
 import type { Answered } from '../context.ts';
@@ -27,9 +25,7 @@ export interface GivenWait extends CallName {
 
 /** Encodes the question and its schema. Recorded waits skip this, because it is slow. @throws HubError `invalid` */
 export function encodeQuestion(run: Run, { question, answer }: GivenWait): Suspension {
-  const schema = jsonSchemaText(answer, 'input', 'answer');
-  if (Buffer.byteLength(schema) > MAX_SCHEMA_BYTES)
-    throw invalidField('answer', `must have at most ${MAX_SCHEMA_BYTES} bytes as a JSON Schema`);
+  const schema = answerSchemaText(answer);
   return run.deps.session.writes.encodeSuspension(question, undefined, schema);
 }
 

@@ -4,7 +4,9 @@ import { sleep } from '../../../std/clock.ts';
 import { HubError } from '../../../std/errors.ts';
 import type { WaitEnded } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import { WaitEnd, WaitKind } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
+import { takenContent } from '../../../wire/native/streams/taken-content.ts';
 import { clampMs } from '../../checks.ts';
+import { answerSchemaText } from '../../values/answer-schema.ts';
 import type { Outcome } from '../order/call.ts';
 import { cancellationBy, recordedSignalOf } from '../order/cancellation.ts';
 import type { CallSite, OrderedRun } from '../ordered-run.ts';
@@ -84,6 +86,7 @@ async function awaitEnd(site: CallSite, wait: GivenWait, mustOpen: boolean): Pro
   const { run, scope, scheduler, call } = site;
   // The handler may change the question's object after the call.
   const asked = mustOpen && wait.question !== undefined ? encodeQuestion(run, wait) : undefined;
+  const schema = asked?.schema ?? (mustOpen ? answerSchemaText(wait.answer) : '');
   if (!scheduler.isOpen(call)) return never();
   await scheduler.whenStartable(call);
   if (mustOpen && wait.method === 'ask' && scope.unasked?.size) await checkSameQuestions(site);
@@ -94,7 +97,8 @@ async function awaitEnd(site: CallSite, wait: GivenWait, mustOpen: boolean): Pro
     run.waits.open({
       id: wait.id,
       kind: KINDS[wait.method],
-      ...(asked && { question: { value: asked.question! }, schema: asked.schema! }),
+      ...(asked && { question: { value: asked.question! } }),
+      schema,
       inputName: wait.name,
       answerers: wait.answerers ?? [],
       durationMs: wait.ms === undefined ? undefined : BigInt(wait.ms),
@@ -129,7 +133,7 @@ async function outcomeOf(
     const input =
       run.journal.waits.inputs.get(number) ??
       run.fail(new HubError('corrupt', 'the journal lacks the input of a wait'));
-    const validation = await parseContent(input.content, wait.answer);
+    const validation = await parseContent(takenContent(ended, number, input.content), wait.answer);
     if (!validation.issues) values.push(returnedFor(wait, validation.value, input));
     else if (!takesAll || call.recordedAt === undefined) logRefused(run, wait, validation.issues);
   }

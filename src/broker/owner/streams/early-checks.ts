@@ -1,0 +1,114 @@
+import type { ShardState } from '../../../core/shard/state.ts';
+import type { TaskStream } from '../../../core/shard/task-streams.ts';
+import type { Clock } from '../../../std/clock.ts';
+import { HubError } from '../../../std/errors.ts';
+import type { StreamEvent } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
+import type { Input } from '../../../wire/gen/agenthub/v1/task_pb.ts';
+import { decodeEvents } from '../../../wire/native/streams/stream-events.ts';
+import { StorageWait } from '../offload/storage-wait.ts';
+import type { TaskContents } from '../offload/task-contents.ts';
+import { readingFor } from './answer-check.ts';
+
+const RETRY_MS = 1000;
+/** After checks of this duration, a write lets other work of the broker run. */
+const SLICE_MS = 50;
+
+/** What a wait does with an early input. `isJson` says that its text is read as JSON. */
+export type Verdict = { readonly isJson: boolean } | { readonly refusal: string };
+
+type Event = StreamEvent['event'];
+
+/** What the tries of one write have found. */
+interface Findings {
+  /** By event number. `undefined` during the read. */
+  readonly events: Map<number, Event | HubError | undefined>;
+  /** By schema and event number. */
+  readonly verdicts: Map<string, Map<number, Verdict>>;
+  busyMs: number;
+}
+
+/**
+ * Checks early inputs against the schemas of waits. Their events may be uncommitted, sealed or offloaded. The methods then
+ * throw StorageWait, and the worker repeats its write. They also throw HubError `corrupt`, or `unavailable` with a delay.
+ */
+export class EarlyChecks {
+  private readonly state: ShardState;
+  private readonly contents: TaskContents;
+  private readonly clock: Clock;
+  private readonly bySlot = new Map<number, Findings>();
+
+  constructor(state: ShardState, contents: TaskContents, clock: Clock) {
+    this.state = state;
+    this.contents = contents;
+    this.clock = clock;
+  }
+
+  /** Checks the input with this event number. */
+  verdict(slot: number, number: number, schema: string): Verdict {
+    const findings = this.findingsOf(slot);
+    const verdicts = findings.verdicts.get(schema) ?? new Map<number, Verdict>();
+    if (verdicts.has(number)) return verdicts.get(number)!;
+    if (findings.busyMs > SLICE_MS) {
+      findings.busyMs = 0;
+      throw new StorageWait('the inputs of the task are being checked');
+    }
+    const start = this.clock.elapsed();
+    const { content } = this.input(slot, number);
+    const reading = readingFor(content, schema);
+    const verdict = typeof reading === 'object' ? reading : { isJson: reading !== content?.value.case };
+    findings.busyMs += this.clock.elapsed() - start;
+    findings.verdicts.set(schema, verdicts.set(number, verdict));
+    findings.events.delete(number);
+    return verdict;
+  }
+
+  /** The input with this event number. */
+  input(slot: number, number: number): Input {
+    const event = this.event(slot, number);
+    if (event.case === 'input' || event.case === 'earlyInput') return event.value;
+    throw new HubError('corrupt', 'the journal lacks an early input');
+  }
+
+  /** The schema of the wait that this event has opened. */
+  schema(slot: number, number: number): string {
+    const event = this.event(slot, number);
+    if (event.case === 'waitOpened') return event.value.schema;
+    throw new HubError('corrupt', 'the journal lacks an open wait');
+  }
+
+  /** Call when the write is accepted, or the slot is about to be freed. */
+  clear(slot: number): void {
+    if (this.bySlot.size > 0) this.bySlot.delete(slot);
+  }
+
+  private event(slot: number, number: number): Event {
+    const stream = this.state.streams.get(slot);
+    if (!stream || stream.count < number) throw new StorageWait('an input of the task is being stored');
+    if (stream.hasEvent(number)) return eventIn(stream, number);
+    const { events } = this.findingsOf(slot);
+    if (!events.has(number)) {
+      events.set(number, undefined);
+      this.contents.loadEvents(slot, number - 1, (error, loaded) =>
+        events.set(number, error ?? eventIn(loaded, number)),
+      );
+    }
+    const event = events.get(number);
+    if (event === undefined) throw new StorageWait('an input of the task is being read');
+    if (!(event instanceof HubError)) return event;
+    events.delete(number);
+    throw event.code === 'corrupt'
+      ? event
+      : new HubError('unavailable', event.message, { retryAfterMs: RETRY_MS });
+  }
+
+  private findingsOf(slot: number): Findings {
+    if (!this.bySlot.has(slot)) this.bySlot.set(slot, { events: new Map(), verdicts: new Map(), busyMs: 0 });
+    return this.bySlot.get(slot)!;
+  }
+}
+
+function eventIn(stream: TaskStream | undefined, number: number): Event {
+  return stream?.hasEvent(number)
+    ? decodeEvents(stream.slice(number - 1, number))[0]!.event
+    : { case: undefined };
+}

@@ -1,0 +1,58 @@
+/** Applies the schema of a wait to a batch, in both replay versions. */
+import { withoutTaken } from '../../../core/shard/early-inputs.ts';
+import type { EarlyInput } from '../../../core/shard/task-waits.ts';
+import { textAsJson } from '../../../wire/native/streams/taken-content.ts';
+import { uncheckedKeywords } from './answer-check.ts';
+import type { EventBatch } from './event-batch.ts';
+
+/** Warns of the keywords that can't be enforced. @throws HubError `invalid` if the schema is wrong. */
+export function admitSchema(batch: EventBatch, schema: string): void {
+  const unchecked = uncheckedKeywords(schema);
+  if (unchecked.length === 0) return;
+  const message = `the broker does not check these keywords of an answer's schema, so correct them or check the answer in the handler: ${unchecked.join(', ')}`;
+  batch.notify({ kind: 'schema', message });
+}
+
+/** Takes the first `count` of these early inputs that match the schema. Drops the others before them, with a warning. */
+export function takeMatching(
+  batch: EventBatch,
+  arrived: readonly EarlyInput[],
+  schema: string,
+  count: number,
+): EarlyInput[] {
+  const taken: EarlyInput[] = [];
+  const dropped: number[] = [];
+  let reason: string | undefined;
+  for (const input of arrived) {
+    if (taken.length === count) break;
+    const verdict =
+      schema === '' ? { isJson: false } : batch.checks.verdict(batch.slot, input.number, schema);
+    if ('refusal' in verdict) {
+      dropped.push(input.number);
+      reason ??= verdict.refusal;
+    } else taken.push({ ...input, isJson: verdict.isJson });
+  }
+  const earlyInputs = withoutTaken(batch.journal.earlyInputs, taken).filter(
+    ({ number }) => !dropped.includes(number),
+  );
+  batch.update({ earlyInputs });
+  if (reason !== undefined) {
+    const message = `the early input ${JSON.stringify(arrived[0]!.name)} (event ${dropped.join(', ')}) was dropped, because it does not match the schema: ${reason}`;
+    batch.notify({ kind: 'input', message });
+  }
+  return taken;
+}
+
+/**
+ * The number of the event from which a worker of replay version 1 reads a taken input. Released SDKs read that event as it
+ * is, so a text that counts as JSON is written again. The id stays with the first event.
+ */
+export function eventForVersion1(batch: EventBatch, { number, isJson }: EarlyInput): number {
+  if (!isJson) return number;
+  const input = batch.checks.input(batch.slot, number);
+  batch.addEarlyInput({
+    case: 'earlyInput',
+    value: { ...input, id: '', content: textAsJson(input.content!) },
+  });
+  return batch.count;
+}
