@@ -2510,7 +2510,9 @@ type Welcome struct {
 	Version string `protobuf:"bytes,8,opt,name=version,proto3" json:"version,omitempty"`
 	Level   uint32 `protobuf:"varint,9,opt,name=level,proto3" json:"level,omitempty"`
 	// The namespace of the session. Empty for the default one, and below feature level 4.
-	Namespace     string `protobuf:"bytes,10,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	Namespace string `protobuf:"bytes,10,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	// The requester that the policy gives this caller with `be: ['#caller']`, or empty. A client without a name uses it.
+	OwnRequester  string `protobuf:"bytes,11,opt,name=own_requester,json=ownRequester,proto3" json:"own_requester,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2611,6 +2613,13 @@ func (x *Welcome) GetLevel() uint32 {
 func (x *Welcome) GetNamespace() string {
 	if x != nil {
 		return x.Namespace
+	}
+	return ""
+}
+
+func (x *Welcome) GetOwnRequester() string {
+	if x != nil {
+		return x.OwnRequester
 	}
 	return ""
 }
@@ -3414,7 +3423,7 @@ const file_agenthub_v1_session_proto_rawDesc = "" +
 	" \x01(\v2\x16.agenthub.v1.HeartbeatR\theartbeat\x122\n" +
 	"\tin_flight\x18\v \x01(\v2\x15.agenthub.v1.InFlightR\binFlight\x12\x18\n" +
 	"\agoodbye\x18\f \x01(\bR\agoodbye\x12-\n" +
-	"\x05write\x18\r \x03(\v2\x17.agenthub.v1.WriteBatchR\x05write\"\xcc\x02\n" +
+	"\x05write\x18\r \x03(\v2\x17.agenthub.v1.WriteBatchR\x05write\"\xf1\x02\n" +
 	"\aWelcome\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\x12\x18\n" +
@@ -3429,7 +3438,8 @@ const file_agenthub_v1_session_proto_rawDesc = "" +
 	"\aversion\x18\b \x01(\tR\aversion\x12\x14\n" +
 	"\x05level\x18\t \x01(\rR\x05level\x12\x1c\n" +
 	"\tnamespace\x18\n" +
-	" \x01(\tR\tnamespace\"\x8c\x02\n" +
+	" \x01(\tR\tnamespace\x12#\n" +
+	"\rown_requester\x18\v \x01(\tR\fownRequester\"\x8c\x02\n" +
 	"\x06Limits\x12\x1d\n" +
 	"\n" +
 	"task_bytes\x18\x01 \x01(\rR\ttaskBytes\x12\x1f\n" +

@@ -56,7 +56,7 @@ export class ForeignIds implements IdCheck {
     };
   }
 
-  async #refusal(caller: Caller, { to, id }: NamedTask): Promise<HubError | undefined> {
+  async #refusal(caller: Caller, { to, id, requester }: NamedTask): Promise<HubError | undefined> {
     const { names } = caller;
     const mailbox = names.qualify(to, 'task.to');
     const request = create(GetTaskRequestSchema, { mailbox, taskId: id });
@@ -65,6 +65,7 @@ export class ForeignIds implements IdCheck {
     );
     const earlier = task?.acceptedAtMs === 0n ? (await this.#history.find(mailbox, id))?.result : task;
     if (!earlier || isRequestedBy(caller.currentPermissions(), earlier)) return undefined;
+    if (earlier.requester === '' && requester === '') return undefined;
     const message = `a task of another requester has this id in ${to}, so nothing was published; use a random id or idempotency key`;
     return new HubError('conflict', message, { field: 'task.id' });
   }
@@ -74,9 +75,10 @@ interface NamedTask {
   readonly index: number;
   readonly to: string;
   readonly id: string;
+  readonly requester: string;
 }
 
-/** The tasks with an id and a requester, except sub-tasks and broadcasts. */
+/** The tasks with an id, except sub-tasks and broadcasts. */
 function namedTasks({ bytes, tasks }: Batch): NamedTask[] {
   const named: NamedTask[] = [];
   for (let index = 0; index < tasks.count; index++) {
@@ -85,7 +87,7 @@ function namedTasks({ bytes, tasks }: Batch): NamedTask[] {
         TaskSchema,
         bytes.subarray(tasks.start(index), tasks.end(index)),
       );
-      if (id !== '' && requester !== '' && to !== BROADCAST && !parent) named.push({ index, to, id });
+      if (id !== '' && to !== BROADCAST && !parent) named.push({ index, to, id, requester });
     } catch {
       // The ingress refuses a malformed task, and gives the reason.
     }
