@@ -57,8 +57,9 @@ export class Restore {
       for (const body of schedules) await this.#add(itemIn(body), body.length);
       await this.#flush();
     }
+    if (!start) return;
     // An erasure that has started during the restore may have missed the later items.
-    if (start) await this.#add(start, 0);
+    await this.#add(start, 0);
     await this.#flush();
   }
 

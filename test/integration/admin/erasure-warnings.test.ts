@@ -3,8 +3,7 @@ import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
 import { expect, jest, test } from '@jest/globals';
-import { Kvm } from '@nats-io/kv';
-import { connect as connectToNats } from '@nats-io/transport-node';
+import { connect as connectToNats, headers } from '@nats-io/transport-node';
 import { KEYS_LEFT_OUT, KEYS_RESTORED } from '../../../src/api/backup/restore-warnings.ts';
 import { encodeBackup } from '../../../src/cli/backup/format.ts';
 import { connect } from '../../../src/client/index.ts';
@@ -149,7 +148,9 @@ test('on NATS, tokens stay revoked after a backup without a cluster id, and an e
   const items = await itemsOf((await backUpToPipe(at(broker))).bytes);
   const bytes = await buffer(encodeBackup(items.map((item) => ({ ...item, clusterId: '' }))));
   const connection = cleanup.adopt(await connectToNats({ servers: nats.url }), (one) => one.close());
-  await (await new Kvm(connection).open('hub-cluster')).delete('task-token-key');
+  const deletion = headers();
+  deletion.set('KV-Operation', 'DEL');
+  await connection.request('$KV.hub-cluster.task-token-key', '', { headers: deletion, timeout: 30_000 });
   await broker.restart();
   expect([await restore(bytes, broker), await statusOf(broker, link)]).toEqual([
     [REMINDER, KEYS_LEFT_OUT],
