@@ -1,4 +1,4 @@
-import { hash } from 'node:crypto';
+import { fingerprintOf } from '../std/hash/fingerprint.ts';
 import { MAX_NAME_BYTES } from './mailbox-name.ts';
 
 /** Callers without credentials share one principal, so only these sources identify somebody. */
@@ -16,8 +16,8 @@ export function ownRequesterOf(principal: string): string {
   if (source === undefined) return '';
   const name = principal.replace(SPECIAL, (mark) => `%${mark.charCodeAt(0).toString(16).toUpperCase()}`);
   if (name.isWellFormed() && Buffer.byteLength(name) <= MAX_NAME_BYTES) return name;
-  // No escaped name has `%%`. JSON keeps lone surrogates distinct, which UTF-8 would not.
-  return `${source}%%${hash('sha256', JSON.stringify(principal))}`;
+  // No escaped name has `%%`.
+  return `${source}%%${fingerprintOf(principal)}`;
 }
 
 /** Whether an unqualified requester has the form of {@link ownRequesterOf}. */

@@ -38,6 +38,7 @@ from agenthub._queries.watch import Watch
 from agenthub._requests.publishing import PublishAck, log_failure
 from agenthub._requests.questions import InputAck, OnQuestion, send_input
 from agenthub._requests.request import OnProgress, Request
+from agenthub._requests.requester_name import RequesterName
 from agenthub._requests.sender import Sender
 from agenthub._steps.listing import StepInfo
 from agenthub._steps.retry_policy import NO_POLICY, RetryOption, Timeout
@@ -110,7 +111,8 @@ class Hub(ABC):
         self._session = Session(settings, durability, self._agent)
         self._link = self._session.link
         traces = create_traces(tracer)
-        self._sender = Sender(self._session, traces, self._agent, self._read_replies)
+        requester = RequesterName(self._link, self._agent, asks_broker=not agent and settings.has_credentials)
+        self._sender = Sender(self._session, traces, requester, self._read_replies)
         self._threads = self._sender.threads
         self._workers = Workers(self._sender, traces)
         self._stalls = StallDetector(self._session, self._workers)
@@ -330,7 +332,15 @@ class Hub(ABC):
         return Stream(self._sender.readers, self._sender.loop, mailbox, task_id, after)
 
     def answer(
-        self, mailbox: str, task_id: str, content: object, *, id: str = "", question: int = 0, name: str | None = None
+        self,
+        mailbox: str,
+        task_id: str,
+        content: object,
+        *,
+        id: str = "",
+        question: int = 0,
+        name: str | None = None,
+        on_behalf_of: str = "",
     ) -> HubFuture[InputAck]:
         """Gives a suspended task its input: text, bytes or a JSON-serializable value. A worker then gets the task again.
 
@@ -340,6 +350,8 @@ class Hub(ABC):
         At the root of a tree, this also answers a descendant: `question` is the number of its `SubtaskQuestionEvent`.
 
         With `name`, the input is for `job.receive(name)`. The task keeps the input until it makes that call.
+
+        `on_behalf_of` names the user for whom a back end answers. It is recorded beside the caller, and grants nothing.
         """
         # An unset variable must not answer whatever question is open.
         if name == "":
@@ -351,6 +363,7 @@ class Hub(ABC):
             content=encode_content(content, "answer"),
             question_number=checked_count(question, "question"),
             name="" if name is None else checked_text(name, "name"),
+            on_behalf_of=checked_text(on_behalf_of, "on_behalf_of"),
         )
         return self._change(f"an answer for task {task_id}", lambda: send_input(self._link, request))
 
@@ -625,7 +638,7 @@ class Hub(ABC):
     def _read_replies(self) -> None:
         answered = self._sender.requester.answered
         self._replies = self._read_results(
-            self._agent, lambda result, job: answered(result, job.attempt), RESULTS_WINDOW
+            self._sender.agent(), lambda result, job: answered(result, job.attempt), RESULTS_WINDOW
         )
 
     def _deliver(self, delivery: session_pb2.Delivery) -> None:

@@ -37,6 +37,7 @@ class Settings:
     credentials: Callable[[], grpc.ChannelCredentials | None]
     server_name: str
     namespace: str
+    has_credentials: bool = False
 
 
 def resolve_settings(
