@@ -43,6 +43,7 @@ func (j *job) accepts(accept acceptInputs, inputs []*pb.Input) (isAccepted bool)
 func (c *scopeCall) wait(wait *pb.WaitOpened, accept acceptInputs) error {
 	s, j := c.scope, c.scope.job
 	wait.Id = c.id
+	c.withdrawIfOutdated(wait)
 	if name := wait.InputName; name != "" {
 		put(&s.namedWaits, name, append(slices.DeleteFunc(s.namedWaits[name], func(other *scopeCall) bool { return other.hasEnded }), c))
 	}
@@ -68,7 +69,7 @@ func (c *scopeCall) wait(wait *pb.WaitOpened, accept acceptInputs) error {
 		}
 		inputs := make([]*pb.Input, len(end.InputNumbers))
 		for i, number := range end.InputNumbers {
-			inputs[i] = j.journal.received.byNumber[int(number)]
+			inputs[i] = takenInput(end, number, j.journal.received.byNumber[int(number)])
 		}
 		if j.accepts(accept, inputs) || c.hasEnded {
 			return c.deliver(nil)

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -33,9 +34,18 @@ var errNoHandler = errors.New("agenthub: only a task that Work has passed to a h
 type AskOptions struct {
 	// Timeout is how long the task waits for the answer, at most ten years. Default: no limit. Negative: no time.
 	Timeout time.Duration
-	// Schema is the JSON Schema of the answer, a JSON object of at most 32 KiB. The broker refuses other answers to the
-	// open question, and the console shows a form. Default: derived from the type of the answer.
+	// Schema is the JSON Schema of the answer, a JSON object of at most 32 KiB. The broker refuses other answers, early
+	// ones too, and the console shows a form. Default: derived from the type of the answer.
 	Schema json.RawMessage
+	// Answerers are those who may answer: patterns like the "who" of an access rule, such as group:clerks. A pattern that
+	// begins with ! excludes. Nil means everyone whom the policy allows it, including the requester; an empty slice is an error.
+	Answerers []string
+}
+
+// TakeOptions configure [TakeInputsWithSender]. All of them are optional.
+type TakeOptions struct {
+	// Answerers are those whose inputs are taken; see [AskOptions].
+	Answerers []string
 }
 
 // SleepOptions configure [Task.Sleep]. All of them are optional.
@@ -57,10 +67,15 @@ type SleepOptions struct {
 // An answer that can't be decoded into T is logged, and the question is asked again. With T any, the answer is a string,
 // decoded JSON or bytes.
 func Ask[T any](ctx context.Context, task *Task, question any, options *AskOptions) (T, error) {
+	answer, err := AskWithSender[T](ctx, task, question, options)
+	return answer.Value, err
+}
+
+// AskWithSender is like [Ask], and also returns who has answered, and when.
+func AskWithSender[T any](ctx context.Context, task *Task, question any, options *AskOptions) (Answered[T], error) {
 	content, err := encodeContent("question", sanitizedContent(question))
 	if err != nil {
-		var none T
-		return none, misuse(err)
+		return Answered[T]{}, misuse(err)
 	}
 	return awaitAnswer[T](ctx, task, nameOfAsk(content), &pb.WaitOpened{Kind: pb.WaitKind_WAIT_KIND_ASK, Question: content}, options)
 }
@@ -68,9 +83,14 @@ func Ask[T any](ctx context.Context, task *Task, question any, options *AskOptio
 // Receive is like [Ask], but waits for an input with this name; see [AnswerOptions]. That input may arrive before the
 // handler waits for it. Each call takes one input.
 func Receive[T any](ctx context.Context, task *Task, name string, options *AskOptions) (T, error) {
+	answer, err := ReceiveWithSender[T](ctx, task, name, options)
+	return answer.Value, err
+}
+
+// ReceiveWithSender is like [Receive], and also returns who has answered, and when.
+func ReceiveWithSender[T any](ctx context.Context, task *Task, name string, options *AskOptions) (Answered[T], error) {
 	if err := checkName("the name of an input", name); err != nil {
-		var none T
-		return none, misuse(err)
+		return Answered[T]{}, misuse(err)
 	}
 	question := &pb.Content{Value: &pb.Content_Text{Text: `Waiting for the input "` + name + `"`}}
 	wait := &pb.WaitOpened{Kind: pb.WaitKind_WAIT_KIND_RECEIVE, Question: question, InputName: name}
@@ -78,26 +98,40 @@ func Receive[T any](ctx context.Context, task *Task, name string, options *AskOp
 }
 
 // TakeInputs returns the inputs with this name that have arrived and that no call has taken, oldest first. It never suspends
-// the task, and later runs get the same list. An input that can't be decoded into T is logged and skipped.
+// the task, and later runs get the same list. An input that can't be decoded into T is skipped with a warning.
 //
 // For a Task that no handler has received, as in a unit test, the list is empty.
 func TakeInputs[T any](ctx context.Context, task *Task, name string) ([]T, error) {
-	if err := checkName("the name of an input", name); err != nil {
+	taken, err := TakeInputsWithSender[T](ctx, task, name, nil)
+	var values []T
+	for _, each := range taken {
+		values = append(values, each.Value)
+	}
+	return values, err
+}
+
+// TakeInputsWithSender is like [TakeInputs], but can restrict the senders, and also returns them.
+func TakeInputsWithSender[T any](ctx context.Context, task *Task, name string, options *TakeOptions) ([]Answered[T], error) {
+	if options == nil {
+		options = &TakeOptions{}
+	}
+	if err := cmp.Or(checkName("the name of an input", name), checkAnswerers(options.Answerers)); err != nil {
 		return nil, misuse(err)
 	}
 	if task.job == nil {
 		return nil, nil
 	}
-	var taken []T
-	wait := &pb.WaitOpened{Kind: pb.WaitKind_WAIT_KIND_TAKE, InputName: name}
+	var taken []Answered[T]
+	wait := &pb.WaitOpened{Kind: pb.WaitKind_WAIT_KIND_TAKE, InputName: name, Answerers: slices.Clone(options.Answerers)}
+	wait.Schema = string(schemaOf(reflect.TypeFor[T]()))
 	err := task.job.await(ctx, nameOfTake(name), wait, func(inputs []*pb.Input) error {
 		for _, input := range inputs {
 			var value T
-			if err := decodeAnswer(input.GetContent(), &value); err != nil {
+			if err := decodeChecked(input.GetContent(), nil, &value); err != nil {
 				task.job.log().Warn("an input does not fit its type, and is skipped", "name", name, "error", err)
 				continue
 			}
-			taken = append(taken, value)
+			taken = append(taken, answeredOf(value, input))
 		}
 		return nil
 	})
@@ -126,8 +160,8 @@ func (t *Task) Sleep(ctx context.Context, duration time.Duration, options *Sleep
 }
 
 // awaitAnswer completes a wait with its options, and returns its answer.
-func awaitAnswer[T any](ctx context.Context, task *Task, name stepName, wait *pb.WaitOpened, options *AskOptions) (T, error) {
-	var answer, none T
+func awaitAnswer[T any](ctx context.Context, task *Task, name stepName, wait *pb.WaitOpened, options *AskOptions) (Answered[T], error) {
+	var answer, none Answered[T]
 	if options == nil {
 		options = &AskOptions{}
 	}
@@ -135,7 +169,7 @@ func awaitAnswer[T any](ctx context.Context, task *Task, name stepName, wait *pb
 	if len(schema) == 0 {
 		schema = schemaOf(reflect.TypeFor[T]())
 	}
-	if err := cmp.Or(checkWait("Timeout", options.Timeout), checkSchema(schema)); err != nil {
+	if err := cmp.Or(checkWait("Timeout", options.Timeout), checkAnswerers(options.Answerers), checkSchema(schema)); err != nil {
 		return none, misuse(err)
 	}
 	if task.job == nil {
@@ -145,13 +179,14 @@ func awaitAnswer[T any](ctx context.Context, task *Task, name stepName, wait *pb
 		return none, misuse(err)
 	}
 	wait.Schema = string(schema)
+	wait.Answerers = slices.Clone(options.Answerers)
 	if options.Timeout != 0 {
 		wait.DurationMs = proto.Uint64(waitMilliseconds(options.Timeout))
 	}
 	err := task.job.await(ctx, name, wait, func(inputs []*pb.Input) error {
 		// A refused answer may have set some fields.
-		answer = none
-		return decodeAnswer(inputs[0].GetContent(), &answer)
+		answer = answeredOf(none.Value, inputs[0])
+		return decodeChecked(inputs[0].GetContent(), options.Schema, &answer.Value)
 	})
 	if err != nil {
 		return none, err

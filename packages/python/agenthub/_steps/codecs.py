@@ -3,6 +3,7 @@
 import contextlib
 import functools
 import json
+import re
 from collections.abc import Mapping
 from typing import Any, Literal, get_args, get_origin
 
@@ -122,7 +123,8 @@ class ModelCodec(TypedCodec):
             raise TypeError(f"Pydantic can't validate the type {kind!r}") from error
 
     def schema(self) -> str:
-        return schema_text(self._kind, "answer")
+        schema = json.loads(schema_text(self._kind, "answer"), object_hook=without_unicode_pattern)
+        return schema_text(schema, "answer")
 
     def encode(self, value: object) -> task_pb2.Content | None:
         if value is None or isinstance(value, (str, bytes)):
@@ -146,7 +148,7 @@ UNTYPED = Codec()
 
 
 def codec_of(kind: Any) -> Codec:
-    """The codec for a type, or for a JSON Schema, which only describes. Raises TypeError for anything else."""
+    """The codec for a type, or for a JSON Schema, which the broker enforces for answers. Raises TypeError for anything else."""
     if kind is None or kind is Any or kind is object:
         return UNTYPED
     if isinstance(kind, Mapping):
@@ -166,6 +168,13 @@ def codec_of(kind: Any) -> Codec:
 def cached_model_codec(kind: Any) -> ModelCodec:
     """Building a validator takes much longer than a step."""
     return ModelCodec(kind)
+
+
+def without_unicode_pattern(schema: dict[str, Any]) -> dict[str, Any]:
+    """In JSON Schema, only ASCII letters are word characters. So only Pydantic checks a pattern that depends on those."""
+    if isinstance(pattern := schema.get("pattern"), str) and re.search(r"\\[wWbB]", pattern):
+        del schema["pattern"]
+    return schema
 
 
 def is_hashable(kind: object) -> bool:

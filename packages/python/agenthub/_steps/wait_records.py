@@ -17,6 +17,7 @@ class RecordedWait:
     end_number: int = 0
     """0 while the wait is open."""
     input_numbers: Sequence[int] = ()
+    json_input_numbers: Sequence[int] = ()
 
     @property
     def is_timer(self) -> bool:
@@ -70,10 +71,20 @@ class WaitRecords:
         elif not wait.end_number:
             wait.end_number = number
             wait.input_numbers = ended.input_numbers if ended.end == stream_pb2.WAIT_END_INPUT else ()
+            wait.json_input_numbers = ended.json_input_numbers
             self._taken.update(wait.input_numbers)
             self.untaken[name].difference_update(wait.input_numbers)
             if wait.opened.kind == stream_pb2.WAIT_KIND_ASK and (step_id := scope_of(ended.id)):
                 self.answered[step_id].add(ended.id)
+
+    def taken_input(self, wait: RecordedWait, number: int) -> task_pb2.Input:
+        """The input with this event number, as the schema of the wait reads it."""
+        if number not in wait.json_input_numbers:
+            return self.inputs[number]
+        taken = task_pb2.Input()
+        taken.CopyFrom(self.inputs[number])
+        taken.content.json = taken.content.text
+        return taken
 
     def forget(self, wait_id: str) -> None:
         if self.by_id.pop(wait_id, None):

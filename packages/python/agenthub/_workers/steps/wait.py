@@ -3,9 +3,12 @@
 from collections.abc import Iterator, Sequence
 from typing import Any
 
+from agenthub._base.errors import StepMisuse
 from agenthub._base.logs import log
+from agenthub._steps.answerers import have_changed
 from agenthub._steps.codecs import Codec
 from agenthub._steps.errors import Failure
+from agenthub._tasks.answers import Answered
 from agenthub._tasks.step_errors import AnswerTimeout
 from agenthub._workers.contents import check_suspension
 from agenthub._workers.steps.arguments import checked_schema
@@ -19,6 +22,7 @@ from agenthub.v1 import session_pb2, stream_pb2, task_pb2
 
 INVALID_INPUT = RecursionError, TypeError, ValueError
 MAX_UNUSED_ANSWERS = 32
+OLD_JOURNAL = " in a task that has begun below feature level 5, or with an older SDK (see cluster.featureLevel)"
 
 
 class Wait:
@@ -26,7 +30,10 @@ class Wait:
 
     _call: Call
 
-    def __init__(self, run: Run, scope: Scope, opened: stream_pb2.WaitOpened, codec: Codec) -> None:
+    def __init__(
+        self, run: Run, scope: Scope, opened: stream_pb2.WaitOpened, codec: Codec, *, with_sender: bool = False
+    ) -> None:
+        self._with_sender = with_sender
         self._run, self._scope, self._opened, self._codec = run, scope, opened, codec
         self._id, self._numbered_in = opened.id, current_branch()
 
@@ -34,6 +41,7 @@ class Wait:
         run, scope = self._run, self._scope
         call = self._call = Call(self._id, "wait", self._opened.input_name)
         with run.lock:
+            self._withdraw_if_outdated()
             if is_admitted := run.admit(runner, scope, self._id, is_recorded=run.journal.has_ended(self._id)):
                 recorded = run.journal.wait_records.by_id.get(self._id)
                 call.record_number = recorded.end_number if recorded else 0
@@ -43,6 +51,15 @@ class Wait:
         if not is_admitted:
             raise await run.suspended(runner)
         return await in_turn(scope, call, runner, self._outcome(runner))
+
+    def _withdraw_if_outdated(self) -> None:
+        """Withdraws a recorded wait that has other answerers, unless an earlier run has acted on its outcome."""
+        journal = self._run.journal
+        recorded = journal.wait_records.by_id.get(self._id)
+        if not recorded or not have_changed(recorded.opened.answerers, self._opened.answerers):
+            return
+        if not recorded.end_number or (recorded.input_numbers and recorded.end_number > journal.progress_number):
+            self._run.ends.withdraw(self._id)
 
     async def _outcome(self, runner: Runner) -> Any:
         run, is_refused = self._run, False
@@ -67,12 +84,14 @@ class Wait:
             if not (recorded := records.by_id.get(self._id)):
                 raise self._scope.lose_wait(runner.cancellation)
             self._call.record_number = recorded.end_number
-            return [records.inputs[number] for number in recorded.input_numbers]
+            return [records.taken_input(recorded, number) for number in recorded.input_numbers]
 
     async def _open(self, runner: Runner) -> None:
         run, scope, opened = self._run, self._scope, self._opened
         if opened.HasField("question"):
             opened.schema = self._suspension().schema
+        else:
+            opened.schema = checked_schema(self._codec)
         with run.lock:
             started = scope.turns.start(self._call)
         await runner.wait(started)
@@ -106,7 +125,16 @@ class Wait:
         run = self._run
         if self._id in run.journal.waits and not is_refused:
             answer = run.journal.waits[self._id]
-            return [answer] if answer and not answer.timed_out else []
+            if not answer or answer.timed_out:
+                return []
+            recorded = run.journal.answerers.get(self._id, ())
+            if self._id != run.journal.last_id or not have_changed(recorded, self._opened.answerers):
+                return [answer]
+        if self._opened.answerers and not run.link.has_ordered_replay:
+            raise StepMisuse("answerers need feature level 5: upgrade all brokers, and see cluster.featureLevel")
+        # Such a journal does not record the answerers of a wait that takes an early input.
+        if self._opened.answerers and self._opened.input_name:
+            raise StepMisuse(f"`receive` can't have answerers{OLD_JOURNAL}")
         suspension = self._suspension()
         with run.lock:
             if run.admit(runner, self._scope, self._id, is_recorded=False):
@@ -122,6 +150,7 @@ class Wait:
             step=self._id,
             question=opened.question,
             input_name=opened.input_name,
+            answerers=opened.answerers,
             schema=checked_schema(self._codec),
             # The broker reads 0 as no timeout.
             timeout_ms=max(opened.duration_ms, 1) if opened.HasField("duration_ms") else 0,
@@ -134,7 +163,7 @@ class Wait:
         if kind == stream_pb2.WAIT_KIND_TAKE:
             return list(self._valid(inputs))
         if inputs:
-            return self._codec.decode(inputs[0].content)
+            return self._returned(self._codec.decode(inputs[0].content), inputs[0])
         if kind != stream_pb2.WAIT_KIND_SLEEP:
             journal = self._run.journal
             text = f"the input {name!r} has not arrived in time" if name else "no answer has arrived in time"
@@ -142,9 +171,12 @@ class Wait:
             self._call.failure = Failure("timeout", self._id, AnswerTimeout(text), was_handled=was_handled)
         return None
 
+    def _returned(self, value: object, given: task_pb2.Input) -> object:
+        return Answered(value, given.answered_by, given.on_behalf_of, given.at_ms) if self._with_sender else value
+
     def _valid(self, inputs: Sequence[task_pb2.Input]) -> Iterator[Any]:
         for each in inputs:
             try:
-                yield self._codec.decode(each.content)
+                yield self._returned(self._codec.decode(each.content), each)
             except INVALID_INPUT as error:
                 log.warning("task %s skips an invalid input %s: %s", self._run.aborted.task_id, repr(each.name), error)

@@ -1,0 +1,55 @@
+package agenthub
+
+import (
+	"context"
+	"strings"
+	"testing"
+
+	pb "agenthub/agenthubv1"
+)
+
+func TestAnswerIsDecodedAsTheBrokerHasCheckedIt(t *testing.T) {
+	schema := []byte(`{"properties":{"euros":{"maximum":100}}}`)
+	for text, fits := range map[string]bool{
+		`{"euros":5,"pair":[1,2],"tags":{"a":1,"A":2}}`: true,
+		`{"euros":5,"EUROS":9000}`:                      false,
+		`{"Euros":9000}`:                                false,
+		`{"pair":[1,2],"PAIR":[3,4]}`:                   false,
+		`{"pair":[1,2,3]}`:                              false,
+	} {
+		var refund struct {
+			Euros int
+			Pair  [2]int
+			Tags  map[string]int
+		}
+		if err := decodeChecked(&pb.Content{Value: &pb.Content_Json{Json: text}}, schema, &refund); (err == nil) != fits {
+			t.Error(text, err)
+		}
+	}
+}
+
+func TestEarlyInputIsCheckedAndDecodedByTheSchema(t *testing.T) {
+	r := newTrial(t)
+	r.start(func(ctx context.Context, task *Task) (any, error) {
+		if _, err := Ask[string](ctx, task, "Ready?", nil); err != nil {
+			return nil, err
+		}
+		approved, err := Receive[any](ctx, task, "approval", &AskOptions{Schema: []byte(`{"type":"boolean"}`)})
+		return []any{approved}, err
+	})
+	r.until(EventQuestion)
+	r.send("approval", "do not pay")
+	r.send("approval", "false")
+	r.send("", "yes")
+	r.expect("[false]", "input")
+}
+
+func TestWrongSchemaFailsTheTaskWithItsReason(t *testing.T) {
+	r := newTrial(t)
+	r.start(func(ctx context.Context, task *Task) (any, error) {
+		return Ask[int](ctx, task, "How much?", &AskOptions{Schema: []byte(`{"maximun":5}`)})
+	})
+	if end, _ := r.until(EventEnd); !strings.Contains(end.Result.Error, "did you mean maximum?") {
+		t.Error(end.Result.Error)
+	}
+}
