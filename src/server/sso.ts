@@ -16,5 +16,5 @@ export function mcpResourceOf({ sso, jwt, http }: Config): ProtectedResource | u
   const { issuer } = jwt;
   const { publicUrl } = http;
   if (publicUrl === undefined || issuer === undefined || !isProviderUrl(issuer)) return undefined;
-  return { publicUrl, issuer, scopes: sso.mcpScopes };
+  return { publicUrl, issuer: sso.mcpAuthorizationServer ?? issuer, scopes: sso.mcpScopes };
 }

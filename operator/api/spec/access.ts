@@ -89,6 +89,12 @@ const sso = z.object({
     "Origins of the provider's token and revocation endpoints, if not that of `issuer`.",
   ),
   mcpScopes: texts('Scopes that MCP clients are told to request.'),
+  mcpAuthorizationServer: z
+    .string()
+    .min(1)
+    .max(2048)
+    .optional()
+    .describe('Where MCP clients sign in, if not at `issuer`. Needs an image of 0.4.0.'),
 });
 
 const jwt = withRules(

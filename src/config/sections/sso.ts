@@ -33,6 +33,10 @@ export function ssoSection() {
       "Origins of the provider's token and revocation endpoints, if they differ from the origin of `jwt.issuer`.",
     ),
     mcpScopes: key(scopes, '', 'Scopes that MCP clients are told to request. See also `http.publicUrl`.'),
+    mcpAuthorizationServer: optional(
+      providerUrl,
+      'Where MCP clients sign in, if not at `jwt.issuer`. Their tokens must still be from `jwt.issuer`.',
+    ),
   });
 }
 
@@ -59,6 +63,14 @@ export function isProviderUrl(issuer: string): boolean {
 }
 
 const LOOPBACK_NAME = /^(127(\.\d+){3}|(.+\.)?localhost)$/;
+
+const providerUrl: Kind<string> = {
+  secret: false,
+  accepts: 'an HTTPS URL',
+  hint: 'or an HTTP URL on localhost',
+  parse: (input) => (typeof input === 'string' && isProviderUrl(input) ? input : undefined),
+  format: String,
+};
 
 /** The characters of a scope (RFC 6749 §3.3), all of which are safe in a quoted header value. */
 const SCOPE = /^[!#-[\]-~]+$/;

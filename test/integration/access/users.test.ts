@@ -33,6 +33,8 @@ beforeAll(async () => {
   signer = await Signer.make();
   broker = new TestBroker({
     jwt: { issuer: ISSUER, jwks: replacedFile(dir, 'keys', keySet(signer)), namespaceClaim: 'tenant' },
+    http: { publicUrl: 'https://hub.example.org' },
+    sso: { mcpAuthorizationServer: `${ISSUER}/oauth21` },
     auth: {
       policyFile: replacedFile(dir, 'policy', POLICY),
       namespacesFile: replacedFile(dir, 'namespaces', NAMESPACES),
@@ -210,4 +212,9 @@ describe('the claims of a token', () => {
     const { status, text } = await call(await user('ann', claims), TASKS, '');
     expect([status, JSON.parse(text).detail]).toEqual([expected, expect.stringMatching(reason)]);
   });
+});
+
+test('MCP clients are sent to sso.mcpAuthorizationServer', async () => {
+  const { text } = await call('', '/.well-known/oauth-protected-resource/mcp');
+  expect(JSON.parse(text).authorization_servers).toEqual([`${ISSUER}/oauth21`]);
 });

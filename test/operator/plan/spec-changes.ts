@@ -279,7 +279,12 @@ export const CHANGES: readonly Changes[] = [
       ...secretKeys('ca'),
       requiredClaims: { hd: [NEW] },
       clockSkewSeconds: 7,
-      ...under('sso', { parameters: `a=${NEW}`, token: 'id', providerOrigins: [ADDRESS] }),
+      ...under('sso', {
+        parameters: `a=${NEW}`,
+        token: 'id',
+        providerOrigins: [ADDRESS],
+        mcpAuthorizationServer: ADDRESS,
+      }),
     }),
   },
 

@@ -50,7 +50,7 @@ test.each([
   [{ session: { heartbeatMs: '1m' } }, 'spec.config.session.timeoutMs must be at least session.heartbeatMs'],
 ])('the operator refuses the configuration %j, as a broker would', (config, message) => {
   const made = planned({ config });
-  expect(() => loadedByBroker(made)).toThrow();
+  expect(() => loadedByBroker(made)).toThrow(message.split(' ')[0].replace('spec.config.', ''));
   expect(refusal(made)).toContain(message);
   expect(made.apply.filter(({ kind }) => kind === 'StatefulSet')).toEqual([]);
 });
@@ -117,6 +117,7 @@ test('each field of auth.jwt.sso reaches the brokers, and the section is left ou
     token: 'id',
     providerOrigins: ['https://tokens.example.org'],
     mcpScopes: ['tasks'],
+    mcpAuthorizationServer: 'https://id.example.org/mcp',
   };
   const config = loadedByBroker(planned({ auth: { jwt: { ...JWT, sso } } }));
   expect(config.sso).toEqual(sso);
