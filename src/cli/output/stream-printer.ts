@@ -5,6 +5,7 @@ import { note } from './output.ts';
 import { PayloadPrinter } from './payload-printer.ts';
 import { questionLines } from './question-lines.ts';
 import type { Terminal } from '../terminal.ts';
+import { senderText } from './sender.ts';
 import type { HasPayload } from './views.ts';
 import { payloadText, withCharacters } from './views.ts';
 
@@ -56,9 +57,7 @@ export class StreamPrinter {
       case 'input':
         return this.reportInput(event);
       case 'earlyInput':
-        return this.report(
-          `${event.name ? `Input ${event.name}` : 'Answered'}: ${payloadText(event.content)}`,
-        );
+        return this.report(`${event.name ? `Input ${event.name}` : 'Answered'}${inputText(event.content)}`);
       case 'step':
         this.hasSteps = true;
         return;
@@ -89,7 +88,7 @@ export class StreamPrinter {
   private reportInput({ timedOut, content }: InputEvent): void {
     const { question } = this;
     this.question = undefined;
-    if (!timedOut) return this.report(`Answered: ${payloadText(content)}`);
+    if (!timedOut) return this.report(`Answered${inputText(content)}`);
     if (!question) return this.report('The question has timed out, or the task has withdrawn it.');
     const wasDue = (question.timeoutAtMs ?? Infinity) <= content.atMs;
     this.report(wasDue ? 'The question has timed out.' : 'The task has withdrawn the question.');
@@ -118,4 +117,8 @@ export class StreamPrinter {
     this.endLine();
     note(this.terminal.stderr, text);
   }
+}
+
+function inputText(input: InputEvent['content']): string {
+  return `${input.answeredBy ? ` by ${senderText(input)}` : ''}: ${payloadText(input)}`;
 }
