@@ -1,3 +1,4 @@
+import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { globSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer, request } from 'node:http';
@@ -6,7 +7,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { A2AService } from '@a2a-js/sdk/server/grpc';
 import type { DescMethod, DescService, MessageInitShape } from '@bufbuild/protobuf';
-import { Metadata } from '@grpc/grpc-js';
+import { Metadata, status as grpcStatus } from '@grpc/grpc-js';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import { exportJWK, generateKeyPair, SignJWT } from 'jose';
 import { Admin } from '../../../src/wire/gen/agenthub/v1/admin_pb.ts';
@@ -66,6 +67,7 @@ const TABLE = `
 /agenthub.v1.Broker/ReadWaitEnds (on mine)              401   401    401      403    ok       ok     ok      ok           403      ok         403   403
 /agenthub.v1.Broker/WakeTask (in mine)                  401   401    401      403    ok       ok     ok      ok           403      ok         403   403
 /agenthub.v1.Broker/SendInput (in mine)                 401   401    401      403    ok       ok     ok      ok           403      ok         403   403
+/agenthub.v1.Broker/SendInput with answerers (allowed)  401   401    401      403    ok       403    404     404          403      404
 /agenthub.v1.Broker/SearchTasks (of mine)               401   401    401      403    ok       ok     ok      ok           403      ok         403   403
 /agenthub.v1.Broker/Locate (mine)                       401   401    401      403    ok       ok     ok      ok           403      ok         403   403
 /agenthub.v1.Broker/DescribeCluster                     401   401    401      403    ok       ok     ok      ok           403      ok         403   403
@@ -441,6 +443,7 @@ const CALLS: Readonly<Record<string, Call>> = {
   ...unary(Broker.method.readWaitEnds, { mailbox: 'mine', lease }),
   ...unary(Broker.method.wakeTask, { taskId: 'any', mailbox: 'mine' }),
   ...unary(Broker.method.sendInput, { taskId: 'any', mailbox: 'mine', content: textContent('yes') }),
+  [`${pathOf(Broker.method.sendInput)} with answerers`]: answerRestricted,
   ...unary(Broker.method.searchTasks, { requester: 'mine' }),
   'GET /v1/dead-letter-groups': http('GET /v1/dead-letter-groups?mailbox=mine'),
   'GET /v1/unfinished-tasks': http('GET /v1/unfinished-tasks?requester=mine'),
@@ -537,6 +540,25 @@ const CALLS: Readonly<Record<string, Call>> = {
     answer: 'yes',
   }),
 };
+
+/** Answers a new question of a task in the default namespace, which only `allowed` may answer. */
+async function answerRestricted(token: string | undefined): Promise<Outcome> {
+  const asking = { mailbox: 'asking', taskId: randomUUID() };
+  const agent = await Agent.connect(hub, { readsJournals: true }, ADMIN);
+  await agent.attach(1, asking.mailbox);
+  const tasks = [{ to: asking.mailbox, id: asking.taskId, requester: 'mine', noReply: true }];
+  await hub.call(Broker.method.publish, { tasks }, headers(ADMIN));
+  const content = textContent('yes');
+  agent.suspend((await agent.delivery()).lease, { step: 'q', question: content, answerers: ['token:right'] });
+  await agent.settled();
+  const outcome = await hub.call(Broker.method.sendInput, { ...asking, content }, headers(token)).then(
+    (): Outcome => 'ok',
+    ({ code }) => (code === grpcStatus.NOT_FOUND ? '404' : outcomeOf(code)),
+  );
+  await hub.call(Broker.method.cancelTask, asking, headers(ADMIN));
+  await agent.drop();
+  return outcome;
+}
 
 /** If the bindings disagree, the outcome lists them. */
 function a2a(operation: A2aOperation): Call {

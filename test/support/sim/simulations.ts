@@ -223,6 +223,22 @@ export const SIMULATIONS = {
       return (seed, trace) => runClusterMixed(seed, trace, 2);
     },
   },
+  answerers: {
+    title: 'one broker with faults, whose waits have answerers and get the inputs of strangers',
+    seeds: { short: 1, long: 20 },
+    load: async () => {
+      const { runMixed } = await import('./worlds/mixed-worlds.ts');
+      return (seed, trace) => runMixed(seed, trace, 2, true);
+    },
+  },
+  'cluster-answerers': {
+    title: 'a cluster with faults, whose waits have answerers and get the inputs of strangers',
+    seeds: { short: 1, long: 10 },
+    load: async () => {
+      const { runClusterMixed } = await import('./worlds/mixed-worlds.ts');
+      return (seed, trace) => runClusterMixed(seed, trace, 2, true);
+    },
+  },
   erasure: {
     title: 'a cluster with faults, in which the tasks of one user are erased',
     seeds: { short: 1, long: 50 },

@@ -4,6 +4,7 @@ import { TaskImporter } from '../../../../src/broker/ingress/task-importer.ts';
 import { CleanupWriter } from '../../../../src/broker/owner/streams/cleanup-writer.ts';
 import { EventBatch } from '../../../../src/broker/owner/streams/event-batch.ts';
 import { EventWriter } from '../../../../src/broker/owner/streams/event-writer.ts';
+import { WaitQuestions } from '../../../../src/broker/owner/streams/wait-questions.ts';
 import { WaitWriter } from '../../../../src/broker/owner/streams/wait-writer.ts';
 import { Migrator } from '../../../../src/broker/owner/tasks/migrator.ts';
 import type { WaitsOptions } from '../../../../src/broker/owner/tasks/waits.ts';
@@ -21,6 +22,7 @@ import type {
 } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import type { Extensions } from '../../../../src/wire/records/task-snapshot.ts';
 import { decodeExtensions, encodeExtensions } from '../../../../src/wire/records/task-snapshot.ts';
+import { CLERK } from '../checkers/steps/answerer-checks.ts';
 import type { PlantedBug } from './planted-bug.ts';
 import { replace } from './planted.ts';
 
@@ -114,6 +116,28 @@ export const WAIT_BUGS: Readonly<Record<string, PlantedBug>> = {
     simulation: 'waits',
     hint: 19,
     symptom: /has not taken an input|takes the inputs/,
+  },
+  'the question of a wait loses its answerers': {
+    plant: () =>
+      replace<WaitQuestions, unknown[]>(WaitQuestions, 'of', (_, original, args) => ({
+        ...(original(...args) as object),
+        answerers: [],
+      })),
+    simulation: 'answerers',
+    hint: 1,
+    symptom: /who is no answerer/,
+  },
+  'an early input counts as that of an answerer': {
+    plant: () =>
+      replace<WaitWriter, [number, object, number]>(
+        WaitWriter,
+        'earlyInput',
+        (_, original, [slot, input, now]) =>
+          original(slot, { ...input, sender: { ...CLERK, hasUnknownGroups: false } }, now),
+      ),
+    simulation: 'answerers',
+    hint: 1,
+    symptom: /who is no answerer/,
   },
   'the first timer ends the others too': {
     plant: () =>

@@ -47,22 +47,30 @@ const MIGRATIONS: Partial<ClusterPlan> = {
  * Runs a seed of one broker whose tasks mix all features, and then restores its backup.
  *
  * @param replayVersion adds tasks with steps
+ * @param hasAnswerers restricts who may answer their waits
  * @throws InvariantViolation
  */
-export function runMixed(seed: number, trace?: Trace, replayVersion?: 1 | 2): void {
+export function runMixed(seed: number, trace?: Trace, replayVersion?: 1 | 2, hasAnswerers = false): void {
   // Long enough for a root to fail and to be replayed, and in some seeds for several runs of a schedule.
   const steps = seed % 4 === 0 ? 8000 : 3000;
   run(seed, trace, 1, (options) => new World(seed, options, { steps, segmentBytes: 2048 }), {
     replayVersion,
+    hasAnswerers,
   });
 }
 
 /** Like {@link runMixed}, for a cluster, where placement rules also migrate tasks. @throws InvariantViolation */
-export function runClusterMixed(seed: number, trace?: Trace, replayVersion?: 1 | 2): void {
+export function runClusterMixed(
+  seed: number,
+  trace?: Trace,
+  replayVersion?: 1 | 2,
+  hasAnswerers = false,
+): void {
   const migrates = seed % 3 === 0;
   const plan = { checksDuplicates: seed % 2 === 0, dedupCapacity: MANY_IDS, ...(migrates && MIGRATIONS) };
   run(seed, trace, 10, (options) => new ClusterWorld(seed, { ...options, plan }), {
     replayVersion,
+    hasAnswerers,
     checksMovingKeys: migrates,
   });
 }
@@ -75,8 +83,9 @@ function run(
   createWorld: (options: WorldOptions) => World | ClusterWorld,
   {
     replayVersion,
+    hasAnswerers,
     checksMovingKeys = false,
-  }: { replayVersion: 1 | 2 | undefined; checksMovingKeys?: boolean },
+  }: { replayVersion: 1 | 2 | undefined; hasAnswerers: boolean; checksMovingKeys?: boolean },
 ): void {
   const random = new SeededRandom(~seed);
   const uses = (): boolean => random.chance(FEATURE_SHARE);
@@ -99,7 +108,7 @@ function run(
   const arrivals: ArrivalChecker = new ArrivalChecker(() => world, withoutWriterLease);
   const keys: MovingKeyChecker | undefined = checksMovingKeys ? new MovingKeyChecker(() => world) : undefined;
   const workload = { ...trees, observe: observeAll(trees.observe, arrivals.observe, keys?.observe) };
-  const steps = replayVersion && drawSteps(random, slowdown, features, replayVersion);
+  const steps = replayVersion && drawSteps(random, slowdown, features, replayVersion, hasAnswerers);
   const world = createWorld({
     ...features,
     workload: steps?.addTo(workload, trees) ?? workload,
@@ -162,10 +171,12 @@ function drawSteps(
   slowdown: number,
   features: WorldOptions,
   replayVersion: 1 | 2,
+  hasAnswerers: boolean,
 ): StepWorkload {
   const keys = new KeyTraffic(random);
   return new StepWorkload(random, {
     replayVersion,
+    hasAnswerers,
     slowdown,
     maxResultBytes: features.maxLogBytes === undefined ? 2000 : 600,
     mayExceedQuota: features.streams === true || features.maxLogBytes !== undefined,

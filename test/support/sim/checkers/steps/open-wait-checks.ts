@@ -6,6 +6,7 @@ import { contentText } from '../../../clients/event-text.ts';
 import type { KnownWait } from '../../traffic/steps/journal-view.ts';
 import { openWaitsIn, waitsIn } from '../../traffic/steps/journal-view.ts';
 import type { StepTask } from '../../traffic/steps/step-task.ts';
+import { checkSender } from './answerer-checks.ts';
 import { answerTo, checkNewId, inputIn } from './wait-checks.ts';
 
 /** Checks the next event of a task. */
@@ -76,6 +77,7 @@ function checkEnd(task: StepTask, { id, end, atMs, inputNumbers }: WaitEnded): v
 
 function checkInputs(task: StepTask, { opened }: KnownWait, numbers: readonly number[]): void {
   const { id, kind, question, inputName } = opened;
+  for (const number of numbers) checkSender(task, inputIn(task.events[number - 1]));
   if (kind === WaitKind.ASK) {
     const text = contentText(inputIn(task.events[numbers[0]! - 1])?.content);
     return task.check(

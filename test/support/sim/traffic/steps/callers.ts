@@ -5,6 +5,7 @@ import { SendInputRequestSchema } from '../../../../../src/wire/gen/agenthub/v1/
 import type { Question, Wait, WaitOpened } from '../../../../../src/wire/gen/agenthub/v1/stream_pb.ts';
 import type { HubError } from '../../../../../src/std/errors.ts';
 import { contentText, textContent } from '../../../clients/event-text.ts';
+import { CLERK, STRANGERS } from '../../checkers/steps/answerer-checks.ts';
 import { openSubtaskQuestions } from '../../checkers/steps/subtask-checks.ts';
 import { answerTo } from '../../checkers/steps/wait-checks.ts';
 import type { StreamEnvironment } from '../stream-environment.ts';
@@ -112,7 +113,10 @@ export class Callers {
   private send(task: StepTask, input: Input): void {
     // A sub-task may be created again, and its event numbers then start again.
     if (task.parent && task.hasEnded) return;
-    const request = create(SendInputRequestSchema, { ...input, mailbox: task.mailbox, taskId: task.id });
+    const address = { mailbox: task.mailbox, taskId: task.id };
+    const sender = task.plan.hasAnswerers ? CLERK : undefined;
+    if (sender) this.sendAsStranger(task, { ...input, ...address });
+    const request = create(SendInputRequestSchema, { ...input, ...address, sender });
     const { inputId } = request;
     const isForwarded = task.events[request.questionNumber - 1]?.event.case === 'subtaskQuestion';
     this.calls.call<SendInputResponse>(
@@ -124,6 +128,27 @@ export class Callers {
         task.check(before === response.number, `the input ${inputId} has two numbers`);
         task.inputs.set(inputId, response.number);
       },
+    );
+  }
+
+  /** Races the clerk for a wait that has answerers. */
+  private sendAsStranger(task: StepTask, input: Input): void {
+    const { random } = this.world;
+    const { event } = task.events[(input.questionNumber ?? 0) - 1] ?? {};
+    const isRestricted =
+      event?.case === 'subtaskQuestion'
+        ? event.value.question!.answerers.length > 0
+        : task.replayVersion === 2;
+    if (!isRestricted || random.chance(0.5)) return;
+    const fields = {
+      ...input,
+      content: textContent('stranger'),
+      sender: STRANGERS[random.below(STRANGERS.length)],
+    };
+    const request = create(SendInputRequestSchema, this.inputOf(fields));
+    this.calls.call<SendInputResponse>(
+      ({ inputs }, done) => inputs.send(request, done),
+      (error) => this.checkError(task, error?.code === 'permission' ? undefined : error),
     );
   }
 

@@ -25,6 +25,8 @@ export interface Run {
 export interface StepPlan {
   readonly fields: TaskFields;
   readonly script: readonly Action[];
+  /** Whether its waits of replay version 2 accept only the inputs of a clerk. */
+  readonly hasAnswerers?: boolean;
 }
 
 /**

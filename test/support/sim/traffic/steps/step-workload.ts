@@ -33,6 +33,8 @@ const MAX_ROOTS = 16;
 export interface StepWorkloadOptions {
   /** With 2, most tasks have concurrent steps, several waits and cleanups. */
   readonly replayVersion: 1 | 2;
+  /** Whether waits have answerers, and strangers send inputs too. */
+  readonly hasAnswerers: boolean;
   /** How many times slower everything is than in the single-broker simulation. */
   readonly slowdown: number;
   readonly maxResultBytes: number;
@@ -191,7 +193,8 @@ export class StepWorkload {
     });
   }
 
-  private add(plan: StepPlan): StepPlan {
+  private add(drawn: StepPlan): StepPlan {
+    const plan = { ...drawn, hasAnswerers: this.options.hasAnswerers };
     this.tasks.plans.set(plan.fields.id, plan);
     this.parts.world.ledger.publishing(plan.fields, plan.fields.id);
     this.tellLedger(plan);
