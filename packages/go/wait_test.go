@@ -283,9 +283,9 @@ func TestTakeInputsNeverSuspendsAndIsRecorded(t *testing.T) {
 		}
 		return r.runs.Load(), rerun(ctx, task, 1)
 	})
-	r.expect("2")
+	r.expect("2", "input")
 	r.expectEvents("111:1 111:2 111:1 111:2")
-	if steps, err := r.client.Steps(t.Context(), r.name, "task"); len(steps) != 4 || steps[2].Kind != StepKindReceive || steps[2].Result.Text() != "2" {
+	if steps, err := r.client.Steps(t.Context(), r.name, "task"); len(steps) != 3 || steps[1].Kind != StepKindReceive || steps[1].Result.Text() != "2" {
 		t.Error(steps, err)
 	}
 }

@@ -119,7 +119,26 @@ test('takeInputs returns the same inputs in every run, and skips those that its 
     await sleep(1);
     return [...lists, await take()];
   });
-  expect([ending, scene.runs]).toMatchObject([success([[], [1, 2], [], [3]]), 2]);
+  expect([ending, scene.runs]).toMatchObject([{ ...success([[], [1, 2], [], [3]]), warnings: ['input'] }, 2]);
+});
+
+test.each([{ type: 'boolean' }, z.coerce.boolean()])(
+  'an early refusal as text stays a refusal: %#',
+  async (answer) => {
+    await scene.publish();
+    await scene.send('approval', 'do not pay', 'false', 'false');
+    await scene.work(async ({ receive, takeInputs, sleep }) => {
+      const answers = [await receive('approval', { answer }), await takeInputs('approval', { answer })];
+      await sleep(50);
+      return answers;
+    });
+    expect(await scene.ending()).toMatchObject({ value: [false, [false]], warnings: ['input'] });
+  },
+);
+
+test('a wrong schema is reported, and no question is asked', async () => {
+  const ending = await scene.run(({ ask }) => ask('How much?', { answer: { maximun: 5 } }));
+  expect(ending.error).toMatch('did you mean maximum?');
 });
 
 test('an agent receives more than 100 messages, and asks again for one that its schema refuses', async () => {

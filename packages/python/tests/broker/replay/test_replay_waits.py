@@ -216,7 +216,7 @@ def test_take_inputs_never_suspends_and_is_the_same_in_later_runs(run, hub, mail
 
     assert value_of(stream := run(handler, early=[("steer", 1), ("steer", "no number"), ("steer", 2)])) == [3]
     assert runs == [[[1, 2]] + [[]] * 119] * 2
-    assert [each.kind for each in hub.steps(mailbox, stream.id).result()] == ["receive"] * 3 + ["sleep", "receive"]
+    assert [each.kind for each in hub.steps(mailbox, stream.id).result()] == ["receive"] * 2 + ["sleep", "receive"]
 
 
 def test_the_limit_of_inputs_counts_only_untaken_ones(run, hub):

@@ -1,0 +1,84 @@
+/** The schemas and the limits of inputs that arrive before their wait. */
+import { expect, test } from '@jest/globals';
+import { WaitKind } from '../../../../../src/wire/gen/agenthub/v1/stream_pb.ts';
+import { textContent } from '../../../../support/clients/event-text.ts';
+import { Run, TASK } from './journal-run.ts';
+
+const RECEIVE = { question: textContent('?'), inputName: 'ok', schema: '{"type":"boolean"}' };
+const HEADER = { entry: { case: 'header', value: { replayVersion: 2 } } };
+const open = (id, fields = {}) => ({
+  entry: { case: 'openWait', value: { ...RECEIVE, id, kind: WaitKind.RECEIVE, ...fields } },
+});
+const send = (run, text, name = 'ok') => run.answer({ name, content: textContent(text) });
+const last = (run, kind) => run.events().findLast(({ event }) => event.case === kind).event.value;
+const ownerOf = (run) => run.cluster.ownerOf(TASK.mailbox).broker.servedHere(TASK.mailbox);
+const streamOf = (run) => ownerOf(run).state.streams.get([...ownerOf(run).state.tasks.slots()][0]);
+
+function started(options = {}, limits = {}) {
+  const run = new Run({}, options);
+  run.next();
+  Object.assign(ownerOf(run).streams.quota.limits, limits);
+  return run;
+}
+
+test.each([4, 5])('replay version 1 gets an early text as JSON, at feature level %i', (level) => {
+  const run = started({ level });
+  send(run, 'do not pay');
+  const refusal = { name: 'ok', inputId: 'i', content: textContent('false') };
+  run.answer(refusal);
+  run.suspend({ ...RECEIVE, step: 'r' });
+  const { content } = run.events()[last(run, 'wait').inputNumber - 1].event.value;
+  expect(content.value).toEqual({ case: 'json', value: 'false' });
+  expect(run.answer(refusal)).toMatchObject({ number: 2, duplicate: true });
+  expect(streamOf(run).journal.earlyInputs).toEqual([]);
+  expect(streamOf(run).journal.warnings?.[0].kind).toBe(level === 5 ? 'input' : undefined);
+});
+
+test('offloaded inputs are read for the check', () => {
+  const run = started({ cacheBytes: 4096 });
+  for (const text of ['false', 'x'.repeat(8000), 'true']) send(run, text);
+  run.fail();
+  run.next();
+  expect(streamOf(run).hasEvent(1)).toBe(false);
+  const entries = [HEADER, open('t', { kind: WaitKind.TAKE })];
+  for (let tries = 0; tries < 5 && run.write({ entries }); tries++) run.pass(10);
+  expect(last(run, 'waitEnded')).toMatchObject({ inputNumbers: [1, 3], jsonInputNumbers: [1, 3] });
+  expect(streamOf(run).journal.warnings[0].message).toMatch('"ok" (event 2) was dropped');
+});
+
+test('the input of a withdrawn wait is checked for the next wait', () => {
+  const run = started();
+  send(run, 'false');
+  run.write({ entries: [HEADER, open('a', { schema: '' }), open('b', { concurrent: true })] });
+  expect(last(run, 'waitEnded')).toMatchObject({ id: 'a', jsonInputNumbers: [] });
+  run.write({ entries: [{ entry: { case: 'withdrawWait', value: 'a' } }] });
+  expect(last(run, 'waitEnded')).toMatchObject({ id: 'b', jsonInputNumbers: [1] });
+});
+
+test('a wrong schema is refused, and an unchecked keyword is a warning', () => {
+  const run = started();
+  expect(run.write({ entries: [HEADER, open('a', { schema: '{"type":"bool"}' })] })).toMatch('#/type');
+  run.write({ entries: [HEADER, open('a', { schema: '{"format":"iban"}' })] });
+  expect(streamOf(run).journal.warnings).toEqual([
+    { kind: 'schema', message: expect.stringContaining('#/format') },
+  ]);
+});
+
+test.each(['{"ok":false,"ok":true}', '1e999'])('the input %s is refused without a schema too', (value) => {
+  expect(started().answer({ name: 'ok', content: { value: { case: 'json', value } } })).toMatch(
+    /twice|too large/,
+  );
+});
+
+test.each([
+  { inputsPerTask: 3 },
+  { journalBytes: 4000 },
+  { outputBytes: 4000, streamBytes: 4000 },
+  { shardStreamBytes: 8000 },
+])('early inputs leave room for a question and its answer, with %j', (limits) => {
+  const run = started({}, limits);
+  const outcomes = Array.from({ length: 20 }, () => send(run, 'x'.repeat(500), 'tracking'));
+  expect([outcomes[0].number, outcomes.at(-1)]).toEqual([1, expect.stringContaining('early inputs')]);
+  run.suspend({ step: 'q', question: textContent('?'.repeat(3500)) });
+  expect(send(run, 'yes', '')).toMatchObject({ duplicate: false });
+});
