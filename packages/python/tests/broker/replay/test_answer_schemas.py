@@ -14,13 +14,12 @@ from replaying import value_of
         ({"type": "number", "exclusiveMinimum": 0}, -500, "5", 5),
         (float, "NaN", "1.5", 1.5),
         (list[bool], ["yes"], "[false]", [False]),
-        (Annotated[str, Field(pattern=r"^\w+$")], "a b", "José", "José"),
+        (Annotated[str, Field(pattern=r"^\w+$", max_length=4)], "Josefa", "José", "José"),
     ],
 )
 def test_early_inputs_are_checked_and_decoded(run, answer, refused, sent, expected):
     def handler(task, job):
-        job.receive("ready")
         return [job.receive("one", answer=answer), *job.take_inputs("all", answer=answer)]
 
     inputs = [(name, value) for name in ("one", "all") for value in (refused, sent)]
-    assert value_of(run(handler, inputs=[*inputs, ("ready", 1)])) == [expected, expected]
+    assert value_of(run(handler, early=inputs), "input", "input") == [expected, expected]

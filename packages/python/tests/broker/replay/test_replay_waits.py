@@ -214,7 +214,8 @@ def test_take_inputs_never_suspends_and_is_the_same_in_later_runs(run, hub, mail
         job.sleep(0)
         return job.take_inputs("steer")
 
-    assert value_of(stream := run(handler, early=[("steer", 1), ("steer", "no number"), ("steer", 2)])) == [3]
+    stream = run(handler, early=[("steer", 1), ("steer", "no number"), ("steer", 2)])
+    assert value_of(stream, "input") == [3]
     assert runs == [[[1, 2]] + [[]] * 119] * 2
     assert [each.kind for each in hub.steps(mailbox, stream.id).result()] == ["receive"] * 2 + ["sleep", "receive"]
 
