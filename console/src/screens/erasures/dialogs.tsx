@@ -119,14 +119,20 @@ function ConfirmErasure({ selector, subject, dryRun }: Selection & { readonly dr
         )}
         This can’t be undone.
       </p>
+      <Warnings of={dryRun} />
       {dryRun.tasks === 0 && (
         <Notice tone="info">
-          No task matches. An erasure still removes the bytes of tasks that were purged or have expired.
+          An erasure still removes the bytes of tasks that were purged or have expired.
         </Notice>
       )}
-      <Warnings of={dryRun} />
+      <OutOfReach of={dryRun} />
     </ConfirmDialog>
   );
+}
+
+/** What no erasure removes. During an upgrade, a broker may send no such list. */
+export function OutOfReach({ of }: { readonly of: Partial<Erasure> | undefined }): ReactNode {
+  return of?.outOfReach && <p className="muted">Out of reach: {of.outOfReach.join('; ')}.</p>;
 }
 
 /** What an erasure could not reach. */

@@ -11,15 +11,16 @@ import type { Column } from '../../components/table.tsx';
 import { Table } from '../../components/table.tsx';
 import { Ago, useNow } from '../../components/time.tsx';
 import { dateTime, number } from '../../format.ts';
-import { EraseByHeaderDialog, Warnings } from './dialogs.tsx';
+import { EraseByHeaderDialog, OutOfReach, Warnings } from './dialogs.tsx';
 import { UserText } from '../../components/user-text.tsx';
 import { visibleText } from '../../components/visible-text.ts';
 
 const STATES: Readonly<Record<Erasure['state'], { readonly tone: Tone; readonly meaning: string }>> = {
   deleting: { tone: 'warning', meaning: 'The tasks are being found, cancelled and deleted.' },
   scrubbing: { tone: 'info', meaning: 'No API returns the data. Its bytes are being removed.' },
-  done: { tone: 'success', meaning: 'The bytes are gone.' },
+  done: { tone: 'success', meaning: 'The bytes are gone from AgentHub’s files.' },
 };
+const WITH_WARNINGS = { tone: 'warning', meaning: 'Data may remain.' } as const;
 
 const COLUMNS: readonly Column<Erasure>[] = [
   { label: 'Id', cell: ({ id }) => id },
@@ -47,7 +48,10 @@ export function ErasuresScreen(): ReactNode {
               To erase one task or its conversation, open the page of the task.
             </EmptyState>
           ) : (
-            <Table label="Erasures" rows={erasures} keyOf={({ id }) => id} columns={COLUMNS} />
+            <>
+              <Table label="Erasures" rows={erasures} keyOf={({ id }) => id} columns={COLUMNS} />
+              <OutOfReach of={erasures[0]} />
+            </>
           )
         }
       </Loaded>
@@ -56,10 +60,11 @@ export function ErasuresScreen(): ReactNode {
 }
 
 function Status({ erasure }: { readonly erasure: Erasure }): ReactNode {
-  const { state, waitingFor } = erasure;
+  const { state, waitingFor, warnings } = erasure;
+  const { tone, meaning } = state !== 'deleting' && warnings.length > 0 ? WITH_WARNINGS : STATES[state];
   return (
     <div>
-      <Badge tone={STATES[state].tone}>{state}</Badge> {STATES[state].meaning}
+      <Badge tone={tone}>{state}</Badge> {meaning}
       {waitingFor !== undefined && <div className="muted">Waiting for: {visibleText(waitingFor)}</div>}
       <Warnings of={erasure} />
     </div>
