@@ -60,7 +60,14 @@ export const erasures: Feature = async ({ hub }, { to }) => {
   const { id, tasks } = await hub.erase({ contextId: `erased in ${to}` }, { until: 'done' });
   expect(tasks).toBe(1);
   return {
-    read: ({ hub }) => hub.getErasure(id),
+    async read({ hub }) {
+      // A broker derives these two when it is asked, so they are no stored data.
+      const { outOfReach: _, warnings, ...stored } = await hub.getErasure(id);
+      return {
+        ...stored,
+        warnings: warnings.filter((text) => !text.startsWith('the files of the NATS servers')),
+      };
+    },
     async resume({ hub }) {
       expect(await Array.fromAsync(hub.listTasks({ mailbox: to }))).toMatchObject([{ id: 'kept' }]);
     },

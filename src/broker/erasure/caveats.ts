@@ -10,6 +10,8 @@ export const OUT_OF_REACH: readonly string[] = [
   "a task's id, mailbox, type and requester",
   'uploads that other tasks still use',
   'later tasks, and tasks that are neither selected nor descendants',
+  'the audit log, which names who has answered',
+  'by header or conversation: waiting results of event bus agents or of release 0.2.0, if the history lacks their tasks',
 ];
 
 const WHAT_TO_CHECK: Readonly<Record<SelectorKind, string>> = {
