@@ -4,6 +4,8 @@ import { orderNumber } from './orders.ts';
 import { delay, pick } from './simulation.ts';
 
 const APPROVAL_ABOVE = 100;
+/** Who may approve a refund. `loopback` is a local caller without credentials, as on a laptop. */
+const CLERKS = ['group:clerks', 'loopback'];
 
 const input = z.object({
   customer: z.string().min(1).max(80).describe("The customer's name"),
@@ -49,7 +51,8 @@ async function decide(
 
   const decidedBy = amount > APPROVAL_ABOVE ? 'person' : 'policy';
   const question = `Refund €${amount.toFixed(2)} to ${customer} for order ${order} (${reason}, ${risk} risk of fraud)?`;
-  const approved = decidedBy === 'policy' || (await ask(question, { answer: z.boolean() }));
+  const approved =
+    decidedBy === 'policy' || (await ask(question, { answer: z.boolean(), answerers: CLERKS }));
   if (!approved) return { approved, amount, decidedBy };
 
   // A payment provider would get the key, so that a step that was cut off never pays twice.

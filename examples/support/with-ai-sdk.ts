@@ -46,7 +46,8 @@ const hub = await connect({ steps: { retry: 3 } });
 process.on('SIGTERM', () => void hub.close());
 
 await hub.work('type:support', async (task, context) => {
-  const result = await new ToolLoopAgent(durable(context, support)).generate({ prompt: task.text() });
+  const agent = new ToolLoopAgent(durable(context, support, { answerers: shop.CLERKS }));
+  const result = await agent.generate({ prompt: task.text() });
   return result.text;
 });
 

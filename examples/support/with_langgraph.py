@@ -65,7 +65,8 @@ app = App(step_retry=3)
 
 async def answer(graph: StateGraph[MessagesState], question: str) -> str:
     async with AsyncSqliteSaver.from_conn_string(CHECKPOINTS) as checkpointer:
-        state = await run_turn(graph.compile(checkpointer), {"messages": [HumanMessage(question)]})
+        messages = [HumanMessage(question)]
+        state = await run_turn(graph.compile(checkpointer), {"messages": messages}, answerers=shop.CLERKS)
     return str(state["messages"][-1].text)
 
 

@@ -19,6 +19,8 @@ type AnswerOptions struct {
 	Question int
 	// Name makes this an input for [Receive], which the task keeps until its handler waits for it. Not possible with Question.
 	Name string
+	// OnBehalfOf is the user for whom a back end answers. It is recorded beside the caller, and grants nothing.
+	OnBehalfOf string
 }
 
 // AnswerReceipt is the outcome of [Client.Answer].
@@ -49,6 +51,11 @@ func (c *Client) Answer(ctx context.Context, mailbox, id string, content any, op
 			return AnswerReceipt{}, err
 		}
 	}
+	if options.OnBehalfOf != "" {
+		if err := cmp.Or(checkText("OnBehalfOf", options.OnBehalfOf), c.session.requireSenders()); err != nil {
+			return AnswerReceipt{}, err
+		}
+	}
 	request := &pb.SendInputRequest{
 		Mailbox:        mailbox,
 		TaskId:         id,
@@ -56,6 +63,7 @@ func (c *Client) Answer(ctx context.Context, mailbox, id string, content any, op
 		Content:        input,
 		QuestionNumber: uint32(options.Question),
 		Name:           options.Name,
+		OnBehalfOf:     options.OnBehalfOf,
 	}
 	response, err := retry(ctx, c, func(ctx context.Context) (*pb.SendInputResponse, error) {
 		return pb.NewBrokerClient(c).SendInput(ctx, request)

@@ -33,6 +33,8 @@ type Input struct {
 	// ID is the idempotency key of the input within its task.
 	ID string
 	At time.Time
+	// AnsweredBy and OnBehalfOf name the sender of an input; see [Answered].
+	AnsweredBy, OnBehalfOf string
 }
 
 func contentOf(content *pb.Content) Content {
@@ -55,7 +57,7 @@ func optionalContent(message *pb.Content) *Content {
 }
 
 func inputOf(input *pb.Input) Input {
-	return Input{Content: contentOf(input.Content), ID: input.Id, At: time.UnixMilli(input.AtMs)}
+	return Input{Content: contentOf(input.Content), ID: input.Id, At: time.UnixMilli(input.AtMs), AnsweredBy: input.AnsweredBy, OnBehalfOf: input.OnBehalfOf}
 }
 
 // embedsContent is implemented by [Content], [Input] and [Question].

@@ -22,6 +22,8 @@ type Event struct {
 	Executor string
 	// InputID and InputName are set for [EventInput] and [EventEarlyInput]; see [AnswerOptions].
 	InputID, InputName string
+	// AnsweredBy and OnBehalfOf name the sender of an input; see [Answered].
+	AnsweredBy, OnBehalfOf string
 	// TimedOut is true for an [EventInput] that the broker has written, because the timeout of the question has passed.
 	TimedOut bool
 	// StepID is set for an [EventOutput] inside a [Step]: the ID of the innermost one.
@@ -98,6 +100,8 @@ type Question struct {
 	At     time.Time
 	// Schema is the JSON Schema of the answer, or nil.
 	Schema json.RawMessage
+	// Answerers are those who may answer, or nil; see [AskOptions].
+	Answerers []string
 	// TimeoutAt is when the question times out, or zero.
 	TimeoutAt time.Time
 	// InputName is set if the task waits in [Receive].
@@ -116,6 +120,7 @@ func questionOf(message *pb.Question, number int) *Question {
 		TimeoutAt: optionalTime(message.GetTimeoutAtMs()),
 		InputName: message.GetInputName(),
 		Repeated:  message.GetRepeated(),
+		Answerers: message.GetAnswerers(),
 	}
 	if schema := message.GetSchema(); schema != "" {
 		question.Schema = json.RawMessage(schema)
@@ -138,6 +143,7 @@ func (e *Event) setQuestion(kind EventKind, question *Question) {
 func (e *Event) setInput(kind EventKind, input *pb.Input) {
 	e.Kind, e.At, e.Content = kind, optionalTime(input.AtMs), contentOf(input.Content)
 	e.InputID, e.InputName, e.TimedOut = input.Id, input.Name, input.TimedOut
+	e.AnsweredBy, e.OnBehalfOf = input.AnsweredBy, input.OnBehalfOf
 }
 
 // streamEventOf converts an event. It returns false for what only a replay needs, and for a kind that only newer brokers

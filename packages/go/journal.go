@@ -32,6 +32,8 @@ type journal struct {
 	muting   muting
 	// The suspensions at which the handler was still working.
 	premature []*pb.Suspended
+	// The number of the last event that shows progress of the handler in an earlier run.
+	progress int
 	// Whether a step has a cost.
 	hasCost bool
 	// The handler has a saved state or answers to [Suspend], with which it may skip the calls of earlier runs.
@@ -39,6 +41,8 @@ type journal struct {
 
 	// In replay version 1: the waits that have ended, by ID, with their input. A sleep has none.
 	waits map[string]*pb.Input
+	// In replay version 1: the answerers of each question, by ID.
+	answerers map[string][]string
 	// In replay version 1: the event number of the wait up to which readers have the handler's own output, or 0.
 	target int
 
@@ -70,7 +74,8 @@ type failedTries struct {
 type recordedWait struct {
 	*pb.WaitOpened
 	// Nil while the wait is open.
-	end *pb.WaitEnded
+	end       *pb.WaitEnded
+	endNumber int
 }
 
 type recordedScope struct {
@@ -102,6 +107,10 @@ func foldJournal(events []*pb.StreamEvent, start *pb.JournalStart) (*journal, er
 
 func (j *journal) apply(message *pb.StreamEvent) error {
 	j.count++
+	switch message.Event.(type) {
+	case *pb.StreamEvent_Step, *pb.StreamEvent_WaitOpened, *pb.StreamEvent_HandOver, *pb.StreamEvent_Suspended:
+		j.progress = j.count
+	}
 	switch event := message.Event.(type) {
 	case *pb.StreamEvent_Output:
 		j.reader.add(event.Output)
@@ -109,6 +118,7 @@ func (j *journal) apply(message *pb.StreamEvent) error {
 		j.reader.beginAttempt()
 	case *pb.StreamEvent_Question:
 		j.addQuestion(event.Question)
+		put(&j.answerers, event.Question.Step, event.Question.Answerers)
 	case *pb.StreamEvent_Input:
 		j.received.add(j.count, message)
 		if j.lastQuestion == "" {
@@ -134,6 +144,9 @@ func (j *journal) apply(message *pb.StreamEvent) error {
 		j.openWait(event.WaitOpened)
 	case *pb.StreamEvent_WaitEnded:
 		j.endWait(event.WaitEnded)
+		if wait := j.opened[event.WaitEnded.Id]; wait != nil {
+			wait.endNumber = j.count
+		}
 	case *pb.StreamEvent_Suspended:
 		j.muting.suspend(event.Suspended, j.count)
 		if event.Suspended.QuietMs > 0 {

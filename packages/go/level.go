@@ -160,3 +160,17 @@ const replayLevel = 5
 func errNoCleanups() *Error {
 	return &Error{Code: codes.FailedPrecondition, Message: "a broker of the cluster is too old for cleanups, or holds a feature level below 5: upgrade all brokers, and raise cluster.featureLevel if it is set"}
 }
+
+func errNeedsLevel5(features string) *Error {
+	return &Error{Code: codes.FailedPrecondition, Message: features + " need feature level 5: upgrade all brokers, and raise cluster.featureLevel if it is set"}
+}
+
+// requireSenders fails if a broker would drop the user of an answer.
+func (s *session) requireSenders() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if min(s.level, s.clusterLevel) < replayLevel {
+		return errNeedsLevel5("answers with OnBehalfOf")
+	}
+	return nil
+}

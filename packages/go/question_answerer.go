@@ -84,7 +84,7 @@ func (a *questionAnswerer) observe(message *pb.StreamEvent, number int) {
 		if a.open[wait.Id] = number; wait.Kind != pb.WaitKind_WAIT_KIND_ASK {
 			return
 		}
-		question := &pb.Question{Content: wait.Question, AtMs: wait.AtMs, Schema: wait.Schema}
+		question := &pb.Question{Content: wait.Question, AtMs: wait.AtMs, Schema: wait.Schema, Answerers: wait.Answerers}
 		if wait.DurationMs != nil {
 			question.TimeoutAtMs = wait.AtMs + int64(*wait.DurationMs)
 		}
@@ -109,6 +109,9 @@ func (a *questionAnswerer) answer(ctx context.Context, question dueQuestion) err
 	if isOpen, err := a.claim(ctx, question); !isOpen {
 		return unlessMovedOn(err)
 	}
+	if isAnswerer, err := a.isAnswerer(ctx, question.Answerers); !isAnswerer {
+		return unlessMovedOn(err)
+	}
 	number := cmp.Or(question.opened, question.Number)
 	answer, err := a.ask(context.WithValue(ctx, questionKey{}, number), *question.Question)
 	if err != nil {
@@ -117,6 +120,17 @@ func (a *questionAnswerer) answer(ctx context.Context, question dueQuestion) err
 	// All requesters of the task use the same ID, so only the first answer counts.
 	_, err = a.client.Answer(ctx, a.task.To, a.task.Id, answer, &AnswerOptions{ID: fmt.Sprint("question-", number), Question: number})
 	return unlessMovedOn(err)
+}
+
+// isAnswerer reports whether the client is among those who may answer.
+func (a *questionAnswerer) isAnswerer(ctx context.Context, answerers []string) (bool, error) {
+	if len(answerers) == 0 {
+		return true, nil
+	}
+	found, err := retry(ctx, a.client, func(ctx context.Context) (*pb.GetTaskResponse, error) {
+		return pb.NewBrokerClient(a.client).GetTask(ctx, &pb.GetTaskRequest{Mailbox: a.task.To, TaskId: a.task.Id, Answerers: answerers})
+	})
+	return found.GetIsAnswerer(), err
 }
 
 // claim reports whether a question needs an answer. It is true only once for each wait.

@@ -36,6 +36,23 @@ type StepInfo struct {
 	Result *Content
 	// ResultBytes is the stored size of a step's result.
 	ResultBytes int
+	// AnsweredBy and OnBehalfOf name the sender of an input; see [Answered].
+	AnsweredBy, OnBehalfOf string
+	// AnsweredAt is when the input has arrived, which may be before the wait has begun.
+	AnsweredAt time.Time
+
+	// Separated by line breaks, so that a StepInfo stays comparable.
+	answerers string
+}
+
+// Answerers returns who may answer a wait, or nothing if the wait does not restrict that.
+func (s StepInfo) Answerers() []string {
+	return strings.FieldsFunc(s.answerers, func(each rune) bool { return each == '\n' })
+}
+
+func (s *StepInfo) setAnswer(input *pb.Input) {
+	s.Result, s.AnsweredBy, s.OnBehalfOf = optionalContent(input.GetContent()), input.GetAnsweredBy(), input.GetOnBehalfOf()
+	s.AnsweredAt = optionalTime(input.GetAtMs())
 }
 
 // StepKind is the call that a [StepInfo] describes.
@@ -181,6 +198,7 @@ func (l *stepList) addQuestion(question *pb.Question, number int) {
 		StartedAt: optionalTime(question.AtMs),
 		EndedAt:   optionalTime(question.TimeoutAtMs),
 		Question:  optionalContent(question.Content),
+		answerers: strings.Join(question.Answerers, "\n"),
 	}
 	if question.InputName != "" {
 		info.Kind = StepKindReceive
@@ -196,7 +214,8 @@ func (l *stepList) addAnswer(input *pb.Input) {
 	question := &l.steps[l.question-1]
 	question.State, question.EndedAt = StepTimedOut, optionalTime(input.AtMs)
 	if !input.TimedOut {
-		question.State, question.Result = StepSucceeded, optionalContent(input.Content)
+		question.State = StepSucceeded
+		question.setAnswer(input)
 	}
 }
 
@@ -206,7 +225,7 @@ func (l *stepList) addWait(wait *pb.Wait, number int) {
 		l.steps[last].State, l.steps[last].EndedAt = info.State, info.EndedAt
 		return
 	}
-	info.Result = optionalContent(l.inputs[int(wait.InputNumber)].GetContent())
+	info.setAnswer(l.inputs[int(wait.InputNumber)])
 	l.steps = append(l.steps, info)
 }
 

@@ -27,6 +27,7 @@ func (l *stepList) openWait(wait *pb.WaitOpened, number int) {
 		State:     StepWaiting,
 		StartedAt: optionalTime(wait.AtMs),
 		Question:  optionalContent(wait.Question),
+		answerers: strings.Join(wait.Answerers, "\n"),
 	}
 	if wait.DurationMs != nil {
 		info.EndedAt = optionalTime(wait.AtMs + int64(*wait.DurationMs))
@@ -52,7 +53,7 @@ func (l *stepList) endWait(end *pb.WaitEnded) {
 	}
 	for _, number := range end.InputNumbers {
 		// Each input of TakeInputs is listed as a receive.
-		if info.Result = optionalContent(l.inputs[int(number)].GetContent()); wait.info.Kind == 0 {
+		if info.setAnswer(l.inputs[int(number)]); wait.info.Kind == 0 {
 			info.Kind = StepKindReceive
 			l.steps = append(l.steps, info)
 		}

@@ -34,6 +34,7 @@ func (c *scopeCall) admitInVersion1() error {
 // waitInVersion1 returns the outcome if an earlier run has ended the wait. Otherwise it suspends the task.
 func (c *scopeCall) waitInVersion1(wait *pb.WaitOpened, accept acceptInputs) error {
 	j := c.scope.job
+	isOutdated := c.number >= c.scope.lastRecorded && answerersHaveChanged(j.journal.answerers[c.id], wait.Answerers)
 	switch input := j.journal.waits[c.id]; {
 	case wait.Kind == pb.WaitKind_WAIT_KIND_TAKE:
 		return errNeedsVersion2("TakeInputs")
@@ -41,11 +42,16 @@ func (c *scopeCall) waitInVersion1(wait *pb.WaitOpened, accept acceptInputs) err
 		return errNeedsVersion2("a wait inside a step")
 	case input.GetTimedOut():
 		return c.deliver(ErrAnswerTimeout)
-	case c.isRecorded && j.accepts(accept, []*pb.Input{input}):
+	case c.isRecorded && !isOutdated && j.accepts(accept, []*pb.Input{input}):
 		return c.deliver(nil)
+	case len(wait.Answerers) > 0 && j.session.clusterLevel < replayLevel:
+		return misuse(errNeedsLevel5("answerers"))
+	case len(wait.Answerers) > 0 && wait.InputName != "":
+		// Such a journal does not record the answerers of a wait that takes an early input.
+		return errNeedsVersion2("Receive with Answerers")
 	}
 	if j.wait == nil {
-		j.wait = &pb.Suspension{Step: c.id, Question: wait.Question, Schema: wait.Schema, InputName: wait.InputName}
+		j.wait = &pb.Suspension{Step: c.id, Question: wait.Question, Schema: wait.Schema, InputName: wait.InputName, Answerers: wait.Answerers}
 		if wait.Kind == pb.WaitKind_WAIT_KIND_SLEEP {
 			j.wait.SleepMs = wait.DurationMs
 		} else if wait.DurationMs != nil {

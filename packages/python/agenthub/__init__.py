@@ -28,6 +28,7 @@ from agenthub._requests.questions import InputAck
 from agenthub._requests.request import Request
 from agenthub._steps.listing import StepInfo
 from agenthub._steps.retry_policy import OUTAGE_RETRY, Retry
+from agenthub._tasks.answers import Answered, Input
 from agenthub._tasks.content import Content
 from agenthub._tasks.events import (
     AskingTask,
@@ -56,6 +57,7 @@ __all__ = [
     "AgentInfo",
     "Answer",
     "AnswerTimeout",
+    "Answered",
     "App",
     "AskingTask",
     "AttemptEvent",
@@ -71,6 +73,7 @@ __all__ = [
     "Hub",
     "HubError",
     "HubFuture",
+    "Input",
     "InputAck",
     "InputEvent",
     "Job",

@@ -3,6 +3,14 @@ import type { Content } from '../values/content.ts';
 import type { Decision } from './request.ts';
 import { decisionOf, isObject } from './request.ts';
 
+const MAX_NAME_BYTES = 512;
+
+/** A user's id within the limits of `onBehalfOf`. */
+export function recordedName(user: string): string {
+  const bytes = Buffer.from(user.replace(/[\p{Cc}\p{Cs}]/gu, '\ufffd')).subarray(0, MAX_NAME_BYTES);
+  return new TextDecoder().decode(bytes, { stream: true });
+}
+
 /** The decision in an answer. Any other answer, such as that after a timeout, is a refusal. */
 export function decisionIn(answer: Content): Decision {
   let value: unknown;

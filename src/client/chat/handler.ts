@@ -127,7 +127,7 @@ class ChatHandler {
   private async post(request: Request, user: string): Promise<Response> {
     const { payload = (turn) => turn.text, fields = {}, maxBodyBytes = MAX_BODY_BYTES } = this.options;
     const post = parsePost(user, await readJson(request, maxBodyBytes), systemRandom.token(16));
-    if (post.kind === 'continue') return this.stream(request, post);
+    if (post.kind === 'continue') return this.stream(request, { ...post, user });
     return this.stream(request, { taskId: await this.tasks.start(post, await payload(post.turn), fields) });
   }
 

@@ -13,6 +13,8 @@ export interface Reading {
   readonly taskId: string;
   /** Set if a page continues its answer: whether the user has approved, by the event number of the question. */
   readonly decisions?: ReadonlyMap<number, Decision>;
+  /** Who has made the decisions. */
+  readonly user?: string;
   /** Set if a page resumes a turn that has ended. */
   readonly hasEnded?: boolean;
 }
@@ -20,7 +22,7 @@ export interface Reading {
 /** Yields the chunks of a turn until it ends or needs an approval, and passes the user's decisions to the task. */
 export async function* relay(
   tasks: ChatTasks,
-  { taskId, decisions, hasEnded = false }: Reading,
+  { taskId, decisions, user, hasEnded = false }: Reading,
   reply: Reply,
   signal: AbortSignal,
 ): AsyncGenerator<Chunk[], undefined> {
@@ -38,12 +40,13 @@ export async function* relay(
       return;
     }
     isFirst = false;
-    const chunks = reply.add(event);
+    const isApproval = asksForApproval(event) && (await tasks.isAnswerer(taskId, event));
+    const chunks = reply.add(event, isApproval);
     let isLast = event.kind === 'end';
-    const isApproval = asksForApproval(event);
     if (isApproval) {
       const decision = decisions?.get(event.number);
-      if (decision !== undefined) await tasks.answer(taskId, event.number, answerFor(decision, event.schema));
+      if (decision !== undefined)
+        await tasks.answer(taskId, event.number, answerFor(decision, event.schema), user);
       else isLast = await tasks.isOpen(taskId, event.number);
       if (!isLast && event.kind === 'subtaskQuestion')
         chunks.push(...reply.decide(event.number, await tasks.decisionOn(event, signal)));

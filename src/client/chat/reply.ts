@@ -54,8 +54,8 @@ export class Reply {
     return [{ type: 'start', messageId: this.taskId, messageMetadata }, ...this.reset()];
   }
 
-  /** Applies the next event. */
-  add(event: StreamEvent): Chunk[] {
+  /** Applies the next event. The page does not see an approval that is not for its user. */
+  add(event: StreamEvent, isForUser = true): Chunk[] {
     switch (event.kind) {
       case 'output': {
         const [outermost = ''] = (event.step ?? '').split('/');
@@ -66,9 +66,9 @@ export class Reply {
       case 'attempt':
         return [...this.withdrawQuestion(), ...this.beginAttempt()];
       case 'question':
-        return [...this.dropExpected(), ...this.endTexts(), ...this.show(event)];
+        return [...this.dropExpected(), ...this.endTexts(), ...this.show(event, isForUser)];
       case 'subtaskQuestion':
-        return this.ask(event.number, event.content, true);
+        return this.ask(event.number, event.content, true, isForUser);
       case 'input':
         return [
           ...this.decide(this.lastQuestion, decisionIn(event.content)),
@@ -135,12 +135,12 @@ export class Reply {
   }
 
   /** The task shows one of its open questions at a time, and shows a replaced one again later. */
-  private show({ number, content, openedNumber }: QuestionEvent): Chunk[] {
+  private show({ number, content, openedNumber }: QuestionEvent, isForUser: boolean): Chunk[] {
     if (openedNumber !== undefined && openedNumber === this.shownWait) return [];
     const withdrawn = this.withdrawQuestion();
     this.lastQuestion = number;
     this.shownWait = openedNumber;
-    return [...withdrawn, ...this.ask(number, content, false)];
+    return [...withdrawn, ...this.ask(number, content, false, isForUser)];
   }
 
   /** A question has no answer if its task has expired. After a replay of the dead letter, the handler asks anew. */
@@ -190,9 +190,9 @@ export class Reply {
     return outcomeChunks(part);
   }
 
-  private ask(number: number, question: Content, isOfSubtask: boolean): Chunk[] {
+  private ask(number: number, question: Content, isOfSubtask: boolean, isForUser: boolean): Chunk[] {
     const call = toolCallIn(question);
-    if (call === undefined) {
+    if (call === undefined || !isForUser) {
       this.otherQuestions.add(number);
       return this.enter('waiting');
     }

@@ -1,10 +1,11 @@
 /** The calls to the broker that start, find and stop the turns of a chat. */
 import { CHAT_USER_HEADER, USER_HEADER } from '../../core/chat-turn.ts';
-import { HubError } from '../../std/errors.ts';
-import type { SubtaskQuestionEvent } from '../events/stream-event.ts';
+import { HubError, unless } from '../../std/errors.ts';
+import { Broker } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import type { QuestionTerms, SubtaskQuestionEvent } from '../events/stream-event.ts';
 import type { Hub } from '../hub.ts';
 import type { Payload, TaskInput } from '../messages.ts';
-import { decisionIn } from './decision.ts';
+import { decisionIn, recordedName } from './decision.ts';
 import type { Decision, NewTurn } from './request.ts';
 import { isTurnOf } from './request.ts';
 
@@ -93,15 +94,25 @@ export class ChatTasks {
     return [task?.question, ...(task?.subtaskQuestions ?? [])].some((open) => open?.number === question);
   }
 
+  /** Whether the back end is among those who may answer a question. */
+  async isAnswerer(taskId: string, { answerers }: QuestionTerms): Promise<boolean> {
+    if (answerers === undefined) return true;
+    const request = { mailbox: this.mailbox, taskId, answerers: [...answerers] };
+    return (await unless(['not_found'], this.hub.call(Broker.method.getTask, request)))?.isAnswerer === true;
+  }
+
   /** Answers an approval, unless it has an answer or its task has ended. */
-  async answer(id: string, question: number, decision: Decision): Promise<void> {
+  async answer(id: string, question: number, decision: Decision, user = ''): Promise<void> {
     try {
       // `onQuestion` uses the same id, so only the first answer counts.
       await this.hub.answer({ mailbox: this.mailbox, id }, decision, {
         id: `question-${question}`,
         question,
+        onBehalfOf: recordedName(user),
       });
     } catch (error) {
+      // Below feature level 5, an answer can't name its user.
+      if (user !== '' && hasCode(error, 'precondition')) return this.answer(id, question, decision);
       if (!hasCode(error, 'precondition', 'not_found')) throw error;
     }
   }

@@ -1,5 +1,8 @@
+import { create } from '@bufbuild/protobuf';
 import { sleep } from '../../std/clock.ts';
 import { toHubError, unless } from '../../std/errors.ts';
+import { Broker, GetTaskRequestSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import { callWithRetries } from '../connection/retried-call.ts';
 import { sendInput } from './answer.ts';
 import type { StreamDependencies, TaskRef } from '../events/event-reader.ts';
 import { EventReader } from '../events/event-reader.ts';
@@ -67,20 +70,34 @@ export class QuestionResponder {
   }
 
   private async answer(question: QuestionEvent): Promise<void> {
+    if (!(await this.isAnswerer(question))) return;
     const content = await this.onQuestion(question);
     // With this id, no other requester of the task can answer the same question again.
     const options = { id: `question-${question.number}`, question: question.number };
+    await this.whileOpen(() => sendInput(this.task, content, options, this.deps));
+  }
+
+  private async isAnswerer({ answerers }: QuestionEvent): Promise<boolean> {
+    if (answerers === undefined) return true;
+    const { mailbox, id: taskId } = this.task;
+    const request = create(GetTaskRequestSchema, { mailbox, taskId, answerers: [...answerers] });
+    const found = await this.whileOpen(() => callWithRetries(Broker.method.getTask, request, this.deps));
+    return found?.isAnswerer === true;
+  }
+
+  private async whileOpen<T>(call: () => Promise<T>): Promise<T | undefined> {
     while (!this.isClosed) {
       try {
-        return void (await sendInput(this.task, content, options, this.deps));
+        return await call();
       } catch (thrown) {
         const error = toHubError(thrown);
         // Someone else has answered, or the task has ended.
-        if (error.code === 'precondition' || error.code === 'not_found') return;
+        if (error.code === 'precondition' || error.code === 'not_found') return undefined;
         // A request outlasts an outage of any length.
         if (error.code !== 'unavailable' && error.code !== 'deadline') throw error;
         await sleep(this.deps.clock, RETRY_MS);
       }
     }
+    return undefined;
   }
 }

@@ -101,6 +101,37 @@ export function chatBehaviour(setup: () => { hub: Hub; backEnd: BackEnd }): void
     return { page, finish: gate.resolve, aborts };
   }
 
+  test('an answer names the user of the chat', async () => {
+    await hub.work(mailbox, async (_task, { ask }) => {
+      const { value, answeredBy, onBehalfOf } = await ask(approval(), {
+        answerers: ['loopback'],
+        withSender: true,
+      });
+      return `${value} by ${answeredBy} for ${onBehalfOf}`;
+    });
+    const page = await ask();
+    await page.decide(true);
+    await settled(page, 'succeeded');
+    expect(page.answer).toEqual([REFUNDED, 'true by loopback for ann']);
+  });
+
+  test.each(['task', 'sub-task'])(
+    "the turn waits for a clerk's approval in a %s, and does not show it",
+    async (asker) => {
+      await hub.work(mailbox, (task, { ask, request }) =>
+        task.text() === 'task'
+          ? ask(approval(), { answerers: ['group:clerks'] })
+          : request({ to: mailbox, payload: 'task' }),
+      );
+      const page = new Page(fetchAs());
+      void page.sendMessage({ text: asker });
+      await until(() => page.turnState === 'waiting');
+      expect([page.answer, page.error]).toEqual([[], undefined]);
+      await stop();
+      await settled(page, 'stopped');
+    },
+  );
+
   test('a handler gets the text, and the turns of a chat share a conversation', async () => {
     const tasks = [];
     await hub.work(mailbox, (task) => (tasks.push(task), `You said: ${task.text()}`));

@@ -120,6 +120,16 @@ export type JournalStep =
   | { readonly do: 'inEndedStep'; readonly steps: readonly Step[] }
   /** Notes the answer. With `boolean`, the answer has the language's boolean type, and thus a schema. */
   | { readonly do: 'ask'; readonly text: string; readonly boolean?: boolean; readonly timeoutMs?: number }
+  /**
+   * Waits with the sender, and notes `[value, answeredBy, onBehalfOf, atMs]` for each input. `name` is the question or the
+   * input's name. The variable `ANSWERERS` of the driver, a list in JSON, replaces `answerers`.
+   */
+  | {
+      readonly do: 'restricted';
+      readonly wait: 'ask' | 'receive' | 'take';
+      readonly name: string;
+      readonly answerers?: readonly string[];
+    }
   /** Notes the untyped input. */
   | { readonly do: 'receive'; readonly name: string; readonly timeoutMs?: number }
   | { readonly do: 'sleep'; readonly ms: number; readonly key?: string }
@@ -290,6 +300,7 @@ export interface Operations {
     readonly id: string;
     readonly content: ContentSpec;
     readonly inputId?: string;
+    readonly onBehalfOf?: string;
     readonly question?: number;
     readonly name?: string;
   }): boolean;

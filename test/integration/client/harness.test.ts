@@ -6,7 +6,7 @@ import type { Handler, Hub } from '../../../src/client/index.ts';
 import { AnswerTimeout, OUTAGE_RETRY } from '../../../src/client/index.ts';
 import { ROLE } from '../../../src/client/steps/outages.ts';
 import type { Harness, RunOptions } from '../../../src/client/testing/index.ts';
-import { startHarness } from '../../../src/client/testing/index.ts';
+import { OnBehalfOf, startHarness } from '../../../src/client/testing/index.ts';
 import { brokers } from '../../support/brokers/broker.ts';
 import { pytestFailures } from '../../support/clients/pytest.ts';
 import { preparePython } from '../../support/clients/python.ts';
@@ -244,4 +244,16 @@ describe('a run', () => {
   ])('fails with: %s', async (message, handler, options) => {
     await expect(run(handler, options)).rejects.toThrow(message);
   });
+});
+
+test('a scripted answer passes the answerers, which the run lists, and can name its user', async () => {
+  const answerers = ['group:clerks', '!loopback'];
+  const ended = await check(
+    async (_task, { ask, step }) => {
+      const { value, onBehalfOf } = await ask('Pay?', { answerers, withSender: true });
+      return step('pay', () => [value, onBehalfOf]);
+    },
+    { answers: [new OnBehalfOf('eva', true)] },
+  );
+  expect([ended.result.json(), ended.answerers]).toEqual([[true, 'eva'], [answerers]]);
 });

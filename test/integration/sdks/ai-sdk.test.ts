@@ -4,11 +4,11 @@ import { afterAll, beforeAll, describe, expect, jest, test } from '@jest/globals
 import { ResponseBuilder } from '../../../src/client/ai-sdk/response.ts';
 import { generateText, isStepCount, Output, streamText, ToolLoopAgent } from 'ai';
 import { z } from 'zod';
-import { durable, toolStep } from '../../../src/client/ai-sdk/index.ts';
+import { approvals, durable, toolStep } from '../../../src/client/ai-sdk/index.ts';
 import type { Hub } from '../../../src/client/index.ts';
 import { connect, RetryLater, StepError } from '../../../src/client/index.ts';
 import type { Harness } from '../../../src/client/testing/index.ts';
-import { startHarness } from '../../../src/client/testing/index.ts';
+import { OnBehalfOf, startHarness } from '../../../src/client/testing/index.ts';
 import { AGENT_PROGRAMS } from '../../support/frameworks/ai-sdk/agent-programs.ts';
 import { expectSameBehavior } from '../../support/frameworks/ai-sdk/differential.ts';
 import { ERROR_PROGRAMS } from '../../support/frameworks/ai-sdk/error-programs.ts';
@@ -562,4 +562,41 @@ test('a stream without a finish reason is complete only with requiresFinishReaso
   });
   expect(() => builder.build({})).toThrow('has ended before its response');
   expect(builder.build({ requiresFinishReason: false }).content).toMatchObject([{ text: 'Whole' }]);
+});
+
+describe('answerers', () => {
+  const inputSchema = z.object({});
+  const toolApproval = { pay: 'user-approval' };
+
+  test('restrict the approvals of an agent and of one in its tool, and the program learns who has answered', async () => {
+    provider.reset(turns(use('pay')));
+    const users = (context) => approvals(context).map((each) => `${each.answeredBy} for ${each.onBehalfOf}`);
+    const handler = async (_task, context) => {
+      const pay = async (execute, options = {}) => {
+        const settings = {
+          model: provider.model(),
+          prompt,
+          toolApproval,
+          tools: { pay: { inputSchema, execute } },
+        };
+        return (await generateText(durable(context, settings, options))).toolResults[0].output;
+      };
+      const inTool = await pay(() => pay(() => users(toolStep().context)), {
+        answerers: ({ tool }) => [`group:${tool}`],
+      });
+      return [inTool, users(context)];
+    };
+    const answers = [new OnBehalfOf('ann', true), new OnBehalfOf('eva', true)];
+    const ended = await harness.run((own) => own.work('type:a', handler), { to: 'type:a' }, { answers });
+    expect(ended.answerers).toEqual([['group:pay'], ['group:pay']]);
+    expect(ended.result.json()).toEqual([['loopback for ann', 'loopback for eva'], ['loopback for ann']]);
+  });
+
+  test.each([[[]], [() => undefined]])('that name nobody fail the task (%#)', async (answerers) => {
+    const tools = { pay: { inputSchema, execute: () => 'paid' } };
+    const { result } = await run(turns(use('pay')), (adapt) =>
+      generateText(adapt({ tools, toolApproval }, { answerers })),
+    );
+    expect(result).toContain('answerers must');
+  });
 });

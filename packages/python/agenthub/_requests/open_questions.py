@@ -42,6 +42,7 @@ def asked_in(number: int, opened: stream_pb2.WaitOpened) -> stream_pb2.Question:
         content=opened.question,
         at_ms=opened.at_ms,
         schema=opened.schema,
+        answerers=opened.answerers,
         timeout_at_ms=opened.at_ms + opened.duration_ms if opened.HasField("duration_ms") else 0,
         opened_number=number,
     )

@@ -46,8 +46,25 @@ def send_input(link: Link, request: broker_pb2.SendInputRequest) -> InputAck:
     """Blocks until the input is stored. The request must have an input id, which makes the retries idempotent."""
     if request.name:
         link.wait_for_journals("named inputs")
+    if request.on_behalf_of:
+        link.wait_for_journals("on_behalf_of")
+        # An older broker would drop the name.
+        if not link.has_ordered_replay:
+            message = "on_behalf_of needs feature level 5: upgrade all brokers, and see cluster.featureLevel"
+            raise HubError(message, grpc.StatusCode.FAILED_PRECONDITION)
     response = link.call(lambda: link.broker.SendInput, request, feature="questions")
     return InputAck(response.number, response.duplicate)
+
+
+def is_answerer(link: Link, mailbox: str, task_id: str, question: QuestionEvent) -> bool:
+    """Whether the caller is among those who may answer a question of the task or of a descendant. May block."""
+    request = broker_pb2.GetTaskRequest(mailbox=mailbox, task_id=task_id, answerers=question.answerers)
+    try:
+        return not question.answerers or bool(link.call(lambda: link.broker.GetTask, request).is_answerer)
+    except HubError as error:
+        if error.code != grpc.StatusCode.NOT_FOUND:
+            raise
+        return False
 
 
 class QuestionCallback:
@@ -108,7 +125,8 @@ class QuestionCallback:
         try:
             if outlast_outages(request, partial(self._is_open, question)):
                 self._questions.note_answer(question)
-                outlast_outages(request, partial(self._send, question, self._ask(request, question)))
+                if outlast_outages(request, partial(is_answerer, self._link, self._task.to, self._task.id, question)):
+                    outlast_outages(request, partial(self._send, question, self._ask(request, question)))
         except BaseException as error:  # noqa: BLE001 - also `sys.exit()` and `job.suspend`; the request raises it.
             request.end(error)
 

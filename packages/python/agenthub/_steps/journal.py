@@ -86,6 +86,11 @@ class Journal:
         self.last_id = ""
         self.last_number = 0
         """Of the last step or wait of earlier runs, which have continued after all others."""
+        self.progress_number = 0
+        """The number of the last event that shows progress of the handler in an earlier run."""
+        self.answerers: dict[str, Sequence[str]] = {}
+        """Of each question, by the id of its wait."""
+        self._last_progress = 0
         self.followed_errors: set[str] = set()
         """The failed steps after which an earlier run has recorded a single call."""
         # For each scope: its last record, if that is an error.
@@ -108,7 +113,9 @@ class Journal:
 
     def add(self, event: stream_pb2.StreamEvent) -> None:
         number = self.count = self.count + 1
-        match event.WhichOneof("event"):
+        if (kind := event.WhichOneof("event")) in ("step", "wait_opened", "hand_over", "suspended"):
+            self._last_progress = number
+        match kind:
             case "output":
                 self.chunks.add(event.output)
                 if self.version == 1:
@@ -122,6 +129,7 @@ class Journal:
                 self.mark = self._question_mark
             case "question":
                 self._add_question(event.question.step)
+                self.answerers[event.question.step] = tuple(event.question.answerers)
             case "input" if not self._last_question:
                 self.inputs.append(event.input)
             case "input" if self.version == 1:
@@ -148,6 +156,7 @@ class Journal:
 
     def begin_run(self, continues_attempt: bool) -> None:
         """Follows the rule of readers: an attempt discards the output since the last question."""
+        self.progress_number = self._last_progress
         self.last_id = max(self._numbers, key=self._numbers.__getitem__, default="")
         self.last_number = self._numbers.get(self.last_id, 0)
         if not continues_attempt:

@@ -41,6 +41,13 @@ class StepInfo:
     """The result or the answer, if there is one."""
     retry_after_ms: int | None = None
     """Set for a failed try that another one follows after this delay."""
+    answerers: tuple[str, ...] = ()
+    """Who may answer; empty if the question does not restrict that."""
+    answered_by: str = ""
+    on_behalf_of: str = ""
+    """The principal that has answered, and the user whom it has named."""
+    answered_at_ms: int | None = None
+    """When the input has arrived, which may be before the wait has begun."""
 
     @property
     def depth(self) -> int:
@@ -54,7 +61,7 @@ class StepList:
     def __init__(self) -> None:
         self._listed: list[StepInfo] = []
         self._parts = ResultParts()
-        self._inputs: dict[int, task_pb2.Content] = {}
+        self._inputs: dict[int, task_pb2.Input] = {}
         # The waits of replay version 2 by id, each with its kind and its index. Questions then only show these.
         self._waits: dict[str, tuple[StepInfo, int, int]] = {}
         # The index of the question that an input would answer.
@@ -77,9 +84,9 @@ class StepList:
             case "input" if self._question is not None:
                 self._add_answer(self._question, event.input)
             case "early_input":
-                self._inputs[number] = event.early_input.content
+                self._inputs[number] = event.early_input
             case "input":
-                self._inputs[number] = event.input.content
+                self._inputs[number] = event.input
             case "wait_opened":
                 self._open_wait(number, event.wait_opened)
             case "wait_ended" if event.wait_ended.id in self._waits:
@@ -126,6 +133,7 @@ class StepList:
                 started_at_ms=question.at_ms,
                 ended_at_ms=question.timeout_at_ms or None,
                 question=Content(question.content),
+                answerers=tuple(question.answerers),
             )
             self._listed.append(listed)
 
@@ -135,6 +143,9 @@ class StepList:
             state="timed_out" if answer.timed_out else "succeeded",
             ended_at_ms=answer.at_ms,
             result=None if answer.timed_out else Content(answer.content),
+            answered_by=answer.answered_by,
+            on_behalf_of=answer.on_behalf_of,
+            answered_at_ms=None if answer.timed_out else answer.at_ms,
         )
 
     def _add_wait(self, number: int, wait: stream_pb2.Wait) -> None:
@@ -150,9 +161,8 @@ class StepList:
             state="succeeded" if wait.input_number else "waiting",
             started_at_ms=wait.at_ms,
             ended_at_ms=wait.until_ms,
-            result=None if early is None else Content(early),
         )
-        self._listed.append(listed)
+        self._listed.append(answered(listed, early))
 
     def _open_wait(self, number: int, opened: stream_pb2.WaitOpened) -> None:
         listed = StepInfo(
@@ -164,6 +174,7 @@ class StepList:
             started_at_ms=opened.at_ms,
             ended_at_ms=opened.at_ms + opened.duration_ms if opened.HasField("duration_ms") else None,
             question=Content(opened.question) if opened.HasField("question") else None,
+            answerers=tuple(opened.answerers),
         )
         self._waits[opened.id] = listed, opened.kind, len(self._listed)
         if opened.kind in LISTED_WAITS:
@@ -171,16 +182,28 @@ class StepList:
 
     def _end_wait(self, ended: stream_pb2.WaitEnded) -> None:
         wait, kind, index = self._waits[ended.id]
-        results = [Content(self._inputs[each]) for each in ended.input_numbers if each in self._inputs]
+        results = [self._inputs[each] for each in ended.input_numbers if each in self._inputs]
         succeeded = replace(wait, state="succeeded", ended_at_ms=ended.at_ms)
         if kind not in LISTED_WAITS:
-            self._listed += (replace(succeeded, result=each) for each in results)
+            self._listed += (answered(succeeded, each) for each in results)
         elif ended.end == stream_pb2.WAIT_END_WITHDRAWN:
             self._listed[index] = abandoned(wait)
         elif ended.end == stream_pb2.WAIT_END_ELAPSED:
             self._listed[index] = replace(wait, state="succeeded" if wait.kind == "sleep" else "timed_out")
         else:
-            self._listed[index] = replace(succeeded, result=next(iter(results), None))
+            self._listed[index] = answered(succeeded, next(iter(results), None))
+
+
+def answered(wait: StepInfo, given: task_pb2.Input | None) -> StepInfo:
+    if given is None:
+        return wait
+    return replace(
+        wait,
+        result=Content(given.content),
+        answered_by=given.answered_by,
+        on_behalf_of=given.on_behalf_of,
+        answered_at_ms=given.at_ms,
+    )
 
 
 def abandoned(wait: StepInfo) -> StepInfo:

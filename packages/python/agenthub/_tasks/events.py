@@ -55,6 +55,8 @@ class QuestionEvent:
     """Whether an earlier event has shown this question. The handler has run since, and the question is still open."""
     opened_number: int = 0
     """The same in all events that show one question; 0 for `Job.suspend` and in tasks of older SDKs."""
+    answerers: tuple[str, ...] = ()
+    """Who may answer; empty if the question does not restrict that."""
 
 
 @dataclass(frozen=True)
@@ -77,6 +79,9 @@ class InputEvent:
     timed_out: bool = False
     """Whether the question's timeout has passed. The content is then the JSON value null."""
     name: str = ""
+    answered_by: str = field(default="", compare=False)
+    on_behalf_of: str = field(default="", compare=False)
+    """The principal that has answered, and the user whom it has named."""
 
 
 @dataclass(frozen=True)
@@ -89,6 +94,9 @@ class EarlyInputEvent:
     at_ms: int
     name: str
     kind: Literal["early_input"] = field(default="early_input", init=False)
+    answered_by: str = field(default="", compare=False)
+    on_behalf_of: str = field(default="", compare=False)
+    """The principal that has answered, and the user whom it has named."""
 
 
 @dataclass(frozen=True)
@@ -187,7 +195,16 @@ def event_of(number: int, event: stream_pb2.StreamEvent, link: Link | None = Non
             return question_of(number, event.question)
         case "input":
             given = event.input
-            return InputEvent(number, Content(given.content), given.id, given.at_ms, given.timed_out, given.name)
+            return InputEvent(
+                number,
+                Content(given.content),
+                given.id,
+                given.at_ms,
+                given.timed_out,
+                given.name,
+                given.answered_by,
+                given.on_behalf_of,
+            )
         case "end":
             return EndEvent(number, Result(event.end.result, link), event.end.incomplete)
         case "step" if not event.step.subtask:
@@ -197,7 +214,9 @@ def event_of(number: int, event: stream_pb2.StreamEvent, link: Link | None = Non
             return WaitEvent(number, wait.step, wait.at_ms, wait.until_ms, wait.input_name, wait.woken)
         case "early_input":
             given = event.early_input
-            return EarlyInputEvent(number, Content(given.content), given.id, given.at_ms, given.name)
+            return EarlyInputEvent(
+                number, Content(given.content), given.id, given.at_ms, given.name, given.answered_by, given.on_behalf_of
+            )
         case "subtask_question":
             asked = event.subtask_question
             return SubtaskQuestionEvent(number, asked.mailbox, asked.task_id, subtask_question_of(number, asked))
@@ -218,6 +237,7 @@ def question_of(number: int, question: stream_pb2.Question) -> QuestionEvent:
         question.input_name,
         repeated=question.repeated,
         opened_number=question.opened_number,
+        answerers=tuple(question.answerers),
     )
 
 

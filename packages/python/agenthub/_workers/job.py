@@ -16,6 +16,7 @@ from agenthub._payloads.values import encode
 from agenthub._requests.publishing import PublishAck
 from agenthub._requests.questions import OnQuestion
 from agenthub._requests.request import OnProgress, Request
+from agenthub._tasks.answers import Input
 from agenthub._tasks.content import Content
 from agenthub._tasks.cost import check_cost
 from agenthub._tasks.fields import CleanupOutcome, TaskFields, cleanup_task, subtask
@@ -67,7 +68,7 @@ class Job(StepMethods):
         continuation = delivery.task.continuation
         self.state = Content(continuation.state) if continuation.HasField("state") else None
         """The state that an earlier delivery of the task has saved last, with `save` or `suspend`."""
-        self.inputs = tuple(Content(each.content) for each in continuation.inputs)
+        self.inputs = tuple(Input(each) for each in continuation.inputs)
         """The answers to all questions of `suspend` so far, oldest first."""
         self._aborted = aborted
         self._has_read_aborted = False

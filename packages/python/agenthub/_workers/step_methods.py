@@ -2,13 +2,15 @@
 
 from collections.abc import AsyncIterable, Awaitable, Callable, Coroutine, Generator, Iterator
 from datetime import timedelta
-from typing import Any, TypeVar, overload
+from typing import Any, Literal, TypeVar, overload
 
 from agenthub._base.errors import StepMisuse
 from agenthub._payloads.schemas import Schema
+from agenthub._steps.answerers import Answerers
 from agenthub._steps.ids import idempotency_key
 from agenthub._steps.outages import Role
 from agenthub._steps.retry_policy import RetryOption, Timeout
+from agenthub._tasks.answers import Answered
 from agenthub._workers.steps import waits
 from agenthub._workers.steps.run import Run
 from agenthub._workers.steps.scope import Scope
@@ -141,12 +143,58 @@ class StepMethods:
         return self._step_scope("is_last_step_attempt").is_last_attempt
 
     @overload
-    def ask(self, question: object, *, answer: type[T], timeout_s: Timeout = None) -> Awaited[T]: ...
+    def ask(
+        self,
+        question: object,
+        *,
+        answer: type[T],
+        timeout_s: Timeout = None,
+        answerers: Answerers = None,
+        with_sender: Literal[False] = False,
+    ) -> Awaited[T]: ...
 
     @overload
-    def ask(self, question: object, *, answer: object = None, timeout_s: Timeout = None) -> Awaited[Any]: ...
+    def ask(
+        self,
+        question: object,
+        *,
+        answer: type[T],
+        timeout_s: Timeout = None,
+        answerers: Answerers = None,
+        with_sender: Literal[True],
+    ) -> Awaited[Answered[T]]: ...
 
-    def ask(self, question: object, *, answer: Schema | None = None, timeout_s: Timeout = None) -> Any:
+    @overload
+    def ask(
+        self,
+        question: object,
+        *,
+        answer: object = None,
+        timeout_s: Timeout = None,
+        answerers: Answerers = None,
+        with_sender: Literal[False] = False,
+    ) -> Awaited[Any]: ...
+
+    @overload
+    def ask(
+        self,
+        question: object,
+        *,
+        answer: object = None,
+        timeout_s: Timeout = None,
+        answerers: Answerers = None,
+        with_sender: Literal[True],
+    ) -> Awaited[Answered[Any]]: ...
+
+    def ask(
+        self,
+        question: object,
+        *,
+        answer: Schema | None = None,
+        timeout_s: Timeout = None,
+        answerers: Answerers = None,
+        with_sender: bool = False,
+    ) -> Any:
         """Asks the task's caller, and returns the answer. The task holds no worker meanwhile.
 
         The call ends this run with `Suspended` when the handler does nothing but wait. After the answer, the handler runs
@@ -154,31 +202,96 @@ class StepMethods:
 
         `answer` is the type of the answer, or a JSON Schema. The question carries the schema, and the broker refuses
         other answers. Raises `AnswerTimeout` after `timeout_s`. Cancelling the call withdraws the question.
+
+        `answerers` says who may answer, with patterns like the `who` of an access rule, such as `group:clerks`. A pattern
+        that begins with `!` excludes. By default, the requester may answer too. `with_sender` returns an `Answered`.
         """
-        return waits.ask(self._open_run(), question, answer, timeout_s)
+        return waits.ask(self._open_run(), question, answer, timeout_s, answerers, with_sender=with_sender)
 
     @overload
-    def receive(self, name: str, *, answer: type[T], timeout_s: Timeout = None) -> Awaited[T]: ...
+    def receive(
+        self,
+        name: str,
+        *,
+        answer: type[T],
+        timeout_s: Timeout = None,
+        answerers: Answerers = None,
+        with_sender: Literal[False] = False,
+    ) -> Awaited[T]: ...
 
     @overload
-    def receive(self, name: str, *, answer: object = None, timeout_s: Timeout = None) -> Awaited[Any]: ...
+    def receive(
+        self,
+        name: str,
+        *,
+        answer: type[T],
+        timeout_s: Timeout = None,
+        answerers: Answerers = None,
+        with_sender: Literal[True],
+    ) -> Awaited[Answered[T]]: ...
 
-    def receive(self, name: str, *, answer: Schema | None = None, timeout_s: Timeout = None) -> Any:
+    @overload
+    def receive(
+        self,
+        name: str,
+        *,
+        answer: object = None,
+        timeout_s: Timeout = None,
+        answerers: Answerers = None,
+        with_sender: Literal[False] = False,
+    ) -> Awaited[Any]: ...
+
+    @overload
+    def receive(
+        self,
+        name: str,
+        *,
+        answer: object = None,
+        timeout_s: Timeout = None,
+        answerers: Answerers = None,
+        with_sender: Literal[True],
+    ) -> Awaited[Answered[Any]]: ...
+
+    def receive(
+        self,
+        name: str,
+        *,
+        answer: Schema | None = None,
+        timeout_s: Timeout = None,
+        answerers: Answerers = None,
+        with_sender: bool = False,
+    ) -> Any:
         """Like `ask`, for an input that `Hub.answer` sends with this name. The input may arrive before this call."""
-        return waits.receive(self._open_run(), name, answer, timeout_s)
+        return waits.receive(self._open_run(), name, answer, timeout_s, answerers, with_sender=with_sender)
 
     @overload
-    def take_inputs(self, name: str, *, answer: type[T]) -> Awaited[list[T]]: ...
+    def take_inputs(
+        self, name: str, *, answer: type[T], answerers: Answerers = None, with_sender: Literal[False] = False
+    ) -> Awaited[list[T]]: ...
 
     @overload
-    def take_inputs(self, name: str, *, answer: object = None) -> Awaited[list[Any]]: ...
+    def take_inputs(
+        self, name: str, *, answer: type[T], answerers: Answerers = None, with_sender: Literal[True]
+    ) -> Awaited[list[Answered[T]]]: ...
 
-    def take_inputs(self, name: str, *, answer: Schema | None = None) -> Any:
+    @overload
+    def take_inputs(
+        self, name: str, *, answer: object = None, answerers: Answerers = None, with_sender: Literal[False] = False
+    ) -> Awaited[list[Any]]: ...
+
+    @overload
+    def take_inputs(
+        self, name: str, *, answer: object = None, answerers: Answerers = None, with_sender: Literal[True]
+    ) -> Awaited[list[Answered[Any]]]: ...
+
+    def take_inputs(
+        self, name: str, *, answer: Schema | None = None, answerers: Answerers = None, with_sender: bool = False
+    ) -> Any:
         """Returns the inputs with this name that have arrived, oldest first, without waiting for one.
 
         Later runs get the same list. An input that the type `answer` refuses is logged and skipped.
         """
-        return waits.take_inputs(self._open_run(), name, answer)
+        return waits.take_inputs(self._open_run(), name, answer, answerers, with_sender=with_sender)
 
     def sleep(self, seconds: float | timedelta, *, key: str = "") -> Awaited[None]:
         """Suspends the task for that time, or until `Hub.wake`. Like `ask`, it holds no worker, and ends this run.

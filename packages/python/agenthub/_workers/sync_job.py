@@ -2,9 +2,11 @@
 
 from collections.abc import Callable, Generator, Iterator
 from datetime import timedelta
-from typing import TYPE_CHECKING, Any, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Literal, TypeVar, overload
 
+from agenthub._steps.answerers import Answerers
 from agenthub._steps.retry_policy import RetryOption, Timeout
+from agenthub._tasks.answers import Answered
 from agenthub._workers.job import Job
 
 T = TypeVar("T")
@@ -80,22 +82,112 @@ if TYPE_CHECKING:
         ) -> Any: ...
 
         @overload  # type: ignore[override, no-overload-impl]
-        def ask(self, question: object, *, answer: type[T], timeout_s: Timeout = None) -> T: ...
+        def ask(
+            self,
+            question: object,
+            *,
+            answer: type[T],
+            timeout_s: Timeout = None,
+            answerers: Answerers = None,
+            with_sender: Literal[False] = False,
+        ) -> T: ...
 
         @overload
-        def ask(self, question: object, *, answer: object = None, timeout_s: Timeout = None) -> Any: ...
+        def ask(
+            self,
+            question: object,
+            *,
+            answer: type[T],
+            timeout_s: Timeout = None,
+            answerers: Answerers = None,
+            with_sender: Literal[True],
+        ) -> Answered[T]: ...
+
+        @overload
+        def ask(
+            self,
+            question: object,
+            *,
+            answer: object = None,
+            timeout_s: Timeout = None,
+            answerers: Answerers = None,
+            with_sender: Literal[False] = False,
+        ) -> Any: ...
+
+        @overload
+        def ask(
+            self,
+            question: object,
+            *,
+            answer: object = None,
+            timeout_s: Timeout = None,
+            answerers: Answerers = None,
+            with_sender: Literal[True],
+        ) -> Answered[Any]: ...
 
         @overload  # type: ignore[override, no-overload-impl]
-        def receive(self, name: str, *, answer: type[T], timeout_s: Timeout = None) -> T: ...
+        def receive(
+            self,
+            name: str,
+            *,
+            answer: type[T],
+            timeout_s: Timeout = None,
+            answerers: Answerers = None,
+            with_sender: Literal[False] = False,
+        ) -> T: ...
 
         @overload
-        def receive(self, name: str, *, answer: object = None, timeout_s: Timeout = None) -> Any: ...
+        def receive(
+            self,
+            name: str,
+            *,
+            answer: type[T],
+            timeout_s: Timeout = None,
+            answerers: Answerers = None,
+            with_sender: Literal[True],
+        ) -> Answered[T]: ...
+
+        @overload
+        def receive(
+            self,
+            name: str,
+            *,
+            answer: object = None,
+            timeout_s: Timeout = None,
+            answerers: Answerers = None,
+            with_sender: Literal[False] = False,
+        ) -> Any: ...
+
+        @overload
+        def receive(
+            self,
+            name: str,
+            *,
+            answer: object = None,
+            timeout_s: Timeout = None,
+            answerers: Answerers = None,
+            with_sender: Literal[True],
+        ) -> Answered[Any]: ...
 
         @overload  # type: ignore[override, no-overload-impl]
-        def take_inputs(self, name: str, *, answer: type[T]) -> list[T]: ...
+        def take_inputs(
+            self, name: str, *, answer: type[T], answerers: Answerers = None, with_sender: Literal[False] = False
+        ) -> list[T]: ...
 
         @overload
-        def take_inputs(self, name: str, *, answer: object = None) -> list[Any]: ...
+        def take_inputs(
+            self, name: str, *, answer: type[T], answerers: Answerers = None, with_sender: Literal[True]
+        ) -> list[Answered[T]]: ...
+
+        @overload
+        def take_inputs(
+            self, name: str, *, answer: object = None, answerers: Answerers = None, with_sender: Literal[False] = False
+        ) -> list[Any]: ...
+
+        @overload
+        def take_inputs(
+            self, name: str, *, answer: object = None, answerers: Answerers = None, with_sender: Literal[True]
+        ) -> list[Answered[Any]]: ...
 
         def sleep(self, seconds: float | timedelta, *, key: str = "") -> None: ...  # type: ignore[override]
 

@@ -1,10 +1,20 @@
 """The answers to approvals. Pure."""
 
 import json
+import re
 from typing import Any
 
 from agenthub._tasks.content import Content
 from agenthub.chat._request import Decision, decision_of
+
+MAX_NAME_BYTES = 512
+
+
+def recorded_name(user: str) -> str:
+    """A user's id within the limits of `on_behalf_of`."""
+    return (
+        re.sub(r"[\x00-\x1f\x7f-\x9f\ud800-\udfff]", "\ufffd", user).encode()[:MAX_NAME_BYTES].decode(errors="ignore")
+    )
 
 
 def decision_in_answer(answer: Content) -> Decision:

@@ -22,6 +22,8 @@ class Reading:
     """Set if a page continues its answer: whether the user has approved, by the event number of the question."""
     has_ended: bool = False
     """Set if a page resumes a turn that has ended."""
+    user: str = ""
+    """Who has made the decisions."""
 
 
 async def relay(tasks: ChatTasks, reading: Reading, reply: Reply, write: Write) -> None:
@@ -42,10 +44,14 @@ async def relay(tasks: ChatTasks, reading: Reading, reply: Reply, write: Write) 
                     await write([{"type": "error", "errorText": NOT_STORED}])
                 return
             is_first = False
-            chunks, is_last = reply.add(event), event.kind == "end"
-            if approval := approval_in(event):
+            if (approval := approval_in(event)) and not await tasks.is_answerer(reading.task_id, approval):
+                approval = None
+            chunks, is_last = reply.add(event, is_for_user=approval is not None), event.kind == "end"
+            if approval:
                 if (decision := decisions.get(event.number)) is not None:
-                    await tasks.answer(reading.task_id, event.number, answer_for(decision, approval.schema))
+                    await tasks.answer(
+                        reading.task_id, event.number, answer_for(decision, approval.schema), reading.user
+                    )
                 else:
                     is_last = await tasks.is_open(reading.task_id, event.number)
                 if not is_last and event.kind == "subtask_question":

@@ -46,7 +46,7 @@ class Reply:
         metadata = {"state": self._turn_state}
         return [{"type": "start", "messageId": self._task_id, "messageMetadata": metadata}, *self._reset()]
 
-    def add(self, event: StreamEvent) -> list[Chunk]:
+    def add(self, event: StreamEvent, *, is_for_user: bool = True) -> list[Chunk]:
         """Applies the next event."""
         match event.kind:
             case "output" if event.content.kind == "text":
@@ -56,9 +56,9 @@ class Reply:
             case "attempt":
                 return self._withdraw_question() + self._begin_attempt()
             case "question":
-                return self._drop_expected() + self._end_texts() + self._show(event)
+                return self._drop_expected() + self._end_texts() + self._show(event, is_for_user)
             case "subtask_question":
-                return self._ask(event.number, event.question.content, True)
+                return self._ask(event.number, event.question.content, True, is_for_user)
             case "input":
                 decision = decision_in_answer(event.content)
                 return self.decide(self._last_question, decision) + self._close(self._last_question)
@@ -118,13 +118,13 @@ class Reply:
             self._expect(self._expected[1:])
         return True
 
-    def _show(self, question: QuestionEvent) -> list[Chunk]:
+    def _show(self, question: QuestionEvent, is_for_user: bool) -> list[Chunk]:
         """The task shows one of its open questions at a time, and shows a replaced one again later."""
         if question.opened_number and question.opened_number == self._shown_wait:
             return []
         withdrawn = self._withdraw_question()
         self._last_question, self._shown_wait = question.number, question.opened_number
-        return withdrawn + self._ask(question.number, question.content, False)
+        return withdrawn + self._ask(question.number, question.content, False, is_for_user)
 
     def _withdraw_question(self) -> list[Chunk]:
         """A question has no answer if its task has expired. After a replay of the dead letter, the handler asks anew."""
@@ -169,8 +169,8 @@ class Reply:
         part.state = step.state
         return part.outcome_chunks()
 
-    def _ask(self, number: int, question: Content, is_of_subtask: bool) -> list[Chunk]:
-        if call := tool_call_in(question):
+    def _ask(self, number: int, question: Content, is_of_subtask: bool, is_for_user: bool) -> list[Chunk]:
+        if is_for_user and (call := tool_call_in(question)):
             return self._append(ToolPart(approval_id_of(self._task_id, number), call, is_of_subtask))
         self._other_questions.add(number)
         return self._enter("waiting")

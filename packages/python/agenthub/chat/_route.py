@@ -123,7 +123,7 @@ class ChatRoute:
     async def _post(self, exchange: Exchange, tasks: ChatTasks, user: str) -> Reading:
         post = parse_post(user, await exchange.read_json(self._max_body_bytes), uuid.uuid4().hex)
         if isinstance(post, Continuation):
-            return Reading(post.task_id, post.decisions)
+            return Reading(post.task_id, post.decisions, user=user)
         return Reading(await tasks.start(post, await resolved(self._payload(post.turn)), self._fields))
 
     async def _relay(self, tasks: ChatTasks, reading: Reading, write: Write) -> None:

@@ -10,9 +10,10 @@ from grpc import StatusCode
 from agenthub._base.errors import HubError
 from agenthub._hub import Hub
 from agenthub._queries.browse import ListedState
-from agenthub._tasks.events import StreamEvent, SubtaskQuestionEvent
+from agenthub._requests.questions import is_answerer
+from agenthub._tasks.events import QuestionEvent, StreamEvent, SubtaskQuestionEvent
 from agenthub._tasks.fields import TaskFields
-from agenthub.chat._decision import decision_in_answer
+from agenthub.chat._decision import decision_in_answer, recorded_name
 from agenthub.chat._request import Decision, NewTurn, is_turn_of
 
 # The fields of a turn's task that a back end can't choose.
@@ -95,11 +96,27 @@ class ChatTasks:
         asked = (task.question, *task.subtask_questions) if task else ()
         return any(each and each.number == question for each in asked)
 
-    async def answer(self, id: str, question: int, decision: Decision) -> None:
+    async def is_answerer(self, id: str, question: QuestionEvent) -> bool:
+        """Whether the back end is among those who may answer a question."""
+        link = self._hub._link  # noqa: SLF001 - not public, so not a method of the hub.
+        return not question.answerers or await asyncio.to_thread(is_answerer, link, self._mailbox, id, question)
+
+    async def answer(self, id: str, question: int, decision: Decision, user: str = "") -> None:
         """Answers an approval, unless it has an answer or its task has ended."""
         with ignoring(StatusCode.FAILED_PRECONDITION, StatusCode.NOT_FOUND):
             # `on_question` uses the same id, so only the first answer counts.
-            await self._hub.answer(self._mailbox, id, decision, id=f"question-{question}", question=question)
+            await self._hub.answer(
+                self._mailbox,
+                id,
+                decision,
+                id=f"question-{question}",
+                question=question,
+                on_behalf_of=recorded_name(user),
+            )
+            return
+        # Below feature level 5, an answer can't name its user.
+        if user:
+            await self.answer(id, question, decision)
 
     async def decision_on(self, asked: SubtaskQuestionEvent) -> Decision | None:
         """Reads from a sub-task's events how its closed question was answered; None if they can't be read."""

@@ -17,7 +17,7 @@ from agenthub._tasks.events import StreamEvent
 from agenthub.testing._app_worker import AppWorker
 from agenthub.testing._obstacles import PATIENCE_S, Obstacles, describe_waits
 from agenthub.testing._probe import Probe
-from agenthub.testing._script import TaskKey, quoted
+from agenthub.testing._script import OnBehalfOf, TaskKey, quoted
 
 __tracebackhide__ = True
 
@@ -109,7 +109,10 @@ class Driver:
             numbers = {step.id: step.number for step in self._hub.steps(*key).result() if step.state == "waiting"}
             if (not wait_id or wait_id in numbers) and waits.take(wait_id):
                 question = 0 if reply.input_name else numbers.get(wait_id, 0)
-                self._hub.answer(*key, reply.value, question=question, name=reply.input_name or None).result()
+                given = reply.value if isinstance(reply.value, OnBehalfOf) else OnBehalfOf("", reply.value)
+                self._hub.answer(
+                    *key, given.value, question=question, name=reply.input_name or None, on_behalf_of=given.user
+                ).result()
         except HubError as error:
             if error.code not in OUTDATED:
                 message = f"the broker refuses {reply.value!r} for {quoted(reply.question)}: {error}"

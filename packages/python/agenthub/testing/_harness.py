@@ -179,6 +179,7 @@ class Harness:
             result=stream.result,
             steps=step_runs(steps, probe.runs),
             questions=probe.script.questions,
+            answerers=probe.script.answerers,
             output=stream.text(),
             cost=tree.tasks[0].total_cost,
             events=events,

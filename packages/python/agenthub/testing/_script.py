@@ -21,6 +21,14 @@ class TaskKey(NamedTuple):
 
 
 @dataclass(frozen=True)
+class OnBehalfOf:
+    """A scripted answer or input that names its user."""
+
+    user: str
+    value: object
+
+
+@dataclass(frozen=True)
 class Reply:
     """A scripted value for one question."""
 
@@ -44,14 +52,16 @@ class Script:
         self._inputs = {name: queue_of(values, f"inputs[{name!r}]") for name, values in inputs.items()}
         self._lock = threading.Lock()
         self.questions: list[Content] = []
+        self.answerers: list[list[str]] = []
 
-    def next(self, mailbox: str, question: Content, input_name: str) -> Reply | None:
+    def next(self, mailbox: str, question: Content, input_name: str, answerers: Sequence[str] = ()) -> Reply | None:
         """The reply to a question. None for an input that the script lacks, because a handler may send it.
 
         Raises AssertionError if no answer is left.
         """
         with self._lock:
             if not input_name:
+                self.answerers.append(list(answerers))
                 return Reply(question, "", self._answer(mailbox, question))
             values = self._inputs.get(input_name)
             return Reply(question, input_name, values.popleft()) if values else None

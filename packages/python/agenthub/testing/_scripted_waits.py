@@ -4,9 +4,10 @@ import math
 import threading
 from typing import NamedTuple
 
+from agenthub._steps.answerers import SCRIPTED_ANSWERERS
 from agenthub._tasks.content import Content
 from agenthub.testing._script import Reply, Script, quoted
-from agenthub.v1 import session_pb2, stream_pb2, task_pb2
+from agenthub.v1 import session_pb2, stream_pb2
 
 __tracebackhide__ = True
 
@@ -39,7 +40,7 @@ class ScriptedWaits:
         self._lock = threading.RLock()
 
     def opening(self, wait: stream_pb2.WaitOpened, now_s: float) -> None:
-        """Changes the duration of a wait before the broker gets it. Raises AssertionError if the script does not fit."""
+        """Changes the terms of a wait before the broker gets it. Raises AssertionError if the script does not fit."""
         with self._lock:
             if wait.kind == stream_pb2.WAIT_KIND_SLEEP:
                 # The broker wakes the earliest sleep. Without the skipped time, a polling loop would never time out.
@@ -47,12 +48,14 @@ class ScriptedWaits:
                     wait.duration_ms = min(wait.duration_ms + self._skipped_ms, LONGEST_SLEEP_MS)
                 self._sleeps[wait.id] = now_s + wait.duration_ms / 1000
             elif wait.kind in (stream_pb2.WAIT_KIND_ASK, stream_pb2.WAIT_KIND_RECEIVE):
-                self._assign(wait.id, wait.question, wait.input_name, wait.HasField("duration_ms"), now_s)
+                self._assign(wait.id, wait, wait.HasField("duration_ms"), now_s)
                 # An answer must not race with a short timeout.
                 if wait.id in self._unsent:
                     wait.ClearField("duration_ms")
                 elif wait.id in self._timing_out:
                     wait.duration_ms = SHORTEST_MS
+            if wait.answerers:
+                wait.answerers[:] = SCRIPTED_ANSWERERS
 
     def suspending(self, suspension: session_pb2.Suspension, now_s: float) -> None:
         """Raises AssertionError if nothing could continue the task."""
@@ -90,7 +93,7 @@ class ScriptedWaits:
         """For `suspend`, and for the waits of replay version 1."""
         wait_id = suspension.step
         if suspension.HasField("question"):
-            self._assign(wait_id, suspension.question, suspension.input_name, suspension.timeout_ms > 0, now_s)
+            self._assign(wait_id, suspension, suspension.timeout_ms > 0, now_s)
         else:
             self._sleeps[wait_id] = now_s
         if wait_id in self._unsent:
@@ -99,11 +102,15 @@ class ScriptedWaits:
             suspension.timeout_ms = SHORTEST_MS
         return session_pb2.Idle(waits=[wait_id])
 
-    def _assign(self, wait_id: str, question: task_pb2.Content, name: str, has_timeout: bool, now_s: float) -> None:
+    def _assign(
+        self, wait_id: str, wait: stream_pb2.WaitOpened | session_pb2.Suspension, has_timeout: bool, now_s: float
+    ) -> None:
         # A crash may have lost the write for which the reply was taken.
         if wait_id in self._unsent or wait_id in self._timing_out or wait_id in self._endless:
             return
-        if not self._script or not (reply := self._script.next(self._mailbox, Content(question), name)):
+        if not self._script or not (
+            reply := self._script.next(self._mailbox, Content(wait.question), wait.input_name, wait.answerers)
+        ):
             return
         if not reply.is_timeout:
             self._unsent[wait_id] = Unsent(wait_id, reply, now_s)

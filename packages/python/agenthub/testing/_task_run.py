@@ -1,7 +1,7 @@
 """What a test sees of a task."""
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 from agenthub._steps.listing import StepInfo
 from agenthub._steps.notes import plain_result
@@ -27,6 +27,8 @@ class TaskRun:
     """The task's own steps, each once, in the order in which they have last ended."""
     questions: list[Content]
     """The questions that the task and its sub-tasks have asked, in order."""
+    answerers: list[list[str]] = field(default_factory=list, kw_only=True)
+    """For each question, who may answer it; empty if anyone may. Scripted answers are always accepted."""
     output: str
     """The text with which a reader ends, without the chunks of failed attempts."""
     cost: int

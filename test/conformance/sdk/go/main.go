@@ -29,7 +29,7 @@ type call struct {
 	Agent, Op string
 	Args      struct {
 		Address, Namespace, Mailbox, ID, Name string
-		InputID, Text                         string
+		OnBehalfOf, InputID, Text             string
 		Concurrency, PageSize                 int
 		After, Limit, Question                int
 		Content                               contentSpec
@@ -79,6 +79,8 @@ type step struct {
 	Ms, TimeoutMs      time.Duration
 	OutageMs           *time.Duration
 	Boolean            bool
+	Wait               string
+	Answerers          []string
 	InheritFairnessKey bool
 	Answers            map[string]contentSpec
 	Branches           [][]step
@@ -189,7 +191,7 @@ func run(ctx context.Context, c call) (any, error) {
 	case "events":
 		return read(ctx, client.Events(args.Mailbox, args.ID, args.After), c.Agent, args.Limit)
 	case "answer":
-		options := &agenthub.AnswerOptions{ID: args.InputID, Question: args.Question, Name: args.Name}
+		options := &agenthub.AnswerOptions{ID: args.InputID, Question: args.Question, Name: args.Name, OnBehalfOf: args.OnBehalfOf}
 		receipt, err := client.Answer(ctx, args.Mailbox, args.ID, args.Content.value(), options)
 		return receipt.Duplicate, err
 	case "wake":
@@ -274,6 +276,23 @@ func run(ctx context.Context, c call) (any, error) {
 		return nil, nil
 	}
 	return nil, fmt.Errorf("unknown operation %q", c.Op)
+}
+
+func restricted(ctx context.Context, task *agenthub.Task, wait, name string, answerers []string) ([]agenthub.Answered[any], error) {
+	if list := os.Getenv("ANSWERERS"); list != "" {
+		if err := json.Unmarshal([]byte(list), &answerers); err != nil {
+			return nil, err
+		}
+	}
+	switch wait {
+	case "ask":
+		answer, err := agenthub.AskWithSender[any](ctx, task, name, &agenthub.AskOptions{Answerers: answerers})
+		return []agenthub.Answered[any]{answer}, err
+	case "receive":
+		answer, err := agenthub.ReceiveWithSender[any](ctx, task, name, &agenthub.AskOptions{Answerers: answerers})
+		return []agenthub.Answered[any]{answer}, err
+	}
+	return agenthub.TakeInputsWithSender[any](ctx, task, name, &agenthub.TakeOptions{Answerers: answerers})
 }
 
 func request(ctx context.Context, client *agenthub.Client, agent string, task taskSpec, answers map[string]contentSpec) (any, error) {
@@ -406,6 +425,12 @@ func (in interpreter) run(ctx context.Context, steps []step) (any, error) {
 				err = note(agenthub.Ask[bool](ctx, task, step.Text, options))
 			} else {
 				err = note(agenthub.Ask[any](ctx, task, step.Text, options))
+			}
+		case "restricted":
+			var answers []agenthub.Answered[any]
+			answers, err = restricted(ctx, task, step.Wait, step.Name, step.Answerers)
+			for _, each := range answers {
+				notes = append(notes, []any{each.Value, each.AnsweredBy, each.OnBehalfOf, each.At.UnixMilli()})
 			}
 		case "receive":
 			err = note(agenthub.Receive[any](ctx, task, step.Name, &agenthub.AskOptions{Timeout: step.TimeoutMs * time.Millisecond}))

@@ -166,6 +166,14 @@ def delegate(agent: str, job: Job, step: Json) -> Message:
         raise QuotaError("no sub-task") from error
 
 
+def restricted(job: Job, step: Json) -> list[object]:
+    wait = {"ask": job.ask, "receive": job.receive, "take": job.take_inputs}[step["wait"]]
+    answerers = json.loads(os.environ.get("ANSWERERS", "null")) or step.get("answerers")
+    got = wait(step["name"], answerers=answerers, with_sender=True)
+    answers = got if isinstance(got, list) else [got]
+    return [[each.value, each.answered_by, each.on_behalf_of, each.at_ms] for each in answers]
+
+
 def emit_chunks(job: Job, step: Json) -> None:
     try:
         for chunk in step["chunks"]:
@@ -285,6 +293,8 @@ def execute(agent: str, job: Job, steps: list[Json]) -> object:
             case "ask":
                 kind = bool if step.get("boolean") else None
                 notes.append(job.ask(step["text"], answer=kind, timeout_s=timeout_of(step)))
+            case "restricted":
+                notes += restricted(job, step)
             case "receive":
                 notes.append(job.receive(step["name"], timeout_s=timeout_of(step)))
             case "sleep":
@@ -457,6 +467,7 @@ def run(agent: str, op: str, args: Json) -> object:
             return read(agent, hub.events(args["mailbox"], args["id"], after=args.get("after", 0)), args.get("limit"))
         case "answer":
             options = {"id": args.get("inputId", ""), "question": args.get("question", 0), "name": args.get("name")}
+            options["on_behalf_of"] = args.get("onBehalfOf", "")
             return hub.answer(args["mailbox"], args["id"], content_of(args["content"]), **options).result().duplicate
         case "wake":
             hub.wake(args["mailbox"], args["id"]).result()

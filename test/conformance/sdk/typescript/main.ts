@@ -158,6 +158,17 @@ async function handle(steps: readonly Step[], place: Place): Promise<unknown> {
       case 'request':
         await Promise.all(step.tasks.map((task) => hub.request(inputOf(task), { signal: context.signal })));
         break;
+      case 'restricted': {
+        const answerers =
+          (JSON.parse(process.env['ANSWERERS'] ?? 'null') as string[] | null) ?? step.answerers;
+        const options = { answerers, withSender: true } as const;
+        const answers =
+          step.wait === 'take'
+            ? await context.takeInputs(step.name, options)
+            : [await context[step.wait](step.name, options)];
+        notes.push(...answers.map((each) => [each.value, each.answeredBy, each.onBehalfOf ?? '', each.atMs]));
+        break;
+      }
       case 'delegate': {
         const { key, inheritFairnessKey, answers } = step;
         const result = await context
@@ -411,7 +422,12 @@ async function run({ agent, op, args }: Call): Promise<unknown> {
     case 'events':
       return read(hub.events(args, { after: args.after }), agent, args.limit);
     case 'answer': {
-      const options = { id: args.inputId, question: args.question, name: args.name };
+      const options = {
+        id: args.inputId,
+        question: args.question,
+        name: args.name,
+        onBehalfOf: args.onBehalfOf,
+      };
       return (await hub.answer(args, payloadOf(args.content), options)).duplicate;
     }
     case 'wake':

@@ -16,7 +16,7 @@ from agenthub._base.threads import Threads
 from agenthub._connection.session import Session
 from agenthub._steps.journal import fold
 from agenthub._steps.retry_policy import StepPolicy
-from agenthub._tasks.content import Content
+from agenthub._tasks.answers import Input
 from agenthub._tasks.messages import Payload
 from agenthub._tasks.tracing import Span, Traces
 from agenthub._workers.contents import checked_content
@@ -99,7 +99,7 @@ class Run:
         self._thread_runner = ThreadRunner(options.threads)
         options.aborted.on_set(self._abort)
 
-    def load(self) -> tuple[Content, ...]:
+    def load(self) -> tuple[Input, ...]:
         """Reads the journal, which may block. Returns the answers to the questions of `suspend`."""
         continues = self.delivery.task.continuation.journal.continues_attempt
         self.journal = self.recorder.journal = fold(self.calls.journal_events(), continues, self.journal.version)
@@ -110,7 +110,7 @@ class Run:
             # Otherwise a run that only passes recorded steps would count the estimate of the task again.
             with self.lock:
                 self.output.cost.add(0)
-        inputs = tuple(Content(each.content) for each in self.journal.inputs)
+        inputs = tuple(Input(each) for each in self.journal.inputs)
         self.delivered += inputs
         return inputs
 

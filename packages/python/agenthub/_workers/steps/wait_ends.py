@@ -35,6 +35,11 @@ class WaitEnds:
             self._reopened = stored
         return stored
 
+    def withdraw(self, wait_id: str) -> None:
+        """Withdraws a wait of an earlier run, which this run opens again."""
+        self._opened.add(wait_id)
+        self._shared.recorder.withdraw(wait_id)
+
     def add(self, call: Call) -> None:
         self._opened.add(call.wait_id)
         self.waiting[call.wait_id] = call

@@ -7,6 +7,7 @@ from typing import Any
 from agenthub._base.errors import StepMisuse
 from agenthub._payloads.schemas import Schema
 from agenthub._steps import warnings
+from agenthub._steps.answerers import Answerers, checked_answerers
 from agenthub._steps.codecs import UNTYPED
 from agenthub._steps.retry_policy import Timeout
 from agenthub._tasks.content import Content
@@ -14,45 +15,52 @@ from agenthub._workers.contents import checked_content
 from agenthub._workers.steps.arguments import check_label, checked_codec, wait_ms
 from agenthub._workers.steps.run import Run
 from agenthub._workers.steps.scope import Scope
-from agenthub._workers.steps.wait import Wait
+from agenthub._workers.steps.wait import OLD_JOURNAL, Wait
 from agenthub.v1 import stream_pb2
 
-OLD_JOURNAL = " in a task that has begun below feature level 5, or with an older SDK (see cluster.featureLevel)"
 
-
-def ask(run: Run, question: object, answer: Schema | None, timeout_s: Timeout) -> Any:
+def ask(
+    run: Run, question: object, answer: Schema | None, timeout_s: Timeout, answerers: Answerers, *, with_sender: bool
+) -> Any:
     """Like `Job.ask`."""
     scope, codec = scope_for(run, "`ask`"), checked_codec(answer, "answer")
     opened = question_of(run, stream_pb2.WAIT_KIND_ASK, question, timeout_s)
+    restrict(opened, answerers)
     with run.lock:
         ids = scope.prepare()
         opened.sleeps_before, opened.id = ids.sleeps, ids.ask(Content(opened.question))
         scope.questions.add(opened.id)
-    return run.dispatch(scope, "job.ask(...)", Wait(run, scope, opened, codec).reach)
+    return run.dispatch(scope, "job.ask(...)", Wait(run, scope, opened, codec, with_sender=with_sender).reach)
 
 
-def receive(run: Run, name: str, answer: Schema | None, timeout_s: Timeout) -> Any:
+def receive(
+    run: Run, name: str, answer: Schema | None, timeout_s: Timeout, answerers: Answerers, *, with_sender: bool
+) -> Any:
     """Like `Job.receive`."""
     scope, codec = scope_for(run, "`receive`"), checked_codec(answer, "answer")
     check_label(name, "the name of an input", required=True)
     opened = question_of(run, stream_pb2.WAIT_KIND_RECEIVE, f'Waiting for the input "{name}"', timeout_s)
+    restrict(opened, answerers)
     with run.lock:
         ids = scope.prepare()
         opened.sleeps_before, opened.id, opened.input_name = ids.sleeps, ids.receive(name), name
-    return run.dispatch(scope, f"job.receive({name!r})", Wait(run, scope, opened, codec).reach)
+    return run.dispatch(scope, f"job.receive({name!r})", Wait(run, scope, opened, codec, with_sender=with_sender).reach)
 
 
-def take_inputs(run: Run, name: str, answer: Schema | None) -> Any:
+def take_inputs(run: Run, name: str, answer: Schema | None, answerers: Answerers, *, with_sender: bool) -> Any:
     """Like `Job.take_inputs`."""
     if not run.recorder.is_ordered:
         raise StepMisuse(f"`take_inputs` does not work{OLD_JOURNAL}: use `receive`")
     scope, codec = run.call_scope(), checked_codec(answer, "answer")
     check_label(name, "the name of an input", required=True)
     opened = stream_pb2.WaitOpened(kind=stream_pb2.WAIT_KIND_TAKE, input_name=name)
+    restrict(opened, answerers)
     with run.lock:
         ids = scope.prepare()
         opened.sleeps_before, opened.id = ids.sleeps, ids.next("take", name)
-    return run.dispatch(scope, f"job.take_inputs({name!r})", Wait(run, scope, opened, codec).reach)
+    return run.dispatch(
+        scope, f"job.take_inputs({name!r})", Wait(run, scope, opened, codec, with_sender=with_sender).reach
+    )
 
 
 def sleep(run: Run, duration: float | timedelta, key: str) -> Any:
@@ -78,3 +86,8 @@ def question_of(run: Run, kind: stream_pb2.WaitKind, question: object, timeout_s
     duration_ms = None if timeout_s is None or timeout_s == math.inf else wait_ms(timeout_s, "timeout_s")
     content = checked_content(run.link, question, "question")
     return stream_pb2.WaitOpened(kind=kind, question=content, duration_ms=duration_ms)
+
+
+def restrict(opened: stream_pb2.WaitOpened, answerers: Answerers) -> None:
+    if answerers is not None:
+        opened.answerers.extend(checked_answerers(answerers))

@@ -10,6 +10,7 @@ from agenthub.frameworks._shared.approvals import (
     ask_approval,
     is_answered,
 )
+from agenthub.frameworks._shared.approvers import AnswerersOption
 from agenthub.frameworks._shared.calling import dispatch, resolved
 from agenthub.frameworks._shared.identity import run_key
 from agenthub.frameworks._shared.options import DEFAULT_STALL_TIMEOUT_S, CostFunction, ModelUsage, Options, StateOption
@@ -22,6 +23,7 @@ __all__ = [
     "APPROVAL_SCHEMA",
     "DEFAULT_STALL_TIMEOUT_S",
     "AgentRun",
+    "AnswerersOption",
     "Approval",
     "CostFunction",
     "ModelUsage",

@@ -5,9 +5,12 @@ from collections.abc import Callable, Collection
 from dataclasses import dataclass
 from typing import Any, SupportsFloat
 
-from agenthub._base.arguments import invalid
+from agenthub._base.arguments import InvalidArgument, invalid
+from agenthub._base.errors import StepMisuse
+from agenthub._steps.answerers import checked_answerers
 from agenthub._tasks.cost import MAX_COST
 from agenthub._workers.current import current_job
+from agenthub.frameworks._shared.approvers import AnswerersOption
 from agenthub.frameworks._shared.refusals import refuse
 
 DEFAULT_STALL_TIMEOUT_S = 120.0
@@ -36,6 +39,7 @@ class Options:
     state: StateOption = False
     cost: CostFunction | None = None
     stall_timeout_s: float | None = DEFAULT_STALL_TIMEOUT_S
+    answerers: AnswerersOption = None
 
     def __post_init__(self) -> None:
         state, seconds = self.state, self.stall_timeout_s
@@ -46,6 +50,11 @@ class Options:
             raise invalid("cost", "a function of a model's name and its usage", self.cost)
         if seconds is not None and not (type(seconds) in (int, float) and seconds > 0):
             raise invalid("stall_timeout_s", "a positive number of seconds, or None", seconds)
+        if self.answerers is not None and not callable(self.answerers):
+            try:
+                checked_answerers(self.answerers)
+            except StepMisuse as error:
+                raise InvalidArgument(str(error)) from None
 
     def report_usage(self, model: str, usage: ModelUsage) -> None:
         """Adds the cost of one call to the running step. A faulty `cost` fails the task, because a retry pays again."""

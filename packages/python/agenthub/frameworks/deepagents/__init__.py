@@ -15,12 +15,13 @@ from langchain_core.language_models import BaseChatModel
 from langgraph.graph.state import CompiledStateGraph
 
 from agenthub._workers.current import running_job
-from agenthub.frameworks._shared import DEFAULT_STALL_TIMEOUT_S, CostFunction, StateOption
+from agenthub.frameworks._shared import DEFAULT_STALL_TIMEOUT_S, AnswerersOption, CostFunction, StateOption, refuse
 from agenthub.frameworks.langchain import durable
 from agenthub.frameworks.langchain._invocations import current_invocation
+from agenthub.frameworks.langchain._listener import current_listener
 from agenthub.frameworks.langchain._middleware import Middleware
 from agenthub.frameworks.langchain._subagents import SubAgentSteps
-from agenthub.frameworks.langgraph._questions import TOOL_APPROVALS
+from agenthub.frameworks.langgraph._questions import OWN_ANSWERERS, TOOL_APPROVALS
 
 __all__ = ["create_deep_agent"]
 
@@ -33,15 +34,18 @@ def create_deep_agent(
     state: StateOption = False,
     cost: CostFunction | None = None,
     stall_timeout_s: float | None = DEFAULT_STALL_TIMEOUT_S,
+    answerers: AnswerersOption = None,
     **arguments: Any,
 ) -> CompiledStateGraph[Any, Any, Any, Any]:
     """Like the function of Deep Agents. In a handler, the agent and its sub-agents record their calls as steps.
 
     Their files, summaries and memory survive a crash, and `interrupt_on` asks through `Job.ask`. `types`, `state`,
-    `cost` and `stall_timeout_s` are those of `agenthub.frameworks.langchain.durable`.
+    `cost`, `stall_timeout_s` and `answerers` are those of `agenthub.frameworks.langchain.durable`.
     """
     model = deepagents.graph.get_default_model() if model is None else model
-    adapt = partial(durable, types=tuple(types), state=state, cost=cost, stall_timeout_s=stall_timeout_s)
+    adapt = partial(
+        durable, types=tuple(types), state=state, cost=cost, stall_timeout_s=stall_timeout_s, answerers=answerers
+    )
     backend, given = arguments.pop("backend", None) or StateBackend(), list(arguments.get("middleware") or ())
     if (sources := arguments.get("memory")) is not None:
         given = with_defaults(
@@ -52,7 +56,7 @@ def create_deep_agent(
         own = with_defaults(list(spec.get("middleware", ())), *(given if spec.get("mode") == "fork" else ()))
         # Middleware with the name of a built-in one takes its place.
         summarizer = create_summarization_middleware(chat_model(spec.get("model", model)), backend)
-        approvals = {"interrupt_on": left_to_steps(rules)} if (rules := spec.get("interrupt_on")) else {}
+        approvals = {"interrupt_on": left_to_steps(rules, answerers)} if (rules := spec.get("interrupt_on")) else {}
         return {**spec, **approvals, "middleware": adapt(with_defaults(own, summarizer))}
 
     main = durable_agent(arguments | {"middleware": given})
@@ -62,7 +66,7 @@ def create_deep_agent(
         for each in main.get("subagents") or ()
     ]
     agent = deepagents.create_deep_agent(model, tools, backend=backend, **main)
-    return agent.with_config({"metadata": {TOOL_APPROVALS: True}})
+    return agent.with_config({"metadata": {TOOL_APPROVALS: True}, "configurable": {OWN_ANSWERERS: answerers}})
 
 
 class GeneralPurposeSteps(SubAgentSteps, PatchToolCallsMiddleware):
@@ -82,7 +86,7 @@ def chat_model(model: str | BaseChatModel) -> Any:
     return init_chat_model(model, **apply_provider_profile(model)) if isinstance(model, str) else model
 
 
-def left_to_steps(interrupt_on: dict[str, Any]) -> dict[str, Any]:
+def left_to_steps(interrupt_on: dict[str, Any], answerers: AnswerersOption) -> dict[str, Any]:
     """Rules that don't interrupt a durable agent without a checkpointer. The step of the tool asks instead."""
     rules = HumanInTheLoopMiddleware[Any, Any, Any](interrupt_on).interrupt_on
 
@@ -90,6 +94,16 @@ def left_to_steps(interrupt_on: dict[str, Any]) -> dict[str, Any]:
         if running_job() and (invocation := current_invocation()).run:
             invocation.rules[id(rules)] = rules
             return False
+        check_turn_has(answerers)
         return not (when := rules[request.tool_call["name"]].get("when")) or when(request)
 
     return interrupt_on | {name: {**rule, "when": interrupts} for name, rule in rules.items()}
+
+
+def check_turn_has(answerers: AnswerersOption) -> None:
+    """`run_turn` asks about the interrupts of a deep agent, but does not know the options of a subgraph."""
+    turn = current_listener.get()
+    while turn and turn.outer and turn.outer.is_in_turn:
+        turn = turn.outer
+    if answerers and turn and turn.options.answerers != answerers:
+        raise refuse(turn.job, "pass the `answerers` of the deep agent to `run_turn` too")

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 
 from langchain.agents.middleware import HumanInTheLoopMiddleware
 
-from agenthub.frameworks._shared import DEFAULT_STALL_TIMEOUT_S, CostFunction, Options, StateOption
+from agenthub.frameworks._shared import DEFAULT_STALL_TIMEOUT_S, AnswerersOption, CostFunction, Options, StateOption
 from agenthub.frameworks.langchain._adapting import adapted, has_own_model_hook
 from agenthub.frameworks.langchain._calls import Settings
 from agenthub.frameworks.langchain._middleware import Innermost, Middleware, ModelSteps, ToolSteps
@@ -20,6 +20,7 @@ def durable(
     state: StateOption = False,
     cost: CostFunction | None = None,
     stall_timeout_s: float | None = DEFAULT_STALL_TIMEOUT_S,
+    answerers: AnswerersOption = None,
 ) -> list[Middleware]:
     """The `middleware` for `create_agent`, with which an agent in a handler records its model and tool calls as steps.
 
@@ -30,9 +31,13 @@ def durable(
     declares the `context`, or the named fields of it, as the task's own, so that its changes are recorded. `cost`
     converts a call's model and usage to its cost. A stream fails after `stall_timeout_s` of silence. `types` are classes
     in results that can't be found by their names.
+
+    `answerers` says who may approve: a list as in `Job.ask`, or a function from an `ApprovalRequest` to a list.
     """
     given = list(middleware)
-    settings = Settings(Options(state, cost, stall_timeout_s), tuple(types), any(map(has_own_model_hook, given)))
+    settings = Settings(
+        Options(state, cost, stall_timeout_s, answerers), tuple(types), any(map(has_own_model_hook, given))
+    )
     if any(isinstance(each, ModelSteps) for each in given):
         raise TypeError("the middleware is durable already: call `durable` only once")
     register_for_subagents()

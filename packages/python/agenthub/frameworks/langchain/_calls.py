@@ -24,6 +24,8 @@ from agenthub.frameworks.langchain._results import Results
 
 Hook = Callable[..., Any]
 
+# Marks a run of a handler in which an agent inside `run_turn` restricts its approvals.
+HAS_ANSWERERS = "has_answerers"
 VOLATILE_FIELDS = "messages", "files", "shell_session_resources"
 
 
@@ -49,6 +51,8 @@ class Call(Listener):
                 "the agent has a checkpointer, which would get the input again in every run of the handler: "
                 "start the agent with `run_turn`, or remove the checkpointer, which approvals don't need here",
             )
+        if self.is_in_turn and self.options.answerers:
+            vars(run_of(job))[HAS_ANSWERERS] = True
         self.settings, self.node_task, self.invocation = settings, node_task(), current_invocation()
         name, is_legacy = config.get("metadata", {}).get("lc_agent_name", ""), not run_of(job).recorder.is_ordered
         self._agent, self._values, self._traits = name or "", state, traits

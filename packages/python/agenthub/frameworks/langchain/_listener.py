@@ -170,7 +170,7 @@ def is_cut(call: ModelCall, message: AIMessage) -> bool:
 def inherited(own: Options, outer: Options) -> Options:
     """The costs of one task need one unit, so an inner agent keeps the options that it does not set."""
     timed = outer if own.stall_timeout_s == DEFAULT_STALL_TIMEOUT_S else own
-    return Options(own.state, own.cost or outer.cost, timed.stall_timeout_s)
+    return Options(own.state, own.cost or outer.cost, timed.stall_timeout_s, own.answerers or outer.answerers)
 
 
 @functools.cache

@@ -25,6 +25,8 @@ from agenthub.frameworks._shared import (
     resolved,
     watched,
 )
+from agenthub.frameworks._shared.approvals import ANSWERERS_KEY
+from agenthub.frameworks._shared.approvers import ApprovalRequest, answerers_for
 from agenthub.frameworks._steps import can_wait
 from agenthub.frameworks.langchain._calls import Call, Hook, Settings, open_call
 from agenthub.frameworks.langchain._errors import is_final
@@ -98,8 +100,11 @@ async def needs_approval(call: Call, all_rules: Sequence[Rules], request: ToolCa
 async def ask(call: Call, tool: ToolCall) -> Approval:
     subject = tool["name"], call.tool_key, tool["args"]
     if call.is_in_turn:
-        return approval_of(interrupt(approval_question(*subject), response_schema=APPROVAL_SCHEMA))
-    answer: Approval = await resolved(ask_approval(call.job, *subject))
+        question = approval_question(*subject)
+        if answerers := answerers_for(call.job, call.options.answerers, ApprovalRequest(*subject)):
+            question[ANSWERERS_KEY] = answerers
+        return approval_of(interrupt(question, response_schema=APPROVAL_SCHEMA))
+    answer: Approval = await resolved(ask_approval(call.job, *subject, call.options.answerers))
     return answer
 
 

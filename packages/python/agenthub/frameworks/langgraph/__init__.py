@@ -14,12 +14,20 @@ from langgraph.constants import START
 
 from agenthub._workers.current import current_job
 from agenthub._workers.job import Job, namespace_of
-from agenthub.frameworks._shared import DEFAULT_STALL_TIMEOUT_S, AgentRun, CostFunction, Options, StateOption, refuse
+from agenthub.frameworks._shared import (
+    DEFAULT_STALL_TIMEOUT_S,
+    AgentRun,
+    AnswerersOption,
+    CostFunction,
+    Options,
+    StateOption,
+    refuse,
+)
 from agenthub.frameworks.langchain._calls import identity_in
 from agenthub.frameworks.langchain._invocations import warn_of_bare_calls
 from agenthub.frameworks.langchain._texts import NodeTexts
 from agenthub.frameworks.langgraph._checkpoints import Graph, with_whole_writes
-from agenthub.frameworks.langgraph._questions import answer_to
+from agenthub.frameworks.langgraph._questions import answer_to, answerers_of
 from agenthub.frameworks.langgraph._turn import NO_BREAKPOINTS, TURN, Position, Turn, checkpoint_of
 
 __all__ = ["run_turn"]
@@ -34,6 +42,7 @@ async def run_turn(
     state: StateOption = False,
     cost: CostFunction | None = None,
     stall_timeout_s: float | None = DEFAULT_STALL_TIMEOUT_S,
+    answerers: AnswerersOption = None,
 ) -> Any:
     """Runs a graph that has a checkpointer for the task of the current handler, and returns the graph's output.
 
@@ -41,8 +50,11 @@ async def run_turn(
     the handler continues at the thread's checkpoint, so the thread gets `input` only once. Each `interrupt` becomes a
     `Job.ask`. The text of AI messages is emitted, and tokens are reported as cost. `config` and `context` are those of
     `ainvoke`. `state`, `cost` and `stall_timeout_s` are those of `agenthub.frameworks.langchain.durable`.
+
+    `answerers` says who may answer: a list as in `Job.ask`, or a function from an `ApprovalRequest` to a list.
     """
-    job, config, options = current_job(), config or {}, Options(state, cost, stall_timeout_s)
+    answerers = answerers_of(graph) if answerers is None else answerers
+    job, config, options = current_job(), config or {}, Options(state, cost, stall_timeout_s, answerers)
     if graph.checkpointer in (None, False, True):
         raise refuse(job, "`run_turn` needs a graph with its own checkpointer, which all workers share")
     graphs: list[Any] = [graph, *dict(graph.get_subgraphs(recurse=True)).values()]
@@ -79,7 +91,7 @@ async def run_turn(
         ):
             while position["nodes"]:
                 if interrupt := position.get("interrupt"):
-                    answer = await answer_to(job, graph, interrupt)
+                    answer = await answer_to(job, graph, interrupt, answerers)
                 position = await turn.step(position, answer, next(keys))
     return output_of(graph, await turn.final_values(position["checkpoint"]))
 

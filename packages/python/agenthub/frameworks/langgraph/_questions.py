@@ -3,22 +3,44 @@
 from typing import Any
 
 from agenthub._workers.job import Job
-from agenthub.frameworks._shared import ask_approval
+from agenthub.frameworks._shared import AnswerersOption, ask_approval
+from agenthub.frameworks._shared.approvals import ANSWERERS_KEY, ask_about
+from agenthub.frameworks._shared.approvers import ApprovalRequest
+from agenthub.frameworks._shared.refusals import refuse, run_of
+from agenthub.frameworks.langchain._calls import HAS_ANSWERERS
 from agenthub.frameworks.langgraph._checkpoints import Graph
 
 # The key in the metadata of a graph whose HumanInTheLoopMiddleware asks in the form that all adapters use.
 TOOL_APPROVALS = "agenthub_tool_approvals"
+# The key in the `configurable` of a deep agent. With this prefix, it is in no checkpoint and no step id.
+OWN_ANSWERERS = "__agenthub_answerers"
 
 
-async def answer_to(job: Job, graph: Graph, interrupt: dict[str, Any]) -> object:
+def answerers_of(graph: Graph) -> AnswerersOption:
+    answerers: AnswerersOption = (graph.config or {}).get("configurable", {}).get(OWN_ANSWERERS)
+    return answerers
+
+
+async def answer_to(job: Job, graph: Graph, interrupt: dict[str, Any], answerers: AnswerersOption) -> object:
     value = interrupt["value"]
+    if isinstance(value, dict) and value.get("type") == "tool-approval" and ANSWERERS_KEY in value:
+        value = dict(value)
+        answerers = value.pop(ANSWERERS_KEY)
+    if answerers is None and HAS_ANSWERERS in vars(run_of(job)):
+        raise refuse(job, "the `answerers` of `durable` don't cover this interrupt: pass `answerers` to `run_turn` too")
     if not ((graph.config or {}).get("metadata", {}).get(TOOL_APPROVALS) and is_yes_or_no(value)):
-        return await job.ask(value, answer=interrupt["schema"])
+        return await ask_about(job, request_in(value), value, interrupt["schema"], answerers)
     decisions = []
     for index, action in enumerate(value["action_requests"]):
-        answer = await ask_approval(job, action["name"], f"{interrupt['id']}:{index}", action["args"])
+        answer = await ask_approval(job, action["name"], f"{interrupt['id']}:{index}", action["args"], answerers)
         decisions.append({"type": "approve"} if answer else {"type": "reject", "message": answer.reason})
     return {"decisions": decisions}
+
+
+def request_in(value: object) -> ApprovalRequest:
+    if isinstance(value, dict) and value.get("type") == "tool-approval":
+        return ApprovalRequest(value.get("tool", ""), value.get("toolCallId", ""), value.get("arguments"))
+    return ApprovalRequest("", "", value)
 
 
 def is_yes_or_no(value: object) -> bool:

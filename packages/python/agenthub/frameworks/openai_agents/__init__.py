@@ -13,7 +13,7 @@ from agents.run import RunOptions
 
 from agenthub._base.event_loops import running_loop
 from agenthub._workers.current import running_job
-from agenthub.frameworks._shared import CostFunction, StateOption
+from agenthub.frameworks._shared import AnswerersOption, CostFunction, StateOption
 from agenthub.frameworks.openai_agents._agent_tools import AgentToolRunner
 from agenthub.frameworks.openai_agents._internals import wrap_default_runner
 from agenthub.frameworks.openai_agents._recording import RunnerOptions
@@ -28,6 +28,7 @@ class _Options(RunOptions[Any], total=False):
     state: StateOption
     cost: CostFunction | None
     stall_timeout_s: float | None
+    answerers: AnswerersOption
     requires_finish_reason: bool
 
 
@@ -40,6 +41,7 @@ class Runner:
     - `state`: `True`, or names of fields. A later run of the handler gets the changes of these parts of `context`.
     - `cost`: a function from a model's name and a `ModelUsage` to the cost of a call. By default, the tokens count.
     - `stall_timeout_s`: how long a stream that has begun may be silent. The default is 120, and `None` is no limit.
+    - `answerers`: who may approve: a list as in `Job.ask`, or a function from an `ApprovalRequest` to a list.
     - `requires_finish_reason`: False for a server whose complete streams have no finish reason, usage or `[DONE]`.
     """
 

@@ -99,7 +99,13 @@ class RunnerCall:
             return False
         state = result.to_state()
         for call in result.interruptions:
-            answer = await ask_approval(recording.job, call.name or "", recording.key(call.call_id), arguments_of(call))
+            answer = await ask_approval(
+                recording.job,
+                call.name or "",
+                recording.key(call.call_id),
+                arguments_of(call),
+                recording.options.answerers,
+            )
             if answer.approved:
                 state.approve(call)
             else:

@@ -18,7 +18,7 @@ async def denial_of(run: Run, call: ToolCallPart) -> ToolDenied | None:
         return None
     key = run.next_call_key(call.tool_call_id)
     # The model's arguments are the same in every run. The validated ones may have a random default.
-    if approval := await ask_approval(run.job, call.tool_name, key, call.args_as_dict()):
+    if approval := await ask_approval(run.job, call.tool_name, key, call.args_as_dict(), run.options.answerers):
         run.approved[call.tool_call_id] = key
         return None
     return ToolDenied(approval.reason) if approval.reason else ToolDenied()

@@ -42,7 +42,14 @@ from pydantic_ai.tools import AgentDepsT
 
 from agenthub._base.errors import Suspended
 from agenthub._workers.current import current_job, running_job
-from agenthub.frameworks._shared import DEFAULT_STALL_TIMEOUT_S, CostFunction, Options, StateOption, refuse
+from agenthub.frameworks._shared import (
+    DEFAULT_STALL_TIMEOUT_S,
+    AnswerersOption,
+    CostFunction,
+    Options,
+    StateOption,
+    refuse,
+)
 from agenthub.frameworks.pydantic_ai import _waits
 from agenthub.frameworks.pydantic_ai._approvals import ask_about_all, denial_of, has_unread_answer
 from agenthub.frameworks.pydantic_ai._availability import PreparedFunctions, with_recorded_availability
@@ -78,6 +85,8 @@ class AgentHubDurability(BaseDurabilityCapability[AgentDepsT]):
     is silent for `stall_timeout_s` counts as an outage. `name` replaces the agent's name in the names of steps. With
     `stream=False`, the agent emits nothing. `models` and `event_stream_handler` are those of Pydantic AI's other
     durable engines.
+
+    `answerers` says who may approve: a list as in `Job.ask`, or a function from an `ApprovalRequest` to a list.
     """
 
     engine_spec = DurabilityEngineSpec(
@@ -101,11 +110,12 @@ class AgentHubDurability(BaseDurabilityCapability[AgentDepsT]):
         state: StateOption = False,
         cost: CostFunction | None = None,
         stall_timeout_s: float | None = DEFAULT_STALL_TIMEOUT_S,
+        answerers: AnswerersOption = None,
         models: Mapping[str, Model] | None = None,
         event_stream_handler: EventStreamHandler[AgentDepsT] | None = None,
     ) -> None:
         super().__init__(name=name, models=models, event_stream_handler=event_stream_handler)
-        self._options = Options(state, cost, stall_timeout_s)
+        self._options = Options(state, cost, stall_timeout_s, answerers)
         self._is_streaming = stream
         self._given_models = dict(models or {})
         self._given_handler = event_stream_handler

@@ -134,7 +134,9 @@ consulting_run: ContextVar[Run | None] = ContextVar("agenthub.pydantic_ai.consul
 def inherited(own: Options, outer: Options) -> Options:
     """An inner agent must not add tokens to a budget in money."""
     seconds = outer.stall_timeout_s if own.stall_timeout_s == DEFAULT_STALL_TIMEOUT_S else own.stall_timeout_s
-    return replace(own, cost=own.cost or outer.cost, stall_timeout_s=seconds)
+    return replace(
+        own, cost=own.cost or outer.cost, stall_timeout_s=seconds, answerers=own.answerers or outer.answerers
+    )
 
 
 def prompt_of(ctx: RunContext[Any]) -> object:

@@ -1,0 +1,158 @@
+/** Who may answer, and who has answered, as all SDKs share it. The drivers are the principal `loopback`. */
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from '@jest/globals';
+import type { Hub } from '../../../src/client/index.ts';
+import { connect } from '../../../src/client/index.ts';
+import { TestBroker } from '../../support/brokers/broker.ts';
+import { until } from '../../support/inbox.ts';
+import type { Agent } from './driver.ts';
+import { Driver, DRIVERS } from './driver.ts';
+import type { Step } from './protocol.ts';
+
+const TOKEN = 'the-token-of-the-clerk-eva';
+const CLERKS = ['group:clerks'];
+const NOTES: Step = { do: 'returnNotes' };
+const YES = { text: 'yes' };
+
+const restricted = (wait: 'ask' | 'receive' | 'take', name: string, answerers?: string[]): Step => ({
+  do: 'restricted',
+  wait,
+  name,
+  answerers,
+});
+const addressOf = ({ embedded }: TestBroker): string => `127.0.0.1:${embedded.grpcPort}`;
+const note = (value: string, by: string, user = '') => [value, by, user, expect.any(Number)];
+
+const held = new TestBroker({ cluster: { featureLevel: 4 } });
+let broker: TestBroker;
+let clerk: Hub;
+let scenarios = 0;
+
+beforeAll(async () => {
+  await held.start();
+  const tokensFile = join(held.dir, 'tokens');
+  writeFileSync(tokensFile, `${TOKEN} eva clerks\n`);
+  broker = new TestBroker({ auth: { tokensFile } });
+  await broker.start();
+  clerk = await connect({ address: addressOf(broker), token: TOKEN, env: {}, logger: false });
+});
+
+afterAll(async () => {
+  await clerk.close({ graceMs: 0 });
+  await broker.remove();
+  await held.remove();
+});
+
+describe.each(Object.keys(DRIVERS))('the %s SDK', (sdk) => {
+  let driver: Driver;
+  let stricter: Driver;
+  let agent: Agent;
+  let task: { mailbox: string; id: string };
+
+  async function startWorker(on: Driver, at = broker): Promise<Agent> {
+    const worker = await on.connect(`worker-${++scenarios}`, { address: addressOf(at) });
+    await worker.work({ mailbox: task.mailbox, concurrency: 2 });
+    return worker;
+  }
+
+  const untilAsked = (name: string) =>
+    until(async () => {
+      const found = await clerk.getTask(task);
+      return found?.state === 'suspended' && found.question?.content?.text().includes(name) === true;
+    });
+
+  beforeAll(async () => {
+    const command = await DRIVERS[sdk]!(broker.dir);
+    driver = new Driver(command);
+    stricter = new Driver(command, { ANSWERERS: JSON.stringify(CLERKS) });
+  }, 600_000);
+
+  beforeEach(async () => {
+    task = { mailbox: `mailbox-${++scenarios}`, id: 'task' };
+    agent = await startWorker(driver);
+  });
+
+  afterEach(() => agent.close({}));
+  afterAll(() => Promise.all([driver.kill(), stricter.kill()]));
+
+  test('only the answerers reach a wait, and a later run gets the recorded sender and time', async () => {
+    const steps = [
+      restricted('ask', 'Pay?', CLERKS),
+      restricted('receive', 'paid', ['*', '!loopback']),
+      restricted('take', 'hint', CLERKS),
+      restricted('ask', 'Happy?'),
+      NOTES,
+    ];
+    const ended = agent.request({ task: { ...task, steps } });
+    await untilAsked('Pay?');
+    await expect(agent.answer({ ...task, content: YES })).rejects.toThrow('group:clerks');
+    for (const name of ['paid', 'hint']) {
+      await agent.answer({ ...task, name, content: YES });
+      await clerk.answer(task, name, { name });
+    }
+    await clerk.answer(task, 'no', { onBehalfOf: 'bob' });
+    await untilAsked('Happy?');
+    const [asked] = await clerk.steps(task);
+    expect(asked).toMatchObject({ answerers: CLERKS, answeredBy: 'token:eva', onBehalfOf: 'bob' });
+    await agent.answer({ ...task, content: YES, onBehalfOf: 'ann' });
+    expect((await ended).value).toEqual([
+      ['no', 'token:eva', 'bob', asked!.endedAtMs],
+      note('paid', 'token:eva'),
+      note('hint', 'token:eva'),
+      note('yes', 'loopback', 'ann'),
+    ]);
+  });
+
+  test("a requester's callback gets only the questions that it may answer", async () => {
+    const steps = [restricted('ask', 'Pay?', CLERKS), restricted('ask', 'Happy?', ['loopback']), NOTES];
+    const ended = agent.request({ task: { ...task, steps }, answers: { 'Happy?': YES } });
+    await untilAsked('Pay?');
+    // The callback of this later request shows that the first request has had time to see its question.
+    await agent.request({
+      task: { ...task, id: 'later', steps: steps.slice(1) },
+      answers: { 'Happy?': YES },
+    });
+    await clerk.answer(task, 'no');
+    expect((await ended).value).toEqual([note('no', 'token:eva'), note('yes', 'loopback')]);
+    expect(driver.events).not.toContain(`${agent.name}: Pay?`);
+  });
+
+  test.each(['ask', 'receive'] as const)(
+    'a handler that adds answerers repeats the open %s, and no earlier one',
+    async (wait) => {
+      const ended = agent.request({
+        task: { ...task, steps: [restricted('ask', 'Begin?'), restricted(wait, 'pay'), NOTES] },
+      });
+      await untilAsked('Begin?');
+      await agent.answer({ ...task, content: YES });
+      await untilAsked('pay');
+      await agent.stop({ mailbox: task.mailbox });
+      const name = wait === 'receive' ? 'pay' : undefined;
+      await agent.answer({ ...task, name, content: YES });
+      await startWorker(stricter);
+      await untilAsked('pay');
+      await clerk.answer(task, 'no', { name });
+      expect((await ended).value).toEqual([note('yes', 'loopback'), note('no', 'token:eva')]);
+    },
+  );
+
+  test.each([
+    ['must name someone', []],
+    ['must name someone', ['!token:eva']],
+    ['must have patterns such as', ['clerks']],
+    ['must have patterns such as', ['group:clerks\n']],
+    ['must have patterns of at most 512 bytes', [`group:${'ü'.repeat(254)}`]],
+    ['must have at most 32', Array(33).fill('*')],
+  ])('answerers %s (%#)', async (error, answerers) => {
+    const ended = await agent.request({ task: { ...task, steps: [restricted('ask', 'Pay?', answerers)] } });
+    expect(ended).toMatchObject({ attempts: 1, error: expect.stringContaining(`answerers ${error}`) });
+  });
+
+  test('at feature level 4, neither answerers nor a user are dropped', async () => {
+    const old = await startWorker(driver, held);
+    const ended = await old.request({ task: { ...task, steps: [restricted('ask', 'Pay?', CLERKS)] } });
+    expect(ended.error).toContain('answerers need feature level 5');
+    await expect(old.answer({ ...task, content: YES, onBehalfOf: 'ann' })).rejects.toThrow('feature level 5');
+  });
+});
