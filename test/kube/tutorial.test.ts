@@ -7,6 +7,8 @@ import { HUB, install, KubeHub } from '../support/kube/hub.ts';
 import { tutorialImage } from '../support/kube/optional-images.ts';
 import { tutorialFile } from '../support/manual/tutorial.ts';
 
+const CLERK_TOKEN = 'the-token-of-the-clerk-eva';
+
 let cluster: KubeCluster;
 let hub: KubeHub;
 
@@ -16,7 +18,14 @@ beforeAll(async () => {
   await cluster.loadImage(await tutorialImage());
   await install(cluster, { set: ',operator.replicas=1' });
   await hub.prepare();
-  await hub.apply(HUB);
+  await hub.kubectl(
+    'create',
+    'secret',
+    'generic',
+    'clerks',
+    `--from-literal=tokens=${CLERK_TOKEN} eva clerks`,
+  );
+  await hub.apply(HUB.replace('spec:\n', 'spec:\n  auth: { adminTokens: { secretName: clerks } }\n'));
   await hub.wait('bc/hub', '--for=condition=Ready');
   await hub.open();
   await hub.apply(tutorialFile('support.yaml').replace('<registry>', 'localhost'));
@@ -27,6 +36,7 @@ afterAll(() => cluster?.down());
 
 test('another pod continues the task of a deleted pod after its last finished step', async () => {
   await using client = await connect({ address: hub.address, token: hub.token });
+  await using clerk = await connect({ address: hub.address, token: CLERK_TOKEN });
   const stream = client.stream({ to: 'type:support', payload: 'My teapot is broken.' });
   const logs = () => hub.kubectl('logs', '--selector=app=support', '--prefix', '--tail=-1');
   const payingPod = async () => /^\[pod\/([^/]+)\S+ paying/m.exec(await logs())?.[1];
@@ -37,7 +47,8 @@ test('another pod continues the task of a deleted pod after its last finished st
     if (event.kind === 'step') steps.push(event.name);
     if (event.kind === 'end') result = event.result.text();
     if (event.kind !== 'question') continue;
-    await client.answer(stream, true);
+    await expect(client.answer(stream, true)).rejects.toMatchObject({ code: 'permission' });
+    await clerk.answer(stream, true);
     await until(async () => (await payingPod()) !== undefined);
     await hub.kubectl('delete', `pod/${await payingPod()}`, '--grace-period=1');
   }
