@@ -865,7 +865,7 @@ type ReplayDeadLettersResponse struct {
 	// The `budget` of the request. Brokers before release 0.4.0 ignore that field, so they return 0. To find out without
 	// replaying a task, first make the call for an unused id.
 	Budget uint64 `protobuf:"varint,7,opt,name=budget,proto3" json:"budget,omitempty"`
-	// Set if a replayed task or one of its sub-tasks has steps and began over 24 hours ago: a service may have forgotten the
+	// Set if a replayed task may have had an effect, and began over 24 hours ago: a service may have forgotten the
 	// idempotency key of a step that runs again. It is about the first such task.
 	Warning       string `protobuf:"bytes,8,opt,name=warning,proto3" json:"warning,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2484,7 +2484,7 @@ type BackupItem struct {
 	//	*BackupItem_Payload
 	//	*BackupItem_Damage
 	Item isBackupItem_Item `protobuf_oneof:"item"`
-	// With `started_at_ms` and `task_token_keys`: see `ExportBackupResponse.cluster_id`. Empty before release 0.4.0.
+	// With the secret keys: see `ExportBackupResponse.cluster_id`. Empty before release 0.4.0.
 	ClusterId string `protobuf:"bytes,10,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	// With `started_at_ms`: the erasures that were not done then, so the backup may have their data.
 	UnfinishedErasures []*UnfinishedErasure `protobuf:"bytes,11,rep,name=unfinished_erasures,json=unfinishedErasures,proto3" json:"unfinished_erasures,omitempty"`

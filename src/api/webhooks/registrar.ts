@@ -62,7 +62,7 @@ export class Registrar implements WebhookClient {
       knownEvents: 0,
     });
     try {
-      await store.add(subscription, options.durability);
+      await store.add(subscription, { ...task, id: name.taskId }, options.durability);
     } catch (error) {
       // As without a webhook, a retry is acknowledged although a limit has been reached since.
       if (task.id !== '' && (await this.#isInUse(name))) return { id: task.id, isDuplicate: true };
@@ -102,7 +102,7 @@ export class Registrar implements WebhookClient {
     const current = existing.findLast(isReplaced);
     if (current && !current.isDead && isDeepStrictEqual(current.webhook, webhook)) return;
     if (!hasRoom(existing)) throw tooMany(maxPerTask);
-    await store.add(subscription);
+    await store.add(subscription, found.response.task?.task ?? found.response.record?.task);
     // Concurrent registrations have all passed the check above. The order in the mailbox decides between them.
     const all = await this.#subscriptions(found);
     const position = all.findIndex(({ id }) => id === subscription.id);

@@ -10,7 +10,9 @@ import {
 } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Durability } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import { CancelOutcome } from '../../wire/gen/agenthub/v1/session_pb.ts';
+import type { Task } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { TaskSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
+import { derivedFrom } from '../../wire/native/tasks/task-lineage.ts';
 import type { Client } from '../client.ts';
 import type { Seal } from './seal.ts';
 import type { SubscriptionQuota } from './subscription-quota.ts';
@@ -30,8 +32,12 @@ export class SubscriptionStore {
     this.#quota = quota;
   }
 
-  /** Resolves when the subscription is durable. Rejects with `exhausted` if its namespace has too many. */
-  async add(subscription: Subscription, durability?: Durability): Promise<void> {
+  /**
+   * Resolves when the subscription is durable. Rejects with `exhausted` if its namespace has too many.
+   *
+   * @param source the target, if it is stored. An erasure then finds the subscription after the target is gone.
+   */
+  async add(subscription: Subscription, source: Task | undefined, durability?: Durability): Promise<void> {
     const { id, webhook, target } = subscription;
     const isListed = webhook.name !== undefined;
     await this.#quota.reserve(typeOf(target));
@@ -54,7 +60,10 @@ export class SubscriptionStore {
       payload: await this.#seal.close(subscription),
     });
     // The check waits until the owner has read the task, so that a list at any broker includes it.
-    await this.#client.publishTask(task, { checkDuplicate: isListed, ...(durability ? { durability } : {}) });
+    await this.#client.publishTask(source ? derivedFrom(task, source) : task, {
+      checkDuplicate: isListed,
+      ...(durability ? { durability } : {}),
+    });
   }
 
   /** Returns the named subscriptions for all tasks with this id, dead letters included, oldest first. */

@@ -48,7 +48,7 @@ export interface Item {
   readonly parent: TaskName | undefined;
   /** The other tasks that it descends from: its root, a parent that it is detached from, its schedule or its broadcast. */
   readonly origins: readonly TaskName[];
-  /** Set if it is a sub-task or a rerun. */
+  /** Set if it is a sub-task, a rerun or a webhook. */
   readonly lineage?: Lineage | undefined;
   /** Whether it has ancestors besides `parent` and `origins`. */
   readonly hasUnnamedAncestors?: boolean;

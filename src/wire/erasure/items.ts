@@ -79,7 +79,11 @@ export function itemOfTask(
   const metadata = readMetadata(task);
   const blobs = sealed ? [...metadata.blobs, sealed] : metadata.blobs;
   // A webhook says nothing about the state of its target.
-  if (isIn(WEBHOOKS_NAMESPACE, mailbox)) return { ...itemOfName(targetOf(metadata), atMs), blobs };
+  if (isIn(WEBHOOKS_NAMESPACE, mailbox)) {
+    // Its target reports a gap itself.
+    const lineage = metadata.lineage && { ...metadata.lineage, hasGap: false };
+    return { ...itemOfName(targetOf(metadata), atMs), blobs, lineage };
+  }
   return { ...itemOf(mailbox, metadata), isComplete: true, blobs, nodes, atMs, isUnfinished };
 }
 

@@ -1,5 +1,6 @@
 import type { Hub, TaskInput } from '../../../src/client/index.ts';
-import { PermanentError, upload } from '../../../src/client/index.ts';
+import { OUTAGE_RETRY, PermanentError, upload } from '../../../src/client/index.ts';
+import { Broker } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { until } from '../inbox.ts';
 
 /** The tasks of one person. Every field but their mailbox, type, requester and id has the marker. */
@@ -16,6 +17,9 @@ const BACKLOG = 12;
 const filled = (marker: string, bytes: number) => Buffer.alloc(bytes, `${marker} `).toString();
 const aborted = (signal: AbortSignal) =>
   new Promise((resolve) => signal.addEventListener('abort', resolve, { once: true }));
+
+/** The token, the principal and the group with which a person answers, and the user for whom. */
+export const senderOf = ({ marker }: Pick<Person, 'marker'>) => `sender-${marker}`;
 
 /** The fields of all tasks of a person. */
 export function markedFields({ marker }: Person) {
@@ -48,6 +52,36 @@ export async function workOnMarked(hub: Hub): Promise<void> {
         await step(`step-${marker}`, async () => (await emit(marker), filled(marker, 200_000)));
       return task.id.endsWith('asks') ? ask(`question ${marker}`) : marker;
     },
+    // One input is taken, one stays early, and two waits stay open.
+    waits: async (task, { step, emit, cleanup, ask, receive }) => {
+      const marker = task.text();
+      const answerers = [`group:${senderOf({ marker })}`];
+      await cleanup({ to: 'type:nobody', payload: marker });
+      await step(marker, () => filled(marker, 300_000), { key: marker });
+      await emit({ marker });
+      await receive(`first-${marker}`, { answerers });
+      await Promise.all([
+        ask(marker, { answerers, answer: { description: marker } }),
+        receive(marker, { answerers }),
+      ]);
+    },
+    // Leaves a replay warning, and a replay plan that needs a confirmation.
+    compensates: async (task, { step, attempt }) => {
+      const marker = task.text();
+      const fail = () => Promise.reject(Object.assign(new Error(marker), { name: marker, code: marker }));
+      try {
+        await step(marker, fail, attempt === 1 ? {} : { retry: { maxAttempts: 1 } });
+      } finally {
+        await step(`undo-${attempt}`, () => marker);
+      }
+    },
+    outage: (task, { step }) => {
+      const overloaded = Object.assign(new Error(task.text()), {
+        status: 529,
+        headers: { 'retry-after': '3000' },
+      });
+      return step('model', () => Promise.reject(overloaded), { retry: OUTAGE_RETRY });
+    },
     sleeps: async (task, { sleep, emit }) => (await emit(task.text()), sleep(86_400_000)),
     saves: (task, { inputs, suspend }) => suspend(`${inputs.length} ${task.text()}`, task.text()),
     runs: async (task, { emit, progress, signal }) => {
@@ -70,6 +104,12 @@ export async function workOnMarked(hub: Hub): Promise<void> {
     },
   };
   for (const [name, handler] of Object.entries(handlers)) await hub.work(`type:${name}`, handler, options);
+  await hub.workBatch('type:headers', (deliveries, worker) => {
+    for (const delivery of deliveries) {
+      const { payload, contentType, headers } = worker.taskOf(delivery);
+      worker.complete(delivery, { payload, contentType, headers });
+    }
+  });
 }
 
 /** The mailbox of each of a person's top-level tasks, by its id. */
@@ -79,7 +119,7 @@ export type Published = ReadonlyMap<string, string>;
 export async function publishMarked(
   hub: Hub,
   person: Person,
-  { httpUrl, callback }: { httpUrl: string; callback: string },
+  { httpUrl, callback, sender }: { httpUrl: string; callback: string; sender: Hub },
 ): Promise<Published> {
   const { name, marker } = person;
   const published = new Map<string, string>();
@@ -92,6 +132,7 @@ export async function publishMarked(
   };
   await Promise.all([
     add('plain', 'type:echo', 'succeeded'),
+    add('headers', 'type:headers', 'succeeded'),
     add('long', 'type:echo', 'succeeded', { payload: filled(marker, 30_000) }),
     add('kept', 'type:echo', 'succeeded', { keepResult: true, serialKey: marker }),
     add('retained', 'type:echo', 'succeeded', { retain: true, payload: filled(marker, 700_000) }),
@@ -100,6 +141,9 @@ export async function publishMarked(
     add('expired', 'type:nobody', 'dead', { ttlMs: 1 }),
     add('steps', 'type:steps', 'succeeded'),
     add('asks', 'type:steps', 'suspended'),
+    add('waits', 'type:waits', 'suspended'),
+    add('compensates', 'type:compensates', 'dead', { maxAttempts: 2, backoffMs: 1 }),
+    add('outage', 'type:outage', 'delayed'),
     add('sleeps', 'type:sleeps', 'delayed'),
     add('saves', 'type:saves', 'suspended'),
     add('runs', 'type:runs', 'running', { serialKey: marker }).then(() =>
@@ -115,6 +159,21 @@ export async function publishMarked(
     ),
   ]);
   await hub.answer({ mailbox: 'type:saves', id: `${name}-saves` }, `answer ${marker}`);
+  const waits = { mailbox: 'type:waits', id: `${name}-waits` };
+  const content = {
+    value: { case: 'data', value: Buffer.from(marker) },
+    contentType: markedFields(person).contentType,
+  } as const;
+  await sender.call(Broker.method.sendInput, {
+    mailbox: waits.mailbox,
+    taskId: waits.id,
+    inputId: 'bytes',
+    name: 'bytes',
+    content,
+  });
+  for (const input of [`early-${marker}`, `first-${marker}`])
+    await sender.answer(waits, marker, { id: input, name: input, onBehalfOf: senderOf(person) });
+  await until(async () => (await hub.getTask(waits))?.question?.content.text() === marker);
   await publishWithCallback(httpUrl, callback, person);
   published.set(`${name}-webhook`, 'type:nobody');
   const root = { mailbox: 'type:tree', id: `${name}-tree-waits` };

@@ -1,4 +1,7 @@
 import { randomBytes } from 'node:crypto';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { fromBinary, toBinary } from '@bufbuild/protobuf';
 import { expect } from '@jest/globals';
 import type { Erasure, ErasureSelector, Hub } from '../../../src/client/index.ts';
@@ -11,8 +14,9 @@ import { filesWith } from '../files.ts';
 import { until } from '../inbox.ts';
 import { steadyLoad } from '../load/steady-load.ts';
 import { eventually } from '../nats/fixtures.ts';
+import { unmarkedFields } from './marked-fields.ts';
 import type { Person, Published } from './marked-tasks.ts';
-import { markedFields, publishMarked, workOnMarked } from './marked-tasks.ts';
+import { markedFields, publishMarked, senderOf, workOnMarked } from './marked-tasks.ts';
 import { messagesWith, turnOver } from './nats-search.ts';
 import { Site } from './site.ts';
 
@@ -46,8 +50,15 @@ export interface ProofOptions {
 export async function proveErasure({ brokers, selectors }: ProofOptions): Promise<void> {
   await using cleanup = new AsyncDisposableStack();
   const receiver = cleanup.adopt(await new WebhookReceiver().start(), (one) => one.close());
+  const people = selectors.map((name) => ({ name, marker: `${ERASED}${name}` }));
+  const secrets = cleanup.adopt(mkdtempSync(join(tmpdir(), 'agenthub-tokens-')), (dir) =>
+    rmSync(dir, { recursive: true }),
+  );
+  const senders = [KEPT, ...people].map(senderOf);
+  writeFileSync(join(secrets, 'tokens'), senders.map((one) => `${one} ${one} ${one}\n`).join(''));
   const site = cleanup.use(
     new Site({
+      AGENTHUB_AUTH_TOKENS_FILE: join(secrets, 'tokens'),
       AGENTHUB_DATA_CACHE_BYTES: '1MiB',
       AGENTHUB_DATA_SEGMENT_BYTES: '8MiB',
       AGENTHUB_RETENTION_PAYLOAD_GRACE_MS: '3s',
@@ -56,23 +67,28 @@ export async function proveErasure({ brokers, selectors }: ProofOptions): Promis
     }),
   );
   await site.start(brokers);
-  const hubOf = async (agent: string) =>
-    cleanup.adopt(await connect({ address: site.address, agent, logger: false }), (one) =>
+  const hubOf = async (agent: string, token?: string) =>
+    cleanup.adopt(await connect({ address: site.address, agent, token, logger: false }), (one) =>
       one.close({ graceMs: 0 }),
     );
   const [hub, crew] = [await hubOf('operator'), await hubOf('crew')];
   await workOnMarked(crew);
-  const publish = (person: Person) =>
-    publishMarked(hub, person, { httpUrl: site.httpUrl, callback: receiver.origin });
+  const publish = async (person: Person) =>
+    publishMarked(hub, person, {
+      httpUrl: site.httpUrl,
+      callback: receiver.origin,
+      sender: await hubOf('sender', senderOf(person)),
+    });
   const kept = await publish(KEPT);
   const erased = [];
-  for (const name of selectors) {
-    const person = { name, marker: `${ERASED}${name}` };
+  for (const person of people) {
     const published = await publish(person);
-    erased.push({ published, selectors: SELECTORS[name](person, published) });
+    erased.push({ published, selectors: SELECTORS[person.name](person, published) });
   }
   if (brokers > 1) await migrate(hub);
-  const keptBefore = await markedItems(await backup(site), KEPT.marker);
+  const before = await backup(site);
+  expect(unmarkedFields(await itemsOf(before), ERASED)).toEqual([]);
+  const keptBefore = await markedItems(before, KEPT.marker);
   const readErased = () => readAll(hub, site, new Map(erased.flatMap(({ published }) => [...published])));
   const copiesOfMarker = async () => [
     ...filesWith(ERASED, site.dir),
@@ -96,8 +112,9 @@ export async function proveErasure({ brokers, selectors }: ProofOptions): Promis
 
   expect(excerpts(readWhenDeleted)).toEqual([]);
   expect(await copiesOfMarker()).toEqual([]);
-  expect(excerpts(site.output)).toEqual([]);
-  expect(ended.flatMap(({ warnings }) => warnings)).toEqual([]);
+  expect(excerpts(withoutAuditedSenders(site.output))).toEqual([]);
+  const caveats = brokers > 1 ? [expect.stringContaining('the files of the NATS servers')] : [];
+  expect(ended.map(({ warnings }) => warnings)).toEqual(ended.map(() => caveats));
   expect(ended[0]!.tasks).toBe(dryRun.tasks);
   expect(await load.stop()).toBeGreaterThan(0);
   if (brokers > 1) await site.rebuildIndex();
@@ -145,7 +162,7 @@ async function readAll(hub: Hub, site: Site, published: Published): Promise<stri
   );
   const texts = await Promise.all([
     eventually(() => Array.fromAsync(hub.search({ text: ERASED }), ({ task }) => task.text())),
-    ...['/v1/tasks', ...paths].map(read),
+    ...['/v1/tasks', '/v1/unfinished-tasks', ...paths].map(read),
   ]);
   return texts.join('\n');
 }
@@ -181,7 +198,7 @@ async function finishKept(hub: Hub, crew: Hub, kept: Published): Promise<void> {
   const found = await eventually(() =>
     Array.fromAsync(hub.search({ headers: { user: `user-${marker}` }, states: ['succeeded'] })),
   );
-  const succeeded = ['kept', 'large-result', 'long', 'plain', 'retained', 'steps', 'tree'];
+  const succeeded = ['headers', 'kept', 'large-result', 'long', 'plain', 'retained', 'steps', 'tree'];
   expect(found.map(({ task }) => task.id).sort()).toEqual(succeeded.map((kind) => `kept-${kind}`));
   const asks = { mailbox: 'type:steps', id: 'kept-asks' };
   await hub.answer(asks, 'yes');
@@ -195,6 +212,11 @@ async function finishKept(hub: Hub, crew: Hub, kept: Published): Promise<void> {
   });
   await until(() => waiting.size === 0);
   expect(new Set(delivered)).toEqual(new Set([marker]));
+}
+
+/** The audit log must keep who has answered, and for whom. */
+function withoutAuditedSenders(output: string): string {
+  return output.replace(/^.*\baudit\b.*$/gm, (line) => line.replaceAll(senderOf({ marker: ERASED }), ''));
 }
 
 /** The surroundings of the first markers in a text. */

@@ -3,6 +3,8 @@ import type { MessageInitShape } from '@bufbuild/protobuf';
 import { create, toBinary } from '@bufbuild/protobuf';
 import { describe, expect, test } from '@jest/globals';
 import { digestList } from '../../../../src/core/erasure/digest.ts';
+import type { Ancestor } from '../../../../src/core/erasure/lineage.ts';
+import { lineageBelow, MAX_FINGERPRINTS } from '../../../../src/core/erasure/lineage.ts';
 import type { Selector } from '../../../../src/core/erasure/selector.ts';
 import { hashSelector } from '../../../../src/core/erasure/selector.ts';
 import type { Item, Sweep } from '../../../../src/core/erasure/sweep.ts';
@@ -14,6 +16,7 @@ import { itemOfEntry, itemOfResult, itemOfTask } from '../../../../src/wire/eras
 import { ResultSchema, TaskSchema } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { ERASED } from '../../../../src/wire/native/tasks/result.ts';
 import { withoutLabels, writeLabels } from '../../../../src/wire/native/tasks/task-labels.ts';
+import { readLineage, writeLineage } from '../../../../src/wire/native/tasks/task-lineage.ts';
 import { encodeEntry, entryHead } from '../../../../src/wire/records/entry.ts';
 import { movedEntry } from '../../../../src/wire/records/moved-entry.ts';
 import { writeTreeMessage } from '../../../../src/wire/records/tree-message.ts';
@@ -64,6 +67,14 @@ function remaining(selector: Selector, items: Item[], more: Partial<Sweep>, size
   }
   return items.map((item) => item.task.id);
 }
+
+const lineageOf = (parent: Partial<Ancestor>) =>
+  lineageBelow({ mailbox: 'm', to: 'm', id: 'a', contextId: '', headers: {}, ...parent }, undefined);
+const child = (id: string, parent: Partial<Ancestor>): Item => ({
+  ...task({ id, parent: below(parent.id ?? 'a') }),
+  lineage: lineageOf(parent),
+});
+const RUN = 's@2026-01-01T00:00:00Z';
 
 const ledger = (...ids: string[]) => ids.map((id, at) => ({ mailbox: 'm', id, number: at + 1, parent: at }));
 const webhook = { id: 'w', type: 'webhook:default', headers: { mailbox: 'm', task: 'a' } };
@@ -176,10 +187,43 @@ test.each<[string, Selector, Item[], string[], Partial<Sweep>]>(
       ['a'],
       { deletedAtMs: 200 },
     ],
+    ['a sub-task whose parent is gone', ANN, [child('b', { headers }), child('c', { id: 'other' })], ['c']],
+    [
+      "no sub-task of another user's task with the same id",
+      ANN,
+      [task({ id: 'a', headers }), child('b', { headers: { user: 'bob' } })],
+      ['b'],
+    ],
+    [
+      'a sub-task of a run from before its schedule had the header',
+      ANN,
+      [task({ id: 's', headers }), task({ id: RUN }), child('b', { id: RUN })],
+      [],
+    ],
     ['nothing in a dry run', ANN, [task({ id: 'a', headers })], ['a'], { deletes: false }],
   ].map(([name, selector, items, left, more = {}]) => [name, selector, items, left, more]),
 )('an erasure deletes %s', (_, selector, items, left, more) => {
   for (const size of [1, 1000]) expect(remaining(selector, items, more, size)).toEqual(left);
+});
+
+describe('a lineage', () => {
+  test('has a pinned format, and stays with the result of its task', () => {
+    const [stored, labels] = [new ByteWriter(), new ByteWriter()];
+    writeLineage(stored, lineageOf({ headers }));
+    writeLabels(labels, stored.written(), false);
+    expect(stored.take().toString('hex')).toBe('8a021900de1bb2b68b2fe4af9b351f668fd024a34ce897ed0e2055dc');
+    expect(itemOfResult(labels.take())!.lineage).toEqual(lineageOf({ headers }));
+  });
+
+  test('has a gap if the ancestors have too many headers', () => {
+    const many = Array.from({ length: MAX_FINGERPRINTS }, (_, number) => [`h${number}`, 'v']);
+    expect(lineageOf({ headers: Object.fromEntries(many.slice(1)) }).hasGap).toBe(false);
+    expect(lineageOf({ headers: Object.fromEntries(many) }).hasGap).toBe(true);
+  });
+
+  test.each(['8a0200', '8a02020000', '880201'])('is ignored if it is malformed: %s', (hex) => {
+    expect(readLineage(Buffer.from(hex, 'hex'), false)).toBeUndefined();
+  });
 });
 
 describe('a stored result', () => {

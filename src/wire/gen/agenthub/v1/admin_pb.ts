@@ -474,7 +474,7 @@ export type ReplayDeadLettersResponse = Message<"agenthub.v1.ReplayDeadLettersRe
   budget: bigint;
 
   /**
-   * Set if a replayed task or one of its sub-tasks has steps and began over 24 hours ago: a service may have forgotten the
+   * Set if a replayed task may have had an effect, and began over 24 hours ago: a service may have forgotten the
    * idempotency key of a step that runs again. It is about the first such task.
    *
    * @generated from field: string warning = 8;
@@ -1282,7 +1282,7 @@ export type BackupItem = Message<"agenthub.v1.BackupItem"> & {
   } | { case: undefined; value?: undefined };
 
   /**
-   * With `started_at_ms` and `task_token_keys`: see `ExportBackupResponse.cluster_id`. Empty before release 0.4.0.
+   * With the secret keys: see `ExportBackupResponse.cluster_id`. Empty before release 0.4.0.
    *
    * @generated from field: string cluster_id = 10;
    */
