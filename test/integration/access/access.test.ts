@@ -42,7 +42,7 @@ import { download, upload } from '../../support/clients/uploads.ts';
  * - `tenant`, `tenantAdmin`: like `allowed` and `admin`, in the namespace `acme`.
  * - `foreign`: is `other`, and names the namespace `acme`.
  * - `overQuota`: like `tenant`, in a namespace whose limits are all 0.
- * - `user`: has `be: ['#caller']`, and a token with the name `mine`.
+ * - `user`: has `be: ['#caller']`, and a token with the name `mine`. Its lists have only its own tasks.
  * - `noTenant`: a JWT without its tenant claim, in a group that may do everything.
  *
  * Outcomes: 401 unauthenticated, 403 permission denied, 429 quota exhausted. `ok` is a success, or an error that does
@@ -58,7 +58,7 @@ const TABLE = `
 /agenthub.v1.Broker/GetTask (in mine)                   401   401    401      403    ok       ok     ok      ok           403      ok         403   403
 /agenthub.v1.Broker/GetTaskTree (in mine)               401   401    401      403    ok       ok     ok      ok           403      ok         403   403
 /agenthub.v1.Broker/CancelTask (in mine)                401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-/agenthub.v1.Broker/ListTasks (in mine)                 401   401    401      403    ok       ok     ok      ok           403      ok         403   403
+/agenthub.v1.Broker/ListTasks (in mine)                 401   401    401      403    ok       ok     ok      ok           403      ok         ok    403
 /agenthub.v1.Broker/WatchTasks (in mine)                401   401    401      403    ok       ok     ok      ok           403      ok         403   403
 /agenthub.v1.Broker/ReadEvents (in mine)                401   401    401      403    ok       ok     ok      ok           403      ok         403   403
 /agenthub.v1.Broker/ReadJournal (in mine)               401   401    401      403    ok       ok     ok      ok           403      ok         403   403
@@ -165,7 +165,7 @@ GET /v1/overview                                        401   401    401      40
 GET /v1/flows                                           401   401    401      403    ok       ok     ok      ok           403      ok         403   403
 DELETE /v1/mailboxes/{mailbox}/tasks                    401   401    401      403    ok       ok     ok      ok           403      ok         403   403
 GET /v1/dead-letter-groups (of mine)                    401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-GET /v1/mailboxes/{mailbox}/dead-letters                401   401    401      403    ok       ok     ok      ok           403      ok         403   403
+GET /v1/mailboxes/{mailbox}/dead-letters                401   401    401      403    ok       ok     ok      ok           403      ok         ok    403
 DELETE /v1/mailboxes/{mailbox}/dead-letters             401   401    401      403    ok       ok     ok      ok           403      ok         403   403
 POST /v1/mailboxes/{mailbox}/dead-letters/replay        401   401    401      403    ok       ok     ok      ok           403      ok         403   403
 POST /v1/mailboxes/{mailbox}/pause                      401   401    401      403    ok       ok     ok      ok           403      ok         403   403
@@ -183,7 +183,7 @@ DELETE /v1/mailboxes/{mailbox}/card                     401   401    401      40
 GET /v1/mailboxes/{mailbox}/demand                      401   401    401      403    ok       ok     ok      ok           403      ok         403   403
 GET /v1/openapi.json                                    ok    ok     ok       ok     ok       ok     ok      ok           ok       ok         ok    ok
 MCP list_agents                                         401   401    401      403    ok       ok     ok      ok           403      429        403   403
-MCP list_tasks (of mine)                                401   401    401      403    ok       ok     ok      ok           403      429        403   403
+MCP list_tasks (of mine)                                401   401    401      403    ok       ok     ok      ok           403      429        ok    403
 MCP ask_agent (to mine)                                 401   401    401      403    ok       ok     ok      ok           403      429        403   403
 MCP get_result (from mine)                              401   401    401      403    ok       ok     ok      ok           403      429        403   403
 MCP repeat_task (to mine)                               401   401    401      403    ok       ok     ok      ok           403      429        403   403
@@ -191,7 +191,7 @@ MCP cancel_task (in mine)                               401   401    401      40
 MCP answer_question (in mine)                           401   401    401      403    ok       ok     ok      ok           403      429        403   403
 /mcp tools/list (those it may see)                      401   401    401      ok     ok       ok     ok      ok           403      ok         ok    403
 /mcp list_agents                                        401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-/mcp list_tasks (of mine)                               401   401    401      403    ok       ok     ok      ok           403      ok         403   403
+/mcp list_tasks (of mine)                               401   401    401      403    ok       ok     ok      ok           403      ok         ok    403
 /mcp ask_agent (to mine)                                401   401    401      403    ok       ok     ok      ok           403      429        403   403
 /mcp get_result (from mine)                             401   401    401      403    ok       ok     ok      ok           403      ok         403   403
 /mcp repeat_task (to mine)                              401   401    401      403    ok       ok     ok      ok           403      429        403   403
@@ -200,7 +200,7 @@ MCP answer_question (in mine)                           401   401    401      40
 A2A card                                                401   401    401      403    ok       ok     ok      ok           403      ok         403   403
 A2A SendMessage                                         401   401    401      403    ok       ok     ok      ok           403      429        403   403
 A2A SendStreamingMessage                                401   401    401      403    ok       ok     ok      ok           403      429        403   403
-A2A ListTasks                                           401   401    401      403    ok       ok     ok      ok           403      ok         403   403
+A2A ListTasks                                           401   401    401      403    ok       ok     ok      ok           403      ok         ok    403
 A2A GetTask                                             401   401    401      404    ok       ok     404     404          403      404        404   403
 A2A CancelTask                                          401   401    401      404    ok       ok     404     404          403      404        404   403
 A2A SubscribeToTask                                     401   401    401      404    ok       ok     404     404          403      404        404   403
@@ -601,7 +601,7 @@ function tool(name: string, args: Record<string, unknown>): Readonly<Record<stri
 /** A refused caller gets a status; a refused tool call gets text. */
 function mcpOverHttp(method: string, params: object): Call {
   return async (token) => {
-    const query = `wait=0&agent=${token === OTHER ? 'theirs' : 'mine'}`;
+    const query = `wait=0&agent=${agentOf(token)}`;
     const response = await fetch(`http://127.0.0.1:${hub.embedded.httpPort}/mcp?${query}`, {
       method: 'POST',
       headers: {
@@ -622,7 +622,7 @@ function mcpOverHttp(method: string, params: object): Call {
 function connectionOf(credentials: string | undefined): Promise<Hub> {
   const [token, namespace] = credentials?.split(' ') ?? [];
   const address = `127.0.0.1:${hub.embedded.grpcPort}`;
-  const agent = token === OTHER ? 'theirs' : 'mine';
+  const agent = agentOf(token);
   return connections.getOrInsertComputed(credentials, () =>
     connect({ address, agent, token, namespace, env: {}, logger: false, connectTimeoutMs: 5000 }),
   );
@@ -733,6 +733,11 @@ function httpCall(
     outgoing.on('error', reject);
     outgoing.end(content);
   });
+}
+
+function agentOf(token: string | undefined): string {
+  if (token === USER) return 'token:mine';
+  return token === OTHER ? 'theirs' : 'mine';
 }
 
 function headers(token: string | undefined): Record<string, string> {

@@ -43,7 +43,7 @@ beforeAll(async () => {
   await broker.start();
   worker = await hubOf(await user('worker', { groups: ['admins'] }));
   await worker.work('type:hr', async (_task, { ask }) => void (await ask('Go on?')), {
-    card: { description: 'Asks.' },
+    description: 'Asks.',
   });
   await worker.work('type:whoami', ({ requester }) => requester);
 });
@@ -95,7 +95,18 @@ describe("be: ['#caller']", () => {
     expect((await call(token, `${TASKS}/${id}/input`, 'yes')).status).toBe(200);
     expect(JSON.parse((await publish(owner)).text).state).toBe('succeeded');
     expect((await publish(other)).status).toBe(409);
-    expect((await call(other, `${TASKS}/${id}/result`)).status).toBe(403);
+    expect((await call(other, `${TASKS}/${id}/result`)).status).toBe(404);
+  });
+
+  test('the dead letters of a mailbox are listed only for their user', async () => {
+    await worker.work('type:broken', () => Promise.reject(new Error('broken')));
+    const [owner, other] = [await user('gil'), await user('hal')];
+    const { id } = JSON.parse(
+      (await call(owner, '/v1/mailboxes/type:broken/tasks?maxAttempts=1&wait=30s', '')).text,
+    );
+    const list = '/v1/mailboxes/type:broken/dead-letters';
+    expect((await call(owner, list)).text).toContain(id);
+    expect(await call(other, list)).toEqual({ status: 200, text: expect.not.stringContaining(id) });
   });
 
   test('only one of several concurrent users gets an id', async () => {

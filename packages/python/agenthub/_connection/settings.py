@@ -65,6 +65,9 @@ def resolve_settings(
         namespace=value_of(env, "AGENTHUB_CLIENT_NAMESPACE")
         if namespace is None
         else checked_name(namespace, "namespace"),
+        has_credentials=bool(token_from(env)() if token is None else token)
+        or isinstance(tls, grpc.ChannelCredentials)
+        or bool(value_of(env, TLS_FILES[-1])),
     )
 
 

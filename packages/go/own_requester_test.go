@@ -1,0 +1,28 @@
+package agenthub
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+)
+
+func TestClientWithoutAgentRequestsAsItsUser(t *testing.T) {
+	const token = "the-token-of-a-user"
+	file := func(text string) string {
+		path := filepath.Join(t.TempDir(), "file")
+		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return path
+	}
+	policy := file("rules: [{who: ['token:*'], be: ['#caller'], publish: ['*']}, {who: [loopback], be: ['*'], work: ['*']}]")
+	b := startBroker(t, "--auth-tokens-file", file(token+" ann"), "--auth-policy-file", policy)
+	worker, _ := connectWithLog(t, b.address, "worker")
+	startWorker(t, worker, "type:think", echo, nil)
+	t.Setenv("AGENTHUB_CLIENT_TOKEN", token)
+	user, _ := connectWithLog(t, b.address, "")
+	mustRequest(t, user, TaskInput{To: "type:think"})
+	if user.agent != "token:ann" {
+		t.Error(user.agent)
+	}
+}
