@@ -1699,6 +1699,11 @@ spec:
                                 type: string
                                 minLength: 1
                                 maxLength: 512
+                            mcpAuthorizationServer:
+                              description: Where MCP clients sign in, if not at `issuer`. Needs an image of 0.4.0.
+                              type: string
+                              minLength: 1
+                              maxLength: 2048
                       required:
                         - issuer
                     serviceAccounts:
@@ -2254,6 +2259,9 @@ spec:
                       type: string
                       format: date-time
                       description: When a Job restored that backup, or found it restored.
+                    warning:
+                      description: What you must repeat, because the backup predates it.
+                      type: string
                   required:
                     - backup
                     - completionTime
