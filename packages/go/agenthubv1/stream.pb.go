@@ -2488,8 +2488,10 @@ type JournalSummary struct {
 	// The distinct senders of the named inputs in `early_inputs` and `waits`.
 	Senders []*InputSender `protobuf:"bytes,11,rep,name=senders,proto3" json:"senders,omitempty"`
 	// The number and the size of all inputs that have arrived early. They have their own limits.
-	EarlyCount    uint32 `protobuf:"varint,12,opt,name=early_count,json=earlyCount,proto3" json:"early_count,omitempty"`
-	EarlyBytes    uint64 `protobuf:"varint,13,opt,name=early_bytes,json=earlyBytes,proto3" json:"early_bytes,omitempty"`
+	EarlyCount uint32 `protobuf:"varint,12,opt,name=early_count,json=earlyCount,proto3" json:"early_count,omitempty"`
+	EarlyBytes uint64 `protobuf:"varint,13,opt,name=early_bytes,json=earlyBytes,proto3" json:"early_bytes,omitempty"`
+	// In replay version 1: a question has had answerers.
+	HasAnswerers  bool `protobuf:"varint,14,opt,name=has_answerers,json=hasAnswerers,proto3" json:"has_answerers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2613,6 +2615,13 @@ func (x *JournalSummary) GetEarlyBytes() uint64 {
 		return x.EarlyBytes
 	}
 	return 0
+}
+
+func (x *JournalSummary) GetHasAnswerers() bool {
+	if x != nil {
+		return x.HasAnswerers
+	}
+	return false
 }
 
 type WaitSummary struct {
@@ -3572,7 +3581,7 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\vRoutedInput\x12\x17\n" +
 	"\aid_hash\x18\x01 \x01(\x06R\x06idHash\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\rR\x04node\x12\x14\n" +
-	"\x05event\x18\x03 \x01(\rR\x05event\"\xd0\x04\n" +
+	"\x05event\x18\x03 \x01(\rR\x05event\"\xf5\x04\n" +
 	"\x0eJournalSummary\x12\x1b\n" +
 	"\thas_steps\x18\x01 \x01(\bR\bhasSteps\x120\n" +
 	"\x14attempts_at_progress\x18\x02 \x01(\rR\x12attemptsAtProgress\x12\x1d\n" +
@@ -3591,7 +3600,8 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\vearly_count\x18\f \x01(\rR\n" +
 	"earlyCount\x12\x1f\n" +
 	"\vearly_bytes\x18\r \x01(\x04R\n" +
-	"earlyBytes\"\x99\x03\n" +
+	"earlyBytes\x12#\n" +
+	"\rhas_answerers\x18\x0e \x01(\bR\fhasAnswerers\"\x99\x03\n" +
 	"\vWaitSummary\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12)\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x15.agenthub.v1.WaitKindR\x04kind\x12\x1d\n" +

@@ -53,7 +53,7 @@ function levelOf(
 ): number | undefined {
   const tree = ledger && decodeLedger(ledger);
   if (tree?.budget ?? tree?.nodes.some(({ hasSteps }) => hasSteps)) return REPLAY_LEVEL;
-  if (journal?.header ?? events.some(needsReplayLevel)) return REPLAY_LEVEL;
+  if (journal?.header ?? journal?.hasAnswerers ?? events.some(needsReplayLevel)) return REPLAY_LEVEL;
   return (journal ?? sealed ?? events.some(needsJournal)) ? JOURNAL_LEVEL : undefined;
 }
 

@@ -25,6 +25,7 @@ export interface JournalSummary {
   readonly waits?: readonly TaskWait[] | undefined;
   /** The totals of all inputs that have arrived early. */
   readonly early?: { readonly count: number; readonly bytes: number } | undefined;
+  readonly hasAnswerers?: boolean | undefined;
   readonly keepsOutput?: boolean | undefined;
   readonly warnings?: readonly ReplayWarning[] | undefined;
   readonly replayPlan?: ReplayPlan | undefined;

@@ -23,6 +23,7 @@ export function encodeSummary(summary: JournalSummary): Uint8Array {
     earlyCount: summary.early?.count ?? 0,
     earlyBytes: BigInt(summary.early?.bytes ?? 0),
     keepsOutput,
+    hasAnswerers: summary.hasAnswerers ?? false,
     warnings: [...warnings],
     replayPlan: replayPlan && { ...replayPlan, discard: [...replayPlan.discard] },
   });
@@ -44,6 +45,7 @@ export function decodeSummary(bytes: Uint8Array): JournalSummary {
     waits: waits.length > 0 ? waits.map((wait) => taskWaitOf(wait, senders)) : undefined,
     early:
       summary.earlyCount > 0 ? { count: summary.earlyCount, bytes: Number(summary.earlyBytes) } : undefined,
+    ...(summary.hasAnswerers && { hasAnswerers: true }),
     keepsOutput: summary.keepsOutput || undefined,
     warnings: warnings.length > 0 ? warnings.map(warningOf) : undefined,
     replayPlan: replayPlan && planOf(replayPlan),

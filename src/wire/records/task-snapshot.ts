@@ -76,7 +76,7 @@ const Tag = {
   journal: 10,
   sealed: 11,
   cleanups: 13,
-  /** Instead of `journal` for replay version 2, so that release 0.3.0 refuses the task. */
+  /** Instead of `journal` for replay version 2 or answerers, so that release 0.3.0 refuses the task. */
   versionedJournal: 15,
 } as const;
 
@@ -247,7 +247,9 @@ export function writeExtensions(
   if (failures) field(Tag.failures, () => to.bytes(failures));
   if (offloaded) field(Tag.offloaded, () => writeOffloaded(to, offloaded));
   if (journal)
-    field(journal.header ? Tag.versionedJournal : Tag.journal, () => to.bytes(encodeSummary(journal)));
+    field(journal.header || journal.hasAnswerers ? Tag.versionedJournal : Tag.journal, () =>
+      to.bytes(encodeSummary(journal)),
+    );
   if (sealed) field(Tag.sealed, () => to.bytes(encodeSealed(sealed)));
   if (cleanups) field(Tag.cleanups, () => writeCleanups(to, cleanups));
 }

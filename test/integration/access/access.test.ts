@@ -67,7 +67,7 @@ const TABLE = `
 /agenthub.v1.Broker/ReadWaitEnds (on mine)              401   401    401      403    ok       ok     ok      ok           403      ok         403   403
 /agenthub.v1.Broker/WakeTask (in mine)                  401   401    401      403    ok       ok     ok      ok           403      ok         403   403
 /agenthub.v1.Broker/SendInput (in mine)                 401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-/agenthub.v1.Broker/SendInput with answerers (allowed)  401   401    401      403    ok       403    404     404          403      404
+/agenthub.v1.Broker/SendInput with answerers (allowed)  401   401    401      403    ok       403    404     404          403      404        403   403
 /agenthub.v1.Broker/SearchTasks (of mine)               401   401    401      403    ok       ok     ok      ok           403      ok         403   403
 /agenthub.v1.Broker/Locate (mine)                       401   401    401      403    ok       ok     ok      ok           403      ok         403   403
 /agenthub.v1.Broker/DescribeCluster                     401   401    401      403    ok       ok     ok      ok           403      ok         403   403

@@ -245,7 +245,7 @@ test('early inputs keep their senders through a restart and a restore, and on ev
     'token:customer',
     'token:customer',
   ]);
-  expect(await task.steps('after=4')).toEqual(await task.steps());
+  expect(await task.steps('pageToken=4')).toEqual(await task.steps());
   expect((await task.send('customer', 'name=paid')).status).toBe(403);
 });
 

@@ -309,7 +309,7 @@ describe('input and cancellation', () => {
     expect([reply.status, reply.json]).toEqual([200, { number: 3, duplicate: false }]);
     expect((await eventsOf(task, '?after=1')).slice(0, 2)).toEqual([
       { id: 2, event: 'question', data: { text: 'Which one?', at: TIME } },
-      { id: 3, event: 'input', data: { id: 'i1', ...content, at: TIME } },
+      { id: 3, event: 'input', data: { id: 'i1', ...content, at: TIME, answeredBy: 'loopback' } },
     ]);
   });
 

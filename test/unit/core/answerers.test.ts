@@ -2,6 +2,7 @@ import { expect, test } from '@jest/globals';
 import { checkAnswerers, mayAnswer } from '../../../src/core/answerers.ts';
 import { NO_JOURNAL } from '../../../src/core/shard/journal-summary.ts';
 import { decodeSummary, encodeSummary } from '../../../src/wire/records/journal-summary.ts';
+import { decodeExtensions, encodeExtensions } from '../../../src/wire/records/task-snapshot.ts';
 
 const sender = (name: string, groups: string[] = [], hasUnknownGroups = false) => ({
   name,
@@ -38,6 +39,14 @@ test.each([
   [Array(33).fill('*')],
 ])('%j are malformed', (answerers) => {
   expect(() => checkAnswerers(answerers)).toThrow(/answerers/);
+});
+
+test('a journal of replay version 1 with answerers has the tag that release 0.3.0 refuses', () => {
+  const encoded = (more: object) => encodeExtensions({ journal: { ...NO_JOURNAL, ...more } });
+  const restricted = encoded({ hasAnswerers: true });
+  expect(restricted[0]).toBe(encoded({ header: { replayVersion: 2, keyNamespace: '' } })[0]);
+  expect(restricted[0]).not.toBe(encoded({})[0]);
+  expect(decodeExtensions(restricted).journal).toMatchObject({ hasAnswerers: true });
 });
 
 test('a summary stores each sender once', () => {

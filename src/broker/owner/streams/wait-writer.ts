@@ -139,6 +139,7 @@ export class WaitWriter {
       timeoutAtMs,
     });
     batch.add({ case: 'question', value: question });
+    if (answerers.length > 0) batch.update({ hasAnswerers: true });
     return { question };
   }
 
