@@ -58,6 +58,27 @@ export function testDecisions(fixture: ConsoleFixture): void {
     await fixture.own.expectTask(task, { result: { text: 'true,false,false' } });
   });
 
+  test('an answer does not reach a new task that has the id of the shown task', async () => {
+    const { own } = fixture;
+    await work();
+    const task = await asking('order', '5 euros?');
+    const page = await fixture.open('questions');
+    await named(page, 'button', 'Yes').waitFor();
+    // The list was loaded when an earlier task had this id.
+    const list = await own.get('/v1/unfinished-tasks?actions=true');
+    Object.assign(list.tasks[0], { acceptedAt: new Date(0).toISOString() }).question.text = '1 euro?';
+    await page.route(/unfinished-tasks/, (route) => route.fulfill({ json: list }));
+    try {
+      await poll(page);
+      await expectText(page.locator('[data-kind=question]'), '1 euro?');
+      await press(page, 'Yes');
+      await expectText(page.getByRole('alert'), 'another task has this id now');
+      await own.expectTask(task, { state: 'suspended' });
+    } finally {
+      await page.unrouteAll();
+    }
+  });
+
   test('a row that moves under the pointer needs another click', async () => {
     await fixture.own.publish('b', 'one');
     const page = await fixture.open('mailboxes');
@@ -77,6 +98,8 @@ export function testDecisions(fixture: ConsoleFixture): void {
       ['Refund for שרה 9 200 euros', '9 200'],
       ['محمد -500 euros on the account', '-500'],
       ['האם להחזיר ללקוחה 9 300 שקלים?', '9 300'],
+      ['The note of the customer is: החזר 9 400 שקלים', '9 400'],
+      ['האם להחזיר את הכסף אל müller@a.de היום?', 'müller@a.de'],
     ] as const;
     await work();
     for (const [question, amount] of amounts) await asking(`for${amount}`, question);

@@ -19,6 +19,7 @@ import { useNow } from '../../components/time.tsx';
 import { duration } from '../../format.ts';
 import { UserText } from '../../components/user-text.tsx';
 import { visibleText } from '../../components/visible-text.ts';
+import { showToast } from '../../components/toast.tsx';
 
 /** More choices than this are a list instead of buttons. */
 const MAX_BUTTONS = 8;
@@ -82,8 +83,11 @@ async function checkSameTask({ mailbox, id, acceptedAt }: Task): Promise<void> {
       if (statusOf(error) !== 404) throw error;
     },
   );
-  if (current && !current.finishedAt && current.acceptedAt !== acceptedAt)
-    throw new Error('The answer was not sent, because another task has this id now. Read its question.');
+  if (!current || current.finishedAt || current.acceptedAt === acceptedAt) return;
+  const reason = 'The answer was not sent, because another task has this id now. Read its question.';
+  // The next update replaces the form, and its error with it.
+  showToast(reason);
+  throw new Error(reason);
 }
 
 interface Sender {

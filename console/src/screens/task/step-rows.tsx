@@ -130,13 +130,13 @@ function StepResult({ task, step }: { readonly task: Task; readonly step: TaskSt
   const query = usePolled('/v1/mailboxes/{mailbox}/tasks/{id}/steps/{number}', { path }, { frozen: true });
   return (
     <Loaded query={query}>
-      {({ result, answerers, answeredBy, onBehalfOf, endedAt }) =>
+      {({ result, answerers, answeredBy, onBehalfOf, answeredAt }) =>
         result ? (
           <div className="entry" data-kind="result">
             <small>{step.kind === 'step' ? 'Result' : 'Answer'}</small>
             <ContentView content={result} />
             <Answerers patterns={answerers} />
-            <Sender answeredBy={answeredBy} onBehalfOf={onBehalfOf} at={endedAt} />
+            <Sender answeredBy={answeredBy} onBehalfOf={onBehalfOf} at={answeredAt} />
           </div>
         ) : (
           <p className="muted">The broker no longer stores this result.</p>
