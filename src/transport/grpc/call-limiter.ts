@@ -11,6 +11,7 @@ import { statusOf } from '../../obs/internal-errors.ts';
 import type { Clock } from '../../std/clock.ts';
 import { limitReached } from '../../std/errors.ts';
 import type { Connection } from './connections.ts';
+import { exceedsHeaderLimit, refuseHeaders } from './header-limit.ts';
 import type { LimitReporter } from './limit-reporter.ts';
 import type { BudgetedCall, MemoryLimits } from './memory-budget.ts';
 import { CALL_BYTES, MemoryBudget } from './memory-budget.ts';
@@ -32,6 +33,7 @@ interface Context {
 
 /** A stream that grpc-js is about to handle. */
 interface NewStream {
+  readonly hasOversizedHeaders: boolean;
   readonly connection: Connection;
   readonly stream: ServerHttp2Stream;
   readonly compressed: boolean;
@@ -77,6 +79,7 @@ export class CallLimiter {
       stream,
       compressed: isCompressed(headers),
       authorization: headers.authorization,
+      hasOversizedHeaders: exceedsHeaderLimit(headers),
     };
   }
 
@@ -87,6 +90,7 @@ export class CallLimiter {
     // Node before 24.3 may not publish streams.
     if (opened === undefined) return new ServerInterceptingCall(call);
     const { connection, stream, compressed } = opened;
+    if (opened.hasOversizedHeaders) return refuseHeaders(call, stream, this.#context.clock);
     const limited = new LimitedCall(this.#context, opened, method, call, this.#sequence++);
     this.#calls.add(limited);
     connection.calls++;

@@ -1,9 +1,12 @@
+import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
+import { connect as connectHttp2, constants } from 'node:http2';
 import { connect as connectTcp } from 'node:net';
 import type { Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { gzipSync } from 'node:zlib';
+import { status } from '@grpc/grpc-js';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from '@jest/globals';
 import { Broker } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { pathOf } from '../../../src/wire/native/service.ts';
@@ -158,17 +161,34 @@ describe('frame floods', () => {
 });
 
 describe('oversized input', () => {
-  /** Whether the only call of a connection gets a response, rather than a reset or a disconnect. */
-  async function answered(connection: RawConnection): Promise<boolean> {
-    await until(
-      () => connection.isClosed || connection.frames.has(Frame.headers) || connection.frames.has(Frame.reset),
-    );
-    return connection.frames.has(Frame.headers);
+  /** Completes the only call of a connection. If the broker had accepted its headers, the call would get a response. */
+  async function expectRefusedHeaders(connection: RawConnection): Promise<void> {
+    await connection.write(frame(Frame.data, END_STREAM, 1, grpcMessage(Buffer.alloc(0))));
+    const { frames, errorCodes } = connection;
+    await until(() => connection.isClosed || frames.has(Frame.headers) || errorCodes.length > 0);
+    expect({ hasResponse: frames.has(Frame.headers), code: errorCodes[0] }).toEqual({
+      hasResponse: false,
+      code: constants.NGHTTP2_ENHANCE_YOUR_CALM,
+    });
+  }
+
+  async function expectTooLarge(message: Buffer, headers = []): Promise<void> {
+    const session = connectHttp2(`http://127.0.0.1:${port}`);
+    try {
+      const call = session.request(Object.fromEntries(callHeaders(PUBLISH, headers)));
+      const [response] = await once(call.end(message), 'response');
+      expect(response).toMatchObject({
+        'grpc-status': String(status.RESOURCE_EXHAUSTED),
+        'grpc-message': expect.stringContaining('larger'),
+      });
+    } finally {
+      session.destroy();
+    }
   }
 
   test('oversized headers are refused', async () => {
     for (const fields of [
-      [['x-large', 'y'.repeat(100_000)] as const],
+      ['x-large', 'x-larger'].map((name) => [name, 'y'.repeat(50_000)] as const),
       Array.from({ length: 1000 }, (_, index) => [`x-${index}`, 'y'] as const),
     ]) {
       const connection = await attacker();
@@ -181,8 +201,16 @@ describe('oversized input', () => {
         const flags = index === parts.length - 1 ? END_HEADERS : 0;
         await connection.write(frame(index === 0 ? Frame.headers : Frame.continuation, flags, 1, each));
       }
-      await answered(connection);
+      await expectRefusedHeaders(connection);
     }
+  });
+
+  test('a single header above the limit of HPACK ends its connection', async () => {
+    const connection = await attacker();
+    const block = headerBlock(callHeaders(PUBLISH, [['x-large', 'y'.repeat(100_000)]]));
+    await connection.write(frame(Frame.headers, 0, 1, block.subarray(0, 16_384)));
+    await until(() => connection.isClosed || connection.errorCodes.length > 0);
+    expect(connection.errorCodes[0]).toBe(constants.NGHTTP2_COMPRESSION_ERROR);
   });
 
   test('an HPACK bomb is refused', async () => {
@@ -191,20 +219,17 @@ describe('oversized input', () => {
     // The first entry of the dynamic table has the index 62 (https://www.rfc-editor.org/rfc/rfc7541#section-2.3.3).
     const block = Buffer.concat([headerBlock(callHeaders(PUBLISH)), large, Buffer.alloc(12_000, 0x80 | 62)]);
     await connection.write(frame(Frame.headers, END_HEADERS, 1, block));
-    await answered(connection);
+    await expectRefusedHeaders(connection);
   });
 
   test('a message that announces more than the limit is refused with a status', async () => {
-    for (const length of [9 * MIB, 0xffffffff]) {
-      const connection = await attacker();
-      await connection.call(1, PUBLISH);
-      await connection.write(frame(Frame.data, 0, 1, grpcMessage(Buffer.alloc(1000), { length })));
-      expect(await answered(connection)).toBe(true);
-    }
+    for (const length of [9 * MIB, 0xffffffff])
+      await expectTooLarge(grpcMessage(Buffer.alloc(1000), { length }));
   });
 
   test('compressed messages are not inflated beyond the message limit', async () => {
     const bomb = grpcMessage(gzipSync(Buffer.alloc(15 * MIB)), { compressed: true });
+    await expectTooLarge(bomb, [['grpc-encoding', 'gzip']]);
     const connection = await attacker();
     for (let stream = 1; stream < 100; stream += 2) {
       await connection.call(stream, PUBLISH, [['grpc-encoding', 'gzip']]);
@@ -257,10 +282,8 @@ describe('arbitrary names', () => {
     const { outcomes } = await hub.publishBatch(tasks);
     expect(outcomes).toHaveLength(500);
     // Ids that others might have.
-    const guesses = Array.from({ length: 200 }, (_, index) =>
-      hub.cancel({ id: `task-${index}` }).catch(() => {}),
-    );
-    await Promise.all(guesses);
+    const guesses = Array.from({ length: 200 }, (_, index) => hub.cancel({ id: `task-${index}` }));
+    expect(new Set(await Promise.all(guesses))).toEqual(new Set(['not_found']));
   });
 });
 

@@ -98,6 +98,8 @@ export class RawConnection {
   isClosed = false;
   /** Number of frames received, by type. */
   readonly frames = new Map<number, number>();
+  /** The error codes of the RST_STREAM and GOAWAY frames received. */
+  readonly errorCodes: number[] = [];
   private rest: Buffer = Buffer.alloc(0);
 
   /** Connects to a port of this machine. Sends the preface and empty settings, unless `greet` is false. */
@@ -160,6 +162,8 @@ export class RawConnection {
       if (bytes.length < 9 + length) break;
       const type = bytes.readUInt8(3);
       this.frames.set(type, (this.frames.get(type) ?? 0) + 1);
+      if (type === Frame.reset) this.errorCodes.push(bytes.readUInt32BE(9));
+      if (type === Frame.goaway) this.errorCodes.push(bytes.readUInt32BE(13));
       // The broker closes connections that don't answer pings.
       if (type === Frame.ping && (bytes.readUInt8(4) & ACK) === 0) {
         void this.write(frame(Frame.ping, ACK, 0, bytes.subarray(9, 17)));
