@@ -139,7 +139,10 @@ export function testTask(fixture: ConsoleFixture): void {
     await confirm(page, { title: 'Wake 1 task?', verb: 'Wake the task', outcome: 'Woke the task.' });
     await own.expectTask(task, { result: { json: { isApproved: false } } });
     await expectText(rows.last(), /^Sleepsucceeded/);
-    await expectText(output, /^OutputI suggest 40 euros.QuestionSend a voucher\?AnswerfalseResult/);
+    await expectText(
+      output,
+      /^OutputI suggest 40 euros.QuestionSend a voucher\?AnswerfalseAnswered by token:admin on .+Result/,
+    );
   });
 
   test('the question of a sub-task is answered at its root, in a form for its schema', async () => {

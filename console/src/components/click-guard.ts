@@ -29,7 +29,7 @@ export function guardClicks(selector: string, report: (sentence: string) => void
   let vacated: (Control & { readonly atMs: number })[] = [];
   let pointer: DOMRect | undefined;
   let aimedAt: Control | undefined;
-  let clicked: Control | undefined;
+  let clicked: Element | undefined;
   /** Has replaced the control on which the pointer was resting. */
   let replacement: Control | undefined;
   let wasPressedEarly = false;
@@ -65,14 +65,14 @@ export function guardClicks(selector: string, report: (sentence: string) => void
     if (!control || isSame(control, aimedAt) || !controls.has(control.element)) return;
     disableBriefly(control.element);
     // The user expects a change after a click.
-    replacement = aimedAt && !isSame(aimedAt, clicked) ? control : undefined;
+    replacement = aimedAt && aimedAt.element !== clicked ? control : undefined;
     aimedAt = control;
   }
 
   function onAim(): void {
     const control = underPointer();
     if (!isSame(control, replacement)) replacement = undefined;
-    if (control && !isSame(control, clicked)) clicked = undefined;
+    if (control && control.element !== clicked) clicked = undefined;
     // A small movement does not show that the user has noticed that the control is gone.
     if (control || !pointer || !aimedAt || !overlap(pointer, aimedAt.box)) aimedAt = control;
   }
@@ -96,7 +96,7 @@ export function guardClicks(selector: string, report: (sentence: string) => void
     const isUnseen = wasPressedEarly || timers.has(element) || isSame(control, replacement);
     if (!element.matches(selector) || (event.detail === 1 && !isUnseen)) {
       // A click into a field comes before the decision, so it explains no change.
-      clicked = element.matches('textarea') ? undefined : control;
+      clicked = element.matches('textarea') ? undefined : element;
       return;
     }
     event.preventDefault();
