@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
 import { expect, jest, test } from '@jest/globals';
-import { connect as connectToNats, headers } from '@nats-io/transport-node';
+import { connect as connectToNats, headers } from 'nats';
 import { KEYS_LEFT_OUT, KEYS_RESTORED } from '../../../src/api/backup/restore-warnings.ts';
 import { encodeBackup } from '../../../src/cli/backup/format.ts';
 import { connect } from '../../../src/client/index.ts';
