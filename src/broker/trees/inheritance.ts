@@ -50,7 +50,7 @@ export const inheritedCodec: Codec<Inherited> = {
 export function inheritedFrom({ state, queues }: OwnerView, slot: number): Inherited {
   const { tasks } = state;
   const body = bodyOf(state, slot);
-  const { id, to, contextId, headers, budget = 0, parent } = readTask(body);
+  const { id, contextId, headers, budget = 0, parent } = readTask(body);
   const mailbox = bareName(addresseeOf(state, slot));
   const above = tasks.flags[slot]! & Flag.child ? parent : undefined;
   const { rootMailbox, rootId, replays, noBudget } =
@@ -75,7 +75,7 @@ export function inheritedFrom({ state, queues }: OwnerView, slot: number): Inher
     priority: priorityOf(tasks.priority[slot]!),
     deadlineMs: tasks.flags[slot]! & Flag.deadline ? Math.floor(tasks.deadline[slot]!) : 0,
     parent: { ...EMPTY_PARENT, mailbox, id, rootMailbox, rootId, depth, answersQuestions, replays, noBudget },
-    lineage: lineageBelow({ mailbox, id, to, contextId, headers }, readLineage(body, above !== undefined)),
+    lineage: lineageBelow({ mailbox, id, contextId, headers }, readLineage(body, above !== undefined)),
   };
 }
 

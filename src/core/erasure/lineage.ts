@@ -1,7 +1,5 @@
 /** A derived task carries a fingerprint of each selector that selects one of its ancestors, because it may outlive them. */
 import { scheduleOf } from '../cron.ts';
-import { BROADCAST } from '../mailbox-name.ts';
-import { isBroadcast } from '../namespace.ts';
 import type { TaskName } from '../task-name.ts';
 import type { Selector } from './selector.ts';
 import { selectorFingerprint } from './selector.ts';
@@ -23,8 +21,6 @@ export const UNKNOWN_LINEAGE: Lineage = { fingerprints: [], hasGap: true, isSche
 
 /** A task from which another task derives. */
 export interface Ancestor extends TaskName {
-  /** Differs from `mailbox` in the copy of a broadcast. */
-  readonly to: string;
   readonly contextId: string;
   readonly headers: Readonly<Record<string, string>>;
 }
@@ -41,10 +37,9 @@ export function lineageBelow(task: Ancestor, above: Lineage | undefined): Lineag
   };
 }
 
-function selectorsOf({ mailbox, id, to, contextId, headers }: Ancestor): Selector[] {
+function selectorsOf({ mailbox, id, contextId, headers }: Ancestor): Selector[] {
   const selectors: Selector[] = [{ kind: 'task', mailbox, id }];
   if (scheduleOf(id) !== id) selectors.push({ kind: 'task', mailbox, id: scheduleOf(id) });
-  if (isBroadcast(to)) selectors.push({ kind: 'task', mailbox: BROADCAST, id });
   if (contextId !== '') selectors.push({ kind: 'conversation', contextId });
   for (const [name, value] of Object.entries(headers)) selectors.push({ kind: 'header', name, value });
   return selectors;

@@ -2,12 +2,13 @@
 
 import asyncio
 import json
+from queue import Queue
 
 import pytest
 from waiting import TIMEOUT_S
 
 from agenthub import App
-from agenthub.chat import ChatRoute
+from agenthub.chat import ChatRoute, erase_chat, erase_user_chats
 
 BODY = json.dumps({"id": "c", "messages": [{"id": "m", "role": "user", "parts": [{"type": "text", "text": "Hi"}]}]})
 POST = {"type": "http", "method": "POST", "path": "/", "headers": [(b"content-type", b"application/json")]}
@@ -83,3 +84,19 @@ def test_a_user_must_be_a_string(hub, mailbox):
 def test_invalid_options_are_refused_at_once(options, error):
     with pytest.raises(ValueError, match=error):
         ChatRoute(App(), "type:chat", **{"user": user} | options)
+
+
+def test_one_call_erases_a_chat_or_the_chats_of_a_user(hub, mailbox):
+    ann, bob, cyd = (f"{name} in {mailbox}" for name in ("ann", "bob", "cyd"))
+    for name in (ann, bob, cyd):
+        route = ChatRoute(hub, mailbox, user=lambda scope, name=name: name, fields={"headers": {"app": "shop"}})
+        asyncio.run(post(route, leave_at=b'"start"'))
+
+    assert erase_chat(hub, ann, "c").result().tasks == 1
+    assert erase_user_chats(hub, bob).result().tasks == 1
+
+    headers = Queue()
+    hub.work(mailbox, lambda task, job: headers.put(dict(task.headers)))
+    assert headers.get(timeout=TIMEOUT_S) == {"app": "shop", "user": cyd, "agenthub-chat-user": cyd}
+    with pytest.raises(ValueError, match="chat_id must"):
+        erase_chat(hub, ann, None)

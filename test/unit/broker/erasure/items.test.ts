@@ -69,7 +69,7 @@ function remaining(selector: Selector, items: Item[], more: Partial<Sweep>, size
 }
 
 const lineageOf = (parent: Partial<Ancestor>) =>
-  lineageBelow({ mailbox: 'm', to: 'm', id: 'a', contextId: '', headers: {}, ...parent }, undefined);
+  lineageBelow({ mailbox: 'm', id: 'a', contextId: '', headers: {}, ...parent }, undefined);
 const child = (id: string, parent: Partial<Ancestor>): Item => ({
   ...task({ id, parent: below(parent.id ?? 'a') }),
   lineage: lineageOf(parent),
