@@ -668,8 +668,8 @@ func TestTraceGoesFromRequestToHandlerAndBack(t *testing.T) {
 	if len(given) != 1 || headers["tenant"] != "acme" {
 		t.Errorf("%v became %v", given, headers)
 	}
-	if _, err := client.Request(t.Context(), TaskInput{To: "type:think", Payload: "nonsense"}, nil); err == nil {
-		t.Error("no error")
+	if _, err := client.Request(t.Context(), TaskInput{To: "type:think", Payload: "nonsense"}, nil); err == nil || !strings.Contains(err.Error(), "no idea") {
+		t.Error(err)
 	}
 	until(t, "all spans end", func() bool { return len(spans.Ended()) == 6 })
 	output := map[string]trace.ReadOnlySpan{}
@@ -729,8 +729,8 @@ func TestTimeLimitIsExtendedAndHungHandlersBlockNoOtherTask(t *testing.T) {
 		return nil, nil
 	}, &WorkOptions{Concurrency: 1})
 	t.Cleanup(func() { close(release) })
-	if _, err := client.Request(t.Context(), TaskInput{To: "patient", Payload: "hang", MaxRun: 500 * time.Millisecond, MaxAttempts: 1}, nil); err == nil {
-		t.Error("no error")
+	if _, err := client.Request(t.Context(), TaskInput{To: "patient", Payload: "hang", MaxRun: 500 * time.Millisecond, MaxAttempts: 1}, nil); !errors.As(err, new(*TaskFailedError)) {
+		t.Error(err)
 	}
 	if result := mustRequest(t, client, TaskInput{To: "patient", MaxRun: time.Second}); result.Attempts != 1 {
 		t.Errorf("%+v", result)

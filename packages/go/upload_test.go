@@ -256,8 +256,8 @@ func TestUploadStartsAgainAndDownloadResumesAfterALostConnection(t *testing.T) {
 	expectBytes(t, reader, data[1000:])
 
 	unseekable := io.MultiReader(interruptingReader{bytes.NewReader(data), sync.OnceFunc(p.cut)})
-	if _, err := client.Publish(t.Context(), TaskInput{To: t.Name(), Payload: Upload(unseekable, "")}); err == nil {
-		t.Error("the rest of an interrupted source was published")
+	if _, err := client.Publish(t.Context(), TaskInput{To: t.Name(), Payload: Upload(unseekable, "")}); status.Code(err) != codes.Unavailable {
+		t.Errorf("an interrupted source that can't seek: %v", err)
 	}
 }
 

@@ -2,6 +2,7 @@ package agenthub
 
 import (
 	"context"
+	"errors"
 	"strings"
 	"testing"
 	"time"
@@ -21,8 +22,8 @@ func TestRequestWithAnUnansweredQuestionIsLogged(t *testing.T) {
 		for !strings.Contains(<-output, "has asked a question") {
 		}
 	}()
-	if _, err := client.Request(ctx, TaskInput{To: "type:ask-back"}, nil); err == nil {
-		t.Error("the request has ended without an answer")
+	if _, err := client.Request(ctx, TaskInput{To: "type:ask-back"}, nil); !errors.Is(err, context.Canceled) {
+		t.Errorf("the request has ended without an answer: %v", err)
 	}
 }
 

@@ -75,7 +75,9 @@ test('a call fails when its broker is killed, and the other brokers and the rest
   const gate = Promise.withResolvers<string>();
   await hub.work('slow', (task) => (started.push(task.id), gate.promise));
 
-  const failed = expect(callTool(urls[0], 'ask_agent', { agent: 'slow', task: 'x' })).rejects.toThrow();
+  const failed = expect(callTool(urls[0], 'ask_agent', { agent: 'slow', task: 'x' })).rejects.toThrow(
+    'Traceback',
+  );
   const id = await started.next();
   await cluster.killBroker(0);
   await failed;

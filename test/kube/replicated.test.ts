@@ -144,7 +144,7 @@ test('agents connect through the Service only if they trust the CA', async () =>
   ];
   for (const tls of invalidTlsOptions) {
     const attempt = connect({ address, token, agent: 'a', connectTimeoutMs: 5000, ...(tls ? { tls } : {}) });
-    await expect(attempt).rejects.toThrow();
+    await expect(attempt).rejects.toMatchObject({ code: 'unavailable' });
   }
 });
 

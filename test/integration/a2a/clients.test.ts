@@ -61,7 +61,10 @@ test('a stream whose broker stops continues at another broker, with the whole ou
   balancer.backends = [first];
   const reader = await new Reader(client.call('stream', message('count'))).more();
   balancer.backends = others;
-  await Promise.all([cluster.brokers[0].stop(), expect(reader.rest()).rejects.toThrow()]);
+  await Promise.all([
+    cluster.brokers[0].stop(),
+    expect(reader.rest()).rejects.toThrow('subscribe to it again'),
+  ]);
   await reader.resume(client.call('subscribe', { id: reader.id })).more();
   worker.finish(reader.id);
   await reader.rest();

@@ -143,10 +143,10 @@ describe('server TLS', () => {
         });
       expect(await agreed('TLSv1.3')).toBe('TLSv1.3');
       expect(await agreed('TLSv1.2')).toBe('TLSv1.2');
-      await expect(agreed('TLSv1.1')).rejects.toThrow();
+      await expect(agreed('TLSv1.1')).rejects.toThrow('alert protocol version');
       // No forward secrecy; no authenticated encryption.
-      await expect(agreed('TLSv1.2', 'AES128-GCM-SHA256')).rejects.toThrow();
-      await expect(agreed('TLSv1.2', 'ECDHE-ECDSA-AES128-SHA256')).rejects.toThrow();
+      await expect(agreed('TLSv1.2', 'AES128-GCM-SHA256')).rejects.toThrow('alert handshake failure');
+      await expect(agreed('TLSv1.2', 'ECDHE-ECDSA-AES128-SHA256')).rejects.toThrow('alert handshake failure');
     },
   );
 
@@ -206,7 +206,7 @@ describe('certificate rotation', () => {
     secret.write(server, untrusted.cert);
     await until(async () => (await reloads(broker, 'reloaded')) === 1);
     await refused(broker, agent);
-    await expect(sessionOf(grpcPort, agent, ticket)).rejects.toThrow();
+    await expect(sessionOf(grpcPort, agent, ticket)).rejects.toThrow(/closed|ECONNRESET|alert/);
     await expectWorking(await hubOf(broker, other));
   });
 

@@ -364,7 +364,7 @@ describe('task', () => {
     const { code, stderr } = await terminal.run(
       ...['task', 'publish', 'trickle', '--lines', '--durability', 'replicated', '--broker', serve.grpc],
     );
-    expect(code).not.toBe(0);
+    expect(code).toBe(5);
     expect(stderr).toContain('after 0 accepted tasks');
   });
 

@@ -608,6 +608,6 @@ describe('server lifecycle', () => {
       sent.end();
     });
     expect(status).toBe(200);
-    await expect(call(port, '/readyz')).rejects.toThrow();
+    await expect(call(port, '/readyz')).rejects.toThrow(/socket hang up|ECONNRESET/);
   });
 });

@@ -84,7 +84,7 @@ describe.each(
   ),
 )('over %s with version %s', (transport, version) => {
   const open = (...rest) => appOf(transport, version, ...rest);
-  const detail = version === '2025-06-18' ? longTest : test;
+  const detail = transport === 'http' && version !== '2025-06-18' ? test : longTest;
 
   test('the handler gets each decision of the person, and the task is published once', async () => {
     const refusal = { approved: false, reason: 'Too much.' };

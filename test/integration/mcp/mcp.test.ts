@@ -184,7 +184,7 @@ test('a cancelled call leaves its task running, and both list_tasks and a retry 
   await until(() => runs === 1);
   const id = await idOfTaskFor('slow');
   stop.abort();
-  await expect(pending).rejects.toThrow();
+  await expect(pending).rejects.toThrow('aborted');
   expect(await call('list_tasks', { agent: 'slow' }, {}, longWait)).toContain(`${id} for slow: running`);
   gate.resolve();
   const listed = (): Promise<string> => call('list_tasks', { agent: 'slow' }, {}, longWait);

@@ -240,7 +240,7 @@ describe('a budget is refused', () => {
       detail: expect.stringContaining("replayed 1, but this budget can't help 3 dead letters"),
     });
     const { code, stderr } = await cli(broker, `dead replay ${ROOTS} none higher overspent --budget 200`);
-    expect(code).not.toBe(0);
+    expect(code).toBe(5);
     expect(stderr).toMatch(/no budget to raise.*used 5 of its budget of 200.*used 200 of its budget of 100/s);
     for (const budget of ['0', '-1', '1.5', 2 ** 53]) {
       expect((await http.post(`${REPLAY}?budget=${budget}`)).json.status).toBe(400);

@@ -654,7 +654,7 @@ describe('Hub.results', () => {
     const [request] = await requested(broker, hub, 'a');
     const failed = of('a', { outcome: Outcome.FAILED, finishedAtMs: 1n });
     broker.link.deliverResult(1, leaseNo(1), failed);
-    await expect(request).rejects.toThrow();
+    await expect(request).rejects.toMatchObject({ result: { outcome: 'failed' } });
     const results = hub.results();
     // The same one again, whose acknowledgement was lost, and then the new one.
     broker.link.deliverResult(1, leaseNo(2), failed);

@@ -22,7 +22,7 @@ test('a single buffer may exceed the budget, and small buffers are never refused
   const { first, second } = reservations();
   expect(() => first.resize(500_000)).not.toThrow();
   expect(() => second.resize(16_384)).not.toThrow();
-  expect(() => second.resize(16_385)).toThrow();
+  expect(() => second.resize(16_385)).toThrow('http.apiMaxBufferBytes');
 });
 
 test('an exchange that has closed holds nothing, even if its handler resizes its buffer later', () => {

@@ -58,13 +58,17 @@ test.each(['x', '€', '😀'])('long texts of %s are truncated between characte
 });
 
 test.each([
-  ['is truncated', encodeFailure(FAILURE).subarray(0, -1)],
-  ['has another field of the record', Buffer.of(0x12, 0)],
-  ['has a number in place of a failure', Buffer.of(0x50, 1)],
-  ['has a malformed failure', Buffer.of(0x52, 2, 0x22, 9)],
-  ['has a huge failure', Buffer.concat([Buffer.of(0x52, 0x83, 0x20, 0x22, 0x80, 0x20), Buffer.alloc(4096)])],
-])('an imported list is refused if it %s', (_, list) => {
-  expect(() => checkFailures(list)).toThrow();
+  ['is truncated', encodeFailure(FAILURE).subarray(0, -1), 'ends in the middle of a field'],
+  ['has another field of the record', Buffer.of(0x12, 0), 'has the field 2'],
+  ['has a number in place of a failure', Buffer.of(0x50, 1), 'failures'],
+  ['has a malformed failure', Buffer.of(0x52, 2, 0x22, 9), 'premature EOF'],
+  [
+    'has a huge failure',
+    Buffer.concat([Buffer.of(0x52, 0x83, 0x20, 0x22, 0x80, 0x20), Buffer.alloc(4096)]),
+    'a failure has more than',
+  ],
+])('an imported list is refused if it %s', (_, list, reason) => {
+  expect(() => checkFailures(list)).toThrow(reason);
 });
 
 test('a task record keeps its failures when its payloads are omitted', () => {

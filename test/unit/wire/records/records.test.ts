@@ -214,7 +214,9 @@ describe('a record of tasks', () => {
         for (const { mailbox, type, head, body } of items)
           writer.add(mailbox, type, head, body, 0, body.length);
         const record = writer.finish(1, 1);
-        expect(() => readAll(record.subarray(0, cut % record.length))).toThrow();
+        expect(() => readAll(record.subarray(0, cut % record.length))).toThrow(
+          expect.objectContaining({ name: expect.stringMatching(/^(HubError|RangeError)$/) }),
+        );
       }),
     );
     expect(() => readAll(Buffer.alloc(64))).toThrow(expect.objectContaining({ code: 'corrupt' }));
