@@ -135,7 +135,7 @@ export class TokenHolder implements TaskClient {
   }
 
   /** Gets the task of the token. Rejects if the task is gone, or if its id names a later task. */
-  async #find(request?: pb.GetTaskRequest): Promise<pb.GetTaskResponse> {
+  async #find(request = create(GetTaskRequestSchema)): Promise<pb.GetTaskResponse> {
     const { mailbox, taskId, requester, acceptedAtMs } = this.#claims;
     const response = await this.#client({ read: ['*'] }).getTask(
       create(GetTaskRequestSchema, {
