@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from '@jest/globals';
 import type { Hub } from '../../../src/client/index.ts';
 import { connect } from '../../../src/client/index.ts';
-import { TestBroker } from '../../support/brokers/broker.ts';
+import { brokers, TestBroker } from '../../support/brokers/broker.ts';
 import { until } from '../../support/inbox.ts';
 import type { Agent } from './driver.ts';
 import { Driver, DRIVERS } from './driver.ts';
@@ -25,6 +25,7 @@ const addressOf = ({ embedded }: TestBroker): string => `127.0.0.1:${embedded.gr
 const note = (value: string, by: string, user = '') => [value, by, user, expect.any(Number)];
 
 const held = new TestBroker({ cluster: { featureLevel: 4 } });
+const { start } = brokers();
 let broker: TestBroker;
 let clerk: Hub;
 let scenarios = 0;
@@ -146,7 +147,53 @@ describe.each(Object.keys(DRIVERS))('the %s SDK', (sdk) => {
     ['must have at most 32', Array(33).fill('*')],
   ])('answerers %s (%#)', async (error, answerers) => {
     const ended = await agent.request({ task: { ...task, steps: [restricted('ask', 'Pay?', answerers)] } });
-    expect(ended).toMatchObject({ attempts: 1, error: expect.stringContaining(`answerers ${error}`) });
+    expect(ended).toMatchObject({ attempts: 1, error: expect.stringContaining(error) });
+  });
+
+  test('a handler that adds answerers replaces a question without an answer', async () => {
+    const branches: Step[][] = [
+      [restricted('ask', 'Pay?'), NOTES],
+      [{ do: 'sleep', ms: 3_600_000 }, NOTES],
+    ];
+    const ended = agent.request({ task: { ...task, steps: [{ do: 'parallel', branches }, NOTES] } });
+    await untilAsked('Pay?');
+    await agent.stop({ mailbox: task.mailbox });
+    await startWorker(stricter);
+    await agent.wake(task);
+    await until(async () => (await clerk.getTask(task))?.question?.answerers !== undefined);
+    await clerk.answer(task, 'no');
+    expect((await ended).value).toEqual([[[note('no', 'token:eva')], []]]);
+  });
+
+  test('a task that has begun at feature level 4 gets answerers after the upgrade', async () => {
+    const settings = {
+      data: { log: 'file' },
+      auth: { tokensFile: join(held.dir, 'tokens') },
+      cluster: { featureLevel: 4 },
+    };
+    const upgraded = await start(settings);
+    const old = await startWorker(driver, upgraded);
+    const steps = [restricted('ask', 'Begin?'), restricted('ask', 'Pay?'), NOTES];
+    const untilOpen = (reader: Agent) => until(async () => (await reader.getQuestion(task)) !== null);
+    await old.publish({ task: { ...task, steps, retain: true } });
+    await untilOpen(old);
+    await old.answer({ ...task, content: YES });
+    await untilOpen(old);
+    await old.close({});
+    await upgraded.stop();
+    settings.cluster.featureLevel = 5;
+    await upgraded.start();
+
+    const worker = await startWorker(stricter, upgraded);
+    await worker.answer({ ...task, content: YES });
+    await untilOpen(worker);
+    await expect(worker.answer({ ...task, content: YES })).rejects.toThrow('group:clerks');
+    await using eva = await connect({ address: addressOf(upgraded), token: TOKEN, env: {}, logger: false });
+    await eva.answer(task, 'no');
+    expect((await worker.events(task)).events.at(-1)).toMatchObject({
+      value: [note('yes', ''), note('no', 'token:eva')],
+    });
+    await worker.close({});
   });
 
   test('at feature level 4, neither answerers nor a user are dropped', async () => {

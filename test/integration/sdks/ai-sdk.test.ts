@@ -597,6 +597,6 @@ describe('answerers', () => {
     const { result } = await run(turns(use('pay')), (adapt) =>
       generateText(adapt({ tools, toolApproval }, { answerers })),
     );
-    expect(result).toContain('answerers must');
+    expect(result).toMatch(/answerers:? must/);
   });
 });

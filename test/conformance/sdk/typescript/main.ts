@@ -166,7 +166,9 @@ async function handle(steps: readonly Step[], place: Place): Promise<unknown> {
           step.wait === 'take'
             ? await context.takeInputs(step.name, options)
             : [await context[step.wait](step.name, options)];
-        notes.push(...answers.map((each) => [each.value, each.answeredBy, each.onBehalfOf ?? '', each.atMs]));
+        notes.push(
+          ...answers.map((each) => [each.value, each.answeredBy ?? '', each.onBehalfOf ?? '', each.atMs]),
+        );
         break;
       }
       case 'delegate': {

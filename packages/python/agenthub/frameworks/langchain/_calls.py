@@ -51,8 +51,7 @@ class Call(Listener):
                 "the agent has a checkpointer, which would get the input again in every run of the handler: "
                 "start the agent with `run_turn`, or remove the checkpointer, which approvals don't need here",
             )
-        if self.is_in_turn and self.options.answerers:
-            vars(run_of(job))[HAS_ANSWERERS] = True
+        note_answerers(job, settings)
         self.settings, self.node_task, self.invocation = settings, node_task(), current_invocation()
         name, is_legacy = config.get("metadata", {}).get("lc_agent_name", ""), not run_of(job).recorder.is_ordered
         self._agent, self._values, self._traits = name or "", state, traits
@@ -125,6 +124,11 @@ def open_call() -> Call | None:
 
 def is_in_turn() -> bool:
     return (listener := current_listener.get()) is not None and listener.is_in_turn
+
+
+def note_answerers(job: Job, settings: Settings) -> None:
+    if settings.options.answerers and is_in_turn():
+        vars(run_of(job))[HAS_ANSWERERS] = True
 
 
 def identity_in(config: RunnableConfig) -> tuple[list[str], list[object]]:
