@@ -6051,7 +6051,7 @@ export interface operations {
                 content: {
                     "application/json": {
                         replayed: number;
-                        /** @description Set if a replayed task with steps began over 24 hours ago, so services may have forgotten its idempotency keys. */
+                        /** @description Set if a replayed task began over 24 hours ago, so services may have forgotten its idempotency keys. */
                         warning?: string;
                         /** @description Dead letters that are never replayed: attached sub-tasks, and tasks with `no_replay`, such as A2A tasks. */
                         skipped?: number;
