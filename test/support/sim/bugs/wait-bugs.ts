@@ -82,7 +82,7 @@ export const WAIT_BUGS: Readonly<Record<string, PlantedBug>> = {
         (self, original, [slot]) => !!self.journalOf(slot).header || original(slot),
       ),
     simulation: 'waits',
-    hint: 10,
+    hint: 13,
     symptom: /readers keep/,
   },
   'an answer goes to another open question': {
@@ -114,7 +114,7 @@ export const WAIT_BUGS: Readonly<Record<string, PlantedBug>> = {
         },
       ),
     simulation: 'waits',
-    hint: 19,
+    hint: 1,
     symptom: /has not taken an input|takes the inputs/,
   },
   'the question of a wait loses its answerers': {
@@ -188,7 +188,7 @@ export const WAIT_BUGS: Readonly<Record<string, PlantedBug>> = {
   'the end of a sub-task does not continue its suspended parent': {
     plant: () => replace(SubtaskWaits, 'apply', () => undefined),
     simulation: 'waits',
-    hint: 4,
+    hint: 2,
     symptom: NEVER_ENDS,
   },
   'a cleanup is published after a success that it does not name': {
@@ -204,13 +204,13 @@ export const WAIT_BUGS: Readonly<Record<string, PlantedBug>> = {
         if (args[1] !== Outcome.cancelled && args[1] !== Outcome.expired) original(...args);
       }),
     simulation: 'waits',
-    hint: 1,
+    hint: 12,
     symptom: /was never published/,
   },
   'a replayed task registers its published cleanup again': {
     plant: () => replace(CleanupWriter, 'has', () => false),
     simulation: 'waits',
-    hint: 7,
+    hint: 2,
     symptom: /is published twice|is registered again/,
   },
   'waits are lost in a migration': inMigration(withoutLaterWaits, 15),
