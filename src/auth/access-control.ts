@@ -15,7 +15,7 @@ import type { Authenticator } from './authenticator.ts';
 import { Namespaces } from './policy/namespaces.ts';
 import type { Action } from './policy/permissions.ts';
 import { Permissions } from './policy/permissions.ts';
-import { CHOOSE_NAMESPACE_VERB } from './policy/platform.ts';
+import { CHOOSE_NAMESPACE_VERB, membershipAdvice } from './policy/platform.ts';
 import type { Policy } from './policy/policy.ts';
 import type { Principal } from './policy/principal.ts';
 
@@ -68,6 +68,8 @@ export interface AccessControlOptions {
   readonly namespaces?: (() => Namespaces) | undefined;
   /** Whether credentials can name a namespace. */
   readonly showNamespaces?: (() => boolean) | undefined;
+  /** Whether a JWT whose tenant is unknown is refused, unless a rule for the platform names it. */
+  readonly requireNamespace?: boolean | undefined;
 }
 
 /** Authenticates callers, and determines their namespace and permissions. */
@@ -151,10 +153,16 @@ export class AccessControl {
   private namespaceRefusal(principal: Principal, namespace: string): HubError | undefined {
     const ownNamespace = this.namespaceOf(principal);
     const why = this.whyTenantIsUnknown(principal);
-    if (why !== undefined && this.permissionsOf(principal, ownNamespace).isEmpty) {
-      const advice =
-        'for a member of the default namespace, add its name or group to the entry default of auth.namespacesFile';
-      return new HubError('permission', `${principal.name} has no namespace: ${why}; ${advice}`);
+    if (
+      why !== undefined &&
+      this.options.requireNamespace &&
+      this.permissionsOf(principal, ownNamespace).isEmpty
+    ) {
+      const { name } = principal;
+      return new HubError(
+        'permission',
+        `${name} has no namespace (jwt.requireNamespace): ${why}; ${membershipAdvice(name)}`,
+      );
     }
     if (namespace === ownNamespace) return undefined;
     const field = NAMESPACE_KEY;
@@ -186,7 +194,13 @@ export class AccessControl {
       permissions =
         why === undefined
           ? Permissions.of(principal, policy, namespace)
-          : Permissions.ofUnknownTenant(principal, policy, namespace, why);
+          : Permissions.ofUnknownTenant(
+              principal,
+              policy,
+              namespace,
+              why,
+              this.options.requireNamespace === true,
+            );
       this.cache.set(key, permissions);
     }
     return permissions;

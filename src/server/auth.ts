@@ -6,6 +6,7 @@ import { JwtIssuer } from '../auth/jwt.ts';
 import { readNamespaces, readPolicy } from '../auth/policy-file.ts';
 import { Namespaces } from '../auth/policy/namespaces.ts';
 import type { Role } from '../auth/policy/principal.ts';
+import { tenantWarnings } from '../auth/tenant-warnings.ts';
 import type { Tokens } from '../auth/tokens.ts';
 import { listedTokens, readTokens, usesNamespaces } from '../auth/tokens.ts';
 import type { Config } from '../config/schema.ts';
@@ -56,7 +57,9 @@ export function createAuth(config: Config, parts: ReloadParts): AuthSetup {
       read: (text) => read(text, path, what),
       ...countingReloads(parts, (error) => {
         audit.record({ who: 'broker', peer: '' }, 'reload', `auth.${name}`, error);
-        if (!error) reauthorize();
+        if (error) return;
+        if (name === 'policyFile' || name === 'namespacesFile') warnOfTenants();
+        reauthorize();
       }),
     });
     open.defer(() => file.close());
@@ -106,6 +109,10 @@ export function createAuth(config: Config, parts: ReloadParts): AuthSetup {
   const policy = watchFile('policyFile', readPolicy);
   const namespaceSettings = watchFile('namespacesFile', readNamespaces);
   const namespaces = (): Namespaces => namespaceSettings?.value ?? Namespaces.none;
+  function warnOfTenants(): void {
+    for (const warning of tenantWarnings(jwt, policy?.value, namespaces())) logger.warn({}, warning);
+  }
+  warnOfTenants();
   const hasNamespaceClaims = jwt.namespaceClaim !== undefined || serviceAccounts.namespaced;
   const authenticator = new Authenticator({
     tokens,
@@ -122,6 +129,7 @@ export function createAuth(config: Config, parts: ReloadParts): AuthSetup {
       audit,
       policy: () => policy?.value,
       namespaces,
+      requireNamespace: jwt.requireNamespace,
       showNamespaces: () => hasNamespaceClaims || [...tokens(), ...adminTokens()].some(usesNamespaces),
     }),
     // A tokens file that is empty may get tokens later.

@@ -134,6 +134,12 @@ const jwt = withRules(
       .max(253)
       .optional()
       .describe("Claim with the agent's AgentHub namespace. If unset, `namespaces` decides."),
+    requireNamespace: z
+      .boolean()
+      .optional()
+      .describe(
+        'Whether a token that lacks its namespace claim, or the groups that decide its namespace, is refused unless a rule for the platform names it. Otherwise it is confined to the default namespace. Needs an image of 0.4.0.',
+      ),
     clockSkewSeconds: seconds(0, 3600, 30, 'Tolerated difference between the clocks of issuer and broker.'),
     sso: sso
       .optional()

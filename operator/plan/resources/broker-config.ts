@@ -151,6 +151,7 @@ function issuers({ cluster, issuer }: Context): object {
             nameClaim: jwt.nameClaim,
             groupsClaim: jwt.groupsClaim,
             ...(jwt.namespaceClaim === undefined ? {} : { namespaceClaim: jwt.namespaceClaim }),
+            ...(jwt.requireNamespace ? { requireNamespace: true } : {}),
           },
         }),
     ...(jwt?.sso === undefined ? {} : { sso: jwt.sso }),

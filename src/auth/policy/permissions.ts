@@ -3,7 +3,7 @@ import { ownRequesterOf } from '../../core/own-requester.ts';
 import { withoutPartition } from '../../core/placement/rules.ts';
 import { BROADCAST, routingKey, sourceMailbox, parseMailbox } from '../../core/mailbox-name.ts';
 import { HubError } from '../../std/errors.ts';
-import { NAMESPACE_ACTIONS } from './platform.ts';
+import { membershipAdvice, NAMESPACE_ACTIONS } from './platform.ts';
 import type { Grant, Policy, Rule } from './policy.ts';
 import type { Principal } from './principal.ts';
 
@@ -102,15 +102,23 @@ export class Permissions {
     return new Permissions(name, namespace, undefined, policy.source, policy.rulesFor(principal), problem);
   }
 
-  /** Like {@link of}, for a principal whose tenant is unknown for the reason `why`. */
+  /** Like {@link of}, for a principal whose tenant is unknown for the reason `why`. See `Policy.rulesWithoutTenant`. */
   static ofUnknownTenant(
     principal: Principal,
     policy: Policy | undefined,
     namespace: string,
     why: string,
+    onlyPlatform: boolean,
   ): Permissions {
-    const rules = policy?.platformRulesFor(principal) ?? [];
-    return new Permissions(principal.name, namespace, undefined, policy?.source ?? '', rules, why);
+    const { name, unknownGroups } = principal;
+    const rules = policy?.rulesWithoutTenant(principal, onlyPlatform) ?? [];
+    const blanket = policy || onlyPlatform ? undefined : 'all but administration';
+    const problem = [
+      why,
+      ...(unknownGroups === 'overage' ? [GROUP_OVERAGE] : []),
+      membershipAdvice(name),
+    ].join('; ');
+    return new Permissions(name, namespace, blanket, policy?.source ?? '', rules, problem);
   }
 
   /** Whether no action is allowed, because no rule applies. */
@@ -132,9 +140,11 @@ export class Permissions {
     if (this.blanket === 'everything')
       return { allowed: true, rule: 0, why: `${this.who} is an administrator` };
     if (this.blanket !== undefined) {
-      return action.verb === 'admin' && !AGENT_ACTIONS.has(action.resource)
-        ? { allowed: false, rule: 0, why: 'only an administrator may' }
-        : { allowed: true, rule: 0, why: 'without a policy, agents may do this' };
+      if (action.verb === 'admin' && !AGENT_ACTIONS.has(action.resource))
+        return { allowed: false, rule: 0, why: 'only an administrator may' };
+      if (action.verb === 'admin' && this.tokenProblem && !NAMESPACE_ACTIONS.has(action.resource))
+        return { allowed: false, rule: 0, why: `it affects all namespaces, and ${this.tokenProblem}` };
+      return { allowed: true, rule: 0, why: 'without a policy, agents may do this' };
     }
     if (action.verb === 'publish' && action.requester !== '' && !this.actAsRule(action.requester)) {
       return this.denied(`it names ${action.requester} as the requester, which no rule lets ${this.who} be`);

@@ -1,4 +1,4 @@
-import { hasWildcard } from '../../std/glob.ts';
+import { Glob, hasWildcard } from '../../std/glob.ts';
 
 /** Administrative actions that can be limited to one namespace. */
 export const NAMESPACE_ACTIONS: ReadonlySet<string> = new Set([
@@ -22,7 +22,7 @@ export const CHOOSE_NAMESPACE_VERB = 'namespaces';
 const DOMAIN_PATTERN = /^jwt:\*@[^*?]+$/;
 
 /**
- * The patterns of a rule's `who` that count for a token whose tenant is unknown. Any other pattern may have been written
+ * The patterns of a rule's `who` that count in full for a token whose tenant is unknown. Any other pattern may have been written
  * for tenants, who would get its rights in the default namespace, and through `admin: ['*']` in all namespaces.
  */
 export function platformPatterns(who: readonly string[], admin: readonly string[]): readonly string[] {
@@ -31,4 +31,17 @@ export function platformPatterns(who: readonly string[], admin: readonly string[
   return who.filter((pattern) =>
     hasWildcard(pattern) ? hasClusterVerb && DOMAIN_PATTERN.test(pattern) : pattern.startsWith('jwt:'),
   );
+}
+
+/** A rule's `admin`, with each wildcard replaced by the verbs that it gives a tenant. */
+export function confinedVerbs(admin: readonly string[]): readonly string[] {
+  return admin.flatMap((pattern) => {
+    const glob = new Glob(pattern);
+    return glob.literal ? pattern : [...NAMESPACE_ACTIONS].filter((verb) => glob.matches(verb));
+  });
+}
+
+/** How to give a principal whose tenant is unknown all of its rights. */
+export function membershipAdvice(name: string): string {
+  return `if it belongs to the platform, add { name: default, who: [${JSON.stringify(name)}] } to auth.namespacesFile`;
 }

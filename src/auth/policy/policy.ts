@@ -2,7 +2,7 @@ import { z } from 'zod';
 import { Glob } from '../../std/glob.ts';
 import { BROADCAST } from '../../core/mailbox-name.ts';
 import { HubError } from '../../std/errors.ts';
-import { CHOOSE_NAMESPACE_VERB, platformPatterns } from './platform.ts';
+import { CHOOSE_NAMESPACE_VERB, confinedVerbs, platformPatterns } from './platform.ts';
 import type { Principal } from './principal.ts';
 
 const MAX_RULES = 10_000;
@@ -96,6 +96,7 @@ export class Policy {
     readonly rule: Rule;
     readonly who: PrincipalMatcher;
     readonly platform: PrincipalMatcher;
+    readonly written: { readonly who: readonly string[]; readonly admin: readonly string[] };
   }[];
 
   private constructor(source: string, rules: z.output<typeof policySchema>['rules']) {
@@ -117,6 +118,7 @@ export class Policy {
       },
       who: new PrincipalMatcher(who),
       platform: new PrincipalMatcher(platformPatterns(who, grants.admin)),
+      written: { who, admin: grants.admin },
     }));
   }
 
@@ -140,12 +142,26 @@ export class Policy {
     return this.rules.filter(({ who }) => who.has(principal)).map(({ rule }) => rule);
   }
 
-  /** Like {@link rulesFor}, for a principal whose tenant is unknown. An administrator of all namespaces keeps all rules. */
-  platformRulesFor(principal: Pick<Principal, 'name' | 'groups'>): readonly Rule[] {
-    const rules = this.rules.filter(({ platform }) => platform.has(principal)).map(({ rule }) => rule);
-    return rules.some(({ grants }) => grants.admin.matches(CHOOSE_NAMESPACE_VERB))
-      ? this.rulesFor(principal)
-      : rules;
+  /**
+   * Like {@link rulesFor}, for a principal whose tenant is unknown. An administrator of all namespaces keeps all rules.
+   *
+   * @param onlyPlatform whether the rules that may be for tenants are left out, instead of confined to the namespace
+   */
+  rulesWithoutTenant(principal: Pick<Principal, 'name' | 'groups'>, onlyPlatform: boolean): readonly Rule[] {
+    const named = this.rules.filter(({ who }) => who.has(principal));
+    const keepsAll = named.some(
+      ({ rule, platform }) => platform.has(principal) && rule.grants.admin.matches(CHOOSE_NAMESPACE_VERB),
+    );
+    return named.flatMap(({ rule, platform, written }) => {
+      if (keepsAll || platform.has(principal)) return rule;
+      if (onlyPlatform) return [];
+      return { ...rule, grants: { ...rule.grants, admin: new Patterns(confinedVerbs(written.admin)) } };
+    });
+  }
+
+  /** The `who` and `admin` of each rule, as in the file. */
+  get adminGrants(): readonly { label: string; who: readonly string[]; admin: readonly string[] }[] {
+    return this.rules.map(({ rule, written }) => ({ label: rule.label, ...written }));
   }
 }
 

@@ -1,4 +1,4 @@
-import { duration, text, texts } from '../kinds.ts';
+import { duration, flag, text, texts } from '../kinds.ts';
 import { requiredClaims } from '../required-claims.ts';
 import { HOUR, key, optional, section, together } from './builders.ts';
 
@@ -26,6 +26,11 @@ export function jwtSection() {
       namespaceClaim: optional(
         text,
         'Claim with the namespace of the agent. Without it `auth.namespacesFile` decides.',
+      ),
+      requireNamespace: key(
+        flag,
+        'false',
+        'Whether a token that lacks its namespace claim, or the groups that decide its namespace, is refused unless a rule for the platform names it. Otherwise it is confined to the default namespace.',
       ),
     },
   ).superRefine((jwt, check) => {

@@ -278,6 +278,7 @@ export const CHANGES: readonly Changes[] = [
       ...each('audience sso.scopes sso.mcpScopes', [NEW]),
       ...secretKeys('ca'),
       requiredClaims: { hd: [NEW] },
+      requireNamespace: true,
       clockSkewSeconds: 7,
       ...under('sso', {
         parameters: `a=${NEW}`,
