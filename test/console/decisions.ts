@@ -145,20 +145,20 @@ async function expectRefusedClick(page: Page): Promise<void> {
   await expectText(page.getByRole('status'), 'the click did nothing');
 }
 
-/** The characters of a part of an element's text, from left to right on the screen. */
+/** The characters of a part of an element's text, line by line from left to right. */
 function drawn(element: Locator, part: string): Promise<string> {
   return element.evaluate((root, part) => {
-    const characters: { text: string; x: number }[] = [];
+    const characters: { text: string; box: DOMRect }[] = [];
     const [walker, range] = [document.createTreeWalker(root, NodeFilter.SHOW_TEXT), new Range()];
     for (let node = walker.nextNode(); node; node = walker.nextNode())
       for (let index = 0; index < node.textContent!.length; index++) {
         range.setStart(node, index);
         range.setEnd(node, index + 1);
-        characters.push({ text: range.toString(), x: range.getBoundingClientRect().x });
+        characters.push({ text: range.toString(), box: range.getBoundingClientRect() });
       }
     const found = characters.splice(root.textContent.indexOf(part), part.length);
     return found
-      .sort((a, b) => a.x - b.x)
+      .sort((a, b) => a.box.y - b.box.y || a.box.x - b.box.x)
       .map(({ text }) => text)
       .join('');
   }, part);
