@@ -245,10 +245,8 @@ export class AdminClient {
   async describeNats(): Promise<NatsReport> {
     const caller = this.#caller;
     caller.require({ verb: 'admin', resource: 'describeCluster' }, '');
-    if (!caller.names.isDefault) {
-      const message = 'NATS serves all namespaces, so its state is shown only in the default namespace';
-      caller.refuse(new HubError('permission', message));
-    }
+    const why = caller.currentPermissions().whyConfined('describeCluster');
+    if (why) caller.refuse(new HubError('permission', `NATS serves all namespaces, so ${why}`));
     return await this.#services.nats.describe();
   }
 

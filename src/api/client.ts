@@ -118,6 +118,11 @@ export class Client {
     return defaultRequesterOf(this.#caller);
   }
 
+  /** The requester that `be: ['#caller']` gives the caller, or ''. */
+  get ownRequester(): string {
+    return this.#caller.permissions.ownRequester;
+  }
+
   /**
    * Publishes a batch, and calls `done` when every task is durable or refused. The batch must not change until then.
    *

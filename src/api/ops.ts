@@ -40,7 +40,8 @@ export class OpsApi {
     else if (call.authorization !== undefined)
       caller = await this.#authorize(call, 'metrics').catch(() => undefined);
     const seesNames =
-      caller?.names.isDefault === true &&
+      caller !== undefined &&
+      !caller.permissions.whyConfined('listMailboxes') &&
       caller.permissions.may({ verb: 'admin', resource: 'listMailboxes' });
     const report = await target.capacity();
     return seesNames ? report : withoutMailboxNames(report);

@@ -20,7 +20,8 @@ export function ownRequesterOf(principal: string): string {
   return `${source}%%${fingerprintOf(principal)}`;
 }
 
-/** Whether an unqualified requester has the form of {@link ownRequesterOf}. */
-export function isOwnRequester(requester: string): boolean {
-  return IDENTIFIED.test(requester);
-}
+/**
+ * The header that the broker adds to the tasks of a caller that has its own requester. Only its presence counts. The
+ * requester's name can't replace the header, because any agent may have such a name.
+ */
+export const OWN_REQUESTER_HEADER = 'agenthub-own-requester';

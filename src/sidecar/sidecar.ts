@@ -92,7 +92,7 @@ export class Sidecar implements AsyncDisposable {
       throw permanentFailure(`an upload of ${task.size} bytes can't be sent to an A2A server; send a URL`);
     const relay = new TaskRelay(task, context, {
       server: this.#server!,
-      ids: this.#ids.of(task.requester),
+      ids: this.#ids.of(task),
       clock: this.#options.clock,
       holdMailbox: this.#options.holdMailbox,
     });

@@ -1,6 +1,7 @@
 import { hash } from 'node:crypto';
 import type { Message } from '@a2a-js/sdk';
-import { isOwnRequester } from '../core/own-requester.ts';
+import type { ReceivedTask } from '../client/index.ts';
+import { OWN_REQUESTER_HEADER } from '../core/own-requester.ts';
 import { BoundedCache } from '../std/collections/bounded-cache.ts';
 
 const REMEMBERED = 50_000;
@@ -39,8 +40,8 @@ export class ServerIds {
     this.#options = options;
   }
 
-  /** The ids as one requester may use them. */
-  of(requester: string): TaskIds {
+  /** The ids as the requester of a task may use them. */
+  of({ requester, headers }: Pick<ReceivedTask, 'requester' | 'headers'>): TaskIds {
     // Names have no line breaks.
     const keyOf = (id: string): string => `${requester}\n${id}`;
     const translate = ({ referenceTaskIds }: Message, ids: BoundedCache<string>): string[] =>
@@ -52,7 +53,8 @@ export class ServerIds {
       },
       contextAtServer: (contextId) => {
         if (contextId === '') return '';
-        if (this.#options.separateContexts || isOwnRequester(requester)) return uuidOf(keyOf(contextId));
+        if (this.#options.separateContexts || OWN_REQUESTER_HEADER in headers)
+          return uuidOf(keyOf(contextId));
         this.#warnIfShared(contextId, requester);
         return contextId;
       },

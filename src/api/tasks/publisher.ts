@@ -11,6 +11,7 @@ import { checkAddress } from '../../wire/native/tasks/task-scan.ts';
 import type { Payloads } from '../payloads/payloads.ts';
 import type { Quotas } from '../quotas/quotas.ts';
 import type { TaskLookup } from './lookup.ts';
+import { withOwnRequesterMark } from './own-requester-mark.ts';
 
 /** Publishes batches for all front ends, with the caller's permissions, namespace and quotas. */
 export class Publisher {
@@ -91,10 +92,11 @@ export class Publisher {
     }: SessionContext & Partial<Pick<PublishContext, 'guard'>>,
     respond: (outcome: PublishOutcome) => void,
   ): () => void {
-    const { bytes, tasks, metadata } = batch;
+    const { metadata } = batch;
     // A batch with a guard of its own may name requesters that the caller may not be.
-    const wrapped =
-      permissions.ownRequester === '' || guard ? undefined : this.idCheck?.wrap(caller, batch, respond);
+    const isOwn = permissions.ownRequester !== '' && !guard;
+    const { bytes, tasks } = isOwn ? withOwnRequesterMark(batch) : batch;
+    const wrapped = isOwn ? this.idCheck?.wrap(caller, batch, origin !== '', respond) : undefined;
     const checked = wrapped?.checked ?? batch.checked;
     const done = wrapped?.done ?? respond;
     const { names } = caller;
@@ -146,6 +148,7 @@ export interface IdCheck {
   wrap(
     caller: Caller,
     batch: Batch,
+    isInSession: boolean,
     done: (outcome: PublishOutcome) => void,
   ): { readonly checked: ReadonlySet<number>; readonly done: (outcome: PublishOutcome) => void };
 }

@@ -211,6 +211,15 @@ export class Permissions {
     return name !== undefined && this.manageRule(name) !== undefined;
   }
 
+  /** The reason why the report of an allowed verb must leave out what concerns all namespaces, or `undefined`. */
+  whyConfined(verb: string): string | undefined {
+    if (this.namespace !== DEFAULT_NAMESPACE) return 'its state is shown only in the default namespace';
+    const isUnconfined = this.rules.some(
+      ({ isConfined, grants }) => !isConfined && grants.admin.matches(verb),
+    );
+    return isUnconfined || !this.tokenProblem ? undefined : `its state is not shown: ${this.tokenProblem}`;
+  }
+
   /** Whether the principal may do everything, in all namespaces. */
   private get unbounded(): boolean {
     return this.blanket === 'everything' && this.namespace === DEFAULT_NAMESPACE;

@@ -27,10 +27,14 @@ const DOMAIN_PATTERN = /^jwt:\*@[^*?]+$/;
  */
 export function platformPatterns(who: readonly string[], admin: readonly string[]): readonly string[] {
   if (admin.includes(CHOOSE_NAMESPACE_VERB)) return who;
-  const hasClusterVerb = admin.some((verb) => !hasWildcard(verb) && !NAMESPACE_ACTIONS.has(verb));
   return who.filter((pattern) =>
-    hasWildcard(pattern) ? hasClusterVerb && DOMAIN_PATTERN.test(pattern) : pattern.startsWith('jwt:'),
+    hasWildcard(pattern) ? hasClusterVerb(admin) && DOMAIN_PATTERN.test(pattern) : pattern.startsWith('jwt:'),
   );
+}
+
+/** Whether a rule's `admin` spells out a verb that no tenant can use. */
+export function hasClusterVerb(admin: readonly string[]): boolean {
+  return admin.some((verb) => !hasWildcard(verb) && !NAMESPACE_ACTIONS.has(verb));
 }
 
 /** A rule's `admin`, with each wildcard replaced by the verbs that it gives a tenant. */

@@ -2,7 +2,7 @@ import { z } from 'zod';
 import { Glob } from '../../std/glob.ts';
 import { BROADCAST } from '../../core/mailbox-name.ts';
 import { HubError } from '../../std/errors.ts';
-import { CHOOSE_NAMESPACE_VERB, confinedVerbs, platformPatterns } from './platform.ts';
+import { CHOOSE_NAMESPACE_VERB, confinedVerbs, hasClusterVerb, platformPatterns } from './platform.ts';
 import type { Principal } from './principal.ts';
 
 const MAX_RULES = 10_000;
@@ -48,6 +48,8 @@ export interface Rule {
   readonly types: Patterns;
   /** Whether each principal may be its own requester. */
   readonly grantsOwnRequester: boolean;
+  /** Whether the rule may be for tenants, and applies to a principal whose tenant is unknown. */
+  readonly isConfined?: boolean;
 }
 
 /** A list of globs. */
@@ -155,7 +157,11 @@ export class Policy {
     return named.flatMap(({ rule, platform, written }) => {
       if (keepsAll || platform.has(principal)) return rule;
       if (onlyPlatform) return [];
-      return { ...rule, grants: { ...rule.grants, admin: new Patterns(confinedVerbs(written.admin)) } };
+      return {
+        ...rule,
+        isConfined: !hasClusterVerb(written.admin),
+        grants: { ...rule.grants, admin: new Patterns(confinedVerbs(written.admin)) },
+      };
     });
   }
 

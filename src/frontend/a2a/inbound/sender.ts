@@ -5,7 +5,6 @@ import type { ServerCallContext } from '@a2a-js/sdk/server';
 import { create } from '@bufbuild/protobuf';
 import type { Client } from '../../../api/client.ts';
 import { capabilityOf } from '../../../core/mailbox-name.ts';
-import { isOwnRequester } from '../../../core/own-requester.ts';
 import type { Clock, Random } from '../../../std/clock.ts';
 import { HubError, toHubError, unless } from '../../../std/errors.ts';
 import { milliseconds } from '../../../wire/codec/milliseconds.ts';
@@ -63,7 +62,7 @@ export class MessageSender {
       type: capabilityOf(mailbox),
       requester,
       contextId,
-      ...(isSerial ? { serialKey: serialKeyOf(requester, contextId) } : { affinityKey: contextId }),
+      ...(isSerial ? { serialKey: serialKeyOf(client, contextId) } : { affinityKey: contextId }),
       headers: {
         ...body.headers,
         ...(trace && traceHeaders(trace)),
@@ -161,8 +160,8 @@ function inputFor(request: AddressedRequest, task: TaskFold): { id: string; cont
 }
 
 /** Users who can't see each other's tasks must not wait for them. */
-function serialKeyOf(requester: string, contextId: string): string {
-  return isOwnRequester(requester) ? hash('sha256', `${requester}\n${contextId}`) : contextId;
+function serialKeyOf({ ownRequester }: Client, contextId: string): string {
+  return ownRequester ? hash('sha256', `${ownRequester}\n${contextId}`) : contextId;
 }
 
 /** The number of the question that a message says it answers. */
