@@ -38,7 +38,6 @@ from agenthub._queries.watch import Watch
 from agenthub._requests.publishing import PublishAck, log_failure
 from agenthub._requests.questions import InputAck, OnQuestion, send_input
 from agenthub._requests.request import OnProgress, Request
-from agenthub._requests.requester_name import RequesterName
 from agenthub._requests.sender import Sender
 from agenthub._steps.listing import StepInfo
 from agenthub._steps.retry_policy import NO_POLICY, RetryOption, Timeout
@@ -108,11 +107,10 @@ class Hub(ABC):
         self._step_policy = NO_POLICY.overridden(step_retry, step_timeout_s, "step_")
         self._agent = checked_text(agent, "agent") or f"client-{uuid.uuid4().hex}"
         settings = resolve_settings(dict(os.environ), address, token, tls, namespace)
-        self._session = Session(settings, durability, self._agent)
+        self._session = Session(settings, durability, self._agent, has_generated_name=not agent)
         self._link = self._session.link
         traces = create_traces(tracer)
-        requester = RequesterName(self._link, self._agent, asks_broker=not agent and settings.has_credentials)
-        self._sender = Sender(self._session, traces, requester, self._read_replies)
+        self._sender = Sender(self._session, traces, self._agent, self._read_replies)
         self._threads = self._sender.threads
         self._workers = Workers(self._sender, traces)
         self._stalls = StallDetector(self._session, self._workers)
@@ -638,7 +636,7 @@ class Hub(ABC):
     def _read_replies(self) -> None:
         answered = self._sender.requester.answered
         self._replies = self._read_results(
-            self._sender.agent(), lambda result, job: answered(result, job.attempt), RESULTS_WINDOW
+            self._agent, lambda result, job: answered(result, job.attempt), RESULTS_WINDOW
         )
 
     def _deliver(self, delivery: session_pb2.Delivery) -> None:

@@ -1,7 +1,7 @@
 """Keeps tasks, settlements, writes and cancel calls until the broker has answered them."""
 
 import itertools
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 
 import grpc
@@ -34,6 +34,9 @@ class Outbox:
 
     def __len__(self) -> int:
         return len(self._items)
+
+    def __iter__(self) -> Iterator[Item]:
+        return iter(self._items)
 
     def leases(self) -> list[bytes]:
         """The leases whose settlement is not yet acknowledged."""

@@ -24,6 +24,7 @@ from agenthub._base.logs import log
 from agenthub._base.threads import start_timer
 from agenthub._connection.link import Link
 from agenthub._connection.outbox import Outbox
+from agenthub._connection.own_requester import OwnRequester
 from agenthub._connection.send_queue import Item
 from agenthub._connection.settings import Settings
 from agenthub.v1 import session_pb2, task_pb2
@@ -73,10 +74,11 @@ class Hooks:
 class Session:
     """The attachments, leases and unacknowledged items of a client, which outlast its connections."""
 
-    def __init__(self, settings: Settings, durability: str | None, client: str) -> None:
+    def __init__(self, settings: Settings, durability: str | None, client: str, *, has_generated_name: bool) -> None:
         self.link = Link(settings, durability, self._greet, self._handle_frame)
         self.lock = self.link.lock
         self._client = client
+        self._own_requester = OwnRequester(client if has_generated_name and settings.has_credentials else "")
         self.closed: HubFuture[None] = running_future()
         self.attachments: dict[int, session_pb2.Attach] = {}
         # For each attachment that was accepted once: why it is denied now, or ''.
@@ -170,7 +172,9 @@ class Session:
     def attach(self, attach: session_pb2.Attach) -> None:
         """Attaches to a mailbox, now and on each new connection. Called with the lock held."""
         self.attachments[attach.attachment] = attach
-        self.link.send_frame(attach=[attach])
+        if not self._own_requester.delays(attach):
+            self._own_requester.rename_attachment(attach)
+            self.link.send_frame(attach=[attach])
 
     def is_unthrottled(self, attachment: int) -> bool:
         """Whether the broker says that the mailbox of this attachment has no throttle."""
@@ -202,6 +206,7 @@ class Session:
 
     def send_reliably(self, item: Item) -> None:
         """Sends an item, and resends it on each new connection until it is answered. Called with the lock held."""
+        self._own_requester.rename_task(item)
         self._outbox.add(item)
         if self.link.terminated.is_set():
             self._outbox.fail_all(self.link.end_error())
@@ -309,7 +314,16 @@ class Session:
             reads_journals=True,
             replay_version=REPLAY_VERSION,
         )
-        self.link.send_frame(hello=hello, attach=self.attachments.values())
+        attachments = [each for each in self.attachments.values() if not self._own_requester.delays(each)]
+        self.link.send_frame(hello=hello, attach=attachments)
+
+    def _learn_requester(self, welcome: session_pb2.Welcome) -> None:
+        delayed = list(filter(self._own_requester.delays, self.attachments.values()))
+        self._own_requester.learn(welcome)
+        for attach in delayed:
+            self.attach(attach)
+        for item in self._outbox:
+            self._own_requester.rename_task(item)
 
     def _send_heartbeats(self) -> None:
         """Sends heartbeats, which renew all leases. The hash is the XOR of the first four 32-bit words of each lease."""
@@ -332,6 +346,8 @@ class Session:
             if not frame.welcome.resumed:
                 self.abort(list(self.held))
             self._extend_again()
+            if not self._own_requester.is_known:
+                self._learn_requester(frame.welcome)
             self._outbox.connected(self.link.outgoing)
         if frame.cluster_level:
             self.link.cluster_level = frame.cluster_level

@@ -3,7 +3,6 @@
 import threading
 import time
 from collections import deque
-from collections.abc import Callable
 from concurrent.futures import CancelledError, Future
 from dataclasses import dataclass, field
 from functools import partial
@@ -76,7 +75,7 @@ class Requester:
         session: Session,
         publisher: Publisher,
         traces: Traces,
-        agent: Callable[[], str],
+        agent: str,
         warnings: WaitWarnings,
         readers: ProgressReaders,
     ) -> None:
@@ -103,7 +102,7 @@ class Requester:
         For `feature`, see `Publisher.publish`.
         """
         id_is_generated = not task.id
-        task.id, task.requester = task.id or self._publisher.new_id(task.to), self._agent()
+        task.id, task.requester = task.id or self._publisher.new_id(task.to), self._agent
         key = task.to, task.id
         span = self._traces.request(task)
         request.sent_over(self._link)

@@ -29,9 +29,7 @@ class Sender:
     `read_replies` starts to read the agent's results. It is called before the first request, with the lock held.
     """
 
-    def __init__(
-        self, session: Session, traces: Traces, agent: Callable[[], str], read_replies: Callable[[], None]
-    ) -> None:
+    def __init__(self, session: Session, traces: Traces, agent: str, read_replies: Callable[[], None]) -> None:
         self.session = session
         self.agent = agent
         self.threads = Threads()
@@ -80,7 +78,7 @@ class Sender:
 
     def stream(self, task: task_pb2.Task, payload: object) -> Stream:
         id_is_generated = not task.id
-        task.id, task.requester = task.id or self.publisher.new_id(task.to), task.requester or self.agent()
+        task.id, task.requester = task.id or self.publisher.new_id(task.to), task.requester or self.agent
         task.retain = task.no_reply = True
         publish = partial(self.publisher.publish, task, id_is_generated=id_is_generated, feature="task events")
         published = self._track_upload(task, payload).then(publish) if isinstance(payload, Upload) else publish()
@@ -112,8 +110,6 @@ class Sender:
 
     def _submit(self, task: task_pb2.Task, request: OpenRequest, questions: QuestionCallback | None) -> Pending:
         if not self._reads_replies:
-            # The name may need a wait, which would release the lock in the middle of the start.
-            self.agent()
             self._start_reading_replies()
         pending = self.requester.submit(task, request, "questions" if questions else "")
         if questions:

@@ -96,7 +96,7 @@ class Subtasks:
         sender = self._sender
         if child.keep_result:
             # The broker keeps a result only for a requester.
-            child.requester = child.requester or sender.agent()
+            child.requester = child.requester or sender.agent
         with self._sending(run, "publish", child, payload, key) as (ordered, delay):
             ack = delay.then(partial(self._publish, child)) if delay else self._publish(child)
             self._hold_settlement(ack)

@@ -1,19 +1,41 @@
+import threading
+
+import pytest
+
 from agenthub import Hub
+from agenthub._connection.link import Link
 from agenthub.testing import LocalBroker
 
 POLICY = """
 rules:
   - { who: ['group:staff'], be: ['#caller'], publish: ['type:whoami'] }
-  - { who: ['token:worker'], be: [worker], work: ['type:whoami'] }
+  - { who: ['token:worker'], be: ['*'], publish: ['type:whoami'], work: ['type:whoami'] }
 """
+USER_TOKEN, WORKER_TOKEN = "the-token-of-a-user", "the-token-of-a-worker"
 
 
-def test_a_hub_without_an_agent_name_requests_as_its_user(tmp_path):
-    user_token, worker_token = "the-token-of-a-user", "the-token-of-a-worker"
-    (tmp_path / "tokens").write_text(f"{user_token} ann staff\n{worker_token} worker")
-    (tmp_path / "policy.yaml").write_text(POLICY)
-    flags = ["--auth-tokens-file", str(tmp_path / "tokens"), "--auth-policy-file", str(tmp_path / "policy.yaml")]
-    with LocalBroker(flags=flags) as broker, Hub(broker.address, "worker", worker_token) as worker:
+@pytest.fixture(scope="module")
+def whoami_address(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("auth")
+    (folder / "tokens").write_text(f"{USER_TOKEN} ann staff\n{WORKER_TOKEN} worker")
+    (folder / "policy.yaml").write_text(POLICY)
+    flags = ["--auth-tokens-file", str(folder / "tokens"), "--auth-policy-file", str(folder / "policy.yaml")]
+    with LocalBroker(flags=flags) as broker, Hub(broker.address, "worker", WORKER_TOKEN) as worker:
         worker.work("type:whoami", lambda task, job: task.requester)
-        with Hub(broker.address, token=user_token) as hub:
-            assert hub.request("type:whoami").result(60).payload == b"token:ann"
+        yield broker.address
+
+
+def test_a_hub_without_an_agent_name_requests_as_its_user(whoami_address):
+    with Hub(whoami_address, token=USER_TOKEN, connect_timeout_s=60) as hub:
+        assert hub.request("type:whoami").result(60).payload == b"token:ann"
+
+
+@pytest.mark.parametrize(("token", "requester"), [(USER_TOKEN, b"token:ann"), (WORKER_TOKEN, b"client-")])
+def test_a_request_returns_before_the_hub_has_connected(whoami_address, monkeypatch, token, requester):
+    may_connect, run = threading.Event(), Link.run
+    monkeypatch.setattr(Link, "run", lambda link: may_connect.wait() and run(link))
+    with Hub(whoami_address, token=token) as hub:
+        early = hub.request("type:whoami")
+        may_connect.set()
+        assert early.result(60).payload.startswith(requester)
+        assert hub.request("type:whoami").result(60).payload == early.result().payload

@@ -22,7 +22,7 @@ def test_the_creator_of_a_dead_task_waits_one_more_lookup_for_the_pushed_result(
         SimpleNamespace(lock=threading.RLock(), link=SimpleNamespace(broker=broker, metadata=())),
         None,
         None,
-        lambda: "planner",
+        "planner",
         None,
         None,
     )
@@ -38,7 +38,7 @@ def test_a_missing_task_that_returns_and_ends_gets_a_new_grace_period():
     ended = broker_pb2.TaskView(state=broker_pb2.TASK_STATE_SUCCEEDED)
     found = iter([grpc.StatusCode.NOT_FOUND, ended, ended])
     session, warnings = SimpleNamespace(lock=threading.RLock(), link=None), SimpleNamespace(report=lambda *_: None)
-    requester = Requester(session, None, None, lambda: "planner", warnings, None)
+    requester = Requester(session, None, None, "planner", warnings, None)
     requester._look_up = lambda _: next(found)
     request = OpenRequest()
     pending = Pending(("clerk", "a"), keep_result=False, requests={request: Span()})
