@@ -43,7 +43,7 @@ import { download, upload } from '../../support/clients/uploads.ts';
  * - `foreign`: is `other`, and names the namespace `acme`.
  * - `overQuota`: like `tenant`, in a namespace whose limits are all 0.
  * - `user`: has `be: ['#caller']`, and a token with the name `mine`. Its lists have only its own tasks.
- * - `noTenant`: a JWT without its tenant claim, in a group that may do everything.
+ * - `noTenant`: a JWT without its tenant claim, in a group that may do everything. It is a tenant of the default namespace.
  *
  * Outcomes: 401 unauthenticated, 403 permission denied, 429 quota exhausted. `ok` is a success, or an error that does
  * not depend on the caller. In the paths of the HTTP API, the mailbox is `mine`.
@@ -53,36 +53,36 @@ import { download, upload } from '../../support/clients/uploads.ts';
  */
 const TABLE = `
                                                         none  wrong  expired  other  allowed  admin  tenant  tenantAdmin  foreign  overQuota  user  noTenant
-/agenthub.v1.Broker/Connect (attach mine)               401   401    401      403    ok       ok     ok      ok           403      429        403   403
-/agenthub.v1.Broker/Publish (to mine)                   401   401    401      403    ok       ok     ok      ok           403      429        403   403
-/agenthub.v1.Broker/GetTask (in mine)                   401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-/agenthub.v1.Broker/GetTaskTree (in mine)               401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-/agenthub.v1.Broker/CancelTask (in mine)                401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-/agenthub.v1.Broker/ListTasks (in mine)                 401   401    401      403    ok       ok     ok      ok           403      ok         ok    403
-/agenthub.v1.Broker/WatchTasks (in mine)                401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-/agenthub.v1.Broker/ReadEvents (in mine)                401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-/agenthub.v1.Broker/ReadJournal (in mine)               401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-/agenthub.v1.Broker/ReadJournal with a lease (on mine)  401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-/agenthub.v1.Broker/ReserveCost (on mine)               401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-/agenthub.v1.Broker/ReadWaitEnds (on mine)              401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-/agenthub.v1.Broker/WakeTask (in mine)                  401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-/agenthub.v1.Broker/SendInput (in mine)                 401   401    401      403    ok       ok     ok      ok           403      ok         403   403
+/agenthub.v1.Broker/Connect (attach mine)               401   401    401      403    ok       ok     ok      ok           403      429        403   ok
+/agenthub.v1.Broker/Publish (to mine)                   401   401    401      403    ok       ok     ok      ok           403      429        403   ok
+/agenthub.v1.Broker/GetTask (in mine)                   401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+/agenthub.v1.Broker/GetTaskTree (in mine)               401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+/agenthub.v1.Broker/CancelTask (in mine)                401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+/agenthub.v1.Broker/ListTasks (in mine)                 401   401    401      403    ok       ok     ok      ok           403      ok         ok    ok
+/agenthub.v1.Broker/WatchTasks (in mine)                401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+/agenthub.v1.Broker/ReadEvents (in mine)                401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+/agenthub.v1.Broker/ReadJournal (in mine)               401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+/agenthub.v1.Broker/ReadJournal with a lease (on mine)  401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+/agenthub.v1.Broker/ReserveCost (on mine)               401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+/agenthub.v1.Broker/ReadWaitEnds (on mine)              401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+/agenthub.v1.Broker/WakeTask (in mine)                  401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+/agenthub.v1.Broker/SendInput (in mine)                 401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
 /agenthub.v1.Broker/SendInput with answerers (allowed)  401   401    401      403    ok       403    404     404          403      404        403   403
-/agenthub.v1.Broker/SearchTasks (of mine)               401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-/agenthub.v1.Broker/Locate (mine)                       401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-/agenthub.v1.Broker/DescribeCluster                     401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-/agenthub.v1.Admin/ListMailboxes                        401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-/agenthub.v1.Admin/ListAgents                           401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-/agenthub.v1.Admin/ReplayDeadLetters (of mine)          401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-/agenthub.v1.Admin/PurgeMailbox (dead letters of mine)  401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-/agenthub.v1.Admin/EraseTasks                           401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-/agenthub.v1.Admin/GetErasure                           401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-/agenthub.v1.Admin/ListErasures                         401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-/agenthub.v1.Admin/PauseMailbox (mine)                  401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-/agenthub.v1.Admin/ResumeMailbox (mine)                 401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-/agenthub.v1.Admin/SetThrottle (of mine)                401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-/agenthub.v1.Admin/RemoveThrottle (of mine)             401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-/agenthub.v1.Admin/ListThrottles                        401   401    401      403    ok       ok     ok      ok           403      ok         403   403
+/agenthub.v1.Broker/SearchTasks (of mine)               401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+/agenthub.v1.Broker/Locate (mine)                       401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+/agenthub.v1.Broker/DescribeCluster                     401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+/agenthub.v1.Admin/ListMailboxes                        401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+/agenthub.v1.Admin/ListAgents                           401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+/agenthub.v1.Admin/ReplayDeadLetters (of mine)          401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+/agenthub.v1.Admin/PurgeMailbox (dead letters of mine)  401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+/agenthub.v1.Admin/EraseTasks                           401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+/agenthub.v1.Admin/GetErasure                           401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+/agenthub.v1.Admin/ListErasures                         401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+/agenthub.v1.Admin/PauseMailbox (mine)                  401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+/agenthub.v1.Admin/ResumeMailbox (mine)                 401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+/agenthub.v1.Admin/SetThrottle (of mine)                401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+/agenthub.v1.Admin/RemoveThrottle (of mine)             401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+/agenthub.v1.Admin/ListThrottles                        401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
 /agenthub.v1.Admin/ImportTasks                          401   401    401      403    ok       ok     403     403          403      403        403   403
 /agenthub.v1.Admin/ExportBackup                         401   401    401      403    ok       ok     403     403          403      403        403   403
 /agenthub.v1.Admin/RestoreBackup                        401   401    401      403    ok       ok     403     403          403      403        403   403
@@ -94,30 +94,30 @@ const TABLE = `
 /agenthub.v1.Admin/GetPlacement                         401   401    401      403    ok       ok     403     403          403      403        403   403
 /agenthub.v1.Admin/SetPlacement                         401   401    401      403    ok       ok     403     403          403      403        403   403
 /agenthub.v1.Admin/Drain                                401   401    401      403    ok       ok     403     403          403      403        403   403
-/agenthub.v1.Admin/Stats                                401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-/agenthub.v1.Registry/PutCard (of mine)                 401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-/agenthub.v1.Registry/GetCard (of mine)                 401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-/agenthub.v1.Registry/ListCards (those it may see)      401   401    401      ok     ok       ok     ok      ok           403      ok         ok    403
-/agenthub.v1.Registry/DeleteCard (of mine)              401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-/agenthub.v1.Payloads/UploadPayload (for mine)          401   401    401      403    ok       ok     ok      ok           403      429        403   403
-/agenthub.v1.Payloads/DownloadPayload (of mine)         401   401    401      403    ok       ok     404     404          403      404        403   403
-/eventbus.EventBus/PublishTask (to mine)                401   401    401      403    ok       ok     ok      ok           403      429        403   403
-/eventbus.EventBus/PublishTaskResult (as mine)          401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-/eventbus.EventBus/PublishTaskProgress (as mine)        401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-/eventbus.EventBus/SubscribeToTasks (of mine)           401   401    401      403    ok       ok     ok      ok           403      429        403   403
-/eventbus.EventBus/SubscribeToTaskResults (of mine)     401   401    401      403    ok       ok     ok      ok           403      429        403   403
-/eventbus.EventBus/SubscribeToTaskProgress (of mine)    401   401    401      403    ok       ok     ok      ok           403      429        403   403
-/agenthub.AgentHub/PublishMessage (to mine)             401   401    401      403    ok       ok     ok      ok           403      429        403   403
-/agenthub.AgentHub/PublishTaskUpdate (as mine)          401   401    401      403    ok       ok     ok      ok           403      429        403   403
-/agenthub.AgentHub/PublishTaskArtifact (as mine)        401   401    401      403    ok       ok     ok      ok           403      429        403   403
-/agenthub.AgentHub/SubscribeToMessages (of mine)        401   401    401      403    ok       ok     ok      ok           403      429        403   403
-/agenthub.AgentHub/SubscribeToTasks (of mine)           401   401    401      403    ok       ok     ok      ok           403      429        403   403
-/agenthub.AgentHub/SubscribeToAgentEvents (of mine)     401   401    401      403    ok       ok     ok      ok           403      429        403   403
-/agenthub.AgentHub/GetTask (those it may see)           401   401    401      ok     ok       ok     ok      ok           403      ok         ok    403
-/agenthub.AgentHub/CancelTask (those it may see)        401   401    401      ok     ok       ok     ok      ok           403      ok         ok    403
-/agenthub.AgentHub/ListTasks (of mine)                  401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-/agenthub.AgentHub/GetAgentCard                         401   401    401      ok     ok       ok     ok      ok           403      ok         ok    403
-/agenthub.AgentHub/RegisterAgent (as mine)              401   401    401      403    ok       ok     ok      ok           403      ok         403   403
+/agenthub.v1.Admin/Stats                                401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+/agenthub.v1.Registry/PutCard (of mine)                 401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+/agenthub.v1.Registry/GetCard (of mine)                 401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+/agenthub.v1.Registry/ListCards (those it may see)      401   401    401      ok     ok       ok     ok      ok           403      ok         ok    ok
+/agenthub.v1.Registry/DeleteCard (of mine)              401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+/agenthub.v1.Payloads/UploadPayload (for mine)          401   401    401      403    ok       ok     ok      ok           403      429        403   ok
+/agenthub.v1.Payloads/DownloadPayload (of mine)         401   401    401      403    ok       ok     404     404          403      404        403   ok
+/eventbus.EventBus/PublishTask (to mine)                401   401    401      403    ok       ok     ok      ok           403      429        403   ok
+/eventbus.EventBus/PublishTaskResult (as mine)          401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+/eventbus.EventBus/PublishTaskProgress (as mine)        401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+/eventbus.EventBus/SubscribeToTasks (of mine)           401   401    401      403    ok       ok     ok      ok           403      429        403   ok
+/eventbus.EventBus/SubscribeToTaskResults (of mine)     401   401    401      403    ok       ok     ok      ok           403      429        403   ok
+/eventbus.EventBus/SubscribeToTaskProgress (of mine)    401   401    401      403    ok       ok     ok      ok           403      429        403   ok
+/agenthub.AgentHub/PublishMessage (to mine)             401   401    401      403    ok       ok     ok      ok           403      429        403   ok
+/agenthub.AgentHub/PublishTaskUpdate (as mine)          401   401    401      403    ok       ok     ok      ok           403      429        403   ok
+/agenthub.AgentHub/PublishTaskArtifact (as mine)        401   401    401      403    ok       ok     ok      ok           403      429        403   ok
+/agenthub.AgentHub/SubscribeToMessages (of mine)        401   401    401      403    ok       ok     ok      ok           403      429        403   ok
+/agenthub.AgentHub/SubscribeToTasks (of mine)           401   401    401      403    ok       ok     ok      ok           403      429        403   ok
+/agenthub.AgentHub/SubscribeToAgentEvents (of mine)     401   401    401      403    ok       ok     ok      ok           403      429        403   ok
+/agenthub.AgentHub/GetTask (those it may see)           401   401    401      ok     ok       ok     ok      ok           403      ok         ok    ok
+/agenthub.AgentHub/CancelTask (those it may see)        401   401    401      ok     ok       ok     ok      ok           403      ok         ok    ok
+/agenthub.AgentHub/ListTasks (of mine)                  401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+/agenthub.AgentHub/GetAgentCard                         401   401    401      ok     ok       ok     ok      ok           403      ok         ok    ok
+/agenthub.AgentHub/RegisterAgent (as mine)              401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
 /grpc.health.v1.Health/Check                            ok    ok     ok       ok     ok       ok     ok      ok           ok       ok         ok    ok
 /grpc.health.v1.Health/Watch                            ok    ok     ok       ok     ok       ok     ok      ok           ok       ok         ok    ok
 /grpc.health.v1.Health/List                             ok    ok     ok       ok     ok       ok     ok      ok           ok       ok         ok    ok
@@ -136,79 +136,79 @@ PUT /log-level                                          401   401    401      40
 GET /drain                                              401   401    401      403    ok       ok     403     403          403      403        403   403
 POST /drain                                             401   401    401      403    ok       ok     403     403          403      403        403   403
 DELETE /drain                                           401   401    401      403    ok       ok     403     403          403      403        403   403
-POST /v1/mailboxes/{mailbox}/tasks                      401   401    401      403    ok       ok     ok      ok           403      429        403   403
-GET /v1/mailboxes/{mailbox}/tasks/{id}                  401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-GET /v1/mailboxes/{mailbox}/tasks/{id}/tree             401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-GET /v1/mailboxes/{mailbox}/tasks/{id}/payload          401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-GET /v1/mailboxes/{mailbox}/tasks/{id}/result           401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-GET /v1/mailboxes/{mailbox}/tasks/{id}/events           401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-GET /v1/mailboxes/{mailbox}/tasks/{id}/steps            401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-GET /v1/mailboxes/{mailbox}/tasks/{id}/steps/{number}   401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-POST /v1/mailboxes/{mailbox}/tasks/{id}/wake            401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-POST /v1/mailboxes/{mailbox}/tasks/{id}/input           401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-POST /v1/mailboxes/{mailbox}/tasks/{id}/cancel          401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-POST /v1/mailboxes/{mailbox}/tasks/{id}/tokens          401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-POST /v1/mailboxes/{mailbox}/tasks/{id}/rerun           401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-GET /v1/unfinished-tasks (of mine)                      401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-GET /v1/caller                                          401   401    401      ok     ok       ok     ok      ok           403      ok         ok    403
-GET /v1/permissions (on mine)                           401   401    401      ok     ok       ok     ok      ok           403      ok         ok    403
-GET /v1/tasks (of mine)                                 401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-GET /v1/mailboxes                                       401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-GET /v1/agents                                          401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-GET /v1/cluster                                         401   401    401      403    ok       ok     ok      ok           403      ok         403   403
+POST /v1/mailboxes/{mailbox}/tasks                      401   401    401      403    ok       ok     ok      ok           403      429        403   ok
+GET /v1/mailboxes/{mailbox}/tasks/{id}                  401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+GET /v1/mailboxes/{mailbox}/tasks/{id}/tree             401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+GET /v1/mailboxes/{mailbox}/tasks/{id}/payload          401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+GET /v1/mailboxes/{mailbox}/tasks/{id}/result           401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+GET /v1/mailboxes/{mailbox}/tasks/{id}/events           401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+GET /v1/mailboxes/{mailbox}/tasks/{id}/steps            401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+GET /v1/mailboxes/{mailbox}/tasks/{id}/steps/{number}   401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+POST /v1/mailboxes/{mailbox}/tasks/{id}/wake            401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+POST /v1/mailboxes/{mailbox}/tasks/{id}/input           401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+POST /v1/mailboxes/{mailbox}/tasks/{id}/cancel          401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+POST /v1/mailboxes/{mailbox}/tasks/{id}/tokens          401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+POST /v1/mailboxes/{mailbox}/tasks/{id}/rerun           401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+GET /v1/unfinished-tasks (of mine)                      401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+GET /v1/caller                                          401   401    401      ok     ok       ok     ok      ok           403      ok         ok    ok
+GET /v1/permissions (on mine)                           401   401    401      ok     ok       ok     ok      ok           403      ok         ok    ok
+GET /v1/tasks (of mine)                                 401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+GET /v1/mailboxes                                       401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+GET /v1/agents                                          401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+GET /v1/cluster                                         401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
 GET /v1/shards                                          401   401    401      403    ok       ok     403     403          403      403        403   403
 GET /v1/nats                                            401   401    401      403    ok       ok     403     403          403      403        403   403
 GET /v1/brokers/{broker}/drain                          401   401    401      403    ok       ok     403     403          403      403        403   403
 POST /v1/brokers/{broker}/drain                         401   401    401      403    ok       ok     403     403          403      403        403   403
 DELETE /v1/brokers/{broker}/drain                       401   401    401      403    ok       ok     403     403          403      403        403   403
-GET /v1/overview                                        401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-GET /v1/flows                                           401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-DELETE /v1/mailboxes/{mailbox}/tasks                    401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-GET /v1/dead-letter-groups (of mine)                    401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-GET /v1/mailboxes/{mailbox}/dead-letters                401   401    401      403    ok       ok     ok      ok           403      ok         ok    403
-DELETE /v1/mailboxes/{mailbox}/dead-letters             401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-POST /v1/mailboxes/{mailbox}/dead-letters/replay        401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-POST /v1/mailboxes/{mailbox}/pause                      401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-POST /v1/mailboxes/{mailbox}/resume                     401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-POST /v1/erasures                                       401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-GET /v1/erasures                                        401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-GET /v1/erasures/{id}                                   401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-GET /v1/throttles                                       401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-PUT /v1/throttles/{mailboxes}                           401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-DELETE /v1/throttles/{mailboxes}                        401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-GET /v1/cards (those it may see)                        401   401    401      ok     ok       ok     ok      ok           403      ok         ok    403
-PUT /v1/mailboxes/{mailbox}/card                        401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-GET /v1/mailboxes/{mailbox}/card                        401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-DELETE /v1/mailboxes/{mailbox}/card                     401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-GET /v1/mailboxes/{mailbox}/demand                      401   401    401      403    ok       ok     ok      ok           403      ok         403   403
+GET /v1/overview                                        401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+GET /v1/flows                                           401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+DELETE /v1/mailboxes/{mailbox}/tasks                    401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+GET /v1/dead-letter-groups (of mine)                    401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+GET /v1/mailboxes/{mailbox}/dead-letters                401   401    401      403    ok       ok     ok      ok           403      ok         ok    ok
+DELETE /v1/mailboxes/{mailbox}/dead-letters             401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+POST /v1/mailboxes/{mailbox}/dead-letters/replay        401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+POST /v1/mailboxes/{mailbox}/pause                      401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+POST /v1/mailboxes/{mailbox}/resume                     401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+POST /v1/erasures                                       401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+GET /v1/erasures                                        401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+GET /v1/erasures/{id}                                   401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+GET /v1/throttles                                       401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+PUT /v1/throttles/{mailboxes}                           401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+DELETE /v1/throttles/{mailboxes}                        401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+GET /v1/cards (those it may see)                        401   401    401      ok     ok       ok     ok      ok           403      ok         ok    ok
+PUT /v1/mailboxes/{mailbox}/card                        401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+GET /v1/mailboxes/{mailbox}/card                        401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+DELETE /v1/mailboxes/{mailbox}/card                     401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+GET /v1/mailboxes/{mailbox}/demand                      401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
 GET /v1/openapi.json                                    ok    ok     ok       ok     ok       ok     ok      ok           ok       ok         ok    ok
-MCP list_agents                                         401   401    401      403    ok       ok     ok      ok           403      429        403   403
-MCP list_tasks (of mine)                                401   401    401      403    ok       ok     ok      ok           403      429        ok    403
-MCP ask_agent (to mine)                                 401   401    401      403    ok       ok     ok      ok           403      429        403   403
-MCP get_result (from mine)                              401   401    401      403    ok       ok     ok      ok           403      429        403   403
-MCP repeat_task (to mine)                               401   401    401      403    ok       ok     ok      ok           403      429        403   403
-MCP cancel_task (in mine)                               401   401    401      403    ok       ok     ok      ok           403      429        403   403
-MCP answer_question (in mine)                           401   401    401      403    ok       ok     ok      ok           403      429        403   403
-/mcp tools/list (those it may see)                      401   401    401      ok     ok       ok     ok      ok           403      ok         ok    403
-/mcp list_agents                                        401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-/mcp list_tasks (of mine)                               401   401    401      403    ok       ok     ok      ok           403      ok         ok    403
-/mcp ask_agent (to mine)                                401   401    401      403    ok       ok     ok      ok           403      429        403   403
-/mcp get_result (from mine)                             401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-/mcp repeat_task (to mine)                              401   401    401      403    ok       ok     ok      ok           403      429        403   403
-/mcp cancel_task (in mine)                              401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-/mcp answer_question (in mine)                          401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-A2A card                                                401   401    401      403    ok       ok     ok      ok           403      ok         403   403
-A2A SendMessage                                         401   401    401      403    ok       ok     ok      ok           403      429        403   403
-A2A SendStreamingMessage                                401   401    401      403    ok       ok     ok      ok           403      429        403   403
-A2A ListTasks                                           401   401    401      403    ok       ok     ok      ok           403      ok         ok    403
-A2A GetTask                                             401   401    401      404    ok       ok     404     404          403      404        404   403
-A2A CancelTask                                          401   401    401      404    ok       ok     404     404          403      404        404   403
-A2A SubscribeToTask                                     401   401    401      404    ok       ok     404     404          403      404        404   403
-A2A CreateTaskPushNotificationConfig                    401   401    401      404    ok       ok     404     404          403      404        404   403
-A2A GetTaskPushNotificationConfig                       401   401    401      404    ok       ok     404     404          403      404        404   403
-A2A ListTaskPushNotificationConfigs                     401   401    401      404    ok       ok     404     404          403      404        404   403
-A2A DeleteTaskPushNotificationConfig                    401   401    401      404    ok       ok     404     404          403      404        404   403
-A2A GetExtendedAgentCard                                401   401    401      ok     ok       ok     ok      ok           403      ok         ok    403
+MCP list_agents                                         401   401    401      403    ok       ok     ok      ok           403      429        403   ok
+MCP list_tasks (of mine)                                401   401    401      403    ok       ok     ok      ok           403      429        ok    ok
+MCP ask_agent (to mine)                                 401   401    401      403    ok       ok     ok      ok           403      429        403   ok
+MCP get_result (from mine)                              401   401    401      403    ok       ok     ok      ok           403      429        403   ok
+MCP repeat_task (to mine)                               401   401    401      403    ok       ok     ok      ok           403      429        403   ok
+MCP cancel_task (in mine)                               401   401    401      403    ok       ok     ok      ok           403      429        403   ok
+MCP answer_question (in mine)                           401   401    401      403    ok       ok     ok      ok           403      429        403   ok
+/mcp tools/list (those it may see)                      401   401    401      ok     ok       ok     ok      ok           403      ok         ok    ok
+/mcp list_agents                                        401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+/mcp list_tasks (of mine)                               401   401    401      403    ok       ok     ok      ok           403      ok         ok    ok
+/mcp ask_agent (to mine)                                401   401    401      403    ok       ok     ok      ok           403      429        403   ok
+/mcp get_result (from mine)                             401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+/mcp repeat_task (to mine)                              401   401    401      403    ok       ok     ok      ok           403      429        403   ok
+/mcp cancel_task (in mine)                              401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+/mcp answer_question (in mine)                          401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+A2A card                                                401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+A2A SendMessage                                         401   401    401      403    ok       ok     ok      ok           403      429        403   ok
+A2A SendStreamingMessage                                401   401    401      403    ok       ok     ok      ok           403      429        403   ok
+A2A ListTasks                                           401   401    401      403    ok       ok     ok      ok           403      ok         ok    ok
+A2A GetTask                                             401   401    401      404    ok       ok     404     404          403      404        404   ok
+A2A CancelTask                                          401   401    401      404    ok       ok     404     404          403      404        404   ok
+A2A SubscribeToTask                                     401   401    401      404    ok       ok     404     404          403      404        404   ok
+A2A CreateTaskPushNotificationConfig                    401   401    401      404    ok       ok     404     404          403      404        404   ok
+A2A GetTaskPushNotificationConfig                       401   401    401      404    ok       ok     404     404          403      404        404   ok
+A2A ListTaskPushNotificationConfigs                     401   401    401      404    ok       ok     404     404          403      404        404   ok
+A2A DeleteTaskPushNotificationConfig                    401   401    401      404    ok       ok     404     404          403      404        404   ok
+A2A GetExtendedAgentCard                                401   401    401      ok     ok       ok     ok      ok           403      ok         ok    ok
 `;
 const CALLERS = TABLE.trim().split('\n')[0]!.split(/\s+/);
 
@@ -591,7 +591,7 @@ function tool(name: string, args: Record<string, unknown>): Readonly<Record<stri
       await using app = await mcpClient(() => connectionOf(credentials));
       const { content } = await app.callTool({ name, arguments: args });
       const text = JSON.stringify(content);
-      if (/token:\w+ may not|not allowed|has no namespace/.test(text)) return '403';
+      if (/token:\w+ may not|not allowed/.test(text)) return '403';
       if (/sessions already/.test(text)) return '429';
       return /token/.test(text) ? '401' : 'ok';
     },
