@@ -292,6 +292,18 @@ describe('requesters that use the same context id', () => {
     expect(mailbox.terminal.stderr.text).not.toContain('share a conversation');
   });
 
+  test("have a conversation each under be: ['#caller'], but not because of their names", async () => {
+    await using mailbox = await serve(completing('ok'));
+    for (const agent of ['jwt:ann', 'jwt:bob']) {
+      await using user = await connect({ address, agent });
+      const task = { to: mailbox.name, payload: 'plain', contextId: 'chat' };
+      await user.request(task);
+      await user.request({ ...task, headers: { 'agenthub-own-requester': 'true' } });
+    }
+    const contexts = mailbox.server.executions.map(({ context }) => context.contextId);
+    expect([contexts[0], ...contexts.map((id) => contexts.indexOf(id))]).toEqual(['chat', 0, 1, 0, 3]);
+  });
+
   test('otherwise share one, and the sidecar warns once', async () => {
     await using mailbox = await serve(completing('ok'));
     expect(await contextsAt(mailbox)).toEqual(Array(4).fill('chat'));

@@ -9,6 +9,7 @@ import { Broker } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { AgentHub } from '../../../src/wire/gen/compat/agenthub_pb.ts';
 import { ISSUER, keySet, Signer } from '../../support/access/signer.ts';
 import { TestBroker } from '../../support/brokers/broker.ts';
+import { TestTerminal } from '../../support/brokers/terminal.ts';
 import { replacedFile } from '../../support/replaced-file.ts';
 
 const POLICY = `
@@ -19,6 +20,7 @@ rules:
   - { who: ['jwt:*@ops.example.org'], admin: [listShards] }
   - { who: ['jwt:*@acme.example.org'], read: ['*'], admin: ['*'] }
   - { who: ['jwt:named'], publish: [x] }
+  - { who: ['group:named'], be: ['jwt:*'], publish: ['type:*'] }
 `;
 const NAMESPACES = `namespaces: [{ name: default, who: ['group:internal'] }, { name: acme, who: ['group:acme'] }]`;
 const TASKS = '/v1/mailboxes/type:hr/tasks';
@@ -32,7 +34,13 @@ beforeAll(async () => {
   dir = mkdtempSync(join(tmpdir(), 'agenthub-users-'));
   signer = await Signer.make();
   broker = new TestBroker({
-    jwt: { issuer: ISSUER, jwks: replacedFile(dir, 'keys', keySet(signer)), namespaceClaim: 'tenant' },
+    jwt: {
+      issuer: ISSUER,
+      jwks: replacedFile(dir, 'keys', keySet(signer)),
+      namespaceClaim: 'tenant',
+      requireNamespace: true,
+    },
+    a2a: { serialMailboxes: 'type:serial' },
     http: { publicUrl: 'https://hub.example.org' },
     sso: { mcpAuthorizationServer: `${ISSUER}/oauth21` },
     auth: {
@@ -109,6 +117,66 @@ describe("be: ['#caller']", () => {
     expect(await call(other, list)).toEqual({ status: 200, text: expect.not.stringContaining(id) });
   });
 
+  test('the id of an ended task without a record is a duplicate only for its user', async () => {
+    await using ann = await hubOf(await user('ida'));
+    await using bob = await hubOf(await user('jo'));
+    const task = { to: 'type:whoami', id: 'ended' };
+    await ann.request(task);
+    await expect(bob.publish(task)).rejects.toMatchObject({
+      code: 'conflict',
+      message: expect.stringContaining('requester is not known'),
+    });
+    expect(await ann.publish(task)).toMatchObject({ duplicate: true });
+  });
+
+  test('the id of a task without a requester is a duplicate only for its publisher', async () => {
+    const publish = async (name: string) =>
+      broker.call(
+        Broker.method.publish,
+        { tasks: [{ to: 'type:idle', id: 'plain' }] },
+        { authorization: `Bearer ${await user(name)}` },
+      );
+    expect((await publish('kim')).refused).toEqual([]);
+    expect((await publish('kim')).refused).toEqual([]);
+    expect((await publish('lee')).refused).toMatchObject([{ field: 'task.id' }]);
+  });
+
+  test('the rule separates conversations, and a requester that is named like a principal does not', async () => {
+    const seen: unknown[][] = [];
+    await worker.work(
+      'type:serial',
+      ({ requester, serialKey, headers }) =>
+        void seen.push([requester, serialKey, headers['agenthub-own-requester']]),
+      { description: 'Records.' },
+    );
+    const message = { messageId: 'm', contextId: 'c', role: 'ROLE_USER', parts: [{ text: 'hi' }] };
+    for (const token of [await user('mo'), await user('ned'), await user('jwt:old', { groups: ['named'] })])
+      await call(
+        token,
+        '/a2a/type:serial/',
+        { jsonrpc: '2.0', id: 1, method: 'SendMessage', params: { message } },
+        { 'a2a-version': '1.0' },
+      );
+    expect(seen).toEqual([
+      ['jwt:mo', expect.any(String), 'true'],
+      ['jwt:ned', expect.any(String), 'true'],
+      ['jwt:old', 'c', undefined],
+    ]);
+    expect(new Set(seen.map(([, key]) => key)).size).toBe(3);
+  });
+
+  test.each([
+    ['be jwt:ann', true],
+    ['be jwt:bob', false],
+    ['work jwt:ann', false],
+    ['publish type:hr --requester jwt:ann', true],
+    ['publish type:hr --requester jwt:bob', false],
+  ])('auth check %s: %s', async (action, allowed) => {
+    const args = `auth check --as jwt:ann --group staff -o json ${action}`.split(' ');
+    const { stdout } = await new TestTerminal().run(...args, '--policy', join(dir, 'policy'));
+    expect(JSON.parse(stdout)).toMatchObject({ allowed });
+  });
+
   test('only one of several concurrent users gets an id', async () => {
     const tokens = await Promise.all(['a', 'b', 'c'].map((name) => user(name)));
     const replies = await Promise.all(
@@ -170,7 +238,7 @@ describe("be: ['#caller']", () => {
   });
 });
 
-describe('the claims of a token', () => {
+describe('the claims of a token, with jwt.requireNamespace', () => {
   test.each<[string, unknown, unknown, number[]]>([
     ['ann', 'acme', ['admins'], [200, 403, 403]],
     ['ann', 'default', ['admins'], [200, 200, 200]],
