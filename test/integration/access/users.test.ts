@@ -8,9 +8,10 @@ import { connect } from '../../../src/client/index.ts';
 import { Broker } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { AgentHub } from '../../../src/wire/gen/compat/agenthub_pb.ts';
 import { ISSUER, keySet, Signer } from '../../support/access/signer.ts';
-import { TestBroker } from '../../support/brokers/broker.ts';
+import { brokers, TestBroker } from '../../support/brokers/broker.ts';
 import { TestTerminal } from '../../support/brokers/terminal.ts';
 import { replacedFile } from '../../support/replaced-file.ts';
+import { until } from '../../support/inbox.ts';
 
 const POLICY = `
 rules:
@@ -25,6 +26,7 @@ rules:
 const NAMESPACES = `namespaces: [{ name: default, who: ['group:internal'] }, { name: acme, who: ['group:acme'] }]`;
 const TASKS = '/v1/mailboxes/type:hr/tasks';
 
+const others = brokers();
 let dir: string;
 let signer: Signer;
 let broker: TestBroker;
@@ -66,8 +68,8 @@ function user(subject: string, claims: object = {}): Promise<string> {
   return signer.sign(subject, { expires: 3600, groups: ['staff'], tenant: 'acme', ...claims });
 }
 
-function hubOf(token: string): Promise<Hub> {
-  return connect({ address: `127.0.0.1:${broker.embedded.grpcPort}`, token, env: {}, logger: false });
+function hubOf(token: string, at = broker): Promise<Hub> {
+  return connect({ address: `127.0.0.1:${at.embedded.grpcPort}`, token, env: {}, logger: false });
 }
 
 /** A POST if there is a body, and otherwise a GET. */
@@ -118,10 +120,22 @@ describe("be: ['#caller']", () => {
   });
 
   test('the id of an ended task without a record is a duplicate only for its user', async () => {
-    await using ann = await hubOf(await user('ida'));
-    await using bob = await hubOf(await user('jo'));
+    const at = await others.start({
+      history: { enabled: false },
+      jwt: { issuer: ISSUER, jwks: join(dir, 'keys') },
+      auth: { policyFile: join(dir, 'policy') },
+    });
+    await using clerk = await hubOf(await user('root'), at);
+    await clerk.work('type:whoami', () => '');
+    await using ann = await hubOf(await user('ida'), at);
+    await using bob = await hubOf(await user('jo'), at);
     const task = { to: 'type:whoami', id: 'ended' };
-    await ann.request(task);
+    await ann.publish({ ...task, noReply: true });
+    await until(
+      async () =>
+        (await ann.call(Broker.method.getTask, { mailbox: task.to, taskId: task.id })).task?.acceptedAtMs ===
+        0n,
+    );
     await expect(bob.publish(task)).rejects.toMatchObject({
       code: 'conflict',
       message: expect.stringContaining('requester is not known'),
@@ -136,9 +150,9 @@ describe("be: ['#caller']", () => {
         { tasks: [{ to: 'type:idle', id: 'plain' }] },
         { authorization: `Bearer ${await user(name)}` },
       );
-    expect((await publish('kim')).refused).toEqual([]);
-    expect((await publish('kim')).refused).toEqual([]);
-    expect((await publish('lee')).refused).toMatchObject([{ field: 'task.id' }]);
+    expect((await publish('kim')).ack?.refused).toEqual([]);
+    expect((await publish('kim')).ack?.refused).toEqual([]);
+    expect((await publish('lee')).ack?.refused).toMatchObject([{ field: 'task.id' }]);
   });
 
   test('the rule separates conversations, and a requester that is named like a principal does not', async () => {
