@@ -1649,6 +1649,9 @@ spec:
                           type: string
                           minLength: 1
                           maxLength: 253
+                        requireNamespace:
+                          description: Whether a token that lacks its namespace claim, or the groups that decide its namespace, is refused unless a rule for the platform names it. Otherwise it is confined to the default namespace. Needs an image of 0.4.0.
+                          type: boolean
                         clockSkewSeconds:
                           default: 30
                           description: Tolerated difference between the clocks of issuer and broker. In seconds.
