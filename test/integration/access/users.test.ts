@@ -130,7 +130,7 @@ describe("be: ['#caller']", () => {
     await using ann = await hubOf(await user('ida'), at);
     await using bob = await hubOf(await user('jo'), at);
     const task = { to: 'type:whoami', id: 'ended' };
-    await ann.publish({ ...task, noReply: true });
+    await ann.request(task);
     await until(
       async () =>
         (await ann.call(Broker.method.getTask, { mailbox: task.to, taskId: task.id })).task?.acceptedAtMs ===
