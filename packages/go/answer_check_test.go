@@ -53,3 +53,16 @@ func TestWrongSchemaFailsTheTaskWithItsReason(t *testing.T) {
 		t.Error(end.Result.Error)
 	}
 }
+
+func TestWrongSchemaIsReturnedToTheHandler(t *testing.T) {
+	r := newTrial(t)
+	r.start(func(ctx context.Context, task *Task) (any, error) {
+		var named []bool
+		for _, part := range []string{`{"type":"bool"}`, `{"tpye":"string"}`, `{"anyOf":[{"maximum":"1"}]}`} {
+			_, err := Ask[any](ctx, task, part, &AskOptions{Schema: []byte(`{"properties":{"a":` + part + `}}`)})
+			named = append(named, err != nil && strings.Contains(err.Error(), "#/properties/a/"))
+		}
+		return named, nil
+	})
+	r.expect("[true,true,true]")
+}

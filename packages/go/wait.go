@@ -210,6 +210,10 @@ func (j *job) await(ctx context.Context, name stepName, wait *pb.WaitOpened, acc
 		if j.isVersion1() {
 			return c.waitInVersion1(wait, accept)
 		}
+		// A journal of version 1 may have the answer to such a schema already.
+		if err := checkKeywords(wait.Schema); err != nil {
+			return misuse(err)
+		}
 		return c.wait(wait, accept)
 	})
 }

@@ -1010,6 +1010,8 @@ export interface components {
             inputName?: string;
             /** @description Only these principals and groups may answer. A pattern that begins with `!` excludes. */
             answerers?: string[];
+            /** @description The `earlyInput` events that the wait has dropped, as invalid or as copies. */
+            droppedInputNumbers?: number[];
             /** Format: date-time */
             at: string;
             /** Format: date-time */

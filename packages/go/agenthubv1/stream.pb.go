@@ -1038,9 +1038,11 @@ type WaitOpened struct {
 	Concurrent   bool   `protobuf:"varint,8,opt,name=concurrent,proto3" json:"concurrent,omitempty"`
 	SleepsBefore uint32 `protobuf:"varint,9,opt,name=sleeps_before,json=sleepsBefore,proto3" json:"sleeps_before,omitempty"`
 	// See `Question.answerers`. The wait gets no input of another sender, not even an early one.
-	Answerers     []string `protobuf:"bytes,10,rep,name=answerers,proto3" json:"answerers,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Answerers []string `protobuf:"bytes,10,rep,name=answerers,proto3" json:"answerers,omitempty"`
+	// Set by the broker: the early inputs that the wait has dropped, as invalid or as copies of an input that it takes.
+	DroppedInputNumbers []uint32 `protobuf:"varint,11,rep,packed,name=dropped_input_numbers,json=droppedInputNumbers,proto3" json:"dropped_input_numbers,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *WaitOpened) Reset() {
@@ -1139,6 +1141,13 @@ func (x *WaitOpened) GetSleepsBefore() uint32 {
 func (x *WaitOpened) GetAnswerers() []string {
 	if x != nil {
 		return x.Answerers
+	}
+	return nil
+}
+
+func (x *WaitOpened) GetDroppedInputNumbers() []uint32 {
+	if x != nil {
+		return x.DroppedInputNumbers
 	}
 	return nil
 }
@@ -3456,7 +3465,7 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\x05calls\x18\x03 \x01(\rR\x05calls\x121\n" +
 	"\x12cancelled_after_ms\x18\x04 \x01(\rH\x00R\x10cancelledAfterMs\x88\x01\x01\x12\x1b\n" +
 	"\ttimed_out\x18\x05 \x01(\bR\btimedOutB\x15\n" +
-	"\x13_cancelled_after_ms\"\xde\x02\n" +
+	"\x13_cancelled_after_ms\"\x92\x03\n" +
 	"\n" +
 	"WaitOpened\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12)\n" +
@@ -3473,7 +3482,8 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"concurrent\x12#\n" +
 	"\rsleeps_before\x18\t \x01(\rR\fsleepsBefore\x12\x1c\n" +
 	"\tanswerers\x18\n" +
-	" \x03(\tR\tanswerersB\x0e\n" +
+	" \x03(\tR\tanswerers\x122\n" +
+	"\x15dropped_input_numbers\x18\v \x03(\rR\x13droppedInputNumbersB\x0e\n" +
 	"\f_duration_ms\"\xab\x01\n" +
 	"\tWaitEnded\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12&\n" +

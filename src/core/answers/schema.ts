@@ -12,12 +12,18 @@ const IN_PLACE = ['allOf', 'anyOf', 'oneOf', 'not', 'if', 'then', 'else'];
 /** Keywords that have no effect without another one. */
 const COMPANIONS = { then: 'if', else: 'if', minContains: 'contains', maxContains: 'contains' };
 
+/** A type may accept more than these keywords say: it may trim a string, ignore its case, or make a set of a list. */
+const INEXACT = ['pattern', 'format', 'minLength', 'maxLength', 'uniqueItems', 'oneOf'];
+
+/** Marks a schema that only approximates a type, with which the worker checks each answer. */
+export const CHECKED_BY_WORKER = 'x-checked-by-worker';
+
 /** One object of a schema. */
 export interface SchemaNode {
   /** Its keywords that are well-formed and enforced. */
   readonly rules: Record<string, unknown>;
   /** The schemas that it refers to. */
-  readonly targets: unknown[];
+  targets: unknown[];
   readonly base: string;
   readonly path: string;
 }
@@ -43,6 +49,27 @@ export class AnswerSchema {
     for (const node of this.nodes.values()) this.link(node);
     const finished = new Map<unknown, boolean>();
     for (const schema of this.nodes.keys()) this.findLoop(schema, finished);
+  }
+
+  /** See {@link CHECKED_BY_WORKER}. */
+  get isCheckedByWorker(): boolean {
+    return memberOf(this.root, CHECKED_BY_WORKER) === true;
+  }
+
+  /** Whether {@link relax} has an effect. */
+  get hasInexactRules(): boolean {
+    return this.nodes.values().some(({ rules }) => INEXACT.some((keyword) => keyword in rules));
+  }
+
+  /** Removes the rules that may be stricter than the type from which the schema was generated. */
+  relax(): this {
+    for (const { rules } of this.nodes.values()) {
+      rules['anyOf'] ??= rules['oneOf'];
+      if (!rules['anyOf']) delete rules['anyOf'];
+      for (const keyword of INEXACT) delete rules[keyword];
+    }
+    this.patterns.clear();
+    return this;
   }
 
   private add(schema: unknown, outerBase: string, path: string): void {
@@ -95,8 +122,8 @@ export class AnswerSchema {
     for (const keyword of ['$ref', '$dynamicRef', '$recursiveRef'].filter((one) => one in rules)) {
       const target =
         this.find(resolveUri(rules[keyword], base)) ?? this.find(resolveUri(rules[keyword], ROOT_URI));
-      if (keyword !== '$ref' && this.hasInnerIds)
-        this.errors.push(`${path}/${keyword} is not possible in a schema with an inner $id`);
+      const isExternal = !isSchema(target) && !(rules[keyword] as string).startsWith('#');
+      if (isExternal || (keyword !== '$ref' && this.hasInnerIds)) this.unchecked.push(`${path}/${keyword}`);
       else if (!isSchema(target)) this.errors.push(`${path}/${keyword} must refer to a part of this schema`);
       else {
         targets.push(target);
@@ -121,12 +148,16 @@ export class AnswerSchema {
     finished.set(schema, false);
     for (const part of [...node.targets, ...IN_PLACE.flatMap((keyword) => node.rules[keyword])])
       this.findLoop(part, finished);
+    // A question of an earlier release must stay answerable.
+    node.targets = node.targets.filter((target) => finished.get(target) !== false);
     finished.set(schema, true);
   }
 }
 
 function isIneffective(schema: JsonObject, keyword: string): boolean {
   const value = schema[keyword];
+  // Programs write a missing bound as null.
+  if (value === null) return keyword !== 'const' && !isAnnotation(keyword);
   // Zod defines each of its own formats with a pattern.
   if (keyword === 'format')
     return !FORMATS.has(value) && !DESCRIPTIVE_FORMATS.includes(value) && !('pattern' in schema);

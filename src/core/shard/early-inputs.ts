@@ -4,14 +4,12 @@ import { mayAnswer } from '../answerers.ts';
 import type { EarlyInput, TaskWait } from './task-waits.ts';
 import { inputHash } from './tree-ledger.ts';
 
-/** The early inputs that a wait may take, oldest first. Of the copies of one input, only the first is listed. */
+/** The early inputs that a wait may take, oldest first. Copies are listed too, because the schema may refuse the first. */
 export function inputsFor(
   inputs: readonly EarlyInput[],
   { inputName, answerers }: Pick<TaskWait, 'inputName' | 'answerers'>,
 ): EarlyInput[] {
-  const allowed = inputs.filter(({ name, sender }) => name === inputName && mayAnswer(answerers, sender));
-  const keys = allowed.map(keyOf);
-  return allowed.filter((_, index) => keys.indexOf(keys[index]!) === index);
+  return inputs.filter(({ name, sender }) => name === inputName && mayAnswer(answerers, sender));
 }
 
 /** The early inputs without the taken ones, and without the copies that other senders have sent of those. */

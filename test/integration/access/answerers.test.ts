@@ -225,6 +225,43 @@ test('the question of a sub-task keeps its answerers at the root, also over A2A'
   expect((await a2a('ann', 'SendMessage', { message })).text).toContain('token:ann for kim');
 });
 
+test.each(['HTTP', 'A2A'])('an answer over %s is checked and decoded for a sub-task', async (protocol) => {
+  await using hub = await connect({
+    address: address(),
+    token: tokenOf('worker'),
+    agent: 'worker',
+    env: {},
+    logger: false,
+  });
+  const [root, child] = [`type:m${++mailboxes}`, `type:m${++mailboxes}`];
+  const answered = Promise.withResolvers();
+  await hub.work(root, (_, { request }) => request({ to: child, payload: '' }));
+  await hub.work(child, async (_, { ask }) => {
+    const answer = { type: 'number', exclusiveMinimum: 0 };
+    answered.resolve(await ask('How much?', { answer, answerers: CLERKS, withSender: true }));
+  });
+  const { path } = await published(root, 'wait=30s');
+  const send = (text: string) => {
+    if (protocol === 'HTTP') return http('ann').post(`${path}/input`, text, { 'idempotency-key': 'm' });
+    const message = { messageId: 'm', taskId: 't', role: 'ROLE_USER', parts: [{ text }] };
+    const call = { jsonrpc: '2.0', id: 1, method: 'SendMessage', params: { message } };
+    return http('ann').post(`/a2a/${root}`, JSON.stringify(call), {
+      'content-type': 'application/json',
+      'a2a-version': '1.0',
+    });
+  };
+  expect((await send('-500')).text).toContain('must be greater than 0');
+  await send('5');
+  expect(await answered.promise).toMatchObject({ value: 5, answeredBy: 'token:ann' });
+});
+
+test("an invalid early input does not hide another sender's input with its id", async () => {
+  const task = await published();
+  for (const user of ['customer', 'ann']) await task.send(user, 'name=paid', 'order-1');
+  await (await hold(task)).suspend({ step: 'r', question, inputName: 'paid', schema: '{"const":"ann"}' });
+  expect(await task.senders()).toEqual(['token:ann']);
+});
+
 test('early inputs keep their senders through a restart and a restore, and on every page of steps', async () => {
   await start({ data: { log: 'file' } });
   const task = await published();

@@ -253,3 +253,12 @@ test('waits overlap with steps, and a withdrawn wait returns its input', () => {
   ]);
   expect(earlyInputs).toMatchObject([{ number: 3 }]);
 });
+
+test('an input that a wait has dropped is marked', () => {
+  const { earlyInputs } = timedTranscript(
+    ['earlyInput', { name: 'paid' }],
+    ['earlyInput', { name: 'note' }],
+    ['waitOpened', { id: 'r', kind: 'receive', inputName: 'paid', droppedInputNumbers: [1] }],
+  );
+  expect(earlyInputs.map(({ isDropped }) => isDropped)).toEqual([true, undefined]);
+});

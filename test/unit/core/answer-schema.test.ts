@@ -1,6 +1,7 @@
 import { expect, test } from '@jest/globals';
 import { z } from 'zod';
-import { readingFor } from '../../../src/broker/owner/streams/answer-check.ts';
+import { readingFor, uncheckedKeywords, verdictOn } from '../../../src/broker/owner/streams/answer-check.ts';
+import { withinCpuLimit } from '../../../src/broker/owner/streams/cpu-limit.ts';
 import { answerSchemaText } from '../../../src/client/values/answer-schema.ts';
 import { schemaMismatch } from '../../../src/core/answers/check.ts';
 import { AnswerSchema } from '../../../src/core/answers/schema.ts';
@@ -50,11 +51,15 @@ test('a schema that takes exponential time refuses the answer', () => {
   const $defs = Object.fromEntries(
     Array.from({ length: 30 }, (_, level) => [level, { anyOf: twice(level) }]),
   );
-  expect(read({ $ref: '#/$defs/0', $defs: { ...$defs, 30: false } }, 'json', '1')).toEqual(
-    refused('too long'),
-  );
-  expect(read({ allOf: [{ $ref: '#' }, { $ref: '#' }] }, 'json', '1')).toEqual(refused('too long'));
-  expect(read({ pattern: '^(?=a)(a+)+$' }, 'text', `${'a'.repeat(60)}!`)).toEqual(refused('too long'));
+  expect(read({ $ref: '#/$defs/0', $defs: { ...$defs, 30: false } }, 'json', '1')).toEqual({
+    ...refused('too long'),
+    isUndecided: true,
+  });
+  expect(read({ allOf: [{ $ref: '#' }, { $ref: '#' }, false] }, 'json', '1')).toEqual(refused('not allowed'));
+  expect(read({ pattern: '^(?=a)(a+)+$' }, 'text', `${'a'.repeat(60)}!`)).toEqual({
+    ...refused('too long'),
+    isUndecided: true,
+  });
 });
 
 test('the options of a schema do not list the keys of a large answer again and again', () => {
@@ -122,7 +127,7 @@ test.each([
   [{ tpye: 'string' }, 'did you mean type?'],
   [{ maximum: '1' }, 'must be a number'],
   [{ pattern: '(' }, 'must be a regular expression'],
-  [{ $ref: 'https://example.com/schema' }, 'must refer to a part'],
+  [{ $ref: '#/$defs/missing' }, 'must refer to a part'],
   [{ $ref: '#' }, 'refers to itself'],
 ])('%j is wrong', (schema, error) => {
   expect(() => answerSchemaText(schema)).toThrow(error);
@@ -148,11 +153,36 @@ test.each([
   [z.email(), 'a@example.org'],
   [z.url(), 'https://example.org/ä'],
   [z.iso.datetime({ local: true }), '2024-01-01T10:00'],
+  [z.url(), 'https://example.org/a b'],
+  [z.preprocess((text) => String(text).trim(), z.string().max(2)), ' de '],
+  [z.object({ a: z.email().catch('') }), { a: 'none' }],
   [z.base64(), 'YQ=='],
   [z.string().regex(/^yes$/i), 'YES'],
   [z.string().trim().length(2), ' de '],
   [z.discriminatedUnion('a', [z.object({ a: z.literal(1) }), z.object({ a: z.literal(2) })]), { a: 2 }],
 ])('the broker accepts what zod accepts: %#', (type, value) => {
-  const schema = new AnswerSchema(answerSchemaText(type));
-  expect([schema.unchecked, schemaMismatch(schema, value, 'it')]).toEqual([[], undefined]);
+  const content = { value: { case: 'json', value: JSON.stringify(value) } };
+  expect(type.safeParse(value).success).toBe(true);
+  expect(uncheckedKeywords(answerSchemaText(type), false)).toEqual([]);
+  expect(verdictOn(content, answerSchemaText(type), false)).toEqual({ isJson: false });
+  const released = JSON.stringify(z.toJSONSchema(type, { io: 'input' }));
+  expect(verdictOn(content, released, true)).toMatchObject({ isJson: false });
+});
+
+test.each([z.email(), { pattern: '^yes$' }])('an exact schema is not left to the worker: %#', (type) => {
+  const content = { value: { case: 'text', value: 'YES' } };
+  expect(verdictOn(content, answerSchemaText(type), false)).toEqual(refused('must'));
+});
+
+test.each([{ $ref: 'https://example.com/schema' }, { maximum: null }, z.string().meta({ patterns: [] })])(
+  'a schema that is usable in part is a warning: %#',
+  (schema) => {
+    expect(uncheckedKeywords(answerSchemaText(schema), false)).toHaveLength(1);
+  },
+);
+
+test('one slow try does not end a check', () => {
+  let tries = 0;
+  const work = () => ++tries > 1 || /^(?=a)(a+)+$/.test(`${'a'.repeat(60)}!`);
+  expect(withinCpuLimit(20, work)).toBe(true);
 });

@@ -79,10 +79,10 @@ export function Output({ task, transcript }: OutputProps): ReactNode {
           }
         />
       ))}
-      {earlyInputs.map(({ number, data }) => (
+      {earlyInputs.map(({ number, data, isDropped }) => (
         <div key={number} className="entry" data-kind="input">
           <small>
-            Input <UserText text={data.name} />, which the task has not taken
+            Input <UserText text={data.name} />, which the task has {isDropped ? 'dropped' : 'not taken'}
           </small>
           <ContentView content={data} />
           <Sender {...data} />

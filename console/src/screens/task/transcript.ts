@@ -19,7 +19,7 @@ export interface Transcript {
   readonly starts: readonly EventOf<'attempt'>['data'][];
   readonly steps: readonly TaskStep[];
   /** The inputs with a name that the task has not taken yet. */
-  readonly earlyInputs: readonly EventOf<'earlyInput'>[];
+  readonly earlyInputs: readonly (EventOf<'earlyInput'> & { readonly isDropped?: boolean })[];
   /** The named inputs that waits have taken, by the id of the wait. A withdrawn wait returns them. */
   readonly takenInputs: ReadonlyMap<string, readonly EventOf<'earlyInput'>[]>;
   /** How many of the events have changed the document of the task. */
@@ -56,8 +56,13 @@ export function withEvents(transcript: Transcript, events: readonly TaskEvent[])
     else if (event.name === 'earlyInput') earlyInputs = [...earlyInputs, event];
     else if (event.name === 'wait')
       earlyInputs = earlyInputs.filter(({ number }) => number !== event.data.inputNumber);
-    else if (event.name === 'waitOpened') takenInputs.delete(event.data.id);
-    else if (event.name === 'waitEnded') earlyInputs = afterWait(earlyInputs, takenInputs, event.data);
+    else if (event.name === 'waitOpened') {
+      const { id, droppedInputNumbers: dropped } = event.data;
+      takenInputs.delete(id);
+      earlyInputs = earlyInputs.map((one) =>
+        dropped?.includes(one.number) ? { ...one, isDropped: true } : one,
+      );
+    } else if (event.name === 'waitEnded') earlyInputs = afterWait(earlyInputs, takenInputs, event.data);
   }
   return { entries, starts, steps, earlyInputs, takenInputs, changes, ...(end && { end }) };
 }

@@ -9,6 +9,7 @@ from typing import Any, Literal, get_args, get_origin
 
 from agenthub._payloads.schemas import Schema, describe_problems, is_type, model_of, schema_text
 from agenthub._payloads.values import encode, well_formed
+from agenthub._steps.schema_errors import schema_errors
 from agenthub._tasks.content import encode_content
 from agenthub.v1 import task_pb2
 
@@ -22,6 +23,8 @@ JSON_TYPES: dict[object, str] = {
     dict: "object",
     type(None): "null",
 }
+# Pydantic accepts more than these keywords say, such as a date for a `datetime`, or equal items for a `set`.
+INEXACT_KEYWORD = re.compile(r'"(pattern|patternProperties|format|minLength|maxLength|uniqueItems|oneOf)":')
 
 
 class Codec:
@@ -35,7 +38,12 @@ class Codec:
 
     def schema(self) -> str:
         """The JSON Schema as text, or '' if there is none. Raises TypeError."""
-        return "" if self._schema is None else encode(self._schema, "answer")[0].decode()
+        if self._schema is None:
+            return ""
+        text = encode(self._schema, "answer")[0].decode()
+        if error := next(schema_errors(json.loads(text)), None):
+            raise TypeError(f"answer is a wrong JSON Schema: {error}")
+        return text
 
     def encode(self, value: object) -> task_pb2.Content | None:
         """None stands for no value."""
@@ -123,8 +131,11 @@ class ModelCodec(TypedCodec):
             raise TypeError(f"Pydantic can't validate the type {kind!r}") from error
 
     def schema(self) -> str:
-        schema = json.loads(schema_text(self._kind, "answer"), object_hook=without_unicode_pattern)
-        return schema_text(schema, "answer")
+        text = schema_text(self._kind, "answer")
+        schema = json.loads(text)
+        if INEXACT_KEYWORD.search(text) or any(schema_errors(schema)):
+            return schema_text(schema | {"x-checked-by-worker": True}, "answer")
+        return text
 
     def encode(self, value: object) -> task_pb2.Content | None:
         if value is None or isinstance(value, (str, bytes)):
@@ -168,13 +179,6 @@ def codec_of(kind: Any) -> Codec:
 def cached_model_codec(kind: Any) -> ModelCodec:
     """Building a validator takes much longer than a step."""
     return ModelCodec(kind)
-
-
-def without_unicode_pattern(schema: dict[str, Any]) -> dict[str, Any]:
-    """In JSON Schema, only ASCII letters are word characters. So only Pydantic checks a pattern that depends on those."""
-    if isinstance(pattern := schema.get("pattern"), str) and re.search(r"\\[wWbB]", pattern):
-        del schema["pattern"]
-    return schema
 
 
 def is_hashable(kind: object) -> bool:

@@ -1,8 +1,8 @@
 /** Decides whether a schema accepts an input, and how the handler reads it. Early and late inputs take this one path. */
-import { ambiguityOf } from '../../../core/answers/json.ts';
+import { ambiguityOf, memberOf, parseExactly } from '../../../core/answers/json.ts';
 import type { Reading } from '../../../core/answers/reading.ts';
 import { readingOf } from '../../../core/answers/reading.ts';
-import { AnswerSchema } from '../../../core/answers/schema.ts';
+import { AnswerSchema, CHECKED_BY_WORKER } from '../../../core/answers/schema.ts';
 import { invalid } from '../../../std/errors.ts';
 import type { Content } from '../../../wire/gen/agenthub/v1/task_pb.ts';
 import { textAsJson } from '../../../wire/native/streams/taken-content.ts';
@@ -12,23 +12,52 @@ import { withinCpuLimit } from './cpu-limit.ts';
 const CHECK_MS = 100;
 const CHARACTERS_PER_MS = 1000;
 
+const TOO_SLOW = {
+  refusal: 'the answer takes too long to check; simplify the answer or the schema',
+  isUndecided: true,
+};
+
+/** What a wait does with an input. `isJson` says that its text is read as JSON. */
+export type Verdict =
+  | { readonly isJson: boolean; readonly warning?: string }
+  | { readonly refusal: string; readonly isUndecided?: boolean };
+
 /** How the handler must read the content, or why the schema refuses it. */
-export function readingFor(content: Content | undefined, schema: string): Reading {
+export function readingFor(content: Content | undefined, schema: string, isRelaxed = false): Reading {
   const { case: kind, value } = content?.value ?? {};
   if (typeof value !== 'string') return { refusal: 'the answer must be JSON or text' };
-  const limitMs = CHECK_MS + value.length / CHARACTERS_PER_MS;
-  const reading = withinCpuLimit(limitMs, () =>
-    readingOf(new AnswerSchema(schema), kind === 'json' ? kind : 'text', value),
-  );
-  return reading ?? { refusal: 'the answer takes too long to check; simplify the answer or the schema' };
+  const reading = withinCpuLimit(CHECK_MS + value.length / CHARACTERS_PER_MS, () => {
+    const parsed = new AnswerSchema(schema);
+    return readingOf(isRelaxed ? parsed.relax() : parsed, kind === 'json' ? kind : 'text', value);
+  });
+  return reading ?? TOO_SLOW;
+}
+
+/**
+ * Leaves the inexact rules of a type's schema to the worker. In replay version 1, the worker may be one of release 0.3.0,
+ * which does not mark such a schema. So each schema counts as a type's there, and a mismatch is a warning.
+ */
+export function verdictOn(content: Content | undefined, schema: string, isVersion1: boolean): Verdict {
+  const strict = readingFor(content, schema);
+  if (typeof strict === 'string') return { isJson: strict !== content?.value.case };
+  const isMarked = memberOf(parseExactly(schema), CHECKED_BY_WORKER) === true;
+  if (!isMarked && !isVersion1) return strict;
+  const relaxed = readingFor(content, schema, true);
+  if (typeof relaxed === 'object') return relaxed;
+  const warning = `an answer that does not match its schema was left to the handler to check, as in release 0.3.0: ${strict.refusal}`;
+  return { isJson: relaxed !== content?.value.case, ...(!isMarked && { warning }) };
 }
 
 /** The answer as the handler gets it. @throws HubError `invalid` if the schema refuses it. */
-export function conforming(content: Content, schema: string): Content {
-  const reading = readingFor(content, schema);
-  if (typeof reading === 'object')
-    throw invalid('content', `does not match the question's schema: ${reading.refusal}`);
-  return reading === 'json' ? textAsJson(content) : content;
+export function conforming(
+  content: Content,
+  schema: string,
+  isVersion1: boolean,
+): { content: Content; warning: string | undefined } {
+  const verdict = verdictOn(content, schema, isVersion1);
+  if ('refusal' in verdict)
+    throw invalid('content', `does not match the question's schema: ${verdict.refusal}`);
+  return { content: verdict.isJson ? textAsJson(content) : content, warning: verdict.warning };
 }
 
 /** Call with validated content. @throws HubError `invalid` if the SDKs would not all read what the sender has written. */
@@ -38,10 +67,13 @@ export function checkUnambiguous({ value }: Content): void {
 }
 
 /** The keywords of a new wait's schema that can't be enforced. @throws HubError `invalid` if the schema is wrong. */
-export function uncheckedKeywords(text: string): readonly string[] {
+export function uncheckedKeywords(text: string, isVersion1: boolean): readonly string[] {
   if (text === '') return [];
   const schema = withinCpuLimit(CHECK_MS, () => new AnswerSchema(text));
   if (!schema) throw invalid('schema', 'of the answer is too complex');
+  if (schema.isCheckedByWorker) return schema.errors;
+  // Release 0.3.0 has accepted wrong schemas.
+  if (isVersion1) return [...schema.errors, ...schema.unchecked];
   if (schema.errors[0]) throw invalid('schema', `of the answer is wrong: ${schema.errors[0]}`);
   return schema.unchecked;
 }

@@ -5,11 +5,12 @@ const CALL = new Script('work()');
 let context: Context | undefined;
 
 /**
- * Runs a pure function, and returns `undefined` if the function exceeds the stack or about this much CPU time. Only the
- * timeout of a script can interrupt a regular expression.
+ * Runs a pure function, and returns `undefined` if the function exceeds the stack, or twice exceeds about this much CPU
+ * time: one try may pay for a garbage collection or a compilation. Only the timeout of a script can interrupt a regular expression.
  */
 export function withinCpuLimit<T>(limitMs: number, work: () => T): T | undefined {
   context ??= createContext();
+  let overruns = 0;
   // The timeout also counts the time in which a busy machine does not run this thread.
   for (let timeout = Math.ceil(limitMs); ; timeout *= 2) {
     const before = process.threadCpuUsage();
@@ -22,7 +23,7 @@ export function withinCpuLimit<T>(limitMs: number, work: () => T): T | undefined
       if (name === 'RangeError' || name === 'SyntaxError') return undefined;
       if (code !== 'ERR_SCRIPT_EXECUTION_TIMEOUT') throw error;
       const { user, system } = process.threadCpuUsage(before);
-      if ((user + system) / 1000 >= 0.75 * limitMs) return undefined;
+      if ((user + system) / 1000 >= 0.75 * limitMs && ++overruns === 2) return undefined;
     } finally {
       context['work'] = undefined;
     }

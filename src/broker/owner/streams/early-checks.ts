@@ -7,14 +7,12 @@ import type { Input } from '../../../wire/gen/agenthub/v1/task_pb.ts';
 import { decodeEvents } from '../../../wire/native/streams/stream-events.ts';
 import { StorageWait } from '../offload/storage-wait.ts';
 import type { TaskContents } from '../offload/task-contents.ts';
-import { readingFor } from './answer-check.ts';
+import type { Verdict } from './answer-check.ts';
+import { verdictOn } from './answer-check.ts';
 
 const RETRY_MS = 1000;
 /** After checks of this duration, a write lets other work of the broker run. */
 const SLICE_MS = 50;
-
-/** What a wait does with an early input. `isJson` says that its text is read as JSON. */
-export type Verdict = { readonly isJson: boolean } | { readonly refusal: string };
 
 type Event = StreamEvent['event'];
 
@@ -44,7 +42,7 @@ export class EarlyChecks {
   }
 
   /** Checks the input with this event number. */
-  verdict(slot: number, number: number, schema: string): Verdict {
+  verdict(slot: number, number: number, schema: string, isVersion1: boolean): Verdict {
     const findings = this.findingsOf(slot);
     const verdicts = findings.verdicts.get(schema) ?? new Map<number, Verdict>();
     if (verdicts.has(number)) return verdicts.get(number)!;
@@ -54,8 +52,7 @@ export class EarlyChecks {
     }
     const start = this.clock.elapsed();
     const { content } = this.input(slot, number);
-    const reading = readingFor(content, schema);
-    const verdict = typeof reading === 'object' ? reading : { isJson: reading !== content?.value.case };
+    const verdict = verdictOn(content, schema, isVersion1);
     findings.busyMs += this.clock.elapsed() - start;
     findings.verdicts.set(schema, verdicts.set(number, verdict));
     findings.events.delete(number);

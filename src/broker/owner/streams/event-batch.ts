@@ -36,6 +36,8 @@ export interface SentInput {
   readonly sender?: Sender | undefined;
   readonly answeredBy?: string;
   readonly onBehalfOf?: string;
+  /** From the check against the schema. */
+  readonly warning?: string | undefined;
 }
 
 /** The events that one operation appends to a task, and the task's summary and position after them. Reused. */

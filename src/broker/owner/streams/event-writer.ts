@@ -344,7 +344,7 @@ export class EventWriter {
       this.options.logger.warn(
         { mailbox: shard.mailboxes.name(shard.tasks.mailbox[slot]!) },
         kind === 'input'
-          ? 'an early input does not match the schema of its wait, and is dropped'
+          ? 'an input has not passed the check against the schema of its wait'
           : "the broker does not check some keywords of an answer's schema",
       );
   }

@@ -15,11 +15,17 @@ export function openWait(batch: EventBatch, opened: WaitOpened, now: number): vo
   admitSchema(batch, opened.schema);
   const earlier = findWait(batch, id);
   if (earlier && isOpen(earlier)) endWait(batch, earlier, 'withdrawn', now);
-  batch.add({ case: 'waitOpened', value: { ...opened, atMs: milliseconds(now) } });
+  const kind = waitKindOf(opened.kind);
+  const arrived = inputsFor(batch.journal.earlyInputs, opened);
+  const taken =
+    arrived.length > 0 ? takeMatching(batch, arrived, opened.schema, kind === 'take' ? Infinity : 1) : [];
+  const kept = new Set([...taken, ...batch.journal.earlyInputs].map(({ number }) => number));
+  const droppedInputNumbers = arrived.map(({ number }) => number).filter((number) => !kept.has(number));
+  batch.add({ case: 'waitOpened', value: { ...opened, droppedInputNumbers, atMs: milliseconds(now) } });
   (batch.schemas ??= new Map()).set(batch.count, opened.schema);
   const wait: TaskWait = {
     id,
-    kind: waitKindOf(opened.kind),
+    kind,
     inputName,
     ...(answerers.length > 0 && { answerers }),
     number: batch.count,
@@ -29,7 +35,7 @@ export function openWait(batch: EventBatch, opened: WaitOpened, now: number): vo
     timersSince: 0,
   };
   batch.update({ waits: [...batch.waits.filter((other) => other.id !== id), wait] });
-  takeEarlyInputs(batch, wait, now);
+  if (kind === 'take' || taken.length > 0) endWait(batch, wait, 'input', now, taken);
 }
 
 /** Ends a wait without an outcome. If the wait has taken named inputs, later waits get them. */
@@ -40,7 +46,7 @@ export function withdrawWait(batch: EventBatch, id: string, now: number): void {
   if (wait.inputName === '' || !wait.ended) return;
   const earlyInputs = [...wait.ended.inputs, ...batch.journal.earlyInputs];
   batch.update({ earlyInputs: earlyInputs.sort((a, b) => a.number - b.number) });
-  for (const other of openWaits(batch.journal)) takeEarlyInputs(batch, other, now);
+  for (const other of openWaits(batch.journal)) takeReturnedInput(batch, other, now);
 }
 
 /** Ends the waits whose time has come, earliest first. */
@@ -81,13 +87,13 @@ export function endWait(
   batch.update({ waits: end === 'elapsed' || end === 'woken' ? afterTimer(waits) : waits });
 }
 
-function takeEarlyInputs(batch: EventBatch, wait: TaskWait, now: number): void {
+function takeReturnedInput(batch: EventBatch, wait: TaskWait, now: number): void {
   const { earlyInputs } = batch.journal;
   const arrived = inputsFor(earlyInputs, wait);
-  if (wait.kind !== 'take' && arrived.length === 0) return;
+  if (arrived.length === 0) return;
   const schema = batch.schemas?.get(wait.number) ?? batch.checks.schema(batch.slot, wait.number);
-  const taken = takeMatching(batch, arrived, schema, wait.kind === 'take' ? Infinity : 1);
-  if (wait.kind === 'take' || taken.length > 0) endWait(batch, wait, 'input', now, taken);
+  const taken = takeMatching(batch, arrived, schema, 1);
+  if (taken.length > 0) endWait(batch, wait, 'input', now, taken);
 }
 
 function findWait({ waits }: EventBatch, id: string): TaskWait | undefined {

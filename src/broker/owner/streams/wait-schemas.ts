@@ -2,12 +2,13 @@
 import { withoutTaken } from '../../../core/shard/early-inputs.ts';
 import type { EarlyInput } from '../../../core/shard/task-waits.ts';
 import { textAsJson } from '../../../wire/native/streams/taken-content.ts';
+import type { Verdict } from './answer-check.ts';
 import { uncheckedKeywords } from './answer-check.ts';
 import type { EventBatch } from './event-batch.ts';
 
 /** Warns of the keywords that can't be enforced. @throws HubError `invalid` if the schema is wrong. */
 export function admitSchema(batch: EventBatch, schema: string): void {
-  const unchecked = uncheckedKeywords(schema);
+  const unchecked = uncheckedKeywords(schema, !batch.journal.header);
   if (unchecked.length === 0) return;
   const message = `the broker does not check these keywords of an answer's schema, so correct them or check the answer in the handler: ${unchecked.join(', ')}`;
   batch.notify({ kind: 'schema', message });
@@ -25,12 +26,22 @@ export function takeMatching(
   let reason: string | undefined;
   for (const input of arrived) {
     if (taken.length === count) break;
-    const verdict =
-      schema === '' ? { isJson: false } : batch.checks.verdict(batch.slot, input.number, schema);
-    if ('refusal' in verdict) {
+    const isCopy = withoutTaken([input], taken).length === 0;
+    if (isCopy) continue;
+    const verdict: Verdict =
+      schema === ''
+        ? { isJson: false }
+        : batch.checks.verdict(batch.slot, input.number, schema, !batch.journal.header);
+    if (!('refusal' in verdict)) {
+      taken.push({ ...input, isJson: verdict.isJson });
+      if (verdict.warning) batch.notify({ kind: 'input', message: verdict.warning });
+    } else if (verdict.isUndecided) {
+      const message = `the early input ${JSON.stringify(input.name)} (event ${input.number}) is kept for a later wait: ${verdict.refusal}`;
+      batch.notify({ kind: 'input', message });
+    } else {
       dropped.push(input.number);
       reason ??= verdict.refusal;
-    } else taken.push({ ...input, isJson: verdict.isJson });
+    }
   }
   const earlyInputs = withoutTaken(batch.journal.earlyInputs, taken).filter(
     ({ number }) => !dropped.includes(number),

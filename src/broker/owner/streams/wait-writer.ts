@@ -70,6 +70,7 @@ export class WaitWriter {
     this.checked(input.content, 'content');
     checkUnambiguous(input.content!);
     return this.options.events.appendChecked(slot, (batch) => {
+      if (input.warning) batch.notify({ kind: 'input', message: input.warning });
       if (wait) return answerWait(batch, wait, input, now);
       batch.add({ case: 'input', value: { ...input, atMs: milliseconds(now) } });
       return batch.count;

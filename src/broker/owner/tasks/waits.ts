@@ -1,4 +1,5 @@
 import { plainSender, requireAnswerer } from '../../../core/answerers.ts';
+import type { JournalSummary } from '../../../core/shard/journal-summary.ts';
 import type { ShardState } from '../../../core/shard/state.ts';
 import { Flag, Kind, State } from '../../../core/shard/task-table.ts';
 import type { TaskWait } from '../../../core/shard/task-waits.ts';
@@ -156,7 +157,7 @@ export class Waits {
 
   private answerWait(slot: number, request: SendInputRequest, wait: TaskWait, now: number): number {
     const { waitWriter, waitQuestions } = this.options;
-    const input = answerOf(request, waitQuestions.of(slot, wait));
+    const input = answerOf(request, this.options.events.journalOf(slot), waitQuestions.of(slot, wait));
     const number = this.change(slot, now, () => waitWriter.input(slot, input, wait, now));
     this.continueRun(slot, now);
     return number;
@@ -165,7 +166,12 @@ export class Waits {
   private answerSingle(slot: number, request: SendInputRequest, open: NumberedQuestion, now: number): number {
     if (![0, open.number].includes(request.questionNumber))
       throw otherQuestion(open.number, request.questionNumber);
-    const number = this.options.waitWriter.input(slot, answerOf(request, open.question), undefined, now);
+    const number = this.options.waitWriter.input(
+      slot,
+      answerOf(request, this.options.events.journalOf(slot), open.question),
+      undefined,
+      now,
+    );
     this.resumeSingle(slot, now);
     return number;
   }
@@ -197,10 +203,14 @@ function inputOf({ inputId: id, content, name, sender, onBehalfOf }: SendInputRe
   };
 }
 
-function answerOf(request: SendInputRequest, { schema, answerers }: Question): SentInput {
+function answerOf(
+  request: SendInputRequest,
+  { header }: JournalSummary,
+  { schema, answerers }: Question,
+): SentInput {
   const { content, sender } = request;
   requireAnswerer(answerers, sender);
-  return { ...inputOf(request), content: content && schema !== '' ? conforming(content, schema) : content };
+  return { ...inputOf(request), ...(content && schema !== '' && conforming(content, schema, !header)) };
 }
 
 function otherQuestion(open: number, given: number): HubError {

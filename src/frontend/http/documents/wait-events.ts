@@ -20,6 +20,10 @@ export const waitOpenedSchema = z
     schema: z.unknown().optional().describe('A JSON Schema for the answer.'),
     inputName: z.string().optional(),
     answerers: answerersSchema,
+    droppedInputNumbers: z
+      .array(z.int())
+      .optional()
+      .describe('The `earlyInput` events that the wait has dropped, as invalid or as copies.'),
     at: timeSchema,
     until: timeSchema.optional(),
   })
@@ -47,6 +51,7 @@ export function waitOpenedDocument(wait: WaitOpened): z.infer<typeof waitOpenedS
     schema: schema === '' ? undefined : JsonText.of(schema),
     inputName: inputName || undefined,
     answerers: answerersDocument(wait.answerers),
+    droppedInputNumbers: wait.droppedInputNumbers.length > 0 ? wait.droppedInputNumbers : undefined,
     at: formatTime(atMs),
     until: durationMs === undefined ? undefined : formatTime(atMs + durationMs),
   };

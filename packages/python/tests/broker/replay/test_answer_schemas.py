@@ -1,10 +1,14 @@
 """An input means the same whether it arrives before or after its wait."""
 
+from datetime import datetime, timedelta
+from decimal import Decimal
 from typing import Annotated
 
 import pytest
-from pydantic import Field
+from pydantic import Field, StringConstraints
 from replaying import value_of
+
+from agenthub._base.errors import StepMisuse
 
 
 @pytest.mark.parametrize(
@@ -14,7 +18,6 @@ from replaying import value_of
         ({"type": "number", "exclusiveMinimum": 0}, -500, "5", 5),
         (float, "NaN", "1.5", 1.5),
         (list[bool], ["yes"], "[false]", [False]),
-        (Annotated[str, Field(pattern=r"^\w+$", max_length=4)], "Josefa", "José", "José"),
     ],
 )
 def test_early_inputs_are_checked_and_decoded(run, answer, refused, sent, expected):
@@ -23,3 +26,41 @@ def test_early_inputs_are_checked_and_decoded(run, answer, refused, sent, expect
 
     inputs = [(name, value) for name in ("one", "all") for value in (refused, sent)]
     assert value_of(run(handler, early=inputs), "input", "input") == [expected, expected]
+
+
+@pytest.mark.parametrize(
+    ("answer", "refused", "sent", "expected"),
+    [
+        (Annotated[str, Field(pattern=r"^\w+$", max_length=4)], "Josefa", "José", "José"),
+        (Annotated[str, StringConstraints(strip_whitespace=True, max_length=2)], "deu", " de ", "de"),
+        (datetime, "soon", "2027-01-02", "2027-01-02 00:00:00"),
+        (datetime, "2027-02-30", "2027-01-02T10:00", "2027-01-02 10:00:00"),
+        (timedelta, "long", "01:00:00", "1:00:00"),
+        (Decimal, "much", "1.50", "1.50"),
+        (Annotated[set[int], Field(min_length=2)], [1, 1], [1, 1, 2], "{1, 2}"),
+    ],
+)
+def test_pydantic_decides_where_its_schema_is_inexact(run, answer, refused, sent, expected):
+    def handler(task, job):
+        return [str(job.receive("one", answer=answer))]
+
+    assert value_of(run(handler, early=[("one", refused), ("one", sent)])) == [expected]
+
+
+@pytest.mark.parametrize("method", ["ask", "receive", "take_inputs"])
+@pytest.mark.parametrize(
+    ("schema", "reason"),
+    [
+        ({"type": "bool"}, "#/type must be"),
+        ({"properties": {"a": {"maximun": 1}}}, "#/properties/a/maximun is no keyword; did you mean maximum?"),
+        ({"anyOf": [{"maximum": "1"}]}, "#/anyOf/0/maximum must be a number"),
+    ],
+)
+def test_the_call_raises_a_wrong_schema(run, method, schema, reason):
+    def handler(task, job):
+        try:
+            return getattr(job, method)("one", answer=schema)
+        except StepMisuse as error:
+            return [str(error)]
+
+    assert reason in value_of(run(handler))[0]

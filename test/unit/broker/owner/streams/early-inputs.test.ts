@@ -44,6 +44,7 @@ test('offloaded inputs are read for the check', () => {
   for (let tries = 0; tries < 5 && run.write({ entries }); tries++) run.pass(10);
   expect(last(run, 'waitEnded')).toMatchObject({ inputNumbers: [1, 3], jsonInputNumbers: [1, 3] });
   expect(streamOf(run).journal.warnings[0].message).toMatch('"ok" (event 2) was dropped');
+  expect(last(run, 'waitOpened').droppedInputNumbers).toEqual([2]);
 });
 
 test('the input of a withdrawn wait is checked for the next wait', () => {
@@ -81,4 +82,40 @@ test.each([
   expect([outcomes[0].number, outcomes.at(-1)]).toEqual([1, expect.stringContaining('early inputs')]);
   run.suspend({ step: 'q', question: textContent('?'.repeat(3500)) });
   expect(send(run, 'yes', '')).toMatchObject({ duplicate: false });
+});
+
+test.each([
+  [{ pattern: '^yes$' }, 'YES'],
+  [{ maxLength: 2 }, ' de '],
+  [{ pattern: '^\\w+$' }, 'José'],
+  [{ format: 'date-time' }, '2027-01-02'],
+])('replay version 1 leaves %j to the type of the worker, with a warning', (rules, text) => {
+  for (const isEarly of [true, false]) {
+    const run = started();
+    if (isEarly) send(run, text);
+    run.suspend({ ...RECEIVE, step: 'r', schema: JSON.stringify({ type: 'string', ...rules }) });
+    const number = isEarly ? last(run, 'wait').inputNumber : send(run, text).number;
+    expect(run.events()[number - 1].event.value.content.value.value).toBe(text);
+    expect(streamOf(run).journal.warnings[0].message).toMatch('left to the handler');
+  }
+});
+
+test('replay version 1 warns of a wrong schema, and enforces the rest', () => {
+  const run = started();
+  run.suspend({
+    ...RECEIVE,
+    step: 'r',
+    schema: '{"type":"number","exclusiveMinimum":0,"maximun":9,"$ref":"#"}',
+  });
+  expect(streamOf(run).journal.warnings[0].message).toMatch('did you mean maximum?');
+  expect(send(run, '-500')).toMatch('greater than 0');
+  expect(send(run, '5')).toMatchObject({ duplicate: false });
+});
+
+test('an input whose check does not finish is kept', () => {
+  const run = started();
+  send(run, `${'a'.repeat(60)}!`);
+  run.write({ entries: [HEADER, open('a', { schema: '{"pattern":"^(?=a)(a+)+$|!"}' })] });
+  expect(streamOf(run).journal.earlyInputs).toMatchObject([{ number: 1 }]);
+  expect(streamOf(run).journal.warnings[0].message).toMatch('is kept');
 });
