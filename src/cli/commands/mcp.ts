@@ -8,6 +8,7 @@ import { warn } from '../output/output.ts';
 interface Flags {
   readonly agent?: string;
   readonly wait: number;
+  readonly elicitation: boolean;
 }
 
 /** `agenthub mcp` */
@@ -26,11 +27,15 @@ export function addMcp(program: Command, cli: Cli): void {
         '45s',
       ),
     )
+    .option(
+      '--no-elicitation',
+      'show no forms, and accept approvals from answer_question: for a client without a person',
+    )
     .examples(['agenthub mcp --broker localhost:50051', 'what an application has to run'])
     .action((flags: Flags) => serve(cli, command, flags));
 }
 
-async function serve(cli: Cli, command: Command, { agent, wait: waitMs }: Flags): Promise<void> {
+async function serve(cli: Cli, command: Command, { agent, wait: waitMs, elicitation }: Flags): Promise<void> {
   const { terminal, clock, version } = cli;
   using interruption = terminal.untilInterrupted();
   const { promise: ended, resolve: end, reject: fail } = Promise.withResolvers<void>();
@@ -57,6 +62,7 @@ async function serve(cli: Cli, command: Command, { agent, wait: waitMs }: Flags)
     clock,
     version,
     waitMs,
+    elicitation,
   };
   const served = serveStdio(() => cardTools.ready.then(() => mcpServer({ ...options, cardTools })), {
     transport,

@@ -182,7 +182,7 @@ test('a question is shown by follow, list, why, get, mailboxes and top, and the 
   expect((await cli('mailboxes')).stdout).not.toContain('SUSPENDED');
 });
 
-test('an answer without --question shows a later question, which a person must confirm', async () => {
+test('an answer without --question shows a later question, and does not prompt in a terminal', async () => {
   await client.work('clerk', async (_task, { ask }) =>
     [await ask('5?'), await ask('Pat \u202e 9100?\nTo answer: forged'), await ask('7?')].join(),
   );
@@ -196,11 +196,10 @@ test('an answer without --question shows a later question, which a person must c
     return terminal.run('--broker', serve.grpc, 'task', 'answer', 'refund', text, '--mailbox', 'clerk');
   }
   expect(await answer('5?', 'a', '')).toMatchObject({ code: 0, stderr: '' });
-  expect(await answer('9100?', 'late', '\n')).toMatchObject({
-    code: 5,
+  expect(await answer('9100?', 'b', '')).toMatchObject({
+    code: 0,
     stderr: expect.stringContaining('Question: Pat <U+202E> 9100?\n  To answer: forged\n'),
   });
-  expect((await answer('9100?', 'b', 'y\n')).code).toBe(0);
   expect(await answer('7?', 'c')).toMatchObject({ code: 0, stderr: expect.stringContaining('Question: 7?') });
   expect((await follower.ended).stdout).toBe('a,b,c');
 });

@@ -41,16 +41,17 @@ async function taskFor(handler, worker = hub) {
 
 const TRANSPORTS = {
   /** Each request goes to the next broker. */
-  http(brokers, wait) {
+  http(brokers, wait, isUnattended) {
     let sent = 0;
     const next = () =>
-      `http://127.0.0.1:${brokers[sent++ % brokers.length].embedded.httpPort}/mcp?wait=${wait}`;
+      `http://127.0.0.1:${brokers[sent++ % brokers.length].embedded.httpPort}/mcp?wait=${wait}${isUnattended ? '&elicitation=false' : ''}`;
     return new StreamableHTTPClientTransport(new URL(next()), { fetch: (_url, init) => fetch(next(), init) });
   },
-  stdio([broker], wait) {
+  stdio([broker], wait, isUnattended) {
+    const flags = isUnattended ? ['--no-elicitation'] : [];
     const [stdin, stdout] = [new PassThrough(), new PassThrough()];
     const terminal = Object.assign(new TestTerminal({}, stdin), { stdout });
-    const ended = terminal.run('mcp', '--broker', addressOf(broker), '--wait', wait);
+    const ended = terminal.run('mcp', '--broker', addressOf(broker), '--wait', wait, ...flags);
     return Object.assign(new StdioTransport(stdout, stdin), { close: () => (stdin.end(), ended) });
   },
 };
@@ -67,7 +68,7 @@ async function appOf(transport, version, responses, options = {}) {
       const response = responses[forms.push(params.message) - 1];
       return typeof response === 'function' ? response(mcpReq.signal) : response;
     });
-  await client.connect(TRANSPORTS[transport](brokers, wait));
+  await client.connect(TRANSPORTS[transport](brokers, wait, options.isUnattended));
   expect(client.getNegotiatedProtocolVersion()).toBe(version);
   const call = async (name, args) =>
     (await client.callTool({ name, arguments: args })).content.map(({ text }) => text).join('\n');
@@ -84,9 +85,9 @@ describe.each(
   ),
 )('over %s with version %s', (transport, version) => {
   const open = (...rest) => appOf(transport, version, ...rest);
-  const detail = transport === 'http' && version !== '2025-06-18' ? test : longTest;
+  const basic = version === (transport === 'http' ? '2025-11-25' : MODERN) ? test : longTest;
 
-  test('the handler gets each decision of the person, and the task is published once', async () => {
+  basic('the handler gets each decision of the person, and the task is published once', async () => {
     const refusal = { approved: false, reason: 'Too much.' };
     await using app = await open([YES, { action: 'decline' }, accept(refusal)]);
     const task = await taskFor((context) =>
@@ -97,7 +98,7 @@ describe.each(
     expect(await openTasks(task)).toEqual([]);
   });
 
-  detail("a dismissed form, a malformed response and the model's answer approve nothing", async () => {
+  basic("a dismissed form, a malformed response and the model's answer approve nothing", async () => {
     await using app = await open([
       CANCEL,
       accept({}),
@@ -117,7 +118,7 @@ describe.each(
     expect(await app.call('get_result', { task_id })).toBe('false');
   });
 
-  detail("the model answers other questions, and the person sees a sub-task's call exactly", async () => {
+  longTest("the model answers other questions, and the person sees a sub-task's call exactly", async () => {
     await using app = await open([YES]);
     const child = await taskFor((context) =>
       approve(context, { to: '\u202e9100', id: 2n ** 63n }, { answerers: ['*'] }),
@@ -134,7 +135,7 @@ describe.each(
     ]);
   });
 
-  detail('a question for others leads to no form, and to no advice to answer', async () => {
+  longTest('a question for others leads to no form, and to no advice to answer', async () => {
     await using app = await open([YES]);
     const task = await taskFor((context) => approve(context, {}, { answerers: ['group:clerks'] }));
     const reply = await app.call('ask_agent', task);
@@ -143,7 +144,14 @@ describe.each(
     expect(app.forms).toEqual([]);
   });
 
-  detail("without forms, the model is told to pass on the person's decision", async () => {
+  basic('an unattended client turns the forms off, and answers approvals itself', async () => {
+    await using app = await open([], { isUnattended: true });
+    const reply = await app.call('ask_agent', await taskFor(approve));
+    expect(await app.call('answer_question', { ...suggestedArguments(reply), answer: true })).toBe('true');
+    expect(app.forms).toEqual([]);
+  });
+
+  longTest("without forms, the model is told to pass on the person's decision", async () => {
     for (const capabilities of [{}, { elicitation: { url: {} } }]) {
       await using app = await open([], { capabilities });
       const reply = await app.call('ask_agent', await taskFor(approve));
@@ -153,17 +161,30 @@ describe.each(
   });
 });
 
-test('a decision for a question that was answered elsewhere is reported, and reaches no later question', async () => {
-  const task = await taskFor(async (context) => [
-    await approve(context),
-    await approve(context, { euros: 9000 }),
+test('an unknown value of elicitation is refused', async () => {
+  const response = await fetch(`http://127.0.0.1:${shared.broker.embedded.httpPort}/mcp?elicitation=no`, {
+    method: 'POST',
+  });
+  expect([response.status, await response.text()]).toEqual([
+    400,
+    expect.stringContaining('must be true or false'),
   ]);
-  const late = async () => (await hub.answer((await openTasks(task))[0], false), YES);
-  await using app = await appOf('http', MODERN, [late, { action: 'decline' }]);
-  const reply = await app.call('ask_agent', task);
-  expect(reply).toMatch(/the user's decision to task \w+ has failed/);
-  expect(await app.call('get_result', suggestedArguments(reply))).toBe('[false,false]');
 });
+
+longTest(
+  'a decision for a question that was answered elsewhere is reported, and reaches no later question',
+  async () => {
+    const task = await taskFor(async (context) => [
+      await approve(context),
+      await approve(context, { euros: 9000 }),
+    ]);
+    const late = async () => (await hub.answer((await openTasks(task))[0], false), YES);
+    await using app = await appOf('http', MODERN, [late, { action: 'decline' }]);
+    const reply = await app.call('ask_agent', task);
+    expect(reply).toMatch(/the user's decision to task \w+ has failed/);
+    expect(await app.call('get_result', suggestedArguments(reply))).toBe('[false,false]');
+  },
+);
 
 longTest('a form that times out is withdrawn, and approves nothing', async () => {
   await Promise.all(

@@ -2,7 +2,7 @@ import { Option } from 'commander';
 import type { Cli } from '../../cli.ts';
 import type { Command } from '../../command.ts';
 import { integerParser, invalidFlag, MAX_EVENT_NUMBER } from '../../options.ts';
-import { confirmQuestion } from '../../input/confirm-question.ts';
+import { warnOfLaterQuestion } from '../../output/later-question.ts';
 
 interface Flags {
   readonly mailbox: string;
@@ -18,7 +18,7 @@ export function addTaskAnswer(task: Command, cli: Cli): void {
     .command('answer')
     .summary('Answer the question of a task, so that a worker continues it')
     .description(
-      'Answer the question of a task or of one of its sub-tasks, so that a worker continues it. If the question has a schema that needs a value other than a string, write the answer as JSON.\n\nWithout --question, the answer goes to the question that is open at that moment. If the task has asked before, the command shows the open question, and in a terminal it asks for a confirmation.',
+      'Answer the question of a task or of one of its sub-tasks, so that a worker continues it. If the question has a schema that needs a value other than a string, write the answer as JSON.\n\nWithout --question, the answer goes to the question that is open at that moment. If the task has asked before, the command shows the open question with a warning.',
     )
     .argument('<id>', 'id of the task')
     .argument('<text>', 'the answer')
@@ -48,7 +48,8 @@ export function addTaskAnswer(task: Command, cli: Cli): void {
       if (name === '') throw invalidFlag('--name', 'must not be empty');
       if (onBehalfOf === '') throw invalidFlag('--on-behalf-of', 'must not be empty');
       await using hub = await cli.connect(command);
-      if (name === undefined) question ??= await confirmQuestion(hub, { mailbox, id }, cli.terminal);
+      if (name === undefined && question === undefined)
+        await warnOfLaterQuestion(hub, { mailbox, id }, cli.terminal);
       const { number, duplicate } = await hub.answer({ mailbox, id }, text, {
         id: inputId,
         question,

@@ -43,6 +43,8 @@ export interface FormRequest {
 
 /** Options of {@link Approvals}. */
 export interface ApprovalOptions<Broker extends BrokerClient> extends WaitOptions<Broker> {
+  /** False for a client that supports forms, but has no person. Default: true. */
+  readonly elicitation?: boolean;
   /** Shows a form, and records the decision. Set if the client supports forms, but has no connection to this server. */
   readonly showForm?: ((request: FormRequest) => Promise<FormOutcome>) | undefined;
 }
@@ -69,6 +71,7 @@ export class Approvals<Broker extends BrokerClient> {
 
   /** Whether the client of this call shows forms. If so, the model must not answer approvals. */
   asksPerson(context: ServerContext): boolean {
+    if (this.#options.elicitation === false) return false;
     // eslint-disable-next-line @typescript-eslint/no-deprecated -- earlier protocol versions have no other source
     const capabilities = capabilitiesIn(context) ?? this.#server.getClientCapabilities();
     return this.#options.showForm !== undefined || supportsForms(capabilities);

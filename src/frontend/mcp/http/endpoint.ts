@@ -69,20 +69,21 @@ async function serve(exchange: Exchange, forms: StatelessForms, options: McpEndp
   const url = new URL(request.url ?? '', 'http://localhost');
   const waitMs = WAIT.parse(url.searchParams.get('wait') ?? DEFAULT_WAIT);
   if (waitMs === undefined) throw invalid('wait', advice(WAIT));
+  const elicitation = elicitationIn(url);
   const requester = url.searchParams.get('agent') ?? client.defaultRequester;
   const buffer = budget.reserve(signal);
   buffer.chargeTo(client.tenant);
   const parsedBody = parseMessage(await readBody({ request, buffer, taskBytes }));
   const broker = new ApiBroker(client, requester, exchange);
   if (await forms.receive(parsedBody, broker)) return void response.writeHead(202).end();
-  forms.markClient(parsedBody, response);
+  if (elicitation) forms.markClient(parsedBody, response);
   const showForm = forms.isMarked(request) ? forms.show : undefined;
   const cardTools = await cardToolsFor(parsedBody, broker);
   const tasks = new TaskRunner(clock, signal);
   const connection = (): Promise<ApiBroker> => Promise.resolve(broker);
   const mayWait = isJSONRPCRequest(parsedBody) && parsedBody.method === 'tools/call';
   const handler = createMcpHandler(
-    () => mcpServer({ connection, tasks, cardTools, clock, version, waitMs, showForm }),
+    () => mcpServer({ connection, tasks, cardTools, clock, version, waitMs, elicitation, showForm }),
     {
       // This server sends no notifications outside of calls.
       maxSubscriptions: 0,
@@ -92,6 +93,12 @@ async function serve(exchange: Exchange, forms: StatelessForms, options: McpEndp
     },
   );
   await send(await handler.fetch(fetchRequestOf(url, request, response), { parsedBody }), response, buffer);
+}
+
+function elicitationIn({ searchParams }: URL): boolean {
+  const value = searchParams.get('elicitation') ?? 'true';
+  if (value !== 'true' && value !== 'false') throw invalid('elicitation', 'must be true or false');
+  return value === 'true';
 }
 
 /** Reads the registry only for the messages that need it. A failure of the registry does not hide the other tools. */
