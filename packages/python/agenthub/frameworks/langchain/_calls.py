@@ -24,8 +24,6 @@ from agenthub.frameworks.langchain._results import Results
 
 Hook = Callable[..., Any]
 
-# Marks a run of a handler in which an agent inside `run_turn` restricts its approvals.
-HAS_ANSWERERS = "has_answerers"
 VOLATILE_FIELDS = "messages", "files", "shell_session_resources"
 
 
@@ -51,7 +49,6 @@ class Call(Listener):
                 "the agent has a checkpointer, which would get the input again in every run of the handler: "
                 "start the agent with `run_turn`, or remove the checkpointer, which approvals don't need here",
             )
-        note_answerers(job, settings)
         self.settings, self.node_task, self.invocation = settings, node_task(), current_invocation()
         name, is_legacy = config.get("metadata", {}).get("lc_agent_name", ""), not run_of(job).recorder.is_ordered
         self._agent, self._values, self._traits = name or "", state, traits
@@ -124,11 +121,6 @@ def open_call() -> Call | None:
 
 def is_in_turn() -> bool:
     return (listener := current_listener.get()) is not None and listener.is_in_turn
-
-
-def note_answerers(job: Job, settings: Settings) -> None:
-    if settings.options.answerers and is_in_turn():
-        vars(run_of(job))[HAS_ANSWERERS] = True
 
 
 def identity_in(config: RunnableConfig) -> tuple[list[str], list[object]]:

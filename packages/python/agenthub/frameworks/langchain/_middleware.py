@@ -7,6 +7,7 @@ from typing import Any
 from langchain.agents.middleware import AgentMiddleware, ModelRequest, ToolCallRequest
 
 from agenthub._workers.current import running_job
+from agenthub.frameworks.langchain._answerers import RestrictedState
 from agenthub.frameworks.langchain._calls import Hook, Settings, blocking
 from agenthub.frameworks.langchain._errors import wrapping_signals
 from agenthub.frameworks.langchain._models import call_model, model_step
@@ -20,6 +21,8 @@ class ModelSteps(Middleware):
 
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
+        if settings.options.answerers is not None:
+            self.state_schema = RestrictedState
 
     def wrap_model_call(self, request: ModelRequest[Any], handler: Hook) -> Any:
         job = running_job()

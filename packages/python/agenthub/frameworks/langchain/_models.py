@@ -17,7 +17,7 @@ from agenthub._workers.job import Job
 from agenthub.frameworks._keys import state_of
 from agenthub.frameworks._shared import DEFAULT_STALL_TIMEOUT_S, is_recorded, recorded_step, refuse, resolved, watched
 from agenthub.frameworks._shared.fingerprints import Bindings
-from agenthub.frameworks.langchain._calls import Call, Hook, Settings, is_in_turn, note_answerers, open_call
+from agenthub.frameworks.langchain._calls import Call, Hook, Settings, is_in_turn, open_call
 from agenthub.frameworks.langchain._errors import FRAMEWORKS, is_final, wrapping_signals
 from agenthub.frameworks.langchain._listener import Listener
 from agenthub.frameworks.langchain._restarts import can_discard_output, discard_output
@@ -39,7 +39,6 @@ class Twins:
 async def model_step(job: Job, settings: Settings, request: ModelRequest[Any], handler: Hook) -> Any:
     """Under `run_turn`, the step of the node takes its place."""
     if is_in_turn() or open_call():
-        note_answerers(job, settings)
         return await resolved(handler(request))
     traits = traits_of(request)
     call = Call(job, request.state, replace(settings, types=(*settings.types, *schemas_of(request))), traits)

@@ -23,6 +23,7 @@ from agenthub.frameworks._shared import (
     StateOption,
     refuse,
 )
+from agenthub.frameworks.langchain._answerers import HAS_ANSWERERS, note_answerers
 from agenthub.frameworks.langchain._calls import identity_in
 from agenthub.frameworks.langchain._invocations import warn_of_bare_calls
 from agenthub.frameworks.langchain._texts import NodeTexts
@@ -60,6 +61,9 @@ async def run_turn(
     graphs: list[Any] = [graph, *dict(graph.get_subgraphs(recurse=True)).values()]
     if any(getattr(each, f"interrupt_{at}_nodes", None) for at in ("before", "after") for each in graphs):
         raise refuse(job, NO_BREAKPOINTS)
+    # The recorded steps may be older than the `answerers`.
+    if any(HAS_ANSWERERS in getattr(each, "channels", ()) for each in graphs):
+        note_answerers(job)
     if (thread := config.get("configurable", {}).get("thread_id")) and not job.task.serial_key:
         raise refuse(job, "tasks must not use a thread concurrently: send the task with the thread as its serial key")
 

@@ -6,8 +6,8 @@ from agenthub._workers.job import Job
 from agenthub.frameworks._shared import AnswerersOption, ask_approval
 from agenthub.frameworks._shared.approvals import ANSWERERS_KEY, ask_about
 from agenthub.frameworks._shared.approvers import ApprovalRequest
-from agenthub.frameworks._shared.refusals import refuse, run_of
-from agenthub.frameworks.langchain._calls import HAS_ANSWERERS
+from agenthub.frameworks._shared.refusals import refuse
+from agenthub.frameworks.langchain._answerers import has_answerers
 from agenthub.frameworks.langgraph._checkpoints import Graph
 
 # The key in the metadata of a graph whose HumanInTheLoopMiddleware asks in the form that all adapters use.
@@ -26,7 +26,7 @@ async def answer_to(job: Job, graph: Graph, interrupt: dict[str, Any], answerers
     if isinstance(value, dict) and value.get("type") == "tool-approval" and ANSWERERS_KEY in value:
         value = dict(value)
         answerers = value.pop(ANSWERERS_KEY)
-    if answerers is None and HAS_ANSWERERS in vars(run_of(job)):
+    if answerers is None and has_answerers(job):
         raise refuse(job, "the `answerers` of `durable` don't cover this interrupt: pass `answerers` to `run_turn` too")
     if not ((graph.config or {}).get("metadata", {}).get(TOOL_APPROVALS) and is_yes_or_no(value)):
         return await ask_about(job, request_in(value), value, interrupt["schema"], answerers)

@@ -15,6 +15,7 @@ from langgraph.types import Command, StateSnapshot
 
 from agenthub.frameworks._shared import AgentRun, dump_value, load_value, recorded_step, refuse, warn, watched
 from agenthub.frameworks._steps import continue_from_checkpoint, is_muted
+from agenthub.frameworks.langchain._answerers import has_answerers, note_answerers
 from agenthub.frameworks.langchain._errors import is_final
 from agenthub.frameworks.langchain._listener import Listener
 from agenthub.frameworks.langchain._restarts import can_discard_output, discard_output
@@ -39,6 +40,8 @@ class Position(TypedDict, total=False):
     """The ids of the messages that were emitted by finished nodes beside the interrupted one."""
     stored: Any
     """The step's writes to a store in memory."""
+    has_answerers: bool
+    """Whether an agent with `answerers` has run. A later run skips the node that has created the agent."""
 
 
 class Turn:
@@ -64,6 +67,8 @@ class Turn:
         reached: Position = await self._run.model(
             name, lambda: self._try(position, answer), key, is_permanent=is_final, watch=False, has_state=True
         )
+        if reached.get("has_answerers"):
+            note_answerers(self._job)
         if self._store:
             self._store.restore(load_value(reached.get("stored", [])))
             self._writes.clear()
@@ -77,6 +82,8 @@ class Turn:
         # The next run takes the text from the checkpointer. An interrupted node would run again instead.
         if listener.has_stale_text and "interrupt" not in reached and can_discard_output(self._job):
             await discard_output(self._job)
+        if has_answerers(self._job):
+            reached["has_answerers"] = True
         if self._writes:
             try:
                 reached["stored"] = dump_value(self._writes)

@@ -50,6 +50,8 @@ class Recording:
         model = config.model or agent.model
         model_name = next((each for each in (model, getattr(model, "model", None)) if isinstance(each, str)), None)
         inherited = dataclasses.replace(self.outer.options, state=False) if self.outer else RunnerOptions()
+        if options.get("answerers") is None:
+            options = options | {"answerers": inherited.answerers}
         self.options: RunnerOptions = dataclasses.replace(inherited, **options)
         self.deps = context.context if isinstance(context, RunContextWrapper) else context
         self.run: AgentRun = AgentRun(

@@ -1,12 +1,13 @@
 import pytest
 from approvers import by_amount, expect_restricted, refund, run_with
 from langchain.agents import create_agent
-from langchain.agents.middleware import HumanInTheLoopMiddleware
+from langchain.agents.middleware import HumanInTheLoopMiddleware, before_model
 from langgraph.checkpoint.memory import InMemorySaver
 from langgraph.graph import MessagesState, StateGraph
 from langgraph.types import interrupt
 from scripted import asking, call, model_of, reply
 
+from agenthub.frameworks import langgraph
 from agenthub.frameworks.deepagents import create_deep_agent
 from agenthub.frameworks.langchain import durable
 from agenthub.frameworks.langgraph import run_turn
@@ -41,6 +42,35 @@ def outside(answerers):
     )
 
 
+def early(answerers):
+    confirm = before_model(lambda state, runtime: interrupt("Begin?"))
+    return create_agent(refunding(), [refund], middleware=[confirm, *durable(answerers=answerers)])
+
+
+def in_node(create):
+    """The graph can't find an agent that its node creates."""
+
+    def node_of(answerers):
+        async def node(state):
+            return await create(answerers).ainvoke(state)
+
+        return node
+
+    return node_of
+
+
+def fail_once(monkeypatch, owner, name):
+    original, errors = getattr(owner, name), [RuntimeError("cut off")]
+
+    async def failing(*arguments, **options):
+        if errors:
+            raise errors.pop()
+        return await original(*arguments, **options)
+
+    monkeypatch.setattr(owner, name, failing)
+    return errors
+
+
 def graph_of(node):
     return StateGraph(MessagesState).add_node("node", node).set_entry_point("node").compile(InMemorySaver())
 
@@ -66,7 +96,24 @@ def test_the_interrupt_of_a_node(harness):
     assert ended.answerers == [["group:sales"]]
 
 
-@pytest.mark.parametrize("create", [deep, outside])
+@pytest.mark.parametrize("create", [deep, outside, early, in_node(early)])
 def test_answerers_that_the_turn_would_miss_fail_the_task(harness, create):
     graph = graph_of(create(by_amount))
     assert "to `run_turn` too" in run_with(harness, lambda: run_turn(graph, asking())).result.error
+
+
+@pytest.mark.parametrize("create", [outside, in_node(outside)])
+@pytest.mark.parametrize("place", [(HumanInTheLoopMiddleware, "aafter_model"), (langgraph, "answer_to")])
+def test_a_later_run_does_not_ask_everyone(harness, monkeypatch, create, place):
+    errors = fail_once(monkeypatch, *place)
+    graph = graph_of(create(by_amount))
+    ended = run_with(harness, lambda: run_turn(graph, asking()))
+    assert (errors, ended.answerers) == ([], [])
+    assert "to `run_turn` too" in ended.result.error
+
+
+def test_answerers_that_are_newer_than_the_interrupt(harness, monkeypatch):
+    errors = fail_once(monkeypatch, langgraph, "answer_to")
+    old, new = graph_of(outside(None)), graph_of(outside(by_amount))
+    new.checkpointer = old.checkpointer
+    assert "to `run_turn` too" in run_with(harness, lambda: run_turn(old if errors else new, asking())).result.error

@@ -16,3 +16,14 @@ def test_the_answerers_restrict_the_approval(harness, is_in_tool):
             "desk", model=model_of(call("clerk", input="Pay."), "Done."), tools=[agent.as_tool("clerk", "Pays.")]
         )
     expect_restricted(harness, lambda: Runner.run(agent, "Hello", answerers=by_amount))
+
+
+def test_none_does_not_lift_the_answerers_of_the_outer_agent(harness):
+    tools = [function_tool(refund, needs_approval=True)]
+    clerk = Agent("clerk", model=model_of(call("refund", euros=40), "Done."), tools=tools)
+
+    async def delegate() -> str:
+        return (await Runner.run(clerk, "Pay.", answerers=None)).final_output
+
+    desk = Agent("desk", model=model_of(call("delegate"), "Done."), tools=[function_tool(delegate)])
+    expect_restricted(harness, lambda: Runner.run(desk, "Hello", answerers=by_amount))
