@@ -13,6 +13,7 @@ export const LONG_SUITES = [
 
 /** `make test` runs a short form of these files, and `make e2e` the full form: see test/support/full-form.ts. */
 export const TWO_FORMS = [
+  'test/conformance/sdk/answerers.test.ts',
   'test/conformance/sdk/outages.test.ts',
   'test/integration/admin/backup-bucket.test.ts',
   'test/integration/cluster/planned-stop.test.ts',

@@ -5,6 +5,7 @@ import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } fr
 import type { Hub } from '../../../src/client/index.ts';
 import { connect } from '../../../src/client/index.ts';
 import { brokers, TestBroker } from '../../support/brokers/broker.ts';
+import { IS_FULL_FORM, longTest } from '../../support/full-form.ts';
 import { until } from '../../support/inbox.ts';
 import type { Agent } from './driver.ts';
 import { Driver, DRIVERS } from './driver.ts';
@@ -66,7 +67,7 @@ describe.each(Object.keys(DRIVERS))('the %s SDK', (sdk) => {
   beforeAll(async () => {
     const command = await DRIVERS[sdk]!(broker.dir);
     driver = new Driver(command);
-    stricter = new Driver(command, { ANSWERERS: JSON.stringify(CLERKS) });
+    if (IS_FULL_FORM) stricter = new Driver(command, { ANSWERERS: JSON.stringify(CLERKS) });
   }, 600_000);
 
   beforeEach(async () => {
@@ -75,7 +76,7 @@ describe.each(Object.keys(DRIVERS))('the %s SDK', (sdk) => {
   });
 
   afterEach(() => agent.close({}));
-  afterAll(() => Promise.all([driver.kill(), stricter.kill()]));
+  afterAll(() => Promise.all([driver.kill(), IS_FULL_FORM ? stricter.kill() : undefined]));
 
   test('only the answerers reach a wait, and a later run gets the recorded sender and time', async () => {
     const steps = [
@@ -105,7 +106,7 @@ describe.each(Object.keys(DRIVERS))('the %s SDK', (sdk) => {
     ]);
   });
 
-  test("a requester's callback gets only the questions that it may answer", async () => {
+  longTest("a requester's callback gets only the questions that it may answer", async () => {
     const steps = [restricted('ask', 'Pay?', CLERKS), restricted('ask', 'Happy?', ['loopback']), NOTES];
     const ended = agent.request({ task: { ...task, steps }, answers: { 'Happy?': YES } });
     await untilAsked('Pay?');
@@ -119,7 +120,7 @@ describe.each(Object.keys(DRIVERS))('the %s SDK', (sdk) => {
     expect(driver.events).not.toContain(`${agent.name}: Pay?`);
   });
 
-  test.each(['ask', 'receive'] as const)(
+  longTest.each(['ask', 'receive'] as const)(
     'a handler that adds answerers repeats the open %s, and no earlier one',
     async (wait) => {
       const ended = agent.request({
@@ -138,7 +139,7 @@ describe.each(Object.keys(DRIVERS))('the %s SDK', (sdk) => {
     },
   );
 
-  test.each([
+  longTest.each([
     ['must name someone', []],
     ['must name someone', ['!token:eva']],
     ['must have patterns such as', ['clerks']],
@@ -150,7 +151,7 @@ describe.each(Object.keys(DRIVERS))('the %s SDK', (sdk) => {
     expect(ended).toMatchObject({ attempts: 1, error: expect.stringContaining(error) });
   });
 
-  test('a handler that adds answerers replaces a question without an answer', async () => {
+  longTest('a handler that adds answerers replaces a question without an answer', async () => {
     const branches: Step[][] = [
       [restricted('ask', 'Pay?'), NOTES],
       [{ do: 'sleep', ms: 3_600_000 }, NOTES],
@@ -165,7 +166,7 @@ describe.each(Object.keys(DRIVERS))('the %s SDK', (sdk) => {
     expect((await ended).value).toEqual([[[note('no', 'token:eva')], []]]);
   });
 
-  test('a task that has begun at feature level 4 gets answerers after the upgrade', async () => {
+  longTest('a task that has begun at feature level 4 gets answerers after the upgrade', async () => {
     const settings = {
       data: { log: 'file' },
       auth: { tokensFile: join(held.dir, 'tokens') },
