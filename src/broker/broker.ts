@@ -106,6 +106,7 @@ export class Broker {
   readonly waitEnds: WaitEnds;
   readonly records: RecordReader;
   readonly trees: LedgerReader;
+  readonly childCreator: ChildCreator;
   readonly replaySurvey: ReplaySurvey;
   /** Returns the throttles and pauses that are in force. */
   readonly throttles: () => Throttles;
@@ -125,7 +126,6 @@ export class Broker {
   private readonly barrier: TakeoverBarrier;
   private readonly links: Links | undefined;
   private readonly cancellations: Cancellations;
-  private readonly childCreator: ChildCreator;
   private readonly cleanupRegistrar: CleanupRegistrar;
   private readonly treeUpdates: TreeUpdates;
   private readonly neededResults: NeededResults;

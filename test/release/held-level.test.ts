@@ -1,7 +1,9 @@
 import { expect, test } from '@jest/globals';
+import type { Hub } from '../../src/client/index.ts';
 import { Admin, Broker } from '../../src/client/index.ts';
 import { FEATURE_LEVEL_ENV } from '../../src/config/keys.ts';
 import { FEATURE_LEVEL } from '../../src/wire/feature-level.ts';
+import { LINEAGE_FIELD } from '../../src/wire/native/tasks/task-lineage.ts';
 import { TestTerminal } from '../support/brokers/terminal.ts';
 import { longTest } from '../support/full-form.ts';
 import { FeatureData, featuresOf } from './feature-data.ts';
@@ -127,6 +129,39 @@ test(
     expect(await hub.call(Broker.method.describeCluster, {})).toMatchObject({
       featureLevel: 4,
       heldLevel: 4,
+    });
+  },
+  TIMEOUT_MS,
+);
+
+longTest(
+  'a sub-task keeps its lineage through a rollback, and the command line warns about the old broker',
+  async () => {
+    await using sandbox = new Sandbox(HELD);
+    const withBroker = async (version: Version, use: (hub: Hub, address: string) => Promise<void>) => {
+      const broker = await sandbox.serve(version.cli, '--data-dir', 'data', '--shards', '1');
+      {
+        await using hub = await version.connect(broker.grpc, 'app');
+        await use(hub, broker.grpc);
+      }
+      expect(await broker.stop('SIGTERM')).toBe(0);
+    };
+    await withBroker(CURRENT, async (hub) => {
+      await hub.work('root', async (_task, { publish }) => {
+        for (const to of ['left', 'run']) await publish({ to, payload: to }, { detached: true });
+      });
+      await hub.request({ to: 'root', headers: { user: 'ann' } });
+    });
+    await withBroker(release, async (hub, address) => {
+      const delivered = Promise.withResolvers<string>();
+      await hub.work('run', (task) => delivered.resolve(task.text()));
+      expect(await delivered.promise).toBe('run');
+      const args = ['--broker', address, 'task', 'erase', '--header', 'user=ann', '--dry-run'];
+      expect((await new TestTerminal().run(...args)).stderr).toContain('the broker has release 0.3.0');
+    });
+    await withBroker(CURRENT, async (hub) => {
+      const { tasks } = await hub.call(Broker.method.listTasks, { mailbox: 'left', includeTask: true });
+      expect(tasks).toMatchObject([{ task: { $unknown: [{ no: LINEAGE_FIELD }] } }]);
     });
   },
   TIMEOUT_MS,

@@ -61,11 +61,13 @@ export const erasures: Feature = async ({ hub }, { to }) => {
   expect(tasks).toBe(1);
   return {
     async read({ hub }) {
-      // A broker derives these two when it is asked, so they are no stored data.
+      // These two are derived for each call, so they are no stored data.
       const { outOfReach: _, warnings, ...stored } = await hub.getErasure(id);
       return {
         ...stored,
-        warnings: warnings.filter((text) => !text.startsWith('the files of the NATS servers')),
+        warnings: warnings.filter(
+          (text) => !/^the (files of the NATS servers|broker has release 0\.3\.0)/.test(text),
+        ),
       };
     },
     async resume({ hub }) {

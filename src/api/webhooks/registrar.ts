@@ -11,6 +11,7 @@ import { HubError, invalid, limitReached, toHubError } from '../../std/errors.ts
 import type { GetTaskResponse } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { GetTaskRequestSchema, ReadEventsRequestSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Task } from '../../wire/gen/agenthub/v1/task_pb.ts';
+import { withLineage } from '../../wire/native/tasks/task-lineage.ts';
 import { STREAMS_VERSION } from '../../wire/records/entry.ts';
 import type { Client } from '../client.ts';
 import type { TaskIdentity } from '../task-tokens/task-identity.ts';
@@ -62,7 +63,11 @@ export class Registrar implements WebhookClient {
       knownEvents: 0,
     });
     try {
-      await store.add(subscription, { ...task, id: name.taskId }, options.durability);
+      await store.add(
+        subscription,
+        await this.#withAncestors({ ...task, id: name.taskId }),
+        options.durability,
+      );
     } catch (error) {
       // As without a webhook, a retry is acknowledged although a limit has been reached since.
       if (task.id !== '' && (await this.#isInUse(name))) return { id: task.id, isDuplicate: true };
@@ -153,6 +158,19 @@ export class Registrar implements WebhookClient {
     this.#client.requireOutputAccess(mailbox, requester);
   }
 
+  /** A sub-task gets its lineage when it is published, which is too late for its subscription. */
+  async #withAncestors(task: Task): Promise<Task> {
+    if (!task.parent) return task;
+    checkMailbox(task.parent.mailbox, 'task.parent.mailbox');
+    const mailbox = this.#caller.names.qualify(task.parent.mailbox, 'task.parent.mailbox');
+    this.#caller.require({ verb: 'work', resource: mailbox }, 'task.parent');
+    const inherited = await this.#enabled().broker.childCreator.inheritanceOf({
+      mailbox,
+      id: task.parent.id,
+    });
+    return inherited?.lineage ? withLineage(task, inherited.lineage) : task;
+  }
+
   #subscriptionOf(webhook: Webhook, target: Omit<Target, 'namespace'>): Subscription {
     const { allowList, random } = this.#enabled();
     const { principal, names } = this.#caller;
@@ -210,7 +228,7 @@ export class Registrar implements WebhookClient {
 
 /** What the registrars of a broker share. */
 export interface RegistrarServices {
-  readonly broker: Pick<Broker, 'cluster'>;
+  readonly broker: Pick<Broker, 'cluster' | 'childCreator'>;
   readonly store: SubscriptionStore;
   readonly allowList: AllowList;
   readonly maxPerTask: number;

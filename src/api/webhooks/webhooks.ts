@@ -93,7 +93,10 @@ export class Webhooks {
 export interface WebhooksOptions {
   /** `undefined` while webhooks are off. */
   readonly webhooks?: WebhookSettings | undefined;
-  readonly broker: Pick<Broker, 'router' | 'cluster' | 'history' | 'shardMap' | 'metrics' | 'watch'>;
+  readonly broker: Pick<
+    Broker,
+    'router' | 'cluster' | 'history' | 'shardMap' | 'metrics' | 'watch' | 'childCreator'
+  >;
   readonly access: AccessControl;
   readonly store: Store;
   readonly clientOf: (caller: Caller) => Client;

@@ -10,6 +10,7 @@ export const OUT_OF_REACH: readonly string[] = [
   "a task's id, mailbox, type and requester",
   'uploads that other tasks still use',
   'later tasks, and tasks that are neither selected nor descendants',
+  'reruns that release 0.3.0 or earlier has stored, unless they match the selector themselves',
   'the audit log, which names who has answered',
   'by header or conversation: waiting results of event bus agents or of release 0.2.0, if the history lacks their tasks',
 ];

@@ -18,6 +18,7 @@ import { BusyPolicy } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import type { EntryHead } from '../../wire/records/entry.ts';
 import type { TextCache } from '../../wire/codec/text-cache.ts';
 import type { Ranges } from '../../wire/native/frames/client-frame.ts';
+import { lineageBytes } from '../../wire/native/tasks/task-lineage.ts';
 import { fieldNameOf } from '../../wire/native/tasks/option-scan.ts';
 import {
   MAX_DATE_MS,
@@ -369,7 +370,9 @@ export class Ingress {
     const { scan } = this;
     const { taskBytes, clock } = this.options;
     const { namespace } = context;
-    if (end - start > (namespace === DEFAULT_NAMESPACE ? taskBytes : taskBytes + NAMESPACE_BYTES))
+    const excess = end - start - (namespace === DEFAULT_NAMESPACE ? taskBytes : taskBytes + NAMESPACE_BYTES);
+    // The API has added the lineage of a rerun or a webhook.
+    if (excess > 0 && excess > lineageBytes(bytes.subarray(start, end)))
       throw tooLarge(end - start, taskBytes);
     scan.read(bytes, start, end);
     if (scan.head.kind === Kind.schedule) scan.head.notBefore = this.firstDueTime();

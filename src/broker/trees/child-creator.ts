@@ -2,6 +2,7 @@ import { bareName, namespaceOf, qualified } from '../../core/namespace.ts';
 import type { ShardMap } from '../../core/placement/shard-map.ts';
 import type { TreeNode } from '../../core/shard/tree-ledger.ts';
 import { CANCELLED } from '../../core/shard/tree-ledger.ts';
+import type { TaskName } from '../../core/task-name.ts';
 import type { Clock } from '../../std/clock.ts';
 import type { Done } from '../../std/done.ts';
 import { onValue } from '../../std/done.ts';
@@ -109,6 +110,18 @@ export class ChildCreator {
   create(child: PublishedChild, done: Done<ChildStatus>): void {
     this.waiting.push(() => this.begin(child, done));
     this.beginSome();
+  }
+
+  /** What the children of a task inherit; `undefined` if the task has ended. */
+  inheritanceOf(parent: TaskName): Promise<Inherited | undefined> {
+    return new Promise((resolve, reject) =>
+      this.getInherited.call(
+        parent,
+        undefined,
+        (error, response) => (error ? reject(error) : resolve(response?.value)),
+        EXPECTED,
+      ),
+    );
   }
 
   /** Begins at once, so that the new node shares its record with the write by which the parent gives up its slot. */

@@ -23,7 +23,7 @@ export async function eraseChat(
 /** Erases all chats of a user in all mailboxes, like `Hub.erase`. The user's other tasks stay. */
 export async function eraseUserChats(hub: Hub, user: string, options: EraseOptions = {}): Promise<Erasure> {
   checkUser(user);
-  return hub.erase({ header: { name: CHAT_USER_HEADER, value: user } }, options);
+  return hub.erase({ header: { name: CHAT_USER_HEADER, value: user.toWellFormed() } }, options);
 }
 
 function checkUser(user: unknown): void {

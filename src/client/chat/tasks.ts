@@ -2,6 +2,7 @@
 import { CHAT_USER_HEADER, USER_HEADER } from '../../core/chat-turn.ts';
 import { HubError, unless } from '../../std/errors.ts';
 import { Broker } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import { checkHeaders } from '../checks.ts';
 import type { QuestionTerms, SubtaskQuestionEvent } from '../events/stream-event.ts';
 import type { Hub } from '../hub.ts';
 import type { Payload, TaskInput } from '../messages.ts';
@@ -39,7 +40,9 @@ export class ChatTasks {
   async start(turn: NewTurn, payload: Payload, fields: TurnFields): Promise<string> {
     const { taskId, unusedId, conversation } = turn;
     const keys = { contextId: conversation, serialKey: conversation, ifBusy: 'interrupt' } as const;
-    const { user } = turn.turn;
+    // As in the id of the conversation.
+    const user = turn.turn.user.toWellFormed();
+    checkHeaders(fields.headers, 'task.headers');
     const headers = { [USER_HEADER]: user, ...fields.headers, [CHAT_USER_HEADER]: user };
     const task = { requester: '', ...fields, ...keys, headers, to: this.mailbox, payload, retain: true };
     const { duplicate } = await this.hub.publish({ ...task, id: taskId });

@@ -28,6 +28,9 @@ export type ErasureSelector =
 /** What a caller can wait for. */
 export const ERASURE_STAGES = ['started', 'deleted', 'done'] as const;
 
+const EARLIER_BROKER =
+  'the broker has release 0.3.0, which does not warn about descendants that it has missed, or about bytes in the files of NATS; repeat the erasure after the upgrade';
+
 /** Options of `Hub.waitForErasure`. */
 export interface ErasureWaitOptions {
   /** `started`: the erasure is durable. `deleted`: no API returns the data. `done`: its bytes are gone, unless it has warnings. */
@@ -197,7 +200,8 @@ function erasureOf(erasure: pb.Erasure): Erasure {
     deletedAtMs: Number(erasure.deletedAtMs) || undefined,
     doneAtMs: Number(erasure.doneAtMs) || undefined,
     waitingFor,
-    warnings,
+    // Every later broker lists what is out of reach.
+    warnings: outOfReach.length > 0 ? warnings : [...warnings, EARLIER_BROKER],
     outOfReach,
   };
 }

@@ -50,6 +50,8 @@ export interface Item {
   readonly origins: readonly TaskName[];
   /** Set if it is a sub-task, a rerun or a webhook. */
   readonly lineage?: Lineage | undefined;
+  /** Whether it is a webhook, which has the name of its target in `task`. */
+  readonly isWebhook?: boolean;
   /** Whether it has ancestors besides `parent` and `origins`. */
   readonly hasUnnamedAncestors?: boolean;
   /** The ids of its uploads, and of its first blob of sealed events. */

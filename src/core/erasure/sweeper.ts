@@ -134,9 +134,10 @@ class Matcher {
     return this.sweep.selector.ancestor !== undefined && lineage?.hasGap === false && !lineage.isScheduled;
   }
 
-  #reportUnlinked(item: Item, { ancestors }: ItemDigests): void {
+  #reportUnlinked(item: Item, { task, ancestors }: ItemDigests): void {
     const { selector } = this.sweep;
-    if (needsParent(item, selector)) this.findings.neededParents?.push(ancestors[0] ?? UNNAMED_PARENT);
+    if (needsParent(item, selector))
+      this.findings.neededParents?.push(item.isWebhook ? task : (ancestors[0] ?? UNNAMED_PARENT));
     if (selector.selectsChats && isAnonymousTurn(item)) this.findings.hasAnonymousTurns = true;
   }
 

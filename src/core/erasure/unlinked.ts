@@ -5,19 +5,20 @@ import type { HashedSelector } from './selector.ts';
 import type { Findings, Item } from './sweep.ts';
 
 const ORPHANS =
-  "some sub-tasks of the namespace can't be linked to their ancestors: release 0.3.0 or earlier has stored them, or the ancestors had too many headers. " +
-  'They may derive from the selected tasks, and are not erased. Check the dead letters and unfinished sub-tasks, and erase them by their id or that of their parent';
+  "some sub-tasks or webhooks of the namespace can't be linked to their ancestors: release 0.3.0 or earlier has stored them, or the ancestors had too many headers. " +
+  'They may derive from the selected tasks, and are not erased. Check the dead letters and unfinished sub-tasks, and erase them by their id or that of their parent. Erase a webhook by the id of its task';
 const CHATS =
   "the namespace has chats that a chat route of release 0.3.0 has stored without their user. They are not erased: erase each of the user's chats by its chat id";
 const EARLIER_VERSION =
   "a broker or the indexer has an earlier version, which can't find the descendants of a task that is no longer stored. Repeat the erasure after the upgrade";
 
-/** Whether only the item's parent can tell if the selector selects an ancestor of the item. */
+/** Whether only the item's parent, or the target of a webhook, can tell if the selector selects an ancestor of the item. */
 export function needsParent(
-  { lineage, contextId, hasUnnamedAncestors }: Item,
+  { lineage, contextId, hasUnnamedAncestors, isWebhook }: Item,
   { kind, ancestor }: HashedSelector,
 ): boolean {
   if (!lineage || (!lineage.hasGap && ancestor !== undefined)) return false;
+  if (isWebhook) return true;
   if (kind === 'task') return hasUnnamedAncestors === true;
   // A sub-task without a conversation would have inherited that of an ancestor.
   return kind === 'header' || contextId !== '';

@@ -1,5 +1,6 @@
 import { scheduleOf } from '../../core/cron.ts';
 import type { Lineage } from '../../core/erasure/lineage.ts';
+import { UNKNOWN_LINEAGE } from '../../core/erasure/lineage.ts';
 import type { Item, LedgerNode } from '../../core/erasure/sweep.ts';
 import { sourceMailbox } from '../../core/mailbox-name.ts';
 import {
@@ -80,9 +81,8 @@ export function itemOfTask(
   const blobs = sealed ? [...metadata.blobs, sealed] : metadata.blobs;
   // A webhook says nothing about the state of its target.
   if (isIn(WEBHOOKS_NAMESPACE, mailbox)) {
-    // Its target reports a gap itself.
-    const lineage = metadata.lineage && { ...metadata.lineage, hasGap: false };
-    return { ...itemOfName(targetOf(metadata), atMs), blobs, lineage };
+    const lineage = metadata.lineage ?? UNKNOWN_LINEAGE;
+    return { ...itemOfName(targetOf(metadata), atMs), blobs, lineage, isWebhook: true };
   }
   return { ...itemOf(mailbox, metadata), isComplete: true, blobs, nodes, atMs, isUnfinished };
 }

@@ -181,3 +181,93 @@ test('one call erases a chat, or the chats of a user, and warns about those of r
   expect(await listed(hub, 'orders')).toHaveLength(1);
   expect(await hub.erase(byUser('bob'))).toMatchObject({ tasks: 1, warnings: [] });
 });
+
+test.each([undefined, 'acme'])(
+  'the lineage of a rerun does not count as its size, in the namespace %s',
+  async (namespace) => {
+    const broker = await start({ ...NO_HISTORY, limits: { taskBytes: '4KiB' } });
+    await using hub = await hubOf(broker, namespace);
+    const headers = Object.fromEntries(Array.from({ length: 200 }, (_, number) => [`h${number}`, 'v']));
+    await hub.publish({ to: 'left', id: 'a', ttlMs: 1, headers, payload: 'x'.repeat(1000) });
+    await until(async () => (await hub.getTask({ mailbox: 'left', id: 'a' }))?.state === 'dead');
+
+    const url = `http://127.0.0.1:${broker.embedded.httpPort}/v1/mailboxes/left/tasks/a/rerun`;
+    const response = await fetch(url, {
+      method: 'POST',
+      headers: { 'agenthub-namespace': namespace ?? 'default' },
+    });
+
+    expect(await response.json()).toMatchObject({ mailbox: 'left' });
+  },
+);
+
+test('the webhook that is published with a sub-task is erased by the header of the root', async () => {
+  const receiver = await new WebhookReceiver().start();
+  const { origin } = receiver;
+  await receiver.close();
+  const broker = await start({ ...NO_HISTORY, webhooks: { allow: [origin], secrets: [webhookSecret()] } });
+  await using hub = await hubOf(broker);
+  await using webhooks = await hubOf(broker, WEBHOOKS_NAMESPACE);
+  const publishBelow = (id: string, query = `&callback=${origin}`) =>
+    fetch(
+      `http://127.0.0.1:${broker.embedded.httpPort}/v1/mailboxes/inbox/tasks?parent=${id}&parentMailbox=root${query}`,
+      { method: 'POST' },
+    );
+  for (const id of ['ann', 'bob']) {
+    await hub.publish({ to: 'root', id, headers: { user: id }, requester: '' });
+    expect((await publishBelow(id)).ok).toBe(true);
+    await hub.cancel({ mailbox: 'root', id });
+  }
+  await until(async () => (await listed(hub, 'inbox')).length === 0);
+  expect((await publishBelow('missing')).status).toBe((await publishBelow('missing', '')).status);
+  expect(await listed(webhooks, 'webhooks')).toHaveLength(2);
+
+  expect((await hub.erase(byUser('ann'))).warnings).toEqual([]);
+
+  expect(await listed(webhooks, 'webhooks')).toHaveLength(1);
+});
+
+test('an erasure warns about a webhook of an earlier release only if its task is gone', async () => {
+  const broker = await start(NO_HISTORY);
+  await using hub = await hubOf(broker);
+  await using webhooks = await hubOf(broker, WEBHOOKS_NAMESPACE);
+  await hub.publish({ to: 'inbox', id: 'old', requester: '' });
+  await hub.publish({ to: 'inbox', headers: { user: 'ann' } });
+  await webhooks.publish({
+    to: 'webhooks',
+    type: 'webhook:default',
+    headers: { mailbox: 'inbox', task: 'old' },
+    requester: '',
+  });
+  const warnings = async () => (await hub.erase(byUser('ann'), { dryRun: true })).warnings;
+  expect(await warnings()).toEqual([]);
+
+  await hub.cancel({ mailbox: 'inbox', id: 'old' });
+
+  expect(await warnings()).toEqual([expect.stringContaining("can't be linked")]);
+  await hub.erase({ task: { mailbox: 'inbox', id: 'old' } });
+  expect(await warnings()).toEqual([]);
+});
+
+test("a chat keeps the back end's header `user`, and accepts an id that is cut within a character", async () => {
+  await using hub = await hubOf(await start({ shards: 2 }));
+  await hub.work('support', ({ headers }) => `Hello ${headers['user']}`);
+  const user = 'ann\ud83d';
+  const handler = chatHandler(hub, {
+    to: 'support',
+    user: () => user,
+    fields: { headers: { user: 'shop' } },
+  });
+  const messages = [{ id: 'm', role: 'user', parts: [{ type: 'text', text: 'Hi' }] }];
+
+  const response = await handler(
+    new Request('http://localhost/', {
+      method: 'POST',
+      headers: { 'content-type': 'application/json' },
+      body: JSON.stringify({ id: 'a', messages }),
+    }),
+  );
+
+  expect(await response.text()).toContain('Hello shop');
+  expect(await eraseUserChats(hub, user)).toMatchObject({ tasks: 1, warnings: [] });
+});

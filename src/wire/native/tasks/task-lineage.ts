@@ -15,6 +15,8 @@ export const LINEAGE_FIELD = 33;
 const KEY = (LINEAGE_FIELD << 3) | 2;
 const Flag = { gap: 1, scheduled: 2 } as const;
 const FINGERPRINT_BYTES = 12;
+/** The key, the length and the flags. */
+const OVERHEAD_BYTES = 5;
 
 const scanner = new Scanner();
 
@@ -43,11 +45,26 @@ export function readLineage(task: Uint8Array, hasParent: boolean): Lineage | und
   return lineage ?? (hasParent ? UNKNOWN_LINEAGE : undefined);
 }
 
+/** The size of the lineage in a serialized task that has not been validated, with its key and length. */
+export function lineageBytes(task: Uint8Array): number {
+  try {
+    const lineage = readLineage(task, false);
+    return lineage ? OVERHEAD_BYTES + lineage.fingerprints.length * FINGERPRINT_BYTES : 0;
+  } catch {
+    return 0;
+  }
+}
+
 /** The task with the lineage that says that it derives from `source`. */
 export function derivedFrom(task: Task, source: Task): Task {
-  const writer = new ByteWriter(256);
   const above = readLineage(unknownFieldsOf(source), source.parent !== undefined);
-  writeValue(writer, lineageBelow({ ...source, mailbox: source.to }, above));
+  return withLineage(task, lineageBelow({ ...source, mailbox: source.to }, above));
+}
+
+/** The task with this lineage instead of its own. */
+export function withLineage(task: Task, lineage: Lineage): Task {
+  const writer = new ByteWriter(256);
+  writeValue(writer, lineage);
   const others = (task.$unknown ?? []).filter(({ no }) => no !== LINEAGE_FIELD);
   const field = { no: LINEAGE_FIELD, wireType: WireType.LengthDelimited, data: writer.take() };
   return { ...task, $unknown: [...others, field] };
