@@ -60,6 +60,7 @@ const TEST_GLOBALS = Object.fromEntries(
     ...Object.getOwnPropertyNames(globalThis),
     ...['NodeJS', 'RequestInit', 'ResponseInit'],
     ...['document', 'history', 'location', 'EventSource', 'HTMLDetailsElement'],
+    ...['dispatchEvent', 'DOMRect', 'NodeFilter', 'Range'],
   ].map((name) => [name, 'readonly']),
 );
 

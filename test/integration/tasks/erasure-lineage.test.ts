@@ -103,7 +103,7 @@ test('the rerun of a detached sub-task belongs to its root, and a rerun to its s
 test('a webhook that outlives its task is erased by the header of that task', async () => {
   const receiver = await new WebhookReceiver().start();
   const { origin } = receiver;
-  await receiver.close();
+  receiver.close();
   const broker = await start({ ...NO_HISTORY, webhooks: { allow: [origin], secrets: [webhookSecret()] } });
   await using hub = await hubOf(broker);
   await using webhooks = await hubOf(broker, WEBHOOKS_NAMESPACE);
@@ -204,7 +204,7 @@ test.each([undefined, 'acme'])(
 test('the webhook that is published with a sub-task is erased by the header of the root', async () => {
   const receiver = await new WebhookReceiver().start();
   const { origin } = receiver;
-  await receiver.close();
+  receiver.close();
   const broker = await start({ ...NO_HISTORY, webhooks: { allow: [origin], secrets: [webhookSecret()] } });
   await using hub = await hubOf(broker);
   await using webhooks = await hubOf(broker, WEBHOOKS_NAMESPACE);

@@ -51,7 +51,7 @@ test('a late replay succeeds with a warning over gRPC, HTTP and the command line
 });
 
 const hang = ({ signal }) =>
-  new Promise((_resolve, reject) => signal.addEventListener('abort', () => reject(signal.reason)));
+  new Promise((_resolve, reject) => signal.addEventListener('abort', () => reject(signal.reason as Error)));
 
 test.each(
   [

@@ -15,12 +15,12 @@ const ORDINARY = new RegExp(
   [
     String.raw`\r\n`,
     // Emoji: presentation selectors, keycaps, joined sequences, and the flags of regions.
-    String.raw`(?<=\p{Extended_Pictographic})[\ufe0e\ufe0f]`,
+    String.raw`(?<=\p{Extended_Pictographic})[\ufe0e-\ufe0f]`,
     String.raw`(?<=[\d#*])\ufe0f\u20e3`,
     String.raw`(?<=\p{Extended_Pictographic}[\ufe0f\p{Emoji_Modifier}]?)\u200d\p{Extended_Pictographic}`,
     String.raw`(?<=(?=\p{RGI_Emoji_Tag_Sequence})${FLAG})`,
     // The spelling of Persian, of the scripts of South Asia, of Mongolian, and of Japanese names.
-    String.raw`(?<=${JOINING_LETTER})[\u200b-\u200d\u180b-\u180f]`,
+    String.raw`(?<=${JOINING_LETTER})[\u180b-\u180f\u200b-\u200d]`,
     String.raw`(?<=\p{Script=Han})\p{Variation_Selector}`,
     // Beside a right-to-left letter, a mark can't reorder more than the letter does. Hebrew prices have a mark before ₪.
     `(?<=${RTL_LETTER}${PUNCTUATION})${DIRECTION_MARK}`,

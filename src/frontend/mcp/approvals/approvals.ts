@@ -72,7 +72,6 @@ export class Approvals<Broker extends BrokerClient> {
   /** Whether the client of this call shows forms. If so, the model must not answer approvals. */
   asksPerson(context: ServerContext): boolean {
     if (this.#options.elicitation === false) return false;
-    // eslint-disable-next-line @typescript-eslint/no-deprecated -- earlier protocol versions have no other source
     const capabilities = capabilitiesIn(context) ?? this.#server.getClientCapabilities();
     return this.#options.showForm !== undefined || supportsForms(capabilities);
   }
