@@ -46,9 +46,9 @@ export interface Caller {
   /** Whether its calls may name any namespace. */
   mayChooseNamespace(): boolean;
   /** Audits and throws HubError `permission` unless the current permissions allow the action. */
-  require(action: Action, field: string): void;
-  /** Audits the refusal, and throws it. */
-  refuse(refusal: HubError): never;
+  require(action: Action, field: string, on?: string): void;
+  /** Audits the refusal, and throws it. `on` is the target of the call. */
+  refuse(refusal: HubError, on?: string): never;
   /** Returns the check that authorizes each published task under `permissions`, and audits refusals. */
   guard(permissions: Permissions): Guard;
   /** Runs an administrative operation on `target`, and writes its outcome to the audit log. */
@@ -255,13 +255,13 @@ class AuthenticatedCaller implements Caller {
     return this.access.mayChooseNamespace(this.access.renewed(this.principal));
   }
 
-  require(requested: Action, field: string): void {
+  require(requested: Action, field: string, on?: string): void {
     const refusal = this.currentPermissions().refusal(requested, field);
-    if (refusal) this.refuse(refusal);
+    if (refusal) this.refuse(refusal, on);
   }
 
-  refuse(refusal: HubError): never {
-    this.access.audit.refused(this.actor, this.action, refusal);
+  refuse(refusal: HubError, on?: string): never {
+    this.access.audit.refused(this.actor, this.action, refusal, on);
     throw refusal;
   }
 

@@ -85,7 +85,7 @@ export class Audit {
   }
 
   /** Logs an authentication or authorization failure. Other errors are ignored. */
-  refused(actor: Actor, action: string, error: HubError): void {
+  refused(actor: Actor, action: string, error: HubError, on?: string): void {
     const { code, message } = error;
     if (code !== 'unauthenticated' && code !== 'permission') return;
     this.metrics.denied.of(code).add();
@@ -102,6 +102,7 @@ export class Audit {
     }
     this.written.set(caller, written + 1);
     const more = {
+      ...(on === undefined ? {} : { on }),
       ...(code === 'permission' && this.policyFile !== undefined ? { policy: this.policyFile } : {}),
       ...(this.suppressed > 0 ? { notWritten: this.suppressed } : {}),
     };

@@ -18,7 +18,7 @@ import type { TaskClient } from '../client.ts';
 import type { Download } from '../payloads/payloads.ts';
 import type { TaskAction } from '../tasks/actions.ts';
 import { possibleChanges } from '../tasks/actions.ts';
-import { senderOf } from '../tasks/answers.ts';
+import { auditedTask, senderOf } from '../tasks/answers.ts';
 import type { KnownTask } from '../tasks/rerun.ts';
 import { identityOf, notIdentifiable } from './task-identity.ts';
 import type { TaskClaims, TaskGrant } from './token.ts';
@@ -131,7 +131,7 @@ export class TokenHolder implements TaskClient {
     if (mailbox !== claims.mailbox || taskId !== claims.taskId)
       this.#refuse(new HubError('permission', 'the task token is for another task'));
     if (!claims.allow.includes(grant))
-      this.#refuse(new HubError('permission', `the task token does not allow ${grant}`));
+      this.#refuse(new HubError('permission', `the task token does not allow ${grant}`), auditedTask(claims));
   }
 
   /** Gets the task of the token. Rejects if the task is gone, or if its id names a later task. */
@@ -165,8 +165,8 @@ export class TokenHolder implements TaskClient {
     return this.#options.clientOf(this.#caller(grants));
   }
 
-  #refuse(refusal: HubError): never {
-    return this.#caller({}).refuse(refusal);
+  #refuse(refusal: HubError, on?: string): never {
+    return this.#caller({}).refuse(refusal, on);
   }
 
   #caller(grants: Grants): Caller {

@@ -29,7 +29,7 @@ export async function sendInputAs(
     inputs.send({ ...request, sender }, done),
   ).catch((thrown: unknown) => {
     const error = toHubError(thrown);
-    if (error.code === 'permission') caller.refuse(error);
+    if (error.code === 'permission') caller.refuse(error, auditedTask(request));
     throw error;
   });
   return caller.audited('sendInput', auditTarget(request, response), () => Promise.resolve(response));
@@ -42,12 +42,16 @@ export function isAnswerer(caller: Caller, answerers: readonly string[]): boolea
   return mayAnswer(answerers, senderOf(caller));
 }
 
-/** The caller chooses the id and the user, so both are quoted. */
+/** A task as the audit log names it. The caller chooses the id, so the id is quoted. */
+export function auditedTask({ mailbox, taskId }: Pick<SendInputRequest, 'mailbox' | 'taskId'>): string {
+  return `task ${JSON.stringify(taskId)} in ${bareName(mailbox)}`;
+}
+
 function auditTarget(
   { mailbox, taskId, onBehalfOf }: SendInputRequest,
   { number, duplicate }: SendInputResponse,
 ): string {
   const event = `${duplicate ? 'duplicate of ' : ''}event ${number}`;
   const user = onBehalfOf === '' ? '' : `, on behalf of ${JSON.stringify(onBehalfOf)}`;
-  return `task ${JSON.stringify(taskId)} in ${bareName(mailbox)}, ${event}${user}`;
+  return `${auditedTask({ mailbox, taskId })}, ${event}${user}`;
 }

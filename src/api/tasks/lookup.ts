@@ -21,7 +21,7 @@ import { GetTaskRequestSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { CancelCall } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import { CancelOutcome } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import { QuestionSchema } from '../../wire/gen/agenthub/v1/stream_pb.ts';
-import { sendInputAs } from './answers.ts';
+import { auditedTask, sendInputAs } from './answers.ts';
 import { mayReadOutput } from './output-access.ts';
 import { isRequestedBy, mayChangeTask } from './task-access.ts';
 
@@ -139,7 +139,8 @@ export class TaskLookup {
       if (response.task) return done(undefined, response.task.mailbox);
       if (mailbox === '' || permissions.mayPublishTo(mailbox)) return done(undefined, undefined);
       respondIfAllowed(
-        () => caller.require({ verb: 'manage', resource: mailbox }, 'mailbox'),
+        () =>
+          caller.require({ verb: 'manage', resource: mailbox }, 'mailbox', auditedTask({ mailbox, taskId })),
         done,
         undefined,
       );

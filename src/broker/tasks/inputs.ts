@@ -1,5 +1,4 @@
 import { create } from '@bufbuild/protobuf';
-import { idSuffix, storedId } from '../../core/shard/early-inputs.ts';
 import type { JournalSummary } from '../../core/shard/journal-summary.ts';
 import { heldInputs } from '../../core/shard/journal-summary.ts';
 import type { TaskStream } from '../../core/shard/task-streams.ts';
@@ -30,9 +29,11 @@ import type { MailboxLocator, TaskCall, TaskResponse } from './task-rpc.ts';
 import { Presence, TaskRpc } from './task-rpc.ts';
 import { taskNotFound } from './views.ts';
 import { waitForAllEnds } from '../owner/log/read-barrier.ts';
-import { inputRefusal, isIdOfOtherInput } from './input-checks.ts';
+import { inputRefusal } from './input-checks.ts';
+import type { DistinctId } from './reused-input-ids.ts';
+import { distinctId } from './reused-input-ids.ts';
 
-type Input = SendInputRequest | SubtaskAnswer;
+type Input = (SendInputRequest | SubtaskAnswer) & DistinctId;
 
 /**
  * Gives suspended tasks their input, whichever broker owns their mailbox. A root passes the answer to a descendant's
@@ -86,7 +87,7 @@ export class Inputs {
       // An earlier copy of this input may be what let the task end.
       this.records.get(task, (recordError, record) => {
         if (recordError) return done(recordError, undefined);
-        const duplicate = duplicateIn(record && streamOfRecord(record), request.inputId);
+        const duplicate = duplicateAfterEnd(record && streamOfRecord(record), request);
         const ledger = record?.ledger && new TreeLedger().apply(decodeLedger(record.ledger));
         const route = routeOf(ledger, request, false);
         if (duplicate) done(undefined, duplicate);
@@ -128,12 +129,12 @@ export class Inputs {
     const stream = owner.state.streams.get(slot);
     const input = this.asStored(call.argument, owner.streams.events.journalOf(slot));
     const respondToRepeat = (duplicate: SendInputResponse): void => {
-      const { sender, inputId } = input;
-      if (!sender) return respond(duplicate);
+      if (!input.sender) return respond(duplicate);
       loadEvent(call, duplicate.number, (error, events) => {
         if (error && error.code !== 'corrupt') return done(error, undefined);
-        if (!isIdOfOtherInput(input, events, duplicate.number)) return respond(duplicate);
-        this.sendLocally({ ...call, argument: { ...input, inputId: inputId + idSuffix(sender) } }, done);
+        const distinct = distinctId(input, events, duplicate.number, untakenInputs(call));
+        if (!distinct) return respond(duplicate);
+        this.sendLocally({ ...call, argument: { ...input, ...distinct } }, done);
       });
     };
     const storedInputs = stream?.offloaded?.events?.inputCount ? stream.inputCount - stream.inputs.length : 0;
@@ -154,6 +155,7 @@ export class Inputs {
         respondToRepeat(create(SendInputResponseSchema, { number: early.number, duplicate: true })),
       );
     try {
+      if (input.refusal) throw input.refusal;
       const route = subtaskRoute(owner, slot, input);
       if (route) return owner.settled(() => this.passOn(route, onValue(done, respond)));
       const number = owner.tasks.waits.answer(slot, input, this.clock.now());
@@ -173,12 +175,10 @@ export class Inputs {
   }
 
   /** Below the feature level, the sender is dropped, because a gateway of release 0.3.0 passes on what its client claims. */
-  private asStored(input: Input, { earlyInputs, header }: JournalSummary): Input {
+  private asStored(input: Input, { header }: JournalSummary): Input {
     // A header proves the level, even if this broker has not learned of the level yet.
     if (!header && this.router.options.cluster.level < SENDER_LEVEL) return { ...input, sender: undefined };
-    return input.name === ''
-      ? input
-      : { ...input, inputId: storedId(earlyInputs, input.inputId, input.sender) };
+    return input;
   }
 }
 
@@ -187,6 +187,11 @@ function loadEvent(call: TaskCall<Input>, number: number, done: Done<TaskStream 
   const found = call.find();
   if (found && 'slot' in found) found.owner.offload.contents.loadEvents(found.slot, number - 1, done);
   else done(undefined, undefined);
+}
+
+function untakenInputs(call: TaskCall<Input>): JournalSummary['earlyInputs'] {
+  const found = call.find();
+  return found && 'slot' in found ? found.owner.streams.events.journalOf(found.slot).earlyInputs : [];
 }
 
 /** The route of an input that is for a descendant of the task. @throws HubError `precondition` if it has no question. */
@@ -199,6 +204,12 @@ function subtaskRoute({ state, queues, trees }: Owner, slot: number, input: Inpu
   const isLive = !queues.leaseTable.hasEnded(slot);
   if (isLive && input.name === '') trees.questions.route(slot, input);
   return routeOf(trees.writer.ledgerOf(slot), input, isLive);
+}
+
+function duplicateAfterEnd(stream: TaskStream | undefined, input: Input): SendInputResponse | undefined {
+  const duplicate = duplicateIn(stream, input.inputId);
+  const distinct = duplicate && distinctId(input, stream, duplicate.number);
+  return distinct ? duplicateAfterEnd(stream, { ...input, ...distinct }) : duplicate;
 }
 
 function duplicateIn(stream: TaskStream | undefined, inputId: string): SendInputResponse | undefined {

@@ -80,8 +80,8 @@ async function published(mailbox = `type:m${++mailboxes}`, query = '') {
     path,
     steps,
     senders: async () => (await steps()).map((step) => step.answeredBy ?? step.state),
-    send: (user: string, more = '', id?: string) =>
-      http(user).post(`${path}/input?${more}`, user, id ? { 'idempotency-key': id } : {}),
+    send: (user: string, more = '', id?: string, text = user) =>
+      http(user).post(`${path}/input?${more}`, text, id ? { 'idempotency-key': id } : {}),
   };
 }
 
@@ -103,6 +103,7 @@ async function hold({ mailbox }: { mailbox: string }) {
   ) => write({ case: 'openWait', value: { id, kind, question, inputName, answerers, concurrent: true } });
   return {
     open,
+    write,
     withdraw: (value: string) => write({ case: 'withdrawWait', value }),
     suspend: (suspension: object) => (agent.suspend(lease, suspension), agent.settled()),
   };
@@ -156,7 +157,9 @@ test('only an answerer answers, and the events, the steps, the CLI and the audit
     const { stdout, stderr } = await cli(command);
     expect(stdout + stderr).toContain('by token:ann on behalf of "kim"');
   }
-  expect(logged).toContainEqual(expect.objectContaining({ who: 'token:customer', result: 'permission' }));
+  expect(logged).toContainEqual(
+    expect.objectContaining({ who: 'token:customer', result: 'permission', on: `task "t" in ${mailbox}` }),
+  );
   expect(logged.filter(({ action }) => action === 'sendInput')).toMatchObject([
     { who: 'token:ann', result: 'done', on: `task "t" in ${mailbox}, event ${input.id}, on behalf of "kim"` },
   ]);
@@ -318,7 +321,7 @@ test.each([
   async (name, answerers, sender) => {
     const task = await published();
     const run = await hold(task);
-    await task.send('customer', `name=${name}`, 'order-1');
+    await task.send('customer', `name=${name}`, 'order-1', 'ann');
     await run.open('note', WaitKind.RECEIVE, [], 'note');
     const send = async () => (await task.send('ann', 'name=paid', 'order-1')).json.duplicate;
     expect([await send(), await send()]).toEqual([false, true]);
@@ -328,6 +331,46 @@ test.each([
     expect((await task.senders()).slice(1)).toEqual([sender]);
   },
 );
+
+test("another sender's answer with a used id is a duplicate only if its content is equal", async () => {
+  const { path, send } = await asking();
+  await send('ann', '', 'd', 'yes');
+  for (const code of ['conflict', 'precondition']) {
+    expect((await send('bob', '', 'd', 'no')).json).toMatchObject({ status: 409, code });
+    expect((await send('ann', 'onBehalfOf=kim', 'd', 'no')).json).toMatchObject({ code });
+    expect((await send('bob', '', 'd', 'yes')).json.duplicate).toBe(true);
+    expect((await send('ann', '', 'd', 'no')).json.duplicate).toBe(true);
+    await http('ann').post(`${path}/cancel`);
+  }
+});
+
+test.each([
+  ['no', 'token:bob', false],
+  ['yes', 'waiting', true],
+])('an early %s with the id of a yes counts, or causes a warning', async (text, second, warns) => {
+  const task = await published();
+  await task.send('ann', 'name=paid', 'd', 'yes');
+  const send = async () => (await task.send('bob', 'name=paid', 'd', text)).json.duplicate;
+  expect([await send(), await send()]).toEqual([false, true]);
+  const run = await hold(task);
+  await run.open('a', WaitKind.RECEIVE, CLERKS);
+  await run.open('b', WaitKind.RECEIVE, [...CLERKS, '!token:ann']);
+  expect(await task.senders()).toEqual(['token:ann', second]);
+  expect((await http('ann').get(task.path)).text.includes('dropped as a retry')).toBe(warns);
+  expect(await send()).toBe(true);
+  await http('ann').post(`${task.path}/cancel`);
+  expect(await send()).toBe(true);
+});
+
+test('a corrected input with the id of a dropped one counts once', async () => {
+  const task = await published();
+  const send = async (text: string) => (await task.send('ann', 'name=paid', 'd', text)).json.duplicate;
+  await send('many');
+  const value = { id: 'a', kind: WaitKind.RECEIVE, question, inputName: 'paid', schema: '{"type":"number"}' };
+  await (await hold(task)).write({ case: 'openWait', value });
+  expect([await send('5'), await send('5')]).toEqual([false, true]);
+  expect(await task.senders()).toEqual(['token:ann']);
+});
 
 test('a journal of replay version 1 enforces answerers', async () => {
   const task = await published();

@@ -46,6 +46,11 @@ export function takeMatching(
   const earlyInputs = withoutTaken(batch.journal.earlyInputs, taken).filter(
     ({ number }) => !dropped.includes(number),
   );
+  const others = new Set([...dropped, ...[...earlyInputs, ...taken].map(({ number }) => number)]);
+  for (const { name, number } of batch.journal.earlyInputs.filter((input) => !others.has(input.number))) {
+    const message = `the early input ${JSON.stringify(name)} (event ${number}) was dropped as a retry, because a wait took another sender's input with the same id and content; if both must count, send it again with another id`;
+    batch.notify({ kind: 'input', message });
+  }
   batch.update({ earlyInputs });
   if (reason !== undefined) {
     const message = `the early input ${JSON.stringify(arrived[0]!.name)} (event ${dropped.join(', ')}) was dropped, because it does not match the schema: ${reason}`;
