@@ -11,8 +11,8 @@ export const KEYS_RESTORED =
   "the backup's task tokens are valid in this cluster; if you have revoked them since the backup, delete the signing key again";
 
 /**
- * Says which erasures must be repeated. A restore can't leave their data out, because a finished erasure keeps nothing
- * that identifies the data.
+ * Says which erasures must be repeated, and that side effects may repeat. A restore can't leave erased data out, because a
+ * finished erasure keeps nothing that identifies the data.
  *
  * @param first the first item of the backup
  * @param undone the erasures of the target that were not done when the backup began
@@ -29,7 +29,8 @@ export function erasureWarnings(
   });
   return [
     `a restore brings back data that was erased later: before you start the agents, repeat every erasure that was not done by ${startOf(first).toISOString()}, ` +
-      'in all namespaces; check your own records, because this cluster may not know all of them',
+      'in all namespaces; check your own records, because this cluster may not know all of them. ' +
+      'Also reconcile payments and other side effects: later answers and steps are lost, and an ended task that is published again may run again with new step keys',
     ...named,
   ];
 }

@@ -65,10 +65,24 @@ export class ForeignIds implements IdCheck {
         },
       };
     };
+    const checkRecord = (task: NamedTask): Promise<HubError | undefined> =>
+      this.#recordRefusal(caller, task).catch((cause: unknown) =>
+        // A task with a generated id must not depend on the history.
+        isInSession && !asked.has(task.index) ? undefined : toHubError(cause),
+      );
+    const idChecks = new Map(named.map((task) => [task.index, checkRecord.bind(undefined, task)]));
     return {
+      idCheckOf: (index) => idChecks.get(index),
       checked: asked.union(new Set(named.map(({ index }) => index))),
       done: (outcome) => void check(outcome).then(done),
     };
+  }
+
+  /** A record outlasts the shard's memory of its id, and a new task would replace the record. */
+  async #recordRefusal(caller: Caller, { to, id, requester }: NamedTask): Promise<HubError | undefined> {
+    const earlier = (await this.#history.find(caller.names.qualify(to, 'task.to'), id))?.result;
+    if (!earlier || (earlier.requester === '' && requester === '')) return undefined;
+    return isRequestedBy(caller.currentPermissions(), earlier) ? undefined : foreignId(to);
   }
 
   async #refusal(caller: Caller, named: NamedTask, needsProof: boolean): Promise<HubError | undefined> {
@@ -85,10 +99,13 @@ export class ForeignIds implements IdCheck {
       const unknown = `a task has this id in ${to}, and its requester is not known, so nothing was published; unless you have published that task yourself, use a random id or idempotency key`;
       return new HubError('conflict', unknown, { field: 'task.id' });
     }
-    if (isRequestedBy(caller.currentPermissions(), earlier)) return undefined;
-    const message = `a task of another requester has this id in ${to}, so nothing was published; use a random id or idempotency key`;
-    return new HubError('conflict', message, { field: 'task.id' });
+    return isRequestedBy(caller.currentPermissions(), earlier) ? undefined : foreignId(to);
   }
+}
+
+function foreignId(to: string): HubError {
+  const message = `a task of another requester has this id in ${to}, so nothing was published; use a random id or idempotency key`;
+  return new HubError('conflict', message, { field: 'task.id' });
 }
 
 interface NamedTask {

@@ -121,6 +121,7 @@ export class Publisher {
               this.lookup.checkScheduleChange(schedule, caller, checked),
           }
         : undefined,
+      idCheckOf: wrapped?.idCheckOf,
       claimPayload: (ref, to, claimed) => this.payloads.claim(ref, to, caller, claimed),
       refusal: reservation.refusal,
       metadata,
@@ -144,13 +145,16 @@ export class Publisher {
 
 /** Checks the ids of a caller that has its own requester. */
 export interface IdCheck {
-  /** Returns the replacements for `batch.checked` and for `done`. */
+  /** Returns the replacements for `batch.checked` and for `done`, and the checks for the ingress. */
   wrap(
     caller: Caller,
     batch: Batch,
     isInSession: boolean,
     done: (outcome: PublishOutcome) => void,
-  ): { readonly checked: ReadonlySet<number>; readonly done: (outcome: PublishOutcome) => void };
+  ): Pick<PublishContext, 'idCheckOf'> & {
+    readonly checked: ReadonlySet<number>;
+    readonly done: (outcome: PublishOutcome) => void;
+  };
 }
 
 /** Serialized `agenthub.v1.Task` messages that are published together. */

@@ -150,6 +150,8 @@ export interface PublishContext {
   readonly requireParent: (mailbox: string) => void;
   /** Default: the publisher may manage all mailboxes. */
   readonly restrictions?: PublisherRestrictions | undefined;
+  /** The check that must precede the append of a task, if any. It resolves with an error if the id is not free. */
+  readonly idCheckOf?: ((index: number) => (() => Promise<HubError | undefined>) | undefined) | undefined;
   /** Checks the upload of a task for that mailbox. `done` is called asynchronously. */
   readonly claimPayload: (ref: PayloadRef, to: string, done: (error: HubError | undefined) => void) => void;
   /**
@@ -291,7 +293,12 @@ export class Ingress {
       this.read(bytes, start, end, context);
       const limit = context.refusal?.(index, Boolean(scan.parent)) ?? closed;
       const schedule = this.restrictedSchedule(bytes, context);
-      if (scan.payloadRef || schedule || this.held.has(context.origin, scan.mailbox))
+      if (
+        scan.payloadRef ||
+        schedule ||
+        context.idCheckOf?.(index) ||
+        this.held.has(context.origin, scan.mailbox)
+      )
         this.hold(Buffer.from(bytes.subarray(start, end)), schedule, index, context, limit);
       else this.admit(bytes, start, end, index, context, limit);
     } catch (error) {
@@ -308,7 +315,7 @@ export class Ingress {
   }
 
   /**
-   * Admits the current task, whose bytes these are, when its upload and its `schedule` have been checked, and also those of
+   * Admits the current task, whose bytes these are, when its id, its upload and its `schedule` have been checked, and also those of
    * earlier tasks.
    */
   private hold(
@@ -333,8 +340,13 @@ export class Ingress {
     });
     const claimPayload = (error: HubError | undefined): void =>
       payloadRef && !error ? context.claimPayload(payloadRef, mailbox, checked) : checked(error);
-    if (schedule) context.restrictions?.checkScheduleChange(schedule, claimPayload);
-    else claimPayload(undefined);
+    const checkSchedule = (error: HubError | undefined): void =>
+      schedule && !error
+        ? context.restrictions?.checkScheduleChange(schedule, claimPayload)
+        : claimPayload(error);
+    const checkId = context.idCheckOf?.(index);
+    if (checkId) void checkId().then(checkSchedule);
+    else checkSchedule(undefined);
   }
 
   /** Routes the current task, with the fields that the broker adds: a missing id, and the limit of its busy policy. */

@@ -10,6 +10,8 @@ import { AgentHub } from '../../../src/wire/gen/compat/agenthub_pb.ts';
 import { ISSUER, keySet, Signer } from '../../support/access/signer.ts';
 import { brokers, TestBroker } from '../../support/brokers/broker.ts';
 import { TestTerminal } from '../../support/brokers/terminal.ts';
+import { backUpToPipe, restoreFromPipe } from '../../support/clients/backup.ts';
+import { HttpClient } from '../../support/clients/http-api.ts';
 import { replacedFile } from '../../support/replaced-file.ts';
 import { until } from '../../support/inbox.ts';
 
@@ -141,6 +143,34 @@ describe("be: ['#caller']", () => {
       message: expect.stringContaining('requester is not known'),
     });
     expect(await ann.publish(task)).toMatchObject({ duplicate: true });
+  });
+
+  test('a restored record keeps its id from other users', async () => {
+    const adminTokens = 'the-secret-token-of-the-admin';
+    const settings = {
+      jwt: { issuer: ISSUER, jwks: join(dir, 'keys') },
+      auth: { policyFile: join(dir, 'policy'), adminTokens },
+    };
+    const [source, target] = [await others.start(settings), await others.start(settings)];
+    const flags = (at: TestBroker) => [
+      '--broker',
+      `127.0.0.1:${at.embedded.grpcPort}`,
+      '--token',
+      adminTokens,
+    ];
+    const post = async (name: string, at: TestBroker, path = TASKS) =>
+      new HttpClient(at.embedded.httpPort).post(path, '', {
+        authorization: `Bearer ${await user(name)}`,
+        'idempotency-key': 'old',
+      });
+    await post('ann', source);
+    await post('ann', source, `${TASKS}/old/cancel`);
+    const { bytes } = await backUpToPipe(flags(source));
+    expect((await restoreFromPipe(bytes, flags(target))).stderr).toContain('reconcile payments');
+    expect((await post('bob', target)).json).toMatchObject({ code: 'conflict' });
+    await using bob = await hubOf(await user('bob'), target);
+    await expect(bob.publish({ to: 'type:hr', id: 'old' })).rejects.toMatchObject({ code: 'conflict' });
+    expect((await post('ann', target)).status).toBe(202);
   });
 
   test('the id of a task without a requester is a duplicate only for its publisher', async () => {
