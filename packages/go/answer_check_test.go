@@ -2,6 +2,7 @@ package agenthub
 
 import (
 	"context"
+	"net/netip"
 	"strings"
 	"testing"
 
@@ -65,4 +66,25 @@ func TestWrongSchemaIsReturnedToTheHandler(t *testing.T) {
 		return named, nil
 	})
 	r.expect("[true,true,true]")
+}
+
+func TestInputThatOnlyTheTypeRefusesWarnsWithoutItsValue(t *testing.T) {
+	r := newTrial(t)
+	r.start(func(ctx context.Context, task *Task) (any, error) {
+		address, err := Receive[netip.Addr](ctx, task, "address", nil)
+		return address.String(), err
+	})
+	r.until(EventQuestion)
+	r.send("address", "secret")
+	r.send("address", "::1")
+	r.expect("::1", "input")
+	info, err := r.client.GetTask(t.Context(), r.name, "task", &GetTaskOptions{IncludeHistory: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, each := range info.ReplayWarnings() {
+		if text := each.Message; !strings.Contains(text, "from loopback") || !strings.Contains(text, "netip.Addr") || strings.Contains(text, "secret") {
+			t.Error(text)
+		}
+	}
 }

@@ -64,7 +64,7 @@ type SleepOptions struct {
 // The end of ctx withdraws the question, and Ask returns the error of ctx, in later runs too. A deadline of ctx does not apply
 // while the task is suspended: use the Timeout option.
 //
-// An answer that can't be decoded into T is logged, and the question is asked again. With T any, the answer is a string,
+// An answer that can't be decoded into T is a warning, and the question is asked again. With T any, the answer is a string,
 // decoded JSON or bytes.
 func Ask[T any](ctx context.Context, task *Task, question any, options *AskOptions) (T, error) {
 	answer, err := AskWithSender[T](ctx, task, question, options)
@@ -127,7 +127,7 @@ func TakeInputsWithSender[T any](ctx context.Context, task *Task, name string, o
 	err := task.job.await(ctx, nameOfTake(name), wait, func(inputs []*pb.Input) error {
 		for _, input := range inputs {
 			var value T
-			if err := decodeChecked(input.GetContent(), nil, &value); err != nil {
+			if err := decodeOrWarn(task.job, input, nil, &value); err != nil {
 				task.job.log().Warn("an input does not fit its type, and is skipped", "name", name, "error", err)
 				continue
 			}
@@ -186,12 +186,21 @@ func awaitAnswer[T any](ctx context.Context, task *Task, name stepName, wait *pb
 	err := task.job.await(ctx, name, wait, func(inputs []*pb.Input) error {
 		// A refused answer may have set some fields.
 		answer = answeredOf(none.Value, inputs[0])
-		return decodeChecked(inputs[0].GetContent(), options.Schema, &answer.Value)
+		return decodeOrWarn(task.job, inputs[0], options.Schema, &answer.Value)
 	})
 	if err != nil {
 		return none, err
 	}
 	return answer, nil
+}
+
+// decodeOrWarn records a warning if the type refuses the input. It takes the lock.
+func decodeOrWarn[T any](j *job, input *pb.Input, customSchema json.RawMessage, value *T) error {
+	err := decodeChecked(input.GetContent(), customSchema, value)
+	if err != nil {
+		j.update(func() { j.warn(warningOfInput(input, reflect.TypeFor[T](), err)) })
+	}
+	return err
 }
 
 // decodeAnswer also refuses a null that the schema of the type does not allow, which encoding/json would ignore.

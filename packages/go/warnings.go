@@ -1,7 +1,10 @@
 package agenthub
 
 import (
+	"encoding/json"
+	"errors"
 	"fmt"
+	"reflect"
 
 	pb "agenthub/agenthubv1"
 )
@@ -97,4 +100,21 @@ func warningOfUnrecorded(call string) *pb.ReplayWarning {
 func warningOfLateCall() *pb.ReplayWarning {
 	return newWarning("late", "the handler was still working when its task was suspended: "+
 		"put slow work into a step, cancel a wait that has lost a race, and return the error of a wait")
+}
+
+// warningOfInput omits the text of the error, which may quote the value.
+func warningOfInput(input *pb.Input, kind reflect.Type, err error) *pb.ReplayWarning {
+	what, sender, field := "answer", "an unknown sender", ""
+	if input.GetName() != "" {
+		what = fmt.Sprintf("input %q", input.GetName())
+	}
+	if input.GetAnsweredBy() != "" {
+		sender = input.GetAnsweredBy() + " at " + optionalTime(input.GetAtMs()).UTC().Format("2006-01-02T15:04:05.000Z")
+	}
+	var mismatch *json.UnmarshalTypeError
+	if errors.As(err, &mismatch) && mismatch.Field != "" {
+		field, kind = mismatch.Field+": ", mismatch.Type
+	}
+	return newWarning("input", "the %s from %s does not count, because the handler's type refuses it (%.150sno valid %.150s); "+
+		"see the worker's log", what, sender, field, kind)
 }

@@ -57,7 +57,6 @@ export type { AnswerOptions, AnswerOutcome } from './publishing/answer.ts';
 export type { QuestionHandler } from './publishing/question-responder.ts';
 export type { TaskContext } from './job.ts';
 export type {
-  Answered,
   AskOptions,
   RunningStep,
   SleepOptions,
@@ -66,6 +65,8 @@ export type {
   Stored,
   TakeOptions,
 } from './steps/context.ts';
+export type { Sender } from './steps/senders.ts';
+export { senderOf } from './steps/senders.ts';
 export { OUTAGE_RETRY } from './steps/retry-policy.ts';
 export type { RetryOptions, StepDefaults } from './steps/retry-policy.ts';
 export type { ReplayWarning } from './steps/warnings.ts';

@@ -2,6 +2,7 @@
 import type * as ai from 'ai';
 import type { ToolApprovalStatus, ToolSet } from 'ai';
 import { messageOf } from '../../std/errors.ts';
+import { senderOf } from '../steps/senders.ts';
 import { checkedAnswerers } from '../steps/waits/answerers.ts';
 import type { ApprovalRequest } from './approvers.ts';
 import { answerersOf, noteDecision } from './approvers.ts';
@@ -94,14 +95,15 @@ async function ask(
   if (job.scope.depth > 0 && !job.isOrdered)
     refuse(job, `the tool ${JSON.stringify(tool)} needs approval inside a step; run its agent as a sub-task`);
   const call = { tool, toolCallId, arguments: input };
-  const { value: answer, ...sender } = await job.ask(
+  const asked = job.ask(
     { type: 'tool-approval', ...call },
-    { answer: ANSWER_SCHEMA, answerers: answerersFor(run, call), withSender: true },
+    { answer: ANSWER_SCHEMA, answerers: answerersFor(run, call) },
   );
+  const answer = await asked;
   const { approved, reason } = isObject(answer) ? answer : { approved: answer, reason: '' };
   noteDecision(job, {
     ...call,
-    ...sender,
+    ...senderOf(asked),
     approved: approved === true,
     reason: typeof reason === 'string' ? reason : '',
   });

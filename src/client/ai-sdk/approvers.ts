@@ -3,8 +3,8 @@ import { AsyncLocalStorage } from 'node:async_hooks';
 import { invalidField } from '../checks.ts';
 import type { TaskContext } from '../job.ts';
 import { Job } from '../job.ts';
-import type { Answered } from '../steps/context.ts';
 import type { Scope } from '../steps/scope.ts';
+import type { Sender } from '../steps/senders.ts';
 
 /** A tool call that needs an approval. */
 export interface ApprovalRequest {
@@ -14,7 +14,7 @@ export interface ApprovalRequest {
 }
 
 /** The decision on a tool call. */
-export interface ToolDecision extends ApprovalRequest, Omit<Answered, 'value'> {
+export interface ToolDecision extends ApprovalRequest, Sender {
   readonly approved: boolean;
   /** Empty if the answer has none. */
   readonly reason: string;

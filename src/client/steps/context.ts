@@ -1,6 +1,5 @@
 /** The public types of steps and waits. */
 import type { Upload } from '../transfers/upload.ts';
-import type { Input } from '../values/content.ts';
 import type { JsonSchema, Schema, StandardSchema } from '../values/schema.ts';
 import type { ROLE, Role } from './outages.ts';
 import type { StepDefaults } from './retry-policy.ts';
@@ -37,15 +36,15 @@ export interface StepContext {
    * @param question text, bytes or a JSON-serializable value
    * @throws AnswerTimeout after `timeoutMs`; HubError `cancelled` after an abort of `signal`; `precondition` if a broker is too old.
    */
-  readonly ask: <Answer extends Schema = JsonSchema, WithSender extends boolean = false>(
+  readonly ask: <Answer extends Schema = JsonSchema>(
     question: unknown,
-    options?: AskOptions<Answer, WithSender>,
-  ) => Promise<Returned<Answer, WithSender>>;
+    options?: AskOptions<Answer>,
+  ) => Promise<ValueOf<Answer>>;
   /** Like {@link ask}, but returns the next input with this name, which may have arrived before the call. */
-  readonly receive: <Answer extends Schema = JsonSchema, WithSender extends boolean = false>(
+  readonly receive: <Answer extends Schema = JsonSchema>(
     name: string,
-    options?: AskOptions<Answer, WithSender>,
-  ) => Promise<Returned<Answer, WithSender>>;
+    options?: AskOptions<Answer>,
+  ) => Promise<ValueOf<Answer>>;
   /**
    * Sleeps for `ms` milliseconds, at most ten years, and holds no worker meanwhile. Ends the handler and throws as
    * {@link ask} does. `Hub.wake` ends the sleep early.
@@ -53,14 +52,14 @@ export interface StepContext {
   readonly sleep: (ms: number, options?: SleepOptions) => Promise<void>;
   /**
    * Takes all inputs with this name that have arrived, oldest first, without waiting for one. Later runs get the same list.
-   * An input that does not match the schema is skipped, and logged.
+   * An input that does not match the schema is skipped, with a warning.
    *
    * @throws HubError `precondition` if the task's journal has begun below feature level 5.
    */
-  readonly takeInputs: <Answer extends Schema = JsonSchema, WithSender extends boolean = false>(
+  readonly takeInputs: <Answer extends Schema = JsonSchema>(
     name: string,
-    options?: TakeOptions<Answer, WithSender>,
-  ) => Promise<Returned<Answer, WithSender>[]>;
+    options?: TakeOptions<Answer>,
+  ) => Promise<ValueOf<Answer>[]>;
 }
 
 /** The work of a step. */
@@ -97,26 +96,16 @@ export interface StepOptions extends StepDefaults {
   readonly [ROLE]?: Role | undefined;
 }
 
-interface SenderOptions<WithSender extends boolean> {
+interface SenderOptions {
   /**
    * Who may answer: patterns like the `who` of an access rule, such as `group:clerks`. A pattern that begins with `!`
    * excludes. Needs feature level 5. Default: everyone whom the policy allows it, including the requester.
    */
   readonly answerers?: readonly string[] | undefined;
-  /** Whether to return each answer as an {@link Answered}. */
-  readonly withSender?: WithSender | undefined;
-}
-
-/** An answer with its sender and its time, which are the same in every run. */
-export interface Answered<Value = unknown> extends Pick<Input, 'answeredBy' | 'onBehalfOf' | 'atMs'> {
-  readonly value: Value;
 }
 
 /** Options of `context.ask` and `context.receive`. */
-export interface AskOptions<
-  Answer extends Schema = Schema,
-  WithSender extends boolean = false,
-> extends SenderOptions<WithSender> {
+export interface AskOptions<Answer extends Schema = Schema> extends SenderOptions {
   /** The schema of the answer. The broker refuses other answers. Default: any text, JSON or bytes. */
   readonly answer?: Answer | undefined;
   /** Milliseconds until the call throws `AnswerTimeout`, at most ten years. May be negative. Default: no limit. */
@@ -126,10 +115,7 @@ export interface AskOptions<
 }
 
 /** Options of `context.takeInputs`. */
-export interface TakeOptions<
-  Answer extends Schema = Schema,
-  WithSender extends boolean = false,
-> extends SenderOptions<WithSender> {
+export interface TakeOptions<Answer extends Schema = Schema> extends SenderOptions {
   /** Parses each input. A plain JSON Schema has no effect. */
   readonly answer?: Answer | undefined;
 }
@@ -152,7 +138,5 @@ export type Stored<Result> = Result extends Uint8Array | Upload
       : Result extends object
         ? { [Key in keyof Result]: Stored<Result[Key]> }
         : Result;
-
-type Returned<Answer, WithSender> = WithSender extends true ? Answered<ValueOf<Answer>> : ValueOf<Answer>;
 
 type ValueOf<Answer> = [Answer] extends [StandardSchema<unknown, infer Parsed>] ? Parsed : unknown;

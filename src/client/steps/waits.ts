@@ -9,6 +9,7 @@ import { checkSchema } from '../values/schema.ts';
 import type { AskOptions, SleepOptions, TakeOptions } from './context.ts';
 import { OrderedRun } from './ordered-run.ts';
 import type { Scope } from './scope.ts';
+import { noteSenders } from './senders.ts';
 import type { SequentialRun } from './sequential-run.ts';
 import { questionIdOf } from './step-ids.ts';
 import { requiredName, shortName } from './values.ts';
@@ -22,15 +23,14 @@ type AnyRun = OrderedRun | SequentialRun;
 const ASK_OPTION_NAMES = optionNames<AskOptions>({
   answer: true,
   answerers: true,
-  withSender: true,
   timeoutMs: true,
   signal: true,
 });
 const SLEEP_OPTION_NAMES = optionNames<SleepOptions>({ key: true, signal: true });
-const TAKE_OPTION_NAMES = optionNames<TakeOptions>({ answer: true, answerers: true, withSender: true });
+const TAKE_OPTION_NAMES = optionNames<TakeOptions>({ answer: true, answerers: true });
 
 /** See `TaskContext.ask`. */
-export function ask(run: AnyRun, question: unknown, options: AskOptions<Schema, boolean>): Promise<unknown> {
+export function ask(run: AnyRun, question: unknown, options: AskOptions): Promise<unknown> {
   return wait(run, 'ask', ({ ids }) => {
     const terms = termsOf(options);
     const content = encodeContent(wellFormed(question), 'question');
@@ -39,7 +39,7 @@ export function ask(run: AnyRun, question: unknown, options: AskOptions<Schema, 
 }
 
 /** See `TaskContext.receive`. */
-export function receive(run: AnyRun, name: string, options: AskOptions<Schema, boolean>): Promise<unknown> {
+export function receive(run: AnyRun, name: string, options: AskOptions): Promise<unknown> {
   return wait(run, 'receive', ({ ids }) => ({
     ...termsOf(options),
     id: ids.receive(requiredName(name, 'name')),
@@ -59,11 +59,7 @@ export function sleep(run: AnyRun, ms: number, options: SleepOptions): Promise<u
 }
 
 /** See `TaskContext.takeInputs`. */
-export function takeInputs(
-  run: AnyRun,
-  name: string,
-  options: TakeOptions<Schema, boolean>,
-): Promise<unknown> {
+export function takeInputs(run: AnyRun, name: string, options: TakeOptions): Promise<unknown> {
   return wait(run, 'takeInputs', ({ ids }) => {
     checkOptionNames(options, TAKE_OPTION_NAMES);
     checkSchema(options.answer, 'answer');
@@ -90,10 +86,13 @@ function wait(
     };
     return run.call(method, prepare, orderedWait);
   }
-  return run.call(method, '', (scope) => sequentialWait(run, scope, validate(scope)));
+  const promise: Promise<unknown> = run.call(method, '', (scope) =>
+    sequentialWait(run, scope, validate(scope), (input) => noteSenders(promise, [input])),
+  );
+  return promise;
 }
 
-function termsOf(options: AskOptions<Schema, boolean>): Partial<GivenWait> {
+function termsOf(options: AskOptions): Partial<GivenWait> {
   checkOptionNames(options, ASK_OPTION_NAMES);
   const { answer, timeoutMs = Infinity, signal } = options;
   checkSchema(answer, 'answer');
@@ -106,9 +105,8 @@ function termsOf(options: AskOptions<Schema, boolean>): Partial<GivenWait> {
   };
 }
 
-function senderTermsOf({ answerers, withSender = false }: TakeOptions<Schema, boolean>): Partial<GivenWait> {
-  if (typeof withSender !== 'boolean') throw invalidField('withSender', 'must be a boolean');
-  return { answerers: answerers === undefined ? undefined : checkedAnswerers(answerers), withSender };
+function senderTermsOf({ answerers }: TakeOptions): Partial<GivenWait> {
+  return { answerers: answerers === undefined ? undefined : checkedAnswerers(answerers) };
 }
 
 /** The time until a date may be negative. */

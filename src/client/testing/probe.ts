@@ -93,7 +93,8 @@ export class Probe {
     for (const { entry } of entries) {
       if (entry.case === 'openWait') waits?.opening(entry.value, systemClock.elapsed());
       if (entry.case === 'withdrawWait') waits?.withdrawn(entry.value);
-      if (entry.case === 'warning')
+      // A refused answer is no fault of the handler.
+      if (entry.case === 'warning' && entry.value.kind !== 'input')
         this.warnings.add(`${task.to}: ${entry.value.kind}: ${entry.value.message}`);
     }
     if (!this.isRoot(task.to, task.id)) return [];

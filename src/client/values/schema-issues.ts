@@ -12,6 +12,12 @@ export function describeIssues(issues: readonly Issue[]): string {
   return described.join('; ');
 }
 
+/** The field and the code of the first issue, without its message, which may quote the value. */
+export function describeRule([issue]: readonly Issue[]): string {
+  const code = issue && 'code' in issue && typeof issue.code === 'string' ? issue.code : 'invalid';
+  return describeIssue({ path: issue?.path, message: code });
+}
+
 function describeIssue({ path = [], message }: Issue): string {
   const steps = Array.from(path, (segment) => {
     const key = typeof segment === 'object' ? segment.key : segment;

@@ -2,7 +2,7 @@
 import { randomUUID } from 'node:crypto';
 import { beforeEach, expect, test } from '@jest/globals';
 import type { Hub } from '../../../src/client/index.ts';
-import { Admin, PermanentError } from '../../../src/client/index.ts';
+import { Admin, PermanentError, senderOf } from '../../../src/client/index.ts';
 import { APPROVAL_SCHEMA } from '../../support/fixtures/approval.ts';
 import { Inbox, until } from '../../support/inbox.ts';
 import { API, Page } from './page.ts';
@@ -103,11 +103,10 @@ export function chatBehaviour(setup: () => { hub: Hub; backEnd: BackEnd }): void
 
   test('an answer names the user of the chat', async () => {
     await hub.work(mailbox, async (_task, { ask }) => {
-      const { value, answeredBy, onBehalfOf } = await ask(approval(), {
-        answerers: ['loopback'],
-        withSender: true,
-      });
-      return `${value} by ${answeredBy} for ${onBehalfOf}`;
+      const asked = ask(approval(), { answerers: ['loopback'] });
+      const value = await asked;
+      const { answeredBy, onBehalfOf } = senderOf(asked);
+      return `${String(value)} by ${answeredBy} for ${onBehalfOf}`;
     });
     const page = await ask();
     await page.decide(true);

@@ -4,7 +4,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { status } from '@grpc/grpc-js';
 import { afterAll, afterEach, beforeAll, expect, test } from '@jest/globals';
-import { connect } from '../../../src/client/index.ts';
+import { z } from 'zod';
+import { connect, senderOf } from '../../../src/client/index.ts';
 import { silent } from '../../../src/std/logger.ts';
 import { Broker } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { WaitKind } from '../../../src/wire/gen/agenthub/v1/stream_pb.ts';
@@ -207,7 +208,9 @@ test('the question of a sub-task keeps its answerers at the root, also over A2A'
   });
   await hub.work('type:root', (_, { request }) => request({ to: 'type:child', payload: '' }));
   await hub.work('type:child', async (_, { ask }) => {
-    const { answeredBy, onBehalfOf } = await ask('Pay?', { answerers: CLERKS, withSender: true });
+    const asked = ask('Pay?', { answerers: CLERKS });
+    await asked;
+    const { answeredBy, onBehalfOf } = senderOf(asked);
     return `${answeredBy} for ${onBehalfOf}`;
   });
   const { send } = await published('type:root', 'wait=30s');
@@ -241,7 +244,8 @@ test.each(['HTTP', 'A2A'])('an answer over %s is checked and decoded for a sub-t
   await hub.work(root, (_, { request }) => request({ to: child, payload: '' }));
   await hub.work(child, async (_, { ask }) => {
     const answer = { type: 'number', exclusiveMinimum: 0 };
-    answered.resolve(await ask('How much?', { answer, answerers: CLERKS, withSender: true }));
+    const asked = ask('How much?', { answer, answerers: CLERKS });
+    answered.resolve({ value: await asked, ...senderOf(asked) });
   });
   const { path } = await published(root, 'wait=30s');
   const send = (text: string) => {
@@ -401,4 +405,38 @@ test('feature level 4 stores no sender, and never asks without the restriction',
   expect(text).toContain('needs feature level 5');
   expect(text).not.toContain('token:ann');
   expect(logged).toContainEqual(expect.objectContaining({ who: 'token:ann', action: 'sendInput' }));
+});
+
+test("an input that only the handler's type refuses is one warning, with its sender and without its value", async () => {
+  await using hub = await connect({
+    address: address(),
+    token: tokenOf('worker'),
+    agent: 'worker',
+    env: {},
+    logger: false,
+  });
+  const task = await published();
+  for (const [user, iban] of [
+    ['ann', 'secret'],
+    ['bob', 'DE1'],
+  ] as const)
+    await http(user).post(`${task.path}/input?name=paid`, JSON.stringify({ iban }));
+  const iban = z.string().refine((text) => text.startsWith('DE'), 'secret is no IBAN');
+  const ended = Promise.withResolvers();
+  await hub.work(task.mailbox, async (_, { takeInputs, sleep, ask }) => {
+    const taken = takeInputs('paid', { answer: z.object({ iban }) });
+    await taken;
+    await sleep(50);
+    ended.resolve(senderOf(taken).answeredBy);
+    await ask('Done?');
+  });
+  expect(await ended.promise).toBe('token:bob');
+  const { text, json } = await http('ann').get(task.path);
+  expect(json.replayWarnings).toEqual([
+    {
+      kind: 'input',
+      message: expect.stringMatching(/"paid" from token:ann at .* does not count.*iban: custom/),
+    },
+  ]);
+  expect(text).not.toContain('secret');
 });

@@ -3,7 +3,7 @@ import { randomUUID } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import type { Handler, Hub } from '../../../src/client/index.ts';
-import { AnswerTimeout, OUTAGE_RETRY } from '../../../src/client/index.ts';
+import { AnswerTimeout, OUTAGE_RETRY, senderOf } from '../../../src/client/index.ts';
 import { ROLE } from '../../../src/client/steps/outages.ts';
 import type { Harness, RunOptions } from '../../../src/client/testing/index.ts';
 import { OnBehalfOf, startHarness } from '../../../src/client/testing/index.ts';
@@ -250,7 +250,9 @@ test('a scripted answer passes the answerers, which the run lists, and can name 
   const answerers = ['group:clerks', '!loopback'];
   const ended = await check(
     async (_task, { ask, step }) => {
-      const { value, onBehalfOf } = await ask('Pay?', { answerers, withSender: true });
+      const asked = ask('Pay?', { answerers });
+      const value = await asked;
+      const { onBehalfOf } = senderOf(asked);
       return step('pay', () => [value, onBehalfOf]);
     },
     { answers: [new OnBehalfOf('eva', true)] },

@@ -114,6 +114,14 @@ def describe_problems(error: ValueError) -> str:
     return "; ".join(named)
 
 
+def describe_rule(error: BaseException) -> str:
+    """The field and the code of the first problem, without its message, which may quote the value."""
+    match errors() if callable(errors := getattr(error, "errors", None)) else None:
+        case [{"loc": path, "type": code}, *_]:
+            return describe_problem("".join(map(segment, path)), code)
+    return "invalid"
+
+
 def describe_problem(path: str, message: str) -> str:
     parts = filter(None, (path.removeprefix("."), message))
     return ": ".join(part if len(part) <= PROBLEM_CHARS else f"{part[:PROBLEM_CHARS]}..." for part in parts)

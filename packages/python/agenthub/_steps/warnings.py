@@ -1,6 +1,10 @@
 """The texts of the replay warnings. Each is the same in every run, so that the broker keeps it once."""
 
+from datetime import UTC, datetime
+
+from agenthub._payloads.schemas import describe_rule
 from agenthub._tasks.step_errors import ReplayWarning
+from agenthub.v1 import task_pb2
 
 CHANGED_ORDER = ReplayWarning(
     "changed",
@@ -73,4 +77,15 @@ def second_receive(name: str) -> ReplayWarning:
 def unrecorded_error(kind: str) -> ReplayWarning:
     return ReplayWarning(
         "unrecorded", f"the handler has continued after a {kind}, which a later run may not get: let the error pass"
+    )
+
+
+def refused_input(given: task_pb2.Input, error: Exception) -> ReplayWarning:
+    what = f"input {given.name!r}" if given.name else "answer"
+    time = datetime.fromtimestamp(given.at_ms / 1000, UTC).isoformat(timespec="milliseconds")
+    sender = f"{given.answered_by} at {time.replace('+00:00', 'Z')}" if given.answered_by else "an unknown sender"
+    return ReplayWarning(
+        "input",
+        f"the {what} from {sender} does not count, because the handler's type refuses it "
+        f"({describe_rule(error.__context__ or error)}); see the worker's log",
     )

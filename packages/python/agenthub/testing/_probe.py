@@ -80,7 +80,7 @@ class Probe:
                         self.waits[task].opening(entry.open_wait, time.monotonic())
                 case "withdraw_wait":
                     self.waits[task].withdrawn(entry.withdraw_wait)
-                case "warning":
+                case "warning" if entry.warning.kind != "input":  # A refused answer is no fault of the handler.
                     self.warnings.add(f"{task.mailbox}: {entry.warning.kind}: {entry.warning.message}")
 
     def settling(self, task: Task, settlement: session_pb2.Settlement, error: BaseException | None) -> None:

@@ -1,7 +1,9 @@
+import type { Input as WireInput } from '../../../wire/gen/agenthub/v1/task_pb.ts';
 import type { CallName, Method } from '../blame.ts';
 import { kindOf } from '../blame.ts';
 import type { Entry } from '../journal/hand-overs.ts';
 import type { Role } from '../outages.ts';
+import { noteSenders } from '../senders.ts';
 
 /** How a call has ended. Later runs get an equal outcome, unless it is `unrecorded`. */
 export type Outcome =
@@ -59,6 +61,8 @@ export class Call implements CallName {
   body: { readonly isBlocked: boolean } | undefined;
   /** The id of the wait or the sub-task whose end it needs from the broker. */
   awaitedId: string | undefined;
+  /** Of a wait: the inputs whose values it returns. */
+  inputs: WireInput[] | undefined;
   /** Gives up its wait at the broker. */
   withdraw: (() => void) | undefined;
   /** Called when it is no longer pending. */
@@ -88,6 +92,7 @@ export class Call implements CallName {
   }
 
   resolve(value: unknown): void {
+    if (this.inputs) noteSenders(this.promise, this.inputs);
     this.resolvers.resolve(value);
   }
 

@@ -4,11 +4,9 @@ import type { Input as WireInput } from '../../../wire/gen/agenthub/v1/task_pb.t
 import type { Suspension } from '../../../wire/native/frames/client-batch.ts';
 import { AnswerTimeout } from '../../failures.ts';
 import { answerSchemaText } from '../../values/answer-schema.ts';
-import { Input } from '../../values/content.ts';
 import type { Issue, Schema } from '../../values/schema.ts';
-import { describeIssues } from '../../values/schema-issues.ts';
+import { describeIssues, describeRule } from '../../values/schema-issues.ts';
 import type { CallName } from '../blame.ts';
-import type { Answered } from '../context.ts';
 import type { Run } from '../run.ts';
 
 /** A validated call of a wait. */
@@ -17,7 +15,6 @@ export interface GivenWait extends CallName {
   readonly question?: unknown;
   readonly answer?: Schema | undefined;
   readonly answerers?: string[] | undefined;
-  readonly withSender?: boolean | undefined;
   /** Milliseconds until it ends by itself. */
   readonly ms?: number | undefined;
   readonly signal?: AbortSignal | undefined;
@@ -27,13 +24,6 @@ export interface GivenWait extends CallName {
 export function encodeQuestion(run: Run, { question, answer }: GivenWait): Suspension {
   const schema = answerSchemaText(answer);
   return run.deps.session.writes.encodeSuspension(question, undefined, schema);
-}
-
-/** What the handler gets for an input with this value. */
-export function returnedFor({ withSender }: GivenWait, value: unknown, input: WireInput): unknown {
-  if (!withSender) return value;
-  const { answeredBy, onBehalfOf, atMs } = new Input(input);
-  return { value, answeredBy, onBehalfOf, atMs } satisfies Answered;
 }
 
 /** The error of a question whose time has passed. */
@@ -50,8 +40,21 @@ export function cancellationError({ method }: GivenWait, signal: AbortSignal): H
   return new HubError('cancelled', `${method}() was aborted`, { cause: signal.reason as unknown });
 }
 
-/** Logs an input that the handler's schema refuses. */
-export function logRefused({ host, deps }: Run, { method }: GivenWait, issues: readonly Issue[]): void {
+/** Logs an input that the handler's schema refuses, and records a warning without its value. */
+export function reportRefused(
+  { host, deps, recorder }: Run,
+  { method, name }: GivenWait,
+  { answeredBy, atMs }: WireInput,
+  issues: readonly Issue[],
+): void {
+  const what = name === '' ? 'answer' : `input ${JSON.stringify(name)}`;
+  const sender = answeredBy
+    ? `${answeredBy} at ${new Date(Number(atMs)).toISOString()}`
+    : 'an unknown sender';
+  recorder.warn({
+    kind: 'input',
+    message: `the ${what} from ${sender} does not count, because the handler's type refuses it (${describeRule(issues)}); see the worker's log`,
+  });
   deps.logger.warn(
     { task: host.taskId, mailbox: host.mailbox, reason: describeIssues(issues) },
     method === 'takeInputs'

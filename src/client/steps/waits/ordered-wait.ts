@@ -15,7 +15,7 @@ import { parseContent } from '../values.ts';
 import { WARNINGS } from '../warnings.ts';
 import { haveChanged } from './answerers.ts';
 import type { GivenWait } from './given-wait.ts';
-import { cancellationError, encodeQuestion, logRefused, returnedFor, timeoutError } from './given-wait.ts';
+import { cancellationError, encodeQuestion, reportRefused, timeoutError } from './given-wait.ts';
 
 const KINDS = {
   ask: WaitKind.ASK,
@@ -129,13 +129,16 @@ async function outcomeOf(
   if (wait.method === 'sleep') return { kind: 'value', value: undefined };
   if (ended.end !== WaitEnd.INPUT && !takesAll) return { kind: 'failure', error: timeoutError(wait) };
   const values: unknown[] = [];
+  call.inputs = [];
   for (const number of ended.inputNumbers) {
     const input =
       run.journal.waits.inputs.get(number) ??
       run.fail(new HubError('corrupt', 'the journal lacks the input of a wait'));
     const validation = await parseContent(takenContent(ended, number, input.content), wait.answer);
-    if (!validation.issues) values.push(returnedFor(wait, validation.value, input));
-    else if (!takesAll || call.recordedAt === undefined) logRefused(run, wait, validation.issues);
+    if (!validation.issues) {
+      values.push(validation.value);
+      call.inputs.push(input);
+    } else reportRefused(run, wait, input, validation.issues);
   }
   if (takesAll) return { kind: 'value', value: values };
   return values.length === 0 ? undefined : { kind: 'value', value: values[0] };

@@ -1,5 +1,6 @@
 /** The waits of replay version 1. Each one suspends the task. */
 import { HubError } from '../../../std/errors.ts';
+import type { Input as WireInput } from '../../../wire/gen/agenthub/v1/task_pb.ts';
 import { UnsupportedError } from '../../connection/feature-level.ts';
 import { TaskSuspended } from '../../failures.ts';
 import type { Scope } from '../scope.ts';
@@ -7,13 +8,18 @@ import type { SequentialRun } from '../sequential-run.ts';
 import { parseContent } from '../values.ts';
 import { haveChanged } from './answerers.ts';
 import type { GivenWait } from './given-wait.ts';
-import { cancellationError, encodeQuestion, logRefused, returnedFor, timeoutError } from './given-wait.ts';
+import { cancellationError, encodeQuestion, reportRefused, timeoutError } from './given-wait.ts';
 
 const OLD_JOURNAL =
   'in a task whose journal has begun before all brokers and its worker had release 0.4.0, or while cluster.featureLevel was 4';
 
 /** Returns the recorded outcome, or else suspends the task. */
-export async function sequentialWait(run: SequentialRun, scope: Scope, wait: GivenWait): Promise<unknown> {
+export async function sequentialWait(
+  run: SequentialRun,
+  scope: Scope,
+  wait: GivenWait,
+  onTaken: (input: WireInput) => void,
+): Promise<unknown> {
   const { id, method } = wait;
   if (method === 'takeInputs') throw new UnsupportedError(`takeInputs() can't be called ${OLD_JOURNAL}`);
   if (scope.depth > 0)
@@ -29,8 +35,12 @@ export async function sequentialWait(run: SequentialRun, scope: Scope, wait: Giv
   const isOutdated = !run.journal.wasPassed(id) && haveChanged(run.journal.answerers.get(id), wait.answerers);
   if (input !== undefined && !isOutdated) {
     const validation = await parseContent(input.content, wait.answer);
-    if (!validation.issues) return pass(run, id).then(() => returnedFor(wait, validation.value, input));
-    logRefused(run, wait, validation.issues);
+    if (!validation.issues)
+      return pass(run, id).then(() => {
+        onTaken(input);
+        return validation.value;
+      });
+    reportRefused(run, wait, input, validation.issues);
   }
   return suspend(run, scope, wait);
 }

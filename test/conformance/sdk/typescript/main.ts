@@ -29,6 +29,7 @@ import {
   RetryLater,
   StepError,
   TaskFailedError,
+  senderOf,
 } from '../../../../src/client/index.ts';
 import { ROLE } from '../../../../src/client/steps/outages.ts';
 import type {
@@ -161,11 +162,12 @@ async function handle(steps: readonly Step[], place: Place): Promise<unknown> {
       case 'restricted': {
         const answerers =
           (JSON.parse(process.env['ANSWERERS'] ?? 'null') as string[] | null) ?? step.answerers;
-        const options = { answerers, withSender: true } as const;
-        const answers =
+        const wait =
           step.wait === 'take'
-            ? await context.takeInputs(step.name, options)
-            : [await context[step.wait](step.name, options)];
+            ? context.takeInputs(step.name, { answerers })
+            : context[step.wait](step.name, { answerers });
+        const values = step.wait === 'take' ? ((await wait) as unknown[]) : [await wait];
+        const answers = values.map((value, index) => ({ value, ...senderOf(wait, index) }));
         notes.push(
           ...answers.map((each) => [each.value, each.answeredBy ?? '', each.onBehalfOf ?? '', each.atMs]),
         );
@@ -221,7 +223,7 @@ async function handle(steps: readonly Step[], place: Place): Promise<unknown> {
 }
 
 async function noteOf(
-  step: Exclude<JournalStep, { do: 'sleep' | 'reportCost' | 'returnNotes' }>,
+  step: Exclude<JournalStep, { do: 'sleep' | 'reportCost' | 'returnNotes' | 'restricted' }>,
   place: Place,
 ): Promise<unknown> {
   const { context } = place;

@@ -6,6 +6,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { describe, expect, test } from '@jest/globals';
 import { z } from 'zod';
 import type { HubError, TaskContext } from '../../../../src/client/index.ts';
+import { senderOf } from '../../../../src/client/index.ts';
 import { until } from '../../../support/inbox.ts';
 import { fail, HOUR, Scene, success } from './fixture.ts';
 
@@ -150,7 +151,18 @@ test('an agent receives more than 100 messages, and asks again for one that its 
     }
     return sum;
   });
-  expect(ending).toMatchObject(success(240));
+  expect(ending).toMatchObject({ ...success(240), warnings: ['input', 'input', 'input'] });
+});
+
+test('a refusal stays false, and has a sender only after it was returned', async () => {
+  await scene.publish();
+  await scene.send('approval', false);
+  await scene.work(async ({ receive }) => {
+    const approval = receive('approval', { answer: z.boolean() });
+    expect(() => senderOf(approval)).toThrow('has returned this answer');
+    return [await approval, senderOf(approval).answeredBy];
+  });
+  expect(await scene.ending()).toMatchObject(success([false, 'loopback']));
 });
 
 describe('inside a step', () => {

@@ -8,6 +8,7 @@ from agenthub._base.logs import log
 from agenthub._steps.answerers import have_changed
 from agenthub._steps.codecs import Codec
 from agenthub._steps.errors import Failure
+from agenthub._steps.warnings import refused_input
 from agenthub._tasks.answers import Answered
 from agenthub._tasks.step_errors import AnswerTimeout
 from agenthub._workers.contents import check_suspension
@@ -163,7 +164,7 @@ class Wait:
         if kind == stream_pb2.WAIT_KIND_TAKE:
             return list(self._valid(inputs))
         if inputs:
-            return self._returned(self._codec.decode(inputs[0].content), inputs[0])
+            return self._returned(inputs[0])
         if kind != stream_pb2.WAIT_KIND_SLEEP:
             journal = self._run.journal
             text = f"the input {name!r} has not arrived in time" if name else "no answer has arrived in time"
@@ -171,12 +172,18 @@ class Wait:
             self._call.failure = Failure("timeout", self._id, AnswerTimeout(text), was_handled=was_handled)
         return None
 
-    def _returned(self, value: object, given: task_pb2.Input) -> object:
+    def _returned(self, given: task_pb2.Input) -> object:
+        try:
+            value = self._codec.decode(given.content)
+        except INVALID_INPUT as error:
+            with self._run.lock:
+                self._run.recorder.warn(refused_input(given, error))
+            raise
         return Answered(value, given.answered_by, given.on_behalf_of, given.at_ms) if self._with_sender else value
 
     def _valid(self, inputs: Sequence[task_pb2.Input]) -> Iterator[Any]:
         for each in inputs:
             try:
-                yield self._returned(self._codec.decode(each.content), each)
+                yield self._returned(each)
             except INVALID_INPUT as error:
                 log.warning("task %s skips an invalid input %s: %s", self._run.aborted.task_id, repr(each.name), error)

@@ -1,8 +1,11 @@
 """Asks the task's caller about the tool calls that need an approval."""
 
+from dataclasses import replace
+
 from pydantic_ai import DeferredToolRequests, DeferredToolResults, ToolCallPart, ToolDenied
 
 from agenthub.frameworks._shared import ask_approval, is_answered
+from agenthub.frameworks._shared.approvers import AnswerersOption
 from agenthub.frameworks._steps import can_wait
 from agenthub.frameworks.pydantic_ai._run import Run
 
@@ -18,10 +21,19 @@ async def denial_of(run: Run, call: ToolCallPart) -> ToolDenied | None:
         return None
     key = run.next_call_key(call.tool_call_id)
     # The model's arguments are the same in every run. The validated ones may have a random default.
-    if approval := await ask_approval(run.job, call.tool_name, key, call.args_as_dict(), run.options.answerers):
+    if approval := await ask_approval(run.job, call.tool_name, key, call.args_as_dict(), answerers_of(run, call)):
         run.approved[call.tool_call_id] = key
         return None
     return ToolDenied(approval.reason) if approval.reason else ToolDenied()
+
+
+def answerers_of(run: Run, call: ToolCallPart) -> AnswerersOption:
+    """A function decides by the arguments that the tool will get."""
+    option = run.options.answerers
+    if not callable(option):
+        return option
+    arguments = run.validated.get((call.tool_name, call.args_as_json_str()), call.args_as_dict())
+    return lambda request: option(replace(request, arguments=arguments))
 
 
 def has_unread_answer(run: Run, call: ToolCallPart) -> bool:

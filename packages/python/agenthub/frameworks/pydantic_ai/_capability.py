@@ -273,6 +273,14 @@ class AgentHubDurability(BaseDurabilityCapability[AgentDepsT]):
             return await handler(output)
         return await validated(self._run, ctx, output_context, lambda: handler(output))
 
+    async def after_tool_validate(
+        self, ctx: RunContext[AgentDepsT], *, call: ToolCallPart, tool_def: ToolDefinition, args: ValidatedToolArgs
+    ) -> ValidatedToolArgs:
+        args = await super().after_tool_validate(ctx, call=call, tool_def=tool_def, args=args)
+        if self._run and callable(self._run.options.answerers):
+            self._run.validated[call.tool_name, call.args_as_json_str()] = args
+        return args
+
     async def handle_deferred_tool_calls(
         self, ctx: RunContext[AgentDepsT], *, requests: DeferredToolRequests
     ) -> DeferredToolResults | None:

@@ -48,6 +48,8 @@ class Run:
         self.calls: dict[str | None, GuardedCall] = {}
         self.approved: dict[str, str] = {}
         """By call id: the key that the question has named, and that the step must get."""
+        self.validated: dict[tuple[str, str], dict[str, Any]] = {}
+        """By tool and the model's JSON: the validated arguments, for a function `answerers`."""
         self.functions: list[object] = []
         """Those of the tools. What they enclose may be all that tells this run from another."""
         self.callbacks: list[object] = []

@@ -44,7 +44,19 @@ def test_pydantic_decides_where_its_schema_is_inexact(run, answer, refused, sent
     def handler(task, job):
         return [str(job.receive("one", answer=answer))]
 
-    assert value_of(run(handler, early=[("one", refused), ("one", sent)])) == [expected]
+    assert value_of(run(handler, early=[("one", refused), ("one", sent)]), "input") == [expected]
+
+
+@pytest.mark.parametrize("method", ["receive", "take_inputs"])
+def test_the_warning_about_a_refused_input_has_its_sender_but_not_its_value(run, caplog, method):
+    def handler(task, job):
+        return [str(getattr(job, method)("one", answer=dict[str, Annotated[Decimal, Field(le=100)]]))]
+
+    [taken] = value_of(run(handler, early=[("one", {"euros": "54321"}), ("one", {"euros": "7"})]), "input")
+    [warning] = {each for each in caplog.messages if "does not count" in each}
+    assert "'one' from loopback at " in warning
+    assert "(euros: less_than_equal)" in warning
+    assert "54321" not in taken + warning.partition("the input")[2]
 
 
 @pytest.mark.parametrize("method", ["ask", "receive", "take_inputs"])

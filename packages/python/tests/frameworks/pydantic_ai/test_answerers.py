@@ -37,3 +37,15 @@ def test_a_function_without_a_result_fails_the_task(harness):
 def test_malformed_answerers_are_refused_at_once(answerers):
     with pytest.raises(ValueError, match="answerers must"):
         AgentHubDurability(answerers=answerers)
+
+
+@pytest.mark.parametrize("arguments", [{"euros": "900"}, {}])
+def test_a_function_gets_the_validated_arguments(harness, arguments):
+    def pay(euros: int = 900) -> str:
+        return "paid"
+
+    def answerers(call):
+        return ["group:managers" if call.arguments["euros"] > 500 else "group:clerks"]
+
+    agent = agent_of(Tool(pay, requires_approval=True), answerers, **arguments)
+    assert run_with(harness, agent, True).answerers == [["group:managers"]]
