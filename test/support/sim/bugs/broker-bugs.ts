@@ -65,7 +65,7 @@ export const BROKER_BUGS: Readonly<Record<string, PlantedBug>> = {
       };
     },
     simulation: 'worlds',
-    hint: 2,
+    hint: 4,
   },
   'a settlement is acknowledged before the log has it': {
     plant: () =>
@@ -93,7 +93,7 @@ export const BROKER_BUGS: Readonly<Record<string, PlantedBug>> = {
         self.incarnation = -1;
       }),
     simulation: 'worlds',
-    hint: 3,
+    hint: 10,
   },
   'the log is truncated past a result that was not forwarded': {
     plant: () => replace(Outbox, 'oldest', () => Infinity),
@@ -380,7 +380,7 @@ export const BROKER_BUGS: Readonly<Record<string, PlantedBug>> = {
         return checkpoint && { ...checkpoint, sequence: Infinity };
       }),
     simulation: 'worlds',
-    hint: 1,
+    hint: 2,
   },
   'leases are never written': {
     plant: () => replace(LogWriter, 'lease', () => undefined),

@@ -58,7 +58,7 @@ export const MIXED_BUGS: Readonly<Record<string, PlantedBug>> = {
         original({ ...task, attempts: 0 }),
       ),
     simulation: 'mixed',
-    hint: 6,
+    hint: 12,
     symptom: /arrives changed: attempts/,
   },
   'a migration loses the ledger of a root': {

@@ -49,7 +49,7 @@ export const RESULT_BUGS: Readonly<Record<string, PlantedBug>> = {
   'each shard delivers a whole window of results': {
     plant: () => replace(ResultWindows, 'admit', () => true),
     simulation: 'worlds',
-    hint: 1,
+    hint: 2,
     symptom: /with a window of/,
   },
 };

@@ -35,7 +35,7 @@ export const STEP_BUGS: Readonly<Record<string, PlantedBug>> = {
         },
       ),
     simulation: 'steps',
-    hint: 3,
+    hint: 12,
     symptom: /the finished step .* runs again/,
   },
   'a stale worker records a step': {
@@ -99,7 +99,7 @@ export const STEP_BUGS: Readonly<Record<string, PlantedBug>> = {
         original(...args.with(3, journal.attemptsAtProgress)),
       ),
     simulation: 'steps',
-    hint: 10,
+    hint: 1,
     symptom: /is a dead letter after/,
   },
   'a task with steps goes to an old worker': {
@@ -123,7 +123,7 @@ export const STEP_BUGS: Readonly<Record<string, PlantedBug>> = {
   'a root does not show the question of a descendant': {
     plant: () => replace(QuestionWriter, 'asked', () => undefined),
     simulation: 'steps',
-    hint: 2,
+    hint: 4,
     symptom: NEVER_ENDS,
   },
   'a root shows the question of a descendant twice': {
@@ -133,19 +133,19 @@ export const STEP_BUGS: Readonly<Record<string, PlantedBug>> = {
         original(...args);
       }),
     simulation: 'steps',
-    hint: 1,
+    hint: 3,
     symptom: /shows question .* twice/,
   },
   'a root does not close the question of a descendant': {
     plant: () => replace(EventWriter, 'subtaskQuestionClosed', () => undefined),
     simulation: 'steps',
-    hint: 1,
+    hint: 3,
     symptom: /has not closed/,
   },
   'retention deletes a result that a parent needs': {
     plant: () => replace(TreeLedger, 'needsResultOf', () => false),
     simulation: 'steps',
-    hint: 1,
+    hint: 4,
     symptom: /while its parent may need it/,
   },
 };
