@@ -42,12 +42,13 @@ const support = {
 } as const;
 const policy = { model, instructions: shop.POLICY_PROMPT };
 
+const rules = { answerers: shop.CLERKS };
+
 const hub = await connect({ steps: { retry: 3 } });
 process.on('SIGTERM', () => void hub.close());
 
 await hub.work('type:support', async (task, context) => {
-  const agent = new ToolLoopAgent(durable(context, support, { answerers: shop.CLERKS }));
-  const result = await agent.generate({ prompt: task.text() });
+  const result = await new ToolLoopAgent(durable(context, support, rules)).generate({ prompt: task.text() });
   return result.text;
 });
 

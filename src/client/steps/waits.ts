@@ -4,7 +4,6 @@ import { MAX_WAIT_MS } from '../../wire/native/streams/step-events.ts';
 import { checkOptionNames, checkSignal, invalidField, optionNames } from '../checks.ts';
 import { encodeContent } from '../values/content.ts';
 import { wellFormed } from '../values/payload.ts';
-import type { Schema } from '../values/schema.ts';
 import { checkSchema } from '../values/schema.ts';
 import type { AskOptions, SleepOptions, TakeOptions } from './context.ts';
 import { OrderedRun } from './ordered-run.ts';

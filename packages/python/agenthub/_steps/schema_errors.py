@@ -42,7 +42,7 @@ def keyword_errors(keyword: str, value: Any, path: str) -> Iterator[str]:
     if not isinstance(value, kinds):
         yield f"{path} must be {expected}"
     elif keyword == "type":
-        if any(name not in TYPES for name in ([value] if isinstance(value, str) else value)):
+        if any(name not in TYPES for name in (value if isinstance(value, list) else [value])):
             yield f"{path} must be one or more of {', '.join(TYPES)}"
     elif kinds == (dict,) or (isinstance(value, list) and keyword not in ("enum", "required")):
         members: Any = value
