@@ -1,3 +1,7 @@
+import { randomUUID } from 'node:crypto';
+import { rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { loadConfig } from '../../config/load.ts';
 import type { Config } from '../../config/schema.ts';
 import type { BrokerProcess } from '../../server/server.ts';
@@ -57,7 +61,8 @@ export function addImport(program: Command, cli: Cli): void {
 }
 
 async function run(cli: Cli, command: Command, flags: Record<string, unknown>): Promise<void> {
-  const config = await sourceOf(cli.load(command, flags, SOURCE_KEYS).config);
+  await using cleanup = new AsyncDisposableStack();
+  const config = await sourceOf(cli.load(command, flags, SOURCE_KEYS).config, cleanup);
   using target = cli.caller(command);
   // Fails early if the broker can't be reached, or does not permit this.
   await target.call(Admin.method.importTasks, { tasks: [] });
@@ -108,7 +113,7 @@ async function run(cli: Cli, command: Command, flags: Record<string, unknown>): 
 }
 
 /** Checks that the log exists, because opening would create it, and reads its shard count, stream settings and residency. */
-async function sourceOf(config: Config): Promise<Config> {
+async function sourceOf(config: Config, cleanup: AsyncDisposableStack): Promise<Config> {
   const { data, nats, cluster } = config;
   if (data.log === 'memory')
     throw new HubError(
@@ -129,7 +134,10 @@ async function sourceOf(config: Config): Promise<Config> {
       const { residency } = (await findPools(access)).find(({ name }) => name === cluster.pool) ?? {};
       const poolPayloads = residency?.isConfined ? 'confined' : 'shared';
       const own = { ...cluster, poolTags: residency?.tags, poolPayloads } as const;
-      return { ...config, shards, nats: { ...nats, ...copies }, cluster: own };
+      // `data.dir` may have the record of another NATS with this prefix, so the source would count as replaced.
+      const dir = join(tmpdir(), `agenthub-import-${randomUUID()}`);
+      cleanup.defer(() => rm(dir, { recursive: true, force: true }));
+      return { ...config, data: { ...data, dir }, shards, nats: { ...nats, ...copies }, cluster: own };
     }
     const message = `NATS has no broker data under ${nats.streamPrefix}; specify the prefix with --nats-stream-prefix`;
     throw new HubError('not_found', message);

@@ -1,4 +1,6 @@
 /** The short form of test/e2e/import.test.ts. */
+import { readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { expect, test } from '@jest/globals';
 import { PermanentError } from '../../../src/client/index.ts';
 import { TOKENS } from '../../support/access/namespace-isolation.ts';
@@ -8,7 +10,7 @@ import { until } from '../../support/inbox.ts';
 const { ACME, NOBODY } = TOKENS;
 const HOUR = 3_600_000;
 const bytes = Uint8Array.from({ length: 256 }, (_, byte) => byte);
-const { inFolder, onNats, serve, hubOf } = importSite();
+const { dir, inFolder, onNats, serve, hubOf } = importSite();
 
 test('tasks, results and dead letters are imported unchanged from a folder to NATS, and back', async () => {
   const old = await serve(inFolder('old', 4));
@@ -71,7 +73,10 @@ test('tasks, results and dead letters are imported unchanged from a folder to NA
   await cluster.end('SIGTERM');
 
   const again = await serve(inFolder('old', 4));
-  expect(await move(onNats('new', 8), again)).toEqual(moved);
+  const ofOtherNats = JSON.stringify({ id: 'other', marks: {} });
+  writeFileSync(join(dir, 'nats-new.json'), ofOtherNats);
+  expect(await move(['--data-dir', dir, ...onNats('new', 8)], again)).toEqual(moved);
+  expect(readFileSync(join(dir, 'nats-new.json'), 'utf8')).toBe(ofOtherNats);
   expect(await held(again)).toEqual(before);
   for (const token of [ACME, NOBODY]) {
     const reader = await hubOf(again.grpc, 'reader', token);
