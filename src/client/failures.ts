@@ -1,6 +1,6 @@
-import { HubError, retryable } from '../std/errors.ts';
+import { HubError, isError, retryable } from '../std/errors.ts';
 import type { ErrorCode } from '../std/errors.ts';
-import { brand } from './brand.ts';
+import { brand, shared } from './brand.ts';
 import type { TaskOutcome, TaskResult } from './messages.ts';
 
 /** Thrown by a handler if a retry can't succeed. The task is dead-lettered at once. */
@@ -27,7 +27,7 @@ export class RetryLater extends Error {
   constructor(ms: number, message?: string, options?: RetryLaterOptions);
   constructor(ms: number, second?: string | RetryLaterOptions, third?: RetryLaterOptions) {
     // JavaScript programs also pass a caught error as the message.
-    const isOptions = typeof second === 'object' && !Error.isError(second) && third === undefined;
+    const isOptions = typeof second === 'object' && !isError(second) && third === undefined;
     const [message, options] = isOptions ? [undefined, second] : [second as string | undefined, third];
     const pause = ms > 0 ? ms : 1_000;
     super(message ?? `try again in ${pause} ms`, options);
@@ -89,10 +89,10 @@ export class StepError extends Error implements StepFailure {
 }
 
 /** The originals that the handler does not get as `cause`. They still describe the failure of the task. */
-export const hiddenCauses = new WeakMap<Error, unknown>();
+export const hiddenCauses = shared('hiddenCauses', () => new WeakMap<Error, unknown>());
 
 /** The errors of an adapter that are classified and described as another one, such as the `StepError` behind them. */
-export const standsFor = new WeakMap<Error, unknown>();
+export const standsFor = shared('standsFor', () => new WeakMap<Error, unknown>());
 
 /** Gives an error the fields whose names it does not have. */
 export function addFields(error: Error, fields: Readonly<Record<string, unknown>>): Error {
@@ -106,7 +106,7 @@ export class AnswerTimeout extends Error {
 }
 
 /** The refusals of steps and waits. They are no outcome of a step around them, so the journal does not record them. */
-export const unrecordedErrors = new WeakSet<Error>();
+export const unrecordedErrors = shared('unrecordedErrors', () => new WeakSet<Error>());
 
 const CODES: Record<TaskOutcome, ErrorCode> = {
   unknown: 'internal',
@@ -152,7 +152,7 @@ export function isFinalTreeRefusal(error: unknown): error is HubError {
 }
 
 /** The failures of sub-tasks that an earlier attempt has created. Every later attempt would get them again. */
-export const storedFailures = new WeakSet<TaskFailedError>();
+export const storedFailures = shared('storedFailures', () => new WeakSet<TaskFailedError>());
 
 /** Whether the caller has ended the request, with its signal or by closing the connection. */
 export function isCancelledByCaller(error: unknown): boolean {

@@ -3,10 +3,13 @@ import type { Timer } from '../std/clock.ts';
 import type { Continuation, JournalStart } from '../wire/gen/agenthub/v1/task_pb.ts';
 import type { Suspension } from '../wire/native/frames/client-batch.ts';
 import { Lease, LEASE_BYTES } from '../wire/native/frames/lease.ts';
+import { brand } from './brand.ts';
+import { invalidField } from './checks.ts';
 import { Content, Input } from './values/content.ts';
 import { addCost } from './publishing/cost.ts';
 import type { Delivery } from './connection/delivery.ts';
 import { TaskSuspended, unrecordedErrors } from './failures.ts';
+import { SDK_VERSION } from './version.ts';
 import type { GracePeriod } from './workers/grace-period.ts';
 import type { Failure } from './workers/handler-error.ts';
 import { failureOf } from './workers/handler-error.ts';
@@ -180,6 +183,11 @@ export class Job implements TaskContext {
     this.delivery = delivery;
     this.attempt = delivery.attempt;
     this.acceptedAtMs = delivery.acceptedAtMs;
+  }
+
+  /** The version of the copy of the SDK that runs the handler. */
+  get sdkVersion(): string {
+    return SDK_VERSION;
   }
 
   private get session(): Session {
@@ -513,3 +521,20 @@ export class Job implements TaskContext {
 }
 
 const NO_INPUTS: readonly Input[] = Object.freeze([]);
+
+brand(Job, 'Job');
+
+/** Whether the value is a job of any copy of this version. An adapter uses the internals of a job, which differ between versions. */
+export function isOwnJob(value: unknown): value is Job {
+  return value instanceof Job && value.sdkVersion === SDK_VERSION;
+}
+
+/** @throws HubError `invalid` unless the value is the context of a handler, in a copy of this version of the SDK. */
+export function checkContext(context: unknown): asserts context is Job {
+  if (!(context instanceof Job)) throw invalidField('context', 'must be the second argument of a handler');
+  if (context.sdkVersion !== SDK_VERSION)
+    throw invalidField(
+      'context',
+      `comes from version ${context.sdkVersion} of the SDK, but this adapter has version ${SDK_VERSION}; install only one version`,
+    );
+}

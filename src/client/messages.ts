@@ -14,6 +14,7 @@ import {
   unmetPrerequisite,
   unsupportedOption,
 } from '../wire/native/tasks/task-options.ts';
+import { shared } from './brand.ts';
 import {
   checkHeaders,
   checkOptionNames,
@@ -250,7 +251,7 @@ interface StoredPayload {
 }
 
 /** Kept outside the messages, so that those with inline payloads stay plain data, and cost no more. */
-const UPLOADED = new WeakMap<Body, StoredPayload>();
+const UPLOADED = shared('uploaded', () => new WeakMap<Body, StoredPayload>());
 
 function markUploaded(body: Body, stored: StoredPayload): void {
   UPLOADED.set(body, stored);

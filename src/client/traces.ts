@@ -1,6 +1,6 @@
 import type * as OpenTelemetryApi from '@opentelemetry/api';
 import type { Attributes, Context, Span, SpanContext, Tracer } from '@opentelemetry/api';
-import { messageOf } from '../std/errors.ts';
+import { isError, messageOf } from '../std/errors.ts';
 import type { TaskOutput } from '../wire/native/frames/client-batch.ts';
 import type { TraceContext } from '../wire/native/tasks/trace-context.ts';
 import {
@@ -212,7 +212,7 @@ const EMPTY = new Uint8Array(0);
 
 function failed({ SpanStatusCode }: OpenTelemetry, span: Span, error: unknown): void {
   const message = messageOf(error);
-  span.recordException(Error.isError(error) ? error : message);
+  span.recordException(isError(error) ? error : message);
   span.setStatus({ code: SpanStatusCode.ERROR, message });
 }
 

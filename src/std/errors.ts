@@ -1,4 +1,4 @@
-import { inspect } from 'node:util';
+import { inspect, types } from 'node:util';
 
 /**
  * Every kind of error that AgentHub reports, in one table.
@@ -85,6 +85,14 @@ export async function unless<T>(codes: readonly ErrorCode[], call: Promise<T>): 
     if (error instanceof HubError && codes.includes(error.code)) return undefined;
     throw error;
   }
+}
+
+const isNativeError = (Error as { isError?: (value: unknown) => boolean }).isError ?? types.isNativeError;
+
+/** Whether the value is an error of any realm. Replaces `Error.isError`, which Node 22 lacks. */
+export function isError(value: unknown): value is Error {
+  // The reason of an abort is a DOMException, which is no native error on Node 22. A proxy could throw.
+  return isNativeError(value) || (!types.isProxy(value) && value instanceof DOMException);
 }
 
 /** The human-readable message of `error`. Any value can be thrown, so it need not be an `Error` or have a message. */

@@ -1,8 +1,8 @@
 /** Who may decide on a tool call, and who has decided. */
 import { AsyncLocalStorage } from 'node:async_hooks';
-import { invalidField } from '../checks.ts';
-import type { TaskContext } from '../job.ts';
-import { Job } from '../job.ts';
+import { shared } from '../brand.ts';
+import type { Job, TaskContext } from '../job.ts';
+import { checkContext } from '../job.ts';
 import type { Scope } from '../steps/scope.ts';
 import type { Sender } from '../steps/senders.ts';
 
@@ -28,8 +28,8 @@ interface Asker {
   readonly options: { readonly answerers?: Answerers | undefined };
 }
 
-const outerAgent = new AsyncLocalStorage<Asker>();
-const decisions = new WeakMap<Scope, ToolDecision[]>();
+const outerAgent = shared('outerAgent', () => new AsyncLocalStorage<Asker>());
+const decisions = shared('toolDecisions', () => new WeakMap<Scope, ToolDecision[]>());
 
 /** The agent's own answerers, or else those of the agent in whose tool it runs. */
 export function answerersOf({ job, options }: Asker): Answerers | undefined {
@@ -53,7 +53,7 @@ export function noteDecision({ scope }: Job, decision: ToolDecision): void {
  * inside a step are listed only inside that step, because later runs skip its body.
  */
 export function approvals(context: TaskContext): ToolDecision[] {
-  if (!(context instanceof Job)) throw invalidField('context', 'must be the second argument of a handler');
+  checkContext(context);
   const visibleIn = (scope: Scope | undefined): ToolDecision[] =>
     scope ? [...visibleIn(scope.outer), ...(decisions.get(scope) ?? [])] : [];
   return visibleIn(context.scope);

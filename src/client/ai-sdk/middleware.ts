@@ -3,6 +3,7 @@ import { AsyncLocalStorage } from 'node:async_hooks';
 import { setImmediate } from 'node:timers/promises';
 import type { LanguageModelMiddleware } from 'ai';
 import { simulateStreamingMiddleware } from 'ai';
+import { isError } from '../../std/errors.ts';
 import { hasTimedOut, repeatAbort } from './aborts.ts';
 import type { ModelNotes, ModelOutcome, RecordedResponse, Turn } from './model-step.ts';
 import { modelStep } from './model-step.ts';
@@ -161,7 +162,7 @@ function modelErrorOf(failure: NonNullable<Outcome<ModelNotes>['failure']>): Err
 }
 
 function isAbort(error: unknown): boolean {
-  return Error.isError(error) && [error.name, Reflect.get(error, 'type')].includes('AbortError');
+  return isError(error) && [error.name, Reflect.get(error, 'type')].includes('AbortError');
 }
 
 async function partsOf(call: ModelCall, response: RecordedResponse): Promise<StreamPart[]> {

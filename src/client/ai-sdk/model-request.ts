@@ -1,5 +1,6 @@
 /** Requests one response from a model, and emits its text. */
 import { InvalidResponseDataError, UnsupportedFunctionalityError, wrapLanguageModel } from 'ai';
+import { isError } from '../../std/errors.ts';
 import { systemClock } from '../../std/system.ts';
 import { unlessAborted } from '../../std/timeout.ts';
 import type { ModelCall, ModelResponse, ModelStream, StreamPart } from './response.ts';
@@ -26,6 +27,8 @@ const STALL_TIMEOUT_MS = 120_000;
 const NO_OUTPUT = new Set(['stream-start', 'response-metadata', 'ping', 'raw']);
 /** A chunk of a task's output has a limited size. */
 const PIECE = /.{1,4096}/gsu;
+/** The argument of `wrapStream`. Another copy of `ai` may be minified differently, but a minifier keeps property names. */
+const CALLS_MIDDLEWARE = /\{\s*doGenerate\b[^]*\bdoStream\b[^]*\bparams\s*:/;
 
 /** One try of a model step. */
 export class ModelRequest {
@@ -131,14 +134,15 @@ export class ModelRequest {
 /** A stream would bypass a middleware's `wrapGenerate`, such as a guardrail. All wrapped models have the same methods. */
 function streamsAlike(model: ModelCall['model']): boolean {
   const wrapped = wrapLanguageModel({ model, middleware: {} });
-  return typeof model.doStream === 'function' && model.doStream.toString() !== wrapped.doStream.toString();
+  if (typeof model.doStream !== 'function') return false;
+  const source = model.doStream.toString();
+  return source !== wrapped.doStream.toString() && !CALLS_MIDDLEWARE.test(source);
 }
 
 /** The message is that of the AI SDK's mock models. */
 function isUnsupported(error: unknown): boolean {
   return (
-    UnsupportedFunctionalityError.isInstance(error) ||
-    (Error.isError(error) && error.message === 'Not implemented')
+    UnsupportedFunctionalityError.isInstance(error) || (isError(error) && error.message === 'Not implemented')
   );
 }
 

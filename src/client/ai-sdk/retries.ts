@@ -1,6 +1,6 @@
 import { APICallError, RetryError } from 'ai';
 import { sleep } from '../../std/clock.ts';
-import { messageOf } from '../../std/errors.ts';
+import { isError, messageOf } from '../../std/errors.ts';
 import { systemClock } from '../../std/system.ts';
 
 /** Like the AI SDK. */
@@ -22,11 +22,11 @@ export async function withRetries<T>(
       return await request();
     } catch (error) {
       const tries = errors.push(error);
-      const isAbort = Error.isError(error) && ['AbortError', 'TimeoutError'].includes(error.name);
+      const isAbort = isError(error) && ['AbortError', 'TimeoutError'].includes(error.name);
       if (isAbort || signal.aborted || maxRetries === 0 || (tries === 1 && !isRetryable(error))) throw error;
       const [failed, last] = [
         `Failed after ${tries} attempts`,
-        Error.isError(error) ? String(error) : messageOf(error),
+        isError(error) ? String(error) : messageOf(error),
       ];
       if (tries > maxRetries)
         throw new RetryError({
@@ -47,7 +47,7 @@ export async function withRetries<T>(
 
 /** The errors of the AI Gateway have the same property as `APICallError`. */
 function isRetryable(error: unknown): error is Error {
-  return Error.isError(error) && 'isRetryable' in error && error.isRetryable === true;
+  return isError(error) && 'isRetryable' in error && error.isRetryable === true;
 }
 
 function requestedDelayMs(error: Error): number | undefined {

@@ -1,5 +1,6 @@
 /** Gives the calls of each run of an agent the same names and keys in every run of the handler. */
 import { MAX_NAME_BYTES } from '../../wire/native/streams/step-events.ts';
+import { shared } from '../brand.ts';
 import type { Scope } from '../steps/scope.ts';
 import { idOf } from '../workers/subtask-ids.ts';
 import type { Contexts } from './state.ts';
@@ -21,7 +22,7 @@ interface Start {
 }
 
 /** By scope, because a later run skips the calls inside a finished step. */
-const runsByScope = new WeakMap<Scope, Map<string, Runs>>();
+const runsByScope = shared('runsByScope', () => new WeakMap<Scope, Map<string, Runs>>());
 
 /** One call of `generateText` or `streamText`. */
 export class AgentRun {

@@ -9,8 +9,8 @@ import { simulateStreamingMiddleware } from 'ai';
 import { HubError } from '../../std/errors.ts';
 import { invalidField } from '../checks.ts';
 import { TaskSuspended } from '../failures.ts';
-import type { TaskContext } from '../job.ts';
-import { Job } from '../job.ts';
+import type { Job, TaskContext } from '../job.ts';
+import { checkContext } from '../job.ts';
 import type { ToolApproval } from './approvals.ts';
 import { askingApproval } from './approvals.ts';
 import type { DecisionSettings } from './decisions.ts';
@@ -57,7 +57,7 @@ export function durable<Given extends { readonly model: LanguageModel }>(
   settings: Given,
   options: DurableOptions = {},
 ): Given {
-  if (!(context instanceof Job)) throw invalidField('context', 'must be the second argument of a handler');
+  checkContext(context);
   if (simulateStreamingMiddleware().specificationVersion !== 'v4')
     throw new HubError('precondition', 'durable() needs version 7 of the package "ai"');
   try {

@@ -1,5 +1,6 @@
 /** Stores with a step how its body has changed the declared state, and repeats those changes in later runs. */
 import { messageOf } from '../../std/errors.ts';
+import { shared } from '../brand.ts';
 import type { Scope } from '../steps/scope.ts';
 import type { DurableOptions } from './options.ts';
 import type { Origins } from './state-values.ts';
@@ -47,7 +48,7 @@ interface Snapshot {
 }
 
 /** The steps of a scope whose bodies have begun, and have not been recorded. */
-const watchesByScope = new WeakMap<Scope, Set<Watch>>();
+const watchesByScope = shared('watchesByScope', () => new WeakMap<Scope, Set<Watch>>());
 
 /** Like `runStep`, for a body that may change state. */
 export async function runStatefulStep<Notes extends object>(

@@ -1,8 +1,9 @@
 /** Runs the calls of an agent as steps, with their values and errors as the AI SDK would get them. */
-import { HubError, messageOf } from '../../std/errors.ts';
+import { HubError, isError, messageOf } from '../../std/errors.ts';
 import { decode } from '../../wire/codec/decode.ts';
 import { ContentSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { MAX_ERROR_BYTES } from '../../wire/native/streams/step-events.ts';
+import { shared } from '../brand.ts';
 import { standsFor, StepError, unrecordedErrors } from '../failures.ts';
 import type { Job } from '../job.ts';
 import type { RunningStep } from '../steps/context.ts';
@@ -52,7 +53,7 @@ const MODEL_OPTIONS = { cost: 1, [ROLE]: 'model' } as const;
 const OTHER_OPTIONS = { [ROLE]: 'framework' } as const;
 const DETAILS = '$agenthub';
 
-const optionsByScope = new WeakMap<Scope, DurableOptions>();
+const optionsByScope = shared('optionsByScope', () => new WeakMap<Scope, DurableOptions>());
 
 /** The options that an agent takes from the agent around it, so that both count cost in the same unit. */
 export function inheritedOptions(scope: Scope | undefined): DurableOptions {
@@ -79,7 +80,7 @@ export async function runStep<Notes extends object>(
     try {
       value = await call.body(step, signal ? AbortSignal.any([signal, step.signal]) : step.signal);
     } catch (error) {
-      const isRefusal = Error.isError(error) && 'isRetryable' in error && error.isRetryable === false;
+      const isRefusal = isError(error) && 'isRetryable' in error && error.isRetryable === false;
       job.scope.isLastTry = isRefusal || signal?.aborted === true;
       if (!job.isOrdered || step.signal.aborted || !isRecorded(error)) throw error;
       // A model may throw the same object again.
@@ -108,7 +109,7 @@ export async function runStep<Notes extends object>(
 
 /** The error for the program. It has its own class, and is also the `StepError` that settles the task if it escapes. */
 export function errorOf({ error, recorded }: NonNullable<Outcome<object>['failure']>): Error {
-  if (!Error.isError(error) || error === recorded || !Object.isExtensible(error)) return recorded;
+  if (!isError(error) || error === recorded || !Object.isExtensible(error)) return recorded;
   standsFor.set(error, recorded);
   const brands = Object.getOwnPropertySymbols(StepError.prototype);
   for (const name of [...brands, 'step', 'type', 'permanent', 'final', 'fields', 'outageMs']) {
@@ -147,7 +148,7 @@ export function warn(job: Job, message: string, kind = 'unrecorded'): void {
 function carrierOf(job: Job, step: string, error: unknown, notes: object): Error {
   const inner = standsFor.get(error as Error) ?? error;
   const isOwn = error instanceof HubError || (error instanceof StepError && error.name === 'StepError');
-  const statusCode: unknown = Error.isError(error) ? Reflect.get(error, 'statusCode') : undefined;
+  const statusCode: unknown = isError(error) ? Reflect.get(error, 'statusCode') : undefined;
   // As text, because the journal omits deeply nested fields.
   const details = JSON.stringify({ thrown: isOwn ? undefined : toStoredError(error), notes });
   const fields = { statusCode, [DETAILS]: details };
@@ -185,6 +186,6 @@ function restored(
     );
   const error = fromStoredError(thrown, errors);
   // The description may have only the beginning of the message.
-  if (Error.isError(error) && error.message !== '') Reflect.set(error, 'message', recorded.message);
+  if (isError(error) && error.message !== '') Reflect.set(error, 'message', recorded.message);
   return error;
 }

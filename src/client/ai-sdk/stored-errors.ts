@@ -1,6 +1,7 @@
 /** Describes what a model or a tool has thrown, so that a later run can throw an equal value. Pure. */
 import { types } from 'node:util';
 import * as ai from 'ai';
+import { isError } from '../../std/errors.ts';
 import { isPlainObject } from '../values/schema.ts';
 import { fromStored, isObject, toStored } from './stored-values.ts';
 
@@ -103,15 +104,14 @@ function describe(value: unknown, limits: (typeof LIMITS)[number]): StoredError 
   if (!isObject(value) || limits.depth === 0) return undefined;
   const inner = (part: unknown): StoredError => describe(part, { ...limits, depth: limits.depth - 1 });
   if (Array.isArray(value)) return value.slice(0, limits.items).map((item) => inner(item) ?? null);
-  const isError = Error.isError(value) || value instanceof DOMException;
-  if (!isError && !isPlainObject(value)) return undefined;
+  if (!isError(value) && !isPlainObject(value)) return undefined;
   const names = new Set([...Object.keys(value), ...HIDDEN_FIELDS]).difference(OMITTED_FIELDS);
   const fields = [...names].map((name) => [name, inner(fieldOf(value, name))] as const);
   const markers = Object.getOwnPropertySymbols(value)
     .map((symbol) => Symbol.keyFor(symbol) ?? '')
     .filter((key) => key.startsWith(MARKER));
   return {
-    ...(isError && { classes: classesOf(value) }),
+    ...(isError(value) && { classes: classesOf(value) }),
     ...(markers.length > 0 ? { markers } : !isWhole && { isShortened: true }),
     fields: Object.fromEntries(fields.filter(([, field]) => field !== undefined)),
   };

@@ -1,5 +1,6 @@
 /** Converts responses, tool outputs and state to the JSON of a step's result, and back. Pure. */
 import { types } from 'node:util';
+import { shared } from '../brand.ts';
 import { isPlainObject } from '../values/schema.ts';
 
 type Entries = [string, unknown][];
@@ -34,7 +35,7 @@ export interface Conversion {
 }
 
 /** The objects from {@link fromStored} that have lost their class. */
-export const formerInstances = new WeakSet<object>();
+export const formerInstances = shared('formerInstances', () => new WeakSet<object>());
 
 /** Converts a value as `JSON.stringify` does, but keeps dates, bytes, URLs, maps, sets and all numbers. */
 export function toStored(value: unknown, { isLegacy = false, onInstance }: Conversion = {}): unknown {

@@ -2,6 +2,7 @@
 import { types } from 'node:util';
 import type { Schema, Tool } from 'ai';
 import { asSchema, jsonSchema } from 'ai';
+import { shared } from '../brand.ts';
 import { decide } from './decisions.ts';
 import { fingerprintOf, hasClass, pathsIn } from './state-values.ts';
 import { recordOf } from './steps.ts';
@@ -12,7 +13,7 @@ import type { Turns } from './turns.ts';
 const GENERATED = /^(?=.*\d).{7}|[\w-]{16}/;
 
 /** The hashes of the inputs with added values. The tool's step stores that hash, so that a later run notices a difference. */
-export const inputHashes = new WeakMap<object, string>();
+export const inputHashes = shared('inputHashes', () => new WeakMap<object, string>());
 
 /** The replacement for a tool's `inputSchema`. */
 export function recordingSchema(turns: Turns, tool: string, given: Tool['inputSchema']): Schema {

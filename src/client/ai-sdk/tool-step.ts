@@ -1,5 +1,6 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { HubError } from '../../std/errors.ts';
+import { shared } from '../brand.ts';
 import type { TaskContext } from '../job.ts';
 import type { RunningStep } from '../steps/context.ts';
 
@@ -10,7 +11,7 @@ export interface ToolStep extends RunningStep {
 }
 
 /** The tool that is running. The handlers of other tasks may inherit it, so compare its context. */
-export const runningTool = new AsyncLocalStorage<ToolStep>();
+export const runningTool = shared('runningTool', () => new AsyncLocalStorage<ToolStep>());
 
 /** The step of the calling tool. @throws HubError `precondition` outside a tool of a durable agent. */
 export function toolStep(): ToolStep {

@@ -1,6 +1,7 @@
 /** Runs each call of a tool as a step. */
 import { types } from 'node:util';
 import type { JSONValue, Tool, ToolExecutionOptions, ToolSet } from 'ai';
+import { brand, shared } from '../brand.ts';
 import type { StepError } from '../failures.ts';
 import { standsFor } from '../failures.ts';
 import type { RunningStep } from '../steps/context.ts';
@@ -38,7 +39,7 @@ interface ToolNotes {
 const MAX_EARLIER_CHARS = 256 * 1024;
 
 /** The recorded results of `toModelOutput`, by the input of the call. */
-const modelOutputs = new WeakMap<object, ModelOutput>();
+const modelOutputs = shared('modelOutputs', () => new WeakMap<object, ModelOutput>());
 
 /**
  * The output of a tool whose error must end the agent, such as `RetryLater`. The AI SDK sends every error of `execute` to
@@ -51,6 +52,7 @@ class Interruption {
     this.error = error;
   }
 }
+brand(Interruption, 'Interruption');
 
 /** Wraps the tools' `execute` and `inputSchema`. */
 export function recordingTools(turns: Turns, tools: ToolSet): ToolSet {

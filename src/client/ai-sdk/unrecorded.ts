@@ -2,7 +2,9 @@
 import { channel } from 'node:diagnostics_channel';
 import type { StreamTextTransform, ToolSet } from 'ai';
 import { AI_SDK_TELEMETRY_TRACING_CHANNEL } from 'ai';
+import { shared } from '../brand.ts';
 import type { Job } from '../job.ts';
+import { isOwnJob } from '../job.ts';
 import { variablesAround } from './closure-variables.ts';
 import { changedVariable } from './closures.ts';
 import type { AgentRun } from './runs.ts';
@@ -11,7 +13,7 @@ import { warn } from './steps.ts';
 import { runningTool } from './tool-step.ts';
 
 /** The `execute` functions that run as steps. */
-export const recordedTools = new WeakSet<object>();
+export const recordedTools = shared('recordedTools', () => new WeakSet<object>());
 
 /** The options of the run for which each tool was last checked, because a run may call a tool many times. */
 const lastChecks = new WeakMap<object, object>();
@@ -83,6 +85,6 @@ export function checkingTransform(job: Job, emitted: ReadonlySet<string>): Strea
 function onStart(message: unknown): void {
   const { type, event } = message as { type: string; event: { tools?: ToolSet } };
   const step = runningTool.getStore();
-  if (step && (type === 'generateText' || type === 'streamText'))
-    checkTools(step.context as Job, event.tools);
+  if (step && isOwnJob(step.context) && (type === 'generateText' || type === 'streamText'))
+    checkTools(step.context, event.tools);
 }

@@ -1,5 +1,5 @@
 /** Converts the error of a body to its record, and the record to the error that the handler gets. Pure. */
-import { messageOf } from '../../std/errors.ts';
+import { isError, messageOf } from '../../std/errors.ts';
 import { MAX_ERROR_BYTES, MAX_NAME_BYTES } from '../../wire/native/streams/step-events.ts';
 import type { StepFailure } from '../failures.ts';
 import {
@@ -52,7 +52,7 @@ export function stepErrorOf(step: string, recorded: RecordedError, original?: Er
   if (original && !recorded.final) return new StepError(step, { ...recorded, fields }, original);
   // With the original, `cause instanceof …` would be true in the first run only.
   const cause = addFields(Object.assign(new Error(recorded.message), { name: recorded.type }), fields);
-  if (Error.isError(original?.cause)) cause.stack = original.cause.stack ?? '';
+  if (isError(original?.cause)) cause.stack = original.cause.stack ?? '';
   const error = new StepError(step, { ...recorded, fields }, { cause });
   hiddenCauses.set(error, original?.cause);
   return error;

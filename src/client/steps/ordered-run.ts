@@ -1,4 +1,4 @@
-import { HubError } from '../../std/errors.ts';
+import { HubError, isError } from '../../std/errors.ts';
 import { unlessAborted } from '../../std/timeout.ts';
 import type { Suspension } from '../../wire/native/frames/client-batch.ts';
 import { ignorableIf } from '../async/guarded.ts';
@@ -255,6 +255,6 @@ export class OrderedRun extends Run {
 
 /** The refusal of a sub-task is an ordinary error of the step around it. Other refusals are not. */
 function unrecorded(method: Method, error: unknown): unknown {
-  if (kindOf(method) !== 'subtask' && Error.isError(error)) unrecordedErrors.add(error);
+  if (kindOf(method) !== 'subtask' && isError(error)) unrecordedErrors.add(error);
   return error;
 }

@@ -1,5 +1,6 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { HubError } from '../../std/errors.ts';
+import { shared } from '../brand.ts';
 import { TaskSuspended, unrecordedErrors } from '../failures.ts';
 import type { SizedContent } from '../workers/lease-writer.ts';
 import type { Method } from './blame.ts';
@@ -28,7 +29,7 @@ interface Aside {
   readonly onCall?: (call: Call) => void;
 }
 
-const current = new AsyncLocalStorage<Place>();
+const current = shared('place', () => new AsyncLocalStorage<Place>());
 
 /** One run of a handler that makes calls: what both replay versions have in common. */
 export abstract class Run {

@@ -1,12 +1,13 @@
 /** Who has answered a wait. The sender is no part of the result, because an object around `false` would be truthy. */
 import type { Input as WireInput } from '../../wire/gen/agenthub/v1/task_pb.ts';
+import { shared } from '../brand.ts';
 import { invalidField } from '../checks.ts';
 import { Input } from '../values/content.ts';
 
 /** The sender and the time of an answer, which are the same in every run. */
 export type Sender = Pick<Input, 'answeredBy' | 'onBehalfOf' | 'atMs'>;
 
-const inputsByWait = new WeakMap<Promise<unknown>, readonly WireInput[]>();
+const inputsByWait = shared('inputsByWait', () => new WeakMap<Promise<unknown>, readonly WireInput[]>());
 
 /** Call when the handler gets the values of these inputs. */
 export function noteSenders(wait: Promise<unknown>, inputs: readonly WireInput[]): void {

@@ -1,3 +1,4 @@
+import { isError } from '../../std/errors.ts';
 import { unlessAborted } from '../../std/timeout.ts';
 import { ignorableIf } from '../async/guarded.ts';
 import { AnswerTimeout, StepError, TaskSuspended, unrecordedErrors } from '../failures.ts';
@@ -70,7 +71,7 @@ export class SequentialRun extends Run {
     } catch (error) {
       if (error instanceof TaskSuspended) ignoreIfUnhandled(error);
       if (error instanceof TaskSuspended && scope === this.root) await (this.halting ??= this.halt());
-      if (Error.isError(error) && !(error instanceof StepError || error instanceof AnswerTimeout))
+      if (isError(error) && !(error instanceof StepError || error instanceof AnswerTimeout))
         unrecordedErrors.add(error);
       if (refusal === undefined && !hasHalted) this.guardOf(scope).addBranches(1);
       else if (this.spins(method, scope, error)) return never();

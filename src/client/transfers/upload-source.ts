@@ -1,5 +1,6 @@
 import { Readable } from 'node:stream';
 import { HubError, messageOf } from '../../std/errors.ts';
+import { shared } from '../brand.ts';
 import { invalidField, name } from '../checks.ts';
 import { bytesOf } from '../values/payload.ts';
 
@@ -49,7 +50,7 @@ async function* slicesOf(blob: Blob): AsyncGenerator<Uint8Array> {
 }
 
 /** Reading one of these again would yield nothing, without an error. */
-const usedStreams = new WeakSet<object>();
+const usedStreams = shared('usedStreams', () => new WeakSet<object>());
 
 class StreamSource implements ChunkSource {
   private readonly stream: AsyncIterable<unknown>;

@@ -1,6 +1,6 @@
 import { Stream } from 'node:stream';
 import { types } from 'node:util';
-import { HubError, messageOf } from '../../std/errors.ts';
+import { HubError, isError, messageOf } from '../../std/errors.ts';
 import { invalidField } from '../checks.ts';
 
 /** A part of a value that JSON can't represent. */
@@ -135,7 +135,7 @@ function lossInInstance(object: object, hasProperties: boolean): Loss | undefine
   if (types.isPromise(object)) return loss('a Promise', 'await it');
   if (types.isMap(object)) return loss('a Map', 'convert it with Object.fromEntries()');
   if (types.isSet(object)) return loss('a Set', 'convert it to an array');
-  if (Error.isError(object)) return loss('an Error', 'give its message');
+  if (isError(object)) return loss('an Error', 'give its message');
   if (ArrayBuffer.isView(object) || types.isAnyArrayBuffer(object))
     return loss('binary data', 'convert it to base64 or an array, or send it as the whole payload');
   if (object instanceof Stream) return STREAM;

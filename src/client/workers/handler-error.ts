@@ -1,4 +1,4 @@
-import { HubError, messageOf } from '../../std/errors.ts';
+import { HubError, isError, messageOf } from '../../std/errors.ts';
 import { UnsupportedError } from '../connection/feature-level.ts';
 import {
   AnswerTimeout,
@@ -78,14 +78,14 @@ export function errorsIn(error: unknown): unknown[] {
 
 /** The name of the class of a thrown value. */
 export function typeOf(error: unknown): string {
-  return Error.isError(error) ? classOf(error) || messageOf(error.name) : 'Error';
+  return isError(error) ? classOf(error) || messageOf(error.name) : 'Error';
 }
 
 function treeOf(root: unknown): ErrorTree {
   let budget = MAX_ERRORS;
   const visit = (given: unknown, ancestors: readonly unknown[]): ErrorTree => {
     const error = standsFor.get(given as Error) ?? given;
-    if (!Error.isError(error) || ancestors.length === MAX_DEPTH || budget <= 0)
+    if (!isError(error) || ancestors.length === MAX_DEPTH || budget <= 0)
       return { error, members: [], cause: undefined };
     const path = [...ancestors, error];
     const children = (errors: readonly unknown[]): ErrorTree[] => {
@@ -147,13 +147,13 @@ function classifyGroup(members: readonly ErrorTree[]): Classification | undefine
 
 /** Whether the error says that the caller has cancelled an operation. */
 function isCancellation(error: unknown): boolean {
-  return isCancelledByCaller(error) || (Error.isError(error) && error.name === 'AbortError');
+  return isCancelledByCaller(error) || (isError(error) && error.name === 'AbortError');
 }
 
 /** `Class: message: cause`. Causes matter: the message of a network error is often just `fetch failed`, or empty. */
 function textOf({ error, members, cause }: ErrorTree): string {
   const message = messageOf(error);
-  if (!Error.isError(error)) return message;
+  if (!isError(error)) return message;
   // An adapter also gives the brand to the original error.
   if (error instanceof StepError && !standsFor.has(error)) {
     const reason = cause ? textOf(cause) : `${error.type}: ${message}`;
@@ -187,7 +187,7 @@ function stackOf(tree: ErrorTree): string {
 }
 
 function stacksIn({ error, members, cause }: ErrorTree): string[] {
-  const own = Error.isError(error) && typeof error.stack === 'string' ? [error.stack] : [];
+  const own = isError(error) && typeof error.stack === 'string' ? [error.stack] : [];
   return [...own, ...members.flatMap(stacksIn), ...(cause ? stacksIn(cause) : [])];
 }
 

@@ -4,6 +4,8 @@
  * A listener for `unhandledRejection` would change what Node does with all other rejections, and the program's own listeners
  * would still get these errors. So the events are filtered before they reach a listener.
  */
+import { isError } from '../../../std/errors.ts';
+
 const BRAND = Symbol.for('agenthub.unwinding');
 
 interface Mark {
@@ -15,8 +17,7 @@ let isInstalled = false;
 /** Marks an error whose rejections need no handler. */
 export function ignoreIfUnhandled<T>(error: T): T {
   if (!isInstalled) install();
-  if (Error.isError(error))
-    Reflect.defineProperty(error, BRAND, { value: { wasUnhandled: false } satisfies Mark });
+  if (isError(error)) Reflect.defineProperty(error, BRAND, { value: { wasUnhandled: false } satisfies Mark });
   return error;
 }
 
@@ -26,7 +27,7 @@ export function wasUnhandled(error: unknown): boolean {
 }
 
 function markOf(error: unknown): Mark | undefined {
-  return Error.isError(error) ? (Reflect.get(error, BRAND) as Mark | undefined) : undefined;
+  return isError(error) ? (Reflect.get(error, BRAND) as Mark | undefined) : undefined;
 }
 
 function install(): void {
