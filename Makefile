@@ -69,7 +69,7 @@ S3_FOR_TESTS := $(if $(TESTS),$(if $(strip $(foreach part,$(TESTS),$(findstring 
 # Most installations wait for a registry, so they run together. apt-get takes a lock, and npm's scripts need a complete Node.
 test: install nginx chromium ## Run the checks and all tests, or some of them: make test TESTS=test/unit
 	@$(MAKE) --silent --jobs=4 .tools/python/linters nats-server $(S3_FOR_TESTS) $(KUBE_FOR_TESTS) console chat-page-packages \
-	  lint-tools releases .tools/node-20/installed .tools/releases/0.3.0/.tools/python/installed adapters
+	  lint-tools releases .tools/node-20/installed .tools/web/installed .tools/releases/0.3.0/.tools/python/installed adapters
 	@$(OWN) exec node $(wordlist 2,3,$(JEST)) tools/test.ts $(TESTS)
 
 e2e: ## Run the long suites that make test leaves out, or some of them: make e2e TESTS=test/e2e/install
@@ -77,7 +77,7 @@ e2e: ## Run the long suites that make test leaves out, or some of them: make e2e
 	@echo 'All long suites pass.'
 
 e2e-suites: install console chat-page nats-server nginx chromium .tools/bin/nats-server-2.10 .tools/bin/traefik .tools/bin/weed prometheus releases release-tools \
-  .tools/node-20/installed .tools/wheels/built .tools/chat/installed .tools/compare/python/installed $(PYTHON_TOOLS) $(FRAMEWORKS:%=.tools/%/installed) \
+  .tools/node-20/installed .tools/web/installed .tools/wheels/built .tools/chat/installed .tools/compare/python/installed $(PYTHON_TOOLS) $(FRAMEWORKS:%=.tools/%/installed) \
   $(ADAPTERS:%=.tools/%/installed) $(KUBE_FOR_TESTS)
 	@$(OWN) FULL_FORMS=1 exec $(JEST) --config test/e2e/jest.config.js $(TESTS)
 
@@ -229,6 +229,7 @@ clean: ## Remove installed and built files, but keep broker data
 types: install console-packages chat-page-packages
 	@echo '· types: tsc'
 	@$(OWN) tsc -p .
+	@$(OWN) tsc -p packages/client --noEmit
 	@$(OWN) tsc -p console
 	@$(OWN) tsc -p $(CHAT_PAGE)
 
@@ -417,9 +418,9 @@ release-tools: $(RELEASES:=/.tools/python/installed) .tools/python/installed .to
 	@$(@D)/bin/pip install --quiet --disable-pip-version-check $(<D)/packages/python
 	@touch $@
 
-# Installed from a copy of its package.json, to keep a node_modules folder out of the checks of tools/.
-.tools/node-20/installed: tools/node-20/package.json
-	@echo 'Installing Node 20.'
+# Installed from a copy of their package.json, to keep a node_modules folder out of the checks of tools/.
+.tools/node-20/installed .tools/web/installed: .tools/%/installed: tools/%/package.json
+	@echo 'Installing $<.'
 	@mkdir -p $(@D) && cp $< $(@D)
 	@$(NPM_INSTALL) --prefix $(@D)
 	@touch $@

@@ -1,6 +1,6 @@
 import type { Clock, Timer } from '../../src/std/clock.ts';
+import { packageVersion } from '../../src/std/files.ts';
 import type { Logger } from '../../src/std/logger.ts';
-import { packageVersion } from '../../src/std/system.ts';
 import { brokerClusterCrd } from '../api/crd.ts';
 import type { KubeObject } from '../api/object.ts';
 import type { Kube, KubeType } from '../kube/kube.ts';

@@ -2,7 +2,8 @@
 // First, because the other imports fail on an old Node without saying why.
 import './check-node-version.ts';
 import { logVerbosity, setLogVerbosity } from '@grpc/grpc-js';
-import { packageVersion, systemClock } from '../std/system.ts';
+import { packageVersion } from '../std/files.ts';
+import { systemClock } from '../std/system.ts';
 import { Cli } from './cli.ts';
 import { run } from './run.ts';
 import { terminalOf } from './terminal.ts';

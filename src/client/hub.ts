@@ -7,6 +7,7 @@ import { BoundedCache } from '../std/collections/bounded-cache.ts';
 import type { Progress } from '../wire/gen/agenthub/v1/task_pb.ts';
 import { Admin } from '../wire/gen/agenthub/v1/admin_pb.ts';
 import { Broker } from '../wire/gen/agenthub/v1/broker_pb.ts';
+import { brand } from './brand.ts';
 import type { AnswerOptions, AnswerOutcome } from './publishing/answer.ts';
 import { sendInput } from './publishing/answer.ts';
 import type { BatchHandler } from './workers/batch-worker.ts';
@@ -770,3 +771,5 @@ export class Hub implements AsyncDisposable {
     this.inboxes.get(progress.requester)?.progressed(new TaskProgress(progress));
   }
 }
+
+brand(Hub, 'Hub');

@@ -14,7 +14,7 @@ import {
   unmetPrerequisite,
   unsupportedOption,
 } from '../wire/native/tasks/task-options.ts';
-import { shared } from './brand.ts';
+import { brand, shared } from './brand.ts';
 import {
   checkHeaders,
   checkOptionNames,
@@ -534,3 +534,8 @@ export function durabilityNumber(level: Durability | undefined): number {
 export function durabilityName(level: number): Durability {
   return DURABILITIES[level - 1] ?? 'memory';
 }
+
+brand(Body, 'Body');
+brand(ReceivedTask, 'ReceivedTask');
+brand(TaskResult, 'TaskResult');
+brand(TaskProgress, 'TaskProgress');

@@ -1,5 +1,7 @@
-import { renameSync } from 'node:fs';
+import { readFileSync, renameSync } from 'node:fs';
 import { open, rename } from 'node:fs/promises';
+// A default import: on an old Node, a missing named import would fail before the CLI can report the Node version.
+import module from 'node:module';
 import type { Clock } from './clock.ts';
 import { sleep } from './clock.ts';
 import { systemClock } from './system.ts';
@@ -62,4 +64,11 @@ export async function syncFolder(path: string): Promise<void> {
   if (process.platform === 'win32') return;
   await using folder = await open(path);
   await folder.sync();
+}
+
+/** The version of this package. */
+export function packageVersion(): string {
+  // The depth of this file differs between builds.
+  const manifest = readFileSync(module.findPackageJSON(import.meta.url)!, 'utf8');
+  return (JSON.parse(manifest) as { version: string }).version;
 }

@@ -1,7 +1,5 @@
 import { randomBytes, randomFillSync } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
-// A default import: on an old Node, a missing named import would fail before the CLI can report the Node version.
-import module from 'node:module';
 import type { Clock, Random, Timer } from './clock.ts';
 
 /** The longest delay that setTimeout accepts; a longer one would fire at once. */
@@ -31,13 +29,6 @@ export const systemRandom: Random = createSystemRandom();
 export function stopwatch(): () => number {
   const since = performance.now();
   return () => performance.now() - since;
-}
-
-/** The version of this package. */
-export function packageVersion(): string {
-  // The depth of this file differs between builds.
-  const manifest = readFileSync(module.findPackageJSON(import.meta.url)!, 'utf8');
-  return (JSON.parse(manifest) as { version: string }).version;
 }
 
 /** Caps a connection limit at that fraction of the open-file limit, because running out of descriptors is fatal. */

@@ -10,7 +10,7 @@ import { loadOperatorConfig } from '../../operator/config.ts';
 import { NAMESPACE_LEASE } from '../../operator/controller/namespace-operators.ts';
 import type { KubeClient } from '../../operator/kube/client.ts';
 import { pathOf } from '../../operator/kube/kube.ts';
-import { packageVersion } from '../../src/std/system.ts';
+import { packageVersion } from '../../src/std/files.ts';
 import { KubeApiServer, TOKENS } from '../support/operator/kube-apiserver.ts';
 import { kubeClient } from '../support/operator/kube-client.ts';
 

@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, test } from '@jest/globals';
-import { packageVersion } from '../../src/std/system.ts';
+import { packageVersion } from '../../src/std/files.ts';
 
 const ROOT = join(import.meta.dirname, '../..');
 const IMAGE_REPOSITORY = 'registry.example:5000/team/agenthub';

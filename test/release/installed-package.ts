@@ -6,6 +6,8 @@ import { CURRENT } from './versions.ts';
 
 /** A real Node 20, which `make test` installs. */
 export const NODE_20 = CURRENT.path('.tools/node-20/node_modules/.bin/node');
+/** The oldest Node that the TypeScript SDK supports. */
+export const NODE_22 = CURRENT.path('.tools/web/node_modules/.bin/node');
 
 /** Runs `npm pack` on a folder of this checkout, and resolves with the path of the tarball. */
 export async function pack(sandbox: Sandbox, folder: string): Promise<string> {

@@ -45,6 +45,11 @@ const PROCESS = ['env', 'argv', 'exit', 'exitCode', 'on', 'once', 'stdout', 'std
   message: 'Only composition roots may access the process: pass the value in.',
 }));
 
+const USING = {
+  selector: 'VariableDeclaration[kind=/using/]',
+  message: 'The SDK also runs on Node 22: use try and finally.',
+};
+
 /** Ways to turn a string into markup. The Content Security Policy blocks them at run time. */
 const RAW_HTML = [
   ":matches(JSXIdentifier, Identifier)[name='dangerouslySetInnerHTML']",
@@ -121,6 +126,10 @@ export default ts.config(
       'no-restricted-globals': noGlobals([...CLOCK, ...RANDOM, ...ENVIRONMENT]),
       'no-restricted-syntax': ['error', ...CURRENT_DATE],
     },
+  },
+  {
+    files: ['src/client/**/*.ts'],
+    rules: { 'no-restricted-syntax': ['error', USING] },
   },
   {
     files: ['{console,examples/chat/page}/src/**/*.{ts,tsx}'],

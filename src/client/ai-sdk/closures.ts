@@ -30,6 +30,9 @@ export function changedVariable(
 ): string | undefined {
   const visited = new Set<unknown>();
   const isUndeclared = (text: string): boolean => !text.split(/[^\w$]+/).some((name) => declared.has(name));
+  // A minifier joins declarations, which hides some local variables from DECLARATION.
+  const exists = (name: string): boolean =>
+    ofModule.size === 0 || ofFunctions.has(name) || ofModule.has(name) || name in globalThis;
 
   /** @param passed the outer variables that the function gets as arguments */
   function* changesOf(
@@ -50,7 +53,7 @@ export function changedVariable(
     for (const [text, name = ''] of code.matchAll(CHANGE)) {
       // An assignment to a parameter does not change the argument.
       if (local.has(name) && !/[.[]/.test(text)) continue;
-      const outer = current === callback && !local.has(name) ? name : outerOf(name);
+      const outer = current === callback && !local.has(name) && exists(name) ? name : outerOf(name);
       if (outer && isUndeclared(text)) yield outer;
     }
     for (const [, path = ''] of code.matchAll(COLLECTION_CHANGE)) {

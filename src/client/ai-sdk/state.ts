@@ -2,6 +2,7 @@
 import { messageOf } from '../../std/errors.ts';
 import { shared } from '../brand.ts';
 import type { Scope } from '../steps/scope.ts';
+import type { Variables } from './closures.ts';
 import type { DurableOptions } from './options.ts';
 import type { Origins } from './state-values.ts';
 import {
@@ -81,14 +82,21 @@ export async function runStatefulStep<Notes extends object>(
   }
 }
 
-/** The names of the fields that are stored. */
-export function declaredNames({ job, options: { state = false } }: Agent, contexts: Contexts): Set<string> {
-  const owners = [...ownersOf(contexts, state, job.scope, job.isOrdered)];
-  return new Set(
-    owners.flatMap(([name, { object, declared }]) =>
-      declared === true ? [name, ...Object.keys(object)] : declared || [],
-    ),
+/** The names of the fields that are stored, and of the variables that refer to them, which a minifier renames. */
+export function declaredNames(
+  { job, options: { state = false } }: Agent,
+  contexts: Contexts,
+  { ofFunctions, ofModule }: Variables,
+): Set<string> {
+  const fields = [...ownersOf(contexts, state, job.scope, job.isOrdered)].flatMap(
+    ([name, { object, declared }]): [string, unknown][] =>
+      declared === true
+        ? [[name, object], ...Object.entries(object)]
+        : (declared || []).map((field) => [field, object[field]]),
   );
+  const objects = new Set<unknown>(fields.map(([, value]) => value).filter(isObject));
+  const variables = [...new Map([...ofModule, ...ofFunctions])].filter(([, value]) => objects.has(value));
+  return new Set([...fields, ...variables].map(([name]) => name));
 }
 
 /** The state around one step. */

@@ -86,7 +86,7 @@ export async function runStep<Notes extends object>(
       // A model may throw the same object again.
       if (call.callsModel) standsFor.delete(error as Error);
       original = { error };
-      throw carrierOf(job, name, error, call.notes?.(original) ?? {});
+      throw carrierOf(agent, name, error, call.notes?.(original) ?? {});
     }
     return job.isOrdered ? withNotes(value, call.notes?.() ?? {}) : value;
   }
@@ -145,12 +145,17 @@ export function warn(job: Job, message: string, kind = 'unrecorded'): void {
 }
 
 /** The journal keeps the fields of this error. The SDK's own errors have a recorded form already. */
-function carrierOf(job: Job, step: string, error: unknown, notes: object): Error {
+function carrierOf(
+  { job, options: { errors = [] } }: Agent,
+  step: string,
+  error: unknown,
+  notes: object,
+): Error {
   const inner = standsFor.get(error as Error) ?? error;
   const isOwn = error instanceof HubError || (error instanceof StepError && error.name === 'StepError');
   const statusCode: unknown = isError(error) ? Reflect.get(error, 'statusCode') : undefined;
   // As text, because the journal omits deeply nested fields.
-  const details = JSON.stringify({ thrown: isOwn ? undefined : toStoredError(error), notes });
+  const details = JSON.stringify({ thrown: isOwn ? undefined : toStoredError(error, errors), notes });
   const fields = { statusCode, [DETAILS]: details };
   const message = messageOf(error);
   if ([JSON.stringify(fields), message].some((text) => Buffer.byteLength(text) >= MAX_ERROR_BYTES))

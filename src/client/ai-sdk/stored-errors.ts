@@ -12,7 +12,7 @@ export type ErrorClass = abstract new (...args: never[]) => Error;
 export type StoredError = string | number | boolean | null | undefined | StoredError[] | StoredObject;
 
 interface StoredObject {
-  /** Of an error: the names of its class and of the classes above. */
+  /** Of an error: the names of its class and of the classes above, or their positions in the option `errors`. */
   readonly classes?: string[];
   /** The symbols by which `isInstance` of the AI SDK recognizes it. */
   readonly markers?: string[];
@@ -36,6 +36,8 @@ const HIDDEN_FIELDS = ['name', 'message', 'cause', 'errors'];
 const OMITTED_FIELDS = new Set(['requestBodyValues', 'stack', 'config', 'request']);
 const KEPT_HEADER = /^retry-after|request-id$/i;
 const MARKER = 'vercel.ai.';
+/** A minifier gives such a name to several classes, and to other ones in the next build. */
+const MINIFIED_NAME = /^.{0,3}$/;
 const BUILT_IN = [
   Error,
   TypeError,
@@ -46,12 +48,15 @@ const BUILT_IN = [
   EvalError,
   AggregateError,
 ];
+const EXPORTED = Object.entries(ai).flatMap(([key, type]) =>
+  key.endsWith('Error') ? (type as unknown as typeof ai.AISDKError) : [],
+);
 
 /** Undefined if the value is too large, or if one of its getters throws. */
-export function toStoredError(thrown: unknown): StoredError {
+export function toStoredError(thrown: unknown, own: readonly ErrorClass[]): StoredError {
   try {
     return LIMITS.values()
-      .map((limits) => describe(thrown, limits))
+      .map((limits) => describe(thrown, limits, own))
       .find((stored) => Buffer.byteLength(JSON.stringify(JSON.stringify([stored]))) <= MAX_BYTES);
   } catch {
     return undefined;
@@ -67,9 +72,11 @@ export function fromStoredError(stored: StoredError, own: readonly ErrorClass[])
   if (classes?.[0] === 'DOMException')
     return new DOMException(fields['message'] as string, fields['name'] as string);
   const restored = classes ? new Error() : {};
-  const type = classes?.map((name) => classNamed(name, own)).find(Boolean);
-  if (type) Object.setPrototypeOf(restored, type.prototype as object);
   for (const marker of markers) Reflect.set(restored, Symbol.for(marker), true);
+  const type =
+    classes &&
+    mostSpecific([...classes.flatMap((name) => classNamed(name, own) ?? []), ...markedClasses(restored)]);
+  if (type) Object.setPrototypeOf(restored, type.prototype as object);
   for (const [name, field] of Object.entries(fields)) {
     const enumerable = !classes || !HIDDEN_FIELDS.includes(name);
     Object.defineProperty(restored, name, {
@@ -95,14 +102,14 @@ export function isShortened(stored: StoredError): boolean {
   return isObject(stored) && 'isShortened' in stored;
 }
 
-function describe(value: unknown, limits: (typeof LIMITS)[number]): StoredError {
+function describe(value: unknown, limits: (typeof LIMITS)[number], own: readonly ErrorClass[]): StoredError {
   if (typeof value === 'string') return value.slice(0, limits.chars);
   if (typeof value === 'boolean' || value === null || Number.isFinite(value)) return value as StoredError;
   const isWhole = limits.chars === MAX_BYTES;
   if (typeof value === 'bigint' || types.isDate(value) || types.isMap(value) || types.isSet(value))
     return isWhole ? { value: toStored(value), fields: {} } : undefined;
   if (!isObject(value) || limits.depth === 0) return undefined;
-  const inner = (part: unknown): StoredError => describe(part, { ...limits, depth: limits.depth - 1 });
+  const inner = (part: unknown): StoredError => describe(part, { ...limits, depth: limits.depth - 1 }, own);
   if (Array.isArray(value)) return value.slice(0, limits.items).map((item) => inner(item) ?? null);
   if (!isError(value) && !isPlainObject(value)) return undefined;
   const names = new Set([...Object.keys(value), ...HIDDEN_FIELDS]).difference(OMITTED_FIELDS);
@@ -111,7 +118,7 @@ function describe(value: unknown, limits: (typeof LIMITS)[number]): StoredError 
     .map((symbol) => Symbol.keyFor(symbol) ?? '')
     .filter((key) => key.startsWith(MARKER));
   return {
-    ...(isError(value) && { classes: classesOf(value) }),
+    ...(isError(value) && { classes: classesOf(value, own) }),
     ...(markers.length > 0 ? { markers } : !isWhole && { isShortened: true }),
     fields: Object.fromEntries(fields.filter(([, field]) => field !== undefined)),
   };
@@ -125,15 +132,28 @@ function fieldOf(owner: object, name: string): unknown {
   return Object.fromEntries(Object.entries(value).filter(([header]) => KEPT_HEADER.test(header)));
 }
 
-function classesOf(error: object): string[] {
+function classesOf(error: object, own: readonly ErrorClass[]): string[] {
   const prototype = Reflect.getPrototypeOf(error);
   const name = prototype?.constructor.name;
-  return name === undefined || name === 'Error' ? [] : [name, ...classesOf(prototype!)];
+  if (name === undefined || name === 'Error') return [];
+  const position = MINIFIED_NAME.test(name) ? own.findIndex((type) => type.prototype === prototype) : -1;
+  return [position < 0 ? name : `errors[${position}]`, ...classesOf(prototype!, own)];
 }
 
 function classNamed(name: string, own: readonly ErrorClass[]): ErrorClass | undefined {
-  const exported = Object.entries(ai).flatMap(([key, type]) =>
-    key.endsWith('Error') ? (type as ErrorClass) : [],
+  if (MINIFIED_NAME.test(name)) return undefined;
+  return (
+    own.find((_type, position) => name === `errors[${position}]`) ??
+    [...own, ...BUILT_IN, ...EXPORTED].find((type) => type.name === name)
   );
-  return [...own, ...BUILT_IN, ...exported].find((type) => type.name === name);
+}
+
+/** The classes of the AI SDK that recognize the error by its markers, which every build and copy has in common. */
+function markedClasses(error: object): ErrorClass[] {
+  return EXPORTED.filter((type) => Object.hasOwn(type, 'isInstance') && type.isInstance(error));
+}
+
+/** The first class that is no superclass of another one. */
+function mostSpecific(classes: readonly ErrorClass[]): ErrorClass | undefined {
+  return classes.find((type) => !classes.some((other) => Object.prototype.isPrototypeOf.call(type, other)));
 }

@@ -40,7 +40,8 @@ export function checkClosure(
 ): void {
   if (agent.options.state === false || lastChecks.get(execute) === agent.options) return;
   lastChecks.set(execute, agent.options);
-  const name = changedVariable(execute, declaredNames(agent, contexts), variablesAround(execute));
+  const variables = variablesAround(execute);
+  const name = changedVariable(execute, declaredNames(agent, contexts, variables), variables);
   if (name !== undefined)
     warn(
       agent.job,

@@ -2,6 +2,7 @@ import { isMessage } from '@bufbuild/protobuf';
 import { HubError } from '../../std/errors.ts';
 import { JOURNAL_LEVEL, REPLAY_LEVEL } from '../../wire/feature-level.ts';
 import { ReplayDeadLettersRequestSchema } from '../../wire/gen/agenthub/v1/admin_pb.ts';
+import { brand } from '../brand.ts';
 
 /** The lowest feature level with task events, suspension, history, the registry and scheduling keys. */
 export const STREAMS_LEVEL = 3;
@@ -12,6 +13,7 @@ export class UnsupportedError extends HubError {
     super('precondition', message);
   }
 }
+brand(UnsupportedError, 'UnsupportedError');
 
 /** The error for a feature of {@link STREAMS_LEVEL} on an older broker. */
 export function brokerTooOld(feature: string, field?: string): HubError {

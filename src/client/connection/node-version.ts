@@ -1,13 +1,16 @@
 import { HubError } from '../../std/errors.ts';
 
-/** The oldest supported major version of Node, as in `engines` of package.json. */
-const MIN_NODE_MAJOR = 24;
-
-/** Refuses a Node that lacks functions which the SDK uses. @throws HubError `precondition`. */
+/**
+ * Refuses a Node outside `engines` of packages/client/package.json. Before 22.16, and in 23, the garbage collector removes
+ * the timeout from a signal of `AbortSignal.any`.
+ *
+ * @throws HubError `precondition`.
+ */
 export function checkNodeVersion(version: string): void {
-  if (Number.parseInt(version, 10) < MIN_NODE_MAJOR)
-    throw new HubError(
-      'precondition',
-      `AgentHub needs Node ${MIN_NODE_MAJOR} or newer, and this is ${version}`,
-    );
+  const [major = 0, minor = 0] = version.split('.').map(Number);
+  if (major >= 24 || (major === 22 && minor >= 16)) return;
+  throw new HubError(
+    'precondition',
+    `AgentHub needs Node 22.16 or a later 22, or Node 24 or newer, and this is ${version}`,
+  );
 }

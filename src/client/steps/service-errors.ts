@@ -17,6 +17,8 @@ const MAX_ERRORS = 100;
 
 /** With `Connection: close`, `fetch` reports a cut body as an error of its parser, without a code. */
 const OUTAGE_CLASS = /(Connection|Timeout|RateLimit|HTTPParser)Error$|^StepTimeout$/;
+/** The clients of OpenAI and Anthropic name these errors only by their classes, which a minifier renames. */
+const OUTAGE_MESSAGES = ['Connection error.', 'Request timed out.'];
 const NETWORK_CODE =
   /^(ECONN(REFUSED|RESET|ABORTED)|ETIMEDOUT|EPIPE|E(HOST|NET)UNREACH|ENOTFOUND|EAI_AGAIN|UND_ERR_(SOCKET|\w+_TIMEOUT|RES_CONTENT_LENGTH_MISMATCH)|ERR_STREAM_PREMATURE_CLOSE|ERR_HTTP2_(STREAM|SESSION)_ERROR)$/;
 /** Clients report these mistakes in a key, a URL or a certificate as connection errors. */
@@ -58,7 +60,8 @@ function ownDiagnosis(error: object, status: number, nowMs: number): Diagnosis |
   if (status > 0) return HOPELESS_STATUSES.includes(status) ? HOPELESS : OTHER;
   if (MISTAKE_CODE.test(code)) return OTHER;
   const hasClass = [error, error.constructor].some((one) => OUTAGE_CLASS.test(textAt(one, 'name')));
-  if (hasClass || NETWORK_CODE.test(code) || OUTAGE_CODE.test(text)) return outage;
+  const hasMessage = OUTAGE_MESSAGES.includes(textAt(error, 'message'));
+  if (hasClass || hasMessage || NETWORK_CODE.test(code) || OUTAGE_CODE.test(text)) return outage;
   return HOPELESS_CODE.test(text) ? HOPELESS : undefined;
 }
 

@@ -1,5 +1,4 @@
 import { existsSync, readFileSync } from 'node:fs';
-import { createRequire } from 'node:module';
 import { dirname, extname, join } from 'node:path';
 import { envValue } from '../../std/broker-address.ts';
 
@@ -16,7 +15,10 @@ export function findCommand(env: NodeJS.ProcessEnv): [file: string, ...args: str
 
 /** The package `agenthub` has the command beside the SDK, and so has a checkout. */
 function ownScript(): string | undefined {
-  const script = join(import.meta.dirname, `../../cli/main${extname(import.meta.filename)}`);
+  // In a bundle, this module has no file of its own.
+  const { filename = '' } = import.meta as Partial<ImportMeta>;
+  if (!/client.testing.command\.[jt]s$/.test(filename)) return undefined;
+  const script = join(dirname(filename), `../../cli/main${extname(filename)}`);
   return existsSync(script) ? script : undefined;
 }
 
@@ -24,8 +26,11 @@ function installedScript(): string | undefined {
   let manifest: string;
   try {
     // The project comes first, because pnpm hides its other packages from this one.
-    const paths = [process.cwd(), import.meta.dirname];
-    manifest = createRequire(import.meta.url).resolve('agenthub/package.json', { paths });
+    const project = process.cwd();
+    const paths = [project, (import.meta as Partial<ImportMeta>).dirname ?? project];
+    // An import would collide with the usual banner of a bundle, which declares `createRequire`.
+    const fromProject = process.getBuiltinModule('node:module').createRequire(join(project, 'package.json'));
+    manifest = fromProject.resolve('agenthub/package.json', { paths });
   } catch {
     return undefined;
   }

@@ -121,32 +121,38 @@ async function runOnce(
   const script = new Script(options.answers, options.inputs);
   if (typeof options.checkReplay === 'function') await options.checkReplay();
   const connection = { address, namespace: `test-${randomUUID()}`, env: {}, logger };
-  await using hub = await connect(connection);
-  if (hub.featureLevel < 5) fail('the harness needs a broker of release 0.4.0 or later');
-  const stream = hub.stream(task);
-  const probe = new Probe({ mailbox: stream.mailbox, id: stream.id }, script, crashAfter);
-  await using worker = new AppWorker(workers, { ...connection, steps }, probe);
-  const events = await new Driver(hub, worker, probe).follow(stream, timeoutMs);
-  const { result } = events.findLast((event) => event.kind === 'end') ?? fail('the task has no end');
-  const endedSteps = [...probe.endedSteps.values()];
-  if (isFirst) {
-    if (options.check !== false && result.outcome !== 'succeeded')
-      throw Object.assign(new TaskFailedError(result), { cause: probe.stack });
-    if (endedSteps.length < (crashAfter ?? 0))
-      fail(`crashAfter ${crashAfter} was not reached: the number of ended steps is ${endedSteps.length}`);
-    probe.finish();
-    script.checkUsed();
+  const hub = await connect(connection);
+  let worker: AppWorker | undefined;
+  try {
+    if (hub.featureLevel < 5) fail('the harness needs a broker of release 0.4.0 or later');
+    const stream = hub.stream(task);
+    const probe = new Probe({ mailbox: stream.mailbox, id: stream.id }, script, crashAfter);
+    worker = new AppWorker(workers, { ...connection, steps }, probe);
+    const events = await new Driver(hub, worker, probe).follow(stream, timeoutMs);
+    const { result } = events.findLast((event) => event.kind === 'end') ?? fail('the task has no end');
+    const endedSteps = [...probe.endedSteps.values()];
+    if (isFirst) {
+      if (options.check !== false && result.outcome !== 'succeeded')
+        throw Object.assign(new TaskFailedError(result), { cause: probe.stack });
+      if (endedSteps.length < (crashAfter ?? 0))
+        fail(`crashAfter ${crashAfter} was not reached: the number of ended steps is ${endedSteps.length}`);
+      probe.finish();
+      script.checkUsed();
+    }
+    const tree = (await hub.taskTree(probe.root))?.tasks ?? [];
+    const ended: TaskRun = {
+      result,
+      steps: lastExecutions(await hub.steps(probe.root)),
+      questions: script.questions,
+      answerers: script.answerers,
+      output: stream.text,
+      cost: tree[0]?.totalCost ?? 0,
+      events,
+    };
+    const facts = options.checkReplay ? await factsOf(ended, tree, probe.subtaskResults) : [];
+    return { run: ended, facts, warnings: [...probe.warnings], endedSteps };
+  } finally {
+    await worker?.[Symbol.asyncDispose]();
+    await hub[Symbol.asyncDispose]();
   }
-  const tree = (await hub.taskTree(probe.root))?.tasks ?? [];
-  const ended: TaskRun = {
-    result,
-    steps: lastExecutions(await hub.steps(probe.root)),
-    questions: script.questions,
-    answerers: script.answerers,
-    output: stream.text,
-    cost: tree[0]?.totalCost ?? 0,
-    events,
-  };
-  const facts = options.checkReplay ? await factsOf(ended, tree, probe.subtaskResults) : [];
-  return { run: ended, facts, warnings: [...probe.warnings], endedSteps };
 }

@@ -1,6 +1,7 @@
 /** Assigns the answers of a test to the questions of its tasks. */
 import { fail } from 'node:assert';
 import { inspect } from 'node:util';
+import { brand } from '../brand.ts';
 import { checkList } from '../checks.ts';
 import type { Content } from '../values/content.ts';
 
@@ -19,6 +20,7 @@ export class OnBehalfOf {
     this.value = value;
   }
 }
+brand(OnBehalfOf, 'OnBehalfOf');
 
 /** A scripted value for one wait. */
 export interface Reply {

@@ -82,8 +82,13 @@ export class ScriptedWaits {
     if (this.unsent.has(wait.id) || this.unanswered.has(wait.id)) return;
     const reply = this.script?.next(this.mailbox, new Content(wait.question), wait.inputName, wait.answerers);
     if (reply === undefined) return;
-    if (reply.value === AnswerTimeout || reply.value instanceof AnswerTimeout)
+    if (isTimeout(reply.value))
       this.unanswered.set(wait.id, { question: reply.question, hasTimeout: wait.durationMs !== undefined });
     else this.unsent.set(wait.id, { ...reply, sinceMs: nowMs });
   }
+}
+
+/** Whether a scripted value is `AnswerTimeout` or an instance, of any copy of the SDK. */
+function isTimeout(value: unknown): boolean {
+  return (typeof value === 'function' ? value.prototype : value) instanceof AnswerTimeout;
 }

@@ -1,4 +1,5 @@
 import { HubError } from '../../std/errors.ts';
+import { brand } from '../brand.ts';
 import { checkOptionNames, name, optionNames } from '../checks.ts';
 import type { ChunkSource, UploadSource } from './upload-source.ts';
 import { chunkSourceOf } from './upload-source.ts';
@@ -41,3 +42,5 @@ export class Upload {
     throw new HubError('invalid', 'upload() can only be the whole payload of a task, or a whole result');
   }
 }
+
+brand(Upload, 'Upload');

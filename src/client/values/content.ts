@@ -1,6 +1,7 @@
 import { HubError, messageOf } from '../../std/errors.ts';
 import type { Content as WireContent, Input as WireInput } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import type { ContentValue } from '../../wire/native/frames/client-batch.ts';
+import { brand } from '../brand.ts';
 import { invalidField } from '../checks.ts';
 import { parseJson } from './json.ts';
 import { decodeText, encodePayload } from './payload.ts';
@@ -84,3 +85,6 @@ export function encodeContent(value: unknown, field: string): ContentValue {
   if (typeof payload !== 'string') return { case: 'data', value: new Uint8Array(payload) };
   return { case: typeof value === 'string' ? 'text' : 'json', value: payload };
 }
+
+brand(Content, 'Content');
+brand(Input, 'Input');

@@ -168,10 +168,7 @@ function textOf({ error, members, cause }: ErrorTree): string {
 
 /** Subclasses often inherit `name`, so the constructor is consulted as well. */
 function classOf(error: Error): string {
-  // A minifier renames the SDK's classes.
   if (error instanceof TaskFailedError) return 'TaskFailedError';
-  if (error.constructor === HubError) return 'HubError';
-  if (error.constructor === PermanentError) return '';
   const { name, constructor } = error as { name?: unknown; constructor?: { name?: unknown } };
   const candidates = error instanceof HubError ? [constructor?.name, name] : [name, constructor?.name];
   return candidates.find((one): one is string => typeof one === 'string' && !GENERIC_CLASSES.has(one)) ?? '';

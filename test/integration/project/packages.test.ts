@@ -3,7 +3,13 @@ import { existsSync, globSync, mkdirSync, readFileSync, symlinkSync, writeFileSy
 import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
 import { beforeAll, describe, expect, test } from '@jest/globals';
-import { expectCommandsToWork, expectSdkToWork, NODE_20, pack } from '../../release/installed-package.ts';
+import {
+  expectCommandsToWork,
+  expectSdkToWork,
+  NODE_20,
+  NODE_22,
+  pack,
+} from '../../release/installed-package.ts';
 import { Sandbox, TIMEOUT_MS } from '../../release/sandbox.ts';
 import { CURRENT } from '../../release/versions.ts';
 
@@ -21,7 +27,7 @@ const PACKAGES = [
 /** Each folder of the SDK that has an index is public. */
 const SUBPATHS = globSync('*/index.ts', { cwd: CURRENT.path('src/client') }).map((file) => dirname(file));
 const STALE_FILE = 'dist/stale.js';
-const NODE_20_REFUSAL = /needs Node 24(\.3)? or newer.* 20\./;
+const NODE_20_REFUSAL = /needs Node (22\.16|24\.3) or .* 20\./;
 
 let project: Sandbox;
 const installed = (name: string, file: string): string => join(project.dir, 'node_modules', name, file);
@@ -96,6 +102,13 @@ describe.each(PACKAGES)('the package $name', ({ name, sdk }) => {
 
   test('contains no file of an earlier build', () => {
     expect(existsSync(installed(name, STALE_FILE))).toBe(false);
+  });
+
+  test('can be required on Node 22', async () => {
+    const program = `console.log(typeof require('${sdk}').connect, typeof require('${sdk}/testing').startHarness)`;
+    expect(await project.run(NODE_22, '--input-type=commonjs', '--eval', program)).toBe(
+      'function function\n',
+    );
   });
 
   test('refuses Node 20 in its SDK, and names the version that it needs', async () => {

@@ -55,12 +55,16 @@ test('connect refuses an old Node before it dials', async () => {
   Object.defineProperty(process.versions, 'node', { value: node });
   await expect(connected).rejects.toMatchObject({
     code: 'precondition',
-    message: 'AgentHub needs Node 24 or newer, and this is 20.19.0',
+    message: 'AgentHub needs Node 22.16 or a later 22, or Node 24 or newer, and this is 20.19.0',
   });
 });
 
-test('Node versions are compared as numbers', () => {
-  expect(() => checkNodeVersion('100.0.0')).not.toThrow();
+test.each(['22.16.0', '22.100.0', '24.0.0', '100.0.0'])('Node %s is accepted', (version) => {
+  expect(() => checkNodeVersion(version)).not.toThrow();
+});
+
+test.each(['20.19.0', '22.2.0', '22.15.1', '23.11.0'])('Node %s is refused', (version) => {
+  expect(() => checkNodeVersion(version)).toThrow(`this is ${version}`);
 });
 
 test('connect refuses a bare address instead of using the default one', async () => {

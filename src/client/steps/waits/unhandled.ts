@@ -5,6 +5,7 @@
  * would still get these errors. So the events are filtered before they reach a listener.
  */
 import { isError } from '../../../std/errors.ts';
+import { shared } from '../../brand.ts';
 
 const BRAND = Symbol.for('agenthub.unwinding');
 
@@ -12,11 +13,11 @@ interface Mark {
   wasUnhandled: boolean;
 }
 
-let isInstalled = false;
+const filter = shared('unwindingFilter', () => ({ isInstalled: false }));
 
 /** Marks an error whose rejections need no handler. */
 export function ignoreIfUnhandled<T>(error: T): T {
-  if (!isInstalled) install();
+  if (!filter.isInstalled) install();
   if (isError(error)) Reflect.defineProperty(error, BRAND, { value: { wasUnhandled: false } satisfies Mark });
   return error;
 }
@@ -31,7 +32,7 @@ function markOf(error: unknown): Mark | undefined {
 }
 
 function install(): void {
-  isInstalled = true;
+  filter.isInstalled = true;
   const ignored = new WeakSet<object>();
   const emit = process.emit.bind(process) as (...event: unknown[]) => boolean;
   process.emit = (...event: unknown[]): boolean => {

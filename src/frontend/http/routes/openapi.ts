@@ -1,4 +1,4 @@
-import { packageVersion } from '../../../std/system.ts';
+import { packageVersion } from '../../../std/files.ts';
 import type { App } from '../context.ts';
 import { EVENT_SCHEMAS } from '../documents/events.ts';
 
