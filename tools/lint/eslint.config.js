@@ -45,10 +45,11 @@ const PROCESS = ['env', 'argv', 'exit', 'exitCode', 'on', 'once', 'stdout', 'std
   message: 'Only composition roots may access the process: pass the value in.',
 }));
 
-const USING = {
-  selector: 'VariableDeclaration[kind=/using/]',
-  message: 'The SDK also runs on Node 22: use try and finally.',
-};
+/** What the types of packages/client allow, but Node 22 lacks. */
+const DISPOSAL = [
+  'VariableDeclaration[kind=/using/]',
+  'Identifier[name=/^((Async)?DisposableStack|SuppressedError)$/]',
+].map((selector) => ({ selector, message: 'The SDK also runs on Node 22: use try and finally.' }));
 
 /** Ways to turn a string into markup. The Content Security Policy blocks them at run time. */
 const RAW_HTML = [
@@ -129,7 +130,7 @@ export default ts.config(
   },
   {
     files: ['src/client/**/*.ts'],
-    rules: { 'no-restricted-syntax': ['error', USING] },
+    rules: { 'no-restricted-syntax': ['error', ...DISPOSAL] },
   },
   {
     files: ['{console,examples/chat/page}/src/**/*.{ts,tsx}'],

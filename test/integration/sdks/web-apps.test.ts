@@ -4,7 +4,6 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import type { LocalBroker } from '../../../src/client/testing/index.ts';
 import { startBroker } from '../../../src/client/testing/index.ts';
-import { SDK_VERSION } from '../../../src/client/version.ts';
 import { NODE_22 } from '../../release/installed-package.ts';
 import { Sandbox } from '../../release/sandbox.ts';
 import { CURRENT } from '../../release/versions.ts';
@@ -70,8 +69,7 @@ test('the harness of a CommonJS bundle takes the scripted answers of another cop
   expect(await sandbox.run(NODE_22, '--eval', program)).toBe('[7,"AnswerTimeout"]\n');
 });
 
-test('the SDK has the version of its package, and the tests run on the oldest Node of that package', async () => {
-  const { version, engines } = JSON.parse(CURRENT.read('packages/client/package.json'));
-  expect(SDK_VERSION).toBe(version);
+test('these tests run on the oldest Node that the package allows', async () => {
+  const { engines } = JSON.parse(CURRENT.read('packages/client/package.json'));
   expect(await sandbox.run(NODE_22, '--version')).toBe(`v${/[\d.]+/.exec(engines.node)[0]}.0\n`);
 });

@@ -43,6 +43,16 @@ function toolsOfHandler() {
     ['an argument of a helper', () => append(lines, 1), 'lines'],
     ['a local argument', (lines) => append(lines, total), undefined],
     ['an assigned parameter', () => next(total), undefined],
+    [
+      'a local variable in a joined declaration',
+      (items) => {
+        let size = items.length,
+          last;
+        while (size > 0) last = items[--size];
+        return last;
+      },
+      undefined,
+    ],
     ['a client', () => client.set('a', 1), undefined],
     ['a cache of the module', () => redis.set('a', 1), undefined],
     ['a bound function', next.bind(null), undefined],

@@ -41,6 +41,7 @@ cycle.cause = cycle;
 test.each<[string, unknown]>([
   ['outage', new DOMException('', 'TimeoutError')],
   ['outage', new APIConnectionError()],
+  ['outage', new (class extends Error {})('Request timed out.')],
   ['outage', new AggregateError([{ status: 400 }, { code: 'ECONNREFUSED' }])],
   ['hopeless', { errors: [{ status: 503 }], lastError: { status: 400 } }],
   ['other', new AggregateError([{ status: 400 }, new TypeError()])],
