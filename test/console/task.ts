@@ -1,4 +1,6 @@
 import { expect, test } from '@jest/globals';
+import axe from 'axe-core';
+import { defectsOf } from './support/defects.ts';
 import type { ConsoleFixture } from './support/fixture.ts';
 import { ask, stepwise } from './support/handlers.ts';
 import { confirm, expectText, expectTexts, named, press, visit } from './support/page.ts';
@@ -143,6 +145,78 @@ export function testTask(fixture: ConsoleFixture): void {
       output,
       /^OutputI suggest 40 euros.QuestionSend a voucher\?AnswerfalseAnswered by token:admin on .+Result/,
     );
+  });
+
+  test('output as parts reads as a transcript, keeps hostile text as text, and passes axe', async () => {
+    const { own } = fixture;
+    const hostile = '<img src=x onerror=alert(1)>\u202e';
+    const shown = '<img src=x onerror=alert(1)><U+202E>';
+    const url = `http://127.0.0.1:${fixture.brokers.near.embedded.privateHttpPort}/from-the-output`;
+    const call = (toolCallId: string, toolName: string, input: object): object => ({
+      type: 'tool-input-available',
+      toolCallId,
+      toolName,
+      input,
+    });
+    const found = '{"type":"tool-output-available","toolCallId":"a","output":{"id":12345678901234567890}}';
+    await own.work('support', async (_task, { emit, ask }) => {
+      for (const chunk of [
+        { type: 'start' },
+        { type: 'start-step' },
+        { type: 'reasoning-start', id: 'r' },
+        { type: 'reasoning-delta', id: 'r', delta: `Check the order. ${hostile}` },
+        { type: 'text-start', id: 't' },
+        'Let me ',
+        { type: 'source-url', sourceId: 's', title: hostile, url },
+        'look.',
+        { type: 'text-end', id: 't' },
+        call('a', 'findOrder', { order: 7 }),
+        { type: 'chunk-piece', text: found.slice(0, 30) },
+        { type: 'chunk-piece', text: found.slice(30), last: true },
+        call('b', hostile, {}),
+        { type: 'tool-output-error', toolCallId: 'b', errorText: hostile },
+        { type: 'file', mediaType: 'image/png', url },
+        { type: 'data-progress', data: { percent: 50 } },
+        { type: 'tool-output-error', toolCallId: 7 },
+        call('c', 'notify', {}),
+        call('d', 'refund', { euros: 40 }),
+        { type: 'tool-approval-question', toolCallId: 'd', key: 'd', reason: 'Above the limit' },
+      ])
+        await emit(chunk);
+      await ask({ type: 'tool-approval', tool: 'refund', toolCallId: 'd' }, { answer: { type: 'boolean' } });
+      await emit({ type: 'tool-output-denied', toolCallId: 'd' });
+      await emit('No refund.');
+      await emit({ type: 'finish' });
+      return 'No refund.';
+    });
+    const page = await fixture.open('task', await own.publish('support', 'order'));
+    const output = named(page, 'region', 'Output');
+    await expectText(output, 'Toolnotifypending', 'Toolrefundpending');
+    await output.getByText('Reasoning').click();
+    await press(output, 'No');
+
+    await expectTexts(output.locator('.entry'), [
+      `Reasoning Check the order. ${shown}`,
+      'Let me look.',
+      expect.stringContaining(`Source ${shown} · ${url}`),
+      'ToolfindOrdersucceededInput{\n  "order": 7\n}Result{\n  "id": 12345678901234567890\n}',
+      `Tool${shown}failedInput{}Error${shown}`,
+      expect.stringContaining(`File image/png · ${url}`),
+      expect.stringContaining('Data progress · {"percent":50}'),
+      '{\n  "type": "tool-output-error",\n  "toolCallId": 7\n}',
+      'ToolnotifyunfinishedInput{}',
+      'ToolrefunddeniedInput{\n  "euros": 40\n}Reason for approvalAbove the limit',
+      expect.stringMatching(/^Question/),
+      expect.stringMatching(/^Answerfalse/),
+      'No refund.',
+    ]);
+    await expectTexts(output.locator('details[open] > summary'), ['Reasoning ']);
+    await expectTexts(output.locator('[src], [href]'), []);
+    await page.evaluate(axe.source);
+    expect(await defectsOf(page)).toEqual([]);
+    await page.emulateMedia({ colorScheme: 'dark' });
+    await page.setViewportSize({ width: 390, height: 844 });
+    expect(await defectsOf(page)).toEqual([]);
   });
 
   test('the question of a sub-task is answered at its root, in a form for its schema', async () => {

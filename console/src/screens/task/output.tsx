@@ -1,10 +1,14 @@
 import type { ReactNode } from 'react';
+import { useMemo } from 'react';
 import { statusOf } from '../../api/request.ts';
 import type { Task } from '../../api/types.ts';
 import { ContentView } from '../../components/content.tsx';
 import { Notice } from '../../components/notice.tsx';
 import { taskHref } from '../../route.ts';
 import { questionKey, QuestionView } from './open-question.tsx';
+import { AsideView, ToolCallView } from './part-views.tsx';
+import type { Part } from './parts.ts';
+import { partsOf } from './parts.ts';
 import { Sender } from './people.tsx';
 import type { LiveTranscript } from './use-transcript.ts';
 import { UserText } from '../../components/user-text.tsx';
@@ -35,12 +39,17 @@ interface OutputProps {
 export function Output({ task, transcript }: OutputProps): ReactNode {
   const { entries, earlyInputs, end, isInterrupted, refusal } = transcript;
   const { error, question, subtaskQuestions = [] } = task;
+  const parts = useMemo(
+    () => partsOf(entries).flatMap((part, key) => (part ? [{ part, key }] : [])),
+    [entries],
+  );
+  const last = parts.at(-1)?.part;
   // Many handlers stream their answer and also return it.
-  const repeatsOutput = task.result?.text !== undefined && task.result.text === entries.at(-1)?.content.text;
+  const repeatsOutput =
+    last?.kind === 'output' && task.result?.text !== undefined && task.result.text === last.content.text;
   // The task document has the output in place of an empty result. The event `end` does not.
   const isOnlyOutput = end !== undefined && !end.incomplete && end.result === undefined;
-  const result =
-    isOnlyOutput || (repeatsOutput && entries.at(-1)?.kind === 'output') ? undefined : task.result;
+  const result = isOnlyOutput || repeatsOutput ? undefined : task.result;
   // The events may be ahead of the task's document or behind it, so the open question comes from the document alone.
   const openEntry = entries.findLast(
     ({ kind, openedNumber, content }) =>
@@ -48,18 +57,13 @@ export function Output({ task, transcript }: OutputProps): ReactNode {
       kind === 'question' &&
       (openedNumber === undefined ? content.at === question.at : openedNumber === question.openedNumber),
   );
-  const shown = entries.slice(-MAX_ENTRIES).filter((entry) => entry !== openEntry);
-  const isEmpty =
-    entries.length + subtaskQuestions.length === 0 && !question && !result && error === undefined;
+  const shown = parts.slice(-MAX_ENTRIES).filter(({ part }) => part !== openEntry);
+  const isEmpty = parts.length + subtaskQuestions.length === 0 && !question && !result && error === undefined;
   return (
     <div className="output" data-streaming={task.state === 'running'}>
-      {entries.length > MAX_ENTRIES && <small>Only the last {MAX_ENTRIES} parts are shown.</small>}
-      {shown.map(({ kind, content }, index) => (
-        <div key={index} className="entry" data-kind={kind}>
-          {LABELS[kind] && <small>{LABELS[kind]}</small>}
-          {NOTES[kind] ? <p>{NOTES[kind]}</p> : <ContentView content={content} />}
-          <Sender {...content} />
-        </div>
+      {parts.length > MAX_ENTRIES && <small>Only the last {MAX_ENTRIES} parts are shown.</small>}
+      {shown.map(({ part, key }) => (
+        <PartView key={key} part={part} hasEnded={end !== undefined} />
       ))}
       {question && (
         <QuestionView key={questionKey(task)} task={task} question={question} label={LABELS.question} />
@@ -106,6 +110,19 @@ export function Output({ task, transcript }: OutputProps): ReactNode {
       {refusal && (isEmpty || statusOf(refusal) !== 404) && (
         <p className="muted">The output is not available: {visibleText(refusal.message)}</p>
       )}
+    </div>
+  );
+}
+
+function PartView({ part, hasEnded }: { readonly part: Part; readonly hasEnded: boolean }): ReactNode {
+  if (part.kind === 'tool') return <ToolCallView call={part.call} hasEnded={hasEnded} />;
+  if (part.kind === 'aside') return <AsideView {...part} />;
+  const { kind, content } = part;
+  return (
+    <div className="entry" data-kind={kind}>
+      {LABELS[kind] && <small>{LABELS[kind]}</small>}
+      {NOTES[kind] ? <p>{NOTES[kind]}</p> : <ContentView content={content} />}
+      <Sender {...content} />
     </div>
   );
 }

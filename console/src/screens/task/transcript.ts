@@ -1,4 +1,5 @@
 import type { EventContent, TaskEvent } from '../../api/types.ts';
+import { hasParts } from './part-chunks.ts';
 import type { TaskStep } from './steps.ts';
 import { applyToSteps } from './steps.ts';
 
@@ -8,6 +9,8 @@ export interface Entry {
   readonly content: EventContent;
   /** Identifies a question that several events may show. */
   readonly openedNumber?: number | undefined;
+  /** The step that has emitted the output. */
+  readonly step?: string | undefined;
 }
 
 type EventOf<Name> = Extract<TaskEvent, { name: Name }>;
@@ -106,18 +109,20 @@ function discardOutput(entries: Entry[]): void {
   entries.push(...later.filter(({ kind }) => kind !== 'output'));
 }
 
-function applyToEntries(entries: Entry[], { name, data }: TaskEvent): void {
+function addOutput(entries: Entry[], chunk: EventOf<'output'>['data']): void {
+  const { text, step } = chunk;
   const last = entries.at(-1);
+  const earlier = last?.kind === 'output' ? last.content.text : undefined;
+  // In output as parts, each step continues its own block of text.
+  if (text !== undefined && earlier !== undefined && (last?.step === step || !hasParts(entries)))
+    entries[entries.length - 1] = { kind: 'output', content: { text: earlier + text }, step };
+  else entries.push({ kind: 'output', content: chunk, step });
+}
+
+function applyToEntries(entries: Entry[], { name, data }: TaskEvent): void {
   // A new attempt replaces the output since the last question, and repeats that of its finished steps.
   if (name === 'attempt') discardOutput(entries);
   else if (name === 'question') addQuestion(entries, data);
   else if (name === 'input') entries.push({ kind: kindOfInput(entries, data), content: data });
-  else if (
-    name === 'output' &&
-    data.text !== undefined &&
-    last?.kind === name &&
-    last.content.text !== undefined
-  )
-    entries[entries.length - 1] = { kind: name, content: { text: last.content.text + data.text } };
-  else if (name === 'output') entries.push({ kind: name, content: data });
+  else if (name === 'output') addOutput(entries, data);
 }
