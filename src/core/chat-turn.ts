@@ -8,3 +8,6 @@ export const USER_HEADER = 'user';
 
 /** Has the user's id, and is only on turns. The routes of release 0.3.0 set no header. */
 export const CHAT_USER_HEADER = 'agenthub-chat-user';
+
+/** Has the chat's id, on the turns of a route with the option `parts`. */
+export const CHAT_ID_HEADER = 'agenthub-chat-id';

@@ -5,8 +5,8 @@ import { fromJson } from '@bufbuild/protobuf';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import { readUIMessageStream } from 'ai';
 import { chatHandler } from '../../src/client/chat/index.ts';
-import { serverSentEvent } from '../../src/client/chat/parts.ts';
-import { Reply } from '../../src/client/chat/reply.ts';
+import { serverSentEvent } from '../../src/client/chat/http.ts';
+import { TextReply } from '../../src/client/chat/text-reply.ts';
 import { parsePost } from '../../src/client/chat/request.ts';
 import { streamEventOf } from '../../src/client/events/stream-event.ts';
 import type { Hub } from '../../src/client/index.ts';
@@ -22,7 +22,7 @@ const VECTORS = JSON.parse(readFileSync(join(import.meta.dirname, 'chat/vectors.
 
 /** The chunks of a whole response, as a browser decodes them. */
 function chunksFor(events) {
-  const reply = new Reply('T', ({ error }) => `shown: ${error}`);
+  const reply = new TextReply('T', ({ error }) => `shown: ${error}`);
   const chunks = reply.start();
   for (const [index, json] of events.entries()) {
     if (json.decide) chunks.push(...reply.decide(json.decide.question, json.decide.approved));

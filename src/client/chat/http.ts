@@ -1,8 +1,7 @@
 /** Reads the bodies of requests, and writes the UI message stream. */
 import type { Timer } from '../../std/clock.ts';
 import { systemClock } from '../../std/system.ts';
-import type { Chunk } from './parts.ts';
-import { serverSentEvent } from './parts.ts';
+import type { Chunk } from './parts/message.ts';
 import { Refusal } from './request.ts';
 
 /** Proxies close a response that is silent for longer, as while a task waits for a worker. */
@@ -47,6 +46,11 @@ export function emptyResponse(): Response {
 export function refusalResponse({ status, message }: Refusal): Response {
   const headers = { 'content-type': 'text/plain; charset=utf-8', 'cache-control': 'no-store' };
   return new Response(message, { status, headers });
+}
+
+/** A chunk as a server-sent event. */
+export function serverSentEvent(chunk: Chunk): string {
+  return `data: ${JSON.stringify(chunk)}\n\n`;
 }
 
 /** Streams the chunks. Their signal is aborted when the browser leaves. */

@@ -1,11 +1,10 @@
 /** Follows the events of a turn for one response. */
 import type { QuestionEvent, StreamEvent, SubtaskQuestionEvent } from '../events/stream-event.ts';
-import { answerFor } from './decision.ts';
-import type { Chunk } from './parts.ts';
-import { toolCallIn } from './parts.ts';
+import type { Decision } from './decision.ts';
+import { answerFor, toolCallIn } from './decision.ts';
+import type { Chunk } from './parts/message.ts';
 import type { Reply } from './reply.ts';
 import { NOT_STORED } from './reply.ts';
-import type { Decision } from './request.ts';
 import type { ChatTasks } from './tasks.ts';
 
 /** The turn that a response is about. */
@@ -17,19 +16,23 @@ export interface Reading {
   readonly user?: string;
   /** Set if a page resumes a turn that has ended. */
   readonly hasEnded?: boolean;
+  /** Set if a page resumes a turn that asks: the event number of the question. */
+  readonly question?: number | undefined;
 }
 
 /** Yields the chunks of a turn until it ends or needs an approval, and passes the user's decisions to the task. */
 export async function* relay(
   tasks: ChatTasks,
-  { taskId, decisions, user, hasEnded = false }: Reading,
+  { taskId, decisions, user, hasEnded = false, question = 0 }: Reading,
   reply: Reply,
   signal: AbortSignal,
 ): AsyncGenerator<Chunk[], undefined> {
   // The page gets the events that it has seen as one update, so that its text does not flicker.
-  const seen = hasEnded ? Infinity : [...(decisions?.keys() ?? [])].reduce((a, b) => Math.max(a, b), 0);
+  const seen = hasEnded
+    ? Infinity
+    : [...(decisions?.keys() ?? [])].reduce((a, b) => Math.max(a, b), question);
   // A start clears the page's answer, so it waits for an event if the broker may have forgotten the task.
-  let hasStarted = !hasEnded && decisions === undefined;
+  let hasStarted = seen === 0 && decisions === undefined;
   let isFirst = true;
   if (hasStarted) yield reply.start();
 
@@ -59,6 +62,23 @@ export async function* relay(
     if (isLast) break;
   }
   yield reply.finish();
+}
+
+/** Applies the events of a turn to a reply that no page gets, up to the end or to the event that `isLast` accepts. */
+export async function readReply(
+  tasks: ChatTasks,
+  taskId: string,
+  reply: Reply,
+  signal: AbortSignal,
+  isLast: (event: StreamEvent) => boolean = () => false,
+): Promise<void> {
+  for await (const event of tasks.events(taskId, signal)) {
+    if (isLast(event)) return;
+    const isApproval = asksForApproval(event) && (await tasks.isAnswerer(taskId, event));
+    reply.add(event, isApproval);
+    if (isApproval && event.kind === 'subtaskQuestion')
+      reply.decide(event.number, await tasks.decisionOn(event, signal));
+  }
 }
 
 function asksForApproval(event: StreamEvent): event is QuestionEvent | SubtaskQuestionEvent {

@@ -1,26 +1,19 @@
 /** Validates the requests of `useChat`, and derives the ids of their tasks. Pure. */
 import { TURN_ID } from '../../core/chat-turn.ts';
 import { idOf } from '../workers/subtask-ids.ts';
+import type { Decision } from './decision.ts';
+import { decisionOf } from './decision.ts';
+import type { Part, UiMessage } from './parts/message.ts';
+import { defined, hasOutcome, isObject, isTool } from './parts/message.ts';
+import { NO_SUCH_ANSWER } from './reply.ts';
+import type { Turn } from './turn.ts';
+import { textOf, turnOf } from './turn.ts';
 
 /** A valid id of a chat. */
 export const CHAT_ID = /^[\w-]{1,128}$/;
-const EVENT_NUMBER = /^[1-9]\d{0,8}$/;
-
-/** A message of a conversation, in the form that most model APIs accept. */
-export interface Message {
-  readonly role: 'user' | 'assistant';
-  readonly content: string;
-}
-
-/** A message of the user that needs an answer. Everything except `user` comes from the browser. */
-export interface Turn {
-  readonly user: string;
-  readonly chatId: string;
-  /** The text of the new message. */
-  readonly text: string;
-  /** The texts of the user and the assistant so far, ending with the new message. */
-  readonly messages: readonly Message[];
-}
+const APPROVAL_ID = /^(chat-[0-9a-f]{32}-[0-9a-f]{32}):([1-9]\d{0,8})$/;
+/** A worker must not read its own files for a browser. */
+const FILE_URL = /^(data|https?):/i;
 
 /** A request to start a turn. */
 export interface NewTurn {
@@ -29,18 +22,23 @@ export interface NewTurn {
   /** For an edit: an unused id, because an earlier version of the message may have had the same text. */
   readonly unusedId: string | undefined;
   readonly conversation: string;
+  /** Whether it is an edit or a regeneration, which never waits for the turn that it replaces. */
+  readonly replaces: boolean;
   readonly turn: Turn;
 }
 
-/** Whether a tool call is approved. It is an object only if there is a reason. */
-export type Decision = boolean | { readonly approved: boolean; readonly reason: string };
-
-/** A request to continue a turn. */
+/** A request to continue an answer. */
 export interface Continuation {
   readonly kind: 'continue';
-  readonly taskId: string;
+  /** Undefined if the answer has an id of the app, and no decision. */
+  readonly taskId: string | undefined;
   /** Whether the user has approved, by the event number of the question. */
   readonly decisions: ReadonlyMap<number, Decision>;
+  readonly conversation: string;
+  /** The page's copy of the answer. */
+  readonly shown: UiMessage;
+  /** Has the messages before the answer. */
+  readonly turn: Turn;
 }
 
 /** An error response. The user may see its message. */
@@ -54,12 +52,6 @@ export class Refusal extends Error {
 }
 
 type Fields = Readonly<Record<string, unknown>>;
-
-interface UiMessage {
-  readonly id: string;
-  readonly role: string;
-  readonly parts: readonly Fields[];
-}
 
 /** The context id and the serial key of a chat's tasks. No user can name the conversation of another one. */
 export function conversationOf(user: string, chatId: unknown): string {
@@ -79,46 +71,66 @@ export function approvalIdOf(taskId: string, question: number): string {
 }
 
 /**
- * Reads the JSON body of a POST. `nonce` is a random text.
+ * Reads the JSON body of a POST.
  *
+ * @param nonce a random text
+ * @param hasParts whether the route has the option `parts`
  * @throws Refusal
  */
-export function parsePost(user: string, body: unknown, nonce: string): NewTurn | Continuation {
-  if (!isObject(body)) throw new Refusal(400, 'The body must be a JSON object.');
-  const conversation = conversationOf(user, body['id']);
-  const trigger = body['trigger'] ?? 'submit-message';
+export function parsePost(
+  user: string,
+  given: unknown,
+  nonce: string,
+  hasParts = false,
+): NewTurn | Continuation {
+  if (!isObject(given)) throw new Refusal(400, 'The body must be a JSON object.');
+  const conversation = conversationOf(user, given['id']);
+  const trigger = given['trigger'] ?? 'submit-message';
   if (trigger !== 'submit-message' && trigger !== 'regenerate-message')
     throw new Refusal(400, '"trigger" must be "submit-message" or "regenerate-message".');
-  const messageId = body['messageId'] ?? '';
+  const messageId = given['messageId'] ?? '';
   if (typeof messageId !== 'string') throw new Refusal(400, '"messageId" must be text.');
-  const messages = messagesIn(body['messages']);
-  const last = messages.at(-1)!;
+  const isRegeneration = trigger === 'regenerate-message';
+  const { messages, body } = splitBody(given, hasParts && isRegeneration);
+  const turnWith = (some: UiMessage[]): Turn =>
+    turnOf({ user, chatId: given['id'] as string, uiMessages: some.flatMap(cleaned), body });
+  const last = messages.at(-1);
   const named = messages.findLast(({ id }) => id === messageId);
 
-  if (trigger === 'submit-message') {
-    const continued = named?.role === 'assistant' ? named : last;
-    if (continued.role === 'assistant') return continuationOf(conversation, continued);
+  const shown = named?.role === 'assistant' ? named : last;
+  if (!isRegeneration && shown?.role === 'assistant') {
+    const turn = turnWith(messages.slice(0, messages.lastIndexOf(shown)));
+    return { kind: 'continue', ...decisionsIn(conversation, shown, hasParts), conversation, shown, turn };
   }
-  const text = newTextOf(last);
+  const content = last ? contentOf(last, hasParts) : '';
   // A replaced answer is no longer among the messages, and its id identifies the regeneration. Without that id, a
   // repeated request can't be told from the next regeneration.
   const replaced = messageId !== '' && named === undefined ? messageId : nonce;
-  const version = trigger === 'regenerate-message' ? replaced : '';
-  const turn = { user, chatId: body['id'] as string, text, messages: messages.flatMap(plainMessageOf) };
-  const taskIdOf = (each: string): string => `${conversation}-${idOf([last.id, text, each])}`;
-  const unusedId = messageId === last.id ? taskIdOf(nonce) : undefined;
-  return { kind: 'new', taskId: taskIdOf(version), unusedId, conversation, turn };
+  const taskIdOf = (version: string): string => `${conversation}-${idOf([last?.id ?? '', content, version])}`;
+  const isEdit = messageId === last?.id;
+  return {
+    kind: 'new',
+    taskId: taskIdOf(isRegeneration ? replaced : ''),
+    unusedId: isEdit ? taskIdOf(nonce) : undefined,
+    conversation,
+    replaces: isEdit || isRegeneration,
+    turn: turnWith(messages),
+  };
 }
 
-function messagesIn(value: unknown): UiMessage[] {
-  if (!Array.isArray(value) || value.length === 0)
+/** An app that stores its chats sends only the newest message, and for a regeneration maybe none. */
+function splitBody(given: Fields, mayBeEmpty: boolean): { messages: UiMessage[]; body: Fields } {
+  const name = given['messages'] == null && isObject(given['message']) ? 'message' : 'messages';
+  const list = name === 'message' ? [given[name]] : (given[name] ?? []);
+  if (!Array.isArray(list) || (list.length === 0 && !mayBeEmpty))
     throw new Refusal(400, '"messages" must be a list with at least one message.');
-  return value.map((message: unknown, index) => {
-    const { id, role, parts } = isObject(message) ? message : ({} as Fields);
+  const messages = list.map((message: unknown, index) => {
+    const { id, role, parts, metadata } = isObject(message) ? message : ({} as Fields);
     if (typeof id === 'string' && id !== '' && typeof role === 'string' && isParts(parts))
-      return { id, role, parts };
+      return defined<UiMessage>({ id, role, metadata, parts: parts.map(typed) });
     throw new Refusal(400, `Message ${index + 1} must have an "id", a "role" and valid "parts".`);
   });
+  return { messages, body: defined({ ...given, [name]: undefined }) };
 }
 
 function isParts(value: unknown): value is Fields[] {
@@ -127,50 +139,79 @@ function isParts(value: unknown): value is Fields[] {
   return Array.isArray(value) && value.every(isPart);
 }
 
-function newTextOf(message: UiMessage): string {
+function typed(part: Fields): Fields {
+  return typeof part['type'] === 'string' ? part : { ...part, type: '' };
+}
+
+/** Validates the new message, and returns a text that differs for other content. */
+function contentOf(message: UiMessage, hasParts: boolean): string {
   if (message.role !== 'user') throw new Refusal(400, 'The last message must be from the user.');
-  if (message.parts.some((part) => part['type'] !== 'text'))
-    throw new Refusal(400, 'A message can contain only text.');
-  const text = textOf(message);
-  if (text === '') throw new Refusal(400, 'The message is empty.');
-  return text;
+  const others = message.parts.filter(({ type }) => type !== 'text');
+  if (others.length > 0 && !hasParts) throw new Refusal(400, 'A message can contain only text.');
+  if (!others.every(isOfUser))
+    throw new Refusal(400, 'A message can contain only text, data, and files with a data or HTTP URL.');
+  const names = others.map(({ type, id, url }) => idOf([type, asText(id), asText(url)]));
+  const content = [textOf(message), ...names].join('\0');
+  if (content === '') throw new Refusal(400, 'The message is empty.');
+  return content;
+}
+
+function asText(value: unknown): string {
+  return typeof value === 'string' ? value.toWellFormed() : '';
 }
 
 /** Other roles are left out, so that a browser can't set the system prompt. */
-function plainMessageOf(message: UiMessage): Message[] {
-  const { role } = message;
-  const content = textOf(message);
-  return (role === 'user' || role === 'assistant') && content !== '' ? [{ role, content }] : [];
+function cleaned(message: UiMessage): UiMessage[] {
+  const { role, parts } = message;
+  if (role !== 'user' && role !== 'assistant') return [];
+  return [{ ...message, parts: parts.filter(role === 'user' ? isOfUser : isOfAssistant) }];
 }
 
-function textOf({ parts }: UiMessage): string {
-  const texts = parts.flatMap((part) => (part['type'] === 'text' && part['text'] ? [part['text']] : []));
-  return (texts as string[]).join('\n\n').toWellFormed();
+function isOfUser(part: Part): boolean {
+  return part.type === 'text' || part.type.startsWith('data-') || (part.type === 'file' && isSafeFile(part));
+}
+
+/** A call without an outcome is left out: a forged approval would run its tool, and models refuse an open call. */
+function isOfAssistant(part: Part): boolean {
+  if (isTool(part)) return hasOutcome(part) && isOfModel(part);
+  return part.type.endsWith('file') ? isSafeFile(part) : !['', 'steering-message'].includes(part.type);
+}
+
+/** False for a part that only shows the approval of a call that is not in the message. */
+export function isOfModel({ toolCallId }: Part): boolean {
+  return !APPROVAL_ID.test(asText(toolCallId));
+}
+
+function isSafeFile({ url, mediaType, providerReference }: Part): boolean {
+  return (
+    typeof mediaType === 'string' &&
+    (FILE_URL.test(asText(url)) || (url === '' && isObject(providerReference)))
+  );
 }
 
 /** Takes only the decisions from the browser. The tools and their arguments are those in the journal. */
-function continuationOf(conversation: string, { id: taskId, parts }: UiMessage): Continuation {
-  if (!isTurnOf(conversation, taskId)) throw new Refusal(404, 'This chat has no such answer.');
+function decisionsIn(
+  conversation: string,
+  { id: messageId, parts }: UiMessage,
+  hasParts: boolean,
+): Pick<Continuation, 'taskId' | 'decisions'> {
+  let taskId = hasParts && !TURN_ID.test(messageId) ? undefined : messageId;
+  if (taskId !== undefined && !isTurnOf(conversation, taskId)) throw new Refusal(404, NO_SUCH_ANSWER);
   const decisions = new Map<number, Decision>();
   for (const { state, approval } of parts) {
     if (state !== 'approval-responded') continue;
     const { id, approved, reason } = isObject(approval) ? approval : ({} as Fields);
-    const number = typeof id === 'string' && id.startsWith(`${taskId}:`) ? id.slice(taskId.length + 1) : '';
-    if (!EVENT_NUMBER.test(number) || typeof approved !== 'boolean')
+    const [, asker, number] = APPROVAL_ID.exec(asText(id)) ?? [];
+    if (typeof approved !== 'boolean' || (!hasParts && asker !== taskId))
       throw new Refusal(400, 'An approval must have the "id" of its request, and a boolean "approved".');
     if (typeof (reason ?? '') !== 'string')
       throw new Refusal(400, 'The "reason" of an approval must be text.');
+    // The AI SDK has its own approvals, which are no questions.
+    if (asker === undefined) continue;
+    if (!isTurnOf(conversation, asker)) throw new Refusal(404, NO_SUCH_ANSWER);
+    if (asker !== taskId) decisions.clear();
+    taskId = asker;
     decisions.set(Number(number), decisionOf(approved, reason));
   }
-  return { kind: 'continue', taskId, decisions };
-}
-
-/** An empty reason counts as none. */
-export function decisionOf(approved: boolean, reason: unknown): Decision {
-  return typeof reason === 'string' && reason !== '' ? { approved, reason: reason.toWellFormed() } : approved;
-}
-
-/** Whether the value is a JSON object. */
-export function isObject(value: unknown): value is Fields {
-  return typeof value === 'object' && value !== null && !Array.isArray(value);
+  return { taskId, decisions };
 }

@@ -1,30 +1,24 @@
 /** The calls to the broker that start, find and stop the turns of a chat. */
-import { CHAT_USER_HEADER, USER_HEADER } from '../../core/chat-turn.ts';
 import { HubError, unless } from '../../std/errors.ts';
 import { Broker } from '../../wire/gen/agenthub/v1/broker_pb.ts';
-import { checkHeaders } from '../checks.ts';
 import type { QuestionTerms, SubtaskQuestionEvent } from '../events/stream-event.ts';
 import type { Hub } from '../hub.ts';
-import type { Payload, TaskInput } from '../messages.ts';
+import type { TaskInput } from '../messages.ts';
+import type { TaskInfo } from '../queries/task-query.ts';
+import type { Decision } from './decision.ts';
 import { decisionIn, recordedName } from './decision.ts';
-import type { Decision, NewTurn } from './request.ts';
+import type { NewTurn } from './request.ts';
 import { isTurnOf } from './request.ts';
 
-/** The fields of a turn's task that a back end can't choose. */
-export const RESERVED_FIELDS = [
-  'to',
-  'capability',
-  'id',
-  'payload',
-  'contextId',
-  'serialKey',
-  'ifBusy',
-  'retain',
-  'repeat',
-] as const;
-
-/** Further fields of each turn's task, such as `budget` or `maxAttempts`. */
-export type TurnFields = Omit<TaskInput, (typeof RESERVED_FIELDS)[number]>;
+/** The latest turn of a chat. */
+export interface LatestTurn {
+  readonly taskId: string;
+  readonly hasEnded: boolean;
+  /** The event number of its open question. */
+  readonly question?: number | undefined;
+  /** Only for an ended turn. */
+  readonly headers?: Readonly<Record<string, string>>;
+}
 
 /** The tasks of the chats in one mailbox. All state is at the broker, so any replica of a back end can serve any chat. */
 export class ChatTasks {
@@ -36,15 +30,15 @@ export class ChatTasks {
     this.mailbox = mailbox;
   }
 
-  /** Publishes a turn, which cancels the unfinished turns of its chat, and returns its id. A repeated one is dropped. */
-  async start(turn: NewTurn, payload: Payload, fields: TurnFields): Promise<string> {
-    const { taskId, unusedId, conversation } = turn;
-    const keys = { contextId: conversation, serialKey: conversation, ifBusy: 'interrupt' } as const;
-    // As in the id of the conversation.
-    const user = turn.turn.user.toWellFormed();
-    checkHeaders(fields.headers, 'task.headers');
-    const headers = { [USER_HEADER]: user, ...fields.headers, [CHAT_USER_HEADER]: user };
-    const task = { requester: '', ...fields, ...keys, headers, to: this.mailbox, payload, retain: true };
+  /** Publishes a turn, and returns its id. A repeated one is dropped. */
+  async publish({ taskId, unusedId, conversation }: NewTurn, fields: TaskInput): Promise<string> {
+    const task = {
+      ...fields,
+      to: this.mailbox,
+      contextId: conversation,
+      serialKey: conversation,
+      retain: true,
+    };
     const { duplicate } = await this.hub.publish({ ...task, id: taskId });
     if (unusedId === undefined || duplicate !== true) return taskId;
     // An edit is a repeated request only if no other turn has followed.
@@ -55,35 +49,49 @@ export class ChatTasks {
   }
 
   /** The latest turn; undefined if there is none, or if it has ended and the history is off. */
-  async latest(conversation: string): Promise<{ taskId: string; hasEnded: boolean } | undefined> {
-    const unfinished = (await this.unfinished(conversation)).at(-1);
-    const taskId = unfinished ?? (await this.lastEnded(conversation));
-    return taskId === undefined ? undefined : { taskId, hasEnded: unfinished === undefined };
+  async latest(conversation: string): Promise<LatestTurn | undefined> {
+    return (await this.lastUnfinished(conversation)) ?? this.lastEnded(conversation);
   }
 
-  /** The ids of the unfinished turns, oldest first. */
-  private async unfinished(conversation: string): Promise<string[]> {
+  /** The latest of the unfinished turns. */
+  async lastUnfinished(conversation: string): Promise<LatestTurn | undefined> {
+    const [task] = await this.unfinished(conversation);
+    return task && { taskId: task.id, hasEnded: false, question: task.question?.number };
+  }
+
+  /** The unfinished turns, newest first. */
+  private async unfinished(conversation: string): Promise<TaskInfo[]> {
     const states = ['queued', 'delayed', 'running', 'suspended'] as const;
     const tasks = this.hub.listTasks({ mailbox: this.mailbox, contextId: conversation, states });
     const turns = (await Array.fromAsync(tasks)).filter(({ id }) => isTurnOf(conversation, id));
-    return turns.sort((a, b) => a.acceptedAtMs - b.acceptedAtMs).map(({ id }) => id);
+    return turns.sort((a, b) => a.acceptedAtMs - b.acceptedAtMs).reverse();
   }
 
-  private async lastEnded(conversation: string): Promise<string | undefined> {
+  private async lastEnded(conversation: string): Promise<LatestTurn | undefined> {
     const filters = { mailbox: this.mailbox, contextId: conversation, idPrefix: conversation, pageSize: 1 };
     try {
       for await (const { task } of this.hub.search(filters))
-        if (isTurnOf(conversation, task.id)) return task.id;
+        if (isTurnOf(conversation, task.id))
+          return { taskId: task.id, hasEnded: true, headers: task.headers };
     } catch (error) {
       if (!hasCode(error, 'precondition')) throw error;
     }
     return undefined;
   }
 
-  /** Cancels the unfinished turns. */
+  /** Cancels the unfinished turns. The newest comes first, or it would start when the one before it ends. */
   async stop(conversation: string): Promise<void> {
-    for (const id of await this.unfinished(conversation))
-      await this.hub.cancel({ mailbox: this.mailbox, id });
+    for (const { id } of await this.unfinished(conversation)) await this.cancel(id);
+  }
+
+  /** Cancels one turn. */
+  async cancel(id: string): Promise<void> {
+    await this.hub.cancel({ mailbox: this.mailbox, id });
+  }
+
+  /** What the broker knows about a turn. */
+  get(id: string): Promise<TaskInfo | undefined> {
+    return this.hub.getTask({ mailbox: this.mailbox, id, includeHistory: true });
   }
 
   /** The events of a turn, from the first one. */

@@ -2,7 +2,7 @@
 import { hash } from 'node:crypto';
 import type { ElicitRequestFormParams } from '@modelcontextprotocol/server';
 import { z } from 'zod';
-import { toolCallIn } from '../../../client/chat/parts.ts';
+import { toolCallIn } from '../../../client/chat/decision.ts';
 import type { OpenQuestion } from '../../../client/index.ts';
 import { stringifyJson } from '../../../client/values/json.ts';
 import { invalid } from '../../../std/errors.ts';

@@ -1,9 +1,6 @@
-/** The parts of an assistant's message, and the chunks of the UI message stream that describe them. Pure. */
-import type { Content } from '../values/content.ts';
-import { isObject } from './request.ts';
-
-/** An event of the AI SDK's UI message stream. */
-export type Chunk = { readonly type: string } & Readonly<Record<string, unknown>>;
+/** The parts of a message that has only text and approvals, and the chunks that describe them. Pure. */
+import type { ToolCall } from './decision.ts';
+import type { Chunk } from './parts/message.ts';
 
 /** The text of one outermost step, or consecutive text outside steps. */
 export interface TextPart {
@@ -16,14 +13,6 @@ export interface TextPart {
   isFinal: boolean;
 }
 
-/** The question with which a handler asks whether it may call a tool. */
-export interface ToolCall {
-  readonly tool: string;
-  /** The key of the tool's step. */
-  readonly key: string;
-  readonly input: unknown;
-}
-
 /** A tool call that needs an approval. */
 export interface ToolPart {
   readonly kind: 'tool';
@@ -34,33 +23,6 @@ export interface ToolPart {
   state: 'requested' | 'approved' | 'denied' | 'succeeded' | 'failed';
   /** The reason that came with the decision. */
   reason?: string;
-}
-
-/** The tool call that a question wants approved; undefined for any other question. */
-export function toolCallIn(question: Content): ToolCall | undefined {
-  let value: unknown;
-  try {
-    value = question.kind === 'json' ? JSON.parse(question.text(), exactNumber) : undefined;
-  } catch {
-    return undefined;
-  }
-  if (!isObject(value) || value['type'] !== 'tool-approval') return undefined;
-  const { tool, toolCallId: key, arguments: input = {} } = value;
-  return typeof tool === 'string' && typeof key === 'string' ? { tool, key, input } : undefined;
-}
-
-/** A number that a browser would round becomes a string. */
-function exactNumber(_key: string, value: unknown, { source = '' }: { source?: string } = {}): unknown {
-  if (typeof value !== 'number') return value;
-  const isExact = /[.e]/i.test(source)
-    ? digitsOf(source) === digitsOf(String(value))
-    : Number.isSafeInteger(value);
-  return isExact ? value : source;
-}
-
-/** The significant digits of a number. */
-function digitsOf(number: string): string | undefined {
-  return /[1-9](\d*[1-9])?/.exec(number.replaceAll(/\.|e.*/gi, ''))?.[0];
 }
 
 /** The chunks that create a part in its current state. */
@@ -98,9 +60,4 @@ export function outcomeChunks({ id: toolCallId, state }: ToolPart): Chunk[] {
   if (state === 'denied') return [{ type: 'tool-output-denied', toolCallId }];
   if (state === 'succeeded') return [{ type: 'tool-output-available', toolCallId, output: null }];
   return state === 'failed' ? [{ type: 'tool-output-error', toolCallId, errorText }] : [];
-}
-
-/** A chunk as a server-sent event. */
-export function serverSentEvent(chunk: Chunk): string {
-  return `data: ${JSON.stringify(chunk)}\n\n`;
 }

@@ -1,0 +1,118 @@
+/** Gives an app the finished message of each turn, whether or not a browser is connected. */
+import { CHAT_ID_HEADER, CHAT_USER_HEADER, TURN_ID } from '../../core/chat-turn.ts';
+import { checkHandler } from '../checks.ts';
+import type { StreamEvent } from '../events/stream-event.ts';
+import { PermanentError } from '../failures.ts';
+import type { Hub } from '../hub.ts';
+import type { TaskContext } from '../job.ts';
+import { checkContext } from '../job.ts';
+import type { ReceivedTask } from '../messages.ts';
+import { Body } from '../messages.ts';
+import type { RunningStep } from '../steps/context.ts';
+import { Upload } from '../transfers/upload.ts';
+import { Content } from '../values/content.ts';
+import { outputOf } from '../values/payload.ts';
+import { runHandler } from '../workers/generator-handler.ts';
+import type { Handler } from '../workers/worker.ts';
+import { ChatNotes, headersOf } from './notes.ts';
+import type { UiMessage } from './parts/message.ts';
+import type { TurnEnd } from './parts/parts-reply.ts';
+import { PartsReply } from './parts/parts-reply.ts';
+import { readReply } from './relay.ts';
+import { textOfResult } from './reply.ts';
+import { ChatTasks } from './tasks.ts';
+
+/**
+ * An ended turn.
+ *
+ * @typeParam Ui the type of the page's messages, such as the AI SDK's `UIMessage`
+ */
+export interface FinishedTurn<Ui = UiMessage> {
+  readonly user: string;
+  readonly chatId: string;
+  /** The answer as the page has it. A turn that continues after a tool in the browser has the same message id again. */
+  readonly message: Ui;
+  /** Unless it is `succeeded`, the message is partial. */
+  readonly state: TurnEnd;
+  readonly finishReason: string | undefined;
+}
+
+/** Marks the cleanup that finishes a stopped or failed turn. */
+const CLEANUP_HEADER = 'agenthub-chat-cleanup';
+/** The output before the first of these steps is the whole answer. */
+const [ANSWERED, ON_FINISH] = ['answered', 'on-finish'];
+
+/**
+ * Wraps the handler of a chat whose route has the option `parts`. `onFinish` runs as a step before the turn succeeds, so
+ * the next turn finds what it has saved. For a turn that is stopped or fails with a partial answer, it runs in a cleanup.
+ *
+ * @throws HubError `invalid`, naming the argument.
+ */
+export function withOnFinish<Ui = UiMessage>(
+  hub: Hub,
+  handler: Handler,
+  onFinish: (turn: FinishedTurn<Ui>, step: RunningStep) => unknown,
+): Handler {
+  checkHandler(handler, 'handler');
+  checkHandler(onFinish, 'onFinish');
+
+  async function report({ headers }: ReceivedTask, reply: PartsReply, step: RunningStep): Promise<void> {
+    const [user, chatId] = [headers[CHAT_USER_HEADER]!, headers[CHAT_ID_HEADER]!];
+    const { message, end, finishReason } = reply;
+    await onFinish({ user, chatId, message: message as Ui, state: end!, finishReason }, step);
+  }
+
+  async function finishPartial(task: ReceivedTask, turnId: string, step: RunningStep): Promise<void> {
+    const reply = await read(hub, task.mailbox, turnId, step.signal, ON_FINISH);
+    // Without an end, the turn has called `onFinish` itself.
+    if (reply.end !== undefined && reply.message.parts.length > 0) await report(task, reply, step);
+  }
+
+  async function answer(task: ReceivedTask, context: TaskContext): Promise<unknown> {
+    const { [CHAT_USER_HEADER]: user, [CHAT_ID_HEADER]: chatId } = task.headers;
+    if (user === undefined || chatId === undefined)
+      throw new PermanentError('withOnFinish() needs a chat route with the option parts');
+    const headers = headersOf(user, { [CHAT_ID_HEADER]: chatId, [CLEANUP_HEADER]: '1' });
+    await context.cleanup({ to: task.mailbox, headers }, { key: ON_FINISH });
+    const result = await runHandler(handler, task, context);
+    checkContext(context);
+    const hidden = context.failureBehind(result);
+    if (hidden) throw hidden.error;
+    await context.step(ANSWERED, () => {});
+    await context.step(ON_FINISH, async (step) => {
+      const reply = await read(hub, task.mailbox, task.id, step.signal, ANSWERED);
+      reply.conclude('succeeded', textOf(result));
+      await report(task, reply, step);
+    });
+    return result;
+  }
+
+  return (task, context) => {
+    const { parent, headers, id } = task;
+    if (parent && CLEANUP_HEADER in headers)
+      return context.step(ON_FINISH, (step) => finishPartial(task, parent.id, step));
+    return TURN_ID.test(id) ? answer(task, context) : handler(task, context);
+  };
+}
+
+/** Reads a turn up to its end, or up to the success of a step. */
+async function read(
+  hub: Hub,
+  mailbox: string,
+  id: string,
+  signal: AbortSignal,
+  step: string,
+): Promise<PartsReply> {
+  const reply = new PartsReply(id, { base: await new ChatNotes(hub, mailbox).baseOf(id) });
+  const isLast = (event: StreamEvent): boolean =>
+    event.kind === 'step' && event.name === step && event.state === 'succeeded' && !event.id.includes('/');
+  await readReply(new ChatTasks(hub, mailbox), id, reply, signal, isLast);
+  return reply;
+}
+
+function textOf(result: unknown): string {
+  if (result instanceof Body) return textOfResult(result);
+  if (result instanceof Content) return result.kind === 'bytes' ? '' : result.text();
+  const output = result instanceof Upload ? undefined : outputOf(result);
+  return output ? textOfResult({ ...output, uploaded: false }) : '';
+}

@@ -1,0 +1,89 @@
+/** Finds the turn that a page continues. After a tool in the browser, one answer consists of several turns. */
+import { sleep } from '../../../std/clock.ts';
+import { systemClock } from '../../../std/system.ts';
+import { hasEnded } from '../../queries/task-query.ts';
+import { idOf } from '../../workers/subtask-ids.ts';
+import type { ChatNotes } from '../notes.ts';
+import { readReply } from '../relay.ts';
+import { NO_SUCH_ANSWER } from '../reply.ts';
+import type { Continuation, NewTurn } from '../request.ts';
+import { isOfModel, Refusal } from '../request.ts';
+import type { ChatTasks } from '../tasks.ts';
+import { turnOf } from '../turn.ts';
+import { withBrowserResults } from './browser-results.ts';
+import type { UiMessage } from './message.ts';
+import { PartsReply } from './parts-reply.ts';
+
+/** The last turn of an answer, and the message that this turn continues. */
+export interface LastTurn {
+  readonly taskId: string;
+  readonly base: UiMessage | undefined;
+  readonly hasEnded: boolean;
+  /** Set if the turn has succeeded: the whole answer. */
+  readonly message?: UiMessage | undefined;
+}
+
+/** The stores of a chat. */
+export interface ChatStores {
+  readonly tasks: ChatTasks;
+  readonly notes: ChatNotes;
+}
+
+/** The search index may get a turn this much later than the page. */
+const INDEX_DELAYS_MS = [0, 50, 100, 200, 400, 800, 1600];
+
+/** Finds the last turn of the page's answer. @throws Refusal */
+export async function lastTurnOf(
+  stores: ChatStores,
+  post: Continuation,
+  signal: AbortSignal,
+): Promise<LastTurn> {
+  if (post.taskId !== undefined) return follow(stores, post, post.taskId, signal);
+  for (const ms of INDEX_DELAYS_MS) {
+    if (ms > 0) await sleep(systemClock, ms, signal);
+    const latest = await stores.tasks.latest(post.conversation);
+    const last = latest && (await follow(stores, post, latest.taskId, signal));
+    if (last && (!last.hasEnded || last.messageId === post.shown.id)) return last;
+  }
+  throw new Refusal(404, NO_SUCH_ANSWER);
+}
+
+/** The turn that continues an answer with the page's results; undefined if the page asks for none. @throws Refusal */
+export function nextTurnOf(
+  { taskId, message }: LastTurn,
+  { conversation, shown, turn }: Continuation,
+): { post: NewTurn; base: UiMessage } | undefined {
+  const base = message?.id === shown.id ? withBrowserResults(message, shown) : undefined;
+  if (base === undefined) return undefined;
+  const uiMessages = [...turn.uiMessages, { ...base, parts: base.parts.filter(isOfModel) }];
+  const next = { taskId: nextIdOf(conversation, taskId), unusedId: undefined, replaces: false };
+  return { post: { kind: 'new', ...next, conversation, turn: turnOf({ ...turn, uiMessages }) }, base };
+}
+
+async function follow(
+  stores: ChatStores,
+  post: Continuation,
+  taskId: string,
+  signal: AbortSignal,
+): Promise<LastTurn & { readonly messageId?: string }> {
+  const { tasks, notes } = stores;
+  const nextId = nextIdOf(post.conversation, taskId);
+  const [task, next, base] = await Promise.all([tasks.get(taskId), tasks.get(nextId), notes.baseOf(taskId)]);
+  if (next !== undefined) return follow(stores, post, nextId, signal);
+  if (task === undefined || !hasEnded(task.state)) return { taskId, base, hasEnded: false };
+  const reply = new PartsReply(taskId, { base });
+  await readReply(tasks, taskId, reply, signal);
+  const { message, end } = reply;
+  return {
+    taskId,
+    base,
+    hasEnded: true,
+    messageId: message.id,
+    message: end === 'succeeded' ? message : undefined,
+  };
+}
+
+/** A turn has at most one successor, so only the first results count. */
+function nextIdOf(conversation: string, taskId: string): string {
+  return `${conversation}-${idOf([taskId])}`;
+}

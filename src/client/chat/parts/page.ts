@@ -1,0 +1,148 @@
+/** Finds the chunks that turn the parts on a page into other parts. Pure. */
+import { isDeepStrictEqual } from 'node:util';
+import type { Chunk, Part } from './message.ts';
+import { defined, isBlock, isTool, lastStepOf, pick } from './message.ts';
+import { canBecome, toolChunks } from './tool-parts.ts';
+
+/** A part on the page. A text or a reasoning has a `blockId` while deltas can extend it. */
+interface Shown {
+  readonly part: Part;
+  readonly blockId?: string | undefined;
+}
+
+/** The new parts for those on the page that can't be removed, and the parts that follow. */
+interface Pairing {
+  readonly paired: readonly (Part | undefined)[];
+  readonly rest: readonly Part[];
+}
+
+/**
+ * The parts that a page has of the assistant's message. A page can remove only the parts of its last step, so those of
+ * earlier steps are paired with equal new ones, in any order.
+ */
+export class Page {
+  private shown: Shown[];
+  /** Whether the page may have more than the new parts, which then must not replace what it has. */
+  private isAhead: boolean;
+
+  constructor(parts: readonly Part[]) {
+    this.shown = parts.map((part) => ({ part }));
+    this.isAhead = parts.length > 0;
+  }
+
+  /** Call when the message starts over, as in a new attempt. */
+  rewind(): void {
+    this.isAhead = true;
+  }
+
+  /** Updates the page, unless it is still ahead of the parts. */
+  update(parts: readonly Part[]): Chunk[] {
+    const pairing = this.pair(parts, false);
+    if (pairing.paired.includes(undefined) || (this.isAhead && this.isAheadOf(pairing))) return [];
+    return this.apply(pairing);
+  }
+
+  /** Updates the page for the last time; undefined if it has text or tool calls that it can't remove. */
+  finish(parts: readonly Part[]): Chunk[] | undefined {
+    const pairing = this.pair(parts, true);
+    const isStale = ({ part }: Shown, index: number): boolean =>
+      index < pairing.paired.length && pairing.paired[index] === undefined && (isBlock(part) || isTool(part));
+    return this.shown.some(isStale) ? undefined : this.apply(pairing);
+  }
+
+  private pair(parts: readonly Part[], isLast: boolean): Pairing {
+    const fixed = this.shown.slice(0, lastStepOf(this.shown.map(({ part }) => part)));
+    const changed = fixed.findIndex(({ part }, index) => part !== parts[index]);
+    const unchanged = changed < 0 ? fixed.length : changed;
+    const rest = parts.slice(unchanged);
+    const take = (index: number): Part | undefined => (index < 0 ? undefined : rest.splice(index, 1)[0]);
+    const others = fixed
+      .slice(unchanged)
+      .map(
+        (one) =>
+          take(rest.findIndex((part) => canChange(one, part, false))) ??
+          take(rest.findIndex((part) => isAlike(one.part, part, isLast))),
+      );
+    return { paired: [...parts.slice(0, unchanged), ...others], rest };
+  }
+
+  private isAheadOf({ paired, rest }: Pairing): boolean {
+    const lastStep = this.shown.slice(paired.length).map(({ part }) => part);
+    const precedes = (part: Part, index: number): boolean =>
+      index < lastStep.length && canChange({ part, blockId: '' }, lastStep[index]!, true);
+    return rest.every(precedes) && !isDeepStrictEqual(rest, lastStep);
+  }
+
+  private apply({ paired, rest }: Pairing): Chunk[] {
+    this.isAhead = false;
+    const chunks = paired.flatMap((part, index) => (part ? this.changeFixed(index, part) : []));
+    const stays = (one: Shown, index: number): boolean =>
+      index < rest.length && canChange(one, rest[index]!, true);
+    if (!this.shown.slice(paired.length).every(stays)) {
+      chunks.push({ type: 'reset-step' });
+      this.shown = this.shown.slice(0, paired.length).map(({ part }) => ({ part }));
+    }
+    return chunks.concat(rest.flatMap((part, index) => this.change(paired.length + index, part)));
+  }
+
+  /** Data can be updated by the id that the page has, which an earlier attempt may have chosen. */
+  private changeFixed(index: number, to: Part): Chunk[] {
+    const one = this.shown[index]!;
+    const { id } = one.part;
+    const part = isData(to) && id !== undefined && id !== to.id ? { ...to, id } : to;
+    return canChange(one, part, false) ? this.change(index, part) : [];
+  }
+
+  private change(index: number, to: Part): Chunk[] {
+    const one = this.shown[index];
+    if (one?.part === to) return [];
+    const blockId = one ? one.blockId : this.newBlockId(to, index);
+    this.shown[index] = { part: to, blockId: to.state === 'streaming' ? blockId : undefined };
+    if (isDeepStrictEqual(one?.part, to)) return [];
+    if (isTool(to)) return toolChunks(one?.part, to);
+    if (isBlock(to)) return blockChunks(one?.part, to, blockId!);
+    return [to.type === 'step-start' ? { type: 'start-step' } : to];
+  }
+
+  /** A page keeps the id of a reasoning. */
+  private newBlockId({ id }: Part, index: number): string {
+    return id === undefined || this.shown.some(({ blockId }) => blockId === id) ? `#${index}` : id;
+  }
+}
+
+function canChange({ part: from, blockId }: Shown, to: Part, isInLastStep: boolean): boolean {
+  if (from === to) return true;
+  if (from.type !== to.type) return false;
+  if (isDeepStrictEqual(from, to)) return true;
+  // For an earlier step, the chunks of a call's input would add a second part.
+  if (isTool(to)) return canBecome(from, to) && (isInLastStep || from.state !== 'input-streaming');
+  if (!isBlock(to)) return isData(to) && from.id !== undefined && from.id === to.id;
+  const isOpen = blockId !== undefined && from.state === 'streaming';
+  return isOpen && from.id === to.id && to.text!.startsWith(from.text!);
+}
+
+/** Whether a part that the page can't change may stand for the other one. Data may have new ids and times in each run. */
+function isAlike(from: Part, to: Part, isLast: boolean): boolean {
+  if (from.type !== to.type) return false;
+  if (isTool(to)) return isLast && from.toolCallId === to.toolCallId && hasSameInput(from, to);
+  return !isBlock(to) || from.text === to.text;
+}
+
+function hasSameInput(from: Part, to: Part): boolean {
+  return from.state === 'input-streaming' || isDeepStrictEqual(from['input'], to['input']);
+}
+
+function isData({ type }: Part): boolean {
+  return type.startsWith('data-');
+}
+
+function blockChunks(from: Part | undefined, to: Part, id: string): Chunk[] {
+  const { type, providerMetadata } = to;
+  const delta = to.text!.slice(from?.text?.length);
+  const end = { type: `${type}-end`, id, ...pick(to, 'providerMetadata', 'citations') };
+  return [
+    ...(from ? [] : [defined({ type: `${type}-start`, id, providerMetadata })]),
+    ...(delta === '' ? [] : [{ type: `${type}-delta`, id, delta }]),
+    ...(to.state === 'done' ? [end] : []),
+  ];
+}
