@@ -10,13 +10,14 @@ import { TextReply } from '../../src/client/chat/text-reply.ts';
 import { parsePost } from '../../src/client/chat/request.ts';
 import { streamEventOf } from '../../src/client/events/stream-event.ts';
 import type { Hub } from '../../src/client/index.ts';
-import { connect } from '../../src/client/index.ts';
+import { connect, HubError } from '../../src/client/index.ts';
 import { StreamEventSchema } from '../../src/wire/gen/agenthub/v1/stream_pb.ts';
 import { brokers, TestBroker } from '../support/brokers/broker.ts';
 import fc from '../support/fast-check.ts';
 import { until } from '../support/inbox.ts';
 import { chatBehaviour, SETTINGS } from './chat/behaviour.ts';
 import { API, Page, partsOf } from './chat/page.ts';
+import { partsBehaviour } from './chat/parts-behaviour.ts';
 
 const VECTORS = JSON.parse(readFileSync(join(import.meta.dirname, 'chat/vectors.json'), 'utf8'));
 
@@ -101,8 +102,14 @@ describe('chatHandler', () => {
   };
 
   function backEnd(request: Request): Promise<Response> {
-    const options = request.headers.has('x-custom') ? custom : {};
     const to = request.headers.get('x-mailbox')!;
+    const { perUser, lookUp, ...given } = JSON.parse(request.headers.get('x-options') ?? '{}');
+    const options = {
+      ...given,
+      ...(request.headers.has('x-custom') && custom),
+      ...(perUser && { fields: async ({ user, body }) => ({ fairnessKey: user, budget: body.budget }) }),
+      ...(lookUp && { payload: ({ text }) => hub.request({ to: `${to}-look-up` }).then(() => text) }),
+    };
     return chatHandler(hub, { to, user: ({ headers }) => headers.get('x-user'), ...options })(request);
   }
 
@@ -117,12 +124,15 @@ describe('chatHandler', () => {
   });
 
   chatBehaviour(() => ({ hub, backEnd }));
+  partsBehaviour(() => ({ hub, backEnd }));
 
   test.each([
     [{ to: 'a' }, 'user must be a function'],
     [{ user }, 'to must be text'],
     [{ to: 'a', user, maxBodyBytes: 0 }, 'maxBodyBytes must be'],
     [{ to: 'a', user, fields: { serialKey: 'k' } }, "fields.serialKey can't be set"],
+    [{ to: 'a', user, ifBusy: 'reject' }, 'ifBusy must be interrupt or queue'],
+    [{ to: 'a', user, resume: true }, 'resume must be latest or unfinished'],
     [{ to: 'a', user, mailbox: 'a' }, 'mailbox'],
   ])('refuses the options %j', (options, error) => {
     expect(() => chatHandler(hub, options)).toThrow(error);
@@ -131,6 +141,19 @@ describe('chatHandler', () => {
   test('rejects if the user is an object, which would not tell users apart', async () => {
     const handler = chatHandler(hub, { to: 'a', user: () => ({ id: 7 }) });
     await expect(handler(new Request(`${API}chat-1/stream`))).rejects.toThrow('must return a string');
+  });
+
+  test('connects at the first request, and again only after a failure', async () => {
+    await hub.work('lazy', () => 'Hello');
+    let calls = 0;
+    const later = () => (++calls === 1 ? Promise.reject(new HubError('unavailable', 'no broker')) : hub);
+    const page = pageOf(chatHandler(later, { to: 'lazy', user, logger: { error() {} } }));
+    const seen = [calls];
+    for (const text of ['One', 'Two', 'Three']) {
+      await page.sendMessage({ text });
+      seen.push(page.error?.statusCode ?? page.answer[0]);
+    }
+    expect([seen, calls]).toEqual([[0, 503, 'Hello', 'Hello'], 2]);
   });
 
   test('logs the error of a closed connection, and does not show it', async () => {

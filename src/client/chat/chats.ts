@@ -9,7 +9,7 @@ import type { Owner } from './notes.ts';
 import { ChatNotes, headersOf, UNDELIVERED } from './notes.ts';
 import type { ChatOptions } from './options.ts';
 import { checkFields } from './options.ts';
-import { lastTurnOf, nextTurnOf } from './parts/continuation.ts';
+import { lastTurnOf, nextTurnOf, successorOf } from './parts/continuation.ts';
 import { OUTPUT_HEADER, PARTS } from './parts/output.ts';
 import type { ReplyOptions } from './parts/parts-reply.ts';
 import { PartsReply } from './parts/parts-reply.ts';
@@ -90,7 +90,9 @@ export class Chats {
     if (latest === undefined) return undefined;
     if (skipsEnded && latest.hasEnded && latest.headers?.[MESSAGE_HEADER] !== idOf([after!]))
       return undefined;
-    return this.answer(latest, { base: options.parts ? await notes.baseOf(latest.taskId) : undefined });
+    if (!options.parts) return this.answer(latest);
+    const last = (latest.hasEnded && (await successorOf(tasks, conversation, latest.taskId))) || latest;
+    return this.answer(last, { base: await notes.baseOf(last.taskId) });
   }
 
   /** Cancels the unfinished turns, and those whose requests have arrived but are not published yet. */

@@ -10,7 +10,7 @@ export const API = 'http://back-end.test/api/chat/';
 
 /** The class behind `useChat`, without React. */
 export class Page extends AbstractChat<UIMessage> {
-  constructor(fetch, id = 'chat-1', messages: UIMessage[] = []) {
+  constructor(fetch, id = 'chat-1', messages: UIMessage[] = [], { transport: sending, ...init } = {}) {
     const state: ChatState<UIMessage> = {
       status: 'ready',
       error: undefined,
@@ -21,12 +21,13 @@ export class Page extends AbstractChat<UIMessage> {
         (state.messages = state.messages.with(index, structuredClone(message))),
       snapshot: (value) => structuredClone(value),
     };
-    const transport = new DefaultChatTransport({ api: API, fetch });
+    const transport = new DefaultChatTransport({ api: API, fetch, ...sending });
     super({
       id,
       state,
       transport,
       sendAutomaticallyWhen: lastAssistantMessageIsCompleteWithApprovalResponses,
+      ...init,
     });
   }
 

@@ -8,7 +8,7 @@ import { readReply } from '../relay.ts';
 import { NO_SUCH_ANSWER } from '../reply.ts';
 import type { Continuation, NewTurn } from '../request.ts';
 import { isOfModel, Refusal } from '../request.ts';
-import type { ChatTasks } from '../tasks.ts';
+import type { ChatTasks, LatestTurn } from '../tasks.ts';
 import { turnOf } from '../turn.ts';
 import { withBrowserResults } from './browser-results.ts';
 import type { UiMessage } from './message.ts';
@@ -60,16 +60,26 @@ export function nextTurnOf(
   return { post: { kind: 'new', ...next, conversation, turn: turnOf({ ...turn, uiMessages }) }, base };
 }
 
-async function follow(
-  stores: ChatStores,
-  post: Continuation,
+/** The turn that continues this one, if any. The search index may not have it yet. */
+export async function successorOf(
+  tasks: ChatTasks,
+  conversation: string,
   taskId: string,
+): Promise<LatestTurn | undefined> {
+  const next = await tasks.get(nextIdOf(conversation, taskId));
+  if (next === undefined) return undefined;
+  const later = await successorOf(tasks, conversation, next.id);
+  return later ?? { taskId: next.id, hasEnded: hasEnded(next.state), question: next.question?.number };
+}
+
+async function follow(
+  { tasks, notes }: ChatStores,
+  { conversation }: Continuation,
+  firstId: string,
   signal: AbortSignal,
 ): Promise<LastTurn & { readonly messageId?: string }> {
-  const { tasks, notes } = stores;
-  const nextId = nextIdOf(post.conversation, taskId);
-  const [task, next, base] = await Promise.all([tasks.get(taskId), tasks.get(nextId), notes.baseOf(taskId)]);
-  if (next !== undefined) return follow(stores, post, nextId, signal);
+  const taskId = (await successorOf(tasks, conversation, firstId))?.taskId ?? firstId;
+  const [task, base] = await Promise.all([tasks.get(taskId), notes.baseOf(taskId)]);
   if (task === undefined || !hasEnded(task.state)) return { taskId, base, hasEnded: false };
   const reply = new PartsReply(taskId, { base });
   await readReply(tasks, taskId, reply, signal);

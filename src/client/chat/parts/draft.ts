@@ -57,6 +57,15 @@ export function newDraft(base?: UiMessage): Draft {
   };
 }
 
+/** A draft that later chunks don't change. */
+export function copyOf(draft: Draft): Draft {
+  return {
+    ...structuredClone({ ...draft, parts: [], metadata: undefined }),
+    parts: [...draft.parts],
+    metadata: draft.metadata,
+  };
+}
+
 /** Applies a chunk of the task's output. Returns transient data, which is no part of the message. */
 export function addOutput(draft: Draft, content: Content, step: string): Chunk | undefined {
   if (content.kind === 'text') addText(draft, content.text(), step);

@@ -1,7 +1,6 @@
 /** Finds the chunks that turn the parts on a page into other parts. Pure. */
-import { isDeepStrictEqual } from 'node:util';
 import type { Chunk, Part } from './message.ts';
-import { defined, isBlock, isTool, lastStepOf, pick } from './message.ts';
+import { defined, isBlock, isEqual, isTool, lastStepOf, pick } from './message.ts';
 import { canBecome, toolChunks } from './tool-parts.ts';
 
 /** A part on the page. A text or a reasoning has a `blockId` while deltas can extend it. */
@@ -70,7 +69,7 @@ export class Page {
     const lastStep = this.shown.slice(paired.length).map(({ part }) => part);
     const precedes = (part: Part, index: number): boolean =>
       index < lastStep.length && canChange({ part, blockId: '' }, lastStep[index]!, true);
-    return rest.every(precedes) && !isDeepStrictEqual(rest, lastStep);
+    return rest.every(precedes) && !isEqual(rest, lastStep);
   }
 
   private apply({ paired, rest }: Pairing): Chunk[] {
@@ -98,7 +97,7 @@ export class Page {
     if (one?.part === to) return [];
     const blockId = one ? one.blockId : this.newBlockId(to, index);
     this.shown[index] = { part: to, blockId: to.state === 'streaming' ? blockId : undefined };
-    if (isDeepStrictEqual(one?.part, to)) return [];
+    if (isEqual(one?.part, to)) return [];
     if (isTool(to)) return toolChunks(one?.part, to);
     if (isBlock(to)) return blockChunks(one?.part, to, blockId!);
     return [to.type === 'step-start' ? { type: 'start-step' } : to];
@@ -113,7 +112,7 @@ export class Page {
 function canChange({ part: from, blockId }: Shown, to: Part, isInLastStep: boolean): boolean {
   if (from === to) return true;
   if (from.type !== to.type) return false;
-  if (isDeepStrictEqual(from, to)) return true;
+  if (isEqual(from, to)) return true;
   // For an earlier step, the chunks of a call's input would add a second part.
   if (isTool(to)) return canBecome(from, to) && (isInLastStep || from.state !== 'input-streaming');
   if (!isBlock(to)) return isData(to) && from.id !== undefined && from.id === to.id;
@@ -129,7 +128,7 @@ function isAlike(from: Part, to: Part, isLast: boolean): boolean {
 }
 
 function hasSameInput(from: Part, to: Part): boolean {
-  return from.state === 'input-streaming' || isDeepStrictEqual(from['input'], to['input']);
+  return from.state === 'input-streaming' || isEqual(from['input'], to['input']);
 }
 
 function isData({ type }: Part): boolean {

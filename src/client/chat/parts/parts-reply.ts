@@ -1,5 +1,4 @@
 /** Turns the events of a task into a message with all kinds of parts. Pure. */
-import { isDeepStrictEqual } from 'node:util';
 import type { EndEvent, QuestionEvent, StreamEvent } from '../../events/stream-event.ts';
 import type { TaskResult } from '../../messages.ts';
 import type { Content } from '../../values/content.ts';
@@ -11,9 +10,9 @@ import { approvalIdOf } from '../request.ts';
 import type { AskedApproval } from './approvals.ts';
 import { placeOf, withApprovals } from './approvals.ts';
 import type { Draft } from './draft.ts';
-import { addOutput, addText, endPlainTexts, newDraft } from './draft.ts';
+import { addOutput, addText, copyOf, endPlainTexts, newDraft } from './draft.ts';
 import type { Chunk, Part, UiMessage } from './message.ts';
-import { defined, hasOutcome, isTool, lastStepOf, pick } from './message.ts';
+import { defined, hasOutcome, isEqual, isTool, lastStepOf, pick } from './message.ts';
 import { Page } from './page.ts';
 
 /** What a {@link PartsReply} starts from. */
@@ -132,13 +131,13 @@ export class PartsReply implements Reply {
       }
       case 'attempt':
         this.withdrawQuestion();
-        this.draft = structuredClone(this.kept);
+        this.draft = copyOf(this.kept);
         this.page.rewind();
         break;
       case 'question':
         endPlainTexts(this.draft);
         this.draft.hasText = false;
-        this.kept = structuredClone(this.draft);
+        this.kept = copyOf(this.draft);
         this.show(event, isForUser);
         break;
       case 'subtaskQuestion':
@@ -227,7 +226,7 @@ export class PartsReply implements Reply {
     const messageMetadata = draft.metadata;
     this.sent = { metadata: messageMetadata };
     if (!sent) return [defined({ type: 'start', messageId: this.id ?? this.taskId, messageMetadata })];
-    if (messageMetadata === undefined || isDeepStrictEqual(sent.metadata, messageMetadata)) return [];
+    if (messageMetadata === undefined || isEqual(sent.metadata, messageMetadata)) return [];
     return [{ type: 'message-metadata', messageMetadata }];
   }
 

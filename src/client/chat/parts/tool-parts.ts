@@ -1,7 +1,6 @@
 /** Converts between the part of a tool call and its chunks. Pure. */
-import { isDeepStrictEqual } from 'node:util';
 import type { Approval, Chunk, Part } from './message.ts';
-import { defined, pick, toolNameOf } from './message.ts';
+import { defined, isEqual, pick, toolNameOf } from './message.ts';
 
 /** A call passes these states in this order, up to one of the states `output-*`. */
 const STATES = ['input-streaming', 'input-available', 'approval-requested', 'approval-responded'];
@@ -68,16 +67,15 @@ function changeBy(chunk: Chunk, part: Part | undefined): object {
 /** Whether chunks can turn a page's part into the other one. */
 export function canBecome(from: Part, to: Part): boolean {
   if (from.toolCallId !== to.toolCallId || rankOf(to) < rankOf(from)) return false;
-  if (from.state !== 'input-streaming') return isDeepStrictEqual(from['input'], to['input']);
+  if (from.state !== 'input-streaming') return isEqual(from['input'], to['input']);
   return to.rawInput?.startsWith(from.rawInput ?? '') ?? true;
 }
 
 /** The chunks that create a part, or that change a part for which {@link canBecome} holds. */
 export function toolChunks(from: Part | undefined, to: Part): Chunk[] {
-  const approval = to.approval && !isDeepStrictEqual(from?.approval, to.approval) ? to.approval : undefined;
+  const approval = to.approval && !isEqual(from?.approval, to.approval) ? to.approval : undefined;
   const hasChanged =
-    approval !== undefined ||
-    !isDeepStrictEqual(pick(from ?? {}, ...OUTCOME_FIELDS), pick(to, ...OUTCOME_FIELDS));
+    approval !== undefined || !isEqual(pick(from ?? {}, ...OUTCOME_FIELDS), pick(to, ...OUTCOME_FIELDS));
   return [
     ...(from === undefined || from.state === 'input-streaming' ? inputChunks(from, to) : []),
     ...(approval ? approvalChunks(to, approval) : []),
