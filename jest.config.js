@@ -21,6 +21,7 @@ export const TWO_FORMS = [
   'test/integration/nats/data-loss.test.ts',
   'test/integration/nats/full-store.test.ts',
   'test/integration/sdks/adapters.test.ts',
+  'test/integration/sdks/ai-sdk-chat.test.ts',
   'test/integration/sdks/ai-sdk.test.ts',
   'test/integration/sdks/incidents.test.ts',
   'test/integration/sdks/support-agents.test.ts',

@@ -31,6 +31,7 @@ import { foldJournal } from './steps/journal.ts';
 import { readJournal } from './steps/lease-calls.ts';
 import type { RunDependencies, RunHost, Thrown } from './steps/host.ts';
 import { OrderedRun } from './steps/ordered-run.ts';
+import type { ResponseLabel } from './steps/run.ts';
 import type { Scope } from './steps/scope.ts';
 import type { OutageDelay } from './steps/outages.ts';
 import { COMPENSATED } from './steps/outages.ts';
@@ -361,6 +362,22 @@ export class Job implements TaskContext {
     return journal && this.loadJournal(journal);
   }
 
+  /**
+   * For adapters: emits a chunk that arrives apart from the code of its scope. It is no answer of that code, and is dropped
+   * once the handler has ended. An error other than a refusal by the broker fails the task.
+   */
+  relay(scope: Scope, chunk: unknown, label?: ResponseLabel): Promise<void> {
+    const run = this.openRun();
+    return run.within(scope, () => {
+      if (this.hasHandlerEnded) return Promise.resolve();
+      try {
+        return run.write(this.session.writes.encode(wellFormed(chunk), 'chunk'), label);
+      } catch (error) {
+        return run.fail(error);
+      }
+    });
+  }
+
   /** See `Scope.failureBehind`. */
   failureBehind(returned: unknown): Thrown | undefined {
     return this.run?.root.failureBehind(returned);
@@ -504,10 +521,14 @@ export class Job implements TaskContext {
   private checkRunning(method: string): void {
     // After an abort, callbacks of the handler may still run. They get a rejection, which they may ignore.
     if (this.stopReason !== undefined) return;
-    const { run } = this;
-    // The settlement waits for running steps.
-    if ((this.hasEnded && run?.isInStep !== true) || (run instanceof OrderedRun && run.refusesOutput))
+    if (this.hasHandlerEnded)
       throw new HubError('precondition', `${method}() was called after the handler had ended`);
+  }
+
+  /** For the caller. The settlement waits for running steps. */
+  private get hasHandlerEnded(): boolean {
+    const { run } = this;
+    return (this.hasEnded && run?.isInStep !== true) || (run instanceof OrderedRun && run.refusesOutput);
   }
 
   private openWriter(): LeaseWriter {

@@ -2,11 +2,13 @@
 import type * as ai from 'ai';
 import type { ToolApprovalStatus, ToolSet } from 'ai';
 import { messageOf } from '../../std/errors.ts';
+import { piecesOf, QUESTION_LINK } from '../chat/parts/output.ts';
 import { senderOf } from '../steps/senders.ts';
 import { checkedAnswerers } from '../steps/waits/answerers.ts';
 import type { ApprovalRequest } from './approvers.ts';
 import { answerersOf, noteDecision } from './approvers.ts';
 import { decide } from './decisions.ts';
+import { outputOf, relays } from './output/mode.ts';
 import type { AgentRun } from './runs.ts';
 import { refuse } from './steps.ts';
 import { isObject } from './stored-values.ts';
@@ -21,6 +23,9 @@ type Decision = () => ToolApprovalStatus | PromiseLike<ToolApprovalStatus>;
 export type ToolApproval =
   | ai.GenericToolApprovalFunction<ToolSet, never, Context>
   | Readonly<Record<string, ToolApprovalStatus | ToolPolicy>>;
+
+/** A question waits for the transforms of the response, unless they are silent for this long. */
+const TAP_SILENCE_MS = 2_000;
 
 const ANSWER_SCHEMA = {
   type: ['boolean', 'object'],
@@ -80,11 +85,31 @@ async function approve(
           )
         : policy;
     const isQuestion = (typeof status === 'object' ? status?.type : status) === 'user-approval';
-    return isQuestion ? await ask(run, { ...call, toolCallId }) : status;
+    if (!isQuestion) return status;
+    await showQuestion(run, call, toolCallId, typeof status === 'object' ? status?.reason : undefined);
+    return await ask(run, { ...call, toolCallId });
   } catch (error) {
     run.noteFailure(error);
     throw error;
   }
+}
+
+/** Readers get the model's response before the question, and a page learns which of its calls the question is about. */
+async function showQuestion(
+  run: AgentRun,
+  call: ToolCall,
+  key: string,
+  reason: string | undefined,
+): Promise<void> {
+  const { agent, tapped } = run;
+  const { toolCallId, toolName, input } = call;
+  if (tapped) await tapped.whenSeen(toolCallId, TAP_SILENCE_MS);
+  if (outputOf(agent) !== 'parts' && !(tapped && relays.has(agent.job))) return;
+  const chunks = [
+    ...(tapped ? [] : [{ type: 'tool-input-available', toolCallId, toolName, input }]),
+    { type: QUESTION_LINK, toolCallId, key, reason },
+  ];
+  for (const value of chunks.flatMap(piecesOf)) void agent.job.relay(agent.job.scope, value);
 }
 
 async function ask(

@@ -4,4 +4,6 @@ export type { Answerers, ApprovalRequest, ToolDecision } from './approvers.ts';
 export { durable } from './settings.ts';
 export { toolStep } from './tool-step.ts';
 export type { ToolStep } from './tool-step.ts';
-export type { DurableOptions, ModelUsage } from './options.ts';
+export { uiStreamHandler } from './ui-stream-handler.ts';
+export type { UiStream } from './ui-stream-handler.ts';
+export type { DurableOptions, ModelUsage, Output } from './options.ts';

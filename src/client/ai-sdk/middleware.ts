@@ -7,8 +7,11 @@ import { isError } from '../../std/errors.ts';
 import { hasTimedOut, repeatAbort } from './aborts.ts';
 import type { ModelNotes, ModelOutcome, RecordedResponse, Turn } from './model-step.ts';
 import { modelStep } from './model-step.ts';
+import { outputOf } from './output/mode.ts';
+import { TappedTurn, TURN } from './output/tapped-turn.ts';
+import { DISCARDED_ID } from './placeholders.ts';
 import type { ModelCall, ModelResponse, ModelStream, StreamPart } from './response.ts';
-import { isProgress, unpack } from './response.ts';
+import { hasText, isProgress, unpack } from './response.ts';
 import type { Outcome } from './steps.ts';
 import { errorOf, recordOf } from './steps.ts';
 
@@ -58,6 +61,7 @@ class StepStream {
   async open(): Promise<ModelStream> {
     const { run } = this.turn;
     run.isStreamed = true;
+    const tapped = this.tap();
     const stream = new ReadableStream<StreamPart>({
       start: (controller) => void (this.controller = controller),
       pull: () => this.onDrained?.(),
@@ -72,7 +76,21 @@ class StepStream {
       this.controller.error(error);
       this.opened.resolve({});
     });
-    return { ...(await this.opened.promise), stream };
+    const opened = await this.opened.promise;
+    const request = tapped && { ...opened.request, [TURN]: tapped };
+    return { ...opened, ...(request && { request }), stream };
+  }
+
+  /** A call that the AI SDK retries continues its turn. */
+  private tap(): TappedTurn | undefined {
+    const { turn, call } = this;
+    if (!turn.hasTap) return undefined;
+    const { run } = turn;
+    const { job } = run.agent;
+    const step = job.scope.ids.peekStep(...run.nextModelStep);
+    turn.tapped ??= new TappedTurn(job, step, outputOf(run.agent), hasText(call));
+    turn.tapped.isRecorded = job.currentRun.journal.steps.has(step);
+    return (run.tapped = turn.tapped);
   }
 
   private async fill(): Promise<void> {
@@ -132,7 +150,7 @@ class StepStream {
     this.opened.resolve(wasRetried ? { response: { headers: { 'retry-after-ms': '0' } } } : {});
     // `maxRetries` applies to an error before any output, and `streamRetries` to a later one.
     if (hasOutput && (!isLive || this.held.length > 0))
-      for (const type of ['text-start', 'text-end'] as const) this.forward({ type, id: 'discarded' });
+      for (const type of ['text-start', 'text-end'] as const) this.forward({ type, id: DISCARDED_ID });
     this.forward({ type: 'error', error });
     for (let count = 0; count < READ_AHEAD; count++) this.forward({ type: 'response-metadata' });
     while (!this.cancellation.signal.aborted && this.controller.desiredSize! <= 0)

@@ -1,10 +1,12 @@
-/** Requests one response from a model, and emits its text. */
+/** Requests one response from a model, and emits it. */
 import { InvalidResponseDataError, UnsupportedFunctionalityError, wrapLanguageModel } from 'ai';
 import { isError } from '../../std/errors.ts';
 import { systemClock } from '../../std/system.ts';
 import { unlessAborted } from '../../std/timeout.ts';
+import { streamOf } from './output/chunks.ts';
+import type { StepOutput } from './output/step-output.ts';
 import type { ModelCall, ModelResponse, ModelStream, StreamPart } from './response.ts';
-import { cutStream, FINISH_ADVICE, ResponseBuilder, textOf } from './response.ts';
+import { cutStream, FINISH_ADVICE, ResponseBuilder } from './response.ts';
 import { withRetries } from './retries.ts';
 import type { Agent } from './steps.ts';
 
@@ -17,7 +19,8 @@ export interface Listener {
 /** What a {@link ModelRequest} needs. Only `streamText` has a listener. */
 export interface RequestOptions {
   readonly maxRetries: number;
-  readonly emitsText: boolean;
+  /** Undefined if the step emits nothing. */
+  readonly output: StepOutput | undefined;
   readonly needsBody: boolean;
   readonly signal: AbortSignal;
   readonly listener: Listener | undefined;
@@ -25,8 +28,6 @@ export interface RequestOptions {
 
 const STALL_TIMEOUT_MS = 120_000;
 const NO_OUTPUT = new Set(['stream-start', 'response-metadata', 'ping', 'raw']);
-/** A chunk of a task's output has a limited size. */
-const PIECE = /.{1,4096}/gsu;
 /** The argument of `wrapStream`. Another copy of `ai` may be minified differently, but a minifier keeps property names. */
 const CALLS_MIDDLEWARE = /\{\s*doGenerate\b[^]*\bdoStream\b[^]*\bparams\s*:/;
 
@@ -38,7 +39,6 @@ export class ModelRequest {
   private readonly agent: Agent;
   private readonly call: ModelCall;
   private readonly options: RequestOptions;
-  private unsent = '';
 
   constructor(agent: Agent, call: ModelCall, options: RequestOptions) {
     this.agent = agent;
@@ -48,8 +48,8 @@ export class ModelRequest {
 
   async send(): Promise<ModelResponse> {
     const { model, params } = this.call;
-    const { maxRetries, signal, listener, emitsText, needsBody } = this.options;
-    if (listener || (emitsText && !needsBody && streamsAlike(model))) {
+    const { maxRetries, signal, listener, output, needsBody } = this.options;
+    if (listener || (output?.hasText && !needsBody && streamsAlike(model))) {
       try {
         return await this.stream();
       } catch (error) {
@@ -59,13 +59,13 @@ export class ModelRequest {
     const response = await withRetries(maxRetries, signal, () =>
       model.doGenerate({ ...params, abortSignal: signal }),
     );
-    for (const [piece] of textOf(response).matchAll(PIECE)) await this.emit(piece);
+    for (const part of [undefined, ...streamOf(response)]) await output?.add(part);
     return response;
   }
 
   private async stream(): Promise<ModelResponse> {
     const { model, params } = this.call;
-    const { maxRetries, signal, listener } = this.options;
+    const { maxRetries, signal, listener, output } = this.options;
     const { scope } = this.agent.job;
     const stall = new AbortController();
     const abortSignal = AbortSignal.any([signal, stall.signal]);
@@ -90,7 +90,7 @@ export class ModelRequest {
       // The handler has these parts, so the next try needs a new run of the handler.
       if (listener && this.hasOutput) scope.addOutput(0);
       listener?.onPart(part);
-      if (part.type === 'text-delta') await this.emit(part.delta);
+      if (output && this.hasOutput) await output.add(part);
     }
     const built = builder.build(this.agent.options);
     return { ...built, request: opened.request ?? {}, response: { ...built.response, ...opened.response } };
@@ -120,14 +120,6 @@ export class ModelRequest {
     } finally {
       reader.cancel().catch(() => {});
     }
-  }
-
-  private async emit(delta: string): Promise<void> {
-    if (!this.options.emitsText) return;
-    // A delta may end within a surrogate pair.
-    const [text = '', rest = ''] = (this.unsent + delta).split(/([\uD800-\uDBFF])$/);
-    this.unsent = rest;
-    if (text !== '') await this.agent.job.emit(text.toWellFormed());
   }
 }
 

@@ -7,13 +7,15 @@ import { rejectionOf, violationOf } from './invalid-responses.ts';
 import type { Listener } from './model-request.ts';
 import { ModelRequest } from './model-request.ts';
 import type { ModelUsage } from './options.ts';
+import { outputOf } from './output/mode.ts';
+import { StepOutput } from './output/step-output.ts';
+import type { TappedTurn } from './output/tapped-turn.ts';
 import type { ModelCall, ModelResponse, PackedPart } from './response.ts';
-import { pack, ResponseBuilder, textOf, unpack } from './response.ts';
+import { hasText, pack, ResponseBuilder, unpack } from './response.ts';
 import type { AgentRun } from './runs.ts';
 import type { Agent, Outcome } from './steps.ts';
 import { refuse, runStep, warn } from './steps.ts';
 import { fromStored, toStored } from './stored-values.ts';
-import { runningTool } from './tool-step.ts';
 
 /** Like the AI SDK. */
 const generateId = createIdGenerator({ prefix: 'aitxt', size: 24 });
@@ -26,7 +28,12 @@ export interface Turn {
   readonly include: { readonly requestBody?: boolean; readonly responseBody?: boolean };
   /** What `prepareStep` has decided about the tools. */
   readonly prepared: object | undefined;
-  readonly onText: (text: string) => void;
+  /** Whether a tap at the end of the program's stream can emit the response. */
+  readonly hasTap: boolean;
+  /** Set by the first call of the model, if the tap emits the response. */
+  tapped?: TappedTurn;
+  /** Gets a response that its step has emitted. */
+  readonly onEmitted: (response: ModelResponse, hasParts: boolean) => void;
 }
 
 /** What a model step records beside its response or its error. */
@@ -60,7 +67,7 @@ export async function modelStep(
   const [name, key] = run.nextModelStep;
   const id = scope.ids.peekStep(name, key);
   const identity = run.modelCalls === 0 ? run.identity : undefined;
-  const emitsText = runningTool.getStore()?.context !== job && call.params.responseFormat?.type !== 'json';
+  const output = turn.tapped ? 'none' : outputOf(agent);
   let request: ModelRequest;
   let isPartial = false;
   let headers: Record<string, string> | undefined;
@@ -71,7 +78,7 @@ export async function modelStep(
     job.reportCost(0);
     request = new ModelRequest(agent, call, {
       maxRetries,
-      emitsText,
+      output: output === 'none' ? undefined : new StepOutput(job, output === 'parts', hasText(call)),
       needsBody: include.responseBody === true,
       signal: abortSignal,
       listener: listener && {
@@ -105,6 +112,7 @@ export async function modelStep(
     name,
     key,
     callsModel: true,
+    hasOwnOutput: turn.tapped !== undefined,
     signal,
     body,
     notes: (thrown) => ({
@@ -125,7 +133,7 @@ export async function modelStep(
   const response = responseOf(outcome.value);
   headers ??= outcome.notes.headerNames && missingHeaders(agent, outcome.notes.headerNames);
   if (headers && isOrdered) response.response = { ...response.response, headers };
-  turn.onText(textOf(response));
+  if (output !== 'none') turn.onEmitted(response, output === 'parts');
   const { modelCalls } = run;
   const violation = violationOf(response, call);
   // `streamText` only reports this error, and resolves its result. A repair may still correct a call.

@@ -16,6 +16,9 @@ export interface ModelUsage {
   readonly raw: ModelResponse['usage'];
 }
 
+/** What an agent emits: its text, all parts of its message as chunks of the UI message stream, or nothing. */
+export type Output = 'text' | 'parts' | 'none';
+
 /** The third argument of `durable`. */
 export interface DurableOptions {
   /** Identifies a run among the concurrent runs of an agent. Default: its prompt, and then the order of starting. */
@@ -31,6 +34,11 @@ export interface DurableOptions {
   readonly stallTimeoutMs?: number | undefined;
   /** Set it to false for a server whose complete streams have no finish reason. Default: true. */
   readonly requiresFinishReason?: boolean | undefined;
+  /**
+   * What the agent emits. Default: `text`, or `parts` for a chat route with that option; `none` inside a tool and inside
+   * `uiStreamHandler`.
+   */
+  readonly output?: Output | undefined;
   /** Who may approve tool calls, also those of agents inside tools. Default: as for `ask`, which includes the requester. */
   readonly answerers?: Answerers | undefined;
   /** Your own classes of errors that tools or models throw, so that `instanceof` also holds for a recorded error. */
@@ -45,13 +53,16 @@ const NAMES = optionNames<DurableOptions>({
   requiresFinishReason: true,
   errors: true,
   answerers: true,
+  output: true,
 });
 
 /** @throws HubError `invalid`, naming the field. */
 export function checkOptions(options: DurableOptions): void {
   checkOptionNames(options, NAMES);
-  const { key = '', state = false, cost, stallTimeoutMs, errors = [], answerers } = options;
+  const { key = '', state = false, cost, stallTimeoutMs, errors = [], answerers, output = 'text' } = options;
   shortName(key, 'key');
+  if (!['text', 'parts', 'none'].includes(output))
+    throw invalidField('output', 'must be text, parts or none');
   if (answerers !== undefined && typeof answerers !== 'function') checkedAnswerers(answerers);
   if (cost !== undefined) checkHandler(cost, 'cost');
   checkTimeout(stallTimeoutMs, 'stallTimeoutMs');

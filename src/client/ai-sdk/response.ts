@@ -103,7 +103,13 @@ export function textOf({ content }: Pick<ModelResponse, 'content'>): string {
   return content.map((part) => (part.type === 'text' ? part.text : '')).join('');
 }
 
-function isOfBlock(part: StreamPart): part is BlockPart {
+/** Whether the text of a call is meant for people, as opposed to structured output. */
+export function hasText({ params }: ModelCall): boolean {
+  return params.responseFormat?.type !== 'json';
+}
+
+/** Whether a part belongs to a text or a reasoning. */
+export function isOfBlock(part: StreamPart): part is BlockPart {
   return /^(text|reasoning)-(start|delta|end)$/.test(part.type);
 }
 

@@ -3,6 +3,7 @@ import { MAX_NAME_BYTES } from '../../wire/native/streams/step-events.ts';
 import { shared } from '../brand.ts';
 import type { Scope } from '../steps/scope.ts';
 import { idOf } from '../workers/subtask-ids.ts';
+import type { TappedTurn } from './output/tapped-turn.ts';
 import type { Contexts } from './state.ts';
 import { fingerprintOf } from './state-values.ts';
 import type { Agent } from './steps.ts';
@@ -33,6 +34,8 @@ export class AgentRun {
   contexts: Contexts = {};
   modelCalls = 0;
   isStreamed = false;
+  /** Its current turn, if a tap emits the responses. */
+  tapped: TappedTurn | undefined;
   private readonly runs: Runs;
   private readonly prefix: string;
   /** The keys that approvals have named, by the input of the tool call, because a response may repeat a call id. */

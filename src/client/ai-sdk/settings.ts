@@ -2,6 +2,7 @@ import type {
   GenerateTextOnStartCallback,
   GenerateTextOnStepEndCallback,
   LanguageModel,
+  StreamTextOnChunkCallback,
   StreamTextTransform,
   ToolSet,
 } from 'ai';
@@ -17,12 +18,13 @@ import type { DecisionSettings } from './decisions.ts';
 import { recordingDecisions } from './decisions.ts';
 import type { DurableOptions } from './options.ts';
 import { checkOptions } from './options.ts';
+import { AgentOutput } from './output/agent-output.ts';
 import type { Agent } from './steps.ts';
 import { refuse } from './steps.ts';
 import { recordingTools } from './tools.ts';
 import type { TurnSettings } from './turns.ts';
 import { Turns } from './turns.ts';
-import { checkingTransform, checkText, checkTools } from './unrecorded.ts';
+import { checkTools } from './unrecorded.ts';
 
 /** The settings that the adapter reads or replaces. */
 interface Settings extends TurnSettings, DecisionSettings {
@@ -34,6 +36,7 @@ interface Settings extends TurnSettings, DecisionSettings {
   readonly onStepFinish?: GenerateTextOnStepEndCallback;
   readonly onStepError?: TurnSettings['onError'];
   readonly experimental_transform?: StreamTextTransform<ToolSet> | StreamTextTransform<ToolSet>[];
+  readonly onChunk?: StreamTextOnChunkCallback<ToolSet>;
   readonly prepareCall?: (call: Settings) => Settings | undefined | PromiseLike<Settings | undefined>;
 }
 
@@ -65,24 +68,27 @@ export function durable<Given extends { readonly model: LanguageModel }>(
   } catch (error) {
     refuse(context, error as HubError);
   }
-  const texts = new Set<string>();
+  const { id = '' } = settings as Settings;
+  const agent = { job: context, id, options };
+  const output = new AgentOutput(agent);
   const given = {
     ...settings,
     ...errorCallbacksOf(context, settings as Settings),
-    ...checkingTexts(context, settings as Settings, texts),
+    ...endingTurns(settings as Settings, output),
   };
-  const { id = '', prepareCall, onError } = given;
-  const agent = { job: context, id, options };
-  if (prepareCall === undefined) return adapted(agent, given, texts) as Given;
+  const { prepareCall, onError } = given;
+  if (prepareCall === undefined) return adapted(agent, given, output) as Given;
   // `prepareCall` may replace any other setting.
   return {
     ...given,
-    prepareCall: async (call: Settings) =>
-      adapted(agent, { ...((await prepareCall(call)) ?? call), onError }, texts),
+    async prepareCall(call: Settings) {
+      const prepared = adapted(agent, { ...((await prepareCall(call)) ?? call), onError }, output);
+      return prepared.prepareCall!(prepared);
+    },
   };
 }
 
-function adapted(agent: Agent, settings: Settings, texts: Set<string>): Settings {
+function adapted(agent: Agent, settings: Settings, output: AgentOutput): Settings {
   const { job } = agent;
   for (const [name, reason] of Object.entries(UNSUPPORTED)) {
     if (Reflect.get(settings, name) !== undefined)
@@ -96,7 +102,8 @@ function adapted(agent: Agent, settings: Settings, texts: Set<string>): Settings
     experimental_transform: transforms,
     onStart = settings.experimental_onStart,
   } = settings;
-  const turns = new Turns(agent, settings, texts);
+  const turns = new Turns(agent, settings, output);
+  const prepareStep: Settings['prepareStep'] = (step) => turns.prepare(step, output.hasTransform);
   return {
     ...settings,
     ...(tools && {
@@ -104,8 +111,15 @@ function adapted(agent: Agent, settings: Settings, texts: Set<string>): Settings
       toolApproval: askingApproval(turns, tools, toolApproval),
     }),
     ...(job.isOrdered && recordingDecisions(turns, settings)),
-    ...(transforms && { experimental_transform: [transforms, checkingTransform(job, turns.texts)].flat() }),
-    prepareStep: (step) => turns.prepare(step),
+    ...((transforms ?? output.needsTap) && {
+      experimental_transform: [transforms ?? [], output.transform].flat(),
+    }),
+    prepareStep,
+    // The transform of `agent.stream()` is not among the settings, but `onChunk` follows it.
+    prepareCall: (call) =>
+      call.prepareStep === prepareStep
+        ? { ...call, onChunk: output.tapBefore(call), prepareStep: (step) => turns.prepare(step, true) }
+        : call,
     onStart(event) {
       checkTools(job, event.tools);
       turns.maxRetries.set(event.messages, event.maxRetries);
@@ -114,13 +128,11 @@ function adapted(agent: Agent, settings: Settings, texts: Set<string>): Settings
   };
 }
 
-/** The transform of `agent.stream()` is not among the settings, but the result of a turn shows its effect. */
-function checkingTexts(job: Job, settings: Settings, texts: ReadonlySet<string>): Settings {
+function endingTurns(settings: Settings, output: AgentOutput): Settings {
   // A new `onStepEnd` would disable an `onStepFinish` that the program adds later.
   const name = settings.onStepEnd ? 'onStepEnd' : 'onStepFinish';
   const callback: GenerateTextOnStepEndCallback = (step) => {
-    if (step.finishReason !== 'error')
-      checkText(job, texts, step.content.map((part) => (part.type === 'text' ? part.text : '')).join(''));
+    output.turnEnded(step);
     return settings[name]?.(step);
   };
   return { [name]: callback };

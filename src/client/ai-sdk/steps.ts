@@ -7,6 +7,7 @@ import { shared } from '../brand.ts';
 import { standsFor, StepError, unrecordedErrors } from '../failures.ts';
 import type { Job } from '../job.ts';
 import type { RunningStep } from '../steps/context.ts';
+import { OWN_OUTPUT } from '../steps/context.ts';
 import { decodeFields, isRecorded } from '../steps/errors.ts';
 import type { Thrown } from '../steps/host.ts';
 import type { RecordedStep } from '../steps/journal.ts';
@@ -31,6 +32,8 @@ export interface AgentCall<Notes> {
   readonly name: string;
   readonly key: string;
   readonly callsModel?: boolean;
+  /** Whether the adapter emits the output of the step again in each run. */
+  readonly hasOwnOutput?: boolean;
   readonly signal?: AbortSignal | undefined;
   /** Returns JSON. Its signal is aborted with the caller's, with the task, and at the timeout of the step. */
   readonly body: (step: RunningStep, signal: AbortSignal) => Promise<unknown>;
@@ -94,6 +97,7 @@ export async function runStep<Notes extends object>(
   // Replay version 1 records a final error as a permanent one, which would not reach the model.
   const options = {
     key,
+    [OWN_OUTPUT]: call.hasOwnOutput,
     ...(call.callsModel ? MODEL_OPTIONS : OTHER_OPTIONS),
     ...(!job.isOrdered && { retry: false }),
   };

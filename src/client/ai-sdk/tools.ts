@@ -1,7 +1,7 @@
 /** Runs each call of a tool as a step. */
 import { types } from 'node:util';
 import type { JSONValue, Tool, ToolExecutionOptions, ToolSet } from 'ai';
-import { brand, shared } from '../brand.ts';
+import { shared } from '../brand.ts';
 import type { StepError } from '../failures.ts';
 import { standsFor } from '../failures.ts';
 import type { RunningStep } from '../steps/context.ts';
@@ -9,6 +9,7 @@ import { failureOf, typeOf } from '../workers/handler-error.ts';
 import { hasTimedOut, repeatAbort } from './aborts.ts';
 import { passingOnAnswerers } from './approvers.ts';
 import { callOnError } from './middleware.ts';
+import { Interruption } from './placeholders.ts';
 import type { AgentRun } from './runs.ts';
 import { runStatefulStep } from './state.ts';
 import type { Outcome } from './steps.ts';
@@ -38,21 +39,11 @@ interface ToolNotes {
 /** Generators often yield a growing value, so the sum of their values may be very large. */
 const MAX_EARLIER_CHARS = 256 * 1024;
 
+/** What a tool emits follows the model's response, unless a transform is silent for this long. */
+const TAP_SILENCE_MS = 100;
+
 /** The recorded results of `toModelOutput`, by the input of the call. */
 const modelOutputs = shared('modelOutputs', () => new WeakMap<object, ModelOutput>());
-
-/**
- * The output of a tool whose error must end the agent, such as `RetryLater`. The AI SDK sends every error of `execute` to
- * the model, but an error of `toModelOutput` reaches the handler.
- */
-class Interruption {
-  readonly error: unknown;
-
-  constructor(error: unknown) {
-    this.error = error;
-  }
-}
-brand(Interruption, 'Interruption');
 
 /** Wraps the tools' `execute` and `inputSchema`. */
 export function recordingTools(turns: Turns, tools: ToolSet): ToolSet {
@@ -114,6 +105,7 @@ class ToolCall {
     const record = recordOf(run.agent.job, name, key);
     const inputHash = inputHashes.get(input as object);
     let outcome: Outcome<ToolNotes>;
+    if (run.tapped) await run.tapped.whenSeen(options.toolCallId, TAP_SILENCE_MS);
     try {
       outcome = await runStatefulStep(run, {
         name,

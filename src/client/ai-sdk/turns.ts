@@ -4,6 +4,7 @@ import { gateway, wrapLanguageModel } from 'ai';
 import type { ErrorSettings } from './middleware.ts';
 import { recordingMiddleware } from './middleware.ts';
 import type { ModelNotes, Turn } from './model-step.ts';
+import type { AgentOutput } from './output/agent-output.ts';
 import { AgentRun } from './runs.ts';
 import type { Contexts } from './state.ts';
 import type { Agent } from './steps.ts';
@@ -26,16 +27,15 @@ const MAX_RETRIES = 2;
 /** Finds the run that a callback of the AI SDK belongs to. */
 export class Turns {
   readonly agent: Agent;
-  /** The texts of the responses, before any transform. */
-  readonly texts: Set<string>;
+  readonly output: AgentOutput;
   /** The `maxRetries` of each run, by its first messages. The program may have added that setting after `durable`. */
   readonly maxRetries = new WeakMap<object, number>();
   readonly settings: TurnSettings;
   /** By a run's list of steps, and by the last message of each turn. */
   private readonly runs = new WeakMap<object, AgentRun>();
 
-  constructor(agent: Agent, settings: TurnSettings, texts: Set<string>) {
-    this.texts = texts;
+  constructor(agent: Agent, settings: TurnSettings, output: AgentOutput) {
+    this.output = output;
     this.agent = agent;
     this.settings = settings;
   }
@@ -53,8 +53,12 @@ export class Turns {
     return run;
   }
 
-  /** The setting `prepareStep`. The model is wrapped last, because the program's function may replace it. */
-  async prepare(step: Step): Promise<PrepareStepResult<ToolSet>> {
+  /**
+   * The setting `prepareStep`. The model is wrapped last, because the program's function may replace it.
+   *
+   * @param hasTap whether the run's stream ends in a tap
+   */
+  async prepare(step: Step, hasTap: boolean): Promise<PrepareStepResult<ToolSet>> {
     const { settings } = this;
     const run = this.runs.get(step.steps) ?? this.start(step);
     const { activeTools, toolChoice, ...given } = (await settings.prepareStep?.(step)) ?? {};
@@ -74,8 +78,10 @@ export class Turns {
       maxRetries: this.maxRetries.get(step.initialMessages) ?? settings.maxRetries ?? MAX_RETRIES,
       include: settings.include ?? settings.experimental_include ?? {},
       prepared: settings.prepareStep && prepared,
-      onText: (text) => this.texts.add(text),
+      hasTap,
+      onEmitted: (response, hasParts) => this.output.emitted(response, hasParts, settings.tools),
     };
+    this.output.latestTurn = turn;
     const middleware = recordingMiddleware(turn, settings);
     return {
       ...given,

@@ -1,6 +1,6 @@
 /** Warns about the parts of a program that the adapter can't record. */
 import { channel } from 'node:diagnostics_channel';
-import type { StreamTextTransform, ToolSet } from 'ai';
+import type { ToolSet } from 'ai';
 import { AI_SDK_TELEMETRY_TRACING_CHANNEL } from 'ai';
 import { shared } from '../brand.ts';
 import type { Job } from '../job.ts';
@@ -57,30 +57,6 @@ export async function watchingAgents<T>(body: () => Promise<T>): Promise<T> {
   } finally {
     if (--watchers === 0) starts.unsubscribe(onStart);
   }
-}
-
-/** Call with the text of a turn. A transform that hides text from the handler does not hide it from the task's readers. */
-export function checkText(job: Job, emitted: ReadonlySet<string>, text: string): void {
-  if (!emitted.has(text) && runningTool.getStore()?.context !== job)
-    warn(
-      job,
-      "experimental_transform has changed the text, but not the task's output; change the text in a middleware of the model",
-    );
-}
-
-/** The last transform of a stream. */
-export function checkingTransform(job: Job, emitted: ReadonlySet<string>): StreamTextTransform<ToolSet> {
-  return () => {
-    let text = '';
-    return new TransformStream({
-      transform(part, controller) {
-        controller.enqueue(part);
-        if (part.type === 'start-step') text = '';
-        if (part.type === 'text-delta') text += part.text;
-        if (part.type === 'finish-step') checkText(job, emitted, text);
-      },
-    });
-  };
 }
 
 function onStart(message: unknown): void {

@@ -4,6 +4,9 @@ import type { JsonSchema, Schema, StandardSchema } from '../values/schema.ts';
 import type { ROLE, Role } from './outages.ts';
 import type { StepDefaults } from './retry-policy.ts';
 
+/** The option of a step whose chunks an adapter emits again in each run, so that the SDK does not repeat them. */
+export const OWN_OUTPUT = Symbol.for('agenthub.ownOutput');
+
 /** The calls of a handler that its task's journal records. They need feature level 4 on all brokers. */
 export interface StepContext {
   /**
@@ -94,6 +97,7 @@ export interface StepOptions extends StepDefaults {
   readonly result?: Schema | undefined;
   /** Only for the adapters of frameworks. */
   readonly [ROLE]?: Role | undefined;
+  readonly [OWN_OUTPUT]?: boolean | undefined;
 }
 
 interface SenderOptions {

@@ -3,7 +3,7 @@ import { HubError } from '../../std/errors.ts';
 import type { Step, StepError, StreamEvent, Suspended } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import { StepState, WaitKind } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import type { Input } from '../../wire/gen/agenthub/v1/task_pb.ts';
-import type { StepChunks } from './journal/chunks.ts';
+import type { FoldedChunks, StepChunks } from './journal/chunks.ts';
 import { foldChunks } from './journal/chunks.ts';
 import { HandOvers } from './journal/hand-overs.ts';
 import type { Muting } from './journal/muting.ts';
@@ -42,6 +42,7 @@ export interface Tries {
 }
 
 const NO_TRIES: Tries = { failures: 0, count: 0, postponed: 0 };
+const NO_OUTPUT = (): never[] => [];
 const NO_CHUNKS: StepChunks = { hasChunks: false, missingChunks: [] };
 
 /** The events of a task, folded for one delivery. A run adds its own records, which the next try of a step replays. */
@@ -60,6 +61,8 @@ export class Journal implements Suspensions {
   readonly waits = new RecordedWaits();
   readonly muting: ReadonlyMap<string, Muting>;
   readonly prematureSuspensions: Suspended[] = [];
+  /** The chunks of a step that readers have from earlier runs. */
+  readonly keptOutputOf: FoldedChunks['keptOf'] = NO_OUTPUT;
   /** Whether a step has had a cost. */
   hasCost = false;
   /** The id in the last event of a call. An earlier run has continued after all others. */
@@ -86,7 +89,11 @@ export class Journal implements Suspensions {
     ({ answers: this.answers, sleeps: this.sleeps, inputs: this.inputs } = foldSuspensions(events));
     this.mutedIds = isOrdered ? undefined : mutedIdsOf(events, continuesAttempt);
     this.muting = foldMuting(events, continuesAttempt);
-    if (events.length > 0) this.fold(events, foldChunks(events, continuesAttempt, isOrdered));
+    if (events.length > 0) {
+      const { byRecord, keptOf } = foldChunks(events, continuesAttempt, isOrdered);
+      this.keptOutputOf = keptOf;
+      this.fold(events, byRecord);
+    }
     for (const [index, { event }] of events.entries()) {
       if (PROGRESS.has(event.case)) this.progressNumber = index + 1;
       if (event.case === 'question' && !isOrdered)

@@ -13,6 +13,7 @@ import type { Outcome } from './order/call.ts';
 import { Call } from './order/call.ts';
 import { hasTimer } from './order/cancellation.ts';
 import { Scheduler } from './order/scheduler.ts';
+import type { ResponseLabel } from './run.ts';
 import { never, Run } from './run.ts';
 import type { Scope } from './scope.ts';
 import type { Idle } from './waits/idle.ts';
@@ -55,6 +56,10 @@ export class OrderedRun extends Run {
     return this.unwinding !== undefined || this.suspender.isRestarting || super.isSuspended;
   }
 
+  override get suspensionError(): Error | undefined {
+    return this.unwinding?.error;
+  }
+
   /** Set if the handler has ended because it only waited. */
   get suspension(): Suspension | undefined {
     return this.unwinding?.suspension;
@@ -92,17 +97,19 @@ export class OrderedRun extends Run {
     const call = new Call(given);
     call.sleepsBefore = sleepsBefore;
     const scheduler = this.add(scope, call);
-    work({ run: this, scope, scheduler, call }, given).then(
+    const working = work({ run: this, scope, scheduler, call }, given);
+    // An outcome may end the muting of the chunks before it.
+    (this.flushOutput && method !== 'step' ? working.finally(this.flushOutput) : working).then(
       (outcome) => scheduler.settle(call, outcome),
       (error: unknown) => scheduler.settle(call, { kind: 'unrecorded', error: unrecorded(method, error) }),
     );
     return call.promise;
   }
 
-  override emit(chunk: SizedContent): Promise<void> {
+  override write(chunk: SizedContent, label?: ResponseLabel): Promise<void> {
     // Output shows that the handler still works, but a periodic chunk must not keep a question from its readers.
     if (!this.waits.hasAsked && this.scope.live.dropReason === undefined) this.suspender.changed();
-    return super.emit(chunk);
+    return super.write(chunk, label);
   }
 
   override checkNotCutOff(): void {

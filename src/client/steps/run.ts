@@ -29,6 +29,12 @@ interface Aside {
   readonly onCall?: (call: Call) => void;
 }
 
+/** How an adapter marks a chunk of a model's response. The adapter knows which of these chunks readers have. */
+export interface ResponseLabel {
+  readonly step: string;
+  readonly repeated: boolean;
+}
+
 const current = shared('place', () => new AsyncLocalStorage<Place>());
 
 /** One run of a handler that makes calls: what both replay versions have in common. */
@@ -41,6 +47,8 @@ export abstract class Run {
   /** Set if the run restarts because of an outage. */
   outageDelay: OutageDelay | undefined;
   readonly root: Scope;
+  /** Set by an adapter whose chunks reach it later than the code writes them. Resolves when they have been emitted. */
+  flushOutput: (() => Promise<void>) | undefined;
   /** Why nothing more can be written. */
   protected stopped: Thrown | undefined;
   protected fatal: Thrown | undefined;
@@ -70,6 +78,11 @@ export abstract class Run {
     return this.host.isSuspended();
   }
 
+  /** The error with which the handler unwinds, if any. */
+  get suspensionError(): Error | undefined {
+    return undefined;
+  }
+
   /** The outage that has ended the handler, if any. */
   get outage(): EscapedOutage | undefined {
     return this.root.outage;
@@ -93,14 +106,20 @@ export abstract class Run {
   /** See `TaskContext.emit`. */
   emit(chunk: SizedContent): Promise<void> {
     const scope = this.scope.live;
+    if (scope.dropReason === undefined) scope.answersAgain();
+    return this.write(chunk);
+  }
+
+  /** Emits a chunk in the caller's scope. */
+  write(chunk: SizedContent, label?: ResponseLabel): Promise<void> {
+    const scope = this.scope.live;
     if (scope.dropReason !== undefined) return Promise.resolve();
-    scope.answersAgain();
-    const isMuted = this.isMuted(scope) && this.stopped === undefined;
+    const isMuted = label === undefined && this.isMuted(scope) && this.stopped === undefined;
     scope.addOutput(isMuted ? 0 : 1);
     if (isMuted) return Promise.resolve();
-    return scope === this.root
+    return scope === this.root && label === undefined
       ? this.host.writer().emit(chunk)
-      : this.recorder.emit({ ...chunk.content, step: scope.id });
+      : this.recorder.emit({ ...chunk.content, step: scope.id, ...label });
   }
 
   /** Throws if the outcome of a call could not be stored any longer. */

@@ -5,7 +5,7 @@ import type { CallName } from './blame.ts';
 import { Blame } from './blame.ts';
 import type { Muting } from './journal/muting.ts';
 import type { Scheduler } from './order/scheduler.ts';
-import type { EscapedOutage } from './outages.ts';
+import type { EscapedOutage, Role } from './outages.ts';
 import { StepIds } from './step-ids.ts';
 
 /** One execution of the handler or of a step's body, with the calls that it makes. */
@@ -18,6 +18,8 @@ export class Scope {
   readonly span: Processing | undefined;
   /** Continues as if the scope's code had thrown the error, without waiting for that code. */
   readonly interrupt: (error: unknown) => void;
+  /** Set if an adapter has made the step. */
+  role: Role | undefined;
   /** The bodies of its steps that have not ended. */
   inner: Set<Scope> | undefined;
   /** In replay version 2: set at its first call. */

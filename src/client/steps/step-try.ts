@@ -36,6 +36,7 @@ export interface GivenStep extends CallName {
   /** Whether `retry` is an option of this call, and no default. */
   readonly hasOwnRetry: boolean;
   readonly timeoutMs: number;
+  readonly hasOwnOutput: boolean;
 }
 
 /** How a try has ended. `hasOutput`: readers have chunks of it. */
@@ -93,6 +94,7 @@ export class StepTry {
   /** Rejects with an error that is not recorded. */
   async execute(): Promise<TryOutcome> {
     const { run, step } = this;
+    if (run.flushOutput) await run.flushOutput();
     if (step.estimate > 0 && run.host.mayLimitCost() && run.gate.admits(step.outer))
       await reserveCost(step.id, step.estimate, { ...run.host, signal: run.host.signal() }, run.deps);
     run.checkCanWrite();
@@ -100,6 +102,7 @@ export class StepTry {
     if (!run.gate.admits(step.outer)) return run.gate.hold(step.outer);
     const ended = Promise.withResolvers<unknown>();
     const scope = new Scope(step.id, step.outer, step.outer.span?.step(step), ended.reject);
+    scope.role = step.role;
     run.gate.started(scope);
     try {
       const result = await this.runBody(scope, ended);
@@ -137,6 +140,7 @@ export class StepTry {
     } catch (error) {
       thrown = { error };
     }
+    if (run.flushOutput && !(thrown?.error instanceof TaskSuspended)) await run.flushOutput();
     await run.close(scope, thrown);
     this.timer?.cancel();
     this.durationMs = clampMs(clock.elapsed() - start);

@@ -7,6 +7,7 @@ import { checkSchema } from '../values/schema.ts';
 import type { Emitter } from '../workers/generator-handler.ts';
 import { runHandler } from '../workers/generator-handler.ts';
 import type { StepBody, StepOptions } from './context.ts';
+import { OWN_OUTPUT } from './context.ts';
 import { stepErrorOf } from './errors.ts';
 import type { RecordedStep } from './journal.ts';
 import type { Outcome } from './order/call.ts';
@@ -55,6 +56,7 @@ export function step(
       retry: retryPolicyOf(options.retry ?? run.deps.steps?.retry),
       timeoutMs: timeoutOf(options.timeoutMs ?? run.deps.steps?.timeoutMs),
       role: options[ROLE],
+      hasOwnOutput: options[OWN_OUTPUT] === true,
       hasOwnRetry: Boolean(options.retry),
       hasRetry: [options.retry, run.deps.steps?.retry].some(Boolean),
       id: outer.ids.step(name, key),
@@ -82,6 +84,7 @@ async function orderedStep(site: CallSite, given: GivenStep): Promise<Outcome> {
   const { run, scope, scheduler, call } = site;
   const recorded = run.journal.steps.get(given.id);
   if (recorded !== undefined) {
+    if (run.flushOutput) await run.flushOutput();
     // The output of a failed call of a model is only the beginning of a response.
     if (given.role !== 'model' || recorded.error === undefined) repeatChunks(run, given, recorded);
     if (recorded.error !== undefined)
@@ -181,7 +184,12 @@ async function executeSequential(run: SequentialRun, given: GivenStep): Promise<
 }
 
 /** Emits all missing chunks together: in replay version 1, a later run can't tell which of them readers have. */
-function repeatChunks(run: Run, { outer }: GivenStep, { hasChunks, missingChunks }: RecordedStep): void {
+function repeatChunks(
+  run: Run,
+  { outer, hasOwnOutput }: GivenStep,
+  { hasChunks, missingChunks }: RecordedStep,
+): void {
+  if (hasOwnOutput) return;
   if (hasChunks) outer.addOutput(0);
   for (const { value, contentType, step } of missingChunks) {
     if (value.case === undefined) continue;

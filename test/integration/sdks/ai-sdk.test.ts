@@ -501,13 +501,10 @@ describe('a replay warning', () => {
           }),
         ),
     ],
-    ...[undefined, (call) => call].map((prepareCall) => [
+    [
       'has changed the text',
-      async (adapt) => {
-        const agent = new ToolLoopAgent(adapt({ ...acting(() => 'a'), prepareCall }));
-        return (await agent.stream({ prompt, experimental_transform: upperCase })).text;
-      },
-    ]),
+      (adapt) => streamText({ ...adapt(acting(() => 'a')), experimental_transform: upperCase }).text,
+    ],
     ['the option errors', (adapt) => textOf(adapt(acting(() => Promise.reject(new Item()))))],
     ['is no step', (adapt) => textOf({ ...adapt({}), ...acting(() => 1) })],
     [

@@ -38,7 +38,10 @@ function stepsOf({ parts }: UiMessage): number {
 /** Undefined if the page lacks the call's outcome. */
 function answered(call: Part, copy: Part | undefined): Part | undefined {
   if (copy === undefined) return undefined;
-  if (hasOutcome(call)) return hasOutcome(copy) ? call : undefined;
+  if (hasOutcome(call))
+    return hasOutcome(copy) || (call.state === 'output-denied' && copy.state === 'approval-responded')
+      ? call
+      : undefined;
   const decided = call.state === 'approval-requested' ? withDecision(call, copy) : call;
   if (decided === undefined || decided.approval?.approved === false) return decided;
   const { state, output = null, errorText } = copy;

@@ -12,8 +12,9 @@ import { placeOf, withApprovals } from './approvals.ts';
 import type { Draft } from './draft.ts';
 import { addOutput, addText, copyOf, endPlainTexts, newDraft } from './draft.ts';
 import type { Chunk, Part, UiMessage } from './message.ts';
-import { defined, hasOutcome, isEqual, isTool, lastStepOf, pick } from './message.ts';
+import { defined, isEqual, pick } from './message.ts';
 import { Page } from './page.ts';
+import { visibleParts } from './visible-parts.ts';
 
 /** What a {@link PartsReply} starts from. */
 export interface ReplyOptions {
@@ -230,18 +231,8 @@ export class PartsReply implements Reply {
     return [{ type: 'message-metadata', messageMetadata }];
   }
 
-  /**
-   * The browser gets its calls once the turn has succeeded, so that no later attempt or approval repeats them. At an
-   * approval, the page lacks the calls that wait for it, because `useChat` sends a decision only if no call is open.
-   */
   private visibleParts(awaitsApproval: boolean): Part[] {
-    const { parts } = this.message;
-    const lastStep = lastStepOf(parts);
-    return parts.flatMap((part, index) => {
-      if (index < lastStep || !isTool(part) || hasOutcome(part)) return [part];
-      if (awaitsApproval) return part.state?.startsWith('approval-') ? [part] : [];
-      const isEarly = this.end !== 'succeeded' && this.draft.browserCalls.has(part.toolCallId);
-      return [isEarly && part.state === 'input-available' ? { ...part, state: 'input-streaming' } : part];
-    });
+    const { message, draft, end } = this;
+    return visibleParts(message.parts, draft.browserCalls, awaitsApproval ? 'approval' : (end ?? 'running'));
   }
 }

@@ -41,12 +41,20 @@ class Reader {
   }
 }
 
-/** Returns the chunks of each record that has any. @throws HubError `corrupt` if chunks are missing. */
+/** The output in a journal. */
+export interface FoldedChunks {
+  /** Of each record that has any. */
+  readonly byRecord: ReadonlyMap<Step, StepChunks>;
+  /** The chunks of a step that readers keep. */
+  readonly keptOf: (step: string) => readonly Content[];
+}
+
+/** @throws HubError `corrupt` if chunks are missing. */
 export function foldChunks(
   events: readonly StreamEvent[],
   continuesAttempt: boolean,
   isOrdered: boolean,
-): Map<Step, StepChunks> {
+): FoldedChunks {
   const reader = new Reader();
   const recorded = new Map<Step, Content[]>();
   for (const { event } of events) {
@@ -72,7 +80,7 @@ export function foldChunks(
       missingChunks: isOrdered || length === 0 ? chunks.slice(length) : [],
     });
   }
-  return result;
+  return { byRecord: result, keptOf: (step) => reader.chunksOf(step) };
 }
 
 function keepsOutput({ state, retryAfterMs, error }: Step): boolean {

@@ -1,0 +1,49 @@
+/** Converts the parts of models and agents to chunks of the UI message stream. Pure. */
+import type { StepResult, TextStreamPart, ToolSet } from 'ai';
+import { toUIMessageChunk } from 'ai';
+import type { Chunk } from '../../chat/parts/message.ts';
+import type { ModelResponse, StreamPart } from '../response.ts';
+import { isOfBlock } from '../response.ts';
+
+export type AgentPart = TextStreamPart<ToolSet>;
+
+/** The chunk for a part of an agent's stream, if any. */
+export function chunkOf(part: AgentPart, tools: ToolSet = {}): Chunk | undefined {
+  const chunk = toUIMessageChunk(part, { tools, sendSources: true });
+  const inBrowser =
+    part.type === 'tool-call' && !part.providerExecuted && tools[part.toolName]?.execute === undefined;
+  return chunk && inBrowser ? { ...chunk, inBrowser } : chunk;
+}
+
+/** The chunk for a model's text, reasoning or source. A tool call only gets its place, because its input is not validated yet. */
+export function chunkOfModel(part: StreamPart): Chunk | undefined {
+  if (isOfBlock(part)) return part;
+  if (part.type === 'tool-call')
+    return { type: 'tool-input-start', toolCallId: part.toolCallId, toolName: part.toolName };
+  return part.type === 'source' ? chunkOf(part) : undefined;
+}
+
+/** The parts in which a model would have streamed the content for {@link chunkOfModel}. */
+export function streamOf({ content }: ModelResponse): StreamPart[] {
+  return content.flatMap((part, index): StreamPart[] => {
+    if (part.type === 'source' || part.type === 'tool-call') return [part];
+    if (part.type !== 'text' && part.type !== 'reasoning') return [];
+    const [{ type, text, ...rest }, id] = [part, String(index)];
+    return [
+      { type: `${type}-start`, id },
+      { type: `${type}-delta`, id, delta: text },
+      { type: `${type}-end`, id, ...rest },
+    ];
+  });
+}
+
+/** The chunks of an ended turn that {@link chunkOfModel} has not given. */
+export function remainingChunksOf({ content, finishReason }: StepResult<ToolSet>, tools?: ToolSet): Chunk[] {
+  const parts = content.flatMap((part): AgentPart[] => {
+    if (part.type === 'text' || part.type === 'reasoning' || part.type === 'source') return [];
+    if (part.type !== 'tool-approval-response' || part.approved) return [part];
+    const { toolCallId, toolName } = part.toolCall;
+    return [part, { type: 'tool-output-denied', toolCallId, toolName }];
+  });
+  return [...parts.flatMap((part) => chunkOf(part, tools) ?? []), { type: 'finish', finishReason }];
+}

@@ -1,0 +1,85 @@
+/** Emits the UI message stream that a handler has built. */
+import { setImmediate } from 'node:timers/promises';
+import type { Chunk } from '../../chat/parts/message.ts';
+import { piecesOf } from '../../chat/parts/output.ts';
+import type { Job } from '../../job.ts';
+import type { Scope } from '../../steps/scope.ts';
+import { idOf } from '../../workers/subtask-ids.ts';
+import { warn } from '../steps.ts';
+import { ChunkWriter } from './chunk-writer.ts';
+import type { TappedTurn } from './tapped-turn.ts';
+
+/** The chunks of an agent's stream that its tap has seen. */
+interface Announcement {
+  readonly turn: TappedTurn;
+  readonly inBrowser: boolean;
+}
+
+/**
+ * A stream does not tell who has written a chunk, but a later run lacks what a finished step has written. So a chunk that is
+ * not from an agent belongs to the steps that are running, which repeat it.
+ */
+export class StreamRelay {
+  private readonly job: Job;
+  private readonly writer = new ChunkWriter(true);
+  private readonly announced = new Map<string, Announcement>();
+  /** How often each chunk has arrived during a step. */
+  private readonly counts = new WeakMap<Scope, Map<string, number>>();
+
+  constructor(job: Job) {
+    this.job = job;
+    // Web streams pass their chunks on in microtasks.
+    job.currentRun.flushOutput = () => setImmediate();
+  }
+
+  /** Call with a chunk of an agent before the handler's stream has it. */
+  announce(chunk: Chunk, turn: TappedTurn): void {
+    this.announced.set(keyOf(chunk), { turn, inBrowser: chunk['inBrowser'] === true });
+  }
+
+  /** Emits the next chunk of the handler's stream. It never waits, so that the running steps are those of the chunk. */
+  add(chunk: Chunk): void {
+    const { job } = this;
+    const { turn, inBrowser } = this.announced.get(keyOf(chunk)) ?? {};
+    if (turn && !turn.scope.hasEnded) return void turn.write(inBrowser ? { ...chunk, inBrowser } : chunk);
+    const { root } = job.currentRun;
+    const steps = innermostSteps(root);
+    if (steps.length === 0) for (const value of this.writer.valuesOf(chunk)) void job.relay(root, value);
+    // The chunk counts once, whichever of the steps finish.
+    const dedupeKeys = steps.map((scope) => this.dedupeKeyOf(scope, chunk));
+    for (const scope of steps)
+      for (const value of piecesOf({ ...chunk, dedupeKeys })) void job.relay(scope, value);
+  }
+
+  /** Call if the stream has failed. The running steps still finish, and no later run repeats them. */
+  broke(): void {
+    const { job } = this;
+    if (innermostSteps(job.currentRun.root).length > 0)
+      warn(
+        job,
+        "the handler's stream has failed while a step was running, so the answer lacks what that step has written since",
+      );
+  }
+
+  private dedupeKeyOf(scope: Scope, chunk: Chunk): string {
+    const counts = this.counts.get(scope) ?? new Map<string, number>();
+    const hash = idOf([scope.id, JSON.stringify(chunk)]);
+    const count = (counts.get(hash) ?? 0) + 1;
+    this.counts.set(scope, counts.set(hash, count));
+    return `${hash}#${count}`;
+  }
+}
+
+function keyOf({ type, id, toolCallId, sourceId, approvalId }: Chunk): string {
+  return JSON.stringify([type, id ?? toolCallId ?? sourceId ?? approvalId]);
+}
+
+/** Without the steps of models, which write nothing to a stream. */
+function innermostSteps({ inner = new Set() }: Scope): Scope[] {
+  return [...inner]
+    .filter(({ role }) => role !== 'model')
+    .flatMap((scope) => {
+      const deeper = innermostSteps(scope);
+      return deeper.length > 0 ? deeper : [scope];
+    });
+}

@@ -1,0 +1,120 @@
+/**
+ * Emits a model's response from the end of the program's stream, after its transforms. That happens outside the model's
+ * step, and again in each later run.
+ */
+import type { ToolSet } from 'ai';
+import { sleep } from '../../../std/clock.ts';
+import { systemClock } from '../../../std/system.ts';
+import type { Chunk } from '../../chat/parts/message.ts';
+import type { Job } from '../../job.ts';
+import type { Scope } from '../../steps/scope.ts';
+import type { Output } from '../options.ts';
+import { DISCARDED_ID, Interruption } from '../placeholders.ts';
+import { ChunkWriter } from './chunk-writer.ts';
+import type { AgentPart } from './chunks.ts';
+import { chunkOf } from './chunks.ts';
+import { relays } from './mode.ts';
+
+/** The AI SDK copies the fields of a model's `request` to the part `start-step`, which tells a tap its turn. */
+export const TURN = Symbol.for('agenthub.tappedTurn');
+
+/** The chunks that are no part of the model's response. Their number or their content may differ between runs. */
+const OTHER_CHUNK = /^(start$|finish|abort|message-metadata|tool-(output|approval))/;
+
+/** A turn of an agent's loop whose output comes from a tap. */
+export class TappedTurn {
+  /** Where the agent runs. */
+  readonly scope: Scope;
+  /** Whether an earlier run has finished the model's step. */
+  isRecorded = false;
+  private readonly job: Job;
+  private readonly step: string;
+  private readonly output: Output;
+  private readonly hasText: boolean;
+  private readonly writer: ChunkWriter;
+  /** What readers have of the response. A transform may lag behind a suspension, so the SDK's muting is not exact. */
+  private keptChars = 0;
+  private readonly keptChunks: string[] = [];
+  private readonly seenCalls = new Set<string>();
+  private readonly waiters = new Map<string, AbortController>();
+  private partCount = 0;
+
+  /** @param step the id of the model's step */
+  constructor(job: Job, step: string, output: Output, hasText: boolean) {
+    this.job = job;
+    this.scope = job.scope;
+    this.step = step;
+    this.output = output;
+    this.hasText = hasText;
+    this.writer = new ChunkWriter(output === 'parts' || relays.has(job));
+    const { journal } = job.currentRun;
+    for (const { value } of journal.steps.has(step) ? journal.keptOutputOf(step) : []) {
+      if (value.case === 'text') this.keptChars += value.value.length;
+      else if (value.case === 'json') this.keptChunks.push(value.value);
+    }
+  }
+
+  /** Takes a part from the end of the program's stream. */
+  async add(part: AgentPart, tools: ToolSet | undefined): Promise<void> {
+    this.partCount++;
+    const chunk = this.output === 'text' && part.type !== 'text-delta' ? undefined : chunkOf(part, tools);
+    if (chunk) relays.get(this.job)?.announce(chunk, this);
+    const isShown = chunk && this.output !== 'none' && (this.hasText || !chunk.type.startsWith('text-'));
+    if (isShown && chunk.type !== 'error') await this.write(chunk);
+    if (part.type !== 'tool-call') return;
+    this.seenCalls.add(part.toolCallId);
+    this.waiters.get(part.toolCallId)?.abort();
+  }
+
+  /** Emits a chunk of this turn, unless readers have it. */
+  write(chunk: Chunk): Promise<unknown> {
+    if (chunk['id'] === DISCARDED_ID || Interruption.isOutputOf(chunk)) return Promise.resolve();
+    const { job, scope, step, isRecorded } = this;
+    const values = this.writer.valuesOf(chunk);
+    const emitted = OTHER_CHUNK.test(chunk.type)
+      ? values.map((value) => job.relay(scope, value))
+      : values
+          .flatMap((one) => this.missing(one))
+          .map((value) => job.relay(scope, value, { step, repeated: isRecorded }));
+    // A refusal fails the task, and must not replace the error of the stream.
+    return Promise.allSettled(emitted);
+  }
+
+  /** Waits until the transforms have passed a tool call, or have been silent for this time, because they may drop it. */
+  async whenSeen(toolCallId: string, silenceMs: number): Promise<void> {
+    const seen = this.waiters.get(toolCallId) ?? new AbortController();
+    this.waiters.set(toolCallId, seen);
+    for (let count = -1; count !== this.partCount && !this.seenCalls.has(toolCallId);) {
+      count = this.partCount;
+      await sleep(systemClock, silenceMs, seen.signal);
+    }
+  }
+
+  private missing(value: string | Chunk): (string | Chunk)[] {
+    if (typeof value === 'string') {
+      const rest = value.slice(this.keptChars);
+      this.keptChars -= value.length - rest.length;
+      return rest === '' ? [] : [rest];
+    }
+    const index = this.keptChunks.length > 0 ? this.keptChunks.indexOf(JSON.stringify(value)) : -1;
+    if (index >= 0) this.keptChunks.splice(index, 1);
+    return index >= 0 ? [] : [value];
+  }
+}
+
+/**
+ * Returns a function for the parts at the end of one stream.
+ *
+ * @param latest for a stream that continues after a retry, without a new `start-step`
+ */
+export function newTap(tools: ToolSet | undefined, latest?: TappedTurn): (part: AgentPart) => Promise<void> {
+  let turn = latest;
+  return async (part) => {
+    if (part.type === 'start') turn = undefined;
+    if (part.type === 'start-step') {
+      turn = Reflect.get(part.request, TURN) as TappedTurn | undefined;
+      Reflect.deleteProperty(part.request, TURN);
+    }
+    await turn?.add(part, tools);
+  };
+}

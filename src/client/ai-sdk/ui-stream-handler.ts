@@ -1,0 +1,81 @@
+import type { UIMessageChunk } from 'ai';
+import { parseJsonEventStream, uiMessageChunkSchema } from 'ai';
+import type { Chunk } from '../chat/parts/message.ts';
+import { checkHandler } from '../checks.ts';
+import { PermanentError, TaskSuspended } from '../failures.ts';
+import type { Job, TaskContext } from '../job.ts';
+import { checkContext } from '../job.ts';
+import type { ReceivedTask } from '../messages.ts';
+import type { Handler } from '../workers/worker.ts';
+import { relays } from './output/mode.ts';
+import { StreamRelay } from './output/stream-relay.ts';
+
+/** A UI message stream, or the response that a route would send it in. */
+export type UiStream = Response | ReadableStream<UIMessageChunk>;
+
+/**
+ * Makes a handler from a function that returns a UI message stream, as the route of an AI SDK app does. That stream is the
+ * task's only output: `durable` emits nothing here, so the page sees only what the function shows.
+ *
+ * An error in the stream fails the attempt, and a response with an error status fails the task. The page gets their text if
+ * the task fails.
+ *
+ * @throws HubError `invalid` if `respond` is no function.
+ */
+export function uiStreamHandler(
+  respond: (task: ReceivedTask, context: TaskContext) => UiStream | PromiseLike<UiStream>,
+): Handler {
+  checkHandler(respond, 'respond');
+  return async (task, context) => {
+    checkContext(context);
+    const relay = new StreamRelay(context);
+    relays.set(context, relay);
+    const chunks = await chunksOf(context, await respond(task, context));
+    const ended = Promise.withResolvers<void>();
+    // After an error, the steps that still run may write further chunks.
+    const write = (chunk: Chunk): void =>
+      chunk.type === 'error'
+        ? ended.reject(failureOf(context, String(chunk['errorText'])))
+        : relay.add(chunk);
+    chunks
+      .pipeTo(new WritableStream({ write }), { signal: context.signal })
+      .then(ended.resolve, (error: unknown) => {
+        if (!context.signal.aborted && !context.continuesLater) relay.broke();
+        ended.reject(error);
+      });
+    return ended.promise;
+  };
+}
+
+async function chunksOf(job: Job, given: UiStream): Promise<ReadableStream<Chunk>> {
+  if (typeof given === 'object' && given !== null && 'pipeTo' in given) return given;
+  const response = given as Partial<Response> | undefined;
+  if (response?.ok === false) {
+    const errorText = await given.text();
+    await job.emit({ type: 'error', errorText });
+    throw new PermanentError(`the response has the status ${given.status}: ${errorText}`);
+  }
+  if (!response?.body || !response.headers?.has('x-vercel-ai-ui-message-stream'))
+    throw new PermanentError(
+      'the function of uiStreamHandler() must return a UI message stream, or its response',
+    );
+  return parseJsonEventStream({ stream: response.body, schema: uiMessageChunkSchema }).pipeThrough(
+    new TransformStream({
+      transform(parsed, controller) {
+        if (!parsed.success)
+          throw new PermanentError(`the stream has an invalid chunk: ${parsed.error.message}`);
+        controller.enqueue(parsed.value);
+      },
+    }),
+  );
+}
+
+/** The AI SDK replaces an error by a text, but only the error tells whether the task waits, fails or is tried again. */
+function failureOf(job: Job, errorText: string): unknown {
+  const { root } = job.currentRun;
+  if (job.continuesLater) return job.currentRun.suspensionError ?? new TaskSuspended();
+  void job.relay(root, { type: 'error', errorText });
+  return (
+    root.streamFailure?.error ?? root.blame.lastError ?? new Error(`the stream has an error: ${errorText}`)
+  );
+}

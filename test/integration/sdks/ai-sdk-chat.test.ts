@@ -1,0 +1,434 @@
+/** A page ends with the same messages with and without AgentHub, wherever its turn is interrupted. */
+import { randomUUID } from 'node:crypto';
+import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
+import {
+  convertToModelMessages,
+  createUIMessageStream,
+  generateText,
+  isStepCount,
+  isToolUIPart,
+  jsonSchema,
+  lastAssistantMessageIsCompleteWithApprovalResponses as hasDecisions,
+  lastAssistantMessageIsCompleteWithToolCalls as hasResults,
+  smoothStream,
+  streamText,
+  ToolLoopAgent,
+} from 'ai';
+import { durable, toolStep, uiStreamHandler } from '../../../src/client/ai-sdk/index.ts';
+import { chatHandler, readTurn, withOnFinish } from '../../../src/client/chat/index.ts';
+import type { Hub } from '../../../src/client/index.ts';
+import { connect, PermanentError } from '../../../src/client/index.ts';
+import { Page } from '../../conformance/chat/page.ts';
+import { TestBroker } from '../../support/brokers/broker.ts';
+import { APPS, redact, say, scripted, use } from '../../support/chat/apps.ts';
+import { IS_FULL_FORM } from '../../support/full-form.ts';
+import { until } from '../../support/inbox.ts';
+
+const broker = new TestBroker({ delivery: { backoffInitialMs: 1 } });
+const connected = () => connect({ address: `127.0.0.1:${broker.embedded.grpcPort}`, env: {}, logger: false });
+let hub: Hub;
+
+beforeAll(async () => {
+  await broker.start();
+  hub = await connected();
+});
+
+afterAll(async () => {
+  await hub.close({ graceMs: 0 });
+  await broker.remove();
+});
+
+/** Calls `onChunk` before each server-sent event. It can insert an error, or keep the rest of the response from coming. */
+function watched(response: Response, onChunk: () => 'error' | 'cut' | undefined): Response {
+  if (response.body === null || !response.ok) return response;
+  const transform = async (bytes, out) => {
+    for (const event of Buffer.from(bytes)
+      .toString()
+      .split(/(?<=\n\n)/)) {
+      const fault = event.startsWith('data: {') && onChunk();
+      if (fault === 'cut') await new Promise(() => {});
+      if (fault === 'error') out.enqueue(Buffer.from('data: {"type":"error","errorText":"lost"}\n\n'));
+      out.enqueue(Buffer.from(event));
+    }
+  };
+  return new Response(response.body.pipeThrough(new TransformStream({ transform })), response);
+}
+
+/** Chats like a user, up to the end of the answer. The page is reloaded before the chunk `reloadAt`. */
+async function chat(route, reloadAt = -1) {
+  const seen = { chunks: 0, browserCalls: [], finishReason: undefined };
+  const reload = Promise.withResolvers<void>();
+  const onChunk = () => (seen.chunks++ === reloadAt ? (reload.resolve(), 'cut') : undefined);
+  const fetch = async (url, init) => watched(await route(new Request(url, init)), onChunk);
+  const open = (messages) => {
+    const page = new Page(fetch, 'chat-1', structuredClone(messages), {
+      sendAutomaticallyWhen: (state) => hasDecisions(state) || hasResults(state),
+      onFinish: ({ finishReason }) => (seen.finishReason = finishReason),
+      onToolCall({ toolCall: { toolName, toolCallId } }) {
+        if (toolName !== 'locate') return;
+        seen.browserCalls.push(toolCallId);
+        void page.addToolOutput({ tool: toolName, toolCallId, output: 'Rome' });
+      },
+    });
+    return page;
+  };
+  let page = open([]);
+  let isBusy = true;
+  const run = (request: Promise<unknown>) => ((isBusy = true), void request.then(() => (isBusy = false)));
+  run(page.sendMessage({ id: 'm1', role: 'user', parts: [{ type: 'text', text: 'Hi' }] }));
+  void reload.promise.then(() => {
+    page = open(page.messages);
+    run(page.resumeStream());
+  });
+  await until(async () => {
+    if (page.error) throw page.error;
+    if (isBusy || page.status !== 'ready') return false;
+    const asked = page.lastMessage!.parts.find(({ state }) => state === 'approval-requested');
+    if (asked) await page.decide(asked.type === 'tool-refund', `I say so about ${asked.type}.`);
+    return seen.finishReason === 'length';
+  });
+  return { ...seen, messages: comparable(page.messages) };
+}
+
+/** The ids of approvals are random. */
+function comparable(messages) {
+  const copy = JSON.parse(JSON.stringify(messages));
+  for (const part of copy.flatMap(({ parts }) => parts)) if (isToolUIPart(part)) delete part.approval?.id;
+  return copy;
+}
+
+const directly = (app) =>
+  chat(async (request) =>
+    app({ adapt: (settings) => settings, step: (_name, body) => body(), ...(await request.json()) }),
+  );
+
+async function withAgentHub(app, fault = '', at = -1) {
+  const to = `type:${randomUUID()}`;
+  const saved = [];
+  const workers: Hub[] = [];
+  let chunks = 0;
+  function interrupt() {
+    if (chunks++ !== at || fault === 'a reload') return undefined;
+    if (fault === 'a failed attempt') return 'error';
+    void workers[0].close({ graceMs: 0 });
+    void startWorker();
+    return 'cut';
+  }
+  const handler = uiStreamHandler(async (task, context) => {
+    const { uiMessages: messages } = await readTurn(task);
+    return watched(
+      await app({ adapt: (settings) => durable(context, settings), step: context.step, messages }),
+      interrupt,
+    );
+  });
+  async function startWorker() {
+    const worker = await connected();
+    workers.push(worker);
+    await worker.work(
+      to,
+      withOnFinish(hub, handler, (turn) => void saved.push(turn)),
+    );
+  }
+  await startWorker();
+  const seen = await chat(
+    chatHandler(hub, { to, user: () => 'ann', parts: true }),
+    fault === 'a reload' ? at : -1,
+  );
+  await Promise.all(workers.map((worker) => worker.close({ graceMs: 0 })));
+  return { ...seen, workerChunks: chunks, saved };
+}
+
+describe.each(Object.entries(APPS))('%s', (_name, app) => {
+  let direct;
+  let undisturbed;
+
+  beforeAll(async () => {
+    [direct, undisturbed] = [await directly(app), await withAgentHub(app)];
+  });
+
+  function expectSame({ messages, browserCalls, saved }, where: string) {
+    expect({ where, messages }).toEqual({ where, messages: direct.messages });
+    expect(comparable([saved.at(-1).message])).toEqual(direct.messages.slice(1));
+    expect({ where, saves: saved.length }).toEqual({ where, saves: undisturbed.saved.length });
+    return browserCalls;
+  }
+
+  test('undisturbed', () => {
+    expect(expectSame(undisturbed, 'undisturbed')).toEqual(direct.browserCalls);
+  });
+
+  test.each(['a reload', 'a killed worker', 'a failed attempt'])(
+    'after %s',
+    async (fault) => {
+      const count = fault === 'a reload' ? undisturbed.chunks : undisturbed.workerChunks;
+      for (let at = IS_FULL_FORM ? 0 : fault.length % 13; at < count; at += IS_FULL_FORM ? 1 : 13) {
+        const browserCalls = expectSame(await withAgentHub(app, fault, at), `at chunk ${at}`);
+        if (fault !== 'a reload') expect(browserCalls).toEqual(direct.browserCalls);
+      }
+    },
+    120_000,
+  );
+});
+
+/** Serves a mailbox, and returns its route. */
+async function serve(handler, options = { parts: true }) {
+  const to = `type:${randomUUID()}`;
+  await hub.work(to, handler);
+  const route = chatHandler(hub, { to, user: () => 'ann', fields: { maxAttempts: 3 }, ...options });
+  return Object.assign(route, { to, page: () => new Page((url, init) => route(new Request(url, init))) });
+}
+
+/** The text that the task's readers end with, its warnings, and all that it has ever emitted. */
+async function stored(mailbox: string, id: string) {
+  const stream = hub.events({ mailbox, id });
+  const all = (await Array.fromAsync(stream)).flatMap((event) =>
+    event.kind === 'output' ? event.content.text() : [],
+  );
+  const { replayWarnings } = await hub.getTask({ mailbox, id, includeHistory: true });
+  return { text: stream.text, all: all.join(''), warnings: replayWarnings.map(({ message }) => message) };
+}
+
+/** A model whose first stream is cut within its text. */
+function failingOnce(model) {
+  let calls = 0;
+  const cut = (part, out) => (part.delta === 'is ' ? out.error(new Error('reset')) : out.enqueue(part));
+  async function doStream(call) {
+    const { stream } = await model.doStream(call);
+    return { stream: calls++ > 0 ? stream : stream.pipeThrough(new TransformStream({ transform: cut })) };
+  }
+  return { ...model, doStream };
+}
+
+const inputSchema = jsonSchema({ type: 'object' });
+const support = () => ({
+  model: scripted(
+    [...say('Hm', 'reasoning'), ...say('The code is 47. '), ...use('look'), ...use('refund')],
+    say('Sent 1.'),
+  ),
+  tools: { look: { inputSchema, execute: () => 'seen' }, refund: { inputSchema, execute: () => 'R' } },
+  toolApproval: { refund: 'user-approval' },
+  stopWhen: isStepCount(9),
+  onError() {},
+});
+const transforms = () => [redact, smoothStream({ delayInMs: 5 })];
+const STREAMS = {
+  streamText: (adapt, settings, prompt) =>
+    streamText(adapt({ ...settings, prompt, experimental_transform: transforms() })),
+  'agent.stream': (adapt, settings, prompt) =>
+    new ToolLoopAgent(adapt(settings)).stream({ prompt, experimental_transform: transforms() }),
+};
+
+describe('a handler that returns its text', () => {
+  const CALLS = {
+    ...STREAMS,
+    generateText: (adapt, settings, prompt) => generateText(adapt({ ...settings, prompt })),
+  };
+  const essentials = ({ parts }) =>
+    parts.map(({ type, text, state, input, output }) => ({ type, text, state, input, output }));
+
+  test.each(Object.keys(CALLS))(
+    'with %s gives the page all parts, after a cut stream and an approval',
+    async (name) => {
+      const call = CALLS[name];
+      const direct = await directly(async ({ adapt, messages }) => {
+        const prompt = await convertToModelMessages(messages);
+        const result = await (STREAMS[name]?.(adapt, support(), prompt) ??
+          streamText({ ...support(), prompt }));
+        return result.toUIMessageStreamResponse({
+          originalMessages: messages,
+          generateMessageId: () => 'a1',
+        });
+      });
+      const settings = { ...support(), model: failingOnce(support().model) };
+      const route = await serve(async (_task, context) => {
+        await generateText(
+          durable(context, { model: scripted(say('RISK')), prompt: 'Screen.' }, { output: 'none' }),
+        );
+        return (await call((given) => durable(context, given), settings, 'Hi')).text;
+      });
+      const { messages } = await chat(route);
+      expect(essentials(messages[1])).toEqual(essentials(direct.messages[1]));
+      const { text, all, warnings } = await stored(route.to, messages[1].id);
+      const expected = name in STREAMS ? 'The code is **. Sent *.' : 'The code is 47. Sent 1.';
+      expect([text, all.includes('RISK'), all.includes('47'), warnings]).toEqual([
+        expected,
+        false,
+        !(name in STREAMS),
+        [],
+      ]);
+    },
+  );
+
+  test.each(Object.keys(STREAMS))(
+    'with %s stores only the transformed text, in one part for each call',
+    async (name) => {
+      const settings = { ...support(), model: failingOnce(support().model) };
+      const route = await serve(
+        async (_task, context) =>
+          (await STREAMS[name]((given) => durable(context, given), settings, 'Hi')).text,
+        {},
+      );
+      const page = route.page();
+      await page.sendMessage({ text: 'Hi' });
+      await page.decide(true);
+      await until(() => page.turnState === 'succeeded');
+      expect(page.answer).toEqual(['The code is **. ', 'tool-refund {"n":1} output-available', 'Sent *.']);
+      expect(await stored(route.to, page.lastMessage!.id)).toMatchObject({
+        all: expect.not.stringMatching(/[\d{]/),
+        warnings: [],
+      });
+    },
+  );
+
+  test('loses and repeats no text if a question suspends the task before a transform has ended', async () => {
+    const text = 'word '.repeat(30);
+    const to = `type:${randomUUID()}`;
+    await hub.work(to, async (_task, context) => {
+      const settings = {
+        model: scripted(say(text)),
+        prompt: 'Hi',
+        experimental_transform: smoothStream({ delayInMs: 25 }),
+      };
+      return (await Promise.all([streamText(durable(context, settings)).text, context.ask('Go on?')]))[0];
+    });
+    const stream = hub.stream({ to });
+    let atQuestion = '';
+    for await (const event of stream) {
+      if (event.kind !== 'question') continue;
+      atQuestion ||= stream.text;
+      await hub.answer(stream, true);
+    }
+    expect([atQuestion.length < text.length, stream.text]).toEqual([true, text]);
+  });
+});
+
+describe('uiStreamHandler', () => {
+  const writing = (execute) =>
+    uiStreamHandler((_task, context) =>
+      createUIMessageStream({ execute: ({ writer }) => execute(writer, context) }),
+    );
+
+  test('keeps what a tool writes before and after a wait once, and repeats a model call that has failed', async () => {
+    const model = failingOnce(scripted([...say('It is so. '), ...use('wait')], say('Done')));
+    const route = await serve(
+      writing((writer, context) => {
+        async function execute() {
+          writer.write({ type: 'data-log', data: 'before' });
+          await toolStep().context.sleep(1200);
+          writer.write({ type: 'data-log', data: 'after' });
+        }
+        const settings = {
+          model,
+          prompt: 'Hi',
+          tools: { wait: { inputSchema, execute } },
+          stopWhen: isStepCount(9),
+          onError() {},
+        };
+        writer.merge(streamText(durable(context, settings)).toUIMessageStream());
+      }),
+    );
+    const { messages } = await chat(route);
+    expect(messages[1].parts.map((part) => part.text ?? part.data ?? part.state ?? '|').join()).toBe(
+      '|,It is so. ,output-available,before,after,|,Done',
+    );
+  });
+
+  test.each([
+    ['a response with an error status', () => new Response('Over quota.', { status: 429 }), 'Over quota.', 1],
+    ['a text response', () => new Response('Hello'), 'The assistant could not answer.', 1],
+    [
+      'the final error of a step, which the stream has masked',
+      (context) =>
+        createUIMessageStream({
+          execute: () => context.step('load', () => Promise.reject(new PermanentError('secret'))),
+          onError: () => 'Sorry.',
+        }),
+      'Sorry.',
+      1,
+    ],
+    [
+      'any other error',
+      () => createUIMessageStream({ execute: () => Promise.reject(new Error('secret')) }),
+      'An error occurred.',
+      3,
+    ],
+  ])('fails the turn after %s', async (_, respond, errorText, attempts) => {
+    let runs = 0;
+    const page = (await serve(uiStreamHandler((_task, context) => (runs++, respond(context))))).page();
+    await page.sendMessage({ text: 'Hi' });
+    expect([page.error?.message, runs]).toEqual([errorText, attempts]);
+  });
+
+  test('warns if the stream breaks while a step may write to it', async () => {
+    const route = await serve(
+      uiStreamHandler(
+        (_task, { step }) =>
+          new ReadableStream({
+            async start(out) {
+              await step(
+                'work',
+                () => (out.error(new Error('broken')), new Promise((end) => setTimeout(end, 50))),
+              );
+              out.close();
+            },
+          }),
+      ),
+    );
+    const page = route.page();
+    await page.sendMessage({ text: 'Hi' });
+    expect((await stored(route.to, page.lastMessage!.id)).warnings).toEqual([
+      expect.stringContaining('stream has failed'),
+    ]);
+  });
+});
+
+describe('withOnFinish', () => {
+  test.each([
+    ['succeeded', () => 'The result'],
+    ['failed', () => Promise.reject(new PermanentError('no'))],
+    [
+      'stopped',
+      (route) => route(new Request('http://app.test/chat-1/stream', { method: 'DELETE' })).then(() => {}),
+    ],
+  ])('gets a turn that has %s once, without a browser', async (state, end) => {
+    const saved = [];
+    const handler = async (_task, context) => {
+      await context.step('model', () => context.emit('Half'));
+      return end(route);
+    };
+    const route = await serve(withOnFinish(hub, handler, (turn) => void saved.push(turn)));
+    const body = JSON.stringify({
+      id: 'chat-1',
+      message: { id: 'm', role: 'user', parts: [{ type: 'text', text: 'Hi' }] },
+    });
+    const response = await route(
+      new Request('http://app.test/', {
+        method: 'POST',
+        headers: { 'content-type': 'application/json' },
+        body,
+      }),
+    );
+    await response.body.cancel();
+    const states = ['queued', 'running'];
+    await until(
+      async () =>
+        saved.length > 0 &&
+        (await Array.fromAsync(hub.listTasks({ mailbox: route.to, states }))).length === 0,
+    );
+    expect(saved).toMatchObject([
+      { user: 'ann', chatId: 'chat-1', state, message: { parts: [{ text: 'Half', state: 'done' }] } },
+    ]);
+  });
+
+  test("is tried again after an error, without the handler's steps, and gets the result as text", async () => {
+    const texts = [];
+    let effects = 0;
+    const onFinish = ({ message }) =>
+      texts.push(message.parts[0].text) > 1 || Promise.reject(new Error('busy'));
+    const page = (
+      await serve(withOnFinish(hub, (_task, { step }) => step('pay', () => `Paid ${++effects}`), onFinish))
+    ).page();
+    await page.sendMessage({ text: 'Hi' });
+    expect([page.answer, texts]).toEqual([['Paid 1'], ['Paid 1', 'Paid 1']]);
+  });
+});
