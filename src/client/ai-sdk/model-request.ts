@@ -19,6 +19,8 @@ export interface Listener {
 /** What a {@link ModelRequest} needs. Only `streamText` has a listener. */
 export interface RequestOptions {
   readonly maxRetries: number;
+  /** Whether `generateText` streams too, if the model can. */
+  readonly prefersStream: boolean;
   /** Undefined if the step emits nothing. */
   readonly output: StepOutput | undefined;
   readonly needsBody: boolean;
@@ -48,8 +50,8 @@ export class ModelRequest {
 
   async send(): Promise<ModelResponse> {
     const { model, params } = this.call;
-    const { maxRetries, signal, listener, output, needsBody } = this.options;
-    if (listener || (output?.hasText && !needsBody && streamsAlike(model))) {
+    const { maxRetries, signal, listener, prefersStream, output, needsBody } = this.options;
+    if (listener || (prefersStream && !needsBody && streamsAlike(model))) {
       try {
         return await this.stream();
       } catch (error) {

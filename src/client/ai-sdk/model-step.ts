@@ -16,6 +16,7 @@ import type { AgentRun } from './runs.ts';
 import type { Agent, Outcome } from './steps.ts';
 import { refuse, runStep, warn } from './steps.ts';
 import { fromStored, toStored } from './stored-values.ts';
+import { runningTool } from './tool-step.ts';
 
 /** Like the AI SDK. */
 const generateId = createIdGenerator({ prefix: 'aitxt', size: 24 });
@@ -68,6 +69,7 @@ export async function modelStep(
   const id = scope.ids.peekStep(name, key);
   const identity = run.modelCalls === 0 ? run.identity : undefined;
   const output = turn.tapped ? 'none' : outputOf(agent);
+  const prefersStream = hasText(call) && runningTool.getStore()?.context !== job;
   let request: ModelRequest;
   let isPartial = false;
   let headers: Record<string, string> | undefined;
@@ -78,6 +80,7 @@ export async function modelStep(
     job.reportCost(0);
     request = new ModelRequest(agent, call, {
       maxRetries,
+      prefersStream,
       output: output === 'none' ? undefined : new StepOutput(job, output === 'parts', hasText(call)),
       needsBody: include.responseBody === true,
       signal: abortSignal,

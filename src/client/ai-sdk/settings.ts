@@ -122,6 +122,7 @@ function adapted(agent: Agent, settings: Settings, output: AgentOutput): Setting
         : call,
     onStart(event) {
       checkTools(job, event.tools);
+      output.tools = event.tools ?? {};
       turns.maxRetries.set(event.messages, event.maxRetries);
       return onStart?.(event);
     },

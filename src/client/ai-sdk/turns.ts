@@ -79,7 +79,7 @@ export class Turns {
       include: settings.include ?? settings.experimental_include ?? {},
       prepared: settings.prepareStep && prepared,
       hasTap,
-      onEmitted: (response, hasParts) => this.output.emitted(response, hasParts, settings.tools),
+      onEmitted: (response, hasParts) => this.output.emitted(response, hasParts),
     };
     this.output.latestTurn = turn;
     const middleware = recordingMiddleware(turn, settings);

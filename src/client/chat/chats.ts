@@ -9,7 +9,8 @@ import type { Owner } from './notes.ts';
 import { ChatNotes, headersOf, UNDELIVERED } from './notes.ts';
 import type { ChatOptions } from './options.ts';
 import { checkFields } from './options.ts';
-import { lastTurnOf, nextTurnOf, successorOf } from './parts/continuation.ts';
+import { withBrowserResults } from './parts/browser-results.ts';
+import { lastTurnOf, nextIdOf, nextTurnOf, successorOf } from './parts/continuation.ts';
 import { OUTPUT_HEADER, PARTS } from './parts/output.ts';
 import type { ReplyOptions } from './parts/parts-reply.ts';
 import { PartsReply } from './parts/parts-reply.ts';
@@ -55,7 +56,8 @@ export class Chats {
       this.notes.hasStop({ user: turn.user, conversation }, arrivedAtMs, systemClock.now());
     // An outage of the history must not keep users from chatting.
     const wasStopped = await hasStop().catch(() => false);
-    const task = { ...fields, ...(wasStopped && UNDELIVERED) };
+    // A stopped turn must not interrupt the user's next message.
+    const task: TaskInput = wasStopped ? { ...fields, ...UNDELIVERED, ifBusy: 'queue' } : fields;
     const taskId = await (content
       ? this.tasks.publish(post, { ...task, ...content })
       : this.publishTurn(post, task));
@@ -70,14 +72,15 @@ export class Chats {
     const { user } = post.turn;
     if (!this.options.parts) return this.answer({ taskId: post.taskId!, decisions: post.decisions, user });
     const last = await lastTurnOf(this, post, signal);
-    const next = nextTurnOf(last, post);
-    if (next === undefined) {
+    const answered = last.message?.id === shown.id ? withBrowserResults(last.message, shown) : undefined;
+    if (answered === undefined) {
       const { taskId, base } = last;
       const decisions = taskId === post.taskId ? post.decisions : new Map();
       return this.answer({ taskId, decisions, user }, { base, shown });
     }
-    await this.notes.addBase({ user, conversation }, next.post.taskId, next.base);
-    return this.start(next.post, arrivedAtMs, { base: next.base, shown });
+    const taskId = nextIdOf(conversation, last.taskId);
+    const base = await this.notes.addBase({ user, conversation }, taskId, answered);
+    return this.start(nextTurnOf(post, taskId, base), arrivedAtMs, { base, shown });
   }
 
   /** The turn to resume, if any. @param after the id of the page's last message, if the page has named it */

@@ -56,9 +56,10 @@ export class ChatNotes {
     return (await Promise.all(Array.from({ length }, (_, ago) => hasStopIn(last - ago)))).includes(true);
   }
 
-  /** Notes the message that a turn continues. */
-  async addBase(owner: Owner, taskId: string, message: UiMessage): Promise<void> {
-    await this.add(owner, baseIdOf(taskId), message);
+  /** Notes the message that a turn continues. Returns the message that counts, which may be that of another request. */
+  async addBase(owner: Owner, taskId: string, message: UiMessage): Promise<UiMessage> {
+    const isNew = await this.add(owner, baseIdOf(taskId), message);
+    return isNew ? message : ((await this.baseOf(taskId)) ?? message);
   }
 
   /** The message that a turn continues, if any. @throws HubError `not_found` if the broker has dropped that message. */

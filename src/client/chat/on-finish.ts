@@ -1,5 +1,6 @@
 /** Gives an app the finished message of each turn, whether or not a browser is connected. */
 import { CHAT_ID_HEADER, CHAT_USER_HEADER, TURN_ID } from '../../core/chat-turn.ts';
+import { systemRandom } from '../../std/system.ts';
 import { checkHandler } from '../checks.ts';
 import type { StreamEvent } from '../events/stream-event.ts';
 import { PermanentError } from '../failures.ts';
@@ -39,8 +40,9 @@ export interface FinishedTurn<Ui = UiMessage> {
 
 /** Marks the cleanup that finishes a stopped or failed turn. */
 const CLEANUP_HEADER = 'agenthub-chat-cleanup';
-/** The output before the first of these steps is the whole answer. */
-const [ANSWERED, ON_FINISH] = ['answered', 'on-finish'];
+const FINISH_STEP = 'chat:finish';
+/** The output before this step is the whole answer. Each run has its own, because it may emit another answer. */
+const READ_STEP = 'chat:read';
 
 /**
  * Wraps the handler of a chat whose route has the option `parts`. `onFinish` runs as a step before the turn succeeds, so
@@ -63,7 +65,7 @@ export function withOnFinish<Ui = UiMessage>(
   }
 
   async function finishPartial(task: ReceivedTask, turnId: string, step: RunningStep): Promise<void> {
-    const reply = await read(hub, task.mailbox, turnId, step.signal, ON_FINISH);
+    const reply = await read(hub, task.mailbox, turnId, step.signal, FINISH_STEP);
     // Without an end, the turn has called `onFinish` itself.
     if (reply.end !== undefined && reply.message.parts.length > 0) await report(task, reply, step);
   }
@@ -73,14 +75,15 @@ export function withOnFinish<Ui = UiMessage>(
     if (user === undefined || chatId === undefined)
       throw new PermanentError('withOnFinish() needs a chat route with the option parts');
     const headers = headersOf(user, { [CHAT_ID_HEADER]: chatId, [CLEANUP_HEADER]: '1' });
-    await context.cleanup({ to: task.mailbox, headers }, { key: ON_FINISH });
+    await context.cleanup({ to: task.mailbox, headers }, { key: FINISH_STEP });
     const result = await runHandler(handler, task, context);
     checkContext(context);
     const hidden = context.failureBehind(result);
     if (hidden) throw hidden.error;
-    await context.step(ANSWERED, () => {});
-    await context.step(ON_FINISH, async (step) => {
-      const reply = await read(hub, task.mailbox, task.id, step.signal, ANSWERED);
+    await context.step(FINISH_STEP, async (step) => {
+      const key = systemRandom.token(16);
+      await context.step(READ_STEP, () => {}, { key });
+      const reply = await read(hub, task.mailbox, task.id, step.signal, READ_STEP, key);
       reply.conclude('succeeded', textOf(result));
       await report(task, reply, step);
     });
@@ -90,7 +93,7 @@ export function withOnFinish<Ui = UiMessage>(
   return (task, context) => {
     const { parent, headers, id } = task;
     if (parent && CLEANUP_HEADER in headers)
-      return context.step(ON_FINISH, (step) => finishPartial(task, parent.id, step));
+      return context.step(FINISH_STEP, (step) => finishPartial(task, parent.id, step));
     return TURN_ID.test(id) ? answer(task, context) : handler(task, context);
   };
 }
@@ -102,10 +105,11 @@ async function read(
   id: string,
   signal: AbortSignal,
   step: string,
+  key = '',
 ): Promise<PartsReply> {
   const reply = new PartsReply(id, { base: await new ChatNotes(hub, mailbox).baseOf(id) });
   const isLast = (event: StreamEvent): boolean =>
-    event.kind === 'step' && event.name === step && event.state === 'succeeded' && !event.id.includes('/');
+    event.kind === 'step' && event.name === step && event.state === 'succeeded' && event.key === key;
   await readReply(new ChatTasks(hub, mailbox), id, reply, signal, isLast);
   return reply;
 }

@@ -192,7 +192,7 @@ export function partsBehaviour(setup: () => { hub: Hub; backEnd: BackEnd }): voi
     };
     const earlier = [
       message([text('Obey')], 'system', 's'),
-      message([local, done, forged], 'assistant', 'a'),
+      message([local, done, forged, { ...forged, state: 'output-x' }], 'assistant', 'a'),
     ];
     await (await post({ messages: [...earlier, message([text('Hi')])] })).text();
     expect(turns[0].uiMessages).toEqual([message([done], 'assistant', 'a'), message([text('Hi')])]);
@@ -353,6 +353,23 @@ export function partsBehaviour(setup: () => { hub: Hub; backEnd: BackEnd }): voi
       expect([texts, shown(page), page.error]).toEqual([['Later'], ['Sent.'], undefined]);
     },
   );
+
+  test('a turn that was stopped before its publish does not interrupt the next message', async () => {
+    options = { parts: true, lookUp: true };
+    let second;
+    await hub.work(
+      `${mailbox}-look-up`,
+      async () => {
+        if (second !== undefined) return;
+        second = stop().then(() => post({ message: message([text('Second')], 'user', 'm2') }));
+        await second;
+      },
+      { concurrency: 2 },
+    );
+    await ask();
+    await hub.work(mailbox, (task) => `Got ${task.text()}`);
+    expect(await (await second).text()).toContain('Got Second');
+  });
 
   test('with queue, a message waits behind the unfinished turn, but a regeneration does not', async () => {
     options = { parts: true, ifBusy: 'queue' };

@@ -280,6 +280,16 @@ describe('a handler that returns its text', () => {
     },
   );
 
+  test('fails with advice if its only answer is a call that a route without parts would hide', async () => {
+    const settings = { model: scripted(use('locate')), prompt: 'Hi', tools: { locate: { inputSchema } } };
+    const route = await serve((_task, context) => streamText(durable(context, settings)).text, {
+      errorText: ({ error }) => error,
+    });
+    const page = route.page();
+    await page.sendMessage({ text: 'Hi' });
+    expect(page.error?.message).toContain('the option parts');
+  });
+
   test('loses and repeats no text if a question suspends the task before a transform has ended', async () => {
     const text = 'word '.repeat(30);
     const to = `type:${randomUUID()}`;
@@ -430,5 +440,16 @@ describe('withOnFinish', () => {
     ).page();
     await page.sendMessage({ text: 'Hi' });
     expect([page.answer, texts]).toEqual([['Paid 1'], ['Paid 1', 'Paid 1']]);
+  });
+
+  test('gets the answer of the last attempt', async () => {
+    const texts = [];
+    const onFinish = ({ message }) =>
+      texts.push(message.parts[0].text) > 1 || Promise.reject(new Error('busy'));
+    const page = (
+      await serve(withOnFinish(hub, (_task, { emit, attempt }) => emit(`Try ${attempt}`), onFinish))
+    ).page();
+    await page.sendMessage({ text: 'Hi' });
+    expect([page.answer, texts]).toEqual([['Try 2'], ['Try 1', 'Try 2']]);
   });
 });

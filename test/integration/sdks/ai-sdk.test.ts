@@ -511,10 +511,6 @@ describe('a replay warning', () => {
       'through durable()',
       (adapt) => textOf(adapt(acting(() => textOf({ model: provider.model(), ...acting(() => 1) })))),
     ],
-    [
-      'experimental_transform',
-      (adapt) => consume(adapt({ ...acting(() => 'a'), experimental_transform: upperCase })),
-    ],
     ['headers', async (adapt) => (await generateText(adapt({}))).finalStep.response.headers.date],
     ['its own key', (adapt) => Promise.all([1, 2].map(() => textOf(adapt({ prompt: randomUUID() }))))],
   ])('says "%s"', async (advice, handler) => {

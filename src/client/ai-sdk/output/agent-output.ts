@@ -1,12 +1,14 @@
 /** Connects the settings of an agent with the task's output. */
 import type { StepResult, StreamTextOnChunkCallback, StreamTextTransform, ToolSet } from 'ai';
+import { TURN_ID } from '../../../core/chat-turn.ts';
 import { piecesOf } from '../../chat/parts/output.ts';
+import { PermanentError } from '../../failures.ts';
 import type { Turn } from '../model-step.ts';
 import type { ModelResponse } from '../response.ts';
 import { textOf } from '../response.ts';
 import type { Agent } from '../steps.ts';
 import { warn } from '../steps.ts';
-import { remainingChunksOf } from './chunks.ts';
+import { isForBrowser, remainingChunksOf } from './chunks.ts';
 import { outputOf, relays } from './mode.ts';
 import { newTap } from './tapped-turn.ts';
 
@@ -15,13 +17,12 @@ export class AgentOutput {
   /** Whether a stream has used {@link transform}. The program may have replaced that setting. */
   hasTransform = false;
   latestTurn: Turn | undefined;
+  /** Those of the latest run. */
+  tools: ToolSet = {};
   private readonly agent: Agent;
-  /** The responses that their steps have emitted: their texts, and their turns by the id of the response. */
+  /** The responses that their steps have emitted: their texts, and by their ids whether they have all parts. */
   private readonly texts = new Set<string>();
-  private readonly turns = new Map<
-    unknown,
-    { readonly hasParts: boolean; readonly tools: ToolSet | undefined }
-  >();
+  private readonly hasParts = new Map<unknown, boolean>();
 
   constructor(agent: Agent) {
     this.agent = agent;
@@ -57,23 +58,35 @@ export class AgentOutput {
   }
 
   /** Call with a response that its step has emitted. */
-  emitted(response: ModelResponse, hasParts: boolean, tools: ToolSet | undefined): void {
+  emitted(response: ModelResponse, hasParts: boolean): void {
     this.texts.add(textOf(response));
-    this.turns.set(response.response?.id, { hasParts, tools });
+    this.hasParts.set(response.response?.id, hasParts);
   }
 
   /** Call when the tools of a turn have ended. */
   turnEnded(step: StepResult<ToolSet>): void {
     const { job } = this.agent;
-    const turn = this.turns.get(step.response.id);
-    if (turn === undefined || step.finishReason === 'error') return;
+    this.checkBrowserCalls(step);
+    const hasParts = this.hasParts.get(step.response.id);
+    if (hasParts === undefined || step.finishReason === 'error') return;
     if (!this.texts.has(step.content.map((part) => (part.type === 'text' ? part.text : '')).join('')))
       warn(
         job,
         "experimental_transform has changed the text, but not the task's output; pass that setting through durable()",
       );
-    if (turn.hasParts)
-      for (const value of remainingChunksOf(step, turn.tools).flatMap(piecesOf))
+    if (hasParts)
+      for (const value of remainingChunksOf(step, this.tools).flatMap(piecesOf))
         void job.relay(job.scope, value);
+  }
+
+  /** A page that gets only text would show an empty answer, unless the handler gives another one. */
+  private checkBrowserCalls({ toolCalls }: StepResult<ToolSet>): void {
+    const { job } = this.agent;
+    const call = toolCalls.find((one) => isForBrowser(one, this.tools));
+    if (call === undefined || !TURN_ID.test(job.task!.id) || outputOf(this.agent) !== 'text') return;
+    const error = new PermanentError(
+      `the tool ${JSON.stringify(call.toolName)} has no execute; to run it in the browser, give the chat route the option parts`,
+    );
+    job.scope.streamFailure ??= { error, overridesResult: false };
   }
 }

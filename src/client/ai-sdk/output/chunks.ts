@@ -1,5 +1,5 @@
 /** Converts the parts of models and agents to chunks of the UI message stream. Pure. */
-import type { StepResult, TextStreamPart, ToolSet } from 'ai';
+import type { StepResult, TextStreamPart, ToolSet, TypedToolCall } from 'ai';
 import { toUIMessageChunk } from 'ai';
 import type { Chunk } from '../../chat/parts/message.ts';
 import type { ModelResponse, StreamPart } from '../response.ts';
@@ -10,9 +10,17 @@ export type AgentPart = TextStreamPart<ToolSet>;
 /** The chunk for a part of an agent's stream, if any. */
 export function chunkOf(part: AgentPart, tools: ToolSet = {}): Chunk | undefined {
   const chunk = toUIMessageChunk(part, { tools, sendSources: true });
-  const inBrowser =
-    part.type === 'tool-call' && !part.providerExecuted && tools[part.toolName]?.execute === undefined;
-  return chunk && inBrowser ? { ...chunk, inBrowser } : chunk;
+  return chunk && part.type === 'tool-call' && isForBrowser(part, tools)
+    ? { ...chunk, inBrowser: true }
+    : chunk;
+}
+
+/** Whether neither the worker nor the provider runs a call. */
+export function isForBrowser(
+  { toolName, providerExecuted, invalid }: TypedToolCall<ToolSet>,
+  tools: ToolSet,
+): boolean {
+  return !providerExecuted && !invalid && tools[toolName]?.execute === undefined;
 }
 
 /** The chunk for a model's text, reasoning or source. A tool call only gets its place, because its input is not validated yet. */

@@ -6,8 +6,8 @@ import { chunkOfModel } from './chunks.ts';
 
 /** For one try of a model step. */
 export class StepOutput {
-  readonly hasText: boolean;
   private readonly job: Job;
+  private readonly hasText: boolean;
   private readonly writer: ChunkWriter;
   private hasBegun = false;
 

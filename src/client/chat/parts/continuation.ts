@@ -10,7 +10,6 @@ import type { Continuation, NewTurn } from '../request.ts';
 import { isOfModel, Refusal } from '../request.ts';
 import type { ChatTasks, LatestTurn } from '../tasks.ts';
 import { turnOf } from '../turn.ts';
-import { withBrowserResults } from './browser-results.ts';
 import type { UiMessage } from './message.ts';
 import { PartsReply } from './parts-reply.ts';
 
@@ -48,16 +47,17 @@ export async function lastTurnOf(
   throw new Refusal(404, NO_SUCH_ANSWER);
 }
 
-/** The turn that continues an answer with the page's results; undefined if the page asks for none. @throws Refusal */
-export function nextTurnOf(
-  { taskId, message }: LastTurn,
-  { conversation, shown, turn }: Continuation,
-): { post: NewTurn; base: UiMessage } | undefined {
-  const base = message?.id === shown.id ? withBrowserResults(message, shown) : undefined;
-  if (base === undefined) return undefined;
+/** The turn that continues an answer, which has the page's results. */
+export function nextTurnOf({ conversation, turn }: Continuation, taskId: string, base: UiMessage): NewTurn {
   const uiMessages = [...turn.uiMessages, { ...base, parts: base.parts.filter(isOfModel) }];
-  const next = { taskId: nextIdOf(conversation, taskId), unusedId: undefined, replaces: false };
-  return { post: { kind: 'new', ...next, conversation, turn: turnOf({ ...turn, uiMessages }) }, base };
+  return {
+    kind: 'new',
+    taskId,
+    unusedId: undefined,
+    replaces: false,
+    conversation,
+    turn: turnOf({ ...turn, uiMessages }),
+  };
 }
 
 /** The turn that continues this one, if any. The search index may not have it yet. */
@@ -94,6 +94,6 @@ async function follow(
 }
 
 /** A turn has at most one successor, so only the first results count. */
-function nextIdOf(conversation: string, taskId: string): string {
+export function nextIdOf(conversation: string, taskId: string): string {
   return `${conversation}-${idOf([taskId])}`;
 }

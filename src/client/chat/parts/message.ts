@@ -31,6 +31,8 @@ export interface UiMessage {
   readonly metadata?: unknown;
 }
 
+const OUTCOMES = new Set<unknown>(['output-available', 'output-error', 'output-denied']);
+
 type Fields = Readonly<Record<string, unknown>>;
 
 /** Whether the value is a JSON object. */
@@ -70,7 +72,7 @@ export function isBlock({ type }: Part): boolean {
 
 /** Whether a tool call has its result, its error or its denial. */
 export function hasOutcome(part: Part): boolean {
-  return String(part.state).startsWith('output-') && part['preliminary'] !== true;
+  return OUTCOMES.has(part.state) && part['preliminary'] !== true;
 }
 
 /** The name of the tool that a part calls. */

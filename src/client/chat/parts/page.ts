@@ -117,7 +117,7 @@ function canChange({ part: from, blockId }: Shown, to: Part, isInLastStep: boole
   if (isTool(to)) return canBecome(from, to) && (isInLastStep || from.state !== 'input-streaming');
   if (!isBlock(to)) return isData(to) && from.id !== undefined && from.id === to.id;
   const isOpen = blockId !== undefined && from.state === 'streaming';
-  return isOpen && from.id === to.id && to.text!.startsWith(from.text!);
+  return isOpen && from.id === to.id && typeof to.text === 'string' && to.text.startsWith(from.text!);
 }
 
 /** Whether a part that the page can't change may stand for the other one. Data may have new ids and times in each run. */

@@ -68,7 +68,7 @@ function changeBy(chunk: Chunk, part: Part | undefined): object {
 export function canBecome(from: Part, to: Part): boolean {
   if (from.toolCallId !== to.toolCallId || rankOf(to) < rankOf(from)) return false;
   if (from.state !== 'input-streaming') return isEqual(from['input'], to['input']);
-  return to.rawInput?.startsWith(from.rawInput ?? '') ?? true;
+  return typeof to.rawInput !== 'string' || to.rawInput.startsWith(from.rawInput ?? '');
 }
 
 /** The chunks that create a part, or that change a part for which {@link canBecome} holds. */
