@@ -52,20 +52,27 @@ def typed(handler: Callable[[Any, Job], object], input: Schema | None, output: S
     if not input_model and not output_model:
         return PreparedHandler(run, emitting(handler) if is_async(handler) else None, running_loop())
 
-    takes_text = input_model is not None and is_text_type(input)
-
-    def parse(task: Task) -> object:
-        # The SDKs send a string as text, not as JSON.
-        is_text = takes_text and not is_json(task.content_type)
-        parsed = parse_input(input_model, json.dumps(task.text()).encode() if is_text else task.payload)
-        return parsed if input_model is input else parsed.root
+    parse = input_parser(input) if input_model else None
 
     def handle(task: Task, job: RunningJob) -> object:
-        result = run(parse(task) if input_model else task, job)
+        result = run(parse(task) if parse else task, job)
         # A handler that has caught its suspension has no result.
         return dump_output(output_model, result) if output_model and job.suspension is None else result
 
     return PreparedHandler(handle)
+
+
+def input_parser(input: Schema) -> Callable[[Task], object]:
+    """A function that validates the payload of a task with a type, and raises PermanentError."""
+    model, takes_text = model_of(input), is_text_type(input)
+
+    def parse(task: Task) -> object:
+        # The SDKs send a string as text, not as JSON.
+        is_text = takes_text and not is_json(task.content_type)
+        parsed = parse_input(model, json.dumps(task.text()).encode() if is_text else task.payload)
+        return parsed if model is input else parsed.root
+
+    return parse
 
 
 def threaded(handler: Handler) -> WrappedHandler:

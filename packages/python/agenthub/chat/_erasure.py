@@ -3,9 +3,10 @@
 from agenthub._base.arguments import InvalidArgument
 from agenthub._base.futures import HubFuture
 from agenthub._hub import Hub
+from agenthub._payloads.values import well_formed
 from agenthub._queries.erasures import Erasure, ErasureStage
+from agenthub.chat._notes import CHAT_USER_HEADER
 from agenthub.chat._request import CHAT_ID, conversation_of
-from agenthub.chat._tasks import CHAT_USER_HEADER
 
 
 def erase_chat(
@@ -26,7 +27,7 @@ def erase_user_chats(
 ) -> HubFuture[Erasure]:
     """Erases all chats of a user in all mailboxes, like `Hub.erase`. The user's other tasks stay."""
     check_user(user)
-    return hub.erase(header=(CHAT_USER_HEADER, user), dry_run=dry_run, until=until)
+    return hub.erase(header=(CHAT_USER_HEADER, well_formed(user)), dry_run=dry_run, until=until)
 
 
 def check_user(user: object) -> None:

@@ -1,12 +1,12 @@
 """Reads the body of an ASGI request, and writes its response."""
 
 import asyncio
-import json
 import re
 from collections.abc import Awaitable, Callable, Coroutine, MutableMapping
 from typing import Any
 
-from agenthub.chat._parts import Chunk, server_sent_event
+from agenthub.chat._json import parse, stringify
+from agenthub.chat._parts.message import Chunk
 from agenthub.chat._request import Refusal
 
 Scope = MutableMapping[str, Any]
@@ -54,7 +54,7 @@ class Exchange:
             if len(body) > max_bytes:
                 raise Refusal(413, f"The conversation is too long: the limit is {max_bytes} bytes.")
         try:
-            return json.loads(body.decode("utf-8-sig"))
+            return parse(body.decode("utf-8-sig"))
         except (RecursionError, ValueError):
             raise Refusal(400, "The body is not valid JSON.") from None
 
@@ -103,3 +103,8 @@ class Exchange:
             await self._send(message)
         except OSError as error:
             raise Disconnected from error
+
+
+def server_sent_event(chunk: Chunk) -> bytes:
+    """A chunk as a server-sent event."""
+    return b"data: " + stringify(chunk) + b"\n\n"

@@ -1,15 +1,13 @@
 """Follows the events of a turn for one response."""
 
 import math
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
 from agenthub._tasks.events import QuestionEvent, StreamEvent
-from agenthub.chat._decision import answer_for
+from agenthub.chat._decision import Decision, answer_for, tool_call_in
 from agenthub.chat._http import Write
-from agenthub.chat._parts import tool_call_in
 from agenthub.chat._reply import NOT_STORED, Reply
-from agenthub.chat._request import Decision
 from agenthub.chat._tasks import ChatTasks
 
 
@@ -24,15 +22,17 @@ class Reading:
     """Set if a page resumes a turn that has ended."""
     user: str = ""
     """Who has made the decisions."""
+    question: int = 0
+    """Set if a page resumes a turn that asks: the event number of the question."""
 
 
 async def relay(tasks: ChatTasks, reading: Reading, reply: Reply, write: Write) -> None:
     """Writes the chunks of a turn until it ends or needs an approval, and passes the user's decisions to the task."""
     decisions = reading.decisions or {}
     # The page gets the events that it has seen as one update, so that its text does not flicker.
-    seen = math.inf if reading.has_ended else max(decisions, default=0)
+    seen = math.inf if reading.has_ended else max([reading.question, *decisions])
     # A start clears the page's answer, so it waits for an event if the broker may have forgotten the task.
-    has_started, is_first = not reading.has_ended and reading.decisions is None, True
+    has_started, is_first = seen == 0 and reading.decisions is None, True
     if has_started:
         await write(reply.start())
 
@@ -44,8 +44,7 @@ async def relay(tasks: ChatTasks, reading: Reading, reply: Reply, write: Write) 
                     await write([{"type": "error", "errorText": NOT_STORED}])
                 return
             is_first = False
-            if (approval := approval_in(event)) and not await tasks.is_answerer(reading.task_id, approval):
-                approval = None
+            approval = await users_approval(tasks, reading.task_id, event)
             chunks, is_last = reply.add(event, is_for_user=approval is not None), event.kind == "end"
             if approval:
                 if (decision := decisions.get(event.number)) is not None:
@@ -68,6 +67,23 @@ async def relay(tasks: ChatTasks, reading: Reading, reply: Reply, write: Write) 
     await write(reply.finish())
 
 
-def approval_in(event: StreamEvent) -> QuestionEvent | None:
+async def read_reply(
+    tasks: ChatTasks, task_id: str, reply: Reply, is_last: Callable[[StreamEvent], bool] = lambda event: False
+) -> None:
+    """Applies the events of a turn to a reply that no page gets, up to the end or to the event that `is_last` accepts."""
+    async with tasks.events(task_id) as events:
+        async for event in events:
+            if is_last(event):
+                return
+            approval = await users_approval(tasks, task_id, event)
+            reply.add(event, is_for_user=approval is not None)
+            if approval and event.kind == "subtask_question":
+                reply.decide(event.number, await tasks.decision_on(event))
+
+
+async def users_approval(tasks: ChatTasks, task_id: str, event: StreamEvent) -> QuestionEvent | None:
+    """The question in the event, if it is an approval on which the user may decide."""
     question = event.question if event.kind == "subtask_question" else event
-    return question if question.kind == "question" and tool_call_in(question.content) else None
+    if question.kind != "question" or not tool_call_in(question.content):
+        return None
+    return question if await tasks.is_answerer(task_id, question) else None

@@ -1,29 +1,33 @@
 """The ASGI application for `useChat`."""
 
 import contextlib
-import inspect
+import copy
 import re
 import uuid
 from collections.abc import Awaitable, Callable
 from functools import partial
+from urllib.parse import parse_qs
 
 from grpc import StatusCode
 
 from agenthub._app.app import App
-from agenthub._base.arguments import InvalidArgument, checked_name, invalid
 from agenthub._base.errors import HubError
 from agenthub._base.logs import log
 from agenthub._hub import Hub
-from agenthub._tasks.fields import TaskFields, task_with
+from agenthub._tasks.fields import TaskFields
 from agenthub._tasks.messages import Result
+from agenthub.chat._chats import Answer, Chats, resolved
 from agenthub.chat._http import Disconnected, Exchange, Receive, Scope, Send, Write
-from agenthub.chat._relay import Reading, relay
-from agenthub.chat._reply import NOT_STORED, Reply
-from agenthub.chat._request import Continuation, Refusal, Turn, conversation_of, parse_post
-from agenthub.chat._tasks import RESERVED_FIELDS, ChatTasks
+from agenthub.chat._notes import Owner, now_ms
+from agenthub.chat._options import ChatOptions, FieldsOf, IfBusy, Resume, check_hub, hub_of
+from agenthub.chat._relay import relay
+from agenthub.chat._reply import NOT_STORED
+from agenthub.chat._request import NewTurn, Refusal, conversation_of, parse_post
+from agenthub.chat._turn import Turn
 
-STREAM_PATH = re.compile(r"/([^/]+)/stream\Z")
-FAILED = "The assistant could not answer."
+MAX_BODY_BYTES = 2**20
+MAX_BODY_BYTES_WITH_PARTS = 32 * 2**20
+STREAM_PATH = re.compile(r"/([^/]+)/stream/?\Z")
 UNAVAILABLE = "The assistant is not available. Try again later."
 
 
@@ -33,19 +37,27 @@ class ChatRoute:
     Each turn is a task for `mailbox`, which outlives the request, the back end and its worker. `hub` is a Hub, or an
     App that runs while requests arrive.
 
-    - `POST <api>` sends a message or approvals, or regenerates an answer.
+    - `POST <api>` sends a message, approvals or the results of tools, or regenerates an answer.
     - `GET <api>/<chat id>/stream` resumes the latest turn.
     - `DELETE <api>/<chat id>/stream` cancels the unfinished turn.
 
     `user(scope)` returns the id of the user who has sent the request, or None to refuse it with 401. Chat ids come from
     the browser, so only this id keeps one user from reading, approving and stopping the turns of another.
 
-    `payload(turn)` returns the payload of a turn's task; the default is the text of the new message. `user` and
-    `payload` run on the event loop, and may be async. Their exceptions reach the web framework.
+    With `parts`, the page gets all parts of an answer, such as reasoning, tool results and data, and may send
+    attachments and the results of its own tools. Without it, there are only text and approvals.
 
-    `fields` are further fields of each task, such as `budget`. `error_text(result)` returns what the user reads if a
-    task fails; the default is a fixed sentence, because errors may contain secrets. `max_body_bytes` limits the body of
-    a request, which contains the whole conversation.
+    `payload(turn)` returns the payload of a turn's task. The default is the text of the new message; with `parts`, it is
+    the turn for `read_turn`. `fields` are further fields of each task, such as `budget`, or a function that returns them
+    for a turn. `user`, `payload` and `fields` run on the event loop, and may be async. Their exceptions reach the web
+    framework.
+
+    `if_busy` says what a new message does to the chat's unfinished turn: cancel it, or wait behind it. `resume` says
+    which turn a page resumes; choose `unfinished` if pages load the ended answers from a database.
+
+    `error_text(result)` returns what the user reads if a task fails; the default is a fixed sentence, because errors may
+    contain secrets. `max_body_bytes` limits the body of a request, which contains the whole conversation. The default is
+    1 MiB; with `parts`, it is 32 MiB.
     """
 
     def __init__(
@@ -54,27 +66,21 @@ class ChatRoute:
         mailbox: str,
         *,
         user: Callable[[Scope], str | None | Awaitable[str | None]],
-        payload: Callable[[Turn], object] = lambda turn: turn.text,
-        fields: TaskFields | None = None,
-        error_text: Callable[[Result], str] = lambda result: FAILED,
-        max_body_bytes: int = 2**20,
+        parts: bool = False,
+        payload: Callable[[Turn], object] | None = None,
+        fields: TaskFields | FieldsOf | None = None,
+        if_busy: IfBusy = "interrupt",
+        resume: Resume = "latest",
+        error_text: Callable[[Result], str] | None = None,
+        max_body_bytes: int | None = None,
     ) -> None:
-        if not isinstance(hub, Hub | App):
-            raise invalid("hub", "a Hub or an App", hub)
-        if not checked_name(mailbox, "mailbox"):
-            raise invalid("mailbox", "a mailbox, such as type:support", mailbox)
-        for name, function in (("user", user), ("payload", payload), ("error_text", error_text)):
-            if not callable(function):
-                raise invalid(name, "a function", function)
-        if not isinstance(max_body_bytes, int) or max_body_bytes < 1:
-            raise invalid("max_body_bytes", "a positive integer", max_body_bytes)
+        check_hub(hub)
+        if max_body_bytes is None:
+            max_body_bytes = MAX_BODY_BYTES_WITH_PARTS if parts else MAX_BODY_BYTES
         self._hub = hub
-        self._mailbox = mailbox
-        self._user = user
-        self._payload = payload
-        self._fields = checked_fields(fields or {})
-        self._error_text = error_text
-        self._max_body_bytes = max_body_bytes
+        self._options = ChatOptions(
+            mailbox, user, parts, payload, copy.copy(fields or {}), if_busy, resume, error_text, max_body_bytes
+        )
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Handles one HTTP request."""
@@ -84,21 +90,27 @@ class ChatRoute:
             await self._handle(Exchange(scope, receive, send))
 
     async def _handle(self, exchange: Exchange) -> None:
-        tasks = ChatTasks(self._hub.hub if isinstance(self._hub, App) else self._hub, self._mailbox)
+        arrived_at_ms, chats = now_ms(), Chats(hub_of(self._hub), self._options, self._log)
         try:
-            reading = await self._route(exchange, tasks, await self._user_of(exchange.scope))
+            route = self._post if exchange.scope["method"] == "POST" else self._resume_or_stop
+            answer = await route(exchange, chats, await self._user_of(exchange.scope), arrived_at_ms)
         except Refusal as refusal:
             await exchange.refuse(refusal)
         except HubError as error:
-            if error.limit == "limits.taskBytes":
-                return await exchange.refuse(Refusal(413, "The conversation is too long."))
-            log.exception("a chat request for %s has failed", self._mailbox)
-            await exchange.refuse(Refusal(503, UNAVAILABLE))
+            await exchange.refuse(self._refusal_for(error))
         else:
-            await (exchange.stream(partial(self._relay, tasks, reading)) if reading else exchange.send_empty())
+            await (exchange.stream(partial(self._relay, chats, answer)) if answer else exchange.send_empty())
+
+    def _refusal_for(self, error: HubError) -> Refusal:
+        if error.limit in ("limits.taskBytes", "limits.payloadBytes"):
+            return Refusal(413, "The conversation is too long.")
+        if error.code == StatusCode.NOT_FOUND:
+            return Refusal(404, NOT_STORED)
+        self._log(error)
+        return Refusal(503, UNAVAILABLE)
 
     async def _user_of(self, scope: Scope) -> str:
-        user = await resolved(self._user(scope))
+        user = await resolved(self._options.user(scope))
         if user is None or user == "":
             raise Refusal(401, "Sign in to chat.")
         # The texts of different objects may be equal, and their users would then share their chats.
@@ -106,49 +118,40 @@ class ChatRoute:
             raise TypeError(f"user() must return a string, not {type(user).__name__}")
         return user
 
-    async def _route(self, exchange: Exchange, tasks: ChatTasks, user: str) -> Reading | None:
-        """Does what the request asks for, and returns the turn that the response streams."""
-        method = exchange.scope["method"]
-        if method == "POST":
-            return await self._post(exchange, tasks, user)
-        if method not in ("GET", "DELETE") or not (path := STREAM_PATH.search(exchange.scope["path"])):
+    async def _post(self, exchange: Exchange, chats: Chats, user: str, arrived_at_ms: int) -> Answer | None:
+        body = await exchange.read_json(self._options.max_body_bytes)
+        try:
+            post = parse_post(user, body, uuid.uuid4().hex, has_parts=self._options.parts)
+            if isinstance(post, NewTurn):
+                return await chats.start(post, arrived_at_ms)
+            return await chats.continue_answer(post, arrived_at_ms)
+        except RecursionError as error:
+            # Python can parse a few more levels than it can write at this point.
+            self._log(error)
+            raise Refusal(400, "The conversation is nested too deeply.") from None
+
+    async def _resume_or_stop(self, exchange: Exchange, chats: Chats, user: str, arrived_at_ms: int) -> Answer | None:
+        scope = exchange.scope
+        if scope["method"] not in ("GET", "DELETE") or not (path := STREAM_PATH.search(scope["path"])):
             raise Refusal(404, "Use POST for a message, and GET or DELETE for <chat id>/stream.")
         conversation = conversation_of(user, path[1])
-        if method == "DELETE":
-            await tasks.stop(conversation)
+        if scope["method"] == "DELETE":
+            await chats.stop(Owner(user, conversation), arrived_at_ms)
             return None
-        latest = await tasks.latest(conversation)
-        return Reading(latest.task_id, has_ended=latest.has_ended) if latest else None
+        query = parse_qs(scope.get("query_string", b"").decode(errors="replace"), keep_blank_values=True)
+        return await chats.resume(conversation, query["after"][0] if "after" in query else None)
 
-    async def _post(self, exchange: Exchange, tasks: ChatTasks, user: str) -> Reading:
-        post = parse_post(user, await exchange.read_json(self._max_body_bytes), uuid.uuid4().hex)
-        if isinstance(post, Continuation):
-            return Reading(post.task_id, post.decisions, user=user)
-        return Reading(await tasks.start(post, await resolved(self._payload(post.turn)), self._fields))
-
-    async def _relay(self, tasks: ChatTasks, reading: Reading, write: Write) -> None:
+    async def _relay(self, chats: Chats, answer: Answer, write: Write) -> None:
         try:
-            await relay(tasks, reading, Reply(reading.task_id, self._error_text), write)
+            await relay(chats.tasks, answer.reading, answer.reply, write)
         except Disconnected:
             raise
-        except Exception as error:
+        except Exception as error:  # noqa: BLE001 - the response has begun, so the page gets an error chunk.
             if not (isinstance(error, HubError) and error.code == StatusCode.NOT_FOUND):
-                log.exception("a chat request for %s has failed", self._mailbox)
+                self._log(error)
                 await write([{"type": "error", "errorText": UNAVAILABLE}])
-            elif not reading.has_ended:
+            elif not answer.reading.has_ended:
                 await write([{"type": "error", "errorText": NOT_STORED}])
 
-
-def checked_fields(fields: TaskFields) -> TaskFields:
-    for name, value in fields.items():
-        if name in RESERVED_FIELDS:
-            raise InvalidArgument(f"the field {name} can't be set for the turns of a chat")
-        try:
-            task_with(name, value)
-        except ValueError as error:
-            raise InvalidArgument(f"fields: {name}={value!r}: {error}") from None
-    return fields.copy()
-
-
-async def resolved(value: object) -> object:
-    return await value if inspect.isawaitable(value) else value
+    def _log(self, error: Exception) -> None:
+        log.error("a chat request for %s has failed", self._options.mailbox, exc_info=error)

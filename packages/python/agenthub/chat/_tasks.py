@@ -1,33 +1,36 @@
 """The calls to the broker that start, find and stop the turns of a chat."""
 
 import asyncio
-from collections.abc import AsyncGenerator, Iterator
+from collections.abc import AsyncGenerator, Iterator, Mapping
 from contextlib import aclosing, contextmanager
-from typing import NamedTuple
+from dataclasses import dataclass, field
 
 from grpc import StatusCode
 
 from agenthub._base.errors import HubError
 from agenthub._hub import Hub
-from agenthub._queries.browse import ListedState
+from agenthub._queries.browse import ListedState, TaskInfo
 from agenthub._requests.questions import is_answerer
 from agenthub._tasks.events import QuestionEvent, StreamEvent, SubtaskQuestionEvent
 from agenthub._tasks.fields import TaskFields
-from agenthub.chat._decision import decision_in_answer, recorded_name
-from agenthub.chat._request import Decision, NewTurn, is_turn_of
+from agenthub.chat._decision import Decision, decision_in, recorded_name
+from agenthub.chat._request import NewTurn, is_turn_of
 
-# The fields of a turn's task that a back end can't choose.
-RESERVED_FIELDS = ("id", "context_id", "serial_key", "if_busy", "retain", "repeat")
 UNFINISHED: tuple[ListedState, ...] = ("queued", "delayed", "running", "suspended")
-# Has the user's id, like the header "user", but is only on turns.
-CHAT_USER_HEADER = "agenthub-chat-user"
 # Without a broker, a publish would wait forever.
 PUBLISH_TIMEOUT_S = 30
 
 
-class Latest(NamedTuple):
+@dataclass(frozen=True)
+class LatestTurn:
+    """The latest turn of a chat."""
+
     task_id: str
     has_ended: bool
+    question: int = 0
+    """The event number of its open question."""
+    headers: Mapping[str, str] = field(default_factory=dict)
+    """Only for an ended turn."""
 
 
 class ChatTasks:
@@ -37,54 +40,56 @@ class ChatTasks:
         self._hub = hub
         self._mailbox = mailbox
 
-    async def start(self, new: NewTurn, payload: object, fields: TaskFields) -> str:
-        """Publishes a turn, which cancels the chat's unfinished turns, and returns its id. A repeated one is dropped."""
-        key = new.conversation
-        fields = fields | TaskFields(context_id=key, serial_key=key, if_busy="interrupt", retain=True)
-        fields["headers"] = {"user": new.turn.user, **(fields.get("headers") or {}), CHAT_USER_HEADER: new.turn.user}
-        is_duplicate = await self._publish(new.task_id, payload, fields)
+    async def publish(self, new: NewTurn, payload: object, fields: TaskFields) -> str:
+        """Publishes a turn, and returns its id. A repeated one is dropped."""
+        fields = fields | TaskFields(context_id=new.conversation, serial_key=new.conversation, retain=True)
+        is_duplicate = await publish_task(self._hub, self._mailbox, new.task_id, payload, fields)
         if not (new.unused_id and is_duplicate):
             return new.task_id
         # An edit is a repeated request only if no other turn has followed.
         latest = await self.latest(new.conversation)
         if not latest or latest.task_id == new.task_id:
             return new.task_id
-        await self._publish(new.unused_id, payload, fields)
+        await publish_task(self._hub, self._mailbox, new.unused_id, payload, fields)
         return new.unused_id
 
-    async def _publish(self, id: str, payload: object, fields: TaskFields) -> bool | None:
-        """Returns whether the id was in use, or None if that is unknown."""
-        try:
-            async with asyncio.timeout(PUBLISH_TIMEOUT_S):
-                return (await self._hub.publish(self._mailbox, payload, **(fields | TaskFields(id=id)))).duplicate
-        except TimeoutError:
-            raise HubError("the broker has not acknowledged the task", StatusCode.DEADLINE_EXCEEDED) from None
-
-    async def latest(self, conversation: str) -> Latest | None:
+    async def latest(self, conversation: str) -> LatestTurn | None:
         """The latest turn; None if there is none, or if it has ended and the history is off."""
-        if unfinished := await self._unfinished(conversation):
-            return Latest(unfinished[-1], has_ended=False)
-        ended = await self._last_ended(conversation)
-        return Latest(ended, has_ended=True) if ended else None
+        return await self.last_unfinished(conversation) or await self._last_ended(conversation)
 
-    async def _unfinished(self, conversation: str) -> list[str]:
-        """The ids of the unfinished turns, oldest first."""
+    async def last_unfinished(self, conversation: str) -> LatestTurn | None:
+        """The latest of the unfinished turns."""
+        if not (turns := await self._unfinished(conversation)):
+            return None
+        question = turns[0].question
+        return LatestTurn(turns[0].id, has_ended=False, question=question.number if question else 0)
+
+    async def _unfinished(self, conversation: str) -> list[TaskInfo]:
+        """The unfinished turns, newest first."""
         tasks = self._hub.list_tasks(self._mailbox, states=UNFINISHED, context_id=conversation)
         turns = [task async for task in tasks if is_turn_of(conversation, task.id)]
-        return [task.id for task in sorted(turns, key=lambda task: task.accepted_at_ms)]
+        return sorted(turns, key=lambda task: task.accepted_at_ms)[::-1]
 
-    async def _last_ended(self, conversation: str) -> str | None:
+    async def _last_ended(self, conversation: str) -> LatestTurn | None:
         with ignoring(StatusCode.FAILED_PRECONDITION):
             records = self._hub.search(self._mailbox, context_id=conversation, id_prefix=conversation, page_size=1)
             async for record in records:
                 if is_turn_of(conversation, record.task.id):
-                    return record.task.id
+                    return LatestTurn(record.task.id, has_ended=True, headers=record.task.headers)
         return None
 
     async def stop(self, conversation: str) -> None:
-        """Cancels the unfinished turns."""
-        for id in await self._unfinished(conversation):
-            await self._hub.cancel(self._mailbox, id)
+        """Cancels the unfinished turns. The newest comes first, or it would start when the one before it ends."""
+        for task in await self._unfinished(conversation):
+            await self.cancel(task.id)
+
+    async def cancel(self, id: str) -> None:
+        """Cancels one turn."""
+        await self._hub.cancel(self._mailbox, id)
+
+    async def get(self, id: str) -> TaskInfo | None:
+        """What the broker knows about a turn."""
+        return await self._hub.get_task(self._mailbox, id, include_history=True)
 
     def events(self, id: str) -> aclosing[AsyncGenerator[StreamEvent, None]]:
         """The events of a turn, from the first one."""
@@ -125,7 +130,7 @@ class ChatTasks:
             async with aclosing(aiter(self._hub.events(asked.mailbox, asked.task_id))) as events:
                 async for event in events:
                     if was_asked and event.kind == "input":
-                        return decision_in_answer(event.content)
+                        return decision_in(event.content)
                     if event.kind != "question" or (was_asked and 0 < event.opened_number == question.opened_number):
                         continue
                     # A sub-task that runs again after a replay has lost its earlier events.
@@ -133,6 +138,15 @@ class ChatTasks:
                         return None
                     was_asked = event.at_ms == question.at_ms and event.content.payload == question.content.payload
         return False if was_asked else None
+
+
+async def publish_task(hub: Hub, mailbox: str, id: str, payload: object, fields: TaskFields) -> bool | None:
+    """Returns whether the id was in use, or None if that is unknown."""
+    try:
+        async with asyncio.timeout(PUBLISH_TIMEOUT_S):
+            return (await hub.publish(mailbox, payload, **(fields | TaskFields(id=id)))).duplicate
+    except TimeoutError:
+        raise HubError("the broker has not acknowledged the task", StatusCode.DEADLINE_EXCEEDED) from None
 
 
 @contextmanager

@@ -5,8 +5,8 @@ import asyncio
 from waiting import TIMEOUT_S
 
 from agenthub.chat._relay import Reading, relay
-from agenthub.chat._reply import Reply
 from agenthub.chat._tasks import ChatTasks
+from agenthub.chat._text_reply import TextReply
 
 
 def approval(tool):
@@ -29,6 +29,6 @@ def test_the_user_answers_their_own_approval_and_waits_for_the_clerk(hub, mailbo
     hub.publish(mailbox, id="turn", retain=True).result(TIMEOUT_S)
     number = next(event.number for event in hub.events(mailbox, "turn") if event.kind == "question")
     reading = Reading("turn", {number: True}, user="ann")
-    asyncio.run(asyncio.wait_for(relay(ChatTasks(hub, mailbox), reading, Reply("turn", str), write), TIMEOUT_S))
+    asyncio.run(asyncio.wait_for(relay(ChatTasks(hub, mailbox), reading, TextReply("turn", str), write), TIMEOUT_S))
     assert users == ["ann"]
     assert {each["toolName"] for each in chunks if "toolName" in each} == {"mail"}

@@ -76,6 +76,9 @@ def test_a_user_must_be_a_string(hub, mailbox):
     ("options", "error"),
     [
         ({"user": "ann"}, "user must be a function"),
+        ({"parts": 1}, "parts must be True or False"),
+        ({"if_busy": "reject"}, "if_busy must be interrupt or queue"),
+        ({"resume": "all"}, "resume must be latest or unfinished"),
         ({"max_body_bytes": 0}, "max_body_bytes must be"),
         ({"fields": {"serial_key": "k"}}, "serial_key can't be set"),
         ({"fields": {"budgte": 7}}, "did you mean budget"),

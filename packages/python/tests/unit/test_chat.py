@@ -7,9 +7,9 @@ import pytest
 from google.protobuf.json_format import ParseDict
 
 from agenthub._tasks.events import event_of
-from agenthub.chat._parts import server_sent_event
-from agenthub.chat._reply import Reply
+from agenthub.chat._http import server_sent_event
 from agenthub.chat._request import NewTurn, Refusal, parse_post
+from agenthub.chat._text_reply import TextReply
 from agenthub.v1.stream_pb2 import StreamEvent
 
 VECTORS = json.loads((Path(__file__).parents[4] / "test/conformance/chat/vectors.json").read_bytes())
@@ -26,7 +26,7 @@ def outcome_of(body):
 
 
 def chunks_for(events):
-    reply = Reply("T", lambda result: f"shown: {result.error}")
+    reply = TextReply("T", lambda result: f"shown: {result.error}")
     chunks = reply.start()
     for number, event in enumerate(events, 1):
         if decision := event.get("decide"):

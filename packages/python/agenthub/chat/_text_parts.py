@@ -1,15 +1,10 @@
-"""The parts of an assistant's message, and the chunks of the UI message stream that describe them. Pure."""
+"""The parts of a message that has only text and approvals, and the chunks that describe them. Pure."""
 
-import json
 from dataclasses import dataclass
-from typing import Any, Literal
+from typing import Literal
 
-from agenthub._tasks.content import Content
-
-MAX_SAFE_INTEGER = 2**53 - 1
-
-Chunk = dict[str, Any]
-"""An event of the AI SDK's UI message stream."""
+from agenthub.chat._decision import ToolCall
+from agenthub.chat._parts.message import Chunk
 
 
 @dataclass(eq=False)
@@ -28,16 +23,6 @@ class TextPart:
         start = {"type": "text-start", "id": self.id}
         delta = {"type": "text-delta", "id": self.id, "delta": "".join(self.deltas)}
         return [start, delta, {"type": "text-end", "id": self.id}] if self.is_final else [start, delta]
-
-
-@dataclass(frozen=True)
-class ToolCall:
-    """The question with which a handler asks whether it may call a tool."""
-
-    tool: str
-    key: str
-    """The key of the tool's step."""
-    input: object
 
 
 @dataclass(eq=False)
@@ -80,36 +65,3 @@ class ToolPart:
                 error_text = "The tool call has failed, or its outcome is unknown."
                 return [{"type": "tool-output-error", "toolCallId": self.id, "errorText": error_text}]
         return []
-
-
-def tool_call_in(question: Content) -> ToolCall | None:
-    """The tool call that a question wants approved; None for any other question."""
-    if question.kind != "json":
-        return None
-    try:
-        value = json.loads(question.payload, parse_int=exact_integer, parse_float=exact_float)
-    except (RecursionError, ValueError):
-        return None
-    match value:
-        case {"type": "tool-approval", "tool": str(tool), "toolCallId": str(key), **others}:
-            return ToolCall(tool, key, others.get("arguments", {}))
-    return None
-
-
-def exact_float(text: str) -> float | str:
-    """A fraction that a browser would round becomes a string."""
-    return number if significant_digits(repr(number := float(text))) == significant_digits(text) else text
-
-
-def significant_digits(number: str) -> str:
-    return number.lower().partition("e")[0].replace(".", "").strip("-0")
-
-
-def exact_integer(digits: str) -> int | str:
-    """An integer that a browser would round becomes a string."""
-    return number if abs(number := int(digits)) <= MAX_SAFE_INTEGER else digits
-
-
-def server_sent_event(chunk: Chunk) -> bytes:
-    """A chunk as a server-sent event."""
-    return f"data: {json.dumps(chunk, separators=(',', ':'), allow_nan=False)}\n\n".encode()

@@ -1,0 +1,1 @@
+"""Messages with all kinds of parts, for a route with the option `parts`."""
