@@ -6,6 +6,7 @@ import type { Page } from 'playwright-core';
 import type { Hub } from '../../src/client/index.ts';
 import { connect } from '../../src/client/index.ts';
 import { chatBehaviour, SETTINGS } from '../conformance/chat/behaviour.ts';
+import { partsBehaviour } from '../conformance/chat/parts-behaviour.ts';
 import { TestBroker } from '../support/brokers/broker.ts';
 import { CliProcess } from '../support/brokers/serve.ts';
 import type { Site } from '../support/browser/browser.ts';
@@ -72,10 +73,15 @@ describe('ChatRoute in FastAPI', () => {
   async function forward(request: Request): Promise<Response> {
     const { method, headers, signal, url } = request;
     const body = method === 'POST' ? await request.text() : undefined;
-    return fetch(backEnd.origin + new URL(url).pathname, { method, headers, signal, body });
+    const { pathname, search } = new URL(url);
+    return fetch(backEnd.origin + pathname + search, { method, headers, signal, body });
   }
 
   chatBehaviour(() => ({ hub, backEnd: forward }));
+
+  describe('with parts', () => {
+    partsBehaviour(() => ({ hub, backEnd: forward }));
+  });
 });
 
 describe('useChat', () => {
