@@ -3,6 +3,7 @@ from functools import partial
 
 import differential
 import pytest
+import reading
 from mock_provider import MockProvider
 
 from agenthub import Hub
@@ -27,3 +28,9 @@ def harness(request):
 def compare(harness):
     with Hub(harness.address, namespace=harness.namespace) as hub:
         yield partial(differential.compare, harness, hub)
+
+
+@pytest.fixture
+def reader(harness):
+    with Hub(harness.address, namespace=harness.namespace) as hub:
+        yield reading.Reader(harness, hub)

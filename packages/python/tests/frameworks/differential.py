@@ -117,7 +117,7 @@ def run_plainly(program, world):
         threads.submit(run).result()
 
 
-def run_durably(harness, hub, program, world, crash_after, options):
+def run_durably(harness, hub, program, world, crash_after, options, **fields):
     """The handler catches the program's exception, because a new attempt has no counterpart in the plain trial."""
 
     def keep(job, result):
@@ -134,7 +134,7 @@ def run_durably(harness, hub, program, world, crash_after, options):
 
     app = App()
     app.handler(MAILBOX, **options)(on_loop if inspect.iscoroutinefunction(program) else in_thread)
-    world.run = harness.run(app, MAILBOX, answers=world.reply_to, crash_after=crash_after, backoff_s=0.001)
+    world.run = harness.run(app, MAILBOX, answers=world.reply_to, crash_after=crash_after, backoff_s=0.001, **fields)
     task = hub.get_task(MAILBOX, world.run.result.task_id, include_history=True).result()
     world.warnings = [f"{each.kind}: {each.message}" for each in task.replay_warnings]
 

@@ -14,6 +14,7 @@ from agenthub.frameworks._shared.approvers import AnswerersOption
 from agenthub.frameworks._shared.calling import dispatch, resolved
 from agenthub.frameworks._shared.identity import run_key
 from agenthub.frameworks._shared.options import DEFAULT_STALL_TIMEOUT_S, CostFunction, ModelUsage, Options, StateOption
+from agenthub.frameworks._shared.output import Output, OutputMode, run_output
 from agenthub.frameworks._shared.refusals import is_signal, refuse, warn
 from agenthub.frameworks._shared.stalls import StreamStalled, note_chunk, note_stream_end, watched
 from agenthub.frameworks._shared.steps import is_recorded, recorded_step
@@ -28,6 +29,8 @@ __all__ = [
     "CostFunction",
     "ModelUsage",
     "Options",
+    "Output",
+    "OutputMode",
     "StateOption",
     "StreamStalled",
     "approval_of",
@@ -46,6 +49,7 @@ __all__ = [
     "refuse",
     "resolved",
     "run_key",
+    "run_output",
     "warn",
     "watched",
 ]

@@ -11,6 +11,7 @@ from agenthub._steps.answerers import checked_answerers
 from agenthub._tasks.cost import MAX_COST
 from agenthub._workers.current import current_job
 from agenthub.frameworks._shared.approvers import AnswerersOption
+from agenthub.frameworks._shared.output import OutputMode, check_output
 from agenthub.frameworks._shared.refusals import refuse
 
 DEFAULT_STALL_TIMEOUT_S = 120.0
@@ -40,6 +41,7 @@ class Options:
     cost: CostFunction | None = None
     stall_timeout_s: float | None = DEFAULT_STALL_TIMEOUT_S
     answerers: AnswerersOption = None
+    output: OutputMode | None = None
 
     def __post_init__(self) -> None:
         state, seconds = self.state, self.stall_timeout_s
@@ -50,6 +52,8 @@ class Options:
             raise invalid("cost", "a function of a model's name and its usage", self.cost)
         if seconds is not None and not (type(seconds) in (int, float) and seconds > 0):
             raise invalid("stall_timeout_s", "a positive number of seconds, or None", seconds)
+        if self.output is not None:
+            check_output(self.output)
         if self.answerers is not None and not callable(self.answerers):
             try:
                 checked_answerers(self.answerers)

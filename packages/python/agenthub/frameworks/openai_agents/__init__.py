@@ -13,7 +13,7 @@ from agents.run import RunOptions
 
 from agenthub._base.event_loops import running_loop
 from agenthub._workers.current import running_job
-from agenthub.frameworks._shared import AnswerersOption, CostFunction, StateOption
+from agenthub.frameworks._shared import AnswerersOption, CostFunction, OutputMode, StateOption
 from agenthub.frameworks.openai_agents._agent_tools import AgentToolRunner
 from agenthub.frameworks.openai_agents._internals import wrap_default_runner
 from agenthub.frameworks.openai_agents._recording import RunnerOptions
@@ -29,6 +29,7 @@ class _Options(RunOptions[Any], total=False):
     cost: CostFunction | None
     stall_timeout_s: float | None
     answerers: AnswerersOption
+    output: OutputMode | None
     requires_finish_reason: bool
 
 
@@ -43,6 +44,9 @@ class Runner:
     - `stall_timeout_s`: how long a stream that has begun may be silent. The default is 120, and `None` is no limit.
     - `answerers`: who may approve: a list as in `Job.ask`, or a function from an `ApprovalRequest` to a list.
     - `requires_finish_reason`: False for a server whose complete streams have no finish reason, usage or `[DONE]`.
+
+    The option `output` says what this run emits: "text", "parts" for a chat page, or "none". The default is "parts" if
+    the task asks for them, and otherwise "text". Agents in tools don't inherit it, and by default emit nothing.
     """
 
     # Not async, so that the order of the calls numbers concurrent runs, and not their timing.

@@ -2,7 +2,7 @@
 
 import contextlib
 import re
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from functools import partial
 from typing import Any
 
@@ -18,8 +18,8 @@ DONE_LINE = re.compile(rb"[\r\n]data: ?\[DONE\]")
 class CheckedChunks(Proxy):
     _has_ended: bool
 
-    def __init__(self, chunks: object) -> None:
-        super().__init__(chunks, _has_ended=False)
+    def __init__(self, chunks: object, on_reason: Callable[[str], None]) -> None:
+        super().__init__(chunks, _has_ended=False, _on_reason=on_reason)
         if isinstance(chunks, openai.AsyncStream):
             # The client yields no chunk for `[DONE]`.
             vars(chunks.response)["aiter_bytes"] = partial(self._read_body, chunks.response.aiter_bytes)
@@ -37,7 +37,9 @@ class CheckedChunks(Proxy):
             note_chunk()
             # The usage follows the answer, also on servers that omit the reason.
             is_usage = not chunk.choices and getattr(chunk, "usage", None) is not None
-            self._has_ended |= is_usage or any(choice.finish_reason for choice in chunk.choices or ())
+            if reason := next(filter(None, (choice.finish_reason for choice in chunk.choices or ())), None):
+                self._on_reason(reason)
+            self._has_ended |= is_usage or bool(reason)
             yield chunk
         if not self._has_ended:
             raise agents.ModelBehaviorError(

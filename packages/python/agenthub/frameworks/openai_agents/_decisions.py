@@ -117,7 +117,10 @@ def recorded_guardrail(recording: Recording, guardrail: Any) -> Proxy:
         return agents.OutputGuardrailResult(guardrail=guardrail, agent=agent, agent_output=agent_output, output=output)
 
     async def check_tool(data: agents.ToolInputGuardrailData) -> Any:
-        return await step(guardrail.run, data, call_id=data.context.tool_call_id)
+        output = await step(guardrail.run, data, call_id=data.context.tool_call_id)
+        if output.behavior["type"] == "reject_content":
+            recording.output.failed.add(data.context.tool_call_id)
+        return output
 
     if isinstance(guardrail, agents.InputGuardrail):
         return Proxy(guardrail, run=check_input)

@@ -1,7 +1,7 @@
 """What the SDK offers only under private or experimental names. A task that needs a missing one fails."""
 
 import contextlib
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from typing import Any, cast
 
 import agents
@@ -81,8 +81,11 @@ def with_details(completed: Any, details: dict[str, Any]) -> Any:
     return agents.Model.with_turn_decision(completed, **decision) if decision else completed
 
 
-def checked_stream(job: Job, model: Any, request: dict[str, Any]) -> Any:
-    """The SDK takes a cut Chat Completions stream for a whole answer, unless the server is OpenAI's own."""
+def checked_stream(job: Job, model: Any, request: dict[str, Any], on_reason: Callable[[str], None]) -> Any:
+    """The SDK takes a cut Chat Completions stream for a whole answer, unless the server is OpenAI's own.
+
+    `on_reason` gets the finish reason, which the SDK drops.
+    """
     fetch = getattr(model, "_fetch_response", None)
     method = getattr(model.stream_response, "__func__", None)
     sdk_methods = [each.stream_response for each in model.__class__.__mro__ if each.__name__ in CHAT_MODELS]
@@ -97,7 +100,7 @@ def checked_stream(job: Job, model: Any, request: dict[str, Any]) -> Any:
         match fetched := await fetch(*args, **kwargs):
             case (Response() as response, chunks):
                 is_checked = True
-                return response, CheckedChunks(chunks)
+                return response, CheckedChunks(chunks, on_reason)
         return fetched
 
     async def requiring_check(events: Any) -> AsyncIterator[object]:

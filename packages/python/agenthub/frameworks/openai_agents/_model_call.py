@@ -12,7 +12,8 @@ from agents import ModelBehaviorError, ModelResponse, ModelTimeoutError, Usage
 from agents.models.fake_id import FAKE_RESPONSES_ID
 
 from agenthub._base.errors import RetryLater
-from agenthub.frameworks._shared import ModelUsage, note_chunk, note_stream_end, refuse
+from agenthub.frameworks._shared import ModelUsage, note_chunk, note_stream_end, parts, refuse
+from agenthub.frameworks._shared.parts import Chunk
 from agenthub.frameworks.openai_agents._events import EXTRAS, Json, append_event, derived_events, json_of, stored_events
 from agenthub.frameworks.openai_agents._internals import (
     RESPONSE_DETAILS,
@@ -21,6 +22,8 @@ from agenthub.frameworks.openai_agents._internals import (
     details_of,
     require_details,
 )
+from agenthub.frameworks.openai_agents._items import chunks_of_event
+from agenthub.frameworks.openai_agents._output import hold
 from agenthub.frameworks.openai_agents._recording import Recording
 from agenthub.frameworks.openai_agents._stream_replay import OUTCOMES, StreamReplay
 from agenthub.frameworks.openai_agents._structured import RecordedSchema
@@ -48,15 +51,17 @@ class ModelCall:
         self._request = request | {"model_settings": settings}
         self._schema = schema if isinstance(schema, RecordedSchema) else None
         is_text = not schema or schema.is_plain_text()
-        self._is_emitted = is_text and not recording.outer and not recording.has_output_guardrails
+        self._is_emitted = is_text and not recording.has_output_guardrails
         self._deadline: asyncio.Timeout | None = None
         self._replay = StreamReplay(recording.job)
         self._events: list[Json] = []
-        self._held = ""
+        self._held: list[Chunk] = []
+        self._reasons: list[str] = []
 
     async def step(self) -> tuple[Json, Json]:
         """The response, and the adapter's own fields."""
         recording = self._recording
+        await recording.output.show_results_in(self._request["input"])
         key, recording.tool_calls = recording.next_key("model"), 0
         step = partial(recording.run.model, "model", self._try, key)
         try:
@@ -67,7 +72,8 @@ class ModelCall:
         extras = response.pop(EXTRAS, {})
         if self._schema:
             self._schema.expect(response, extras.get("parsed", {}))
-        await recording.output.emit(extras.get("held", ""))
+        await recording.output.emit(extras.get("held", ""), *extras.get("held_parts", ()))
+        await recording.output.show_calls(response, extras.get("finish"))
         return response, extras
 
     def stop(self) -> bool:
@@ -80,7 +86,8 @@ class ModelCall:
         if self._first_event() and not self._recording.run.is_legacy:
             # The program has read a part of a failed try, and only a new run of the handler discards that part.
             raise RetryLater(0.001)
-        self._events, self._held = [], ""
+        self._events, self._held, self._has_begun = [], [], False
+        self._blocks = self._recording.output.target.blocks()
         try:
             response, extras = await self._respond_in_time()
         except Exception as error:
@@ -89,7 +96,12 @@ class ModelCall:
                 vars(error)["first_stream_event"] = begun | ({"deltas": [""]} if "deltas" in begun else {})
             raise
         extras["parsed"] = self._schema.parse(response) if self._schema else None
-        extras |= {"events": self._events or None, "held": self._held or None}
+        await self._emit(self._blocks.close(), begins=True)
+        if self._recording.output.target.has_parts:
+            extras |= {"held_parts": self._held or None, "finish": self._reasons[-1] if self._reasons else None}
+        else:
+            extras["held"] = self._held[0] if self._held else None
+        extras["events"] = self._events or None
         extras = {name: value for name, value in extras.items() if value is not None}
         return response | {EXTRAS: extras} if extras else response
 
@@ -115,7 +127,8 @@ class ModelCall:
 
     async def _stream(self) -> tuple[Json, Json]:
         model, request, is_checked = self._model, self._request, self._recording.options.requires_finish_reason
-        stream = checked_stream(self._recording.job, model, request) if is_checked else model.stream_response(**request)
+        job, on_reason = self._recording.job, self._reasons.append
+        stream = checked_stream(job, model, request, on_reason) if is_checked else model.stream_response(**request)
         last, items = None, []
         async with contextlib.AsyncExitStack() as stack:
             if inspect.isasyncgen(stream):
@@ -158,11 +171,18 @@ class ModelCall:
             self._replay.note_outcomes(self._events)
             append_event(self._events, event)
             self._on_event(event)
-        if event.type == "response.output_text.delta" and event.delta and self._is_emitted:
-            self._held += event.delta
-        if self._held and self._recording.output.is_open:
-            text, self._held = self._held, ""
-            await self._recording.job.emit(text)
+        if self._recording.output.target.has_text:
+            await self._emit(chunks_of_event(event, self._blocks, has_text=self._is_emitted))
+
+    async def _emit(self, chunks: list[Chunk], *, begins: bool = False) -> None:
+        """A try that fails before its first chunk emits nothing, so that its repetition needs no new run."""
+        output = self._recording.output
+        if (chunks or begins) and not self._has_begun:
+            chunks, self._has_begun = [parts.START_STEP, *chunks], True
+        hold(self._held, (each for each in chunks if output.target.has_parts or isinstance(each, str)))
+        if self._held and output.is_open:
+            held, self._held = self._held, []
+            await output.target.emit(*held)
 
     def _report(self, usage: Usage) -> None:
         tokens = usage.input_tokens, usage.output_tokens, usage.input_tokens_details.cached_tokens

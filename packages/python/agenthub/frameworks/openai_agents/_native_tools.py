@@ -63,6 +63,7 @@ async def call_tool(recording: Recording, tool: Any, function: Callable[..., Any
         recording.signal = error
         raise
     if "error" in stored:
+        recording.output.failed.add(call_id)
         raise RuntimeError(stored["error"])
     return loaded(recording.job, name, stored["value"])
 

@@ -10,8 +10,8 @@ from agents import Agent, RunConfig, RunContextWrapper
 
 from agenthub._workers.job import Job
 from agenthub.frameworks._keys import bounded_key
-from agenthub.frameworks._shared import AgentRun, Options
-from agenthub.frameworks.openai_agents._output import Output
+from agenthub.frameworks._shared import AgentRun, Options, Output
+from agenthub.frameworks.openai_agents._output import RunOutput
 
 current_recording: ContextVar["Recording | None"] = ContextVar("agenthub.current_recording", default=None)
 
@@ -49,7 +49,7 @@ class Recording:
         instructions = agent.instructions if isinstance(agent.instructions, str) else None
         model = config.model or agent.model
         model_name = next((each for each in (model, getattr(model, "model", None)) if isinstance(each, str)), None)
-        inherited = dataclasses.replace(self.outer.options, state=False) if self.outer else RunnerOptions()
+        inherited = dataclasses.replace(self.outer.options, state=False, output=None) if self.outer else RunnerOptions()
         if options.get("answerers") is None:
             options = options | {"answerers": inherited.answerers}
         self.options: RunnerOptions = dataclasses.replace(inherited, **options)
@@ -65,7 +65,8 @@ class Recording:
             numbered_in_v1=True,
         )
         guardrails = len(agent.input_guardrails) + len(config.input_guardrails or ())
-        self.output = Output(job, 0 if self.run.is_legacy else guardrails)
+        target = Output(job, self.options.output, self.outer.output.target if self.outer else None)
+        self.output: RunOutput = RunOutput(target, 0 if self.run.is_legacy else guardrails)
         self._prefix: str = name + self.run.suffix
         self._counts: Counter[tuple[str, str]] = Counter()
 

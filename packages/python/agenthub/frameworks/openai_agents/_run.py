@@ -48,7 +48,7 @@ class RunnerCall:
             }
         self._arguments: dict[str, Any] = arguments | {
             "starting_agent": wrappers.agent(arguments["starting_agent"]),
-            "hooks": wrappers.hooks(arguments.get("hooks")),
+            "hooks": showing_results(recording, wrappers.hooks(arguments.get("hooks"))),
             "run_config": recorded_config(recording),
             "session": session,
             "error_handlers": handlers,
@@ -92,13 +92,15 @@ class RunnerCall:
         if recording.signal:
             raise recording.signal
         if not result.interruptions:
-            if recording.has_output_guardrails and not recording.outer and isinstance(result.final_output, str):
-                await recording.job.emit(result.final_output)
+            await recording.output.show_results_in(each.raw_item for each in result.new_items)
+            if recording.has_output_guardrails and isinstance(result.final_output, str):
+                await recording.output.show_final_text(result.final_output, recording.key("final"))
             if isinstance(self._arguments["input"], agents.RunState) and self._runner is agents.Runner:
                 result.interruptions = AnsweredInterruptions()
             return False
         state = result.to_state()
         for call in result.interruptions:
+            await recording.output.mark_question(call.call_id, recording.key(call.call_id))
             answer = await ask_approval(
                 recording.job,
                 call.name or "",
@@ -110,6 +112,7 @@ class RunnerCall:
                 state.approve(call)
             else:
                 state.reject(call, rejection_message=answer.reason or None)
+                await recording.output.show_denial(call.call_id)
         self._arguments |= {"input": state, "context": None, "previous_response_id": None, "conversation_id": None}
         return True
 
@@ -134,6 +137,21 @@ class AnsweredInterruptions(list[agents.ToolApprovalItem]):
                 "the runner has asked for the approvals itself, so your code for `interruptions` does not run: "
                 "reject calls in a tool guardrail, and set a rejection's text with `tool_error_formatter`"
             )
+
+
+def showing_results(recording: Recording, hooks: Any) -> Any:
+    """This hook gets a tool's result after the tool's guardrails."""
+    if not recording.output.target.has_parts:
+        return hooks
+    given = agents.RunHooks[Any]() if hooks is None else hooks
+
+    async def on_tool_end(context: Any, agent: Any, tool: Any, result: object) -> None:
+        await given.on_tool_end(context, agent, tool, result)
+        # The result may become the final output, which the guardrails have yet to check.
+        if not (recording.has_output_guardrails and agent.tool_use_behavior != "run_llm_again"):
+            await recording.output.show_result(getattr(context, "tool_call_id", None), result)
+
+    return Proxy(given, on_tool_end=on_tool_end)
 
 
 def recorded_config(recording: Recording) -> RunConfig:

@@ -3,6 +3,8 @@
 import asyncio
 import copy
 import dataclasses
+import math
+import time
 from contextvars import ContextVar
 from functools import partial
 from typing import Any
@@ -94,6 +96,8 @@ class Invoker(Proxy):
         if "invalid" in stored:
             raise invalid_call(recording, name, stored["invalid"])
         add_usage(context, stored)
+        if "is_error" in stored:
+            recording.output.failed.add(context.tool_call_id)
         output = inexact[-1] if inexact else output_of(recording.job, tool, stored)
         if tool.output_json_schema and isinstance(output, str) and not output.lstrip().startswith("{"):
             # The SDK exempts an error text from the schema only after a call of its default error function.
@@ -106,7 +110,7 @@ class Invoker(Proxy):
         is_legacy = self._recording.run.is_legacy
         try:
             with counting_usage(context) as stored:
-                output = await self._invoke(context, arguments)
+                output = await self._invoke(context, arguments, stored)
         except agents.ModelBehaviorError as error:
             if is_legacy or isinstance(error, StepError) or not error.message.startswith("Invalid JSON input for tool"):
                 raise
@@ -118,12 +122,17 @@ class Invoker(Proxy):
             stored["is_inexact"] = True
         return stored | model_form(self._tool, context.tool_call, output)
 
-    async def _invoke(self, context: ToolContext[Any], arguments: str) -> object:
+    async def _invoke(self, context: ToolContext[Any], arguments: str, stored: dict[str, Any]) -> object:
         recording, tool = self._recording, self._tool
         call = AgentToolCall(recording.job, context.tool_call) if is_agent(tool) else None
         token, requests = current_agent_tool.set(call), context.usage.requests
+        deadline = time.monotonic() + (tool.timeout_seconds or math.inf)
         try:
-            return await invoke_function_tool(function_tool=self._raising, context=context, arguments=arguments)
+            output = await invoke_function_tool(function_tool=self._raising, context=context, arguments=arguments)
+            # The SDK returns the text about a timeout like a result.
+            if recording.output.target.has_parts and isinstance(output, str) and time.monotonic() >= deadline:
+                stored["is_error"] = True
+            return output
         except (Exception, asyncio.CancelledError) as error:
             # As a text, the outage of a sub-agent's provider would let the task succeed without that agent's work.
             has_fallback = sdk.resolve_function_tool_failure_error_function(tool) is not sdk.default_tool_error_function
@@ -132,6 +141,8 @@ class Invoker(Proxy):
             if (text := await error_text(function_tool=tool, context=context, error=error)) is None:
                 raise
             log.warning("the tool %r has raised %s, so the model gets an error text", tool.name, type(error).__name__)
+            if recording.output.target.has_parts:
+                stored["is_error"] = True
             return text
         finally:
             current_agent_tool.reset(token)

@@ -20,6 +20,7 @@ async def denial_of(run: Run, call: ToolCallPart) -> ToolDenied | None:
     if not has_unread_answer(run, call) and run.recorded_tool(call.tool_name, call.tool_call_id):
         return None
     key = run.next_call_key(call.tool_call_id)
+    await run.showing.mark_question(call, key)
     # The model's arguments are the same in every run. The validated ones may have a random default.
     if approval := await ask_approval(run.job, call.tool_name, key, call.args_as_dict(), answerers_of(run, call)):
         run.approved[call.tool_call_id] = key

@@ -3,7 +3,7 @@
 import contextlib
 import copy
 import itertools
-from collections.abc import Mapping
+from collections.abc import AsyncGenerator, AsyncIterable, Mapping
 from dataclasses import replace
 from datetime import datetime
 from typing import Any, Self, cast
@@ -34,12 +34,13 @@ from pydantic_ai.capabilities import (
     WrapToolExecuteHandler,
 )
 from pydantic_ai.durable_exec import JSON_CODEC, BaseDurabilityCapability, DurabilityEngineSpec, replay_scope
-from pydantic_ai.messages import ModelResponse
+from pydantic_ai.messages import AgentStreamEvent, ModelResponse
 from pydantic_ai.models import Model, ModelRequestContext
 from pydantic_ai.models.wrapper import WrapperModel
 from pydantic_ai.output import OutputContext
 from pydantic_ai.tools import AgentDepsT
 
+from agenthub._base.arguments import invalid
 from agenthub._base.errors import Suspended
 from agenthub._workers.current import current_job, running_job
 from agenthub.frameworks._shared import (
@@ -47,6 +48,7 @@ from agenthub.frameworks._shared import (
     AnswerersOption,
     CostFunction,
     Options,
+    OutputMode,
     StateOption,
     refuse,
 )
@@ -58,6 +60,7 @@ from agenthub.frameworks.pydantic_ai._binding import (
     RUN_MODEL_ID,
     AgentView,
     OutputValidators,
+    capabilities_in,
     is_wrapped,
 )
 from agenthub.frameworks.pydantic_ai._failures import judge
@@ -82,9 +85,11 @@ class AgentHubDurability(BaseDurabilityCapability[AgentDepsT]):
 
     `state` declares `deps`, or the named fields of it, as the task's own, so that the changes of tools are restored.
     `cost` computes the cost of a call from the model's name and usage, in place of the number of tokens. A stream that
-    is silent for `stall_timeout_s` counts as an outage. `name` replaces the agent's name in the names of steps. With
-    `stream=False`, the agent emits nothing. `models` and `event_stream_handler` are those of Pydantic AI's other
-    durable engines.
+    is silent for `stall_timeout_s` counts as an outage. `name` replaces the agent's name in the names of steps.
+    `models` and `event_stream_handler` are those of Pydantic AI's other durable engines.
+
+    `output` says what the agent emits: "text", "parts" for a chat page, or "none", as with `stream=False`. The default
+    is "parts" if the task asks for them, and otherwise "text".
 
     `answerers` says who may approve: a list as in `Job.ask`, or a function from an `ApprovalRequest` to a list.
     """
@@ -111,12 +116,15 @@ class AgentHubDurability(BaseDurabilityCapability[AgentDepsT]):
         cost: CostFunction | None = None,
         stall_timeout_s: float | None = DEFAULT_STALL_TIMEOUT_S,
         answerers: AnswerersOption = None,
+        output: OutputMode | None = None,
         models: Mapping[str, Model] | None = None,
         event_stream_handler: EventStreamHandler[AgentDepsT] | None = None,
     ) -> None:
         super().__init__(name=name, models=models, event_stream_handler=event_stream_handler)
-        self._options = Options(state, cost, stall_timeout_s, answerers)
-        self._is_streaming = stream
+        if not stream and output not in (None, "none"):
+            raise invalid("output", '"none" if `stream` is False', output)
+        self._options = Options(state, cost, stall_timeout_s, answerers, output if stream else "none")
+        self._verdicts: Verdicts | None = None
         self._given_models = dict(models or {})
         self._given_handler = event_stream_handler
         # Each run in a handler has its own copy of the capability.
@@ -181,7 +189,8 @@ class AgentHubDurability(BaseDurabilityCapability[AgentDepsT]):
     def _with_verdicts(self) -> AbstractCapability[AgentDepsT]:
         if not self._run or self._run.is_legacy:
             return self
-        return CombinedCapability([Verdicts(self._run, self._dispatcher(), self._record_leaf), self])
+        self._verdicts = Verdicts(self._run, self._dispatcher(), self._record_leaf)
+        return CombinedCapability([self._verdicts, self])
 
     def _dispatcher(self) -> Toolset:
         return super().get_wrapper_toolset(DISPATCHER) or DISPATCHER
@@ -215,12 +224,22 @@ class AgentHubDurability(BaseDurabilityCapability[AgentDepsT]):
             return await handler()
         if run.outer and run.outer.usage is run.usage and run.outer.calls.keys() - {None} and self.in_durable_unit:
             warn_of_shared_usage(run)
+        run.showing.note_processors(capabilities_in(ctx.root_capability), self._verdicts)
         with run.running(), replay_scope():
             try:
-                return await super().wrap_run(ctx, handler=handler)
+                result = await super().wrap_run(ctx, handler=handler)
             except Exception as error:
                 judge(run, error)
                 raise
+        return result if self._verdicts else await run.showing.end(result)
+
+    async def wrap_run_event_stream(
+        self, ctx: RunContext[AgentDepsT], *, stream: AsyncIterable[AgentStreamEvent]
+    ) -> AsyncIterable[AgentStreamEvent]:
+        inner = cast(AsyncGenerator[AgentStreamEvent], super().wrap_run_event_stream(ctx, stream=stream))
+        async with contextlib.aclosing(inner):
+            async for event in self._run.showing.showing(ctx, inner) if self._run and not self._verdicts else inner:
+                yield event
 
     async def wrap_model_request(
         self, ctx: RunContext[AgentDepsT], *, request_context: ModelRequestContext, handler: WrapModelRequestHandler
@@ -246,7 +265,7 @@ class AgentHubDurability(BaseDurabilityCapability[AgentDepsT]):
     def get_wrapper_model(self, model: Model) -> Model | None:
         if not self._run or not self.in_durable_unit:
             return None
-        return WatchedModel(model, emits=self._is_streaming and not self._run.outer)
+        return WatchedModel(model, self._run.showing)
 
     async def wrap_output_process(
         self,

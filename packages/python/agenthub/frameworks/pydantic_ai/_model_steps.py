@@ -14,6 +14,7 @@ from agenthub.frameworks.pydantic_ai._decisions import repeat_stop
 from agenthub.frameworks.pydantic_ai._events import Events, dump_events, expanded, streamed_events
 from agenthub.frameworks.pydantic_ai._failures import is_hopeless
 from agenthub.frameworks.pydantic_ai._run import EXTRAS, MODEL_CALL, Run
+from agenthub.frameworks.pydantic_ai._side_requests import is_side_request, making_side_request
 from agenthub.frameworks.pydantic_ai._timeouts import step_with_recorded_timeout
 
 CHANGED_RESULTS = (
@@ -43,12 +44,14 @@ async def model_step(
     run.has_acted = False
     opening = digest_of_opening(run, params)
     results, prompts = digest_of_results(params), new_system_prompts(params)
+    is_side = is_side_request(params, run.id)
 
     async def body() -> object:
         events: Events = []
         token = streamed_events.set(events if is_streamed else None)
         try:
-            result = await execute(params)
+            with making_side_request(is_side):
+                result = await execute(params)
         finally:
             streamed_events.reset(token)
         report_cost(run, result)
@@ -58,6 +61,8 @@ async def model_step(
             "opening": opening,
             "system": [part.content for part in prompts],
         }
+        if held := not is_side and run.showing.held:
+            extras["held"] = held | {"finish": getattr(result, "response", result).finish_reason}
         if events and isinstance(result, ModelResponse):
             extras["events"] = await dump_events(events, result, params.model_request_parameters)
         return payload if run.is_legacy else payload | {EXTRAS: extras}
@@ -70,6 +75,8 @@ async def model_step(
         warn(run.job, "changed", CHANGED_RESULTS)
     check_opening(run, opening, extras.get("opening", opening))
     restore_system_prompts(prompts, extras.get("system", []))
+    if not is_side:
+        run.showing.held = extras.get("held")
     if is_streamed and extras.get("events"):
         payload = {"response": payload, "events": expanded(extras["events"])}
     return operation.result_codec.load(payload)

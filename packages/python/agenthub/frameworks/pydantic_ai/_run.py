@@ -16,8 +16,10 @@ from agenthub._workers.current import current_job
 from agenthub._workers.steps.branches import current_branch
 from agenthub.frameworks._keys import state_of
 from agenthub.frameworks._shared import DEFAULT_STALL_TIMEOUT_S, AgentRun, Options, is_recorded
+from agenthub.frameworks._shared.output import Output
 from agenthub.frameworks._shared.refusals import run_of
 from agenthub.frameworks.pydantic_ai._names import UNNAMED, counted_name
+from agenthub.frameworks.pydantic_ai._showing import Showing
 
 # The member of a step's result for what Pydantic AI's own form lacks.
 EXTRAS = "$pydantic_ai"
@@ -61,6 +63,9 @@ class Run:
         self.has_acted = False
         """Whether a tool has accepted a call of the last response."""
         self.options: Options = inherited(options, self.outer.options) if self.outer else options
+        self.showing: Showing = Showing(
+            Output(self.job, options.output, self.outer.showing.output if self.outer else None)
+        )
         self._deps, self._prompt = ctx.deps, prompt_of(ctx)
         self._upcoming_keys: dict[str, str] = {}
 

@@ -6,18 +6,18 @@ from typing import Any, cast
 
 from pydantic_ai import ModelMessage, ModelResponse, ModelSettings, RunContext
 from pydantic_ai.exceptions import ModelConnectionError
-from pydantic_ai.messages import ModelResponseStreamEvent, PartDeltaEvent, PartStartEvent, TextPart, TextPartDelta
+from pydantic_ai.messages import ModelResponseStreamEvent
 from pydantic_ai.models import Model, ModelRequestParameters, StreamedResponse
 from pydantic_ai.models.fallback import FallbackModel
 from pydantic_ai.models.function import FunctionModel
 from pydantic_ai.models.wrapper import WrapperModel
 
-from agenthub._workers.current import current_job
 from agenthub.frameworks._shared import note_chunk, note_stream_end
 from agenthub.frameworks.pydantic_ai._events import streamed_events
+from agenthub.frameworks.pydantic_ai._responses import ResponseWriter
+from agenthub.frameworks.pydantic_ai._showing import Showing
+from agenthub.frameworks.pydantic_ai._side_requests import in_side_request
 
-# In these modes, the text of a response is the JSON of a structured output.
-JSON_MODES = "native", "prompted"
 # Pydantic AI accepts a stream of these APIs that ends before its finish reason.
 APIS_WITH_FINISH_REASON = tuple(f"pydantic_ai.models.{api}" for api in ("anthropic", "bedrock", "groq", "huggingface"))
 CHAT_COMPLETIONS_STREAM = "OpenAIStreamedResponse"
@@ -31,9 +31,9 @@ CUT = (
 class WatchedModel(WrapperModel):
     """To emit text, it streams every request. If the wrapped model can't stream, it emits the finished response."""
 
-    def __init__(self, wrapped: Model, *, emits: bool) -> None:
+    def __init__(self, wrapped: Model, showing: Showing) -> None:
         super().__init__(wrapped)
-        self._emits = emits
+        self._showing = showing if showing.output.has_text and not in_side_request.get() else None
 
     async def request(
         self,
@@ -41,7 +41,7 @@ class WatchedModel(WrapperModel):
         model_settings: ModelSettings | None,
         model_request_parameters: ModelRequestParameters,
     ) -> ModelResponse:
-        if not self._emits:
+        if not self._showing:
             return await self.wrapped.request(messages, model_settings, model_request_parameters)
         if can_stream(self.wrapped):
             async with self.request_stream(messages, model_settings, model_request_parameters) as stream:
@@ -49,8 +49,8 @@ class WatchedModel(WrapperModel):
                     pass
             return stream.get()
         response = await self.wrapped.request(messages, model_settings, model_request_parameters)
-        if self.wrapped.prepare_request(model_settings, model_request_parameters)[1].output_mode not in JSON_MODES:
-            await emit("".join(part.content for part in response.parts if isinstance(part, TextPart)))
+        if writer := self._showing.writer(self.wrapped.prepare_request(model_settings, model_request_parameters)[1]):
+            await writer.write_whole(response)
         return response
 
     @asynccontextmanager
@@ -62,18 +62,20 @@ class WatchedModel(WrapperModel):
         run_context: RunContext[Any] | None = None,
     ) -> AsyncGenerator[StreamedResponse]:
         async with super().request_stream(messages, model_settings, model_request_parameters, run_context) as stream:
-            is_json = stream.model_request_parameters.output_mode in JSON_MODES
-            yield cast(StreamedResponse, WatchedStream(stream, emits=self._emits and not is_json))
+            writer = self._showing.writer(stream.model_request_parameters) if self._showing else None
+            yield cast(StreamedResponse, WatchedStream(stream, writer))
             if is_cut(stream, {**self.profile, **(self.settings or {}), **(model_settings or {})}):
                 raise ModelConnectionError(self.model_name, CUT, phase="read")
+            if writer:
+                await writer.end(stream.get().finish_reason)
 
 
 class WatchedStream:
     """A proxy of a `StreamedResponse`. A subclass would build a second response from the same events."""
 
-    def __init__(self, stream: StreamedResponse, *, emits: bool) -> None:
+    def __init__(self, stream: StreamedResponse, writer: ResponseWriter | None) -> None:
         self._stream = stream
-        self._emits = emits
+        self._writer = writer
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._stream, name)
@@ -86,11 +88,8 @@ class WatchedStream:
             note_stream_end()
             if events is not None:
                 events.append(event)
-            match event:
-                case PartStartEvent(part=TextPart(content=text)) if self._emits:
-                    await emit(text)
-                case PartDeltaEvent(delta=TextPartDelta(content_delta=text)) if self._emits:
-                    await emit(text)
+            if self._writer:
+                await self._writer.write(event)
             yield event
             note_chunk()
         note_stream_end()
@@ -112,11 +111,6 @@ def is_cut(stream: StreamedResponse, settings: dict[str, object]) -> bool:
         return not has_ended
     expects_more = stream.state == "incomplete" or type(stream).__module__.startswith(APIS_WITH_FINISH_REASON)
     return expects_more and response.finish_reason is None
-
-
-async def emit(text: str) -> None:
-    if text:
-        await current_job().emit(text)
 
 
 def can_stream(model: Model) -> bool:

@@ -4,11 +4,12 @@ Hooks run in every run of the handler, because they may build state in memory. I
 record of that decision. If they block the call, or reject its result, a further step records that.
 """
 
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterable, Awaitable, Callable
 from typing import Any
 
 from pydantic_ai import (
     AgentRunResult,
+    AgentStreamEvent,
     ApprovalRequired,
     DeferredToolRequests,
     DeferredToolResults,
@@ -65,10 +66,21 @@ class Verdicts(AbstractCapability[Any]):
             result = await handler()
         except Exception as error:
             if is_from_hook(error):
+                self._run.showing.note_rejection()
                 await keep(self._run, self._run.next_step(STOPPED), Outcome(error=error))
             raise
         await repeat_stop(self._run)
-        return result
+        return await self._run.showing.end(result)
+
+    @property
+    def has_wrap_run_event_stream(self) -> bool:
+        """Otherwise every request would need a model that streams. The events of tools arrive in any case."""
+        return False
+
+    def wrap_run_event_stream(
+        self, ctx: RunContext[Any], *, stream: AsyncIterable[AgentStreamEvent]
+    ) -> AsyncIterable[AgentStreamEvent]:
+        return self._run.showing.showing(ctx, stream)
 
     async def wrap_model_request(
         self, ctx: RunContext[Any], *, request_context: ModelRequestContext, handler: WrapModelRequestHandler
@@ -77,9 +89,15 @@ class Verdicts(AbstractCapability[Any]):
             return recorded_response(self._run) if self._run.has_record("model") else None
 
         place = str(ctx.run_step)
-        response: ModelResponse = await self._guard(
-            "model", place, MODEL_CALL, lambda: handler(request_context), recorded
-        )
+        self._run.showing.begin_request()
+        try:
+            response: ModelResponse = await self._guard(
+                "model", place, MODEL_CALL, lambda: handler(request_context), recorded
+            )
+        except ModelRetry:
+            self._run.showing.note_rejection()
+            raise
+        self._run.showing.check_response(response)
         return response
 
     async def wrap_tool_execute(

@@ -4,7 +4,7 @@ import pytest
 
 from agenthub import Hub, StepError, TaskFailedError
 from agenthub._workers.steps import recorder
-from agenthub.frameworks._shared import AgentRun, Options, recorded_step
+from agenthub.frameworks._shared import AgentRun, Options, Output, recorded_step
 from agenthub.v1 import task_pb2
 
 
@@ -23,6 +23,13 @@ def test_runs_share_their_keys_and_add_neither_notes_nor_decisions(harness):
     with Hub(harness.address, namespace=harness.namespace) as hub:
         steps = hub.steps("type:a", harness.run(handler, "type:a", crash_after=3).result.task_id).result()
     assert [(step.key, step.result.text()) for step in steps] == [("", "A"), ("call", "a"), ("", "B"), ("call#2", "b")]
+
+
+def test_the_output_has_no_parts(harness):
+    def handler(task, job):
+        Output(job, None).emit({"type": "start-step"}, "Hi")
+
+    assert harness.run(handler, "type:a", headers={"agenthub-output": "parts"}).output == "Hi"
 
 
 def test_concurrent_runs_need_keys(harness):

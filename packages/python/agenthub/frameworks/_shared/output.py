@@ -1,0 +1,97 @@
+"""Decides what a run of an agent emits, and emits it."""
+
+import contextlib
+from collections.abc import Iterator
+from contextvars import ContextVar
+from dataclasses import dataclass
+from typing import Literal, get_args
+
+from agenthub._base.arguments import invalid
+from agenthub._base.digests import digest
+from agenthub._base.futures import HubFuture
+from agenthub._base.logs import log
+from agenthub._workers.job import Job
+from agenthub._workers.output import READY
+from agenthub.chat._output import emit_part
+from agenthub.frameworks._shared.parts import Blocks, Chunk
+from agenthub.frameworks._shared.refusals import run_of, warn
+
+OutputMode = Literal["text", "parts", "none"]
+
+HEADER = "agenthub-output"
+ADVICE = 'pass `output="none"`, and emit in the handler what your user may see'
+
+
+@dataclass(frozen=True, eq=False)
+class OutputBlock:
+    """One use of `run_output`."""
+
+    mode: OutputMode
+
+
+current_block: ContextVar[OutputBlock | None] = ContextVar("agenthub.run_output", default=None)
+
+
+@contextlib.contextmanager
+def run_output(output: OutputMode) -> Iterator[None]:
+    """Replaces the option `output` for the agent runs that start in the block.
+
+    `with run_output("none"):` hides a run of a shared agent, and all agents inside that run.
+    """
+    check_output(output)
+    token = current_block.set(OutputBlock(output))
+    try:
+        yield
+    finally:
+        current_block.reset(token)
+
+
+def check_output(output: object) -> None:
+    if output not in get_args(OutputMode):
+        raise invalid("output", '"text", "parts" or "none"', output)
+
+
+class Output:
+    """`outer` belongs to the run whose tool, guardrail or hook has started this one."""
+
+    def __init__(self, job: Job, option: OutputMode | None, outer: "Output | None" = None) -> None:
+        self.job, self._block = job, current_block.get()
+        if self._block and (self._block.mode == "none" or not outer or outer._block is not self._block):  # noqa: SLF001
+            option = self._block.mode
+        self.chosen: OutputMode | None = option
+        """What the program has asked for."""
+        mode = option or ("none" if outer else "parts" if job.task.headers.get(HEADER) == "parts" else "text")
+        # Release 0.3.0 may have recorded the first steps, or may run the next ones.
+        self.mode: OutputMode = "text" if mode == "parts" and not run_of(job).recorder.is_ordered else mode
+
+    @property
+    def has_text(self) -> bool:
+        return self.mode != "none"
+
+    @property
+    def has_parts(self) -> bool:
+        return self.mode == "parts"
+
+    def emit(self, *chunks: Chunk) -> HubFuture[None]:
+        """Emits those of the chunks that the mode has."""
+        room = READY
+        for chunk in chunks:
+            if not isinstance(chunk, str):
+                room = emit_part(self.job, chunk) if self.has_parts else room
+            elif chunk and self.has_text:
+                room = self.job.emit(chunk)
+        return room
+
+    def blocks(self, name: str = "") -> Blocks:
+        """Their ids differ from those of other steps. Concurrent blocks outside steps need a `name`."""
+        return Blocks(digest(run_of(self.job).scope().id, name)[:8] if self.has_parts else "")
+
+    def warn_of_change(self, cause: str) -> None:
+        """For output that the program may not want to show. The replay checks of programs with only text still pass."""
+        message = f"{cause}, but the task's output has the original: {ADVICE}"
+        given: set[str] = vars(run_of(self.job)).setdefault("output_warnings", set())
+        if self.has_parts:
+            warn(self.job, "output", message)
+        elif self.has_text and message not in given:
+            given.add(message)
+            log.warning("%s", message)

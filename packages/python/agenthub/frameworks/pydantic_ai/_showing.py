@@ -1,0 +1,146 @@
+"""What one run emits. The events of tools, and all events that the program processes, are emitted outside the steps."""
+
+import inspect
+from collections.abc import AsyncIterable, AsyncIterator, Sequence
+from typing import Any
+
+from pydantic_ai import (
+    AgentRunResult,
+    AgentStreamEvent,
+    DeferredToolRequests,
+    FunctionToolCallEvent,
+    FunctionToolResultEvent,
+    ModelResponse,
+    RunContext,
+    TextPart,
+    ToolCallPart,
+)
+from pydantic_ai.capabilities import AbstractCapability, CombinedCapability, ProcessEventStream, WrapperCapability
+from pydantic_ai.durable_exec import BaseDurabilityCapability
+from pydantic_ai.messages import DeferredToolRequestsEvent, ModelResponseRejectedEvent
+from pydantic_ai.models import ModelRequestParameters
+
+from agenthub.frameworks._shared import Output, parts
+from agenthub.frameworks._shared.parts import Part
+from agenthub.frameworks.pydantic_ai._responses import PartEvent, ResponseWriter, converted, new_converter, shown_blocks
+
+CHANGED = "a hook or an output validator has changed or rejected the text of a response"
+UNSEEN_PROCESSOR = "a capability may change the event stream after `AgentHubDurability` has read it"
+
+
+class Showing:
+    def __init__(self, output: Output) -> None:
+        self.output = output
+        self.held: dict[str, Any] | None = None
+        """Describes the last response, if its step has left the emitting to `showing`."""
+        self._holds = False
+        self._writers: list[ResponseWriter] = []
+        self._converter = new_converter()
+        self._open: dict[str, Part] = {}
+        """By call id: the inputs of the calls without a result."""
+        self._external: set[str] = set()
+        """The open calls that are not emitted yet, because it is unknown who will run them."""
+
+    def note_processors(self, capabilities: Sequence[AbstractCapability[Any]], reader: object) -> None:
+        """`reader` is the capability that calls `showing`. It gets the events from those after it."""
+        places = [index for index, each in enumerate(capabilities) if may_change_events(each)]
+        own = next((index for index, each in enumerate(capabilities) if each is reader), len(capabilities))
+        self._holds = any(each > own for each in places)
+        if any(each < own for each in places):
+            self.output.warn_of_change(UNSEEN_PROCESSOR)
+
+    def writer(self, parameters: ModelRequestParameters) -> ResponseWriter | None:
+        """For a request inside a model's step."""
+        if self._holds:
+            self.held = {"shown": shown_blocks(parameters), "name": self.output.job.step_key[:8]}
+            return None
+        self._writers.append(ResponseWriter(self.output, shown_blocks(parameters)))
+        return self._writers[-1]
+
+    async def showing(
+        self, ctx: RunContext[Any], stream: AsyncIterable[AgentStreamEvent]
+    ) -> AsyncIterator[AgentStreamEvent]:
+        """Passes on the events of one node."""
+        writer = None
+        async for event in stream:
+            if isinstance(event, PartEvent) and self.held:
+                writer = writer or ResponseWriter(self.output, self.held["shown"], self.held["name"])
+                await writer.write(event)
+            elif isinstance(event, ModelResponseRejectedEvent):
+                self.note_rejection()
+            elif self.output.has_parts:
+                await self._show_tool_event(ctx, event)
+            yield event
+        if writer and self.held:
+            await writer.end(self.held.get("finish"))
+
+    async def mark_question(self, call: ToolCallPart, key: str) -> None:
+        """A person must see the call that they approve, unless the program's processor has removed it."""
+        if self.output.has_parts and call.tool_call_id not in self._open and not self._holds:
+            await self._show(parts.tool_input(call.tool_call_id, call.tool_name, call.args_as_dict()))
+        if call.tool_call_id in self._open:
+            await self.output.emit(parts.approval_mark(call.tool_call_id, key))
+
+    async def end(self, result: AgentRunResult[Any]) -> AgentRunResult[Any]:
+        if isinstance(result.output, DeferredToolRequests):
+            inputs = (self._open.get(call.tool_call_id) for call in result.output.calls)
+            await self.output.emit(*(each | {"inBrowser": True} for each in inputs if each))
+        elif isinstance(result.output, str) and self._writers and not result.response.tool_calls:
+            self._check(result.output, self._writers[-1:])
+        return result
+
+    def begin_request(self) -> None:
+        self.held, self._writers = None, []
+
+    def check_response(self, response: ModelResponse) -> None:
+        self._check("".join(each.content for each in response.parts if isinstance(each, TextPart)), self._writers)
+
+    def note_rejection(self) -> None:
+        self._check("", self._writers)
+
+    def _check(self, final: str, writers: Sequence[ResponseWriter]) -> None:
+        # Pydantic AI may put line breaks between the parts of a text.
+        kept = "".join(final.split())
+        if any("".join("".join(each.last_texts).split()) not in kept for each in writers):
+            self.output.warn_of_change(CHANGED)
+
+    async def _show_tool_event(self, ctx: RunContext[Any], event: AgentStreamEvent) -> None:
+        if isinstance(event, FunctionToolCallEvent) and is_external(ctx, event.part):
+            self._external.add(event.part.tool_call_id)
+        if isinstance(event, FunctionToolCallEvent | FunctionToolResultEvent | DeferredToolRequestsEvent):
+            for part in await converted(self._converter, event):
+                await self._show(part)
+
+    async def _show(self, part: Part) -> None:
+        call_id = part.get("toolCallId", "")
+        if part["type"] == "tool-input-available":
+            # An approved call is announced again.
+            if self._open.setdefault(call_id, part) is part and call_id not in self._external:
+                await self.output.emit(part)
+            return
+        opened = self._open.pop(call_id, None)
+        if opened and call_id in self._external:
+            await self.output.emit(opened)
+        self._external.discard(call_id)
+        # A run may begin with the results for the calls of an earlier task.
+        if opened or not part["type"].startswith("tool-output"):
+            await self.output.emit(part)
+
+
+def is_external(ctx: RunContext[Any], call: ToolCallPart) -> bool:
+    tool = ctx.tool_manager.get_tool_def(call.tool_name) if ctx.tool_manager else None
+    return tool is not None and tool.kind == "external"
+
+
+def may_change_events(capability: AbstractCapability[Any]) -> bool:
+    kind = type(capability)
+    if (
+        isinstance(capability, WrapperCapability)
+        and kind.wrap_run_event_stream is WrapperCapability.wrap_run_event_stream
+    ):
+        return may_change_events(capability.wrapped)
+    if isinstance(capability, CombinedCapability):
+        return any(map(may_change_events, capability.capabilities))
+    if isinstance(capability, ProcessEventStream) and inspect.iscoroutinefunction(capability.handler):
+        return False
+    return capability.has_wrap_run_event_stream and not isinstance(capability, BaseDurabilityCapability)
