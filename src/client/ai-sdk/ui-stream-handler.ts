@@ -6,6 +6,7 @@ import { PermanentError, TaskSuspended } from '../failures.ts';
 import type { Job, TaskContext } from '../job.ts';
 import { checkContext } from '../job.ts';
 import type { ReceivedTask } from '../messages.ts';
+import type { Thrown } from '../steps/host.ts';
 import type { Handler } from '../workers/worker.ts';
 import { relays } from './output/mode.ts';
 import { StreamRelay } from './output/stream-relay.ts';
@@ -31,19 +32,19 @@ export function uiStreamHandler(
     const relay = new StreamRelay(context);
     relays.set(context, relay);
     const chunks = await chunksOf(context, await respond(task, context));
-    const ended = Promise.withResolvers<void>();
-    // After an error, the steps that still run may write further chunks.
-    const write = (chunk: Chunk): void =>
-      chunk.type === 'error'
-        ? ended.reject(failureOf(context, String(chunk['errorText'])))
-        : relay.add(chunk);
-    chunks
-      .pipeTo(new WritableStream({ write }), { signal: context.signal })
-      .then(ended.resolve, (error: unknown) => {
-        if (!context.signal.aborted && !context.continuesLater) relay.broke();
-        ended.reject(error);
-      });
-    return ended.promise;
+    let failure: Thrown | undefined;
+    // As without AgentHub, the stream goes on after an error. Steps that still run may write to it.
+    const write = (chunk: Chunk): void => {
+      if (chunk.type !== 'error') relay.add(chunk);
+      else failure ??= { error: failureOf(context, String(chunk['errorText'])) };
+    };
+    try {
+      await chunks.pipeTo(new WritableStream({ write }), { signal: context.signal });
+    } catch (error) {
+      if (!context.signal.aborted && !context.continuesLater) relay.broke();
+      throw error;
+    }
+    if (failure) throw failure.error;
   };
 }
 

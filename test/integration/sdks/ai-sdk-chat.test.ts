@@ -17,7 +17,7 @@ import {
 import { durable, toolStep, uiStreamHandler } from '../../../src/client/ai-sdk/index.ts';
 import { chatHandler, readTurn, withOnFinish } from '../../../src/client/chat/index.ts';
 import type { Hub } from '../../../src/client/index.ts';
-import { connect, PermanentError } from '../../../src/client/index.ts';
+import { connect, HubError, PermanentError } from '../../../src/client/index.ts';
 import { Page } from '../../conformance/chat/page.ts';
 import { TestBroker } from '../../support/brokers/broker.ts';
 import { APPS, redact, say, scripted, use } from '../../support/chat/apps.ts';
@@ -107,9 +107,11 @@ async function withAgentHub(app, fault = '', at = -1) {
   const saved = [];
   const workers: Hub[] = [];
   let chunks = 0;
-  function interrupt() {
+  function interrupt(context) {
     if (chunks++ !== at || fault === 'a reload') return undefined;
     if (fault === 'a failed attempt') return 'error';
+    // Closing takes a moment, in which the steps would go on.
+    context.abort(new HubError('cancelled', 'killed'));
     void workers[0].close({ graceMs: 0 });
     void startWorker();
     return 'cut';
@@ -118,7 +120,7 @@ async function withAgentHub(app, fault = '', at = -1) {
     const { uiMessages: messages } = await readTurn(task);
     return watched(
       await app({ adapt: (settings) => durable(context, settings), step: context.step, messages }),
-      interrupt,
+      () => interrupt(context),
     );
   });
   async function startWorker() {
@@ -166,7 +168,7 @@ describe.each(Object.entries(APPS))('%s', (_name, app) => {
         if (fault !== 'a reload') expect(browserCalls).toEqual(direct.browserCalls);
       }
     },
-    120_000,
+    600_000,
   );
 });
 

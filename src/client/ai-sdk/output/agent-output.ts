@@ -20,6 +20,7 @@ export class AgentOutput {
   /** Those of the latest run. */
   tools: ToolSet = {};
   private readonly agent: Agent;
+  private hasText = false;
   /** The responses that their steps have emitted: their texts, and by their ids whether they have all parts. */
   private readonly texts = new Set<string>();
   private readonly hasParts = new Map<unknown, boolean>();
@@ -80,10 +81,12 @@ export class AgentOutput {
   }
 
   /** A page that gets only text would show an empty answer, unless the handler gives another one. */
-  private checkBrowserCalls({ toolCalls }: StepResult<ToolSet>): void {
+  private checkBrowserCalls({ toolCalls, text }: StepResult<ToolSet>): void {
     const { job } = this.agent;
+    this.hasText ||= text !== '';
     const call = toolCalls.find((one) => isForBrowser(one, this.tools));
-    if (call === undefined || !TURN_ID.test(job.task!.id) || outputOf(this.agent) !== 'text') return;
+    if (call === undefined || this.hasText || !TURN_ID.test(job.task!.id) || outputOf(this.agent) !== 'text')
+      return;
     const error = new PermanentError(
       `the tool ${JSON.stringify(call.toolName)} has no execute; to run it in the browser, give the chat route the option parts`,
     );

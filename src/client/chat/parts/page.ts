@@ -123,12 +123,14 @@ function canChange({ part: from, blockId }: Shown, to: Part, isInLastStep: boole
 /** Whether a part that the page can't change may stand for the other one. Data may have new ids and times in each run. */
 function isAlike(from: Part, to: Part, isLast: boolean): boolean {
   if (from.type !== to.type) return false;
-  if (isTool(to)) return isLast && from.toolCallId === to.toolCallId && hasSameInput(from, to);
+  if (isTool(to))
+    return (
+      isLast &&
+      from.toolCallId === to.toolCallId &&
+      isEqual(from['input'], to['input']) &&
+      (from.state !== 'input-streaming' || to.state === from.state)
+    );
   return !isBlock(to) || from.text === to.text;
-}
-
-function hasSameInput(from: Part, to: Part): boolean {
-  return from.state === 'input-streaming' || isEqual(from['input'], to['input']);
 }
 
 function isData({ type }: Part): boolean {

@@ -145,7 +145,8 @@ def has_same_id(old: Part, new: Part) -> bool:
 
 
 def has_same_input(old: Part, new: Part) -> bool:
-    return old.get("state") == "input-streaming" or is_equal(get(old, "input"), get(new, "input"))
+    is_stuck = old.get("state") == "input-streaming" and new.get("state") != "input-streaming"
+    return not is_stuck and is_equal(get(old, "input"), get(new, "input"))
 
 
 def is_data(part: Part) -> bool:
