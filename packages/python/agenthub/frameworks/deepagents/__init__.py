@@ -15,7 +15,14 @@ from langchain_core.language_models import BaseChatModel
 from langgraph.graph.state import CompiledStateGraph
 
 from agenthub._workers.current import running_job
-from agenthub.frameworks._shared import DEFAULT_STALL_TIMEOUT_S, AnswerersOption, CostFunction, StateOption, refuse
+from agenthub.frameworks._shared import (
+    DEFAULT_STALL_TIMEOUT_S,
+    AnswerersOption,
+    CostFunction,
+    OutputMode,
+    StateOption,
+    refuse,
+)
 from agenthub.frameworks.langchain import durable
 from agenthub.frameworks.langchain._invocations import current_invocation
 from agenthub.frameworks.langchain._listener import current_listener
@@ -35,12 +42,13 @@ def create_deep_agent(
     cost: CostFunction | None = None,
     stall_timeout_s: float | None = DEFAULT_STALL_TIMEOUT_S,
     answerers: AnswerersOption = None,
+    output: OutputMode | None = None,
     **arguments: Any,
 ) -> CompiledStateGraph[Any, Any, Any, Any]:
     """Like the function of Deep Agents. In a handler, the agent and its sub-agents record their calls as steps.
 
     Their files, summaries and memory survive a crash, and `interrupt_on` asks through `Job.ask`. `types`, `state`,
-    `cost`, `stall_timeout_s` and `answerers` are those of `agenthub.frameworks.langchain.durable`.
+    `cost`, `stall_timeout_s`, `answerers` and `output` are those of `agenthub.frameworks.langchain.durable`.
     """
     model = deepagents.graph.get_default_model() if model is None else model
     adapt = partial(
@@ -52,14 +60,14 @@ def create_deep_agent(
             given, deepagents.MemoryMiddleware(backend=backend, sources=sources, add_cache_control=True)
         )
 
-    def durable_agent(spec: Mapping[str, Any]) -> dict[str, Any]:
+    def durable_agent(spec: Mapping[str, Any], output: OutputMode | None = None) -> dict[str, Any]:
         own = with_defaults(list(spec.get("middleware", ())), *(given if spec.get("mode") == "fork" else ()))
         # Middleware with the name of a built-in one takes its place.
         summarizer = create_summarization_middleware(chat_model(spec.get("model", model)), backend)
         approvals = {"interrupt_on": left_to_steps(rules, answerers)} if (rules := spec.get("interrupt_on")) else {}
-        return {**spec, **approvals, "middleware": adapt(with_defaults(own, summarizer))}
+        return {**spec, **approvals, "middleware": adapt(with_defaults(own, summarizer), output=output)}
 
-    main = durable_agent(arguments | {"middleware": given})
+    main = durable_agent(arguments | {"middleware": given}, output)
     main["middleware"] = with_defaults(main["middleware"], GeneralPurposeSteps())
     main["subagents"] = [
         each if "runnable" in each or "graph_id" in each else durable_agent(each)

@@ -4,11 +4,20 @@ from collections.abc import Iterable
 
 from langchain.agents.middleware import HumanInTheLoopMiddleware
 
-from agenthub.frameworks._shared import DEFAULT_STALL_TIMEOUT_S, AnswerersOption, CostFunction, Options, StateOption
+from agenthub.frameworks._shared import (
+    DEFAULT_STALL_TIMEOUT_S,
+    AnswerersOption,
+    CostFunction,
+    Options,
+    OutputMode,
+    StateOption,
+)
 from agenthub.frameworks.langchain._adapting import adapted, has_own_model_hook
 from agenthub.frameworks.langchain._calls import Settings
 from agenthub.frameworks.langchain._middleware import Innermost, Middleware, ModelSteps, ToolSteps
+from agenthub.frameworks.langchain._output_mark import OutputMark
 from agenthub.frameworks.langchain._subagents import register_for_subagents
+from agenthub.frameworks.langchain._transforms import Transformers
 
 __all__ = ["durable"]
 
@@ -21,6 +30,7 @@ def durable(
     cost: CostFunction | None = None,
     stall_timeout_s: float | None = DEFAULT_STALL_TIMEOUT_S,
     answerers: AnswerersOption = None,
+    output: OutputMode | None = None,
 ) -> list[Middleware]:
     """The `middleware` for `create_agent`, with which an agent in a handler records its model and tool calls as steps.
 
@@ -33,10 +43,16 @@ def durable(
     in results that can't be found by their names.
 
     `answerers` says who may approve: a list as in `Job.ask`, or a function from an `ApprovalRequest` to a list.
+
+    `output` says what the agent emits: "text", "parts" for a chat page, or "none". The default is "parts" if the task
+    asks for them, and otherwise "text".
     """
     given = list(middleware)
     settings = Settings(
-        Options(state, cost, stall_timeout_s, answerers), tuple(types), any(map(has_own_model_hook, given))
+        Options(state, cost, stall_timeout_s, answerers, output),
+        tuple(types),
+        any(map(has_own_model_hook, given)),
+        Transformers(factory for each in given for factory in getattr(each, "transformers", ())),
     )
     if any(isinstance(each, ModelSteps) for each in given):
         raise TypeError("the middleware is durable already: call `durable` only once")
@@ -45,4 +61,5 @@ def durable(
     # In this mode, the approval covers the call as the middleware before it has changed it.
     start = max((given.index(each) + 1 for each in approvals if each.interrupt_mode == "per_call"), default=0)
     inner = [adapted(each, settings) for each in given]
+    inner += [OutputMark(output)] if output else []
     return [ModelSteps(settings), *inner[:start], ToolSteps(settings, approvals), *inner[start:], Innermost(settings)]

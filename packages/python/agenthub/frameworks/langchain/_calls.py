@@ -2,7 +2,7 @@
 
 import functools
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 from langchain_core.runnables import RunnableConfig
@@ -21,6 +21,7 @@ from agenthub.frameworks.langchain._errors import NO_INTERRUPTS, Signal, recordi
 from agenthub.frameworks.langchain._invocations import current_invocation, warn_of_bare_calls, warn_of_missing_events
 from agenthub.frameworks.langchain._listener import Listener, current_listener
 from agenthub.frameworks.langchain._results import Results
+from agenthub.frameworks.langchain._transforms import Transformers
 
 Hook = Callable[..., Any]
 
@@ -35,6 +36,7 @@ class Settings:
     types: tuple[type, ...] = ()
     has_model_hooks: bool = False
     """Whether code of the program runs inside the steps of the model, and so may change the context there."""
+    transformers: Transformers = field(default_factory=Transformers)
 
 
 class Call(Listener):
@@ -61,6 +63,8 @@ class Call(Listener):
         self.commands: list[Any] = []
         """The state updates of the middleware inside the step, which a later run does not call."""
         self.has_run = False
+        self.is_shown = False
+        """Whether the step of a model emits the response."""
         self.results = Results(settings.types, state["messages"], is_legacy=is_legacy)
         self.effects = Effects(job, state, self.results)
 
@@ -99,7 +103,8 @@ class Call(Listener):
             raise refuse(self.job, f"the result of the step {name!r} can't be read: {error}: {advice}") from None
 
     async def _try(self, name: str, function: Callable[[], object]) -> Any:
-        self.has_run, self.has_streamed, self.has_stale_text = True, False, False
+        self.has_run, self.has_stale_text = True, False
+        self.begin_response()
         with self.listening(), recording_subtasks(), wrapping_signals(), self.effects.observing():
             result = await resolved(function())
             try:

@@ -12,6 +12,7 @@ from langchain_core.callbacks import BaseCallbackHandler
 from langchain_core.messages import BaseMessage, ToolCall
 from langchain_core.tracers.context import register_configure_hook
 from langgraph.config import get_config
+from langgraph.constants import TAG_NOSTREAM
 from langgraph.errors import GraphInterrupt, GraphRecursionError
 
 from agenthub._workers.current import current_job, running_job
@@ -20,6 +21,8 @@ from agenthub._workers.steps.scope import Scope, current_scope
 from agenthub.frameworks._shared import AgentRun, mark_permanent, refuse, warn
 from agenthub.frameworks.langchain._errors import NO_INTERRUPTS, is_final
 from agenthub.frameworks.langchain._listener import current_listener
+from agenthub.frameworks.langchain._parts import messages_in
+from agenthub.frameworks.langchain._showing import Showing
 
 Rules = Mapping[str, InterruptOnConfig]
 
@@ -32,6 +35,10 @@ class Invocation:
     """One call of a graph's `invoke` or the like. Under `run_turn`, it has no `run`."""
 
     scope: Scope | None
+    is_hidden: bool
+    """Whether its config has the tag `nostream`."""
+    showing: Showing | None = None
+    """Set by the first model call of an agent that emits."""
     run: AgentRun | None = None
     """Set by the first hook of a durable agent."""
     rules: dict[int, Rules] = field(default_factory=dict)
@@ -75,14 +82,18 @@ class Observer(BaseCallbackHandler):
         self, *_: Any, run_id: UUID, parent_run_id: UUID | None = None, tags: list[str] | None = None, **__: Any
     ) -> None:
         if running_job() and any(each.startswith("graph:step:") for each in tags or ()):
-            self.members[run_id] = self._graphs.setdefault(parent_run_id, Invocation(current_scope.get()))
+            started = Invocation(current_scope.get(), TAG_NOSTREAM in (tags or ()))
+            self.members[run_id] = self._graphs.setdefault(parent_run_id, started)
         elif invocation := self.members.get(parent_run_id):
             self.members[run_id] = invocation
 
-    def on_chain_end(self, *_: Any, run_id: UUID, **__: Any) -> None:
+    def on_chain_end(self, outputs: Any = None, *, run_id: UUID, **__: Any) -> None:
         self.members.pop(run_id, None)
         if (invocation := self._graphs.pop(run_id, None)) and invocation.run:
             invocation.run.end()
+            messages = messages_in(outputs.get("messages") if isinstance(outputs, dict) else outputs)
+            if invocation.showing and messages:
+                invocation.showing.catch_up(messages)
 
     def on_chain_error(self, error: BaseException, *, run_id: UUID, **_: Any) -> None:
         invocation = self._graphs.get(run_id) or self.members.get(run_id)

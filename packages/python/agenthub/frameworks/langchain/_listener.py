@@ -5,7 +5,7 @@ import contextlib
 import functools
 from collections.abc import Iterator
 from contextvars import ContextVar
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 from uuid import UUID
 
@@ -24,11 +24,14 @@ from agenthub.frameworks._shared import (
     DEFAULT_STALL_TIMEOUT_S,
     ModelUsage,
     Options,
+    Output,
     StreamStalled,
     note_chunk,
     note_stream_end,
+    parts,
 )
 from agenthub.frameworks.langchain._metadata import complete_metadata
+from agenthub.frameworks.langchain._parts import OWN_OUTPUT, content_chunks, reasoning_of
 from agenthub.frameworks.langchain._texts import NodeTexts, Text, streaming_node
 
 current_listener: ContextVar["Listener | None"] = ContextVar("agenthub.langchain.listener", default=None)
@@ -37,6 +40,8 @@ register_configure_hook(current_listener, inheritable=False)
 # Their streams end with one of these fields. With a custom URL, LangChain does not check that.
 CHECKED_PROVIDERS = "openai", "azure", "anthropic"
 END_FIELDS = "finish_reason", "stop_reason", "status"
+# Before the tag `nostream`, middleware has hidden its calls with this key in their metadata.
+INTERNAL_CALL = "lc_internal_call"
 CUT_STREAM = "the stream has ended without a finish reason: if the server never sends one, set `disable_streaming=True`"
 
 
@@ -46,6 +51,8 @@ class ModelCall:
     provider: str = ""
     is_streamed: bool = False
     ends_with_usage: bool = False
+    own_output: str | None = None
+    """Under `run_turn`, the mode that applies to this call in place of that of the turn."""
     text: Text = field(default_factory=Text)
 
 
@@ -64,12 +71,32 @@ class Listener(BaseCallbackHandler):
         self.node_texts: NodeTexts | None = outer.node_texts if outer and node_texts is None else node_texts
         self.is_in_turn: bool = self.node_texts is not None
         """Whether `run_turn` has started the graph, which then continues at its checkpoint."""
+        self.turn: Listener | None = self if node_texts is not None else outer and outer.turn
+        # A forked sub-agent has the middleware of its parent.
+        option = None if outer and outer.given is options and not self.is_in_turn else options.output
+        self.given: Options = options
+        # Unlike an agent, a turn inside a tool adds its text to that of the outer agent.
+        is_inner = outer and not (self.turn is self and outer.output.mode == "text")
+        self.output: Output = Output(job, option, outer.output if outer and is_inner else None)
         self.is_streaming = False
-        self.has_streamed = False
+        self.streamed: list[str] = []
+        """The text of the current response that it has emitted."""
+        self.has_emitted = False
         self.has_stale_text = False
         """Whether a response was dropped after its first text."""
         self._calls: dict[UUID, ModelCall] = {}
         self._errors: list[BaseException] = outer._errors if outer else []  # noqa: SLF001
+
+    def begin_response(self) -> None:
+        self.streamed, self.has_emitted, self._blocks = [], False, self.output.blocks()
+
+    def emit_content(self, reasoning: str, text: str) -> None:
+        if chunks := content_chunks(self._blocks, reasoning, text):
+            self.output.emit(*(() if self.has_emitted else [parts.START_STEP]), *chunks)
+            self.has_emitted = True
+
+    def end_response(self) -> None:
+        self.output.emit(*(self._blocks.close() if self.has_emitted else [parts.START_STEP]))
 
     @contextlib.contextmanager
     def listening(self) -> Iterator[None]:
@@ -94,7 +121,12 @@ class Listener(BaseCallbackHandler):
         call = self._calls[run_id] = ModelCall(known.get("ls_model_name", ""), known.get("ls_provider", ""))
         # A call without a parent does not have the graph's callbacks.
         is_shown = run.get("parent_run_id") and TAG_NOSTREAM not in (run.get("tags") or ())
-        if self.node_texts is not None and is_shown and (node := streaming_node(known)):
+        if self.turn and self.turn.output.has_text:
+            own = "none" if is_shown and INTERNAL_CALL in known else Output(self.job, None, self.turn.output).chosen
+            if own == "none" or (own == "text" and self.turn.output.has_parts):
+                # The graph's stream has this dictionary with each token.
+                call.own_output = known[OWN_OUTPUT] = own
+        if self.node_texts is not None and is_shown and call.own_output != "none" and (node := streaming_node(known)):
             call.text.message_id = str(run_id)
             self.node_texts.setdefault(node, []).append(call.text)
 
@@ -110,11 +142,14 @@ class Listener(BaseCallbackHandler):
         if isinstance(message := getattr(chunk, "message", None), AIMessageChunk) and not message.chunk_position:
             call.ends_with_usage = call.is_streamed and is_only_usage(message)
         call.is_streamed = True
-        if TAG_NOSTREAM not in (tags or ()) and chunk and chunk.text:
-            call.text.parts.append(str(chunk.text))
-            if self.is_streaming:
-                self.has_streamed = True
-                self.job.emit(str(chunk.text))
+        if TAG_NOSTREAM in (tags or ()) or not chunk or call.own_output == "none":
+            return
+        text, reasoning = str(chunk.text), self._reasoning_of(call, message)
+        call.text.parts += filter(None, [text])
+        call.text.reasoning += filter(None, [reasoning])
+        if self.is_streaming:
+            self.streamed += filter(None, [text])
+            self.emit_content(reasoning, text)
 
     def on_llm_error(self, error: BaseException, *, run_id: UUID, **_: Any) -> None:
         self._errors.append(error)
@@ -141,14 +176,22 @@ class Listener(BaseCallbackHandler):
                 warn_of_missing_usage()
             if isinstance(message, AIMessage):
                 call.text.message_id = message.id or call.text.message_id
+                if call.own_output:
+                    message.response_metadata[OWN_OUTPUT] = call.own_output
                 if call.is_streamed:
                     complete_metadata(message)
                 else:
                     call.text.parts.append(str(message.text))
+                    call.text.reasoning.append(self._reasoning_of(call, message))
+
+    def _reasoning_of(self, call: ModelCall, message: object) -> str:
+        is_shown = (self.turn or self).output.has_parts and not call.own_output
+        return reasoning_of(message) if is_shown and isinstance(message, AIMessage) else ""
 
     def _drop_text(self, call: ModelCall) -> None:
-        self.has_stale_text |= bool(call.text.parts)
+        self.has_stale_text |= bool(call.text.parts or call.text.reasoning)
         call.text.parts.clear()
+        call.text.reasoning.clear()
 
     def _end(self, run_id: UUID) -> ModelCall:
         call = self._calls.pop(run_id, ModelCall())
@@ -170,7 +213,8 @@ def is_cut(call: ModelCall, message: AIMessage) -> bool:
 def inherited(own: Options, outer: Options) -> Options:
     """The costs of one task need one unit, so an inner agent keeps the options that it does not set."""
     timed = outer if own.stall_timeout_s == DEFAULT_STALL_TIMEOUT_S else own
-    return Options(own.state, own.cost or outer.cost, timed.stall_timeout_s, own.answerers or outer.answerers)
+    cost, answerers = own.cost or outer.cost, own.answerers or outer.answerers
+    return replace(own, cost=cost, stall_timeout_s=timed.stall_timeout_s, answerers=answerers)
 
 
 @functools.cache

@@ -1,29 +1,46 @@
 """Runs a call of the agent's model as a step."""
 
+import contextlib
 import itertools
 import math
 from collections.abc import Collection
 from dataclasses import replace
 from functools import partial
-from typing import Any
+from typing import Any, cast
 
 from langchain.agents.middleware import ExtendedModelResponse, ModelRequest, ModelResponse
 from langchain_core.language_models import BaseChatModel
 from langchain_core.messages import AIMessage, AnyMessage
+from langgraph.config import get_config
+from langgraph.constants import TAG_NOSTREAM
 from langgraph.types import Command
 
 from agenthub._base.digests import digest
 from agenthub._workers.job import Job
 from agenthub.frameworks._keys import state_of
-from agenthub.frameworks._shared import DEFAULT_STALL_TIMEOUT_S, is_recorded, recorded_step, refuse, resolved, watched
+from agenthub.frameworks._shared import (
+    DEFAULT_STALL_TIMEOUT_S,
+    Output,
+    is_recorded,
+    recorded_step,
+    refuse,
+    resolved,
+    run_output,
+    watched,
+)
 from agenthub.frameworks._shared.fingerprints import Bindings
 from agenthub.frameworks.langchain._calls import Call, Hook, Settings, is_in_turn, open_call
 from agenthub.frameworks.langchain._errors import FRAMEWORKS, is_final, wrapping_signals
-from agenthub.frameworks.langchain._listener import Listener
+from agenthub.frameworks.langchain._listener import Listener, current_listener
+from agenthub.frameworks.langchain._parts import HIDDEN_CALLS, reasoning_of
 from agenthub.frameworks.langchain._restarts import can_discard_output, discard_output
+from agenthub.frameworks.langchain._showing import Showing
+from agenthub.frameworks.langchain._transforms import CHANGED
 
 # Keeps a response while the run restarts.
 KEPT_STEP = "kept-response"
+# Marks the only kind of stream to which a graph applies its transformers.
+EVENT_STREAM = "__pregel_stream_messages_v2"
 
 
 class Twins:
@@ -38,7 +55,9 @@ class Twins:
 
 async def model_step(job: Job, settings: Settings, request: ModelRequest[Any], handler: Hook) -> Any:
     """Under `run_turn`, the step of the node takes its place."""
-    if is_in_turn() or open_call():
+    if is_in_turn():
+        return await respond_in_turn(job, settings, request, handler)
+    if open_call():
         return await resolved(handler(request))
     traits = traits_of(request)
     call = Call(job, request.state, replace(settings, types=(*settings.types, *schemas_of(request))), traits)
@@ -52,7 +71,11 @@ async def model_step(job: Job, settings: Settings, request: ModelRequest[Any], h
     }
     name, function = f"model{call.suffix}", partial(respond, call, traits, request.override(**changes), handler)
     call.run.functions += [each for each in call.functions if each not in call.run.functions]
-    key = call.run.counted_key(name)
+    key, showing = call.run.counted_key(name), showing_of(call)
+    if showing:
+        showing.catch_up(request.state["messages"])
+        # A `PIIMiddleware` around this step sets the tag.
+        call.is_shown = TAG_NOSTREAM not in cast(Any, get_config()["callbacks"]).inheritable_tags
     result = await call.step(
         call.run.model, name, function, key, is_permanent=is_final, watch=False, has_state=settings.has_model_hooks
     )
@@ -61,8 +84,45 @@ async def model_step(job: Job, settings: Settings, request: ModelRequest[Any], h
     if not twins.running.isdisjoint(twins.replaced):
         raise refuse(job, "agents with the same input have got each other's steps: give each agent its own `name`")
     call.invocation.expect(result["response"].result, call.suffix)
+    if showing:
+        messages, has_text = ai_messages(result["response"]), result["response"].structured_response is None
+        showing.add_response(messages, hidden_calls(request, messages), has_text=has_text, is_held="held" in result)
     updates = [item for command in result["commands"] for item in dict(command.update or {}).items()]
     return ExtendedModelResponse(result["response"], Command(update=updates) if updates else None)
+
+
+def showing_of(call: Call) -> Showing | None:
+    invocation = call.invocation
+    if not invocation.showing and call.output.has_text and not invocation.is_hidden:
+        invocation.showing = Showing(call.output, call.settings.transformers)
+        if get_config()["configurable"].get(EVENT_STREAM):
+            call.output.warn_of_change('a transformer of `stream_events(version="v3")` may change the messages')
+    return invocation.showing
+
+
+async def respond_in_turn(job: Job, settings: Settings, request: ModelRequest[Any], handler: Hook) -> Any:
+    """The turn emits the response, unless the agent is a subgraph whose own option shows less."""
+    turn, own = cast(Any, current_listener.get()).turn.output, settings.options.output
+    is_graph = "|" not in get_config()["configurable"]["checkpoint_ns"]
+    with run_output(own) if own and not (is_graph or Output(job, None, turn).chosen) else contextlib.nullcontext():
+        response = await resolved(handler(request))
+    for message in ai_messages(response) if turn.has_parts else ():
+        if hidden := hidden_calls(request, [message]):
+            message.response_metadata[HIDDEN_CALLS] = hidden
+    return response
+
+
+def ai_messages(response: Any) -> list[AIMessage]:
+    response = getattr(response, "model_response", response)
+    return [each for each in getattr(response, "result", [response]) if isinstance(each, AIMessage)]
+
+
+def hidden_calls(request: ModelRequest[Any], messages: list[AIMessage]) -> list[str | None]:
+    """The ids of the calls that carry a structured response, or whose tool has the tag `nostream`."""
+    tags = {getattr(each, "name", ""): getattr(each, "tags", None) or () for each in request.tools}
+    default = [TAG_NOSTREAM] if request.response_format else []
+    calls = (call for message in messages for call in message.tool_calls)
+    return [each["id"] for each in calls if TAG_NOSTREAM in tags.get(each["name"], default)]
 
 
 async def respond(call: Call, traits: str, request: ModelRequest[Any], handler: Hook) -> object:
@@ -78,11 +138,21 @@ async def respond(call: Call, traits: str, request: ModelRequest[Any], handler: 
         if call.has_stale_text and can_discard_output(job):
             await resolved(recorded_step(job, KEPT_STEP, lambda: call.effects.added_to(call.results.dump(result))))
             await discard_output(job)
-    if not (call.outer or call.has_streamed) and result["response"].structured_response is None:
-        for message in result["response"].result:
-            if isinstance(message, AIMessage) and message.text:
-                job.emit(str(message.text))
-    return result
+    if call.is_shown:
+        emit_rest(call, result["response"], has_reasoning=call.output.has_parts and not request.response_format)
+    return result | {"held": True} if call.invocation.showing and not call.is_shown else result
+
+
+def emit_rest(call: Call, response: ModelResponse[Any], *, has_reasoning: bool) -> None:
+    messages, has_reasoning = ai_messages(response), has_reasoning and not call.has_emitted
+    if call.streamed:
+        if "".join(call.streamed).strip() not in "".join(each.text for each in messages):
+            call.output.warn_of_change(CHANGED)
+    elif response.structured_response is None:
+        for message in messages:
+            reasoning = call.settings.transformers.redacted(reasoning_of(message)) if has_reasoning else ""
+            call.emit_content(reasoning, str(message.text))
+    call.end_response()
 
 
 async def call_model(job: Job, settings: Settings, request: ModelRequest[Any], handler: Hook) -> Any:
@@ -95,14 +165,15 @@ async def call_model(job: Job, settings: Settings, request: ModelRequest[Any], h
         finally:
             if listener.outer:
                 listener.outer.has_stale_text |= listener.has_stale_text
-    call.has_stale_text |= call.has_streamed
+    call.has_stale_text |= call.has_emitted
+    call.begin_response()
     # A structured response may arrive as text.
-    call.is_streaming, call.has_streamed = not call.outer and not request.response_format, False
+    call.is_streaming = call.is_shown and not request.response_format
     try:
         with wrapping_signals():
             return await watch(call, request, handler)
     except Exception:
-        call.has_stale_text |= call.has_streamed
+        call.has_stale_text |= call.has_emitted
         raise
     finally:
         call.is_streaming = False

@@ -10,6 +10,7 @@ class Text:
     message_id: str = ""
     began_s: float = field(default_factory=time.time)
     parts: list[str] = field(default_factory=list)
+    reasoning: list[str] = field(default_factory=list)
 
 
 # By the id of the unfinished node or `@task` that has called the model.

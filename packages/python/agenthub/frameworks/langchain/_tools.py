@@ -16,10 +16,12 @@ from agenthub.frameworks._keys import UniqueKeys, state_of
 from agenthub.frameworks._shared import (
     APPROVAL_SCHEMA,
     Approval,
+    Output,
     approval_of,
     approval_question,
     ask_approval,
     is_answered,
+    parts,
     recorded_step,
     refuse,
     resolved,
@@ -46,6 +48,8 @@ async def tool_step(
     rules += () if opened else call.invocation.rules.values()
     if await needs_approval(call, rules, request) and not (answer := await ask(call, tool)):
         message = refusal(tool, answer.reason)
+        if showing := call.invocation.showing:
+            showing.denied.add(tool["id"])
         if not any(each.interrupt_mode == "per_call" for each in approvals):
             call.invocation.refused.add(message.id)
         return message
@@ -104,8 +108,16 @@ async def ask(call: Call, tool: ToolCall) -> Approval:
         if answerers := answerers_for(call.job, call.options.answerers, ApprovalRequest(*subject)):
             question[ANSWERERS_KEY] = answerers
         return approval_of(interrupt(question, response_schema=APPROVAL_SCHEMA))
+    if (showing := call.invocation.showing) and tool["id"] in showing.open:
+        # In a step, because the calls of a response run concurrently, and the answer to one may come first.
+        mark = parts.approval_mark(tool["id"], call.tool_key)
+        await resolved(call.run.step("show-approval", partial(emit_mark, showing.output, mark), call.tool_key))
     answer: Approval = await resolved(ask_approval(call.job, *subject, call.options.answerers))
     return answer
+
+
+def emit_mark(output: Output, mark: parts.Part) -> None:
+    output.emit(mark)
 
 
 def refusal(tool: ToolCall, reason: str) -> ToolMessage:

@@ -20,12 +20,15 @@ from agenthub.frameworks._shared import (
     AnswerersOption,
     CostFunction,
     Options,
+    OutputMode,
     StateOption,
     refuse,
 )
 from agenthub.frameworks.langchain._answerers import HAS_ANSWERERS, note_answerers
 from agenthub.frameworks.langchain._calls import identity_in
 from agenthub.frameworks.langchain._invocations import warn_of_bare_calls
+from agenthub.frameworks.langchain._output_mark import marked_output
+from agenthub.frameworks.langchain._parts import messages_in
 from agenthub.frameworks.langchain._texts import NodeTexts
 from agenthub.frameworks.langgraph._checkpoints import Graph, with_whole_writes
 from agenthub.frameworks.langgraph._questions import answer_to, answerers_of
@@ -44,18 +47,20 @@ async def run_turn(
     cost: CostFunction | None = None,
     stall_timeout_s: float | None = DEFAULT_STALL_TIMEOUT_S,
     answerers: AnswerersOption = None,
+    output: OutputMode | None = None,
 ) -> Any:
     """Runs a graph that has a checkpointer for the task of the current handler, and returns the graph's output.
 
     The thread is `<namespace>/<mailbox>/<serial key>`; a task without a serial key gets a new thread. A later run of
     the handler continues at the thread's checkpoint, so the thread gets `input` only once. Each `interrupt` becomes a
     `Job.ask`. The text of AI messages is emitted, and tokens are reported as cost. `config` and `context` are those of
-    `ainvoke`. `state`, `cost` and `stall_timeout_s` are those of `agenthub.frameworks.langchain.durable`.
+    `ainvoke`. `state`, `cost`, `stall_timeout_s` and `output` are those of `agenthub.frameworks.langchain.durable`.
 
     `answerers` says who may answer: a list as in `Job.ask`, or a function from an `ApprovalRequest` to a list.
     """
     answerers = answerers_of(graph) if answerers is None else answerers
-    job, config, options = current_job(), config or {}, Options(state, cost, stall_timeout_s, answerers)
+    output = marked_output(graph) if output is None else output
+    job, config, options = current_job(), config or {}, Options(state, cost, stall_timeout_s, answerers, output)
     if graph.checkpointer in (None, False, True):
         raise refuse(job, "`run_turn` needs a graph with its own checkpointer, which all workers share")
     graphs: list[Any] = [graph, *dict(graph.get_subgraphs(recurse=True)).values()]
@@ -95,9 +100,11 @@ async def run_turn(
         ):
             while position["nodes"]:
                 if interrupt := position.get("interrupt"):
-                    answer = await answer_to(job, graph, interrupt, answerers)
+                    answer = await answer_to(job, graph, interrupt, answerers, turn.output)
                 position = await turn.step(position, answer, next(keys))
-    return output_of(graph, await turn.final_values(position["checkpoint"]))
+    values = await turn.final_values(position["checkpoint"])
+    turn.output.shown.check(messages_in(values))
+    return output_of(graph, values)
 
 
 def output_of(graph: Graph, values: Any) -> Any:

@@ -48,9 +48,9 @@ async def with_whole_writes(graph: Graph, node_texts: NodeTexts) -> AsyncIterato
     @functools.wraps(original.aput_writes)
     async def put_writes(config: Any, writes: Any, task_id: str, *args: Any, **kwargs: Any) -> None:
         texts = [
-            [each.began_s, each.message_id, "".join(each.parts)]
+            [each.began_s, each.message_id, "".join(each.parts), *filter(None, ["".join(each.reasoning)])]
             for each in node_texts.pop(task_id, ())
-            if any(each.parts)
+            if any(each.parts) or any(each.reasoning)
         ]
         # LangGraph would take a failed or cancelled node for finished if that node has already written a file.
         if any(channel.startswith("__") and isinstance(value, BaseException) for channel, value in writes):
@@ -73,4 +73,9 @@ async def with_whole_writes(graph: Graph, node_texts: NodeTexts) -> AsyncIterato
 def responses_in(saved: CheckpointTuple) -> list[AIMessage]:
     """The text that the finished nodes after a checkpoint have streamed, in the order of their model calls."""
     stored = [value for _, channel, value in saved.pending_writes or () if channel == TEXT_CHANNEL and value]
-    return [AIMessage(text, id=name) for _, name, text in sorted(each for texts in stored for each in texts)]
+    return [response_of(*each[1:]) for each in sorted(each for texts in stored for each in texts)]
+
+
+def response_of(message_id: str, text: str, reasoning: str = "") -> AIMessage:
+    blocks: list[Any] = [{"type": "reasoning", "reasoning": reasoning}, {"type": "text", "text": text}]
+    return AIMessage(blocks if reasoning else text, id=message_id)

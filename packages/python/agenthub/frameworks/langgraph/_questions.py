@@ -3,12 +3,13 @@
 from typing import Any
 
 from agenthub._workers.job import Job
-from agenthub.frameworks._shared import AnswerersOption, ask_approval
+from agenthub.frameworks._shared import AnswerersOption, approval_of, ask_approval
 from agenthub.frameworks._shared.approvals import ANSWERERS_KEY, ask_about
 from agenthub.frameworks._shared.approvers import ApprovalRequest
 from agenthub.frameworks._shared.refusals import refuse
 from agenthub.frameworks.langchain._answerers import has_answerers
 from agenthub.frameworks.langgraph._checkpoints import Graph
+from agenthub.frameworks.langgraph._showing import TurnOutput
 
 # The key in the metadata of a graph whose HumanInTheLoopMiddleware asks in the form that all adapters use.
 TOOL_APPROVALS = "agenthub_tool_approvals"
@@ -21,7 +22,9 @@ def answerers_of(graph: Graph) -> AnswerersOption:
     return answerers
 
 
-async def answer_to(job: Job, graph: Graph, interrupt: dict[str, Any], answerers: AnswerersOption) -> object:
+async def answer_to(
+    job: Job, graph: Graph, interrupt: dict[str, Any], answerers: AnswerersOption, output: TurnOutput
+) -> object:
     value = interrupt["value"]
     if isinstance(value, dict) and value.get("type") == "tool-approval" and ANSWERERS_KEY in value:
         value = dict(value)
@@ -29,12 +32,24 @@ async def answer_to(job: Job, graph: Graph, interrupt: dict[str, Any], answerers
     if answerers is None and has_answerers(job):
         raise refuse(job, "the `answerers` of `durable` don't cover this interrupt: pass `answerers` to `run_turn` too")
     if not ((graph.config or {}).get("metadata", {}).get(TOOL_APPROVALS) and is_yes_or_no(value)):
-        return await ask_about(job, request_in(value), value, interrupt["schema"], answerers)
+        call_id = await output.mark_question(request := request_in(value))
+        given = await ask_about(job, request, value, interrupt["schema"], answerers)
+        if is_refusal(given):
+            await output.show_denial(call_id)
+        return given
     decisions = []
     for index, action in enumerate(value["action_requests"]):
-        answer = await ask_approval(job, action["name"], f"{interrupt['id']}:{index}", action["args"], answerers)
+        subject = action["name"], f"{interrupt['id']}:{index}", action["args"]
+        call_id = await output.mark_question(ApprovalRequest(*subject))
+        if not (answer := await ask_approval(job, *subject, answerers)):
+            await output.show_denial(call_id)
         decisions.append({"type": "approve"} if answer else {"type": "reject", "message": answer.reason})
     return {"decisions": decisions}
+
+
+def is_refusal(answer: object) -> bool:
+    """The program's own question may have other answers, such as a text, whose meaning only the program knows."""
+    return answer is False or (isinstance(answer, dict) and "approved" in answer and not approval_of(answer))
 
 
 def request_in(value: object) -> ApprovalRequest:

@@ -14,14 +14,20 @@ from langgraph.errors import GraphRecursionError, is_invalid_resume
 from langgraph.types import Command, StateSnapshot
 
 from agenthub.frameworks._shared import AgentRun, dump_value, load_value, recorded_step, refuse, warn, watched
+from agenthub.frameworks._shared.parts import Chunk
 from agenthub.frameworks._steps import continue_from_checkpoint, is_muted
 from agenthub.frameworks.langchain._answerers import has_answerers, note_answerers
 from agenthub.frameworks.langchain._errors import is_final
 from agenthub.frameworks.langchain._listener import Listener
+from agenthub.frameworks.langchain._parts import messages_in
 from agenthub.frameworks.langchain._restarts import can_discard_output, discard_output
 from agenthub.frameworks.langchain._stores import observed
 from agenthub.frameworks.langchain._texts import NodeTexts
+from agenthub.frameworks.langchain._transforms import Transformers
 from agenthub.frameworks.langgraph._checkpoints import Graph, responses_in
+from agenthub.frameworks.langgraph._showing import OpenCalls, StepOutput, TurnOutput
+
+Emit = Callable[[list[Chunk]], Any]
 
 # The key in the metadata of a checkpoint that names the turn that has written it.
 TURN = "agenthub_turn"
@@ -38,6 +44,8 @@ class Position(TypedDict, total=False):
     interrupt: dict[str, Any]
     shown: list[str]
     """The ids of the messages that were emitted by finished nodes beside the interrupted one."""
+    calls: OpenCalls
+    """With the output "parts"."""
     stored: Any
     """The step's writes to a store in memory."""
     has_answerers: bool
@@ -52,6 +60,8 @@ class Turn:
     ) -> None:
         self._run, self._job, self._options = run, run.job, run.options
         self._texts = texts
+        transformers = Transformers(getattr(graph, "stream_transformers", ()))
+        self.output = TurnOutput(Listener(self._job, self._options, node_texts=texts).output, transformers)
         self._rounds = 0
         self._writes: list[Any] = []
         self._store = observed(graph.store, self._writes.append)
@@ -67,6 +77,7 @@ class Turn:
         reached: Position = await self._run.model(
             name, lambda: self._try(position, answer), key, is_permanent=is_final, watch=False, has_state=True
         )
+        self.output.advance(reached.get("calls", {}))
         if reached.get("has_answerers"):
             note_answerers(self._job)
         if self._store:
@@ -77,11 +88,16 @@ class Turn:
     async def _try(self, position: Position, answer: object) -> Position:
         self._check_limit()
         listener = Listener(self._job, self._options, node_texts=self._texts)
+        has_parts = self.output.output.has_parts
+        before = messages_in((await self.state_at(position["checkpoint"])).values) if has_parts else []
+        self._step = StepOutput(self.output, before)
         with listener.listening(), listener.marking_errors():
             reached: Position = await watched(lambda: self._advance(position, answer), self._options.stall_timeout_s)
         # The next run takes the text from the checkpointer. An interrupted node would run again instead.
         if listener.has_stale_text and "interrupt" not in reached and can_discard_output(self._job):
             await discard_output(self._job)
+        if has_parts:
+            await self._end_parts(position, reached)
         if has_answerers(self._job):
             reached["has_answerers"] = True
         if self._writes:
@@ -91,6 +107,18 @@ class Turn:
                 warn(self._job, "unrecorded", f"later runs may lack an item of the store: {error}; use plain data")
         return reached
 
+    async def _end_parts(self, position: Position, reached: Position) -> None:
+        # Only the latest state has the writes of the nodes that have finished beside an interrupt.
+        is_latest = "interrupt" in reached
+        state = await (self._graph.aget_state(self._config) if is_latest else self.state_at(reached["checkpoint"]))
+        # The first step adds the input, which may have the responses of earlier turns.
+        after = [] if position["nodes"] == [START] else messages_in(state.values)
+        await self._emit(self._step.end(after, position.get("shown", ()), is_last=not reached["nodes"]))
+        reached["calls"] = self._step.open
+
+    def _emit(self, chunks: list[Chunk]) -> Any:
+        return self.output.output.emit(*chunks)
+
     def _check_limit(self) -> None:
         """LangGraph counts again whenever a run continues at a checkpoint, so a loop with waits would never end."""
         if (limit := self._config.get("recursion_limit")) and self._rounds > limit:
@@ -99,7 +127,7 @@ class Turn:
     async def _advance(self, position: Position, answer: object) -> Position:
         # A failed try has ended its stream.
         if self._events and self._job.step_attempt == 1:
-            return await self._follow(position, self._job.emit)
+            return await self._follow(position, self._emit)
         self._events = None
         continue_from_checkpoint()
         state = await self._graph.aget_state(self._config)
@@ -111,11 +139,11 @@ class Turn:
                     "the thread lacks the checkpoint of this task: either a later task has continued the thread, "
                     "or the workers don't share a persistent checkpointer",
                 )
-            return await self._start(await self._first_input(state), position, self._job.emit)
+            return await self._start(await self._first_input(state), position, self._emit)
         # The step was cut off. Readers have discarded the text of its finished nodes, which don't run again.
         for message in await self._added(state, position):
-            if message.text and message.id not in position.get("shown", ()):
-                await self._job.emit(str(message.text))
+            if message.id not in position.get("shown", ()):
+                await self._emit(self._step.chunks_of(message, {}))
         has_memory = self._options.state or self._store
         if has_memory and self._job.step_attempt == 1 and (has_moved or has_finished_nodes(state, position)):
             advice = "keep such data in the graph's state"
@@ -152,21 +180,22 @@ class Turn:
 
     async def _resume(self, position: Position, answer: object) -> Position:
         if not (interrupt := position.get("interrupt")):
-            return await self._start(None, position, self._job.emit)
+            return await self._start(None, position, self._emit)
         # A node that has failed after the answer keeps the answer, and LangGraph would give a second copy to the
         # node's next interrupt. The state does not show that, so a later run first tries without the answer.
         run = uuid.uuid4().hex
         if await recorded_step(self._job, "resume", lambda: run) != run:
-            texts: list[str] = []
-            reached = await self._start(None, position, lambda text: None if is_muted() else texts.append(text))
+            held: list[Chunk] = []
+            step, self._step = self._step, self._step.copy()
+            reached = await self._start(None, position, lambda chunks: None if is_muted() else held.extend(chunks))
             state = await self._graph.aget_state(self._config)
             if all(each.id != interrupt["id"] for each in state.interrupts):
-                for text in texts:
-                    await self._job.emit(text)
+                await self._emit(held)
                 return reached
-        return await self._start(Command(resume={interrupt["id"]: answer}), position, self._job.emit)
+            self._step = step
+        return await self._start(Command(resume={interrupt["id"]: answer}), position, self._emit)
 
-    async def _start(self, input: Any, position: Position, emit: Callable[[str], Any]) -> Position:
+    async def _start(self, input: Any, position: Position, emit: Emit) -> Position:
         self._texts.clear()
         events = self._graph.astream(
             input, self._config, context=self._context, stream_mode=["messages", "checkpoints"], durability="sync"
@@ -174,12 +203,12 @@ class Turn:
         self._events = cast(AsyncGenerator[Any, None], events)
         return await self._follow(position, emit)
 
-    async def _follow(self, position: Position, emit: Callable[[str], Any]) -> Position:
+    async def _follow(self, position: Position, emit: Emit) -> Position:
         assert self._events
         try:
             async for mode, event in self._events:
                 if mode == "messages":
-                    if isinstance(event[0], AIMessage) and event[0].text and (room := emit(str(event[0].text))):
+                    if (chunks := self._step.chunks_of(*event)) and (room := emit(chunks)):
                         await room
                 # The checkpoint of the input may not be stored yet. After the last one, the graph must end.
                 elif event["next"] and event["metadata"]["source"] != "input":
@@ -201,16 +230,22 @@ class Turn:
         # One at a time: an answer may change what the other nodes ask.
         if first := next(iter(state.interrupts), None):
             position["interrupt"] = {"id": first.id, "value": first.value, "schema": first.response_schema}
-            position["shown"] = [str(message.id) for message in await self._added(state, position)]
+            position["shown"] = [
+                str(each.id) for each in await self._added(state, position) if isinstance(each, AIMessage)
+            ]
         return position
 
-    async def _added(self, state: StateSnapshot, since: Position) -> list[AIMessage]:
-        responses = await self._responses(state.config, since)
+    async def _added(self, state: StateSnapshot, since: Position) -> list[BaseMessage]:
+        responses: list[BaseMessage] = [*await self._responses(state.config, since)]
         if since["nodes"] == [START]:
             return responses
         known = {message.id for message in messages_in((await self.state_at(since["checkpoint"])).values)}
         known |= {each.id for each in responses}
-        others = [each for each in messages_in(state.values) if isinstance(each, AIMessage) and each.id not in known]
+        others = [
+            each
+            for each in messages_in(state.values)
+            if isinstance(each, AIMessage | ToolMessage) and each.id not in known
+        ]
         return responses + others
 
     async def _responses(self, config: RunnableConfig | None, since: Position) -> list[AIMessage]:
@@ -242,13 +277,6 @@ def has_finished_nodes(state: StateSnapshot, position: Position) -> bool:
 
 def checkpoint_of(config: RunnableConfig) -> str | None:
     return config["configurable"].get("checkpoint_id")
-
-
-def messages_in(values: object) -> list[BaseMessage]:
-    """The messages in the fields of a state or an update."""
-    fields = values.values() if isinstance(values, dict) else [values]
-    items = [item for field in fields for item in (field if isinstance(field, list) else [field])]
-    return [item for item in items if isinstance(item, BaseMessage)]
 
 
 def open_calls(messages: list[Any]) -> list[ToolCall]:
