@@ -201,6 +201,8 @@ module.exports = {
     },
   ],
   options: {
+    // Only its test installs the packages of this example.
+    exclude: { path: '^examples/nextjs/' },
     doNotFollow: { path: 'node_modules' },
     tsConfig: { fileName: 'tsconfig.json' },
     tsPreCompilationDeps: true,

@@ -76,6 +76,7 @@ export default ts.config(
       '**/node_modules/**',
       '**/dist/**',
       'coverage/**',
+      'examples/nextjs/**',
       'src/wire/gen/**',
       'console/src/api/schema.d.ts',
     ],
