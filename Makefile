@@ -86,7 +86,8 @@ e2e-types: $(addprefix types-,$(FRAMEWORKS) $(ADAPTERS))
 
 SOURCES_adk := examples/adk
 SOURCES_strands := examples/strands
-SOURCES_pydantic-ai := packages/python/agenthub/frameworks/pydantic_ai* examples/support/with_pydantic_ai.py
+SOURCES_pydantic-ai := packages/python/agenthub/frameworks/pydantic_ai* examples/support/with_pydantic_ai.py \
+  examples/chat/agent.py
 SOURCES_openai-agents := packages/python/agenthub/frameworks/openai_agents* examples/support/with_openai_agents.py
 SOURCES_langchain := packages/python/agenthub/frameworks/lang* packages/python/agenthub/frameworks/deepagents \
   examples/support/with_lang*.py

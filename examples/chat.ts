@@ -12,7 +12,7 @@ import { scriptedModel } from './chat/scripted-model.ts';
 import { run, say, UsageError } from './crew/program.ts';
 
 const BACKEND = ['uvicorn', 'backend:api', '--port=0', '--no-access-log'];
-const WORKER = ['agenthub', 'run', 'with_pydantic_ai:app', '--log-level=warning'];
+const WORKER = ['agenthub', 'run', 'agent:app', '--log-level=warning'];
 
 type Child = ChildProcessByStdio<null, null, Readable>;
 
@@ -30,10 +30,10 @@ async function main(python = '.tools/chat/bin/python'): Promise<void> {
   // The user's own AGENTHUB_* variables describe another broker.
   const inherited = Object.entries(process.env).filter(([name]) => !name.startsWith('AGENTHUB_'));
   const env = { ...Object.fromEntries(inherited), ...model, AGENTHUB_BROKER_ADDR: broker.address };
-  const start = (folder: string, module: string[]): Child =>
+  const start = (module: string[]): Child =>
     spawn(resolve(python), ['-m', ...module], {
-      cwd: join(import.meta.dirname, folder),
-      env,
+      cwd: join(import.meta.dirname, 'chat'),
+      env: { ...env, PYTHONPATH: join(import.meta.dirname, 'support') },
       stdio: ['ignore', 'ignore', 'pipe'],
       signal: stop.signal,
       // The tasks end with the broker, so a graceful stop would only delay the exit.
@@ -44,8 +44,8 @@ async function main(python = '.tools/chat/bin/python'): Promise<void> {
   await Promise.race([
     stopped,
     broker.failed,
-    runBackend(start('chat', BACKEND)),
-    keepWorkerRunning(() => start('support', WORKER)),
+    runBackend(start(BACKEND)),
+    keepWorkerRunning(() => start(WORKER)),
   ]);
 }
 

@@ -7,16 +7,11 @@ from fastapi.middleware.trustedhost import TrustedHostMiddleware
 from fastapi.staticfiles import StaticFiles
 
 from agenthub import App
-from agenthub.chat import ChatRoute, Turn
-
-
-def transcript(turn: Turn) -> str:
-    return "\n\n".join(f"{message['role']}: {message['content']}" for message in turn.messages)
-
+from agenthub.chat import ChatRoute
 
 app = App()
 api = FastAPI(lifespan=app.lifespan)
 # A real back end returns the id of the signed-in user. This one serves only its own machine.
-api.mount("/api/chat", ChatRoute(app, "type:support", user=lambda scope: "demo", payload=transcript))
+api.mount("/api/chat", ChatRoute(app, "type:chat", user=lambda scope: "demo", parts=True))
 api.mount("/", StaticFiles(directory=Path(__file__).parent / "page/dist", html=True))
 api.add_middleware(TrustedHostMiddleware, allowed_hosts=["127.0.0.1", "localhost"])

@@ -1,7 +1,16 @@
 /** What the scripted model says as the support agent, and as the policy agent. Pure. */
 
-/** The text of a model, and the tools that it calls. */
+/** A message of the conversation. */
+export interface Message {
+  readonly role: string;
+  readonly text: string;
+  /** The attachments, each with its media type and its size. */
+  readonly files?: readonly { readonly type: string; readonly bytes: number }[];
+}
+
+/** The reasoning and the text of a model, and the tools that it calls. */
 export interface Reply {
+  readonly reasoning?: string;
   readonly text: string;
   readonly calls?: Readonly<Record<string, object>>;
 }
@@ -22,20 +31,25 @@ const INTRODUCTION =
 export const POLICY_REPLY: Reply = { text: 'Damaged goods are refunded in full within 30 days.' };
 
 /**
- * @param transcript the conversation, as backend.py writes it
- * @param outputs what each tool has returned since the customer's last message
+ * @param messages the conversation, up to the customer's last message
+ * @param outputs what each tool has returned since that message
  */
-export function supportReply(transcript: string, outputs: ReadonlyMap<string, string>): Reply {
-  const messages = transcript.split(/(?:^|\n\n)(?=(?:user|assistant): )/);
-  const written = messages
-    .filter((one) => !one.startsWith('assistant: '))
-    .map((one) => one.replace('user: ', ''));
+export function supportReply(messages: readonly Message[], outputs: ReadonlyMap<string, string>): Reply {
+  const reply = replyToText(messages, outputs);
+  const files = messages.at(-1)?.files ?? [];
+  if (outputs.size > 0) return reply;
+  const receipts = files.map(({ type, bytes }) => `I have got your attachment (${type}, ${bytes} bytes). `);
+  return { ...reply, text: receipts.join('') + reply.text };
+}
+
+function replyToText(messages: readonly Message[], outputs: ReadonlyMap<string, string>): Reply {
+  const written = messages.filter(({ role }) => role === 'user').map(({ text }) => text);
   const latest = written.at(-1) ?? '';
   const order = written.map((text) => ORDER_ID.exec(text.trim())?.[0].toUpperCase()).findLast(Boolean);
   const namesOrder = ORDER_ID.test(latest.trim());
   // The answer to "Which order?" continues the request before it.
   const request =
-    namesOrder && messages.at(-2)?.includes(WHICH_ORDER) ? `${written.at(-2)} ${latest}` : latest;
+    namesOrder && messages.at(-2)?.text.includes(WHICH_ORDER) ? `${written.at(-2)} ${latest}` : latest;
 
   if (FAREWELL.test(request) && !namesOrder) return { text: 'You are welcome. Enjoy your tea!' };
   if (POLICY_QUESTION.test(request) && !namesOrder) return explainPolicy(latest, outputs);
@@ -61,6 +75,7 @@ function refund(order_id: string, outputs: ReadonlyMap<string, string>): Reply {
   const [order, policy, payment] = ['look_up_order', 'ask_policy', 'refund'].map((tool) => outputs.get(tool));
   if (order === undefined) {
     return {
+      reasoning: 'A refund needs the price of the order, and a policy that allows it.',
       text: 'I am sorry to hear that. Let me look up your order, and ask a colleague about our policy. ',
       calls: { look_up_order: { order_id }, ask_policy: { question: 'Are damaged goods refunded?' } },
     };

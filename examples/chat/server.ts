@@ -1,4 +1,4 @@
-/** The back end of the chat page in TypeScript, for a broker and a support agent that run elsewhere: node server.ts */
+/** The back end of the chat page in TypeScript, for a broker and an agent that run elsewhere: node server.ts */
 import { join } from 'node:path';
 import { serve } from '@hono/node-server';
 import { serveStatic } from '@hono/node-server/serve-static';
@@ -6,9 +6,9 @@ import { Hono } from 'hono';
 import { chatHandler } from '../../src/client/chat/index.ts';
 import { connect } from '../../src/client/index.ts';
 
-const hub = await connect();
-const chat = chatHandler(hub, {
-  to: 'type:support',
+const chat = chatHandler(connect, {
+  to: 'type:chat',
+  parts: true,
   // A real back end returns the id of the user who has signed in, from the request's cookie or token.
   user: () => 'demo',
 });

@@ -55,3 +55,5 @@ await hub.work('type:support', async (task, context) => {
 await hub.work('type:policy', async (task, context) => {
   return (await generateText(durable(context, { ...policy, prompt: task.text() }))).text;
 });
+
+export { hub, rules, support };

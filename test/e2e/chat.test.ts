@@ -14,14 +14,19 @@ import { Inbox, until } from '../support/inbox.ts';
 
 const ROOT = join(import.meta.dirname, '../..');
 const COMPLAINT = 'The teapot of order A-17 is broken.';
+const PIXEL =
+  'iVBORw0KGgoAAAANSUhEUgAAAAEAAAABCAYAAAAfFcSJAAAADUlEQVR42mNk+M9QDwADhgGAWjR9awAAAABJRU5ErkJggg==';
+const PHOTO = { name: '<b>teapot.png', mimeType: 'image/png', buffer: Buffer.from(PIXEL, 'base64') };
+const NOTE = { name: 'note.txt', mimeType: 'text/plain', buffer: Buffer.from('It leaks.') };
 
 const browser = sharedBrowser();
 
-test('make chat refunds an order despite a reload and a killed worker, and ends cleanly on Ctrl-C', async () => {
+test('make chat shows all parts of a refund despite a reload and a killed worker, and ends cleanly on Ctrl-C', async () => {
   const outputs = new Map<string, string>();
+  const files = [{ type: 'image/png', bytes: PHOTO.buffer.length }];
   const textAfter = (tools: Record<string, string>) => {
     for (const [tool, output] of Object.entries(tools)) outputs.set(tool, output);
-    return supportReply(`user: ${COMPLAINT}`, outputs).text;
+    return supportReply([{ role: 'user', text: COMPLAINT, files }], outputs).text;
   };
   const undisturbed = [
     textAfter({}),
@@ -36,7 +41,7 @@ test('make chat refunds an order despite a reload and a killed worker, and ends 
   try {
     expect(await (await fetch(demo.consoleUrl)).text()).toContain('<title>');
     const page = await browser.open(demo.pageUrl);
-    await ask(page, COMPLAINT);
+    await ask(page, COMPLAINT, PHOTO);
     await until(async () => (await answerOf(page)).includes('I am sorry'));
     await page.reload();
     await page.getByRole('button', { name: 'Approve' }).click();
@@ -45,6 +50,24 @@ test('make chat refunds an order despite a reload and a killed worker, and ends 
     await finished(page);
     expect(await answerOf(page)).toBe(undisturbed);
     expect(await demo.nextWorkerPid()).toBeGreaterThan(0);
+
+    expect(undisturbed).toContain('I have got your attachment (image/png, 70 bytes).');
+    expect(await page.getByRole('figure').textContent()).toBe('Attached: <b>teapot.png');
+    expect(await page.getByRole('img').evaluate((image) => image.naturalWidth)).toBe(1);
+    expect(await page.locator('.result').allTextContents()).toEqual(
+      [...outputs.values()].map((output) => `Result: ${output}`),
+    );
+    const reasoning = page.getByText('A refund needs the price');
+    expect(await reasoning.isVisible()).toBe(false);
+    await page.getByText('Reasoning').click();
+    expect(await reasoning.isVisible()).toBe(true);
+
+    // The agent takes all those parts back as its history.
+    await ask(page, 'Thanks!', NOTE);
+    await until(async () => (await answerOf(page)).includes('tea!'));
+    expect(await answerOf(page)).toMatch(
+      /^I have got your attachment \(text\/plain, 9 bytes\). You are welcome/,
+    );
   } finally {
     await demo.stop();
   }
@@ -63,21 +86,20 @@ describe('the scripted model', () => {
     [['user: Status of B2?', 'assistant: Try A-17.', 'user: It is broken'], /sorry/, REFUND],
     [['user: Your refund policy?'], /colleague/, { ask_policy: { question: 'Your refund policy?' } }],
     [[`user: ${COMPLAINT}`, 'assistant: Refunded.', 'user: Thanks for the refund!'], /welcome/, undefined],
-  ])('answers %j', (messages, text, calls) => {
-    expect(supportReply(messages.join('\n\n'), new Map())).toEqual({
-      text: expect.stringMatching(text),
-      calls,
-    });
+  ])('answers %j', (lines, text, calls) => {
+    const messages = lines.map((line) => line.split(': ')).map(([role, text]) => ({ role, text }));
+    const reply = supportReply(messages, new Map());
+    expect([reply.text, reply.calls]).toEqual([expect.stringMatching(text), calls]);
   });
 
   test('does not claim a refund that was denied', () => {
     const outputs = new Map(Object.entries({ look_up_order: '', ask_policy: '', refund: 'Denied.' }));
-    expect(supportReply(`user: ${COMPLAINT}`, outputs).text).toMatch(/not approved/);
+    expect(supportReply([{ role: 'user', text: COMPLAINT }], outputs).text).toMatch(/not approved/);
   });
 });
 
 describe('make chat with an OpenAI-compatible API', () => {
-  const requests: { key: unknown; model: unknown; prompt: string }[] = [];
+  const requests: { key: unknown; model: unknown; user: unknown; assistant: unknown }[] = [];
   let api: Site;
   let demo: Demo;
 
@@ -85,9 +107,11 @@ describe('make chat with an OpenAI-compatible API', () => {
     api = await startSite((request, response) => {
       const chunks: Buffer[] = [];
       request.on('data', (chunk) => chunks.push(chunk));
-      mockOpenAi(({ user: [prompt] }) => {
+      mockOpenAi(({ user, assistant }) => {
         const { model } = JSON.parse(Buffer.concat(chunks).toString());
-        return { text: `Answer ${requests.push({ key: request.headers.authorization, model, prompt })}.` };
+        return {
+          text: `Answer ${requests.push({ key: request.headers.authorization, model, user, assistant })}.`,
+        };
       })(request, response);
     });
     demo = await startDemo({ LLM_URL: `${api.origin}/v1`, LLM_MODEL: 'mock', LLM_KEY: 'its-key' });
@@ -107,8 +131,19 @@ describe('make chat with an OpenAI-compatible API', () => {
     expect(requests.at(-1)).toEqual({
       key: 'Bearer its-key',
       model: 'mock',
-      prompt: 'user: Hello.\n\nassistant: Answer 1.\n\nuser: Thanks.',
+      user: ['Hello.', 'Thanks.'],
+      assistant: ['Answer 1.'],
     });
+  });
+
+  test('the page says so if it refuses a file, or if it can not keep one', async () => {
+    const page = await browser.open(demo.pageUrl);
+    await page.getByLabel('Attach').setInputFiles({ ...NOTE, mimeType: 'application/zip' });
+    await page.getByRole('alert').getByText('Attach an image, a PDF or a text file.').waitFor();
+    await ask(page, '', { ...PHOTO, buffer: Buffer.concat([PHOTO.buffer, Buffer.alloc(5 * 2 ** 20)]) });
+    await finished(page);
+    expect(await page.getByRole('alert').textContent()).toContain('too large');
+    expect(await answerOf(page)).toMatch(/^Answer/);
   });
 
   test('the back end refuses a request for another host name', async () => {
@@ -155,7 +190,11 @@ async function startDemo(env: Readonly<Record<string, string>>) {
   };
 }
 
-async function ask(page: Page, question: string): Promise<void> {
+async function ask(page: Page, question: string, file?: typeof PHOTO): Promise<void> {
+  if (file) {
+    await page.getByLabel('Attach').setInputFiles(file);
+    await page.getByRole('button', { name: 'Remove' }).waitFor();
+  }
   await page.getByLabel('Message').fill(question);
   await page.getByRole('button', { name: 'Send' }).click();
 }

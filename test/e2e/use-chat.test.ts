@@ -92,7 +92,7 @@ describe('useChat', () => {
 
   function startWorker() {
     const env = { OPENAI_BASE_URL: `${site.origin}/v1`, SHOP_URL: site.origin };
-    worker = run([process.execPath, join(ROOT, 'examples/support/with-ai-sdk.ts')], env);
+    worker = run([process.execPath, join(ROOT, 'examples/chat/agent.ts')], env);
   }
 
   async function killWorker() {
@@ -101,6 +101,7 @@ describe('useChat', () => {
   }
 
   const press = (page: Page, name: string) => page.getByRole('button', { name, exact: true }).click();
+  const refundOf = (page: Page) => page.getByRole('group', { name: 'Call of refund' });
   const textsOf = (page: Page) => page.locator('li.assistant .text').allTextContents();
   const shows = (page: Page, ...texts: string[]) =>
     until(async () => (await textsOf(page)).join('|') === texts.join('|'));
@@ -168,6 +169,11 @@ describe('useChat', () => {
         await reload(page);
         expect(await textsAt(page, 'Regenerate')).toEqual([PLAN, OFFER, REFUNDED]);
         expect(await page.getByRole('listitem').count()).toBe(2);
+        expect(await page.locator('.result').allTextContents()).toEqual([
+          'Result: One teapot.',
+          'Result: Damaged goods are refunded.',
+          'Result: Refunded 40 euros.',
+        ]);
         expect(services.refunds).toMatchObject([{ order_id: 'A-17', euros: 40 }]);
         expect(services.calls.toSorted().join(' ')).toBe(
           'answer answer decide orders plan plan policy refunds',
@@ -186,7 +192,17 @@ describe('useChat', () => {
       expect(await textsAt(page, 'Approve')).toEqual([PLAN, OFFER]);
       await press(page, 'Stop');
       await page.getByText('Stopped.').waitFor();
-      expect(await page.getByRole('group').textContent()).toContain('Not approved.');
+      expect(await refundOf(page).textContent()).toContain('Not approved.');
+    });
+
+    test('Try again runs a turn that has failed before its first part', async () => {
+      services.refuse('plan', 400);
+      const page = await ask();
+      await page.getByText('The assistant could not answer.').waitFor();
+      await press(page, 'Try again');
+      expect(await textsAt(page, 'Approve')).toEqual([PLAN, OFFER]);
+      await press(page, 'Stop');
+      await page.getByText('Stopped.').waitFor();
     });
 
     test('Stop cancels the task, Regenerate runs the turn again, and Deny refuses the tool', async () => {
@@ -194,20 +210,23 @@ describe('useChat', () => {
       void services.hangIn('plan');
       const page = await ask(markup);
       await shows(page, 'Let me look');
-      const [task] = await Array.fromAsync(hub.listTasks({ mailbox: 'type:support' }));
+      const [task] = await Array.fromAsync(hub.listTasks({ mailbox: 'type:chat', states: ['running'] }));
       await press(page, 'Stop');
       await page.getByText('Stopped.').waitFor();
       expect([await textsOf(page), (await hub.getTask(task))?.state]).toEqual([['Let me look'], 'cancelled']);
 
       await press(page, 'Regenerate');
       await textsAt(page, 'Approve');
-      expect(JSON.parse((await page.locator('pre').textContent())!)).toEqual({ order_id: 'A-17', euros: 40 });
+      expect(JSON.parse((await refundOf(page).locator('pre').textContent())!)).toEqual({
+        order_id: 'A-17',
+        euros: 40,
+      });
       await page.evaluate(axe.source);
       expect(await page.evaluate('axe.run().then(({ violations }) => violations)')).toEqual([]);
       await page.getByLabel('Reason for denying').fill('Too much.');
       await press(page, 'Deny');
       expect(await textsAt(page, 'Regenerate')).toEqual([PLAN, OFFER, 'I may not refund this order.']);
-      expect(await page.getByRole('group').textContent()).toContain('Not approved. Too much.');
+      expect(await refundOf(page).textContent()).toContain('Not approved. Too much.');
       expect(await page.locator('li.user .text').allTextContents()).toEqual([markup]);
       expect(services.refunds).toEqual([]);
     });

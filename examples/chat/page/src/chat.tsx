@@ -1,23 +1,30 @@
-import type { SubmitEvent } from 'react';
+import { convertFileListToFileUIParts } from 'ai';
+import type { FileUIPart } from 'ai';
+import type { ChangeEvent, SubmitEvent } from 'react';
 import { useRef, useState } from 'react';
 import { Message } from './message.tsx';
-import type { SavedChat, TurnState } from './storage.ts';
+import { notify } from './notice.ts';
+import type { SavedChat } from './storage.ts';
+import type { TurnState } from './transport.ts';
 import { useDurableChat } from './use-durable-chat.ts';
+import { UserText } from './user-text.tsx';
 
 const STATUS: Partial<Record<TurnState, string>> = {
   running: 'Answering…',
   waiting: 'Waiting for a colleague…',
-  approval: 'The assistant needs your approval.',
   stopped: 'Stopped.',
 };
+/** What the models of OpenAI's API take. */
+const FILE_TYPES = ['image/png', 'image/jpeg', 'image/gif', 'image/webp', 'application/pdf', 'text/plain'];
 
 export function Chat({ saved, onNewChat }: { saved: SavedChat; onNewChat: () => void }) {
   const chat = useDurableChat(saved);
-  const { messages, last, state, error, isConnected, isRunning, isStuck } = chat;
+  const { messages, last, state, needsApproval, error, isConnected, isRunning, isStuck } = chat;
   const [draft, setDraft] = useState('');
+  const [files, setFiles] = useState<FileUIPart[]>([]);
   const [cancelError, setCancelError] = useState('');
   const input = useRef<HTMLInputElement>(null);
-  const isUnfinished = isRunning || state === 'approval';
+  const isUnfinished = isRunning || needsApproval;
 
   /** Each action removes its own button, which would lose the keyboard's focus. */
   function act(action: () => unknown): void {
@@ -28,9 +35,19 @@ export function Chat({ saved, onNewChat }: { saved: SavedChat; onNewChat: () => 
 
   function send(event: SubmitEvent): void {
     event.preventDefault();
-    if (draft.trim() === '') return;
-    act(() => chat.sendMessage({ text: draft }));
+    const hasText = draft.trim() !== '';
+    if (!hasText && files.length === 0) return;
+    act(() => chat.sendMessage(hasText ? { text: draft, files } : { files }));
     setDraft('');
+    setFiles([]);
+  }
+
+  async function attach({ target }: ChangeEvent<HTMLInputElement>): Promise<void> {
+    const chosen = await convertFileListToFileUIParts(target.files ?? undefined);
+    target.value = '';
+    if (chosen.every(({ mediaType }) => FILE_TYPES.includes(mediaType))) setFiles(chosen);
+    else notify('Attach an image, a PDF or a text file.');
+    input.current?.focus();
   }
 
   const cancel = () => chat.cancel().catch(() => setCancelError('The answer could not be stopped.'));
@@ -62,7 +79,7 @@ export function Chat({ saved, onNewChat }: { saved: SavedChat; onNewChat: () => 
         </section>
         <div className="bar">
           <p role="status" className={problem ? 'problem' : undefined}>
-            {problem ?? (state && STATUS[state])}
+            {problem ?? (needsApproval ? 'The assistant needs your approval.' : STATUS[state])}
           </p>
           {isStuck && <button onClick={() => act(chat.tryAgain)}>Try again</button>}
           {isUnfinished && <button onClick={() => act(cancel)}>Stop</button>}
@@ -70,7 +87,20 @@ export function Chat({ saved, onNewChat }: { saved: SavedChat; onNewChat: () => 
             <button onClick={() => act(() => chat.regenerate({ messageId: last.id }))}>Regenerate</button>
           )}
         </div>
+        {files.map(({ filename }) => (
+          <p key={filename} className="attached">
+            <UserText text={filename} /> <button onClick={() => act(() => setFiles([]))}>Remove</button>
+          </p>
+        ))}
         <form onSubmit={send}>
+          <label>
+            Attach
+            <input
+              type="file"
+              accept={FILE_TYPES.join()}
+              onChange={(event) => void attach(event).catch(() => notify('The file could not be read.'))}
+            />
+          </label>
           <input
             ref={input}
             aria-label="Message"

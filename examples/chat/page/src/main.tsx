@@ -1,6 +1,7 @@
 import { useState } from 'react';
 import { createRoot } from 'react-dom/client';
 import { Chat } from './chat.tsx';
+import { notify } from './notice.ts';
 import { loadChat, newChat } from './storage.ts';
 import { guardClicks } from './click-guard.ts';
 
@@ -9,10 +10,6 @@ function Page() {
   return <Chat key={saved.id} saved={saved} onNewChat={() => setSaved(newChat())} />;
 }
 
-const notice = document.getElementById('notice')!;
-guardClicks('.choices button, .bar button', (sentence) => {
-  notice.textContent = sentence;
-  notice.showPopover();
-});
+guardClicks('.choices button, .bar button', notify);
 
 createRoot(document.getElementById('root')!).render(<Page />);

@@ -1,20 +1,19 @@
 /** Keeps the chat of a tab across reloads. A real application stores its conversations in its database. */
 import type { UIMessage } from 'ai';
 import { generateId } from 'ai';
+import { notify } from './notice.ts';
+import type { TurnState } from './transport.ts';
 
 const KEY = 'chat';
 
-/** The back end puts the state of a turn into the metadata of its answer. */
-export type TurnState = 'running' | 'waiting' | 'approval' | 'succeeded' | 'stopped' | 'failed';
-export type ChatMessage = UIMessage<{ state: TurnState }>;
-
 export interface SavedChat {
   readonly id: string;
-  readonly messages: ChatMessage[];
+  readonly messages: UIMessage[];
+  readonly state: TurnState;
 }
 
 export function newChat(): SavedChat {
-  return { id: generateId(), messages: [] };
+  return { id: generateId(), messages: [], state: 'idle' };
 }
 
 export function loadChat(): SavedChat {
@@ -23,5 +22,9 @@ export function loadChat(): SavedChat {
 }
 
 export function saveChat(chat: SavedChat): void {
-  sessionStorage.setItem(KEY, JSON.stringify(chat));
+  try {
+    sessionStorage.setItem(KEY, JSON.stringify(chat));
+  } catch {
+    notify('This chat is too large for the storage of the tab. A reload would lose its latest messages.');
+  }
 }

@@ -1,16 +1,17 @@
 import { useChat } from '@ai-sdk/react';
-import { DefaultChatTransport, lastAssistantMessageIsCompleteWithApprovalResponses } from 'ai';
-import { useEffect } from 'react';
-import type { ChatMessage, SavedChat } from './storage.ts';
+import { isToolUIPart, lastAssistantMessageIsCompleteWithApprovalResponses } from 'ai';
+import { useEffect, useState } from 'react';
+import type { SavedChat } from './storage.ts';
 import { saveChat } from './storage.ts';
+import { TurnTransport } from './transport.ts';
 
 const RECONNECT_MS = 1000;
 
-const transport = new DefaultChatTransport<ChatMessage>({ api: 'api/chat/' });
-
 /** `useChat` for turns that outlive the page and its connection. */
 export function useDurableChat(saved: SavedChat) {
-  const chat = useChat<ChatMessage>({
+  const [state, setState] = useState(saved.state);
+  const [transport] = useState(() => new TurnTransport('api/chat/', setState));
+  const chat = useChat({
     id: saved.id,
     messages: saved.messages,
     transport,
@@ -18,10 +19,12 @@ export function useDurableChat(saved: SavedChat) {
     sendAutomaticallyWhen: lastAssistantMessageIsCompleteWithApprovalResponses,
   });
   const { id, messages, status, error, resumeStream } = chat;
-  useEffect(() => saveChat({ id, messages }), [id, messages]);
+  useEffect(() => saveChat({ id, messages, state }), [id, messages, state]);
 
   const last = messages.at(-1);
-  const state = last?.metadata?.state;
+  const needsApproval = !!last?.parts.some(
+    (part) => isToolUIPart(part) && part.state === 'approval-requested',
+  );
   const isConnected = status === 'submitted' || status === 'streaming';
   const isRunning = state === 'running' || state === 'waiting';
 
@@ -42,10 +45,11 @@ export function useDurableChat(saved: SavedChat) {
   /** Runs the turn again only if it has failed: the back end recognizes a message that it has got before. */
   function tryAgain(): Promise<void> {
     if (!last) return resumeStream();
-    if (last.role === 'user') return chat.sendMessage({ parts: last.parts, messageId: last.id });
-    return state === 'failed' ? chat.regenerate({ messageId: last.id }) : chat.sendMessage();
+    if (state === 'failed') return chat.regenerate({ messageId: last.id });
+    return chat.sendMessage(last.role === 'user' ? { parts: last.parts, messageId: last.id } : undefined);
   }
 
-  const isStuck = !isConnected && (error !== undefined || isRunning || last?.role === 'user');
-  return { ...chat, last, state, isConnected, isRunning, isStuck, cancel, tryAgain };
+  const isUnanswered = last?.role === 'user' && state !== 'stopped';
+  const isStuck = !isConnected && (error !== undefined || isRunning || isUnanswered);
+  return { ...chat, last, state, needsApproval, isConnected, isRunning, isStuck, cancel, tryAgain };
 }
