@@ -13,7 +13,7 @@ from langchain_core.messages import BaseMessage, ToolCall
 from langchain_core.tracers.context import register_configure_hook
 from langgraph.config import get_config
 from langgraph.constants import TAG_NOSTREAM
-from langgraph.errors import GraphInterrupt, GraphRecursionError
+from langgraph.errors import GraphInterrupt, GraphRecursionError, ParentCommand
 
 from agenthub._workers.current import current_job, running_job
 from agenthub._workers.job import Job
@@ -97,7 +97,8 @@ class Observer(BaseCallbackHandler):
 
     def on_chain_error(self, error: BaseException, *, run_id: UUID, **_: Any) -> None:
         invocation = self._graphs.get(run_id) or self.members.get(run_id)
-        self.on_chain_end(run_id=run_id)
+        # An agent that hands over to another ends with this exception.
+        self.on_chain_end(error.args[0].update if isinstance(error, ParentCommand) else None, run_id=run_id)
         if invocation and invocation.run and isinstance(error, GraphInterrupt):
             raise refuse(invocation.run.job, NO_INTERRUPTS)
         # Built-in middleware may raise before the first step.

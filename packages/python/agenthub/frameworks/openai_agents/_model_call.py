@@ -73,7 +73,8 @@ class ModelCall:
         if self._schema:
             self._schema.expect(response, extras.get("parsed", {}))
         await recording.output.emit(extras.get("held", ""), *extras.get("held_parts", ()))
-        await recording.output.show_calls(response, extras.get("finish"))
+        handoffs = [each.tool_name for each in self._request["handoffs"]]
+        await recording.output.show_calls(response, extras.get("finish"), handoffs)
         return response, extras
 
     def stop(self) -> bool:

@@ -1,6 +1,7 @@
 """What one call of the runner emits. It is held back while input guardrails run beside the model."""
 
-from collections.abc import Iterable
+import json
+from collections.abc import Collection, Iterable
 from typing import Any
 
 from agenthub.frameworks._shared import Output, parts
@@ -17,6 +18,7 @@ class RunOutput:
         self._held: list[Chunk] = []
         self._open: set[str] = set()
         """The ids of the emitted calls without a result."""
+        self._handoff: str | None = None
 
     @property
     def is_open(self) -> bool:
@@ -32,11 +34,12 @@ class RunOutput:
             held, self._held = self._held, []
             await self.target.emit(*held)
 
-    async def show_calls(self, response: Json, reason: str | None) -> None:
-        """Emits the calls that the worker will run, and the finish reason."""
+    async def show_calls(self, response: Json, reason: str | None, handoffs: Collection[str]) -> None:
+        """Emits the calls that the worker will run, and the finish reason. `handoffs` has the names of their tools."""
         if self.target.has_parts:
             calls = [part for item in response["output"] if (part := call_part(item))]
             self._open.update(each["toolCallId"] for each in calls)
+            self._handoff = next((each["toolCallId"] for each in calls if each["toolName"] in handoffs), None)
             await self.emit(*calls, parts.finish(reason, has_calls=bool(calls)))
 
     async def show_result(self, call_id: str | None, result: object) -> None:
@@ -44,8 +47,12 @@ class RunOutput:
             self._open.remove(call_id)
             await self.emit(parts.tool_output(call_id, result, is_error=call_id in self.failed))
 
+    async def show_handoff(self, agent: str) -> None:
+        """An input filter may remove this result from the items."""
+        await self.show_result(self._handoff, json.dumps({"assistant": agent}))
+
     async def show_results_in(self, items: Iterable[Any] | str) -> None:
-        """For the results that no hook reports with the id of their call, such as that of a handoff."""
+        """For the results that no hook reports with the id of their call, such as that of a shell."""
         for item in map(fields_of_item, items if self._open and not isinstance(items, str) else ()):
             if str(item.get("type")).endswith("_output"):
                 await self.show_result(item.get("call_id"), item.get("output"))

@@ -140,7 +140,7 @@ class AnsweredInterruptions(list[agents.ToolApprovalItem]):
 
 
 def showing_results(recording: Recording, hooks: Any) -> Any:
-    """This hook gets a tool's result after the tool's guardrails."""
+    """`on_tool_end` gets a tool's result after the tool's guardrails."""
     if not recording.output.target.has_parts:
         return hooks
     given = agents.RunHooks[Any]() if hooks is None else hooks
@@ -151,7 +151,11 @@ def showing_results(recording: Recording, hooks: Any) -> Any:
         if not (recording.has_output_guardrails and agent.tool_use_behavior != "run_llm_again"):
             await recording.output.show_result(getattr(context, "tool_call_id", None), result)
 
-    return Proxy(given, on_tool_end=on_tool_end)
+    async def on_handoff(context: Any, from_agent: Any, to_agent: Any) -> None:
+        await given.on_handoff(context=context, from_agent=from_agent, to_agent=to_agent)
+        await recording.output.show_handoff(to_agent.name)
+
+    return Proxy(given, on_tool_end=on_tool_end, on_handoff=on_handoff)
 
 
 def recorded_config(recording: Recording) -> RunConfig:

@@ -14,11 +14,13 @@ from langchain.agents.middleware import (
     before_model,
 )
 from langchain.agents.structured_output import ToolStrategy
+from langchain.tools import ToolRuntime
 from langchain_core.language_models import GenericFakeChatModel
-from langchain_core.messages import AIMessage
+from langchain_core.messages import AIMessage, ToolMessage
 from langchain_core.tools import StructuredTool, ToolException
 from langgraph.graph import START, MessagesState, StateGraph
 from langgraph.stream import StreamTransformer
+from langgraph.types import Command
 from mock_provider import Call, Reply, turns
 from plain_or_durable import agent_of, chat, talk, turn
 from pydantic import BaseModel
@@ -136,6 +138,20 @@ def test_the_result_that_ends_the_agent_is_emitted(reader, start):
     assert parts == [STEP, ("find", {"name": "Ann"}, EMAIL), ("finish", "tool-calls")]
 
 
+def test_a_handoff_to_another_agent_has_its_result(reader):
+    def transfer(runtime: ToolRuntime) -> Command:
+        """Hands over."""
+        messages = [*runtime.state["messages"], ToolMessage("ok", tool_call_id=runtime.tool_call_id)]
+        return Command(goto="b", update={"messages": messages}, graph=Command.PARENT)
+
+    async def program(world):
+        graph = StateGraph(MessagesState).add_node("a", agent_of(world, [transfer], name="a"), destinations=("b",))
+        graph.add_node("b", agent_of(world, name="b")).add_edge(START, "a")
+        await graph.compile().ainvoke(asking("Hello"))
+
+    assert reader.run(program, turns(Call("transfer"), "Done.")).parts == [STEP, ("transfer", {}, "ok"), *said("Done.")]
+
+
 class Verdict(BaseModel):
     reason: str
 
@@ -224,6 +240,7 @@ def test_a_change_that_comes_too_late_gives_a_warning(reader, start, middleware,
     assert 'output="none"' in warning
 
 
+@pytest.mark.filterwarnings("ignore:.*is deprecated")
 def test_the_transformers_of_an_event_stream_give_a_warning(reader):
     async def program(world):
         async for _ in await agent_of(world).astream_events(asking("Hello"), version="v3"):

@@ -6,6 +6,7 @@ import agents
 import conversation
 import pytest
 from agents import GuardrailFunctionOutput, ToolGuardrailFunctionOutput, function_tool
+from agents.extensions.handoff_filters import remove_all_tools
 from agents.models.fake_id import FAKE_RESPONSES_ID
 from conversation import said
 from mock_provider import Call, Reply, turns
@@ -108,9 +109,12 @@ def test_a_handoff_is_a_call_and_agents_in_tools_and_guardrails_are_hidden(reade
             return GuardrailFunctionOutput((await Runner.run(inner, "Safe?")).final_output, False)
 
         expert = agent_of(world, "b", tools=[inner.as_tool("ask", "Asks.")])
-        await Runner.run(agent_of(world, handoffs=[expert], input_guardrails=[screen]), "Hello", output="parts")
+        handoff = agents.handoff(expert, input_filter=remove_all_tools)
+        await Runner.run(agent_of(world, handoffs=[handoff], input_guardrails=[screen]), "Hello", output="parts")
 
-    model = by_agent(a=turns(Call("transfer_to_b")), b=turns("", Call("ask", {"input": "?"}), "Hi"), inner=turns("Yes"))
+    model = by_agent(
+        a=turns(Call("transfer_to_b", id="1")), b=turns(Call("ask", {"input": "?"}), "Hi"), inner=turns("Yes")
+    )
     assert reader.run(program, model, headers={}).parts == [
         STEP,
         ("transfer_to_b", {}, '{"assistant": "b"}'),
