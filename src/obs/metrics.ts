@@ -131,6 +131,7 @@ export class Metrics {
     'late',
     'subtask',
     'expired',
+    'output',
   ]);
   readonly streamBytes = new Counter();
   /** Task records that were passed to the history: `stored`, `failed`. */

@@ -196,6 +196,15 @@ describe('chatHandler', () => {
     expect([page.answer, page.error]).toEqual([['true'], undefined]);
   });
 
+  test('a stop does not wait for room in a full mailbox', async () => {
+    await using small = await hubOf(await start({ limits: { mailboxDepth: 1 } }));
+    await small.publish({ to: 'a' });
+    const handler = chatHandler(small, { to: 'a', user, logger: { error() {} } });
+    const { status } = await handler(new Request(`${API}chat-1/stream`, { method: 'DELETE' }));
+    await small.close({ graceMs: 0 });
+    expect(status).toBe(204);
+  }, 20_000);
+
   test('without a history, answers turns, and a resume leaves the page its text', async () => {
     await using plain = await hubOf(await start({ history: { enabled: false } }));
     await plain.work('a', () => 'Hello');

@@ -1,7 +1,8 @@
 /** The app of examples/nextjs in Chromium, before and after the patch that moves it to AgentHub. */
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { createServer } from 'node:net';
+import { createConnection, createServer } from 'node:net';
 import { join } from 'node:path';
+import { pipeline } from 'node:stream';
 import { afterAll, afterEach, beforeAll, describe, expect, test } from '@jest/globals';
 import type { Page } from 'playwright-core';
 import type { Hub } from '../../src/client/index.ts';
@@ -196,6 +197,21 @@ describe('with the patch', () => {
     expect(shown).toEqual(original.first.shown.map((text) => text.replace(' Goodbye.', '')));
     expect((await hub.getTask({ ...task, includeHistory: true }))?.state).toBe('cancelled');
     await until(() => savedMessages(page)[1].parts.at(-1).text === `${HELD} `);
+  });
+
+  test('a server that starts while its broker is down serves pages, and answers later', async () => {
+    let isUp = false;
+    const [host, port] = broker.address.split(':');
+    const gate = createServer((socket) =>
+      isUp ? pipeline(socket, createConnection(Number(port), host), socket, () => {}) : socket.destroy(),
+    );
+    await new Promise<void>((resolve) => gate.listen(0, '127.0.0.1', resolve));
+    await serve('start', { AGENTHUB_BROKER_ADDR: `127.0.0.1:${gate.address().port}` });
+    expect((await fetch(app.origin)).status).toBe(200);
+    isUp = true;
+    expect(await outcome(await approveRefund())).toEqual(original.first);
+    await app.kill();
+    gate.close();
   });
 
   test('in next dev, an answer continues during a hot reload of the page and of the route', async () => {

@@ -78,6 +78,13 @@ describe('the documentation', () => {
     expect(blocks.filter((code) => !isExcerpt(code))).toEqual([]);
   });
 
+  test('the guide to chats shows all changed lines of the patch for Next.js, which are at most 25', () => {
+    const changesIn = (diff: string) => diff.match(/^[+-](?!\+\+ |-- ).*/gm);
+    const changes = changesIn(read('examples/nextjs/agenthub.patch'))!;
+    expect(changesIn(/^```diff\n(.*?)^```/ms.exec(read('docs/guides/chat.md'))![1]!)).toEqual(changes);
+    expect(changes.length).toBeLessThanOrEqual(25);
+  });
+
   test("the tutorial has at most 1,500 words, and its agent is the README's example", () => {
     expect(TUTORIAL_TEXT.split(/\s+/).length).toBeLessThanOrEqual(1500);
     expect(read('README.md')).toContain(`\`\`\`python\n${tutorialFile('support.py')}\`\`\``);

@@ -7,11 +7,11 @@ import { isError } from '../../std/errors.ts';
 import { hasTimedOut, repeatAbort } from './aborts.ts';
 import type { ModelNotes, ModelOutcome, RecordedResponse, Turn } from './model-step.ts';
 import { modelStep } from './model-step.ts';
-import { outputOf } from './output/mode.ts';
-import { TappedTurn, TURN } from './output/tapped-turn.ts';
+import { outputOf, relays } from './output/mode.ts';
+import { TappedTurn } from './output/tapped-turn.ts';
 import { DISCARDED_ID } from './placeholders.ts';
 import type { ModelCall, ModelResponse, ModelStream, StreamPart } from './response.ts';
-import { hasText, isProgress, unpack } from './response.ts';
+import { hasText, isOfBlock, isProgress, unpack } from './response.ts';
 import type { Outcome } from './steps.ts';
 import { errorOf, recordOf } from './steps.ts';
 
@@ -77,15 +77,16 @@ class StepStream {
       this.opened.resolve({});
     });
     const opened = await this.opened.promise;
-    const request = tapped && { ...opened.request, [TURN]: tapped };
+    const request = tapped && { ...opened.request, ...this.turn.output.linkTo(tapped) };
     return { ...opened, ...(request && { request }), stream };
   }
 
   /** A call that the AI SDK retries continues its turn. */
   private tap(): TappedTurn | undefined {
     const { turn, call } = this;
-    if (!turn.hasTap) return undefined;
     const { run } = turn;
+    run.hasTap ??= turn.isOfAgent || turn.output.claimTap();
+    if (!run.hasTap) return undefined;
     const { job } = run.agent;
     const step = job.scope.ids.peekStep(...run.nextModelStep);
     turn.tapped ??= new TappedTurn(job, step, outputOf(run.agent), hasText(call));
@@ -131,7 +132,10 @@ class StepStream {
     this.controller.close();
   }
 
-  private add(part: StreamPart): void {
+  private add(given: StreamPart): void {
+    const { run, tapped } = this.turn;
+    const relay = tapped && relays.get(run.agent.job);
+    const part = relay && isOfBlock(given) ? { ...given, id: relay.uniqueId(given.id, tapped.step) } : given;
     const startsTools = part.type === 'finish' || (part.type === 'tool-call' && !part.providerExecuted);
     if (startsTools || (this.held.length > 0 && !isProgress(part))) this.held.push(part);
     else this.forward(part);
@@ -151,6 +155,7 @@ class StepStream {
     // `maxRetries` applies to an error before any output, and `streamRetries` to a later one.
     if (hasOutput && (!isLive || this.held.length > 0))
       for (const type of ['text-start', 'text-end'] as const) this.forward({ type, id: DISCARDED_ID });
+    this.turn.output.failed(this.turn.tapped);
     this.forward({ type: 'error', error });
     for (let count = 0; count < READ_AHEAD; count++) this.forward({ type: 'response-metadata' });
     while (!this.cancellation.signal.aborted && this.controller.desiredSize! <= 0)

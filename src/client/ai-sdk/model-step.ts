@@ -7,6 +7,7 @@ import { rejectionOf, violationOf } from './invalid-responses.ts';
 import type { Listener } from './model-request.ts';
 import { ModelRequest } from './model-request.ts';
 import type { ModelUsage } from './options.ts';
+import type { AgentOutput } from './output/agent-output.ts';
 import { outputOf } from './output/mode.ts';
 import { StepOutput } from './output/step-output.ts';
 import type { TappedTurn } from './output/tapped-turn.ts';
@@ -29,12 +30,11 @@ export interface Turn {
   readonly include: { readonly requestBody?: boolean; readonly responseBody?: boolean };
   /** What `prepareStep` has decided about the tools. */
   readonly prepared: object | undefined;
-  /** Whether a tap at the end of the program's stream can emit the response. */
-  readonly hasTap: boolean;
+  readonly output: AgentOutput;
+  /** Whether a `ToolLoopAgent` makes the run. */
+  readonly isOfAgent: boolean;
   /** Set by the first call of the model, if the tap emits the response. */
   tapped?: TappedTurn;
-  /** Gets a response that its step has emitted. */
-  readonly onEmitted: (response: ModelResponse, hasParts: boolean) => void;
 }
 
 /** What a model step records beside its response or its error. */
@@ -136,7 +136,7 @@ export async function modelStep(
   const response = responseOf(outcome.value);
   headers ??= outcome.notes.headerNames && missingHeaders(agent, outcome.notes.headerNames);
   if (headers && isOrdered) response.response = { ...response.response, headers };
-  if (output !== 'none') turn.onEmitted(response, output === 'parts');
+  if (output !== 'none') turn.output.emitted(response, output === 'parts');
   const { modelCalls } = run;
   const violation = violationOf(response, call);
   // `streamText` only reports this error, and resolves its result. A repair may still correct a call.

@@ -35,8 +35,8 @@ export interface DurableOptions {
   /** Set it to false for a server whose complete streams have no finish reason. Default: true. */
   readonly requiresFinishReason?: boolean | undefined;
   /**
-   * What the agent emits. Default: `text`, or `parts` for a chat route with that option; `none` inside a tool and inside
-   * `uiStreamHandler`.
+   * What the agent emits. Default: `text`, or `parts` for a chat route with that option; `none` inside a tool.
+   * Inside `uiStreamHandler`, an agent never emits anything itself.
    */
   readonly output?: Output | undefined;
   /** Who may approve tool calls, also those of agents inside tools. Default: as for `ask`, which includes the requester. */

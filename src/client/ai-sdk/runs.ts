@@ -34,6 +34,8 @@ export class AgentRun {
   contexts: Contexts = {};
   modelCalls = 0;
   isStreamed = false;
+  /** Whether its stream ends in a tap. Set at its first streamed call. */
+  hasTap: boolean | undefined;
   /** Its current turn, if a tap emits the responses. */
   tapped: TappedTurn | undefined;
   private readonly runs: Runs;

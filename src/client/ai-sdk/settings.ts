@@ -103,7 +103,7 @@ function adapted(agent: Agent, settings: Settings, output: AgentOutput): Setting
     onStart = settings.experimental_onStart,
   } = settings;
   const turns = new Turns(agent, settings, output);
-  const prepareStep: Settings['prepareStep'] = (step) => turns.prepare(step, output.hasTransform);
+  const prepareStep: Settings['prepareStep'] = (step) => turns.prepare(step, false);
   return {
     ...settings,
     ...(tools && {

@@ -56,9 +56,9 @@ export class Turns {
   /**
    * The setting `prepareStep`. The model is wrapped last, because the program's function may replace it.
    *
-   * @param hasTap whether the run's stream ends in a tap
+   * @param isOfAgent whether a `ToolLoopAgent` makes the run, whose stream always ends in a tap
    */
-  async prepare(step: Step, hasTap: boolean): Promise<PrepareStepResult<ToolSet>> {
+  async prepare(step: Step, isOfAgent: boolean): Promise<PrepareStepResult<ToolSet>> {
     const { settings } = this;
     const run = this.runs.get(step.steps) ?? this.start(step);
     const { activeTools, toolChoice, ...given } = (await settings.prepareStep?.(step)) ?? {};
@@ -78,10 +78,9 @@ export class Turns {
       maxRetries: this.maxRetries.get(step.initialMessages) ?? settings.maxRetries ?? MAX_RETRIES,
       include: settings.include ?? settings.experimental_include ?? {},
       prepared: settings.prepareStep && prepared,
-      hasTap,
-      onEmitted: (response, hasParts) => this.output.emitted(response, hasParts),
+      output: this.output,
+      isOfAgent,
     };
-    this.output.latestTurn = turn;
     const middleware = recordingMiddleware(turn, settings);
     return {
       ...given,

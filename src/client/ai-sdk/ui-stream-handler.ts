@@ -73,10 +73,8 @@ async function chunksOf(job: Job, given: UiStream): Promise<ReadableStream<Chunk
 
 /** The AI SDK replaces an error by a text, but only the error tells whether the task waits, fails or is tried again. */
 function failureOf(job: Job, errorText: string): unknown {
-  const { root } = job.currentRun;
+  const { root, recentError } = job.currentRun;
   if (job.continuesLater) return job.currentRun.suspensionError ?? new TaskSuspended();
   void job.relay(root, { type: 'error', errorText });
-  return (
-    root.streamFailure?.error ?? root.blame.lastError ?? new Error(`the stream has an error: ${errorText}`)
-  );
+  return root.streamFailure?.error ?? recentError ?? new Error(`the stream has an error: ${errorText}`);
 }

@@ -1,6 +1,7 @@
 /** Starts, continues, resumes and stops the turns of a route. */
 import { CHAT_ID_HEADER } from '../../core/chat-turn.ts';
 import { systemClock } from '../../std/system.ts';
+import { withTimeout } from '../../std/timeout.ts';
 import type { Hub } from '../hub.ts';
 import type { TaskInput } from '../messages.ts';
 import { upload } from '../transfers/upload.ts';
@@ -18,7 +19,7 @@ import type { Reading } from './relay.ts';
 import type { Reply } from './reply.ts';
 import { FAILED } from './reply.ts';
 import type { Continuation, NewTurn } from './request.ts';
-import { ChatTasks, hasCode } from './tasks.ts';
+import { ARRIVAL_HEADER, ChatTasks, hasCode } from './tasks.ts';
 import { TextReply } from './text-reply.ts';
 import type { Turn } from './turn.ts';
 import { encodeTurn } from './turn.ts';
@@ -31,6 +32,8 @@ export interface Answer {
 
 /** Has a hash of the id of the message that a turn answers. */
 const MESSAGE_HEADER = 'agenthub-chat-message';
+/** A full mailbox delays a note. */
+const NOTE_TIMEOUT_MS = 1_000;
 
 /** The chats of one route. */
 export class Chats {
@@ -50,7 +53,7 @@ export class Chats {
   async start(post: NewTurn, arrivedAtMs: number, from: ReplyOptions = {}): Promise<Answer> {
     const { turn, conversation } = post;
     const { parts, payload = parts ? undefined : (): string => turn.text } = this.options;
-    const fields = await this.fieldsOf(post);
+    const fields = await this.fieldsOf(post, arrivedAtMs);
     const content = payload && { payload: await payload(turn) };
     const hasStop = (): Promise<boolean> =>
       this.notes.hasStop({ user: turn.user, conversation }, arrivedAtMs, systemClock.now());
@@ -100,17 +103,21 @@ export class Chats {
 
   /** Cancels the unfinished turns, and those whose requests have arrived but are not published yet. */
   async stop(owner: Owner, arrivedAtMs: number): Promise<void> {
-    // A full mailbox may delay the note.
     await this.tasks.stop(owner.conversation);
-    await this.notes.addStop(owner, arrivedAtMs).catch(this.log);
-    await this.tasks.stop(owner.conversation);
+    await withTimeout(systemClock, NOTE_TIMEOUT_MS, this.notes.addStop(owner, arrivedAtMs).catch(this.log));
+    // A turn may have been published before the note.
+    await this.tasks.stopEarlier(owner.conversation, arrivedAtMs);
   }
 
-  private async fieldsOf({ turn, replaces }: NewTurn): Promise<TaskInput> {
+  private async fieldsOf({ turn, replaces }: NewTurn, arrivedAtMs: number): Promise<TaskInput> {
     const { fields: given = {}, ifBusy = 'interrupt' } = this.options;
     const fields = typeof given === 'function' ? await given(turn) : given;
     checkFields(fields);
-    const headers = { ...headersOf(turn.user, fields.headers), ...this.ownHeaders(turn) };
+    const headers = {
+      ...headersOf(turn.user, fields.headers),
+      ...this.ownHeaders(turn),
+      [ARRIVAL_HEADER]: String(arrivedAtMs),
+    };
     return { requester: '', ...fields, headers, ifBusy: replaces ? 'interrupt' : ifBusy };
   }
 

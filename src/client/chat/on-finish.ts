@@ -14,6 +14,7 @@ import { Upload } from '../transfers/upload.ts';
 import { Content } from '../values/content.ts';
 import { outputOf } from '../values/payload.ts';
 import { runHandler } from '../workers/generator-handler.ts';
+import { SKIPS_SCHEMAS } from '../workers/typed-handler.ts';
 import type { Handler } from '../workers/worker.ts';
 import { ChatNotes, headersOf } from './notes.ts';
 import type { UiMessage } from './parts/message.ts';
@@ -90,12 +91,14 @@ export function withOnFinish<Ui = UiMessage>(
     return result;
   }
 
-  return (task, context) => {
-    const { parent, headers, id } = task;
-    if (parent && CLEANUP_HEADER in headers)
-      return context.step(FINISH_STEP, (step) => finishPartial(task, parent.id, step));
-    return TURN_ID.test(id) ? answer(task, context) : handler(task, context);
+  const isCleanup = ({ parent, headers }: ReceivedTask): boolean =>
+    parent !== undefined && CLEANUP_HEADER in headers;
+  const wrapped: Handler = (task, context) => {
+    if (isCleanup(task))
+      return context.step(FINISH_STEP, (step) => finishPartial(task, task.parent!.id, step));
+    return TURN_ID.test(task.id) ? answer(task, context) : handler(task, context);
   };
+  return Object.assign(wrapped, { [SKIPS_SCHEMAS]: isCleanup });
 }
 
 /** Reads a turn up to its end, or up to the success of a step. */

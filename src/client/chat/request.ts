@@ -120,7 +120,7 @@ export function parsePost(
 
 /** An app that stores its chats sends only the newest message, and for a regeneration maybe none. */
 function splitBody(given: Fields, mayBeEmpty: boolean): { messages: UiMessage[]; body: Fields } {
-  const name = given['messages'] == null && isObject(given['message']) ? 'message' : 'messages';
+  const name = !Array.isArray(given['messages']) && isObject(given['message']) ? 'message' : 'messages';
   const list = name === 'message' ? [given[name]] : (given[name] ?? []);
   if (!Array.isArray(list) || (list.length === 0 && !mayBeEmpty))
     throw new Refusal(400, '"messages" must be a list with at least one message.');

@@ -10,6 +10,9 @@ import { decisionIn, recordedName } from './decision.ts';
 import type { NewTurn } from './request.ts';
 import { isTurnOf } from './request.ts';
 
+/** Has the Unix milliseconds at which the request of a turn has arrived. */
+export const ARRIVAL_HEADER = 'agenthub-chat-arrival';
+
 /** The latest turn of a chat. */
 export interface LatestTurn {
   readonly taskId: string;
@@ -82,6 +85,14 @@ export class ChatTasks {
   /** Cancels the unfinished turns. The newest comes first, or it would start when the one before it ends. */
   async stop(conversation: string): Promise<void> {
     for (const { id } of await this.unfinished(conversation)) await this.cancel(id);
+  }
+
+  /** Cancels the unfinished turns whose requests have arrived before this time. */
+  async stopEarlier(conversation: string, atMs: number): Promise<void> {
+    for (const { id } of await this.unfinished(conversation)) {
+      const found = await this.hub.getTask({ mailbox: this.mailbox, id, includeTask: true });
+      if (Number(found?.task?.headers[ARRIVAL_HEADER]) < atMs) await this.cancel(id);
+    }
   }
 
   /** Cancels one turn. */

@@ -85,11 +85,6 @@ export class Blame {
   /** Set from the first outage on. */
   private later: LaterCall[] | undefined;
 
-  /** The error of the last outcome, if that was a failure. */
-  get lastError(): unknown {
-    return this.latest?.error;
-  }
-
   called(method: Method, name: string, isAlone: boolean): void {
     const kind = kindOf(method);
     this.last[kind] = ++this.count;

@@ -216,6 +216,10 @@ export class OrderedRun extends Run {
     if (scope.muting && endsMuting(scope.muting, scope.scheduler!.order.handed, recordedAt))
       scope.muting = undefined;
     if (outcome?.kind !== 'failure' && outcome?.kind !== 'cancelled') return scope.blame.handed();
+    if (this.flushOutput && scope === this.root) {
+      this.recentError = outcome.error;
+      this.deps.clock.soon(() => (this.recentError = undefined));
+    }
     const next = isConcurrent ? undefined : this.journal.successorOf(id);
     if (next !== undefined) scope.branch = { after: call, next, batch: scope.scheduler!.batches.number };
     const isIntended = outcome.kind === 'cancelled' && !outcome.timedOut;

@@ -49,6 +49,8 @@ export abstract class Run {
   readonly root: Scope;
   /** Set by an adapter whose chunks reach it later than the code writes them. Resolves when they have been emitted. */
   flushOutput: (() => Promise<void>) | undefined;
+  /** With {@link flushOutput}: the recorded error that the handler has got in this turn of the event loop. */
+  recentError: unknown;
   /** Why nothing more can be written. */
   protected stopped: Thrown | undefined;
   protected fatal: Thrown | undefined;

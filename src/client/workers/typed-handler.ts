@@ -11,10 +11,15 @@ import { describeIssues } from '../values/schema-issues.ts';
 import { Upload } from '../transfers/upload.ts';
 import type { Handler, WorkOptions } from './worker.ts';
 
+/** A property of a handler: a function that tells whether a task is one of the SDK's own, to which no schema applies. */
+export const SKIPS_SCHEMAS = Symbol.for('agenthub.skipsSchemas');
+
 /** Wraps a handler in the validation of its input and output. Returns the handler itself if no schema validates. */
 export function withValidation(handler: Handler, { input, output }: WorkOptions): Handler {
   const parsing = isStandardSchema(input) ? withInput(handler, input) : handler;
-  return isStandardSchema(output) ? withOutput(parsing, output) : parsing;
+  const checked = isStandardSchema(output) ? withOutput(parsing, output) : parsing;
+  const isOwn = Reflect.get(handler, SKIPS_SCHEMAS) as ((task: ReceivedTask) => boolean) | undefined;
+  return isOwn ? (task, context) => (isOwn(task) ? handler : checked)(task, context) : checked;
 }
 
 /** A {@link Handler} whose types follow from the types of the options `input` and `output`. */

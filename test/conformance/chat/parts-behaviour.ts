@@ -90,7 +90,8 @@ export function partsBehaviour(setup: () => { hub: Hub; backEnd: BackEnd }): voi
       turns.push(uiMessages);
       await emitAll(context, { type: 'start', messageId }, STEP);
       const last = uiMessages.at(-1)!;
-      if (last.role === 'assistant') return last.parts.flatMap((part) => part.output ?? []).join(' ');
+      if (last.role === 'assistant')
+        return last.parts.flatMap((part) => (part.output as string) ?? []).join(' ');
       await emitAll(
         context,
         call('s', 'server'),
@@ -139,12 +140,12 @@ export function partsBehaviour(setup: () => { hub: Hub; backEnd: BackEnd }): voi
     expect((await reloaded(page)).lastMessage).toEqual(expected);
   });
 
-  test('without the option, the page gets only text, and a task has no further headers', async () => {
+  test('without the option, the page gets only text, and a task does not ask for parts', async () => {
     options = {};
     await hub.work(mailbox, (task, context) =>
       emitAll(context, STEP, { type: 'data-secret', data: 1 }, Object.keys(task.headers).sort().join()),
     );
-    expect(shown(await ask())).toEqual(['agenthub-chat-user,user']);
+    expect(shown(await ask())).toEqual(['agenthub-chat-arrival,agenthub-chat-user,user']);
   });
 
   test('a turn has the attachments, the further fields, and fields of its own', async () => {
@@ -360,15 +361,28 @@ export function partsBehaviour(setup: () => { hub: Hub; backEnd: BackEnd }): voi
     await hub.work(
       `${mailbox}-look-up`,
       async () => {
-        if (second !== undefined) return;
+        if (second !== undefined) return undefined;
         second = stop().then(() => post({ message: message([text('Second')], 'user', 'm2') }));
-        await second;
+        return second.then(() => {});
       },
       { concurrency: 2 },
     );
     await ask();
     await hub.work(mailbox, (task) => `Got ${task.text()}`);
     expect(await (await second).text()).toContain('Got Second');
+  });
+
+  test('a message that follows a stop at once is not stopped', async () => {
+    const send = (id: string) => post({ message: message([text(id)], 'user', id) });
+    for (const round of [1, 2, 3]) {
+      const stopped = await send(`first-${round}`);
+      const stopping = stop();
+      await stopped.text();
+      const next = await send(`next-${round}`);
+      await stopping;
+      await next.body!.cancel();
+      expect(await Array.fromAsync(hub.listTasks({ mailbox, states: ['queued'] }))).toHaveLength(1);
+    }
   });
 
   test('with queue, a message waits behind the unfinished turn, but a regeneration does not', async () => {

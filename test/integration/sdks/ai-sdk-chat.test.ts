@@ -1,5 +1,6 @@
 /** A page ends with the same messages with and without AgentHub, wherever its turn is interrupted. */
 import { randomUUID } from 'node:crypto';
+import { setTimeout as pause } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import {
   convertToModelMessages,
@@ -14,6 +15,7 @@ import {
   streamText,
   ToolLoopAgent,
 } from 'ai';
+import { z } from 'zod';
 import { durable, toolStep, uiStreamHandler } from '../../../src/client/ai-sdk/index.ts';
 import { chatHandler, readTurn, withOnFinish } from '../../../src/client/chat/index.ts';
 import type { Hub } from '../../../src/client/index.ts';
@@ -173,9 +175,9 @@ describe.each(Object.entries(APPS))('%s', (_name, app) => {
 });
 
 /** Serves a mailbox, and returns its route. */
-async function serve(handler, options = { parts: true }) {
+async function serve(handler, options = { parts: true }, workOptions = {}) {
   const to = `type:${randomUUID()}`;
-  await hub.work(to, handler);
+  await hub.work(to, handler, workOptions);
   const route = chatHandler(hub, { to, user: () => 'ann', fields: { maxAttempts: 3 }, ...options });
   return Object.assign(route, { to, page: () => new Page((url, init) => route(new Request(url, init))) });
 }
@@ -282,6 +284,41 @@ describe('a handler that returns its text', () => {
     },
   );
 
+  test.each([
+    [
+      'copies each part',
+      () => () => new TransformStream({ transform: (part, out) => out.enqueue(structuredClone(part)) }),
+      'Hi ',
+    ],
+    [
+      'gives another text in each run',
+      (attempt) => () =>
+        new TransformStream({
+          transform: (part, out) =>
+            out.enqueue(
+              part.type === 'text-delta' ? { ...part, text: 'x'.repeat(attempt).padEnd(3 * attempt) } : part,
+            ),
+        }),
+      'x  ',
+    ],
+  ])('keeps its text before a question with a transform that %s', async (_, transformFor, expected) => {
+    const to = `type:${randomUUID()}`;
+    let runs = 0;
+    await hub.work(to, async (_task, context) => {
+      await streamText(
+        durable(context, {
+          model: scripted(say('Hi ')),
+          prompt: 'Hi',
+          experimental_transform: transformFor(++runs),
+        }),
+      ).text;
+      await context.ask('Go on?');
+    });
+    const stream = hub.stream({ to });
+    for await (const { kind } of stream) if (kind === 'question') await hub.answer(stream, true);
+    expect([stream.text, runs]).toEqual([expected, 2]);
+  });
+
   test('fails with advice if its only answer is a call that a route without parts would hide', async () => {
     const settings = { model: scripted(use('locate')), prompt: 'Hi', tools: { locate: { inputSchema } } };
     const route = await serve((_task, context) => streamText(durable(context, settings)).text, {
@@ -371,16 +408,51 @@ describe('uiStreamHandler', () => {
     expect([page.error?.message, runs]).toEqual([errorText, attempts]);
   });
 
+  test('shows once what the handler writes while an unrelated step runs', async () => {
+    const route = await serve(
+      writing(async (writer, { step, attempt }) => {
+        const titled = step('title', () => pause(100));
+        await pause(30);
+        writer.write({ type: 'data-note', data: 'Welcome' });
+        await titled;
+        if (attempt === 1) throw new Error('lost');
+      }),
+    );
+    const page = route.page();
+    await page.sendMessage({ text: 'Hi' });
+    expect(page.lastMessage!.parts).toEqual([{ type: 'data-note', data: 'Welcome' }]);
+  });
+
+  test('tells a hidden stream from the shown one, also behind a slow transform', async () => {
+    const slow = () =>
+      new TransformStream({ transform: (chunk, out) => pause(3).then(() => out.enqueue(chunk)) });
+    const experimental_transform = smoothStream({ delayInMs: 2 });
+    const route = await serve(
+      uiStreamHandler((_task, context) => {
+        const hidden = {
+          model: scripted(say('title '.repeat(20))),
+          prompt: 'Title?',
+          experimental_transform,
+        };
+        void streamText(durable(context, hidden, { key: 'title' })).consumeStream();
+        return streamText(durable(context, { ...support(), prompt: 'Hi' }))
+          .toUIMessageStream()
+          .pipeThrough(slow());
+      }),
+    );
+    const { messages } = await chat(route);
+    expect(messages[1].parts.map((part) => part.text ?? part.state ?? '|').join()).toBe(
+      '|,Hm,The code is 47. ,output-available,output-available,|,Sent 1.',
+    );
+  });
+
   test('warns if the stream breaks while a step may write to it', async () => {
     const route = await serve(
       uiStreamHandler(
         (_task, { step }) =>
           new ReadableStream({
             async start(out) {
-              await step(
-                'work',
-                () => (out.error(new Error('broken')), new Promise((end) => setTimeout(end, 50))),
-              );
+              await step('work', () => (out.error(new Error('broken')), pause(50)));
               out.close();
             },
           }),
@@ -408,7 +480,11 @@ describe('withOnFinish', () => {
       await context.step('model', () => context.emit('Half'));
       return end(route);
     };
-    const route = await serve(withOnFinish(hub, handler, (turn) => void saved.push(turn)));
+    const route = await serve(
+      withOnFinish(hub, handler, (turn) => void saved.push(turn)),
+      undefined,
+      { input: z.object({ user: z.string() }) },
+    );
     const body = JSON.stringify({
       id: 'chat-1',
       message: { id: 'm', role: 'user', parts: [{ type: 'text', text: 'Hi' }] },

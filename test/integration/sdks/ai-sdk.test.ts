@@ -2,7 +2,7 @@
 import { randomUUID } from 'node:crypto';
 import { afterAll, beforeAll, describe, expect, jest, test } from '@jest/globals';
 import { ResponseBuilder } from '../../../src/client/ai-sdk/response.ts';
-import { generateText, isStepCount, Output, streamText, ToolLoopAgent } from 'ai';
+import { generateText, isStepCount, Output, streamText } from 'ai';
 import { z } from 'zod';
 import { approvals, durable, toolStep } from '../../../src/client/ai-sdk/index.ts';
 import type { Hub } from '../../../src/client/index.ts';

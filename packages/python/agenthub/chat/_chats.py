@@ -1,5 +1,6 @@
 """Starts, continues, resumes and stops the turns of a route."""
 
+import asyncio
 import inspect
 from collections.abc import Callable
 from typing import Any, NamedTuple
@@ -21,12 +22,14 @@ from agenthub.chat._parts.parts_reply import PartsReply
 from agenthub.chat._relay import Reading
 from agenthub.chat._reply import FAILED, Reply
 from agenthub.chat._request import Continuation, NewTurn, id_of
-from agenthub.chat._tasks import ChatTasks
+from agenthub.chat._tasks import ARRIVAL_HEADER, ChatTasks
 from agenthub.chat._text_reply import TextReply
 from agenthub.chat._turn import Turn, encode_turn
 
 # Has a hash of the id of the message that a turn answers.
 MESSAGE_HEADER = "agenthub-chat-message"
+# A full mailbox delays a note.
+NOTE_TIMEOUT_S = 1
 
 
 class Answer(NamedTuple):
@@ -50,7 +53,7 @@ class Chats:
     ) -> Answer:
         """Publishes a turn, whose request has arrived at that time."""
         turn, options = post.turn, self._options
-        fields = await self._fields_of(post)
+        fields = await self._fields_of(post, arrived_at_ms)
         payload = await resolved(options.payload(turn)) if options.payload else turn.text
 
         async def has_stop(log: Callable[[Exception], None]) -> bool:
@@ -102,15 +105,15 @@ class Chats:
 
     async def stop(self, owner: Owner, arrived_at_ms: int) -> None:
         """Cancels the unfinished turns, and those whose requests have arrived but are not published yet."""
-        # A full mailbox may delay the note.
         await self.tasks.stop(owner.conversation)
         try:
-            await self._notes.add_stop(owner, arrived_at_ms)
-        except HubError as error:
+            await asyncio.wait_for(self._notes.add_stop(owner, arrived_at_ms), NOTE_TIMEOUT_S)
+        except (HubError, asyncio.TimeoutError) as error:
             self._log(error)
-        await self.tasks.stop(owner.conversation)
+        # A turn may have been published before the note.
+        await self.tasks.stop_earlier(owner.conversation, arrived_at_ms)
 
-    async def _fields_of(self, post: NewTurn) -> TaskFields:
+    async def _fields_of(self, post: NewTurn, arrived_at_ms: int) -> TaskFields:
         given = self._options.fields
         fields: TaskFields = await resolved(given(post.turn)) if callable(given) else given
         try:
@@ -118,6 +121,7 @@ class Chats:
         except InvalidArgument as error:
             raise HubError(str(error), StatusCode.INVALID_ARGUMENT) from None
         headers = headers_of(post.turn.user, fields.get("headers")) | self._own_headers(post.turn)
+        headers[ARRIVAL_HEADER] = str(arrived_at_ms)
         return {**fields, "headers": headers, "if_busy": "interrupt" if post.replaces else self._options.if_busy}
 
     def _own_headers(self, turn: Turn) -> dict[str, str]:

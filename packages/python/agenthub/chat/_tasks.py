@@ -16,6 +16,8 @@ from agenthub._tasks.fields import TaskFields
 from agenthub.chat._decision import Decision, decision_in, recorded_name
 from agenthub.chat._request import NewTurn, is_turn_of
 
+# Has the Unix milliseconds at which the request of a turn has arrived.
+ARRIVAL_HEADER = "agenthub-chat-arrival"
 UNFINISHED: tuple[ListedState, ...] = ("queued", "delayed", "running", "suspended")
 # Without a broker, a publish would wait forever.
 PUBLISH_TIMEOUT_S = 30
@@ -82,6 +84,14 @@ class ChatTasks:
         """Cancels the unfinished turns. The newest comes first, or it would start when the one before it ends."""
         for task in await self._unfinished(conversation):
             await self.cancel(task.id)
+
+    async def stop_earlier(self, conversation: str, at_ms: int) -> None:
+        """Cancels the unfinished turns whose requests have arrived before this time."""
+        for listed in await self._unfinished(conversation):
+            found = await self._hub.get_task(self._mailbox, listed.id, include_task=True)
+            arrival = found.task.headers.get(ARRIVAL_HEADER) if found and found.task else None
+            if arrival and float(arrival) < at_ms:
+                await self.cancel(listed.id)
 
     async def cancel(self, id: str) -> None:
         """Cancels one turn."""

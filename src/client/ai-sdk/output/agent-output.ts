@@ -3,24 +3,29 @@ import type { StepResult, StreamTextOnChunkCallback, StreamTextTransform, ToolSe
 import { TURN_ID } from '../../../core/chat-turn.ts';
 import { piecesOf } from '../../chat/parts/output.ts';
 import { PermanentError } from '../../failures.ts';
-import type { Turn } from '../model-step.ts';
 import type { ModelResponse } from '../response.ts';
 import { textOf } from '../response.ts';
 import type { Agent } from '../steps.ts';
 import { warn } from '../steps.ts';
+import type { AgentPart } from './chunks.ts';
 import { isForBrowser, remainingChunksOf } from './chunks.ts';
 import { outputOf, relays } from './mode.ts';
-import { newTap } from './tapped-turn.ts';
+import type { TappedTurn } from './tapped-turn.ts';
+
+/** The AI SDK copies the fields of a model's `request` to the part `start-step`. */
+const TURN_FIELD = 'agenthubTurn';
 
 /** For one call of `durable`. A stream that may have transforms gets a tap at its end; other responses come from their steps. */
 export class AgentOutput {
-  /** Whether a stream has used {@link transform}. The program may have replaced that setting. */
-  hasTransform = false;
-  latestTurn: Turn | undefined;
   /** Those of the latest run. */
   tools: ToolSet = {};
   private readonly agent: Agent;
-  private hasText = false;
+  /** The taps of `streamText` that no run has claimed. The program may have replaced the setting of some streams. */
+  private unclaimedTaps = 0;
+  /** The turn whose error the AI SDK is deciding about. After a retry, new transforms continue that turn. */
+  private failedTurn: TappedTurn | undefined;
+  /** By the token in `start-step`. */
+  private readonly turns = new Map<string, TappedTurn>();
   /** The responses that their steps have emitted: their texts, and by their ids whether they have all parts. */
   private readonly texts = new Set<string>();
   private readonly hasParts = new Map<unknown, boolean>();
@@ -36,8 +41,10 @@ export class AgentOutput {
 
   /** The last transform of `streamText`. */
   readonly transform: StreamTextTransform<ToolSet> = ({ tools }) => {
-    this.hasTransform = true;
-    const tap = newTap(tools, this.latestTurn?.tapped);
+    const { failedTurn } = this;
+    this.failedTurn = undefined;
+    this.unclaimedTaps++;
+    const tap = this.newTap(tools, failedTurn);
     return new TransformStream({
       async transform(part, controller) {
         await tap(part);
@@ -51,11 +58,28 @@ export class AgentOutput {
     readonly tools?: ToolSet;
     readonly onChunk?: StreamTextOnChunkCallback<ToolSet>;
   }): StreamTextOnChunkCallback<ToolSet> {
-    const tap = newTap(call.tools);
+    const tap = this.newTap(call.tools);
     return async (event) => {
       await tap(event.chunk);
       await call.onChunk?.(event);
     };
+  }
+
+  /** Call when a run of `streamText` starts. Returns whether its stream has a tap. */
+  claimTap(): boolean {
+    return this.unclaimedTaps > 0 && this.unclaimedTaps-- > 0;
+  }
+
+  /** Returns the fields for the `request` of a model's stream, from which the tap learns its turn. */
+  linkTo(turn: TappedTurn): object {
+    const token = String(this.turns.size);
+    this.turns.set(token, turn);
+    return { [TURN_FIELD]: token };
+  }
+
+  /** Call before the AI SDK gets the error of a model's stream. */
+  failed(turn: TappedTurn | undefined): void {
+    this.failedTurn = turn;
   }
 
   /** Call with a response that its step has emitted. */
@@ -80,13 +104,31 @@ export class AgentOutput {
         void job.relay(job.scope, value);
   }
 
+  /** Returns a function for the parts at the end of one stream. */
+  private newTap(tools: ToolSet | undefined, continued?: TappedTurn): (part: AgentPart) => Promise<void> {
+    let turn = continued;
+    let isFirst = true;
+    return async (part) => {
+      // The transforms after a retry belong to a run that has its tap.
+      if (isFirst && part.type !== 'start' && continued) this.claimTap();
+      isFirst = false;
+      if (part.type === 'start-step') {
+        const { request = {} }: { request?: object } = part;
+        // A transform may have replaced the request.
+        turn = this.turns.get(String(Reflect.get(request, TURN_FIELD) ?? this.turns.size - 1));
+        Reflect.deleteProperty(request, TURN_FIELD);
+      }
+      if (part.type !== 'start') await turn?.add(part, tools);
+    };
+  }
+
   /** A page that gets only text would show an empty answer, unless the handler gives another one. */
-  private checkBrowserCalls({ toolCalls, text }: StepResult<ToolSet>): void {
+  private checkBrowserCalls({ toolCalls }: StepResult<ToolSet>): void {
     const { job } = this.agent;
-    this.hasText ||= text !== '';
+    const { root, journal } = job.currentRun;
+    if (root.chunkCount + journal.eventCount > 0) return;
     const call = toolCalls.find((one) => isForBrowser(one, this.tools));
-    if (call === undefined || this.hasText || !TURN_ID.test(job.task!.id) || outputOf(this.agent) !== 'text')
-      return;
+    if (call === undefined || !TURN_ID.test(job.task!.id) || outputOf(this.agent) !== 'text') return;
     const error = new PermanentError(
       `the tool ${JSON.stringify(call.toolName)} has no execute; to run it in the browser, give the chat route the option parts`,
     );

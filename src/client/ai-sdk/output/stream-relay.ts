@@ -7,11 +7,14 @@ import type { Scope } from '../../steps/scope.ts';
 import { idOf } from '../../workers/subtask-ids.ts';
 import { warn } from '../steps.ts';
 import { ChunkWriter } from './chunk-writer.ts';
-import type { TappedTurn } from './tapped-turn.ts';
+import type { ChunkSource, Relay } from './mode.ts';
+import { RepeatedChunks } from './repeated-chunks.ts';
+
+const ID_SUFFIX = /~[0-9a-f]{32}$/;
 
 /** The chunks of an agent's stream that its tap has seen. */
 interface Announcement {
-  readonly turn: TappedTurn;
+  readonly turn: ChunkSource;
   readonly inBrowser: boolean;
 }
 
@@ -19,36 +22,45 @@ interface Announcement {
  * A stream does not tell who has written a chunk, but a later run lacks what a finished step has written. So a chunk that is
  * not from an agent belongs to the steps that are running, which repeat it.
  */
-export class StreamRelay {
+export class StreamRelay implements Relay {
   private readonly job: Job;
   private readonly writer = new ChunkWriter(true);
   private readonly announced = new Map<string, Announcement>();
+  private readonly heldSteps: Chunk[] = [];
+  private readonly repeated: RepeatedChunks;
   /** How often each chunk has arrived during a step. */
   private readonly counts = new WeakMap<Scope, Map<string, number>>();
 
   constructor(job: Job) {
     this.job = job;
+    this.repeated = new RepeatedChunks(job.currentRun.journal);
     // Web streams pass their chunks on in microtasks.
     job.currentRun.flushOutput = () => setImmediate();
   }
 
-  /** Call with a chunk of an agent before the handler's stream has it. */
-  announce(chunk: Chunk, turn: TappedTurn): void {
+  uniqueId(id: string, step: string): string {
+    return `${id}~${idOf([step])}`;
+  }
+
+  announce(chunk: Chunk, turn: ChunkSource): void {
     this.announced.set(keyOf(chunk), { turn, inBrowser: chunk['inBrowser'] === true });
   }
 
   /** Emits the next chunk of the handler's stream. It never waits, so that the running steps are those of the chunk. */
-  add(chunk: Chunk): void {
-    const { job } = this;
-    const { turn, inBrowser } = this.announced.get(keyOf(chunk)) ?? {};
-    if (turn && !turn.scope.hasEnded) return void turn.write(inBrowser ? { ...chunk, inBrowser } : chunk);
-    const { root } = job.currentRun;
-    const steps = innermostSteps(root);
-    if (steps.length === 0) for (const value of this.writer.valuesOf(chunk)) void job.relay(root, value);
-    // The chunk counts once, whichever of the steps finish.
-    const dedupeKeys = steps.map((scope) => this.dedupeKeyOf(scope, chunk));
-    for (const scope of steps)
-      for (const value of piecesOf({ ...chunk, dedupeKeys })) void job.relay(scope, value);
+  add(given: Chunk): void {
+    const { turn, inBrowser } = this.announced.get(keyOf(given)) ?? {};
+    const source = turn?.scope.hasEnded === false ? turn : undefined;
+    // These chunks are all equal, so only the next one tells their agent.
+    if (source && given.type === 'start-step') return void this.heldSteps.push(given);
+    const chunk: { type: string; [field: string]: unknown } = {
+      ...given,
+      ...(source && inBrowser && { inBrowser }),
+    };
+    if (typeof chunk['id'] === 'string') chunk['id'] = chunk['id'].replace(ID_SUFFIX, '');
+    for (const one of [...(chunk.type === 'message-metadata' ? [] : this.heldSteps.splice(0)), chunk]) {
+      if (source) void source.write(one);
+      else this.addOwn(one);
+    }
   }
 
   /** Call if the stream has failed. The running steps still finish, and no later run repeats them. */
@@ -59,6 +71,19 @@ export class StreamRelay {
         job,
         "the handler's stream has failed while a step was running, so the answer lacks what that step has written since",
       );
+  }
+
+  private addOwn(chunk: Chunk): void {
+    const { job } = this;
+    const { root } = job.currentRun;
+    const steps = innermostSteps(root);
+    if (steps.length === 0)
+      for (const value of this.repeated.takeMissing(chunk).flatMap((one) => this.writer.valuesOf(one)))
+        void job.relay(root, value);
+    // The chunk counts once, whichever of the steps finish.
+    const dedupeKeys = steps.map((scope) => this.dedupeKeyOf(scope, chunk));
+    for (const scope of steps)
+      for (const value of piecesOf({ ...chunk, dedupeKeys })) void job.relay(scope, value);
   }
 
   private dedupeKeyOf(scope: Scope, chunk: Chunk): string {

@@ -13,27 +13,26 @@ import { DISCARDED_ID, Interruption } from '../placeholders.ts';
 import { ChunkWriter } from './chunk-writer.ts';
 import type { AgentPart } from './chunks.ts';
 import { chunkOf } from './chunks.ts';
+import type { ChunkSource } from './mode.ts';
 import { relays } from './mode.ts';
-
-/** The AI SDK copies the fields of a model's `request` to the part `start-step`, which tells a tap its turn. */
-export const TURN = Symbol.for('agenthub.tappedTurn');
 
 /** The chunks that are no part of the model's response. Their number or their content may differ between runs. */
 const OTHER_CHUNK = /^(start$|finish|abort|message-metadata|tool-(output|approval))/;
 
 /** A turn of an agent's loop whose output comes from a tap. */
-export class TappedTurn {
-  /** Where the agent runs. */
+export class TappedTurn implements ChunkSource {
   readonly scope: Scope;
   /** Whether an earlier run has finished the model's step. */
   isRecorded = false;
   private readonly job: Job;
-  private readonly step: string;
+  readonly step: string;
   private readonly output: Output;
   private readonly hasText: boolean;
   private readonly writer: ChunkWriter;
   /** What readers have of the response. A transform may lag behind a suspension, so the SDK's muting is not exact. */
-  private keptChars = 0;
+  private keptText = '';
+  /** Whether a transform has given another text in an earlier run. Readers keep that text. */
+  private hasOtherText = false;
   private readonly keptChunks: string[] = [];
   private readonly seenCalls = new Set<string>();
   private readonly waiters = new Map<string, AbortController>();
@@ -49,7 +48,7 @@ export class TappedTurn {
     this.writer = new ChunkWriter(output === 'parts' || relays.has(job));
     const { journal } = job.currentRun;
     for (const { value } of journal.steps.has(step) ? journal.keptOutputOf(step) : []) {
-      if (value.case === 'text') this.keptChars += value.value.length;
+      if (value.case === 'text') this.keptText += value.value;
       else if (value.case === 'json') this.keptChunks.push(value.value);
     }
   }
@@ -74,7 +73,7 @@ export class TappedTurn {
     const emitted = OTHER_CHUNK.test(chunk.type)
       ? values.map((value) => job.relay(scope, value))
       : values
-          .flatMap((one) => this.missing(one))
+          .flatMap((one) => this.takeMissing(one))
           .map((value) => job.relay(scope, value, { step, repeated: isRecorded }));
     // A refusal fails the task, and must not replace the error of the stream.
     return Promise.allSettled(emitted);
@@ -90,31 +89,16 @@ export class TappedTurn {
     }
   }
 
-  private missing(value: string | Chunk): (string | Chunk)[] {
+  /** Returns what readers lack of a value. */
+  private takeMissing(value: string | Chunk): (string | Chunk)[] {
     if (typeof value === 'string') {
-      const rest = value.slice(this.keptChars);
-      this.keptChars -= value.length - rest.length;
-      return rest === '' ? [] : [rest];
+      const { keptText } = this;
+      this.hasOtherText ||= !keptText.startsWith(value) && !value.startsWith(keptText);
+      this.keptText = keptText.slice(value.length);
+      return this.hasOtherText || value.length <= keptText.length ? [] : [value.slice(keptText.length)];
     }
     const index = this.keptChunks.length > 0 ? this.keptChunks.indexOf(JSON.stringify(value)) : -1;
     if (index >= 0) this.keptChunks.splice(index, 1);
     return index >= 0 ? [] : [value];
   }
-}
-
-/**
- * Returns a function for the parts at the end of one stream.
- *
- * @param latest for a stream that continues after a retry, without a new `start-step`
- */
-export function newTap(tools: ToolSet | undefined, latest?: TappedTurn): (part: AgentPart) => Promise<void> {
-  let turn = latest;
-  return async (part) => {
-    if (part.type === 'start') turn = undefined;
-    if (part.type === 'start-step') {
-      turn = Reflect.get(part.request, TURN) as TappedTurn | undefined;
-      Reflect.deleteProperty(part.request, TURN);
-    }
-    await turn?.add(part, tools);
-  };
 }
