@@ -11,3 +11,6 @@ export const CHAT_USER_HEADER = 'agenthub-chat-user';
 
 /** Has the chat's id, on the turns of a route with the option `parts`. */
 export const CHAT_ID_HEADER = 'agenthub-chat-id';
+
+/** Has the id of the turn that was unfinished when a route with the option `parts` published this one. */
+export const PREVIOUS_HEADER = 'agenthub-chat-previous';

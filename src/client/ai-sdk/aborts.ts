@@ -1,15 +1,20 @@
 /** Repeats the end of a run that the program has aborted. */
 import { sleep } from '../../std/clock.ts';
 import { systemClock } from '../../std/system.ts';
+import type { Job } from '../job.ts';
+import { relays } from './output/mode.ts';
 import type { AgentRun } from './runs.ts';
 import { warn } from './steps.ts';
 import { isObject } from './stored-values.ts';
 
 const MARGIN_MS = 1_000;
 
-/** Whether a timeout has aborted the signal, as opposed to a decision of the program. */
-export function hasTimedOut({ reason }: AbortSignal): boolean {
-  return isObject(reason) && reason['name'] === 'TimeoutError';
+/**
+ * Whether a timeout has aborted the signal, as opposed to a decision of the program. In `uiStreamHandler`, a timeout is such
+ * a decision, because the page gets its `abort` chunk.
+ */
+export function hasTimedOut(job: Job, { reason }: AbortSignal): boolean {
+  return !relays.has(job) && isObject(reason) && reason['name'] === 'TimeoutError';
 }
 
 /**

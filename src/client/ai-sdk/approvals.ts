@@ -103,7 +103,7 @@ async function showQuestion(
 ): Promise<void> {
   const { agent, tapped } = run;
   const { toolCallId, toolName, input } = call;
-  if (tapped) await tapped.whenSeen(toolCallId, TAP_SILENCE_MS);
+  if (tapped) await tapped.whenShown(toolCallId, TAP_SILENCE_MS);
   if (outputOf(agent) !== 'parts' && !(tapped && relays.has(agent.job))) return;
   const chunks = [
     ...(tapped ? [] : [{ type: 'tool-input-available', toolCallId, toolName, input }]),

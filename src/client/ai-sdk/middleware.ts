@@ -99,7 +99,9 @@ class StepStream {
     const signal = AbortSignal.any([signalOf(turn, call), this.cancellation.signal]);
     const record = recordOf(turn.run.agent.job, ...turn.run.nextModelStep);
     // The AI SDK ends the program's stream at once, and without an error.
-    const onAbort = AsyncLocalStorage.bind(() => hasTimedOut(signal) && turn.run.noteFailure(signal.reason));
+    const onAbort = AsyncLocalStorage.bind(
+      () => hasTimedOut(turn.run.agent.job, signal) && turn.run.noteFailure(signal.reason),
+    );
     signal.addEventListener('abort', onAbort);
     let outcome: ModelOutcome;
     try {

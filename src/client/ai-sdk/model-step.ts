@@ -99,7 +99,7 @@ export async function modelStep(
         request.hasOutput &&
         signal.aborted &&
         !step.signal.aborted &&
-        !hasTimedOut(signal);
+        !hasTimedOut(job, signal);
       if (!isPartial) throw error;
     });
     if (!response) return toStored(parts);

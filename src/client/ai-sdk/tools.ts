@@ -105,7 +105,7 @@ class ToolCall {
     const record = recordOf(run.agent.job, name, key);
     const inputHash = inputHashes.get(input as object);
     let outcome: Outcome<ToolNotes>;
-    if (run.tapped) await run.tapped.whenSeen(options.toolCallId, TAP_SILENCE_MS);
+    if (run.tapped) await run.tapped.whenShown(options.toolCallId, TAP_SILENCE_MS);
     try {
       outcome = await runStatefulStep(run, {
         name,
@@ -115,7 +115,7 @@ class ToolCall {
         notes: (thrown): ToolNotes => ({
           inputHash,
           ...(thrown ? { isOfAgent: standsFor.has(thrown.error as Error) } : this.notes),
-          ...(abortSignal?.aborted && !hasTimedOut(abortSignal) && { isAborted: true }),
+          ...(abortSignal?.aborted && !hasTimedOut(run.agent.job, abortSignal) && { isAborted: true }),
         }),
       });
       // Otherwise the loop would go on.

@@ -11,6 +11,8 @@ import type { Handler } from '../workers/worker.ts';
 import { relays } from './output/mode.ts';
 import { StreamRelay } from './output/stream-relay.ts';
 
+const ANSWER_CHUNK = /^(text-start|tool-input-|data-)/;
+
 /** A UI message stream, or the response that a route would send it in. */
 export type UiStream = Response | ReadableStream<UIMessageChunk>;
 
@@ -33,8 +35,10 @@ export function uiStreamHandler(
     relays.set(context, relay);
     const chunks = await chunksOf(context, await respond(task, context));
     let failure: Thrown | undefined;
+    let hasParts = false;
     // As without AgentHub, the stream goes on after an error. Steps that still run may write to it.
     const write = (chunk: Chunk): void => {
+      hasParts ||= ANSWER_CHUNK.test(chunk.type);
       if (chunk.type !== 'error') relay.add(chunk);
       else failure ??= { error: failureOf(context, String(chunk['errorText'])) };
     };
@@ -45,6 +49,8 @@ export function uiStreamHandler(
       throw error;
     }
     if (failure) throw failure.error;
+    // The app has hidden any failure of an agent, as it does for a fallback.
+    context.currentRun.root.hasAnswer = hasParts;
   };
 }
 

@@ -1,5 +1,5 @@
 /** Starts, continues, resumes and stops the turns of a route. */
-import { CHAT_ID_HEADER } from '../../core/chat-turn.ts';
+import { CHAT_ID_HEADER, PREVIOUS_HEADER } from '../../core/chat-turn.ts';
 import { systemClock } from '../../std/system.ts';
 import { withTimeout } from '../../std/timeout.ts';
 import type { Hub } from '../hub.ts';
@@ -109,11 +109,13 @@ export class Chats {
     await this.tasks.stopEarlier(owner.conversation, arrivedAtMs);
   }
 
-  private async fieldsOf({ turn, replaces }: NewTurn, arrivedAtMs: number): Promise<TaskInput> {
+  private async fieldsOf({ turn, replaces, conversation }: NewTurn, arrivedAtMs: number): Promise<TaskInput> {
     const { fields: given = {}, ifBusy = 'interrupt' } = this.options;
     const fields = typeof given === 'function' ? await given(turn) : given;
     checkFields(fields);
+    const previous = this.options.parts && (await this.tasks.lastUnfinished(conversation));
     const headers = {
+      ...(previous && { [PREVIOUS_HEADER]: previous.taskId }),
       ...headersOf(turn.user, fields.headers),
       ...this.ownHeaders(turn),
       [ARRIVAL_HEADER]: String(arrivedAtMs),

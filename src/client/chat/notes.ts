@@ -70,6 +70,16 @@ export class ChatNotes {
     return note?.value as UiMessage | undefined;
   }
 
+  /** Notes that the partial answer of a turn is saved. */
+  async addSaved(owner: Owner, taskId: string): Promise<void> {
+    await this.add(owner, savedIdOf(taskId), true);
+  }
+
+  /** Whether {@link addSaved} was called. */
+  async isSaved(taskId: string): Promise<boolean> {
+    return (await this.get(savedIdOf(taskId))) !== undefined;
+  }
+
   /** Returns whether the note is new. */
   private async add({ user, conversation }: Owner, id: string, value: unknown): Promise<boolean> {
     const { mailbox } = this;
@@ -105,6 +115,10 @@ export class ChatNotes {
 
 function stopIdOf({ conversation }: Owner, second: number, number: number): string {
   return `stop-${conversation}-${second}-${number}`;
+}
+
+function savedIdOf(taskId: string): string {
+  return `saved-${taskId}`;
 }
 
 function baseIdOf(taskId: string): string {

@@ -1,9 +1,9 @@
 /** Gives an app the finished message of each turn, whether or not a browser is connected. */
-import { CHAT_ID_HEADER, CHAT_USER_HEADER, TURN_ID } from '../../core/chat-turn.ts';
-import { systemRandom } from '../../std/system.ts';
+import { CHAT_ID_HEADER, CHAT_USER_HEADER, PREVIOUS_HEADER, TURN_ID } from '../../core/chat-turn.ts';
+import { systemClock, systemRandom } from '../../std/system.ts';
 import { checkHandler } from '../checks.ts';
 import type { StreamEvent } from '../events/stream-event.ts';
-import { PermanentError } from '../failures.ts';
+import { PermanentError, RetryLater } from '../failures.ts';
 import type { Hub } from '../hub.ts';
 import type { TaskContext } from '../job.ts';
 import { checkContext } from '../job.ts';
@@ -22,7 +22,7 @@ import type { TurnEnd } from './parts/parts-reply.ts';
 import { PartsReply } from './parts/parts-reply.ts';
 import { readReply } from './relay.ts';
 import { textOfResult } from './reply.ts';
-import { ChatTasks } from './tasks.ts';
+import { ARRIVAL_HEADER, ChatTasks } from './tasks.ts';
 
 /**
  * An ended turn.
@@ -41,6 +41,7 @@ export interface FinishedTurn<Ui = UiMessage> {
 
 /** Marks the cleanup that finishes a stopped or failed turn. */
 const CLEANUP_HEADER = 'agenthub-chat-cleanup';
+const [POLL_MS, MAX_WAIT_MS] = [50, 10_000];
 const FINISH_STEP = 'chat:finish';
 /** The output before this step is the whole answer. Each run has its own, because it may emit another answer. */
 const READ_STEP = 'chat:read';
@@ -61,20 +62,23 @@ export function withOnFinish<Ui = UiMessage>(
 
   async function report({ headers }: ReceivedTask, reply: PartsReply, step: RunningStep): Promise<void> {
     const [user, chatId] = [headers[CHAT_USER_HEADER]!, headers[CHAT_ID_HEADER]!];
-    const { message, end, finishReason } = reply;
-    await onFinish({ user, chatId, message: message as Ui, state: end!, finishReason }, step);
+    const { message, state, finishReason } = reply;
+    await onFinish({ user, chatId, message: message as Ui, state: state!, finishReason }, step);
   }
 
   async function finishPartial(task: ReceivedTask, turnId: string, step: RunningStep): Promise<void> {
     const reply = await read(hub, task.mailbox, turnId, step.signal, FINISH_STEP);
     // Without an end, the turn has called `onFinish` itself.
     if (reply.end !== undefined && reply.message.parts.length > 0) await report(task, reply, step);
+    const owner = { user: task.headers[CHAT_USER_HEADER]!, conversation: task.contextId };
+    await new ChatNotes(hub, task.mailbox).addSaved(owner, turnId);
   }
 
   async function answer(task: ReceivedTask, context: TaskContext): Promise<unknown> {
     const { [CHAT_USER_HEADER]: user, [CHAT_ID_HEADER]: chatId } = task.headers;
     if (user === undefined || chatId === undefined)
       throw new PermanentError('withOnFinish() needs a chat route with the option parts');
+    await waitForPrevious(hub, task);
     const headers = headersOf(user, { [CHAT_ID_HEADER]: chatId, [CLEANUP_HEADER]: '1' });
     await context.cleanup({ to: task.mailbox, headers }, { key: FINISH_STEP });
     const result = await runHandler(handler, task, context);
@@ -99,6 +103,17 @@ export function withOnFinish<Ui = UiMessage>(
     return TURN_ID.test(task.id) ? answer(task, context) : handler(task, context);
   };
   return Object.assign(wrapped, { [SKIPS_SCHEMAS]: isCleanup });
+}
+
+/** An interrupted turn is saved by its cleanup, which may need this worker's slot. @throws RetryLater */
+async function waitForPrevious(hub: Hub, { mailbox, headers }: ReceivedTask): Promise<void> {
+  const id = headers[PREVIOUS_HEADER];
+  if (id === undefined || systemClock.now() > Number(headers[ARRIVAL_HEADER]) + MAX_WAIT_MS) return;
+  const previous = await new ChatTasks(hub, mailbox).get(id);
+  // A turn without events has registered no cleanup, or has nothing to save.
+  if (previous?.state !== 'cancelled' || !previous.record?.eventCount) return;
+  if (!(await new ChatNotes(hub, mailbox).isSaved(id)))
+    throw new RetryLater(POLL_MS, 'the interrupted turn is not saved yet');
 }
 
 /** Reads a turn up to its end, or up to the success of a step. */

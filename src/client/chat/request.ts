@@ -24,6 +24,8 @@ export interface NewTurn {
   readonly conversation: string;
   /** Whether it is an edit or a regeneration, which never waits for the turn that it replaces. */
   readonly replaces: boolean;
+  /** Whether the page sends the same request for an edit or a regeneration, so that only an unfinished turn is a repeat. */
+  readonly isAmbiguous: boolean;
   readonly turn: Turn;
 }
 
@@ -108,19 +110,22 @@ export function parsePost(
   const replaced = messageId !== '' && named === undefined ? messageId : nonce;
   const taskIdOf = (version: string): string => `${conversation}-${idOf([last?.id ?? '', content, version])}`;
   const isEdit = messageId === last?.id;
+  const isAmbiguous = (given['trigger'] ?? given['messages'] ?? undefined) === undefined;
   return {
     kind: 'new',
     taskId: taskIdOf(isRegeneration ? replaced : ''),
-    unusedId: isEdit ? taskIdOf(nonce) : undefined,
+    unusedId: isEdit || isAmbiguous ? taskIdOf(nonce) : undefined,
     conversation,
     replaces: isEdit || isRegeneration,
+    isAmbiguous,
     turn: turnWith(messages),
   };
 }
 
 /** An app that stores its chats sends only the newest message, and for a regeneration maybe none. */
 function splitBody(given: Fields, mayBeEmpty: boolean): { messages: UiMessage[]; body: Fields } {
-  const name = !Array.isArray(given['messages']) && isObject(given['message']) ? 'message' : 'messages';
+  const name =
+    (given['messages'] ?? undefined) === undefined && isObject(given['message']) ? 'message' : 'messages';
   const list = name === 'message' ? [given[name]] : (given[name] ?? []);
   if (!Array.isArray(list) || (list.length === 0 && !mayBeEmpty))
     throw new Refusal(400, '"messages" must be a list with at least one message.');

@@ -34,7 +34,10 @@ export class ChatTasks {
   }
 
   /** Publishes a turn, and returns its id. A repeated one is dropped. */
-  async publish({ taskId, unusedId, conversation }: NewTurn, fields: TaskInput): Promise<string> {
+  async publish(
+    { taskId, unusedId, isAmbiguous, conversation }: NewTurn,
+    fields: TaskInput,
+  ): Promise<string> {
     const task = {
       ...fields,
       to: this.mailbox,
@@ -45,8 +48,8 @@ export class ChatTasks {
     const { duplicate } = await this.hub.publish({ ...task, id: taskId });
     if (unusedId === undefined || duplicate !== true) return taskId;
     // An edit is a repeated request only if no other turn has followed.
-    const latest = await this.latest(conversation);
-    if (latest === undefined || latest.taskId === taskId) return taskId;
+    const latest = await (isAmbiguous ? this.lastUnfinished(conversation) : this.latest(conversation));
+    if (latest ? latest.taskId === taskId : !isAmbiguous) return taskId;
     await this.hub.publish({ ...task, id: unusedId });
     return unusedId;
   }
@@ -56,9 +59,10 @@ export class ChatTasks {
     return (await this.lastUnfinished(conversation)) ?? this.lastEnded(conversation);
   }
 
-  /** The latest of the unfinished turns. */
+  /** The latest of the unfinished turns, unless later ones wait behind a question. */
   async lastUnfinished(conversation: string): Promise<LatestTurn | undefined> {
-    const [task] = await this.unfinished(conversation);
+    const turns = await this.unfinished(conversation);
+    const task = turns.find(({ question }) => question) ?? turns[0];
     return task && { taskId: task.id, hasEnded: false, question: task.question?.number };
   }
 

@@ -42,6 +42,8 @@ export class Scope {
   isLastTry = false;
   /** Set by an adapter whose framework may hide the error of a stream from the code. */
   streamFailure: { readonly error: unknown; readonly overridesResult: boolean } | undefined;
+  /** Set by an adapter if the code has given an answer other than its result. */
+  hasAnswer = false;
   /** The outage that has ended its code, if any. */
   outage: EscapedOutage | undefined;
   /** Whether the code has ended. Inner steps may still run. */
@@ -103,7 +105,7 @@ export class Scope {
 
   /** The error with which the code fails instead of returning this, because it would succeed without any answer. */
   failureBehind(returned: unknown): Scope['streamFailure'] {
-    const isEmpty = returned === undefined || returned === '';
+    const isEmpty = !this.hasAnswer && (returned === undefined || returned === '');
     return isEmpty || this.streamFailure?.overridesResult ? this.streamFailure : undefined;
   }
 

@@ -385,6 +385,33 @@ export function partsBehaviour(setup: () => { hub: Hub; backEnd: BackEnd }): voi
     }
   });
 
+  test('without a trigger, the newest message is a repeat only while its turn is unfinished', async () => {
+    const send = () => post({ message: message([text('Hi')]) });
+    const responses = [await send(), await send()];
+    const turns = await recordTurns();
+    await Promise.all(responses.map((response) => response.text()));
+    const first = turns.length;
+    await (await send()).text();
+    expect([first, turns.length]).toEqual([1, 2]);
+  });
+
+  test('the browser gets a call once if the worker defers it after showing it', async () => {
+    await hub.work(mailbox, (_task, context) =>
+      emitAll(context, STEP, call('b', 'locate'), call('b', 'locate', { inBrowser: true })),
+    );
+    let calls = 0;
+    const page = await ask({ onToolCall: () => void calls++ });
+    expect([calls, shown(page)]).toEqual([1, ['step-start', 'tool-locate input-available']]);
+  });
+
+  test('with queue, a resume shows the approval behind which a message waits', async () => {
+    options = { parts: true, ifBusy: 'queue' };
+    await hub.work(mailbox, (_task, { ask }) => ask(approval));
+    const page = await ask();
+    await (await post({ message: message([text('Next')], 'user', 'm2') })).body!.cancel();
+    expect(shown(await reloaded(page))).toEqual(['tool-refund approval-requested']);
+  });
+
   test('with queue, a message waits behind the unfinished turn, but a regeneration does not', async () => {
     options = { parts: true, ifBusy: 'queue' };
     const send = (id: string, fields = {}) =>

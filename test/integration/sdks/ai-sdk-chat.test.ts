@@ -446,6 +446,52 @@ describe('uiStreamHandler', () => {
     );
   });
 
+  test('succeeds if the app hides an error, and a fallback answers', async () => {
+    const down = {
+      ...scripted(),
+      doStream: () => Promise.reject(Object.assign(new Error('down'), { statusCode: 503 })),
+    };
+    let runs = 0;
+    const route = await serve(
+      writing(async (writer, context) => {
+        runs++;
+        const ask = (model) =>
+          streamText(
+            durable(context, { model, prompt: 'Hi', maxRetries: 0, onError() {} }),
+          ).toUIMessageStream();
+        const reader = ask(down).getReader();
+        while ((await reader.read()).value?.type !== 'error');
+        writer.merge(ask(scripted(say('Backup'))));
+      }),
+    );
+    expect([(await chat(route)).messages[1].parts.at(-1).text, runs]).toEqual(['Backup', 1]);
+  });
+
+  test("ends with the partial answer at the app's timeout", async () => {
+    const saved = [];
+    let calls = 0;
+    const doStream = () =>
+      Promise.resolve({
+        stream: new ReadableStream({
+          start: (out) => (
+            calls++,
+            say('Half done')
+              .slice(0, 2)
+              .forEach((part) => out.enqueue(part))
+          ),
+        }),
+      });
+    const handler = uiStreamHandler((_task, context) =>
+      streamText(
+        durable(context, { model: { ...scripted(), doStream }, prompt: 'Hi', timeout: 500 }),
+      ).toUIMessageStream(),
+    );
+    const page = (await serve(withOnFinish(hub, handler, (turn) => void saved.push(turn)))).page();
+    await page.sendMessage({ text: 'Hi' });
+    expect([page.error, calls]).toEqual([undefined, 1]);
+    expect(saved).toMatchObject([{ state: 'stopped', message: { parts: [{}, { text: 'Half ' }] } }]);
+  });
+
   test('warns if the stream breaks while a step may write to it', async () => {
     const route = await serve(
       uiStreamHandler(
@@ -518,6 +564,20 @@ describe('withOnFinish', () => {
     ).page();
     await page.sendMessage({ text: 'Hi' });
     expect([page.answer, texts]).toEqual([['Paid 1'], ['Paid 1', 'Paid 1']]);
+  });
+
+  test('gets an interrupted answer before the next turn starts, also on a worker with one slot', async () => {
+    const order = [];
+    async function handler(task, { emit, ask }) {
+      const { text } = await readTurn(task);
+      order.push(text);
+      await emit(`Re ${text}`);
+      if (text === 'A') await ask({ type: 'tool-approval', tool: 'refund', toolCallId: 'c' });
+    }
+    const onFinish = ({ message }) => pause(100).then(() => order.push(message.parts[0].text));
+    const page = (await serve(withOnFinish(hub, handler, onFinish), undefined, { concurrency: 1 })).page();
+    for (const text of ['A', 'B']) await page.sendMessage({ text });
+    expect(order).toEqual(['A', 'Re A', 'B', 'Re B']);
   });
 
   test('gets the answer of the last attempt', async () => {

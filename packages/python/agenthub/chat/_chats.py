@@ -12,7 +12,7 @@ from agenthub._base.errors import HubError
 from agenthub._hub import Hub
 from agenthub._payloads.upload import Upload
 from agenthub._tasks.fields import TaskFields
-from agenthub.chat._notes import CHAT_ID_HEADER, UNDELIVERED, ChatNotes, Owner, headers_of, now_ms
+from agenthub.chat._notes import CHAT_ID_HEADER, PREVIOUS_HEADER, UNDELIVERED, ChatNotes, Owner, headers_of, now_ms
 from agenthub.chat._options import ChatOptions, check_fields
 from agenthub.chat._parts.browser_results import with_browser_results
 from agenthub.chat._parts.continuation import last_turn_of, next_id_of, next_turn_of, successor_of
@@ -108,7 +108,7 @@ class Chats:
         await self.tasks.stop(owner.conversation)
         try:
             await asyncio.wait_for(self._notes.add_stop(owner, arrived_at_ms), NOTE_TIMEOUT_S)
-        except (HubError, asyncio.TimeoutError) as error:
+        except (TimeoutError, HubError) as error:
             self._log(error)
         # A turn may have been published before the note.
         await self.tasks.stop_earlier(owner.conversation, arrived_at_ms)
@@ -121,6 +121,8 @@ class Chats:
         except InvalidArgument as error:
             raise HubError(str(error), StatusCode.INVALID_ARGUMENT) from None
         headers = headers_of(post.turn.user, fields.get("headers")) | self._own_headers(post.turn)
+        if self._options.parts and (previous := await self.tasks.last_unfinished(post.conversation)):
+            headers[PREVIOUS_HEADER] = previous.task_id
         headers[ARRIVAL_HEADER] = str(arrived_at_ms)
         return {**fields, "headers": headers, "if_busy": "interrupt" if post.replaces else self._options.if_busy}
 

@@ -20,6 +20,8 @@ from agenthub.chat._tasks import publish_task
 CHAT_USER_HEADER = "agenthub-chat-user"
 # Has the chat's id, on the turns of a route with the option `parts`.
 CHAT_ID_HEADER = "agenthub-chat-id"
+# Has the id of the turn that was unfinished when a route with the option `parts` published this one.
+PREVIOUS_HEADER = "agenthub-chat-previous"
 
 # A task with these fields expires before any worker can get it.
 UNDELIVERED = TaskFields(delay_s=3600, ttl_s=60)
@@ -92,6 +94,14 @@ class ChatNotes:
             raise HubError(f"the history lacks the message that the task {task_id} continues", StatusCode.NOT_FOUND)
         return note.value if note else None
 
+    async def add_saved(self, owner: Owner, task_id: str) -> None:
+        """Notes that the partial answer of a turn is saved."""
+        await self._add(owner, saved_id_of(task_id), value=True)
+
+    async def is_saved(self, task_id: str) -> bool:
+        """Whether `add_saved` was called."""
+        return await self._get(saved_id_of(task_id)) is not None
+
     async def _add(self, owner: Owner, id: str, value: object) -> bool:
         """Returns whether the note is new."""
         fields = TaskFields(
@@ -113,6 +123,10 @@ class ChatNotes:
 
 def stop_id_of(owner: Owner, second: int, number: int) -> str:
     return f"stop-{owner.conversation}-{second}-{number}"
+
+
+def saved_id_of(task_id: str) -> str:
+    return f"saved-{task_id}"
 
 
 def base_id_of(task_id: str) -> str:

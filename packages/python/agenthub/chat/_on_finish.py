@@ -10,7 +10,7 @@ from typing import Any, cast, overload
 
 from agenthub._app.app import App, names_of_caller
 from agenthub._app.signatures import signature_of
-from agenthub._base.errors import PermanentError, StepMisuse
+from agenthub._base.errors import PermanentError, RetryLater, StepMisuse
 from agenthub._base.futures import HubFuture
 from agenthub._hub import Hub
 from agenthub._payloads.schemas import dump_output, model_of
@@ -21,16 +21,17 @@ from agenthub._workers.forwarding import encode_result, needs_upload
 from agenthub._workers.handling import Handler, input_parser
 from agenthub._workers.job import Job
 from agenthub._workers.sync_job import SyncJob
-from agenthub.chat._notes import CHAT_ID_HEADER, CHAT_USER_HEADER, ChatNotes, headers_of
+from agenthub.chat._notes import CHAT_ID_HEADER, CHAT_USER_HEADER, PREVIOUS_HEADER, ChatNotes, Owner, headers_of, now_ms
 from agenthub.chat._options import check_function, check_hub, hub_of
 from agenthub.chat._parts.parts_reply import PartsReply, TurnEnd
 from agenthub.chat._relay import read_reply
 from agenthub.chat._reply import text_of_payload
 from agenthub.chat._request import TURN_ID
-from agenthub.chat._tasks import ChatTasks
+from agenthub.chat._tasks import ARRIVAL_HEADER, ChatTasks
 
 # Marks the cleanup that finishes a stopped or failed turn.
 CLEANUP_HEADER = "agenthub-chat-cleanup"
+POLL_S, MAX_WAIT_MS = 0.05, 10_000
 FINISH_STEP = "chat:finish"
 # The output before this step is the whole answer. Each run has its own, because it may emit another answer.
 READ_STEP = "chat:read"
@@ -115,7 +116,10 @@ class Finishing:
     def in_thread(self, task: Task, job: SyncJob) -> object:
         if turn_id := cleaned_turn(task):
             job.step(FINISH_STEP, lambda: self._report(asyncio.run(self._partial_turn(task, turn_id))))
+            asyncio.run(self._note_saved(task, turn_id))
             return None
+        if PREVIOUS_HEADER in task.headers:
+            asyncio.run(self._wait_for_previous(task))
         if registered := register_cleanup(task, job):
             registered.result()
         if inspect.iscoroutine(returned := self._handler(task, job)):
@@ -136,7 +140,10 @@ class Finishing:
 
         if turn_id := cleaned_turn(task):
             await job.step(FINISH_STEP, partial(finish_partial, turn_id))
+            await self._note_saved(task, turn_id)
             return None
+        if PREVIOUS_HEADER in task.headers:
+            await self._wait_for_previous(task)
         if registered := register_cleanup(task, job):
             await registered
         return await self._conclude(task, job, cast(Awaitable[object], self._handler(task, job)))
@@ -151,6 +158,21 @@ class Finishing:
         if TURN_ID.fullmatch(task.id):
             await job.step(FINISH_STEP, finish)
         return result
+
+    async def _note_saved(self, cleanup: Task, turn_id: str) -> None:
+        owner = Owner(cleanup.headers[CHAT_USER_HEADER], cleanup.context_id)
+        await ChatNotes(hub_of(self._hub), cleanup.to).add_saved(owner, turn_id)
+
+    async def _wait_for_previous(self, task: Task) -> None:
+        """An interrupted turn is saved by its cleanup, which may need this worker's slot. Raises RetryLater."""
+        hub, id = hub_of(self._hub), task.headers[PREVIOUS_HEADER]
+        if now_ms() > float(task.headers[ARRIVAL_HEADER]) + MAX_WAIT_MS:
+            return
+        previous = await ChatTasks(hub, task.to).get(id)
+        # A turn without events has registered no cleanup, or has nothing to save.
+        has_cleanup = previous and previous.state == "cancelled" and previous.record and previous.record.event_count
+        if has_cleanup and not await ChatNotes(hub, task.to).is_saved(id):
+            raise RetryLater(POLL_S, "the interrupted turn is not saved yet")
 
     def _validated(self, result: object) -> object:
         return dump_output(self._output, result) if self._output else result
@@ -201,7 +223,7 @@ def register_cleanup(task: Task, job: Job) -> HubFuture[Any] | None:
 def finished_turn(task: Task, reply: PartsReply) -> FinishedTurn | None:
     """Without an end, the turn has called `on_finish` itself."""
     user, chat_id = task.headers[CHAT_USER_HEADER], task.headers[CHAT_ID_HEADER]
-    return FinishedTurn(user, chat_id, reply.message, reply.end, reply.finish_reason) if reply.end else None
+    return FinishedTurn(user, chat_id, reply.message, reply.state, reply.finish_reason) if reply.state else None
 
 
 async def read(hub: Hub, mailbox: str, id: str, step: str, key: str = "") -> PartsReply:

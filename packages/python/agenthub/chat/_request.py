@@ -30,6 +30,8 @@ class NewTurn:
     replaces: bool
     """Whether it is an edit or a regeneration, which never waits for the turn that it replaces."""
     turn: Turn
+    is_ambiguous: bool = False
+    """Whether the page sends the same request for a regeneration, so that only an unfinished turn is a repeat."""
 
 
 @dataclass(frozen=True)
@@ -107,12 +109,14 @@ def parse_post(user: str, given: object, nonce: str, *, has_parts: bool = False)
     # repeated request can't be told from the next regeneration.
     replaced = message_id if message_id and named < 0 else nonce
     is_edit = bool(messages) and message_id == last_id
+    is_ambiguous = trigger is None and given.get("messages") is None
     return NewTurn(
         task_id=task_id_of(replaced if is_regeneration else ""),
-        unused_id=task_id_of(nonce) if is_edit else None,
+        unused_id=task_id_of(nonce) if is_edit or is_ambiguous else None,
         conversation=conversation,
         replaces=is_edit or is_regeneration,
         turn=turn_with(messages),
+        is_ambiguous=is_ambiguous,
     )
 
 

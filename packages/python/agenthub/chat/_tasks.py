@@ -49,8 +49,8 @@ class ChatTasks:
         if not (new.unused_id and is_duplicate):
             return new.task_id
         # An edit is a repeated request only if no other turn has followed.
-        latest = await self.latest(new.conversation)
-        if not latest or latest.task_id == new.task_id:
+        latest = await (self.last_unfinished if new.is_ambiguous else self.latest)(new.conversation)
+        if latest.task_id == new.task_id if latest else not new.is_ambiguous:
             return new.task_id
         await publish_task(self._hub, self._mailbox, new.unused_id, payload, fields)
         return new.unused_id
@@ -60,11 +60,11 @@ class ChatTasks:
         return await self.last_unfinished(conversation) or await self._last_ended(conversation)
 
     async def last_unfinished(self, conversation: str) -> LatestTurn | None:
-        """The latest of the unfinished turns."""
+        """The latest of the unfinished turns, unless later ones wait behind a question."""
         if not (turns := await self._unfinished(conversation)):
             return None
-        question = turns[0].question
-        return LatestTurn(turns[0].id, has_ended=False, question=question.number if question else 0)
+        turn = next((each for each in turns if each.question), turns[0])
+        return LatestTurn(turn.id, has_ended=False, question=turn.question.number if turn.question else 0)
 
     async def _unfinished(self, conversation: str) -> list[TaskInfo]:
         """The unfinished turns, newest first."""

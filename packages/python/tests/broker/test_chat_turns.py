@@ -225,3 +225,29 @@ def test_an_async_on_finish_needs_an_async_handler():
 def test_emit_part_does_not_load_the_route():
     program = "import sys; from agenthub.chat import emit_part; print(*(m for m in sys.modules if '.chat.' in m))"
     assert subprocess.check_output([sys.executable, "-c", program], text=True).split() == ["agenthub.chat._output"]
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_an_interrupted_answer_is_saved_before_the_next_turn_starts(hub, mailbox, is_async):
+    order = []
+
+    def in_thread(task, job):
+        order.append(text := read_turn(task).result().text)
+        job.emit(f"Re {text}")
+        return job.ask(APPROVAL) if text == "Hi" else None
+
+    async def on_loop(task, job):
+        order.append(text := (await read_turn(task)).text)
+        await job.emit(f"Re {text}")
+        return await job.ask(APPROVAL) if text == "Hi" else None
+
+    def save(turn):
+        order.append(turn.message["parts"][0]["text"])
+
+    async def main():
+        hub.work(mailbox, with_on_finish(hub, on_loop if is_async else in_thread, save), concurrency=1)
+        await post(route := route_of(hub, mailbox), HI)
+        await post(route, {"id": "m2", "role": "user", "parts": [{"type": "text", "text": "Bye"}]})
+
+    asyncio.run(main())
+    assert order == ["Hi", "Re Hi", "Bye", "Re Bye"]

@@ -3,13 +3,12 @@
  * step, and again in each later run.
  */
 import type { ToolSet } from 'ai';
-import { sleep } from '../../../std/clock.ts';
-import { systemClock } from '../../../std/system.ts';
 import type { Chunk } from '../../chat/parts/message.ts';
 import type { Job } from '../../job.ts';
 import type { Scope } from '../../steps/scope.ts';
 import type { Output } from '../options.ts';
 import { DISCARDED_ID, Interruption } from '../placeholders.ts';
+import { CallWatch } from './call-watch.ts';
 import { ChunkWriter } from './chunk-writer.ts';
 import type { AgentPart } from './chunks.ts';
 import { chunkOf } from './chunks.ts';
@@ -22,10 +21,10 @@ const OTHER_CHUNK = /^(start$|finish|abort|message-metadata|tool-(output|approva
 /** A turn of an agent's loop whose output comes from a tap. */
 export class TappedTurn implements ChunkSource {
   readonly scope: Scope;
+  readonly step: string;
   /** Whether an earlier run has finished the model's step. */
   isRecorded = false;
   private readonly job: Job;
-  readonly step: string;
   private readonly output: Output;
   private readonly hasText: boolean;
   private readonly writer: ChunkWriter;
@@ -34,9 +33,8 @@ export class TappedTurn implements ChunkSource {
   /** Whether a transform has given another text in an earlier run. Readers keep that text. */
   private hasOtherText = false;
   private readonly keptChunks: string[] = [];
-  private readonly seenCalls = new Set<string>();
-  private readonly waiters = new Map<string, AbortController>();
-  private partCount = 0;
+  private readonly tapped = new CallWatch();
+  private readonly written = new CallWatch();
 
   /** @param step the id of the model's step */
   constructor(job: Job, step: string, output: Output, hasText: boolean) {
@@ -55,20 +53,18 @@ export class TappedTurn implements ChunkSource {
 
   /** Takes a part from the end of the program's stream. */
   async add(part: AgentPart, tools: ToolSet | undefined): Promise<void> {
-    this.partCount++;
     const chunk = this.output === 'text' && part.type !== 'text-delta' ? undefined : chunkOf(part, tools);
     if (chunk) relays.get(this.job)?.announce(chunk, this);
     const isShown = chunk && this.output !== 'none' && (this.hasText || !chunk.type.startsWith('text-'));
     if (isShown && chunk.type !== 'error') await this.write(chunk);
-    if (part.type !== 'tool-call') return;
-    this.seenCalls.add(part.toolCallId);
-    this.waiters.get(part.toolCallId)?.abort();
+    this.tapped.passed(part.type === 'tool-call' ? part.toolCallId : undefined);
   }
 
   /** Emits a chunk of this turn, unless readers have it. */
   write(chunk: Chunk): Promise<unknown> {
     if (chunk['id'] === DISCARDED_ID || Interruption.isOutputOf(chunk)) return Promise.resolve();
     const { job, scope, step, isRecorded } = this;
+    this.written.passed(chunk.type === 'tool-input-available' ? chunk['toolCallId'] : undefined);
     const values = this.writer.valuesOf(chunk);
     const emitted = OTHER_CHUNK.test(chunk.type)
       ? values.map((value) => job.relay(scope, value))
@@ -79,14 +75,13 @@ export class TappedTurn implements ChunkSource {
     return Promise.allSettled(emitted);
   }
 
-  /** Waits until the transforms have passed a tool call, or have been silent for this time, because they may drop it. */
-  async whenSeen(toolCallId: string, silenceMs: number): Promise<void> {
-    const seen = this.waiters.get(toolCallId) ?? new AbortController();
-    this.waiters.set(toolCallId, seen);
-    for (let count = -1; count !== this.partCount && !this.seenCalls.has(toolCallId);) {
-      count = this.partCount;
-      await sleep(systemClock, silenceMs, seen.signal);
-    }
+  /** Waits until the output has a tool call, or the transforms have been silent for this time. */
+  async whenShown(toolCallId: string, silenceMs: number): Promise<void> {
+    const { tapped, written } = this;
+    await tapped.whenPassed(toolCallId, () => silenceMs);
+    // The handler's stream may have further transforms, or may not show this agent at all.
+    if (relays.has(this.job))
+      await written.whenPassed(toolCallId, () => (written.count > 0 ? silenceMs : silenceMs / 20));
   }
 
   /** Returns what readers lack of a value. */

@@ -55,6 +55,7 @@ export function nextTurnOf({ conversation, turn }: Continuation, taskId: string,
     taskId,
     unusedId: undefined,
     replaces: false,
+    isAmbiguous: false,
     conversation,
     turn: turnOf({ ...turn, uiMessages }),
   };

@@ -177,8 +177,10 @@ function addToTool(draft: Draft, chunk: Chunk): void {
       ? approvalId !== undefined && part.approval?.id === approvalId
       : toolCallId !== undefined && part.toolCallId === toolCallId,
   );
-  if (chunk['inBrowser'] === true) draft.browserCalls.add(toolCallId);
-  else if (type === 'tool-input-available') draft.browserCalls.delete(toolCallId);
+  // A call that the page may already have must not be given to it again.
+  const isKnown = index >= lastStepOf(parts) && parts[index]!.state === 'input-available';
+  if (chunk['inBrowser'] === true && !isKnown) draft.browserCalls.add(toolCallId);
+  else if (type === 'tool-input-available' && !isKnown) draft.browserCalls.delete(toolCallId);
   // Some providers repeat their ids in each step.
   if (isToolInput(chunk) && index < lastStepOf(parts)) append(draft, withToolChunk(undefined, chunk));
   else if (index >= 0) parts[index] = withToolChunk(parts[index], chunk);

@@ -76,6 +76,11 @@ export class PartsReply implements Reply {
     return typeof reason === 'string' ? reason : undefined;
   }
 
+  /** Like {@link end}, but an answer whose stream was aborted counts as stopped. */
+  get state(): TurnEnd | undefined {
+    return this.end === 'succeeded' && this.draft.marks.abort ? 'stopped' : this.end;
+  }
+
   start(): Chunk[] {
     this.isResponding = true;
     return this.update();

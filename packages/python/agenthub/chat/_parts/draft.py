@@ -209,9 +209,11 @@ def add_to_tool(draft: Draft, chunk: Chunk) -> None:
         return "toolCallId" in chunk and is_same_call(part, chunk)
 
     index = last_index(parts, is_meant)
-    if chunk.get("inBrowser") is True:
+    # A call that the page may already have must not be given to it again.
+    is_known = index >= last_step_of(parts) and parts[index].get("state") == "input-available"
+    if chunk.get("inBrowser") is True and not is_known:
         draft.browser_calls.add(key_of(get(chunk, "toolCallId")))
-    elif type == "tool-input-available":
+    elif type == "tool-input-available" and not is_known:
         draft.browser_calls.discard(key_of(get(chunk, "toolCallId")))
     # Some providers repeat their ids in each step.
     if is_tool_input(chunk) and index < last_step_of(parts):

@@ -70,6 +70,11 @@ class PartsReply:
         """The reason for which the model has ended, if the output names one."""
         return reason if isinstance(reason := get(self._draft.marks.get("finish"), "finishReason"), str) else None
 
+    @property
+    def state(self) -> TurnEnd | None:
+        """Like `end`, but an answer whose stream was aborted counts as stopped."""
+        return "stopped" if self.end == "succeeded" and "abort" in self._draft.marks else self.end
+
     def start(self) -> list[Chunk]:
         self._is_responding = True
         return self._update()

@@ -12,7 +12,7 @@ from langgraph.checkpoint.memory import InMemorySaver
 from langgraph.func import entrypoint, task
 from langgraph.graph import START, MessagesState, StateGraph
 from langgraph.types import interrupt
-from pydantic import Field
+from pydantic import AfterValidator
 from scripted import TOKENS, asking, call, model_of, reply, run
 
 from agenthub import Hub, PermanentError, Retry, current_job
@@ -193,7 +193,11 @@ def test_parallel_interrupts_get_their_own_answers_after_a_death_at_any_write(hu
 
 @pytest.mark.parametrize(
     ("schema", "answers"),
-    [(bool, [False]), ({"type": "boolean"}, ["false"]), (Annotated[str, Field(pattern="^[0-9]+$")], ["x", "7"])],
+    [
+        (bool, [False]),
+        ({"type": "boolean"}, ["false"]),
+        (Annotated[str, AfterValidator(lambda text: str(int(text)))], ["x", "7"]),
+    ],
 )
 def test_an_answer_has_the_type_of_its_interrupt_or_is_asked_again(hub, schema, answers):
     def node(state):
