@@ -357,7 +357,7 @@ export function partsBehaviour(setup: () => { hub: Hub; backEnd: BackEnd }): voi
 
   test('a turn that was stopped before its publish does not interrupt the next message', async () => {
     options = { parts: true, lookUp: true };
-    let second;
+    let second: Promise<Response> | undefined;
     await hub.work(
       `${mailbox}-look-up`,
       async () => {
@@ -369,7 +369,7 @@ export function partsBehaviour(setup: () => { hub: Hub; backEnd: BackEnd }): voi
     );
     await ask();
     await hub.work(mailbox, (task) => `Got ${task.text()}`);
-    expect(await (await second).text()).toContain('Got Second');
+    expect(await (await second!).text()).toContain('Got Second');
   });
 
   test('a message that follows a stop at once is not stopped', async () => {

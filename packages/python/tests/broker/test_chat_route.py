@@ -3,6 +3,7 @@
 import asyncio
 import json
 from queue import Queue
+from unittest.mock import ANY
 
 import pytest
 from waiting import TIMEOUT_S
@@ -100,6 +101,7 @@ def test_one_call_erases_a_chat_or_the_chats_of_a_user(hub, mailbox):
 
     headers = Queue()
     hub.work(mailbox, lambda task, job: headers.put(dict(task.headers)))
-    assert headers.get(timeout=TIMEOUT_S) == {"app": "shop", "user": cyd, "agenthub-chat-user": cyd}
+    own = {"user": cyd, "agenthub-chat-user": cyd, "agenthub-chat-arrival": ANY}
+    assert headers.get(timeout=TIMEOUT_S) == {"app": "shop", **own}
     with pytest.raises(ValueError, match="chat_id must"):
         erase_chat(hub, ann, None)
