@@ -34,7 +34,7 @@ const tools = {
   }),
 };
 
-const support = {
+export const support = {
   model,
   instructions: shop.SUPPORT_PROMPT,
   tools,
@@ -42,9 +42,9 @@ const support = {
 } as const;
 const policy = { model, instructions: shop.POLICY_PROMPT };
 
-const rules = { answerers: shop.CLERKS };
+export const rules = { answerers: shop.CLERKS };
 
-const hub = await connect({ steps: { retry: 3 } });
+export const hub = await connect({ steps: { retry: 3 } });
 process.on('SIGTERM', () => void hub.close());
 
 await hub.work('type:support', async (task, context) => {
@@ -55,5 +55,3 @@ await hub.work('type:support', async (task, context) => {
 await hub.work('type:policy', async (task, context) => {
   return (await generateText(durable(context, { ...policy, prompt: task.text() }))).text;
 });
-
-export { hub, rules, support };

@@ -66,10 +66,12 @@ export function withOnFinish<Ui = UiMessage>(
     await onFinish({ user, chatId, message: message as Ui, state: state!, finishReason }, step);
   }
 
-  async function finishPartial(task: ReceivedTask, turnId: string, step: RunningStep): Promise<void> {
-    const reply = await read(hub, task.mailbox, turnId, step.signal, FINISH_STEP);
-    // Without an end, the turn has called `onFinish` itself.
-    if (reply.end !== undefined && reply.message.parts.length > 0) await report(task, reply, step);
+  async function finishPartial(task: ReceivedTask, turnId: string, context: TaskContext): Promise<void> {
+    await context.step(FINISH_STEP, async (step) => {
+      const reply = await read(hub, task.mailbox, turnId, step.signal, FINISH_STEP);
+      // Without an end, the turn has called `onFinish` itself.
+      if (reply.end !== undefined && reply.message.parts.length > 0) await report(task, reply, step);
+    });
     const owner = { user: task.headers[CHAT_USER_HEADER]!, conversation: task.contextId };
     await new ChatNotes(hub, task.mailbox).addSaved(owner, turnId);
   }
@@ -98,8 +100,7 @@ export function withOnFinish<Ui = UiMessage>(
   const isCleanup = ({ parent, headers }: ReceivedTask): boolean =>
     parent !== undefined && CLEANUP_HEADER in headers;
   const wrapped: Handler = (task, context) => {
-    if (isCleanup(task))
-      return context.step(FINISH_STEP, (step) => finishPartial(task, task.parent!.id, step));
+    if (isCleanup(task)) return finishPartial(task, task.parent!.id, context);
     return TURN_ID.test(task.id) ? answer(task, context) : handler(task, context);
   };
   return Object.assign(wrapped, { [SKIPS_SCHEMAS]: isCleanup });

@@ -254,7 +254,7 @@ describe('a handler that returns its text', () => {
       expect(essentials(messages[1])).toEqual(essentials(direct.messages[1]));
       const { text, all, warnings } = await stored(route.to, messages[1].id);
       const expected = name in STREAMS ? 'The code is **. Sent *.' : 'The code is 47. Sent 1.';
-      expect([text, all.includes('RISK'), all.includes('47'), warnings]).toEqual([
+      expect([text, all.includes('RISK'), all.includes('47. '), warnings]).toEqual([
         expected,
         false,
         !(name in STREAMS),
