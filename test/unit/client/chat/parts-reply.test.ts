@@ -108,12 +108,10 @@ test('after any lost attempts, a page that joins at any event has the message of
       const events = [
         ...[...cuts, Infinity].flatMap((cut) => [
           { kind: 'attempt' },
-          ...chunks
-            .slice(0, cut)
-            .map((chunk) => ({
-              kind: 'output',
-              content: new Content({ value: { case: 'json', value: JSON.stringify(chunk) } }),
-            })),
+          ...chunks.slice(0, cut).map((chunk) => ({
+            kind: 'output',
+            content: new Content({ value: { case: 'json', value: JSON.stringify(chunk) } }),
+          })),
         ]),
         { kind: 'end', result: { outcome: 'succeeded', contentType: '' } },
       ];
