@@ -1,99 +1,57 @@
 import type { DescMessage, MessageInitShape, MessageShape } from '@bufbuild/protobuf';
 import { create } from '@bufbuild/protobuf';
-import type { Context } from '@opentelemetry/api';
-import { noBrokerMessage } from '../core/placement/pools.ts';
 import { HubError, unless } from '../std/errors.ts';
-import { BoundedCache } from '../std/collections/bounded-cache.ts';
-import type { Progress } from '../wire/gen/agenthub/v1/task_pb.ts';
+import { withTimeout } from '../std/timeout.ts';
 import { Admin } from '../wire/gen/agenthub/v1/admin_pb.ts';
 import { Broker } from '../wire/gen/agenthub/v1/broker_pb.ts';
+import { guarded, ignorableIf } from './async/guarded.ts';
 import { brand } from './brand.ts';
+import { invalidField, checkIsTask, checkList, checkOptionNames, name, optionNames } from './checks.ts';
+import { checkStreamsLevel, requestRefusal } from './connection/feature-level.ts';
+import type { Transport, UnaryMethod } from './connection/link.ts';
+import type { SessionOptions, SessionState } from './connection/session.ts';
+import { Session } from './connection/session.ts';
+import type { TaskRef } from './events/event-reader.ts';
+import type { EventsOptions, StreamOptions, TaskStreamDependencies } from './events/task-stream.ts';
+import { EVENTS_OPTION_NAMES, STREAM_OPTION_NAMES, TaskStream } from './events/task-stream.ts';
+import type { TaskEvent, Watcher } from './events/watcher.ts';
+import { isCancelledByCaller } from './failures.ts';
+import type { Mailbox } from './mailboxes.ts';
+import { nameOf } from './mailboxes.ts';
+import type { Cancellation, Payload, ReceivedTask, TaskInput, TaskResult, TaskProgress } from './messages.ts';
+import { durabilityNumber } from './messages.ts';
 import type { AnswerOptions, AnswerOutcome } from './publishing/answer.ts';
 import { sendInput } from './publishing/answer.ts';
-import type { BatchHandler } from './workers/batch-worker.ts';
-import { BatchWorker } from './workers/batch-worker.ts';
-import { BlockedWorkers } from './workers/blocked-workers.ts';
+import { Inboxes } from './publishing/inboxes.ts';
+import type { BatchOutcome, TaskHandle } from './publishing/publisher.ts';
+import type { PublishOptions, RequestOptions } from './publishing/request.ts';
+import { PUBLISH_OPTION_NAMES, REQUEST_OPTION_NAMES } from './publishing/request.ts';
+import { TaskSender } from './publishing/task-sender.ts';
+import { WaitWarnings } from './publishing/wait-warnings.ts';
 import type { AgentCard } from './queries/card.ts';
-import { cardOf } from './queries/card.ts';
-import type { TaskQuery } from './queries/task-query.ts';
-import { listAllTasks, QUERY, TaskInfo } from './queries/task-query.ts';
-import {
-  invalidField,
-  checkHandler,
-  checkIsTask,
-  checkIsTaskRef,
-  checkList,
-  checkOptionNames,
-  checkSignal,
-  checkTimeout,
-  name,
-  optionNames,
-} from './checks.ts';
 import type { Throttle, ThrottleLimit } from './queries/controls.ts';
 import { listThrottles, setThrottle } from './queries/controls.ts';
 import type { EraseOptions, Erasure, ErasureSelector, ErasureWaitOptions } from './queries/erasures.ts';
 import { ErasureClient } from './queries/erasures.ts';
-import type { TaskRef } from './events/event-reader.ts';
-import { isCancelledByCaller } from './failures.ts';
-import { checkStreamsLevel, requestRefusal } from './connection/feature-level.ts';
-import { guarded, ignorableIf } from './async/guarded.ts';
-import { Inbox } from './publishing/inbox.ts';
-import { Listener } from './workers/listener.ts';
-import type { Transport, UnaryMethod } from './connection/link.ts';
-import type { Mailbox } from './mailboxes.ts';
-import { nameOf, taskMailboxName, typesOf } from './mailboxes.ts';
-import type { Cancellation, OutgoingTask, Payload, ReceivedTask, TaskInput, TaskResult } from './messages.ts';
-import { cancellationOf, durabilityNumber, checkSupported, fieldsOf, TaskProgress } from './messages.ts';
-import type { BatchOutcome, RetryPredicate, TaskHandle } from './publishing/publisher.ts';
 import { RegistryClient } from './queries/registry.ts';
-import type { JsonSchema, Schema } from './values/schema.ts';
-import type { SessionOptions, SessionState } from './connection/session.ts';
-import { Session } from './connection/session.ts';
-import type { PublishOptions, RequestOptions } from './publishing/request.ts';
-import {
-  abortError,
-  GENERATED_NAME_PREFIX,
-  PUBLISH_OPTION_NAMES,
-  REQUEST_OPTION_NAMES,
-} from './publishing/request.ts';
-import { Requests } from './publishing/requests.ts';
-import type { IdDerivation, SubtaskSender } from './workers/subtasks.ts';
-import type { RunDependencies } from './steps/host.ts';
-import { stepDefaultsOf } from './steps/retry-policy.ts';
-import type { TaskStep } from './steps/task-steps.ts';
-import { listSteps, wakeTask } from './steps/task-steps.ts';
+import { TaskLookups } from './queries/task-lookups.ts';
+import type { TaskQuery, TaskInfo } from './queries/task-query.ts';
 import type { SearchFilters } from './queries/task-search.ts';
 import { TaskSearch } from './queries/task-search.ts';
-import type { EventsOptions, StreamOptions, TaskStreamDependencies } from './events/task-stream.ts';
-import { EVENTS_OPTION_NAMES, STREAM_OPTION_NAMES, TaskStream } from './events/task-stream.ts';
 import type { TaskTree } from './queries/task-tree.ts';
-import { taskTreeOf } from './queries/task-tree.ts';
-import { downloaded, isAutoUploaded } from './transfers/large-results.ts';
-import { TaskUploads } from './transfers/task-uploads.ts';
+import type { RunDependencies } from './steps/host.ts';
+import type { TaskStep } from './steps/task-steps.ts';
+import { listSteps, wakeTask } from './steps/task-steps.ts';
 import type { ClientTraces } from './traces.ts';
+import { downloaded, isAutoUploaded } from './transfers/large-results.ts';
+import type { JsonSchema, Schema } from './values/schema.ts';
+import type { BatchHandler, BatchWorker } from './workers/batch-worker.ts';
+import { BlockedWorkers } from './workers/blocked-workers.ts';
+import type { Listener } from './workers/listener.ts';
 import type { TypedHandler } from './workers/typed-handler.ts';
-import { withValidation } from './workers/typed-handler.ts';
-import type { TaskEvent } from './events/watcher.ts';
-import { WaitWarnings } from './publishing/wait-warnings.ts';
-import { Watcher } from './events/watcher.ts';
-import { withTimeout } from '../std/timeout.ts';
-import type { Handler, Worker, WorkOptions } from './workers/worker.ts';
-import { sizesOf, TaskWorker, WORK_OPTION_NAMES } from './workers/worker.ts';
-
-/** How many caller-chosen task ids are remembered as published by this connection. */
-const MAX_CHOSEN_IDS = 10_000;
-/** Above this many requesters, idle ones are evicted, because a broker limits the agents of a session. */
-const MAX_REQUESTERS = 1_000;
-
-interface BatchOptions extends Pick<WorkOptions, 'window' | 'types' | 'agent'> {
-  /** Whether the handler reads uploaded payloads. Default: false, so their tasks fail permanently. */
-  readonly largePayloads?: boolean | undefined;
-}
-
-const PUBLISH_BATCH = optionNames<PublishOptions>({ durability: true });
-const WORK_BATCH = optionNames<BatchOptions>({ window: true, types: true, agent: true, largePayloads: true });
-const LISTEN = optionNames<Pick<WorkOptions, 'types' | 'agent'>>({ types: true, agent: true });
-const WATCH = optionNames<Pick<WorkOptions, 'types'>>({ types: true });
+import type { Worker, WorkOptions } from './workers/worker.ts';
+import type { BatchOptions } from './workers/workers.ts';
+import { Workers } from './workers/workers.ts';
 
 /** Options of a {@link Hub}. */
 export interface HubOptions
@@ -105,6 +63,8 @@ export interface HubOptions
   /** Default: no tracing. */
   readonly traces?: ClientTraces | undefined;
 }
+
+const PUBLISH_BATCH = optionNames<PublishOptions>({ durability: true });
 
 const GRACE_MS = 10_000;
 /** How long `close` waits for the results of cancelled requests, which would otherwise stay in the reply mailbox. */
@@ -121,19 +81,11 @@ export class Hub implements AsyncDisposable {
   private readonly streamDeps: TaskStreamDependencies;
   private readonly registry: RegistryClient;
   private readonly erasures: ErasureClient;
-  private readonly inboxes = new Map<string, Inbox>();
-  private readonly workers = new Set<Worker | BatchWorker | Watcher>();
-  /** The most recent caller-chosen task ids. */
-  private readonly chosenIds = new BoundedCache<true>(MAX_CHOSEN_IDS);
-  private readonly requests: Requests;
-  private readonly uploads: TaskUploads;
+  private readonly inboxes: Inboxes;
+  private readonly lookups: TaskLookups;
+  private readonly sender: TaskSender;
+  private readonly workers: Workers;
   private readonly blockedWorkers: BlockedWorkers;
-  private readonly subtaskSender: SubtaskSender = {
-    prepare: (task, idOf) => this.prepareTask(task, idOf),
-    prepareRequest: (task, options, idOf) => this.prepareRequest(task, options, idOf),
-    publish: (task, durability, retry, trace, signal) => this.send(task, durability, retry, trace, signal),
-    request: (task, options, trace, onPublish) => this.runRequest(task, options, trace, onPublish),
-  };
   private closing: Promise<void> | undefined;
 
   constructor(transport: Transport, options: HubOptions) {
@@ -143,25 +95,36 @@ export class Hub implements AsyncDisposable {
       ...options,
       onStateChange: (state, why) => {
         // The broker may have lost the tasks of pending requests.
-        if (state === 'connected') this.requests.verifyTasks();
+        if (state === 'connected') this.sender.requests.verifyTasks();
         // An inbox that only reads progress has no attachment through which it would be notified.
         if (state === 'closed' && why) for (const inbox of this.inboxes.values()) inbox.lost(why);
         changed(state, why);
       },
-      onProgress: (progress) => this.progressed(progress),
+      onProgress: (progress) => this.inboxes.progressed(progress),
     });
     const { session } = this;
     const waitWarnings = new WaitWarnings({ ...options, session, lookUp: (task) => this.getTask(task) });
     this.streamDeps = { ...options, session, waitWarnings };
-    this.requests = new Requests({
+    this.inboxes = new Inboxes(session);
+    this.lookups = new TaskLookups(this, session, options.logger);
+    this.sender = new TaskSender({
       ...this.streamDeps,
-      inboxOf: (requester) => this.inbox(requester),
-      publish: (task, durability, retry, parent) => this.send(task, durability, retry, parent),
-      lookUp: ({ to, id }, includeResult) => this.getTask({ mailbox: to, id, includeResult }),
+      agent: options.agent,
+      traces: options.traces,
+      broker: this,
+      inboxes: this.inboxes,
+      lookups: this.lookups,
     });
-    this.uploads = new TaskUploads(this.session.transfers, options.clock);
     this.blockedWorkers = new BlockedWorkers(options.clock, options.logger);
-    this.registry = new RegistryClient(this.session, options);
+    this.registry = new RegistryClient(session, options);
+    this.workers = new Workers({
+      ...options,
+      session,
+      traces: options.traces,
+      subtaskSender: this.sender,
+      blockedWorkers: this.blockedWorkers,
+      registry: this.registry,
+    });
     this.erasures = new ErasureClient(this, options.clock);
   }
 
@@ -203,7 +166,7 @@ export class Hub implements AsyncDisposable {
   ): Promise<TaskHandle> {
     checkOptionNames(options, PUBLISH_OPTION_NAMES);
     const { durability, retry = true } = options;
-    return this.send(this.prepareTask(task), durabilityNumber(durability), () => retry);
+    return this.sender.publish(this.sender.prepare(task), durabilityNumber(durability), () => retry);
   }
 
   /**
@@ -214,13 +177,8 @@ export class Hub implements AsyncDisposable {
   async publishBatch(tasks: readonly TaskInput[], options: PublishOptions = {}): Promise<BatchOutcome> {
     checkOptionNames(options, PUBLISH_BATCH);
     checkList(tasks, 'tasks', 'tasks');
-    let outgoing = tasks.map((task) => this.prepareTask(task));
-    const level = durabilityNumber(options.durability);
-    if (outgoing.some(({ upload }) => upload !== undefined)) outgoing = await this.uploads.storeAll(outgoing);
-    const send = (all: readonly OutgoingTask[]): Promise<BatchOutcome> =>
-      this.session.publisher.publishBatch(all, level);
-    const { traces } = this.options;
-    return traces === undefined ? send(outgoing) : traces.publishBatch(outgoing, send);
+    const outgoing = tasks.map((task) => this.sender.prepare(task));
+    return this.sender.publishBatch(outgoing, durabilityNumber(options.durability));
   }
 
   /**
@@ -240,52 +198,9 @@ export class Hub implements AsyncDisposable {
   private async startRequest(task: TaskInput, options: RequestOptions): Promise<TaskResult> {
     checkOptionNames(options, REQUEST_OPTION_NAMES);
     const result = await this.blockedWorkers.observe(
-      this.runRequest(this.prepareRequest(task, options), options),
+      this.sender.request(this.sender.prepareRequest(task, options), options),
     );
     return isAutoUploaded(result) ? downloaded(result) : result;
-  }
-
-  private prepareRequest(task: TaskInput, options: RequestOptions, idOf?: IdDerivation): OutgoingTask {
-    checkIsTask(task);
-    const { signal } = options;
-    checkSignal(signal, 'signal');
-    checkTimeout(options.timeoutMs, 'timeoutMs');
-    if (options.onProgress) checkHandler(options.onProgress, 'onProgress');
-    if (options.onQuestion !== undefined) {
-      checkHandler(options.onQuestion, 'onQuestion');
-      checkStreamsLevel(this.featureLevel, 'questions', 'onQuestion');
-    }
-    if (signal?.aborted) throw abortError(signal, false);
-    if (task.keepResult && !task.id && idOf === undefined) {
-      const message = 'task.id: a kept result needs an explicit id, to request it again';
-      throw new HubError('invalid', message, { field: 'task.id' });
-    }
-    if (task.repeat) {
-      const message = 'task.repeat: a task that repeats has many results; publish it and read results()';
-      throw new HubError('invalid', message, { field: 'task.repeat' });
-    }
-    return this.prepareTask({ ...task, requester: this.requester(task.requester) }, idOf);
-  }
-
-  private runRequest(
-    task: OutgoingTask,
-    options: RequestOptions,
-    trace?: Context,
-    onPublish?: (published: Promise<TaskHandle>) => void,
-  ): Promise<TaskResult> {
-    if (task.upload !== undefined) {
-      const { clock } = this.options;
-      const start = clock.elapsed();
-      return this.uploads.store(task, options).then((stored) => {
-        const timeoutMs =
-          options.timeoutMs && Math.max(1, Math.ceil(start + options.timeoutMs - clock.elapsed()));
-        return this.runRequest(stored, { ...options, timeoutMs }, trace, onPublish);
-      });
-    }
-    const { traces } = this.options;
-    const run = (parent?: Context): Promise<TaskResult> =>
-      this.requests.run(task, options, parent, onPublish);
-    return traces === undefined ? run() : traces.request(task, run, trace);
   }
 
   /**
@@ -297,55 +212,34 @@ export class Hub implements AsyncDisposable {
    *
    * @throws HubError `invalid` if neither the argument nor the connection names an agent.
    */
-  results(agent = this.defaultRequester): AsyncIterableIterator<TaskResult> {
+  results(agent = this.sender.defaultRequester): AsyncIterableIterator<TaskResult> {
     if (agent === '') {
       const message =
         'results() needs an agent: name one here or in connect(), and publish with it as the requester';
       throw new HubError('invalid', message, { field: 'agent' });
     }
-    return this.inbox(agent).results();
+    return this.inboxes.of(agent).results();
   }
 
   /** Progress reports for tasks that this connection has published for the agent. Best effort. */
   progress(agent = this.options.agent): AsyncIterableIterator<TaskProgress> {
-    const progress = this.inbox(this.requester(agent)).progress();
+    const progress = this.inboxes.of(this.sender.requester(agent)).progress();
     const { ended } = this.session;
     if (ended !== undefined) progress.stop(ended);
     return progress;
   }
 
   /** Cancels a task, and aborts its handler if it is running, or its upload. */
-  async cancel(task: {
+  cancel(task: {
     readonly mailbox?: string | undefined;
     readonly id: string;
     readonly reason?: string | undefined;
   }): Promise<Cancellation> {
-    checkIsTaskRef(task);
-    const { mailbox, reason = '' } = task;
-    name(mailbox ?? '', 'mailbox');
-    const id = name(task.id, 'id');
-    const stopping = this.uploads.cancel(mailbox, id);
-    const wasUploading = stopping !== undefined && (await stopping);
-    const outcome = await this.cancelAtBroker(mailbox, id, reason);
-    return wasUploading && outcome === 'not_found' ? 'cancelled' : outcome;
-  }
-
-  private async cancelAtBroker(
-    mailbox: string | undefined,
-    id: string,
-    reason: string,
-  ): Promise<Cancellation> {
-    if (mailbox !== undefined) {
-      // Send buffered publishes first, because the task may be among them.
-      this.session.publisher.flush();
-      return this.session.cancelCalls.cancel(mailbox, id, reason);
-    }
-    const { outcome } = await this.call(Broker.method.cancelTask, { taskId: id, reason });
-    return cancellationOf(outcome);
+    return this.sender.cancel(task);
   }
 
   /** Looks a task up; undefined if it is unknown. Without its mailbox, all shards are searched. */
-  async getTask(task: {
+  getTask(task: {
     readonly mailbox?: string | undefined;
     readonly id: string;
     readonly includeTask?: boolean | undefined;
@@ -356,33 +250,18 @@ export class Hub implements AsyncDisposable {
     /** Whether to include why the task has not ended, as `wait`. */
     readonly explain?: boolean | undefined;
   }): Promise<TaskInfo | undefined> {
-    checkIsTaskRef(task);
-    const { includeTask = false, includeResult = false, includeHistory = false } = task;
-    const request = {
-      taskId: name(task.id, 'id'),
-      mailbox: name(task.mailbox ?? '', 'mailbox'),
-      includeTask,
-      includeResult,
-      includeHistory,
-      explain: task.explain === true,
-    };
-    const found = await unless(['not_found'], this.call(Broker.method.getTask, request));
-    if (found?.task === undefined) return undefined;
-    return new TaskInfo(found.task, found.result, found.record, found.wait, this.session.transfers);
+    return this.lookups.get(task);
   }
 
   /**
    * A task and its sub-tasks, with their states and costs; undefined if the task is unknown. A task that has ended is
    * only found with its mailbox.
    */
-  async taskTree(task: {
+  taskTree(task: {
     readonly mailbox?: string | undefined;
     readonly id: string;
   }): Promise<TaskTree | undefined> {
-    checkStreamsLevel(this.featureLevel, 'sub-tasks');
-    checkIsTaskRef(task);
-    const request = { taskId: name(task.id, 'id'), mailbox: name(task.mailbox ?? '', 'mailbox') };
-    return unless(['not_found'], this.call(Broker.method.getTaskTree, request).then(taskTreeOf));
+    return this.lookups.tree(task);
   }
 
   /**
@@ -390,18 +269,7 @@ export class Hub implements AsyncDisposable {
    * warning is logged.
    */
   listTasks(query: TaskQuery = {}): AsyncIterableIterator<TaskInfo> {
-    checkOptionNames(query, QUERY);
-    const missing = (pools: readonly string[]): void =>
-      this.options.logger.warn(
-        { pools },
-        `some tasks are not listed: ${pools.map(noBrokerMessage).join('; ')}`,
-      );
-    return listAllTasks(
-      (request) => this.call(Broker.method.listTasks, request),
-      query,
-      missing,
-      this.session.transfers,
-    );
+    return this.lookups.list(query);
   }
 
   // ── Streams, questions and history ──────────────────────────────────────────────────────────
@@ -419,10 +287,14 @@ export class Hub implements AsyncDisposable {
     if (task.repeat)
       throw invalidField('task.repeat', "can't be streamed, because each run has its own events");
     const durability = durabilityNumber(options.durability);
-    const prepared = this.prepareTask({ ...task, requester: this.requester(task.requester), retain: true });
+    const prepared = this.sender.prepare({
+      ...task,
+      requester: this.sender.requester(task.requester),
+      retain: true,
+    });
     const { signal } = options;
     const publish = (): Promise<TaskHandle> =>
-      this.send(
+      this.sender.publish(
         { ...prepared, noReply: true },
         durability,
         () => signal?.aborted !== true,
@@ -481,74 +353,41 @@ export class Hub implements AsyncDisposable {
    * @throws HubError `invalid` or `permission`, also for the card. If the card can't be stored for another reason, the
    * worker logs a warning and works without it.
    */
-  async work<In extends Schema = JsonSchema, Out extends Schema = JsonSchema>(
+  work<In extends Schema = JsonSchema, Out extends Schema = JsonSchema>(
     mailbox: Mailbox,
     handler: NoInfer<TypedHandler<In, Out>>,
     options: WorkOptions<In, Out> = {},
   ): Promise<Worker> {
-    checkHandler(handler);
-    checkOptionNames(options, WORK_OPTION_NAMES);
-    const { concurrency, window, prefetch } = sizesOf(options);
-    const [types, agent, card] = [typesOf(options), this.agentFor(options), cardOf(options)];
-    const validating = withValidation(handler as Handler, options);
-    const worker = new TaskWorker(taskMailboxName(mailbox), validating, {
-      ...this.streamDeps,
-      steps: stepDefaultsOf(options.steps, this.options.steps),
-      concurrency,
-      prefetch,
-      traces: this.options.traces,
-      subtaskSender: this.subtaskSender,
-      blockedWorkers: this.blockedWorkers,
-    });
-    if (card !== undefined) await this.registry.register(worker.mailbox, card);
-    await this.startWorker(worker, () => worker.attach(window, types, agent));
-    return worker;
+    return this.workers.work(mailbox, handler, options);
   }
 
   /** Works on a mailbox in batches of raw bytes, for the highest throughput. */
-  async workBatch(mailbox: Mailbox, handler: BatchHandler, options: BatchOptions = {}): Promise<BatchWorker> {
-    checkHandler(handler);
-    checkOptionNames(options, WORK_BATCH);
-    const { window } = sizesOf({ window: options.window ?? 0 });
-    const settings = { ...this.options, largePayloads: options.largePayloads === true };
-    const worker = new BatchWorker(this.session, nameOf(mailbox), handler, settings);
-    await this.startWorker(worker, () => worker.attach(window, typesOf(options), this.agentFor(options)));
-    return worker;
+  workBatch(mailbox: Mailbox, handler: BatchHandler, options: BatchOptions = {}): Promise<BatchWorker> {
+    return this.workers.workBatch(mailbox, handler, options);
   }
 
   /**
    * Receives copies of the tasks of a mailbox, in addition to its workers. In a mailbox without workers, a task ends
    * without a result when its listeners have received it. To observe tasks without affecting them, use {@link watch}.
    */
-  async listen(
+  listen(
     mailbox: Mailbox,
     handler: (task: ReceivedTask) => unknown,
     options: Pick<WorkOptions, 'types' | 'agent'> = {},
   ): Promise<Listener> {
-    checkHandler(handler);
-    checkOptionNames(options, LISTEN);
-    const listener = new Listener(this.session, taskMailboxName(mailbox), handler, this.options);
-    await listener.attach(typesOf(options), this.agentFor(options));
-    return listener;
+    return this.workers.listen(mailbox, handler, options);
   }
 
   /**
    * Reports the task events of a mailbox, from the moment this resolves, without affecting the tasks. Best effort:
    * after a broker restart or under high load, events may be missing, which is logged.
    */
-  async watch(
+  watch(
     mailbox: Mailbox,
     handler: (event: TaskEvent) => unknown,
     options: Pick<WorkOptions, 'types'> = {},
   ): Promise<Watcher> {
-    checkHandler(handler);
-    checkOptionNames(options, WATCH);
-    const { clock, logger, callMs } = this.options;
-    const types = typesOf(options);
-    const watcher = new Watcher(this.session, nameOf(mailbox), handler, { types, clock, logger, callMs });
-    await watcher.open();
-    this.track(watcher);
-    return watcher;
+    return this.workers.watch(mailbox, handler, options);
   }
 
   // ── Registry ──────────────────────────────────────────────────────────
@@ -663,112 +502,24 @@ export class Hub implements AsyncDisposable {
     return this.close();
   }
 
-  /** Attaches a worker. It is tracked first, because tasks and `close` may both come before the broker's confirmation. */
-  private async startWorker(worker: Worker | BatchWorker, attach: () => Promise<void>): Promise<void> {
-    if (this.closing !== undefined)
-      throw this.session.ended ?? new HubError('cancelled', 'this client is closing');
-    this.track(worker);
-    try {
-      await Promise.race([attach(), worker.closed]);
-    } catch (error) {
-      this.workers.delete(worker);
-      throw error;
-    }
-  }
-
-  /** Tracks a worker or a watcher until it is closed, so that `close` can close it. */
-  private track(worker: Worker | BatchWorker | Watcher): void {
-    this.workers.add(worker);
-    worker.closed.catch(() => {}).finally(() => this.workers.delete(worker));
-  }
-
   private async finish(graceMs: number): Promise<void> {
     const { clock } = this.options;
     const { publisher, settler, state } = this.session;
+    this.workers.stopStarting();
     if (state !== 'closed') {
-      const workers = [...this.workers].map((worker) => worker.close({ graceMs }));
+      const workers = this.workers.close(graceMs);
       const abandoned = withTimeout(
         clock,
         Math.min(graceMs, ABANDONED_WAIT_MS),
-        this.requests.whenAbandonedEnded(),
+        this.sender.requests.whenAbandonedEnded(),
       );
       // Handlers may still publish, so wait for the workers first.
-      const done = Promise.all([...workers, abandoned])
-        .then(() => this.uploads.whenIdle())
+      const done = Promise.all([workers, abandoned])
+        .then(() => this.sender.uploads.whenIdle())
         .then(() => Promise.all([publisher.whenIdle(), settler.whenAcknowledged()]));
       await withTimeout(clock, graceMs, done);
     }
     await this.session.close();
-  }
-
-  /** Publishes a task; its span is a child of `parent`. */
-  private send(
-    outgoing: OutgoingTask,
-    durability: number,
-    retry: RetryPredicate,
-    parent?: Context,
-    uploadSignal?: AbortSignal,
-  ): Promise<TaskHandle> {
-    if (outgoing.upload !== undefined) {
-      const stored = this.uploads.store(outgoing, { signal: uploadSignal });
-      return stored.then((task) => this.send(task, durability, retry, parent));
-    }
-    const { traces } = this.options;
-    const send = (task: OutgoingTask): Promise<TaskHandle> =>
-      this.session.publisher.publish(task, durability, retry);
-    const published = traces === undefined ? send(outgoing) : traces.publish(outgoing, send, parent);
-    if (outgoing.parent !== undefined)
-      this.inboxes.get(outgoing.requester)?.dropIfRecreated(outgoing.to, outgoing.id, published);
-    return published;
-  }
-
-  private prepareTask(task: TaskInput, idOf?: IdDerivation): OutgoingTask {
-    checkIsTask(task);
-    if (task.id) this.chosenIds.set(task.id, true);
-    const outgoing = fieldsOf(task, this.session.taskIds, this.defaultRequester);
-    checkSupported(outgoing, this.featureLevel);
-    if (idOf === undefined) return outgoing;
-    if (outgoing.upload === undefined) return this.withDerivedId(outgoing, idOf);
-    return { ...outgoing, deriveId: (stored) => this.withDerivedId(stored, idOf) };
-  }
-
-  private withDerivedId(outgoing: OutgoingTask, idOf: IdDerivation): OutgoingTask {
-    const derivedId = idOf(outgoing);
-    this.chosenIds.set(derivedId, true);
-    return { ...outgoing, id: derivedId, hasChosenId: true, hasDerivedId: true };
-  }
-
-  private get defaultRequester(): string {
-    return this.options.agent || this.session.ownRequester;
-  }
-
-  /** The agent that gets the results: the given one, that of the connection, or a name unique to the connection. */
-  private requester(agent: string | undefined): string {
-    return agent || this.defaultRequester || `${GENERATED_NAME_PREFIX}${this.session.taskIds.token}`;
-  }
-
-  private agentFor({ agent }: Pick<WorkOptions, 'agent'>): string {
-    return name(agent ?? this.options.agent, 'agent');
-  }
-
-  private readonly isOwn = (taskId: string): boolean =>
-    this.session.taskIds.isOwn(taskId) || this.chosenIds.get(taskId) === true;
-
-  private inbox(agent: string): Inbox {
-    let inbox = this.inboxes.get(agent);
-    if (inbox === undefined) {
-      for (const [former, one] of this.inboxes) {
-        if (this.inboxes.size < MAX_REQUESTERS) break;
-        if (one.detachIfUnused()) this.inboxes.delete(former);
-      }
-      inbox = new Inbox(this.session, name(agent, 'agent'), this.isOwn);
-      this.inboxes.set(agent, inbox);
-    }
-    return inbox;
-  }
-
-  private progressed(progress: Progress): void {
-    this.inboxes.get(progress.requester)?.progressed(new TaskProgress(progress));
   }
 }
 

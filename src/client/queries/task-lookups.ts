@@ -1,0 +1,69 @@
+import { noBrokerMessage } from '../../core/placement/pools.ts';
+import { unless } from '../../std/errors.ts';
+import { Broker } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import { checkIsTaskRef, checkOptionNames, name } from '../checks.ts';
+import { checkStreamsLevel } from '../connection/feature-level.ts';
+import type { UnaryCaller } from '../connection/mailbox-hints.ts';
+import type { Session } from '../connection/session.ts';
+import type { Logger } from '../logger.ts';
+import type { TaskQuery } from './task-query.ts';
+import { listAllTasks, QUERY, TaskInfo } from './task-query.ts';
+import type { TaskTree } from './task-tree.ts';
+import { taskTreeOf } from './task-tree.ts';
+
+interface TaskLookup {
+  readonly mailbox?: string | undefined;
+  readonly id: string;
+  readonly includeTask?: boolean | undefined;
+  readonly includeResult?: boolean | undefined;
+  readonly includeHistory?: boolean | undefined;
+  readonly explain?: boolean | undefined;
+}
+
+/** Implements `Hub.getTask`, `Hub.taskTree` and `Hub.listTasks`. */
+export class TaskLookups {
+  private readonly broker: UnaryCaller;
+  private readonly session: Session;
+  private readonly logger: Logger;
+
+  constructor(broker: UnaryCaller, session: Session, logger: Logger) {
+    this.broker = broker;
+    this.session = session;
+    this.logger = logger;
+  }
+
+  async get(task: TaskLookup): Promise<TaskInfo | undefined> {
+    checkIsTaskRef(task);
+    const { includeTask = false, includeResult = false, includeHistory = false } = task;
+    const request = {
+      taskId: name(task.id, 'id'),
+      mailbox: name(task.mailbox ?? '', 'mailbox'),
+      includeTask,
+      includeResult,
+      includeHistory,
+      explain: task.explain === true,
+    };
+    const found = await unless(['not_found'], this.broker.call(Broker.method.getTask, request));
+    if (found?.task === undefined) return undefined;
+    return new TaskInfo(found.task, found.result, found.record, found.wait, this.session.transfers);
+  }
+
+  async tree(task: Pick<TaskLookup, 'mailbox' | 'id'>): Promise<TaskTree | undefined> {
+    checkStreamsLevel(this.session.featureLevel, 'sub-tasks');
+    checkIsTaskRef(task);
+    const request = { taskId: name(task.id, 'id'), mailbox: name(task.mailbox ?? '', 'mailbox') };
+    return unless(['not_found'], this.broker.call(Broker.method.getTaskTree, request).then(taskTreeOf));
+  }
+
+  list(query: TaskQuery): AsyncIterableIterator<TaskInfo> {
+    checkOptionNames(query, QUERY);
+    const missing = (pools: readonly string[]): void =>
+      this.logger.warn({ pools }, `some tasks are not listed: ${pools.map(noBrokerMessage).join('; ')}`);
+    return listAllTasks(
+      (request) => this.broker.call(Broker.method.listTasks, request),
+      query,
+      missing,
+      this.session.transfers,
+    );
+  }
+}

@@ -1,0 +1,140 @@
+import { HubError } from '../../std/errors.ts';
+import { checkHandler, checkOptionNames, name, optionNames } from '../checks.ts';
+import type { TaskEvent } from '../events/watcher.ts';
+import { Watcher } from '../events/watcher.ts';
+import type { Mailbox } from '../mailboxes.ts';
+import { nameOf, taskMailboxName, typesOf } from '../mailboxes.ts';
+import type { ReceivedTask } from '../messages.ts';
+import { cardOf } from '../queries/card.ts';
+import type { RegistryClient } from '../queries/registry.ts';
+import { stepDefaultsOf } from '../steps/retry-policy.ts';
+import type { Schema } from '../values/schema.ts';
+import type { BatchHandler } from './batch-worker.ts';
+import { BatchWorker } from './batch-worker.ts';
+import { Listener } from './listener.ts';
+import type { TypedHandler } from './typed-handler.ts';
+import { withValidation } from './typed-handler.ts';
+import type { Handler, TaskWorkerOptions, Worker, WorkOptions } from './worker.ts';
+import { sizesOf, TaskWorker, WORK_OPTION_NAMES } from './worker.ts';
+
+/** Options of `Hub.workBatch`. */
+export interface BatchOptions extends Pick<WorkOptions, 'window' | 'types' | 'agent'> {
+  /** Whether the handler reads uploaded payloads. Default: false, so their tasks fail permanently. */
+  readonly largePayloads?: boolean | undefined;
+}
+
+const WORK_BATCH = optionNames<BatchOptions>({ window: true, types: true, agent: true, largePayloads: true });
+const LISTEN = optionNames<Pick<WorkOptions, 'types' | 'agent'>>({ types: true, agent: true });
+const WATCH = optionNames<Pick<WorkOptions, 'types'>>({ types: true });
+
+interface WorkersDependencies extends Omit<TaskWorkerOptions, 'concurrency' | 'prefetch'> {
+  /** The default name of workers; empty: none. */
+  readonly agent: string;
+  readonly registry: RegistryClient;
+}
+
+/** Starts the workers, listeners and watchers of a connection, as the methods of `Hub` with the same names describe. */
+export class Workers {
+  private readonly deps: WorkersDependencies;
+  private readonly open = new Set<Worker | BatchWorker | Watcher>();
+  private isClosing = false;
+
+  constructor(deps: WorkersDependencies) {
+    this.deps = deps;
+  }
+
+  async work<In extends Schema, Out extends Schema>(
+    mailbox: Mailbox,
+    handler: NoInfer<TypedHandler<In, Out>>,
+    options: WorkOptions<In, Out>,
+  ): Promise<Worker> {
+    checkHandler(handler);
+    checkOptionNames(options, WORK_OPTION_NAMES);
+    const { concurrency, window, prefetch } = sizesOf(options);
+    const [types, agent, card] = [typesOf(options), this.agentFor(options), cardOf(options)];
+    const validating = withValidation(handler as Handler, options);
+    const worker = new TaskWorker(taskMailboxName(mailbox), validating, {
+      ...this.deps,
+      steps: stepDefaultsOf(options.steps, this.deps.steps),
+      concurrency,
+      prefetch,
+    });
+    if (card !== undefined) await this.deps.registry.register(worker.mailbox, card);
+    await this.start(worker, () => worker.attach(window, types, agent));
+    return worker;
+  }
+
+  async workBatch(mailbox: Mailbox, handler: BatchHandler, options: BatchOptions): Promise<BatchWorker> {
+    checkHandler(handler);
+    checkOptionNames(options, WORK_BATCH);
+    const { window } = sizesOf({ window: options.window ?? 0 });
+    const settings = { ...this.deps, largePayloads: options.largePayloads === true };
+    const worker = new BatchWorker(this.deps.session, nameOf(mailbox), handler, settings);
+    await this.start(worker, () => worker.attach(window, typesOf(options), this.agentFor(options)));
+    return worker;
+  }
+
+  async listen(
+    mailbox: Mailbox,
+    handler: (task: ReceivedTask) => unknown,
+    options: Pick<WorkOptions, 'types' | 'agent'>,
+  ): Promise<Listener> {
+    checkHandler(handler);
+    checkOptionNames(options, LISTEN);
+    const listener = new Listener(this.deps.session, taskMailboxName(mailbox), handler, this.deps);
+    await listener.attach(typesOf(options), this.agentFor(options));
+    return listener;
+  }
+
+  async watch(
+    mailbox: Mailbox,
+    handler: (event: TaskEvent) => unknown,
+    options: Pick<WorkOptions, 'types'>,
+  ): Promise<Watcher> {
+    checkHandler(handler);
+    checkOptionNames(options, WATCH);
+    const { clock, logger, callMs } = this.deps;
+    const types = typesOf(options);
+    const watcher = new Watcher(this.deps.session, nameOf(mailbox), handler, {
+      types,
+      clock,
+      logger,
+      callMs,
+    });
+    await watcher.open();
+    this.track(watcher);
+    return watcher;
+  }
+
+  /** Refuses new workers from now on. */
+  stopStarting(): void {
+    this.isClosing = true;
+  }
+
+  /** Closes all workers and watchers, and resolves when their handlers have finished. */
+  close(graceMs: number): Promise<unknown> {
+    return Promise.all([...this.open].map((worker) => worker.close({ graceMs })));
+  }
+
+  /** Attaches a worker. It is tracked first, because tasks and `close` may both come before the broker's confirmation. */
+  private async start(worker: Worker | BatchWorker, attach: () => Promise<void>): Promise<void> {
+    if (this.isClosing) throw this.deps.session.ended ?? new HubError('cancelled', 'this client is closing');
+    this.track(worker);
+    try {
+      await Promise.race([attach(), worker.closed]);
+    } catch (error) {
+      this.open.delete(worker);
+      throw error;
+    }
+  }
+
+  /** Tracks a worker or a watcher until it is closed, so that `close` can close it. */
+  private track(worker: Worker | BatchWorker | Watcher): void {
+    this.open.add(worker);
+    worker.closed.catch(() => {}).finally(() => this.open.delete(worker));
+  }
+
+  private agentFor({ agent }: Pick<WorkOptions, 'agent'>): string {
+    return name(agent ?? this.deps.agent, 'agent');
+  }
+}
