@@ -1,131 +1,92 @@
-import { setTimeout as sleep } from 'node:timers/promises';
-import type { Child } from '../child.ts';
-import type { Span } from '../load/meter.ts';
 import type { Rig } from '../rig.ts';
-import { streamNames } from './chunks.ts';
-import type { Percentiles, StreamCalls } from './main.ts';
-import type { Servers, System } from './systems.ts';
-import { withProcess } from './systems.ts';
+import { highestLoad } from './highest-rate.ts';
+import type { Deployment, Figures, Phases, System } from './loads.ts';
+import { inTime, measureLoad } from './loads.ts';
+import { SSE } from './sse/streams.ts';
+import { PYTHON_SYSTEMS, SSE_SYSTEMS, STACK_SYSTEMS } from './systems.ts';
 
-/** CPU time per chunk that a reader has received, in microseconds. */
-export interface CpuPerChunk {
-  readonly serverUs: number;
-  readonly writerUs: number;
-  readonly readerUs: number;
+/** The concurrent chats in Python, and through the whole stack. */
+export const CHATS = { python: 300, stack: 50 } as const;
+
+/** How often and how long the systems are measured. */
+export interface Method {
+  readonly rounds: number;
+  readonly load: Phases;
+  /** A load in the search for the highest rate. */
+  readonly trial: Phases;
+  /** The steps in which that search doubles the number of chats. */
+  readonly perDoubling: number;
 }
 
-/** The result of {@link throughputRun}. */
-export interface Throughput extends CpuPerChunk {
-  readonly perSecond: number;
+/** What one round has measured of a system. */
+export interface Run {
+  firstTokenMs?: number;
+  load?: Figures;
+  /** The highest load that it has kept up with, or `null` if there was none. */
+  highest?: Figures | null;
 }
 
-/** The result of {@link latencyRun}. */
-export interface Latency extends CpuPerChunk, Percentiles {}
+/** The rounds of each system that was measured, by its name. */
+export type Runs = Readonly<Record<string, readonly Run[]>>;
 
-/** The memory of a broker after some ended streams, in bytes. */
-export interface Memory {
-  readonly streams: number;
-  readonly rss: number;
-  readonly live: number;
-}
+/** The `raw` field of the JSON file. */
+export type StreamsData = Readonly<Record<'python' | 'sse' | 'stack', Runs>>;
 
-/** Streams that are written at a fixed rate. */
-export interface PacedLoad extends Span {
-  readonly streams: number;
-  readonly readersPerStream: number;
-  /** Chunks a second of each stream. */
-  readonly perSecond: number;
-}
+/** Measures one figure. `previous` is the system's run of the round before. */
+type Step<Running> = (deployment: Running, previous: Run | undefined) => Promise<Run>;
 
-interface Parties {
-  readonly servers: Servers;
-  readonly writer: Child<StreamCalls>;
-  readonly reader: Child<StreamCalls>;
-}
-
-/** The share of the chunks that a throughput run first sends through other streams, to warm up. */
-const WARM_SHARE = 0.2;
-
-/** Measures how fast `chunks` chunks of each stream get from the writer to the reader. */
-export function throughputRun(
-  rig: Rig,
-  system: System,
-  streams: number,
-  chunks: number,
-): Promise<Throughput> {
-  return withParties(rig, system, async (parties) => {
-    const { servers, writer, reader } = parties;
-    const pass = async (prefix: string, count: number): Promise<Throughput> => {
-      const target = { system: servers.system, port: servers.port, names: streamNames(prefix, streams) };
-      await writer.call('openWriter', target);
-      const { ms, cpu } = await timed(parties, streams * count, () =>
-        Promise.all([
-          reader.call('readAll', { target, chunks: count }),
-          writer.call('writeSaturated', count).then(() => writer.call('closeWriter', undefined)),
-        ]),
-      );
-      return { perSecond: ((streams * count) / ms) * 1000, ...cpu };
+/** Runs the steps that `--match` selects: a regular expression for texts such as `python-cpu AgentHub`. */
+export async function measureStreams(rig: Rig, method: Method): Promise<StreamsData> {
+  const firstToken = async (deployment: { firstToken: () => Promise<number> }): Promise<Run> => ({
+    firstTokenMs: await inTime(deployment.firstToken()),
+  });
+  const load =
+    (chats: number): Step<Deployment> =>
+    async (deployment) => ({ load: await measureLoad(deployment, chats, method.load) });
+  const highest: Step<Deployment> = async (deployment, previous) => {
+    const trial = async (chats: number): Promise<Figures> => {
+      const figures = await measureLoad(deployment, chats, method.trial);
+      rig.showProgress(`${chats} chats: p99 ${Math.round(figures.p99)} ms`);
+      return figures;
     };
-    await pass('warm', Math.ceil(chunks * WARM_SHARE));
-    return pass('measured', chunks);
-  });
-}
-
-/** Measures the time from when a chunk is due until a reader of server-sent events has it. */
-export function latencyRun(rig: Rig, system: System, load: PacedLoad): Promise<Latency> {
-  const { streams, readersPerStream, perSecond, warmMs, measureMs } = load;
-  const warm = (warmMs / 1000) * perSecond;
-  const chunks = warm + (measureMs / 1000) * perSecond;
-  return withParties(rig, system, async (parties) => {
-    const { servers, writer, reader } = parties;
-    const names = streamNames('stream', streams);
-    const readers = names.flatMap((name) => Array<string>(readersPerStream).fill(name));
-    await writer.call('openWriter', { system: servers.system, port: servers.port, names });
-    await reader.call('openSseReaders', { port: servers.httpPort, names: readers, chunks, warm });
-    const { output, cpu } = await timed(parties, readers.length * chunks, () =>
-      Promise.all([reader.call('sseLatencies', undefined), writer.call('writePaced', { chunks, perSecond })]),
-    );
-    await writer.call('closeWriter', undefined);
-    return { ...output[0], ...cpu };
-  });
-}
-
-/** Measures the memory of one broker when the number of ended streams has reached each of the totals. */
-export function memoryRun(rig: Rig, totals: readonly number[]): Promise<Memory[]> {
-  return rig.broker({}, ({ child, port }) =>
-    withProcess(async (client) => {
-      const readings: Memory[] = [];
-      for (const streams of totals) {
-        rig.showProgress(`memory after ${streams} streams`);
-        await client.call('endStreams', { port, count: streams - (readings.at(-1)?.streams ?? 0) });
-        // An ended task stays in its shard until the history has stored it.
-        while ((await child.call('held', undefined)).tasks > 0) await sleep(100);
-        const { rssBytes, heapBytes, bufferBytes } = await child.call('usage', { collect: true });
-        readings.push({ streams, rss: rssBytes, live: heapBytes + bufferBytes });
-      }
-      return readings;
+    const scale = { chats: CHATS.python, perDoubling: method.perDoubling };
+    return { highest: (await highestLoad(trial, scale, previous?.highest?.chats)) ?? null };
+  };
+  return {
+    python: await alternate(rig, method, PYTHON_SYSTEMS, {
+      'python-first-token': firstToken,
+      'python-cpu': load(CHATS.python),
+      'python-rate': highest,
     }),
-  );
+    sse: await alternate(rig, method, SSE_SYSTEMS, { sse: load(SSE.streams) }),
+    stack: await alternate(rig, method, STACK_SYSTEMS, {
+      'stack-first-token': firstToken,
+      'stack-cpu': load(CHATS.stack),
+    }),
+  };
 }
 
-function withParties<T>(rig: Rig, system: System, use: (parties: Parties) => Promise<T>): Promise<T> {
-  return system.run(rig, (servers) =>
-    withProcess((writer) => withProcess((reader) => use({ servers, writer, reader }))),
-  );
-}
-
-async function timed<T>(
-  { servers, writer, reader }: Parties,
-  chunks: number,
-  run: () => Promise<T>,
-): Promise<{ readonly output: T; readonly ms: number; readonly cpu: CpuPerChunk }> {
-  const readCpu = (): Promise<[number, number, number]> =>
-    Promise.all([servers.cpuUs(), writer.call('cpuUs', undefined), reader.call('cpuUs', undefined)]);
-  const before = await readCpu();
-  const startedAt = performance.now();
-  const output = await run();
-  const ms = performance.now() - startedAt;
-  const after = await readCpu();
-  const perChunk = (party: 0 | 1 | 2): number => (after[party] - before[party]) / chunks;
-  return { output, ms, cpu: { serverUs: perChunk(0), writerUs: perChunk(1), readerUs: perChunk(2) } };
+/** In each round, each system runs its steps in new processes. */
+async function alternate<Running extends Deployment>(
+  rig: Rig,
+  { rounds }: Method,
+  systems: readonly System<Running>[],
+  steps: Readonly<Record<string, Step<Running>>>,
+): Promise<Runs> {
+  const runs: Record<string, Run[]> = {};
+  for (let round = 1; round <= rounds; round++) {
+    for (const { name, run } of systems) {
+      const selected = Object.entries(steps).filter(([step]) => RegExp(rig.match).test(`${step} ${name}`));
+      if (selected.length === 0) continue;
+      const figures: Run = {};
+      await run(rig, async (deployment) => {
+        for (const [step, measure] of selected) {
+          rig.showProgress(`round ${round} of ${rounds}: ${step} ${name}`);
+          Object.assign(figures, await measure(deployment, runs[name]?.at(-1)));
+        }
+      });
+      (runs[name] ??= []).push(figures);
+    }
+  }
+  return runs;
 }
