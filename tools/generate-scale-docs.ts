@@ -198,7 +198,7 @@ ${costTable()}
 | the disks of NATS | Every replica stores each prompt, step, chunk and result. Three servers with three replicas each write everything. | the same | faster [volumes](nats.md#disk-space), or more servers |
 | heartbeats | N brokers receive ${HEARTBEATS_PER_SECOND} N² heartbeats a second: ${significant(HEARTBEATS_PER_SECOND * BROKERS ** 2)} with ${BROKERS} brokers. | CPU time of idle brokers | raise \`cluster.pulseMs\` and \`cluster.deadAfterMs\` together |
 
-Memory depends on the backlog and the [number of agents](../benchmarks/memory.md), and little on the rate of turns.
+Memory depends on the backlog and the [number of agents](../benchmarks/capacity.md), and little on the rate of turns.
 
 ## Balancing the load of ${BROKERS} brokers
 
@@ -222,7 +222,7 @@ ${churnTable(256)}
 ${churnTable(1024)}
 
 No shard moves unnecessarily. When a zone fails, its shards are spread over all remaining brokers, so each replays only a few
-logs. When the zone returns, shards move back in planned handovers, each with a [short pause](../benchmarks/moves.md) for one
+logs. When the zone returns, shards move back in planned handovers, each with a [short pause](../benchmarks/failover.md) for one
 shard. In a rolling update a shard moves about twice: away from the draining broker, and to a new one, because \`assign\` prefers
 newer versions.
 `;
