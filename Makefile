@@ -59,7 +59,7 @@ packages: install console-packages .tools/wheels/built ## Build the npm packages
 	@ls *.whl
 
 ##@ Test and measure
-.PHONY: test e2e e2e-suites e2e-sim e2e-types check sim chaos operator-test operator-test-oldest obs-test bench bench-compare
+.PHONY: test e2e e2e-suites e2e-sim e2e-types check sim chaos operator-test operator-test-oldest obs-test bench bench-baseline
 
 # Building the API server takes minutes, so it is built only if the selected tests need it.
 KUBE_FOR_TESTS := $(if $(TESTS),$(if $(findstring operator,$(TESTS))$(findstring chart,$(TESTS)),kube-apiserver),kube-apiserver)
@@ -122,16 +122,12 @@ operator-test-oldest: install kube-apiserver .tools/bin/kube-apiserver-oldest ##
 obs-test: install nats-server prometheus ## Test alerts and dashboards with a real Prometheus, on a cluster with faults
 	@$(OWN) exec $(JEST) --testPathIgnorePatterns=/node_modules/ --runInBand -- test/obs
 
-bench-compare: install nats-server ## Compare with DBOS, Celery, taskiq, BullMQ, RabbitMQ and JetStream, which it downloads: make bench-compare ONLY=round-trips ARGS=--quick
+bench: install nats-server redis-server ## Run the benchmarks, or some of them, and write docs/benchmarks: make bench ONLY=latency ARGS=--quick
 	@tools/compare/install.sh
-	@$(OWN) exec node test/bench/main.ts --only "$${ONLY:-pydantic-ai,round-trips,compare}" $(ARGS)
-
-COMMA := ,
-BENCH_TOOLS := $(if $(filter steps-release,$(ONLY)),,console chromium nats-server redis-server tools/compare/node_modules/.installed .tools/a2a-1/installed)
-
-bench: install releases .tools/compare/python/installed $(BENCH_TOOLS) ## Run the benchmarks (over an hour) and write docs/benchmarks: make bench ONLY=native ARGS=--quick
-	@$(if $(findstring backlog,$(or $(ONLY),backlog))$(filter steps,$(subst $(COMMA), ,$(ONLY))),tools/compare/install.sh)
 	@$(OWN) exec node test/bench/main.ts $${ONLY:+--only "$$ONLY"} $(ARGS)
+
+bench-baseline: install releases nats-server .tools/compare/python/installed ## Compare this checkout with the latest release, or another: make bench-baseline BASELINE=HEAD~9 ONLY=steps
+	@$(OWN) exec node test/bench/baseline/main.ts $${BASELINE:+--baseline "$$BASELINE"} $${ONLY:+--only "$$ONLY"} $(ARGS)
 
 ##@ Security and long-running tests
 .PHONY: fuzz soak nightly sbom audit

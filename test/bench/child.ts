@@ -20,7 +20,7 @@ interface CallResponse {
   readonly error?: string;
 }
 
-/** A process of the benchmark: the broker, the bare server, or the load generator. */
+/** A process of the benchmark: a broker or a load generator. */
 export class Child<Interface extends Calls<Interface>> {
   private readonly process: ChildProcess;
   private readonly waiting = new Map<

@@ -18,3 +18,9 @@ export function quantile(values: readonly number[], q: number): number {
 export function spread(values: readonly number[]): string {
   return `${short(Math.min(...values))} – ${short(Math.max(...values))}`;
 }
+
+/** The median, and the range if there are several values: `3,380 (3,210 – 4,260)`. */
+export function ranged(values: readonly number[]): string {
+  if (values.length === 0) return '–';
+  return values.length === 1 ? short(values[0]!) : `${short(median(values))} (${spread(values)})`;
+}

@@ -1,15 +1,13 @@
 import type { NatsServerOptions } from '../support/nats/server.ts';
 import { NatsServer } from '../support/nats/server.ts';
-import { freePort } from '../support/network/ports.ts';
 
-/** Runs `use` with a new NATS server. `monitor` is the URL of its counters. */
+/** Runs `use` with a new NATS server. */
 export async function withNats<T>(
-  use: (nats: NatsServer, monitor: string) => Promise<T>,
-  options: Pick<NatsServerOptions, 'folder' | 'sync'> = {},
+  use: (nats: NatsServer) => Promise<T>,
+  options: Pick<NatsServerOptions, 'folder'> = {},
 ): Promise<T> {
-  const port = await freePort();
-  const nats = await NatsServer.start({ ...options, more: `http: "127.0.0.1:${port}"` });
-  return removingAfter([nats], () => use(nats, `http://127.0.0.1:${port}/varz`));
+  const nats = await NatsServer.start(options);
+  return removingAfter([nats], () => use(nats));
 }
 
 /** Runs `use` with a new cluster of three NATS servers. */

@@ -1,8 +1,7 @@
 import type { Chart } from '../../src/cli/bench/svg.ts';
-import type { Bars } from './charts.ts';
 import type { Span } from './load/meter.ts';
 
-/** A headline figure of a measurement, which the index lists. */
+/** A single figure, for the table at the top of a page. */
 export interface Result {
   readonly name: string;
   readonly value: string;
@@ -17,15 +16,20 @@ export interface Table {
 
 /** The results of a measurement. */
 export interface Report {
-  /** The method, in Markdown. */
+  /** The method and its limits, in Markdown. */
   readonly text: string;
   readonly tables: readonly Table[];
   readonly results: readonly Result[];
-  readonly charts: readonly (Chart | Bars)[];
+  readonly charts: readonly Chart[];
   /** All figures, for the JSON file. */
   readonly raw: unknown;
-  /** Whether a contender failed. The page says why, and the run exits with 1. */
-  readonly incomplete?: boolean;
+}
+
+/** What a page is about. */
+export interface Topic {
+  readonly title: string;
+  /** The user's question that the page answers. */
+  readonly question: string;
 }
 
 /** Where, when and with what it was measured. */
@@ -39,26 +43,21 @@ export interface RunInfo {
 }
 
 /** The page of a report. @param charts file names of its charts, in order. */
-export function page(title: string, report: Report, info: RunInfo, charts: readonly string[]): string {
+export function page(topic: Topic, report: Report, info: RunInfo, charts: readonly string[]): string {
   const { date, command, machine, versions, withheld } = info;
   const host = `CPU steal ${(withheld * 100).toFixed(1)} %`;
-  return [
-    `# ${title}`,
+  const blocks = [
+    `# ${topic.title}`,
     `<!-- Written by \`${command}\`; do not edit. -->`,
-    [date, `\`${command}\``, machine, versions, ...(withheld > 0 ? [host] : [])].join(' · '),
-    '## Method',
-    report.text.trim(),
-    '## Results',
-    resultTable(report.results),
+    topic.question,
+    ...(report.results.length > 0 ? [resultTable(report.results)] : []),
     ...report.tables.flatMap((table) => [`## ${table.title}`, grid(table.columns, table.rows)]),
     ...charts.map((file, index) => `![${report.charts[index]?.title ?? ''}](${file})`),
-    '',
-  ].join('\n\n');
-}
-
-/** The paragraph of a method that states the number and the length of its turns. */
-export function timing(turns: number, span: Span): string {
-  return `\n${turns === 1 ? 'One run' : `Figures are medians of ${turns} turns in new processes`}. ${durations(span)}`;
+    '## Method and limits',
+    report.text.trim(),
+    [date, `\`${command}\``, machine, versions, ...(withheld > 0 ? [host] : [])].join(' · '),
+  ];
+  return `${blocks.join('\n\n')}\n`;
 }
 
 /** The sentence of a method that states the length of a run. */
@@ -66,15 +65,15 @@ export function durations({ warmMs, measureMs }: Span): string {
   return `Each load is measured for ${measureMs / 1000} s after a warm-up of ${warmMs / 1000} s.`;
 }
 
-/** A Markdown table of results. */
-export function resultTable(results: readonly Result[]): string {
+function resultTable(results: readonly Result[]): string {
   return grid(
     ['measurement', 'result'],
     results.map(({ name, value }) => [name, value]),
   );
 }
 
-function grid(columns: readonly string[], rows: readonly (readonly string[])[]): string {
+/** A Markdown table. */
+export function grid(columns: readonly string[], rows: readonly (readonly string[])[]): string {
   const line = (cells: readonly string[]): string => `| ${cells.join(' | ')} |`;
   return [line(columns), line(columns.map(() => '---')), ...rows.map(line)].join('\n');
 }

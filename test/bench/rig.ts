@@ -1,6 +1,5 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import type { BareCalls } from './bare/main.ts';
 import type { BrokerCalls } from './broker/main.ts';
 import { Child } from './child.ts';
 import type { LoadCalls } from './load/main.ts';
@@ -28,10 +27,8 @@ export interface RigOptions {
   readonly folder: string;
   /** The folder for CPU profiles of the brokers. */
   readonly profile: string | undefined;
-  /** Measure only contenders whose names contain this. */
+  /** Measure only the parts whose names contain this. */
   readonly match: string;
-  /** The git revision with which `steps-release` compares. Default: the latest release. */
-  readonly baseline?: string | undefined;
   /** Shows the progress. */
   readonly showProgress: (text: string) => void;
 }
@@ -48,7 +45,6 @@ export class Rig {
   readonly quick: boolean;
   readonly folder: string;
   readonly match: string;
-  readonly baseline: string | undefined;
   readonly showProgress: (text: string) => void;
   private readonly profile: string | undefined;
 
@@ -56,20 +52,18 @@ export class Rig {
     this.quick = options.quick;
     this.folder = options.folder;
     this.match = options.match;
-    this.baseline = options.baseline;
     this.showProgress = options.showProgress;
     this.profile = options.profile;
   }
 
-  /** Runs `use` with a broker. `flags` are those of `agenthub serve`; `script` may be that of another source tree. */
+  /** Runs `use` with a broker. `flags` are those of `agenthub serve`. */
   async broker<T>(
     flags: Readonly<Record<string, string>>,
     use: (broker: RunningBroker) => Promise<T>,
-    script = 'broker/main.ts',
   ): Promise<T> {
     const dir = mkdtempSync(join(this.folder, 'broker-'));
     const profiling = this.profile === undefined ? [] : ['--cpu-prof', `--cpu-prof-dir=${this.profile}`];
-    const child = new Child<BrokerCalls>(script, ['--expose-gc', ...profiling]);
+    const child = new Child<BrokerCalls>('broker/main.ts', ['--expose-gc', ...profiling]);
     try {
       const { grpc, http } = await child.call('start', { 'data-dir': dir, ...flags });
       return await use({ child, port: grpc, httpPort: http });
@@ -91,16 +85,6 @@ export class Rig {
     return this.broker({ ...flags(name), 'service-name': name }, (broker) =>
       this.brokers(flags, count, use, [...all, broker]),
     );
-  }
-
-  /** Runs `use` with a bare grpc-js server. */
-  async bare<T>(use: (child: Child<BareCalls>) => Promise<T>): Promise<T> {
-    const child = new Child<BareCalls>('bare/main.ts', [HEAP_OPTION]);
-    try {
-      return await use(child);
-    } finally {
-      await child.end();
-    }
   }
 
   /** Runs `use` with a load generator process. */

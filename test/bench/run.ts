@@ -1,25 +1,41 @@
 import type { LoadResult } from './load/meter.ts';
-import type { Watched } from './watch.ts';
-import { watched } from './watch.ts';
 
-/** A run of a contender, with the CPU time of a task (or call) in microseconds. */
+const EVERY_MS = 200;
+
+/** A run of a closed loop. */
 export interface Run {
   readonly perSecond: number;
-  readonly peerCpuUs: number;
-  readonly loadCpuUs: number;
+  /** The CPU time per task of the servers, and of the load generator, in microseconds. */
+  readonly serversUs: number;
+  readonly clientsUs: number;
 }
 
-/** Runs a load, and measures the CPU time of the server and of the load generator. */
-export async function measured<D extends LoadResult>(
-  peer: Watched,
-  load: () => Promise<D>,
-): Promise<{ readonly run: Run; readonly done: D }> {
-  const { output: done, cpuUs } = await watched(peer, load);
-  const { tasks, ms, loadCpuUs, from, to } = done;
-  const run = {
+interface Reading {
+  /** Unix milliseconds. */
+  readonly at: number;
+  readonly cpuUs: number;
+}
+
+/** Runs a load, and samples the CPU time of its servers, so that the warm-up does not count. */
+export async function measured(serversCpuUs: () => number, load: () => Promise<LoadResult>): Promise<Run> {
+  const readings: Reading[] = [];
+  const read = (): void =>
+    void readings.push({ at: performance.timeOrigin + performance.now(), cpuUs: serversCpuUs() });
+  read();
+  using _timer = setInterval(read, EVERY_MS);
+  const { tasks, ms, loadCpuUs, from, to } = await load();
+  read();
+  return {
     perSecond: (tasks / ms) * 1000,
-    peerCpuUs: cpuUs(from, to) / tasks,
-    loadCpuUs: loadCpuUs / tasks,
+    serversUs: (cpuAt(readings, to) - cpuAt(readings, from)) / tasks,
+    clientsUs: loadCpuUs / tasks,
   };
-  return { run, done };
+}
+
+/** The CPU time at a moment, interpolated between two readings. */
+function cpuAt(readings: readonly Reading[], moment: number): number {
+  const next = readings.find(({ at }) => at >= moment) ?? readings.at(-1)!;
+  const last = readings.findLast(({ at }) => at < moment) ?? next;
+  const part = next === last ? 0 : (moment - last.at) / (next.at - last.at);
+  return last.cpuUs + part * (next.cpuUs - last.cpuUs);
 }

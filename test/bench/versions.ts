@@ -1,20 +1,20 @@
-import { mkdtempSync, rmSync } from 'node:fs';
-import { join } from 'node:path';
+import { cpSync, mkdtempSync, rmSync, symlinkSync } from 'node:fs';
+import { basename, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Version } from '../release/versions.ts';
+import { CURRENT } from '../release/versions.ts';
 import { COMPILED } from '../support/brokers/serve.ts';
 import { freePort } from '../support/network/ports.ts';
 import { Daemon } from './compare/daemon.ts';
-import type { Span } from './load/meter.ts';
-import { agents, standardShape } from './load/shapes.ts';
 import type { Rig } from './rig.ts';
 
+const SDK = 'packages/python/agenthub';
 const READY_TIMEOUT_MS = 30_000;
 
 /** Flags of `agenthub serve`. */
 export type Flags = Readonly<Record<string, string>>;
 
-/** Runs `use` with the port of a broker of that version, which keeps no history. */
+/** Runs `use` with the port of a broker of that version. */
 export async function withVersion<T>(
   rig: Rig,
   version: Version,
@@ -25,7 +25,6 @@ export async function withVersion<T>(
   const dir = mkdtempSync(join(rig.folder, 'release-'));
   const all = {
     ...flags,
-    'history-enabled': false,
     'data-dir': dir,
     'grpc-port': port,
     'http-port': httpPort,
@@ -49,11 +48,13 @@ export async function withVersion<T>(
   }
 }
 
-/** Saturates a broker, and returns the tasks per second. */
-export async function sessionThroughput(rig: Rig, port: number, span: Span): Promise<number> {
-  const load = { ...standardShape(agents(16)), ...span, port, outstanding: 128 };
-  const { tasks, ms } = await rig.load((child) => child.call('nativeLoad', load));
-  return (tasks / ms) * 1000;
+/** Returns a folder with the version's Python SDK. It gets the stubs of this checkout, because git has none. */
+export function copySdk(version: Version, folder: string): string {
+  const dir = mkdtempSync(join(folder, 'sdk-'));
+  const filter = (path: string): boolean => basename(path) !== 'v1';
+  cpSync(version.path(SDK), join(dir, 'agenthub'), { recursive: true, filter });
+  symlinkSync(CURRENT.path(`${SDK}/v1`), join(dir, 'agenthub/v1'));
+  return dir;
 }
 
 /** The options that the version's launcher passes to Node. A release is extracted without the Node that its launcher needs. */

@@ -26,8 +26,8 @@ test('tasks that pass through a broker on NATS leave almost nothing in the old g
         await child.call('forgetPauses', undefined);
         const tasks = await pass(500_000);
         const after = await child.call('oldBytes', undefined);
-        const { pauses } = await child.call('usage', { collect: false });
-        expect(pauses.longestMajorMs).toBe(0);
+        const { longestMajorMs } = await child.call('usage', { collect: false });
+        expect(longestMajorMs).toBe(0);
         // The log record alone has 200 bytes per task.
         expect((after - before) / tasks).toBeLessThan(100);
       }),

@@ -1,10 +1,10 @@
 import { spawnSync } from 'node:child_process';
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
-import type { Row } from '../bench/round-trips/rows.ts';
-import { fullNameOf } from '../bench/round-trips/rows.ts';
+import type { Run } from '../bench/round-trips/run.ts';
+import type { Runs } from '../bench/rounds.ts';
 
 const MAIN = join(import.meta.dirname, '../bench/main.ts');
 let out: string;
@@ -15,32 +15,23 @@ beforeEach(() => {
 afterEach(() => rmSync(out, { recursive: true, force: true }));
 
 describe('a quick run of the round-trip benchmark', () => {
-  test('measures AgentHub and the bare relay in every language', () => {
-    const { status, stderr, page, rows } = run('(AgentHub|threads|relay): 8 KB');
-    expect({ status, stderr }).toMatchObject({ status: 0 });
-    expect(rows.map(fullNameOf)).toEqual([
-      'Python: AgentHub',
-      'Python: AgentHub with threads',
-      'Python: bare relay',
-      'TypeScript: AgentHub',
-      'TypeScript: bare relay',
-      'Go: AgentHub',
-      'Go: bare relay',
-    ]);
-    for (const { figures } of rows) {
-      const { perSecond, p50Ms, p99Ms, cpuUs } = figures['8 KB']!;
-      expect(Math.min(perSecond, p50Ms, cpuUs.servers, cpuUs.worker)).toBeGreaterThan(0);
-      expect(p99Ms).toBeGreaterThanOrEqual(p50Ms);
+  test('measures AgentHub in every language', () => {
+    expect(run('AgentHub')).toMatchObject({ status: 0 });
+    const { raw } = JSON.parse(readFileSync(join(out, 'round-trips.json'), 'utf8')) as { raw: Runs<Run> };
+    expect(Object.keys(raw)).toEqual(['Python: AgentHub', 'TypeScript: AgentHub', 'Go: AgentHub']);
+    for (const { medium, single, large } of Object.values(raw).flat()) {
+      expect(Math.min(medium.perSecond, medium.cpuUs, large.perSecond, single.p50Ms)).toBeGreaterThan(0);
+      expect(single.p99Ms).toBeGreaterThanOrEqual(single.p50Ms);
     }
-    expect(page).toMatch(/\| Go, round trips of 8 KB relative to the bare relay \| \d+\.\d\d ×/);
+    expect(readFileSync(join(out, 'round-trips.md'), 'utf8')).toMatch(/^\| Go: AgentHub \| \d/m);
   });
 
-  test('reports a contender that fails, measures the next one, and exits with 1', () => {
+  test('exits with 1 and writes no page if a contender fails', () => {
     // Python does not start without its standard library.
-    const { status, page, rows } = run('^(Python|TypeScript): bare relay: one', { PYTHONHOME: out });
+    const { status, stderr } = run('Python: AgentHub', { PYTHONHOME: out });
     expect(status).toBe(1);
-    expect(page).toContain('- Python: bare relay: the worker ended (exit code 1)');
-    expect(rows.map(({ figures }) => Object.keys(figures))).toEqual([[], ['one at a time']]);
+    expect(stderr).toContain('the worker ended (exit code 1)');
+    expect(existsSync(join(out, 'round-trips.md'))).toBe(false);
   });
 });
 
@@ -50,7 +41,5 @@ function run(match: string, env: NodeJS.ProcessEnv = {}) {
     encoding: 'utf8',
     env: { ...process.env, ...env },
   });
-  const read = (file: string): string => readFileSync(join(out, file), 'utf8');
-  const { raw } = JSON.parse(read('round-trips.json')) as { raw: { rows: Row[] } };
-  return { status, stderr, page: read('round-trips.md'), rows: raw.rows };
+  return { status, stderr };
 }

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Unpacks Debian's Redis, RabbitMQ and PostgreSQL into .tools/compare for the benchmarks, without installing them, so it
 # needs no root and starts no service. Also installs their clients for Node and Python. What can't be fetched is reported,
-# and the pages list its contenders as not measured.
+# and the benchmarks that need it then fail.
 set -uo pipefail
 cd "$(dirname "$0")/../.."
 into="$PWD/.tools/compare"

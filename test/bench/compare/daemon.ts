@@ -1,10 +1,8 @@
 import type { ChildProcess } from 'node:child_process';
-import { existsSync, readdirSync, statSync } from 'node:fs';
 import { connect } from 'node:net';
-import { dirname, join } from 'node:path';
+import { dirname } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { residentOf } from '../processes.ts';
-import { killGroup, spawnGroup, usageOf } from './process-group.ts';
+import { cpuOfGroup, killGroup, spawnGroup } from './process-group.ts';
 
 const START_MS = 60_000;
 
@@ -20,13 +18,11 @@ export interface DaemonOptions {
   readonly dir: string;
 }
 
-/** A server that can be started, measured, killed, and started again with the data that it has kept. */
+/** A server that can be started, measured and killed. */
 export class Daemon {
   readonly options: DaemonOptions;
   private child: ChildProcess | undefined;
   private output = '';
-  /** The usage of earlier processes of this server. */
-  private past = { cpuUs: 0, written: 0 };
 
   constructor(options: DaemonOptions) {
     this.options = options;
@@ -56,48 +52,14 @@ export class Daemon {
     }
   }
 
-  /** Kills the server, as in a crash. Data in the page cache is kept. */
+  /** Kills the server, as in a crash. */
   async kill(): Promise<void> {
-    const { child } = this;
-    this.child = undefined;
-    if (child === undefined || child.exitCode !== null || child.signalCode !== null) return;
-    const { cpuUs, written } = usageOf(child.pid!);
-    this.past = { cpuUs: this.past.cpuUs + cpuUs, written: this.past.written + written };
-    await killGroup(child);
+    if (this.child !== undefined) await killGroup(this.child);
   }
 
-  /** CPU time, and bytes written to the device, of all its processes so far. */
-  usage(): { readonly cpuUs: number; readonly written: number } {
-    const { cpuUs, written } = this.past;
-    const now = this.now();
-    return { cpuUs: cpuUs + now.cpuUs, written: written + now.written };
-  }
-
-  /** The resident memory of the running server's first process, in bytes. */
-  residentBytes(): number {
-    return residentOf(this.child!.pid!);
-  }
-
-  /** The size of its data on disk, in bytes. */
-  disk(): number {
-    return sizeOf(this.options.dir);
-  }
-
-  private now(): { cpuUs: number; written: number } {
-    const pid = this.child?.pid;
-    return pid === undefined ? { cpuUs: 0, written: 0 } : usageOf(pid);
-  }
-}
-
-function sizeOf(path: string): number {
-  if (!existsSync(path)) return 0;
-  try {
-    const stat = statSync(path);
-    if (!stat.isDirectory()) return stat.blocks * 512;
-    return readdirSync(path).reduce((sum, name) => sum + sizeOf(join(path, name)), 0);
-  } catch {
-    // The file was removed in the meantime.
-    return 0;
+  /** The CPU time of its running processes, in microseconds. */
+  usage(): { readonly cpuUs: number } {
+    return { cpuUs: cpuOfGroup(this.child!.pid!) };
   }
 }
 

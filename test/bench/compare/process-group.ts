@@ -40,13 +40,9 @@ function sendKill(group: number): void {
   }
 }
 
-/** The CPU time, and the bytes written to the device, of the running processes of a group. */
-export function usageOf(group: number): { cpuUs: number; written: number } {
-  const all = membersOf(group).map(usageOfOne);
-  return {
-    cpuUs: all.reduce((sum, { cpuUs }) => sum + cpuUs, 0),
-    written: all.reduce((sum, { written }) => sum + written, 0),
-  };
+/** The CPU time of the running processes of a group, in microseconds. */
+export function cpuOfGroup(group: number): number {
+  return membersOf(group).reduce((sum, pid) => sum + cpuIfRunning(pid), 0);
 }
 
 /** The processes of a process group. */
@@ -63,13 +59,11 @@ function membersOf(group: number): number[] {
   });
 }
 
-function usageOfOne(pid: number): { cpuUs: number; written: number } {
+function cpuIfRunning(pid: number): number {
   try {
-    const cpuUs = cpuOf(pid);
-    const io = readFileSync(`/proc/${pid}/io`, 'utf8');
-    return { cpuUs, written: Number(/^write_bytes: (\d+)/m.exec(io)?.[1] ?? 0) };
+    return cpuOf(pid);
   } catch {
     // The process has just ended.
-    return { cpuUs: 0, written: 0 };
+    return 0;
   }
 }

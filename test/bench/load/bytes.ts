@@ -1,6 +1,4 @@
 import { ByteWriter } from '../../../src/wire/codec/bytes.ts';
-import { LEASE_BYTES } from '../../../src/wire/native/frames/lease.ts';
-import { ServerFrameWriter } from '../../../src/wire/native/frames/server-frame.ts';
 import { writeTask } from '../../../src/wire/native/tasks/task.ts';
 
 /** The length of the ids of tasks. */
@@ -13,14 +11,7 @@ export interface BatchShape {
   /** The size of a complete serialized task, in bytes. */
   readonly taskBytes: number;
   readonly mailboxes: readonly string[];
-  /** The agent that gets the results; empty: none. */
-  readonly requester: string;
-  /** The keys of the task at each position in the batch. Default: none. */
-  readonly keysAt?: (index: number) => TaskKeys;
 }
-
-/** The keys that a load can give a task. */
-export type TaskKeys = Partial<Record<'serialKey' | 'fairnessKey', string>>;
 
 /** A prepared batch. Only the ids of its tasks are filled in for each use. */
 export class BatchTemplate {
@@ -29,11 +20,11 @@ export class BatchTemplate {
   readonly body: Buffer;
   readonly ids: number[] = [];
 
-  constructor({ tasks, taskBytes, mailboxes, requester, keysAt }: BatchShape) {
+  constructor({ tasks, taskBytes, mailboxes }: BatchShape) {
     this.tasks = tasks;
     const writer = new ByteWriter(tasks * taskBytes * 2);
     for (let index = 0; index < tasks; index++) {
-      const task = taskOf(taskBytes, mailboxes[index % mailboxes.length]!, requester, keysAt?.(index));
+      const task = taskOf(taskBytes, mailboxes[index % mailboxes.length]!);
       writer.u8(0x12);
       writer.varint(task.length);
       this.ids.push(writer.length + task.indexOf(ID_PLACEHOLDER));
@@ -55,32 +46,14 @@ export class BatchTemplate {
   }
 }
 
-/** A frame of the same length as the deliveries of such a batch. */
-export function deliveryFrame(shape: BatchShape): Buffer {
-  const writer = new ServerFrameWriter();
-  for (let index = 0; index < shape.tasks; index++) {
-    const task = taskOf(shape.taskBytes, shape.mailboxes[index % shape.mailboxes.length]!, shape.requester);
-    const lease = { shard: 1, slot: index, order: 1e9 + index, tag: 1e9, delivery: 1, epoch: 1 };
-    const times = { attempt: 1, acceptedMs: 1_800_000_000_000 };
-    const body = { isResult: false, bytes: task, start: 0, end: task.length };
-    writer.deliver({ attachment: 1, lease, ...times, ...body });
-  }
-  return writer.written();
-}
-
-/** As many bytes as the settlements of a batch. */
-export function settleFrame(tasks: number): Buffer {
-  return Buffer.alloc(10 + tasks * (4 + LEASE_BYTES), 1);
-}
-
-function taskOf(bytes: number, to: string, requester: string, keys: TaskKeys = {}): Buffer {
+function taskOf(bytes: number, to: string): Buffer {
   const writer = new ByteWriter(bytes * 2);
   const write = (payload: number): void =>
     writeTask(writer, {
       id: ID_PLACEHOLDER,
       to,
       type: 'summarize',
-      requester,
+      requester: '',
       priority: 0,
       deadlineMs: 0,
       notBeforeMs: 0,
@@ -94,7 +67,6 @@ function taskOf(bytes: number, to: string, requester: string, keys: TaskKeys = {
       delayMs: 0,
       ttlMs: 0,
       keepResult: false,
-      ...keys,
     });
   write(64);
   const around = writer.take().length - 64;

@@ -7,5 +7,5 @@ export function agents(count: number, prefix = 'agent'): string[] {
 
 /** Batches of 100 tasks of 150 bytes, as in most measurements. */
 export function standardShape(mailboxes: readonly string[], spread: Shape['spread'] = 'batch'): Shape {
-  return { batch: 100, taskBytes: 150, mailboxes, spread, results: false };
+  return { batch: 100, taskBytes: 150, mailboxes, spread };
 }

@@ -1,5 +1,5 @@
 import type { ClientDuplexStream } from '@grpc/grpc-js';
-import { Client, credentials, Metadata } from '@grpc/grpc-js';
+import { Client, credentials } from '@grpc/grpc-js';
 import { encodeFrame } from '../../../src/wire/native/frames/client-frame.ts';
 import type { ServerFrame } from '../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import { Broker } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
@@ -16,53 +16,7 @@ const CHANNEL = {
   'grpc.max_receive_message_length': -1,
   // Like the SDK.
   'grpc-node.flow_control_window': 1024 * 1024,
-  'grpc.ssl_target_name_override': 'localhost',
 };
-
-type Move = typeof CONNECT;
-
-/** The credentials of a client, and the CA that it trusts. */
-export interface Access {
-  readonly token?: string;
-  /** The CA certificate of the broker, in PEM. If set, the connection uses TLS. */
-  readonly ca?: string;
-  /** The client's certificate and key, in PEM. */
-  readonly cert?: string;
-  readonly key?: string;
-}
-
-/** A bidirectional stream of bytes, with its own connection. */
-export class ByteStream {
-  private readonly client: Client;
-  private readonly call: ClientDuplexStream<Buffer, Buffer>;
-  private open = true;
-
-  constructor(port: number, method: Move, received: (frame: Buffer) => void, access: Access = {}) {
-    this.client = new Client(`127.0.0.1:${port}`, credentialsOf(access), CHANNEL);
-    const metadata = new Metadata();
-    if (access.token !== undefined) metadata.set('authorization', `Bearer ${access.token}`);
-    this.call = this.client.makeBidiStreamRequest(
-      method.path,
-      method.requestSerialize,
-      method.responseDeserialize,
-      metadata,
-    );
-    this.call.on('data', received);
-    this.call.on('error', (error) => {
-      if (this.open) throw error;
-    });
-  }
-
-  write(frame: Buffer): boolean {
-    return this.call.write(frame);
-  }
-
-  close(): void {
-    this.open = false;
-    this.call.cancel();
-    this.client.close();
-  }
-}
 
 /** Handlers of a {@link FrameSession}. */
 export interface SessionEvents {
@@ -75,15 +29,17 @@ export interface SessionEvents {
   after?(): void;
 }
 
-/** A session at the level of frames, which encodes and decodes as little as possible. */
+/** A session at the level of frames, which encodes and decodes as little as possible. It has its own connection. */
 export class FrameSession {
-  private readonly stream: ByteStream;
+  private readonly client: Client;
+  private readonly stream: ClientDuplexStream<Buffer, Buffer>;
   private readonly waiting: (() => void)[] = [];
   private heartbeatTimer: NodeJS.Timeout | undefined;
   private attached = 0;
   private welcomed = false;
+  private isClosed = false;
 
-  constructor(port: number, events: SessionEvents, access?: Access) {
+  constructor(port: number, events: SessionEvents) {
     const reader = new ServerFrameReader();
     const visitor = {
       published: ({ batch, refused }: { batch: bigint; refused: readonly { message: string }[] }) => {
@@ -101,7 +57,13 @@ export class FrameSession {
       reader.read(frame, visitor);
       events.after?.();
     };
-    this.stream = new ByteStream(port, CONNECT, received, access);
+    this.client = new Client(`127.0.0.1:${port}`, credentials.createInsecure(), CHANNEL);
+    const { path, requestSerialize, responseDeserialize } = CONNECT;
+    this.stream = this.client.makeBidiStreamRequest(path, requestSerialize, responseDeserialize);
+    this.stream.on('data', received);
+    this.stream.on('error', (error) => {
+      if (!this.isClosed) throw error;
+    });
   }
 
   /** Opens the session and attaches it to the mailboxes. Resolves when all are attached. */
@@ -124,7 +86,9 @@ export class FrameSession {
 
   close(): void {
     clearInterval(this.heartbeatTimer);
-    this.stream.close();
+    this.isClosed = true;
+    this.stream.cancel();
+    this.client.close();
   }
 
   private control(frame: ServerFrame): void {
@@ -139,11 +103,4 @@ export class FrameSession {
   private async until(condition: () => boolean): Promise<void> {
     while (!condition()) await new Promise<void>((resolve) => this.waiting.push(resolve));
   }
-}
-
-function credentialsOf({ ca, cert, key }: Access) {
-  const bytes = (pem: string | undefined): Buffer | null => (pem === undefined ? null : Buffer.from(pem));
-  return ca === undefined
-    ? credentials.createInsecure()
-    : credentials.createSsl(bytes(ca), bytes(key), bytes(cert));
 }

@@ -12,15 +12,12 @@ const DRAIN_TIMEOUT_MS = 30_000;
 
 /** A steady stream of tasks. */
 export class Trickle {
-  /** The longest time between two completions, and from a publish to its completion, in milliseconds. */
-  longest = 0;
-  slowest = 0;
   readonly hub: Hub;
   private readonly worker: Hub;
   /** The publish times of unfinished tasks. */
   private readonly open = new Map<string, number>();
   private readonly twice: string[] = [];
-  private last = performance.now();
+  private slowestMs = 0;
   private sent = 0;
   private running = true;
   private publishing: Promise<void> = Promise.resolve();
@@ -47,25 +44,32 @@ export class Trickle {
     // Recorded instead of thrown, because the SDK would treat an exception as a failure of the task.
     if (!this.open.has(id)) this.twice.push(id);
     const now = performance.now();
-    this.slowest = Math.max(this.slowest, now - (this.open.get(id) ?? now));
+    this.slowestMs = Math.max(this.slowestMs, now - (this.open.get(id) ?? now));
     this.open.delete(id);
-    this.longest = Math.max(this.longest, now - this.last);
-    this.last = now;
   }
 
-  /** Resets the recorded pauses. */
+  /** Forgets the recorded pause. */
   resetPauses(): void {
-    this.longest = this.slowest = 0;
-    this.last = performance.now();
+    this.slowestMs = 0;
+  }
+
+  /** Waits for the tasks that are under way, and returns the longest time from a publish to its delivery, in milliseconds. */
+  async settledPause(): Promise<number> {
+    const waiting = [...this.open.keys()];
+    const until = performance.now() + DRAIN_TIMEOUT_MS;
+    while (waiting.some((id) => this.open.has(id))) {
+      if (performance.now() > until) throw new Error(`${this.open.size} tasks did not complete`);
+      await sleep(10);
+    }
+    return this.slowestMs;
   }
 
   /** Stops publishing, and disconnects when all tasks have completed. @throws Error if a task was lost or ran twice. */
   async finish(): Promise<void> {
     this.running = false;
     await this.publishing;
-    while (this.open.size > 0 && performance.now() - this.last < DRAIN_TIMEOUT_MS) await sleep(10);
+    await this.settledPause();
     await Promise.all([this.hub.close({ graceMs: 0 }), this.worker.close({ graceMs: 0 })]);
-    if (this.open.size > 0) throw new Error(`${this.open.size} tasks did not complete`);
     if (this.twice.length > 0) throw new Error(`these tasks ran twice: ${this.twice.join(', ')}`);
   }
 

@@ -1,83 +1,99 @@
-import { mkdtempSync, rmSync } from 'node:fs';
-import { join } from 'node:path';
-import { median, quantile } from '../figures.ts';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { median, ranged, short } from '../figures.ts';
+import { halfLoadOf } from '../half-load.ts';
+import type { Span } from '../load/meter.ts';
+import { openLoad } from '../load/open.ts';
+import type { Probed } from '../load/probe.ts';
+import { PROBE_BYTES, PROBE_EVERY_MS } from '../load/probe.ts';
+import { agents } from '../load/shapes.ts';
+import { onReplicas, withNats } from '../nats.ts';
+import { withProbe } from '../probing.ts';
 import type { Report } from '../report.ts';
 import type { Rig } from '../rig.ts';
+import { alternateRows, roundsNote, tableOf } from '../rounds.ts';
 
-const TASK_BYTES = 150;
-/** The approximate size of such a task in the log, including the headers of its record and of the segment. */
-const RECORD_BYTES = 256;
+/** The latencies in one situation, and what else the broker did meanwhile. */
+interface Run extends Probed {
+  readonly otherPerSecond?: number;
+  readonly lastCopyMs?: number;
+}
 
-const TEXT = `
-One task of ${TASK_BYTES} bytes at a time, from writing the publish frame until the worker, in the same process as the publisher,
-receives the delivery. The next task follows when the completion is acknowledged. Baselines:
+type Rows = Readonly<Record<string, Run>>;
 
-- **Write and fdatasync**: the file log delivers a task only after syncing it, so these rows show sequential writes of
-  ${RECORD_BYTES} bytes in the same folder. Blocking calls measure the disk and the file system alone. The broker uses Node's thread pool.
-- **Bare grpc-js**: a server that does nothing but answer a message on one stream with a message on another.
+const method = (rig: Rig, { measureMs }: Span, recipients: number): string => `
+${roundsNote(rig)}
+
+A requester and a worker use the TypeScript SDK, in one process. The requester sends a request of ${PROBE_BYTES} bytes every
+${PROBE_EVERY_MS} ms, also while earlier ones wait, and the worker answers at once. Each row covers ${measureMs / 1000} s after a warm-up. That is too short for rare
+pauses, such as a NATS election.
+
+- **Routing** is the time from the call of \`request\` until the handler starts. The broker stores the task before it delivers it.
+- **End to end** is the time until the requester has the result, which is stored too.
+- **File log**: the broker has its default settings. It flushes every commit, so the disk's flush time is part of every figure.
+- **JetStream**: one NATS server, which flushes once a second. The history's indexer does not run. More replicas add a network round trip to each commit.
+- **Idle**: the broker has no other tasks.
+- **Half load**: a closed loop first saturates the broker with batches of 100 small tasks. Other clients then publish and complete such
+  batches at half that rate, on a fixed schedule.
+- **Broadcast**: another process hosts ${short(recipients)} agents in 100 sessions, and publishes broadcasts to them without a pause. Each agent completes its copy at once.
 `;
 
-/** Measures the latency of a single task from its publisher to its worker. */
+/** Measures the routing and end-to-end latency of requests: idle, at half load, and during broadcasts. */
 export async function latency(rig: Rig): Promise<Report> {
-  const [turns, warm, count] = rig.quick ? [1, 200, 500] : [3, 3000, 3000];
-  const samples = new Map<string, number[][]>();
-  const note = (name: string, values: number[]): void => {
-    samples.set(name, [...(samples.get(name) ?? []), values]);
-  };
-  for (let turn = 1; turn <= turns; turn++) {
-    rig.showProgress(`turn ${turn} of ${turns}: disk`);
-    await rig.load(async (load) => {
-      const folder = mkdtempSync(join(rig.folder, 'flush-'));
-      const { blocking, pooled } = await load.call('flushLoad', { folder, bytes: RECORD_BYTES, count });
-      rmSync(folder, { recursive: true });
-      note('write and fdatasync, blocking', blocking);
-      note('write and fdatasync, thread pool', pooled);
-    });
-    rig.showProgress(`turn ${turn} of ${turns}: bare grpc-js`);
-    await rig.bare((peer) =>
-      rig.load(async (load) => {
-        const port = await peer.call('start', {
-          delivery: Buffer.alloc(TASK_BYTES, 1),
-          ack: Buffer.alloc(8),
-        });
-        note('bare grpc-js', await load.call('barePingLoad', { port, taskBytes: TASK_BYTES, warm, count }));
-      }),
-    );
-    for (const log of ['memory', 'file']) {
-      rig.showProgress(`turn ${turn} of ${turns}: ${log} log`);
-      await rig.broker({ 'data-log': log }, ({ port }) =>
-        rig.load(async (load) => {
-          note(`${log} log`, await load.call('pingLoad', { port, taskBytes: TASK_BYTES, warm, count }));
-        }),
-      );
-    }
-  }
-  const of = (name: string, q: number): number =>
-    median((samples.get(name) ?? []).map((turn) => quantile(turn, q)));
-  const memory = of('memory log', 0.5);
-  const file = of('file log', 0.5);
+  const span = rig.quick ? { warmMs: 500, measureMs: 1000 } : { warmMs: 1500, measureMs: 2500 };
+  const recipients = rig.quick ? 10_000 : 100_000;
+  const runs = await alternateRows(rig, {
+    'file log': () => rig.broker({}, ({ port }) => underLoad(rig, 'file log', port, span)),
+    JetStream: () =>
+      withNats((nats) =>
+        rig.broker(onReplicas([nats]), ({ port }) => underLoad(rig, 'JetStream', port, span)),
+      ),
+    broadcast: () => rig.broker({}, ({ port }) => duringBroadcasts(rig, port, span, recipients)),
+  });
+  const lastCopyMs = Object.values(runs).flatMap((own) => own.flatMap((run) => run.lastCopyMs ?? []));
   return {
-    text: `${TEXT}\nFigures are medians of ${turns} turns in new processes, each with ${count} tasks after a warm-up of ${warm}.`,
-    results: [
-      { name: 'Single-task latency, memory log', value: `p50 ${memory.toFixed(3)} ms` },
-      { name: 'Single-task latency, file log', value: `p50 ${file.toFixed(3)} ms` },
-    ],
+    text: method(rig, span, recipients),
+    results: [],
     tables: [
+      tableOf('Latency of a request, in ms', runs, {
+        'routing, p50': ({ routing }) => routing.p50,
+        'routing, p99': ({ routing }) => routing.p99,
+        'end to end, p50': ({ endToEnd }) => endToEnd.p50,
+        'end to end, p99': ({ endToEnd }) => endToEnd.p99,
+        'other tasks/s': ({ otherPerSecond }) => otherPerSecond,
+      }),
       {
-        title: 'Latency in ms',
-        columns: ['', 'p50', 'p90', 'p99', 'p99.9'],
-        rows: [...samples.keys()].map((name) => [
-          name,
-          ...[0.5, 0.9, 0.99, 0.999].map((q) => of(name, q).toFixed(3)),
-        ]),
+        title: 'Broadcast',
+        columns: ['', 'time until the last copy, ms'],
+        rows: [[`to ${short(recipients)} agents`, ranged(lastCopyMs)]],
       },
     ],
     charts: [],
-    raw: Object.fromEntries(
-      [...samples].map(([name, all]) => [
-        name,
-        all.map((turn) => ({ p50: quantile(turn, 0.5), p99: quantile(turn, 0.99), count: turn.length })),
-      ]),
-    ),
+    raw: runs,
   };
+}
+
+function underLoad(rig: Rig, log: string, port: number, span: Span): Promise<Rows> {
+  return withProbe(rig, port, async (probe) => {
+    const idle = await probe(span.measureMs, () => sleep(span.measureMs));
+    const load = await halfLoadOf(rig, port, span);
+    const busy = await probe(span.measureMs, () => openLoad(load));
+    return {
+      [`${log}, idle`]: idle,
+      [`${log}, half load`]: { ...busy, otherPerSecond: load.tasksPerSecond },
+    };
+  });
+}
+
+function duringBroadcasts(rig: Rig, port: number, span: Span, recipients: number): Promise<Rows> {
+  return rig.load(async (load) => {
+    await load.call('attachRecipients', { port, sessions: 100, mailboxes: agents(recipients) });
+    return withProbe(rig, port, async (probe) => {
+      const probing = probe(span.measureMs, () => sleep(span.warmMs + span.measureMs));
+      const [times, probed] = await Promise.all([
+        load.call('startBroadcasts', undefined),
+        probing.finally(() => load.call('stopBroadcasts', undefined)),
+      ]);
+      return { 'file log, broadcast': { ...probed, lastCopyMs: median(times) } };
+    });
+  });
 }

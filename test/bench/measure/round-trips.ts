@@ -1,14 +1,14 @@
+import type { Running } from '../compare/servers.ts';
+import { withServers } from '../compare/servers.ts';
 import { goVersions, peerVersions, pythonVersions } from '../compare/versions.ts';
 import type { Report } from '../report.ts';
 import type { Rig } from '../rig.ts';
-import type { Contender } from '../round-trips/contenders.ts';
 import { CONTENDERS } from '../round-trips/contenders.ts';
-import { reportOf } from '../round-trips/page.ts';
+import { METHOD } from '../round-trips/method.ts';
 import { GO_MODULE, PYTHON } from '../round-trips/program.ts';
-import { medianRows, rangeTable, ROUNDS } from '../round-trips/rounds.ts';
-import type { Row } from '../round-trips/rows.ts';
-import { fullNameOf } from '../round-trips/rows.ts';
-import { runContenders } from '../round-trips/run.ts';
+import type { Run } from '../round-trips/run.ts';
+import { runContender } from '../round-trips/run.ts';
+import { alternateRows, roundsNote, tableOf } from '../rounds.ts';
 
 const PYTHON_PACKAGES = [
   'aio-pika',
@@ -23,33 +23,44 @@ const PYTHON_PACKAGES = [
 const GO_PACKAGES = ['github.com/rabbitmq/amqp091-go', 'google.golang.org/grpc'];
 
 /**
- * Compares round trips of prompts through AgentHub, its peers and a bare relay, in the language of each SDK.
- * `rig.match` is a regular expression for names such as `Go: RabbitMQ, quorum queue: 8 KB`.
+ * Compares round trips of prompts through AgentHub and its peers, in the language of each SDK.
+ * `rig.match` is a regular expression for names such as `Go: RabbitMQ, quorum queue`.
  */
 export async function roundTrips(rig: Rig): Promise<Report> {
-  const { folder, quick } = rig;
-  const match = new RegExp(rig.match);
-  const wanted: readonly Contender[] = CONTENDERS.map((contender) => ({
-    ...contender,
-    loads: contender.loads.filter((load) => match.test(`${fullNameOf(contender)}: ${load}`)),
-  })).filter(({ loads }) => loads.length > 0);
+  const wanted = CONTENDERS.filter(({ name }) => new RegExp(rig.match).test(name));
   if (wanted.length === 0)
-    throw new Error(`--match ${rig.match} selects nothing; names look like "Go: AgentHub: 8 KB"`);
-  const rounds: Row[][] = [];
-  for (let round = 1; round <= (quick ? 1 : ROUNDS); round++) {
-    const showProgress = (contender: Contender, step: string): void =>
-      rig.showProgress(
-        `round ${round}, ${wanted.indexOf(contender) + 1} of ${wanted.length}: ${fullNameOf(contender)}: ${step}`,
-      );
-    rounds.push(await runContenders(wanted, { folder, quick, showProgress }));
-  }
-  const rows = medianRows(rounds);
-  for (const row of rows) if (row.failure !== undefined) console.error(`${fullNameOf(row)}: ${row.failure}`);
+    throw new Error(`--match ${rig.match} selects nothing; names look like "Go: AgentHub"`);
+  const servers = [...Map.groupBy(wanted, ({ start }) => start)].map(([start, sharing]) => {
+    const measure = async (running: Running, dir: string): Promise<Record<string, Run>> => {
+      const rows: Record<string, Run> = {};
+      for (const contender of sharing)
+        rows[contender.name] = await runContender(rig, contender, running, dir);
+      return rows;
+    };
+    return [
+      sharing.map(({ name }) => name).join('; '),
+      () => withServers(rig.folder, start, measure),
+    ] as const;
+  });
+  const runs = await alternateRows(rig, Object.fromEntries(servers));
   const versions = [
     ...peerVersions(),
     ...pythonVersions(PYTHON, PYTHON_PACKAGES),
     ...goVersions(GO_MODULE, GO_PACKAGES),
   ];
-  const report = reportOf(rows, versions, quick);
-  return quick ? report : { ...report, tables: [...report.tables, rangeTable(rounds)] };
+  return {
+    text: [roundsNote(rig), METHOD, `Versions: ${versions.join(', ')}.`].join('\n\n'),
+    results: [],
+    tables: [
+      tableOf('Request to result', runs, {
+        '8 KB, per second': ({ medium }) => medium.perSecond,
+        '100 KB, per second': ({ large }) => large.perSecond,
+        'p50, ms': ({ single }) => single.p50Ms,
+        'p99, ms': ({ single }) => single.p99Ms,
+        'CPU, µs': ({ medium }) => medium.cpuUs,
+      }),
+    ],
+    charts: [],
+    raw: runs,
+  };
 }

@@ -3,8 +3,8 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { promisify } from 'node:util';
 import { COMPILED } from '../../support/brokers/serve.ts';
-import { killGroup, spawnGroup, usageOf } from '../compare/process-group.ts';
-import type { Language } from './rows.ts';
+import { cpuOfGroup, killGroup, spawnGroup } from '../compare/process-group.ts';
+import type { Language } from './contenders.ts';
 import type { LoadOptions } from './typescript/system.ts';
 
 /** The interpreter of the environment that tools/compare/install.sh makes. */
@@ -73,7 +73,7 @@ export class Program {
 
   /** The CPU time of its running processes, in microseconds. */
   cpuUs(): number {
-    return usageOf(this.child.pid!).cpuUs;
+    return cpuOfGroup(this.child.pid!);
   }
 
   kill(): Promise<void> {

@@ -1,113 +1,83 @@
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Daemon } from '../compare/daemon.ts';
 import type { Running } from '../compare/servers.ts';
-import { measureCpuSteal } from '../cpu-steal.ts';
+import { cpuOfServers } from '../compare/servers.ts';
+import type { Rig } from '../rig.ts';
 import type { Contender } from './contenders.ts';
 import { commandOf, Program } from './program.ts';
-import type { Figures, Load, Row } from './rows.ts';
-import { durationsOf, IN_FLIGHT, LOADS } from './rows.ts';
-import { leastDisturbed, TRIES } from './steal.ts';
 import { answerOf, promptOf } from './templates.ts';
 import type { LoadOptions, LoadResult } from './typescript/system.ts';
 
-/** How to run contenders. */
-export interface RunOptions {
-  /** The folder for data and built programs. */
-  readonly folder: string;
-  readonly quick: boolean;
-  readonly showProgress: (contender: Contender, step: string) => void;
+/** The requests in flight when throughput is measured. */
+export const IN_FLIGHT = 200;
+
+/** The loads. The first also warms up the server and the worker. The largest is last, so that its backlog delays no other. */
+export const LOADS = {
+  medium: { kb: 8, inFlight: IN_FLIGHT, warmUpSeconds: 2.5, seconds: 1.5 },
+  single: { kb: 8, inFlight: 1, warmUpSeconds: 0.5, seconds: 1 },
+  large: { kb: 100, inFlight: IN_FLIGHT, warmUpSeconds: 0.5, seconds: 1.5 },
+} as const;
+
+const QUICK = { warmUpSeconds: 0.2, seconds: 0.5 };
+
+type Load = (typeof LOADS)[keyof typeof LOADS];
+
+/** The figures of one load. */
+export interface Figures {
+  readonly perSecond: number;
+  readonly p50Ms: number;
+  readonly p99Ms: number;
+  /** The CPU time per round trip of the server, the requester and the worker together, in microseconds. */
+  readonly cpuUs: number;
 }
 
-/** Measures each contender with a new worker. Those with the same `start` share a server. A failure is part of its row. */
-export async function runContenders(contenders: readonly Contender[], options: RunOptions): Promise<Row[]> {
-  const rows: Row[] = [];
-  for (const [start, sharing] of Map.groupBy(contenders, (contender) => contender.start)) {
-    const dir = mkdtempSync(join(options.folder, 'round-trips-'));
-    let starting: Promise<Running> | undefined;
-    const servers = (): Promise<Running> => (starting ??= start(dir));
-    for (const contender of sharing) rows.push(await runContender(contender, servers, dir, options));
-    const running = await starting?.catch(() => undefined);
-    for (const daemon of [...(running?.daemons ?? []), ...(running?.beside ?? [])]) await daemon.kill();
-    rmSync(dir, { recursive: true, force: true });
-  }
-  return rows;
-}
+/** The figures of a contender in one round. */
+export type Run = Readonly<Record<keyof typeof LOADS, Figures>>;
 
-async function runContender(
+/** Measures all loads of a contender, with a new worker. */
+export async function runContender(
+  rig: Rig,
   contender: Contender,
-  servers: () => Promise<Running>,
+  running: Running,
   dir: string,
-  { folder, quick, showProgress }: RunOptions,
-): Promise<Row> {
-  const { start: _, client, loads, ...entry } = contender;
-  const figures: Row['figures'] = {};
+): Promise<Run> {
+  const command = await commandOf(contender.language, rig.folder);
   const files = { promptFile: join(dir, 'prompt.json'), answerFile: join(dir, 'answer.json') };
-  const programs: Program[] = [];
-  try {
-    showProgress(contender, 'starting');
-    const command = await commandOf(entry.language, folder);
-    const { daemons } = await servers();
-    const common = { ...client, ...files, address: `127.0.0.1:${daemons[0]!.options.port}` };
-    const launch = (role: LoadOptions['role'], inFlight: number, load: Load): Program => {
-      writeFileSync(files.promptFile, promptOf(LOADS[load].kb));
-      writeFileSync(files.answerFile, answerOf());
-      programs.push(new Program(command, { ...common, role, inFlight, ...durationsOf(load, quick) }, dir));
-      return programs.at(-1)!;
-    };
-    const worker = launch('worker', IN_FLIGHT, loads[0]!);
-    await worker.line('ready');
-    for (const load of loads) {
-      figures[load] = await leastDisturbed(quick ? 1 : TRIES, async () => {
-        showProgress(contender, load);
-        await untilIdle(daemons);
-        const requester = launch('requester', LOADS[load].inFlight, load);
-        return Promise.race([measure(daemons, requester, worker), worker.ended]);
-      });
-    }
-    return { ...entry, figures };
-  } catch (error) {
-    return { ...entry, figures, failure: Error.isError(error) ? error.message : String(error) };
-  } finally {
-    for (const program of programs) await program.kill();
-  }
+  const common = { ...contender.client, ...files, address: `127.0.0.1:${running.daemons[0].options.port}` };
+  await using programs = new AsyncDisposableStack();
+  const launch = (role: LoadOptions['role'], { kb, ...load }: Load): Program => {
+    writeFileSync(files.promptFile, promptOf(kb));
+    writeFileSync(files.answerFile, answerOf());
+    const options = { ...common, ...load, ...(rig.quick ? QUICK : {}), role };
+    return programs.adopt(new Program(command, options, dir), (program) => program.kill());
+  };
+  const worker = launch('worker', LOADS.medium);
+  await worker.line('ready');
+  const run = async (load: Load): Promise<Figures> => {
+    await untilIdle(running);
+    return Promise.race([measure(running, launch('requester', load), worker), worker.ended]);
+  };
+  return { medium: await run(LOADS.medium), single: await run(LOADS.single), large: await run(LOADS.large) };
 }
 
-async function measure(servers: readonly Daemon[], requester: Program, worker: Program): Promise<Figures> {
-  const cpuUs = (): Figures['cpuUs'] => ({
-    requester: requester.cpuUs(),
-    worker: worker.cpuUs(),
-    servers: cpuOf(servers),
-  });
+async function measure(running: Running, requester: Program, worker: Program): Promise<Figures> {
+  const cpuUs = (): number => requester.cpuUs() + worker.cpuUs() + cpuOfServers(running);
   await requester.line('measuring');
   const before = cpuUs();
-  const stealSince = measureCpuSteal();
   const line = await requester.line('{');
-  const after = cpuUs();
-  const steal = stealSince();
+  const used = cpuUs() - before;
   await requester.succeeded();
   const { roundTrips, seconds, p50Ms, p99Ms } = JSON.parse(line) as LoadResult;
   if (roundTrips === 0) throw new Error(`no round trip ended in ${seconds.toFixed(1)} s`);
-  const each = (part: keyof Figures['cpuUs']): number => (after[part] - before[part]) / roundTrips;
-  return {
-    perSecond: roundTrips / seconds,
-    p50Ms,
-    p99Ms,
-    cpuUs: { servers: each('servers'), requester: each('requester'), worker: each('worker') },
-    steal,
-  };
+  return { perSecond: roundTrips / seconds, p50Ms, p99Ms, cpuUs: used / roundTrips };
 }
 
 /** Waits, for at most five seconds, until the servers have finished the work that their start or a load left behind. */
-async function untilIdle(servers: readonly Daemon[]): Promise<void> {
+async function untilIdle(running: Running): Promise<void> {
   for (let round = 0; round < 50; round++) {
-    const before = cpuOf(servers);
+    const before = cpuOfServers(running);
     await sleep(100);
-    if (cpuOf(servers) - before <= 10_000) return;
+    if (cpuOfServers(running) - before <= 10_000) return;
   }
-}
-
-function cpuOf(servers: readonly Daemon[]): number {
-  return servers.reduce((sum, server) => sum + server.usage().cpuUs, 0);
 }

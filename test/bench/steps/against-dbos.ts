@@ -1,107 +1,64 @@
 import { pythonVersions } from '../compare/versions.ts';
-import { median, short } from '../figures.ts';
-import { timing } from '../report.ts';
+import type { Part } from '../part.ts';
+import { durations } from '../report.ts';
 import type { Rig } from '../rig.ts';
 import { PYTHON } from '../round-trips/program.ts';
+import { alternateRows, tableOf } from '../rounds.ts';
 import type { Figures, Target } from './load.ts';
-import { runLoad } from './load.ts';
-import type { Part } from '../part.ts';
+import { resumeMs, runLoad } from './load.ts';
 import { postgresVersion, withPostgres } from './postgres.ts';
 
 const TASKS = 200;
 const STEPS = 50;
 
-interface Contender {
-  readonly name: string;
-  readonly system: Target['system'];
-  readonly threads: boolean;
-  readonly pool?: number;
-}
-
-/** A connection for each task is not always faster than DBOS's default pool, so both run. */
-const CONTENDERS: readonly Contender[] = [
-  { name: 'AgentHub, asyncio', system: 'agenthub', threads: false },
-  { name: 'AgentHub, threads', system: 'agenthub', threads: true },
-  ...[20, TASKS].flatMap((pool): Contender[] => [
-    { name: `DBOS, asyncio, ${pool} connections`, system: 'dbos', threads: false, pool },
-    { name: `DBOS, threads, ${pool} connections`, system: 'dbos', threads: true, pool },
-  ]),
-];
-
-/** One turn of a contender. With one task, the size of the pool makes no difference. */
 interface Run {
-  readonly contender: Contender;
   readonly many: Figures;
-  readonly one: Figures | undefined;
+  readonly one: Figures;
+  readonly resumeMs?: number;
 }
-
-const method = (versions: readonly string[]): string => `
-**Against DBOS.** One Python process starts tasks of ${STEPS} steps and works on them, ${TASKS} at once or one at a time. Each
-step returns 2 KB of JSON at once. The broker has its defaults: the file log flushes every commit. PostgreSQL has \`fsync\` and
-\`synchronous_commit\` on, and its data on the same disk. Both are reached over TCP. DBOS calls its workflows directly, without
-a queue. The results compare the best row of each system. Versions: ${versions.join(', ')}.`;
 
 /** Measures the rate and the latency of steps, here and in DBOS. */
 export async function againstDbos(rig: Rig): Promise<Part> {
   const versions = [postgresVersion(), ...pythonVersions(PYTHON, ['dbos', 'psycopg', 'uvloop'])];
-  const turns = rig.quick ? 1 : 3;
-  const span = rig.quick ? { warmMs: 500, measureMs: 1000 } : { warmMs: 1000, measureMs: 2500 };
-  const runs: Run[] = [];
-  const measure = async (system: Target['system'], port: number): Promise<void> => {
-    for (const contender of CONTENDERS.filter((each) => each.system === system)) {
-      rig.showProgress(contender.name);
-      const options = { ...contender, ...span, steps: STEPS };
-      const loop = (tasks: number) => runLoad({ system, port }, 'loop', { ...options, tasks });
-      runs.push({
-        contender,
-        many: await loop(TASKS),
-        one: contender.pool === TASKS ? undefined : await loop(1),
-      });
-    }
-  };
-  for (let turn = 0; turn < turns; turn++) {
-    await rig.broker({}, ({ port }) => measure('agenthub', port));
-    await withPostgres(rig.folder, (port) => measure('dbos', port));
-  }
-  return { text: method(versions) + timing(turns, span), ...summaryOf(runs), raw: runs };
-}
-
-function summaryOf(runs: readonly Run[]): Pick<Part, 'results' | 'tables'> {
-  const rows = [...Map.groupBy(runs, ({ contender }) => contender)].map(([contender, own]) => ({
-    ...contender,
-    perSecond: median(own.map(({ many }) => many.perSecond)),
-    cpuUs: median(own.map(({ many }) => many.cpuUs)),
-    p50Ms: median(own.map(({ one }) => one?.p50Ms ?? Infinity)),
-  }));
-  const [ours, dbos] = ['agenthub', 'dbos'].map((system) => {
-    const own = rows.filter((row) => row.system === system);
+  const span = rig.quick ? { warmMs: 500, measureMs: 1000 } : { warmMs: 1000, measureMs: 2000 };
+  const measure = async (target: Target, threads: boolean): Promise<Run> => {
+    const options = { steps: STEPS, threads };
     return {
-      perSecond: Math.max(...own.map(({ perSecond }) => perSecond)),
-      p50Ms: Math.min(...own.map(({ p50Ms }) => p50Ms)),
+      many: await runLoad(target, 'loop', { ...options, ...span, tasks: TASKS }),
+      one: await runLoad(target, 'loop', { ...options, warmMs: 300, measureMs: 1000, tasks: 1 }),
     };
+  };
+  const runs = await alternateRows<Run>(rig, {
+    AgentHub: () =>
+      rig.broker({}, async ({ port }) => {
+        const target = { system: 'agenthub', port } as const;
+        return {
+          'AgentHub, asyncio': { ...(await measure(target, false)), resumeMs: await resumeMs(target) },
+          'AgentHub, threads': await measure(target, true),
+        };
+      }),
+    DBOS: () =>
+      withPostgres(rig.folder, async (port) => ({ DBOS: await measure({ system: 'dbos', port }, true) })),
   });
   return {
-    results: [
-      {
-        name: `Python steps of 2 KB, ${TASKS} tasks at once, flushed (goal ≥ 3 × DBOS)`,
-        value: `${short(ours!.perSecond)}/s, ${short(ours!.perSecond / dbos!.perSecond)} × DBOS`,
-      },
-      {
-        name: 'One step at a time, p50 (goal ≤ DBOS)',
-        value: `${short(ours!.p50Ms)} ms, ${short(ours!.p50Ms / dbos!.p50Ms)} × DBOS`,
-      },
-    ],
+    text: `
+**Steps.** One Python process starts tasks of ${STEPS} [steps](../guides/steps.md) and works on them, ${TASKS} at once. Each step returns 2 KB of JSON at once, so
+the figures are the overhead that a model call or a tool would get. ${durations(span)}
+_One step_ is measured for another second, with one task at a time. _Resuming_ lasts from the answer to a question until a handler with
+1,000 recorded steps has passed that question. It was not measured for DBOS.
+
+The broker has its default settings, and flushes every commit. PostgreSQL has \`fsync\` and \`synchronous_commit\` on, and its data on the
+same disk. Both are reached over TCP. DBOS has the fastest of the configurations that were tried: threads, its default pool of connections, and workflows
+that are called directly, without a queue. The Python process limits the rate of both systems.
+Versions: ${versions.join(', ')}.`,
     tables: [
-      {
-        title: 'Steps',
-        columns: ['', `steps/s, ${TASKS} tasks`, 'CPU of Python per step, µs', 'p50, one task, ms'],
-        rows: rows.map(({ name, perSecond, cpuUs, p50Ms }) => [
-          name,
-          short(perSecond),
-          short(cpuUs),
-          Number.isFinite(p50Ms) ? short(p50Ms) : '',
-        ]),
-      },
+      tableOf('Steps in Python', runs, {
+        'steps/s': ({ many }) => many.perSecond,
+        'CPU of Python, µs/step': ({ many }) => many.cpuUs,
+        'one step, p50, ms': ({ one }) => one.p50Ms,
+        'resuming, ms': (run) => run.resumeMs,
+      }),
     ],
+    raw: runs,
   };
 }

@@ -1,11 +1,12 @@
 import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
+import { median } from '../figures.ts';
 import type { Span } from '../load/meter.ts';
 import { PYTHON } from '../round-trips/program.ts';
 
 /** Ends a load program that hangs. */
-const TIMEOUT_MS = 600_000;
+const TIMEOUT_MS = 120_000;
 
 /** What a closed loop has measured, for a step or for a task. `cpuUs` is the CPU time of the Python process. */
 export interface Figures {
@@ -14,22 +15,14 @@ export interface Figures {
   readonly cpuUs: number;
 }
 
-/** The loads of python/main.py, with their options and results. DBOS has only the first two. */
+/** The loads of python/main.py, with their options and results. DBOS has only the first, and always uses threads. */
 interface Loads {
-  /** Keeps `tasks` tasks of `steps` steps running. `pool` is the number of database connections. */
-  loop(options: Span & { tasks: number; steps: number; threads: boolean; pool?: number }): Figures;
-  /** Keeps `tasks` runs of a Pydantic AI agent going. The figures are those of a run. */
-  pydantic_ai(options: Span & { tasks: number; pool: number }): Figures;
+  /** Keeps `tasks` tasks of `steps` steps running. */
+  loop(options: Span & { tasks: number; steps: number; threads: boolean }): Figures;
   /** Keeps `tasks` tasks without steps running. */
   plain(options: Span & { tasks: number }): Figures;
-  /** Runs one task after the other, and returns the milliseconds of each step of each task. */
-  growth(options: { tasks: number; steps: number }): number[][];
-  /** For each size, the milliseconds from an answer until a handler with so many steps has passed its question. */
-  resume(options: { sizes: readonly number[] }): number[];
-  /** The same for each answer to one task. */
-  resume_often(options: { steps: number; answers: number }): number[];
-  /** Adds sleeping tasks, each with so many bytes of steps. */
-  fill(options: { tasks: number; bytes: number }): null;
+  /** For each answer to a task with so many steps, the milliseconds until its handler has passed the question. */
+  resume(options: { steps: number; answers: number }): number[];
 }
 
 /** A server, and the client for it. */
@@ -51,4 +44,9 @@ export async function runLoad<Name extends keyof Loads>(
   const env = { ...process.env, PYTHONPATH: sdk };
   const { stdout } = await promisify(execFile)(PYTHON, args, { env, timeout: TIMEOUT_MS });
   return JSON.parse(stdout.trim().split('\n').at(-1)!) as ReturnType<Loads[Name]>;
+}
+
+/** The milliseconds that a task with 1,000 steps needs to resume: the median of five answers, after one for warm-up. */
+export async function resumeMs(target: Target): Promise<number> {
+  return median((await runLoad(target, 'resume', { steps: 1000, answers: 6 })).slice(1));
 }

@@ -30,15 +30,12 @@ export class BacklogBrokers implements AsyncDisposable {
 
   /** The highest resident memory that any broker has ever had, in bytes. */
   get peakBytes(): number {
-    return Math.max(
-      this.#peakOfKilled,
-      ...this.#brokers.map(({ pid }) => counterOf(pid, 'status', 'VmHWM') * 1024),
-    );
+    return Math.max(this.#peakOfKilled, this.peakOfRunning);
   }
 
-  /** How many bytes the process that stores the log has written to the device. */
-  get writtenBytes(): number {
-    return counterOf((this.#nats ?? this.#brokers[0]!).pid, 'io', 'write_bytes');
+  /** Like {@link peakBytes}, without the brokers that were killed. */
+  get peakOfRunning(): number {
+    return Math.max(...this.#brokers.map(({ pid }) => counterOf(pid, 'status', 'VmHWM') * 1024));
   }
 
   async start(log: 'file' | 'jetstream'): Promise<void> {

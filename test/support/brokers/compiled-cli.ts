@@ -2,12 +2,18 @@ import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';
 
 const ROOT = join(import.meta.dirname, '../../..');
-let isCompiled = false;
+const compiled = new Set<string>();
 
-/** The command of the CLI as the package and the image run it. Stripping types would add to its memory and start-up. */
-export function compiledCli(): string[] {
-  if (!isCompiled)
-    execFileSync(join(ROOT, 'node_modules/.bin/tsc'), ['-p', 'tsconfig.build.json'], { cwd: ROOT });
-  isCompiled = true;
-  return [process.execPath, join(ROOT, 'dist/cli/main.js')];
+/**
+ * The command of the CLI as the package and the image run it. Stripping types would add to its memory and start-up.
+ *
+ * @param root the source tree. Its types are not checked, because a release is installed without its type packages.
+ */
+export function compiledCli(root = ROOT): string[] {
+  if (!compiled.has(root))
+    execFileSync(join(ROOT, 'node_modules/.bin/tsc'), ['-p', 'tsconfig.build.json', '--noCheck'], {
+      cwd: root,
+    });
+  compiled.add(root);
+  return [process.execPath, join(root, 'dist/cli/main.js')];
 }

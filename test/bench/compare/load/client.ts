@@ -1,34 +1,18 @@
-/** How a client reaches its servers. */
+/** The client of a system, and its mode. */
 export type ClientSpec =
-  | { readonly client: 'agenthub'; readonly port: number; readonly batch: number }
-  | { readonly client: 'bare'; readonly port: number; readonly batch: number }
-  | {
-      readonly client: 'jetstream';
-      readonly servers: readonly string[];
-      readonly storage: 'memory' | 'file';
-      readonly replicas: number;
-    }
-  | {
-      readonly client: 'rabbitmq';
-      readonly ports: readonly number[];
-      readonly queue: 'transient' | 'durable' | 'quorum';
-      readonly replicas: number;
-    }
-  | { readonly client: 'bullmq'; readonly port: number };
+  | { readonly client: 'agenthub'; readonly batch: number }
+  | { readonly client: 'jetstream'; readonly replicas: number }
+  | { readonly client: 'rabbitmq'; readonly queueType: 'classic' | 'quorum' }
+  | { readonly client: 'bullmq' };
 
-/** Is notified of deliveries and completions. */
-export interface ClientEvents {
-  /** A worker has received the task, and completes it at once. */
-  delivered(payload: Uint8Array): void;
-  /** Tasks were completed, as far as the worker knows. */
-  completed(tasks: number): void;
-}
+/** Is called with the number of tasks that the worker has just completed. */
+export type Completed = (tasks: number) => void;
 
 /** A publisher and a worker, each with its own connection. */
 export interface Client {
-  /** The preferred batch size. */
+  /** The number of tasks in each publish. */
   readonly batch: number;
-  /** Publishes tasks, and returns for each whether it was acknowledged. Never rejects. */
-  publish(payloads: readonly Buffer[]): Promise<readonly boolean[]>;
+  /** Resolves when the server has acknowledged the tasks. Rejects if it refuses one. */
+  publish(payloads: readonly Buffer[]): Promise<unknown>;
   close(): Promise<void>;
 }

@@ -36,8 +36,6 @@ type done struct {
 	LoadCPUUs int64   `json:"loadCpuUs"`
 	From      float64 `json:"from"`
 	To        float64 `json:"to"`
-	Accepted  int     `json:"accepted"`
-	Delivered int     `json:"delivered"`
 	Lost      int     `json:"lost"`
 }
 
@@ -97,7 +95,6 @@ func (l calls) run() done {
 		result.Tasks += measured[caller]
 		result.All += len(accepted[caller])
 	}
-	result.Accepted = result.All
 	for waited := 0; waited < 100; waited++ {
 		result.Lost = 0
 		lock.Lock()
@@ -108,7 +105,6 @@ func (l calls) run() done {
 				}
 			}
 		}
-		result.Delivered = len(delivered)
 		lock.Unlock()
 		if result.Lost == 0 {
 			break

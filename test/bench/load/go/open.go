@@ -23,8 +23,6 @@ type open struct {
 	EveryMs   float64
 	// How many batches are sent, and how many of them are the warm-up.
 	Batches, Warm int
-	// If set, the server is the bare one. It answers each batch with a larger frame, which is settled with these bytes.
-	BareSettlement []byte
 }
 
 // template holds the serialized tasks of a batch, and the offsets of their ids.
@@ -35,12 +33,8 @@ type template struct {
 
 // delays are in milliseconds.
 type delays struct {
-	Count int     `json:"count"`
-	P50   float64 `json:"p50"`
-	P90   float64 `json:"p90"`
-	P99   float64 `json:"p99"`
-	P999  float64 `json:"p999"`
-	Most  float64 `json:"most"`
+	P50 float64 `json:"p50"`
+	P99 float64 `json:"p99"`
 }
 
 func (l open) run() delays {
@@ -49,27 +43,23 @@ func (l open) run() delays {
 	debug.SetGCPercent(400)
 	worker := connect(l.Address, l.Method, l.Worker)
 	publisher := connect(l.Address, l.Method, l.Publisher)
-	work := l.workBare
-	if l.BareSettlement == nil {
-		work = l.work
-		l.awaitAttachments(worker)
-		go worker.beat()
-		go publisher.beat()
-	}
+	l.awaitAttachments(worker)
+	go worker.beat()
+	go publisher.beat()
 	go l.readAcks(publisher)
 	began := time.Now().Add(200 * time.Millisecond)
 	due := func(batch int) time.Time { return began.Add(time.Duration(float64(batch) * l.EveryMs * 1e6)) }
 	go l.publish(publisher, due)
 
 	taken := make([]time.Duration, 0, l.Batches*l.size())
-	work(worker, func(batch int, at time.Time) {
+	l.work(worker, func(batch int, at time.Time) {
 		if batch >= l.Warm {
 			taken = append(taken, at.Sub(due(batch)))
 		}
 	})
 	slices.Sort(taken)
 	at := func(part float64) float64 { return taken[int(part*float64(len(taken)-1))].Seconds() * 1000 }
-	return delays{len(taken), at(0.5), at(0.9), at(0.99), at(0.999), at(1)}
+	return delays{at(0.5), at(0.99)}
 }
 
 // size is the number of tasks in a batch.
@@ -101,11 +91,7 @@ func count(digits []byte) {
 
 func (l open) readAcks(publisher *stream) {
 	for {
-		frame := publisher.receive()
-		if l.BareSettlement != nil {
-			continue
-		}
-		for number, value := range fields(frame) {
+		for number, value := range fields(publisher.receive()) {
 			if number == serverPublished {
 				expectNo(publishedRefusal, value)
 			}
@@ -157,16 +143,6 @@ func (l open) work(worker *stream, delivered func(batch int, at time.Time)) {
 		if len(settlements) > 0 {
 			sent++
 			worker.send(batchFrame(clientSettle, sent, settlements))
-		}
-	}
-}
-
-func (l open) workBare(worker *stream, delivered func(batch int, at time.Time)) {
-	for batch := 0; batch < l.Batches; {
-		if len(worker.receive()) > len(l.Templates[0].Body) {
-			delivered(batch, time.Now())
-			worker.send(l.BareSettlement)
-			batch++
 		}
 	}
 }

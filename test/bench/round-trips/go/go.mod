@@ -7,7 +7,6 @@ replace agenthub => ../../../../packages/go
 require (
 	agenthub v0.0.0-00010101000000-000000000000
 	github.com/rabbitmq/amqp091-go v1.17.0
-	google.golang.org/grpc v1.84.0
 )
 
 require (
@@ -22,5 +21,6 @@ require (
 	golang.org/x/sys v0.47.0 // indirect
 	golang.org/x/text v0.40.0 // indirect
 	google.golang.org/genproto/googleapis/rpc v0.0.0-20260706201446-f0a921348800 // indirect
+	google.golang.org/grpc v1.84.0 // indirect
 	google.golang.org/protobuf v1.36.12 // indirect
 )

@@ -37,7 +37,6 @@ type request func(prompt) answer
 var systems = map[string]system{
 	"agenthub": {serveAgentHub, connectAgentHub},
 	"rabbitmq": {serveRabbitMQ, connectRabbitMQ},
-	"relay":    {serveRelay, connectRelay},
 }
 
 func main() {

@@ -11,7 +11,6 @@ const SYSTEMS: Readonly<Record<string, () => Promise<System>>> = {
   agenthub: async () => (await import('./agenthub.ts')).agentHub,
   bullmq: async () => (await import('./bullmq.ts')).bullMq,
   rabbitmq: async () => (await import('./rabbitmq.ts')).rabbitMq,
-  relay: async () => (await import('./relay.ts')).relay,
 };
 
 const load = SYSTEMS[options.system];

@@ -1,6 +1,5 @@
 """The SDK with its defaults. One process requests the tasks and works on them, as with DBOS."""
 
-import asyncio
 import functools
 import os
 import time
@@ -11,9 +10,6 @@ from meter import RESULT, Meter, Options, keep_running
 from agenthub import Hub
 
 MAILBOX = "agent"
-# How many tasks are being filled at a time, and the size of each of their steps.
-FILLING = 20
-FILL_BYTES = 50_000
 
 
 def with_hub(load):
@@ -68,45 +64,8 @@ async def plain(hub: Hub, options: Options):
 
 
 @with_hub
-async def pydantic_ai(hub: Hub, options: Options):
-    # Imported here, so that the other loads don't have the framework on their heap.
-    from bench_agent import create_run, measure
-
-    from agenthub.frameworks.pydantic_ai import AgentHubDurability
-
-    async def agent(task, job):
-        return await run()
-
-    run = create_run(AgentHubDurability())
-    hub.work(MAILBOX, agent, concurrency=options["tasks"])
-    return await measure(options, lambda: hub.request(MAILBOX))
-
-
-@with_hub
-async def growth(hub: Hub, options: Options):
-    async def agent(task, job):
-        times = []
-        for _ in range(options["steps"]):
-            started = time.perf_counter()
-            await job.step("answer", answer_async)
-            times.append((time.perf_counter() - started) * 1000)
-        return times
-
-    hub.work(MAILBOX, agent)
-    return [(await hub.request(MAILBOX)).json() for _ in range(options["tasks"])]
-
-
-@with_hub
 async def resume(hub: Hub, options: Options):
-    return [(await resume_ms(hub, steps, 1))[0] for steps in options["sizes"]]
-
-
-@with_hub
-async def resume_often(hub: Hub, options: Options):
-    return await resume_ms(hub, options["steps"], options["answers"])
-
-
-async def resume_ms(hub: Hub, steps: int, answers: int) -> list[float]:
+    steps, answers = options["steps"], options["answers"]
     runs, answered_at, passed_at = [], [], {}
 
     async def agent(task, job):
@@ -128,20 +87,3 @@ async def resume_ms(hub: Hub, steps: int, answers: int) -> list[float]:
     if len(runs) != answers + 1:
         raise RuntimeError(f"the handler has run {len(runs)} times for {answers} answers")
     return [(passed_at[number] - at) * 1000 for number, at in enumerate(answered_at)]
-
-
-@with_hub
-async def fill(hub: Hub, options: Options):
-    result, filled = os.urandom(FILL_BYTES), asyncio.Semaphore(0)
-
-    async def agent(task, job):
-        for _ in range(options["bytes"] // FILL_BYTES):
-            await job.step("answer", lambda: result)
-        filled.release()
-        await job.sleep(24 * 3600)
-
-    hub.work(MAILBOX, agent, concurrency=FILLING)
-    # A failed task must end the run, and must not pass for a sleeping one.
-    await asyncio.gather(*(hub.publish(MAILBOX, max_attempts=1) for _ in range(options["tasks"])))
-    for _ in range(options["tasks"]):
-        await asyncio.wait_for(filled.acquire(), 60)

@@ -1,0 +1,82 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { Hub } from '../../../src/client/index.ts';
+import { Broker, connect } from '../../../src/client/index.ts';
+import type { Version } from '../../release/versions.ts';
+import type { Span } from '../load/meter.ts';
+import { agents, standardShape } from '../load/shapes.ts';
+import { onReplicas, withNats } from '../nats.ts';
+import { cpuOf } from '../processes.ts';
+import type { Rig } from '../rig.ts';
+import type { Run } from '../run.ts';
+import { measured } from '../run.ts';
+import { withVersion } from '../versions.ts';
+
+const CANDIDATES = agents(128);
+const SETTLE_TIMEOUT_MS = 30_000;
+
+interface Member {
+  readonly port: number;
+  readonly cpuUs: () => number;
+}
+
+/**
+ * Saturates three brokers on one NATS server. The first owns the mailboxes, the publisher connects to the second and the
+ * worker to the third. The CPU time is that of the brokers and NATS.
+ */
+export function relayedTasks(rig: Rig, version: Version, span: Span): Promise<Run> {
+  return withNats((nats) => {
+    // A saturated broker on shared cores must not count as dead.
+    const flags = { ...onReplicas([nats]), 'cluster-sessions': 'stay', 'cluster-dead-after-ms': '20s' };
+    const grow = (members: readonly Member[]): Promise<Run> =>
+      members.length === 3
+        ? saturate(rig, members, () => cpuOf(nats.pid!), span)
+        : withVersion(rig, version, { ...flags, 'service-name': `b${members.length}` }, (port, { daemon }) =>
+            grow([...members, { port, cpuUs: () => daemon.usage().cpuUs }]),
+          );
+    return grow([]);
+  });
+}
+
+async function saturate(
+  rig: Rig,
+  members: readonly Member[],
+  natsUs: () => number,
+  span: Span,
+): Promise<Run> {
+  const [first, second, third] = members as [Member, Member, Member];
+  await using hub = await connect({ address: `127.0.0.1:${first.port}`, env: {}, logger: false });
+  const mailboxes = (await settledAtFirst(hub)).slice(0, 16);
+  const load = {
+    ...standardShape(mailboxes),
+    ...span,
+    outstanding: 128,
+    port: second.port,
+    workerPort: third.port,
+  };
+  const run = await rig.load((child) =>
+    measured(
+      () => members.reduce((sum, { cpuUs }) => sum + cpuUs(), natsUs()),
+      () => child.call('nativeLoad', load),
+    ),
+  );
+  if ((await ownersOf(hub, mailboxes)).some((owner) => owner !== 'b0'))
+    throw new Error('a shard moved during the run, so not every task was relayed twice');
+  return run;
+}
+
+/** The mailboxes of the first broker, once all three have shards and none moves any more. */
+async function settledAtFirst(hub: Hub): Promise<string[]> {
+  const signal = AbortSignal.timeout(SETTLE_TIMEOUT_MS);
+  for (let before = ''; ; await sleep(700, undefined, { signal })) {
+    const owners = await ownersOf(hub, CANDIDATES);
+    if (owners.join() === before && [...new Set(owners)].sort().join() === 'b0,b1,b2')
+      return CANDIDATES.filter((_, index) => owners[index] === 'b0');
+    before = owners.join();
+  }
+}
+
+function ownersOf(hub: Hub, mailboxes: readonly string[]): Promise<string[]> {
+  return Promise.all(
+    mailboxes.map(async (mailbox) => (await hub.call(Broker.method.locate, { mailbox })).broker),
+  );
+}
