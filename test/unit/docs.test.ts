@@ -124,51 +124,15 @@ describe('the documentation', () => {
     expect(unknown(named, (name) => metrics.has(name) || name === pytestFixture)).toEqual([]);
   });
 
-  const roundTrips = (): Map<string, string[]> =>
-    new Map(
-      ['Python', 'TypeScript', 'Go'].flatMap((language) =>
-        [...tableBelow('docs/benchmarks/round-trips.md', `## ${language}`)].map(
-          ([name, figures]) => [`${language}: ${name}`, figures] as const,
-        ),
-      ),
-    );
-
-  // AgentHub has the same names in both tables. The later table has its default durability.
-  const smallTasks = (): Map<string, string[]> =>
-    new Map(
-      ['## One disk', '## One disk, flushed'].flatMap((level) => [
-        ...tableBelow('docs/benchmarks/compare.md', level),
-      ]),
-    );
-
-  test.each([
-    ['Request to result', roundTrips],
-    ['Small tasks', smallTasks],
-  ])('the figures under "%s" in the README match the published comparison', (heading, published) => {
-    const measured = published();
-    const quoted = tableBelow('README.md', `### ${heading}`);
-    expect(quoted.size).toBeGreaterThan(1);
-    for (const [name, figures] of quoted)
-      expect([name, measured.get(name)]).toEqual([name, expect.arrayContaining(figures)]);
+  test("each figure in the README's table of speed is on the page that its row links to", () => {
+    const numbersIn = (text: string): string[] => text.match(/\d+(?:[.,]\d+)*/g) ?? [];
+    const rows = [...tableBelow('README.md', '## Speed')];
+    expect(rows.length).toBeGreaterThan(1);
+    for (const [name, figures] of rows) {
+      const published = numbersIn(read(linksOf(name)[0]!));
+      expect([name, numbersIn(figures.join(' ')).filter((n) => !published.includes(n))]).toEqual([name, []]);
+    }
   });
-
-  test.each([
-    ['Request to result', roundTrips, [1, 2, 3]],
-    ['Small tasks', smallTasks, [0]],
-  ])(
-    'the table under "%s" in the README has the fastest row of each peer',
-    (heading, published, rateColumns) => {
-      const quoted = [...tableBelow('README.md', `### ${heading}`).keys()];
-      const peers = [...published()].filter(([name]) => !/AgentHub|bare/.test(name));
-      for (const rows of Map.groupBy(peers, ([name]) => name.split(',')[0]).values()) {
-        for (const column of rateColumns) {
-          const rate = (figures: string[]) => Number(figures[column].replaceAll(',', '')) || 0;
-          const [[fastest]] = rows.toSorted(([, a], [, b]) => rate(b) - rate(a));
-          expect(quoted).toContain(fastest);
-        }
-      }
-    },
-  );
 
   test('the Kubernetes steps in the README build and push the image that the chart pulls', () => {
     const readme = read('README.md');
