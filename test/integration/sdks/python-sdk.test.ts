@@ -1,6 +1,8 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test } from '@jest/globals';
+import { Sandbox } from '../../release/sandbox.ts';
+import { RELEASES } from '../../release/versions.ts';
 import { brokers } from '../../support/brokers/broker.ts';
 import { CERTIFICATE, KEY } from '../../support/access/certificate.ts';
 import { pytestFailures } from '../../support/clients/pytest.ts';
@@ -30,75 +32,33 @@ describe('the Python SDK', () => {
   );
 
   test('works with the oldest protobuf and gRPC that it allows', async () => {
-    const { stdout } = await oldest.evaluate(`
-import google.protobuf, grpc
-print(google.protobuf.__version__, grpc.__version__)
-`);
-    const [protobuf, grpc] = stdout.split(' ').map((version) => version.split('.', 2).join('.'));
-    const project = readFileSync('packages/python/pyproject.toml', 'utf8');
-    expect(project).toContain(`"grpcio>=${grpc}",\n  "protobuf>=${protobuf}",`);
     // test/e2e/python-oldest.test.ts runs all tests.
-    expect(await failuresOf(oldest, 'broker/test_browse.py', 'broker/test_handlers.py')).toBe('');
+    const parts = ['configured/test_oldest_versions.py', 'broker/test_browse.py', 'broker/test_handlers.py'];
+    expect(await failuresOf(oldest, ...parts)).toBe('');
   });
 
   test('has the license of the project', () => {
     expect(readFileSync('packages/python/LICENSE', 'utf8')).toBe(readFileSync('LICENSE', 'utf8'));
   });
 
-  test('takes address, token file, CA and server name from the environment', async () => {
-    const { dir } = await start();
-    const [certFile, keyFile, tokenFile] = [join(dir, 'cert.pem'), join(dir, 'key.pem'), join(dir, 'token')];
+  test('works with TLS and a token', async () => {
+    await using sandbox = new Sandbox();
+    const { dir } = sandbox;
+    const [certFile, keyFile] = [join(dir, 'cert.pem'), join(dir, 'key.pem')];
     writeFileSync(certFile, CERTIFICATE);
     writeFileSync(keyFile, KEY);
-    writeFileSync(tokenFile, '\ufeffa-token-that-is-known\r\n');
     const { embedded } = await start({
       tls: { certFile, keyFile },
       auth: { tokens: ['a-token-that-is-known'] },
     });
-    const { stdout } = await python.evaluate(`
-import os
-from agenthub import Hub, HubError
-
-os.environ.update(
-    AGENTHUB_BROKER_ADDR="grpc://127.0.0.1:${embedded.grpcPort}",
-    AGENTHUB_CLIENT_TOKEN="a-token-that-is-not-known",
-    AGENTHUB_CLIENT_CA_FILE="${certFile}",
-    AGENTHUB_CLIENT_SERVER_NAME="localhost",
-)
-
-def connect(timeout_s):
-    try:
-        Hub(connect_timeout_s=timeout_s).close()
-        print("connected")
-    except HubError as error:
-        print(error.code.name)
-
-connect(40)
-os.environ["AGENTHUB_CLIENT_TOKEN_FILE"] = "${tokenFile}"
-connect(40)
-os.environ["AGENTHUB_CLIENT_SERVER_NAME"] = "not-in-the-certificate"
-connect(1)
-`);
-    expect(stdout).toBe('UNAUTHENTICATED\nconnected\nUNAVAILABLE\n');
+    expect(await pytestFailures(python, { embedded, dir }, 'configured/test_tls.py')).toBe('');
   });
 
-  test('describes a worker without Pydantic, and keeps working after a card is denied', async () => {
-    const policyFile = join((await start()).dir, 'policy.yaml');
-    writeFileSync(policyFile, `rules: [{ who: [loopback], be: ['*'], publish: ['*'], work: [type:echo] }]`);
-    const { grpcPort } = (await start({ auth: { policyFile } })).embedded;
-    const { stdout } = await python.evaluate(`
-import sys
-sys.modules["pydantic"] = None
-from agenthub import Hub, HubError
-
-with Hub("127.0.0.1:${grpcPort}") as hub:
-    hub.work("type:echo", lambda task, job: task.text(), input={"type": "string"})
-    try:
-        hub.work("type:other", print, description="Not allowed.")
-    except HubError as error:
-        print(error.code.name)
-    print(hub.request("type:echo", "hello").result(40).text(), [card.mailbox for card in hub.cards()])
-`);
-    expect(stdout).toBe("PERMISSION_DENIED\nhello ['type:echo']\n");
+  test('works with a broker of release 0.1.0, and each new feature says to upgrade the broker', async () => {
+    await using sandbox = new Sandbox();
+    const release = RELEASES.find(({ version }) => version === '0.1.0')!;
+    const { grpc } = await sandbox.serve(release.cli, '--data-log', 'memory');
+    const broker = { embedded: { grpcPort: Number(grpc.split(':')[1]) }, dir: sandbox.dir };
+    expect(await pytestFailures(python, broker, 'configured/test_first_release.py')).toBe('');
   });
 });

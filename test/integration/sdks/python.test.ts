@@ -18,6 +18,9 @@ import { replacedFile } from '../../support/replaced-file.ts';
 const python = await preparePython();
 const { start } = brokers();
 
+const startProgram = (file: string, ...args: string[]) =>
+  python.start(`test/integration/sdks/python/${file}`, ...args);
+
 describe('the Python SDK', () => {
   test('the example agents use the event bus and the native session', async () => {
     const broker = await start();
@@ -87,72 +90,11 @@ describe('the Python SDK', () => {
     await proxy.close();
   });
 
-  test('pending publishes are sent before exit, and refusals are logged', async () => {
-    const address = `127.0.0.1:${(await start({ limits: { taskBytes: '1KiB' } })).embedded.grpcPort}`;
-    const hub = await connect({ address, agent: 'asker' });
-    const { stderr } = await python.evaluate(`
-from agenthub import Hub
-
-hub = Hub("${address}", "hasty")
-hub.publish("notebook", b"x" * 2000)
-hub.publish("notebook", "a note")
-`);
-    expect(stderr).toContain('limits.taskBytes');
-    const notes: string[] = [];
-    for await (const { task } of hub.listTasks({ mailbox: 'notebook', includeTask: true }))
-      notes.push(task!.text());
-    expect(notes).toEqual(['a note']);
-    await hub.close();
-  });
-
-  test('a forked process is told to create its own Hub, and can exit', async () => {
-    const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
-    const { stdout } = await python.evaluate(`
-import os
-import sys
-from agenthub import Hub
-
-with Hub("${address}", "parent") as hub:
-    hub.publish("notebook").result(timeout=20)
-    if not (child := os.fork()):
-        try:
-            hub.request("notebook")
-        except RuntimeError as error:
-            sys.exit("create a Hub after the fork" not in str(error))
-    print(os.waitpid(child, 0)[1])
-`);
-    expect(stdout).toBe('0\n');
-  });
-
   test('watch reports task events with and without asyncio, also across a reconnect', async () => {
     const { grpcPort } = (await start()).embedded;
     const proxy = await startProxy(grpcPort);
     const hub = await connect({ address: `127.0.0.1:${grpcPort}`, agent: 'reviewer' });
-    const watching = python.evaluate(`
-import asyncio
-from agenthub import Hub
-
-def tell(event):
-    print(event.state, event.executor, event.task and event.task.text(), flush=True)
-    return event.state == "succeeded"
-
-async def main(hub):
-    async for event in hub.watch("type:review", types=["review"]):
-        if tell(event):
-            return
-
-with Hub("${proxy.address}", "spy") as hub:
-    events = hub.watch("type:review", types=["review"])
-    hub.publish("type:review", "no review", type="other")
-    hub.publish("type:review", "a text")
-    any(map(tell, events))
-    asyncio.run(main(hub))
-print(list(events))
-try:
-    Hub("${proxy.address}", "spy").watch("*")
-except Exception as error:
-    print(error.code().name)
-`);
+    const watching = startProgram('watcher.py', proxy.address);
     const lines = createInterface(watching.child.stdout!)[Symbol.asyncIterator]();
     const next = async (): Promise<unknown> => (await lines.next()).value;
     expect(await next()).toBe('queued  a text');
@@ -172,36 +114,19 @@ except Exception as error:
     await proxy.close();
   });
 
-  test('a hub skips an unreachable address, requires a durability, filters by type, and cancels tasks', async () => {
-    const port = (await start({ data: { log: 'memory' } })).embedded.grpcPort;
-    const address = `127.0.0.1:${port}`;
-    const down = await startProxy(port);
-    down.shut(true);
-    const { stdout } = await python
-      .evaluate(
-        `
-from agenthub import Hub
-
-with Hub("${down.address}, ${address}", "reviewer", durability="memory") as hub:
-    hub.work("type:review", lambda task, job: f"reviewed {task.type}", types=["text"])
-    hub.work("type:review", lambda task, job: f"seen {task.type}", types=["image", "film"])
-    hub.publish("type:review", type="song", id="17").result(timeout=20)
-    print([hub.request("type:review", type=type).result(timeout=20).text() for type in ("text", "film")])
-    print([hub.cancel("type:review", id).result(timeout=20) for id in ("17", "17", "18")])
-    print(hub.cancel("", "17").exception(timeout=20))
-with Hub("${address}", durability="synced") as hub:
-    print(hub.publish("type:review").exception(timeout=20))
-`,
-      )
-      .finally(() => down.close());
-    expect(stdout.split('\n')).toEqual([
-      "['reviewed text', 'seen film']",
-      "['cancelled', 'too_late', 'not_found']",
-      expect.stringContaining('mailbox'),
-      expect.stringContaining('durability of this broker is "memory"'),
-      '',
-    ]);
-  });
+  test.each(['cut', 'stall'] as const)(
+    'a writer and a reader lose and repeat nothing when a proxy %ss their connections',
+    async (fault) => {
+      const { grpcPort } = (await start({ session: { heartbeatMs: '500ms' } })).embedded;
+      const proxy = await startProxy(grpcPort);
+      const program = startProgram('counter.py', proxy.address);
+      await once(program.child.stdout!, 'data');
+      proxy[fault](true);
+      program.child.stdin!.end('\n');
+      expect((await program).stdout).toBe('halfway\nTrue succeeded\n');
+      await proxy.close();
+    },
+  );
 
   test("oversized results, progress reports and batches don't end the session", async () => {
     const broker = await start({ limits: { taskBytes: '1KiB' }, grpc: { maxMessageBytes: '128KiB' } });
@@ -294,47 +219,11 @@ with Hub("${address}", durability="synced") as hub:
     const broker = await start();
     const bus = new Program(broker);
     const tasks = await bus.tasks('old', ['chat']);
-    const answer = python.evaluate(`
-from agenthub import Hub
-
-hub = Hub("127.0.0.1:${broker.embedded.grpcPort}", "asker")
-print(hub.request("old", id="t1", type="chat").result(timeout=20).outcome)
-hub.close()
-`);
+    const answer = startProgram('requester.py', `127.0.0.1:${broker.embedded.grpcPort}`);
     await tasks.next();
     for (const status of [TaskStatus.IN_PROGRESS, TaskStatus.COMPLETED])
       await bus.result({ taskId: 't1', status, executorAgentId: 'old' });
     expect((await answer).stdout).toBe('succeeded\n');
-  });
-
-  test('a HubError has the details of the refusal', async () => {
-    const { embedded } = await start({
-      auth: { tokens: ['a-token-that-is-known'] },
-      limits: { taskBytes: '1KiB' },
-    });
-    const { stdout } = await python.evaluate(`
-import pickle
-from agenthub import Hub, HubError
-
-def refused(token, mailbox, payload):
-    hub = Hub("127.0.0.1:${embedded.grpcPort}", "asker", token)
-    try:
-        hub.publish(mailbox, payload).result(timeout=20)
-    except HubError as error:
-        error = pickle.loads(pickle.dumps(error))
-        print(error.code.name, error.field, error.limit, error, sep="|")
-    hub.close()
-
-refused("a-token-that-is-known", "tool", "x" * 2000)
-refused("a-token-that-is-known", "type:", "")
-refused("a-token-that-is-not-known", "tool", "")
-`);
-    expect(stdout.split('\n')).toEqual([
-      expect.stringMatching(/^RESOURCE_EXHAUSTED[|].*[|]limits.taskBytes[|]the task has/),
-      expect.stringMatching(/^INVALID_ARGUMENT[|]task.to[|][|].*capability/),
-      expect.stringMatching(/^UNAUTHENTICATED[|]{3}the token is not known/),
-      '',
-    ]);
   });
 
   test('a hub retries while a proxy has no backend, and logs that once', async () => {
@@ -344,11 +233,7 @@ refused("a-token-that-is-not-known", "tool", "")
       response.writeHead(404).end();
     });
     await once(proxy.listen(0, '127.0.0.1'), 'listening');
-    const worker = python.evaluate(`
-from agenthub import Hub
-
-Hub("127.0.0.1:${(proxy.address() as AddressInfo).port}", "patient").wait()
-`);
+    const worker = startProgram('idle.py', `127.0.0.1:${(proxy.address() as AddressInfo).port}`);
     await Promise.race([worker, until(() => asked > 2)]);
     worker.child.kill('SIGKILL');
     await expect(worker).rejects.toMatchObject({
@@ -358,43 +243,9 @@ Hub("127.0.0.1:${(proxy.address() as AddressInfo).port}", "patient").wait()
     proxy.close();
   });
 
-  test('Ctrl-C closes the hub gracefully', async () => {
-    const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
-    const { stdout } = await python.evaluate(`
-import signal
-import sys
-import threading
-import traceback
-from agenthub import Hub
-
-def interrupt(main=threading.main_thread().ident):
-    while "join" not in [frame.name for frame in traceback.extract_stack(sys._current_frames()[main])]:
-        pass
-    signal.pthread_kill(main, signal.SIGINT)
-
-hub = Hub("${address}", "patient")
-threading.Thread(target=interrupt).start()
-hub.wait()
-print("ended")
-`);
-    expect(stdout).toBe('ended\n');
-  });
-
   test('the session ends if no handler thread can be started, and the task is redelivered', async () => {
     const address = `127.0.0.1:${(await start({ session: { graceMs: '500ms' } })).embedded.grpcPort}`;
-    const worker = python.evaluate(`
-import threading
-from agenthub import Hub
-
-def exhausted(thread):
-    raise RuntimeError("can't start new thread")
-
-hub = Hub("${address}", "exhausted")
-hub.publish("somebody").result()
-threading.Thread.start = exhausted
-hub.work("type:think", lambda task, job: task.payload)
-hub.wait()
-`);
+    const worker = startProgram('without_threads.py', address);
     const hub = await connect({ address, agent: 'asker' });
     const thought = hub.request({ capability: 'think', payload: 'deeply' });
     await expect(worker).rejects.toMatchObject({ stderr: expect.stringContaining('new thread') });
@@ -414,15 +265,7 @@ hub.wait()
     const broker = await start({ auth: { policyFile: allow('type:think') } });
     const address = `127.0.0.1:${broker.embedded.grpcPort}`;
     const hub = await connect({ address, agent: 'asker' });
-    const worker = python.evaluate(`
-from agenthub import Hub
-from agenthub._connection import session
-
-session.DENIED_RETRY_MS = 100
-hub = Hub("${address}", "thinker")
-hub.work("type:think", lambda task, job: "thought")
-hub.wait()
-`);
+    const worker = startProgram('thinker.py', address);
     const detached = new Promise<void>((resolve) => {
       worker.child.stderr!.on('data', (text) => String(text).includes('may not work') && resolve());
     });
@@ -437,41 +280,10 @@ hub.wait()
     rmSync(dir, { recursive: true });
   });
 
-  test('a hub ends with its event loop, and raises a refusal in wait_closed', async () => {
-    const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
-    const { stdout } = await python.evaluate(`
-import asyncio
-import signal
-from agenthub import Hub
-
-async def main():
-    hub = Hub("${address}", "nosy")
-    hub.work("dead:planner", print)
-    try:
-        await hub.wait_closed()
-    except RuntimeError as error:
-        print(error)
-    asyncio.get_running_loop().call_soon(signal.raise_signal, signal.SIGINT)
-    await Hub("${address}", "patient").wait_closed()
-
-try:
-    asyncio.run(main())
-except KeyboardInterrupt:
-    print("ended")
-`);
-    expect(stdout).toMatch(/^dead:planner was refused: .*\nended\n$/);
-  });
-
   test('a worker leaves a draining broker, and returns when it serves again', async () => {
     const broker = await start({ session: { heartbeatMs: '1s' } });
     const address = `127.0.0.1:${broker.embedded.grpcPort}`;
-    const worker = python.evaluate(`
-from agenthub import Hub
-
-hub = Hub("${address}", "thinker")
-hub.work("type:think", lambda task, job: "thought")
-hub.wait()
-`);
+    const worker = startProgram('thinker.py', address);
     const request = async (): Promise<void> => {
       const hub = await connect({ address, agent: 'asker' });
       expect((await hub.request({ capability: 'think' })).text()).toBe('thought');
@@ -491,31 +303,7 @@ hub.wait()
     const tokensFile = replacedFile(dir, 'tokens', 'the-former-token');
     const session = { heartbeatMs: '100ms', graceMs: '2s' };
     const address = `127.0.0.1:${(await start({ auth: { tokensFile }, session })).embedded.grpcPort}`;
-    const worker = python.evaluate(`
-import threading
-from agenthub import Hub
-
-renewed = threading.Event()
-
-failures = iter([OSError("it is being replaced")])
-
-def token():
-    token = open("${tokensFile}").read()
-    if token == "the-current-token":
-        for failure in failures:
-            raise failure
-        renewed.set()
-    return token + "\\n"
-
-def think(task, job):
-    job.progress(1)
-    renewed.wait()
-    return "thought"
-
-hub = Hub("${address}", "thinker", token)
-hub.work("type:think", think)
-hub.wait()
-`);
+    const worker = startProgram('renewed_token.py', address, tokensFile);
     const hub = await connect({ address, agent: 'asker' });
     const renew = (): unknown => replacedFile(dir, 'tokens', 'the-current-token');
     const thought = await hub.request({ capability: 'think' }, { onProgress: renew });

@@ -1,6 +1,5 @@
 import { execFile } from 'node:child_process';
 import { join } from 'node:path';
-import type { TestBroker } from '../brokers/broker.ts';
 import type { Python } from './python.ts';
 
 const ROOT = join(import.meta.dirname, '../../..');
@@ -10,7 +9,7 @@ const WATCHDOG = ['-o', 'faulthandler_timeout=180', '-o', 'faulthandler_exit_on_
 /** Runs parts of `packages/python/tests` against a broker. Resolves with the report of pytest if a test fails. */
 export function pytestFailures(
   python: Pick<Python, 'path' | 'env'>,
-  { embedded, dir }: TestBroker,
+  { embedded, dir }: { readonly embedded: { readonly grpcPort: number }; readonly dir: string },
   ...parts: string[]
 ): Promise<string> {
   const env = {

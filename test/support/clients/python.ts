@@ -17,8 +17,15 @@ export interface Python {
   readonly env: NodeJS.ProcessEnv;
   /** Runs a program, given by its path in the repository. It can import from `examples/python`. Rejects if it fails. */
   run(program: string, ...args: string[]): Promise<string>;
-  /** Runs a program that is given as text. Its process can be killed. */
-  evaluate(program: string): PromiseWithChild<{ readonly stdout: string; readonly stderr: string }>;
+  /** Like {@link run}, with access to the process and to its standard error. */
+  start(program: string, ...args: string[]): PromiseWithChild<Output>;
+  /** Runs a program that is given as text. */
+  evaluate(program: string): Promise<Output>;
+}
+
+interface Output {
+  readonly stdout: string;
+  readonly stderr: string;
 }
 
 /** Which releases of protobuf and gRPC to use: see `packages/python/requirements-*.txt`. */
@@ -36,13 +43,12 @@ export async function preparePython(versions: Versions = defaultVersions()): Pro
   await run(PYTHON, ['-m', 'compileall', '-q', join(ROOT, 'packages/python/agenthub')]);
   const folders = [join(ROOT, 'examples/python'), ...(versions === 'oldest' ? [await installOldest()] : [])];
   const env = { ...process.env, PYTHONPATH: folders.join(delimiter), PYTHONDONTWRITEBYTECODE: '1' };
+  const start: Python['start'] = (program, ...args) => run(PYTHON, [join(ROOT, program), ...args], { env });
   return {
     path: PYTHON,
     env,
-    async run(program, ...args) {
-      const { stdout } = await run(PYTHON, [join(ROOT, program), ...args], { env });
-      return stdout;
-    },
+    run: async (program, ...args) => (await start(program, ...args)).stdout,
+    start,
     evaluate: (program) => run(PYTHON, ['-c', program], { env }),
   };
 }

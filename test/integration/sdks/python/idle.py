@@ -1,0 +1,7 @@
+"""Stays connected until it is killed."""
+
+import sys
+
+from agenthub import Hub
+
+Hub(sys.argv[1], "patient").wait()
