@@ -5,6 +5,8 @@ import type { Delivery } from '../connection/delivery.ts';
 
 /** Bytes of unacknowledged output per task above which `emit` waits. */
 const MAX_UNACKNOWLEDGED_BYTES = 64 * 1024;
+/** Output of this size is sent at once, so that pacing does not limit the throughput of a task. */
+const MAX_PACED_BYTES = 8 * 1024;
 /** The most bytes that a key and a length add to a chunk in a write. */
 const FIELD_BYTES = 4;
 const RESOLVED = Promise.resolve();
@@ -35,9 +37,19 @@ interface Item {
   readonly saved?: PromiseWithResolvers<void>;
 }
 
+/** Where a writer waits until its next write is sent. */
+export interface WriteQueue {
+  /** Sends the write in this tick. */
+  enqueue(writer: LeaseWriter): void;
+  /** Holds the write for a short time, so that it shares a frame with the chunks of other tasks. */
+  hold(writer: LeaseWriter): void;
+  /** If the write is held, sends it in this tick. */
+  release(writer: LeaseWriter): void;
+}
+
 /**
  * The output, steps, saved states and slot changes of one lease, until the broker has acknowledged them. One write is in
- * flight at a time; whatever is added meanwhile forms the next write.
+ * flight at a time; whatever is added meanwhile forms the next write. A write is held if it only continues the output.
  *
  * Handlers need not await the promises of this class, so their rejections never count as unhandled.
  */
@@ -45,11 +57,14 @@ export class LeaseWriter {
   readonly delivery: Delivery;
   /** Called when writing stops, before the pending calls reject. */
   onStop: ((why: Error) => void) | undefined;
-  private readonly onReady: (writer: LeaseWriter) => void;
+  private readonly queue: WriteQueue;
   /** Unacknowledged items, oldest first. The first `inFlight` of them form the current write. */
   private items: Item[] = [];
   private inFlight = 0;
   private bytes = 0;
+  /** How many of the items after the current write must not be held. */
+  private urgentItems = 0;
+  private endsWithChunk = false;
   private number = 1;
   /** The cost that the current write carries. */
   private cost: number | undefined;
@@ -58,10 +73,9 @@ export class LeaseWriter {
   /** Rejected with the reason why writing has stopped. */
   private stopped: Promise<void> | undefined;
 
-  /** @param onReady called when there is a new write to send */
-  constructor(delivery: Delivery, onReady: (writer: LeaseWriter) => void) {
+  constructor(delivery: Delivery, queue: WriteQueue) {
     this.delivery = delivery;
-    this.onReady = onReady;
+    this.queue = queue;
   }
 
   /** Whether writing has stopped, so that some output may be missing. */
@@ -115,6 +129,7 @@ export class LeaseWriter {
 
   /** Resolves when everything is acknowledged. Rejects if writing has stopped. */
   whenAcknowledged(): Promise<void> {
+    this.hurry();
     return this.stopped ?? (this.items.length === 0 ? RESOLVED : (this.idle ??= ignorable()).promise);
   }
 
@@ -138,6 +153,7 @@ export class LeaseWriter {
   currentWrite(maxBytes: number, takeCost: (delivery: Delivery) => number | undefined): SizedWrite {
     if (this.inFlight === 0) {
       this.inFlight = this.countWithin(maxBytes);
+      this.urgentItems = Math.max(0, this.urgentItems - this.inFlight);
       this.cost = takeCost(this.delivery);
     }
     const chunks: Chunk[] = [];
@@ -173,7 +189,7 @@ export class LeaseWriter {
       this.capacity?.resolve();
       this.capacity = undefined;
     }
-    if (this.items.length > 0) return this.onReady(this);
+    if (this.items.length > 0) return this.schedule();
     this.idle?.resolve();
     this.idle = undefined;
   }
@@ -187,7 +203,22 @@ export class LeaseWriter {
 
   private add(item: Item): void {
     this.bytes += item.bytes + FIELD_BYTES;
-    if (this.items.push(item) === 1) this.onReady(this);
+    const isChunk = item.content !== undefined && item.saved === undefined;
+    const count = this.items.push(item);
+    if (!isChunk || !this.endsWithChunk || this.bytes >= MAX_PACED_BYTES) this.hurry();
+    this.endsWithChunk = isChunk;
+    if (count === 1) this.schedule();
+  }
+
+  /** Sends all items so far as soon as possible. */
+  private hurry(): void {
+    this.urgentItems = this.items.length - this.inFlight;
+    this.queue.release(this);
+  }
+
+  private schedule(): void {
+    if (this.urgentItems > 0) this.queue.enqueue(this);
+    else this.queue.hold(this);
   }
 
   private countWithin(maxBytes: number): number {

@@ -12,11 +12,13 @@ import type { Delivery, Leases } from '../connection/delivery.ts';
 import { isTemporary, PermanentError } from '../failures.ts';
 import { brokerTooOld, checkStreamsLevel, STREAMS_LEVEL } from '../connection/feature-level.ts';
 import { CostReports } from './cost-reports.ts';
-import type { SizedContent, SizedWrite } from './lease-writer.ts';
+import type { SizedContent, SizedWrite, WriteQueue } from './lease-writer.ts';
 import { LeaseWriter } from './lease-writer.ts';
 import type { SendBuffer } from '../connection/send-buffer.ts';
 
 const RETRY_MS = 200;
+/** The shortest interval between the frames that only continue output, in milliseconds. */
+const OUTPUT_INTERVAL_MS = 20;
 const MAX_BATCH_WRITES = 1_000;
 /** Room in a frame for everything around the content of a write or a suspension. */
 const ENVELOPE_BYTES = 1024;
@@ -33,8 +35,11 @@ type Source = LeaseWriter | UnnumberedWrite;
 /**
  * Sends the writes of all leases of a session. The writes of one tick of the event loop leave as one batch, and are sent
  * again on each new connection until the broker has acknowledged them.
+ *
+ * A model emits its tokens one by one, and a frame costs far more than a token. So the chunks that continue the output of
+ * their tasks leave together, at most every {@link OUTPUT_INTERVAL_MS}.
  */
-export class WriteSender {
+export class WriteSender implements WriteQueue {
   readonly costs: CostReports;
   /** The feature level that all brokers support. */
   clusterLevel = 0;
@@ -44,6 +49,10 @@ export class WriteSender {
   private readonly batchWriter = new WriteBatchWriter();
   /** Writers with a write to send. */
   private ready: Source[] = [];
+  /** Writers whose write waits for the interval. */
+  private held = new Set<LeaseWriter>();
+  private heldTimer: Timer | undefined;
+  private heldSentAt = -Infinity;
   /** The writers of each batch, in the order of their writes. */
   private readonly unacknowledged = new ChurnMap<number, readonly Source[]>();
   private readonly retries = new Set<Timer>();
@@ -74,7 +83,24 @@ export class WriteSender {
 
   /** Creates the writer of a lease. */
   open(delivery: Delivery): LeaseWriter {
-    return new LeaseWriter(delivery, this.enqueue);
+    return new LeaseWriter(delivery, this);
+  }
+
+  enqueue(writer: Source): void {
+    this.ready.push(writer);
+    this.sendBuffer.scheduleFlush();
+  }
+
+  release(writer: LeaseWriter): void {
+    if (this.held.delete(writer)) this.enqueue(writer);
+  }
+
+  hold(writer: LeaseWriter): void {
+    this.held.add(writer);
+    if (this.heldTimer) return;
+    const waitMs = this.heldSentAt + OUTPUT_INTERVAL_MS - this.clock.elapsed();
+    if (waitMs > 0) this.heldTimer = this.clock.after(waitMs, () => this.sendHeld());
+    else this.sendHeld();
   }
 
   /** Sends a serialized `agenthub.v1.JournalEntry` with a warning, which may follow the end of the lease. */
@@ -155,16 +181,21 @@ export class WriteSender {
   /** Called when the session has ended. Its workers stop their writers. */
   onSessionEnd(): void {
     this.ready = [];
+    this.held.clear();
+    this.heldTimer?.cancel();
     this.unacknowledged.clear();
     for (const timer of this.retries) timer.cancel();
     this.retries.clear();
     this.costs.clear();
   }
 
-  private readonly enqueue = (writer: Source): void => {
-    this.ready.push(writer);
-    this.sendBuffer.scheduleFlush();
-  };
+  private sendHeld(): void {
+    const { held } = this;
+    this.held = new Set();
+    this.heldTimer = undefined;
+    this.heldSentAt = this.clock.elapsed();
+    for (const writer of held) this.enqueue(writer);
+  }
 
   private readonly takeCost = (delivery: Delivery): number | undefined =>
     this.clusterLevel < JOURNAL_LEVEL ? undefined : this.costs.take(delivery);

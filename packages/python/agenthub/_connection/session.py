@@ -25,6 +25,7 @@ from agenthub._base.threads import start_timer
 from agenthub._connection.link import Link
 from agenthub._connection.outbox import Outbox
 from agenthub._connection.own_requester import OwnRequester
+from agenthub._connection.pacer import Pacer
 from agenthub._connection.send_queue import Item
 from agenthub._connection.settings import Settings
 from agenthub.v1 import session_pb2, task_pb2
@@ -77,6 +78,7 @@ class Session:
     def __init__(self, settings: Settings, durability: str | None, client: str, *, has_generated_name: bool) -> None:
         self.link = Link(settings, durability, self._greet, self._handle_frame)
         self.lock = self.link.lock
+        self.pacer = Pacer(self.lock)
         self._client = client
         self._own_requester = OwnRequester(client if has_generated_name and settings.has_credentials else "")
         self.closed: HubFuture[None] = running_future()

@@ -1,8 +1,10 @@
 """Writes the output, the steps, the saved state and the slot changes of one lease."""
 
 from collections import deque
+from collections.abc import Generator
 from concurrent.futures import CancelledError
-from dataclasses import dataclass, field
+from dataclasses import dataclass
+from typing import Any
 
 import grpc
 
@@ -24,12 +26,22 @@ CHUNK_OVERHEAD_BYTES = 4
 PART_BYTES = 256 * 1024
 # How many writes may be unacknowledged before the handler has to wait.
 MAX_PENDING_WRITES = 4
+# Output of this size is sent at once, so that pacing does not limit the throughput of a task.
+MAX_PACED_BYTES = 8 * 1024
 
-READY: HubFuture[None] = running_future()
+
+class Ready(HubFuture[None]):
+    """Done from the start. Awaiting it only gives other coroutines a turn, which costs little for each token."""
+
+    def __await__(self) -> Generator[Any, None, None]:
+        yield
+
+
+READY: HubFuture[None] = Ready()
 READY.set_result(None)
 
 
-@dataclass
+@dataclass(slots=True)
 class PendingWrite:
     """A write that is being filled, waits for its turn, or is in flight."""
 
@@ -37,11 +49,21 @@ class PendingWrite:
     size: int = 0
     # Set once the write is in flight.
     item: Item | None = None
-    acknowledged: HubFuture[None] = field(default_factory=running_future)
+    # Created on demand, because nobody waits for most chunks.
+    future: HubFuture[None] | None = None
+
+    @property
+    def acknowledged(self) -> HubFuture[None]:
+        """Read with the lock of the session held."""
+        self.future = self.future or running_future()
+        return self.future
 
 
 class Output:
-    """Keeps one write in flight; what is added meanwhile forms the next ones. The lock of the session guards its state."""
+    """Keeps one write in flight; what is added meanwhile forms the next ones. The lock of the session guards its state.
+
+    A write that only continues the output waits for the pacer of the session.
+    """
 
     header: task_pb2.JournalHeader | None = None
     """Goes with the first write that belongs to the journal."""
@@ -50,9 +72,12 @@ class Output:
         self._session = session
         self._lease = lease
         self._aborted = aborted
-        # The first write is in flight.
+        # Only the first write may be in flight.
         self._pending: deque[PendingWrite] = deque()
         self._writes = 0
+        # The number of the last write that must not wait for the pacer.
+        self._last_urgent = 0
+        self._ends_with_chunk = False
         self.has_ended = False
         self.cost = ReportedCost(session, lease, aborted)
         # Why some output is not stored.
@@ -76,7 +101,7 @@ class Output:
 
     def add_chunk(self, chunk: task_pb2.Content) -> HubFuture[None]:
         """Like `emit`, but never blocks. Called with the lock held."""
-        self._add(session_pb2.Write(chunks=[chunk]), chunk.ByteSize())
+        self._add(session_pb2.Write(chunks=[chunk]), chunk.ByteSize(), is_chunk=True)
         is_full = len(self._pending) > MAX_PENDING_WRITES
         return self._pending[-1 - MAX_PENDING_WRITES].acknowledged if is_full else READY
 
@@ -97,8 +122,8 @@ class Output:
         """Adds a state. The future is done when the state and all earlier chunks are durable."""
         self._session.link.check_process()
         with self._session.lock:
-            pending = self._add(session_pb2.Write(state=state), state.ByteSize())
-        return wait_unless_on_loop(pending.acknowledged)
+            future = self._add(session_pb2.Write(state=state), state.ByteSize()).acknowledged
+        return wait_unless_on_loop(future)
 
     def change_slot(self, change: session_pb2.SlotChange) -> HubFuture[None]:
         """Adds a slot change, which replaces an unsent one. The future is done when it is acknowledged or has failed.
@@ -113,6 +138,8 @@ class Output:
             self.has_ended = True
             # A settlement needs no slot.
             self._withdraw_acquire()
+            self._last_urgent = self._writes
+            self._send()
             return self._pending[-1].acknowledged if self._pending else None
 
     def finish(self) -> None:
@@ -133,22 +160,23 @@ class Output:
                 if pending.item:
                     pending.item.data = pending.write.SerializeToString()
 
-    def _add(self, part: session_pb2.Write, size: int) -> PendingWrite:
+    def _add(self, part: session_pb2.Write, size: int, *, is_chunk: bool = False) -> PendingWrite:
         if self.has_ended:
             raise RuntimeError("the handler has ended, so its task takes no more output or state")
         if self.header and needs_header(part):
             part.entries.insert(0, session_pb2.JournalEntry(header=self.header))
             self.header = None
-        return self._append(part, size)
+        return self._append(part, size, is_chunk=is_chunk)
 
-    def _append(self, part: session_pb2.Write, size: int) -> PendingWrite:
+    def _append(self, part: session_pb2.Write, size: int, *, is_chunk: bool = False) -> PendingWrite:
         if not self._writes:
             self._aborted.on_set(self._abort)
         if self._error:
             raise self._error
         size += CHUNK_OVERHEAD_BYTES
         if (
-            len(self._pending) < 2
+            not self._pending
+            or self._pending[-1].item
             or self._pending[-1].size + size > WRITE_BYTES
             or overtakes(part, self._pending[-1].write)
         ):
@@ -161,12 +189,24 @@ class Output:
                 pending.write.ClearField("state")
             pending.write.MergeFrom(part)
         pending.size += size
-        if len(self._pending) == 1:
-            self._send()
+        if not (is_chunk and self._ends_with_chunk and pending.size < MAX_PACED_BYTES):
+            self._last_urgent = self._writes
+        self._ends_with_chunk = is_chunk
+        self._schedule()
         return pending
 
+    def _schedule(self) -> None:
+        if (first := self._pending[0]).item:
+            return
+        if len(self._pending) > 1 or first.write.number <= self._last_urgent:
+            self._send()
+        else:
+            self._session.pacer.hold(self._send)
+
     def _send(self) -> None:
-        first = self._pending[0]
+        """Sends the first write, unless it is in flight."""
+        if not self._pending or (first := self._pending[0]).item:
+            return
         self.cost.attach_to(first.write)
         first.item = Item("write", first.write.SerializeToString(), self._answered, feature="output and saved state")
         self._session.send_reliably(first.item)
@@ -182,9 +222,10 @@ class Output:
         else:
             stored = self._pending.popleft()
             if self._pending:
-                self._send()
+                self._schedule()
             # Last, because a callback of the future may add a write.
-            stored.acknowledged.set_result(None)
+            if stored.future:
+                stored.future.set_result(None)
 
     def _abort(self) -> None:
         with self._session.lock:
@@ -211,6 +252,6 @@ def overtakes(part: session_pb2.Write, write: session_pb2.Write) -> bool:
 
 def wait_unless_on_loop(future: HubFuture[None]) -> HubFuture[None]:
     """Blocks a thread until the future is done. A coroutine has to await the future instead."""
-    if not running_loop():
+    if future is not READY and not running_loop():
         future.result()
     return future

@@ -3,6 +3,7 @@
 import asyncio
 import threading
 from concurrent.futures import CancelledError, ThreadPoolExecutor
+from functools import partial
 from types import SimpleNamespace
 
 import grpc
@@ -11,7 +12,8 @@ from waiting import TIMEOUT_S, until
 
 from agenthub import HubError, PermanentError
 from agenthub._base.abort import Aborted
-from agenthub._workers.output import MAX_PENDING_WRITES, WRITE_BYTES, Output
+from agenthub._connection import pacer
+from agenthub._workers.output import MAX_PACED_BYTES, MAX_PENDING_WRITES, WRITE_BYTES, Output
 from agenthub.v1.session_pb2 import Write
 from agenthub.v1.task_pb2 import Content
 
@@ -22,6 +24,8 @@ class Session:
     def __init__(self):
         self.lock = threading.RLock()
         self.link = SimpleNamespace(check_process=lambda: None)
+        self.held = []
+        self.pacer = SimpleNamespace(hold=self.held.append)
         self.aborted = Aborted()
         self.output = Output(self, b"lease", self.aborted)
         self.writes = []
@@ -33,6 +37,10 @@ class Session:
 
     def abort(self, leases):
         self.aborted.set()
+
+    def tick(self):
+        while self.held:
+            self.held.pop()()
 
     def acknowledge(self, error=None):
         item = self.unanswered.pop()
@@ -69,6 +77,61 @@ def test_what_is_added_while_a_write_is_in_flight_forms_the_next_write(session):
     assert all(each.done() for each in saves)
 
 
+def emit_after_first_chunk(session, *texts):
+    session.output.emit(Content(text="first"))
+    session.acknowledge()
+    for text in texts:
+        session.output.emit(Content(text=text))
+    assert len(session.writes) == 1
+
+
+def test_chunks_that_continue_the_output_wait_for_the_pacer_and_share_a_write(session):
+    emit_after_first_chunk(session, "a", "b")
+    session.tick()
+    assert [[chunk.text for chunk in each.chunks] for each in session.writes] == [["first"], ["a", "b"]]
+
+
+@pytest.mark.parametrize(
+    "act",
+    [
+        lambda output: on_loop(output.save, Content(text="state")),
+        lambda output: output.add_entries(),
+        lambda output: output.emit(Content(data=bytes(MAX_PACED_BYTES))),
+        lambda output: output.emit(LARGE),
+        lambda output: output.end(),
+    ],
+)
+def test_anything_but_a_small_chunk_sends_the_held_chunks_at_once_and_only_once(session, act):
+    emit_after_first_chunk(session, "held")
+    act(session.output)
+    assert session.writes[1].chunks[0].text == "held"
+    session.tick()
+    assert len(session.writes) == 2
+
+
+def test_the_first_chunk_after_a_state_is_not_held(session):
+    emit_after_first_chunk(session)
+    on_loop(session.output.save, Content(text="state"))
+    session.acknowledge()
+    session.output.emit(Content(text="next"))
+    assert session.writes[2].chunks[0].text == "next"
+
+
+def test_the_pacer_sends_at_once_after_a_pause_and_otherwise_all_held_writes_together(monkeypatch):
+    now, timers, sent = [100.0], [], []
+    monkeypatch.setattr(pacer, "time", SimpleNamespace(monotonic=lambda: now[0]))
+    monkeypatch.setattr(pacer, "Timers", lambda: SimpleNamespace(at=lambda *timer: timers.append(timer)))
+    paced = pacer.Pacer(threading.Condition())
+    a, b = partial(sent.append, "a"), partial(sent.append, "b")
+    for send in a, b, a, b:
+        paced.hold(send)
+        now[0] += 0.001
+    [(due, send_all)] = timers
+    assert (sent, due) == (["a"], 100 + pacer.INTERVAL_S)
+    send_all()
+    assert sent == ["a", "b", "a"]
+
+
 def test_a_chunk_from_the_callback_of_a_save_is_sent_once(session):
     saved = on_loop(session.output.save, Content(text="state"))
     saved.add_done_callback(lambda _: session.output.emit(Content(text="a")))
@@ -84,6 +147,7 @@ def test_many_empty_chunks_are_split_into_writes_of_bounded_size(session):
     on_loop(emit_many)
     while session.unanswered:
         session.acknowledge()
+        session.tick()
     assert sum(len(each.chunks) for each in session.writes) == WRITE_BYTES // 2
     assert max(each.ByteSize() for each in session.writes) <= WRITE_BYTES
 

@@ -1,6 +1,7 @@
 import { PassThrough, Readable } from 'node:stream';
 import { describe, expect, test } from '@jest/globals';
 import type { Handler, TaskContext } from '../../../../src/client/index.ts';
+import { PROBE_MS } from '../../../../src/client/workers/start-gate.ts';
 import { ERRORS, HubError } from '../../../../src/std/errors.ts';
 import { silent } from '../../../../src/std/logger.ts';
 import { FakeBroker, leaseNo } from '../../../support/brokers/fake-broker.ts';
@@ -62,6 +63,74 @@ async function ack(
   broker.link.send({ writeAck: [{ batch, refused: refusal ? [refusal] : [] }] });
   await broker.settle();
 }
+
+describe('pacing', () => {
+  /** Two tasks whose first chunks are acknowledged. */
+  async function streaming() {
+    const contexts: TaskContext[] = [];
+    const ends = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+    const broker = await working((_, context) => ends[contexts.push(context) - 1]!.promise, { tasks: 2 });
+    await broker.pass(PROBE_MS);
+    for (const context of contexts) void context.emit('first');
+    await broker.settle();
+    await ack(broker);
+    void contexts[0]!.emit('after a pause');
+    await broker.settle();
+    await ack(broker);
+    expect(writesOf(broker)).toEqual(['1: first', '1: first', '2: after a pause']);
+    const [a, b] = contexts as [TaskContext, TaskContext];
+    return { broker, a, b, end: ends[0]!.resolve, later: () => writesOf(broker).slice(3) };
+  }
+
+  test('the chunks that all tasks emit within 20 ms share one batch', async () => {
+    const { broker, a, b, later } = await streaming();
+    for (const [context, chunk] of [
+      [a, 'x'],
+      [b, 'y'],
+      [a, 'z'],
+    ] as const) {
+      void context.emit(chunk);
+      await broker.pass(6);
+    }
+    expect(later()).toEqual([]);
+    await broker.pass(2);
+    expect(later()).toEqual(['3: x z', '2: y']);
+    expect(broker.link.writeBatches.at(-1)!.writes).toHaveLength(2);
+  });
+
+  test.each<[string, (context: TaskContext, end: () => void) => unknown]>([
+    ['a state', (context) => context.save('state')],
+    ['much output', (context) => context.emit('x'.repeat(8192))],
+    ['the end of the handler', (_, end) => end()],
+  ])('%s sends the held chunks of its task at once, and only once', async (_, act) => {
+    const { broker, a, b, end, later } = await streaming();
+    void a.emit('held');
+    void b.emit('other');
+    await broker.settle();
+    void act(a, end);
+    await broker.settle();
+    expect(later().map((write) => write.slice(0, 7))).toEqual(['3: held']);
+    await broker.pass(20);
+    expect(later().slice(1)).toEqual(['2: other']);
+  });
+
+  test('the first chunk after a state is not held', async () => {
+    const { broker, a, later } = await streaming();
+    void a.save('state');
+    await broker.settle();
+    await ack(broker);
+    void a.emit('next');
+    await broker.settle();
+    expect(later()).toEqual(['3: ', '4: next']);
+  });
+
+  test('held chunks are sent on the next connection', async () => {
+    const { broker, a } = await streaming();
+    void a.emit('held');
+    await reconnect(broker);
+    expect(writesOf(broker)).toEqual(['3: held']);
+  });
+});
 
 async function reconnect(broker: FakeBroker): Promise<void> {
   broker.link.break(new HubError('unavailable', 'cut'));
