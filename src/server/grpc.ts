@@ -76,7 +76,7 @@ export function createGrpc(
 function servicesOf(api: Api, config: Config, stopping: AbortSignal): Service[] {
   const { a2a, grpc, limits, service } = config;
   return [
-    brokerService(api),
+    brokerService(api, clock),
     adminService(api),
     registryService(api),
     payloadService(api),

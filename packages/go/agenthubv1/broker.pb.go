@@ -2048,6 +2048,276 @@ func (x *ReadEventsResponse) GetProgress() *Progress {
 	return nil
 }
 
+// A change of one reader. An empty request has no effect: send one every few seconds, or a proxy may end the call.
+type ReadEventStreamsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Chosen by the client, from 1. Each reader of a call needs a higher number than the readers before it.
+	Reader uint32 `protobuf:"varint,1,opt,name=reader,proto3" json:"reader,omitempty"`
+	// Types that are valid to be assigned to Change:
+	//
+	//	*ReadEventStreamsRequest_Start
+	//	*ReadEventStreamsRequest_Credit
+	//	*ReadEventStreamsRequest_Stop
+	Change        isReadEventStreamsRequest_Change `protobuf_oneof:"change"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadEventStreamsRequest) Reset() {
+	*x = ReadEventStreamsRequest{}
+	mi := &file_agenthub_v1_broker_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadEventStreamsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadEventStreamsRequest) ProtoMessage() {}
+
+func (x *ReadEventStreamsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_broker_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadEventStreamsRequest.ProtoReflect.Descriptor instead.
+func (*ReadEventStreamsRequest) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *ReadEventStreamsRequest) GetReader() uint32 {
+	if x != nil {
+		return x.Reader
+	}
+	return 0
+}
+
+func (x *ReadEventStreamsRequest) GetChange() isReadEventStreamsRequest_Change {
+	if x != nil {
+		return x.Change
+	}
+	return nil
+}
+
+func (x *ReadEventStreamsRequest) GetStart() *ReadEventsRequest {
+	if x != nil {
+		if x, ok := x.Change.(*ReadEventStreamsRequest_Start); ok {
+			return x.Start
+		}
+	}
+	return nil
+}
+
+func (x *ReadEventStreamsRequest) GetCredit() uint32 {
+	if x != nil {
+		if x, ok := x.Change.(*ReadEventStreamsRequest_Credit); ok {
+			return x.Credit
+		}
+	}
+	return 0
+}
+
+func (x *ReadEventStreamsRequest) GetStop() bool {
+	if x != nil {
+		if x, ok := x.Change.(*ReadEventStreamsRequest_Stop); ok {
+			return x.Stop
+		}
+	}
+	return false
+}
+
+type isReadEventStreamsRequest_Change interface {
+	isReadEventStreamsRequest_Change()
+}
+
+type ReadEventStreamsRequest_Start struct {
+	// Starts the reader, with 65,536 bytes of credit. Each page costs its size, and is sent while any credit is left.
+	Start *ReadEventsRequest `protobuf:"bytes,2,opt,name=start,proto3,oneof"`
+}
+
+type ReadEventStreamsRequest_Credit struct {
+	// Adds credit, in bytes. Return the size of the pages that the program has taken.
+	Credit uint32 `protobuf:"varint,3,opt,name=credit,proto3,oneof"`
+}
+
+type ReadEventStreamsRequest_Stop struct {
+	// Ends the reader, without a `ReaderEnd`. Pages that are on their way still arrive.
+	Stop bool `protobuf:"varint,4,opt,name=stop,proto3,oneof"`
+}
+
+func (*ReadEventStreamsRequest_Start) isReadEventStreamsRequest_Change() {}
+
+func (*ReadEventStreamsRequest_Credit) isReadEventStreamsRequest_Change() {}
+
+func (*ReadEventStreamsRequest_Stop) isReadEventStreamsRequest_Change() {}
+
+type ReadEventStreamsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Pages []*ReaderPage          `protobuf:"bytes,1,rep,name=pages,proto3" json:"pages,omitempty"`
+	// Handle these after the pages.
+	Ends          []*ReaderEnd `protobuf:"bytes,2,rep,name=ends,proto3" json:"ends,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadEventStreamsResponse) Reset() {
+	*x = ReadEventStreamsResponse{}
+	mi := &file_agenthub_v1_broker_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadEventStreamsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadEventStreamsResponse) ProtoMessage() {}
+
+func (x *ReadEventStreamsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_broker_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadEventStreamsResponse.ProtoReflect.Descriptor instead.
+func (*ReadEventStreamsResponse) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *ReadEventStreamsResponse) GetPages() []*ReaderPage {
+	if x != nil {
+		return x.Pages
+	}
+	return nil
+}
+
+func (x *ReadEventStreamsResponse) GetEnds() []*ReaderEnd {
+	if x != nil {
+		return x.Ends
+	}
+	return nil
+}
+
+type ReaderPage struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Reader uint32                 `protobuf:"varint,1,opt,name=reader,proto3" json:"reader,omitempty"`
+	// A serialized `ReadEventsResponse`.
+	Page          []byte `protobuf:"bytes,2,opt,name=page,proto3" json:"page,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReaderPage) Reset() {
+	*x = ReaderPage{}
+	mi := &file_agenthub_v1_broker_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReaderPage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReaderPage) ProtoMessage() {}
+
+func (x *ReaderPage) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_broker_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReaderPage.ProtoReflect.Descriptor instead.
+func (*ReaderPage) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *ReaderPage) GetReader() uint32 {
+	if x != nil {
+		return x.Reader
+	}
+	return 0
+}
+
+func (x *ReaderPage) GetPage() []byte {
+	if x != nil {
+		return x.Page
+	}
+	return nil
+}
+
+type ReaderEnd struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Reader uint32                 `protobuf:"varint,1,opt,name=reader,proto3" json:"reader,omitempty"`
+	// The status with which `ReadEvents` would have failed. Absent for OK.
+	Refusal       *Refusal `protobuf:"bytes,2,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReaderEnd) Reset() {
+	*x = ReaderEnd{}
+	mi := &file_agenthub_v1_broker_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReaderEnd) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReaderEnd) ProtoMessage() {}
+
+func (x *ReaderEnd) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_broker_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReaderEnd.ProtoReflect.Descriptor instead.
+func (*ReaderEnd) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *ReaderEnd) GetReader() uint32 {
+	if x != nil {
+		return x.Reader
+	}
+	return 0
+}
+
+func (x *ReaderEnd) GetRefusal() *Refusal {
+	if x != nil {
+		return x.Refusal
+	}
+	return nil
+}
+
 type SendInputRequest struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Mailbox string                 `protobuf:"bytes,1,opt,name=mailbox,proto3" json:"mailbox,omitempty"`
@@ -2074,7 +2344,7 @@ type SendInputRequest struct {
 
 func (x *SendInputRequest) Reset() {
 	*x = SendInputRequest{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[20]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2086,7 +2356,7 @@ func (x *SendInputRequest) String() string {
 func (*SendInputRequest) ProtoMessage() {}
 
 func (x *SendInputRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[20]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2099,7 +2369,7 @@ func (x *SendInputRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendInputRequest.ProtoReflect.Descriptor instead.
 func (*SendInputRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{20}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *SendInputRequest) GetMailbox() string {
@@ -2170,7 +2440,7 @@ type SendInputResponse struct {
 
 func (x *SendInputResponse) Reset() {
 	*x = SendInputResponse{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[21]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2182,7 +2452,7 @@ func (x *SendInputResponse) String() string {
 func (*SendInputResponse) ProtoMessage() {}
 
 func (x *SendInputResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[21]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2195,7 +2465,7 @@ func (x *SendInputResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendInputResponse.ProtoReflect.Descriptor instead.
 func (*SendInputResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{21}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *SendInputResponse) GetNumber() uint32 {
@@ -2226,7 +2496,7 @@ type HeldLease struct {
 
 func (x *HeldLease) Reset() {
 	*x = HeldLease{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[22]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2238,7 +2508,7 @@ func (x *HeldLease) String() string {
 func (*HeldLease) ProtoMessage() {}
 
 func (x *HeldLease) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[22]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2251,7 +2521,7 @@ func (x *HeldLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeldLease.ProtoReflect.Descriptor instead.
 func (*HeldLease) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{22}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *HeldLease) GetSessionId() string {
@@ -2284,7 +2554,7 @@ type ReadJournalRequest struct {
 
 func (x *ReadJournalRequest) Reset() {
 	*x = ReadJournalRequest{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[23]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2296,7 +2566,7 @@ func (x *ReadJournalRequest) String() string {
 func (*ReadJournalRequest) ProtoMessage() {}
 
 func (x *ReadJournalRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[23]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2309,7 +2579,7 @@ func (x *ReadJournalRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadJournalRequest.ProtoReflect.Descriptor instead.
 func (*ReadJournalRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{23}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ReadJournalRequest) GetMailbox() string {
@@ -2359,7 +2629,7 @@ type ReadJournalResponse struct {
 
 func (x *ReadJournalResponse) Reset() {
 	*x = ReadJournalResponse{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[24]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2371,7 +2641,7 @@ func (x *ReadJournalResponse) String() string {
 func (*ReadJournalResponse) ProtoMessage() {}
 
 func (x *ReadJournalResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[24]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2384,7 +2654,7 @@ func (x *ReadJournalResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadJournalResponse.ProtoReflect.Descriptor instead.
 func (*ReadJournalResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{24}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ReadJournalResponse) GetEvents() []*StreamEvent {
@@ -2416,7 +2686,7 @@ type ReserveCostRequest struct {
 
 func (x *ReserveCostRequest) Reset() {
 	*x = ReserveCostRequest{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[25]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2428,7 +2698,7 @@ func (x *ReserveCostRequest) String() string {
 func (*ReserveCostRequest) ProtoMessage() {}
 
 func (x *ReserveCostRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[25]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2441,7 +2711,7 @@ func (x *ReserveCostRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReserveCostRequest.ProtoReflect.Descriptor instead.
 func (*ReserveCostRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{25}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ReserveCostRequest) GetMailbox() string {
@@ -2482,7 +2752,7 @@ type ReserveCostResponse struct {
 
 func (x *ReserveCostResponse) Reset() {
 	*x = ReserveCostResponse{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[26]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2494,7 +2764,7 @@ func (x *ReserveCostResponse) String() string {
 func (*ReserveCostResponse) ProtoMessage() {}
 
 func (x *ReserveCostResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[26]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2507,7 +2777,7 @@ func (x *ReserveCostResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReserveCostResponse.ProtoReflect.Descriptor instead.
 func (*ReserveCostResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{26}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ReserveCostResponse) GetReserved() bool {
@@ -2530,7 +2800,7 @@ type ReadWaitEndsRequest struct {
 
 func (x *ReadWaitEndsRequest) Reset() {
 	*x = ReadWaitEndsRequest{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[27]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2542,7 +2812,7 @@ func (x *ReadWaitEndsRequest) String() string {
 func (*ReadWaitEndsRequest) ProtoMessage() {}
 
 func (x *ReadWaitEndsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[27]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2555,7 +2825,7 @@ func (x *ReadWaitEndsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadWaitEndsRequest.ProtoReflect.Descriptor instead.
 func (*ReadWaitEndsRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{27}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ReadWaitEndsRequest) GetMailbox() string {
@@ -2591,7 +2861,7 @@ type ReadWaitEndsResponse struct {
 
 func (x *ReadWaitEndsResponse) Reset() {
 	*x = ReadWaitEndsResponse{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[28]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2603,7 +2873,7 @@ func (x *ReadWaitEndsResponse) String() string {
 func (*ReadWaitEndsResponse) ProtoMessage() {}
 
 func (x *ReadWaitEndsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[28]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2616,7 +2886,7 @@ func (x *ReadWaitEndsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadWaitEndsResponse.ProtoReflect.Descriptor instead.
 func (*ReadWaitEndsResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{28}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ReadWaitEndsResponse) GetEnds() []*WaitEnded {
@@ -2643,7 +2913,7 @@ type WakeTaskRequest struct {
 
 func (x *WakeTaskRequest) Reset() {
 	*x = WakeTaskRequest{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[29]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2655,7 +2925,7 @@ func (x *WakeTaskRequest) String() string {
 func (*WakeTaskRequest) ProtoMessage() {}
 
 func (x *WakeTaskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[29]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2668,7 +2938,7 @@ func (x *WakeTaskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WakeTaskRequest.ProtoReflect.Descriptor instead.
 func (*WakeTaskRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{29}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *WakeTaskRequest) GetMailbox() string {
@@ -2693,7 +2963,7 @@ type WakeTaskResponse struct {
 
 func (x *WakeTaskResponse) Reset() {
 	*x = WakeTaskResponse{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[30]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2705,7 +2975,7 @@ func (x *WakeTaskResponse) String() string {
 func (*WakeTaskResponse) ProtoMessage() {}
 
 func (x *WakeTaskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[30]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2718,7 +2988,7 @@ func (x *WakeTaskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WakeTaskResponse.ProtoReflect.Descriptor instead.
 func (*WakeTaskResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{30}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{34}
 }
 
 // A task must match all filters that are set.
@@ -2753,7 +3023,7 @@ type SearchTasksRequest struct {
 
 func (x *SearchTasksRequest) Reset() {
 	*x = SearchTasksRequest{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[31]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2765,7 +3035,7 @@ func (x *SearchTasksRequest) String() string {
 func (*SearchTasksRequest) ProtoMessage() {}
 
 func (x *SearchTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[31]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2778,7 +3048,7 @@ func (x *SearchTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchTasksRequest.ProtoReflect.Descriptor instead.
 func (*SearchTasksRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{31}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *SearchTasksRequest) GetMailbox() string {
@@ -2896,7 +3166,7 @@ type SearchTasksResponse struct {
 
 func (x *SearchTasksResponse) Reset() {
 	*x = SearchTasksResponse{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[32]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2908,7 +3178,7 @@ func (x *SearchTasksResponse) String() string {
 func (*SearchTasksResponse) ProtoMessage() {}
 
 func (x *SearchTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[32]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2921,7 +3191,7 @@ func (x *SearchTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchTasksResponse.ProtoReflect.Descriptor instead.
 func (*SearchTasksResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{32}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *SearchTasksResponse) GetRecords() []*TaskRecord {
@@ -2963,7 +3233,7 @@ type HistoryGap struct {
 
 func (x *HistoryGap) Reset() {
 	*x = HistoryGap{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[33]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2975,7 +3245,7 @@ func (x *HistoryGap) String() string {
 func (*HistoryGap) ProtoMessage() {}
 
 func (x *HistoryGap) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[33]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2988,7 +3258,7 @@ func (x *HistoryGap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryGap.ProtoReflect.Descriptor instead.
 func (*HistoryGap) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{33}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *HistoryGap) GetSinceMs() int64 {
@@ -3014,7 +3284,7 @@ type LocateRequest struct {
 
 func (x *LocateRequest) Reset() {
 	*x = LocateRequest{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[34]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3026,7 +3296,7 @@ func (x *LocateRequest) String() string {
 func (*LocateRequest) ProtoMessage() {}
 
 func (x *LocateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[34]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3039,7 +3309,7 @@ func (x *LocateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateRequest.ProtoReflect.Descriptor instead.
 func (*LocateRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{34}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *LocateRequest) GetMailbox() string {
@@ -3064,7 +3334,7 @@ type LocateResponse struct {
 
 func (x *LocateResponse) Reset() {
 	*x = LocateResponse{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[35]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3076,7 +3346,7 @@ func (x *LocateResponse) String() string {
 func (*LocateResponse) ProtoMessage() {}
 
 func (x *LocateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[35]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3089,7 +3359,7 @@ func (x *LocateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateResponse.ProtoReflect.Descriptor instead.
 func (*LocateResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{35}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *LocateResponse) GetPool() string {
@@ -3139,7 +3409,7 @@ type MailboxPart struct {
 
 func (x *MailboxPart) Reset() {
 	*x = MailboxPart{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[36]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3151,7 +3421,7 @@ func (x *MailboxPart) String() string {
 func (*MailboxPart) ProtoMessage() {}
 
 func (x *MailboxPart) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[36]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3164,7 +3434,7 @@ func (x *MailboxPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MailboxPart.ProtoReflect.Descriptor instead.
 func (*MailboxPart) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{36}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *MailboxPart) GetMailbox() string {
@@ -3203,7 +3473,7 @@ type DescribeClusterRequest struct {
 
 func (x *DescribeClusterRequest) Reset() {
 	*x = DescribeClusterRequest{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[37]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3215,7 +3485,7 @@ func (x *DescribeClusterRequest) String() string {
 func (*DescribeClusterRequest) ProtoMessage() {}
 
 func (x *DescribeClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[37]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3228,7 +3498,7 @@ func (x *DescribeClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeClusterRequest.ProtoReflect.Descriptor instead.
 func (*DescribeClusterRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{37}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{41}
 }
 
 type DescribeClusterResponse struct {
@@ -3252,7 +3522,7 @@ type DescribeClusterResponse struct {
 
 func (x *DescribeClusterResponse) Reset() {
 	*x = DescribeClusterResponse{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[38]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3264,7 +3534,7 @@ func (x *DescribeClusterResponse) String() string {
 func (*DescribeClusterResponse) ProtoMessage() {}
 
 func (x *DescribeClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[38]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3277,7 +3547,7 @@ func (x *DescribeClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeClusterResponse.ProtoReflect.Descriptor instead.
 func (*DescribeClusterResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{38}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *DescribeClusterResponse) GetLog() string {
@@ -3365,7 +3635,7 @@ type BrokerView struct {
 
 func (x *BrokerView) Reset() {
 	*x = BrokerView{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[39]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3377,7 +3647,7 @@ func (x *BrokerView) String() string {
 func (*BrokerView) ProtoMessage() {}
 
 func (x *BrokerView) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[39]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3390,7 +3660,7 @@ func (x *BrokerView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BrokerView.ProtoReflect.Descriptor instead.
 func (*BrokerView) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{39}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *BrokerView) GetId() string {
@@ -3661,7 +3931,23 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\x12ReadEventsResponse\x120\n" +
 	"\x06events\x18\x01 \x03(\v2\x18.agenthub.v1.StreamEventR\x06events\x12!\n" +
 	"\ffirst_number\x18\x02 \x01(\rR\vfirstNumber\x121\n" +
-	"\bprogress\x18\x03 \x01(\v2\x15.agenthub.v1.ProgressR\bprogress\"\xa1\x02\n" +
+	"\bprogress\x18\x03 \x01(\v2\x15.agenthub.v1.ProgressR\bprogress\"\xa3\x01\n" +
+	"\x17ReadEventStreamsRequest\x12\x16\n" +
+	"\x06reader\x18\x01 \x01(\rR\x06reader\x126\n" +
+	"\x05start\x18\x02 \x01(\v2\x1e.agenthub.v1.ReadEventsRequestH\x00R\x05start\x12\x18\n" +
+	"\x06credit\x18\x03 \x01(\rH\x00R\x06credit\x12\x14\n" +
+	"\x04stop\x18\x04 \x01(\bH\x00R\x04stopB\b\n" +
+	"\x06change\"u\n" +
+	"\x18ReadEventStreamsResponse\x12-\n" +
+	"\x05pages\x18\x01 \x03(\v2\x17.agenthub.v1.ReaderPageR\x05pages\x12*\n" +
+	"\x04ends\x18\x02 \x03(\v2\x16.agenthub.v1.ReaderEndR\x04ends\"8\n" +
+	"\n" +
+	"ReaderPage\x12\x16\n" +
+	"\x06reader\x18\x01 \x01(\rR\x06reader\x12\x12\n" +
+	"\x04page\x18\x02 \x01(\fR\x04page\"S\n" +
+	"\tReaderEnd\x12\x16\n" +
+	"\x06reader\x18\x01 \x01(\rR\x06reader\x12.\n" +
+	"\arefusal\x18\x02 \x01(\v2\x14.agenthub.v1.RefusalR\arefusal\"\xa1\x02\n" +
 	"\x10SendInputRequest\x12\x18\n" +
 	"\amailbox\x18\x01 \x01(\tR\amailbox\x12\x17\n" +
 	"\atask_id\x18\x02 \x01(\tR\x06taskId\x12\x19\n" +
@@ -3818,7 +4104,8 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\x10WAIT_CAUSE_SLEEP\x10\x11\x12\x1a\n" +
 	"\x16WAIT_CAUSE_OLD_WORKERS\x10\x12\x12\x18\n" +
 	"\x14WAIT_CAUSE_STEP_COST\x10\x13\x12\x15\n" +
-	"\x11WAIT_CAUSE_OUTAGE\x10\x142\xe5\t\n" +
+	"\x11WAIT_CAUSE_OUTAGE\x10\x142\xca\n" +
+	"\n" +
 	"\x06Broker\x12A\n" +
 	"\aConnect\x12\x18.agenthub.v1.ClientFrame\x1a\x18.agenthub.v1.ServerFrame(\x010\x01\x12D\n" +
 	"\aPublish\x12\x1b.agenthub.v1.PublishRequest\x1a\x1c.agenthub.v1.PublishResponse\x12D\n" +
@@ -3830,7 +4117,8 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\n" +
 	"WatchTasks\x12\x1e.agenthub.v1.WatchTasksRequest\x1a\x1f.agenthub.v1.WatchTasksResponse\x12O\n" +
 	"\n" +
-	"ReadEvents\x12\x1e.agenthub.v1.ReadEventsRequest\x1a\x1f.agenthub.v1.ReadEventsResponse0\x01\x12P\n" +
+	"ReadEvents\x12\x1e.agenthub.v1.ReadEventsRequest\x1a\x1f.agenthub.v1.ReadEventsResponse0\x01\x12c\n" +
+	"\x10ReadEventStreams\x12$.agenthub.v1.ReadEventStreamsRequest\x1a%.agenthub.v1.ReadEventStreamsResponse(\x010\x01\x12P\n" +
 	"\vReadJournal\x12\x1f.agenthub.v1.ReadJournalRequest\x1a .agenthub.v1.ReadJournalResponse\x12P\n" +
 	"\vReserveCost\x12\x1f.agenthub.v1.ReserveCostRequest\x1a .agenthub.v1.ReserveCostResponse\x12S\n" +
 	"\fReadWaitEnds\x12 .agenthub.v1.ReadWaitEndsRequest\x1a!.agenthub.v1.ReadWaitEndsResponse\x12G\n" +
@@ -3854,157 +4142,168 @@ func file_agenthub_v1_broker_proto_rawDescGZIP() []byte {
 }
 
 var file_agenthub_v1_broker_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_agenthub_v1_broker_proto_msgTypes = make([]protoimpl.MessageInfo, 41)
+var file_agenthub_v1_broker_proto_msgTypes = make([]protoimpl.MessageInfo, 45)
 var file_agenthub_v1_broker_proto_goTypes = []any{
-	(TaskState)(0),                  // 0: agenthub.v1.TaskState
-	(WaitCause)(0),                  // 1: agenthub.v1.WaitCause
-	(*PublishRequest)(nil),          // 2: agenthub.v1.PublishRequest
-	(*PublishResponse)(nil),         // 3: agenthub.v1.PublishResponse
-	(*TaskView)(nil),                // 4: agenthub.v1.TaskView
-	(*OpenSubtaskQuestion)(nil),     // 5: agenthub.v1.OpenSubtaskQuestion
-	(*GetTaskRequest)(nil),          // 6: agenthub.v1.GetTaskRequest
-	(*GetTaskResponse)(nil),         // 7: agenthub.v1.GetTaskResponse
-	(*GetTaskTreeRequest)(nil),      // 8: agenthub.v1.GetTaskTreeRequest
-	(*GetTaskTreeResponse)(nil),     // 9: agenthub.v1.GetTaskTreeResponse
-	(*TreeTask)(nil),                // 10: agenthub.v1.TreeTask
-	(*TaskWait)(nil),                // 11: agenthub.v1.TaskWait
-	(*WaitStep)(nil),                // 12: agenthub.v1.WaitStep
-	(*CancelTaskRequest)(nil),       // 13: agenthub.v1.CancelTaskRequest
-	(*CancelTaskResponse)(nil),      // 14: agenthub.v1.CancelTaskResponse
-	(*ListTasksRequest)(nil),        // 15: agenthub.v1.ListTasksRequest
-	(*ListTasksResponse)(nil),       // 16: agenthub.v1.ListTasksResponse
-	(*WatchTasksRequest)(nil),       // 17: agenthub.v1.WatchTasksRequest
-	(*WatchTasksResponse)(nil),      // 18: agenthub.v1.WatchTasksResponse
-	(*TaskEvent)(nil),               // 19: agenthub.v1.TaskEvent
-	(*ReadEventsRequest)(nil),       // 20: agenthub.v1.ReadEventsRequest
-	(*ReadEventsResponse)(nil),      // 21: agenthub.v1.ReadEventsResponse
-	(*SendInputRequest)(nil),        // 22: agenthub.v1.SendInputRequest
-	(*SendInputResponse)(nil),       // 23: agenthub.v1.SendInputResponse
-	(*HeldLease)(nil),               // 24: agenthub.v1.HeldLease
-	(*ReadJournalRequest)(nil),      // 25: agenthub.v1.ReadJournalRequest
-	(*ReadJournalResponse)(nil),     // 26: agenthub.v1.ReadJournalResponse
-	(*ReserveCostRequest)(nil),      // 27: agenthub.v1.ReserveCostRequest
-	(*ReserveCostResponse)(nil),     // 28: agenthub.v1.ReserveCostResponse
-	(*ReadWaitEndsRequest)(nil),     // 29: agenthub.v1.ReadWaitEndsRequest
-	(*ReadWaitEndsResponse)(nil),    // 30: agenthub.v1.ReadWaitEndsResponse
-	(*WakeTaskRequest)(nil),         // 31: agenthub.v1.WakeTaskRequest
-	(*WakeTaskResponse)(nil),        // 32: agenthub.v1.WakeTaskResponse
-	(*SearchTasksRequest)(nil),      // 33: agenthub.v1.SearchTasksRequest
-	(*SearchTasksResponse)(nil),     // 34: agenthub.v1.SearchTasksResponse
-	(*HistoryGap)(nil),              // 35: agenthub.v1.HistoryGap
-	(*LocateRequest)(nil),           // 36: agenthub.v1.LocateRequest
-	(*LocateResponse)(nil),          // 37: agenthub.v1.LocateResponse
-	(*MailboxPart)(nil),             // 38: agenthub.v1.MailboxPart
-	(*DescribeClusterRequest)(nil),  // 39: agenthub.v1.DescribeClusterRequest
-	(*DescribeClusterResponse)(nil), // 40: agenthub.v1.DescribeClusterResponse
-	(*BrokerView)(nil),              // 41: agenthub.v1.BrokerView
-	nil,                             // 42: agenthub.v1.SearchTasksRequest.HeadersEntry
-	(*Task)(nil),                    // 43: agenthub.v1.Task
-	(Durability)(0),                 // 44: agenthub.v1.Durability
-	(*PublishAck)(nil),              // 45: agenthub.v1.PublishAck
-	(Priority)(0),                   // 46: agenthub.v1.Priority
-	(*Progress)(nil),                // 47: agenthub.v1.Progress
-	(*Repeat)(nil),                  // 48: agenthub.v1.Repeat
-	(*Question)(nil),                // 49: agenthub.v1.Question
-	(*ReplayWarning)(nil),           // 50: agenthub.v1.ReplayWarning
-	(*SubtaskQuestion)(nil),         // 51: agenthub.v1.SubtaskQuestion
-	(*Result)(nil),                  // 52: agenthub.v1.Result
-	(*TaskRecord)(nil),              // 53: agenthub.v1.TaskRecord
-	(*AttemptFailure)(nil),          // 54: agenthub.v1.AttemptFailure
-	(CancelOutcome)(0),              // 55: agenthub.v1.CancelOutcome
-	(*StreamEvent)(nil),             // 56: agenthub.v1.StreamEvent
-	(*Content)(nil),                 // 57: agenthub.v1.Content
-	(*InputSender)(nil),             // 58: agenthub.v1.InputSender
-	(*WaitEnded)(nil),               // 59: agenthub.v1.WaitEnded
-	(*StoreLoss)(nil),               // 60: agenthub.v1.StoreLoss
-	(*ClientFrame)(nil),             // 61: agenthub.v1.ClientFrame
-	(*ServerFrame)(nil),             // 62: agenthub.v1.ServerFrame
+	(TaskState)(0),                   // 0: agenthub.v1.TaskState
+	(WaitCause)(0),                   // 1: agenthub.v1.WaitCause
+	(*PublishRequest)(nil),           // 2: agenthub.v1.PublishRequest
+	(*PublishResponse)(nil),          // 3: agenthub.v1.PublishResponse
+	(*TaskView)(nil),                 // 4: agenthub.v1.TaskView
+	(*OpenSubtaskQuestion)(nil),      // 5: agenthub.v1.OpenSubtaskQuestion
+	(*GetTaskRequest)(nil),           // 6: agenthub.v1.GetTaskRequest
+	(*GetTaskResponse)(nil),          // 7: agenthub.v1.GetTaskResponse
+	(*GetTaskTreeRequest)(nil),       // 8: agenthub.v1.GetTaskTreeRequest
+	(*GetTaskTreeResponse)(nil),      // 9: agenthub.v1.GetTaskTreeResponse
+	(*TreeTask)(nil),                 // 10: agenthub.v1.TreeTask
+	(*TaskWait)(nil),                 // 11: agenthub.v1.TaskWait
+	(*WaitStep)(nil),                 // 12: agenthub.v1.WaitStep
+	(*CancelTaskRequest)(nil),        // 13: agenthub.v1.CancelTaskRequest
+	(*CancelTaskResponse)(nil),       // 14: agenthub.v1.CancelTaskResponse
+	(*ListTasksRequest)(nil),         // 15: agenthub.v1.ListTasksRequest
+	(*ListTasksResponse)(nil),        // 16: agenthub.v1.ListTasksResponse
+	(*WatchTasksRequest)(nil),        // 17: agenthub.v1.WatchTasksRequest
+	(*WatchTasksResponse)(nil),       // 18: agenthub.v1.WatchTasksResponse
+	(*TaskEvent)(nil),                // 19: agenthub.v1.TaskEvent
+	(*ReadEventsRequest)(nil),        // 20: agenthub.v1.ReadEventsRequest
+	(*ReadEventsResponse)(nil),       // 21: agenthub.v1.ReadEventsResponse
+	(*ReadEventStreamsRequest)(nil),  // 22: agenthub.v1.ReadEventStreamsRequest
+	(*ReadEventStreamsResponse)(nil), // 23: agenthub.v1.ReadEventStreamsResponse
+	(*ReaderPage)(nil),               // 24: agenthub.v1.ReaderPage
+	(*ReaderEnd)(nil),                // 25: agenthub.v1.ReaderEnd
+	(*SendInputRequest)(nil),         // 26: agenthub.v1.SendInputRequest
+	(*SendInputResponse)(nil),        // 27: agenthub.v1.SendInputResponse
+	(*HeldLease)(nil),                // 28: agenthub.v1.HeldLease
+	(*ReadJournalRequest)(nil),       // 29: agenthub.v1.ReadJournalRequest
+	(*ReadJournalResponse)(nil),      // 30: agenthub.v1.ReadJournalResponse
+	(*ReserveCostRequest)(nil),       // 31: agenthub.v1.ReserveCostRequest
+	(*ReserveCostResponse)(nil),      // 32: agenthub.v1.ReserveCostResponse
+	(*ReadWaitEndsRequest)(nil),      // 33: agenthub.v1.ReadWaitEndsRequest
+	(*ReadWaitEndsResponse)(nil),     // 34: agenthub.v1.ReadWaitEndsResponse
+	(*WakeTaskRequest)(nil),          // 35: agenthub.v1.WakeTaskRequest
+	(*WakeTaskResponse)(nil),         // 36: agenthub.v1.WakeTaskResponse
+	(*SearchTasksRequest)(nil),       // 37: agenthub.v1.SearchTasksRequest
+	(*SearchTasksResponse)(nil),      // 38: agenthub.v1.SearchTasksResponse
+	(*HistoryGap)(nil),               // 39: agenthub.v1.HistoryGap
+	(*LocateRequest)(nil),            // 40: agenthub.v1.LocateRequest
+	(*LocateResponse)(nil),           // 41: agenthub.v1.LocateResponse
+	(*MailboxPart)(nil),              // 42: agenthub.v1.MailboxPart
+	(*DescribeClusterRequest)(nil),   // 43: agenthub.v1.DescribeClusterRequest
+	(*DescribeClusterResponse)(nil),  // 44: agenthub.v1.DescribeClusterResponse
+	(*BrokerView)(nil),               // 45: agenthub.v1.BrokerView
+	nil,                              // 46: agenthub.v1.SearchTasksRequest.HeadersEntry
+	(*Task)(nil),                     // 47: agenthub.v1.Task
+	(Durability)(0),                  // 48: agenthub.v1.Durability
+	(*PublishAck)(nil),               // 49: agenthub.v1.PublishAck
+	(Priority)(0),                    // 50: agenthub.v1.Priority
+	(*Progress)(nil),                 // 51: agenthub.v1.Progress
+	(*Repeat)(nil),                   // 52: agenthub.v1.Repeat
+	(*Question)(nil),                 // 53: agenthub.v1.Question
+	(*ReplayWarning)(nil),            // 54: agenthub.v1.ReplayWarning
+	(*SubtaskQuestion)(nil),          // 55: agenthub.v1.SubtaskQuestion
+	(*Result)(nil),                   // 56: agenthub.v1.Result
+	(*TaskRecord)(nil),               // 57: agenthub.v1.TaskRecord
+	(*AttemptFailure)(nil),           // 58: agenthub.v1.AttemptFailure
+	(CancelOutcome)(0),               // 59: agenthub.v1.CancelOutcome
+	(*StreamEvent)(nil),              // 60: agenthub.v1.StreamEvent
+	(*Refusal)(nil),                  // 61: agenthub.v1.Refusal
+	(*Content)(nil),                  // 62: agenthub.v1.Content
+	(*InputSender)(nil),              // 63: agenthub.v1.InputSender
+	(*WaitEnded)(nil),                // 64: agenthub.v1.WaitEnded
+	(*StoreLoss)(nil),                // 65: agenthub.v1.StoreLoss
+	(*ClientFrame)(nil),              // 66: agenthub.v1.ClientFrame
+	(*ServerFrame)(nil),              // 67: agenthub.v1.ServerFrame
 }
 var file_agenthub_v1_broker_proto_depIdxs = []int32{
-	43, // 0: agenthub.v1.PublishRequest.tasks:type_name -> agenthub.v1.Task
-	44, // 1: agenthub.v1.PublishRequest.durability:type_name -> agenthub.v1.Durability
-	45, // 2: agenthub.v1.PublishResponse.ack:type_name -> agenthub.v1.PublishAck
+	47, // 0: agenthub.v1.PublishRequest.tasks:type_name -> agenthub.v1.Task
+	48, // 1: agenthub.v1.PublishRequest.durability:type_name -> agenthub.v1.Durability
+	49, // 2: agenthub.v1.PublishResponse.ack:type_name -> agenthub.v1.PublishAck
 	0,  // 3: agenthub.v1.TaskView.state:type_name -> agenthub.v1.TaskState
-	46, // 4: agenthub.v1.TaskView.priority:type_name -> agenthub.v1.Priority
-	47, // 5: agenthub.v1.TaskView.progress:type_name -> agenthub.v1.Progress
-	43, // 6: agenthub.v1.TaskView.task:type_name -> agenthub.v1.Task
+	50, // 4: agenthub.v1.TaskView.priority:type_name -> agenthub.v1.Priority
+	51, // 5: agenthub.v1.TaskView.progress:type_name -> agenthub.v1.Progress
+	47, // 6: agenthub.v1.TaskView.task:type_name -> agenthub.v1.Task
 	1,  // 7: agenthub.v1.TaskView.waits_for:type_name -> agenthub.v1.WaitCause
-	48, // 8: agenthub.v1.TaskView.repeat:type_name -> agenthub.v1.Repeat
-	49, // 9: agenthub.v1.TaskView.question:type_name -> agenthub.v1.Question
+	52, // 8: agenthub.v1.TaskView.repeat:type_name -> agenthub.v1.Repeat
+	53, // 9: agenthub.v1.TaskView.question:type_name -> agenthub.v1.Question
 	5,  // 10: agenthub.v1.TaskView.subtask_questions:type_name -> agenthub.v1.OpenSubtaskQuestion
-	50, // 11: agenthub.v1.TaskView.replay_warnings:type_name -> agenthub.v1.ReplayWarning
-	51, // 12: agenthub.v1.OpenSubtaskQuestion.question:type_name -> agenthub.v1.SubtaskQuestion
+	54, // 11: agenthub.v1.TaskView.replay_warnings:type_name -> agenthub.v1.ReplayWarning
+	55, // 12: agenthub.v1.OpenSubtaskQuestion.question:type_name -> agenthub.v1.SubtaskQuestion
 	4,  // 13: agenthub.v1.GetTaskResponse.task:type_name -> agenthub.v1.TaskView
 	11, // 14: agenthub.v1.GetTaskResponse.wait:type_name -> agenthub.v1.TaskWait
-	52, // 15: agenthub.v1.GetTaskResponse.result:type_name -> agenthub.v1.Result
-	53, // 16: agenthub.v1.GetTaskResponse.record:type_name -> agenthub.v1.TaskRecord
-	54, // 17: agenthub.v1.GetTaskResponse.failures:type_name -> agenthub.v1.AttemptFailure
+	56, // 15: agenthub.v1.GetTaskResponse.result:type_name -> agenthub.v1.Result
+	57, // 16: agenthub.v1.GetTaskResponse.record:type_name -> agenthub.v1.TaskRecord
+	58, // 17: agenthub.v1.GetTaskResponse.failures:type_name -> agenthub.v1.AttemptFailure
 	10, // 18: agenthub.v1.GetTaskTreeResponse.tasks:type_name -> agenthub.v1.TreeTask
 	0,  // 19: agenthub.v1.TreeTask.state:type_name -> agenthub.v1.TaskState
 	1,  // 20: agenthub.v1.TreeTask.waits_for:type_name -> agenthub.v1.WaitCause
 	1,  // 21: agenthub.v1.TaskWait.cause:type_name -> agenthub.v1.WaitCause
 	12, // 22: agenthub.v1.TaskWait.chain:type_name -> agenthub.v1.WaitStep
 	1,  // 23: agenthub.v1.WaitStep.cause:type_name -> agenthub.v1.WaitCause
-	55, // 24: agenthub.v1.CancelTaskResponse.outcome:type_name -> agenthub.v1.CancelOutcome
+	59, // 24: agenthub.v1.CancelTaskResponse.outcome:type_name -> agenthub.v1.CancelOutcome
 	0,  // 25: agenthub.v1.ListTasksRequest.states:type_name -> agenthub.v1.TaskState
 	4,  // 26: agenthub.v1.ListTasksResponse.tasks:type_name -> agenthub.v1.TaskView
 	19, // 27: agenthub.v1.WatchTasksResponse.events:type_name -> agenthub.v1.TaskEvent
 	0,  // 28: agenthub.v1.TaskEvent.state:type_name -> agenthub.v1.TaskState
-	43, // 29: agenthub.v1.TaskEvent.task:type_name -> agenthub.v1.Task
-	56, // 30: agenthub.v1.ReadEventsResponse.events:type_name -> agenthub.v1.StreamEvent
-	47, // 31: agenthub.v1.ReadEventsResponse.progress:type_name -> agenthub.v1.Progress
-	57, // 32: agenthub.v1.SendInputRequest.content:type_name -> agenthub.v1.Content
-	58, // 33: agenthub.v1.SendInputRequest.sender:type_name -> agenthub.v1.InputSender
-	24, // 34: agenthub.v1.ReadJournalRequest.lease:type_name -> agenthub.v1.HeldLease
-	56, // 35: agenthub.v1.ReadJournalResponse.events:type_name -> agenthub.v1.StreamEvent
-	24, // 36: agenthub.v1.ReserveCostRequest.lease:type_name -> agenthub.v1.HeldLease
-	24, // 37: agenthub.v1.ReadWaitEndsRequest.lease:type_name -> agenthub.v1.HeldLease
-	59, // 38: agenthub.v1.ReadWaitEndsResponse.ends:type_name -> agenthub.v1.WaitEnded
-	0,  // 39: agenthub.v1.SearchTasksRequest.states:type_name -> agenthub.v1.TaskState
-	42, // 40: agenthub.v1.SearchTasksRequest.headers:type_name -> agenthub.v1.SearchTasksRequest.HeadersEntry
-	53, // 41: agenthub.v1.SearchTasksResponse.records:type_name -> agenthub.v1.TaskRecord
-	35, // 42: agenthub.v1.SearchTasksResponse.gaps:type_name -> agenthub.v1.HistoryGap
-	38, // 43: agenthub.v1.LocateResponse.parts:type_name -> agenthub.v1.MailboxPart
-	44, // 44: agenthub.v1.DescribeClusterResponse.durability:type_name -> agenthub.v1.Durability
-	41, // 45: agenthub.v1.DescribeClusterResponse.brokers:type_name -> agenthub.v1.BrokerView
-	60, // 46: agenthub.v1.DescribeClusterResponse.loss:type_name -> agenthub.v1.StoreLoss
-	61, // 47: agenthub.v1.Broker.Connect:input_type -> agenthub.v1.ClientFrame
-	2,  // 48: agenthub.v1.Broker.Publish:input_type -> agenthub.v1.PublishRequest
-	6,  // 49: agenthub.v1.Broker.GetTask:input_type -> agenthub.v1.GetTaskRequest
-	8,  // 50: agenthub.v1.Broker.GetTaskTree:input_type -> agenthub.v1.GetTaskTreeRequest
-	13, // 51: agenthub.v1.Broker.CancelTask:input_type -> agenthub.v1.CancelTaskRequest
-	15, // 52: agenthub.v1.Broker.ListTasks:input_type -> agenthub.v1.ListTasksRequest
-	17, // 53: agenthub.v1.Broker.WatchTasks:input_type -> agenthub.v1.WatchTasksRequest
-	20, // 54: agenthub.v1.Broker.ReadEvents:input_type -> agenthub.v1.ReadEventsRequest
-	25, // 55: agenthub.v1.Broker.ReadJournal:input_type -> agenthub.v1.ReadJournalRequest
-	27, // 56: agenthub.v1.Broker.ReserveCost:input_type -> agenthub.v1.ReserveCostRequest
-	29, // 57: agenthub.v1.Broker.ReadWaitEnds:input_type -> agenthub.v1.ReadWaitEndsRequest
-	31, // 58: agenthub.v1.Broker.WakeTask:input_type -> agenthub.v1.WakeTaskRequest
-	22, // 59: agenthub.v1.Broker.SendInput:input_type -> agenthub.v1.SendInputRequest
-	33, // 60: agenthub.v1.Broker.SearchTasks:input_type -> agenthub.v1.SearchTasksRequest
-	36, // 61: agenthub.v1.Broker.Locate:input_type -> agenthub.v1.LocateRequest
-	39, // 62: agenthub.v1.Broker.DescribeCluster:input_type -> agenthub.v1.DescribeClusterRequest
-	62, // 63: agenthub.v1.Broker.Connect:output_type -> agenthub.v1.ServerFrame
-	3,  // 64: agenthub.v1.Broker.Publish:output_type -> agenthub.v1.PublishResponse
-	7,  // 65: agenthub.v1.Broker.GetTask:output_type -> agenthub.v1.GetTaskResponse
-	9,  // 66: agenthub.v1.Broker.GetTaskTree:output_type -> agenthub.v1.GetTaskTreeResponse
-	14, // 67: agenthub.v1.Broker.CancelTask:output_type -> agenthub.v1.CancelTaskResponse
-	16, // 68: agenthub.v1.Broker.ListTasks:output_type -> agenthub.v1.ListTasksResponse
-	18, // 69: agenthub.v1.Broker.WatchTasks:output_type -> agenthub.v1.WatchTasksResponse
-	21, // 70: agenthub.v1.Broker.ReadEvents:output_type -> agenthub.v1.ReadEventsResponse
-	26, // 71: agenthub.v1.Broker.ReadJournal:output_type -> agenthub.v1.ReadJournalResponse
-	28, // 72: agenthub.v1.Broker.ReserveCost:output_type -> agenthub.v1.ReserveCostResponse
-	30, // 73: agenthub.v1.Broker.ReadWaitEnds:output_type -> agenthub.v1.ReadWaitEndsResponse
-	32, // 74: agenthub.v1.Broker.WakeTask:output_type -> agenthub.v1.WakeTaskResponse
-	23, // 75: agenthub.v1.Broker.SendInput:output_type -> agenthub.v1.SendInputResponse
-	34, // 76: agenthub.v1.Broker.SearchTasks:output_type -> agenthub.v1.SearchTasksResponse
-	37, // 77: agenthub.v1.Broker.Locate:output_type -> agenthub.v1.LocateResponse
-	40, // 78: agenthub.v1.Broker.DescribeCluster:output_type -> agenthub.v1.DescribeClusterResponse
-	63, // [63:79] is the sub-list for method output_type
-	47, // [47:63] is the sub-list for method input_type
-	47, // [47:47] is the sub-list for extension type_name
-	47, // [47:47] is the sub-list for extension extendee
-	0,  // [0:47] is the sub-list for field type_name
+	47, // 29: agenthub.v1.TaskEvent.task:type_name -> agenthub.v1.Task
+	60, // 30: agenthub.v1.ReadEventsResponse.events:type_name -> agenthub.v1.StreamEvent
+	51, // 31: agenthub.v1.ReadEventsResponse.progress:type_name -> agenthub.v1.Progress
+	20, // 32: agenthub.v1.ReadEventStreamsRequest.start:type_name -> agenthub.v1.ReadEventsRequest
+	24, // 33: agenthub.v1.ReadEventStreamsResponse.pages:type_name -> agenthub.v1.ReaderPage
+	25, // 34: agenthub.v1.ReadEventStreamsResponse.ends:type_name -> agenthub.v1.ReaderEnd
+	61, // 35: agenthub.v1.ReaderEnd.refusal:type_name -> agenthub.v1.Refusal
+	62, // 36: agenthub.v1.SendInputRequest.content:type_name -> agenthub.v1.Content
+	63, // 37: agenthub.v1.SendInputRequest.sender:type_name -> agenthub.v1.InputSender
+	28, // 38: agenthub.v1.ReadJournalRequest.lease:type_name -> agenthub.v1.HeldLease
+	60, // 39: agenthub.v1.ReadJournalResponse.events:type_name -> agenthub.v1.StreamEvent
+	28, // 40: agenthub.v1.ReserveCostRequest.lease:type_name -> agenthub.v1.HeldLease
+	28, // 41: agenthub.v1.ReadWaitEndsRequest.lease:type_name -> agenthub.v1.HeldLease
+	64, // 42: agenthub.v1.ReadWaitEndsResponse.ends:type_name -> agenthub.v1.WaitEnded
+	0,  // 43: agenthub.v1.SearchTasksRequest.states:type_name -> agenthub.v1.TaskState
+	46, // 44: agenthub.v1.SearchTasksRequest.headers:type_name -> agenthub.v1.SearchTasksRequest.HeadersEntry
+	57, // 45: agenthub.v1.SearchTasksResponse.records:type_name -> agenthub.v1.TaskRecord
+	39, // 46: agenthub.v1.SearchTasksResponse.gaps:type_name -> agenthub.v1.HistoryGap
+	42, // 47: agenthub.v1.LocateResponse.parts:type_name -> agenthub.v1.MailboxPart
+	48, // 48: agenthub.v1.DescribeClusterResponse.durability:type_name -> agenthub.v1.Durability
+	45, // 49: agenthub.v1.DescribeClusterResponse.brokers:type_name -> agenthub.v1.BrokerView
+	65, // 50: agenthub.v1.DescribeClusterResponse.loss:type_name -> agenthub.v1.StoreLoss
+	66, // 51: agenthub.v1.Broker.Connect:input_type -> agenthub.v1.ClientFrame
+	2,  // 52: agenthub.v1.Broker.Publish:input_type -> agenthub.v1.PublishRequest
+	6,  // 53: agenthub.v1.Broker.GetTask:input_type -> agenthub.v1.GetTaskRequest
+	8,  // 54: agenthub.v1.Broker.GetTaskTree:input_type -> agenthub.v1.GetTaskTreeRequest
+	13, // 55: agenthub.v1.Broker.CancelTask:input_type -> agenthub.v1.CancelTaskRequest
+	15, // 56: agenthub.v1.Broker.ListTasks:input_type -> agenthub.v1.ListTasksRequest
+	17, // 57: agenthub.v1.Broker.WatchTasks:input_type -> agenthub.v1.WatchTasksRequest
+	20, // 58: agenthub.v1.Broker.ReadEvents:input_type -> agenthub.v1.ReadEventsRequest
+	22, // 59: agenthub.v1.Broker.ReadEventStreams:input_type -> agenthub.v1.ReadEventStreamsRequest
+	29, // 60: agenthub.v1.Broker.ReadJournal:input_type -> agenthub.v1.ReadJournalRequest
+	31, // 61: agenthub.v1.Broker.ReserveCost:input_type -> agenthub.v1.ReserveCostRequest
+	33, // 62: agenthub.v1.Broker.ReadWaitEnds:input_type -> agenthub.v1.ReadWaitEndsRequest
+	35, // 63: agenthub.v1.Broker.WakeTask:input_type -> agenthub.v1.WakeTaskRequest
+	26, // 64: agenthub.v1.Broker.SendInput:input_type -> agenthub.v1.SendInputRequest
+	37, // 65: agenthub.v1.Broker.SearchTasks:input_type -> agenthub.v1.SearchTasksRequest
+	40, // 66: agenthub.v1.Broker.Locate:input_type -> agenthub.v1.LocateRequest
+	43, // 67: agenthub.v1.Broker.DescribeCluster:input_type -> agenthub.v1.DescribeClusterRequest
+	67, // 68: agenthub.v1.Broker.Connect:output_type -> agenthub.v1.ServerFrame
+	3,  // 69: agenthub.v1.Broker.Publish:output_type -> agenthub.v1.PublishResponse
+	7,  // 70: agenthub.v1.Broker.GetTask:output_type -> agenthub.v1.GetTaskResponse
+	9,  // 71: agenthub.v1.Broker.GetTaskTree:output_type -> agenthub.v1.GetTaskTreeResponse
+	14, // 72: agenthub.v1.Broker.CancelTask:output_type -> agenthub.v1.CancelTaskResponse
+	16, // 73: agenthub.v1.Broker.ListTasks:output_type -> agenthub.v1.ListTasksResponse
+	18, // 74: agenthub.v1.Broker.WatchTasks:output_type -> agenthub.v1.WatchTasksResponse
+	21, // 75: agenthub.v1.Broker.ReadEvents:output_type -> agenthub.v1.ReadEventsResponse
+	23, // 76: agenthub.v1.Broker.ReadEventStreams:output_type -> agenthub.v1.ReadEventStreamsResponse
+	30, // 77: agenthub.v1.Broker.ReadJournal:output_type -> agenthub.v1.ReadJournalResponse
+	32, // 78: agenthub.v1.Broker.ReserveCost:output_type -> agenthub.v1.ReserveCostResponse
+	34, // 79: agenthub.v1.Broker.ReadWaitEnds:output_type -> agenthub.v1.ReadWaitEndsResponse
+	36, // 80: agenthub.v1.Broker.WakeTask:output_type -> agenthub.v1.WakeTaskResponse
+	27, // 81: agenthub.v1.Broker.SendInput:output_type -> agenthub.v1.SendInputResponse
+	38, // 82: agenthub.v1.Broker.SearchTasks:output_type -> agenthub.v1.SearchTasksResponse
+	41, // 83: agenthub.v1.Broker.Locate:output_type -> agenthub.v1.LocateResponse
+	44, // 84: agenthub.v1.Broker.DescribeCluster:output_type -> agenthub.v1.DescribeClusterResponse
+	68, // [68:85] is the sub-list for method output_type
+	51, // [51:68] is the sub-list for method input_type
+	51, // [51:51] is the sub-list for extension type_name
+	51, // [51:51] is the sub-list for extension extendee
+	0,  // [0:51] is the sub-list for field type_name
 }
 
 func init() { file_agenthub_v1_broker_proto_init() }
@@ -4015,14 +4314,19 @@ func file_agenthub_v1_broker_proto_init() {
 	file_agenthub_v1_session_proto_init()
 	file_agenthub_v1_stream_proto_init()
 	file_agenthub_v1_task_proto_init()
-	file_agenthub_v1_broker_proto_msgTypes[32].OneofWrappers = []any{}
+	file_agenthub_v1_broker_proto_msgTypes[20].OneofWrappers = []any{
+		(*ReadEventStreamsRequest_Start)(nil),
+		(*ReadEventStreamsRequest_Credit)(nil),
+		(*ReadEventStreamsRequest_Stop)(nil),
+	}
+	file_agenthub_v1_broker_proto_msgTypes[36].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_agenthub_v1_broker_proto_rawDesc), len(file_agenthub_v1_broker_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   41,
+			NumMessages:   45,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

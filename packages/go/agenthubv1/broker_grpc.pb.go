@@ -21,22 +21,23 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Broker_Connect_FullMethodName         = "/agenthub.v1.Broker/Connect"
-	Broker_Publish_FullMethodName         = "/agenthub.v1.Broker/Publish"
-	Broker_GetTask_FullMethodName         = "/agenthub.v1.Broker/GetTask"
-	Broker_GetTaskTree_FullMethodName     = "/agenthub.v1.Broker/GetTaskTree"
-	Broker_CancelTask_FullMethodName      = "/agenthub.v1.Broker/CancelTask"
-	Broker_ListTasks_FullMethodName       = "/agenthub.v1.Broker/ListTasks"
-	Broker_WatchTasks_FullMethodName      = "/agenthub.v1.Broker/WatchTasks"
-	Broker_ReadEvents_FullMethodName      = "/agenthub.v1.Broker/ReadEvents"
-	Broker_ReadJournal_FullMethodName     = "/agenthub.v1.Broker/ReadJournal"
-	Broker_ReserveCost_FullMethodName     = "/agenthub.v1.Broker/ReserveCost"
-	Broker_ReadWaitEnds_FullMethodName    = "/agenthub.v1.Broker/ReadWaitEnds"
-	Broker_WakeTask_FullMethodName        = "/agenthub.v1.Broker/WakeTask"
-	Broker_SendInput_FullMethodName       = "/agenthub.v1.Broker/SendInput"
-	Broker_SearchTasks_FullMethodName     = "/agenthub.v1.Broker/SearchTasks"
-	Broker_Locate_FullMethodName          = "/agenthub.v1.Broker/Locate"
-	Broker_DescribeCluster_FullMethodName = "/agenthub.v1.Broker/DescribeCluster"
+	Broker_Connect_FullMethodName          = "/agenthub.v1.Broker/Connect"
+	Broker_Publish_FullMethodName          = "/agenthub.v1.Broker/Publish"
+	Broker_GetTask_FullMethodName          = "/agenthub.v1.Broker/GetTask"
+	Broker_GetTaskTree_FullMethodName      = "/agenthub.v1.Broker/GetTaskTree"
+	Broker_CancelTask_FullMethodName       = "/agenthub.v1.Broker/CancelTask"
+	Broker_ListTasks_FullMethodName        = "/agenthub.v1.Broker/ListTasks"
+	Broker_WatchTasks_FullMethodName       = "/agenthub.v1.Broker/WatchTasks"
+	Broker_ReadEvents_FullMethodName       = "/agenthub.v1.Broker/ReadEvents"
+	Broker_ReadEventStreams_FullMethodName = "/agenthub.v1.Broker/ReadEventStreams"
+	Broker_ReadJournal_FullMethodName      = "/agenthub.v1.Broker/ReadJournal"
+	Broker_ReserveCost_FullMethodName      = "/agenthub.v1.Broker/ReserveCost"
+	Broker_ReadWaitEnds_FullMethodName     = "/agenthub.v1.Broker/ReadWaitEnds"
+	Broker_WakeTask_FullMethodName         = "/agenthub.v1.Broker/WakeTask"
+	Broker_SendInput_FullMethodName        = "/agenthub.v1.Broker/SendInput"
+	Broker_SearchTasks_FullMethodName      = "/agenthub.v1.Broker/SearchTasks"
+	Broker_Locate_FullMethodName           = "/agenthub.v1.Broker/Locate"
+	Broker_DescribeCluster_FullMethodName  = "/agenthub.v1.Broker/DescribeCluster"
 )
 
 // BrokerClient is the client API for Broker service.
@@ -64,6 +65,10 @@ type BrokerClient interface {
 	// once, and an empty one at least every few seconds. The call ends with OK after the last event. After UNAVAILABLE,
 	// call any broker again with the number of the last event received.
 	ReadEvents(ctx context.Context, in *ReadEventsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ReadEventsResponse], error)
+	// Serves any number of `ReadEvents` readers over one call, with one response for the pages that are ready together. A
+	// response comes at least every five seconds. Half-closing the call ends it and all its readers. Brokers up to release
+	// 0.3.0 fail with UNIMPLEMENTED; call `ReadEvents` then.
+	ReadEventStreams(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ReadEventStreamsRequest, ReadEventStreamsResponse], error)
 	// Returns a page of the events of a task, with the results of its steps. Needs the task's lease, or the permissions
 	// for both its payload and its events. Needs `Welcome.level` 4, like `ReserveCost` and `WakeTask`.
 	ReadJournal(ctx context.Context, in *ReadJournalRequest, opts ...grpc.CallOption) (*ReadJournalResponse, error)
@@ -185,6 +190,19 @@ func (c *brokerClient) ReadEvents(ctx context.Context, in *ReadEventsRequest, op
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Broker_ReadEventsClient = grpc.ServerStreamingClient[ReadEventsResponse]
 
+func (c *brokerClient) ReadEventStreams(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ReadEventStreamsRequest, ReadEventStreamsResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Broker_ServiceDesc.Streams[2], Broker_ReadEventStreams_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[ReadEventStreamsRequest, ReadEventStreamsResponse]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Broker_ReadEventStreamsClient = grpc.BidiStreamingClient[ReadEventStreamsRequest, ReadEventStreamsResponse]
+
 func (c *brokerClient) ReadJournal(ctx context.Context, in *ReadJournalRequest, opts ...grpc.CallOption) (*ReadJournalResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ReadJournalResponse)
@@ -290,6 +308,10 @@ type BrokerServer interface {
 	// once, and an empty one at least every few seconds. The call ends with OK after the last event. After UNAVAILABLE,
 	// call any broker again with the number of the last event received.
 	ReadEvents(*ReadEventsRequest, grpc.ServerStreamingServer[ReadEventsResponse]) error
+	// Serves any number of `ReadEvents` readers over one call, with one response for the pages that are ready together. A
+	// response comes at least every five seconds. Half-closing the call ends it and all its readers. Brokers up to release
+	// 0.3.0 fail with UNIMPLEMENTED; call `ReadEvents` then.
+	ReadEventStreams(grpc.BidiStreamingServer[ReadEventStreamsRequest, ReadEventStreamsResponse]) error
 	// Returns a page of the events of a task, with the results of its steps. Needs the task's lease, or the permissions
 	// for both its payload and its events. Needs `Welcome.level` 4, like `ReserveCost` and `WakeTask`.
 	ReadJournal(context.Context, *ReadJournalRequest) (*ReadJournalResponse, error)
@@ -342,6 +364,9 @@ func (UnimplementedBrokerServer) WatchTasks(context.Context, *WatchTasksRequest)
 }
 func (UnimplementedBrokerServer) ReadEvents(*ReadEventsRequest, grpc.ServerStreamingServer[ReadEventsResponse]) error {
 	return status.Error(codes.Unimplemented, "method ReadEvents not implemented")
+}
+func (UnimplementedBrokerServer) ReadEventStreams(grpc.BidiStreamingServer[ReadEventStreamsRequest, ReadEventStreamsResponse]) error {
+	return status.Error(codes.Unimplemented, "method ReadEventStreams not implemented")
 }
 func (UnimplementedBrokerServer) ReadJournal(context.Context, *ReadJournalRequest) (*ReadJournalResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ReadJournal not implemented")
@@ -513,6 +538,13 @@ func _Broker_ReadEvents_Handler(srv interface{}, stream grpc.ServerStream) error
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Broker_ReadEventsServer = grpc.ServerStreamingServer[ReadEventsResponse]
+
+func _Broker_ReadEventStreams_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(BrokerServer).ReadEventStreams(&grpc.GenericServerStream[ReadEventStreamsRequest, ReadEventStreamsResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Broker_ReadEventStreamsServer = grpc.BidiStreamingServer[ReadEventStreamsRequest, ReadEventStreamsResponse]
 
 func _Broker_ReadJournal_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ReadJournalRequest)
@@ -733,6 +765,12 @@ var Broker_ServiceDesc = grpc.ServiceDesc{
 			StreamName:    "ReadEvents",
 			Handler:       _Broker_ReadEvents_Handler,
 			ServerStreams: true,
+		},
+		{
+			StreamName:    "ReadEventStreams",
+			Handler:       _Broker_ReadEventStreams_Handler,
+			ServerStreams: true,
+			ClientStreams: true,
 		},
 	},
 	Metadata: "agenthub/v1/broker.proto",

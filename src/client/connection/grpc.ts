@@ -248,7 +248,7 @@ class GrpcLink implements Link {
   }
 
   readEvents(request: Buffer): EventCall {
-    return this.eventChannels.start(request);
+    return this.eventChannels.read(request);
   }
 }
 

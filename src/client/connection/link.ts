@@ -30,7 +30,7 @@ export interface Link {
     timeoutMs: number,
   ): Promise<MessageShape<O>>;
   /**
-   * Calls `ReadEvents` with a serialized request. The call fails with `unavailable` when the link is closed.
+   * Starts a reader with a serialized `agenthub.v1.ReadEventsRequest`. It fails with `unavailable` when the link is closed.
    *
    * @throws HubError `unavailable`.
    */
@@ -59,7 +59,7 @@ export interface UploadCall {
   cancel(): void;
 }
 
-/** A running `ReadEvents` or `DownloadPayload` call. */
+/** A running reader of events, or a `DownloadPayload` call. */
 export interface EventCall {
   /** The next serialized response; undefined when the call has ended with OK. Rejects with {@link HubError}. */
   next(): Promise<Buffer | undefined>;

@@ -9,8 +9,9 @@ import { errorOf } from '../../wire/native/status.ts';
 import type { DialHedger } from '../connection/dial-hedger.ts';
 import type { EventCall, PayloadCalls, UploadCall } from '../connection/link.ts';
 import { GrpcUploadCall } from '../transfers/upload-call.ts';
+import { SharedCall } from './shared-call.ts';
 
-const { readEvents } = serviceDefinition(Broker, ['readEvents']);
+const { readEvents, readEventStreams } = serviceDefinition(Broker, ['readEvents', 'readEventStreams']);
 const { downloadPayload } = serviceDefinition(Payloads, ['downloadPayload']);
 
 /** The least that servers and proxies should allow (https://www.rfc-editor.org/rfc/rfc9113#section-6.5.2). */
@@ -18,7 +19,7 @@ const CALLS_PER_CHANNEL = 100;
 /** How often the brokers of the channels are checked, in milliseconds. */
 const CHECK_MS = 2000;
 
-type Call = GrpcEventCall | GrpcUploadCall;
+type Call = SharedCall | GrpcEventCall | GrpcUploadCall;
 
 interface Channel {
   readonly client: Client;
@@ -42,21 +43,51 @@ export interface EventChannelsOptions {
 /**
  * The gRPC channels for the event readers or the payload transfers of a link, opened as needed.
  *
- * HTTP/2 queues the calls beyond a connection's limit without an error. On the session's own connection, readers would
- * then block each other and every unary call.
+ * All readers share one call. At a broker of release 0.3.0, each needs a call of its own, as each transfer does. HTTP/2 queues
+ * the calls beyond a connection's limit without an error, so they would block the unary calls on the session's connection.
  */
 export class EventChannels implements PayloadCalls {
   private readonly options: EventChannelsOptions;
   private nextCheck: Timer | undefined;
   private readonly channels = new Set<Channel>();
   private isClosed = false;
+  private shared: { readonly call: SharedCall; readonly channel: Channel } | undefined;
+  private canShare = true;
 
   constructor(options: EventChannelsOptions) {
     this.options = options;
   }
 
-  /** Starts a call with a stream of responses. @throws HubError `unavailable`. */
-  start(request: Buffer, method = readEvents): EventCall {
+  /** Starts a reader with a serialized `agenthub.v1.ReadEventsRequest`. @throws HubError `unavailable`. */
+  read(request: Buffer): EventCall {
+    if (!this.canShare) return this.start(request, readEvents);
+    if (!this.shared?.call.isOpen || this.shared.channel.isRetired) this.shared = this.startShared();
+    return this.shared.call.add(request);
+  }
+
+  private startShared(): { call: SharedCall; channel: Channel } {
+    const { metadata, clock } = this.options;
+    const channel = this.channelWithRoom();
+    const { path, requestSerialize, responseDeserialize } = readEventStreams;
+    const stream = channel.client.makeBidiStreamRequest(
+      path,
+      requestSerialize,
+      responseDeserialize,
+      metadata,
+    );
+    const call = new SharedCall(stream, {
+      clock,
+      onTimeout: () => (channel.isRetired = true),
+      fallBack: (request) => {
+        this.canShare = false;
+        return this.read(request);
+      },
+    });
+    this.track(channel, call, stream);
+    return { call, channel };
+  }
+
+  private start(request: Buffer, method: typeof readEvents): EventCall {
     const channel = this.channelWithRoom();
     const { path, requestSerialize, responseDeserialize } = method;
     const stream = channel.client.makeServerStreamRequest(
@@ -67,12 +98,16 @@ export class EventChannels implements PayloadCalls {
       this.options.metadata,
     );
     const call = new GrpcEventCall(stream, () => (channel.isRetired = true));
+    this.track(channel, call, stream);
+    return call;
+  }
+
+  private track(channel: Channel, call: Call, stream: ClientReadableStream<Buffer>): void {
     channel.calls.add(call);
     stream.on('metadata', (headers: Metadata) => {
       for (const broker of headers.get(BROKER_HEADER)) channel.brokers.add(broker.toString());
     });
     stream.on('status', () => this.release(channel, call));
-    return call;
   }
 
   download(request: Buffer): EventCall {
@@ -94,7 +129,7 @@ export class EventChannels implements PayloadCalls {
     this.nextCheck?.cancel();
     for (const channel of this.channels) {
       channel.isRetired = true;
-      const readers = [...channel.calls].filter((call) => call instanceof GrpcEventCall);
+      const readers = [...channel.calls].filter((call) => !(call instanceof GrpcUploadCall));
       for (const call of readers) call.fail(connectionLost());
       if (readers.length === channel.calls.size && this.channels.delete(channel)) channel.client.close();
     }
@@ -140,7 +175,7 @@ export class EventChannels implements PayloadCalls {
   private retire(channel: Channel): void {
     channel.isRetired = true;
     if (channel.calls.size === 0) this.abandon(channel, connectionLost());
-    for (const call of channel.calls) if (call instanceof GrpcEventCall) call.fail(connectionLost());
+    for (const call of channel.calls) if (!(call instanceof GrpcUploadCall)) call.fail(connectionLost());
   }
 
   private channelWithRoom(): Channel {

@@ -3,6 +3,7 @@ import type { Api } from '../../api/api.ts';
 import type { Client } from '../../api/client.ts';
 import type { Batch, PublishOutcome } from '../../api/tasks/publisher.ts';
 import { refusalOf, statusOf } from '../../obs/internal-errors.ts';
+import type { Clock } from '../../std/clock.ts';
 import { HubError } from '../../std/errors.ts';
 import type { ServerCall } from '../../transport/grpc/call.ts';
 import type { Service } from '../../transport/grpc/server.ts';
@@ -23,12 +24,13 @@ import { BROKER_HEADER } from '../../wire/native/broker-liveness.ts';
 import { serviceDefinition } from '../../wire/native/service.ts';
 import { decode } from '../../wire/codec/decode.ts';
 import { inlineResult, READS_PAYLOAD_REFS } from '../../wire/native/tasks/payload-ref.ts';
+import { EventStreamsCall } from './event-streams-call.ts';
 
 /** The methods that pass tasks and events on without decoding them. */
-const UNDECODED = ['connect', 'publish', 'readEvents', 'readJournal'] as const;
+const UNDECODED = ['connect', 'publish', 'readEvents', 'readEventStreams', 'readJournal'] as const;
 
 /** The service `agenthub.v1.Broker`. */
-export function brokerService(api: Api): Service {
+export function brokerService(api: Api, clock: Clock): Service {
   const implementation: Implementation<typeof Broker, (typeof UNDECODED)[number]> = {
     connect: streaming(api, connect),
     publish: unary(api, publish),
@@ -38,10 +40,12 @@ export function brokerService(api: Api): Service {
     listTasks: unary(api, (client, request) => client.listTasks(request)),
     watchTasks: unary(api, (client, request) => client.watchTasks(request)),
     readEvents: streaming(api, (client, call) => {
-      call.responseHeader = [BROKER_HEADER, encodeURIComponent(api.brokerId)];
-      // At once, so that a reader also learns of a broker that can only refuse its calls.
-      call.start();
+      nameBroker(call, api);
       readEvents(client, call);
+    }),
+    readEventStreams: streaming(api, (client, call) => {
+      nameBroker(call, api);
+      new EventStreamsCall(client, call, clock).serve();
     }),
     readJournal: unary(api, readJournal),
     readWaitEnds: unary(api, (client, request) => client.readWaitEnds(request)),
@@ -89,6 +93,12 @@ async function getTask(
   const response = await client.getTask(request);
   if (!response.result || metadata.get(READS_PAYLOAD_REFS).length > 0) return response;
   return { ...response, result: inlineResult(response.result) };
+}
+
+/** At once, so that a reader also learns of a broker that can only refuse its calls. */
+function nameBroker(call: ServerCall<Buffer, Buffer>, { brokerId }: Api): void {
+  call.responseHeader = [BROKER_HEADER, encodeURIComponent(brokerId)];
+  call.start();
 }
 
 function readEvents(client: Client, call: ServerCall<Buffer, Buffer>): void {

@@ -78,6 +78,7 @@ const WITHOUT_NAMES: ReadonlySet<string> = new Set(
   ReplayDeadLettersResponse ServerFrame SetPlacementRequest SetPlacementResponse Settle SettleAck Settlement
   ShardView StatsRequest StatsResponse UnpinShardRequest UnpinShardResponse WatchTasksResponse Welcome Window
   AttemptStarted Content Continuation Ended HistoryGap Input Question ReadEventsResponse SearchTasksResponse
+  ReadEventStreamsRequest ReadEventStreamsResponse ReaderPage ReaderEnd
   SendInputResponse StreamEvent Suspension TaskRecord TaskRecords Write WriteAck WriteBatch
   ListThrottlesRequest ListThrottlesResponse PauseMailboxResponse RemoveThrottleRequest RemoveThrottleResponse
   BackupItem ExportBackupRequest ExportBackupResponse RestoreBackupRequest RestoreBackupResponse PayloadPart InitialRestore

@@ -61,6 +61,7 @@ const TABLE = `
 /agenthub.v1.Broker/ListTasks (in mine)                 401   401    401      403    ok       ok     ok      ok           403      ok         ok    ok
 /agenthub.v1.Broker/WatchTasks (in mine)                401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
 /agenthub.v1.Broker/ReadEvents (in mine)                401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+/agenthub.v1.Broker/ReadEventStreams (in mine)          401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
 /agenthub.v1.Broker/ReadJournal (in mine)               401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
 /agenthub.v1.Broker/ReadJournal with a lease (on mine)  401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
 /agenthub.v1.Broker/ReserveCost (on mine)               401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
@@ -435,6 +436,16 @@ const CALLS: Readonly<Record<string, Call>> = {
     const request = { taskId: 'any', mailbox: 'mine' };
     const { code } = await hub.subscribe(Broker.method.readEvents, request, { metadata: headers(token) })
       .status;
+    return outcomeOf(code);
+  },
+  [pathOf(Broker.method.readEventStreams)]: async (token) => {
+    const call = hub.duplex(Broker.method.readEventStreams, headers(token));
+    call.send({ reader: 1, change: { case: 'start', value: { taskId: 'any', mailbox: 'mine' } } });
+    const code = await call.next().then(
+      ({ ends }) => ends[0]!.refusal!.code,
+      async () => (await call.status).code,
+    );
+    call.halfClose();
     return outcomeOf(code);
   },
   ...unary(Broker.method.readJournal, { taskId: 'any', mailbox: 'mine' }),

@@ -190,6 +190,25 @@ export class TestBroker {
       ) as ClientReadableStream<MessageShape<Method['output']>>,
     );
   }
+
+  /** Starts a call with a stream in each direction. */
+  duplex<Method extends DescMethod & { methodKind: 'bidi_streaming' }>(
+    method: Method,
+    metadata: Readonly<Record<string, string>> = {},
+  ) {
+    const { path, requestSerialize, responseDeserialize } = definitionOf(method);
+    const call = this.client.makeBidiStreamRequest(
+      path,
+      requestSerialize,
+      responseDeserialize,
+      metadataOf(metadata),
+    );
+    return Object.assign(new Subscription(call as ClientReadableStream<MessageShape<Method['output']>>), {
+      send: (request: MessageInitShape<Method['input']>) =>
+        void call.write(create(method.input, request as never)),
+      halfClose: () => void call.end(),
+    });
+  }
 }
 
 /** A server stream as its client sees it. */

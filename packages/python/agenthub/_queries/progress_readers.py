@@ -9,8 +9,8 @@ import grpc
 
 from agenthub._base.polling import MIN_INTERVAL_S
 from agenthub._connection.link import STREAMS_LEVEL
-from agenthub._queries.reader import SILENCE_S
 from agenthub._queries.reader_pool import CALLS_PER_CONNECTION, ReaderPool
+from agenthub._queries.subscriptions import SILENCE_S
 from agenthub.v1 import broker_pb2, task_pb2
 
 # How long no call starts after a broker has refused one, or was too old for it, in seconds.

@@ -2,19 +2,22 @@
 
 import asyncio
 import random
+import threading
+from collections import deque
 from collections.abc import Callable
 from concurrent.futures import Future
+from functools import partial
 from typing import Any
 
 import grpc
 
 from agenthub._base.errors import HubError, is_proxy_error, rpc_error
-from agenthub._queries.reader_connection import Call
+from agenthub._base.event_loops import call_on_loop
+from agenthub._base.futures import release
 from agenthub._queries.reader_pool import ReaderPool
+from agenthub._queries.subscriptions import CREDIT_BYTES, Subscription, UnsupportedError
 from agenthub.v1 import broker_pb2
 
-# The broker responds at least every five seconds, so a longer silence means that the connection is dead.
-SILENCE_S = 15
 # The range of the pause between calls that fail, in seconds.
 MIN_PAUSE_S = 0.05
 MAX_PAUSE_S = 2.0
@@ -31,7 +34,7 @@ TRANSIENT_CODES = {
 
 
 class Reader:
-    """Pulls one page at a time, so that a slow consumer buffers nothing here. Its coroutines run on the pool's loop."""
+    """Receives pages on the pool's loop, and keeps them for one consumer in any thread. Its credit limits their size."""
 
     def __init__(
         self,
@@ -45,77 +48,121 @@ class Reader:
         """`on_idle` is called while the task has no events, at doubling intervals. It must not block."""
         self._pool = pool
         self._request = broker_pb2.ReadEventsRequest(mailbox=mailbox, task_id=task_id, after=after)
-        self._published = published
         self._on_idle = on_idle
-        self._call: Call | None = None
+        self._idle_responses = 0
         self._pause_s = MIN_PAUSE_S
         self._was_admitted = False
-        self._page: Future[Any] | None = None
+        self._subscription: Subscription | None = None
+        # With the credit that each has cost. Only the consumer removes them.
+        self._pages: deque[tuple[broker_pb2.ReadEventsResponse, int]] = deque()
+        # The credit that the consumer has not returned yet, and the credit of empty pages.
+        self._taken_bytes = self._idle_bytes = 0
+        self._wake: Callable[[], None] = lambda: None
+        self.receiving = pool.submit(self._receive(published))
+        """Cancelling it makes the consumer raise CancelledError."""
+        self.receiving.add_done_callback(lambda _: self._wake())
 
-    def next_page(self) -> Future[broker_pb2.ReadEventsResponse | None]:
-        """The next page that has events, or None after the last one. For any thread."""
-        self._page = self._pool.submit(self.read())
-        return self._page
-
-    def close(self) -> None:
-        """Ends the call. For any thread."""
-        if self._page:
-            self._page.cancel()
-        self._pool.call_soon(self._end_call)
+    def next_page(self) -> broker_pb2.ReadEventsResponse | None:
+        """Blocks until the next page that has events. Returns None after the last one."""
+        while self._must_wait():
+            self._wake = (woken := threading.Event()).set
+            if self._must_wait():
+                self._pool.link.check_process()
+                woken.wait()
+        if not (page := self._take()):
+            self.receiving.result()
+        return page
 
     async def read(self) -> broker_pb2.ReadEventsResponse | None:
-        """Like `next_page`, on the pool's loop."""
+        """Like `next_page`, on any event loop."""
+        while self._must_wait():
+            loop = asyncio.get_running_loop()
+            self._wake = partial(call_on_loop, loop, partial(release, woken := loop.create_future()))
+            if self._must_wait():
+                self._pool.link.check_process()
+                await woken
+        if not (page := self._take()):
+            await asyncio.wrap_future(self.receiving)
+        return page
+
+    def close(self) -> None:
+        """Ends the subscription. For any thread."""
+        self.receiving.cancel()
+
+    def _must_wait(self) -> bool:
+        return not self._pages and not self.receiving.done()
+
+    def _take(self) -> broker_pb2.ReadEventsResponse | None:
+        if not self._pages or self.receiving.cancelled():
+            return None
+        # Before the page is removed, because the next subscription begins only when no page is left.
+        subscription = self._subscription
+        page, size = self._pages.popleft()
+        self._taken_bytes += size
+        if subscription and self._taken_bytes >= CREDIT_BYTES // 2:
+            self._pool.call_soon(partial(subscription.add_credit, self._taken_bytes))
+            self._taken_bytes = 0
+        return page
+
+    def _add(self, page: broker_pb2.ReadEventsResponse, size: int) -> None:
+        self._pause_s, self._was_admitted = MIN_PAUSE_S, True
+        if count := len(page.events):
+            self._request.after = page.first_number + count - 1
+            self._pages.append((page, size))
+            self._idle_responses = 0
+            self._wake()
+            return
+        self._idle_bytes += size
+        if self._subscription and self._idle_bytes >= CREDIT_BYTES // 4:
+            self._subscription.add_credit(self._idle_bytes)
+            self._idle_bytes = 0
+        # An idle broker responds at once, and then every five seconds.
+        self._idle_responses += 1
+        if self._on_idle and self._idle_responses > 1 and self._idle_responses.bit_count() == 1:
+            self._on_idle()
+
+    async def _receive(self, published: Future[Any] | None) -> None:
         try:
-            if self._published:
-                await asyncio.wrap_future(self._published)
-                self._published = None
-            return await self._read_with_retries()
+            if published:
+                await asyncio.wrap_future(published)
+            while not await self._subscribe():
+                # Otherwise each reconnect would add the pages of a new credit to those of a slow consumer.
+                while self._pages:
+                    await asyncio.sleep(MIN_PAUSE_S)
         except BaseException:
-            self._end_call()
             # A closed connection raises CancelledError too. Only a consumer that still waits needs the real cause.
             if (task := asyncio.current_task()) and not task.cancelling():
                 self._pool.raise_if_ended()
             raise
 
-    async def _read_with_retries(self) -> broker_pb2.ReadEventsResponse | None:
-        idle_responses = 0
-        while True:
-            self._call = self._call or await self._pool.start_call(self._request)
-            try:
-                async with asyncio.timeout(SILENCE_S):
-                    page = await self._call.read()
-            except TimeoutError:
-                await self._back_off(HubError("the broker does not respond", grpc.StatusCode.UNAVAILABLE), silent=True)
-            except grpc.RpcError as error:
-                failure = rpc_error(error)
-                if not (self._is_transient(failure) or is_proxy_error(error)):
-                    raise failure from None
-                await self._back_off(failure, silent=False)
-            else:
-                self._pause_s, self._was_admitted = MIN_PAUSE_S, True
-                if page is None:
-                    return None
-                if page.events:
-                    self._request.after = page.first_number + len(page.events) - 1
-                    return page
-                # An idle broker responds at once, and then every five seconds.
-                idle_responses += 1
-                if self._on_idle and idle_responses > 1 and idle_responses.bit_count() == 1:
-                    self._on_idle()
-
-    def _is_transient(self, error: HubError) -> bool:
-        # A new reader beyond the limit is refused. A reader that has lost its broker waits for room at the next one.
-        return self._was_admitted if error.limit == "limits.readers" else error.code in TRANSIENT_CODES
-
-    async def _back_off(self, error: HubError, *, silent: bool) -> None:
-        if self._call and (silent or self._pause_s == MAX_PAUSE_S):
+    async def _subscribe(self) -> bool:
+        """Returns True after the last page, and False after a transient error and a pause."""
+        subscription = self._subscription = await self._pool.subscribe(self._request, self._add)
+        is_silent = is_from_proxy = False
+        try:
+            await subscription.ended
+        except UnsupportedError:
+            self._pool.stop_sharing(subscription.call)
+            return False
+        except TimeoutError:
+            failure, is_silent = HubError("the broker does not respond", grpc.StatusCode.UNAVAILABLE), True
+        except grpc.RpcError as error:
+            failure, is_from_proxy = rpc_error(error), is_proxy_error(error)
+        except HubError as error:
+            failure = error
+        else:
+            return True
+        finally:
+            subscription.stop()
+        if not (self._is_transient(failure) or is_from_proxy):
+            raise failure
+        if is_silent or self._pause_s == MAX_PAUSE_S:
             # Behind a load balancer, another connection may also reach another broker.
-            self._pool.retire(self._call, error)
-        self._end_call()
+            self._pool.retire(subscription.call, failure)
         await asyncio.sleep(self._pause_s * random.uniform(0.5, 1))
         self._pause_s = min(2 * self._pause_s, MAX_PAUSE_S)
+        return False
 
-    def _end_call(self) -> None:
-        if self._call:
-            self._pool.end_call(self._call)
-            self._call = None
+    def _is_transient(self, error: HubError) -> bool:
+        # A new reader beyond a limit is refused. A reader that has lost its call waits for room.
+        return self._was_admitted if error.code == grpc.StatusCode.RESOURCE_EXHAUSTED else error.code in TRANSIENT_CODES

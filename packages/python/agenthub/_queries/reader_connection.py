@@ -2,13 +2,14 @@
 
 import asyncio
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, Generic, TypeVar
 
 import grpc
 
 from agenthub._connection.route import Route
 from agenthub._connection.silence import MAX_SPARES
-from agenthub.v1 import broker_pb2
+
+R = TypeVar("R")
 
 BROKER_HEADER = "agenthub-broker"
 
@@ -17,7 +18,7 @@ BROKER_HEADER = "agenthub-broker"
 class Connection:
     route: Route
     channel: grpc.aio.Channel
-    calls: set["Call"] = field(default_factory=set)
+    calls: set["Call[Any]"] = field(default_factory=set)
     takes_calls: bool = True
     has_read_events: bool = False
     brokers: set[str] = field(default_factory=set)
@@ -51,28 +52,33 @@ class Connection:
     def _interrupt_calls(self) -> None:
         for call in self.calls:
             call.is_interrupted = True
-            call.responses.cancel()
+            call.stream.cancel()
 
 
 @dataclass(eq=False)
-class Call:
-    """One ReadEvents call."""
+class Call(Generic[R]):
+    """One call with a stream of responses."""
 
     connection: Connection
-    responses: "grpc.aio.UnaryStreamCall[Any, broker_pb2.ReadEventsResponse]"
+    stream: Any
+    """A `grpc.aio.UnaryStreamCall` or `grpc.aio.StreamStreamCall`."""
     is_interrupted: bool = False
     has_headers: bool = False
 
-    async def read(self) -> broker_pb2.ReadEventsResponse | None:
+    async def read(self) -> R | None:
         """The next response, or None if the call has ended with OK."""
         try:
             if not self.has_headers:
-                headers, self.has_headers = await self.responses.initial_metadata(), True
+                headers, self.has_headers = await self.stream.initial_metadata(), True
                 self.connection.brokers.update(map(str, headers.get_all(BROKER_HEADER)))
-            response = await self.responses.read()
+            response = await self.stream.read()
         except asyncio.CancelledError:
             if not self.is_interrupted or ((task := asyncio.current_task()) and task.cancelling()):
                 raise
-            empty = grpc.aio.Metadata()
-            raise grpc.aio.AioRpcError(grpc.StatusCode.UNAVAILABLE, empty, empty, "the broker is silent", "") from None
-        return response if isinstance(response, broker_pb2.ReadEventsResponse) else None
+            raise unavailable("the broker is silent") from None
+        return None if response is grpc.aio.EOF else response
+
+
+def unavailable(details: str) -> grpc.RpcError:
+    empty = grpc.aio.Metadata()
+    return grpc.aio.AioRpcError(grpc.StatusCode.UNAVAILABLE, empty, empty, details, "")

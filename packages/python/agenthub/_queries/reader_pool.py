@@ -11,6 +11,7 @@ import threading
 from collections import Counter
 from collections.abc import Callable, Coroutine
 from concurrent.futures import Future
+from functools import partial
 from typing import Any, TypeVar
 
 from agenthub._base.errors import HubError
@@ -18,6 +19,7 @@ from agenthub._base.logs import log
 from agenthub._connection.link import Link
 from agenthub._connection.route import Route
 from agenthub._queries.reader_connection import Call, Connection
+from agenthub._queries.subscriptions import OnPage, SharedCall, Subscription, subscribe_alone
 from agenthub._queries.wait_warnings import WaitWarnings
 from agenthub.v1 import broker_pb2, broker_pb2_grpc
 
@@ -49,7 +51,10 @@ class ReaderPool:
         self.warnings = warnings
         self._connections: list[Connection] = []
         # The loop keeps only weak references to its tasks.
-        self._tasks: set[Future[Any]] = set()
+        self._tasks: set[Future[Any] | asyncio.Task[None]] = set()
+        self._shared: SharedCall | None = None
+        # The route whose broker lacks the shared call.
+        self._unshared_route: Route | None = None
         self._last_error = ""
         self._next_check: asyncio.TimerHandle | None = None
 
@@ -75,27 +80,50 @@ class ReaderPool:
         if self.link.terminated.is_set():
             raise self.link.end_error() from None
 
-    async def start_call(self, request: broker_pb2.ReadEventsRequest) -> Call:
-        """Waits until the session is connected. The caller must pass the call to `end_call`."""
+    async def subscribe(self, request: broker_pb2.ReadEventsRequest, on_page: OnPage) -> Subscription:
+        """Waits until the session is connected. The caller must stop the subscription."""
+        await self._wait_connected()
+        if self._unshared_route is self.link.route:
+            own = await self.start_call(request)
+            return subscribe_alone(own, on_page, partial(self.end_call, own))
+        shared = self._shared
+        if not (shared and shared.is_open and self._is_current(shared.call.connection)):
+            call = self._start(lambda stub: stub.ReadEventStreams, reads_events=True)
+            shared = self._shared = SharedCall(call, partial(self.end_call, call))
+            self._tasks.add(shared.running)
+            shared.running.add_done_callback(self._tasks.discard)
+        return shared.subscribe(request, on_page)
+
+    def stop_sharing(self, call: Call[Any]) -> None:
+        """Gives each reader a call of its own, until the session reconnects."""
+        self._unshared_route = call.connection.route
+
+    async def start_call(self, request: broker_pb2.ReadEventsRequest) -> Call[broker_pb2.ReadEventsResponse]:
+        """Calls `ReadEvents` when the session is connected. The caller must pass the call to `end_call`."""
+        await self._wait_connected()
+        return self._start(lambda stub: partial(stub.ReadEvents, request), reads_events=not request.progress_only)
+
+    async def _wait_connected(self) -> None:
         self.raise_if_ended()
         while not self.link.welcomed:
             await asyncio.sleep(CONNECTED_POLL_S)
             self.raise_if_ended()
         self.link.require("task events")
+
+    def _start(self, method: Callable[[Any], Callable[..., Any]], *, reads_events: bool) -> Call[Any]:
         connection = self._free_connection(self.link.route)
-        stub = broker_pb2_grpc.BrokerStub(connection.channel)
-        call = Call(connection, stub.ReadEvents(request, metadata=connection.route.metadata))
-        connection.calls.add(call)
-        connection.has_read_events |= not request.progress_only
+        stream = method(broker_pb2_grpc.BrokerStub(connection.channel))(metadata=connection.route.metadata)
+        connection.calls.add(call := Call[Any](connection, stream))
+        connection.has_read_events |= reads_events
         self._next_check = self._next_check or background_loop().call_later(CHECK_S, self._check, 1)
         return call
 
-    def end_call(self, call: Call) -> None:
-        call.responses.cancel()
+    def end_call(self, call: Call[Any]) -> None:
+        call.stream.cancel()
         call.connection.calls.discard(call)
         self._close_idle()
 
-    def retire(self, call: Call, error: HubError) -> None:
+    def retire(self, call: Call[Any], error: HubError) -> None:
         """Starts no more calls on the connection of a call that has failed."""
         call.connection.takes_calls = False
         # Log each error once, because thousands of readers may have it.
@@ -156,7 +184,7 @@ class ReaderPool:
         for connection in list(self._connections):
             # In old releases of gRPC, closing a channel does not cancel a call that has had a response.
             for call in connection.calls:
-                call.responses.cancel()
+                call.stream.cancel()
             self._close(connection)
 
     def _close(self, connection: Connection) -> None:

@@ -52,19 +52,27 @@ class Stream:
     def __iter__(self) -> Generator[StreamEvent, None, None]:
         if self._loop and self._loop is running_loop():
             raise RuntimeError("use `async for`: `for` would block the async handlers of this loop")
+        if self.result:
+            return
         with self._reading() as reader:
-            while not self.result and (page := next_page(reader).result()):
+            while not self.result and (page := reader.next_page()):
                 yield from self._events_of(page)
 
     async def __aiter__(self) -> AsyncGenerator[StreamEvent, None]:
+        if self.result:
+            return
         with self._reading() as reader:
-            while not self.result and (page := await asyncio.wrap_future(next_page(reader))):
+            while not self.result and (page := await reader.read()):
                 for event in self._events_of(page):
                     yield event
 
     def _reading(self) -> contextlib.closing[Reader]:
         on_idle = partial(self._pool.warnings.check_stream, self.mailbox, self.id)
-        return contextlib.closing(Reader(self._pool, self.mailbox, self.id, self.cursor, self._published, on_idle))
+        reader = Reader(self._pool, self.mailbox, self.id, self.cursor, self._published, on_idle)
+        # In a handler, an abort cancels the loop.
+        if aborted := current_abort.get():
+            aborted.cancels(reader.receiving)
+        return contextlib.closing(reader)
 
     def _events_of(self, page: broker_pb2.ReadEventsResponse) -> Iterator[StreamEvent]:
         for number, fields in enumerate(page.events, page.first_number):
@@ -77,11 +85,3 @@ class Stream:
                 if event.kind == "end":
                     self.result = event.result
                 yield event
-
-
-def next_page(reader: Reader) -> Future[broker_pb2.ReadEventsResponse | None]:
-    """In a handler, an abort cancels the wait."""
-    page = reader.next_page()
-    if aborted := current_abort.get():
-        aborted.cancels(page)
-    return page

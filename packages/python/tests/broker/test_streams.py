@@ -1,7 +1,6 @@
 import asyncio
 import os
 import queue
-import threading
 from concurrent.futures import CancelledError
 
 import grpc
@@ -16,8 +15,9 @@ def spell(task, job):
     yield from task.text()
 
 
-def open_calls(hub):
-    return sum(len(connection.calls) for connection in hub._sender.readers._connections)
+def open_readers(hub):
+    shared = hub._sender.readers._shared
+    return len(shared._readers) if shared else 0
 
 
 def test_a_second_loop_and_another_hub_continue_after_the_last_event_that_was_read(hub, other, mailbox):
@@ -53,27 +53,6 @@ def test_invalid_arguments_raise_at_the_call(hub, mailbox):
         hub.events(mailbox, "a", after=-1)
 
 
-def test_more_streams_than_a_connection_allows_are_read_at_once_without_a_thread_each(hub, mailbox):
-    count = 1100
-    earlier_threads = set(threading.enumerate())
-
-    async def read(stream):
-        return [event.kind async for event in stream]
-
-    async def main():
-        streams = [hub.stream(mailbox) for _ in range(count)]
-        *others, last = [asyncio.create_task(read(stream)) for stream in streams]
-        await asyncio.to_thread(until, lambda: open_calls(hub) == count)
-        assert len(set(threading.enumerate()) - earlier_threads) < count / 50
-        # The last call is the one that would be queued behind the others.
-        await hub.cancel(mailbox, streams[-1].id)
-        assert await last == ["end"]
-        assert not any(each.done() for each in others)
-
-    asyncio.run(asyncio.wait_for(main(), TIMEOUT_S))
-    until(lambda: (open_calls(hub), len(hub._sender.readers._connections)) == (0, 1))
-
-
 def test_closing_the_hub_ends_loops_that_wait_with_an_error(address, other, mailbox):
     other.work(mailbox, lambda task, job: job.suspend("which?"))
 
@@ -86,7 +65,7 @@ def test_closing_the_hub_ends_loops_that_wait_with_an_error(address, other, mail
             loops = [asyncio.create_task(read(answered))]
             await asyncio.to_thread(until, lambda: answered.cursor == 2)
             loops.append(asyncio.create_task(read(hub.stream(f"{mailbox}-without-worker"))))
-            await asyncio.to_thread(until, lambda: open_calls(hub) == 2)
+            await asyncio.to_thread(until, lambda: open_readers(hub) == 2)
         return await asyncio.gather(*loops, return_exceptions=True)
 
     errors = asyncio.run(asyncio.wait_for(main(), TIMEOUT_S))
@@ -111,7 +90,7 @@ def test_cancelling_a_task_cancels_the_sub_task_that_its_handler_streams(hub, ma
 
     hub.work(mailbox, handler)
     request = hub.request(mailbox)
-    until(lambda: open_calls(hub))
+    until(lambda: open_readers(hub))
     request.cancel()
     errors.get(timeout=TIMEOUT_S)
     until(lambda: state_of(hub, f"{mailbox}-unserved", "sub") == "cancelled")

@@ -1,35 +1,48 @@
-"""The retries of a reader, with a pool whose calls follow a script."""
+"""The retries of a reader, with a pool whose subscriptions follow a script."""
 
 import asyncio
+from types import SimpleNamespace
 
 import grpc
 import pytest
 
 from agenthub import HubError
 from agenthub._queries import reader
+from agenthub._queries.reader_pool import background_loop
+from agenthub._queries.subscriptions import Subscription, UnsupportedError
 from agenthub.v1.broker_pb2 import ReadEventsResponse
 
 
 class Pool:
-    """Also stands for its calls. Each read takes the next response or error."""
+    """Each subscription takes the next pages, and ends with the next error or None."""
+
+    link = SimpleNamespace(check_process=lambda: None)
 
     def __init__(self, *script):
         self.script = list(script)
         self.cursors = []
         self.open = self.retired = 0
+        self.is_sharing = True
 
-    async def start_call(self, request):
+    def submit(self, coroutine):
+        return asyncio.run_coroutine_threadsafe(coroutine, background_loop())
+
+    async def subscribe(self, request, on_page):
         self.cursors.append(request.after)
         self.open += 1
-        return self
+        return Subscription(None, self._play(on_page), None, self._stop)
 
-    async def read(self):
-        if isinstance(step := self.script.pop(0), Exception):
-            raise step
-        return step
+    async def _play(self, on_page):
+        while step := self.script.pop(0):
+            if isinstance(step, Exception):
+                raise step
+            on_page(step, 1)
 
-    def end_call(self, call):
+    def _stop(self):
         self.open -= 1
+
+    def stop_sharing(self, call):
+        self.is_sharing = False
 
     def retire(self, call, error):
         self.retired += 1
@@ -48,13 +61,7 @@ def page(first_number, count):
 
 
 def first_numbers(pool):
-    async def read():
-        pages, numbers = reader.Reader(pool, "mailbox", "id", 0), []
-        while found := await pages.read():
-            numbers.append(found.first_number)
-        return numbers
-
-    return asyncio.run(read())
+    return [found.first_number for found in iter(reader.Reader(pool, "mailbox", "id", 0).next_page, None)]
 
 
 @pytest.fixture(autouse=True)
@@ -63,7 +70,7 @@ def short_pauses(monkeypatch):
     monkeypatch.setattr(reader, "MAX_PAUSE_S", 0.004)
 
 
-TOO_MANY_READERS = failure("RESOURCE_EXHAUSTED", limit="limits.readers")
+TOO_MANY_READERS = HubError("too many", grpc.StatusCode.RESOURCE_EXHAUSTED, "", "limits.readers")
 
 
 @pytest.mark.parametrize(
@@ -73,6 +80,7 @@ TOO_MANY_READERS = failure("RESOURCE_EXHAUSTED", limit="limits.readers")
         failure("INTERNAL"),
         failure("UNAUTHENTICATED"),
         failure("UNIMPLEMENTED", "Received http2 header with status: 404"),
+        failure("RESOURCE_EXHAUSTED"),
         TOO_MANY_READERS,
     ],
 )
@@ -82,14 +90,20 @@ def test_a_reader_resumes_from_its_cursor_after_a_transient_error(error):
     assert (pool.cursors, pool.retired) == ([0, 2], 0)
 
 
-@pytest.mark.parametrize("error", [failure("NOT_FOUND"), failure("PERMISSION_DENIED"), TOO_MANY_READERS])
-def test_a_refusal_of_a_new_reader_is_raised_and_ends_its_call(error):
-    pool = Pool(error)
+@pytest.mark.parametrize("code", ["NOT_FOUND", "PERMISSION_DENIED", "RESOURCE_EXHAUSTED"])
+def test_a_refusal_of_a_new_reader_is_raised_and_ends_its_subscription(code):
+    pool = Pool(failure(code))
     with pytest.raises(HubError) as raised:
         first_numbers(pool)
-    assert (raised.value.code, pool.open) == (error.code(), 0)
+    assert (raised.value.code.name, pool.open) == (code, 0)
 
 
-def test_a_reader_gives_up_a_connection_on_which_its_calls_keep_failing():
-    pool = Pool(*[failure("UNAVAILABLE")] * 3, page(1, 1), None)
+@pytest.mark.parametrize("errors", [[failure("UNAVAILABLE")] * 3, [TimeoutError()]])
+def test_a_reader_gives_up_a_connection_that_is_silent_or_on_which_its_calls_keep_failing(errors):
+    pool = Pool(*errors, page(1, 1), None)
     assert (first_numbers(pool), pool.retired) == ([1], 1)
+
+
+def test_a_reader_makes_its_own_call_if_the_broker_lacks_the_shared_one():
+    pool = Pool(UnsupportedError(), page(1, 1), None)
+    assert (first_numbers(pool), pool.is_sharing) == ([1], False)

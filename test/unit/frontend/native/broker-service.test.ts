@@ -26,7 +26,7 @@ function serviceOf(world: SimBrokers, authenticate: (succeed: () => void) => voi
     authenticate: (_call, done) =>
       authenticate(() => done(undefined, new Client(services, UNRESTRICTED_CALLER))),
   };
-  return brokerService(api as Api);
+  return brokerService(api as Api, world.clock);
 }
 
 function send(call: TestCall, frame: MessageInitShape<typeof ClientFrameSchema>): void {

@@ -6,7 +6,7 @@
 
 import type { GenEnum, GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
 import { enumDesc, fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
-import type { CancelOutcome, ClientFrameSchema, Durability, PublishAck, ServerFrameSchema, StoreLoss } from "./session_pb.ts";
+import type { CancelOutcome, ClientFrameSchema, Durability, PublishAck, Refusal, ServerFrameSchema, StoreLoss } from "./session_pb.ts";
 import { file_agenthub_v1_session } from "./session_pb.ts";
 import type { AttemptFailure, Question, ReplayWarning, StreamEvent, SubtaskQuestion, TaskRecord, WaitEnded } from "./stream_pb.ts";
 import { file_agenthub_v1_stream } from "./stream_pb.ts";
@@ -18,7 +18,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file agenthub/v1/broker.proto.
  */
 export const file_agenthub_v1_broker: GenFile = /*@__PURE__*/
-  fileDesc("ChhhZ2VudGh1Yi92MS9icm9rZXIucHJvdG8SC2FnZW50aHViLnYxInkKDlB1Ymxpc2hSZXF1ZXN0EiAKBXRhc2tzGAEgAygLMhEuYWdlbnRodWIudjEuVGFzaxIrCgpkdXJhYmlsaXR5GAIgASgOMhcuYWdlbnRodWIudjEuRHVyYWJpbGl0eRIYChBjaGVja19kdXBsaWNhdGVzGAMgAygNIjcKD1B1Ymxpc2hSZXNwb25zZRIkCgNhY2sYASABKAsyFy5hZ2VudGh1Yi52MS5QdWJsaXNoQWNrIuIGCghUYXNrVmlldxIKCgJpZBgBIAEoCRIPCgdtYWlsYm94GAIgASgJEiUKBXN0YXRlGAMgASgOMhYuYWdlbnRodWIudjEuVGFza1N0YXRlEgwKBHR5cGUYBCABKAkSEQoJcmVxdWVzdGVyGAUgASgJEicKCHByaW9yaXR5GAYgASgOMhUuYWdlbnRodWIudjEuUHJpb3JpdHkSEAoIYXR0ZW1wdHMYByABKA0SFAoMbWF4X2F0dGVtcHRzGAggASgNEhYKDmFjY2VwdGVkX2F0X21zGAkgASgDEhUKDW5vdF9iZWZvcmVfbXMYCiABKAMSEwoLZGVhZGxpbmVfbXMYCyABKAMSEgoKc2Vzc2lvbl9pZBgMIAEoCRIQCghleGVjdXRvchgNIAEoCRITCgtkZWFkX3JlYXNvbhgOIAEoCRISCgpkZWFkX2Vycm9yGA8gASgJEhIKCmRlYWRfYXRfbXMYECABKAMSFQoNcGF5bG9hZF9ieXRlcxgRIAEoDRINCgVzaGFyZBgSIAEoDRInCghwcm9ncmVzcxgTIAEoCzIVLmFnZW50aHViLnYxLlByb2dyZXNzEh8KBHRhc2sYFCABKAsyES5hZ2VudGh1Yi52MS5UYXNrEhUKDWhlbGRfc2luY2VfbXMYFSABKAMSKQoJd2FpdHNfZm9yGBYgASgOMhYuYWdlbnRodWIudjEuV2FpdENhdXNlEiMKBnJlcGVhdBgXIAEoCzITLmFnZW50aHViLnYxLlJlcGVhdBISCgpkZWFkX3N0YWNrGBggASgJEicKCHF1ZXN0aW9uGBkgASgLMhUuYWdlbnRodWIudjEuUXVlc3Rpb24SFwoPcXVlc3Rpb25fbnVtYmVyGBogASgNEhIKCnNlcmlhbF9rZXkYGyABKAkSFAoMZmFpcm5lc3Nfa2V5GBwgASgJEhEKCWhhc19zdGVwcxgdIAEoCBI7ChFzdWJ0YXNrX3F1ZXN0aW9ucxgeIAMoCzIgLmFnZW50aHViLnYxLk9wZW5TdWJ0YXNrUXVlc3Rpb24SHQoVaGFzX3N1YnRhc2tfcXVlc3Rpb25zGB8gASgIEjMKD3JlcGxheV93YXJuaW5ncxggIAMoCzIaLmFnZW50aHViLnYxLlJlcGxheVdhcm5pbmciVQoTT3BlblN1YnRhc2tRdWVzdGlvbhIOCgZudW1iZXIYASABKA0SLgoIcXVlc3Rpb24YAiABKAsyHC5hZ2VudGh1Yi52MS5TdWJ0YXNrUXVlc3Rpb24itwEKDkdldFRhc2tSZXF1ZXN0Eg8KB3Rhc2tfaWQYASABKAkSDwoHbWFpbGJveBgCIAEoCRIUCgxpbmNsdWRlX3Rhc2sYAyABKAgSDwoHZXhwbGFpbhgEIAEoCBIWCg5pbmNsdWRlX3Jlc3VsdBgFIAEoCBIXCg9pbmNsdWRlX2hpc3RvcnkYBiABKAgSGAoQaW5jbHVkZV9mYWlsdXJlcxgHIAEoCBIRCglhbnN3ZXJlcnMYCCADKAki7QEKD0dldFRhc2tSZXNwb25zZRIjCgR0YXNrGAEgASgLMhUuYWdlbnRodWIudjEuVGFza1ZpZXcSIwoEd2FpdBgCIAEoCzIVLmFnZW50aHViLnYxLlRhc2tXYWl0EiMKBnJlc3VsdBgDIAEoCzITLmFnZW50aHViLnYxLlJlc3VsdBInCgZyZWNvcmQYBCABKAsyFy5hZ2VudGh1Yi52MS5UYXNrUmVjb3JkEi0KCGZhaWx1cmVzGAUgAygLMhsuYWdlbnRodWIudjEuQXR0ZW1wdEZhaWx1cmUSEwoLaXNfYW5zd2VyZXIYBiABKAgiNgoSR2V0VGFza1RyZWVSZXF1ZXN0Eg8KB3Rhc2tfaWQYASABKAkSDwoHbWFpbGJveBgCIAEoCSJLChNHZXRUYXNrVHJlZVJlc3BvbnNlEiQKBXRhc2tzGAEgAygLMhUuYWdlbnRodWIudjEuVHJlZVRhc2sSDgoGYnVkZ2V0GAIgASgEIqgCCghUcmVlVGFzaxINCgVkZXB0aBgBIAEoDRIPCgdtYWlsYm94GAIgASgJEgoKAmlkGAMgASgJEgwKBHR5cGUYBCABKAkSJQoFc3RhdGUYBSABKA4yFi5hZ2VudGh1Yi52MS5UYXNrU3RhdGUSKQoJd2FpdHNfZm9yGAYgASgOMhYuYWdlbnRodWIudjEuV2FpdENhdXNlEhAKCGRldGFjaGVkGAcgASgIEhYKDmFjY2VwdGVkX2F0X21zGAggASgDEhUKDXN0YXJ0ZWRfYXRfbXMYCSABKAMSFgoOZmluaXNoZWRfYXRfbXMYCiABKAMSDAoEY29zdBgLIAEoBBIVCg1jb3N0X3JlcG9ydGVkGAwgASgIEhIKCnRvdGFsX2Nvc3QYDSABKAQiqQIKCFRhc2tXYWl0EiUKBWNhdXNlGAEgASgOMhYuYWdlbnRodWIudjEuV2FpdENhdXNlEg4KBmJyb2tlchgCIAEoCRINCgVhaGVhZBgDIAEoDRIPCgd3b3JrZXJzGAQgASgNEg8KB3dpbGxpbmcYBSABKA0SDgoGY3JlZGl0GAYgASgNEhAKCHVudGlsX21zGAcgASgDEhUKDWhlbGRfc2luY2VfbXMYCCABKAMSEwoLaG9sZGVyX2dvbmUYCSABKAgSDwoHbWFpbGJveBgKIAEoCRINCgVlcnJvchgLIAEoCRISCgpibG9ja2VkX2J5GAwgASgJEiQKBWNoYWluGA0gAygLMhUuYWdlbnRodWIudjEuV2FpdFN0ZXASDQoFY3ljbGUYDiABKAgiUwoIV2FpdFN0ZXASDwoHbWFpbGJveBgBIAEoCRIPCgd0YXNrX2lkGAIgASgJEiUKBWNhdXNlGAMgASgOMhYuYWdlbnRodWIudjEuV2FpdENhdXNlIkUKEUNhbmNlbFRhc2tSZXF1ZXN0Eg8KB3Rhc2tfaWQYASABKAkSDwoHbWFpbGJveBgCIAEoCRIOCgZyZWFzb24YAyABKAkiQQoSQ2FuY2VsVGFza1Jlc3BvbnNlEisKB291dGNvbWUYASABKA4yGi5hZ2VudGh1Yi52MS5DYW5jZWxPdXRjb21lItgBChBMaXN0VGFza3NSZXF1ZXN0Eg8KB21haWxib3gYASABKAkSJgoGc3RhdGVzGAIgAygOMhYuYWdlbnRodWIudjEuVGFza1N0YXRlEgwKBHR5cGUYAyABKAkSEQoJcmVxdWVzdGVyGAQgASgJEhEKCXBhZ2Vfc2l6ZRgFIAEoDRISCgpwYWdlX3Rva2VuGAYgASgJEhQKDGluY2x1ZGVfdGFzaxgHIAEoCBISCgpjb250ZXh0X2lkGAggASgJEhkKEWRlYWRfbGV0dGVyX2dyb3VwGAkgASgJIm8KEUxpc3RUYXNrc1Jlc3BvbnNlEiQKBXRhc2tzGAEgAygLMhUuYWdlbnRodWIudjEuVGFza1ZpZXcSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJEhUKDW1pc3NpbmdfcG9vbHMYAyADKAlKBAgPEBAiQgoRV2F0Y2hUYXNrc1JlcXVlc3QSDwoHbWFpbGJveBgBIAEoCRINCgV0eXBlcxgCIAMoCRINCgVhZnRlchgDIAEoCSJeChJXYXRjaFRhc2tzUmVzcG9uc2USJgoGZXZlbnRzGAEgAygLMhYuYWdlbnRodWIudjEuVGFza0V2ZW50EgwKBG5leHQYAiABKAkSEgoKaW5jb21wbGV0ZRgDIAEoCCLSAQoJVGFza0V2ZW50Eg0KBWF0X21zGAEgASgDEiUKBXN0YXRlGAIgASgOMhYuYWdlbnRodWIudjEuVGFza1N0YXRlEgoKAmlkGAMgASgJEg8KB21haWxib3gYBCABKAkSDAoEdHlwZRgFIAEoCRIRCglyZXF1ZXN0ZXIYBiABKAkSEAoIZXhlY3V0b3IYByABKAkSDwoHYXR0ZW1wdBgIIAEoDRINCgVlcnJvchgJIAEoCRIfCgR0YXNrGAogASgLMhEuYWdlbnRodWIudjEuVGFzayJbChFSZWFkRXZlbnRzUmVxdWVzdBIPCgdtYWlsYm94GAEgASgJEg8KB3Rhc2tfaWQYAiABKAkSDQoFYWZ0ZXIYAyABKA0SFQoNcHJvZ3Jlc3Nfb25seRgEIAEoCCJ9ChJSZWFkRXZlbnRzUmVzcG9uc2USKAoGZXZlbnRzGAEgAygLMhguYWdlbnRodWIudjEuU3RyZWFtRXZlbnQSFAoMZmlyc3RfbnVtYmVyGAIgASgNEicKCHByb2dyZXNzGAMgASgLMhUuYWdlbnRodWIudjEuUHJvZ3Jlc3Mi1AEKEFNlbmRJbnB1dFJlcXVlc3QSDwoHbWFpbGJveBgBIAEoCRIPCgd0YXNrX2lkGAIgASgJEhAKCGlucHV0X2lkGAMgASgJEiUKB2NvbnRlbnQYBCABKAsyFC5hZ2VudGh1Yi52MS5Db250ZW50EhcKD3F1ZXN0aW9uX251bWJlchgFIAEoDRIMCgRuYW1lGAYgASgJEhQKDG9uX2JlaGFsZl9vZhgHIAEoCRIoCgZzZW5kZXIYCCABKAsyGC5hZ2VudGh1Yi52MS5JbnB1dFNlbmRlciI2ChFTZW5kSW5wdXRSZXNwb25zZRIOCgZudW1iZXIYASABKA0SEQoJZHVwbGljYXRlGAIgASgIIi4KCUhlbGRMZWFzZRISCgpzZXNzaW9uX2lkGAEgASgJEg0KBWxlYXNlGAIgASgMIoIBChJSZWFkSm91cm5hbFJlcXVlc3QSDwoHbWFpbGJveBgBIAEoCRIPCgd0YXNrX2lkGAIgASgJEg0KBWFmdGVyGAMgASgNEiUKBWxlYXNlGAQgASgLMhYuYWdlbnRodWIudjEuSGVsZExlYXNlEhQKDG9taXRfcmVzdWx0cxgFIAEoCCJVChNSZWFkSm91cm5hbFJlc3BvbnNlEigKBmV2ZW50cxgBIAMoCzIYLmFnZW50aHViLnYxLlN0cmVhbUV2ZW50EhQKDGZpcnN0X251bWJlchgCIAEoDSJoChJSZXNlcnZlQ29zdFJlcXVlc3QSDwoHbWFpbGJveBgBIAEoCRIlCgVsZWFzZRgCIAEoCzIWLmFnZW50aHViLnYxLkhlbGRMZWFzZRIMCgRzdGVwGAMgASgJEgwKBGNvc3QYBCABKA0iJwoTUmVzZXJ2ZUNvc3RSZXNwb25zZRIQCghyZXNlcnZlZBgBIAEoCCJcChNSZWFkV2FpdEVuZHNSZXF1ZXN0Eg8KB21haWxib3gYASABKAkSJQoFbGVhc2UYAiABKAsyFi5hZ2VudGh1Yi52MS5IZWxkTGVhc2USDQoFYWZ0ZXIYAyABKA0iUQoUUmVhZFdhaXRFbmRzUmVzcG9uc2USJAoEZW5kcxgBIAMoCzIWLmFnZW50aHViLnYxLldhaXRFbmRlZBITCgtsYXN0X251bWJlchgCIAEoDSIzCg9XYWtlVGFza1JlcXVlc3QSDwoHbWFpbGJveBgBIAEoCRIPCgd0YXNrX2lkGAIgASgJIhIKEFdha2VUYXNrUmVzcG9uc2UihAMKElNlYXJjaFRhc2tzUmVxdWVzdBIPCgdtYWlsYm94GAEgASgJEgwKBHR5cGUYAiABKAkSJgoGc3RhdGVzGAMgAygOMhYuYWdlbnRodWIudjEuVGFza1N0YXRlEhAKCHNpbmNlX21zGAQgASgDEhAKCHVudGlsX21zGAUgASgDEhEKCXJlcXVlc3RlchgGIAEoCRIQCghleGVjdXRvchgHIAEoCRISCgpjb250ZXh0X2lkGAggASgJEj0KB2hlYWRlcnMYCSADKAsyLC5hZ2VudGh1Yi52MS5TZWFyY2hUYXNrc1JlcXVlc3QuSGVhZGVyc0VudHJ5EhEKCWlkX3ByZWZpeBgKIAEoCRIMCgR0ZXh0GAsgASgJEhEKCXBhZ2Vfc2l6ZRgMIAEoDRISCgpwYWdlX3Rva2VuGA0gASgJEhMKC2lnbm9yZV9jYXNlGA4gASgIGi4KDEhlYWRlcnNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIrEBChNTZWFyY2hUYXNrc1Jlc3BvbnNlEigKB3JlY29yZHMYASADKAsyFy5hZ2VudGh1Yi52MS5UYXNrUmVjb3JkEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCRIlCgRnYXBzGAMgAygLMhcuYWdlbnRodWIudjEuSGlzdG9yeUdhcBIcCg9wYXJ0bHlfc2VhcmNoZWQYBCABKA1IAIgBAUISChBfcGFydGx5X3NlYXJjaGVkIjAKCkhpc3RvcnlHYXASEAoIc2luY2VfbXMYASABKAMSEAoIdW50aWxfbXMYAiABKAMiIAoNTG9jYXRlUmVxdWVzdBIPCgdtYWlsYm94GAEgASgJIncKDkxvY2F0ZVJlc3BvbnNlEgwKBHBvb2wYASABKAkSDQoFc2hhcmQYAiABKA0SDgoGYnJva2VyGAMgASgJEg8KB2FkZHJlc3MYBCABKAkSJwoFcGFydHMYBSADKAsyGC5hZ2VudGh1Yi52MS5NYWlsYm94UGFydCJOCgtNYWlsYm94UGFydBIPCgdtYWlsYm94GAEgASgJEg0KBXNoYXJkGAIgASgNEg4KBmJyb2tlchgDIAEoCRIPCgdhZGRyZXNzGAQgASgJIhgKFkRlc2NyaWJlQ2x1c3RlclJlcXVlc3Qi7gEKF0Rlc2NyaWJlQ2x1c3RlclJlc3BvbnNlEgsKA2xvZxgBIAEoCRIrCgpkdXJhYmlsaXR5GAIgASgOMhcuYWdlbnRodWIudjEuRHVyYWJpbGl0eRIOCgZzaGFyZHMYAyABKA0SKAoHYnJva2VycxgEIAMoCzIXLmFnZW50aHViLnYxLkJyb2tlclZpZXcSDgoGYnJva2VyGAUgASgJEhUKDWZlYXR1cmVfbGV2ZWwYBiABKA0SEgoKaGVsZF9sZXZlbBgHIAEoDRIkCgRsb3NzGAggASgLMhYuYWdlbnRodWIudjEuU3RvcmVMb3NzIoMCCgpCcm9rZXJWaWV3EgoKAmlkGAEgASgJEg8KB2FkZHJlc3MYAiABKAkSDwoHdmVyc2lvbhgDIAEoCRINCgVsZXZlbBgEIAEoDRIOCgZzaGFyZHMYBSABKA0SEAoIc2Vzc2lvbnMYBiABKA0SDgoGYWdlbnRzGAcgASgNEhgKEHRhc2tzX3Blcl9zZWNvbmQYCCABKAESDAoEbG9hZBgJIAEoARIQCghkcmFpbmluZxgKIAEoCBIVCg1zdGFydGVkX2F0X21zGAsgASgDEgwKBHBvb2wYDCABKAkSDwoHY3V0X29mZhgNIAEoCBIWCg5zdGFsbGVkX3NoYXJkcxgOIAEoDSqzAgoJVGFza1N0YXRlEhoKFlRBU0tfU1RBVEVfVU5TUEVDSUZJRUQQABIVChFUQVNLX1NUQVRFX1FVRVVFRBABEhYKElRBU0tfU1RBVEVfREVMQVlFRBACEhYKElRBU0tfU1RBVEVfUlVOTklORxADEhgKFFRBU0tfU1RBVEVfU1VDQ0VFREVEEAQSFQoRVEFTS19TVEFURV9GQUlMRUQQBRIYChRUQVNLX1NUQVRFX0NBTkNFTExFRBAGEhYKElRBU0tfU1RBVEVfRVhQSVJFRBAHEhMKD1RBU0tfU1RBVEVfREVBRBAIEhgKFFRBU0tfU1RBVEVfREVMSVZFUkVEEAkSFwoTVEFTS19TVEFURV9GSU5JU0hFRBAKEhgKFFRBU0tfU1RBVEVfU1VTUEVOREVEEAsq+wMKCVdhaXRDYXVzZRIaChZXQUlUX0NBVVNFX1VOU1BFQ0lGSUVEEAASEwoPV0FJVF9DQVVTRV9UVVJOEAESFAoQV0FJVF9DQVVTRV9ERUxBWRACEhYKEldBSVRfQ0FVU0VfQkFDS09GRhADEhgKFFdBSVRfQ0FVU0VfTk9fV09SS0VSEAQSEwoPV0FJVF9DQVVTRV9UWVBFEAUSFQoRV0FJVF9DQVVTRV9DUkVESVQQBhITCg9XQUlUX0NBVVNFX1dPUksQBxISCg5XQUlUX0NBVVNFX0xPRxAIEhQKEFdBSVRfQ0FVU0VfT1dORVIQCRIVChFXQUlUX0NBVVNFX0VORElORxAKEhcKE1dBSVRfQ0FVU0VfVEhST1RUTEUQCxIWChJXQUlUX0NBVVNFX1NVU1BFQ1QQDBIUChBXQUlUX0NBVVNFX0lOUFVUEA0SGQoVV0FJVF9DQVVTRV9TRVJJQUxfS0VZEA4SFQoRV0FJVF9DQVVTRV9QQVVTRUQQDxIXChNXQUlUX0NBVVNFX1NVQlRBU0tTEBASFAoQV0FJVF9DQVVTRV9TTEVFUBAREhoKFldBSVRfQ0FVU0VfT0xEX1dPUktFUlMQEhIYChRXQUlUX0NBVVNFX1NURVBfQ09TVBATEhUKEVdBSVRfQ0FVU0VfT1VUQUdFEBQy5QkKBkJyb2tlchJBCgdDb25uZWN0EhguYWdlbnRodWIudjEuQ2xpZW50RnJhbWUaGC5hZ2VudGh1Yi52MS5TZXJ2ZXJGcmFtZSgBMAESRAoHUHVibGlzaBIbLmFnZW50aHViLnYxLlB1Ymxpc2hSZXF1ZXN0GhwuYWdlbnRodWIudjEuUHVibGlzaFJlc3BvbnNlEkQKB0dldFRhc2sSGy5hZ2VudGh1Yi52MS5HZXRUYXNrUmVxdWVzdBocLmFnZW50aHViLnYxLkdldFRhc2tSZXNwb25zZRJQCgtHZXRUYXNrVHJlZRIfLmFnZW50aHViLnYxLkdldFRhc2tUcmVlUmVxdWVzdBogLmFnZW50aHViLnYxLkdldFRhc2tUcmVlUmVzcG9uc2USTQoKQ2FuY2VsVGFzaxIeLmFnZW50aHViLnYxLkNhbmNlbFRhc2tSZXF1ZXN0Gh8uYWdlbnRodWIudjEuQ2FuY2VsVGFza1Jlc3BvbnNlEkoKCUxpc3RUYXNrcxIdLmFnZW50aHViLnYxLkxpc3RUYXNrc1JlcXVlc3QaHi5hZ2VudGh1Yi52MS5MaXN0VGFza3NSZXNwb25zZRJNCgpXYXRjaFRhc2tzEh4uYWdlbnRodWIudjEuV2F0Y2hUYXNrc1JlcXVlc3QaHy5hZ2VudGh1Yi52MS5XYXRjaFRhc2tzUmVzcG9uc2USTwoKUmVhZEV2ZW50cxIeLmFnZW50aHViLnYxLlJlYWRFdmVudHNSZXF1ZXN0Gh8uYWdlbnRodWIudjEuUmVhZEV2ZW50c1Jlc3BvbnNlMAESUAoLUmVhZEpvdXJuYWwSHy5hZ2VudGh1Yi52MS5SZWFkSm91cm5hbFJlcXVlc3QaIC5hZ2VudGh1Yi52MS5SZWFkSm91cm5hbFJlc3BvbnNlElAKC1Jlc2VydmVDb3N0Eh8uYWdlbnRodWIudjEuUmVzZXJ2ZUNvc3RSZXF1ZXN0GiAuYWdlbnRodWIudjEuUmVzZXJ2ZUNvc3RSZXNwb25zZRJTCgxSZWFkV2FpdEVuZHMSIC5hZ2VudGh1Yi52MS5SZWFkV2FpdEVuZHNSZXF1ZXN0GiEuYWdlbnRodWIudjEuUmVhZFdhaXRFbmRzUmVzcG9uc2USRwoIV2FrZVRhc2sSHC5hZ2VudGh1Yi52MS5XYWtlVGFza1JlcXVlc3QaHS5hZ2VudGh1Yi52MS5XYWtlVGFza1Jlc3BvbnNlEkoKCVNlbmRJbnB1dBIdLmFnZW50aHViLnYxLlNlbmRJbnB1dFJlcXVlc3QaHi5hZ2VudGh1Yi52MS5TZW5kSW5wdXRSZXNwb25zZRJQCgtTZWFyY2hUYXNrcxIfLmFnZW50aHViLnYxLlNlYXJjaFRhc2tzUmVxdWVzdBogLmFnZW50aHViLnYxLlNlYXJjaFRhc2tzUmVzcG9uc2USQQoGTG9jYXRlEhouYWdlbnRodWIudjEuTG9jYXRlUmVxdWVzdBobLmFnZW50aHViLnYxLkxvY2F0ZVJlc3BvbnNlElwKD0Rlc2NyaWJlQ2x1c3RlchIjLmFnZW50aHViLnYxLkRlc2NyaWJlQ2x1c3RlclJlcXVlc3QaJC5hZ2VudGh1Yi52MS5EZXNjcmliZUNsdXN0ZXJSZXNwb25zZWIGcHJvdG8z", [file_agenthub_v1_session, file_agenthub_v1_stream, file_agenthub_v1_task]);
+  fileDesc("ChhhZ2VudGh1Yi92MS9icm9rZXIucHJvdG8SC2FnZW50aHViLnYxInkKDlB1Ymxpc2hSZXF1ZXN0EiAKBXRhc2tzGAEgAygLMhEuYWdlbnRodWIudjEuVGFzaxIrCgpkdXJhYmlsaXR5GAIgASgOMhcuYWdlbnRodWIudjEuRHVyYWJpbGl0eRIYChBjaGVja19kdXBsaWNhdGVzGAMgAygNIjcKD1B1Ymxpc2hSZXNwb25zZRIkCgNhY2sYASABKAsyFy5hZ2VudGh1Yi52MS5QdWJsaXNoQWNrIuIGCghUYXNrVmlldxIKCgJpZBgBIAEoCRIPCgdtYWlsYm94GAIgASgJEiUKBXN0YXRlGAMgASgOMhYuYWdlbnRodWIudjEuVGFza1N0YXRlEgwKBHR5cGUYBCABKAkSEQoJcmVxdWVzdGVyGAUgASgJEicKCHByaW9yaXR5GAYgASgOMhUuYWdlbnRodWIudjEuUHJpb3JpdHkSEAoIYXR0ZW1wdHMYByABKA0SFAoMbWF4X2F0dGVtcHRzGAggASgNEhYKDmFjY2VwdGVkX2F0X21zGAkgASgDEhUKDW5vdF9iZWZvcmVfbXMYCiABKAMSEwoLZGVhZGxpbmVfbXMYCyABKAMSEgoKc2Vzc2lvbl9pZBgMIAEoCRIQCghleGVjdXRvchgNIAEoCRITCgtkZWFkX3JlYXNvbhgOIAEoCRISCgpkZWFkX2Vycm9yGA8gASgJEhIKCmRlYWRfYXRfbXMYECABKAMSFQoNcGF5bG9hZF9ieXRlcxgRIAEoDRINCgVzaGFyZBgSIAEoDRInCghwcm9ncmVzcxgTIAEoCzIVLmFnZW50aHViLnYxLlByb2dyZXNzEh8KBHRhc2sYFCABKAsyES5hZ2VudGh1Yi52MS5UYXNrEhUKDWhlbGRfc2luY2VfbXMYFSABKAMSKQoJd2FpdHNfZm9yGBYgASgOMhYuYWdlbnRodWIudjEuV2FpdENhdXNlEiMKBnJlcGVhdBgXIAEoCzITLmFnZW50aHViLnYxLlJlcGVhdBISCgpkZWFkX3N0YWNrGBggASgJEicKCHF1ZXN0aW9uGBkgASgLMhUuYWdlbnRodWIudjEuUXVlc3Rpb24SFwoPcXVlc3Rpb25fbnVtYmVyGBogASgNEhIKCnNlcmlhbF9rZXkYGyABKAkSFAoMZmFpcm5lc3Nfa2V5GBwgASgJEhEKCWhhc19zdGVwcxgdIAEoCBI7ChFzdWJ0YXNrX3F1ZXN0aW9ucxgeIAMoCzIgLmFnZW50aHViLnYxLk9wZW5TdWJ0YXNrUXVlc3Rpb24SHQoVaGFzX3N1YnRhc2tfcXVlc3Rpb25zGB8gASgIEjMKD3JlcGxheV93YXJuaW5ncxggIAMoCzIaLmFnZW50aHViLnYxLlJlcGxheVdhcm5pbmciVQoTT3BlblN1YnRhc2tRdWVzdGlvbhIOCgZudW1iZXIYASABKA0SLgoIcXVlc3Rpb24YAiABKAsyHC5hZ2VudGh1Yi52MS5TdWJ0YXNrUXVlc3Rpb24itwEKDkdldFRhc2tSZXF1ZXN0Eg8KB3Rhc2tfaWQYASABKAkSDwoHbWFpbGJveBgCIAEoCRIUCgxpbmNsdWRlX3Rhc2sYAyABKAgSDwoHZXhwbGFpbhgEIAEoCBIWCg5pbmNsdWRlX3Jlc3VsdBgFIAEoCBIXCg9pbmNsdWRlX2hpc3RvcnkYBiABKAgSGAoQaW5jbHVkZV9mYWlsdXJlcxgHIAEoCBIRCglhbnN3ZXJlcnMYCCADKAki7QEKD0dldFRhc2tSZXNwb25zZRIjCgR0YXNrGAEgASgLMhUuYWdlbnRodWIudjEuVGFza1ZpZXcSIwoEd2FpdBgCIAEoCzIVLmFnZW50aHViLnYxLlRhc2tXYWl0EiMKBnJlc3VsdBgDIAEoCzITLmFnZW50aHViLnYxLlJlc3VsdBInCgZyZWNvcmQYBCABKAsyFy5hZ2VudGh1Yi52MS5UYXNrUmVjb3JkEi0KCGZhaWx1cmVzGAUgAygLMhsuYWdlbnRodWIudjEuQXR0ZW1wdEZhaWx1cmUSEwoLaXNfYW5zd2VyZXIYBiABKAgiNgoSR2V0VGFza1RyZWVSZXF1ZXN0Eg8KB3Rhc2tfaWQYASABKAkSDwoHbWFpbGJveBgCIAEoCSJLChNHZXRUYXNrVHJlZVJlc3BvbnNlEiQKBXRhc2tzGAEgAygLMhUuYWdlbnRodWIudjEuVHJlZVRhc2sSDgoGYnVkZ2V0GAIgASgEIqgCCghUcmVlVGFzaxINCgVkZXB0aBgBIAEoDRIPCgdtYWlsYm94GAIgASgJEgoKAmlkGAMgASgJEgwKBHR5cGUYBCABKAkSJQoFc3RhdGUYBSABKA4yFi5hZ2VudGh1Yi52MS5UYXNrU3RhdGUSKQoJd2FpdHNfZm9yGAYgASgOMhYuYWdlbnRodWIudjEuV2FpdENhdXNlEhAKCGRldGFjaGVkGAcgASgIEhYKDmFjY2VwdGVkX2F0X21zGAggASgDEhUKDXN0YXJ0ZWRfYXRfbXMYCSABKAMSFgoOZmluaXNoZWRfYXRfbXMYCiABKAMSDAoEY29zdBgLIAEoBBIVCg1jb3N0X3JlcG9ydGVkGAwgASgIEhIKCnRvdGFsX2Nvc3QYDSABKAQiqQIKCFRhc2tXYWl0EiUKBWNhdXNlGAEgASgOMhYuYWdlbnRodWIudjEuV2FpdENhdXNlEg4KBmJyb2tlchgCIAEoCRINCgVhaGVhZBgDIAEoDRIPCgd3b3JrZXJzGAQgASgNEg8KB3dpbGxpbmcYBSABKA0SDgoGY3JlZGl0GAYgASgNEhAKCHVudGlsX21zGAcgASgDEhUKDWhlbGRfc2luY2VfbXMYCCABKAMSEwoLaG9sZGVyX2dvbmUYCSABKAgSDwoHbWFpbGJveBgKIAEoCRINCgVlcnJvchgLIAEoCRISCgpibG9ja2VkX2J5GAwgASgJEiQKBWNoYWluGA0gAygLMhUuYWdlbnRodWIudjEuV2FpdFN0ZXASDQoFY3ljbGUYDiABKAgiUwoIV2FpdFN0ZXASDwoHbWFpbGJveBgBIAEoCRIPCgd0YXNrX2lkGAIgASgJEiUKBWNhdXNlGAMgASgOMhYuYWdlbnRodWIudjEuV2FpdENhdXNlIkUKEUNhbmNlbFRhc2tSZXF1ZXN0Eg8KB3Rhc2tfaWQYASABKAkSDwoHbWFpbGJveBgCIAEoCRIOCgZyZWFzb24YAyABKAkiQQoSQ2FuY2VsVGFza1Jlc3BvbnNlEisKB291dGNvbWUYASABKA4yGi5hZ2VudGh1Yi52MS5DYW5jZWxPdXRjb21lItgBChBMaXN0VGFza3NSZXF1ZXN0Eg8KB21haWxib3gYASABKAkSJgoGc3RhdGVzGAIgAygOMhYuYWdlbnRodWIudjEuVGFza1N0YXRlEgwKBHR5cGUYAyABKAkSEQoJcmVxdWVzdGVyGAQgASgJEhEKCXBhZ2Vfc2l6ZRgFIAEoDRISCgpwYWdlX3Rva2VuGAYgASgJEhQKDGluY2x1ZGVfdGFzaxgHIAEoCBISCgpjb250ZXh0X2lkGAggASgJEhkKEWRlYWRfbGV0dGVyX2dyb3VwGAkgASgJIm8KEUxpc3RUYXNrc1Jlc3BvbnNlEiQKBXRhc2tzGAEgAygLMhUuYWdlbnRodWIudjEuVGFza1ZpZXcSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJEhUKDW1pc3NpbmdfcG9vbHMYAyADKAlKBAgPEBAiQgoRV2F0Y2hUYXNrc1JlcXVlc3QSDwoHbWFpbGJveBgBIAEoCRINCgV0eXBlcxgCIAMoCRINCgVhZnRlchgDIAEoCSJeChJXYXRjaFRhc2tzUmVzcG9uc2USJgoGZXZlbnRzGAEgAygLMhYuYWdlbnRodWIudjEuVGFza0V2ZW50EgwKBG5leHQYAiABKAkSEgoKaW5jb21wbGV0ZRgDIAEoCCLSAQoJVGFza0V2ZW50Eg0KBWF0X21zGAEgASgDEiUKBXN0YXRlGAIgASgOMhYuYWdlbnRodWIudjEuVGFza1N0YXRlEgoKAmlkGAMgASgJEg8KB21haWxib3gYBCABKAkSDAoEdHlwZRgFIAEoCRIRCglyZXF1ZXN0ZXIYBiABKAkSEAoIZXhlY3V0b3IYByABKAkSDwoHYXR0ZW1wdBgIIAEoDRINCgVlcnJvchgJIAEoCRIfCgR0YXNrGAogASgLMhEuYWdlbnRodWIudjEuVGFzayJbChFSZWFkRXZlbnRzUmVxdWVzdBIPCgdtYWlsYm94GAEgASgJEg8KB3Rhc2tfaWQYAiABKAkSDQoFYWZ0ZXIYAyABKA0SFQoNcHJvZ3Jlc3Nfb25seRgEIAEoCCJ9ChJSZWFkRXZlbnRzUmVzcG9uc2USKAoGZXZlbnRzGAEgAygLMhguYWdlbnRodWIudjEuU3RyZWFtRXZlbnQSFAoMZmlyc3RfbnVtYmVyGAIgASgNEicKCHByb2dyZXNzGAMgASgLMhUuYWdlbnRodWIudjEuUHJvZ3Jlc3MihgEKF1JlYWRFdmVudFN0cmVhbXNSZXF1ZXN0Eg4KBnJlYWRlchgBIAEoDRIvCgVzdGFydBgCIAEoCzIeLmFnZW50aHViLnYxLlJlYWRFdmVudHNSZXF1ZXN0SAASEAoGY3JlZGl0GAMgASgNSAASDgoEc3RvcBgEIAEoCEgAQggKBmNoYW5nZSJoChhSZWFkRXZlbnRTdHJlYW1zUmVzcG9uc2USJgoFcGFnZXMYASADKAsyFy5hZ2VudGh1Yi52MS5SZWFkZXJQYWdlEiQKBGVuZHMYAiADKAsyFi5hZ2VudGh1Yi52MS5SZWFkZXJFbmQiKgoKUmVhZGVyUGFnZRIOCgZyZWFkZXIYASABKA0SDAoEcGFnZRgCIAEoDCJCCglSZWFkZXJFbmQSDgoGcmVhZGVyGAEgASgNEiUKB3JlZnVzYWwYAiABKAsyFC5hZ2VudGh1Yi52MS5SZWZ1c2FsItQBChBTZW5kSW5wdXRSZXF1ZXN0Eg8KB21haWxib3gYASABKAkSDwoHdGFza19pZBgCIAEoCRIQCghpbnB1dF9pZBgDIAEoCRIlCgdjb250ZW50GAQgASgLMhQuYWdlbnRodWIudjEuQ29udGVudBIXCg9xdWVzdGlvbl9udW1iZXIYBSABKA0SDAoEbmFtZRgGIAEoCRIUCgxvbl9iZWhhbGZfb2YYByABKAkSKAoGc2VuZGVyGAggASgLMhguYWdlbnRodWIudjEuSW5wdXRTZW5kZXIiNgoRU2VuZElucHV0UmVzcG9uc2USDgoGbnVtYmVyGAEgASgNEhEKCWR1cGxpY2F0ZRgCIAEoCCIuCglIZWxkTGVhc2USEgoKc2Vzc2lvbl9pZBgBIAEoCRINCgVsZWFzZRgCIAEoDCKCAQoSUmVhZEpvdXJuYWxSZXF1ZXN0Eg8KB21haWxib3gYASABKAkSDwoHdGFza19pZBgCIAEoCRINCgVhZnRlchgDIAEoDRIlCgVsZWFzZRgEIAEoCzIWLmFnZW50aHViLnYxLkhlbGRMZWFzZRIUCgxvbWl0X3Jlc3VsdHMYBSABKAgiVQoTUmVhZEpvdXJuYWxSZXNwb25zZRIoCgZldmVudHMYASADKAsyGC5hZ2VudGh1Yi52MS5TdHJlYW1FdmVudBIUCgxmaXJzdF9udW1iZXIYAiABKA0iaAoSUmVzZXJ2ZUNvc3RSZXF1ZXN0Eg8KB21haWxib3gYASABKAkSJQoFbGVhc2UYAiABKAsyFi5hZ2VudGh1Yi52MS5IZWxkTGVhc2USDAoEc3RlcBgDIAEoCRIMCgRjb3N0GAQgASgNIicKE1Jlc2VydmVDb3N0UmVzcG9uc2USEAoIcmVzZXJ2ZWQYASABKAgiXAoTUmVhZFdhaXRFbmRzUmVxdWVzdBIPCgdtYWlsYm94GAEgASgJEiUKBWxlYXNlGAIgASgLMhYuYWdlbnRodWIudjEuSGVsZExlYXNlEg0KBWFmdGVyGAMgASgNIlEKFFJlYWRXYWl0RW5kc1Jlc3BvbnNlEiQKBGVuZHMYASADKAsyFi5hZ2VudGh1Yi52MS5XYWl0RW5kZWQSEwoLbGFzdF9udW1iZXIYAiABKA0iMwoPV2FrZVRhc2tSZXF1ZXN0Eg8KB21haWxib3gYASABKAkSDwoHdGFza19pZBgCIAEoCSISChBXYWtlVGFza1Jlc3BvbnNlIoQDChJTZWFyY2hUYXNrc1JlcXVlc3QSDwoHbWFpbGJveBgBIAEoCRIMCgR0eXBlGAIgASgJEiYKBnN0YXRlcxgDIAMoDjIWLmFnZW50aHViLnYxLlRhc2tTdGF0ZRIQCghzaW5jZV9tcxgEIAEoAxIQCgh1bnRpbF9tcxgFIAEoAxIRCglyZXF1ZXN0ZXIYBiABKAkSEAoIZXhlY3V0b3IYByABKAkSEgoKY29udGV4dF9pZBgIIAEoCRI9CgdoZWFkZXJzGAkgAygLMiwuYWdlbnRodWIudjEuU2VhcmNoVGFza3NSZXF1ZXN0LkhlYWRlcnNFbnRyeRIRCglpZF9wcmVmaXgYCiABKAkSDAoEdGV4dBgLIAEoCRIRCglwYWdlX3NpemUYDCABKA0SEgoKcGFnZV90b2tlbhgNIAEoCRITCgtpZ25vcmVfY2FzZRgOIAEoCBouCgxIZWFkZXJzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASKxAQoTU2VhcmNoVGFza3NSZXNwb25zZRIoCgdyZWNvcmRzGAEgAygLMhcuYWdlbnRodWIudjEuVGFza1JlY29yZBIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkSJQoEZ2FwcxgDIAMoCzIXLmFnZW50aHViLnYxLkhpc3RvcnlHYXASHAoPcGFydGx5X3NlYXJjaGVkGAQgASgNSACIAQFCEgoQX3BhcnRseV9zZWFyY2hlZCIwCgpIaXN0b3J5R2FwEhAKCHNpbmNlX21zGAEgASgDEhAKCHVudGlsX21zGAIgASgDIiAKDUxvY2F0ZVJlcXVlc3QSDwoHbWFpbGJveBgBIAEoCSJ3Cg5Mb2NhdGVSZXNwb25zZRIMCgRwb29sGAEgASgJEg0KBXNoYXJkGAIgASgNEg4KBmJyb2tlchgDIAEoCRIPCgdhZGRyZXNzGAQgASgJEicKBXBhcnRzGAUgAygLMhguYWdlbnRodWIudjEuTWFpbGJveFBhcnQiTgoLTWFpbGJveFBhcnQSDwoHbWFpbGJveBgBIAEoCRINCgVzaGFyZBgCIAEoDRIOCgZicm9rZXIYAyABKAkSDwoHYWRkcmVzcxgEIAEoCSIYChZEZXNjcmliZUNsdXN0ZXJSZXF1ZXN0Iu4BChdEZXNjcmliZUNsdXN0ZXJSZXNwb25zZRILCgNsb2cYASABKAkSKwoKZHVyYWJpbGl0eRgCIAEoDjIXLmFnZW50aHViLnYxLkR1cmFiaWxpdHkSDgoGc2hhcmRzGAMgASgNEigKB2Jyb2tlcnMYBCADKAsyFy5hZ2VudGh1Yi52MS5Ccm9rZXJWaWV3Eg4KBmJyb2tlchgFIAEoCRIVCg1mZWF0dXJlX2xldmVsGAYgASgNEhIKCmhlbGRfbGV2ZWwYByABKA0SJAoEbG9zcxgIIAEoCzIWLmFnZW50aHViLnYxLlN0b3JlTG9zcyKDAgoKQnJva2VyVmlldxIKCgJpZBgBIAEoCRIPCgdhZGRyZXNzGAIgASgJEg8KB3ZlcnNpb24YAyABKAkSDQoFbGV2ZWwYBCABKA0SDgoGc2hhcmRzGAUgASgNEhAKCHNlc3Npb25zGAYgASgNEg4KBmFnZW50cxgHIAEoDRIYChB0YXNrc19wZXJfc2Vjb25kGAggASgBEgwKBGxvYWQYCSABKAESEAoIZHJhaW5pbmcYCiABKAgSFQoNc3RhcnRlZF9hdF9tcxgLIAEoAxIMCgRwb29sGAwgASgJEg8KB2N1dF9vZmYYDSABKAgSFgoOc3RhbGxlZF9zaGFyZHMYDiABKA0qswIKCVRhc2tTdGF0ZRIaChZUQVNLX1NUQVRFX1VOU1BFQ0lGSUVEEAASFQoRVEFTS19TVEFURV9RVUVVRUQQARIWChJUQVNLX1NUQVRFX0RFTEFZRUQQAhIWChJUQVNLX1NUQVRFX1JVTk5JTkcQAxIYChRUQVNLX1NUQVRFX1NVQ0NFRURFRBAEEhUKEVRBU0tfU1RBVEVfRkFJTEVEEAUSGAoUVEFTS19TVEFURV9DQU5DRUxMRUQQBhIWChJUQVNLX1NUQVRFX0VYUElSRUQQBxITCg9UQVNLX1NUQVRFX0RFQUQQCBIYChRUQVNLX1NUQVRFX0RFTElWRVJFRBAJEhcKE1RBU0tfU1RBVEVfRklOSVNIRUQQChIYChRUQVNLX1NUQVRFX1NVU1BFTkRFRBALKvsDCglXYWl0Q2F1c2USGgoWV0FJVF9DQVVTRV9VTlNQRUNJRklFRBAAEhMKD1dBSVRfQ0FVU0VfVFVSThABEhQKEFdBSVRfQ0FVU0VfREVMQVkQAhIWChJXQUlUX0NBVVNFX0JBQ0tPRkYQAxIYChRXQUlUX0NBVVNFX05PX1dPUktFUhAEEhMKD1dBSVRfQ0FVU0VfVFlQRRAFEhUKEVdBSVRfQ0FVU0VfQ1JFRElUEAYSEwoPV0FJVF9DQVVTRV9XT1JLEAcSEgoOV0FJVF9DQVVTRV9MT0cQCBIUChBXQUlUX0NBVVNFX09XTkVSEAkSFQoRV0FJVF9DQVVTRV9FTkRJTkcQChIXChNXQUlUX0NBVVNFX1RIUk9UVExFEAsSFgoSV0FJVF9DQVVTRV9TVVNQRUNUEAwSFAoQV0FJVF9DQVVTRV9JTlBVVBANEhkKFVdBSVRfQ0FVU0VfU0VSSUFMX0tFWRAOEhUKEVdBSVRfQ0FVU0VfUEFVU0VEEA8SFwoTV0FJVF9DQVVTRV9TVUJUQVNLUxAQEhQKEFdBSVRfQ0FVU0VfU0xFRVAQERIaChZXQUlUX0NBVVNFX09MRF9XT1JLRVJTEBISGAoUV0FJVF9DQVVTRV9TVEVQX0NPU1QQExIVChFXQUlUX0NBVVNFX09VVEFHRRAUMsoKCgZCcm9rZXISQQoHQ29ubmVjdBIYLmFnZW50aHViLnYxLkNsaWVudEZyYW1lGhguYWdlbnRodWIudjEuU2VydmVyRnJhbWUoATABEkQKB1B1Ymxpc2gSGy5hZ2VudGh1Yi52MS5QdWJsaXNoUmVxdWVzdBocLmFnZW50aHViLnYxLlB1Ymxpc2hSZXNwb25zZRJECgdHZXRUYXNrEhsuYWdlbnRodWIudjEuR2V0VGFza1JlcXVlc3QaHC5hZ2VudGh1Yi52MS5HZXRUYXNrUmVzcG9uc2USUAoLR2V0VGFza1RyZWUSHy5hZ2VudGh1Yi52MS5HZXRUYXNrVHJlZVJlcXVlc3QaIC5hZ2VudGh1Yi52MS5HZXRUYXNrVHJlZVJlc3BvbnNlEk0KCkNhbmNlbFRhc2sSHi5hZ2VudGh1Yi52MS5DYW5jZWxUYXNrUmVxdWVzdBofLmFnZW50aHViLnYxLkNhbmNlbFRhc2tSZXNwb25zZRJKCglMaXN0VGFza3MSHS5hZ2VudGh1Yi52MS5MaXN0VGFza3NSZXF1ZXN0Gh4uYWdlbnRodWIudjEuTGlzdFRhc2tzUmVzcG9uc2USTQoKV2F0Y2hUYXNrcxIeLmFnZW50aHViLnYxLldhdGNoVGFza3NSZXF1ZXN0Gh8uYWdlbnRodWIudjEuV2F0Y2hUYXNrc1Jlc3BvbnNlEk8KClJlYWRFdmVudHMSHi5hZ2VudGh1Yi52MS5SZWFkRXZlbnRzUmVxdWVzdBofLmFnZW50aHViLnYxLlJlYWRFdmVudHNSZXNwb25zZTABEmMKEFJlYWRFdmVudFN0cmVhbXMSJC5hZ2VudGh1Yi52MS5SZWFkRXZlbnRTdHJlYW1zUmVxdWVzdBolLmFnZW50aHViLnYxLlJlYWRFdmVudFN0cmVhbXNSZXNwb25zZSgBMAESUAoLUmVhZEpvdXJuYWwSHy5hZ2VudGh1Yi52MS5SZWFkSm91cm5hbFJlcXVlc3QaIC5hZ2VudGh1Yi52MS5SZWFkSm91cm5hbFJlc3BvbnNlElAKC1Jlc2VydmVDb3N0Eh8uYWdlbnRodWIudjEuUmVzZXJ2ZUNvc3RSZXF1ZXN0GiAuYWdlbnRodWIudjEuUmVzZXJ2ZUNvc3RSZXNwb25zZRJTCgxSZWFkV2FpdEVuZHMSIC5hZ2VudGh1Yi52MS5SZWFkV2FpdEVuZHNSZXF1ZXN0GiEuYWdlbnRodWIudjEuUmVhZFdhaXRFbmRzUmVzcG9uc2USRwoIV2FrZVRhc2sSHC5hZ2VudGh1Yi52MS5XYWtlVGFza1JlcXVlc3QaHS5hZ2VudGh1Yi52MS5XYWtlVGFza1Jlc3BvbnNlEkoKCVNlbmRJbnB1dBIdLmFnZW50aHViLnYxLlNlbmRJbnB1dFJlcXVlc3QaHi5hZ2VudGh1Yi52MS5TZW5kSW5wdXRSZXNwb25zZRJQCgtTZWFyY2hUYXNrcxIfLmFnZW50aHViLnYxLlNlYXJjaFRhc2tzUmVxdWVzdBogLmFnZW50aHViLnYxLlNlYXJjaFRhc2tzUmVzcG9uc2USQQoGTG9jYXRlEhouYWdlbnRodWIudjEuTG9jYXRlUmVxdWVzdBobLmFnZW50aHViLnYxLkxvY2F0ZVJlc3BvbnNlElwKD0Rlc2NyaWJlQ2x1c3RlchIjLmFnZW50aHViLnYxLkRlc2NyaWJlQ2x1c3RlclJlcXVlc3QaJC5hZ2VudGh1Yi52MS5EZXNjcmliZUNsdXN0ZXJSZXNwb25zZWIGcHJvdG8z", [file_agenthub_v1_session, file_agenthub_v1_stream, file_agenthub_v1_task]);
 
 /**
  * @generated from message agenthub.v1.PublishRequest
@@ -1061,6 +1061,128 @@ export const ReadEventsResponseSchema: GenMessage<ReadEventsResponse> = /*@__PUR
   messageDesc(file_agenthub_v1_broker, 19);
 
 /**
+ * A change of one reader. An empty request has no effect: send one every few seconds, or a proxy may end the call.
+ *
+ * @generated from message agenthub.v1.ReadEventStreamsRequest
+ */
+export type ReadEventStreamsRequest = Message<"agenthub.v1.ReadEventStreamsRequest"> & {
+  /**
+   * Chosen by the client, from 1. Each reader of a call needs a higher number than the readers before it.
+   *
+   * @generated from field: uint32 reader = 1;
+   */
+  reader: number;
+
+  /**
+   * @generated from oneof agenthub.v1.ReadEventStreamsRequest.change
+   */
+  change: {
+    /**
+     * Starts the reader, with 65,536 bytes of credit. Each page costs its size, and is sent while any credit is left.
+     *
+     * @generated from field: agenthub.v1.ReadEventsRequest start = 2;
+     */
+    value: ReadEventsRequest;
+    case: "start";
+  } | {
+    /**
+     * Adds credit, in bytes. Return the size of the pages that the program has taken.
+     *
+     * @generated from field: uint32 credit = 3;
+     */
+    value: number;
+    case: "credit";
+  } | {
+    /**
+     * Ends the reader, without a `ReaderEnd`. Pages that are on their way still arrive.
+     *
+     * @generated from field: bool stop = 4;
+     */
+    value: boolean;
+    case: "stop";
+  } | { case: undefined; value?: undefined };
+};
+
+/**
+ * Describes the message agenthub.v1.ReadEventStreamsRequest.
+ * Use `create(ReadEventStreamsRequestSchema)` to create a new message.
+ */
+export const ReadEventStreamsRequestSchema: GenMessage<ReadEventStreamsRequest> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_broker, 20);
+
+/**
+ * @generated from message agenthub.v1.ReadEventStreamsResponse
+ */
+export type ReadEventStreamsResponse = Message<"agenthub.v1.ReadEventStreamsResponse"> & {
+  /**
+   * @generated from field: repeated agenthub.v1.ReaderPage pages = 1;
+   */
+  pages: ReaderPage[];
+
+  /**
+   * Handle these after the pages.
+   *
+   * @generated from field: repeated agenthub.v1.ReaderEnd ends = 2;
+   */
+  ends: ReaderEnd[];
+};
+
+/**
+ * Describes the message agenthub.v1.ReadEventStreamsResponse.
+ * Use `create(ReadEventStreamsResponseSchema)` to create a new message.
+ */
+export const ReadEventStreamsResponseSchema: GenMessage<ReadEventStreamsResponse> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_broker, 21);
+
+/**
+ * @generated from message agenthub.v1.ReaderPage
+ */
+export type ReaderPage = Message<"agenthub.v1.ReaderPage"> & {
+  /**
+   * @generated from field: uint32 reader = 1;
+   */
+  reader: number;
+
+  /**
+   * A serialized `ReadEventsResponse`.
+   *
+   * @generated from field: bytes page = 2;
+   */
+  page: Uint8Array;
+};
+
+/**
+ * Describes the message agenthub.v1.ReaderPage.
+ * Use `create(ReaderPageSchema)` to create a new message.
+ */
+export const ReaderPageSchema: GenMessage<ReaderPage> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_broker, 22);
+
+/**
+ * @generated from message agenthub.v1.ReaderEnd
+ */
+export type ReaderEnd = Message<"agenthub.v1.ReaderEnd"> & {
+  /**
+   * @generated from field: uint32 reader = 1;
+   */
+  reader: number;
+
+  /**
+   * The status with which `ReadEvents` would have failed. Absent for OK.
+   *
+   * @generated from field: agenthub.v1.Refusal refusal = 2;
+   */
+  refusal?: Refusal | undefined;
+};
+
+/**
+ * Describes the message agenthub.v1.ReaderEnd.
+ * Use `create(ReaderEndSchema)` to create a new message.
+ */
+export const ReaderEndSchema: GenMessage<ReaderEnd> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_broker, 23);
+
+/**
  * @generated from message agenthub.v1.SendInputRequest
  */
 export type SendInputRequest = Message<"agenthub.v1.SendInputRequest"> & {
@@ -1126,7 +1248,7 @@ export type SendInputRequest = Message<"agenthub.v1.SendInputRequest"> & {
  * Use `create(SendInputRequestSchema)` to create a new message.
  */
 export const SendInputRequestSchema: GenMessage<SendInputRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 20);
+  messageDesc(file_agenthub_v1_broker, 24);
 
 /**
  * @generated from message agenthub.v1.SendInputResponse
@@ -1152,7 +1274,7 @@ export type SendInputResponse = Message<"agenthub.v1.SendInputResponse"> & {
  * Use `create(SendInputResponseSchema)` to create a new message.
  */
 export const SendInputResponseSchema: GenMessage<SendInputResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 21);
+  messageDesc(file_agenthub_v1_broker, 25);
 
 /**
  * Proves outside a session that the caller holds a task. A call with a lease fails with ABORTED unless the task's owner
@@ -1181,7 +1303,7 @@ export type HeldLease = Message<"agenthub.v1.HeldLease"> & {
  * Use `create(HeldLeaseSchema)` to create a new message.
  */
 export const HeldLeaseSchema: GenMessage<HeldLease> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 22);
+  messageDesc(file_agenthub_v1_broker, 26);
 
 /**
  * @generated from message agenthub.v1.ReadJournalRequest
@@ -1224,7 +1346,7 @@ export type ReadJournalRequest = Message<"agenthub.v1.ReadJournalRequest"> & {
  * Use `create(ReadJournalRequestSchema)` to create a new message.
  */
 export const ReadJournalRequestSchema: GenMessage<ReadJournalRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 23);
+  messageDesc(file_agenthub_v1_broker, 27);
 
 /**
  * @generated from message agenthub.v1.ReadJournalResponse
@@ -1250,7 +1372,7 @@ export type ReadJournalResponse = Message<"agenthub.v1.ReadJournalResponse"> & {
  * Use `create(ReadJournalResponseSchema)` to create a new message.
  */
 export const ReadJournalResponseSchema: GenMessage<ReadJournalResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 24);
+  messageDesc(file_agenthub_v1_broker, 28);
 
 /**
  * @generated from message agenthub.v1.ReserveCostRequest
@@ -1288,7 +1410,7 @@ export type ReserveCostRequest = Message<"agenthub.v1.ReserveCostRequest"> & {
  * Use `create(ReserveCostRequestSchema)` to create a new message.
  */
 export const ReserveCostRequestSchema: GenMessage<ReserveCostRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 25);
+  messageDesc(file_agenthub_v1_broker, 29);
 
 /**
  * @generated from message agenthub.v1.ReserveCostResponse
@@ -1307,7 +1429,7 @@ export type ReserveCostResponse = Message<"agenthub.v1.ReserveCostResponse"> & {
  * Use `create(ReserveCostResponseSchema)` to create a new message.
  */
 export const ReserveCostResponseSchema: GenMessage<ReserveCostResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 26);
+  messageDesc(file_agenthub_v1_broker, 30);
 
 /**
  * @generated from message agenthub.v1.ReadWaitEndsRequest
@@ -1338,7 +1460,7 @@ export type ReadWaitEndsRequest = Message<"agenthub.v1.ReadWaitEndsRequest"> & {
  * Use `create(ReadWaitEndsRequestSchema)` to create a new message.
  */
 export const ReadWaitEndsRequestSchema: GenMessage<ReadWaitEndsRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 27);
+  messageDesc(file_agenthub_v1_broker, 31);
 
 /**
  * @generated from message agenthub.v1.ReadWaitEndsResponse
@@ -1364,7 +1486,7 @@ export type ReadWaitEndsResponse = Message<"agenthub.v1.ReadWaitEndsResponse"> &
  * Use `create(ReadWaitEndsResponseSchema)` to create a new message.
  */
 export const ReadWaitEndsResponseSchema: GenMessage<ReadWaitEndsResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 28);
+  messageDesc(file_agenthub_v1_broker, 32);
 
 /**
  * @generated from message agenthub.v1.WakeTaskRequest
@@ -1386,7 +1508,7 @@ export type WakeTaskRequest = Message<"agenthub.v1.WakeTaskRequest"> & {
  * Use `create(WakeTaskRequestSchema)` to create a new message.
  */
 export const WakeTaskRequestSchema: GenMessage<WakeTaskRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 29);
+  messageDesc(file_agenthub_v1_broker, 33);
 
 /**
  * @generated from message agenthub.v1.WakeTaskResponse
@@ -1399,7 +1521,7 @@ export type WakeTaskResponse = Message<"agenthub.v1.WakeTaskResponse"> & {
  * Use `create(WakeTaskResponseSchema)` to create a new message.
  */
 export const WakeTaskResponseSchema: GenMessage<WakeTaskResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 30);
+  messageDesc(file_agenthub_v1_broker, 34);
 
 /**
  * A task must match all filters that are set.
@@ -1500,7 +1622,7 @@ export type SearchTasksRequest = Message<"agenthub.v1.SearchTasksRequest"> & {
  * Use `create(SearchTasksRequestSchema)` to create a new message.
  */
 export const SearchTasksRequestSchema: GenMessage<SearchTasksRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 31);
+  messageDesc(file_agenthub_v1_broker, 35);
 
 /**
  * @generated from message agenthub.v1.SearchTasksResponse
@@ -1541,7 +1663,7 @@ export type SearchTasksResponse = Message<"agenthub.v1.SearchTasksResponse"> & {
  * Use `create(SearchTasksResponseSchema)` to create a new message.
  */
 export const SearchTasksResponseSchema: GenMessage<SearchTasksResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 32);
+  messageDesc(file_agenthub_v1_broker, 36);
 
 /**
  * @generated from message agenthub.v1.HistoryGap
@@ -1565,7 +1687,7 @@ export type HistoryGap = Message<"agenthub.v1.HistoryGap"> & {
  * Use `create(HistoryGapSchema)` to create a new message.
  */
 export const HistoryGapSchema: GenMessage<HistoryGap> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 33);
+  messageDesc(file_agenthub_v1_broker, 37);
 
 /**
  * @generated from message agenthub.v1.LocateRequest
@@ -1582,7 +1704,7 @@ export type LocateRequest = Message<"agenthub.v1.LocateRequest"> & {
  * Use `create(LocateRequestSchema)` to create a new message.
  */
 export const LocateRequestSchema: GenMessage<LocateRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 34);
+  messageDesc(file_agenthub_v1_broker, 38);
 
 /**
  * @generated from message agenthub.v1.LocateResponse
@@ -1623,7 +1745,7 @@ export type LocateResponse = Message<"agenthub.v1.LocateResponse"> & {
  * Use `create(LocateResponseSchema)` to create a new message.
  */
 export const LocateResponseSchema: GenMessage<LocateResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 35);
+  messageDesc(file_agenthub_v1_broker, 39);
 
 /**
  * @generated from message agenthub.v1.MailboxPart
@@ -1655,7 +1777,7 @@ export type MailboxPart = Message<"agenthub.v1.MailboxPart"> & {
  * Use `create(MailboxPartSchema)` to create a new message.
  */
 export const MailboxPartSchema: GenMessage<MailboxPart> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 36);
+  messageDesc(file_agenthub_v1_broker, 40);
 
 /**
  * @generated from message agenthub.v1.DescribeClusterRequest
@@ -1668,7 +1790,7 @@ export type DescribeClusterRequest = Message<"agenthub.v1.DescribeClusterRequest
  * Use `create(DescribeClusterRequestSchema)` to create a new message.
  */
 export const DescribeClusterRequestSchema: GenMessage<DescribeClusterRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 37);
+  messageDesc(file_agenthub_v1_broker, 41);
 
 /**
  * @generated from message agenthub.v1.DescribeClusterResponse
@@ -1730,7 +1852,7 @@ export type DescribeClusterResponse = Message<"agenthub.v1.DescribeClusterRespon
  * Use `create(DescribeClusterResponseSchema)` to create a new message.
  */
 export const DescribeClusterResponseSchema: GenMessage<DescribeClusterResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 38);
+  messageDesc(file_agenthub_v1_broker, 42);
 
 /**
  * A broker and its load.
@@ -1824,7 +1946,7 @@ export type BrokerView = Message<"agenthub.v1.BrokerView"> & {
  * Use `create(BrokerViewSchema)` to create a new message.
  */
 export const BrokerViewSchema: GenMessage<BrokerView> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_broker, 39);
+  messageDesc(file_agenthub_v1_broker, 43);
 
 /**
  * @generated from enum agenthub.v1.TaskState
@@ -2172,6 +2294,18 @@ export const Broker: GenService<{
     methodKind: "server_streaming";
     input: typeof ReadEventsRequestSchema;
     output: typeof ReadEventsResponseSchema;
+  },
+  /**
+   * Serves any number of `ReadEvents` readers over one call, with one response for the pages that are ready together. A
+   * response comes at least every five seconds. Half-closing the call ends it and all its readers. Brokers up to release
+   * 0.3.0 fail with UNIMPLEMENTED; call `ReadEvents` then.
+   *
+   * @generated from rpc agenthub.v1.Broker.ReadEventStreams
+   */
+  readEventStreams: {
+    methodKind: "bidi_streaming";
+    input: typeof ReadEventStreamsRequestSchema;
+    output: typeof ReadEventStreamsResponseSchema;
   },
   /**
    * Returns a page of the events of a task, with the results of its steps. Needs the task's lease, or the permissions

@@ -1,0 +1,92 @@
+/** The readers of a hub share one call. At release 0.3.0, each makes its own, and must behave the same. */
+import { randomUUID } from 'node:crypto';
+import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
+import type { Hub, TaskStream } from '../../src/client/index.ts';
+import type { Proxy } from '../support/network/proxy.ts';
+import { startProxy } from '../support/network/proxy.ts';
+import { Sandbox } from './sandbox.ts';
+import { CURRENT, REPLAY_1_RELEASE } from './versions.ts';
+
+const tokens = (name: string, count: number) => Array.from({ length: count }, (_, n) => `${name}:${n} `);
+
+async function chunksOf(stream: TaskStream, onChunk = (_count: number): unknown => 0): Promise<string[]> {
+  const chunks: string[] = [];
+  for await (const event of stream)
+    if (event.kind === 'output') await onChunk(chunks.push(event.content.text()));
+  return chunks;
+}
+
+describe.each([
+  { version: CURRENT, isShared: true },
+  { version: REPLAY_1_RELEASE, isShared: false },
+])('with the broker of $version.name', ({ version, isShared }) => {
+  const sandbox = new Sandbox();
+  let proxy: Proxy;
+  let worker: Hub;
+  let hub: Hub;
+
+  beforeAll(async () => {
+    const { grpc } = await sandbox.serve(version.cli, '--data-log', 'memory');
+    proxy = await startProxy(Number(grpc.split(':').at(-1)));
+    worker = await CURRENT.connect(grpc, 'worker');
+    hub = await CURRENT.connect(proxy.address, 'reader');
+    await worker.work(
+      'type:chat',
+      async (task, { emit }) => {
+        const { name, count, gapMs } = task.json() as { name: string; count: number; gapMs: number };
+        for (const token of tokens(name, count)) {
+          await emit(token);
+          if (gapMs > 0) await new Promise((resolve) => setTimeout(resolve, gapMs));
+        }
+      },
+      { concurrency: 500 },
+    );
+  });
+
+  afterAll(async () => {
+    await Promise.all([hub, worker].map((each) => each.close({ graceMs: 0 })));
+    await proxy.close();
+    await sandbox[Symbol.asyncDispose]();
+  });
+
+  const chat = (name: string, count: number, gapMs = 0) =>
+    hub.stream({ to: 'type:chat', payload: { name, count, gapMs } });
+
+  test('250 readers get their own chunks, with their boundaries, and one refusal ends no other reader', async () => {
+    const before = proxy.accepted;
+    const names = Array.from({ length: 250 }, (_, n) => `chat${n}`);
+    const everyoneReads = Promise.withResolvers<void>();
+    let reading = 0;
+    const waitForAll = (count: number) => {
+      if (count === 1 && ++reading === names.length) everyoneReads.resolve();
+      return everyoneReads.promise;
+    };
+    const read = Promise.all(names.map((name) => chunksOf(chat(name, 10, 20), waitForAll)));
+    await expect(chunksOf(hub.events({ mailbox: 'type:chat', id: 'unknown' }))).rejects.toMatchObject({
+      code: 'not_found',
+    });
+    expect(await read).toEqual(names.map((name) => tokens(name, 10)));
+    if (isShared) expect(proxy.accepted - before).toBe(1);
+  });
+
+  test('a reader that pauses in megabytes of output delays no other, and then gets the rest', async () => {
+    const name = 'x'.repeat(20_000);
+    const [isPaused, mayContinue] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+    const slow = chunksOf(chat(name, 200), () => (isPaused.resolve(), mayContinue.promise));
+    await isPaused.promise;
+    expect(await chunksOf(chat('fast', 5000))).toEqual(tokens('fast', 5000));
+    mayContinue.resolve();
+    expect((await slow).join()).toBe(tokens(name, 200).join());
+  });
+
+  test('readers continue after a lost connection, and one that leaves ends no other', async () => {
+    const leaving = (async () => {
+      for await (const event of chat('left', 30, 10)) if (event.kind === 'output') return;
+    })();
+    const names = [randomUUID(), randomUUID()];
+    const cut = (count: number) => count % 12 === 0 && proxy.cut();
+    const read = await Promise.all(names.map((name) => chunksOf(chat(name, 30, 10), cut)));
+    expect(read).toEqual(names.map((name) => tokens(name, 30)));
+    await leaving;
+  });
+});
