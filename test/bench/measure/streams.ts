@@ -8,12 +8,12 @@ import type { Method } from '../streams/runs.ts';
 import { measureStreams } from '../streams/runs.ts';
 
 const FULL: Method = {
-  rounds: 3,
+  quick: false,
   load: { rampMs: 1200, warmMs: 1800, measureMs: 3000 },
   trial: { rampMs: 1200, warmMs: 600, measureMs: 2000 },
   perDoubling: 5,
 };
-const QUICK: Method = { ...FULL, rounds: 1, perDoubling: 2 };
+const QUICK: Method = { ...FULL, quick: true, perDoubling: 2 };
 
 /** Measures tokens at a model's pace, beside Redis Streams and Pydantic AI without a broker. */
 export async function streams(rig: Rig): Promise<Report> {

@@ -53,15 +53,15 @@ export class Meter {
   }
 }
 
-/** Runs chats that begin a turn as soon as the previous one has ended. */
-export async function runChats(ask: Ask, plan: Plan): Promise<Delivery> {
+/** Runs chats that begin a turn as soon as the previous one has ended. `askOf` gets the number of a chat. */
+export async function runChats(askOf: (chat: number) => Ask, plan: Plan): Promise<Delivery> {
   const meter = new Meter(plan);
   const chat = async (_: unknown, index: number): Promise<void> => {
     await sleepUntil(plan.startMs + ((plan.startedMs - plan.startMs) * index) / plan.chats);
     // The first turns differ in length, so that turns end at a steady rate from the start.
     let count = 1 + Math.floor(Math.random() * TURN.tokens);
     for (; nowMs() < plan.endMs; count = TURN.tokens)
-      await turn(ask, promptFor(count, plan.endMs), meter.record);
+      await turn(askOf(index), promptFor(count, plan.endMs), meter.record);
   };
   await Promise.all(Array.from({ length: plan.chats }, chat));
   return meter.delivery();

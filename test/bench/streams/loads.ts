@@ -51,17 +51,22 @@ export interface Figures extends Omit<Delivery, 'tokens'> {
   readonly cpuUsByRole: ByRole;
 }
 
+/** The schedule of a load that begins now. */
+export function planOf(chats: number, { rampMs, warmMs, measureMs }: Phases): Plan {
+  const startMs = nowMs();
+  const fromMs = startMs + rampMs + warmMs;
+  const toMs = fromMs + measureMs;
+  return { chats, startMs, startedMs: startMs + rampMs, fromMs, toMs, endMs: toMs + TAIL_MS };
+}
+
 /** Measures so many concurrent chats. */
 export async function measureLoad(deployment: Deployment, chats: number, phases: Phases): Promise<Figures> {
-  const startMs = nowMs();
-  const startedMs = startMs + phases.rampMs;
-  const fromMs = startedMs + phases.warmMs;
-  const toMs = fromMs + phases.measureMs;
+  const plan = planOf(chats, phases);
   const cpuAt = (atMs: number): Promise<ByRole> => sleepUntil(atMs).then(deployment.cpuUs);
   const [{ tokens, p50, p99 }, before, after] = await Promise.all([
-    inTime(deployment.runChats({ chats, startMs, startedMs, fromMs, toMs, endMs: toMs + TAIL_MS })),
-    cpuAt(fromMs),
-    cpuAt(toMs),
+    inTime(deployment.runChats(plan)),
+    cpuAt(plan.fromMs),
+    cpuAt(plan.toMs),
   ]);
   const roles = Object.keys(after) as Role[];
   const used = roles.map((role) => [role, (after[role]! - before[role]!) / tokens] as const);

@@ -17,7 +17,7 @@ const calls = {
   workWithSdk,
   askWithSdk: async (target: SdkTarget) => void (ask = await askWithSdk(target)),
   askOverHttp: (port: number) => void (ask = askOverHttp(port)),
-  runChats: (plan: Plan) => runChats(ask, plan),
+  runChats: (plan: Plan) => runChats(() => ask, plan),
   firstToken: (turns: typeof IDLE_TURNS) => firstToken(ask, turns),
   openWriter: async (target: Target) => void (writer = await openWriter(target)),
   write: (plan: Plan) => writePaced(writer, plan),

@@ -1,10 +1,11 @@
-import { median, short, spread } from '../figures.ts';
+import { median, ranged, short } from '../figures.ts';
 import type { Report, Result, Table } from '../report.ts';
+import type { Runs } from '../rounds.ts';
+import { roundsNote } from '../rounds.ts';
 import { IDLE_TURNS } from './chats.ts';
-import { MAX_P99_MS } from './highest-rate.ts';
 import type { Phases, Role } from './loads.ts';
-import type { Method, Run, Runs, StreamsData } from './runs.ts';
-import { CHATS } from './runs.ts';
+import type { Method, Run, StreamsData } from './runs.ts';
+import { CHATS, MAX_P99_MS } from './runs.ts';
 import { SSE } from './sse/streams.ts';
 import { TURN } from './tokens.ts';
 
@@ -59,19 +60,19 @@ export function reportOf(data: StreamsData, method: Method, versions: readonly s
   };
 }
 
-function methodText({ rounds, load, trial, perDoubling }: Method, versions: readonly string[]): string {
+function methodText({ quick, load, trial, perDoubling }: Method, versions: readonly string[]): string {
   const durations = ({ rampMs, warmMs, measureMs }: Phases): string =>
     `${measureMs / 1000} s after a warm-up of ${(rampMs + warmMs) / 1000} s`;
   return `
 A chat sends a prompt of ${TURN.promptKb} KB, reads ${TURN.tokens} tokens, and begins its next turn. A scripted model produces the tokens ${TURN.gapMs} ms apart on
-average. The **delay** of a token counts from when the model was due to produce it, so a worker that falls behind can't hide that.
+average, each of about 16 bytes. The **delay** of a token counts from when the model was due to produce it, so a worker that falls behind can't hide that.
 Every run checks that no token is lost, repeated or reordered.
 
 - **AgentHub** is one broker with its default settings. The handler emits each token inside a step. A reader gets a token only after
   the file log has synced it.
 - **Redis Streams** runs with \`appendfsync everysec\`, so its readers don't wait for the disk. A list holds the prompts, and nothing
   retries a turn whose worker dies. The plain form has one \`XADD\` for each token, and one blocking \`XREAD\` for each chat. The **batched** form sends the \`XADD\`s of all
-  chats in one pipeline, in Python every 20 ms, and reads all streams with one \`XREAD\`.
+  chats in one pipeline, every 20 ms in Python and every millisecond in TypeScript, and reads all streams with one \`XREAD\`.
 - **Python to Python** has one worker process and one reader process, both on uvloop. The **highest load** is the most chats with a
   p99 delay of at most ${MAX_P99_MS} ms, searched in steps of ${Math.round((2 ** (1 / perDoubling) - 1) * 100)} %. The **first token** counts from the prompt, and is the median of ${IDLE_TURNS.measured} turns.
 - **Server-sent events**: each stream has ${SSE.perSecond} tokens a second and one reader, and lasts for the whole run. The broker serves the readers
@@ -79,10 +80,10 @@ Every run checks that no token is lost, repeated or reordered.
 - **Pydantic AI to the browser**: with AgentHub, the agent runs in a worker with \`AgentHubDurability\`, and uvicorn serves a
   [\`ChatRoute\`](../guides/chat.md). Alone, it runs in uvicorn behind its own \`VercelAIAdapter\`, which stores nothing, so a reload or a crash loses the answer.
 
-${rounds === 1 ? 'Each system ran once' : `Figures are medians of ${rounds} rounds, with their ranges. The systems alternate, in new processes`}. A load is measured for
+${roundsNote({ quick })} A load is measured for
 ${durations(load)}, and a load of the search for ${durations(trial)}.
 
-All processes share the cores of one machine, without TLS or network delay, so the highest load is that of all three together. CPU
+The highest load is therefore that of all three processes together, and there is no TLS. CPU
 times include the scripted model, but not the readers of HTTP. An overloaded system delivers fewer tokens than are due, and its delay grows
 with the length of the run. A real model's client adds its own CPU time to every system.
 
@@ -91,7 +92,7 @@ Versions: ${versions.join(', ')}.
 }
 
 /** AgentHub's figure, and its ratio to that of each other system. */
-function result(name: string, systems: Runs, figure: Figure): Result[] {
+function result(name: string, systems: Runs<Run>, figure: Figure): Result[] {
   const [ours, ...others] = Object.entries(systems).flatMap(([system, runs]) => {
     const values = valuesOf(runs, figure);
     return values.length === 0 ? [] : { system, value: median(values) };
@@ -104,7 +105,7 @@ function result(name: string, systems: Runs, figure: Figure): Result[] {
 /** A row for each system. With `roles`, the last column divides the CPU time among them. */
 function table(
   title: string,
-  systems: Runs,
+  systems: Runs<Run>,
   figures: Readonly<Record<string, Figure>>,
   roles: Partial<Record<Role, string>> = {},
 ): Table[] {
@@ -114,7 +115,7 @@ function table(
     if (cells.every((values) => values.length === 0)) return [];
     const shares = keys.map((role) => valuesOf(runs, ({ load }) => load?.cpuUsByRole[role]));
     const division = shares.map((values) => (values.length === 0 ? '–' : short(median(values)))).join(', ');
-    return [[system, ...cells.map(cellOf), ...(keys.length === 0 ? [] : [division])]];
+    return [[system, ...cells.map(ranged), ...(keys.length === 0 ? [] : [division])]];
   });
   const columns = [
     '',
@@ -126,9 +127,4 @@ function table(
 
 function valuesOf(runs: readonly Run[], figure: Figure): number[] {
   return runs.flatMap((run) => figure(run) ?? []);
-}
-
-function cellOf(values: readonly number[]): string {
-  if (values.length === 0) return '–';
-  return `${short(median(values))}${values.length > 1 ? ` (${spread(values)})` : ''}`;
 }

@@ -1,16 +1,21 @@
 import type { Rig } from '../rig.ts';
-import { highestLoad } from './highest-rate.ts';
+import type { Runs } from '../rounds.ts';
+import { alternate } from '../rounds.ts';
+import { highestLoad } from './highest-load.ts';
 import type { Deployment, Figures, Phases, System } from './loads.ts';
 import { inTime, measureLoad } from './loads.ts';
 import { SSE } from './sse/streams.ts';
 import { PYTHON_SYSTEMS, SSE_SYSTEMS, STACK_SYSTEMS } from './systems.ts';
 
 /** The concurrent chats in Python, and through the whole stack. */
-export const CHATS = { python: 300, stack: 50 } as const;
+export const CHATS = { python: 300, stack: 15 } as const;
 
-/** How often and how long the systems are measured. */
+/** The highest p99 delay of a load that a system keeps up with. */
+export const MAX_P99_MS = 100;
+
+/** How long the systems are measured. */
 export interface Method {
-  readonly rounds: number;
+  readonly quick: boolean;
   readonly load: Phases;
   /** A load in the search for the highest rate. */
   readonly trial: Phases;
@@ -26,11 +31,8 @@ export interface Run {
   highest?: Figures | null;
 }
 
-/** The rounds of each system that was measured, by its name. */
-export type Runs = Readonly<Record<string, readonly Run[]>>;
-
 /** The `raw` field of the JSON file. */
-export type StreamsData = Readonly<Record<'python' | 'sse' | 'stack', Runs>>;
+export type StreamsData = Readonly<Record<'python' | 'sse' | 'stack', Runs<Run>>>;
 
 /** Measures one figure. `previous` is the system's run of the round before. */
 type Step<Running> = (deployment: Running, previous: Run | undefined) => Promise<Run>;
@@ -44,22 +46,23 @@ export async function measureStreams(rig: Rig, method: Method): Promise<StreamsD
     (chats: number): Step<Deployment> =>
     async (deployment) => ({ load: await measureLoad(deployment, chats, method.load) });
   const highest: Step<Deployment> = async (deployment, previous) => {
-    const trial = async (chats: number): Promise<Figures> => {
+    const measure = async (chats: number): Promise<Figures> => {
       const figures = await measureLoad(deployment, chats, method.trial);
       rig.showProgress(`${chats} chats: p99 ${Math.round(figures.p99)} ms`);
       return figures;
     };
-    const scale = { chats: CHATS.python, perDoubling: method.perDoubling };
-    return { highest: (await highestLoad(trial, scale, previous?.highest?.chats)) ?? null };
+    const keepsUp = ({ p99 }: Figures): boolean => p99 <= MAX_P99_MS;
+    const search = { chats: CHATS.python, perDoubling: method.perDoubling, measure, keepsUp };
+    return { highest: (await highestLoad(search, previous?.highest?.chats)) ?? null };
   };
   return {
-    python: await alternate(rig, method, PYTHON_SYSTEMS, {
+    python: await compare(rig, PYTHON_SYSTEMS, {
       'python-first-token': firstToken,
       'python-cpu': load(CHATS.python),
       'python-rate': highest,
     }),
-    sse: await alternate(rig, method, SSE_SYSTEMS, { sse: load(SSE.streams) }),
-    stack: await alternate(rig, method, STACK_SYSTEMS, {
+    sse: await compare(rig, SSE_SYSTEMS, { sse: load(SSE.streams) }),
+    stack: await compare(rig, STACK_SYSTEMS, {
       'stack-first-token': firstToken,
       'stack-cpu': load(CHATS.stack),
     }),
@@ -67,26 +70,23 @@ export async function measureStreams(rig: Rig, method: Method): Promise<StreamsD
 }
 
 /** In each round, each system runs its steps in new processes. */
-async function alternate<Running extends Deployment>(
+function compare<Running extends Deployment>(
   rig: Rig,
-  { rounds }: Method,
   systems: readonly System<Running>[],
   steps: Readonly<Record<string, Step<Running>>>,
-): Promise<Runs> {
-  const runs: Record<string, Run[]> = {};
-  for (let round = 1; round <= rounds; round++) {
-    for (const { name, run } of systems) {
-      const selected = Object.entries(steps).filter(([step]) => RegExp(rig.match).test(`${step} ${name}`));
-      if (selected.length === 0) continue;
+): Promise<Runs<Run>> {
+  const contenders = systems.flatMap(({ name, run }) => {
+    const selected = Object.entries(steps).filter(([step]) => RegExp(rig.match).test(`${step} ${name}`));
+    let previous: Run | undefined;
+    const measureAll = async (deployment: Running): Promise<Run> => {
       const figures: Run = {};
-      await run(rig, async (deployment) => {
-        for (const [step, measure] of selected) {
-          rig.showProgress(`round ${round} of ${rounds}: ${step} ${name}`);
-          Object.assign(figures, await measure(deployment, runs[name]?.at(-1)));
-        }
-      });
-      (runs[name] ??= []).push(figures);
-    }
-  }
-  return runs;
+      for (const [step, measure] of selected) {
+        rig.showProgress(`${step} ${name}`);
+        Object.assign(figures, await measure(deployment, previous));
+      }
+      return (previous = figures);
+    };
+    return selected.length === 0 ? [] : [[name, () => run(rig, measureAll)] as const];
+  });
+  return alternate(rig, Object.fromEntries(contenders));
 }

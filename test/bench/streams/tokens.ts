@@ -1,7 +1,10 @@
+import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 /** A turn of a chat. python/tokens.py has the same figures and formats. */
 export const TURN = { promptKb: 8, tokens: 300, gapMs: 20 } as const;
+
+const PROMPT_TEXT = randomBytes(TURN.promptKb * 500).toString('hex');
 
 /** The mailbox of all chats. */
 export const MAILBOX = 'type:chat';
@@ -19,7 +22,7 @@ export async function sleepUntil(atMs: number): Promise<void> {
 
 /** A prompt that asks the model for `count` tokens, or for fewer if they would last beyond `endMs`. */
 export function promptFor(count: number, endMs: number): string {
-  return `${count} ${Math.round(endMs)} `.padEnd(TURN.promptKb * 1000, 'p');
+  return `${count} ${Math.round(endMs)} `.padEnd(TURN.promptKb * 1000, PROMPT_TEXT);
 }
 
 /** A token has its number and the time at which it was due. The last one ends with a full stop. */

@@ -9,6 +9,7 @@ MAILBOX = "type:chat"
 PROMPT_BYTES = 8000
 TOKENS = 300
 GAP_MS = 20
+PROMPT_TEXT = random.randbytes(PROMPT_BYTES // 2).hex()
 
 
 def now_ms() -> float:
@@ -16,7 +17,7 @@ def now_ms() -> float:
 
 
 def prompt_for(count: int, end_ms: float) -> str:
-    return f"{count} {round(end_ms)} ".ljust(PROMPT_BYTES, "p")
+    return f"{count} {round(end_ms)} {PROMPT_TEXT}"[:PROMPT_BYTES]
 
 
 async def model(prompt: str) -> AsyncIterator[str]:

@@ -25,7 +25,7 @@ export async function writePaced(write: Writer, { startMs, endMs }: Plan): Promi
   const { streams, perSecond } = SSE;
   const total = streams * Math.ceil(((endMs - startMs) / 1000) * perSecond);
   const dueMs = (index: number): number => startMs + (index * 1000) / (streams * perSecond);
-  for (let index = 0; index < total; await sleep(Number(process.env['TICK'] ?? 1))) {
+  for (let index = 0; index < total; await sleep(1)) {
     const tokens: [number, string][] = [];
     for (const now = nowMs(); index < total && dueMs(index) <= now; index++) {
       const isLast = index >= total - streams;

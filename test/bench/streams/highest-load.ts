@@ -1,12 +1,9 @@
-import type { Figures } from './loads.ts';
-
-/** The highest p99 delay of a load that a system keeps up with. */
-export const MAX_P99_MS = 100;
-
-/** The loads that are tried. The number of chats doubles in `perDoubling` steps, and is `chats` at step 0. */
-export interface Scale {
+/** A search for the highest load. The number of chats doubles in `perDoubling` steps, and is `chats` at step 0. */
+export interface Search<Figures> {
   readonly chats: number;
   readonly perDoubling: number;
+  readonly measure: (chats: number) => Promise<Figures>;
+  readonly keepsUp: (figures: Figures) => boolean;
 }
 
 /**
@@ -14,9 +11,8 @@ export interface Scale {
  *
  * @param expected the number of chats that an earlier search has found, which saves most of the loads.
  */
-export async function highestLoad(
-  measure: (chats: number) => Promise<Figures>,
-  { chats, perDoubling }: Scale,
+export async function highestLoad<Figures>(
+  { chats, perDoubling, measure, keepsUp }: Search<Figures>,
   expected?: number,
 ): Promise<Figures | undefined> {
   let best: Figures | undefined;
@@ -27,7 +23,7 @@ export async function highestLoad(
     const count = Math.round(chats * 2 ** (step / perDoubling));
     if (count < 1) return undefined;
     const figures = await measure(count);
-    if (figures.p99 <= MAX_P99_MS) [passed, best] = [step, figures];
+    if (keepsUp(figures)) [passed, best] = [step, figures];
     else failed = step;
     if (failed === Infinity) step += stride;
     else if (passed === -Infinity) step -= stride;
