@@ -2,9 +2,9 @@ import { mkdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { significant } from '../src/cli/output/format.ts';
 import { median } from '../test/bench/figures.ts';
-import type { ScaleOutData } from '../test/bench/scale-out/page.ts';
-import type { Row, RowKey } from '../test/bench/scale-out/rows.ts';
-import { findRow } from '../test/bench/scale-out/rows.ts';
+import { grid } from '../test/bench/report.ts';
+import type { Row, ScaleOutData } from '../test/bench/scale-out/rows.ts';
+import { findRow, LARGEST, LIMIT } from '../test/bench/scale-out/rows.ts';
 import type { Figures } from '../test/bench/scale-out/samples.ts';
 import { churns } from '../test/support/fixtures/churn.ts';
 import { loadOutcomes } from '../test/support/fixtures/load-model.ts';
@@ -16,8 +16,6 @@ const CONVERSATIONS = [500, 2000, 10_000, 50_000];
 const TURNS_PER_MINUTE = 2;
 /** The planned utilization of a core, which leaves room for bursts. */
 const BUSY = 0.6;
-/** The size of the measured cluster from which the estimates are computed. */
-const MEASURED_BROKERS = 4;
 const HEARTBEATS_PER_SECOND = 2;
 
 const file = new URL('../docs/benchmarks/scale-out.json', import.meta.url);
@@ -38,9 +36,9 @@ interface Cost {
 }
 
 function costOf({ brokers, limit, runs }: Row): Cost {
-  // The time that the brokers of a cluster leave unused is a cost of their imbalance.
+  // The time that the brokers of a cluster leave unused is a cost of their imbalance. A whole core is not saturated.
   const perCore = ({ perSecond, brokersUs }: Figures): number =>
-    brokers === 1 ? 1e6 / brokersUs : perSecond / (brokers * limit);
+    limit > LIMIT ? 1e6 / brokersUs : perSecond / (brokers * limit);
   return {
     perBrokerCore: median(runs.map(perCore)),
     natsMs: median(runs.map(({ natsUs }) => natsUs)) / 1000,
@@ -48,63 +46,53 @@ function costOf({ brokers, limit, runs }: Row): Cost {
   };
 }
 
-function measured(key: RowKey): Cost {
-  const row = findRow(raw.rows, key);
+function measured(name: string): Cost {
+  const row = findRow(raw.rows, name);
   if (row === undefined)
-    throw new Error(`scale-out.json lacks the row ${key.join(', ')}; run: make bench ONLY=scale-out`);
+    throw new Error(`scale-out.json lacks the row "${name}"; run: make bench ONLY=scale-out`);
   return costOf(row);
 }
 
-const oneReplica = measured(['turns', MEASURED_BROKERS]);
-const threeReplicas = measured(['replicatedTurns', MEASURED_BROKERS]);
-const singleBroker = measured(['wholeCore', 1]);
-const requests = measured(['requests', MEASURED_BROKERS]);
+const oneReplica = measured(`turns on ${LARGEST}`);
+const threeReplicas = measured(`turns on ${LARGEST} with three replicas`);
+const singleBroker = measured('turns on 1 with a whole core');
+const requests = measured(`requests on ${LARGEST}`);
+/** A limited broker puts more tokens of a chat into each commit, so its rate alone could be too high. */
+const cluster = oneReplica.perBrokerCore < singleBroker.perBrokerCore ? oneReplica : singleBroker;
 
 /** The conversations that a broker with one core serves at the planned utilization. */
 function conversationsPerBroker({ perBrokerCore }: Cost): number {
   return (perBrokerCore * BUSY * 60) / TURNS_PER_MINUTE;
 }
 
-function table(head: readonly string[], rows: readonly (readonly string[])[]): string {
-  const line = (cells: readonly string[]): string => `| ${cells.join(' | ')} |`;
-  return [line(head), line(head.map(() => '---')), ...rows.map(line)].join('\n');
-}
-
 function sizingTable(): string {
   const rows = CONVERSATIONS.map((conversations) => {
     const turnsPerSecond = (conversations * TURNS_PER_MINUTE) / 60;
-    const needs = (cost: Cost): string[] => [
-      `${Math.ceil(conversations / conversationsPerBroker(cost))}`,
-      (Math.ceil(((turnsPerSecond * cost.natsMs) / 1000 / BUSY) * 10) / 10).toFixed(1),
-    ];
+    const natsCores = ({ natsMs }: Cost): string =>
+      (Math.ceil(((turnsPerSecond * natsMs) / 1000 / BUSY) * 10) / 10).toFixed(1);
+    const fitsOne = conversations <= conversationsPerBroker(singleBroker);
     return [
       significant(conversations),
       significant(turnsPerSecond),
-      ...needs(oneReplica),
-      ...needs(threeReplicas),
+      `${fitsOne ? 1 : Math.ceil(conversations / conversationsPerBroker(cluster))}`,
+      natsCores(oneReplica),
+      natsCores(threeReplicas),
     ];
   });
-  return table(
-    [
-      'conversations',
-      'turns/s',
-      'brokers, one replica',
-      'NATS cores, one replica',
-      'brokers, three replicas',
-      'NATS cores, three replicas',
-    ],
+  return grid(
+    ['conversations', 'turns/s', 'brokers', 'NATS cores, one replica', 'NATS cores, three replicas'],
     rows,
   );
 }
 
 function costTable(): string {
   const costs: readonly (readonly [string, Cost])[] = [
+    ['a turn on a single broker with a whole core', singleBroker],
     ['a turn, one replica', oneReplica],
     ['a turn, three replicas', threeReplicas],
-    ['a turn on a single broker with a whole core', singleBroker],
-    ['a request without steps, sub-tasks and chunks', requests],
+    ['a request without steps, sub-tasks and tokens', requests],
   ];
-  return table(
+  return grid(
     ['operation', 'per second and broker core', 'CPU of NATS, ms', 'CPU of TypeScript clients, ms'],
     costs.map(([name, { perBrokerCore, natsMs, clientsMs }]) => [
       name,
@@ -115,7 +103,7 @@ function costTable(): string {
 
 function loadTable(): string {
   const percent = (share: number): string => `${Math.round(share * 100)} %`;
-  return table(
+  return grid(
     [
       'load',
       'busiest broker, by count',
@@ -145,46 +133,47 @@ function churnTable(shards: number): string {
     `${Math.max(...steps.map(({ got }) => got))}`,
     `${Math.max(...steps.map(({ uneven }) => uneven))}`,
   ]);
-  return table(
+  return grid(
     [`${shards} shards`, 'changes', 'shards moved', 'minimum', 'max at once', 'max per broker', 'imbalance'],
     rows,
   );
 }
 
-const brokersPerNatsCore = 1000 / (threeReplicas.perBrokerCore * threeReplicas.natsMs);
+const brokersPerNatsCore = 1000 / (cluster.perBrokerCore * threeReplicas.natsMs);
 
 const page = `# Scalability
 
 <!-- Written by tools/generate-scale-docs.ts from docs/benchmarks and the code; make generate writes it again. -->
 
 This page estimates the brokers and NATS cores for a number of concurrent conversations, and says what limits a cluster first.
-The estimates come from the [scale-out benchmark](../benchmarks/scale-out.md), whose largest cluster has ${Math.max(...raw.rows.map(({ brokers }) => brokers))} brokers. Larger
+The estimates come from the [scale-out benchmark](../benchmarks/scale-out.md), whose largest cluster has ${LARGEST} brokers. Larger
 clusters have only been simulated.
 
 ## Brokers and NATS cores
 
 A conversation has ${TURNS_PER_MINUTE} turns a minute. A turn is a task with a prompt of ${shape.promptKb} KB, ${shape.steps} [steps](../guides/steps.md), ${shape.subtasks}
-[sub-tasks](../guides/subtasks.md), and ${shape.chunks} [chunks](../guides/streams.md) that a web server reads. The capabilities have
+[sub-tasks](../guides/subtasks.md), and ${shape.tokens} tokens, ${shape.gapMs} ms apart, which a web server [reads](../guides/streams.md). Each token is a chunk, as the
+adapters of the frameworks emit it. The capabilities have
 [\`spread: auto\`](pools.md#partitions). Each broker has one core, and brokers and NATS are ${BUSY * 100} % busy.
 
 ${sizingTable()}
 
 NATS cores are the sum over all servers. Add one broker, so that the others can take over when a broker fails.
 
-Partitions cost CPU time, because fewer tasks share a commit, and more of them are relayed between brokers. Up to about
-${significant(conversationsPerBroker(singleBroker))} conversations, a single broker without partitions is enough.
+Up to about ${significant(conversationsPerBroker(singleBroker))} conversations, a single broker without partitions is enough. Partitions cost CPU time, because
+fewer tasks share a commit, and more of them are relayed between brokers.
 
 ## Costs
 
-These medians were measured on ${machine}, on ${date}. Unless a row says otherwise, the cluster had ${MEASURED_BROKERS} saturated brokers.
+These medians were measured on ${machine}, on ${date}. Unless a row says otherwise, the cluster had ${LARGEST} brokers with ${LIMIT} cores each.
+The size of a cluster comes from the lower rate of the first two rows.
 
 ${costTable()}
 
-- **For other work**, compare the turn with the request. The difference is the cost of the steps, sub-tasks and chunks. If a
-  model emits hundreds of tokens in a turn, join them into a few chunks a second.
+- **For other work**, compare the turn with the request. The difference is the cost of the steps, sub-tasks and tokens.
 - **The estimates are linear.** Compare the sizes in the benchmark to see how the cost of a turn grows with the cluster.
 - **The costs vary by a third or more between runs** on one virtual machine. Confirm an estimate with your own load.
-- **The measured brokers had a fraction of a core.** Heartbeats and timers take a smaller share of a whole core.
+- **The brokers of the measured cluster had a fraction of a core.** On a whole core, more chats share each commit, and timers take a smaller share.
 - **Not included:** TLS, the network, the indexer, and \`sync_interval: always\`.
 
 ## What limits first
@@ -192,8 +181,8 @@ ${costTable()}
 | limit | where it applies | sign | remedy |
 | --- | --- | --- | --- |
 | the core of one broker | A capability without partitions has one owner, however many brokers there are. | \`agenthub_event_loop_utilization\` is high on one broker | [\`spread: auto\`](pools.md#partitions) |
-| the cores of all brokers | Each broker of a cluster adds ${significant(conversationsPerBroker(threeReplicas))} conversations, with three replicas. | the same, on all brokers | more brokers |
-| the number of shards | Each broker needs a shard. The default of 16 shards is enough for ${significant(16 * conversationsPerBroker(threeReplicas))} conversations. | brokers without shards | more [\`shards\`](tuning.md#sizing), or another [pool](pools.md) |
+| the cores of all brokers | Each broker of a cluster adds ${significant(conversationsPerBroker(cluster))} conversations. | the same, on all brokers | more brokers |
+| the number of shards | Each broker needs a shard. The default of 16 shards is enough for ${significant(16 * conversationsPerBroker(cluster))} conversations. | brokers without shards | more [\`shards\`](tuning.md#sizing), or another [pool](pools.md) |
 | the cores of NATS | With three replicas, NATS needs one core for every ${significant(brokersPerNatsCore)} saturated brokers. | latency rises while brokers are not busy | more cores or servers for NATS |
 | the disks of NATS | Every replica stores each prompt, step, chunk and result. Three servers with three replicas each write everything. | the same | faster [volumes](nats.md#disk-space), or more servers |
 | heartbeats | N brokers receive ${HEARTBEATS_PER_SECOND} N² heartbeats a second: ${significant(HEARTBEATS_PER_SECOND * BROKERS ** 2)} with ${BROKERS} brokers. | CPU time of idle brokers | raise \`cluster.pulseMs\` and \`cluster.deadAfterMs\` together |
@@ -210,16 +199,14 @@ ${loadTable()}
 
 ## Shard assignment with ${BROKERS} brokers
 
-The tables are computed by \`assign\`, the function that assigns shards in every cluster. Its guarantees in these scenarios are
+The table is computed by \`assign\`, the function that assigns shards in every cluster. Its guarantees in these scenarios are
 asserted by \`test/unit/core/placement/churn.test.ts\`.
 
 - **Minimum**: the shards whose broker has left or is draining, plus those that must move to keep the shard counts of any two
   brokers within one of each other. **Imbalance** is the largest such difference.
 - **Max at once**: how many logs are replayed at the same time. **Max per broker**: how many of them by one broker.
 
-${churnTable(256)}
-
-${churnTable(1024)}
+${churnTable(SIMULATED_SHARDS)}
 
 No shard moves unnecessarily. When a zone fails, its shards are spread over all remaining brokers, so each replays only a few
 logs. When the zone returns, shards move back in planned handovers, each with a [short pause](../benchmarks/failover.md) for one

@@ -3,25 +3,20 @@ import { constants, tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { Command, InvalidArgumentError, Option } from 'commander';
 import { short } from '../figures.ts';
-import type { Figures } from './samples.ts';
+import { LIMIT } from './rows.ts';
 import { Testbed } from './testbed.ts';
 import type { WorkloadName } from './workloads.ts';
 import { WORKLOADS } from './workloads.ts';
 
 const options = new Command('node test/bench/scale-out/main.ts')
-  .description(
-    'Measures one cluster of the scale-out benchmark, and prints its figures for every two seconds',
-  )
+  .description('Measures one cluster of the scale-out benchmark, and prints its figures')
   .option('--brokers <n>', 'size of the cluster', within(1, 16), 4)
   .addOption(new Option('--workload <name>').choices(Object.keys(WORKLOADS)).default('requests'))
-  .option('--capabilities <n>', 'number of busy capabilities', within(1, 8), 1)
-  .option('--spread <n>', 'partitions of each capability, or auto (default: no placement rules)')
-  .option('--no-redirects', 'clients stay at their first broker')
+  .option('--users <n>', 'concurrent requests or chats for each broker', within(1, 5000), 64)
   .addOption(new Option('--replicas <n>', 'NATS servers').choices(['1', '3']).default('1'))
-  .option('--limit <cores>', 'CPU limit of each broker', within(0.05, 64), 0.125)
-  .option('--warm <seconds>', 'time without the limit', within(0, 3600), 12)
-  .option('--settle <seconds>', 'time with the limit, before the measurement', within(0, 3600), 6)
-  .option('--seconds <seconds>', 'measured time', within(1, 3600), 8)
+  .option('--limit <cores>', 'CPU limit of each broker', within(0.05, 64), LIMIT)
+  .option('--warm <seconds>', 'time without the limit', within(1, 40), 12)
+  .option('--seconds <seconds>', 'measured time', within(1, 40), 8)
   .option(
     '--checkout <folder>',
     'source tree of the brokers and the SDK',
@@ -32,13 +27,10 @@ const options = new Command('node test/bench/scale-out/main.ts')
   .opts<{
     brokers: number;
     workload: WorkloadName;
-    capabilities: number;
-    spread?: string;
-    redirects: boolean;
+    users: number;
     replicas: '1' | '3';
     limit: number;
     warm: number;
-    settle: number;
     seconds: number;
     checkout: string;
     profile?: string;
@@ -53,41 +45,22 @@ process.once('exit', () => rmSync(folder, { recursive: true, force: true, maxRet
 if (options.profile !== undefined) mkdirSync(options.profile, { recursive: true });
 
 await using testbed = await Testbed.start({ ...options, checkout: resolve(options.checkout), folder });
-const { figures: measured, intervals } = await testbed.run(
-  { ...options, spread: options.spread, replicas: options.replicas === '3' ? 3 : 1 },
-  { warmMs: options.warm * 1000, settleMs: options.settle * 1000, measureMs: options.seconds * 1000 },
+const setup = { ...options, replicas: options.replicas === '3' ? 3 : 1 } as const;
+const phases = { rampMs: options.warm * 1000, warmMs: 2000, measureMs: options.seconds * 1000 };
+const figures = await testbed.withCluster(setup, (measure) =>
+  measure(options.users * options.brokers, phases),
 );
-for (const interval of intervals) console.log(describe(interval));
-console.log(`\nLast ${options.seconds} s: ${describe(measured)}`);
-console.log(`Shards: ${measured.shards.map((shards) => shards.join(',')).join(' | ')}`);
-
-function describe(figures: Figures): string {
-  const {
-    perSecond,
-    latencyMs,
-    busy,
-    brokersUs,
-    natsUs,
-    clientsUs,
-    probeUs,
-    idle,
-    sessions,
-    moves,
-    warnings,
-  } = figures;
-  const percent = (share: number): number => Math.round(share * 100);
-  return [
-    `${short(perSecond)}/s`,
-    `p50 ${short(latencyMs)} ms`,
-    `busy ${busy.map(percent).join(' ')} %`,
-    `µs per operation: brokers ${short(brokersUs)}, NATS ${short(natsUs)}, clients ${short(clientsUs)}`,
-    `sessions ${sessions.join(' ')}`,
-    `moves ${moves}`,
-    `fixed loop ${short(probeUs)} µs`,
-    `machine idle ${percent(idle)} %`,
-    ...warnings,
-  ].join('; ');
-}
+const percent = (share: number): number => Math.round(share * 100);
+console.log(
+  [
+    `${short(figures.perSecond)} a second`,
+    `delay: p50 ${short(figures.p50)} ms, p99 ${short(figures.p99)} ms`,
+    `brokers busy: ${figures.busy.map(percent).join(', ')} %`,
+    `µs per operation: brokers ${short(figures.brokersUs)}, NATS ${short(figures.natsUs)}, clients ${short(figures.clientsUs)}`,
+    `machine idle: ${percent(figures.idle)} %`,
+    ...figures.warnings,
+  ].join('\n'),
+);
 
 function within(min: number, max: number): (text: string) => number {
   return (text) => {

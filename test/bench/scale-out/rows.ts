@@ -1,103 +1,56 @@
 import type { Figures } from './samples.ts';
 import type { Setup } from './testbed.ts';
+import type { SHAPE } from './workloads.ts';
 
-/** A load, and the sizes of the clusters on which it is measured. */
-export interface Scenario extends Omit<Setup, 'brokers' | 'limit'> {
-  readonly name: string;
-  readonly sizes: readonly number[];
-  /** The sizes of a quick run. */
-  readonly quickSizes: readonly number[];
-  /** The CPU limit of a broker in cores, if it is not the common one. */
-  readonly limit?: number;
-}
+/** The CPU limit of a broker, in cores. Four such brokers leave enough of two cores to NATS and the clients. */
+export const LIMIT = 0.125;
 
-/** The figures of a scenario on a cluster of one size: one run for each round. */
-export interface Row {
-  readonly scenario: ScenarioKey;
-  readonly brokers: number;
-  /** The CPU limit of each broker, in cores. */
-  readonly limit: number;
+/** The size of the largest cluster. */
+export const LARGEST = 4;
+
+/** The requests in flight that saturate a broker. */
+export const REQUESTS_PER_BROKER = 128;
+
+/** The highest median delay of a token with which a cluster keeps up with its chats. */
+export const MAX_DELAY_MS = 250;
+
+/** The chats of the broker with a whole core. They are not searched, because the clients would fill the machine first. */
+export const WHOLE_CORE_CHATS = 500;
+
+/** The figures of a cluster: one run for each round. */
+export interface Row extends Setup {
   readonly runs: readonly Figures[];
 }
 
-const PARTITIONED = { capabilities: 1, spread: 'auto', redirects: true, replicas: 1 } as const;
-const REQUESTS = { ...PARTITIONED, workload: 'requests' } as const;
-const TURNS = { ...PARTITIONED, workload: 'turns' } as const;
-
-/** The scenarios, in an order in which the runs of each ratio are close in time. */
-export const SCENARIOS = {
-  several: {
-    ...REQUESTS,
-    name: 'requests, four capabilities',
-    capabilities: 4,
-    spread: undefined,
-    sizes: [2, 1, 4],
-    quickSizes: [1, 4],
-  },
-  ingress: { ...REQUESTS, name: 'requests, not redirected', redirects: false, sizes: [4], quickSizes: [4] },
-  requests: { ...REQUESTS, name: 'requests, one capability', sizes: [1, 4, 2, 6], quickSizes: [1, 4] },
-  replicatedRequests: {
-    ...REQUESTS,
-    name: 'requests, three replicas',
-    replicas: 3,
-    sizes: [4],
-    quickSizes: [],
-  },
-  streams: { ...PARTITIONED, name: 'streams', workload: 'streams', sizes: [1, 4], quickSizes: [1] },
-  turns: { ...TURNS, name: 'agent turns', sizes: [1, 2, 6, 4], quickSizes: [2, 6, 4] },
-  replicatedTurns: {
-    ...TURNS,
-    name: 'agent turns, three replicas',
-    replicas: 3,
-    sizes: [4],
-    quickSizes: [4],
-  },
-  wholeCore: { ...TURNS, name: 'agent turns, a whole core', limit: 1, sizes: [1], quickSizes: [1] },
-} as const satisfies Record<string, Scenario>;
-
-export type ScenarioKey = keyof typeof SCENARIOS;
-
-/** Names a {@link Row}. */
-export type RowKey = readonly [scenario: ScenarioKey, brokers: number];
-
-/** The throughput of one row relative to that of another, and the ratio that it should reach. */
-export interface Goal {
-  readonly name: string;
-  readonly of: RowKey;
-  readonly against: RowKey;
-  readonly atLeast: number;
+/** The `raw` field of the JSON file. */
+export interface ScaleOutData {
+  readonly shape: typeof SHAPE;
+  readonly rows: readonly Row[];
 }
 
-export const GOALS: readonly Goal[] = [
-  {
-    name: 'Four brokers against one, four capabilities',
-    of: ['several', 4],
-    against: ['several', 1],
-    atLeast: 3.2,
-  },
-  {
-    name: 'Four brokers against one, one capability with `spread: auto`',
-    of: ['requests', 4],
-    against: ['requests', 1],
-    atLeast: 3,
-  },
-  {
-    name: 'Four brokers against one, one capability, clients not redirected',
-    of: ['ingress', 4],
-    against: ['requests', 1],
-    atLeast: 2.4,
-  },
-  { name: 'Six brokers against two, agent turns', of: ['turns', 6], against: ['turns', 2], atLeast: 2.5 },
+/** The clusters that are measured. */
+export const SETUPS: readonly Setup[] = [
+  ...(['requests', 'turns'] as const).flatMap((workload): Setup[] => [
+    ...[1, 2, LARGEST].map((brokers): Setup => ({ workload, brokers, replicas: 1, limit: LIMIT })),
+    { workload, brokers: LARGEST, replicas: 3, limit: LIMIT },
+  ]),
+  { workload: 'turns', brokers: 1, replicas: 1, limit: 1 },
 ];
 
-/** The row with that key, if it was measured. */
-export function findRow(rows: readonly Row[], [scenario, brokers]: RowKey): Row | undefined {
-  return rows.find((row) => row.scenario === scenario && row.brokers === brokers);
+/** The name of a row, which `--match` selects. */
+export function nameOf({ workload, brokers, replicas, limit }: Setup): string {
+  const size = `${workload} on ${brokers}`;
+  if (replicas === 3) return `${size} with three replicas`;
+  return limit === LIMIT ? size : `${size} with a whole core`;
 }
 
-/** The ratio of two rows' throughputs in each round, or none if one of them was not measured. */
-export function ratios(rows: readonly Row[], of: RowKey, against: RowKey): number[] {
-  const [row, base] = [findRow(rows, of), findRow(rows, against)];
-  if (row === undefined || base === undefined) return [];
-  return row.runs.map(({ perSecond }, round) => perSecond / base.runs[round]!.perSecond);
+/** The row of that name, if it was measured. */
+export function findRow(rows: readonly Row[], name: string): Row | undefined {
+  return rows.find((row) => nameOf(row) === name);
+}
+
+/** The throughput of a row relative to that of one broker in the same round, or nothing if that was not measured. */
+export function speedups(rows: readonly Row[], { workload, runs }: Row): number[] {
+  const single = findRow(rows, `${workload} on 1`);
+  return single?.runs.map(({ perSecond }, round) => runs[round]!.perSecond / perSecond) ?? [];
 }

@@ -2,6 +2,7 @@ import { describe, expect, test } from '@jest/globals';
 import { findCpuCgroup } from '../../bench/scale-out/cpu-limits.ts';
 import { reportOf } from '../../bench/scale-out/page.ts';
 import type { Row } from '../../bench/scale-out/rows.ts';
+import { LIMIT } from '../../bench/scale-out/rows.ts';
 import type { Sample } from '../../bench/scale-out/samples.ts';
 import { figuresOf } from '../../bench/scale-out/samples.ts';
 
@@ -33,74 +34,53 @@ test.each([
   expect(findCpuCgroup(cgroups, mounts)).toEqual(expected);
 });
 
-describe('the figures of an interval', () => {
-  const samples = [sample(1000, [[0, 1], [2]]), sample(2000, [[0], [1, 2]]), sample(3000, [[0, 1], [2]])];
-
-  test('count the part of each operation that lies in the interval', () => {
-    const operations = [
-      [0, 900],
-      [0, 2000],
-      [2000, 2500],
-      [0, 4000],
-      [3000, 3500],
-    ].map(([fromMs, toMs]) => ({ fromMs: fromMs!, toMs: toMs! }));
-    expect(figuresOf(samples, operations, 0.2)).toMatchObject({
-      perSecond: 1,
-      busy: [0.5, 0.5],
-      brokersUs: 200_000,
-      idle: 0.25,
-    });
-  });
-
-  test('count a shard that moves away and back as two moves', () => {
-    expect(figuresOf(samples, [], 0.2).moves).toBe(2);
+test('the figures of an interval divide the CPU time by the operations and by the limit', () => {
+  expect(figuresOf([sample(1000), sample(3000)], { operations: 2, p50: 5, p99: 9 }, 0.2)).toMatchObject({
+    perSecond: 1,
+    busy: [0.5, 0.5],
+    brokersUs: 200_000,
+    idle: 0.25,
   });
 });
 
 describe('the report', () => {
-  const method = { rounds: 3, compileMs: 0, warmMs: 0, settleMs: 0, rebalanceMs: 0, measureMs: 0 };
-  const resultsOf = (rows: Row[]): string[] => reportOf(rows, method, 0.2).results.map(({ value }) => value);
+  const method = {
+    quick: false,
+    compileMs: 0,
+    phases: { rampMs: 0, warmMs: 0, measureMs: 0 },
+    perDoubling: 1,
+  };
+  const resultsOf = (rows: Row[]): string[] =>
+    reportOf(rows, method).results.map(({ name, value }) => `${name}: ${value}`);
 
-  test('compares runs of the same round, and omits goals that were not measured', () => {
-    const rows = [
-      row('requests', 1, [100, 200, 400]),
-      row('requests', 4, [350, 500, 1240]),
-      row('ingress', 4, [200, 400, 800]),
-    ];
-    expect(resultsOf(rows)).toEqual([
-      '3.10 × (2.5 – 3.5); goal ≥ 3: met',
-      '2.00 × (2 – 2); goal ≥ 2.4: missed',
-      '25 %',
-    ]);
+  test('compares a cluster with one broker of the same round and the same limit', () => {
+    const wholeCore = { ...row(1, [900, 900, 900]), limit: 1 };
+    const rows = [wholeCore, row(1, [100, 200, 400]), row(4, [350, 500, 1240])];
+    expect(resultsOf(rows)).toEqual([expect.stringContaining('one broker: 3.1 (2.5 – 3.5)')]);
   });
 
   test('names the rows whose load has saturated no broker', () => {
-    expect(resultsOf([row('turns', 2, [10], 0.25, [0.5, 0.8])])).toContain('agent turns on 2');
+    expect(resultsOf([row(2, [10], 0.25, [0.5, 0.8])])).toEqual([expect.stringMatching(/busy: turns on 2$/)]);
   });
 
-  test('says if the machine was too busy', () => {
-    expect(resultsOf([row('turns', 6, [10], 0.1)])).toEqual([expect.stringMatching(/^10 %; below 20 %/)]);
+  test('names the rows in which the machine was too busy', () => {
+    expect(resultsOf([row(4, [10], 0.1)])).toEqual([expect.stringMatching(/idle: turns on 4$/)]);
   });
 });
 
-/** Each broker uses a tenth of a core. */
-function sample(atMs: number, shardsByBroker: number[][]): Sample {
+/** Each of two brokers uses a tenth of a core. */
+function sample(atMs: number): Sample {
   return {
     atMs,
-    brokers: shardsByBroker.map((shards) => ({ shards, sessions: 0, warnings: [], cpuUs: atMs * 100 })),
+    brokersCpuUs: [atMs * 100, atMs * 100],
     natsCpuUs: 0,
     clientsCpuUs: 0,
-    probe: { loops: atMs, cpuUs: atMs },
     machine: { all: atMs, idle: atMs / 4 },
   };
 }
 
-function row(scenario: Row['scenario'], brokers: number, rates: number[], idle = 0.25, busy = [1]): Row {
-  const figures = figuresOf([sample(0, [[0]]), sample(1000, [[0]])], [{ fromMs: 0, toMs: 1 }], 0.2);
-  return {
-    scenario,
-    brokers,
-    limit: 0.2,
-    runs: rates.map((perSecond) => ({ ...figures, perSecond, idle, busy })),
-  };
+function row(brokers: number, rates: number[], idle = 0.25, busy = [1]): Row {
+  const figures = figuresOf([sample(0), sample(1000)], { operations: 1, p50: 1, p99: 1 }, LIMIT);
+  const runs = rates.map((perSecond) => ({ ...figures, users: 1, warnings: [], perSecond, idle, busy }));
+  return { workload: 'turns', brokers, replicas: 1, limit: LIMIT, runs };
 }

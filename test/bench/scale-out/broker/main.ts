@@ -19,10 +19,9 @@ const inspector = new Session();
 const warn: Logger['warn'] = (_fields, message) => void warnings.push(message);
 const logger: Logger = { debug() {}, info() {}, warn, error: warn, child: () => logger };
 
-/** What a broker holds at a moment, and what it has logged since the previous one. */
+/** The number of a broker's shards at a moment, and what it has logged since the previous one. */
 export interface BrokerStatus {
-  readonly shards: readonly number[];
-  readonly sessions: number;
+  readonly shards: number;
   readonly warnings: readonly string[];
 }
 
@@ -44,12 +43,7 @@ const calls = {
     retained[0] = server!;
   },
   status(): BrokerStatus {
-    const { owners, sessions } = server!.broker;
-    return {
-      shards: owners.map(({ shard }) => shard),
-      sessions: sessions.size,
-      warnings: warnings.splice(0),
-    };
+    return { shards: server!.broker.owners.length, warnings: warnings.splice(0) };
   },
   async startProfile(): Promise<void> {
     inspector.connect();
