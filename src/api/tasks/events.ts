@@ -2,7 +2,6 @@ import { fromBinary, toBinary } from '@bufbuild/protobuf';
 import type { Caller } from '../../auth/access-control.ts';
 import type { Broker } from '../../broker/broker.ts';
 import type { EventsRead } from '../../broker/tasks/events.ts';
-import { readRecord } from '../../broker/tasks/events.ts';
 import { taskNotFound } from '../../broker/tasks/views.ts';
 import { sourceMailbox } from '../../core/mailbox-name.ts';
 import { HubError, limitReached } from '../../std/errors.ts';
@@ -10,10 +9,8 @@ import { FairShares, shareMessage } from '../../std/fair-shares.ts';
 import { asBuffer } from '../../wire/codec/bytes.ts';
 import type { ReadEventsRequest } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { ReadEventsResponseSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
-import { TaskRecordSchema } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import { EventPage } from '../../wire/native/streams/event-page.ts';
 import type { NamespaceMapper } from '../../wire/native/namespace-mapper.ts';
-import { readTaskRecord } from '../../wire/native/streams/task-record.ts';
 import type { Clock } from '../../std/clock.ts';
 import { mayReadOutput, refuseOutput } from './output-access.ts';
 import { requireListAccess } from './task-access.ts';
@@ -75,7 +72,7 @@ export class TaskEvents {
       let checked: { readonly requester: string | undefined; readonly at: number } | undefined;
       while (!isAborted(signal)) {
         const wait = signal !== undefined && (waitsAtFirst || checked !== undefined);
-        let read = await new Promise<EventsRead | undefined>((resolve, reject) => {
+        const read = await new Promise<EventsRead | undefined>((resolve, reject) => {
           wake = () => resolve(undefined);
           broker.events.read(
             { mailbox, id: taskId },
@@ -84,8 +81,6 @@ export class TaskEvents {
           );
         });
         if (isAborted(signal)) return;
-        if (read?.requester === undefined || (!checked && read.storedEndMs !== undefined))
-          read = (await this.readSummary(mailbox, taskId, after, read?.storedEndMs)) ?? read;
         if (!read) return refuseUnknown(caller, { mailbox, taskId }, after);
         const { page } = read;
         const requester = read.requester ?? checked?.requester;
@@ -120,18 +115,6 @@ export class TaskEvents {
     }
     shares.add(tenant, 1);
     return () => shares.add(tenant, -1);
-  }
-
-  /** Reads the end of a task that is not retained from the search index, if that has one later than `sinceMs`. */
-  private async readSummary(
-    mailbox: string,
-    id: string,
-    after: number,
-    sinceMs = 0,
-  ): Promise<EventsRead | undefined> {
-    const summary = await this.broker.history.index?.get(mailbox, id).catch(() => undefined);
-    const record = summary && readTaskRecord(toBinary(TaskRecordSchema, summary));
-    return record && record.finishedAt > sinceMs ? readRecord(record, { after }) : undefined;
   }
 }
 

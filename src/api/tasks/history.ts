@@ -1,6 +1,7 @@
 import { create } from '@bufbuild/protobuf';
 import type { Caller } from '../../auth/access-control.ts';
 import type { Broker } from '../../broker/broker.ts';
+import type { EndSource } from '../../broker/tasks/records.ts';
 import { promised } from '../../std/done.ts';
 import type * as pb from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { TaskViewSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
@@ -12,7 +13,7 @@ import { STREAMS_VERSION } from '../../wire/records/entry.ts';
 import type { TaskLookup } from './lookup.ts';
 import { mayReadOutput } from './output-access.ts';
 
-type HistoryBroker = Pick<Broker, 'cluster' | 'history' | 'records' | 'shardOf'>;
+type HistoryBroker = Pick<Broker, 'cluster' | 'records' | 'shardOf'>;
 
 /** Reads the history of ended tasks, within the caller's permissions. */
 export class TaskHistory {
@@ -64,19 +65,17 @@ export class TaskHistory {
     return response;
   }
 
-  /**
-   * The latest record of a task, without its events, and without authorization. The index has the latest if a plain task
-   * has reused the id.
-   */
+  /** The latest record or summary of a task, without its events, and without authorization. */
   async find(mailbox: string, id: string): Promise<TaskRecord | undefined> {
-    const { records, history, cluster } = this.broker;
-    const [stored, summary] = await Promise.all([
+    const { records, cluster } = this.broker;
+    const task = { mailbox, id };
+    const pending =
       cluster.level < STREAMS_VERSION
         ? undefined
-        : promised<RecordParts | undefined>((done) => records.get({ mailbox, id }, done)),
-      history.index?.get(mailbox, id).catch(() => undefined),
-    ]);
-    if (!stored) return summary;
-    return Number(summary?.result?.finishedAtMs ?? 0) > stored.finishedAt ? summary : decodeRecord(stored);
+        : await promised<RecordParts | undefined>((done) => records.getPending(task, done));
+    const { record, summary } = await promised<EndSource>((done) =>
+      records.chooseEnd(task, { pending }, done),
+    );
+    return record ? decodeRecord(record) : summary;
   }
 }

@@ -10,6 +10,7 @@ import type { Done } from '../../std/done.ts';
 import { onValue } from '../../std/done.ts';
 import { peerReader } from '../../wire/codec/bounded-reader.ts';
 import { ByteWriter } from '../../wire/codec/bytes.ts';
+import { TaskRecordSchema } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import type { Outcome } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { ResultSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { endedPage, EventPage, livePage, recordPage } from '../../wire/native/streams/event-page.ts';
@@ -24,7 +25,7 @@ import type { Router } from '../rpc/router.ts';
 import type { ProgressFanout } from '../sessions/progress.ts';
 import type { LeaseCall, LeaseClaim } from './lease-rpc.ts';
 import { LeaseRpc } from './lease-rpc.ts';
-import type { RecordReader } from './records.ts';
+import type { EndSource, RecordReader } from './records.ts';
 import { loadPendingRecord } from './records.ts';
 import { loadResult } from './task-content.ts';
 import type { MailboxLocator, TaskCall, TaskCallOptions, TaskResponse } from './task-rpc.ts';
@@ -42,8 +43,6 @@ export interface EventsRead {
   readonly page: EventPage;
   /** `undefined` if only the outcome of the task is known. The page then has nothing but an incomplete end. */
   readonly requester: string | undefined;
-  /** If the page is from the record store: when that task ended. A plain task may have reused its id since. */
-  readonly storedEndMs?: number;
 }
 
 /** What a reader has, and how it reads on. */
@@ -128,22 +127,23 @@ export class EventReader {
     const onResponse: Done<TaskResponse<EventsRead>> = (error, response) => {
       if (error) return done(error, undefined);
       if (response.presence === Presence.here) return done(undefined, response.value);
-      this.records.getStored(task, (storeError, record) => {
-        if (storeError) return done(storeError, undefined);
-        if (record)
-          return this.loadRecordPage(
-            record,
-            cursor,
-            onValue(done, (read) => done(undefined, { ...read, storedEndMs: record.finishedAt })),
+      // Both brokers may lack the first placement rules, under which another broker has accepted the task.
+      const mayBeMissed = response.presence === Presence.unknown && !response.hasRules && !isExpected;
+      // A kept result migrates, while the pending record of its task stays.
+      const mayBePending = response.presence === Presence.ended && response.hasRules === true && acceptsEnded;
+      const asksAgain = mayBeMissed || mayBePending;
+      const read = ({ record, summary }: EndSource): void => {
+        if (record) this.loadRecordPage(record, cursor, done);
+        else if (summary)
+          done(
+            undefined,
+            readRecord(readTaskRecord(toBinary(TaskRecordSchema, summary)), { after: cursor.after }),
           );
-        // Both brokers may lack the first placement rules, under which another broker has accepted the task.
-        const mayBeMissed = response.presence === Presence.unknown && !response.hasRules && !isExpected;
-        // A kept result migrates, while the pending record of its task stays.
-        const mayBePending = response.presence === Presence.ended && response.hasRules && acceptsEnded;
-        if (mayBeMissed || mayBePending)
-          this.fetch(task, cursor, done, { isExpected: true, acceptsEnded: false });
+        else if (asksAgain) this.fetch(task, cursor, done, { isExpected: true, acceptsEnded: false });
         else done(undefined, response.value);
-      });
+      };
+      const outranksSummary = asksAgain || response.value?.requester !== undefined;
+      this.records.chooseEnd(task, { outranksSummary, hasEvents: cursor.after > 0 }, onValue(done, read));
     };
     this.rpc.call(task, cursor, onResponse, { isExpected, acceptsEnded });
   }
@@ -298,7 +298,7 @@ function readDeadLetter(
 }
 
 /** Reads a page of a task record, after its sealed events. */
-export function readRecord(record: RecordParts, { after, withResults }: Omit<Cursor, 'wait'>): EventsRead {
+function readRecord(record: RecordParts, { after, withResults }: Omit<Cursor, 'wait'>): EventsRead {
   return { page: recordPage(record, after, withResults), requester: record.requester };
 }
 

@@ -1,8 +1,9 @@
 import type { TaskName } from '../../core/task-name.ts';
 import type { History } from '../../history/history.ts';
 import type { Done } from '../../std/done.ts';
-import { onValue } from '../../std/done.ts';
+import { onValue, whenSettled } from '../../std/done.ts';
 import { HubError } from '../../std/errors.ts';
+import type { TaskRecord } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import type { RecordParts } from '../../wire/native/streams/task-record.ts';
 import { readTaskRecord } from '../../wire/native/streams/task-record.ts';
 import type { RpcMethod } from '../rpc/method.ts';
@@ -19,6 +20,22 @@ const GET_RECORD: RpcMethod<undefined, Uint8Array> = {
   request: nothing,
   response: raw,
 };
+
+/** What the caller of {@link RecordReader.chooseEnd} knows about an ended task. */
+export interface KnownEnd {
+  /** The record that the shard has not released to the history yet. */
+  readonly pending?: RecordParts | undefined;
+  /** Whether a shard has, or may have, more than a summary has: a kept result, a dead letter or a record. */
+  readonly outranksSummary?: boolean;
+  /** Whether the caller has read events of the task, which therefore is no plain task. */
+  readonly hasEvents?: boolean;
+}
+
+/** The source of an ended task's result. Without a record and a summary, the source is the task's shard. */
+export interface EndSource {
+  readonly record?: RecordParts;
+  readonly summary?: TaskRecord;
+}
 
 /** Finds the records of retained tasks: in their shard until the history has stored them, and then in the history. */
 export class RecordReader {
@@ -42,15 +59,44 @@ export class RecordReader {
 
   /** Reads the record of the last retained task with this id, if there is one. */
   get(task: TaskName, done: Done<RecordParts | undefined>): void {
-    this.rpc.call(task, undefined, (error, response) => {
-      if (error) done(error, undefined);
-      else if (response.value) parse(response.value, done);
-      else this.getStored(task, done);
-    });
+    this.getPending(
+      task,
+      onValue(done, (pending) => (pending ? done(undefined, pending) : this.getStored(task, done))),
+    );
   }
 
-  /** Like {@link get}, for a task whose shard has no pending record. */
-  getStored(task: TaskName, done: Done<RecordParts | undefined>): void {
+  /** Reads the record that the task's shard has not released to the history yet, if there is one. */
+  getPending(task: TaskName, done: Done<RecordParts | undefined>): void {
+    this.rpc.call(
+      task,
+      undefined,
+      onValue(done, ({ value }) => (value ? parse(value, done) : done(undefined, undefined))),
+    );
+  }
+
+  /**
+   * Chooses where the result of an ended task comes from, for readers of events and for lookups:
+   *
+   * 1. the task's record, unless the search index has a later summary, because a plain task has reused the id;
+   * 2. the shard, if it has more than a summary;
+   * 3. the summary, whose payloads may be truncated;
+   * 4. the shard, which may know the outcome.
+   */
+  chooseEnd(task: TaskName, { pending, outranksSummary, hasEvents }: KnownEnd, done: Done<EndSource>): void {
+    const { index } = this.history;
+    const choose = (record: RecordParts | undefined): void => {
+      const fallback = record ? { record } : {};
+      if (!index || (record ? hasEvents : outranksSummary)) return done(undefined, fallback);
+      whenSettled(index.get(task.mailbox, task.id), (_, summary) => {
+        const isLater = summary && Number(summary.result?.finishedAtMs ?? 0) > (record?.finishedAt ?? -1);
+        done(undefined, isLater ? { summary } : fallback);
+      });
+    };
+    if (pending) choose(pending);
+    else this.getStored(task, onValue(done, choose));
+  }
+
+  private getStored(task: TaskName, done: Done<RecordParts | undefined>): void {
     const { records } = this.history;
     if (!records) return done(undefined, undefined);
     if (this.reading === MAX_READS) return void this.waiting.push(() => this.getStored(task, done));
