@@ -1,4 +1,4 @@
-/** The response header in which `ReadEvents` and `DownloadPayload` name the broker that serves the call. */
+/** The response header in which `ReadEvents`, `ReadEventStreams` and `DownloadPayload` name the broker that serves the call. */
 export const BROKER_HEADER = 'agenthub-broker';
 
 /** With a broker's id appended, the service whose gRPC health says whether the cluster counts that broker as live. */
