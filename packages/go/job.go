@@ -105,6 +105,7 @@ func (j *job) finish() *Error {
 	}
 	// A settlement needs no slot.
 	o.withdrawAcquire()
+	o.hurry()
 	_ = o.await(o.ctx, func() bool { return len(o.writes) == 0 && j.publishes == 0 })
 	return o.refusal
 }

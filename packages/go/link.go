@@ -45,9 +45,12 @@ func (l *link) take() []*pb.ClientFrame {
 	return frames
 }
 
-func (l *link) signal() {
+func (l *link) signal() { wakeUp(l.wake) }
+
+// wakeUp signals a channel with a capacity of one, unless a signal is pending.
+func wakeUp(wake chan<- struct{}) {
 	select {
-	case l.wake <- struct{}{}:
+	case wake <- struct{}{}:
 	default:
 	}
 }

@@ -13,6 +13,9 @@ import (
 // Bytes of a task's unacknowledged output above which Emit blocks.
 const maxUnacknowledgedOutput = 512 << 10
 
+// Unacknowledged output of this size is sent at once, so that pacing does not limit the throughput of a task.
+const maxPacedOutput = 8 << 10
+
 var errHandlerEnded = errors.New("agenthub: the handler of this task has returned, so the task takes no more output or state")
 
 // Emit appends a chunk to the output of the task, which readers get in order and without gaps. The chunk is text, bytes
@@ -78,6 +81,12 @@ type output struct {
 	bytes int
 	// The number of the last acknowledged write.
 	acknowledged uint32
+	// The number of the last write that must not be held. Later ones have only chunks that follow a chunk.
+	lastUrgent uint32
+	// Whether the last item that was added is a chunk.
+	endsWithChunk bool
+	// Whether the first write waits for the writer's interval.
+	isHeld bool
 	// Why the broker has permanently refused a write.
 	refusal *Error
 	// Whether the handler has returned.
@@ -110,7 +119,7 @@ func (o *output) awaitStored(ctx context.Context, number uint32) error {
 }
 
 func (o *output) addChunk(chunk *pb.Content) {
-	message := o.extend(proto.Size(chunk) + fieldOverhead)
+	message := o.add(proto.Size(chunk)+fieldOverhead, true)
 	message.Chunks = append(message.Chunks, chunk)
 }
 
@@ -188,25 +197,49 @@ func (o *output) withdrawAcquire() {
 	}
 }
 
-// extend returns the last write, or a new one if that can't take size more bytes.
-func (o *output) extend(size int) *pb.Write {
+// extend returns the write for an item other than a chunk.
+func (o *output) extend(size int) *pb.Write { return o.add(size, false) }
+
+// add returns the last write, or a new one if that can't take size more bytes.
+func (o *output) add(size int, isChunk bool) *pb.Write {
 	count := len(o.writes)
 	if count == 0 || o.writes[count-1].sent || o.writes[count-1].size+size > o.session.maxWriteBytes() {
 		o.beginWrite()
 	}
 	last := o.writes[len(o.writes)-1]
+	continuesOutput := isChunk && o.endsWithChunk && o.header == nil
 	if o.header != nil {
 		last.message.Entries, o.header = append(last.message.Entries, o.header), nil
 	}
 	last.size += size
 	o.bytes += size
+	o.endsWithChunk = isChunk
+	if !continuesOutput || o.bytes >= maxPacedOutput {
+		o.hurry()
+	}
+	if count == 0 {
+		o.schedule()
+	}
 	return last.message
 }
 
 func (o *output) beginWrite() {
 	message := &pb.Write{Lease: o.lease.id, Number: o.acknowledged + uint32(len(o.writes)) + 1}
-	if o.writes = append(o.writes, &write{message: message}); len(o.writes) == 1 {
+	o.writes = append(o.writes, &write{message: message})
+}
+
+// hurry sends all writes so far as soon as possible.
+func (o *output) hurry() {
+	o.lastUrgent = o.acknowledged + uint32(len(o.writes))
+	o.session.writer.release(o)
+}
+
+// schedule passes a write to the writer. It is called once for each write, when that becomes the first.
+func (o *output) schedule() {
+	if o.acknowledged < o.lastUrgent {
 		o.session.writer.schedule(o)
+	} else {
+		o.session.writer.hold(o)
 	}
 }
 
@@ -241,7 +274,7 @@ func (o *output) stored() {
 	o.writes[0] = nil
 	o.writes = o.writes[1:]
 	if len(o.writes) > 0 {
-		o.session.writer.schedule(o)
+		o.schedule()
 	}
 	o.notify()
 }

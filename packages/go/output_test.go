@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/proto"
@@ -170,6 +171,76 @@ func TestWritesOfSeveralTasksShareABatchAndAreRefusedSeparately(t *testing.T) {
 		if got := b.nextSettlement(); !proto.Equal(got, want) {
 			t.Errorf("got %v, want %v", got, want)
 		}
+	}
+}
+
+// holdOutput begins the output of each handler, and then makes the writer's interval last longer than the test.
+func (b *scriptedBroker) holdOutput(client *Client, handlers ...runningHandler) {
+	for _, handler := range handlers {
+		handler.mustEmit(b.t, "first")
+		b.answerWrite(b.nextWrite())
+		untilSession(b.t, client, "the write is stored", func(*session) bool { return len(handler.job.output.writes) == 0 })
+		handler.job.update(func() { client.session.writer.heldUntil = time.Now().Add(time.Hour) })
+	}
+}
+
+func TestChunksThatContinueOutputLeaveTogether(t *testing.T) {
+	b, client := startScripted(t)
+	handlers := b.deliver(client, 3)
+	b.holdOutput(client, handlers[:2]...)
+	handlers[0].mustEmit(t, "a", "b")
+	handlers[1].mustEmit(t, "c")
+	handlers[2].mustEmit(t, "first")
+	if writes := b.nextWrite().Writes; len(writes) != 1 || !bytes.Equal(writes[0].Lease, leaseOf(3)) {
+		t.Fatalf("got %v, want only the first chunk of the third task", writes)
+	}
+	client.session.writer.releaseAll()
+	if writes := b.nextWrite().Writes; len(writes) != 2 || len(writes[0].Chunks) != 2 || len(writes[1].Chunks) != 1 {
+		t.Errorf("got %v", writes)
+	}
+}
+
+func TestHeldWriteIsSentOnceWithWhatMustNotWait(t *testing.T) {
+	for name, add := range map[string]func(runningHandler){
+		"state": func(h runningHandler) { h.Save(h.ctx, "state") },
+		"step":  func(h runningHandler) { h.job.update(func() { h.job.output.addStep(&pb.Step{}) }) },
+		"entry": func(h runningHandler) { h.job.update(func() { h.job.output.addEntry(&pb.JournalEntry{}) }) },
+		"slot change": func(h runningHandler) {
+			h.job.update(func() { h.job.output.changeSlot(pb.SlotChange_SLOT_CHANGE_RELEASE) })
+		},
+		"much output": func(h runningHandler) { h.Emit(h.ctx, make([]byte, maxPacedOutput)) },
+		"end":         func(h runningHandler) { h.end <- nil },
+	} {
+		t.Run(name, func(t *testing.T) {
+			b, client := startScripted(t)
+			handler := b.deliver(client, 1)[0]
+			b.holdOutput(client, handler)
+			handler.mustEmit(t, "held")
+			go add(handler)
+			batch := b.nextWrite()
+			if len(batch.Writes) != 1 || textsOf(batch.Writes[0])[0] != "held" {
+				t.Fatalf("got %v", batch)
+			}
+			client.session.writer.releaseAll()
+			b.answerWrite(batch)
+			if name != "end" {
+				handler.end <- nil
+			}
+			b.nextSettlement()
+		})
+	}
+}
+
+func TestFirstChunkAfterAStateIsNotHeld(t *testing.T) {
+	b, client := startScripted(t)
+	handler := b.deliver(client, 1)[0]
+	b.holdOutput(client, handler)
+	go handler.Save(handler.ctx, "state")
+	state := b.nextWrite()
+	handler.mustEmit(t, "next")
+	b.answerWrite(state)
+	if write := b.nextWrite().Writes[0]; !slices.Equal(textsOf(write), []string{"next"}) {
+		t.Errorf("got %v", write)
 	}
 }
 

@@ -28,7 +28,7 @@ type progressReaders struct {
 func (r *progressReaders) acquire() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.calls >= readersPerConnection || time.Now().Before(r.declinedUntil) {
+	if r.calls >= callsPerConnection || time.Now().Before(r.declinedUntil) {
 		return false
 	}
 	r.calls++

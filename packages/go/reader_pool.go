@@ -1,56 +1,154 @@
 package agenthub
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"io"
 	"maps"
 	"sync"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/protobuf/proto"
+
+	pb "agenthub/agenthubv1"
 )
 
-// The number of concurrent calls that HTTP/2 recommends as the least that servers and proxies allow.
-const readersPerConnection = 100
+const (
+	// The number of concurrent calls that HTTP/2 recommends as the least that servers and proxies allow.
+	callsPerConnection = 100
+	// A larger request names no valid task. It gets a call of its own, because it may exceed the broker's message size,
+	// which fails the whole call.
+	maxSharedRequestBytes = 4 << 10
+)
 
 // readerPool has the connections on which streams are read, all to the address of one link. Calls beyond a server's limit
 // wait, so readers on the session's connection could block the answer that their task is waiting for.
+//
+// The readers of events share one call. At a broker of release 0.3.0, each needs a call of its own.
 type readerPool struct {
 	failover *failover
+	outgoing func(context.Context) context.Context
 	open     func() (*grpc.ClientConn, error)
 
 	mu sync.Mutex
 	// Nil after close.
 	conns map[*grpc.ClientConn]*connUsage
+	// The latest shared call, or nil.
+	shared *sharedCall
+	// Whether the broker or a proxy has refused a shared call.
+	cannotShare bool
 }
 
 type connUsage struct {
-	readers int
-	// A retired connection gets no new readers, and is closed after its last one.
+	calls int
+	// A retired connection gets no new readers or calls, and is closed after its last call.
 	retired bool
 	// The brokers that have served its calls. Behind a load balancer, they may differ from the broker of the session.
 	brokers map[string]bool
 }
 
-func newReaderPool(failover *failover, open func() (*grpc.ClientConn, error)) *readerPool {
-	return &readerPool{failover: failover, open: open, conns: map[*grpc.ClientConn]*connUsage{}}
+func newReaderPool(failover *failover, outgoing func(context.Context) context.Context, open func() (*grpc.ClientConn, error)) *readerPool {
+	return &readerPool{failover: failover, outgoing: outgoing, open: open, conns: map[*grpc.ClientConn]*connUsage{}}
 }
 
-// acquire returns a connection with room for one more reader. The caller must release it.
-func (p *readerPool) acquire() (*grpc.ClientConn, error) {
+// read passes each page of one reader to handle. It returns nil if the broker has ended the reader with OK.
+func (p *readerPool) read(ctx context.Context, request *pb.ReadEventsRequest, handle func(*pb.ReadEventsResponse) error) error {
+	if err := p.readShared(ctx, request, handle); err != errNotShared {
+		return err
+	}
+	return p.readAlone(ctx, request, handle)
+}
+
+func (p *readerPool) readShared(ctx context.Context, request *pb.ReadEventsRequest, handle func(*pb.ReadEventsResponse) error) error {
+	reader, err := p.join(request)
+	if err != nil {
+		return err
+	}
+	defer reader.stop()
+	// Also while handle blocks, because the reader counts against limits.readers.
+	defer context.AfterFunc(ctx, reader.stop)()
+	defer p.retireIfSilent(ctx, reader.call.conn)
+	return reader.read(ctx, handle)
+}
+
+// join adds a reader to the shared call, which it starts if necessary.
+func (p *readerPool) join(request *pb.ReadEventsRequest) (*sharedReader, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if p.cannotShare || request.ProgressOnly || proto.Size(request) > maxSharedRequestBytes {
+		return nil, errNotShared
+	}
+	if call := p.shared; call != nil && p.conns[call.conn] != nil && !p.conns[call.conn].retired {
+		if reader := call.add(request); reader != nil {
+			return reader, nil
+		}
+	}
+	conn, err := p.acquire()
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	p.shared = newSharedCall(conn, cancel)
+	reader := p.shared.add(request)
+	go p.runShared(ctx, p.shared)
+	return reader, nil
+}
+
+func (p *readerPool) runShared(ctx context.Context, call *sharedCall) {
+	defer p.release(call.conn)
+	err := call.run(ctx, p)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.cannotShare = p.cannotShare || err == errNotShared
+	call.fail(err)
+}
+
+func (p *readerPool) readAlone(ctx context.Context, request *pb.ReadEventsRequest, handle func(*pb.ReadEventsResponse) error) error {
+	p.mu.Lock()
+	conn, err := p.acquire()
+	p.mu.Unlock()
+	if err != nil {
+		return err
+	}
+	defer p.release(conn)
+	defer p.retireIfSilent(ctx, conn)
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	call, err := pb.NewBrokerClient(conn).ReadEvents(p.outgoing(ctx), request)
+	if err != nil {
+		return cmp.Or(context.Cause(ctx), error(statusError(err, nil)))
+	}
+	p.served(conn, call)
+	for {
+		page, err := call.Recv()
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil {
+			return cmp.Or(context.Cause(ctx), error(statusError(err, call.Trailer())))
+		}
+		if err := handle(page); err != nil {
+			return err
+		}
+	}
+}
+
+// acquire returns a connection with room for one more call. The caller holds p.mu, and must release the connection.
+func (p *readerPool) acquire() (*grpc.ClientConn, error) {
 	if p.conns == nil {
 		return nil, &Error{Code: codes.Unavailable, Message: "the connection to the broker has ended"}
 	}
 	for conn, usage := range p.conns {
-		if !usage.retired && usage.readers < readersPerConnection {
-			usage.readers++
+		if !usage.retired && usage.calls < callsPerConnection {
+			usage.calls++
 			return conn, nil
 		}
 	}
 	conn, err := p.open()
 	if err == nil {
-		p.conns[conn] = &connUsage{readers: 1, brokers: map[string]bool{}}
+		p.conns[conn] = &connUsage{calls: 1, brokers: map[string]bool{}}
 		go p.hedge(conn)
 	}
 	return conn, err
@@ -73,12 +171,16 @@ func (p *readerPool) hedge(conn *grpc.ClientConn) {
 	conn.Close()
 }
 
-// served records which broker has responded to a call.
-func (p *readerPool) served(conn *grpc.ClientConn, broker string) {
+// served waits for the headers of a call, and records which broker has responded.
+func (p *readerPool) served(conn *grpc.ClientConn, call grpc.ClientStream) {
+	// Recv reports the error of a call without headers.
+	headers, _ := call.Header()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if usage := p.conns[conn]; usage != nil {
-		usage.brokers[broker] = true
+		for _, broker := range headers.Get(brokerHeader) {
+			usage.brokers[broker] = true
+		}
 	}
 }
 
@@ -88,7 +190,7 @@ func (p *readerPool) brokers() map[string]bool {
 	defer p.mu.Unlock()
 	brokers := map[string]bool{}
 	for _, usage := range p.conns {
-		if usage.readers > 0 {
+		if usage.calls > 0 {
 			maps.Copy(brokers, usage.brokers)
 		}
 	}
@@ -107,18 +209,26 @@ func (p *readerPool) abandon(broker string) {
 	}
 }
 
-// release ends a reader's use of a connection. A silent connection is retired, because gRPC would keep using it.
-func (p *readerPool) release(conn *grpc.ClientConn, silent bool) {
+// retireIfSilent retires the connection of a reader that has timed out, because gRPC would keep using it.
+func (p *readerPool) retireIfSilent(ctx context.Context, conn *grpc.ClientConn) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if usage := p.conns[conn]; usage != nil && context.Cause(ctx) == errSilence {
+		usage.retired = true
+	}
+}
+
+// release ends a call's use of a connection.
+func (p *readerPool) release(conn *grpc.ClientConn) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	usage := p.conns[conn]
 	if usage == nil {
 		return
 	}
-	usage.readers--
-	usage.retired = usage.retired || silent
+	usage.calls--
 	// The last connection stays open for the next reader.
-	if usage.readers == 0 && (usage.retired || len(p.conns) > 1) {
+	if usage.calls == 0 && (usage.retired || len(p.conns) > 1) {
 		delete(p.conns, conn)
 		conn.Close()
 	}

@@ -31,6 +31,8 @@ type scriptedBroker struct {
 	level atomic.Uint32
 	// The calls of ReadEvents.
 	reads chan scriptedRead
+	// The calls of ReadEventStreams. While it is unset, they fail as at release 0.3.0.
+	sharedReads atomic.Pointer[chan scriptedSharedRead]
 	// The answers to PutCard. A call waits for the next one.
 	puts chan error
 	// The answers to ListCards.
@@ -42,6 +44,12 @@ type scriptedRead struct {
 	pb.Broker_ReadEventsServer
 	request *pb.ReadEventsRequest
 	end     chan error
+}
+
+// scriptedSharedRead is a call of ReadEventStreams, which lasts like a scriptedRead.
+type scriptedSharedRead struct {
+	pb.Broker_ReadEventStreamsServer
+	end chan error
 }
 
 func startScripted(t *testing.T) (*scriptedBroker, *Client) {
@@ -128,6 +136,28 @@ func (b *scriptedBroker) SearchTasks(_ context.Context, _ *pb.SearchTasksRequest
 func (b *scriptedBroker) ReadEvents(request *pb.ReadEventsRequest, stream pb.Broker_ReadEventsServer) error {
 	read := scriptedRead{stream, request, make(chan error, 1)}
 	b.reads <- read
+	select {
+	case err := <-read.end:
+		return err
+	case <-stream.Context().Done():
+		return nil
+	}
+}
+
+// shareReads makes the broker accept ReadEventStreams, and returns its calls.
+func (b *scriptedBroker) shareReads() <-chan scriptedSharedRead {
+	calls := make(chan scriptedSharedRead, 10)
+	b.sharedReads.Store(&calls)
+	return calls
+}
+
+func (b *scriptedBroker) ReadEventStreams(stream pb.Broker_ReadEventStreamsServer) error {
+	calls := b.sharedReads.Load()
+	if calls == nil {
+		return b.UnimplementedBrokerServer.ReadEventStreams(stream)
+	}
+	read := scriptedSharedRead{stream, make(chan error, 1)}
+	*calls <- read
 	select {
 	case err := <-read.end:
 		return err

@@ -19,7 +19,7 @@ const (
 	pauseTicks = 4
 	// How long a question about a broker stays open.
 	verdictTimeout = 2 * time.Second
-	// The response header in which ReadEvents names its broker.
+	// The response header in which a call for events names its broker.
 	brokerHeader = "agenthub-broker"
 )
 

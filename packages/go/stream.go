@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"iter"
 	"math"
 	"math/bits"
@@ -84,7 +83,7 @@ func (s *Stream) Text() string { return string(s.text) }
 // result in that event. After a lost connection, the iteration continues without gaps or duplicates.
 //
 // An error ends the iteration: ctx is done, the client is closed, or the broker refuses, as with the code NotFound for an
-// unknown task. Leaving the loop ends the call to the broker, and another loop continues at the cursor.
+// unknown task. Leaving the loop stops the reading, and another loop continues at the cursor.
 func (s *Stream) All(ctx context.Context) iter.Seq2[Event, error] {
 	return func(yield func(Event, error) bool) {
 		if err := s.readAll(ctx, func(event Event) bool { return yield(event, nil) }); err != nil {
@@ -117,7 +116,7 @@ func (s *Stream) readAll(ctx context.Context, yield func(Event) bool) error {
 	return nil
 }
 
-// read makes one call. It returns nil if the stream has ended, or yield has returned false.
+// read reads until the first error. It returns nil if the stream has ended, or yield has returned false.
 func (s *Stream) read(ctx context.Context, yield func(Event) bool, responded func()) error {
 	var idleResponses uint
 	request := &pb.ReadEventsRequest{Mailbox: s.Mailbox, TaskId: s.ID, After: uint32(s.cursor)}
@@ -151,8 +150,8 @@ func (s *Stream) read(ctx context.Context, yield func(Event) bool, responded fun
 	return err
 }
 
-// readPages makes one ReadEvents call, and passes each response to handle, with the context of the call. It returns nil
-// if the broker has ended the call with OK, and otherwise the error of the call or of handle.
+// readPages starts one reader at the broker, and passes each page to handle, with the context of the reader. It returns
+// nil if the broker has ended the reader with OK, and otherwise the error of the reader or of handle.
 func (c *Client) readPages(
 	ctx context.Context, request *pb.ReadEventsRequest, handle func(context.Context, *pb.ReadEventsResponse) error,
 ) error {
@@ -160,41 +159,16 @@ func (c *Client) readPages(
 	if err != nil {
 		return err
 	}
-	conn, err := l.readers.acquire()
-	if err != nil {
-		return err
-	}
 	ctx, cancel := context.WithCancelCause(ctx)
-	defer func() {
-		cancel(nil)
-		l.readers.release(conn, context.Cause(ctx) == errSilence)
-	}()
+	defer cancel(nil)
 	watchdog := time.AfterFunc(silenceTimeout, func() { cancel(errSilence) })
 	defer watchdog.Stop()
-	call, err := pb.NewBrokerClient(conn).ReadEvents(l.outgoing(ctx), request)
-	if err != nil {
-		return cmp.Or(context.Cause(ctx), error(statusError(err, nil)))
-	}
-	// Recv reports the error of a call without headers.
-	headers, _ := call.Header()
-	for _, broker := range headers.Get(brokerHeader) {
-		l.readers.served(conn, broker)
-	}
-	for {
-		page, err := call.Recv()
+	return l.readers.read(ctx, request, func(page *pb.ReadEventsResponse) error {
 		// The time that handle takes is not silence.
 		watchdog.Stop()
-		if errors.Is(err, io.EOF) {
-			return nil
-		}
-		if err != nil {
-			return cmp.Or(context.Cause(ctx), error(statusError(err, call.Trailer())))
-		}
-		if err := handle(ctx, page); err != nil {
-			return err
-		}
-		watchdog.Reset(silenceTimeout)
-	}
+		defer watchdog.Reset(silenceTimeout)
+		return handle(ctx, page)
+	})
 }
 
 // advance moves the cursor to an event, and applies the event to the text.

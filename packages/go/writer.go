@@ -12,6 +12,9 @@ import (
 // An upper bound of the bytes that protobuf adds to an embedded message: its tag and its length.
 const fieldOverhead = 5
 
+// The shortest interval between the frames that only continue output.
+const outputInterval = 20 * time.Millisecond
+
 // writer sends the next write of each lease in shared batches, and again until it is acknowledged. It is guarded by the
 // lock of the session.
 type writer struct {
@@ -20,6 +23,10 @@ type writer struct {
 	scheduled []*output
 	// The outputs of each unacknowledged batch, in the order of its writes.
 	inFlight map[uint64][]*output
+	// The outputs that were held in this interval, some of which may have been released. A timer runs while there are any.
+	held []*output
+	// When the next interval begins.
+	heldUntil time.Time
 }
 
 func (w *writer) schedule(o *output) {
@@ -27,6 +34,32 @@ func (w *writer) schedule(o *output) {
 	if l := w.session.link; l != nil {
 		l.signal()
 	}
+}
+
+// hold schedules a write at the end of the interval, or at once after a pause. A model emits its tokens one by one, and
+// a frame costs far more than a token, so the held writes of all leases leave together.
+func (w *writer) hold(o *output) {
+	o.isHeld = true
+	if w.held = append(w.held, o); len(w.held) == 1 {
+		time.AfterFunc(time.Until(w.heldUntil), w.releaseAll)
+	}
+}
+
+// release schedules the write of an output if it is held.
+func (w *writer) release(o *output) {
+	if o.isHeld {
+		o.isHeld = false
+		w.schedule(o)
+	}
+}
+
+func (w *writer) releaseAll() {
+	w.session.mu.Lock()
+	defer w.session.mu.Unlock()
+	for _, o := range w.held {
+		w.release(o)
+	}
+	w.held, w.heldUntil = nil, time.Now().Add(outputInterval)
 }
 
 // resend schedules the writes that an earlier connection has not acknowledged.
