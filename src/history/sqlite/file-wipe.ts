@@ -11,9 +11,9 @@ const ZEROS = Buffer.alloc(PAGE_BYTES);
 /**
  * One pass over an open database that overwrites its unused bytes with zeros.
  *
- * SQLite's own means don't suffice: `VACUUM` and `VACUUM INTO` need the file's size once more and block the database
- * throughout, `incremental_vacuum` leaves the unused bytes of pages in use, and `secure_delete` slows every eviction and
- * misses what was deleted before it was turned on.
+ * SQLite's own means don't suffice. `secure_delete` and `incremental_vacuum` miss the stale copies of rows that rebalancing
+ * leaves in pages in use. `VACUUM` and `VACUUM INTO` need the file's size once more, so they fail on a full disk, and they
+ * block the database throughout. `secure_delete` also slows every eviction, and misses what was deleted before it was on.
  *
  * The database is written between the steps, and SQLite moves the content of pages together with their unused bytes. So
  * a step also wipes the pages that have changed. Only unused bytes change, so a crash at any point is harmless.
