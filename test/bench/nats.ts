@@ -15,7 +15,7 @@ export async function withThreeNats<T>(
   use: (servers: readonly NatsServer[]) => Promise<T>,
   options: Pick<NatsServerOptions, 'folder' | 'maxStore'> = {},
 ): Promise<T> {
-  const servers = await NatsServer.cluster(3, { maxStore: 2 ** 32, ...options });
+  const servers = await NatsServer.cluster(3, options);
   return removingAfter(servers, () => use(servers));
 }
 

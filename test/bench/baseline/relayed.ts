@@ -66,17 +66,19 @@ async function saturate(
 
 /** The mailboxes of the first broker, once all three have shards and none moves any more. */
 async function settledAtFirst(hub: Hub): Promise<string[]> {
-  const signal = AbortSignal.timeout(SETTLE_TIMEOUT_MS);
-  for (let before = ''; ; await sleep(700, undefined, { signal })) {
-    const owners = await ownersOf(hub, CANDIDATES);
+  let before = '';
+  for (const until = Date.now() + SETTLE_TIMEOUT_MS; Date.now() < until; await sleep(700)) {
+    // A shard has no owner while it moves.
+    const owners = await ownersOf(hub, CANDIDATES).catch(() => []);
     if (owners.join() === before && [...new Set(owners)].sort().join() === 'b0,b1,b2')
       return CANDIDATES.filter((_, index) => owners[index] === 'b0');
     before = owners.join();
   }
+  throw new Error('the shards did not spread over the three brokers');
 }
 
-function ownersOf(hub: Hub, mailboxes: readonly string[]): Promise<string[]> {
-  return Promise.all(
-    mailboxes.map(async (mailbox) => (await hub.call(Broker.method.locate, { mailbox })).broker),
-  );
+/** The service name of each mailbox's owner. A broker's id is that name with a random suffix. */
+async function ownersOf(hub: Hub, mailboxes: readonly string[]): Promise<string[]> {
+  const located = await Promise.all(mailboxes.map((mailbox) => hub.call(Broker.method.locate, { mailbox })));
+  return located.map(({ broker }) => broker.split('-')[0]!);
 }

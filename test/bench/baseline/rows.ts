@@ -10,6 +10,7 @@ import type { Rig } from '../rig.ts';
 import { measured } from '../run.ts';
 import type { Target } from '../steps/load.ts';
 import { resumeMs, runLoad } from '../steps/load.ts';
+import { STREAM_ROWS } from '../streams/baseline.ts';
 import { UnsupportedError } from '../unsupported.ts';
 import { copySdk, withVersion } from '../versions.ts';
 import { relayedTasks } from './relayed.ts';
@@ -70,12 +71,9 @@ export const ROWS: Readonly<Record<string, BaselineRow>> = {
         return [load.tasksPerSecond, p50, p99];
       }),
   },
+  ...STREAM_ROWS,
   backlog: {
-    figures: [
-      'peak RSS while 3 GB are queued, MiB',
-      'peak RSS while they drain after a crash, MiB',
-      'draining, MB/s',
-    ],
+    figures: ['peak RSS while queueing, MiB', 'peak RSS while draining after a crash, MiB', 'draining, MB/s'],
     isOptional: true,
     async measure(rig, version) {
       const { queuePeakMib, drainPeakMib, drainMbPerSecond } = await crashAndDrain(

@@ -24,7 +24,7 @@ export interface BacklogRun {
 
 /** Measures a backlog that is much larger than the broker's memory. */
 export async function backlog(rig: Rig): Promise<Part> {
-  const gigabytes = rig.quick ? 0.2 : 1.5;
+  const gigabytes = rig.quick ? 0.2 : 1.25;
   const runs = await repeat(rig, 'backlog', () => crashAndDrain(rig, CURRENT, gigabytes));
   return {
     text: `

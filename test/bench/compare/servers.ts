@@ -73,9 +73,9 @@ export function agentHub(flags: Readonly<Record<string, string>> = {}, replicas 
   };
 }
 
-/** That many NATS servers with JetStream. */
-export function jetStream(servers: number): Start {
-  return async (dir) => ({ daemons: (await natsServers(dir, servers)) as [Daemon, ...Daemon[]] });
+/** One NATS server with JetStream. */
+export function jetStream(): Start {
+  return async (dir) => ({ daemons: [(await natsServers(dir, 1))[0]!] });
 }
 
 async function natsServers(dir: string, count: number): Promise<Daemon[]> {
@@ -93,7 +93,7 @@ async function natsServers(dir: string, count: number): Promise<Daemon[]> {
     writeFileSync(
       file,
       `server_name: n${index}\nlisten: "127.0.0.1:${port}"\nmax_payload: 8388608\n` +
-        `jetstream { store_dir: "${store}", max_file_store: 8G, max_mem: 2G, sync_interval: 1s }\n` +
+        `jetstream { store_dir: "${store}", max_file_store: 1024G, max_mem: 2G, sync_interval: 1s }\n` +
         (count > 1 ? `${cluster}\n` : ''),
     );
     return new Daemon({ name: 'nats-server', command, args: ['-c', file], port, dir: store });
@@ -104,15 +104,15 @@ async function natsServers(dir: string, count: number): Promise<Daemon[]> {
   return daemons;
 }
 
-/** Redis with an append-only file, which it flushes once a second. */
-export function redis(): Start {
+/** Redis with an append-only file, which it flushes once a second or before each acknowledgement. */
+export function redis(fsync: 'everysec' | 'always' = 'everysec'): Start {
   return async (dir) => {
     const command = join(DEBIAN, 'usr/bin/redis-server');
     if (!existsSync(command)) throw new Error('redis-server is missing: it could not be fetched from Debian');
     const port = await freePort();
     const store = join(dir, 'redis');
     mkdirSync(store, { recursive: true });
-    const kept = ['--appendonly', 'yes', '--appendfsync', 'everysec'];
+    const kept = ['--appendonly', 'yes', '--appendfsync', fsync];
     const network = ['--port', `${port}`, '--bind', '127.0.0.1', '--maxmemory-policy', 'noeviction'];
     const daemon = new Daemon({
       name: 'redis-server',

@@ -32,6 +32,8 @@ async function measure(brokers: readonly RunningBroker[]): Promise<Pauses> {
     await sleep(200);
     return trickle.settledPause();
   };
+  // Lets the shards spread over the brokers.
+  await sleep(2000);
   // Not measured, because the shard may be there already.
   await moveTo(1);
   const moves: number[] = [];

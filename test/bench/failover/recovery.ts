@@ -1,4 +1,5 @@
 import { BacklogBrokers } from '../../support/brokers/backlog-brokers.ts';
+import { compiledCli } from '../../support/brokers/compiled-cli.ts';
 import { BACKLOG_MAILBOX, fillBacklog } from '../../support/load/backlog.ts';
 import { standardShape } from '../load/shapes.ts';
 import type { Rig } from '../rig.ts';
@@ -6,7 +7,7 @@ import { timed } from '../timed.ts';
 
 /** Queues small tasks, kills their broker, and returns the seconds until they are served again. */
 export async function recoverySeconds(rig: Rig, log: 'file' | 'jetstream', tasks: number): Promise<number> {
-  await using brokers = new BacklogBrokers([], undefined, rig.folder);
+  await using brokers = new BacklogBrokers([], compiledCli(), rig.folder);
   await brokers.start(log);
   const port = Number(/:(\d+)/.exec(brokers.address)![1]);
   await rig.load((load) =>

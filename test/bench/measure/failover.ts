@@ -29,8 +29,8 @@ broker (\`cluster.sessions: stay\`); all other settings are the defaults. The pa
 - **A NATS server is killed** while it leads the shard's stream, which has three replicas. NATS picks a random election timeout between 4 and 9 s, so
   a few rounds don't show the whole range. Tasks may also have to wait for the elections of other streams.
 
-Clients that are connected to a failed broker must also reconnect. A frozen process closes no connections, and takes
-[longer to notice](../operating/cluster.md) than a killed one.`,
+Clients of a failed broker must also reconnect, which is not measured here. A frozen process closes no connections, so they
+[notice it later](../operating/cluster.md) than a killed one.`,
     tables: [
       listOf('Pauses, in ms', runs, {
         'a planned move, median': (run) => run.medianMoveMs,

@@ -42,7 +42,8 @@ export async function roundTrips(rig: Rig): Promise<Report> {
       () => withServers(rig.folder, start, measure),
     ] as const;
   });
-  const runs = await alternateRows(rig, Object.fromEntries(servers));
+  const measured = await alternateRows(rig, Object.fromEntries(servers));
+  const runs = Object.fromEntries(wanted.map(({ name }) => [name, measured[name]!]));
   const versions = [
     ...peerVersions(),
     ...pythonVersions(PYTHON, PYTHON_PACKAGES),

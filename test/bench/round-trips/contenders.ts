@@ -22,6 +22,9 @@ const ON_REDIS: Readonly<Record<Language, readonly string[]>> = {
   Go: [],
 };
 
+/** All rows of RabbitMQ share a server, because it takes long to start. */
+const RABBITMQ = rabbitMq();
+
 /** All contenders, in the order of the table. */
 export const CONTENDERS: readonly Contender[] = (Object.keys(ON_REDIS) as Language[]).flatMap((language) => {
   const row = (name: string, start: Start, client: Contender['client']): Contender => ({
@@ -30,12 +33,10 @@ export const CONTENDERS: readonly Contender[] = (Object.keys(ON_REDIS) as Langua
     start,
     client,
   });
-  // RabbitMQ takes long to start.
-  const shared = rabbitMq();
   return [
     row('AgentHub', agentHub(), { system: 'agenthub' }),
     ...(['classic', 'quorum'] as const).map((queueType) =>
-      row(`RabbitMQ, ${queueType} queue`, shared, { system: 'rabbitmq', queueType }),
+      row(`RabbitMQ, ${queueType} queue`, RABBITMQ, { system: 'rabbitmq', queueType }),
     ),
     ...ON_REDIS[language].map((name) => row(name, redis(), { system: name.toLowerCase() })),
   ];

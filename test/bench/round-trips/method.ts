@@ -58,15 +58,15 @@ and parse with the standard library, and the requester checks that each answer b
 - **p50, p99**: the time of a round trip of 8 KB, one at a time.
 - **CPU**: the time of the server, the requester and the worker together, per round trip of 8 KB.
 
-Each row gets a new worker, and the two RabbitMQ rows of a language share a server. The loads run in the order 8 KB, one at a time, 100 KB.
+Each row gets a new worker, and the rows of RabbitMQ share a server. The loads run in the order 8 KB, one at a time, 100 KB.
 A full run warms them up and measures them for ${DURATIONS.join(', ')}. That is short: a p99 rests on a few requests, and slow effects
 such as a full disk or history don't appear. Where two ranges overlap, neither system is shown to be faster.
 
 AgentHub has its default settings, and each peer has the fastest of the configurations that were tried. All asyncio programs run on
 uvloop, and Python's Redis clients use hiredis.
 
-- **AgentHub**: \`request\` and \`work\` with a concurrency of ${IN_FLIGHT}, on asyncio in Python. The broker keeps a [history](../guides/history.md).
-  A single request waits for two flushes, because the answer is stored too.
+- **AgentHub**: \`request\` and \`work\` with a concurrency of ${IN_FLIGHT}, on asyncio in Python. The broker keeps a [history](../guides/history.md),
+  which may skip tasks while the broker is saturated. A single request waits for two flushes, because the answer is stored too.
 - **RabbitMQ** (\`aio-pika\`, \`amqplib\`, \`amqp091-go\`): persistent requests with asynchronous confirms, a prefetch of ${IN_FLIGHT}, and
   \`TCP_NODELAY\`. Answers use direct reply-to, which does not store them. A round trip ends when the confirm and the answer have arrived. Classic
   queues use version 2 of their storage, which was faster than version 1. Newer versions of RabbitMQ than Debian's were not measured.

@@ -15,11 +15,11 @@ export const IN_FLIGHT = 200;
 /** The loads. The first also warms up the server and the worker. The largest is last, so that its backlog delays no other. */
 export const LOADS = {
   medium: { kb: 8, inFlight: IN_FLIGHT, warmUpSeconds: 2.5, seconds: 1.5 },
-  single: { kb: 8, inFlight: 1, warmUpSeconds: 0.5, seconds: 1 },
-  large: { kb: 100, inFlight: IN_FLIGHT, warmUpSeconds: 0.5, seconds: 1.5 },
+  single: { kb: 8, inFlight: 1, warmUpSeconds: 0.3, seconds: 0.8 },
+  large: { kb: 100, inFlight: IN_FLIGHT, warmUpSeconds: 0.7, seconds: 1.8 },
 } as const;
 
-const QUICK = { warmUpSeconds: 0.2, seconds: 0.5 };
+const QUICK = { warmUpSeconds: 0.3, seconds: 1 };
 
 type Load = (typeof LOADS)[keyof typeof LOADS];
 

@@ -7,7 +7,7 @@ import { HEAP_OPTION } from '../rig.ts';
 import { alternate, tableOf } from '../rounds.ts';
 import type { TreeLoadCalls } from './tree-load.ts';
 
-const TREES = { inFlight: 32, children: 2 };
+const TREES = { inFlight: 32, children: 3 };
 const ROUNDS = 5;
 const WARM_UP_ROUNDS = 2;
 
@@ -19,7 +19,7 @@ interface Round {
 
 /** Compares the CPU time of a sub-task with that of a plain request, on one broker and in a cluster. */
 export async function subtasks(rig: Rig): Promise<Part> {
-  const [alone, clustered] = rig.quick ? [200, 100] : [1000, 400];
+  const [alone, clustered] = rig.quick ? [200, 100] : [800, 200];
   const runs = {
     'one broker': await rig.broker({}, (broker) => compare(rig, [broker], alone)),
     'three brokers, three replicas': await withThreeNats((servers) =>
@@ -32,9 +32,9 @@ export async function subtasks(rig: Rig): Promise<Part> {
   };
   return {
     text: `
-**Sub-tasks.** A tree has three tasks: a parent, which makes ${TREES.children} requests at once and waits for both. All have 8 KB and answers of 2 KB, and
-${TREES.inFlight} trees run at a time, through the TypeScript SDK. The parent's requests are either plain (\`hub.request\`) or [sub-tasks](../guides/subtasks.md)
-(\`context.request\`). A _plain request_ is a third of the first kind of tree. A _sub-task_ is half of what the second kind costs beyond one plain request, so it
+**Sub-tasks.** A parent makes ${TREES.children} requests at once, and waits for them. All four tasks have 8 KB and answers of 2 KB, and ${TREES.inFlight} such trees run
+at a time, through the TypeScript SDK. The parent's requests are either plain (\`hub.request\`) or [sub-tasks](../guides/subtasks.md) (\`context.request\`).
+A _plain request_ is a quarter of the first kind of tree. A _sub-task_ is a third of what the second kind costs beyond one plain request, so it
 includes the cost of making its parent the root of a tree.
 
 The brokers have their default settings. The two kinds alternate on the same brokers, for ${ROUNDS} rounds after a warm-up. A round has ${short(alone)} trees of each kind, or

@@ -29,10 +29,10 @@ const CONTENDERS: readonly (readonly [Start, Readonly<Record<string, ClientSpec>
       'RabbitMQ, classic queue': { client: 'rabbitmq', queueType: 'classic' },
     },
   ],
-  [redis(), { BullMQ: { client: 'bullmq' } }],
-  [jetStream(1), { JetStream: { client: 'jetstream', replicas: 1 } }],
+  [redis('everysec'), { BullMQ: { client: 'bullmq' } }],
+  [redis('always'), { 'BullMQ, flushed': { client: 'bullmq' } }],
+  [jetStream(), { JetStream: { client: 'jetstream' } }],
   [agentHub({}, 3), { 'AgentHub, batches, three replicas': BATCHES }],
-  [jetStream(3), { 'JetStream, three replicas': { client: 'jetstream', replicas: 3 } }],
 ];
 
 const method = (span: Span): string => `
@@ -42,10 +42,10 @@ ${short(LOAD.outstanding)} tasks are unfinished. ${durations(span)}
 - AgentHub has its default settings: it flushes each task before its acknowledgement, and keeps a [history](../guides/history.md). The first row uses
   \`publish\` and \`work\`, and _batches_ are \`publishBatch\` and \`workBatch\` with ${BATCHES.batch} tasks. The history never makes a task wait, so a
   saturated broker skips tasks and reports a [gap](../guides/history.md#gaps). _In the history_ is the share that it kept. The peers keep no completed tasks.
-- RabbitMQ has publisher confirms and a prefetch of 1,000. Only its quorum queue promises a flush. The two queues share a server.
-- BullMQ has bulks of 100 and a concurrency of 200. Redis flushes once a second.
+- RabbitMQ has publisher confirms and a prefetch of 1,000. Only the quorum queue promises a flush. The two queues share a server.
+- BullMQ has bulks of 100 and a concurrency of 200. Redis flushes once a second, or, in the row _flushed_, before each acknowledgement.
 - JetStream is a work queue with one message per task, published asynchronously. NATS flushes once a second.
-- _Three replicas_ are three NATS servers. AgentHub's indexer does not run there.
+- With _three replicas_, the broker's log is on three NATS servers, whose CPU time is included. The history's indexer does not run.
 
 A peer whose client needs more CPU time than its server may be faster with a client in another language.
 Versions: ${[...natsVersions(), ...peerVersions()].join(', ')}.`;
@@ -57,7 +57,7 @@ interface Indexed extends Run {
 
 /** Compares the throughput of small tasks with RabbitMQ, BullMQ and JetStream. */
 export async function smallTasks(rig: Rig): Promise<Part> {
-  const span = rig.quick ? { warmMs: 300, measureMs: 700 } : { warmMs: 2000, measureMs: 2000 };
+  const span = rig.quick ? { warmMs: 300, measureMs: 700 } : { warmMs: 2000, measureMs: 1500 };
   const contenders = CONTENDERS.map(([start, specs]) => {
     const measure = async (running: Running): Promise<Record<string, Indexed>> => {
       const rows: Record<string, Indexed> = {};

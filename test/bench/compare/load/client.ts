@@ -1,7 +1,7 @@
 /** The client of a system, and its mode. */
 export type ClientSpec =
   | { readonly client: 'agenthub'; readonly batch: number }
-  | { readonly client: 'jetstream'; readonly replicas: number }
+  | { readonly client: 'jetstream' }
   | { readonly client: 'rabbitmq'; readonly queueType: 'classic' | 'quorum' }
   | { readonly client: 'bullmq' };
 

@@ -5,12 +5,12 @@ const STREAM = 'queue';
 const CONSUMER = 'workers';
 
 /** A work queue in files, with one message per task. Publishes are acknowledged by the server, and deliveries one by one. */
-export async function openJetStream(port: number, replicas: number, completed: Completed): Promise<Client> {
+export async function openJetStream(port: number, completed: Completed): Promise<Client> {
   const options = { servers: `127.0.0.1:${port}` };
   const [publisher, worker] = await Promise.all([connect(options), connect(options)]);
   const { streams, consumers } = await publisher.jetstreamManager();
   const retention = RetentionPolicy.Workqueue;
-  await streams.add({ name: STREAM, subjects: [STREAM], retention, num_replicas: replicas });
+  await streams.add({ name: STREAM, subjects: [STREAM], retention });
   await consumers.add(STREAM, {
     durable_name: CONSUMER,
     ack_policy: AckPolicy.Explicit,

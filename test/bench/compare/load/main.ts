@@ -27,7 +27,7 @@ function open(port: number, spec: ClientSpec, completed: Completed): Promise<Cli
     case 'agenthub':
       return openAgentHub(port, spec.batch, completed);
     case 'jetstream':
-      return openJetStream(port, spec.replicas, completed);
+      return openJetStream(port, completed);
     case 'rabbitmq':
       return openRabbitMq(port, spec.queueType, completed);
     case 'bullmq':

@@ -30,6 +30,7 @@ async function request(system: System): Promise<void> {
   let latencies: number[] = [];
   let lastId = 0;
   let isOver = false;
+  let onAnswer: (() => void) | undefined;
 
   async function repeat(): Promise<void> {
     while (!isOver) {
@@ -38,15 +39,23 @@ async function request(system: System): Promise<void> {
       const answer = await requester.request({ ...prompt, id });
       if (answer.id !== id) throw new Error(`request ${id} got the answer to request ${answer.id}`);
       latencies.push(performance.now() - sentAt);
+      onAnswer?.();
     }
   }
 
+  /** Answers may come in bursts, so the measured time begins and ends with an answer. */
+  async function firstAnswerAfter(seconds: number): Promise<void> {
+    await sleep(seconds * 1000);
+    await new Promise<void>((resolve) => (onAnswer = resolve));
+    onAnswer = undefined;
+  }
+
   async function measure(): Promise<void> {
-    await sleep(options.warmUpSeconds * 1000);
+    await firstAnswerAfter(options.warmUpSeconds);
     console.log('measuring');
     latencies = [];
     const from = performance.now();
-    await sleep(options.seconds * 1000);
+    await firstAnswerAfter(options.seconds);
     isOver = true;
     const result: LoadResult = {
       roundTrips: latencies.length,
