@@ -6,11 +6,11 @@ const ROOT = join(import.meta.dirname, '../..');
 const CANDIDATES = [
   'test/unit/**/*.test.ts',
   'test/operator/{api,controller,obs,plan}/**/*.test.ts',
-  'test/integration/{a2a,access,admin,client,cluster,front-ends,grpc,http,mcp,nats,tasks}/*.test.ts',
+  'test/integration/{a2a,access,admin,client,cluster,front-ends,grpc,http,mcp,nats,server,tasks}/**/*.test.ts',
 ];
-/** Mocks that outlive a test, patched classes as in the simulations, snapshots, the state of the process, and top-level `await`. */
+/** Mocks other than spies, patched classes as in the simulations, snapshots, the state of the process, and top-level `await` or spies. */
 const NEEDS_ISOLATION =
-  /(?<!using \w+ = )\bjest\.(?!fn)|\b(process(?!\.execPath)|globalThis)\.|prototype|sim\/(worlds|checkers|bugs)|node:v8|MatchSnapshot|^(\S.*)?\bawait\b/m;
+  /\bjest\.(?!fn|spyOn|restoreAllMocks)|\b(process(?!\.execPath)|globalThis)\.|prototype(?!,)|sim\/(worlds|checkers|bugs)|node:v8|MatchSnapshot|^(\S.*)?\b(await|jest\.spyOn)\b/m;
 
 /** The test files that run in a group, as paths from the root of the repository. */
 export const MEMBERS: readonly string[] = globSync(CANDIDATES, { cwd: ROOT })
