@@ -55,6 +55,8 @@ export default {
   maxConcurrency: 1,
   // Each test file gets its own copy of every module, and a worker never frees that memory.
   workerIdleMemoryLimit: '1GB',
+  // On a busy machine, a large worker needs more than the default of 500 ms to exit. The environment reports real leaks.
+  workerGracefulExitTimeout: 10_000,
   coverageProvider: 'v8',
   collectCoverageFrom: ['src/**/*.ts', '!src/wire/gen/**'],
 };

@@ -1,8 +1,8 @@
 /**
  * `make test`: runs the checks, then all tests, and prints the slowest files and the line `N passed, N failed`.
  *
- * The checks count as one test. Arguments are passed to jest. Its warning about tests that leave something running does
- * not fail the run, because it depends on timing, and so also appears on busy machines.
+ * The checks count as one test. Arguments are passed to jest. The warning that a file has left something running does
+ * not fail the run, because it depends on timing, and so may also appear on busy machines.
  */
 import { spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';

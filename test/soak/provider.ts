@@ -58,7 +58,8 @@ export class Provider {
     responses.set(call, paid);
     if (paid.push(chunks.join('')) > 1) this.onRepeat();
     for (const chunk of chunks) {
-      await sleep(CHUNK_INTERVAL_MS);
+      // A response must not keep the process running after the server has closed.
+      await sleep(CHUNK_INTERVAL_MS, undefined, { ref: false });
       if (this.isDown) {
         paid.pop();
         return response.destroy();

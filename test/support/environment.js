@@ -1,3 +1,5 @@
+import { relative } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { runInContext } from 'node:vm';
 import { TestEnvironment } from 'jest-environment-node';
 
@@ -6,13 +8,54 @@ const CONSTANT_GLOBALS =
   `Array ArrayBuffer BigInt Boolean Buffer DataView Error Float64Array Int32Array JSON Map Math Number Object
   Promise Reflect Set String Symbol Uint8Array Uint16Array Uint32Array WeakMap`.split(/\s+/);
 
+/** How long sockets and processes may take to close after a file's last hook, in milliseconds. */
+const CLOSING_MS = 1_000;
+const POLL_MS = 10;
+
+/** The kinds of the timers, sockets and processes that keep this process running, without those in `known`. */
+function resourcesExcept(known) {
+  const resources = process.getActiveResourcesInfo();
+  for (const kind of known) if (resources.includes(kind)) resources.splice(resources.indexOf(kind), 1);
+  return resources;
+}
+
 /**
- * Jest's environment for Node, with faster built-ins. Jest looks up each global through a proxy, which takes a fifth of the
- * time of a test that computes. A lexical binding is found first.
+ * Jest's environment for Node, with two additions.
+ *
+ * Built-ins are faster. Jest looks up each global through a proxy, which takes a fifth of the time of a test that computes.
+ * A lexical binding is found first.
+ *
+ * A warning names each file that leaves something running. Jest only reports that some worker has failed to exit.
  */
 export default class Environment extends TestEnvironment {
+  #file;
+  #known;
+
   constructor(config, context) {
     super(config, context);
     runInContext(`const { ${CONSTANT_GLOBALS.join()} } = globalThis;`, this.getVmContext());
+    this.#file = relative(config.projectConfig.rootDir, context.testPath);
+    // Node opens these pipes on first use.
+    void [process.stdin, process.stdout, process.stderr];
+    this.#known = process.getActiveResourcesInfo();
+  }
+
+  async handleTestEvent({ name, describeBlock }) {
+    // The members of a group are blocks that are named after their files.
+    if (name === 'run_describe_finish' && describeBlock.name.endsWith('.test.ts'))
+      await this.#warnOfLeaks(describeBlock.name);
+  }
+
+  async teardown() {
+    await this.#warnOfLeaks(this.#file);
+    await super.teardown();
+  }
+
+  async #warnOfLeaks(file) {
+    for (let ms = 0; ms < CLOSING_MS && resourcesExcept(this.#known).length > 0; ms += POLL_MS)
+      await sleep(POLL_MS);
+    const leaks = resourcesExcept(this.#known);
+    if (leaks.length > 0) process.stderr.write(`${file} has left running: ${leaks.join(', ')}\n`);
+    this.#known = process.getActiveResourcesInfo();
   }
 }
