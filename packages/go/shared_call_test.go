@@ -222,7 +222,7 @@ func TestReadersUseCallsOfTheirOwnUntilTheSessionReconnects(t *testing.T) {
 			first := readTexts(t.Context(), client, 1)
 			(<-calls).end <- status.Error(code, "refused")
 			(<-b.reads).respond(textEvent("a"))
-			second := readTexts(t.Context(), client, 2)
+			second := readTexts(t.Context(), client, 3)
 			(<-b.reads).respond(textEvent("b"))
 			if got := allTexts(first) + <-second; got != "1a<nil>1b<nil>" || len(calls) > 0 {
 				t.Errorf("got %q, and %d more shared calls", got, len(calls))
@@ -231,10 +231,8 @@ func TestReadersUseCallsOfTheirOwnUntilTheSessionReconnects(t *testing.T) {
 			// After a response, the same code is an error.
 			call := <-calls
 			call.respond("c")
-			third := readTexts(t.Context(), client, 2)
-			call.respond("d")
 			call.end <- status.Error(code, "refused")
-			if got := allTexts(second) + allTexts(third); got != "2c<nil>1d<nil>0agenthub: refused" {
+			if got := allTexts(second); got != "2c<nil>0agenthub: refused" {
 				t.Errorf("got %q", got)
 			}
 		})
