@@ -3,9 +3,9 @@
 import sys
 
 from agenthub import Hub
-from agenthub._queries import reader
+from agenthub._queries import subscriptions
 
-reader.SILENCE_S = 1
+subscriptions.SILENCE_S = 1
 
 
 def count(task, job):
