@@ -2,6 +2,7 @@
 import { randomUUID } from 'node:crypto';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import type { Hub, TaskStream } from '../../src/client/index.ts';
+import { connect } from '../../src/client/index.ts';
 import type { Proxy } from '../support/network/proxy.ts';
 import { startProxy } from '../support/network/proxy.ts';
 import { Sandbox } from './sandbox.ts';
@@ -79,6 +80,16 @@ describe.each([
     expect((await slow).join()).toBe(tokens(name, 200).join());
   });
 
+  test('a page that is too large for the client fails only its own reader', async () => {
+    await using small = await connect({ address: proxy.address, maxFrameBytes: 500_000, logger: false });
+    const large = chat('x'.repeat(100_000), 9);
+    await chunksOf(large);
+    const other = small.stream({ to: 'type:chat', payload: { name: 'other', count: 30, gapMs: 10 } });
+    const readLarge = () =>
+      expect(chunksOf(small.events(large))).rejects.toMatchObject({ code: 'exhausted' });
+    expect(await chunksOf(other, (count) => count === 1 && readLarge())).toEqual(tokens('other', 30));
+  });
+
   test('readers continue after a lost connection, and one that leaves ends no other', async () => {
     const leaving = (async () => {
       for await (const event of chat('left', 30, 10)) if (event.kind === 'output') return;
@@ -89,4 +100,20 @@ describe.each([
     expect(read).toEqual(names.map((name) => tokens(name, 30)));
     await leaving;
   });
+});
+
+test('readers of more than the memory of a connection, started at once, all get their pages over one call', async () => {
+  await using sandbox = new Sandbox();
+  const limits = ['--grpc-max-connection-bytes', '16MiB'];
+  const { grpc } = await sandbox.serve(CURRENT.cli, '--data-log', 'memory', ...limits);
+  const proxy = await startProxy(Number(grpc.split(':').at(-1)));
+  await using hub = await CURRENT.connect(proxy.address, 'reader');
+  const chunk = 'x'.repeat(200_000);
+  await hub.work('type:long', (_, { emit }) => emit(chunk));
+  const task = hub.stream({ to: 'type:long' });
+  await chunksOf(task);
+  const read = await Promise.all(Array.from({ length: 300 }, () => chunksOf(hub.events(task))));
+  expect([read.filter(([first]) => first === chunk).length, proxy.accepted]).toEqual([300, 2]);
+  await hub.close();
+  await proxy.close();
 });

@@ -66,8 +66,9 @@ type BrokerClient interface {
 	// call any broker again with the number of the last event received.
 	ReadEvents(ctx context.Context, in *ReadEventsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ReadEventsResponse], error)
 	// Serves any number of `ReadEvents` readers over one call, with one response for the pages that are ready together. A
-	// response comes at least every five seconds. Half-closing the call ends it and all its readers. Brokers up to release
-	// 0.3.0 fail with UNIMPLEMENTED; call `ReadEvents` then.
+	// response comes at least every five seconds. Half-closing the call ends it and all its readers. The broker ends a call
+	// that has had no readers for a few seconds. Brokers up to release 0.3.0 fail with UNIMPLEMENTED; call `ReadEvents`
+	// then, and also for a while after RESOURCE_EXHAUSTED, which one reader may have caused.
 	ReadEventStreams(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ReadEventStreamsRequest, ReadEventStreamsResponse], error)
 	// Returns a page of the events of a task, with the results of its steps. Needs the task's lease, or the permissions
 	// for both its payload and its events. Needs `Welcome.level` 4, like `ReserveCost` and `WakeTask`.
@@ -309,8 +310,9 @@ type BrokerServer interface {
 	// call any broker again with the number of the last event received.
 	ReadEvents(*ReadEventsRequest, grpc.ServerStreamingServer[ReadEventsResponse]) error
 	// Serves any number of `ReadEvents` readers over one call, with one response for the pages that are ready together. A
-	// response comes at least every five seconds. Half-closing the call ends it and all its readers. Brokers up to release
-	// 0.3.0 fail with UNIMPLEMENTED; call `ReadEvents` then.
+	// response comes at least every five seconds. Half-closing the call ends it and all its readers. The broker ends a call
+	// that has had no readers for a few seconds. Brokers up to release 0.3.0 fail with UNIMPLEMENTED; call `ReadEvents`
+	// then, and also for a while after RESOURCE_EXHAUSTED, which one reader may have caused.
 	ReadEventStreams(grpc.BidiStreamingServer[ReadEventStreamsRequest, ReadEventStreamsResponse]) error
 	// Returns a page of the events of a task, with the results of its steps. Needs the task's lease, or the permissions
 	// for both its payload and its events. Needs `Welcome.level` 4, like `ReserveCost` and `WakeTask`.

@@ -67,7 +67,8 @@ export class TaskEvents {
     const onAbort = (): void => wake();
     signal?.addEventListener('abort', onAbort);
     try {
-      let after = progressOnly ? AFTER_ALL_EVENTS : request.after;
+      const start = progressOnly ? AFTER_ALL_EVENTS : request.after;
+      let after = start;
       let progressAtMs = progress || progressOnly ? 0 : undefined;
       let checked: { readonly requester: string | undefined; readonly at: number } | undefined;
       while (!isAborted(signal)) {
@@ -76,12 +77,12 @@ export class TaskEvents {
           wake = () => resolve(undefined);
           broker.events.read(
             { mailbox, id: taskId },
-            { after, progressAtMs, wait, withResults: results },
+            { after, progressAtMs, wait, withResults: results, hasEvents: after > start },
             (error, result) => (error ? reject(error) : resolve(result)),
           );
         });
         if (isAborted(signal)) return;
-        if (!read) return refuseUnknown(caller, { mailbox, taskId }, after);
+        if (!read) return refuseUnknown(caller, { mailbox, taskId }, after, clock.now());
         const { page } = read;
         const requester = read.requester ?? checked?.requester;
         if (!checked || checked.requester !== requester || clock.elapsed() - checked.at >= REAUTHORIZE_MS) {
@@ -123,16 +124,26 @@ function isAborted(signal: AbortSignal | undefined): boolean {
   return signal?.aborted === true;
 }
 
-/** An unknown `requester` means that the page reveals only the outcome, as republishing the id would. */
-function authorize(caller: Caller, mailbox: string, requester: string | undefined, now: number): void {
+function checkCredentials(caller: Caller, now: number): void {
   if (!caller.isStillValid() || caller.principal.expiresAt <= now)
     caller.refuse(new HubError('unauthenticated', 'the credentials have expired or were revoked'));
+}
+
+/** An unknown `requester` means that the page reveals only the outcome, as republishing the id would. */
+function authorize(caller: Caller, mailbox: string, requester: string | undefined, now: number): void {
+  checkCredentials(caller, now);
   const permissions = caller.currentPermissions();
   if (requester === undefined && permissions.mayPublishTo(mailbox)) return;
   if (!mayReadOutput(permissions, mailbox, requester ?? '')) refuseOutput(caller, mailbox);
 }
 
-function refuseUnknown(caller: Caller, task: { mailbox: string; taskId: string }, after: number): never {
+function refuseUnknown(
+  caller: Caller,
+  task: { mailbox: string; taskId: string },
+  after: number,
+  now: number,
+): never {
+  checkCredentials(caller, now);
   const permissions = caller.currentPermissions();
   // A caller that has nothing to do with the mailbox must not learn whether the task exists.
   if (!permissions.mayPublishTo(task.mailbox) && !mayReadOutput(permissions, task.mailbox, ''))

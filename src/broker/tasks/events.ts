@@ -55,6 +55,8 @@ export interface Cursor {
   readonly wait: boolean;
   /** Whether steps keep their results. Not possible with `wait`. */
   readonly withResults?: boolean;
+  /** Whether this reader has got events of the task. A cursor that a client names may belong to an earlier task. */
+  readonly hasEvents?: boolean;
 }
 
 /** An unfinished task, with the mailbox that its publisher has named. */
@@ -107,7 +109,7 @@ export class EventReader {
   /** Reads the page that follows the cursor. The result is `undefined` if no such events are stored. */
   read(task: TaskName, cursor: Cursor, done: Done<EventsRead | undefined>): void {
     if (!cursor.wait) return this.fetch(task, cursor, done);
-    const key = `${cursor.after}\n${cursor.progressAtMs}\n${task.mailbox}\n${task.id}`;
+    const key = `${cursor.after}\n${cursor.progressAtMs}\n${cursor.hasEvents}\n${task.mailbox}\n${task.id}`;
     const shared = this.waiting.get(key);
     if (shared) return void shared.push(done);
     const readers = [done];
@@ -143,7 +145,11 @@ export class EventReader {
         else done(undefined, response.value);
       };
       const outranksSummary = asksAgain || response.value?.requester !== undefined;
-      this.records.chooseEnd(task, { outranksSummary, hasEvents: cursor.after > 0 }, onValue(done, read));
+      this.records.chooseEnd(
+        task,
+        { outranksSummary, hasEvents: cursor.hasEvents === true },
+        onValue(done, read),
+      );
     };
     this.rpc.call(task, cursor, onResponse, { isExpected, acceptsEnded });
   }

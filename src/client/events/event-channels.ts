@@ -52,7 +52,8 @@ export class EventChannels implements PayloadCalls {
   private readonly channels = new Set<Channel>();
   private isClosed = false;
   private shared: { readonly call: SharedCall; readonly channel: Channel } | undefined;
-  private canShare = true;
+  /** Until this time of `Clock.elapsed`, each reader makes a call of its own. */
+  private declinedUntil = -Infinity;
 
   constructor(options: EventChannelsOptions) {
     this.options = options;
@@ -60,7 +61,7 @@ export class EventChannels implements PayloadCalls {
 
   /** Starts a reader with a serialized `agenthub.v1.ReadEventsRequest`. @throws HubError `unavailable`. */
   read(request: Buffer): EventCall {
-    if (!this.canShare) return this.start(request, readEvents);
+    if (this.options.clock.elapsed() < this.declinedUntil) return this.start(request, readEvents);
     if (!this.shared?.call.isOpen || this.shared.channel.isRetired) this.shared = this.startShared();
     return this.shared.call.add(request);
   }
@@ -78,10 +79,7 @@ export class EventChannels implements PayloadCalls {
     const call = new SharedCall(stream, {
       clock,
       onTimeout: () => (channel.isRetired = true),
-      fallBack: (request) => {
-        this.canShare = false;
-        return this.read(request);
-      },
+      onDeclined: (ms) => (this.declinedUntil = clock.elapsed() + ms),
     });
     this.track(channel, call, stream);
     return { call, channel };

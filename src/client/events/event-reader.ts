@@ -15,6 +15,7 @@ import { checkStreamsLevel } from '../connection/feature-level.ts';
 import type { EventCall, Link } from '../connection/link.ts';
 import type { Logger } from '../logger.ts';
 import type { Session } from '../connection/session.ts';
+import { DeclinedError } from './shared-call.ts';
 import type { StreamEvent } from './stream-event.ts';
 import { streamEventOf } from './stream-event.ts';
 
@@ -123,6 +124,7 @@ export class EventReader {
   private async recover(error: HubError): Promise<void> {
     const { session, clock, random, logger } = this.deps;
     if (session.ended !== undefined) throw session.ended;
+    if (error instanceof DeclinedError) return;
     this.failures++;
     if (error.code === 'unauthenticated' && this.failures === 1 && this.link !== undefined)
       return session.renewCredentials(this.link, error);

@@ -14,6 +14,8 @@ import type { EventCall } from '../connection/link.ts';
 
 /** After this long without a request, an empty one keeps proxies from ending the call, in milliseconds. */
 const KEEP_ALIVE_MS = 10_000;
+/** How long readers make their own calls after the shared one has exceeded a limit, in milliseconds. */
+const EXHAUSTED_MS = 10_000;
 const EMPTY_REQUEST = Buffer.alloc(0);
 
 /** Options of {@link SharedCall}. */
@@ -21,8 +23,15 @@ export interface SharedCallOptions {
   readonly clock: Clock;
   /** Called when a reader has had no response for too long. */
   readonly onTimeout: () => void;
-  /** Calls `ReadEvents` instead, because the broker or a proxy does not know the shared call. */
-  readonly fallBack: (request: Buffer) => EventCall;
+  /** Called if readers need calls of their own for this long, in milliseconds. */
+  readonly onDeclined: (ms: number) => void;
+}
+
+/** The shared call has ended, and the reader should continue at once in a call of its own. */
+export class DeclinedError extends HubError {
+  constructor() {
+    super('unavailable', "the readers of events can't share a call now");
+  }
 }
 
 /** One `ReadEventStreams` call. Each of its readers behaves like a `ReadEvents` call. It ends with its last reader. */
@@ -48,7 +57,7 @@ export class SharedCall {
   /** Starts a reader with a serialized `agenthub.v1.ReadEventsRequest`. */
   add(request: Buffer): EventCall {
     const number = ++this.lastNumber;
-    const reader = new SharedReader(request, {
+    const reader = new SharedReader({
       returnCredit: (credit) => this.change(number, { credit }),
       stop: (isSilent) => {
         if (isSilent) this.timedOut();
@@ -61,10 +70,11 @@ export class SharedCall {
     return reader;
   }
 
-  /** Fails all readers, and cancels the call. */
+  /** Fails all readers, and cancels the call, unless it has ended. */
   fail(error: HubError): void {
-    if (!this.isOpen) return;
-    for (const reader of this.takeReaders()) reader.end(error);
+    this.isOpen = false;
+    for (const reader of this.readers.values()) reader.end(error);
+    this.readers.clear();
     this.stream.cancel();
   }
 
@@ -86,20 +96,16 @@ export class SharedCall {
   private failed(error: ServiceError): void {
     // A proxy that lists the methods of release 0.3.0 responds with HTTP 404 or 403.
     const isUnknown = error.code === status.UNIMPLEMENTED || error.code === status.PERMISSION_DENIED;
-    if (this.hasResponded || !isUnknown) return this.fail(errorOf(error));
-    for (const reader of this.takeReaders()) reader.replace(this.options.fallBack);
+    const isUnsupported = isUnknown && !this.hasResponded;
+    // One reader may have exceeded a limit, and only a call of its own shows which.
+    if (!isUnsupported && error.code !== status.RESOURCE_EXHAUSTED) return this.fail(errorOf(error));
+    this.options.onDeclined(isUnsupported ? Infinity : EXHAUSTED_MS);
+    this.fail(new DeclinedError());
   }
 
   private timedOut(): void {
     this.hasTimedOut = true;
     this.options.onTimeout();
-  }
-
-  private takeReaders(): SharedReader[] {
-    const readers = [...this.readers.values()];
-    this.isOpen = false;
-    this.readers.clear();
-    return readers;
   }
 
   private remove(number: number): void {
@@ -128,23 +134,18 @@ interface ReaderHooks {
 
 /** The pages of one reader that the program has not taken yet. Its credit limits their size. */
 class SharedReader implements EventCall {
-  private readonly request: Buffer;
   private readonly hooks: ReaderHooks;
   private readonly pages: Buffer[] = [];
   private takenBytes = 0;
   private outcome: { readonly error: HubError | undefined } | undefined;
-  private replacement: EventCall | undefined;
   private wake: (() => void) | undefined;
 
-  constructor(request: Buffer, hooks: ReaderHooks) {
-    this.request = request;
+  constructor(hooks: ReaderHooks) {
     this.hooks = hooks;
   }
 
   async next(): Promise<Buffer | undefined> {
-    if (this.pages.length === 0 && !this.outcome && !this.replacement)
-      await new Promise<void>((resolve) => (this.wake = resolve));
-    if (this.replacement) return this.replacement.next();
+    if (this.pages.length === 0 && !this.outcome) await new Promise<void>((resolve) => (this.wake = resolve));
     const page = this.pages.shift();
     if (page === undefined && this.outcome?.error) throw this.outcome.error;
     this.takenBytes += page?.length ?? 0;
@@ -155,18 +156,15 @@ class SharedReader implements EventCall {
     return page;
   }
 
-  finish(): void {
-    this.replacement?.finish();
-  }
+  /** The broker ends the reader after its last page. */
+  finish(): void {}
 
   cancel(): void {
-    if (this.replacement) this.replacement.cancel();
-    else this.stop(new HubError('cancelled', 'the reader was stopped'), false);
+    this.stop(new HubError('cancelled', 'the reader was stopped'), false);
   }
 
   timeOut(): void {
-    if (this.replacement) this.replacement.timeOut();
-    else this.stop(new HubError('unavailable', 'the broker has stopped responding'), true);
+    this.stop(new HubError('unavailable', 'the broker has stopped responding'), true);
   }
 
   /** Copies a small page, which would keep the pages of all other readers in memory. */
@@ -179,16 +177,6 @@ class SharedReader implements EventCall {
   end(error: HubError | undefined): void {
     this.outcome ??= { error };
     this.wake?.();
-  }
-
-  /** Continues a reader without pages in a call of its own. */
-  replace(start: (request: Buffer) => EventCall): void {
-    try {
-      this.replacement = start(this.request);
-      this.wake?.();
-    } catch (error) {
-      this.end(toHubError(error));
-    }
   }
 
   private stop(why: HubError, isSilent: boolean): void {

@@ -19,8 +19,10 @@ import {
 const RESPONSE_BYTES = 128 * 1024;
 /** The interval of empty responses, for a client whose readers have no credit, in milliseconds. */
 const KEEP_ALIVE_MS = 4000;
-/** How many readers continue per tick after the socket has drained. Each may read a page of 1 MiB. */
-const RESUMED_PER_TICK = 8;
+/** How many readers may catch up at a time. Each may get a page of several MiB. */
+const MAX_TURNS = 8;
+/** When a turn ends without a page, so that a shard without an owner delays no other reader, in milliseconds. */
+const TURN_MS = 100;
 
 interface Reader {
   readonly stopped: AbortController;
@@ -32,8 +34,9 @@ interface Reader {
 /**
  * Serves one `ReadEventStreams` call. The pages of one tick, which are usually those of one commit, share a response.
  *
- * A reader gets its next page only if it has credit and the socket is not congested. So a slow reader delays no other,
- * and a slow client makes the broker buffer at most one page per reader, which counts against the connection's memory.
+ * A reader gets its next page only if it has credit, so a slow reader delays no other. Readers that may be behind take turns,
+ * which wait while the socket is congested. So the broker buffers at most one page for each reader that was up to date,
+ * and those pages count against the memory of the connection.
  */
 export class EventStreamsCall {
   private readonly client: Pick<Client, 'events'>;
@@ -44,8 +47,9 @@ export class EventStreamsCall {
   private lastNumber = 0;
   private isFlushScheduled = false;
   private isCongested = false;
-  /** The readers that wait for the socket, oldest first. */
-  private readonly blocked: (() => void)[] = [];
+  private turns = 0;
+  /** The readers that wait for a turn, oldest first. */
+  private readonly queued: (() => void)[] = [];
   private keepAlive: Timer | undefined;
 
   constructor(client: Pick<Client, 'events'>, call: ServerCall<Buffer, Buffer>, clock: Clock) {
@@ -62,7 +66,7 @@ export class EventStreamsCall {
     call.on('close', () => {
       this.keepAlive?.cancel();
       for (const number of [...this.readers.keys()]) this.stop(number);
-      for (const resume of this.blocked.splice(0)) resume();
+      for (const begin of this.queued.splice(0)) begin();
     });
     this.scheduleKeepAlive();
   }
@@ -91,17 +95,51 @@ export class EventStreamsCall {
 
   private async sendPages(number: number, reader: Reader, request: ReadEventsRequest): Promise<void> {
     const { signal } = reader.stopped;
-    for await (const { bytes, isLast } of this.client.events(request, signal)) {
-      if (signal.aborted) return;
-      if (this.response.length > 0 && this.response.length + bytes.length > RESPONSE_BYTES) this.flush();
-      writeReaderPage(this.response, number, bytes);
-      this.written();
-      reader.credit -= bytes.length;
-      if (isLast) return;
-      if (reader.credit <= 0) await new Promise<void>((resolve) => (reader.onCredit = resolve));
-      if (this.isCongested && !signal.aborted)
-        await new Promise<void>((resolve) => this.blocked.push(resolve));
+    let endTurn: (() => void) | undefined = await this.nextTurn();
+    try {
+      for await (const { bytes, isLast } of this.client.events(request, signal)) {
+        if (signal.aborted) return;
+        if (this.response.length > 0 && this.response.length + bytes.length > RESPONSE_BYTES) this.flush();
+        writeReaderPage(this.response, number, bytes);
+        this.written();
+        reader.credit -= bytes.length;
+        if (isLast) return;
+        endTurn?.();
+        const mayBeBehind = reader.credit <= 0 || this.isCongested;
+        if (reader.credit <= 0) await new Promise<void>((resolve) => (reader.onCredit = resolve));
+        endTurn = mayBeBehind && this.readers.has(number) ? await this.nextTurn() : undefined;
+      }
+    } finally {
+      endTurn?.();
     }
+  }
+
+  /** Resolves with the function that ends the turn. */
+  private async nextTurn(): Promise<() => void> {
+    await new Promise<void>((begin) => {
+      this.queued.push(begin);
+      this.beginTurns();
+    });
+    let timer: Timer | undefined;
+    const end = (): void => {
+      if (!timer) return;
+      timer.cancel();
+      timer = undefined;
+      this.turns--;
+      this.beginTurns();
+    };
+    timer = this.clock.after(TURN_MS, end);
+    return end;
+  }
+
+  /** Requests wait too, because a reader counts against `limits.readers` only from its first turn. */
+  private beginTurns(): void {
+    while (!this.isCongested && this.turns < MAX_TURNS && this.queued.length > 0) {
+      this.turns++;
+      this.queued.shift()!();
+    }
+    if (this.queued.length > 0) this.call.pause();
+    else this.call.resume();
   }
 
   private stop(number: number): void {
@@ -135,27 +173,21 @@ export class EventStreamsCall {
   private flush(): void {
     const hasRoom = this.call.write(this.response.written(), () => this.sent());
     this.response.clear(2 * RESPONSE_BYTES);
-    if (hasRoom) return;
-    this.isCongested = true;
-    // New readers wait too.
-    this.call.pause();
+    this.isCongested ||= !hasRoom;
   }
 
   private sent(): void {
     if (!this.isCongested || this.call.writableLength > 0) return;
     this.isCongested = false;
-    this.resumeBlocked();
-    this.call.resume();
-  }
-
-  private resumeBlocked(): void {
-    if (this.isCongested) return;
-    for (const resume of this.blocked.splice(0, RESUMED_PER_TICK)) resume();
-    if (this.blocked.length > 0) this.clock.soon(() => this.resumeBlocked());
+    this.beginTurns();
   }
 
   private scheduleKeepAlive(): void {
+    const wasIdle = this.readers.size === 0;
+    const { lastNumber } = this;
     this.keepAlive = this.clock.after(KEEP_ALIVE_MS, () => {
+      // Only readers check the credentials again.
+      if (wasIdle && lastNumber === this.lastNumber) return this.call.end();
       if (!this.isCongested) this.flush();
       this.scheduleKeepAlive();
     });

@@ -115,6 +115,9 @@ test('after a plain task has reused the id of a retained one, a reader gets the 
   agent.complete(delivery.lease, { payload: Buffer.from('second') });
   await agent.settled();
   expect(await read('reused').rest()).toEqual(['end SUCCEEDED second']);
+  const request = { mailbox: 'reused', taskId: 'a', after: 1 };
+  const resumed = broker.subscribe(Broker.method.readEvents, request, { metadata: ADMIN });
+  expect(await new Reader(resumed, 1).rest()).toEqual([]);
 });
 
 test('permission to read a mailbox allows a search in it, but not by text', async () => {

@@ -15,12 +15,14 @@ from agenthub._base.errors import HubError, is_proxy_error, rpc_error
 from agenthub._base.event_loops import call_on_loop
 from agenthub._base.futures import release
 from agenthub._queries.reader_pool import ReaderPool
-from agenthub._queries.subscriptions import CREDIT_BYTES, Subscription, UnsupportedError
+from agenthub._queries.subscriptions import CREDIT_BYTES, SILENCE_S, DeclinedError, Subscription
 from agenthub.v1 import broker_pb2
 
 # The range of the pause between calls that fail, in seconds.
 MIN_PAUSE_S = 0.05
 MAX_PAUSE_S = 2.0
+# How often a reader checks for pages during `SILENCE_S`.
+SILENCE_CHECKS = 3
 TRANSIENT_CODES = {
     grpc.StatusCode.UNAVAILABLE,
     # How gRPC reports a stream that a proxy has cut.
@@ -49,7 +51,7 @@ class Reader:
         self._pool = pool
         self._request = broker_pb2.ReadEventsRequest(mailbox=mailbox, task_id=task_id, after=after)
         self._on_idle = on_idle
-        self._idle_responses = 0
+        self._idle_responses = self._silent_checks = 0
         self._pause_s = MIN_PAUSE_S
         self._was_admitted = False
         self._subscription: Subscription | None = None
@@ -105,7 +107,7 @@ class Reader:
         return page
 
     def _add(self, page: broker_pb2.ReadEventsResponse, size: int) -> None:
-        self._pause_s, self._was_admitted = MIN_PAUSE_S, True
+        self._pause_s, self._was_admitted, self._silent_checks = MIN_PAUSE_S, True, 0
         if count := len(page.events):
             self._request.after = page.first_number + count - 1
             self._pages.append((page, size))
@@ -140,9 +142,9 @@ class Reader:
         subscription = self._subscription = await self._pool.subscribe(self._request, self._add)
         is_silent = is_from_proxy = False
         try:
-            await subscription.ended
-        except UnsupportedError:
-            self._pool.stop_sharing(subscription.call)
+            await self._until_ended(subscription)
+        except DeclinedError as declined:
+            self._pool.stop_sharing(subscription.call, declined.seconds)
             return False
         except TimeoutError:
             failure, is_silent = HubError("the broker does not respond", grpc.StatusCode.UNAVAILABLE), True
@@ -162,6 +164,16 @@ class Reader:
         await asyncio.sleep(self._pause_s * random.uniform(0.5, 1))
         self._pause_s = min(2 * self._pause_s, MAX_PAUSE_S)
         return False
+
+    async def _until_ended(self, subscription: Subscription) -> None:
+        """Raises TimeoutError if the reader has credit, but gets no pages."""
+        self._silent_checks = 0
+        while not subscription.ended.done():
+            if self._silent_checks == SILENCE_CHECKS:
+                raise TimeoutError
+            self._silent_checks = 0 if self._pages else self._silent_checks + 1
+            await asyncio.wait([subscription.ended], timeout=SILENCE_S / SILENCE_CHECKS)
+        subscription.ended.result()
 
     def _is_transient(self, error: HubError) -> bool:
         # A new reader beyond a limit is refused. A reader that has lost its call waits for room.

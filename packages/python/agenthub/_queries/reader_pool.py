@@ -8,6 +8,7 @@ import asyncio
 import contextvars
 import os
 import threading
+import time
 from collections import Counter
 from collections.abc import Callable, Coroutine
 from concurrent.futures import Future
@@ -53,8 +54,8 @@ class ReaderPool:
         # The loop keeps only weak references to its tasks.
         self._tasks: set[Future[Any] | asyncio.Task[None]] = set()
         self._shared: SharedCall | None = None
-        # The route whose broker lacks the shared call.
-        self._unshared_route: Route | None = None
+        # The route on which each reader makes a call of its own, and until when, on the monotonic clock.
+        self._declined: tuple[Route | None, float] = None, 0
         self._last_error = ""
         self._next_check: asyncio.TimerHandle | None = None
 
@@ -83,7 +84,7 @@ class ReaderPool:
     async def subscribe(self, request: broker_pb2.ReadEventsRequest, on_page: OnPage) -> Subscription:
         """Waits until the session is connected. The caller must stop the subscription."""
         await self._wait_connected()
-        if self._unshared_route is self.link.route:
+        if self._declined[0] is self.link.route and time.monotonic() < self._declined[1]:
             own = await self.start_call(request)
             return subscribe_alone(own, on_page, partial(self.end_call, own))
         shared = self._shared
@@ -94,9 +95,9 @@ class ReaderPool:
             shared.running.add_done_callback(self._tasks.discard)
         return shared.subscribe(request, on_page)
 
-    def stop_sharing(self, call: Call[Any]) -> None:
-        """Gives each reader a call of its own, until the session reconnects."""
-        self._unshared_route = call.connection.route
+    def stop_sharing(self, call: Call[Any], seconds: float) -> None:
+        """Gives each new reader a call of its own for this long, or until the session reconnects."""
+        self._declined = call.connection.route, time.monotonic() + seconds
 
     async def start_call(self, request: broker_pb2.ReadEventsRequest) -> Call[broker_pb2.ReadEventsResponse]:
         """Calls `ReadEvents` when the session is connected. The caller must pass the call to `end_call`."""

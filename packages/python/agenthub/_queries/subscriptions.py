@@ -6,8 +6,9 @@ Everything here runs on the loop of the readers.
 import asyncio
 import contextlib
 import itertools
+import math
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 from typing import Any
@@ -33,13 +34,19 @@ CREDIT_BYTES = 64 * 1024
 # How a broker of release 0.3.0 refuses the shared call, or a proxy that lists its methods. gRPC reports INTERNAL if the
 # refusal arrives during a write.
 UNSUPPORTED_CODES = grpc.StatusCode.UNIMPLEMENTED, grpc.StatusCode.PERMISSION_DENIED, grpc.StatusCode.INTERNAL
+# How long readers make their own calls after the shared one has exceeded a limit, in seconds.
+EXHAUSTED_S = 10
 
 OnPage = Callable[[ReadEventsResponse, int], None]
 """Gets a page and the credit that it has cost."""
 
 
-class UnsupportedError(Exception):
-    """The broker lacks the shared call."""
+class DeclinedError(Exception):
+    """The shared call has ended, and readers need calls of their own for this long."""
+
+    def __init__(self, seconds: float) -> None:
+        super().__init__(seconds)
+        self.seconds = seconds
 
 
 @dataclass(frozen=True, eq=False)
@@ -47,8 +54,8 @@ class Subscription:
     """One reader in one call."""
 
     call: Call[Any]
-    ended: Awaitable[None]
-    """Raises `grpc.RpcError`, HubError for a refusal, TimeoutError for a silent broker, or UnsupportedError."""
+    ended: asyncio.Future[None]
+    """Raises `grpc.RpcError`, HubError for a refusal, TimeoutError for a silent broker, or DeclinedError."""
     add_credit: Callable[[int], None]
     stop: Callable[[], object]
 
@@ -64,7 +71,7 @@ def subscribe_alone(call: Call[ReadEventsResponse], on_page: OnPage, on_end: Cal
 
     async def read() -> None:
         nonlocal credit
-        while (page := await asyncio.wait_for(call.read(), SILENCE_S)) is not None:
+        while (page := await call.read()) is not None:
             credit -= (size := page.ByteSize())
             on_page(page, size)
             while credit <= 0:
@@ -124,15 +131,21 @@ class SharedCall:
         try:
             await self._read()
         except Exception as error:  # noqa: BLE001 - the readers raise it.
-            is_refused = isinstance(error, grpc.RpcError) and error.code() in UNSUPPORTED_CODES
             for number in list(self._readers):
-                self._end(number, UnsupportedError() if is_refused and not self._has_responded else error)
+                self._end(number, self._failure_of(error))
         finally:
             self.is_open = False
             writing.cancel()
             # The hub has closed the connection.
             for _, ended in self._readers.values():
                 ended.cancel()
+
+    def _failure_of(self, error: Exception) -> Exception:
+        code = error.code() if isinstance(error, grpc.RpcError) else None
+        if code in UNSUPPORTED_CODES and not self._has_responded:
+            return DeclinedError(math.inf)
+        # One reader may have exceeded a limit, and only a call of its own shows which.
+        return DeclinedError(EXHAUSTED_S) if code == grpc.StatusCode.RESOURCE_EXHAUSTED else error
 
     async def _read(self) -> None:
         while True:

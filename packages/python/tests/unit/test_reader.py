@@ -9,8 +9,10 @@ import pytest
 from agenthub import HubError
 from agenthub._queries import reader
 from agenthub._queries.reader_pool import background_loop
-from agenthub._queries.subscriptions import Subscription, UnsupportedError
+from agenthub._queries.subscriptions import DeclinedError, Subscription
 from agenthub.v1.broker_pb2 import ReadEventsResponse
+
+SILENCE = object()
 
 
 class Pool:
@@ -30,10 +32,12 @@ class Pool:
     async def subscribe(self, request, on_page):
         self.cursors.append(request.after)
         self.open += 1
-        return Subscription(None, self._play(on_page), None, self._stop)
+        return Subscription(None, asyncio.create_task(self._play(on_page)), None, self._stop)
 
     async def _play(self, on_page):
         while step := self.script.pop(0):
+            if step is SILENCE:
+                await asyncio.Event().wait()
             if isinstance(step, Exception):
                 raise step
             on_page(step, 1)
@@ -41,7 +45,7 @@ class Pool:
     def _stop(self):
         self.open -= 1
 
-    def stop_sharing(self, call):
+    def stop_sharing(self, call, seconds):
         self.is_sharing = False
 
     def retire(self, call, error):
@@ -98,12 +102,14 @@ def test_a_refusal_of_a_new_reader_is_raised_and_ends_its_subscription(code):
     assert (raised.value.code.name, pool.open) == (code, 0)
 
 
-@pytest.mark.parametrize("errors", [[failure("UNAVAILABLE")] * 3, [TimeoutError()]])
-def test_a_reader_gives_up_a_connection_that_is_silent_or_on_which_its_calls_keep_failing(errors):
+@pytest.mark.parametrize("errors", [[failure("UNAVAILABLE")] * 3, [TimeoutError()], [SILENCE]])
+def test_a_reader_gives_up_a_connection_that_is_silent_or_on_which_its_calls_keep_failing(errors, monkeypatch):
+    if errors == [SILENCE]:
+        monkeypatch.setattr(reader, "SILENCE_S", 0.3)
     pool = Pool(*errors, page(1, 1), None)
     assert (first_numbers(pool), pool.retired) == ([1], 1)
 
 
 def test_a_reader_makes_its_own_call_if_the_broker_lacks_the_shared_one():
-    pool = Pool(UnsupportedError(), page(1, 1), None)
+    pool = Pool(DeclinedError(1), page(1, 1), None)
     assert (first_numbers(pool), pool.is_sharing) == ([1], False)

@@ -18,6 +18,8 @@ import { VirtualClock } from '../../../support/clock.ts';
 import { SeededRandom } from '../../../support/random.ts';
 
 const WINDOW_BYTES = 256 * 1024;
+/** The size of a page that does not come. */
+const NEVER = -1;
 
 /** A served call, whose socket takes the responses only at `drain`. Each task is the list of its pages' sizes. */
 class Served extends EventEmitter {
@@ -40,6 +42,7 @@ class Served extends EventEmitter {
     try {
       for (const [index, size] of sizes.entries()) {
         if (size instanceof HubError) throw size;
+        if (size === NEVER) await new Promise(() => {});
         yield await Promise.resolve(
           new EventPage(index + 1, 1, index === sizes.length - 1, Buffer.alloc(size, index)),
         );
@@ -65,6 +68,7 @@ class Served extends EventEmitter {
 
   pause = () => void (this.isPaused = true);
   resume = () => void (this.isPaused = false);
+  end = () => this.fail({ details: 'OK' });
   fail = (status: { details: string }) => void ((this.status = status), this.emit('close'));
 
   send(request: MessageInitShape<typeof ReadEventStreamsRequestSchema>): void {
@@ -135,15 +139,30 @@ test('a client whose readers have no credit still gets responses, and its end re
   expect([call.openReaders, call.responses.length]).toEqual([0, 2]);
 });
 
-test('while the socket is congested, no reader gets a further page, whatever its credit', async () => {
+test('while the socket is congested, only a few readers get a page, whatever their credit', async () => {
   const call = new Served();
-  for (let reader = 1; reader <= 20; reader++) {
+  for (let reader = 1; reader <= 100; reader++) {
     call.start(reader, 100_000, 100_000, 100_000, 100_000);
     call.send({ reader, change: { case: 'credit', value: 1e9 } });
   }
-  for (let round = 0; round < 5; round++) await call.tick();
+  for (let round = 0; round < 5; round++) await call.tick(200);
   expect(call.isPaused).toBe(true);
-  expect(call.unsentBytes).toBeLessThan(20 * 100_000 + 2 * WINDOW_BYTES);
+  expect(call.unsentBytes).toBeLessThan(8 * 200_000 + WINDOW_BYTES);
+});
+
+test('readers whose first page does not come delay a further reader only briefly', async () => {
+  const call = new Served();
+  for (let reader = 1; reader <= 8; reader++) call.start(reader, NEVER);
+  call.start(9, 10);
+  for (const ms of [0, 100, 0]) await call.tick(ms);
+  expect(call.pagesOf(9)).toHaveLength(1);
+});
+
+test('a call without readers ends', async () => {
+  const call = new Served();
+  call.start(1, 10);
+  for (const ms of [0, 4000, 4000]) await call.tick(ms);
+  expect(call.status?.details).toBe('OK');
 });
 
 test.each(Array.from({ length: 20 }, (_, seed) => seed))(

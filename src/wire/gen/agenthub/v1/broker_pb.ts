@@ -2297,8 +2297,9 @@ export const Broker: GenService<{
   },
   /**
    * Serves any number of `ReadEvents` readers over one call, with one response for the pages that are ready together. A
-   * response comes at least every five seconds. Half-closing the call ends it and all its readers. Brokers up to release
-   * 0.3.0 fail with UNIMPLEMENTED; call `ReadEvents` then.
+   * response comes at least every five seconds. Half-closing the call ends it and all its readers. The broker ends a call
+   * that has had no readers for a few seconds. Brokers up to release 0.3.0 fail with UNIMPLEMENTED; call `ReadEvents`
+   * then, and also for a while after RESOURCE_EXHAUSTED, which one reader may have caused.
    *
    * @generated from rpc agenthub.v1.Broker.ReadEventStreams
    */
