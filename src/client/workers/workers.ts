@@ -113,7 +113,7 @@ export class Workers {
 
   /** Closes all workers and watchers, and resolves when their handlers have finished. */
   close(graceMs: number): Promise<unknown> {
-    return Promise.all([...this.open].map((worker) => worker.close({ graceMs })));
+    return Promise.all([...this.open].map((worker) => Promise.resolve(worker.close({ graceMs }))));
   }
 
   /** Attaches a worker. It is tracked first, because tasks and `close` may both come before the broker's confirmation. */
