@@ -7,21 +7,16 @@ import (
 	"io"
 	"maps"
 	"sync"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/protobuf/proto"
 
 	pb "agenthub/agenthubv1"
 )
 
-const (
-	// The number of concurrent calls that HTTP/2 recommends as the least that servers and proxies allow.
-	callsPerConnection = 100
-	// A larger request names no valid task. It gets a call of its own, because it may exceed the broker's message size,
-	// which fails the whole call.
-	maxSharedRequestBytes = 4 << 10
-)
+// The number of concurrent calls that HTTP/2 recommends as the least that servers and proxies allow.
+const callsPerConnection = 100
 
 // readerPool has the connections on which streams are read, all to the address of one link. Calls beyond a server's limit
 // wait, so readers on the session's connection could block the answer that their task is waiting for.
@@ -39,6 +34,8 @@ type readerPool struct {
 	shared *sharedCall
 	// Whether the broker or a proxy has refused a shared call.
 	cannotShare bool
+	// When a shared call has last exceeded a limit.
+	exhaustedAt time.Time
 }
 
 type connUsage struct {
@@ -77,7 +74,7 @@ func (p *readerPool) readShared(ctx context.Context, request *pb.ReadEventsReque
 func (p *readerPool) join(request *pb.ReadEventsRequest) (*sharedReader, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.cannotShare || request.ProgressOnly || proto.Size(request) > maxSharedRequestBytes {
+	if p.cannotShare || request.ProgressOnly || time.Since(p.exhaustedAt) < exhaustedInterval {
 		return nil, errNotShared
 	}
 	if call := p.shared; call != nil && p.conns[call.conn] != nil && !p.conns[call.conn].retired {
@@ -102,6 +99,9 @@ func (p *readerPool) runShared(ctx context.Context, call *sharedCall) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.cannotShare = p.cannotShare || err == errNotShared
+	if err == errSharedExhausted {
+		p.exhaustedAt = time.Now()
+	}
 	call.fail(err)
 }
 

@@ -23,7 +23,13 @@ const readerCreditBytes = 64 << 10
 // After this long without a request, an empty one keeps proxies from ending the call.
 const keepAliveInterval = 10 * time.Second
 
+// How long readers make their own calls after the shared one has exceeded a limit.
+const exhaustedInterval = 10 * time.Second
+
 var errNotShared = errors.New("the reader needs a call of its own")
+
+// One reader may have exceeded the limit, and only a call of its own shows which. So all readers resume.
+var errSharedExhausted = &Error{Code: codes.Unavailable, Message: "the shared call for events has exceeded a limit"}
 
 // sharedCall is one ReadEventStreams call. It ends with its last reader.
 type sharedCall struct {
@@ -93,6 +99,8 @@ func (c *sharedCall) run(ctx context.Context, p *readerPool) error {
 		// A broker of release 0.3.0, or a proxy that lists its methods and responds with HTTP 404 or 403.
 		case !responded && (code == codes.Unimplemented || code == codes.PermissionDenied):
 			return errNotShared
+		case code == codes.ResourceExhausted:
+			return errSharedExhausted
 		default:
 			return statusError(err, stream.Trailer())
 		}

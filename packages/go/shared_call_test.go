@@ -84,7 +84,7 @@ func TestReadersShareOneCallWhichOutlastsThoseThatLeaveOrAreRefused(t *testing.T
 	wait := readPaused(t, client, "sharer", count)
 	left := mustStream(t, client, TaskInput{To: "sharer"})
 	readUntil(t, left, EventOutput)
-	for id, want := range map[string]codes.Code{"unknown": codes.NotFound, strings.Repeat("x", 20<<20): codes.ResourceExhausted} {
+	expectRefusal := func(id string, want codes.Code) {
 		var err error
 		for _, err = range client.Events("sharer", id, 0).All(t.Context()) {
 		}
@@ -92,9 +92,12 @@ func TestReadersShareOneCallWhichOutlastsThoseThatLeaveOrAreRefused(t *testing.T
 			t.Errorf("got %v, want %v", err, want)
 		}
 	}
+	expectRefusal("unknown", codes.NotFound)
 	if calls, readers, _ := sharedState(client); calls != 1 || readers != count {
 		t.Errorf("%d calls, %d readers", calls, readers)
 	}
+	// This request exceeds the broker's message size, which ends the shared call.
+	expectRefusal(strings.Repeat("x", 20<<20), codes.ResourceExhausted)
 	resume()
 	wait()
 	if readUntil(t, left, EventEnd); left.Text() != "abc" {
@@ -236,6 +239,19 @@ func TestReadersUseCallsOfTheirOwnUntilTheSessionReconnects(t *testing.T) {
 				t.Errorf("got %q", got)
 			}
 		})
+	}
+}
+
+func TestReaderResumesInACallOfItsOwnAfterTheSharedCallHasExceededALimit(t *testing.T) {
+	b, client := startScripted(t)
+	calls := b.shareReads()
+	texts := readTexts(t.Context(), client, 2)
+	call := <-calls
+	call.respond("a")
+	call.end <- status.Error(codes.ResourceExhausted, "too large")
+	(<-b.reads).respond(textEvent("b"))
+	if got := allTexts(texts); got != "1a<nil>2b<nil>" {
+		t.Errorf("got %q", got)
 	}
 }
 
