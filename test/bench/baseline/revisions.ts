@@ -18,9 +18,12 @@ export function extractRevision(revision: string): string {
   try {
     execFileSync('git', ['archive', '--output', archive, revision], { cwd: ROOT });
   } catch (cause) {
-    throw new Error(`can't extract commit ${revision}; in a shallow clone, run: git fetch --unshallow`, {
-      cause,
-    });
+    throw new Error(
+      `${revision} is no release, and git can't extract it; in a shallow clone, run: git fetch --unshallow`,
+      {
+        cause,
+      },
+    );
   }
   execFileSync('tar', ['-xf', archive, '-C', dir]);
   symlinkSync(join(ROOT, 'node_modules'), join(dir, 'node_modules'));

@@ -39,18 +39,15 @@ export const ROWS: Readonly<Record<string, BaselineRow>> = {
         return [perSecond, cpuUs];
       }),
   },
-  steps: {
+  steps: needingSteps({
     figures: ['steps/s', 'CPU of Python, µs/step', 'resuming 1,000 steps, ms'],
-    measure(rig, version) {
-      if (!existsSync(version.path('docs/guides/steps.md')))
-        throw new UnsupportedError(`${version.name} has no steps`);
-      return fromPython(rig, version, async (target) => {
+    measure: (rig, version) =>
+      fromPython(rig, version, async (target) => {
         const options = { ...spanOf(rig, 2000, 2500), tasks: PYTHON_TASKS, steps: 50, threads: false };
         const { perSecond, cpuUs } = await runLoad(target, 'loop', options);
         return [perSecond, cpuUs, await resumeMs(target)];
-      });
-    },
-  },
+      }),
+  }),
   unary: {
     figures: ['unary publishes/s', 'broker CPU, µs/call'],
     measure: (rig, version) => saturate(rig, version, (port) => busLoad(port, spanOf(rig, 3500, 3000))),
@@ -71,7 +68,8 @@ export const ROWS: Readonly<Record<string, BaselineRow>> = {
         return [load.tasksPerSecond, p50, p99];
       }),
   },
-  ...STREAM_ROWS,
+  // Their worker emits the tokens from a step, as the adapters do.
+  ...Object.fromEntries(Object.entries(STREAM_ROWS).map(([name, row]) => [name, needingSteps(row)])),
   backlog: {
     figures: ['peak RSS while queueing, MiB', 'peak RSS while draining after a crash, MiB', 'draining, MB/s'],
     isOptional: true,
@@ -85,6 +83,18 @@ export const ROWS: Readonly<Record<string, BaselineRow>> = {
     },
   },
 };
+
+/** The row, refused for versions before 0.3.0. */
+function needingSteps(row: BaselineRow): BaselineRow {
+  return {
+    ...row,
+    measure(rig, version) {
+      if (!existsSync(version.path('docs/guides/steps.md')))
+        throw new UnsupportedError(`${version.name} has no steps`);
+      return row.measure(rig, version);
+    },
+  };
+}
 
 function spanOf({ quick }: Rig, warmMs: number, measureMs: number): Span {
   return quick ? { warmMs: 500, measureMs: 1000 } : { warmMs, measureMs };

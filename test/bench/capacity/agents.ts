@@ -68,7 +68,7 @@ function measure(rig: Rig, { child, port }: RunningBroker, count: number): Promi
     const busy = await settled();
     const unfinished = await child.call('unfinished', undefined);
     if (unfinished !== tasks) throw new Error(`the broker has ${unfinished} of ${tasks} tasks`);
-    const probed = await withProbe(rig, port, (probe) => probe(PROBE_MS, () => sleep(PROBE_MS)));
+    const probed = await withProbe(rig, port, (probe) => probe.during(PROBE_MS, () => sleep(PROBE_MS)));
     return { empty, idle, busy, attachMs, probed };
   });
 }

@@ -17,6 +17,7 @@ const calls = {
   startBroadcasts: () => broadcaster.run(),
   stopBroadcasts: () => broadcaster.stop(),
   openProbe: (options: Parameters<Probe['open']>[0]) => probe.open(options),
+  probeOneAtATime: (ms: number) => probe.oneAtATime(ms),
   startProbe: () => probe.start(),
   stopProbe: (lastMs: number) => probe.stop(lastMs),
 };

@@ -25,7 +25,7 @@ interface Sample {
   readonly endToEndMs: number;
 }
 
-/** Measures the latency of requests through the SDK. It sends them at a fixed interval, also while earlier ones wait. */
+/** Measures the latency of requests through the SDK. */
 export class Probe {
   private requester!: Hub;
   private readonly startedAt = new Map<string, number>();
@@ -46,6 +46,7 @@ export class Probe {
       await Promise.all(Array.from({ length: WARM_UP_IN_FLIGHT }, () => this.request()));
   }
 
+  /** Starts to send requests at a fixed interval, also while earlier ones wait. */
   start(): void {
     this.samples = [];
     this.timer = setInterval(() => this.samples.push(this.request()), PROBE_EVERY_MS);
@@ -55,11 +56,14 @@ export class Probe {
   async stop(lastMs: number): Promise<Probed> {
     clearInterval(this.timer);
     const from = performance.now() - lastMs;
-    const samples = (await Promise.all(this.samples)).filter(({ sentAt }) => sentAt >= from);
-    return {
-      routing: latenciesOf(samples.map(({ routingMs }) => routingMs)),
-      endToEnd: latenciesOf(samples.map(({ endToEndMs }) => endToEndMs)),
-    };
+    return probedOf((await Promise.all(this.samples)).filter(({ sentAt }) => sentAt >= from));
+  }
+
+  /** Sends each request when the last one has its result, for that many milliseconds. */
+  async oneAtATime(ms: number): Promise<Probed> {
+    const samples: Sample[] = [];
+    for (const until = performance.now() + ms; performance.now() < until;) samples.push(await this.request());
+    return probedOf(samples);
   }
 
   private async request(): Promise<Sample> {
@@ -70,6 +74,13 @@ export class Probe {
     this.startedAt.delete(taskId);
     return { sentAt, routingMs, endToEndMs };
   }
+}
+
+function probedOf(samples: readonly Sample[]): Probed {
+  return {
+    routing: latenciesOf(samples.map(({ routingMs }) => routingMs)),
+    endToEnd: latenciesOf(samples.map(({ endToEndMs }) => endToEndMs)),
+  };
 }
 
 function latenciesOf(values: readonly number[]): Latencies {

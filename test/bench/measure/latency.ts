@@ -31,6 +31,7 @@ pauses, such as a NATS election.
 - **End to end** is the time until the requester has the result, which is stored too.
 - **File log**: the broker has its default settings. It flushes every commit, so the disk's flush time is part of every figure.
 - **JetStream**: one NATS server, which flushes once a second. The history's indexer does not run. More replicas add a network round trip to each commit.
+- **One at a time**: instead of the fixed interval, each request follows the result of the last, so the processes hardly sleep.
 - **Idle**: the broker has no other tasks.
 - **Half load**: a closed loop first saturates the broker with batches of 100 small tasks. Other clients then publish and complete such
   batches at half that rate, on a fixed schedule.
@@ -39,7 +40,7 @@ pauses, such as a NATS election.
 
 /** Measures the routing and end-to-end latency of requests: idle, at half load, and during broadcasts. */
 export async function latency(rig: Rig): Promise<Report> {
-  const span = rig.quick ? { warmMs: 500, measureMs: 1000 } : { warmMs: 1500, measureMs: 2500 };
+  const span = rig.quick ? { warmMs: 500, measureMs: 1000 } : { warmMs: 1500, measureMs: 2000 };
   const recipients = rig.quick ? 10_000 : 100_000;
   const runs = await alternateRows(rig, {
     'file log': () => rig.broker({}, ({ port }) => underLoad(rig, 'file log', port, span)),
@@ -74,10 +75,12 @@ export async function latency(rig: Rig): Promise<Report> {
 
 function underLoad(rig: Rig, log: string, port: number, span: Span): Promise<Rows> {
   return withProbe(rig, port, async (probe) => {
-    const idle = await probe(span.measureMs, () => sleep(span.measureMs));
+    const single = await probe.oneAtATime(span.measureMs);
+    const idle = await probe.during(span.measureMs, () => sleep(span.measureMs));
     const load = await halfLoadOf(rig, port, span);
-    const busy = await probe(span.measureMs, () => openLoad(load));
+    const busy = await probe.during(span.measureMs, () => openLoad(load));
     return {
+      [`${log}, one at a time`]: single,
       [`${log}, idle`]: idle,
       [`${log}, half load`]: { ...busy, otherPerSecond: load.tasksPerSecond },
     };
@@ -88,7 +91,7 @@ function duringBroadcasts(rig: Rig, port: number, span: Span, recipients: number
   return rig.load(async (load) => {
     await load.call('attachRecipients', { port, sessions: 100, mailboxes: agents(recipients) });
     return withProbe(rig, port, async (probe) => {
-      const probing = probe(span.measureMs, () => sleep(span.warmMs + span.measureMs));
+      const probing = probe.during(span.measureMs, () => sleep(span.warmMs + span.measureMs));
       const [times, probed] = await Promise.all([
         load.call('startBroadcasts', undefined),
         probing.finally(() => load.call('stopBroadcasts', undefined)),
