@@ -171,9 +171,10 @@ The size of a cluster comes from the lower rate of the first two rows.
 ${costTable()}
 
 - **For other work**, compare the turn with the request. The difference is the cost of the steps, sub-tasks and tokens.
-- **The estimates are linear.** Compare the sizes in the benchmark to see how the cost of a turn grows with the cluster.
+- **The estimates are linear.** The benchmark shows how the cost of a turn grows with the cluster.
 - **The costs vary by a third or more between runs** on one virtual machine. Confirm an estimate with your own load.
-- **The brokers of the measured cluster had a fraction of a core.** On a whole core, more chats share each commit, and timers take a smaller share.
+- **The brokers of the measured cluster had a fraction of a core.** On a whole core, more chats share each commit, and timers take a smaller
+  share, so a cluster probably needs less than estimated.
 - **Not included:** TLS, the network, the indexer, and \`sync_interval: always\`.
 
 ## What limits first
@@ -199,12 +200,9 @@ ${loadTable()}
 
 ## Shard assignment with ${BROKERS} brokers
 
-The table is computed by \`assign\`, the function that assigns shards in every cluster. Its guarantees in these scenarios are
-asserted by \`test/unit/core/placement/churn.test.ts\`.
-
-- **Minimum**: the shards whose broker has left or is draining, plus those that must move to keep the shard counts of any two
-  brokers within one of each other. **Imbalance** is the largest such difference.
-- **Max at once**: how many logs are replayed at the same time. **Max per broker**: how many of them by one broker.
+The table is computed by \`assign\`, the function that assigns shards in every cluster. **Minimum** is the shards whose broker has left or is
+draining, plus those that must move to keep the brokers' shard counts within one of each other. **Imbalance** is the largest such difference.
+**Max at once** is how many logs are replayed at the same time, and **max per broker** how many by one broker.
 
 ${churnTable(SIMULATED_SHARDS)}
 

@@ -20,18 +20,18 @@ import { highestLoad } from '../streams/highest-load.ts';
 
 const FULL: Method = {
   quick: false,
-  compileMs: 15_000,
+  compileMs: { requests: 10_000, turns: 30_000 },
   phases: { rampMs: 1500, warmMs: 1000, measureMs: 2500 },
   perDoubling: 6,
 };
 const QUICK: Method = {
   quick: true,
-  compileMs: 6000,
+  compileMs: { requests: 2000, turns: 6000 },
   phases: { rampMs: 1000, warmMs: 500, measureMs: 1500 },
   perDoubling: 2,
 };
 /** Where the first search for the most chats begins. */
-const CHATS_PER_BROKER = 64;
+const CHATS_PER_BROKER = 48;
 
 /** Measures how the throughput of a cluster grows with its brokers. */
 export async function scaleOut(rig: Rig): Promise<Report> {
@@ -41,9 +41,8 @@ export async function scaleOut(rig: Rig): Promise<Report> {
   await using testbed = await Testbed.start({ checkout, brokers: LARGEST, folder: rig.folder });
   for (const workload of new Set(setups.map((setup) => setup.workload))) {
     rig.showProgress(`warm-up: ${workload}`);
-    await testbed.withCluster({ workload, brokers: LARGEST, replicas: 1, limit: Infinity }, (measure) =>
-      measure(LARGEST * REQUESTS_PER_BROKER, { ...method.phases, measureMs: method.compileMs }),
-    );
+    const setup = { workload, brokers: LARGEST, replicas: 1, limit: LIMIT } as const;
+    await testbed.withCluster(setup, () => Promise.resolve(), method.compileMs[workload]);
   }
   const chats = new ChatSearch(rig, method);
   const run = (setup: Setup): Promise<Figures> =>

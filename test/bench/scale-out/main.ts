@@ -15,7 +15,7 @@ const options = new Command('node test/bench/scale-out/main.ts')
   .option('--users <n>', 'concurrent requests or chats for each broker', within(1, 5000), 64)
   .addOption(new Option('--replicas <n>', 'NATS servers').choices(['1', '3']).default('1'))
   .option('--limit <cores>', 'CPU limit of each broker', within(0.05, 64), LIMIT)
-  .option('--warm <seconds>', 'time without the limit', within(1, 40), 12)
+  .option('--warm <seconds>', 'time without the limit', within(0, 600), 12)
   .option('--seconds <seconds>', 'measured time', within(1, 40), 8)
   .option(
     '--checkout <folder>',
@@ -46,10 +46,9 @@ if (options.profile !== undefined) mkdirSync(options.profile, { recursive: true 
 
 await using testbed = await Testbed.start({ ...options, checkout: resolve(options.checkout), folder });
 const setup = { ...options, replicas: options.replicas === '3' ? 3 : 1 } as const;
-const phases = { rampMs: options.warm * 1000, warmMs: 2000, measureMs: options.seconds * 1000 };
-const figures = await testbed.withCluster(setup, (measure) =>
-  measure(options.users * options.brokers, phases),
-);
+const phases = { rampMs: 1000, warmMs: 2000, measureMs: options.seconds * 1000 };
+const users = options.users * options.brokers;
+const figures = await testbed.withCluster(setup, (measure) => measure(users, phases), options.warm * 1000);
 const percent = (share: number): number => Math.round(share * 100);
 console.log(
   [

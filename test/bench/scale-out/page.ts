@@ -30,7 +30,7 @@ const TITLES: Readonly<Record<WorkloadName, string>> = { turns: 'Agent turns', r
 export interface Method {
   readonly quick: boolean;
   /** The warm-up of the processes with each workload, before the first round. */
-  readonly compileMs: number;
+  readonly compileMs: Readonly<Record<WorkloadName, number>>;
   readonly phases: Phases;
   /** The steps in which the search for the most chats doubles their number. */
   readonly perDoubling: number;
@@ -47,7 +47,7 @@ export function reportOf(rows: readonly Row[], method: Method): Report {
   ];
   return {
     text: methodText(method),
-    results: [...speedupResults(compared), ...doubts(compared)],
+    results: [...speedupResults(compared), ...doubts(compared), ...overloads(rows)],
     tables: tables.filter((table) => table.rows.length > 0),
     charts: [chartOf(compared)],
     raw: { shape: SHAPE, rows } satisfies ScaleOutData,
@@ -95,20 +95,32 @@ function speedupResults(rows: readonly Row[]): Result[] {
 
 /** Names the rows whose throughput was not decided by the limit of their brokers, which distorts the ratios. */
 function doubts(rows: readonly Row[]): Result[] {
-  const rowsWith = (name: string, isDoubtful: (row: Row) => boolean): Result[] => {
-    const value = rows.filter(isDoubtful).map(nameOf).join('; ');
-    return value === '' ? [] : [{ name, value }];
-  };
   return [
     ...rowsWith(
+      rows,
       `Rows that the machine may have limited: less than ${percent(MIN_IDLE)} % of it was idle`,
       ({ runs }) => median(runs.map(({ idle }) => idle)) < MIN_IDLE,
     ),
     ...rowsWith(
+      rows,
       `Rows in which no broker was ${percent(SATURATED)} % busy`,
       ({ runs }) => median(runs.map(busiest)) < SATURATED,
     ),
   ];
+}
+
+/** An overloaded broker commits larger batches, which understates the CPU time of a turn. */
+function overloads(rows: readonly Row[]): Result[] {
+  return rowsWith(
+    rows,
+    `Rows whose tokens were more than ${MAX_DELAY_MS} ms late`,
+    ({ workload, runs }) => workload === 'turns' && median(runs.map(({ p50 }) => p50)) > MAX_DELAY_MS,
+  );
+}
+
+function rowsWith(rows: readonly Row[], name: string, isNamed: (row: Row) => boolean): Result[] {
+  const value = rows.filter(isNamed).map(nameOf).join('; ');
+  return value === '' ? [] : [{ name, value }];
 }
 
 function throughputTable(

@@ -15,7 +15,7 @@ export const REQUESTS_PER_BROKER = 128;
 export const MAX_DELAY_MS = 250;
 
 /** The chats of the broker with a whole core. They are not searched, because the clients would fill the machine first. */
-export const WHOLE_CORE_CHATS = 500;
+export const WHOLE_CORE_CHATS = 300;
 
 /** The figures of a cluster: one run for each round. */
 export interface Row extends Setup {

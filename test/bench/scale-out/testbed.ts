@@ -23,6 +23,10 @@ import type { WorkloadName } from './workloads.ts';
 /** The default of `shards`. */
 const SHARDS = 16;
 const BALANCE_TIMEOUT_MS = 60_000;
+/** A short load. Most code runs only once in a turn, so short turns compile it sooner. */
+const WARM_UP: Phases = { rampMs: 500, warmMs: 0, measureMs: 0 };
+/** The users per broker of the load that makes a new cluster open its storage, and of those that compile its code. */
+const WARM_USERS = { first: 8, later: 64 };
 
 /** A cluster, and the work of its clients. */
 export interface Setup {
@@ -80,8 +84,12 @@ export class Testbed implements AsyncDisposable {
     );
   }
 
-  /** Runs `use` with a new cluster. @throws Error if an operation fails. The testbed is unusable after that. */
-  withCluster<T>(setup: Setup, use: (measure: Measure) => Promise<T>): Promise<T> {
+  /**
+   * Runs `use` with a new cluster, which has had short loads without a limit: one, or as many as fit into `warmMs`.
+   *
+   * @throws Error if an operation fails. The testbed is unusable after that.
+   */
+  withCluster<T>(setup: Setup, use: (measure: Measure) => Promise<T>, warmMs = 0): Promise<T> {
     const { folder, checkout } = this.options;
     // The processes take turns, so that none has more compiled code than the others.
     const brokers = this.brokers.splice(0, setup.brokers);
@@ -89,6 +97,7 @@ export class Testbed implements AsyncDisposable {
     const run = async (nats: readonly NatsServer[]): Promise<T> => {
       const addresses = await this.form({ brokers, nats });
       await this.clients.call('connect', { checkout, addresses, workload: setup.workload });
+      await this.warm(setup, warmMs);
       const output = await use((users, phases) =>
         this.measure({ brokers, nats }, setup.limit, users, phases),
       );
@@ -104,6 +113,14 @@ export class Testbed implements AsyncDisposable {
   async [Symbol.asyncDispose](): Promise<void> {
     this.limits[Symbol.dispose]();
     await Promise.all([this.clients, ...this.brokers].map((child) => child.end()));
+  }
+
+  private async warm({ brokers }: Setup, ms: number): Promise<void> {
+    const untilMs = nowMs() + ms;
+    const run = (users: number): Promise<unknown> =>
+      inTime(this.clients.call('run', planOf(brokers * users, WARM_UP)));
+    await run(WARM_USERS.first);
+    while (nowMs() < untilMs) await run(WARM_USERS.later);
   }
 
   private async measure(cluster: Cluster, limit: number, users: number, phases: Phases): Promise<Figures> {

@@ -83,7 +83,7 @@ Every run checks that no token is lost, repeated or reordered.
 ${roundsNote({ quick })} A load is measured for
 ${durations(load)}, and a load of the search for ${durations(trial)}.
 
-The highest load is therefore that of all three processes together, and there is no TLS. CPU
+On a small machine, the highest load is limited by the CPU time of all three processes together. There is no TLS. CPU
 times include the scripted model, but not the readers of HTTP. An overloaded system delivers fewer tokens than are due, and its delay grows
 with the length of the run. A real model's client adds its own CPU time to every system.
 

@@ -46,7 +46,7 @@ test('the figures of an interval divide the CPU time by the operations and by th
 describe('the report', () => {
   const method = {
     quick: false,
-    compileMs: 0,
+    compileMs: { requests: 0, turns: 0 },
     phases: { rampMs: 0, warmMs: 0, measureMs: 0 },
     perDoubling: 1,
   };
