@@ -14,6 +14,7 @@ const WATCH_MS = 10_000;
 export interface Election {
   readonly electionMs: number;
   readonly pauseMs: number;
+  readonly twiceAfterElection: number;
 }
 
 /** Measures how long clients wait when the NATS server that leads their stream is killed. */
@@ -47,7 +48,7 @@ async function measure(servers: readonly NatsServer[], port: number): Promise<El
   ]);
   const pauseMs = await trickle.settledPause();
   await Promise.all([trickle.finish(), witness.close()]);
-  return { electionMs, pauseMs };
+  return { electionMs, pauseMs, twiceAfterElection: trickle.redelivered };
 }
 
 async function leaderOf(servers: readonly NatsServer[], stream: string): Promise<NatsServer> {

@@ -8,11 +8,13 @@ import type { Rig, RunningBroker } from '../rig.ts';
 /** The number of planned moves in a round. */
 export const MOVES = 8;
 
-/** Pauses, in milliseconds. */
+/** Pauses in milliseconds, and the tasks that were delivered twice. */
 export interface Pauses {
   readonly medianMoveMs: number;
   readonly longestMoveMs: number;
   readonly killMs: number;
+  readonly twiceInMoves: number;
+  readonly twiceAfterKill: number;
 }
 
 /** Measures how long clients wait while a shard changes its owner: as planned, and after a crash. */
@@ -38,10 +40,17 @@ async function measure(brokers: readonly RunningBroker[]): Promise<Pauses> {
   await moveTo(1);
   const moves: number[] = [];
   for (let move = 0; move < MOVES; move++) moves.push(await moveTo(move % 2));
+  const twiceInMoves = trickle.redelivered;
   trickle.resetPauses();
   brokers[(MOVES - 1) % 2]!.child.kill();
   await sleep(2500);
   const killMs = await trickle.settledPause();
   await trickle.finish();
-  return { medianMoveMs: median(moves), longestMoveMs: Math.max(...moves), killMs };
+  return {
+    medianMoveMs: median(moves),
+    longestMoveMs: Math.max(...moves),
+    killMs,
+    twiceInMoves,
+    twiceAfterKill: trickle.redelivered - twiceInMoves,
+  };
 }

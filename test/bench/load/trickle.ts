@@ -12,11 +12,12 @@ const DRAIN_TIMEOUT_MS = 30_000;
 
 /** A steady stream of tasks. */
 export class Trickle {
+  /** How often a task was delivered again. */
+  redelivered = 0;
   readonly hub: Hub;
   private readonly worker: Hub;
   /** The publish times of unfinished tasks. */
   private readonly open = new Map<string, number>();
-  private readonly twice: string[] = [];
   private slowestMs = 0;
   private sent = 0;
   private running = true;
@@ -41,8 +42,7 @@ export class Trickle {
   }
 
   private completed(id: string): void {
-    // Recorded instead of thrown, because the SDK would treat an exception as a failure of the task.
-    if (!this.open.has(id)) this.twice.push(id);
+    if (!this.open.has(id)) this.redelivered++;
     const now = performance.now();
     this.slowestMs = Math.max(this.slowestMs, now - (this.open.get(id) ?? now));
     this.open.delete(id);
@@ -64,13 +64,12 @@ export class Trickle {
     return this.slowestMs;
   }
 
-  /** Stops publishing, and disconnects when all tasks have completed. @throws Error if a task was lost or ran twice. */
+  /** Stops publishing, and disconnects when all tasks have completed. @throws Error if a task was lost. */
   async finish(): Promise<void> {
     this.running = false;
     await this.publishing;
     await this.settledPause();
     await Promise.all([this.hub.close({ graceMs: 0 }), this.worker.close({ graceMs: 0 })]);
-    if (this.twice.length > 0) throw new Error(`these tasks ran twice: ${this.twice.join(', ')}`);
   }
 
   private async publish(): Promise<void> {

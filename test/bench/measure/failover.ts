@@ -22,7 +22,8 @@ async function pauses(rig: Rig): Promise<Part> {
   return {
     text: `
 **Pauses.** A cluster has three brokers. A requester publishes a task every ${EVERY_MS} ms to one mailbox. It and the worker stay connected to the third
-broker (\`cluster.sessions: stay\`); all other settings are the defaults. The pause is the longest time from a publish to its delivery. A round fails unless every task is delivered exactly once.
+broker (\`cluster.sessions: stay\`); all other settings are the defaults. The pause is the longest time from a publish to its delivery. A round fails if a task is lost.
+After a crash, a task [may be delivered twice](../reference/guarantees.md#when-a-task-is-delivered-twice).
 
 - **Planned moves**, as in a rolling update: the mailbox's shard moves ${MOVES} times between the first two brokers, on one NATS server.
 - **A broker is killed** with \`kill -9\` while it owns that shard. Most of the pause is \`cluster.deadAfterMs\`, after which the others take over.
@@ -38,6 +39,11 @@ Clients of a failed broker must also reconnect, which is not measured here. A fr
         'a broker is killed': (run) => run.killMs,
         'a NATS server is killed': (run) => run.pauseMs,
         "of that, NATS elects the stream's leader": (run) => run.electionMs,
+      }),
+      listOf('Tasks delivered twice', runs, {
+        'during the planned moves': (run) => run.twiceInMoves,
+        'a broker is killed': (run) => run.twiceAfterKill,
+        'a NATS server is killed': (run) => run.twiceAfterElection,
       }),
     ],
     raw: runs,
