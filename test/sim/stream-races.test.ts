@@ -1,7 +1,7 @@
 /** Interleavings that the seeded simulations of streams reach too rarely. */
 import { create } from '@bufbuild/protobuf';
 import { expect, jest, test } from '@jest/globals';
-import type { EventsRead } from '../../src/broker/tasks/events.ts';
+import type { EventsRead } from '../../src/broker/tasks/live-events.ts';
 import { DEFAULT_POOL } from '../../src/core/placement/pools.ts';
 import type { RecordStore } from '../../src/history/history.ts';
 import { NO_HISTORY } from '../../src/history/history.ts';

@@ -1,7 +1,7 @@
 import { fromBinary, toBinary } from '@bufbuild/protobuf';
 import type { Caller } from '../../auth/access-control.ts';
 import type { Broker } from '../../broker/broker.ts';
-import type { EventsRead } from '../../broker/tasks/events.ts';
+import type { EventsRead, LiveTask } from '../../broker/tasks/live-events.ts';
 import { taskNotFound } from '../../broker/tasks/views.ts';
 import { sourceMailbox } from '../../core/mailbox-name.ts';
 import { HubError, limitReached } from '../../std/errors.ts';
@@ -69,6 +69,7 @@ export class TaskEvents {
     try {
       const start = progressOnly ? AFTER_ALL_EVENTS : request.after;
       let after = start;
+      let place: LiveTask | undefined;
       let progressAtMs = progress || progressOnly ? 0 : undefined;
       let checked: { readonly requester: string | undefined; readonly at: number } | undefined;
       while (!isAborted(signal)) {
@@ -77,7 +78,7 @@ export class TaskEvents {
           wake = () => resolve(undefined);
           broker.events.read(
             { mailbox, id: taskId },
-            { after, progressAtMs, wait, withResults: results, hasEvents: after > start },
+            { after, progressAtMs, wait, withResults: results, hasEvents: after > start, place },
             (error, result) => (error ? reject(error) : resolve(result)),
           );
         });
@@ -94,6 +95,7 @@ export class TaskEvents {
         if (page.count > 0 || !page.isLast) yield page.isLast || report ? unqualified(page, names) : page;
         if (page.isLast || (!signal && page.count === 0)) return;
         after += page.count;
+        place = read.place;
         if (report) progressAtMs = Number(report.updatedAtMs);
       }
     } catch (error) {

@@ -4,7 +4,6 @@ import type { TaskStream } from '../../core/shard/task-streams.ts';
 import { State } from '../../core/shard/task-table.ts';
 import type { TaskName } from '../../core/task-name.ts';
 import type { History } from '../../history/history.ts';
-import type { Clock, Timer } from '../../std/clock.ts';
 import { ChurnMap } from '../../std/collections/churn-map.ts';
 import type { Done } from '../../std/done.ts';
 import { onValue } from '../../std/done.ts';
@@ -16,15 +15,17 @@ import { ResultSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { endedPage, EventPage, livePage, recordPage } from '../../wire/native/streams/event-page.ts';
 import type { RecordParts } from '../../wire/native/streams/task-record.ts';
 import { readTaskRecord } from '../../wire/native/streams/task-record.ts';
-import type { Progress } from '../owner/delivery/consumer.ts';
 import type { SealedStore } from '../owner/offload/sealed-store.ts';
 import { loadPart } from '../owner/offload/sealed-store.ts';
+import type { Owner } from '../owner/owner.ts';
 import { addresseeOf, fieldsOf } from '../owner/tasks/task-fields.ts';
 import type { RpcMethod } from '../rpc/method.ts';
-import type { Router } from '../rpc/router.ts';
+import type { Router, RouterOptions } from '../rpc/router.ts';
 import type { ProgressFanout } from '../sessions/progress.ts';
 import type { LeaseCall, LeaseClaim } from './lease-rpc.ts';
 import { LeaseRpc } from './lease-rpc.ts';
+import type { Cursor, EventsRead, LiveTask } from './live-events.ts';
+import { LiveEvents } from './live-events.ts';
 import type { EndSource, RecordReader } from './records.ts';
 import { loadPendingRecord } from './records.ts';
 import { loadResult } from './task-content.ts';
@@ -33,36 +34,7 @@ import { Presence, TaskRpc } from './task-rpc.ts';
 import type { Found } from './views.ts';
 import { resultOf } from './views.ts';
 
-/** How long a progress report waits for a later report or an event, in milliseconds. This limits a reader's pages. */
-const PROGRESS_DELAY_MS = 100;
-
 const writer = new ByteWriter();
-
-/** A page of events, and whose they are. */
-export interface EventsRead {
-  readonly page: EventPage;
-  /** `undefined` if only the outcome of the task is known. The page then has nothing but an incomplete end. */
-  readonly requester: string | undefined;
-}
-
-/** What a reader has, and how it reads on. */
-export interface Cursor {
-  /** The number of the reader's last event. */
-  readonly after: number;
-  /** For a reader that asks for progress: the time of its last report, or 0. */
-  readonly progressAtMs?: number | undefined;
-  /** Whether the owner waits a few seconds for an event, instead of responding with an empty page. */
-  readonly wait: boolean;
-  /** Whether steps keep their results. Not possible with `wait`. */
-  readonly withResults?: boolean;
-  /** Whether this reader has got events of the task. A cursor that a client names may belong to an earlier task. */
-  readonly hasEvents?: boolean;
-}
-
-/** An unfinished task, with the mailbox that its publisher has named. */
-interface LiveTask extends TaskName {
-  readonly requester: string;
-}
 
 /**
  * Reads the committed events of any task: from its owner, or from the history after the owner has released the task.
@@ -74,8 +46,8 @@ export class EventReader {
   private readonly history: History;
   private readonly records: RecordReader;
   private readonly sealedStore: SealedStore;
-  private readonly progress: ProgressFanout;
-  private readonly clock: Clock;
+  private readonly live: LiveEvents;
+  private readonly shards: RouterOptions['shards'];
   private readonly rpc: TaskRpc<Cursor, EventsRead>;
   private readonly heldRpc: LeaseRpc<Cursor, EventsRead>;
   /** The readers that wait for the same page share one call. */
@@ -89,8 +61,8 @@ export class EventReader {
     sealedStore: SealedStore,
   ) {
     this.sealedStore = sealedStore;
-    this.progress = broker.progress;
-    this.clock = router.options.clock;
+    this.live = new LiveEvents(broker.progress, router.options.clock);
+    this.shards = router.options.shards;
     this.history = history;
     this.records = records;
     this.rpc = new TaskRpc(router, broker, READ_EVENTS, (call, done) => this.readLocally(call, done));
@@ -108,7 +80,15 @@ export class EventReader {
 
   /** Reads the page that follows the cursor. The result is `undefined` if no such events are stored. */
   read(task: TaskName, cursor: Cursor, done: Done<EventsRead | undefined>): void {
-    if (!cursor.wait) return this.fetch(task, cursor, done);
+    const { wait, place } = cursor;
+    if (!wait) return this.fetch(task, cursor, done);
+    const owner = place && this.shards.owner(place.shard);
+    if (owner && this.isCurrent(owner, place, cursor.after))
+      return this.live.read(owner, place, cursor, (error, value) => {
+        if (error) done(error, undefined);
+        else if (value === 'changed') this.fetch(task, { ...cursor, wait: false }, done);
+        else done(undefined, value === 'stopped' ? this.live.withoutEvents(place, cursor) : value);
+      });
     const key = `${cursor.after}\n${cursor.progressAtMs}\n${cursor.hasEvents}\n${task.mailbox}\n${task.id}`;
     const shared = this.waiting.get(key);
     if (shared) return void shared.push(done);
@@ -118,6 +98,13 @@ export class EventReader {
       this.waiting.delete(key);
       for (const reader of readers) reader(...outcome);
     });
+  }
+
+  /** Whether the task is still unfinished in that place, and its events after the cursor are in memory. */
+  private isCurrent(owner: Owner, { slot, stream }: LiveTask, after: number): boolean {
+    const { streams, tasks } = owner.state;
+    if (!stream || streams.get(slot) !== stream) return false;
+    return tasks.state[slot] !== State.dead && (after >= stream.count || stream.hasEvent(after + 1));
   }
 
   private fetch(
@@ -155,67 +142,27 @@ export class EventReader {
   }
 
   private readLocally(call: TaskCall<Cursor>, done: Done<TaskResponse<EventsRead>>): void {
-    const { after, wait, progressAtMs, withResults } = call.argument;
     const found = call.find();
     if (!found || !('slot' in found) || found.owner.state.tasks.state[found.slot] === State.dead)
       return this.readEnded(call, found, done);
     const { owner, slot } = found;
-    const { requester } = fieldsOf(owner.state, slot);
-    const task = { mailbox: addresseeOf(owner.state, slot), id: call.id, requester };
-    const respond = (page: EventPage): void =>
-      done(undefined, { presence: Presence.here, value: { page, requester } });
-    const respondLive = (loaded?: TaskStream): void => {
-      const page = livePage(loaded, after, withResults);
-      respond(progressAtMs === undefined ? page : page.withProgress(this.newProgress(task, progressAtMs)));
+    const { state } = owner;
+    const { requester } = fieldsOf(state, slot);
+    const task = {
+      mailbox: addresseeOf(state, slot),
+      id: call.id,
+      requester,
+      shard: owner.shard,
+      slot,
+      stream: state.streams.get(slot),
     };
-    const load = (): void =>
-      owner.offload.contents.loadEvents(slot, after, onValue(done, respondLive), withResults);
-    const stream = owner.state.streams.get(slot);
-    if (!wait || after < (stream?.count ?? 0)) return load();
-    const progressWait =
-      progressAtMs === undefined ? undefined : this.waitForProgress(task, progressAtMs, respondLive);
-    owner.streams.waiters.add(slot, {
-      wake: (result) => {
-        if (progressWait?.cancel() === false) return;
-        const eventCount = stream?.count ?? 0;
-        if (result) respond(endedPage(undefined, { eventCount, result, isResultComplete: true }, after));
-        // The same stream means that the slot still has the same task.
-        else if (stream && after < stream.count && stream === owner.state.streams.get(slot)) load();
-        else this.readLocally({ ...call, argument: { ...call.argument, wait: false } }, done);
-      },
-      drop: () => void progressWait?.cancel(),
+    this.live.read(owner, task, call.argument, (error, value) => {
+      if (error) done(error, undefined);
+      else if (value === 'changed')
+        this.readLocally({ ...call, argument: { ...call.argument, wait: false } }, done);
+      // The router repeats the call if the owner has stopped.
+      else if (value !== 'stopped') done(undefined, { presence: Presence.here, value });
     });
-  }
-
-  /** The latest report, unless the reader has it, or it belongs to another requester's earlier task with this id. */
-  private newProgress({ mailbox, id, requester }: LiveTask, knownAtMs: number): Progress | undefined {
-    const latest = this.progress.of(mailbox, id);
-    // An event bus agent may report the time 0, which in a page means that there is no report.
-    if (latest?.requester !== requester || !latest.updatedAtMs) return undefined;
-    return Number(latest.updatedAtMs) === knownAtMs ? undefined : latest;
-  }
-
-  /** Calls `onProgress` once, shortly after the task has new progress. `cancel` returns false if that has happened. */
-  private waitForProgress(task: LiveTask, knownAtMs: number, onProgress: () => void): { cancel(): boolean } {
-    let timer: Timer | undefined;
-    let isWaiting = true;
-    const cancel = (): boolean => {
-      const wasWaiting = isWaiting;
-      isWaiting = false;
-      timer?.cancel();
-      unwatch();
-      return wasWaiting;
-    };
-    const check = (): void => {
-      if (timer || !this.newProgress(task, knownAtMs)) return;
-      timer = this.clock.after(PROGRESS_DELAY_MS, () => {
-        cancel();
-        onProgress();
-      });
-    };
-    const unwatch = this.progress.watch(task.mailbox, task.id, check);
-    check();
-    return { cancel };
   }
 
   private readEnded(

@@ -60,9 +60,11 @@ class Reader:
         # The credit that the consumer has not returned yet, and the credit of empty pages.
         self._taken_bytes = self._idle_bytes = 0
         self._wake: Callable[[], None] = lambda: None
+        # The state of `receiving`, whose methods take a lock.
+        self._has_ended = self._is_cancelled = False
         self.receiving = pool.submit(self._receive(published))
         """Cancelling it makes the consumer raise CancelledError."""
-        self.receiving.add_done_callback(lambda _: self._wake())
+        self.receiving.add_done_callback(self._ended)
 
     def next_page(self) -> broker_pb2.ReadEventsResponse | None:
         """Blocks until the next page that has events. Returns None after the last one."""
@@ -91,11 +93,15 @@ class Reader:
         """Ends the subscription. For any thread."""
         self.receiving.cancel()
 
+    def _ended(self, receiving: Future[None]) -> None:
+        self._is_cancelled, self._has_ended = receiving.cancelled(), True
+        self._wake()
+
     def _must_wait(self) -> bool:
-        return not self._pages and not self.receiving.done()
+        return not (self._pages or self._has_ended)
 
     def _take(self) -> broker_pb2.ReadEventsResponse | None:
-        if not self._pages or self.receiving.cancelled():
+        if not self._pages or self._is_cancelled:
             return None
         # Before the page is removed, because the next subscription begins only when no page is left.
         subscription = self._subscription

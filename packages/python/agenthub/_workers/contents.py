@@ -14,7 +14,8 @@ def checked_content(link: Link, value: object, name: str) -> task_pb2.Content:
     """Encodes a chunk, a question or a state. Raises PermanentError if the broker can't store the value."""
     try:
         link.require("output, saved state and suspension")
-        content = encode_content(well_formed(value), name)
+        value = well_formed(value)
+        content = task_pb2.Content(text=value) if type(value) is str else encode_content(value, name)
     except (HubError, TypeError) as error:
         raise PermanentError(str(error)) from None
     if (size := content.ByteSize()) > (limit := link.limits.chunk_bytes):

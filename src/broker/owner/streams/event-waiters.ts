@@ -1,14 +1,20 @@
 import type { Clock } from '../../../std/clock.ts';
 import { ChurnMap } from '../../../std/collections/churn-map.ts';
+import type { EventPage } from '../../../wire/native/streams/event-page.ts';
 
 /** After this long, a waiter is called although nothing has happened, in milliseconds. */
 const MAX_WAIT_MS = 3000;
 
+/** The waiters of a task that are woken together share this object, and so one page and its encoding. */
+export interface SharedPage {
+  page?: EventPage;
+}
+
 /** A reader that waits. One of its methods is called, once. */
 export interface EventWaiter {
   /** `result` is the serialized result, if the task has just ended without being retained, or was erased. */
-  wake(result: Uint8Array | undefined): void;
-  /** The owner has stopped. The router fails the reader's call, so this only releases what the waiter holds. */
+  wake(result: Uint8Array | undefined, shared: SharedPage): void;
+  /** The owner has stopped. */
   drop(): void;
 }
 
@@ -56,7 +62,10 @@ export class EventWaiters {
     if (this.due.length === 0) return;
     const { due } = this;
     this.due = [];
-    for (const { waiters, result } of due) for (const waiter of waiters) waiter.wake(result);
+    for (const { waiters, result } of due) {
+      const shared = {};
+      for (const waiter of waiters) waiter.wake(result, shared);
+    }
   }
 
   /** Calls the waiters that have waited long enough. Call about once a second. */

@@ -1,5 +1,6 @@
 import { Archiver } from '../../../../src/broker/owner/streams/archiver.ts';
 import { EventWriter } from '../../../../src/broker/owner/streams/event-writer.ts';
+import { EventReader } from '../../../../src/broker/tasks/events.ts';
 import { WaitWriter } from '../../../../src/broker/owner/streams/wait-writer.ts';
 import { LeaseTable } from '../../../../src/broker/owner/queues/lease-table.ts';
 import { Migrator } from '../../../../src/broker/owner/tasks/migrator.ts';
@@ -46,6 +47,11 @@ export const STREAM_BUGS: Readonly<Record<string, PlantedBug>> = {
     simulation: 'streams',
     hint: 1,
     symptom: /should be chunk/,
+  },
+  'a reader continues in the slot of a task that has left it': {
+    plant: () => replace(EventReader, 'isCurrent', () => true),
+    simulation: 'streams',
+    hint: 24,
   },
   'copy-forward leaves a gap in the events': {
     plant: () => loseFirstEventIn(Compactor, 'copyForward'),

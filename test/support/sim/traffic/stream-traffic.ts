@@ -1,6 +1,6 @@
 import { create } from '@bufbuild/protobuf';
 import type { Broker } from '../../../../src/broker/broker.ts';
-import type { EventsRead } from '../../../../src/broker/tasks/events.ts';
+import type { EventsRead } from '../../../../src/broker/tasks/live-events.ts';
 import type { Done } from '../../../../src/std/done.ts';
 import type { SendInputResponse } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { SendInputRequestSchema } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
@@ -112,11 +112,12 @@ export class StreamTraffic {
     cursor: number,
     received: (page: EventPage | undefined) => void,
     wait = false,
+    place?: EventsRead['place'],
   ): void {
     const { to, id } = stream.task.fields;
     const mustExist = stream.hasEvents;
     const read = (broker: Broker, done: Done<EventsRead | undefined>): void =>
-      broker.events.read({ mailbox: to, id }, { after: cursor, wait }, done);
+      broker.events.read({ mailbox: to, id }, { after: cursor, wait, place }, done);
     this.calls.call(read, (error, response) => {
       if (error) {
         if (error.code !== 'unavailable') throw stream.violation(`a reader fails: ${error.message}`);
@@ -129,7 +130,8 @@ export class StreamTraffic {
       const { page } = response;
       this.checkPage(stream, cursor, page);
       received(page);
-      if (!page.isLast) this.calls.later(10, () => this.follow(stream, cursor + page.count, received, true));
+      if (!page.isLast)
+        this.calls.later(10, () => this.follow(stream, cursor + page.count, received, true, response.place));
     });
   }
 

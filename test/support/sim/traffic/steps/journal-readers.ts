@@ -1,4 +1,4 @@
-import type { EventsRead } from '../../../../../src/broker/tasks/events.ts';
+import type { EventsRead } from '../../../../../src/broker/tasks/live-events.ts';
 import type { Ended } from '../../../../../src/wire/gen/agenthub/v1/stream_pb.ts';
 import { Outcome } from '../../../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { checkCleanupsArePublished } from '../../checkers/steps/cleanup-checks.ts';
