@@ -15,6 +15,9 @@ const fieldOverhead = 5
 // The shortest interval between the frames that only continue output.
 const outputInterval = 20 * time.Millisecond
 
+// So many held writes leave before the interval ends: a larger frame would save little, and delay all its chunks.
+const maxHeldWrites = 256
+
 // writer sends the next write of each lease in shared batches, and again until it is acknowledged. It is guarded by the
 // lock of the session.
 type writer struct {
@@ -27,6 +30,7 @@ type writer struct {
 	held []*output
 	// When the next interval begins.
 	heldUntil time.Time
+	heldTimer *time.Timer
 }
 
 func (w *writer) schedule(o *output) {
@@ -41,7 +45,13 @@ func (w *writer) schedule(o *output) {
 func (w *writer) hold(o *output) {
 	o.isHeld = true
 	if w.held = append(w.held, o); len(w.held) == 1 {
-		time.AfterFunc(time.Until(w.heldUntil), w.releaseAll)
+		w.heldTimer = time.AfterFunc(time.Until(w.heldUntil), func() {
+			w.session.mu.Lock()
+			defer w.session.mu.Unlock()
+			w.releaseAll()
+		})
+	} else if len(w.held) == maxHeldWrites && w.heldTimer.Stop() {
+		w.releaseAll()
 	}
 }
 
@@ -54,8 +64,6 @@ func (w *writer) release(o *output) {
 }
 
 func (w *writer) releaseAll() {
-	w.session.mu.Lock()
-	defer w.session.mu.Unlock()
 	for _, o := range w.held {
 		w.release(o)
 	}

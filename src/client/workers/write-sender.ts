@@ -19,6 +19,8 @@ import type { SendBuffer } from '../connection/send-buffer.ts';
 const RETRY_MS = 200;
 /** The shortest interval between the frames that only continue output, in milliseconds. */
 const OUTPUT_INTERVAL_MS = 20;
+/** So many held writes leave before the interval ends: a larger frame would save little, and delay all its chunks. */
+const MAX_HELD_WRITES = 256;
 const MAX_BATCH_WRITES = 1_000;
 /** Room in a frame for everything around the content of a write or a suspension. */
 const ENVELOPE_BYTES = 1024;
@@ -97,6 +99,7 @@ export class WriteSender implements WriteQueue {
 
   hold(writer: LeaseWriter): void {
     this.held.add(writer);
+    if (this.held.size >= MAX_HELD_WRITES) return this.sendHeld();
     if (this.heldTimer) return;
     const waitMs = this.heldSentAt + OUTPUT_INTERVAL_MS - this.clock.elapsed();
     if (waitMs > 0) this.heldTimer = this.clock.after(waitMs, () => this.sendHeld());
@@ -192,6 +195,7 @@ export class WriteSender implements WriteQueue {
   private sendHeld(): void {
     const { held } = this;
     this.held = new Set();
+    this.heldTimer?.cancel();
     this.heldTimer = undefined;
     this.heldSentAt = this.clock.elapsed();
     for (const writer of held) this.enqueue(writer);

@@ -10,10 +10,10 @@ import { until } from '../../../support/inbox.ts';
 /** Starts a worker, and delivers tasks with the leases 1, 2 … */
 async function working(
   handler: Handler,
-  { tasks = 1, level = 3, logger = silent, broker = new FakeBroker() } = {},
+  { tasks = 1, options = {}, level = 3, logger = silent, broker = new FakeBroker() } = {},
 ): Promise<FakeBroker> {
   broker.level = level;
-  const worker = (await broker.connected({ logger })).work('w', handler);
+  const worker = (await broker.connected({ logger })).work('w', handler, options);
   await broker.settle();
   await worker;
   const delivery = Array.from({ length: tasks }, (_, index) => ({
@@ -112,6 +112,20 @@ describe('pacing', () => {
     expect(later().map((write) => write.slice(0, 7))).toEqual(['3: held']);
     await broker.pass(20);
     expect(later().slice(1)).toEqual(['2: other']);
+  });
+
+  test('256 held writes leave before the interval ends', async () => {
+    const contexts: TaskContext[] = [];
+    const handler: Handler = (_, context) => new Promise(() => contexts.push(context));
+    const broker = await working(handler, { tasks: 300, options: { concurrency: 300 } });
+    while (contexts.length < 300) await broker.pass(PROBE_MS);
+    for (const chunk of ['first', 'next']) {
+      for (const context of contexts) void context.emit(chunk);
+      await broker.settle();
+      await ack(broker);
+    }
+    // The first one follows a pause.
+    expect(writesOf(broker).filter((write) => write === '2: next')).toHaveLength(1 + 256);
   });
 
   test('the first chunk after a state is not held', async () => {
