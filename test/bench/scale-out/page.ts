@@ -78,6 +78,8 @@ A small machine limits what these figures show:
 - **The brokers are not independent.** They share cores, caches and one disk with NATS and the clients. The work in a second of CPU time
   varies with the load of the machine, so a ratio can exceed the number of brokers.
 - **Three replicas can fill the machine**, so their throughput is not compared.
+- **Turns have no serial key**, so a turn stays on the broker of its web server. A [chat's](../guides/chat.md) key selects a partition on
+  any broker, so its tokens usually pass through two brokers, and cost more.
 - **Not measured:** more than ${LARGEST} brokers, a network, TLS, the indexer, and clients behind an Ingress, whose tasks are relayed more often.
 
 [Scalability](../operating/scale.md) sizes a cluster from these figures. \`node test/bench/scale-out/main.ts --help\` measures a single cluster.
