@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Hub } from '../../../src/client/index.ts';
-import { Broker, connect } from '../../../src/client/index.ts';
+import { Admin, Broker, connect } from '../../../src/client/index.ts';
 import type { Version } from '../../release/versions.ts';
 import type { Span } from '../load/meter.ts';
 import { agents, standardShape } from '../load/shapes.ts';
@@ -46,6 +46,11 @@ async function saturate(
   const [first, second, third] = members as [Member, Member, Member];
   await using hub = await connect({ address: `127.0.0.1:${first.port}`, env: {}, logger: false });
   const mailboxes = (await settledAtFirst(hub)).slice(0, 16);
+  // Pinned, because balancing by load would move these shards away from the saturated broker.
+  for (const mailbox of mailboxes) {
+    const { shard, broker } = await hub.call(Broker.method.locate, { mailbox });
+    await hub.call(Admin.method.moveShard, { shard, broker });
+  }
   const load = {
     ...standardShape(mailboxes),
     ...span,
