@@ -175,7 +175,7 @@ ${costTable()}
 - **The costs vary by a third or more between runs** on one virtual machine. Confirm an estimate with your own load.
 - **The brokers of the measured cluster had a fraction of a core.** On a whole core, more chats share each commit, and timers take a smaller
   share, so a cluster probably needs less than estimated.
-- **Not included:** TLS, the network, the indexer, and \`sync_interval: always\`.
+- **Not included:** TLS, the network, the indexer, tokens that a serial key sends through a second broker, and \`sync_interval: always\`.
 
 ## What limits first
 
