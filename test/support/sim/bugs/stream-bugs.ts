@@ -30,7 +30,7 @@ export const STREAM_BUGS: Readonly<Record<string, PlantedBug>> = {
         (request) => request instanceof SettlementScan && request.verdict === Verdict.completed,
       ),
     simulation: 'streams',
-    hint: 6,
+    hint: 16,
     symptom: /follows a question without an answer|from a former lease/,
   },
   'a chunk that is sent again is stored twice': {
