@@ -91,6 +91,16 @@ export class BusPeers implements Peers {
     this.send(`ask.${broker}`, encodePeerRequest({ start, call }, self, method, request));
   }
 
+  /** Fails the pending calls, whose timers would keep the process running. Call it after the bus has closed. */
+  stop(): void {
+    const calls = [...this.pending.values()];
+    this.pending.clear();
+    for (const { timer, done } of calls) {
+      timer.cancel();
+      done(unavailable('this broker has stopped; try again'), EMPTY);
+    }
+  }
+
   private send(subject: string, message: Buffer): void {
     const { clock, level } = this.options;
     const maxBytes = level() >= BUNDLE_LEVEL ? BUNDLE_BYTES : 0;

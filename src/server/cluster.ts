@@ -104,16 +104,18 @@ export async function joinCluster(
       pulseMs,
       deadAfterMs,
     });
+    const peers = new BusPeers({ ...parts, level: () => cluster.level });
     return {
       cluster,
       store,
       openCards: () => cards.open(),
       links: (gateway, owner) => new Links(parts, { edge: gateway, owner }),
-      peers: new BusPeers({ ...parts, level: () => cluster.level }),
+      peers,
       close: async () => {
         await leave(cluster);
         await Promise.all([store.close(), cards.close()]);
         await bus.close();
+        peers.stop();
       },
     };
   } catch (error) {

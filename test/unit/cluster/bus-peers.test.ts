@@ -222,3 +222,13 @@ describe('BusPeers', () => {
     expect(answers).toEqual(['still here']);
   });
 });
+
+test('stopping fails the pending calls at once, and leaves no timer', () => {
+  const { network, near, far, call } = pair();
+  far.handle('silent', () => {});
+  const answers = call('silent');
+  network.clock.advance(10);
+  near.stop();
+  expect(answers).toMatchObject([{ code: 'unavailable' }]);
+  expect(network.clock.nextTimer).toBe(Infinity);
+});
