@@ -20,9 +20,9 @@ const RESPONSE_BYTES = 128 * 1024;
 /** The interval of empty responses, for a client whose readers have no credit, in milliseconds. */
 const KEEP_ALIVE_MS = 4000;
 /** How many readers may catch up at a time. Each may get a page of several MiB. */
-const MAX_TURNS = 8;
-/** When a turn ends without a page, so that a shard without an owner delays no other reader, in milliseconds. */
-const TURN_MS = 100;
+const MAX_PERMITS = 8;
+/** When a permit expires without a page, so that a shard without an owner delays no other reader, in milliseconds. */
+const PERMIT_MS = 100;
 
 interface Reader {
   readonly stopped: AbortController;
@@ -34,8 +34,8 @@ interface Reader {
 /**
  * Serves one `ReadEventStreams` call. The pages of one tick, which are usually those of one commit, share a response.
  *
- * A reader gets its next page only if it has credit, so a slow reader delays no other. Readers that may be behind take turns,
- * which wait while the socket is congested. So the broker buffers at most one page for each reader that was up to date,
+ * A reader gets its next page only if it has credit, so a slow reader delays no other. Readers that may be behind need a permit,
+ * which is not granted while the socket is congested. So the broker buffers at most one page for each reader that was up to date,
  * and those pages count against the memory of the connection.
  */
 export class EventStreamsCall {
@@ -47,8 +47,8 @@ export class EventStreamsCall {
   private lastNumber = 0;
   private isFlushScheduled = false;
   private isCongested = false;
-  private turns = 0;
-  /** The readers that wait for a turn, oldest first. */
+  private permitsInUse = 0;
+  /** The readers that wait for a permit, oldest first. */
   private readonly queued: (() => void)[] = [];
   private keepAlive: Timer | undefined;
 
@@ -95,7 +95,7 @@ export class EventStreamsCall {
 
   private async sendPages(number: number, reader: Reader, request: ReadEventsRequest): Promise<void> {
     const { signal } = reader.stopped;
-    let endTurn: (() => void) | undefined = await this.nextTurn();
+    let releasePermit: (() => void) | undefined = await this.acquirePermit();
     try {
       for await (const { bytes, isLast } of this.client.events(request, signal)) {
         if (signal.aborted) return;
@@ -104,38 +104,38 @@ export class EventStreamsCall {
         this.written();
         reader.credit -= bytes.length;
         if (isLast) return;
-        endTurn?.();
+        releasePermit?.();
         const mayBeBehind = reader.credit <= 0 || this.isCongested;
         if (reader.credit <= 0) await new Promise<void>((resolve) => (reader.onCredit = resolve));
-        endTurn = mayBeBehind && this.readers.has(number) ? await this.nextTurn() : undefined;
+        releasePermit = mayBeBehind && this.readers.has(number) ? await this.acquirePermit() : undefined;
       }
     } finally {
-      endTurn?.();
+      releasePermit?.();
     }
   }
 
-  /** Resolves with the function that ends the turn. */
-  private async nextTurn(): Promise<() => void> {
+  /** Resolves with the function that releases the permit. */
+  private async acquirePermit(): Promise<() => void> {
     await new Promise<void>((begin) => {
       this.queued.push(begin);
-      this.beginTurns();
+      this.grantPermits();
     });
     let timer: Timer | undefined;
     const end = (): void => {
       if (!timer) return;
       timer.cancel();
       timer = undefined;
-      this.turns--;
-      this.beginTurns();
+      this.permitsInUse--;
+      this.grantPermits();
     };
-    timer = this.clock.after(TURN_MS, end);
+    timer = this.clock.after(PERMIT_MS, end);
     return end;
   }
 
-  /** Requests wait too, because a reader counts against `limits.readers` only from its first turn. */
-  private beginTurns(): void {
-    while (!this.isCongested && this.turns < MAX_TURNS && this.queued.length > 0) {
-      this.turns++;
+  /** Requests wait too, because a reader counts against `limits.readers` only once it has had a permit. */
+  private grantPermits(): void {
+    while (!this.isCongested && this.permitsInUse < MAX_PERMITS && this.queued.length > 0) {
+      this.permitsInUse++;
       this.queued.shift()!();
     }
     if (this.queued.length > 0) this.call.pause();
@@ -179,7 +179,7 @@ export class EventStreamsCall {
   private sent(): void {
     if (!this.isCongested || this.call.writableLength > 0) return;
     this.isCongested = false;
-    this.beginTurns();
+    this.grantPermits();
   }
 
   private scheduleKeepAlive(): void {
