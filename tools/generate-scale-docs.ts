@@ -4,7 +4,7 @@ import { significant } from '../src/cli/output/format.ts';
 import { median } from '../test/bench/figures.ts';
 import { grid } from '../test/bench/report.ts';
 import type { Row, ScaleOutData } from '../test/bench/scale-out/rows.ts';
-import { findRow, LARGEST, LIMIT } from '../test/bench/scale-out/rows.ts';
+import { findRow, LARGEST, LIMIT, speedups } from '../test/bench/scale-out/rows.ts';
 import type { Figures } from '../test/bench/scale-out/samples.ts';
 import { churns } from '../test/support/fixtures/churn.ts';
 import { loadOutcomes } from '../test/support/fixtures/load-model.ts';
@@ -46,19 +46,24 @@ function costOf({ brokers, limit, runs }: Row): Cost {
   };
 }
 
-function measured(name: string): Cost {
+function rowOf(name: string): Row {
   const row = findRow(raw.rows, name);
   if (row === undefined)
     throw new Error(`scale-out.json lacks the row "${name}"; run: make bench ONLY=scale-out`);
-  return costOf(row);
+  return row;
 }
 
-const oneReplica = measured(`turns on ${LARGEST}`);
-const threeReplicas = measured(`turns on ${LARGEST} with three replicas`);
-const singleBroker = measured('turns on 1 with a whole core');
-const requests = measured(`requests on ${LARGEST}`);
-/** A limited broker puts more tokens of a chat into each commit, so its rate alone could be too high. */
-const cluster = oneReplica.perBrokerCore < singleBroker.perBrokerCore ? oneReplica : singleBroker;
+const largest = rowOf(`turns on ${LARGEST}`);
+const oneReplica = costOf(largest);
+const threeReplicas = costOf(rowOf(`turns on ${LARGEST} with three replicas`));
+const singleBroker = costOf(rowOf('turns on 1 with a whole core'));
+const requests = costOf(rowOf(`requests on ${LARGEST}`));
+
+/** The share of a single broker's rate that each broker of a cluster reaches. */
+const efficiency = Math.min(1, median(speedups(raw.rows, largest)) / LARGEST);
+// A limited broker puts more tokens of a chat into each commit, so its costs are too low for sizing.
+const cluster = { ...singleBroker, perBrokerCore: singleBroker.perBrokerCore * efficiency };
+const replicatedCluster = { ...cluster, natsMs: (cluster.natsMs * threeReplicas.natsMs) / oneReplica.natsMs };
 
 /** The conversations that a broker with one core serves at the planned utilization. */
 function conversationsPerBroker({ perBrokerCore }: Cost): number {
@@ -75,8 +80,8 @@ function sizingTable(): string {
       significant(conversations),
       significant(turnsPerSecond),
       `${fitsOne ? 1 : Math.ceil(conversations / conversationsPerBroker(cluster))}`,
-      natsCores(oneReplica),
-      natsCores(threeReplicas),
+      natsCores(cluster),
+      natsCores(replicatedCluster),
     ];
   });
   return grid(
@@ -139,7 +144,7 @@ function churnTable(shards: number): string {
   );
 }
 
-const brokersPerNatsCore = 1000 / (cluster.perBrokerCore * threeReplicas.natsMs);
+const natsCoresPerBroker = (replicatedCluster.perBrokerCore * replicatedCluster.natsMs) / 1000;
 
 const page = `# Scalability
 
@@ -166,15 +171,14 @@ fewer tasks share a commit, and more of them are relayed between brokers.
 ## Costs
 
 These medians were measured on ${machine}, on ${date}. Unless a row says otherwise, the cluster had ${LARGEST} brokers with ${LIMIT} cores each.
-The size of a cluster comes from the lower rate of the first two rows.
+Such limited brokers commit more tokens at once, so the estimates use the first row. A broker of a cluster counts with ${Math.round(efficiency * 100)} % of that
+rate, as in the benchmark. Three replicas multiply the cost of NATS as they do in the next two rows.
 
 ${costTable()}
 
 - **For other work**, compare the turn with the request. The difference is the cost of the steps, sub-tasks and tokens.
 - **The estimates are linear.** The benchmark shows how the cost of a turn grows with the cluster.
 - **The costs vary by a third or more between runs** on one virtual machine. Confirm an estimate with your own load.
-- **The brokers of the measured cluster had a fraction of a core.** On a whole core, more chats share each commit, and timers take a smaller
-  share, so a cluster probably needs less than estimated.
 - **Not included:** TLS, the network, the indexer, tokens that a serial key sends through a second broker, and \`sync_interval: always\`.
 
 ## What limits first
@@ -184,7 +188,7 @@ ${costTable()}
 | the core of one broker | A capability without partitions has one owner, however many brokers there are. | \`agenthub_event_loop_utilization\` is high on one broker | [\`spread: auto\`](pools.md#partitions) |
 | the cores of all brokers | Each broker of a cluster adds ${significant(conversationsPerBroker(cluster))} conversations. | the same, on all brokers | more brokers |
 | the number of shards | Each broker needs a shard. The default of 16 shards is enough for ${significant(16 * conversationsPerBroker(cluster))} conversations. | brokers without shards | more [\`shards\`](tuning.md#sizing), or another [pool](pools.md) |
-| the cores of NATS | With three replicas, NATS needs one core for every ${significant(brokersPerNatsCore)} saturated brokers. | latency rises while brokers are not busy | more cores or servers for NATS |
+| the cores of NATS | With three replicas, NATS needs ${natsCoresPerBroker.toFixed(1)} cores for each saturated broker. | latency rises while brokers are not busy | more cores or servers for NATS |
 | the disks of NATS | Every replica stores each prompt, step, chunk and result. Three servers with three replicas each write everything. | the same | faster [volumes](nats.md#disk-space), or more servers |
 | heartbeats | N brokers receive ${HEARTBEATS_PER_SECOND} N² heartbeats a second: ${significant(HEARTBEATS_PER_SECOND * BROKERS ** 2)} with ${BROKERS} brokers. | CPU time of idle brokers | raise \`cluster.pulseMs\` and \`cluster.deadAfterMs\` together |
 
