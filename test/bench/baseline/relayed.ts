@@ -1,3 +1,4 @@
+import { existsSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Hub } from '../../../src/client/index.ts';
 import { Admin, Broker, connect } from '../../../src/client/index.ts';
@@ -25,8 +26,14 @@ interface Member {
  */
 export function relayedTasks(rig: Rig, version: Version, span: Span): Promise<Run> {
   return withNats((nats) => {
-    // A saturated broker on shared cores must not count as dead.
-    const flags = { ...onReplicas([nats]), 'cluster-sessions': 'stay', 'cluster-dead-after-ms': '20s' };
+    const flags = {
+      ...onReplicas([nats]),
+      'cluster-sessions': 'stay',
+      // A saturated broker on shared cores must not count as dead.
+      'cluster-dead-after-ms': '20s',
+      // A version that skips more summaries at this rate would seem to relay faster.
+      ...(existsSync(version.path('src/history')) && { 'history-enabled': 'false' }),
+    };
     const grow = (members: readonly Member[]): Promise<Run> =>
       members.length === 3
         ? saturate(rig, members, () => cpuOf(nats.pid!), span)

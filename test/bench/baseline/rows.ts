@@ -18,7 +18,7 @@ import type { BaselineRow } from './row.ts';
 
 const PYTHON_TASKS = 200;
 
-/** The rows by name. Each version runs with its default settings, and with its own Python SDK. */
+/** The rows by name. Each version runs with its own Python SDK and, except in `relayed`, with its default settings. */
 export const ROWS: Readonly<Record<string, BaselineRow>> = {
   sessions: {
     figures: ['small tasks/s', 'broker CPU, µs/task'],
