@@ -7,8 +7,6 @@ export interface Span {
 /** The tasks completed in the measured interval, and the CPU time of the load generator. */
 export interface LoadResult {
   readonly tasks: number;
-  /** Tasks completed since the start, including the warm-up. */
-  readonly all: number;
   readonly ms: number;
   readonly loadCpuUs: number;
   /** Start and end of the measured time, in Unix milliseconds. */
@@ -52,7 +50,6 @@ export class Meter {
     this.over = true;
     this.resolve({
       tasks: this.tasks - first.tasks,
-      all: this.tasks,
       ms: now - first.at,
       loadCpuUs: cpuUs() - first.cpuUs,
       from: performance.timeOrigin + first.at,

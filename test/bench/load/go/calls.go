@@ -31,7 +31,6 @@ type calls struct {
 
 type done struct {
 	Tasks     int     `json:"tasks"`
-	All       int     `json:"all"`
 	Ms        float64 `json:"ms"`
 	LoadCPUUs int64   `json:"loadCpuUs"`
 	From      float64 `json:"from"`
@@ -93,7 +92,6 @@ func (l calls) run() done {
 	result := done{Ms: float64(l.MeasureMs), LoadCPUUs: used, From: unixMs(begin), To: unixMs(end)}
 	for caller := range accepted {
 		result.Tasks += measured[caller]
-		result.All += len(accepted[caller])
 	}
 	for waited := 0; waited < 100; waited++ {
 		result.Lost = 0
