@@ -23,7 +23,8 @@ export async function history(rig: Rig): Promise<Part> {
 **The history.** Two brokers, with and without the history, get requests of 8 KB with answers of 2 KB from the TypeScript SDK, ${IN_FLIGHT} at a time.
 They take turns with ${short(requests)} requests each, after a warm-up of ${short(warmUp)}. \`history.maxBytes\` is ${HISTORY_MIB} MiB, so that the history also
 deletes old tasks. The CPU time is that of the broker, and on JetStream also of the indexer and of one NATS server.
-Afterwards, a search must find every measured task, with its whole request and answer.`,
+Afterwards, a search must find every measured task, with its whole request and answer.
+The extra time goes to SQLite and to copies of the payloads. On JetStream, NATS stores them a second time, and the indexer's garbage collector frees their buffers.`,
     tables: [
       tableOf('Server CPU per request, with and without the history', runs, {
         'with, µs': ({ on }) => on,

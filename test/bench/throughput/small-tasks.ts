@@ -1,5 +1,6 @@
 import { Child } from '../child.ts';
 import type { ClientSpec } from '../compare/load/client.ts';
+import { WINDOW } from '../compare/load/client.ts';
 import type { CompareCalls } from '../compare/load/main.ts';
 import type { Running, Start } from '../compare/servers.ts';
 import { agentHub, cpuOfServers, jetStream, rabbitMq, redis, withServers } from '../compare/servers.ts';
@@ -37,12 +38,12 @@ const CONTENDERS: readonly (readonly [Start, Readonly<Record<string, ClientSpec>
 
 const method = (span: Span): string => `
 **Small tasks.** One Node process publishes tasks of ${LOAD.payloadBytes} bytes to one queue, and completes them without a result. Up to
-${short(LOAD.outstanding)} tasks are unfinished. ${durations(span)}
+${short(LOAD.outstanding)} tasks are unfinished. Except in BullMQ, the worker's window or prefetch is ${WINDOW.toLocaleString('en')}. ${durations(span)}
 
-- AgentHub has its default settings: it flushes each task before its acknowledgement, and keeps a [history](../guides/history.md). The first row uses
+- AgentHub's broker has its default settings: it flushes each task before its acknowledgement, and keeps a [history](../guides/history.md). The first row uses
   \`publish\` and \`work\`, and _batches_ are \`publishBatch\` and \`workBatch\` with ${BATCHES.batch} tasks. The history never makes a task wait, so a
-  saturated broker skips tasks and reports a [gap](../guides/history.md#gaps). _In the history_ is the share that it kept. The peers keep no completed tasks.
-- RabbitMQ has publisher confirms and a prefetch of 1,000. Only the quorum queue promises a flush. The two queues share a server.
+  saturated broker skips tasks and reports a [gap](../guides/history.md#gaps). _In the history_ is the share that it kept, including the warm-up; a longer run keeps less. The peers keep no completed tasks.
+- RabbitMQ has publisher confirms and cumulative acknowledgements. Only the quorum queue promises a flush. The two queues share a server.
 - BullMQ has bulks of 100 and a concurrency of 200. Redis flushes once a second, or, in the row _flushed_, before each acknowledgement.
 - JetStream is a work queue with one message per task, published asynchronously. NATS flushes once a second.
 - With _three replicas_, the broker's log is on three NATS servers, whose CPU time is included. The history's indexer does not run.

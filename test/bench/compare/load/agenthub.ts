@@ -1,8 +1,9 @@
 import { connect } from '../../../../src/client/index.ts';
 import type { Client, Completed } from './client.ts';
+import { WINDOW } from './client.ts';
 
 const MAILBOX = 'worker';
-const OPTIONS = { window: 4096 };
+const OPTIONS = { window: WINDOW };
 
 /** The SDK: batches of tasks, or one promise per task if `batch` is 1. */
 export async function openAgentHub(port: number, batch: number, completed: Completed): Promise<Client> {

@@ -16,3 +16,6 @@ export interface Client {
   publish(payloads: readonly Buffer[]): Promise<unknown>;
   close(): Promise<void>;
 }
+
+/** How many unfinished tasks the worker of a broker may hold. */
+export const WINDOW = 4096;

@@ -1,5 +1,6 @@
 import { AckPolicy, connect, RetentionPolicy } from 'nats';
 import type { Client, Completed } from './client.ts';
+import { WINDOW } from './client.ts';
 
 const STREAM = 'queue';
 const CONSUMER = 'workers';
@@ -18,7 +19,7 @@ export async function openJetStream(port: number, completed: Completed): Promise
   });
   const consumer = await worker.jetstream().consumers.get(STREAM, CONSUMER);
   const messages = await consumer.consume({
-    max_messages: 2000,
+    max_messages: WINDOW,
     callback(message) {
       message.ack();
       completed(1);

@@ -34,7 +34,7 @@ export interface AmqpChannel {
     listener: (message: AmqpMessage | null) => void,
     options?: { readonly noAck: boolean },
   ): Promise<unknown>;
-  ack(message: AmqpMessage): void;
+  ack(message: AmqpMessage, allUpTo?: boolean): void;
   sendToQueue(
     queue: string,
     content: Buffer,

@@ -1,18 +1,25 @@
 import type { Client, Completed } from './client.ts';
-import type { Amqp } from './packages.ts';
+import { WINDOW } from './client.ts';
+import type { Amqp, AmqpMessage } from './packages.ts';
 import { packageOf } from './packages.ts';
 
-/** One durable queue with publisher confirms. Deliveries are acknowledged one by one. */
+/** One durable queue with publisher confirms. The deliveries of one tick share an acknowledgement. */
 export async function openRabbitMq(port: number, queueType: string, completed: Completed): Promise<Client> {
   const dial = () => packageOf<Amqp>('amqplib').connect(`amqp://guest:guest@127.0.0.1:${port}`);
   const [publisher, worker] = await Promise.all([dial(), dial()]);
   const [publishing, working] = [await publisher.createConfirmChannel(), await worker.createChannel()];
   const queue = `tasks-${queueType}`;
   await publishing.assertQueue(queue, { durable: true, arguments: { 'x-queue-type': queueType } });
-  await working.prefetch(1000);
+  await working.prefetch(WINDOW);
+  let latest: AmqpMessage | undefined;
+  const acknowledge = (): void => {
+    working.ack(latest!, true);
+    latest = undefined;
+  };
   await working.consume(queue, (message) => {
     if (message === null) return;
-    working.ack(message);
+    if (latest === undefined) process.nextTick(acknowledge);
+    latest = message;
     completed(1);
   });
   return {
