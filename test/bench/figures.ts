@@ -22,5 +22,5 @@ export function spread(values: readonly number[]): string {
 /** The median, and the range if there are several values: `3,380 (3,210 – 4,260)`. */
 export function ranged(values: readonly number[]): string {
   if (values.length === 0) return '–';
-  return values.length === 1 ? short(values[0]!) : `${short(median(values))} (${spread(values)})`;
+  return new Set(values).size === 1 ? short(values[0]!) : `${short(median(values))} (${spread(values)})`;
 }

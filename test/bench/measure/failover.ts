@@ -60,7 +60,7 @@ async function recovery(rig: Rig): Promise<Part> {
     text: `
 **Recovery.** A broker reads the unfinished tasks of a shard before it serves the shard, so a backlog lengthens the pause. One mailbox gets
 ${short(tasks)} tasks of 150 bytes, and its broker is killed. The time runs until a new client finds the last task, and all tasks must be there. On the file log, the broker is
-restarted at once. On JetStream there are three brokers and one NATS server, and the time includes detecting the failure. [Capacity](capacity.md) has a backlog of large tasks.`,
+restarted at once. On JetStream there are three brokers and one NATS server, and the time includes detecting the failure. The log is still in the page cache. [Capacity](capacity.md) has a backlog of large tasks.`,
     tables: [tableOf(`Recovery with ${short(tasks)} queued tasks`, runs, { seconds: (seconds) => seconds })],
     raw: runs,
   };

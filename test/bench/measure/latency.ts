@@ -12,6 +12,9 @@ import type { Report } from '../report.ts';
 import type { Rig } from '../rig.ts';
 import { alternateRows, roundsNote, tableOf } from '../rounds.ts';
 
+/** With a longer median delay, the broker has not reached the rate that was offered. */
+const MAX_LOAD_DELAY_MS = 500;
+
 /** The latencies in one situation, and what else the broker did meanwhile. */
 interface Run extends Probed {
   readonly otherPerSecond?: number;
@@ -60,7 +63,7 @@ export async function latency(rig: Rig): Promise<Report> {
         'routing, p99': ({ routing }) => routing.p99,
         'end to end, p50': ({ endToEnd }) => endToEnd.p50,
         'end to end, p99': ({ endToEnd }) => endToEnd.p99,
-        'other tasks/s': ({ otherPerSecond }) => otherPerSecond,
+        'offered tasks/s': ({ otherPerSecond }) => otherPerSecond,
       }),
       {
         title: 'Broadcast',
@@ -78,7 +81,11 @@ function underLoad(rig: Rig, log: string, port: number, span: Span): Promise<Row
     const single = await probe.oneAtATime(span.measureMs);
     const idle = await probe.during(span.measureMs, () => sleep(span.measureMs));
     const load = await halfLoadOf(rig, port, span);
-    const busy = await probe.during(span.measureMs, () => openLoad(load));
+    const busy = await probe.during(span.measureMs, async () => {
+      const { p50 } = await openLoad(load);
+      if (p50 > MAX_LOAD_DELAY_MS)
+        throw new Error(`the broker (${log}) fell ${short(p50)} ms behind its load`);
+    });
     return {
       [`${log}, one at a time`]: single,
       [`${log}, idle`]: idle,

@@ -25,7 +25,7 @@ const PROMISES = grid(
     [
       'RabbitMQ, quorum queue',
       'The request is kept. An answer in transit is lost.',
-      'The same.',
+      'The request is kept. An answer in transit is lost.',
       RABBITMQ_WORKER,
     ],
     [

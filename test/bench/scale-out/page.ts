@@ -47,7 +47,7 @@ export function reportOf(rows: readonly Row[], method: Method): Report {
   ];
   return {
     text: methodText(method),
-    results: [...speedupResults(compared), ...doubts(compared), ...overloads(rows)],
+    results: [...doubts(compared), ...overloads(rows)],
     tables: tables.filter((table) => table.rows.length > 0),
     charts: [chartOf(compared)],
     raw: { shape: SHAPE, rows } satisfies ScaleOutData,
@@ -63,6 +63,7 @@ limit. Brokers have their default settings, and write their history to JetStream
 - An **agent turn** has a prompt of ${SHAPE.promptKb} KB. Its handler runs a step, then ${SHAPE.subtasks} concurrent sub-tasks of a second capability, and then a step
   that emits ${SHAPE.tokens} tokens, each as one chunk, ${SHAPE.gapMs} ms apart on average. A chat reads the tokens, and then begins its next turn. A row has the
   most chats with which the median delay of a token is at most ${MAX_DELAY_MS} ms, searched in steps of ${percent(2 ** (1 / perDoubling) - 1)} %.
+  That delay excludes the time before the first token: a whole turn takes _chats_ divided by _turns/s_.
 - A **request** has a prompt of ${SHAPE.promptKb} KB and an answer of ${ANSWER_KB} KB. ${REQUESTS_PER_BROKER} are in flight for each broker, which saturates it.
 - The rows with **three replicas** repeat the load of ${LARGEST} brokers, to measure the CPU time of three NATS servers.
 - The broker with **a whole core** serves ${WHOLE_CORE_CHATS} chats, to measure the CPU time of a turn without the small limit.
@@ -84,15 +85,6 @@ A small machine limits what these figures show:
 
 [Scalability](../operating/scale.md) sizes a cluster from these figures. \`node test/bench/scale-out/main.ts --help\` measures a single cluster.
 `;
-}
-
-function speedupResults(rows: readonly Row[]): Result[] {
-  return rows
-    .filter((row) => row.brokers === LARGEST && speedups(rows, row).length > 0)
-    .map((row) => ({
-      name: `${TITLES[row.workload]} a second on ${LARGEST} brokers, as a multiple of one broker`,
-      value: ranged(speedups(rows, row)),
-    }));
 }
 
 /** Names the rows whose throughput was not decided by the limit of their brokers, which distorts the ratios. */
@@ -146,7 +138,7 @@ function throughputTable(
       .filter((row) => row.workload === workload)
       .map((row) => [
         `${row.brokers}`,
-        `${median(row.runs.map((run) => run.users))}`,
+        cell(row, 'users'),
         cell(row, 'perSecond'),
         ranged(row.brokers === 1 ? [] : speedups(rows, row)),
         cell(row, 'p50'),

@@ -1,5 +1,5 @@
 import { median, ranged, short } from '../figures.ts';
-import type { Report, Result, Table } from '../report.ts';
+import type { Report, Table } from '../report.ts';
 import type { Runs } from '../rounds.ts';
 import { roundsNote } from '../rounds.ts';
 import { IDLE_TURNS } from './chats.ts';
@@ -27,12 +27,7 @@ export function reportOf(data: StreamsData, method: Method, versions: readonly s
   const { python, sse, stack } = data;
   return {
     text: methodText(method, versions),
-    results: [
-      ...result(`Python: tokens a second with a p99 delay of at most ${MAX_P99_MS} ms`, python, HIGHEST_RATE),
-      ...result(`Python: CPU per token at ${CHATS.python} chats, µs`, python, CPU),
-      ...result(`${short(SSE.streams)} streams of server-sent events: p99 delay, ms`, sse, P99),
-      ...result('Pydantic AI to the browser: CPU per token, µs', stack, CPU),
-    ],
+    results: [],
     tables: [
       ...table(`Python to Python, ${CHATS.python} chats`, python, DELAYS, {
         server: 'server',
@@ -68,8 +63,8 @@ A chat sends a prompt of ${TURN.promptKb} KB, reads ${TURN.tokens} tokens, and b
 average, each of about 16 bytes. The **delay** of a token counts from when the model was due to produce it, so a worker that falls behind can't hide that.
 Every run checks that no token is lost, repeated or reordered.
 
-- **AgentHub** is one broker with its default settings. The handler emits each token inside a step. A reader gets a token only after
-  the file log has synced it.
+- **AgentHub** is one broker with its default settings. The handler emits each token inside a step. The SDK holds tokens for up to 20 ms,
+  which trades delay for CPU time. A reader gets a token only after the file log has synced it.
 - **Redis Streams** runs with \`appendfsync everysec\`, so its readers don't wait for the disk. A list holds the prompts, and nothing
   retries a turn whose worker dies. The plain form has one \`XADD\` for each token, and one blocking \`XREAD\` for each chat. The **batched** form sends the \`XADD\`s of all
   chats in one pipeline, every 20 ms in Python and every millisecond in TypeScript, and reads all streams with one \`XREAD\`.
@@ -89,17 +84,6 @@ with the length of the run. A real model's client adds its own CPU time to every
 
 Versions: ${versions.join(', ')}.
 `;
-}
-
-/** AgentHub's figure, and its ratio to that of each other system. */
-function result(name: string, systems: Runs<Run>, figure: Figure): Result[] {
-  const [ours, ...others] = Object.entries(systems).flatMap(([system, runs]) => {
-    const values = valuesOf(runs, figure);
-    return values.length === 0 ? [] : { system, value: median(values) };
-  });
-  if (ours === undefined || ours.system !== 'AgentHub' || others.length === 0) return [];
-  const ratios = others.map(({ system, value }) => `${(ours.value / value).toFixed(2)} × ${system}`);
-  return [{ name, value: `${short(ours.value)} (${ratios.join('; ')})` }];
 }
 
 /** A row for each system. With `roles`, the last column divides the CPU time among them. */

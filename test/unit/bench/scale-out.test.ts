@@ -56,7 +56,9 @@ describe('the report', () => {
   test('compares a cluster with one broker of the same round and the same limit', () => {
     const wholeCore = { ...row(1, [900, 900, 900]), limit: 1 };
     const rows = [wholeCore, row(1, [100, 200, 400]), row(4, [350, 500, 1240])];
-    expect(resultsOf(rows)).toEqual([expect.stringContaining('one broker: 3.1 (2.5 – 3.5)')]);
+    const turns = reportOf(rows, method).tables[0]!;
+    const column = turns.columns.indexOf('× one broker');
+    expect(turns.rows.map((cells) => cells[column])).toEqual(['–', '3.1 (2.5 – 3.5)']);
   });
 
   test('names the rows whose load has saturated no broker', () => {
