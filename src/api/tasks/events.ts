@@ -127,8 +127,10 @@ function isAborted(signal: AbortSignal | undefined): boolean {
 }
 
 function checkCredentials(caller: Caller, now: number): void {
-  if (!caller.isStillValid() || caller.principal.expiresAt <= now)
-    caller.refuse(new HubError('unauthenticated', 'the credentials have expired or were revoked'));
+  const message = 'the credentials have expired or were revoked';
+  if (!caller.isStillValid()) caller.refuse(new HubError('unauthenticated', message));
+  // Every long call outlasts its token, so that is no denial for the audit log. A new call with the token is one.
+  if (caller.principal.expiresAt <= now) throw new HubError('unauthenticated', message);
 }
 
 /** An unknown `requester` means that the page reveals only the outcome, as republishing the id would. */
