@@ -54,6 +54,8 @@ export class EventReader {
   private hasEnded = false;
   /** Failed calls since the last response. */
   private failures = 0;
+  /** Whether the credentials were renewed since the last response. */
+  private hasRenewed = false;
   private hasResponded = false;
   /** Ends the wait for a connection or a retry. */
   private readonly closed = new AbortController();
@@ -104,6 +106,7 @@ export class EventReader {
   private eventsOf(response: Uint8Array): StreamEvent[] {
     const { events, firstNumber } = readEventsResponse(response);
     this.failures = 0;
+    this.hasRenewed = false;
     this.hasResponded = true;
     const known: StreamEvent[] = [];
     for (let index = 0; index < events.length; index++) {
@@ -126,8 +129,10 @@ export class EventReader {
     if (session.ended !== undefined) throw session.ended;
     if (error instanceof DeclinedError) return;
     this.failures++;
-    if (error.code === 'unauthenticated' && this.failures === 1 && this.link !== undefined)
+    if (error.code === 'unauthenticated' && !this.hasRenewed && this.link !== undefined) {
+      this.hasRenewed = true;
       return session.renewCredentials(this.link, error);
+    }
     // A new reader beyond the limit is refused. One that has lost its broker waits for room at another.
     if (error.limit === 'limits.readers' ? !this.hasResponded : !isTransient(error)) throw error;
     if (this.failures === WARNING_FAILURES) {

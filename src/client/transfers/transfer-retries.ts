@@ -24,6 +24,7 @@ export class TransferRetries {
   private readonly signal: AbortSignal;
   private link: Link | undefined;
   private failures = 0;
+  private hasRenewed = false;
   private deadline = 0;
 
   constructor(deps: TransferDependencies, signal: AbortSignal) {
@@ -43,6 +44,7 @@ export class TransferRetries {
   /** Forgets earlier failures. */
   progressed(): void {
     this.failures = 0;
+    this.hasRenewed = false;
   }
 
   /**
@@ -53,8 +55,10 @@ export class TransferRetries {
     const { clock, random, retryMs, renewCredentials } = this.deps;
     this.signal.throwIfAborted();
     if (++this.failures === 1) this.deadline = clock.elapsed() + retryMs;
-    if (error.code === 'unauthenticated' && this.failures === 1 && this.link !== undefined)
+    if (error.code === 'unauthenticated' && !this.hasRenewed && this.link !== undefined) {
+      this.hasRenewed = true;
       return renewCredentials(this.link, error);
+    }
     const waitMs = error.retryAfterMs ?? backoff(this.failures, RETRY, random.float());
     if (isUnlimited) this.progressed();
     else if (!isTransient(error) || clock.elapsed() + waitMs > this.deadline) throw error;

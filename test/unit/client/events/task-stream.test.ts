@@ -36,6 +36,14 @@ describe('reading events', () => {
     ['an unavailable broker', (broker) => callOf(broker).end(new HubError('unavailable', 'draining'))],
     ['a reset by a proxy', (broker) => callOf(broker).end(new HubError('internal', 'RST_STREAM'))],
     ['an expired token', (broker) => callOf(broker).end(new HubError('unauthenticated', 'expired'))],
+    [
+      'a token that expires while the broker is unavailable',
+      async (broker) => {
+        callOf(broker).end(new HubError('unavailable', 'no owner'));
+        await broker.pass(1_000);
+        callOf(broker).end(new HubError('unauthenticated', 'expired'));
+      },
+    ],
     ['a broker without room', (broker) => callOf(broker).end(limitReached('limits.readers', 'full', 100))],
     ['a lost connection', ({ link }) => link.break(new HubError('unavailable', 'cut'))],
     ['15 s of silence', (broker) => broker.pass(15_000)],
