@@ -174,13 +174,22 @@ func (c *Client) Close() error {
 
 // Invoke implements [grpc.ClientConnInterface], for generated stubs. A refusal is an [*Error].
 func (c *Client) Invoke(ctx context.Context, method string, args, reply any, options ...grpc.CallOption) error {
-	l, err := c.session.beginCall(ctx)
-	if err != nil {
-		return err
+	for renewed := false; ; renewed = true {
+		l, err := c.session.beginCall(ctx)
+		if err != nil {
+			return err
+		}
+		if err := l.invoke(ctx, method, args, reply, options); renewed || !c.session.renewIfExpired(l, err) {
+			return err
+		}
 	}
+}
+
+// invoke makes a unary call that beginCall has counted.
+func (l *link) invoke(ctx context.Context, method string, args, reply any, options []grpc.CallOption) error {
 	defer l.calls.Done()
 	var trailer metadata.MD
-	err = l.conn.Invoke(l.outgoing(ctx), method, args, reply, append(options, grpc.Trailer(&trailer))...)
+	err := l.conn.Invoke(l.outgoing(ctx), method, args, reply, append(options, grpc.Trailer(&trailer))...)
 	if err != nil {
 		return statusError(err, trailer)
 	}

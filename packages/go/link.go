@@ -20,8 +20,10 @@ type link struct {
 	welcomed   bool
 	// Whether the broker is draining, and running tasks are being finished.
 	draining bool
-	frames   []*pb.ClientFrame
-	batcher  batcher
+	// Whether the session is leaving because the token was refused.
+	expired bool
+	frames  []*pb.ClientFrame
+	batcher batcher
 	// The calls on conn that may finish after a redirect.
 	calls sync.WaitGroup
 }

@@ -49,6 +49,23 @@ func (s *session) awaitRetry(ctx context.Context, err error, failures int) error
 	}
 }
 
+// renewIfExpired reports whether err is a refusal of the token of l, and then reconnects with a new token. The broker
+// would ask for that only at its next heartbeat. A session renews at most once per heartbeat, so that it stays usable if
+// calls are refused with every token.
+func (s *session) renewIfExpired(l *link, err error) bool {
+	var refusal *Error
+	if !errors.As(err, &refusal) || refusal.Code != codes.Unauthenticated {
+		return false
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.link == l && !s.saidGoodbye && time.Since(s.renewedAt) >= s.heartbeat {
+		s.renewedAt, l.expired = time.Now(), true
+		l.disconnect()
+	}
+	return true
+}
+
 func isTransient(refusal *Error) bool {
 	switch refusal.Code {
 	// The session has closed the connection, or is about to because its token has expired. If the next token is refused

@@ -45,6 +45,8 @@ type session struct {
 	next string
 	// Redirect addresses that were unreachable or have refused the session, and until when to avoid them.
 	avoidedUntil map[string]time.Time
+	// When a refused call has last made the session reconnect.
+	renewedAt time.Time
 	// closing: Close was called, so no worker may start. saidGoodbye: the goodbye was sent.
 	closing, saidGoodbye bool
 	// The latest end of a stopped worker's grace period.
@@ -128,7 +130,7 @@ func (s *session) beginCall(ctx context.Context) (l *link, err error) {
 
 // awaitLink is connected for a caller that holds s.mu.
 func (s *session) awaitLink(ctx context.Context) (*link, error) {
-	err := s.await(ctx, func() bool { return s.link != nil && s.link.welcomed })
+	err := s.await(ctx, func() bool { return s.link != nil && s.link.welcomed && !s.link.expired })
 	if err != nil && s.err == nil && s.lastError != nil {
 		err = fmt.Errorf("%w (%w)", s.lastError, err)
 	}

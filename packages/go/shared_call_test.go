@@ -210,7 +210,7 @@ func TestSharedReaderResumesAtItsCursorAndHalfClosesItsCallWhenTheLoopIsLeft(t *
 			}
 			from, _ := peer.FromContext(first.Context())
 			to, _ := peer.FromContext(second.Context())
-			if moved := from.Addr.String() != to.Addr.String(); moved != (err == errSilence) {
+			if moved := from.Addr.String() != to.Addr.String(); moved != (err == errSilence || status.Code(err) == codes.Unauthenticated) {
 				t.Errorf("the reader has changed its connection: %v", moved)
 			}
 		})
@@ -286,5 +286,16 @@ func TestIdleSharedCallSendsAnEmptyRequest(t *testing.T) {
 	call.respond("a")
 	if request, err := call.Recv(); err != nil || proto.Size(request) > 0 {
 		t.Errorf("got %v, %v", request, err)
+	}
+}
+
+func TestRefusedCallsMakeASessionReconnectOncePerHeartbeat(t *testing.T) {
+	s, reconnects := &session{heartbeat: time.Hour}, 0
+	for range 3 {
+		s.link = &link{disconnect: func() { reconnects++ }}
+		s.renewIfExpired(s.link, &Error{Code: codes.Unauthenticated})
+	}
+	if reconnects != 1 {
+		t.Errorf("got %d reconnects", reconnects)
 	}
 }

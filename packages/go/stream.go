@@ -163,12 +163,14 @@ func (c *Client) readPages(
 	defer cancel(nil)
 	watchdog := time.AfterFunc(silenceTimeout, func() { cancel(errSilence) })
 	defer watchdog.Stop()
-	return l.readers.read(ctx, request, func(page *pb.ReadEventsResponse) error {
+	err = l.readers.read(ctx, request, func(page *pb.ReadEventsResponse) error {
 		// The time that handle takes is not silence.
 		watchdog.Stop()
 		defer watchdog.Reset(silenceTimeout)
 		return handle(ctx, page)
 	})
+	c.session.renewIfExpired(l, err)
+	return err
 }
 
 // advance moves the cursor to an event, and applies the event to the text.

@@ -199,7 +199,7 @@ func TestReaderResumesAtItsCursorAndEndsItsCallWhenTheLoopIsLeft(t *testing.T) {
 				client, _ := peer.FromContext(r.Context())
 				return client.Addr.String()
 			}
-			if moved := from(first) != from(second); moved != (each.err == nil) {
+			if moved := from(first) != from(second); moved != (each.err == nil || status.Code(each.err) == codes.Unauthenticated) {
 				t.Errorf("the reader has changed its connection: %v", moved)
 			}
 		})

@@ -87,7 +87,7 @@ class Link:
         self._silence = SilenceWatch(self.route, self._channel, settings.addresses, self._move)
         # An address that has responded while the broker was silent, and its channel, for the next connection.
         self._spare: tuple[str, Channel] | None = None
-        self._broker_died_at = -math.inf
+        self._broker_died_at = self._renewed_at = -math.inf
         self.silent_route: Route | None = None
         """The last route that the session has left because its broker was dead."""
         # Why the last connection has ended.
@@ -170,32 +170,56 @@ class Link:
 
     @contextlib.contextmanager
     def calling(self, method: Callable[[], Callable[..., Any]], wait_s: float) -> Iterator[Callable[..., Any]]:
-        """Waits for a connection, and gives `method()` with the metadata. A redirect does not interrupt the block."""
+        """Waits for a connection, and gives `method()` with the metadata. A redirect does not interrupt the block.
+
+        If the block raises the broker's refusal of the token, the session renews its credentials.
+        """
         with contextlib.ExitStack() as stack:
             with self.lock:
                 self.wait_connected(wait_s)
                 stack.enter_context(self._channel.in_use())
-                bound = partial(method(), metadata=self.metadata)
-            yield bound
+                route, bound = self.route, partial(method(), metadata=self.metadata)
+            try:
+                yield bound
+            except grpc.RpcError as error:
+                if error.code() == grpc.StatusCode.UNAUTHENTICATED:
+                    self.renew_credentials(route)
+                raise
+
+    def renew_credentials(self, route: Route) -> None:
+        """Reconnects with a new token, because a call with the token of `route` was refused.
+
+        The broker would ask for that only at its next heartbeat. A session renews at most once per heartbeat, so that it
+        stays usable if calls are refused with every token.
+        """
+        with self.lock:
+            is_current = route is self.route and self.welcomed and not self.terminated.is_set()
+            if is_current and time.monotonic() >= self._renewed_at + self.heartbeat_s:
+                self._renewed_at = time.monotonic()
+                self._leave()
 
     def call(
         self, method: Callable[[], Callable[..., Any]], request: object, feature: str = "", retry_s: float = CALL_S
     ) -> Any:
         """Makes an idempotent unary call, also across a reconnect. `method` gives the stub's current method.
 
-        A transient failure is retried during the first `retry_s` seconds.
+        A transient failure is retried during the first `retry_s` seconds. A refused token is replaced once.
         """
         self.check_process()
-        started = time.monotonic()
+        started, has_renewed = time.monotonic(), False
         while True:
-            with self.calling(method, started + CALL_S - time.monotonic()) as call:
-                self.require(feature)
-                try:
-                    return call(request, timeout=CALL_S)
-                except grpc.RpcError as error:
-                    failure = rpc_error(error)
-                except ValueError:
-                    failure = HubError("the connection has ended", grpc.StatusCode.UNAVAILABLE)
+            try:
+                with self.calling(method, started + CALL_S - time.monotonic()) as call:
+                    self.require(feature)
+                    try:
+                        return call(request, timeout=CALL_S)
+                    except ValueError:
+                        failure = HubError("the connection has ended", grpc.StatusCode.UNAVAILABLE)
+            except grpc.RpcError as error:
+                failure = rpc_error(error)
+            if failure.code == grpc.StatusCode.UNAUTHENTICATED and not has_renewed:
+                has_renewed = True
+                continue
             transient = failure.code in (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.CANCELLED)
             if not transient or time.monotonic() > started + retry_s:
                 raise failure

@@ -164,6 +164,8 @@ class Reader:
             subscription.stop()
         if not (self._is_transient(failure) or is_from_proxy):
             raise failure
+        if failure.code == grpc.StatusCode.UNAUTHENTICATED:
+            self._pool.renew_credentials(subscription.call)
         if is_silent or self._pause_s == MAX_PAUSE_S:
             # Behind a load balancer, another connection may also reach another broker.
             self._pool.retire(subscription.call, failure)

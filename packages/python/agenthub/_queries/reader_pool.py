@@ -99,6 +99,10 @@ class ReaderPool:
         """Gives each new reader a call of its own for this long, or until the session reconnects."""
         self._declined = call.connection.route, time.monotonic() + seconds
 
+    def renew_credentials(self, call: Call[Any]) -> None:
+        """Makes the session replace the token of a call that was refused."""
+        self.link.renew_credentials(call.connection.route)
+
     async def start_call(self, request: broker_pb2.ReadEventsRequest) -> Call[broker_pb2.ReadEventsResponse]:
         """Calls `ReadEvents` when the session is connected. The caller must pass the call to `end_call`."""
         await self._wait_connected()

@@ -51,6 +51,9 @@ class Pool:
     def retire(self, call, error):
         self.retired += 1
 
+    def renew_credentials(self, call):
+        pass
+
     def raise_if_ended(self):
         pass
 
