@@ -6,6 +6,7 @@ import { ERRORS, HubError } from '../../../../src/std/errors.ts';
 import { silent } from '../../../../src/std/logger.ts';
 import { FakeBroker, leaseNo } from '../../../support/brokers/fake-broker.ts';
 import { until } from '../../../support/inbox.ts';
+import { SeededRandom } from '../../../support/random.ts';
 
 /** Starts a worker, and delivers tasks with the leases 1, 2 … */
 async function working(
@@ -144,6 +145,60 @@ describe('pacing', () => {
     await reconnect(broker);
     expect(writesOf(broker)).toEqual(['3: held']);
   });
+
+  test.each(Array.from({ length: 20 }, (_, seed) => seed))(
+    'seed %i: despite refusals and lost acknowledgements, chunks are stored once, in order and in time',
+    async (seed) => {
+      const random = new SeededRandom(seed);
+      const tasks: { context: TaskContext; emitted: string[]; stored: string[][] }[] = [];
+      const broker = await working(
+        (_, context) => new Promise(() => tasks.push({ context, emitted: [], stored: [] })),
+        { tasks: 4 },
+      );
+      await broker.pass(4 * PROBE_MS);
+      let retriesEndAt = 0;
+
+      /** Stores the writes that have arrived. Like an owner, it ignores a number that it has stored already. */
+      const store = (refusalChance = 0) =>
+        broker.link.frames
+          .splice(0)
+          .flatMap(({ write }) => write)
+          .map(({ batch, writes }) => {
+            const refused = writes.flatMap(({ lease, number, chunks }, index) => {
+              if (random.chance(refusalChance)) {
+                retriesEndAt = broker.clock.now() + 30;
+                return { index, code: ERRORS.exhausted.grpc, retryAfterMs: 30 };
+              }
+              const { stored } = tasks.find((_, at) => Buffer.from(lease).equals(leaseNo(at + 1)))!;
+              stored[number - 1] ??= chunks.map(({ value }) => Buffer.from(value.value!).toString());
+              return [];
+            });
+            return { batch, refused };
+          });
+      const acknowledge = (refusalChance = 0) => broker.link.send({ writeAck: store(refusalChance) });
+
+      for (let round = 0; round < 10; round++) {
+        for (let action = 0; action < 20; action++) {
+          const { context, emitted } = tasks[random.below(4)]!;
+          const chunk = `${emitted.length}`.padEnd(random.chance(0.03) ? 9000 : 0);
+          emitted.push(chunk);
+          void context.emit(chunk);
+          if (random.chance(0.05)) void context.save('state');
+          if (random.chance(0.5)) acknowledge(0.1);
+          if (random.chance(0.7)) await broker.pass(random.below(8));
+          if (!random.chance(0.03)) continue;
+          if (random.chance(0.5)) store();
+          await reconnect(broker);
+        }
+        // Once no write is in flight, the rest must leave within one interval.
+        await broker.pass(Math.max(0, retriesEndAt - broker.clock.now()));
+        acknowledge();
+        await broker.pass(20);
+        acknowledge();
+        for (const { stored, emitted } of tasks) expect(stored.flat()).toEqual(emitted);
+      }
+    },
+  );
 });
 
 async function reconnect(broker: FakeBroker): Promise<void> {

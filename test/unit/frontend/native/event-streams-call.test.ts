@@ -2,6 +2,7 @@ import { EventEmitter } from 'node:events';
 import type { MessageInitShape } from '@bufbuild/protobuf';
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import { expect, test } from '@jest/globals';
+import { SharedCall } from '../../../../src/client/events/shared-call.ts';
 import { EventStreamsCall } from '../../../../src/frontend/native/event-streams-call.ts';
 import { HubError } from '../../../../src/std/errors.ts';
 import type {
@@ -9,6 +10,7 @@ import type {
   ReadEventStreamsResponse,
 } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import {
+  ReadEventsRequestSchema,
   ReadEventStreamsRequestSchema,
   ReadEventStreamsResponseSchema,
 } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
@@ -203,5 +205,70 @@ test.each(Array.from({ length: 20 }, (_, seed) => seed))(
     call.emit('close');
     await call.tick();
     expect(call.openReaders).toBe(0);
+  },
+);
+
+test.each(Array.from({ length: 20 }, (_, seed) => seed))(
+  "seed %i: over a slow network, the SDK's readers get their own pages while others join, stall and leave",
+  async (seed) => {
+    const random = new SeededRandom(seed);
+    const served = new Served();
+    const requests: Buffer[] = [];
+    let isHalfClosed = false;
+    const stream = Object.assign(new EventEmitter(), {
+      write: (request: Buffer) => requests.push(request),
+      end: () => (isHalfClosed = true),
+    });
+    const shared = new SharedCall(stream as never, { clock: served.clock, onTimeout() {}, onDeclined() {} });
+    const pause = () => new Promise<void>((resolve) => served.clock.after(random.below(200), resolve));
+
+    function add(sizes: number[]) {
+      const taskId = `${served.tasks.size}`;
+      served.tasks.set(taskId, sizes);
+      return shared.add(
+        Buffer.from(toBinary(ReadEventsRequestSchema, create(ReadEventsRequestSchema, { taskId }))),
+      );
+    }
+
+    async function runUntil(isDone: () => boolean): Promise<void> {
+      for (let round = 0; !isDone(); round++) {
+        expect(round).toBeLessThan(2000);
+        await served.tick(random.below(50));
+        while (requests.length > 0 && !served.isPaused && random.chance(0.8))
+          served.emit('data', requests.shift());
+        while (served.responses.length > 0 && random.chance(0.7)) {
+          stream.emit(
+            'data',
+            Buffer.from(toBinary(ReadEventStreamsResponseSchema, served.responses.shift()!)),
+          );
+          served.unsent.shift()!.taken();
+        }
+      }
+    }
+
+    const stalled = add([READER_CREDIT_BYTES, 1]);
+    const ended: { pages: number[][]; expected: number[][] }[] = [];
+    const readers = Array.from({ length: 20 }, async () => {
+      const sizes = Array.from(
+        { length: 1 + random.below(10) },
+        () => 1 + random.below(2 ** random.below(19)),
+      );
+      const limit = random.chance(0.3) ? random.below(sizes.length) : Infinity;
+      await pause();
+      const reader = add(sizes);
+      const pages: number[][] = [];
+      for (let page; pages.length < limit && (page = await reader.next());) {
+        pages.push([page[0]!, page.length]);
+        if (random.chance(0.3)) await pause();
+      }
+      reader.cancel();
+      ended.push({ pages, expected: [...sizes.entries()].slice(0, limit) });
+    });
+    await runUntil(() => ended.length === readers.length);
+    for (const { pages, expected } of ended) expect(pages).toEqual(expected);
+    await runUntil(() => served.openReaders === 1);
+    expect(isHalfClosed).toBe(false);
+    stalled.cancel();
+    expect(isHalfClosed).toBe(true);
   },
 );
