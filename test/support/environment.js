@@ -14,7 +14,8 @@ const POLL_MS = 10;
 
 /** The kinds of the timers, sockets and processes that keep this process running, without those in `known`. */
 function resourcesExcept(known) {
-  const resources = process.getActiveResourcesInfo();
+  // After a read of a file's Blob, Node keeps the request for reuse. It is listed, but does not keep the process running.
+  const resources = process.getActiveResourcesInfo().filter((kind) => kind !== 'FileHandleReadWrap');
   for (const kind of known) if (resources.includes(kind)) resources.splice(resources.indexOf(kind), 1);
   return resources;
 }

@@ -1,4 +1,5 @@
 import { expect, test } from '@jest/globals';
+import { once } from 'node:events';
 import type { AddressInfo } from 'node:net';
 import { createServer } from 'node:http';
 import { OtlpSpans } from '../../../src/obs/otlp.ts';
@@ -67,12 +68,13 @@ test('shutdown does not wait for an unresponsive collector', async () => {
     logger: { ...silent, warn: () => failures++ },
   });
   spans.start({ name: 'last', kind: 'server', parent: undefined, startMs: 1, attributes: {} }).end(2);
-  const requested = new Promise((resolve) => collector.once('request', resolve));
+  const requested = once(collector, 'request');
   const closed = spans.close();
-  await requested;
+  const [, response] = await requested;
   clock.advance(2000);
   await closed;
   expect(failures).toBe(0);
-  collector.closeAllConnections();
+  // After a cut connection, the exporter would retry for seconds.
+  response.writeHead(200, { connection: 'close' }).end();
   collector.close();
 });
