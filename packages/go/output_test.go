@@ -184,6 +184,13 @@ func (b *scriptedBroker) holdOutput(client *Client, handlers ...runningHandler) 
 	}
 }
 
+// endInterval sends the held writes, as the timer of the writer does.
+func endInterval(client *Client) {
+	client.session.mu.Lock()
+	defer client.session.mu.Unlock()
+	client.session.writer.releaseAll()
+}
+
 func TestChunksThatContinueOutputLeaveTogether(t *testing.T) {
 	b, client := startScripted(t)
 	handlers := b.deliver(client, 3)
@@ -194,7 +201,7 @@ func TestChunksThatContinueOutputLeaveTogether(t *testing.T) {
 	if writes := b.nextWrite().Writes; len(writes) != 1 || !bytes.Equal(writes[0].Lease, leaseOf(3)) {
 		t.Fatalf("got %v, want only the first chunk of the third task", writes)
 	}
-	client.session.writer.releaseAll()
+	endInterval(client)
 	if writes := b.nextWrite().Writes; len(writes) != 2 || len(writes[0].Chunks) != 2 || len(writes[1].Chunks) != 1 {
 		t.Errorf("got %v", writes)
 	}
@@ -221,7 +228,7 @@ func TestHeldWriteIsSentOnceWithWhatMustNotWait(t *testing.T) {
 			if len(batch.Writes) != 1 || textsOf(batch.Writes[0])[0] != "held" {
 				t.Fatalf("got %v", batch)
 			}
-			client.session.writer.releaseAll()
+			endInterval(client)
 			b.answerWrite(batch)
 			if name != "end" {
 				handler.end <- nil
