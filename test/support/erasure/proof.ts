@@ -125,6 +125,8 @@ export async function proveErasure({ brokers, selectors }: ProofOptions): Promis
   expect(await markedItems(backedUp, KEPT.marker)).toEqual(keptBefore);
   await finishKept(hub, crew, kept);
   if (brokers === 1) return;
+  // NATS keeps a deleted blob while other blobs fill half of its block file, which is why the erasures have warned.
+  await hub.erase(SELECTORS.header(KEPT)[0]!);
   await turnOver(hub, crew, site.nats);
   await until(() => filesWith(ERASED, site.natsDir).length === 0);
 }
