@@ -15,6 +15,8 @@ test(
   async () => {
     await using sandbox = new Sandbox();
     const flags = ['--data-log', 'jetstream', '--nats-servers', await sandbox.nats(), '--nats-replicas', '1'];
+    // If the released broker counted as dead on a busy machine, the feature level would rise, and that broker would exit.
+    flags.push('--cluster-dead-after-ms', '60s');
     const serve = ({ cli }: Version, name: string) =>
       sandbox.serve(cli, ...flags, '--shards', '4', '--service-name', name);
     const brokers = [await serve(release, 'old'), await serve(CURRENT, 'new')];
@@ -54,7 +56,10 @@ test(
           tasks.map((task, index) => second.request(task, { onProgress: () => reports[index]!++ })),
         );
         // The first two reports may come from the lookups before a wait at the broker.
-        await poll(() => Promise.resolve(reports.every((count) => count > 2)));
+        await poll(() => {
+          for (const broker of brokers) broker.checkExit();
+          return Promise.resolve(reports.every((count) => count > 2));
+        });
         gate.resolve();
         expect((await results).map((result) => result.text())).toEqual(ids);
         await firstResults;
