@@ -139,9 +139,12 @@ const fairnessKeys: Feature = async ({ hub }, { to }) => {
     read: ({ hub }) => Promise.all(ids.map((id) => lookUp(hub, { mailbox: to, id }))),
     async resume({ hub }) {
       const started = new Inbox<string>();
-      await hub.work(to, ({ id }) => started.push(id), { concurrency: 1 });
+      const released = Promise.withResolvers<void>();
+      // All three at once, because the turns start again if the shard moves between two deliveries.
+      await hub.work(to, ({ id }) => (started.push(id), released.promise), { concurrency: 3 });
       // Either key may have the first turn.
       expect((await started.take(3)).sort()).toEqual(['a1', 'a2', 'b1']);
+      released.resolve();
     },
   };
 };
