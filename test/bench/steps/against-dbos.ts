@@ -8,12 +8,11 @@ import type { Figures, Target } from './load.ts';
 import { resumeMs, runLoad } from './load.ts';
 import { postgresVersion, withPostgres } from './postgres.ts';
 
-/** The numbers of concurrent tasks that are tried. */
-const TASKS = [200, 16, 4, 1];
+const TASKS = 200;
 const STEPS = 50;
 
 interface Run {
-  readonly fastest: Figures;
+  readonly many: Figures;
   readonly one: Figures;
   readonly resumeMs?: number;
 }
@@ -23,10 +22,11 @@ export async function againstDbos(rig: Rig): Promise<Part> {
   const versions = [postgresVersion(), ...pythonVersions(PYTHON, ['dbos', 'psycopg', 'uvloop'])];
   const span = rig.quick ? { warmMs: 500, measureMs: 1000 } : { warmMs: 1000, measureMs: 2000 };
   const measure = async (target: Target, threads: boolean): Promise<Run> => {
-    const loads: Figures[] = [];
-    for (const tasks of TASKS)
-      loads.push(await runLoad(target, 'loop', { ...span, steps: STEPS, threads, tasks }));
-    return { fastest: loads.reduce((a, b) => (b.perSecond > a.perSecond ? b : a)), one: loads.at(-1)! };
+    const options = { steps: STEPS, threads };
+    return {
+      many: await runLoad(target, 'loop', { ...options, ...span, tasks: TASKS }),
+      one: await runLoad(target, 'loop', { ...options, warmMs: 300, measureMs: 1000, tasks: 1 }),
+    };
   };
   const runs = await alternateRows<Run>(rig, {
     AgentHub: () =>
@@ -42,10 +42,9 @@ export async function againstDbos(rig: Rig): Promise<Part> {
   });
   return {
     text: `
-**Steps.** One Python process starts tasks of ${STEPS} [steps](../guides/steps.md) and works on them. Each system is shown at its fastest
-concurrency, of ${TASKS.join(', ')}. Each step returns 2 KB of JSON at once, so
+**Steps.** One Python process starts tasks of ${STEPS} [steps](../guides/steps.md) and works on them, ${TASKS} at once. Each step returns 2 KB of JSON at once, so
 the figures are the overhead that a model call or a tool would get. ${durations(span)}
-_One step_ is measured with one task at a time. _Resuming_ lasts from the answer to a question until a handler with
+_One step_ is measured for another second, with one task at a time. _Resuming_ lasts from the answer to a question until a handler with
 1,000 recorded steps has passed that question. It was not measured for DBOS.
 
 The broker has its default settings, and flushes every commit. PostgreSQL has \`fsync\` and \`synchronous_commit\` on, and its data on the
@@ -54,8 +53,9 @@ that are called directly, without a queue. The Python process limits the rate of
 Versions: ${versions.join(', ')}.`,
     tables: [
       tableOf('Steps in Python', runs, {
-        'steps/s': ({ fastest }) => fastest.perSecond,
-        'CPU of Python, µs/step': ({ fastest }) => fastest.cpuUs,
+        'steps/s': ({ many }) => many.perSecond,
+        'steps/s, one task': ({ one }) => one.perSecond,
+        'CPU of Python, µs/step': ({ many }) => many.cpuUs,
         'one step, p50, ms': ({ one }) => one.p50Ms,
         'resuming, ms': (run) => run.resumeMs,
       }),
