@@ -76,7 +76,10 @@ def test_a_step_without_text_is_one_write_which_has_its_cost(run, monkeypatch):
     writes, send = [], Output._send
 
     def counted_send(output):
+        is_new = bool(output._pending) and not output._pending[0].item
         send(output)
+        if not is_new:
+            return
         write = output._pending[0].write
         writes.append(([step.name for step in write.steps], len(write.chunks), write.HasField("cost")))
 
