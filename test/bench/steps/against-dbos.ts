@@ -9,10 +9,13 @@ import { resumeMs, runLoad } from './load.ts';
 import { postgresVersion, withPostgres } from './postgres.ts';
 
 const TASKS = 200;
+/** DBOS is fastest with this number of tasks. */
+const FEW_TASKS = 4;
 const STEPS = 50;
 
 interface Run {
   readonly many: Figures;
+  readonly few: Figures;
   readonly one: Figures;
   readonly resumeMs?: number;
 }
@@ -25,6 +28,7 @@ export async function againstDbos(rig: Rig): Promise<Part> {
     const options = { steps: STEPS, threads };
     return {
       many: await runLoad(target, 'loop', { ...options, ...span, tasks: TASKS }),
+      few: await runLoad(target, 'loop', { ...options, ...span, tasks: FEW_TASKS }),
       one: await runLoad(target, 'loop', { ...options, warmMs: 300, measureMs: 1000, tasks: 1 }),
     };
   };
@@ -49,11 +53,13 @@ _One step_ is measured for another second, with one task at a time. _Resuming_ l
 
 The broker has its default settings, and flushes every commit. PostgreSQL has \`fsync\` and \`synchronous_commit\` on, and its data on the
 same disk. Both are reached over TCP. DBOS has the fastest of the configurations that were tried: threads, its default pool of connections, and workflows
-that are called directly, without a queue. The Python process limits the rate of both systems.
+that are called directly, without a queue. Of 1, 2, 4, 8, 16 and ${TASKS} tasks at once, DBOS is fastest with ${FEW_TASKS}.
+The Python process limits the rate of both systems.
 Versions: ${versions.join(', ')}.`,
     tables: [
       tableOf('Steps in Python', runs, {
         'steps/s': ({ many }) => many.perSecond,
+        [`steps/s, ${FEW_TASKS} tasks`]: ({ few }) => few.perSecond,
         'steps/s, one task': ({ one }) => one.perSecond,
         'CPU of Python, µs/step': ({ many }) => many.cpuUs,
         'one step, p50, ms': ({ one }) => one.p50Ms,
