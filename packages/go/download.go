@@ -85,6 +85,8 @@ type download struct {
 	cancel context.CancelCauseFunc
 	// Nil between calls.
 	call pb.Payloads_DownloadPayloadClient
+	// The connection of the latest call.
+	link *link
 	// The count and the hash of the received bytes.
 	offset uint64
 	hash   hash.Hash
@@ -138,6 +140,7 @@ func (d *download) receive() ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
+		d.link = l
 		request := &pb.DownloadPayloadRequest{Ref: d.ref, Offset: d.offset}
 		if d.call, err = pb.NewPayloadsClient(l.conn).DownloadPayload(l.outgoing(d.ctx), request); err != nil {
 			return nil, statusError(err, nil)
@@ -145,7 +148,8 @@ func (d *download) receive() ([]byte, error) {
 	}
 	response, err := d.call.Recv()
 	if err != nil && err != io.EOF {
-		return nil, statusError(err, d.call.Trailer())
+		err = statusError(err, d.call.Trailer())
+		d.session.renewIfExpired(d.link, err)
 	}
 	return response.GetChunk(), err
 }

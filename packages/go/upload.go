@@ -183,7 +183,9 @@ func (s *session) uploadOnce(ctx context.Context, reader io.Reader, header *pb.U
 	}
 	response, err := call.CloseAndRecv()
 	if err != nil {
-		return nil, statusError(err, call.Trailer())
+		err = statusError(err, call.Trailer())
+		s.renewIfExpired(l, err)
+		return nil, err
 	}
 	return response.Ref, verifyPayload(response.Ref, size, hash)
 }

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	pb "agenthub/agenthubv1"
@@ -258,6 +259,31 @@ func TestUploadStartsAgainAndDownloadResumesAfterALostConnection(t *testing.T) {
 	unseekable := io.MultiReader(interruptingReader{bytes.NewReader(data), sync.OnceFunc(p.cut)})
 	if _, err := client.Publish(t.Context(), TaskInput{To: t.Name(), Payload: Upload(unseekable, "")}); status.Code(err) != codes.Unavailable {
 		t.Errorf("an interrupted source that can't seek: %v", err)
+	}
+}
+
+func TestUploadAndDownloadRenewARefusedToken(t *testing.T) {
+	const token = "the-current-token"
+	t.Setenv("AGENTHUB_AUTH_TOKENS", token)
+	t.Setenv("AGENTHUB_CLIENT_TOKEN", token)
+	client := connectForUploads(t, startBroker(t).address)
+	// The broker refuses the calls of this connection, but does not ask the session to reconnect.
+	expireToken := func() {
+		client.session.mu.Lock()
+		defer client.session.mu.Unlock()
+		client.session.renewedAt = time.Time{}
+		client.session.link.outgoing = func(ctx context.Context) context.Context {
+			return metadata.AppendToOutgoingContext(ctx, "authorization", "Bearer expired")
+		}
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	defer cancel()
+	task := storedTask(t, client, uploadOf("abc"))
+	expireToken()
+	expectBytes(t, task.Open(ctx), []byte("abc"))
+	expireToken()
+	if _, err := client.Publish(ctx, TaskInput{To: t.Name(), Payload: uploadOf("abc")}); err != nil {
+		t.Error(err)
 	}
 }
 

@@ -106,6 +106,7 @@ class Transfer:
 
         try:
             with self._start(lambda: self._link.payloads.UploadPayload.future, iter(take, None)) as call:
+                route = self._link.route
                 call.add_done_callback(lambda _: room.release())
                 requests.put(header)
                 hashed, size = hashlib.sha256(), 0
@@ -120,6 +121,8 @@ class Transfer:
                     requests.put(payload_pb2.UploadPayloadRequest(chunk=chunk))
                 requests.put(None)
                 if error := call.exception():
+                    if error.code() == grpc.StatusCode.UNAUTHENTICATED:
+                        self._link.renew_credentials(route)
                     raise failure_of(error)
                 ref: task_pb2.PayloadRef = call.result().ref
         finally:

@@ -29,6 +29,7 @@ class Watch:
         self._pause = 0.0
         # The error message of the last poll.
         self._last_error: str | None = None
+        self._has_renewed = False
 
     def begin(self) -> None:
         """Blocks until the watch has its start position, so that no later event is missed."""
@@ -67,6 +68,10 @@ class Watch:
         except (ValueError, RuntimeError):  # There is no connection, or the session has just ended.
             return False
         except grpc.RpcError as error:
+            if error.code() == grpc.StatusCode.UNAUTHENTICATED and not self._has_renewed:
+                # The session is replacing its token.
+                self._has_renewed = True
+                return False
             if error.code() in FATAL_CODES:
                 if not self._request.after:
                     raise
@@ -75,7 +80,7 @@ class Watch:
                 log.warning("%s can't be watched now: %s", mailbox, error.details())
             self._last_error = error.details()
             return False
-        self._last_error = None
+        self._last_error, self._has_renewed = None, False
         self._request.after = found.next
         self._events.extend(TaskEvent(event, link) for event in found.events)
         if found.incomplete:
