@@ -16,9 +16,9 @@ from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 
 PACKAGE = "agenthub_server"
 SOURCES = ["package.json", "package-lock.json", "tsconfig.json", "tsconfig.build.json", "src", "console"]
-# What Node does not load from an npm package: source maps, types, tests, and OpenTelemetry's build for bundlers.
+# What Node does not load from an npm package: source maps, types, tests, and builds for bundlers.
 # Nested packages are included only if they are dependencies themselves.
-UNUSED = re.compile(r"\.(map|[cm]?ts)$|^(test|build/esnext|node_modules)/")
+UNUSED = re.compile(r"\.(map|[cm]?ts)$|^(test|build/esnext|dist-es|node_modules)/")
 
 
 class Broker(BuildHookInterface):

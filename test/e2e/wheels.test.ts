@@ -72,7 +72,12 @@ describe('the built wheels', () => {
     );
     expect(specifiers).toContain('@opentelemetry/exporter-trace-otlp-proto');
     const [node] = JSON.parse(await user.run('python', '-c', COMMAND));
-    const program = specifiers.map((specifier) => `import '${specifier}';`).join('');
+    // The S3 client loads each of these only when it needs that source of credentials.
+    const providers = readdirSync(join(installed, 'node_modules/@aws-sdk'))
+      .filter((name) => name.startsWith('credential-provider-'))
+      .map((name) => `@aws-sdk/${name}`);
+    expect(providers).toContain('@aws-sdk/credential-provider-web-identity');
+    const program = [...specifiers, ...providers].map((specifier) => `import '${specifier}';`).join('');
     await sandbox.runIn(installed, node, '--input-type=module', '--eval', program);
   });
 
