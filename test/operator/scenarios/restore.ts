@@ -10,6 +10,7 @@ import {
   make,
   namespace,
   phase,
+  server,
   startOperator,
   status,
   stopOperator,
@@ -38,11 +39,9 @@ async function failAttempt({ metadata: { name, uid }, spec: { template } }, mess
 
 async function complete(name: string): Promise<void> {
   const now = new Date().toISOString();
-  const conditions = ['SuccessCriteriaMet', 'Complete'].map((type) => ({
-    type,
-    status: 'True',
-    lastTransitionTime: now,
-  }));
+  // An API server accepts only the conditions that the Job controller of its version sets.
+  const types = server.minorVersion() > 30 ? ['SuccessCriteriaMet', 'Complete'] : ['Complete'];
+  const conditions = types.map((type) => ({ type, status: 'True', lastTransitionTime: now }));
   await setStatus(JOB, name, { startTime: now, completionTime: now, succeeded: 1, conditions });
 }
 

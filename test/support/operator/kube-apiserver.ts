@@ -1,5 +1,5 @@
 import type { ChildProcess } from 'node:child_process';
-import { spawn } from 'node:child_process';
+import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, mkdirSync, mkdtempSync, openSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import type { IncomingMessage } from 'node:http';
@@ -85,6 +85,11 @@ export class KubeApiServer {
       ],
     ];
     file('tokens.csv', users.map((user) => `${user.join()}\n`).join(''));
+  }
+
+  /** The minor version of Kubernetes, such as 30. */
+  minorVersion(): number {
+    return Number(execFileSync(APISERVER, ['--version'], { encoding: 'utf8' }).split('.')[1]);
   }
 
   /**
