@@ -8,11 +8,18 @@ from agenthub import Hub, task
 
 hub = Hub(sys.argv[1], "patient")
 told_to_end = threading.Event()
+printing = threading.Lock()
+
+
+def report(line):
+    # `print` writes the text and the newline separately, and handlers run in several threads.
+    with printing:
+        print(line, flush=True)
 
 
 def handle(received, job):
     order = received.text()
-    print(order, flush=True)
+    report(order)
     connection = hub._link.incarnation
     job.progress(1, "begun")
     if order == "outlast the connection":
@@ -38,7 +45,7 @@ def handle(received, job):
         return f"{refusal}; connections: {hub._link.incarnation}"
     if order == "wait for the end":
         job.aborted.wait()
-        print("aborted", flush=True)
+        report("aborted")
     if order == "hang":
         threading.Event().wait()
     if order == "publish":
