@@ -51,8 +51,10 @@ describe('servers that advertise each other', () => {
     let pings = 0;
     socket.write('MSG s 1 1000\r\n');
     socket.on('data', () => ++pings <= 3 && socket.write('.'));
-    await new Promise((resolve) => servers[1]!.once('connection', resolve));
-    expect([pings > 4, seen[0]!.length]).toEqual([true, 1]);
+    await new Promise((resolve) => socket.once('close', resolve));
+    expect(pings).toBeGreaterThan(4);
+    await until(() => seen[1]!.length > 0);
+    expect(seen[0]).toHaveLength(1);
     await nats.close();
   });
 
