@@ -8,6 +8,7 @@ const MANIFEST_VERSION = /(?<=^ {2}"version": ")[^"]+/gm;
 const PYTHON_VERSION = /(?<=^version = "|"agenthub-broker-server==)[^"]+/gm;
 /** In the name of a package file or of an image. */
 const VERSION_IN_COMMAND = /(?<=agenthub(?:-client)?[-:])\d+\.\d+\.\d+/g;
+const CLIENT_DEPENDENCY = /(?<="agenthub-client": "\^)[^"]+/g;
 
 /** The files that hold the version, each with a pattern that matches only the version. */
 export const VERSION_PATTERNS: Readonly<Record<string, RegExp>> = {
@@ -22,6 +23,9 @@ export const VERSION_PATTERNS: Readonly<Record<string, RegExp>> = {
   'charts/agenthub/Chart.yaml': /(?<=^(?:version|appVersion): ).+/gm,
   'README.md': VERSION_IN_COMMAND,
   'docs/operating/kubernetes.md': VERSION_IN_COMMAND,
+  'docs/operating/kubernetes-platforms.md': /(?<=name: agenthub, version: )[^,]+/g,
+  'docs/guides/chat.md': CLIENT_DEPENDENCY,
+  'examples/nextjs/agenthub.patch': CLIENT_DEPENDENCY,
 };
 
 /** Excludes pre-releases, which Python spells differently from npm and Helm. */
