@@ -19,7 +19,7 @@ spec: { controller: traefik.io/ingress-controller }
 
 /**
  * Installs the Gateway API, and runs Traefik as the controller of the GatewayClass and the IngressClass `traefik`, until
- * the cluster stops. Both come from tools/ingress/install.sh. Resolves with a local port that leads to Traefik.
+ * the cluster stops. Both come from tools/servers.mk. Resolves with a local port that leads to Traefik.
  */
 export async function startTraefik(cluster: KubeCluster): Promise<number> {
   await cluster.kubectl('apply', '--server-side', '--filename', join(TOOLS, 'gateway-api'));

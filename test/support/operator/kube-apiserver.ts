@@ -11,9 +11,10 @@ import { CERTIFICATE, KEY } from '../access/certificate.ts';
 import { freePort } from '../network/ports.ts';
 
 const TOOLS = `${import.meta.dirname}/../../../.tools/bin`;
-const ETCD = join(TOOLS, 'etcd');
 /** `KUBE_APISERVER` is the path of another API server, such as that of the oldest supported Kubernetes. */
 const APISERVER = resolvePath(process.env['KUBE_APISERVER'] || join(TOOLS, 'kube-apiserver'));
+/** The newest API server is built with an etcd of its own, because conda-forge's is much older. */
+const ETCD = existsSync(`${APISERVER}.etcd`) ? `${APISERVER}.etcd` : join(TOOLS, 'etcd');
 const START_MS = 60_000;
 
 /** Tokens of the users that the API server knows. */

@@ -1,0 +1,66 @@
+# Installs the servers that tests run into .tools. The Makefile includes this file, which must work with GNU make 3.81.
+
+# Released binaries from conda-forge. The newest Kubernetes is compiled, at the version in tools/kube/go.mod.
+KUBERNETES_VERSION := 1.34.3
+OLDEST_KUBERNETES_VERSION := 1.30.3
+ETCD_VERSION := 3.4.16
+HELM_VERSION := 4.2.0
+COMPOSE_VERSION := 5.5.1
+SEAWEEDFS_VERSION := 4.18
+TRAEFIK_VERSION := 3.7.1
+
+GATEWAY_API := sigs.k8s.io/gateway-api@v1.5.1
+
+CONDA_INSTALL := tools/conda-install.sh
+CONDA_SOURCES := tools/servers.mk $(CONDA_INSTALL)
+KUBE_MODULE := tools/kube/go.mod tools/kube/go.sum
+
+.PHONY: kube-apiserver kube-tools
+
+# For the tests of the operator and the chart, which need neither root nor nodes.
+kube-apiserver: .tools/kube/control-plane-installed
+
+kube-tools: kube-apiserver .tools/kube/node-installed .tools/bin/coredns .tools/bin/pause .tools/bin/docker-compose ## Install Kubernetes
+
+.tools/kube/control-plane-installed: $(CONDA_SOURCES)
+	@$(CONDA_INSTALL) kubernetes-server==$(KUBERNETES_VERSION) kube-apiserver kube-controller-manager kube-scheduler \
+	  kubernetes-client==$(KUBERNETES_VERSION) kubectl etcd==$(ETCD_VERSION) etcd kubernetes-helm==$(HELM_VERSION) helm
+	@mkdir -p $(@D) && touch $@
+
+.tools/kube/node-installed: $(CONDA_SOURCES)
+	@$(CONDA_INSTALL) kubernetes-node==$(KUBERNETES_VERSION) kubelet kube-proxy
+	@mkdir -p $(@D) && touch $@
+
+.tools/bin/coredns .tools/bin/pause: .tools/bin/%: tools/kube/%/main.go $(KUBE_MODULE)
+	@echo 'Building $*.'
+	@CGO_ENABLED=0 go -C tools/kube build -buildvcs=false -trimpath -ldflags='-s -w' -o ../../$@ ./$*
+	@touch $@
+
+.tools/bin/kube-apiserver-oldest: $(CONDA_SOURCES)
+	@$(CONDA_INSTALL) kubernetes-server==$(OLDEST_KUBERNETES_VERSION) kube-apiserver:$(@F)
+
+.tools/bin/kube-apiserver-newest: tools/kube/build-newest.sh $(KUBE_MODULE)
+	@echo 'Building the newest kube-apiserver and its etcd: six minutes the first time.'
+	@$<
+	@touch $@
+
+.tools/keda/built: $(wildcard tools/keda/*)
+	@echo 'Building KEDA: ten minutes the first time.'
+	@tools/keda/build.sh
+	@touch $@
+
+.tools/bin/docker-compose: $(CONDA_SOURCES)
+	@$(CONDA_INSTALL) docker-compose==$(COMPOSE_VERSION) docker-compose
+
+.tools/bin/weed: $(CONDA_SOURCES)
+	@$(CONDA_INSTALL) seaweedfs==$(SEAWEEDFS_VERSION) weed
+
+.tools/bin/traefik: $(CONDA_SOURCES) | .tools/gateway-api/installed
+	@$(CONDA_INSTALL) traefik==$(TRAEFIK_VERSION) traefik
+
+# The CRDs that Traefik needs on Kubernetes.
+.tools/gateway-api/installed: tools/servers.mk
+	@go mod download $(GATEWAY_API)
+	@rm -rf $(@D) && mkdir -p $(@D)
+	@install -m 644 "$$(go env GOMODCACHE)/$(GATEWAY_API)"/config/crd/standard/*.yaml $(@D)
+	@touch $@
