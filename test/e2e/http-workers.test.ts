@@ -14,7 +14,7 @@ const TASKS = '/v1/mailboxes/planner/tasks';
 test('with --workers, the HTTP API and A2A name callers by their certificates, and the port keeps administration private', async () => {
   await using open = new AsyncDisposableStack();
   const nats = open.adopt(await NatsServer.start(), (server) => server.remove());
-  const authority = open.adopt(new Authority(), (one) => one.remove());
+  const authority = new Authority();
   const secret = open.adopt(new MountedSecret(authority.issue(), authority.cert), (one) => one.remove());
   const dir = open.adopt(mkdtempSync(join(tmpdir(), 'agenthub-workers-')), (path) =>
     rmSync(path, { recursive: true }),

@@ -94,7 +94,7 @@ test('a client certificate gives the Python client the permissions of its name',
     rmSync(path, { recursive: true }),
   );
   const file = (name: string, text: string) => (writeFileSync(join(dir, name), text), join(dir, name));
-  const [authority, foreign] = [0, 1].map(() => open.adopt(new Authority(), (one) => one.remove()));
+  const [authority, foreign] = [0, 1].map(() => new Authority());
   const ca = file('ca.pem', authority.cert);
   const identity = (name: string, issuer = authority) =>
     file(`${name}.pem`, Object.values(issuer.issue(name)).join(''));

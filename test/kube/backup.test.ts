@@ -73,7 +73,6 @@ beforeAll(async () => {
 
 afterAll(async () => {
   await cluster?.down();
-  authority.remove();
   rmSync(dir, { recursive: true });
 });
 

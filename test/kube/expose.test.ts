@@ -85,7 +85,6 @@ beforeAll(async () => {
 
 afterAll(async () => {
   await cluster?.down();
-  authority.remove();
 });
 
 async function createCertificate(name: string, names: string): Promise<void> {

@@ -51,7 +51,6 @@ beforeAll(async () => {
 
 afterAll(async () => {
   await cluster?.down();
-  authority.remove();
   rmSync(former, { recursive: true, force: true });
 });
 

@@ -121,7 +121,6 @@ test.each([[['tls.crt', 'tls.key', 'ca.crt']], [['tls.crt', 'tls.key']]])(
     const authority = new Authority();
     const names = 'DNS:hub.agents.svc,DNS:*.hub-brokers.agents.svc';
     const [own, other] = [authority.issue('hub', { names }), authority.issue('hub', { names })];
-    authority.remove();
     const mount = mkdtempSync(join(dir, 'tls-'));
     const files: Record<string, string> = {
       'tls.crt': own.cert,

@@ -7,7 +7,7 @@ import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Client, credentials, Metadata } from '@grpc/grpc-js';
-import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from '@jest/globals';
+import { afterEach, beforeAll, beforeEach, describe, expect, test } from '@jest/globals';
 import { connect } from '../../../src/client/index.ts';
 import { Broker } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { unaryMethod } from '../../../src/wire/native/service.ts';
@@ -235,10 +235,6 @@ describe('a client certificate', () => {
 
   beforeAll(() => {
     authority = new Authority();
-  });
-
-  afterAll(() => {
-    authority.remove();
   });
 
   test.each([

@@ -3,7 +3,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { connect as connectTls } from 'node:tls';
 import type { TLSSocket } from 'node:tls';
-import { afterAll, afterEach, describe, expect, test } from '@jest/globals';
+import { afterEach, describe, expect, test } from '@jest/globals';
 import type { ConnectOptions, Hub } from '../../../src/client/index.ts';
 import { connect } from '../../../src/client/index.ts';
 import { Authority, MountedSecret } from '../../support/access/authority.ts';
@@ -16,10 +16,6 @@ import { TestTerminal } from '../../support/brokers/terminal.ts';
 const authority = new Authority();
 const untrusted = new Authority('stranger');
 const [server, renewed, agent] = [authority.issue(), authority.issue(), authority.issue('agent')];
-afterAll(() => {
-  authority.remove();
-  untrusted.remove();
-});
 
 const { start } = brokers();
 const secrets: MountedSecret[] = [];

@@ -251,7 +251,6 @@ longTest('a refused deletion is reported, and the new backup stays', async () =>
 longTest('a private CA is trusted only with AWS_CA_BUNDLE', async () => {
   const authority = new Authority();
   using front = await s3Front(s3, { tls: authority.issue() });
-  authority.remove();
   expect(await backUp({ AWS_ENDPOINT_URL: front.url })).toMatchObject(failure(7, 'is not trusted'));
   const next = keyOf(
     await backUp({ AWS_ENDPOINT_URL: front.url, AWS_CA_BUNDLE: fileWith('ca', authority.cert) }),

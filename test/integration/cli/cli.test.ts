@@ -1404,7 +1404,6 @@ describe('serve', () => {
     );
     await process.end('SIGINT');
     secret.remove();
-    authority.remove();
   });
 
   test('a second signal stops serve immediately', async () => {

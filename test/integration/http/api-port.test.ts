@@ -205,7 +205,6 @@ describe('who is served', () => {
       expect((await without.get('/healthz')).status).toBe(200);
     } finally {
       secret.remove();
-      authority.remove();
     }
   });
 

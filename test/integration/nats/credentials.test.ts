@@ -70,7 +70,6 @@ beforeAll(() => {
   writeFileSync(join(dir, 'tls.crt'), cert);
   writeFileSync(join(dir, 'tls.key'), key);
   writeFileSync(join(dir, 'ca.crt'), authority.cert);
-  authority.remove();
 });
 
 afterEach(async () => {

@@ -1,4 +1,4 @@
-import { afterAll, expect, test } from '@jest/globals';
+import { expect, test } from '@jest/globals';
 import { X509Certificate } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
 import { nkeys } from 'nats';
@@ -14,7 +14,6 @@ import { natsOperator } from '../../support/nats/jwt.ts';
 
 const fixtures = new NatsFixtures();
 const authority = new Authority();
-afterAll(() => authority.remove());
 
 const crlf = (text: string): string => `${text}\n`.replaceAll('\n', '\r\n');
 const utf16 = (text: string): Buffer => Buffer.from(`\ufeff${crlf(text)}`, 'utf16le');

@@ -1,4 +1,4 @@
-import { afterAll, describe, expect, test } from '@jest/globals';
+import { describe, expect, test } from '@jest/globals';
 import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
 import type { AddressInfo } from 'node:net';
@@ -18,7 +18,6 @@ import { freePort } from '../../support/network/ports.ts';
 
 const fixtures = new NatsFixtures();
 const authority = new Authority();
-afterAll(() => authority.remove());
 
 const PASSWORD = '42@/,% ä';
 const USERS = `authorization { timeout: 30, users: [{ user: joe, password: "${PASSWORD}" }] }`;
@@ -153,7 +152,6 @@ test('a CA file for NATS that was replaced is used for the next handshake', asyn
   const caFile = fixtures.file(authority.cert);
   const nats = await connect([server.url], { caFile });
   const next = new Authority('next authority');
-  fixtures.defer(() => next.remove());
   const { cert, key } = next.issue();
   await server.reload(`tls { cert_file: "${fixtures.file(cert)}", key_file: "${fixtures.file(key)}" }`);
   writeFileSync(caFile, next.cert);

@@ -19,7 +19,6 @@ beforeAll(async () => {
 
 afterAll(() => {
   broker.close();
-  authority.remove();
 });
 
 function request(ca: string): Promise<unknown> {

@@ -1,15 +1,20 @@
-import { execFileSync } from 'node:child_process';
-import {
-  mkdirSync,
-  mkdtempSync,
-  readFileSync,
-  renameSync,
-  rmSync,
-  symlinkSync,
-  writeFileSync,
-} from 'node:fs';
+import type { KeyObject } from 'node:crypto';
+import { createPrivateKey, generateKeyPairSync, hash, randomBytes, sign, X509Certificate } from 'node:crypto';
+import { mkdirSync, mkdtempSync, renameSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { AsnConvert, OctetString } from '@peculiar/asn1-schema';
+import * as x509 from '@peculiar/asn1-x509';
+
+const DAY_MS = 86_400_000;
+const COMMON_NAME = '2.5.4.3';
+const ECDSA_WITH_SHA256 = new x509.AlgorithmIdentifier({ algorithm: '1.2.840.10045.4.3.2' });
+const NAME_FIELDS: Record<string, string> = {
+  DNS: 'dNSName',
+  IP: 'iPAddress',
+  URI: 'uniformResourceIdentifier',
+};
+const PKCS8 = { type: 'pkcs8', format: 'pem' } as const;
 
 /** A certificate and its private key, in PEM. */
 export interface Pair {
@@ -17,71 +22,82 @@ export interface Pair {
   readonly key: string;
 }
 
-/** A test certificate authority, made with openssl. Call {@link remove} at the end. */
+/** A test certificate authority. */
 export class Authority {
   /** The authority's own certificate, in PEM. */
   readonly cert: string;
-  private readonly dir = mkdtempSync(join(tmpdir(), 'agenthub-ca-'));
-  private count = 0;
+  private readonly name: string;
+  private readonly keys = newKeys();
 
   constructor(name = 'test authority') {
-    const own = [
-      '-x509',
-      '-days',
-      '30',
-      '-subj',
-      `/CN=${name}`,
-      '-addext',
-      'basicConstraints=critical,CA:TRUE',
-    ];
-    this.openssl('req', ...own, ...this.newKey('ca'));
-    this.cert = this.read('ca.crt');
+    this.name = name;
+    this.cert = this.certify(name, this.keys.publicKey, 30, [
+      extension(x509.id_ce_basicConstraints, new x509.BasicConstraints({ cA: true }), { critical: true }),
+      extension(x509.id_ce_keyUsage, new x509.KeyUsage(x509.KeyUsageFlags.keyCertSign), { critical: true }),
+    ]);
   }
 
   /**
    * Issues a certificate for `name` and 127.0.0.1, or for other alternative names. With negative `days` it has expired.
    */
   issue(name = 'localhost', { days = 30, names = `DNS:${name},IP:127.0.0.1` } = {}): Pair {
-    const file = `c${this.count++}`;
-    const subject = ['-subj', `/CN=${name}`, '-addext', `subjectAltName=${names}`];
-    this.openssl('req', ...subject, ...this.newKey(file));
-    const signer = [
-      '-CA',
-      'ca.crt',
-      '-CAkey',
-      'ca.key',
-      '-days',
-      String(days),
-      '-copy_extensions',
-      'copyall',
-    ];
-    this.openssl('x509', '-req', '-in', `${file}.crt`, ...signer, '-out', `${file}.pem`);
-    return { cert: this.read(`${file}.pem`), key: this.read(`${file}.key`) };
+    const { publicKey, privateKey } = newKeys();
+    const alternatives = new x509.SubjectAlternativeName(names.split(',').map(alternativeName));
+    const cert = this.certify(name, publicKey, days, [extension(x509.id_ce_subjectAltName, alternatives)]);
+    return { cert, key: privateKey.export(PKCS8) };
   }
 
   /** The same key, encrypted with a passphrase. */
   locked({ key }: Pair): string {
-    writeFileSync(join(this.dir, 'open.key'), key);
-    this.openssl('pkcs8', '-topk8', '-in', 'open.key', '-passout', 'pass:secret', '-out', 'locked.key');
-    return this.read('locked.key');
+    return createPrivateKey(key).export({ ...PKCS8, cipher: 'aes-256-cbc', passphrase: 'secret' });
   }
 
-  remove(): void {
-    rmSync(this.dir, { recursive: true, force: true });
+  private certify(subject: string, key: KeyObject, days: number, extensions: x509.Extension[]): string {
+    const keyIdentifier = new x509.KeyIdentifier(keyId(this.keys.publicKey));
+    const tbsCertificate = new x509.TBSCertificate({
+      version: x509.Version.v3,
+      // The first byte makes the number positive.
+      serialNumber: Uint8Array.of(1, ...randomBytes(15)).buffer,
+      signature: ECDSA_WITH_SHA256,
+      issuer: commonName(this.name),
+      validity: new x509.Validity({ notBefore: new Date(), notAfter: new Date(Date.now() + days * DAY_MS) }),
+      subject: commonName(subject),
+      subjectPublicKeyInfo: AsnConvert.parse(encoded(key), x509.SubjectPublicKeyInfo),
+      extensions: new x509.Extensions([
+        ...extensions,
+        extension(x509.id_ce_subjectKeyIdentifier, new x509.SubjectKeyIdentifier(keyId(key))),
+        extension(x509.id_ce_authorityKeyIdentifier, new x509.AuthorityKeyIdentifier({ keyIdentifier })),
+      ]),
+    });
+    const signature = sign('sha256', Buffer.from(AsnConvert.serialize(tbsCertificate)), this.keys.privateKey);
+    const certificate = new x509.Certificate({
+      tbsCertificate,
+      signatureAlgorithm: ECDSA_WITH_SHA256,
+      signatureValue: Uint8Array.from(signature).buffer,
+    });
+    return new X509Certificate(Buffer.from(AsnConvert.serialize(certificate))).toString();
   }
+}
 
-  private newKey(file: string): readonly string[] {
-    const curve = ['-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:prime256v1', '-nodes'];
-    return [...curve, '-keyout', `${file}.key`, '-out', `${file}.crt`];
-  }
+const newKeys = () => generateKeyPairSync('ec', { namedCurve: 'prime256v1' });
+const encoded = (key: KeyObject): Buffer => key.export({ type: 'spki', format: 'der' });
+const keyId = (key: KeyObject): Buffer => hash('sha1', encoded(key), 'buffer');
 
-  private openssl(...args: readonly string[]): void {
-    execFileSync('openssl', args, { cwd: this.dir, stdio: ['ignore', 'ignore', 'pipe'] });
-  }
+function extension(extnID: string, value: object, { critical = false } = {}): x509.Extension {
+  return new x509.Extension({ extnID, critical, extnValue: new OctetString(AsnConvert.serialize(value)) });
+}
 
-  private read(file: string): string {
-    return readFileSync(join(this.dir, file), 'utf8');
-  }
+function commonName(utf8String: string): x509.Name {
+  const value = new x509.AttributeValue({ utf8String });
+  return new x509.Name([
+    new x509.RelativeDistinguishedName([new x509.AttributeTypeAndValue({ type: COMMON_NAME, value })]),
+  ]);
+}
+
+/** Parses a name such as `DNS:localhost`. */
+function alternativeName(text: string): x509.GeneralName {
+  const [type = '', ...value] = text.split(':');
+  return new x509.GeneralName({ [NAME_FIELDS[type]!]: value.join(':') });
 }
 
 /** A Secret as the kubelet mounts it: the files are symlinks into a directory symlink, which is swapped atomically. */

@@ -81,7 +81,6 @@ test('the reason for refusing a client certificate is logged, because the client
   ]);
   client.destroy();
   secret.remove();
-  authority.remove();
 });
 
 test('when the port is almost full, the oldest connection without calls is closed', async () => {

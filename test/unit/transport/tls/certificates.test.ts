@@ -13,7 +13,6 @@ const pair = authority.issue();
 const DAY = 86_400_000;
 
 afterAll(() => {
-  authority.remove();
   rmSync(dir, { recursive: true, force: true });
 });
 

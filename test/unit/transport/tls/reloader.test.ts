@@ -1,4 +1,4 @@
-import { afterAll, afterEach, beforeEach, describe, expect, test } from '@jest/globals';
+import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
 import { rmSync, writeFileSync } from 'node:fs';
 import type { TlsMaterial } from '../../../../src/transport/tls/certificates.ts';
 import { CertificateReloader } from '../../../../src/transport/tls/reloader.ts';
@@ -11,7 +11,6 @@ const RELOAD_MS = 1000;
 const authority = new Authority();
 const [first, second] = [authority.issue('first'), authority.issue('second')];
 const issuedAt = Date.now();
-afterAll(() => authority.remove());
 
 describe('CertificateReloader', () => {
   let clock: VirtualClock;
