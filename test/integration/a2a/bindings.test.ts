@@ -1,4 +1,3 @@
-import { readFileSync } from 'node:fs';
 import {
   CancelTaskRequest,
   GetTaskRequest,
@@ -32,7 +31,6 @@ import type { Reply } from '../../support/clients/http-api.ts';
 import { follow, HttpClient } from '../../support/clients/http-api.ts';
 import { until } from '../../support/inbox.ts';
 import { freePort } from '../../support/network/ports.ts';
-import { startHttpNginx } from '../../support/network/nginx.ts';
 
 const V1 = { 'a2a-version': '1.0', 'content-type': 'application/json' };
 const CARD = '.well-known/agent-card.json';
@@ -592,26 +590,6 @@ describe('a stream over HTTP', () => {
     });
     subscription.destroy();
     await until(async () => (await get()).status === 200);
-  });
-
-  test('passes nginx with the documented settings, event by event', async () => {
-    const page = readFileSync(`${import.meta.dirname}/../../../docs/operating/proxies.md`, 'utf8');
-    const [, directives = ''] = /```nginx\nserver \{\s+listen \d+;([^]*?)\}\n```/.exec(page) ?? [];
-    const behind = await own.start({ insecure: true });
-    await describeMailbox(behind, ODD_NAME);
-    await using open = new AsyncDisposableStack();
-    const upstream = `127.0.0.1:${behind.embedded.httpPort}`;
-    const nginx = open.adopt(await startHttpNginx(directives.replaceAll('broker:8080', upstream)), (one) =>
-      one.stop(),
-    );
-    const client = new HttpClient(Number(nginx.address.split(':')[1]));
-    const { host, pathname } = new URL((await client.get(pathOf(ODD_NAME) + CARD)).json.url);
-    expect(host).toBe(nginx.address);
-    const stream = follow(await client.open(pathname, STREAM));
-    await until(() => stream.text.endsWith('\n\n'));
-    await client.post(`${pathname}tasks/${dataIn(stream.text)[0].result.task.id}:cancel`, '', V1);
-    await stream.closed;
-    expect(dataIn(stream.text).at(-1).result.statusUpdate.status.state).toBe('TASK_STATE_CANCELED');
   });
 });
 

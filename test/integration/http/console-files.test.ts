@@ -14,7 +14,6 @@ import { ApiGate } from '../../../src/transport/http/api/gate.ts';
 import { HttpServer } from '../../../src/transport/http/server.ts';
 import { brokers, TestBroker } from '../../support/brokers/broker.ts';
 import { HttpClient } from '../../support/clients/http-api.ts';
-import { startHttpNginx } from '../../support/network/nginx.ts';
 import { CliProcess } from '../../support/brokers/serve.ts';
 
 const ROOT = join(import.meta.dirname, '../../..');
@@ -129,24 +128,6 @@ describe('a broker with tokens', () => {
     const ingress = { host: 'hub.example.org', 'x-forwarded-proto': 'https', 'x-forwarded-port': '443' };
     const headers = { ...ingress, ...browser, authorization: `Bearer ${TOKEN}` };
     expect((await http.post('/v1/mailboxes/planner/tasks', '', headers)).status).toBe(status);
-  });
-
-  test("serves the console and the API under the path prefix of docs/operating/proxies.md's nginx", async () => {
-    const docs = readFileSync(join(ROOT, 'docs/operating/proxies.md'), 'utf8');
-    const [, locations] = /^## Console.*?^```nginx\n(.*?)^```/ms.exec(docs)!;
-    const nginx = await startHttpNginx(locations!.replaceAll('broker:8080', `127.0.0.1:${http.port}`));
-    try {
-      const page = await fetch(`http://${nginx.address}/hub`);
-      expect([page.url, await page.text()]).toEqual([`http://${nginx.address}/hub/`, PAGE]);
-      expect((await fetch(new URL(`.${SCRIPT}`, page.url), { method: 'HEAD' })).status).toBe(200);
-      const published = await fetch(new URL('v1/mailboxes/team%2Fplanner/tasks?wait=0s', page.url), {
-        method: 'POST',
-        headers: { authorization: `Bearer ${TOKEN}`, origin: new URL(page.url).origin },
-      });
-      expect(await published.json()).toMatchObject({ mailbox: 'team/planner' });
-    } finally {
-      await nginx.stop();
-    }
   });
 });
 

@@ -6,15 +6,19 @@ import type { ConnectOptions, Hub } from '../../../src/client/index.ts';
 import { connect } from '../../../src/client/index.ts';
 import { silent } from '../../../src/std/logger.ts';
 import { Broker } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
+import { Registry } from '../../../src/wire/gen/agenthub/v1/registry_pb.ts';
 import { pathOf } from '../../../src/wire/native/service.ts';
 import { brokers } from '../../support/brokers/broker.ts';
+import { follow, HttpClient } from '../../support/clients/http-api.ts';
 import { until } from '../../support/inbox.ts';
 import { outcomeOf } from '../../support/network/echo-service.ts';
 import { grpcMessage } from '../../support/network/http2.ts';
 import type { Nginx } from '../../support/network/nginx.ts';
-import { startNginx } from '../../support/network/nginx.ts';
+import { startHttpNginx, startNginx } from '../../support/network/nginx.ts';
 import { part } from '../../support/proto.ts';
 
+const ROOT = `${import.meta.dirname}/../../..`;
+const DOCS = readFileSync(`${ROOT}/docs/operating/proxies.md`, 'utf8');
 const PAYLOAD = Buffer.alloc(1_500_000, 'a');
 
 const { start } = brokers();
@@ -28,8 +32,7 @@ afterEach(async () => {
 
 /** The directives of the documented `server` block, apart from its addresses. */
 function documentedDirectives(): string {
-  const page = readFileSync(`${import.meta.dirname}/../../../docs/operating/proxies.md`, 'utf8');
-  const [, directives] = /```nginx\nserver \{\s+listen \d+ http2;([^]*?)location \/ \{/.exec(page) ?? [];
+  const [, directives] = /```nginx\nserver \{\s+listen \d+ http2;([^]*?)location \/ \{/.exec(DOCS) ?? [];
   if (directives === undefined) throw new Error('docs/operating/proxies.md has no server block for nginx');
   return directives;
 }
@@ -85,4 +88,45 @@ test('a client without credentials does not harm the clients that use the same c
   expect(Buffer.from(result.payload).toString()).toBe('a');
   expect(nginx.log).not.toContain('[error]');
   client.destroy();
+});
+
+test('with the documented settings, an A2A stream passes through nginx event by event', async () => {
+  const [, directives = ''] = /```nginx\nserver \{\s+listen \d+;([^]*?)\}\n```/.exec(DOCS) ?? [];
+  const broker = await start({ insecure: true });
+  const mailbox = 'type:a/b c%ü';
+  await broker.call(Registry.method.putCard, { mailbox, card: { description: 'Waits.' } });
+  nginx = await startHttpNginx(directives.replaceAll('broker:8080', `127.0.0.1:${broker.embedded.httpPort}`));
+  const client = new HttpClient(Number(nginx.address.split(':')[1]));
+  const card = await client.get(`/a2a/${encodeURIComponent(mailbox)}/.well-known/agent-card.json`);
+  const { host, pathname } = new URL(card.json.url);
+  expect(host).toBe(nginx.address);
+
+  const headers = { 'a2a-version': '1.0', 'content-type': 'application/json' };
+  const message = { messageId: 'first', role: 'ROLE_USER', parts: [{ text: '' }] };
+  const body = JSON.stringify({ jsonrpc: '2.0', id: 7, method: 'SendStreamingMessage', params: { message } });
+  const stream = follow(await client.open(pathname, { method: 'POST', headers, body }));
+  const results = () =>
+    [...stream.text.matchAll(/^data: (.*)$/gm)].map(([, data]) => JSON.parse(data!).result);
+  await until(() => stream.text.endsWith('\n\n'));
+  await client.post(`${pathname}tasks/${results()[0].task.id}:cancel`, '', headers);
+  await stream.closed;
+  expect(results().at(-1).statusUpdate.status.state).toBe('TASK_STATE_CANCELED');
+});
+
+test('with the documented settings, nginx serves the console and the API under a path prefix', async () => {
+  const [, locations] = /^## Console.*?^```nginx\n(.*?)^```/ms.exec(DOCS)!;
+  const token = 'secret-of-an-administrator';
+  const { embedded } = await start({ auth: { adminTokens: token } });
+  nginx = await startHttpNginx(locations!.replaceAll('broker:8080', `127.0.0.1:${embedded.httpPort}`));
+
+  const html = readFileSync(`${ROOT}/console/dist/index.html`, 'utf8');
+  const page = await fetch(`http://${nginx.address}/hub`);
+  expect([page.url, await page.text()]).toEqual([`http://${nginx.address}/hub/`, html]);
+  const [script] = /\.\/assets\/[^"]+\.js/.exec(html)!;
+  expect((await fetch(new URL(script, page.url), { method: 'HEAD' })).status).toBe(200);
+  const published = await fetch(new URL('v1/mailboxes/team%2Fplanner/tasks?wait=0s', page.url), {
+    method: 'POST',
+    headers: { authorization: `Bearer ${token}`, origin: new URL(page.url).origin },
+  });
+  expect(await published.json()).toMatchObject({ mailbox: 'team/planner' });
 });
