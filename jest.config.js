@@ -1,34 +1,4 @@
-/** Suites that take minutes, or need an idle machine or a Prometheus. `make e2e` runs them; `make test` does not. */
-export const LONG_SUITES = [
-  'test/e2e/',
-  'test/obs/',
-  'test/chaos/high-water.test.ts',
-  'test/chaos/nats-leaks.test.ts',
-  'test/chaos/replicas.test.ts',
-  'test/chaos/sessions.test.ts',
-  'test/integration/project/packages.test.ts',
-  'test/operator/kube/faults.test.ts',
-  'test/release/history-rollback.test.ts',
-];
-
-/** `make test` runs a short form of these files, and `make e2e` the full form: see test/support/full-form.ts. */
-export const TWO_FORMS = [
-  'test/conformance/sdk/answerers.test.ts',
-  'test/conformance/sdk/outages.test.ts',
-  'test/integration/admin/backup-bucket.test.ts',
-  'test/integration/cluster/planned-stop.test.ts',
-  'test/integration/mcp/approvals.test.ts',
-  'test/integration/nats/data-loss.test.ts',
-  'test/integration/nats/full-store.test.ts',
-  'test/integration/sdks/adapters.test.ts',
-  'test/integration/sdks/ai-sdk-chat.test.ts',
-  'test/integration/sdks/ai-sdk.test.ts',
-  'test/integration/sdks/incidents.test.ts',
-  'test/integration/sdks/support-agents.test.ts',
-  'test/integration/tasks/raised-budgets.test.ts',
-  'test/operator/operator.test.ts',
-  'test/release/held-level.test.ts',
-];
+import { LONG_SUITES } from './test/suites.ts';
 
 // The tests start hundreds of Node processes, and most of a start is compilation.
 process.env.NODE_COMPILE_CACHE ??= `${import.meta.dirname}/node_modules/.cache/compiled`;

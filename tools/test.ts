@@ -1,55 +1,82 @@
 /**
- * `make test`: runs the checks, then all tests, and prints the slowest files and the line `N passed, N failed`.
+ * test.ts TARGET [PATTERN...]: runs the tests of `make test` or `make test-extended`, and prints the line `N passed, N failed`.
  *
- * The checks count as one test. Arguments are passed to jest. The warning that a file has left something running does
- * not fail the run, because it depends on timing, and so may also appear on busy machines.
+ * Patterns select files, and flags are passed to jest. Without patterns, `make test` also runs the checks, which count as one test.
+ * The warning that a file has left something running does not fail the run, because it may also appear on a busy machine.
  */
 import { spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, relative } from 'node:path';
 import { buildArgv, runCLI } from 'jest';
-import { ServeProcess } from '../test/support/brokers/serve.ts';
+import { ROOT, targetOf, testFilesIn } from '../test/suites.ts';
+import { groupOf } from '../test/support/groups/members.ts';
 
-// Jest ignores `--config` unless this is exactly the working directory.
-const ROOT = join(import.meta.dirname, '..');
+type Results = Awaited<ReturnType<typeof runCLI>>['results'];
+
 const SLOWEST_FILES = 10;
 
-const selection = process.argv.slice(2);
-const { SHARD } = process.env;
+const [target, ...args] = process.argv.slice(2);
+const argv = await buildArgv(args);
+const patterns = argv._.map(String);
+const isWhole = args.length === 0;
 
-// Continuous integration runs the checks once, beside the shards.
-const checks = SHARD
-  ? { status: 0 }
-  : spawnSync('make', ['--no-print-directory', 'check'], { cwd: ROOT, stdio: 'inherit' });
-const checksFailed = checks.status === 0 ? 0 : 1;
+const selected = patterns.length === 0 ? testFilesIn('test').filter(isOwn) : patterns.flatMap(filesMatching);
+const files = new Set(selected.filter(isOwn).map((file) => (isWhole && groupOf(file)) || file));
 
-// A process stores its compiled code only if it exits normally, and many tests kill their brokers.
-const folder = mkdtempSync(join(tmpdir(), 'agenthub-warm-up-'));
-await ServeProcess.start(folder).then(
-  (broker) => broker.end('SIGTERM'),
-  () => {}, // The tests report why a broker does not start.
-);
-rmSync(folder, { recursive: true });
+const checks =
+  isWhole && target === 'test' ? [spawnSync('make', ['check'], { cwd: ROOT, stdio: 'inherit' })] : [];
+if (isWhole) await fillCompileCache();
+const testMatch = [...files].map((file) => `<rootDir>/${file}`);
+const { results } = await runCLI({ ...argv, _: [], testMatch }, [ROOT]);
 
-const flags = [
-  ...(selection.length > 0 ? selection : [`--config=${ROOT}/test/groups/jest.config.js`]),
-  ...(SHARD ? [`--shard=${SHARD}`] : []),
-];
-const { results } = await runCLI(await buildArgv(flags), [ROOT]);
-
-const slowest = results.testResults
-  .toSorted((a, b) => b.perfStats.runtime - a.perfStats.runtime)
-  .slice(0, SLOWEST_FILES);
-process.stdout.write('\nThe slowest files:\n');
-for (const { perfStats, testFilePath } of slowest) {
-  const seconds = (perfStats.runtime / 1000).toFixed(0).padStart(5);
-  process.stdout.write(`${seconds} s  ${relative(ROOT, testFilePath)}\n`);
-}
-
-const passed = results.numPassedTests + (SHARD ? 0 : 1 - checksFailed);
-const failed = results.numFailedTests + results.numRuntimeErrorTestSuites + checksFailed;
-if (checksFailed > 0) process.stderr.write('The checks failed: see above, or run `make check`.\n');
+if (isWhole) printSlowest(results);
+process.stdout.write(notRun(selected));
+const failedChecks = checks.filter(({ status }) => status !== 0).length;
+if (failedChecks > 0) process.stderr.write('The checks failed: see above, or run `make check`.\n');
+const passed = results.numPassedTests + checks.length - failedChecks;
+const failed = results.numFailedTests + results.numRuntimeErrorTestSuites + failedChecks;
 process.stdout.write(`${passed} passed, ${failed} failed\n`, () => {
   process.exit(failed > 0 || passed === 0 ? 1 : 0);
 });
+
+function isOwn(file: string): boolean {
+  return targetOf(file) === target;
+}
+
+/** Exits if the pattern matches no file of this target. */
+function filesMatching(pattern: string): string[] {
+  const expression = new RegExp(pattern.replace(`${ROOT}/`, '').replace(/^\.\//, ''), 'i');
+  const matches = testFilesIn('test').filter((file) => expression.test(file));
+  if (matches.some(isOwn)) return matches;
+  process.stderr.write(`No test file of make ${target} matches "${pattern}".\n${notRun(matches)}`);
+  process.exit(1);
+}
+
+/** A line with the command for each file that belongs to another target. */
+function notRun(matches: readonly string[]): string {
+  return matches
+    .filter((file) => !isOwn(file))
+    .map((file) => `Not run: make ${targetOf(file)} TESTS=${file}\n`)
+    .join('');
+}
+
+/** A process stores its compiled code only if it exits normally, and many tests kill their brokers. */
+async function fillCompileCache(): Promise<void> {
+  const { ServeProcess } = await import('../test/support/brokers/serve.ts');
+  const folder = mkdtempSync(join(tmpdir(), 'agenthub-warm-up-'));
+  await ServeProcess.start(folder).then(
+    (broker) => broker.end('SIGTERM'),
+    () => {}, // The tests report why a broker does not start.
+  );
+  rmSync(folder, { recursive: true });
+}
+
+function printSlowest({ testResults }: Results): void {
+  const slowest = testResults.toSorted((a, b) => b.perfStats.runtime - a.perfStats.runtime);
+  process.stdout.write('\nThe slowest files:\n');
+  for (const { perfStats, testFilePath } of slowest.slice(0, SLOWEST_FILES)) {
+    const seconds = (perfStats.runtime / 1000).toFixed(0).padStart(5);
+    process.stdout.write(`${seconds} s  ${relative(ROOT, testFilePath)}\n`);
+  }
+}

@@ -1,4 +1,5 @@
-import config, { LONG_SUITES, TWO_FORMS } from '../../jest.config.js';
+import config from '../../jest.config.js';
+import { LONG_SUITES, TWO_FORMS } from '../suites.ts';
 
 /** The long suites that need no root, one file at a time: `make e2e`. */
 export default {

@@ -1,4 +1,5 @@
 import { execFileSync, spawnSync } from 'node:child_process';
+import { readFileSync } from 'node:fs';
 import type { Site } from './site.ts';
 
 /** Memory and disk space in MiB, by what uses them. */
@@ -14,8 +15,13 @@ export function usageOf({ members, dir }: Site): Usage {
   };
 }
 
+/** A minimal Linux has no `ps`, and other systems have no /proc. */
 function residentMib(pid: number): number {
-  return Number(execFileSync('ps', ['-o', 'rss=', '-p', `${pid}`], { encoding: 'utf8' })) / 1024;
+  const kib =
+    process.platform === 'linux'
+      ? /^VmRSS:\s+(\d+)/m.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))![1]
+      : execFileSync('ps', ['-o', 'rss=', '-p', `${pid}`], { encoding: 'utf8' });
+  return Number(kib) / 1024;
 }
 
 /** Ignores the exit code, because files may be deleted while `du` runs. */

@@ -1,6 +1,6 @@
 import { test } from '@jest/globals';
 
-/** Whether a file that has two forms runs all of its tests, as in `make e2e`. jest.config.js lists these files. */
+/** Whether a file that has two forms runs all of its tests, as in `make e2e`. test/suites.ts lists these files. */
 export const IS_FULL_FORM = process.env['FULL_FORMS'] === '1';
 
 const omit = (): void => {};

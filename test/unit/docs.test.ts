@@ -91,7 +91,8 @@ describe('the documentation', () => {
   });
 
   test('every documented make target exists', () => {
-    const targets = new Set(read('Makefile').match(/^[a-z][a-z0-9-]*(?=:)/gm));
+    const rules = globSync(['Makefile', 'tools/*.mk'], { cwd: ROOT }).map(read).join('\n');
+    const targets = new Set(rules.match(/^[a-z][a-z0-9-]*(?=:)/gm));
     expect(unknown(/\bmake ([a-z][a-z0-9-]*)/g, (target) => targets.has(target))).toEqual([]);
   });
 

@@ -28,7 +28,7 @@ export function sharedBrowser(): { open(url: string): Promise<Page> } {
   };
 }
 
-/** Starts the Chromium from PATH, headless. */
+/** Starts the installed Chrome or Chromium, headless. */
 export function launchChromium(): Promise<Browser> {
   return chromium.launch({ executablePath: findChromium(), args: [`--host-resolver-rules=${HOSTS}`] });
 }

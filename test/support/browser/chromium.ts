@@ -1,11 +1,9 @@
-import { existsSync } from 'node:fs';
-import { delimiter, join } from 'node:path';
+import { spawnSync } from 'node:child_process';
 
-/** The path of the Chromium on the PATH. */
+/** The path of an installed Chrome or Chromium. */
 export function findChromium(): string {
-  const dirs = (process.env['PATH'] ?? '').split(delimiter);
-  const binary = dirs.map((dir) => join(dir, 'chromium')).find((path) => existsSync(path));
-  if (binary === undefined)
-    throw new Error('chromium is not installed; install the Debian package "chromium"');
-  return binary;
+  const found = spawnSync(`${import.meta.dirname}/../../../tools/find-chrome.sh`, { encoding: 'utf8' });
+  if (found.status !== 0)
+    throw new Error('this test needs Chrome or Chromium; install one, or set CHROME_BIN');
+  return found.stdout.trim();
 }

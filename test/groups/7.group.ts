@@ -1,3 +1,0 @@
-import { describeGroup } from './describe-group.ts';
-
-describeGroup(import.meta.filename);

@@ -1,0 +1,194 @@
+# How the Makefile installs packages and builds tools. Everything goes into node_modules folders and .tools.
+
+NPM_INSTALL := npm install --no-save --no-audit --no-fund --loglevel=error
+# Most installations wait for a registry, so they run in parallel.
+INSTALL_ALL = $(MAKE) --silent --jobs=4
+
+# The frameworks of the A2A examples. Each has its own Python environment.
+FRAMEWORKS := adk strands
+# The frameworks for which the Python SDK has an adapter. Each has its own Python environment too.
+ADAPTERS := pydantic-ai openai-agents langchain
+PYTHON_TOOLS := $(patsubst %,.tools/%/installed,a2a-0.3 a2a-1 mcp-client schemathesis)
+
+# `npm ci` needs the binaries of all platforms in the registry, and not every mirror has them. Without
+# `--no-save` an older npm would rewrite the lock file.
+node_modules/.installed: package.json operator/package.json package-lock.json
+	@echo 'Installing: one to two minutes the first time.'
+	@$(NPM_INSTALL)
+	@want="v$$(node -p 'require("./package.json").devDependencies.node')"; \
+	have="$$($(BIN)/node -v 2>/dev/null || echo missing)"; \
+	if [ "$$have" != "$$want" ]; then \
+	  echo "This project runs on its own Node $$want, from the npm package 'node', but node_modules/.bin/node is $$have."; \
+	  echo "Its install script did not run or could not download it. Check 'npm config get ignore-scripts',"; \
+	  echo "then run: rm -rf node_modules && make install"; \
+	  exit 1; \
+	fi >&2
+	@touch $@
+
+.PHONY: console-packages
+console-packages: console/node_modules/.installed
+
+console/node_modules/.installed: console/package.json console/package-lock.json
+	@echo 'Installing the packages of the console.'
+	@$(NPM_INSTALL) --prefix console
+	@touch $@
+
+# The folders are listed because deleting a file changes only them.
+CONSOLE_SOURCES := $(shell find console/src) console/index.html console/vite.config.ts console/tsconfig.json
+
+console/dist/index.html: $(CONSOLE_SOURCES) console/node_modules/.installed | install
+	@echo 'Building the console.'
+	@$(OWN) console/node_modules/.bin/vite build console --logLevel warn
+
+.PHONY: chat-page chat-page-packages
+CHAT_PAGE := examples/chat/page
+chat-page: $(CHAT_PAGE)/dist/index.html
+chat-page-packages: $(CHAT_PAGE)/node_modules/.installed
+
+$(CHAT_PAGE)/node_modules/.installed: $(CHAT_PAGE)/package.json $(CHAT_PAGE)/package-lock.json
+	@echo 'Installing the packages of the chat page.'
+	@$(NPM_INSTALL) --prefix $(CHAT_PAGE)
+	@touch $@
+
+CHAT_PAGE_SOURCES := $(shell find $(CHAT_PAGE)/src) $(CHAT_PAGE)/index.html $(CHAT_PAGE)/vite.config.ts
+
+$(CHAT_PAGE)/dist/index.html: $(CHAT_PAGE_SOURCES) $(CHAT_PAGE)/node_modules/.installed | install
+	@echo 'Building the chat page.'
+	@$(OWN) $(CHAT_PAGE)/node_modules/.bin/vite build $(CHAT_PAGE) --logLevel warn
+
+PYTHON_SDK := examples/python/install.sh $(wildcard packages/python/*.* proto/*/*.proto proto/*/*/*.proto)
+
+WHEEL_SOURCES := package.json package-lock.json $(wildcard tsconfig*.json) $(CONSOLE_SOURCES) $(PYTHON_SDK) \
+  $(shell find src packages/server packages/python/{,pytest_}agenthub \( -name __pycache__ -o -path '*/python/agenthub/v1' \) -prune -o -print)
+
+.tools/wheels/built: $(WHEEL_SOURCES) | install console-packages
+	@echo 'Building the Python wheels.'
+	@rm -rf $(@D)
+	@python3 -m venv .tools/pip
+	@.tools/pip/bin/pip wheel --quiet --disable-pip-version-check --no-deps --wheel-dir $(@D) ./packages/python ./packages/server
+	@touch $@
+
+.tools/python/installed: examples/python/embedder-requirements.txt $(PYTHON_SDK)
+	@echo 'Installing packages for Python: half a minute the first time.'
+	@examples/python/install.sh $(@D) $<
+	@touch $@
+
+.tools/chat/installed: examples/chat/requirements.txt $(PYTHON_SDK)
+	@echo 'Installing packages for the chat: a minute the first time.'
+	@examples/python/install.sh $(@D) $<
+	@touch $@
+
+# tools/compare/install.sh makes the same environment.
+.tools/compare/python/installed: tools/compare/requirements.txt $(PYTHON_SDK)
+	@echo 'Installing the Python clients of other brokers.'
+	@examples/python/install.sh $(@D) $<
+	@touch $@
+
+$(PYTHON_TOOLS): .tools/%/installed: tools/%/requirements.txt
+	$(install-requirements)
+
+$(FRAMEWORKS:%=.tools/%/installed): .tools/%/installed: examples/%/requirements.txt
+	$(install-requirements)
+
+# One after the other, because each installation generates the SDK's stubs in the same folder.
+.PHONY: adapters
+adapters: .tools/python/installed
+	@for name in $(ADAPTERS); do $(MAKE) --silent .tools/$$name/installed; done
+
+$(ADAPTERS:%=.tools/%/installed): .tools/%/installed: examples/support/requirements/%.txt $(PYTHON_SDK)
+	@echo 'Installing $<.'
+	@examples/python/install.sh $(@D) $<
+	@touch $@
+
+define install-requirements
+@echo 'Installing $<.'
+@python3 -m venv $(@D)
+@$(@D)/bin/pip install --quiet --disable-pip-version-check -r $<
+@touch $@
+endef
+
+.tools/python/linters: .tools/python/installed tools/lint/requirements.txt
+	@.tools/python/bin/pip install --quiet --disable-pip-version-check -r tools/lint/requirements.txt
+	@touch $@
+
+.PHONY: lint-tools
+lint-tools: tools/lint/node_modules/.installed
+
+tools/lint/node_modules/.installed: tools/lint/package.json tools/lint/package-lock.json
+	@echo 'Installing the linters.'
+	@$(NPM_INSTALL) --prefix tools/lint
+	@touch $@
+
+# tools/compare/install.sh writes the same marker.
+tools/compare/node_modules/.installed: tools/compare/package.json
+	@echo 'Installing the clients of other brokers.'
+	@$(NPM_INSTALL) --prefix tools/compare
+	@cp $< $@
+
+.PHONY: releases release-tools
+RELEASES := $(addprefix .tools/releases/,$(shell awk '/^[0-9]/ { print $$1 }' tools/releases/releases.txt))
+# The releases that have steps.
+JOURNAL_RELEASES := $(addprefix .tools/releases/,$(shell awk '/^[0-9]/ && $$3 >= 4 { print $$1 }' tools/releases/releases.txt))
+releases: prerequisites $(RELEASES:=/.installed)
+release-tools: $(RELEASES:=/.tools/python/installed) .tools/python/installed .tools/bin/apidiff
+
+.tools/releases/%/.installed: tools/releases/extract.sh
+	@echo 'Installing release $*.'
+	@tools/releases/extract.sh $* $(@D)
+	@touch $@
+
+.tools/releases/%/.tools/python/installed: .tools/releases/%/.installed
+	@echo 'Installing the Python SDK of release $*.'
+	@python3 -m venv $(@D)
+	@$(@D)/bin/pip install --quiet --disable-pip-version-check $(<D)/packages/python
+	@touch $@
+
+# Installed from a copy of their package.json, to keep a node_modules folder out of the checks of tools/.
+.tools/node-20/installed .tools/web/installed: .tools/%/installed: tools/%/package.json
+	@echo 'Installing $<.'
+	@mkdir -p $(@D) && cp $< $(@D)
+	@$(NPM_INSTALL) --prefix $(@D)
+	@touch $@
+
+.tools/bin/apidiff .tools/bin/actionlint: .tools/bin/%: tools/%/go.mod tools/%/go.sum
+	@echo 'Building $*.'
+	@go -C $(<D) build -o $(CURDIR)/$@ tool
+	@touch $@
+
+.PHONY: nats-server
+nats-server: prerequisites .tools/bin/nats-server
+
+# Built from source at the version in go.mod, so that it is the same on every machine. 2.10 is built to test that brokers
+# refuse to create replicated streams on it.
+.tools/bin/nats-server: tools/nats/go.mod tools/nats/go.sum
+	$(build-nats)
+
+.tools/bin/nats-server-2.10: tools/nats-2.10/go.mod tools/nats-2.10/go.sum
+	$(build-nats)
+
+define build-nats
+@echo 'Building $(@F): some minutes the first time.'
+@cd $(<D) && CGO_ENABLED=0 go build -trimpath -ldflags='-s -w' -o $(CURDIR)/$@ github.com/nats-io/nats-server/v2
+@touch $@
+endef
+
+.PHONY: prometheus
+prometheus: prerequisites .tools/bin/prometheus .tools/bin/promtool
+
+# Built without the web UI and without service discovery.
+.tools/bin/prometheus .tools/bin/promtool: .tools/bin/%: tools/prometheus/go.mod tools/prometheus/go.sum
+	@echo 'Building $*: some minutes the first time.'
+	@go -C $(<D) build -tags remove_all_sd -ldflags='-s -w' -o "$(CURDIR)/$@" github.com/prometheus/prometheus/cmd/$*
+	@touch $@
+
+# Parallel builds would both compile the packages that they share.
+.tools/bin/promtool: | .tools/bin/prometheus
+
+.PHONY: check-tools extended-test-tools e2e-tools
+check-tools: lint-tools console-packages chat-page-packages .tools/python/linters .tools/bin/actionlint
+
+extended-test-tools: test-tools adapters kube-apiserver releases chat-page-packages .tools/bin/weed .tools/node-20/installed \
+  .tools/web/installed $(JOURNAL_RELEASES:=/.tools/python/installed)
+
+e2e-tools: extended-test-tools release-tools chat-page prometheus .tools/bin/nats-server-2.10 .tools/bin/traefik \
+  .tools/wheels/built .tools/chat/installed .tools/compare/python/installed $(PYTHON_TOOLS) $(FRAMEWORKS:%=.tools/%/installed)

@@ -1,0 +1,36 @@
+# What each target needs from the machine, besides Node. tools/require.sh defines the names.
+
+NEEDS.ask := python
+NEEDS.chat := python
+NEEDS.packages := python
+NEEDS.cluster := go
+NEEDS.generate := go
+NEEDS.nats-server := go
+NEEDS.prometheus := go
+NEEDS.obs-test := go
+NEEDS.soak := go
+NEEDS.check := python go
+NEEDS.format := python go
+NEEDS.test-tools := python go
+NEEDS.test := $(if $(ONLY_UNIT_TESTS),,git python go)
+NEEDS.releases := git history
+NEEDS.chaos := $(NEEDS.releases) go
+NEEDS.nightly := $(NEEDS.chaos)
+NEEDS.bench := git python go redis-server
+NEEDS.bench-baseline := $(NEEDS.releases) python go
+NEEDS.operator-test := micromamba
+NEEDS.operator-test-oldest := micromamba
+NEEDS.operator-test-newest := micromamba go
+NEEDS.test-extended := $(NEEDS.releases) python go cc chrome curl micromamba nginx
+NEEDS.e2e := $(NEEDS.test-extended) jq
+NEEDS.e2e-types := python
+NEEDS.kube-tools := go micromamba
+NEEDS.kube-images := $(NEEDS.kube-tools) root kubernetes-node
+NEEDS.kube-up := $(NEEDS.kube-images)
+NEEDS.kube-figures := $(NEEDS.kube-images) python
+NEEDS.kube-test := $(NEEDS.kube-images) $(NEEDS.releases) python buildah
+
+# One call for all goals, so that one message names everything that is missing.
+.PHONY: prerequisites
+prerequisites:
+	@tools/require.sh node $(sort $(foreach goal,$(MAKECMDGOALS),$(NEEDS.$(goal))))
