@@ -13,11 +13,11 @@ concurrency:
   group: ci-${{ github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
-# Together, the jobs run what `make test` runs.
+# Together, the jobs run what .ci/run runs.
 jobs:
-  check:
+  test:
     runs-on: ubuntu-24.04
-    timeout-minutes: 30
+    timeout-minutes: 40
     steps:
       - uses: actions/checkout@v6
         with:
@@ -25,16 +25,12 @@ jobs:
       - uses: ./.github/actions/setup
         with:
           cache-with: tools/actionlint/go.mod
-      - run: make check
+      - run: make test </dev/null
 
-  test:
-    # This runner image includes nginx and Chromium. Ubuntu's own Chromium package only installs a snap.
+  test-extended:
+    # This runner image includes nginx and Chrome.
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
-    strategy:
-      fail-fast: false
-      matrix:
-        shard: [1, 2, 3, 4]
+    timeout-minutes: 40
     steps:
       - uses: actions/checkout@v6
         with:
@@ -43,9 +39,7 @@ jobs:
           persist-credentials: false
       - uses: ./.github/actions/setup
         with:
-          cache-with: tools/kube/go.mod
-      # SeaweedFS comes from conda-forge.
+          cache-with: tools/releases/releases.txt
+      # Kubernetes, Helm and SeaweedFS come from conda-forge.
       - uses: mamba-org/setup-micromamba@v2
-      - run: .ci/run
-        env:
-          SHARD: ${{ matrix.shard }}/${{ strategy.job-total }}
+      - run: make test-extended </dev/null

@@ -21,6 +21,6 @@ jobs:
       - uses: ./.github/actions/setup
         with:
           cache-with: tools/prometheus/go.mod
-      # Traefik and SeaweedFS come from conda-forge.
+      # Most servers and runtimes come from conda-forge.
       - uses: mamba-org/setup-micromamba@v2
       - run: make e2e </dev/null

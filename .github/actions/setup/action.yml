@@ -27,6 +27,3 @@ runs:
         python-version: '3.11'
         cache: pip
         cache-dependency-path: '**/*requirements*.txt'
-    - name: Check that nginx and Chromium start
-      run: nginx -v && chromium --version
-      shell: bash
