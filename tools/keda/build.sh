@@ -5,8 +5,6 @@ cd "$(dirname "${BASH_SOURCE[0]}")"
 out=$PWD/../../.tools/keda
 module=github.com/kedacore/keda/v2
 
-command -v go >/dev/null || { echo 'Building KEDA needs Go: https://go.dev/dl' >&2; exit 1; }
-
 # KEDA links the SDKs of all its scalers, which compile faster without optimization and debug information.
 CGO_ENABLED=0 go build -buildvcs=false -trimpath -gcflags='all=-N -l -dwarf=false' -ldflags='-s -w' -o "$out/" \
   $module/cmd/operator $module/cmd/adapter

@@ -47,8 +47,7 @@ images() {
   find "$dir/containerd" -name '*.db' -exec cp {} {}.own \; -exec mv {}.own {} \;
 }
 
-# Containerd 1.6 is the last version that works with kubelets of 1.37; 1.38 will need a newer one. It may not lower OOM
-# scores, as CAP_SYS_RESOURCE may be missing.
+# Containerd 1.6 works with kubelets up to 1.37. It may not lower OOM scores, as CAP_SYS_RESOURCE may be missing.
 runtime() {
   mkdir -p "$dir/cni"
   cat >"$dir/cni/pods.conflist" <<X
