@@ -140,7 +140,10 @@ jobs:
       - run: tools/publish/upload.sh npm "$PACKAGE-${GITHUB_REF_NAME#v}.tgz"
         env:
           PACKAGE: ${{ matrix.package }}
+          # Only for a registry without trusted publishing.
           NPM_TOKEN: ${{ secrets.NPM_TOKEN }}
+      - if: failure()
+        run: echo '::notice::A maintainer must upload the first version of an npm package. See docs/internals/releasing.md.'
 
   publish-python:
     needs: publish-image

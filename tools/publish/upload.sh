@@ -27,9 +27,13 @@ case "$kind" in
   npm)
     : "${NPM_REGISTRY_URL:?}"
     registry="${NPM_REGISTRY_URL%/}/"
-    # npm tries trusted publishing first, so the token is optional.
-    echo "//${registry#*://}:_authToken=${NPM_TOKEN:-}" >"$logins/npmrc"
-    npm publish "$file" --registry "$registry" --userconfig "$logins/npmrc"
+    options=(--registry "$registry")
+    # Without a token, npm uses trusted publishing in a workflow, and the session of `npm login` elsewhere.
+    if [[ -n ${NPM_TOKEN:-} ]]; then
+      echo "//${registry#*://}:_authToken=$NPM_TOKEN" >"$logins/npmrc"
+      options+=(--userconfig "$logins/npmrc")
+    fi
+    npm publish "$file" "${options[@]}"
     ;;
   wheel)
     : "${PYPI_UPLOAD_URL:?}" "${PYPI_TOKEN:?}"
