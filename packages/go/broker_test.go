@@ -6,6 +6,7 @@ import (
 	"errors"
 	"flag"
 	"io"
+	"log"
 	"log/slog"
 	"net"
 	"os"
@@ -23,6 +24,9 @@ import (
 var address string
 
 func TestMain(m *testing.M) {
+	if _, err := os.Stat("../../node_modules/.installed"); err != nil {
+		log.Fatal("These tests need the broker's packages. In the root of the repository, run: make install")
+	}
 	// Most parallel tests wait for timers. The command line overrides this default.
 	flag.Set("test.parallel", strconv.Itoa(max(4, runtime.GOMAXPROCS(0))))
 	os.Exit(func() int {

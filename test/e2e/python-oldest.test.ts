@@ -2,5 +2,6 @@
 process.env['TEST_PYTHON_VERSIONS'] = 'oldest';
 await import('../integration/sdks/python.test.ts');
 await import('../integration/sdks/python-sdk.test.ts');
+await import('../release/python-sdk.test.ts');
 
 export {};

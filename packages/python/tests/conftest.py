@@ -1,23 +1,33 @@
-"""Fixtures for the tests that need a broker. test/integration/sdks/python-sdk.test.ts starts one and runs them.
-
-`TEST_BROKER` is the address of the broker, and `TEST_BROKER_DIR` is its data folder.
-"""
+"""Fixtures for the tests that need a broker. They start one, unless `TEST_BROKER` has the address of another."""
 
 import os
 import uuid
-from pathlib import Path
 
 import pytest
+from prerequisites import ROOT, require, require_modules
+
+require_modules("python", "grpc", "agenthub.v1", "fastapi", "opentelemetry.sdk")
+pytest.register_assert_rewrite("golden")
 
 from agenthub import Hub
+from agenthub.testing import LocalBroker
 
 # A test that starts a broker of its own gets the one of this checkout.
-os.environ.setdefault("AGENTHUB_COMMAND", str(Path(__file__).parents[3] / "agenthub"))
+os.environ.setdefault("AGENTHUB_COMMAND", str(ROOT / "agenthub"))
 
 
-@pytest.fixture
+def pytest_collection_finish(session):
+    if any({"address", "agenthub_broker"} & set(item.fixturenames) for item in session.items):
+        require((ROOT / "node_modules/.installed").exists(), "the broker's packages", "make install")
+
+
+@pytest.fixture(scope="session")
 def address():
-    return os.environ["TEST_BROKER"]
+    if given := os.environ.get("TEST_BROKER"):
+        yield given
+        return
+    with LocalBroker(flags=["--session-timeout-ms=10m"]) as broker:
+        yield broker.address
 
 
 @pytest.fixture

@@ -1,9 +1,4 @@
-/** Runs each test once. test/e2e/go-race.test.ts runs all of them with the race detector, which needs a C compiler. */
+/** Without build flags, so that these tests share compiled packages with the Go programs of other tests. */
 import { describeGoTests } from '../../support/clients/go-tests.ts';
 
-/** The tests in which goroutines share the state of a task. */
-const CONCURRENT =
-  'Step|Wait|Suspen|Replay|Concurrent|Goroutine|Errgroup|Race|Select|Cancelled|Branch|Receive|Tries|Timeout';
-
-await describeGoTests('-race', `-run=${CONCURRENT}`);
-await describeGoTests(`-skip=${CONCURRENT}`);
+await describeGoTests();

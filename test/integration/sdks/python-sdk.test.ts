@@ -2,7 +2,6 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test } from '@jest/globals';
 import { Sandbox } from '../../release/sandbox.ts';
-import { RELEASES } from '../../release/versions.ts';
 import { brokers } from '../../support/brokers/broker.ts';
 import { CERTIFICATE, KEY } from '../../support/access/certificate.ts';
 import { pytestFailures } from '../../support/clients/pytest.ts';
@@ -15,11 +14,8 @@ const python = await preparePython();
 const oldest = await preparePython('oldest');
 const { start } = brokers();
 
-/** The broker of `tests/uploads`, whose tests damage its files. */
-const UPLOADS = { data: { log: 'file' }, limits: { taskBytes: '1MiB', payloadBytes: '8MiB' } };
-
 async function failuresOf(environment: Python, ...parts: string[]): Promise<string> {
-  return pytestFailures(environment, await start(parts.includes('uploads') ? UPLOADS : {}), ...parts);
+  return pytestFailures(environment, await start(), ...parts);
 }
 
 describe('the Python SDK', () => {
@@ -52,13 +48,5 @@ describe('the Python SDK', () => {
       auth: { tokens: ['a-token-that-is-known'] },
     });
     expect(await pytestFailures(python, { embedded, dir }, 'configured/test_tls.py')).toBe('');
-  });
-
-  test('works with a broker of release 0.1.0, and each new feature says to upgrade the broker', async () => {
-    await using sandbox = new Sandbox();
-    const release = RELEASES.find(({ version }) => version === '0.1.0')!;
-    const { grpc } = await sandbox.serve(release.cli, '--data-log', 'memory');
-    const broker = { embedded: { grpcPort: Number(grpc.split(':')[1]) }, dir: sandbox.dir };
-    expect(await pytestFailures(python, broker, 'configured/test_first_release.py')).toBe('');
   });
 });

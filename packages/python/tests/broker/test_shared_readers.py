@@ -1,17 +1,16 @@
 """The readers of a hub share one call. At release 0.3.0, each makes its own, and must behave the same."""
 
 import asyncio
+import os
 import threading
-from pathlib import Path
 
 import pytest
 from waiting import TIMEOUT_S, until
 
 from agenthub import Hub, HubError
-from agenthub._local.broker import LocalBroker
 
-ROOT = Path(__file__).parents[4]
-RELEASE = [str(ROOT / "node_modules/.bin/node"), str(ROOT / ".tools/releases/0.3.0/src/cli/main.ts")]
+# test/release/python-sdk.test.ts sets this with a broker of that release.
+ARE_CALLS_SEPARATE = "TEST_SEPARATE_READERS" in os.environ
 
 
 def tokens(name, count):
@@ -33,25 +32,7 @@ def calls_of(hub):
     return [len(connection.calls) for connection in hub._sender.readers._connections]
 
 
-@pytest.fixture(scope="module")
-def release():
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("agenthub._local.broker.find_command", lambda env: RELEASE)
-        with LocalBroker() as broker:
-            yield broker.address
-
-
-@pytest.fixture(params=["shared", "separate"])
-def calls(request):
-    return request.param
-
-
-@pytest.fixture
-def address(address, calls, request):
-    return address if calls == "shared" else request.getfixturevalue("release")
-
-
-def test_more_readers_than_a_connection_allows_need_no_thread_each(hub, mailbox, calls):
+def test_more_readers_than_a_connection_allows_need_no_thread_each(hub, mailbox):
     count = 250
     earlier_threads = set(threading.enumerate())
 
@@ -64,7 +45,7 @@ def test_more_readers_than_a_connection_allows_need_no_thread_each(hub, mailbox,
         # The last call is the one that would be queued behind the others.
         await hub.cancel(mailbox, streams[-1].id)
         assert await last == ["end"]
-        await asyncio.to_thread(until, lambda: sum(calls_of(hub)) == (1 if calls == "shared" else count - 1))
+        await asyncio.to_thread(until, lambda: sum(calls_of(hub)) == (count - 1 if ARE_CALLS_SEPARATE else 1))
         assert len(set(threading.enumerate()) - earlier_threads) < count / 10
         assert not any(each.done() for each in others)
 

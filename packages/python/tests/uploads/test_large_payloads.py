@@ -3,11 +3,9 @@
 import asyncio
 import io
 import itertools
-import os
 import random
 import threading
 import time
-from pathlib import Path
 
 import pytest
 from grpc import StatusCode
@@ -235,8 +233,7 @@ def test_a_broker_without_uploads_is_named_as_the_cause(hub, mailbox):
         hub.publish(mailbox, Upload(DATA)).result(TIMEOUT_S)
 
 
-def test_a_damaged_file_fails_its_task_permanently(hub, mailbox):
-    data_dir = Path(os.environ["TEST_BROKER_DIR"])
+def test_a_damaged_file_fails_its_task_permanently(hub, mailbox, data_dir):
     before = set(data_dir.rglob("uploads/*"))
     request = hub.request(mailbox, Upload(DATA))
     [blob] = set(data_dir.rglob("uploads/*")) - before

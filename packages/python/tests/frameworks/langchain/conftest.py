@@ -1,4 +1,7 @@
 import pytest
+from prerequisites import require_modules
+
+require_modules("langchain", "langchain_core", "deepagents")
 
 
 @pytest.fixture(autouse=True)

@@ -1,5 +1,9 @@
 import asyncio
 
+from prerequisites import require_modules
+
+require_modules("openai-agents", "agents")
+
 import agents
 import pytest
 from waiting import TIMEOUT_S

@@ -1,6 +1,10 @@
 from functools import partial
 
 import pytest
+from prerequisites import require_modules
+
+require_modules("pydantic-ai", "pydantic_ai.agent")
+
 from scripted import run_task
 
 

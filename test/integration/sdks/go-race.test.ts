@@ -1,0 +1,8 @@
+/** The race detector needs a C compiler. test/e2e/go-race.test.ts runs all tests with it. */
+import { describeGoTests } from '../../support/clients/go-tests.ts';
+
+/** The tests in which goroutines share the state of a task. */
+const CONCURRENT =
+  'Step|Wait|Suspen|Replay|Concurrent|Goroutine|Errgroup|Race|Select|Cancelled|Branch|Receive|Tries|Timeout';
+
+await describeGoTests('-race', `-run=${CONCURRENT}`);
