@@ -1,8 +1,11 @@
 import { describe, test } from '@jest/globals';
+import { FEATURE_LEVEL } from '../../src/wire/feature-level.ts';
+import { FeatureData } from '../release/feature-data.ts';
 import { expectRollingUpgrade } from '../release/rolling-upgrade.ts';
-import { expectStoredDataToOpen } from '../release/stored-data.ts';
-import { expectStoredFeaturesToOpen } from '../release/stored-features.ts';
-import { LEVEL_3_RELEASES, RELEASES } from '../release/versions.ts';
+import { Sandbox } from '../release/sandbox.ts';
+import { expectStoredDataToOpen, logFlags } from '../release/stored-data.ts';
+import { backedUpFeaturesOf, expectStoredFeaturesToOpen } from '../release/stored-features.ts';
+import { CURRENT, LEVEL_3_RELEASES, RELEASES } from '../release/versions.ts';
 
 describe.each(RELEASES)('an upgrade from $name', (release) => {
   describe.each(['SIGTERM', 'SIGKILL'] as const)('whose brokers end with %s', (signal) => {
@@ -41,3 +44,19 @@ describe.each(LEVEL_3_RELEASES)(
     );
   },
 );
+
+// There may be no such release, which `test.each` refuses. held-level.test.ts has the rollback to a lower level.
+for (const release of RELEASES.filter(({ level }) => level === FEATURE_LEVEL)) {
+  test.each(['file', 'jetstream'] as const)(
+    `after a rollback, ${release.name} continues the data of every feature from the %s log`,
+    async (log) => {
+      await using sandbox = new Sandbox();
+      using data = await FeatureData.open(release);
+      const flags = [...(await logFlags(sandbox, log)), ...data.flags];
+      const upgraded = await sandbox.serve(CURRENT.cli, ...flags);
+      await data.store(upgraded, backedUpFeaturesOf(release), 1);
+      await upgraded.stop('SIGTERM');
+      await data.expectToResume(await sandbox.serve(release.cli, ...flags));
+    },
+  );
+}

@@ -1,60 +1,78 @@
 import { expect } from '@jest/globals';
 import { Admin } from '../../src/client/index.ts';
-import { WebhookReceiver, webhookSecret } from '../support/clients/webhook-receiver.ts';
-import type { Clients, Feature, Stored } from './features.ts';
+import { WebhookReceiver } from '../support/clients/webhook-receiver.ts';
+import type { Clients, Features, Setting, Stored } from './features.ts';
 import { CACHE_BYTES, FEATURES } from './features.ts';
 import { JOURNAL_FEATURES } from './journal-features.ts';
 import { poll, RetryingHttpClient, whenAvailable } from './polling.ts';
+import { REPLAY_FEATURES } from './replay-features.ts';
+import { reportOf } from './report.ts';
 import type { BrokerProcess } from './sandbox.ts';
 import type { Release, Version } from './versions.ts';
 
 const AGENT = 'feature-user';
-
-type Features = Readonly<Record<string, Feature>>;
+/** Not random, because recordings have data that is sealed with it. */
+const WEBHOOK_SECRET = `whsec_${Buffer.alloc(32, 'only for tests').toString('base64')}`;
 
 /** The features of a release whose data is in a backup, and needs no indexer. */
 export function featuresOf({ level }: Release): Features {
-  return { ...FEATURES, ...(level >= 4 && JOURNAL_FEATURES) };
+  return { ...FEATURES, ...(level >= 4 && JOURNAL_FEATURES), ...(level >= 5 && REPLAY_FEATURES) };
 }
 
-/** The data of features from level 3 on, as the SDK of a release stores, reads and continues it. */
-export class FeatureData implements Disposable {
-  private readonly release: Version;
-  private readonly receiver: WebhookReceiver;
-  private readonly webhookSecret = webhookSecret();
-  private readonly stored: { feature: string; to: string; data: Stored; report: unknown }[] = [];
+/** What a feature has stored in one mailbox, as JSON. */
+export interface Entry {
+  readonly feature: string;
+  readonly to: string;
+  readonly memo: unknown;
+  /** What the broker that has stored the data has reported about it. */
+  readonly report: unknown;
+}
 
-  private constructor(release: Version, receiver: WebhookReceiver) {
-    this.release = release;
-    this.receiver = receiver;
+/** The data of features from level 3 on, as the SDK of one version stores, reads and continues it. */
+export class FeatureData implements Disposable {
+  private readonly setting: Omit<Setting, 'to'>;
+  private readonly stored: (Entry & { data: Stored<unknown> })[] = [];
+
+  private constructor(setting: Omit<Setting, 'to'>) {
+    this.setting = setting;
   }
 
-  /** Starts the receiver of webhooks, which runs until disposal. */
-  static async open(release: Version): Promise<FeatureData> {
-    return new FeatureData(release, await new WebhookReceiver().start());
+  /** Starts the receiver of webhooks, which runs until disposal. By default, it has a free port. */
+  static async open(version: Version, webhookPort = 0): Promise<FeatureData> {
+    const sdk = await version.importSdk();
+    const receiver = await new WebhookReceiver().start(webhookPort);
+    return new FeatureData({ version, sdk, receiver, webhookSecret: WEBHOOK_SECRET });
   }
 
   /** The flags that every broker with this data needs. */
   get flags(): string[] {
     return [
-      ...['--webhooks-allow', this.receiver.origin, '--webhooks-secrets', this.webhookSecret],
+      ...['--webhooks-allow', this.setting.receiver.origin, '--webhooks-secrets', WEBHOOK_SECRET],
       ...['--data-cache-bytes', `${CACHE_BYTES}`],
     ];
+  }
+
+  /** Everything that is stored, sorted by mailbox. */
+  get entries(): Entry[] {
+    return this.stored.map(({ data: _, ...entry }) => entry).sort((a, b) => a.to.localeCompare(b.to));
+  }
+
+  /** Takes over the {@link entries} of another process, instead of storing the features. */
+  load(entries: readonly Entry[], features: Features): void {
+    expect(new Set(entries.map(({ feature }) => feature))).toEqual(new Set(Object.keys(features)));
+    for (const entry of entries)
+      this.stored.push({ ...entry, data: features[entry.feature]!({ ...this.setting, to: entry.to }) });
   }
 
   /** Stores the data of each feature in `count` mailboxes, and remembers what the broker reports about it. */
   async store(broker: BrokerProcess, features: Features, count: number): Promise<void> {
     await using clients = await this.connect(broker);
-    const setting = {
-      sdk: await this.release.importSdk(),
-      receiver: this.receiver,
-      webhookSecret: this.webhookSecret,
-    };
     for (let index = 0; index < count; index++) {
-      const storing = Object.entries(features).map(async ([feature, store]) => {
+      const storing = Object.entries(features).map(async ([feature, describe]) => {
         const to = `${index}-${feature}`;
-        const data = await store(clients, { ...setting, to });
-        this.stored.push({ feature, to, data, report: await whenAvailable(() => data.read(clients)) });
+        const data = describe({ ...this.setting, to });
+        const memo = await data.store(clients);
+        this.stored.push({ feature, to, data, memo, report: await reportOf(() => data.read(clients, memo)) });
       });
       await Promise.all(storing);
     }
@@ -63,9 +81,9 @@ export class FeatureData implements Disposable {
   /** Checks that a broker reports everything as the release did. The broker may report further fields. */
   async expectIntact(broker: BrokerProcess, only?: Features): Promise<void> {
     await using clients = await this.connect(broker);
-    for (const { feature, to, data, report } of this.stored) {
+    for (const { feature, to, data, memo, report } of this.stored) {
       if (only && !(feature in only)) continue;
-      expect({ [to]: await whenAvailable(() => data.read(clients)) }).toMatchObject({ [to]: report });
+      expect({ [to]: await reportOf(() => data.read(clients, memo)) }).toMatchObject({ [to]: report });
     }
   }
 
@@ -73,7 +91,7 @@ export class FeatureData implements Disposable {
   async expectToResume(broker: BrokerProcess, only?: Features): Promise<void> {
     await using clients = await this.connect(broker);
     const resumed = this.stored.filter(({ feature }) => !only || feature in only);
-    await Promise.all(resumed.map(({ data }) => data.resume(clients)));
+    await Promise.all(resumed.map(({ data, memo }) => data.resume(clients, memo)));
   }
 
   /** Deletes the tasks, dead letters and results that the features have left. */
@@ -89,11 +107,11 @@ export class FeatureData implements Disposable {
   }
 
   [Symbol.dispose](): void {
-    this.receiver.close();
+    this.setting.receiver.close();
   }
 
   private async connect({ grpc, http }: BrokerProcess): Promise<Clients & AsyncDisposable> {
-    const hub = await this.release.connect(grpc, AGENT);
+    const hub = await this.setting.version.connect(grpc, AGENT);
     const port = Number(new URL(`http://${http}`).port);
     return { hub, http: new RetryingHttpClient(port), [Symbol.asyncDispose]: () => hub.close() };
   }

@@ -10,6 +10,7 @@ import type { WebhookReceiver } from '../support/clients/webhook-receiver.ts';
 import { verified } from '../support/clients/webhook-receiver.ts';
 import { poll, whenAvailable } from './polling.ts';
 import { end, events, lookUp, record, untilState } from './task-views.ts';
+import type { Version } from './versions.ts';
 
 /** The clients of one broker. */
 export interface Clients {
@@ -23,65 +24,79 @@ export interface Setting {
   readonly to: string;
   /** The SDK that the hubs belong to. */
   readonly sdk: typeof Sdk;
+  /** The version of that SDK. */
+  readonly version: Version;
   readonly receiver: WebhookReceiver;
   readonly webhookSecret: string;
 }
 
-/** The data of a feature. Each broker that has a copy may be given to both methods. */
-export interface Stored {
+/**
+ * The data of a feature. `store` may have run in another process, so the other methods learn from it only through its
+ * result, the memo, which must be JSON. They may be called for each broker that has a copy of the data.
+ */
+export interface Stored<Memo> {
+  /** Stores the data. Leaves no worker behind. */
+  store(clients: Clients): Promise<Memo>;
   /** Returns what the broker reports about the data, and changes nothing. */
-  read(clients: Clients): Promise<unknown>;
+  read(clients: Clients, memo: Memo): Promise<unknown>;
   /** Continues the work, and checks that the data takes effect. */
-  resume(clients: Clients): Promise<void>;
+  resume(clients: Clients, memo: Memo): Promise<void>;
 }
 
-/** Stores the data of one feature. Leaves no worker behind. */
-export type Feature = (clients: Clients, setting: Setting) => Promise<Stored>;
+/** Describes the data of one feature. After a change of `store` or `read`, run tools/releases/record.sh. */
+export type Feature<Memo = unknown> = (setting: Setting) => Stored<Memo>;
+
+/** Features by name. */
+export type Features = Readonly<Record<string, Feature>>;
 
 /** The `data.cacheBytes` at which {@link FEATURES} make a broker offload. */
 export const CACHE_BYTES = 1024 * 1024;
 
 const HOUR_MS = 3_600_000;
 
-const suspension: Feature = async ({ hub }, { to }) => {
+const suspension: Feature<number> = ({ to }) => {
   const task = { mailbox: to, id: 'chat' };
-  const worker = await hub.work(to, async (_, { inputs, emit, suspend }) => {
-    for (const chunk of ['Grüße 🐝', { turn: inputs.length }, Buffer.from([0, 255])]) await emit(chunk);
-    return suspend(`question ${inputs.length}`, { turn: inputs.length });
-  });
-  await hub.publish({ to, id: task.id, payload: 'hello' });
-  await untilState(hub, task, 'suspended');
-  await hub.answer(task, 'first answer', { id: 'answer-1' });
-  await poll(async () => (await hub.getTask(task))?.question?.content?.text() === 'question 1');
-  await worker.close();
-  const count = (await hub.getTask(task))!.question!.number;
   return {
-    read: ({ hub }) => Promise.all([lookUp(hub, task), events(hub, task, count)]),
-    async resume({ hub }) {
+    async store({ hub }) {
+      const worker = await hub.work(to, async (_, { inputs, emit, suspend }) => {
+        for (const chunk of ['Grüße 🐝', { turn: inputs.length }, Buffer.from([0, 255])]) await emit(chunk);
+        return suspend(`question ${inputs.length}`, { turn: inputs.length });
+      });
+      await hub.publish({ to, id: task.id, payload: 'hello' });
+      await untilState(hub, task, 'suspended');
+      await hub.answer(task, 'first answer', { id: 'answer-1' });
+      await poll(async () => (await hub.getTask(task))?.question?.content?.text() === 'question 1');
+      await worker.close();
+      return (await hub.getTask(task))!.question!.number;
+    },
+    read: ({ hub }, question) => Promise.all([lookUp(hub, task), events(hub, task, question)]),
+    async resume({ hub }, question) {
       await hub.answer(task, 'first answer, sent again', { id: 'answer-1' });
-      await hub.answer(task, 'second answer', { question: count });
+      await hub.answer(task, 'second answer', { question });
       await hub.work(to, (_, { state, inputs }) => [state?.json(), ...inputs.map((input) => input.text())]);
       expect((await end(hub, task)).json()).toEqual([{ turn: 1 }, 'first answer', 'second answer']);
     },
   };
 };
 
-const savedStateAndFailures: Feature = async ({ hub }, { to }) => {
+const savedStateAndFailures: Feature = ({ to }) => {
   const task = { mailbox: to, id: 'import' };
-  const saved = Promise.withResolvers<void>();
-  const worker = await hub.work(to, async (_, { attempt, save, signal }) => {
-    await save({ page: attempt });
-    if (attempt < 3) throw new Error(`page ${attempt} is down`);
-    saved.resolve();
-    await sleep(HOUR_MS, undefined, { signal });
-  });
-  await hub.publish({ to, id: task.id, backoffMs: 1, retain: true });
-  await saved.promise;
-  await worker.close({ graceMs: 0 });
-  await untilState(hub, task, 'queued');
   const errors = [expect.stringContaining('page 1 is down'), expect.stringContaining('page 2 is down')];
-  expect((await lookUp(hub, task)).failures.map(({ error }) => error)).toEqual(errors);
   return {
+    async store({ hub }) {
+      const saved = Promise.withResolvers<void>();
+      const worker = await hub.work(to, async (_, { attempt, save, signal }) => {
+        await save({ page: attempt });
+        if (attempt < 3) throw new Error(`page ${attempt} is down`);
+        saved.resolve();
+        await sleep(HOUR_MS, undefined, { signal });
+      });
+      await hub.publish({ to, id: task.id, backoffMs: 1, retain: true });
+      await saved.promise;
+      await worker.close({ graceMs: 0 });
+      await untilState(hub, task, 'queued');
+      expect((await lookUp(hub, task)).failures.map(({ error }) => error)).toEqual(errors);
+    },
     read: ({ hub }) => lookUp(hub, task),
     async resume({ hub }) {
       await hub.work(to, (_, { attempt, state }) => [attempt, state?.json()]);
@@ -91,20 +106,22 @@ const savedStateAndFailures: Feature = async ({ hub }, { to }) => {
   };
 };
 
-const records: Feature = async ({ hub }, { to, sdk }) => {
-  const worker = await hub.work(to, async ({ id }, { attempt, emit, reportCost }) => {
-    reportCost(7);
-    await emit(`output of attempt ${attempt}`);
-    if (attempt === 1) throw new Error('try again');
-    if (id === 'failed') throw new sdk.PermanentError('give up');
-    return { result: id };
-  });
+const records: Feature = ({ to, sdk }) => {
   const tasks = ['succeeded', 'failed'].map((id) => ({ mailbox: to, id }));
-  for (const { id } of tasks)
-    await hub.publish({ to, id, payload: id, headers: { tenant: 'acme' }, backoffMs: 1, retain: true });
-  for (const task of tasks) expect((await end(hub, task)).outcome).toBe(task.id);
-  await worker.close();
   return {
+    async store({ hub }) {
+      const worker = await hub.work(to, async ({ id }, { attempt, emit, reportCost }) => {
+        reportCost(7);
+        await emit(`output of attempt ${attempt}`);
+        if (attempt === 1) throw new Error('try again');
+        if (id === 'failed') throw new sdk.PermanentError('give up');
+        return { result: id };
+      });
+      for (const { id } of tasks)
+        await hub.publish({ to, id, payload: id, headers: { tenant: 'acme' }, backoffMs: 1, retain: true });
+      for (const task of tasks) expect((await end(hub, task)).outcome).toBe(task.id);
+      await worker.close();
+    },
     read: ({ hub }) => Promise.all(tasks.flatMap((task) => [record(hub, task), events(hub, task)])),
     async resume({ hub }) {
       expect((await end(hub, tasks[0]!)).json()).toEqual({ result: 'succeeded' });
@@ -112,11 +129,13 @@ const records: Feature = async ({ hub }, { to, sdk }) => {
   };
 };
 
-const serialKeys: Feature = async ({ hub }, { to }) => {
+const serialKeys: Feature = ({ to }) => {
   const turns = ['turn-1', 'turn-2', 'turn-3'];
-  for (const id of turns) await hub.publish({ to, id, serialKey: 'thread', affinityKey: 'thread' });
-  await hub.publish({ to, id: 'other', serialKey: 'other thread' });
   return {
+    async store({ hub }) {
+      for (const id of turns) await hub.publish({ to, id, serialKey: 'thread', affinityKey: 'thread' });
+      await hub.publish({ to, id: 'other', serialKey: 'other thread' });
+    },
     read: ({ hub }) => Promise.all([...turns, 'other'].map((id) => lookUp(hub, { mailbox: to, id }))),
     async resume({ hub }) {
       const busy = hub.publish({ to, serialKey: 'thread', ifBusy: 'reject' });
@@ -131,11 +150,13 @@ const serialKeys: Feature = async ({ hub }, { to }) => {
   };
 };
 
-const fairnessKeys: Feature = async ({ hub }, { to }) => {
+const fairnessKeys: Feature = ({ to }) => {
   const ids = ['a1', 'a2', 'a3', 'a4', 'b1', 'b2'];
-  for (const id of ids)
-    await hub.publish({ to, id, fairnessKey: id[0], fairnessWeight: id[0] === 'a' ? 2 : 1 });
   return {
+    async store({ hub }) {
+      for (const id of ids)
+        await hub.publish({ to, id, fairnessKey: id[0], fairnessWeight: id[0] === 'a' ? 2 : 1 });
+    },
     read: ({ hub }) => Promise.all(ids.map((id) => lookUp(hub, { mailbox: to, id }))),
     async resume({ hub }) {
       const started = new Inbox<string>();
@@ -149,32 +170,34 @@ const fairnessKeys: Feature = async ({ hub }, { to }) => {
   };
 };
 
-const trees: Feature = async ({ hub }, { to }) => {
+const trees: Feature = ({ to }) => {
   const [open, ended] = [
     { mailbox: to, id: 'open' },
     { mailbox: to, id: 'ended' },
   ];
   const [search, idle] = [`${to}-search`, `${to}-idle`];
   const ask = async ({ request }: TaskContext) => (await request({ to: search, cost: 10 })).text();
-  const workers = [
-    await hub.work(search, (_, { reportCost }) => (reportCost(30), 'found before')),
-    await hub.work(to, async ({ id }, context) => {
-      context.reportCost(5);
-      const found = await ask(context);
-      if (id === ended.id) return found;
-      await context.publish({ to: idle, type: 'attached', cost: 20 });
-      await context.publish({ to: idle, type: 'detached', cost: 15 }, { detached: true });
-      return context.suspend('go on?');
-    }),
-  ];
-  for (const { id } of [open, ended]) await hub.publish({ to, id, cost: 1, budget: 100, retain: true });
-  await untilState(hub, open, 'suspended');
-  await record(hub, ended);
-  for (const worker of workers) await worker.close();
   const waiting = async (hub: Hub) =>
     (await Array.fromAsync(hub.listTasks({ mailbox: idle }))).map(({ type }) => type);
-  expect((await hub.taskTree(open))!.tasks.map(({ cost }) => cost)).toEqual([5, 30, 20, 15]);
   return {
+    async store({ hub }) {
+      const workers = [
+        await hub.work(search, (_, { reportCost }) => (reportCost(30), 'found before')),
+        await hub.work(to, async ({ id }, context) => {
+          context.reportCost(5);
+          const found = await ask(context);
+          if (id === ended.id) return found;
+          await context.publish({ to: idle, type: 'attached', cost: 20 });
+          await context.publish({ to: idle, type: 'detached', cost: 15 }, { detached: true });
+          return context.suspend('go on?');
+        }),
+      ];
+      for (const { id } of [open, ended]) await hub.publish({ to, id, cost: 1, budget: 100, retain: true });
+      await untilState(hub, open, 'suspended');
+      await record(hub, ended);
+      for (const worker of workers) await worker.close();
+      expect((await hub.taskTree(open))!.tasks.map(({ cost }) => cost)).toEqual([5, 30, 20, 15]);
+    },
     read: ({ hub }) => Promise.all([hub.taskTree(open), hub.taskTree(ended), lookUp(hub, open)]),
     async resume({ hub }) {
       await hub.work(search, () => 'found again');
@@ -190,12 +213,14 @@ const trees: Feature = async ({ hub }, { to }) => {
   };
 };
 
-const pausesAndThrottles: Feature = async ({ hub }, { to }) => {
-  await whenAvailable(() => hub.pause(to));
-  await whenAvailable(() => hub.setThrottle(to, [2, '100 cost/1h']));
-  for (const id of ['first', 'second']) await hub.publish({ to, id, cost: 100, retain: true });
+const pausesAndThrottles: Feature = ({ to }) => {
   const waitsFor = async (hub: Hub, id: string) => (await hub.getTask({ mailbox: to, id }))?.waitsFor;
   return {
+    async store({ hub }) {
+      await whenAvailable(() => hub.pause(to));
+      await whenAvailable(() => hub.setThrottle(to, [2, '100 cost/1h']));
+      for (const id of ['first', 'second']) await hub.publish({ to, id, cost: 100, retain: true });
+    },
     read: async ({ hub }) => (await hub.listThrottles()).filter(({ mailboxes }) => mailboxes === to),
     async resume({ hub }) {
       await hub.work(to, () => 'done');
@@ -206,7 +231,7 @@ const pausesAndThrottles: Feature = async ({ hub }, { to }) => {
   };
 };
 
-const cards: Feature = async ({ hub }, { to }) => {
+const cards: Feature = ({ to }) => {
   const card = {
     description: 'Adds up prices 🐝',
     examples: ['{"prices": [5]}'],
@@ -215,12 +240,14 @@ const cards: Feature = async ({ hub }, { to }) => {
     output: { type: 'number' },
     a2aCard: { name: 'Total' },
   };
-  // While NATS is slow, a worker starts without storing its card.
-  await poll(async () => {
-    await (await hub.work(to, () => undefined, card)).close();
-    return (await hub.getCard(to)) !== undefined;
-  });
   return {
+    async store({ hub }) {
+      // While NATS is slow, a worker starts without storing its card.
+      await poll(async () => {
+        await (await hub.work(to, () => undefined, card)).close();
+        return (await hub.getCard(to)) !== undefined;
+      });
+    },
     async read({ hub }) {
       // Not `updatedAtMs`, which is the time of the restore after a restore.
       const { description, examples, tags, inputSchema, outputSchema, a2aCard } = (await hub.getCard(to))!;
@@ -230,9 +257,8 @@ const cards: Feature = async ({ hub }, { to }) => {
   };
 };
 
-const webhooks: Feature = async ({ http }, { to, receiver, webhookSecret }) => {
+const webhooks: Feature<string> = ({ to, receiver, webhookSecret }) => {
   const [callback, push] = [`/${to}/callback`, `/${to}/push`];
-  await http.publish(to, 'hello', `callback=${receiver.origin}${callback}`);
   const a2a = async (http: HttpClient, method: string, params: object) => {
     const body = JSON.stringify({ jsonrpc: '2.0', id: 1, method, params });
     const headers = { 'content-type': 'application/json', 'a2a-version': '1.0' };
@@ -240,15 +266,19 @@ const webhooks: Feature = async ({ http }, { to, receiver, webhookSecret }) => {
     expect(json.error).toBeUndefined();
     return json.result;
   };
-  const { task } = await a2a(http, 'SendMessage', {
-    message: { messageId: 'first', role: 'ROLE_USER', parts: [{ text: 'hello' }] },
-    configuration: {
-      returnImmediately: true,
-      taskPushNotificationConfig: { id: 'push', url: receiver.origin + push, token: 'sealed token' },
-    },
-  });
   return {
-    read: ({ http }) => a2a(http, 'GetTaskPushNotificationConfig', { taskId: task.id, id: 'push' }),
+    async store({ http }) {
+      await http.publish(to, 'hello', `callback=${receiver.origin}${callback}`);
+      const { task } = await a2a(http, 'SendMessage', {
+        message: { messageId: 'first', role: 'ROLE_USER', parts: [{ text: 'hello' }] },
+        configuration: {
+          returnImmediately: true,
+          taskPushNotificationConfig: { id: 'push', url: receiver.origin + push, token: 'sealed token' },
+        },
+      });
+      return task.id;
+    },
+    read: ({ http }, taskId) => a2a(http, 'GetTaskPushNotificationConfig', { taskId, id: 'push' }),
     async resume({ hub, http }) {
       // Requests come at least once, so the result tells this broker's requests from those of an earlier one.
       const result = `done at port ${http.port}`;
@@ -265,34 +295,41 @@ const webhooks: Feature = async ({ http }, { to, receiver, webhookSecret }) => {
   };
 };
 
-const taskTokens: Feature = async ({ http }, { to }) => {
-  const path = await http.publish(to);
-  const { token } = (await http.post(`${path}/tokens?allow=cancel&ttl=1h`)).json;
-  const headers = { authorization: `Bearer ${token}` };
+const taskTokens: Feature<{ path: string; token: string }> = ({ to }) => {
+  const bearer = (token: string) => ({ authorization: `Bearer ${token}` });
   return {
-    async read({ http }) {
+    async store({ http }) {
+      const path = await http.publish(to);
+      const { token } = (await http.post(`${path}/tokens?allow=cancel&ttl=1h`)).json;
+      return { path, token };
+    },
+    async read({ http }, { path, token }) {
+      const headers = bearer(token);
       // The first status shows that the caller has the token's rights, and not those of a local administrator.
       const replies = [await http.get('/v1/shards', { headers }), await http.get(path, { headers })];
       expect(replies.map(({ status }) => status)).toEqual([403, 200]);
       return replies[1]!.json.id;
     },
-    resume: async ({ http }) => expect((await http.post(`${path}/cancel`, '', headers)).status).toBe(200),
+    resume: async ({ http }, { path, token }) =>
+      expect((await http.post(`${path}/cancel`, '', bearer(token))).status).toBe(200),
   };
 };
 
-const offloading: Feature = async ({ hub }, { to }) => {
+const offloading: Feature = ({ to }) => {
   const bulk = (fill: string): Buffer => Buffer.alloc(CACHE_BYTES / 8, `${fill} of ${to}`);
   const asking = { mailbox: `${to}-asking`, id: 'asking' };
-  const worker = await hub.work(asking.mailbox, async (_, { emit, suspend }) => {
-    await emit(bulk('output'));
-    return suspend('go on?', bulk('state'));
-  });
-  await hub.publish({ to: asking.mailbox, id: asking.id, payload: bulk('payload') });
-  await untilState(hub, asking, 'suspended');
-  await worker.close();
   const tasks = Array.from({ length: 8 }, (_, index) => ({ to, id: `${index}`, payload: bulk(`${index}`) }));
-  for (const task of tasks) await hub.publish(task);
   return {
+    async store({ hub }) {
+      const worker = await hub.work(asking.mailbox, async (_, { emit, suspend }) => {
+        await emit(bulk('output'));
+        return suspend('go on?', bulk('state'));
+      });
+      await hub.publish({ to: asking.mailbox, id: asking.id, payload: bulk('payload') });
+      await untilState(hub, asking, 'suspended');
+      await worker.close();
+      for (const task of tasks) await hub.publish(task);
+    },
     read: ({ hub }) => Promise.all(tasks.map(({ id }) => hub.getTask({ mailbox: to, id }))),
     async resume({ hub }) {
       const intact = new Inbox<boolean>();
@@ -310,15 +347,21 @@ const offloading: Feature = async ({ hub }, { to }) => {
   };
 };
 
-const uploads: Feature = async ({ hub }, { to, sdk }) => {
+const uploads: Feature = ({ to, sdk }) => {
   // More than one message of a blob in NATS.
   const bytes = (fill: string): Buffer => Buffer.alloc(1_500_000, `${fill} of ${to}`);
   const kept: TaskInput = { to: `${to}-kept`, id: 'kept', keepResult: true };
-  const worker = await hub.work(kept.to!, () => sdk.upload(bytes('result')));
-  await hub.request(kept);
-  await worker.close();
-  await hub.publish({ to, id: 'queued', payload: sdk.upload(bytes('task'), { contentType: 'text/csv' }) });
   return {
+    async store({ hub }) {
+      const worker = await hub.work(kept.to!, () => sdk.upload(bytes('result')));
+      await hub.request(kept);
+      await worker.close();
+      await hub.publish({
+        to,
+        id: 'queued',
+        payload: sdk.upload(bytes('task'), { contentType: 'text/csv' }),
+      });
+    },
     read: ({ hub }) => lookUp(hub, { mailbox: to, id: 'queued' }),
     async resume({ hub }) {
       const received = new Inbox<Buffer>();
@@ -330,7 +373,7 @@ const uploads: Feature = async ({ hub }, { to, sdk }) => {
 };
 
 /** The features whose data is in the log, its blobs, the metadata or the task records, and so in a backup. */
-export const FEATURES: Readonly<Record<string, Feature>> = {
+export const FEATURES: Features = {
   suspension,
   savedStateAndFailures,
   records,

@@ -2,21 +2,15 @@
 import { expect } from '@jest/globals';
 import type { Hub } from '../../src/client/index.ts';
 import { Broker } from '../../src/client/index.ts';
-import type { Feature } from './features.ts';
+import type { Feature, Features } from './features.ts';
 import { poll } from './polling.ts';
+import type { Release } from './versions.ts';
 
 /** The search index. */
-export const search: Feature = async ({ hub }, { to, sdk }) => {
-  const worker = await hub.work(to, (task) => {
-    if (task.id === 'failed') throw new sdk.PermanentError('the invoice is torn');
-    return `paid ${task.text()}`;
-  });
+const search: Feature = ({ to, sdk }) => {
   const fields = { to, type: 'pay', payload: 'invoice 17', contextId: 'march', headers: { tenant: to } };
-  await Promise.allSettled(['succeeded', 'failed'].map((id) => hub.request({ ...fields, id })));
-  await worker.close();
   const find = async (hub: Hub, filters: object) =>
     (await hub.call(Broker.method.searchTasks, { mailbox: to, ...filters })).records;
-  await poll(async () => (await find(hub, {})).length === 2);
   const filters = [
     {},
     { headers: { tenant: to } },
@@ -25,6 +19,15 @@ export const search: Feature = async ({ hub }, { to, sdk }) => {
     { text: 'paid' },
   ];
   return {
+    async store({ hub }) {
+      const worker = await hub.work(to, (task) => {
+        if (task.id === 'failed') throw new sdk.PermanentError('the invoice is torn');
+        return `paid ${task.text()}`;
+      });
+      await Promise.allSettled(['succeeded', 'failed'].map((id) => hub.request({ ...fields, id })));
+      await worker.close();
+      await poll(async () => (await find(hub, {})).length === 2);
+    },
     read: ({ hub }) => Promise.all(filters.map((filter) => find(hub, filter))),
     async resume({ hub }) {
       await hub.work(to, () => 'paid');
@@ -35,15 +38,17 @@ export const search: Feature = async ({ hub }, { to, sdk }) => {
 };
 
 /** Summaries that are so large that the index keeps them in files, from level 4 on. */
-export const summaryFiles: Feature = async ({ hub }, { to }) => {
+const summaryFiles: Feature = ({ to }) => {
   const long = (end: string): string => end.padStart(12_000, 'Lorem ipsum. ');
-  const worker = await hub.work(to, ({ id }) => long(`Result ${id}`));
-  for (const id of ['one', 'two']) await hub.request({ to, id, payload: long(`Payload ${id}`) });
-  await worker.close();
   const find = async (hub: Hub, text: string) =>
     (await hub.call(Broker.method.searchTasks, { mailbox: to, text, ignoreCase: true })).records;
-  await poll(async () => (await find(hub, 'result')).length === 2);
   return {
+    async store({ hub }) {
+      const worker = await hub.work(to, ({ id }) => long(`Result ${id}`));
+      for (const id of ['one', 'two']) await hub.request({ to, id, payload: long(`Payload ${id}`) });
+      await worker.close();
+      await poll(async () => (await find(hub, 'result')).length === 2);
+    },
     read: ({ hub }) => Promise.all(['payload one', 'result two'].map((text) => find(hub, text))),
     async resume({ hub }) {
       await hub.work(to, ({ id }) => long(`Result ${id}`));
@@ -54,13 +59,16 @@ export const summaryFiles: Feature = async ({ hub }, { to }) => {
 };
 
 /** The status of a finished erasure, from level 4 on. */
-export const erasures: Feature = async ({ hub }, { to }) => {
-  for (const id of ['erased', 'kept'])
-    await hub.publish({ to, id, contextId: `${id} in ${to}`, requester: '' });
-  const { id, tasks } = await hub.erase({ contextId: `erased in ${to}` }, { until: 'done' });
-  expect(tasks).toBe(1);
+export const erasures: Feature<string> = ({ to }) => {
   return {
-    async read({ hub }) {
+    async store({ hub }) {
+      for (const id of ['erased', 'kept'])
+        await hub.publish({ to, id, contextId: `${id} in ${to}`, requester: '' });
+      const { id, tasks } = await hub.erase({ contextId: `erased in ${to}` }, { until: 'done' });
+      expect(tasks).toBe(1);
+      return id;
+    },
+    async read({ hub }, id) {
       // These two are derived for each call, so they are no stored data.
       const { outOfReach: _, warnings, ...stored } = await hub.getErasure(id);
       return {
@@ -75,3 +83,8 @@ export const erasures: Feature = async ({ hub }, { to }) => {
     },
   };
 };
+
+/** The features of a release that its index stores. */
+export function indexedFeaturesOf({ level }: Release): Features {
+  return { search, ...(level >= 4 && { summaryFiles }) };
+}

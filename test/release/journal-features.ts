@@ -1,18 +1,17 @@
 /** What the steps and the waits of level 4 store. Each handler runs before and after the upgrade. */
 import { hash } from 'node:crypto';
 import { expect } from '@jest/globals';
-import type { Hub, HubError, ReceivedTask, StepError, TaskContext, TaskRef } from '../../src/client/index.ts';
+import type { Hub, HubError, StepError, TaskRef } from '../../src/client/index.ts';
 import { Admin } from '../../src/client/index.ts';
-import type { Feature } from './features.ts';
+import type { Feature, Features } from './features.ts';
+import type { Handler } from './handlers.ts';
+import { finish, work } from './handlers.ts';
 import { poll, whenAvailable } from './polling.ts';
-import { end, events, lookUp, record } from './task-views.ts';
+import { end, events, lookUp, record, untilState } from './task-views.ts';
 
 const DAY_MS = 86_400_000;
 
-/** `when` tells the results of recorded steps from those of steps that run after the upgrade. */
-type Handler = (context: TaskContext, when: 'before' | 'after', task: ReceivedTask) => Promise<unknown>;
-
-const steps: Feature = async ({ hub }, { to }) => {
+const steps: Feature<number> = ({ to }) => {
   const [open, ended] = [
     { mailbox: to, id: 'open' },
     { mailbox: to, id: 'ended' },
@@ -30,18 +29,22 @@ const steps: Feature = async ({ hub }, { to }) => {
       id === open.id && (await ask('go on?', { answer: { type: 'boolean' }, timeoutMs: DAY_MS }));
     return [text, json, Buffer.from(bytes).toString(), error, late, answer, await step('model', () => when)];
   };
-  const worker = await work(hub, to, handler, 'before');
-  for (const { id } of [open, ended]) await hub.publish({ to, id, backoffMs: 1, retain: true });
-  await record(hub, ended);
-  await poll(async () => (await hub.getTask(open))?.question?.content?.text() === 'go on?');
-  await worker.close();
-  const count = (await hub.getTask(open))!.question!.number;
   return {
-    read: ({ hub }) =>
+    async store({ hub }) {
+      const worker = await work(hub, to, handler, 'before');
+      for (const { id } of [open, ended]) await hub.publish({ to, id, backoffMs: 1, retain: true });
+      await record(hub, ended);
+      await poll(async () => (await hub.getTask(open))?.question?.content?.text() === 'go on?');
+      // From replay version 2 on, a wait is visible before its task is suspended.
+      await untilState(hub, open, 'suspended');
+      await worker.close();
+      return (await hub.getTask(open))!.question!.number;
+    },
+    read: ({ hub }, question) =>
       Promise.all([
         lookUp(hub, open),
         hub.steps(open),
-        events(hub, open, count),
+        events(hub, open, question),
         hub.steps(ended),
         events(hub, ended),
       ]),
@@ -57,7 +60,7 @@ const steps: Feature = async ({ hub }, { to }) => {
   };
 };
 
-const sleepsAndInputs: Feature = async ({ hub }, { to }) => {
+const sleepsAndInputs: Feature = ({ to }) => {
   const [sleeping, receiving] = [
     { mailbox: to, id: 'sleeping' },
     { mailbox: to, id: 'receiving' },
@@ -68,15 +71,19 @@ const sleepsAndInputs: Feature = async ({ hub }, { to }) => {
     return [first, await receive('address'), await receive('payment'), await receive('payment')];
   };
   const pay = (hub: Hub, task: TaskRef, id: string) => hub.answer(task, id, { name: 'payment', id });
-  for (const task of [sleeping, receiving]) {
-    await hub.publish({ to, id: task.id, retain: true });
-    for (const means of ['card', 'cash']) await pay(hub, task, means);
-  }
-  const worker = await work(hub, to, handler, 'before');
-  await poll(async () => (await hub.steps(sleeping)).at(-1)?.kind === 'sleep');
-  await poll(async () => (await hub.steps(receiving)).at(-1)?.name === 'address');
-  await worker.close();
   return {
+    async store({ hub }) {
+      for (const task of [sleeping, receiving]) {
+        await hub.publish({ to, id: task.id, retain: true });
+        for (const means of ['card', 'cash']) await pay(hub, task, means);
+      }
+      const worker = await work(hub, to, handler, 'before');
+      await poll(async () => (await hub.steps(sleeping)).at(-1)?.kind === 'sleep');
+      await poll(async () => (await hub.steps(receiving)).at(-1)?.name === 'address');
+      await untilState(hub, sleeping, 'delayed');
+      await untilState(hub, receiving, 'suspended');
+      await worker.close();
+    },
     read: ({ hub }) =>
       Promise.all([sleeping, receiving].flatMap((task) => [lookUp(hub, task), hub.steps(task)])),
     async resume({ hub }) {
@@ -91,7 +98,7 @@ const sleepsAndInputs: Feature = async ({ hub }, { to }) => {
   };
 };
 
-const sealedParts: Feature = async ({ hub }, { to }) => {
+const sealedParts: Feature = ({ to }) => {
   const task = { mailbox: to, id: 'long' };
   // Together more than the 3 MiB of events that a log record holds.
   const pages = (when: string) =>
@@ -103,12 +110,15 @@ const sealedParts: Feature = async ({ hub }, { to }) => {
       read.push(digest(await step('page', async () => (await emit(when), page))));
     return [...read, await receive('go'), await receive('title')];
   };
-  await hub.publish({ to, id: task.id, retain: true });
-  for (const title of ['taken', 'untaken']) await hub.answer(task, title, { name: 'title' });
-  const worker = await work(hub, to, handler, 'before');
-  await poll(async () => (await hub.getTask(task))?.question?.inputName === 'go');
-  await worker.close();
   return {
+    async store({ hub }) {
+      await hub.publish({ to, id: task.id, retain: true });
+      for (const title of ['taken', 'untaken']) await hub.answer(task, title, { name: 'title' });
+      const worker = await work(hub, to, handler, 'before');
+      await poll(async () => (await hub.getTask(task))?.question?.inputName === 'go');
+      await untilState(hub, task, 'suspended');
+      await worker.close();
+    },
     read: async ({ hub }) =>
       (await hub.steps(task)).map((step) => ({
         ...step,
@@ -126,7 +136,7 @@ const sealedParts: Feature = async ({ hub }, { to }) => {
   };
 };
 
-const budgetsAndQuestionsOfDescendants: Feature = async ({ hub }, { to }) => {
+const budgetsAndQuestionsOfDescendants: Feature<number> = ({ to }) => {
   const [root, clerk] = [{ mailbox: to, id: 'root' }, `${to}-clerk`];
   const parent: Handler = async ({ step, request }, when) => [
     await step('plan', () => when, { cost: 20 }),
@@ -138,19 +148,24 @@ const budgetsAndQuestionsOfDescendants: Feature = async ({ hub }, { to }) => {
     await step('large', () => when, { cost: 31 }).catch(({ limit }: HubError) => limit),
     await step('small', () => when, { cost: 25 }),
   ];
-  const workers = [await work(hub, to, parent, 'before'), await work(hub, clerk, child, 'before')];
-  await hub.publish({ to, id: root.id, budget: 100, retain: true });
   const question = async (hub: Hub) => {
     for await (const event of hub.events(root)) if (event.kind === 'subtaskQuestion') return event;
     throw new Error('the root has no question');
   };
-
-  const { number } = await question(hub);
-  for (const worker of workers) await worker.close({ graceMs: 0 });
-  await poll(async () => (await hub.getTask(root))?.state !== 'running');
   return {
+    async store({ hub }) {
+      const workers = [await work(hub, to, parent, 'before'), await work(hub, clerk, child, 'before')];
+      await hub.publish({ to, id: root.id, budget: 100, retain: true });
+      const { number } = await question(hub);
+      await poll(
+        async () => (await Array.fromAsync(hub.listTasks({ mailbox: clerk })))[0]?.state === 'suspended',
+      );
+      for (const worker of workers) await worker.close({ graceMs: 0 });
+      await poll(async () => (await hub.getTask(root))?.state !== 'running');
+      return number;
+    },
     read: ({ hub }) => Promise.all([question(hub), hub.taskTree(root)]),
-    async resume({ hub }) {
+    async resume({ hub }, number) {
       await hub.answer(root, 'yes', { question: number });
       await work(hub, clerk, child, 'after');
       expect(await finish(hub, root, parent)).toEqual(['before', ['before', 'yes', 'task.budget', 'after']]);
@@ -158,7 +173,7 @@ const budgetsAndQuestionsOfDescendants: Feature = async ({ hub }, { to }) => {
   };
 };
 
-const replayedRoots: Feature = async ({ hub }, { to, sdk }) => {
+const replayedRoots: Feature<string[]> = ({ to, sdk }) => {
   const [root, helper] = [{ mailbox: to, id: 'root' }, `${to}-helper`];
   const keys: string[] = [];
   const parent: Handler = async ({ step, request }, when) => [
@@ -174,41 +189,33 @@ const replayedRoots: Feature = async ({ hub }, { to, sdk }) => {
       ? Promise.reject(new sdk.PermanentError('a bug'))
       : Promise.resolve(when);
   const replay = (hub: Hub) => whenAvailable(() => hub.call(Admin.method.replayDeadLetters, { mailbox: to }));
-  const untilDead = (runs: number) =>
-    poll(async () => keys.length >= runs && (await hub.getTask(root))?.state === 'dead');
-  const workers = [await work(hub, to, parent, 'before'), await work(hub, helper, child, 'before')];
-  await hub.publish({ to, id: root.id, maxAttempts: 1, retain: true });
-  await untilDead(1);
-  await replay(hub);
-  await untilDead(2);
-  for (const worker of workers) await worker.close();
   return {
+    async store({ hub }) {
+      const untilDead = (runs: number) =>
+        poll(async () => keys.length >= runs && (await hub.getTask(root))?.state === 'dead');
+      const workers = [await work(hub, to, parent, 'before'), await work(hub, helper, child, 'before')];
+      await hub.publish({ to, id: root.id, maxAttempts: 1, retain: true });
+      await untilDead(1);
+      await replay(hub);
+      await untilDead(2);
+      for (const worker of workers) await worker.close();
+      return keys;
+    },
     read: ({ hub }) => Promise.all([hub.getTask(root), hub.steps(root)]),
-    async resume({ hub }) {
+    async resume({ hub }, earlierKeys) {
       await replay(hub);
       await work(hub, helper, child, 'after');
       expect(await finish(hub, root, parent)).toEqual(['before', 'before', 'after']);
-      expect(new Set(keys).size).toBe(1);
+      expect(new Set([...earlierKeys, ...keys]).size).toBe(1);
     },
   };
 };
 
 /** The features of level 4 that a task's journal or its tree stores. A backup has all of them. */
-export const JOURNAL_FEATURES: Readonly<Record<string, Feature>> = {
+export const JOURNAL_FEATURES: Features = {
   steps,
   sleepsAndInputs,
   sealedParts,
   budgetsAndQuestionsOfDescendants,
   replayedRoots,
 };
-
-function work(hub: Hub, mailbox: string, handler: Handler, when: 'before' | 'after') {
-  return hub.work(mailbox, (task, context) => handler(context, when, task));
-}
-
-/** Starts a worker, and resolves with the task's result or its error. */
-async function finish(hub: Hub, task: TaskRef, handler: Handler): Promise<unknown> {
-  await work(hub, task.mailbox, handler, 'after');
-  const result = await end(hub, task);
-  return result.error || result.json();
-}

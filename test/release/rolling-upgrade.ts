@@ -11,10 +11,15 @@ import { expectOldJournalsToOvertake, JournalUpgrade, replayEnabled } from './jo
 import { poll } from './polling.ts';
 import type { BrokerProcess } from './sandbox.ts';
 import { Sandbox } from './sandbox.ts';
-import { expectOldWorkersToGetNoSteps, stepsEnabled, StepWorker } from './steps.ts';
+import {
+  expectOldWorkersToContinueSteps,
+  expectOldWorkersToGetNoSteps,
+  stepsEnabled,
+  StepWorker,
+} from './steps.ts';
 import { expectStreamsRefused, expectStreamsToWork } from './streams.ts';
 import type { Release, Version } from './versions.ts';
-import { CURRENT } from './versions.ts';
+import { CURRENT, REPLAY_1_RELEASE } from './versions.ts';
 
 /** The cluster that is upgraded. */
 export interface UpgradeCase {
@@ -41,10 +46,11 @@ export async function expectRollingUpgrade(release: Release, upgrade: UpgradeCas
   await using sandbox = new Sandbox();
   using data = release.level >= 3 ? await FeatureData.open(release) : undefined;
   const hasSteps = release.level >= 4;
+  const hasReplay1 = release === REPLAY_1_RELEASE;
   // Built first, because the load would slow the compilers.
   const drivers = hasSteps ? [] : await Promise.all(upgrade.sdks.map((sdk) => DRIVERS[sdk]!(sandbox.dir)));
   const programs = PROGRAMS.filter(
-    (program) => hasSteps && upgrade.sdks.some((sdk) => program.startsWith(sdk)),
+    (program) => hasReplay1 && upgrade.sdks.some((sdk) => program.startsWith(sdk)),
   );
   const shops = await Promise.all(programs.map((program) => Shop.open(sandbox, program, release)));
   const nats = await sandbox.nats(upgrade.replicas);
@@ -111,12 +117,14 @@ export async function expectRollingUpgrade(release: Release, upgrade: UpgradeCas
   await expectStreamsToWork(streamer, mailboxes('upgraded'));
   await stepsEnabled(streamer);
   for (const stepWorker of stepWorkers) await stepWorker.expectStepsToWork();
-  if (hasSteps) {
+  if (hasReplay1) {
     await replayEnabled(streamer);
     await expectOldJournalsToOvertake(streamer, worker);
   }
   for (const one of journals) await one.after(upgraded);
-  await expectOldWorkersToGetNoSteps(release, sandbox, upgraded, mailboxes('old-workers'));
+  if (release.level < 5)
+    await expectOldWorkersToGetNoSteps(release, sandbox, upgraded, mailboxes('old-workers'));
+  else await expectOldWorkersToContinueSteps(streamer, worker, mailboxes('old-workers'));
 
   await load.stop();
   for (const { to } of backlog) await worker.work(to, (task) => task.text());

@@ -4,9 +4,12 @@ import { Admin, Broker } from '../../src/client/index.ts';
 import type { Agent, Command } from '../conformance/sdk/driver.ts';
 import { Driver } from '../conformance/sdk/driver.ts';
 import type { Step } from '../conformance/sdk/protocol.ts';
+import type { Handler } from './handlers.ts';
+import { finish, work } from './handlers.ts';
 import { poll, whenAvailable } from './polling.ts';
 import type { BrokerProcess, Sandbox } from './sandbox.ts';
 import { REASON } from './streams.ts';
+import { untilState } from './task-views.ts';
 import type { Release } from './versions.ts';
 import { CURRENT } from './versions.ts';
 
@@ -126,4 +129,27 @@ export async function expectOldWorkersToGetNoSteps(
   for (const mailbox of mailboxes) await current.work(mailbox, handler);
   expect((await Promise.all(results)).map((result) => result.text())).toEqual(mailboxes.map(() => 'yes'));
   expect(seenByReleased).toEqual(mailboxes.map(() => 'plain'));
+}
+
+/** Checks that a worker of a release with the same replay version continues the steps of a current worker. */
+export async function expectOldWorkersToContinueSteps(
+  current: Hub,
+  released: Hub,
+  mailboxes: readonly string[],
+): Promise<void> {
+  const handler: Handler = async ({ step, ask }, when) => [
+    await step('draft', () => when),
+    await ask('OK?'),
+    when,
+  ];
+  const check = async (mailbox: string): Promise<void> => {
+    const task = { mailbox, id: 'with-steps' };
+    const worker = await work(current, mailbox, handler, 'before');
+    await current.publish({ to: mailbox, id: task.id, retain: true, requester: '' });
+    await untilState(current, task, 'suspended');
+    await worker.close();
+    await current.answer(task, 'yes');
+    expect(await finish(released, task, handler)).toEqual(['before', 'yes', 'after']);
+  };
+  await Promise.all(mailboxes.map(check));
 }

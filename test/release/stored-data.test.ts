@@ -1,3 +1,4 @@
+/** What the recordings in test/stored-data lack: JetStream, and a file log after a crash. */
 import { describe, test } from '@jest/globals';
 import { TIMEOUT_MS } from './sandbox.ts';
 import { expectStoredDataToOpen } from './stored-data.ts';
@@ -5,9 +6,9 @@ import { expectStoredFeaturesToOpen } from './stored-features.ts';
 import { LEVEL_3_RELEASES, RELEASES } from './versions.ts';
 
 describe.each(RELEASES)('data stored by $name', (release) => {
-  test.each(['file', 'jetstream'] as const)(
-    'queued, delayed, repeating and dead tasks, and pending and kept results are fully readable from the %s log',
-    (log) => expectStoredDataToOpen(release, { log, signal: 'SIGTERM', count: 4 }),
+  test(
+    'queued, delayed, repeating and dead tasks, and pending and kept results are fully readable from JetStream',
+    () => expectStoredDataToOpen(release, { log: 'jetstream', signal: 'SIGTERM', count: 4 }),
     TIMEOUT_MS,
   );
 });
@@ -18,14 +19,8 @@ describe.each(LEVEL_3_RELEASES)(
     const stored = { signal: 'SIGTERM', count: 1 } as const;
 
     test(
-      'is fully readable from the file log after kill -9, and from a backup',
-      () =>
-        expectStoredFeaturesToOpen(release, {
-          ...stored,
-          log: 'file',
-          signal: 'SIGKILL',
-          restoreInto: 'file',
-        }),
+      'is fully readable from the file log after kill -9',
+      () => expectStoredFeaturesToOpen(release, { ...stored, log: 'file', signal: 'SIGKILL' }),
       TIMEOUT_MS,
     );
 

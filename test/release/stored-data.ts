@@ -3,6 +3,8 @@ import type { Hub, ReceivedTask, TaskInfo, TaskInput } from '../../src/client/in
 import { Admin } from '../../src/client/index.ts';
 import { until } from '../support/inbox.ts';
 import { poll, whenAvailable } from './polling.ts';
+import { reportOf } from './report.ts';
+import type { BrokerProcess } from './sandbox.ts';
 import { Sandbox } from './sandbox.ts';
 import type { Version } from './versions.ts';
 import { CURRENT } from './versions.ts';
@@ -25,22 +27,42 @@ const EVERY_SECOND = { cron: '* * * * * *' };
 export async function expectStoredDataToOpen(release: Version, stored: StoredDataCase): Promise<void> {
   await using sandbox = new Sandbox();
   const flags = await logFlags(sandbox, stored.log);
-  const tasks = sampleTasks(stored.count);
-
   const released = await sandbox.serve(release.cli, ...flags);
-  await using writer = await release.connect(released.grpc, 'writer');
-  await store(writer, tasks);
-  if (stored.truncated) await truncateLog(writer);
-  const before = await whenAvailable(() => snapshot(writer));
-  expect(before).toHaveLength(4 * stored.count + 1);
-  await writer.publish({ to: 'ticker', id: 'tick', repeat: EVERY_SECOND });
-  await writer.close();
+  const tasks = await storeTasks(release, released, stored);
   await released.stop(stored.signal);
+  await expectTasksToContinue(release, await sandbox.serve(CURRENT.cli, ...flags), tasks);
+}
 
-  const current = await sandbox.serve(CURRENT.cli, ...flags);
-  // The same SDK reads both snapshots, so that they have the same fields.
-  await using reader = await release.connect(current.grpc, 'reader');
-  expect(await whenAvailable(() => snapshot(reader))).toEqual(before);
+/** What {@link storeTasks} has stored, as JSON. */
+export interface StoredTasks {
+  readonly count: number;
+  readonly report: unknown;
+}
+
+/** Stores every kind of task and result of level 2, with the SDK of a version. */
+export async function storeTasks(
+  sdk: Version,
+  { grpc }: BrokerProcess,
+  { count, truncated }: Pick<StoredDataCase, 'count' | 'truncated'>,
+): Promise<StoredTasks> {
+  await using writer = await sdk.connect(grpc, 'writer');
+  await store(writer, sampleTasks(count));
+  if (truncated) await truncateLog(writer);
+  const report = await reportOf(() => snapshot(writer));
+  expect(report).toHaveLength(4 * count + 1);
+  await writer.publish({ to: 'ticker', id: 'tick', repeat: EVERY_SECOND });
+  return { count, report };
+}
+
+/** Checks that a broker reports the tasks as before, and delivers them. A newer SDK may report further fields. */
+export async function expectTasksToContinue(
+  sdk: Version,
+  { grpc }: BrokerProcess,
+  { count, report }: StoredTasks,
+): Promise<void> {
+  await using reader = await sdk.connect(grpc, 'reader');
+  const tasks = sampleTasks(count);
+  expect({ report: await reportOf(() => snapshot(reader)) }).toMatchObject({ report });
   await expectResults(reader, tasks);
   await expectDeliveries(reader, tasks);
 }
@@ -113,8 +135,9 @@ async function snapshot(hub: Hub): Promise<unknown[]> {
   for (const mailbox of ['queued', 'delayed', 'repeating', 'dead']) {
     tasks.push(...(await Array.fromAsync(hub.listTasks({ mailbox, includeTask: true }))));
   }
-  tasks.push(...(await Array.fromAsync(hub.listTasks({ mailbox: 'kept', states: ['succeeded'] }))));
-  return tasks;
+  const kept = await Array.fromAsync(hub.listTasks({ mailbox: 'kept', states: ['succeeded'] }));
+  // A kept result is in no queue, and a restore does not keep its priority.
+  return [...tasks, ...kept.map(({ priority: _, ...result }) => result)];
 }
 
 async function expectResults(hub: Hub, { pending, kept }: SampleTasks): Promise<void> {

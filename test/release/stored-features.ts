@@ -1,10 +1,15 @@
 import { globSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from '@jest/globals';
+import { Broker } from '../../src/client/index.ts';
 import { deadRuns } from './dead-runs.ts';
 import { FeatureData, featuresOf, untilOffloaded } from './feature-data.ts';
+import type { Features } from './features.ts';
 import { stopInFlight } from './in-flight.ts';
-import { erasures, search, summaryFiles } from './indexed-features.ts';
+import { erasures, indexedFeaturesOf } from './indexed-features.ts';
+import { lineage } from './lineage.ts';
+import { whenAvailable } from './polling.ts';
+import type { BrokerProcess } from './sandbox.ts';
 import { Sandbox } from './sandbox.ts';
 import type { StoredDataCase } from './stored-data.ts';
 import { logFlags, truncateLog } from './stored-data.ts';
@@ -15,6 +20,11 @@ import { CURRENT } from './versions.ts';
 export interface StoredFeaturesCase extends StoredDataCase {
   /** The log into which this checkout restores a backup of the release. Default: there is no backup. */
   readonly restoreInto?: StoredDataCase['log'];
+}
+
+/** The features that a backup of a release has. A rolling upgrade checks only those of `featuresOf`. */
+export function backedUpFeaturesOf(release: Release): Features {
+  return { ...featuresOf(release), deadRuns, ...(release.level >= 5 && { lineage }) };
 }
 
 /**
@@ -36,10 +46,10 @@ export async function expectStoredFeaturesToOpen(
     ]);
 
   const [released, indexer] = await start(release);
-  const [features, hasLevel4] = [{ ...featuresOf(release), deadRuns }, release.level >= 4];
+  const [features, hasLevel4] = [backedUpFeaturesOf(release), release.level >= 4];
   // A finished erasure has truncated the log.
   if (hasLevel4 && stored.truncated) await data.store(released, { erasures }, 1);
-  await data.store(released, { ...features, search, ...(hasLevel4 && { summaryFiles }) }, stored.count);
+  await data.store(released, { ...features, ...indexedFeaturesOf(release) }, stored.count);
   if (hasLevel4) expect(globSync('**/history.sqlite-summaries/*', { cwd: sandbox.dir })).not.toEqual([]);
   await untilOffloaded(released);
   if (stored.truncated) {
@@ -57,6 +67,7 @@ export async function expectStoredFeaturesToOpen(
 
   const [current] = await start(CURRENT);
   await data.expectIntact(current);
+  await expectNoLoss(current);
   await Promise.all([data.expectToResume(current), expectInFlightToEnd?.(current)]);
   if (!stored.restoreInto) return;
 
@@ -69,4 +80,10 @@ export async function expectStoredFeaturesToOpen(
   await empty.run('node', CURRENT.cli, 'restore', backup, '--broker', target.grpc);
   await data.expectIntact(target, features);
   await data.expectToResume(target, features);
+}
+
+/** From level 5 on, brokers keep notes by which they notice that NATS has lost data. */
+async function expectNoLoss({ grpc }: BrokerProcess): Promise<void> {
+  await using hub = await CURRENT.connect(grpc, 'observer');
+  expect((await whenAvailable(() => hub.call(Broker.method.describeCluster, {}))).loss).toBeUndefined();
 }

@@ -5,17 +5,23 @@ import * as surface from './surface.ts';
 import type { Version } from './versions.ts';
 import { CURRENT, RELEASES } from './versions.ts';
 
-describe.each(RELEASES)('the public surface of $name', (release) => {
-  test.each([
-    ['command and flag', surface.commands],
-    ['configuration key and environment variable', surface.configuration],
-    ['metric name and label', surface.declaredMetrics],
-    ['chart value', surface.chartValues],
-    ['CRD field', surface.crdFields],
-  ])('every %s still exists', async (_kind, facts) => {
-    expect(surface.removed(await facts(release), await facts(CURRENT))).toEqual([]);
-  });
+test.each([
+  ['command and flag', surface.commands],
+  ['configuration key and environment variable', surface.configuration],
+  ['metric name and label', surface.declaredMetrics],
+  ['chart value', surface.chartValues],
+  ['CRD field', surface.crdFields],
+])(
+  'every %s of every release still exists',
+  async (_kind, facts) => {
+    const current = await facts(CURRENT);
+    for (const release of RELEASES)
+      expect([release.name, surface.removed(await facts(release), current)]).toEqual([release.name, []]);
+  },
+  TIMEOUT_MS,
+);
 
+describe.each(RELEASES)('the public surface of $name', (release) => {
   test(
     'a running broker still serves every HTTP route, and exports every metric series',
     async () => {

@@ -25,10 +25,13 @@ export function untilState(hub: Hub, task: TaskRef, state: TaskState): Promise<v
   });
 }
 
-/** The first `count` events of a task; by default, all until its end. */
-export async function events(hub: Hub, task: TaskRef, count = Infinity): Promise<StreamEvent[]> {
+/** The events of a task up to the number `last`; by default, all until its end. */
+export async function events(hub: Hub, task: TaskRef, last = Infinity): Promise<StreamEvent[]> {
   const read: StreamEvent[] = [];
-  for await (const event of hub.events(task)) if (read.push(event) === count) break;
+  for await (const event of hub.events(task)) {
+    read.push(event);
+    if (event.number >= last) break;
+  }
   return read;
 }
 
