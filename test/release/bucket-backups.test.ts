@@ -33,21 +33,26 @@ test.each(RELEASES.filter(({ level }) => level >= 5))(
       return (await Array.fromAsync(hub.listTasks({ mailbox: 'clerk' }))).map(({ id }) => id).sort();
     };
 
-    const [origin, released] = await Promise.all([serve(release, 'origin'), serve(release, 'copy')]);
+    const [origin, released, empty] = await Promise.all([
+      serve(release, 'origin'),
+      serve(release, 'copy'),
+      serve(CURRENT, 'empty'),
+    ]);
     await publish(origin, 'first');
     await run(release, origin, 'backup');
+    await run(CURRENT, empty, 'restore');
+    expect(await tasksAt(empty)).toEqual(['first']);
+
     await run(release, released, 'restore', '--once');
     await publish(released, 'second');
     await run(release, released, 'backup');
     await released.stop('SIGTERM');
-    const [ofOrigin, ofCopy] = await s3.keys(release.version);
-
-    const [upgraded, empty] = await Promise.all([serve(CURRENT, 'copy'), serve(CURRENT, 'empty')]);
-    await run(CURRENT, empty, 'restore');
+    const upgraded = await serve(CURRENT, 'copy');
     // Without the stored state, the broker would refuse this, because it has tasks.
     await run(CURRENT, upgraded, 'restore', '--once');
-    for (const broker of [empty, upgraded]) expect(await tasksAt(broker)).toEqual(['first', 'second']);
+    expect(await tasksAt(upgraded)).toEqual(['first', 'second']);
 
+    const [ofOrigin, ofCopy] = await s3.keys(release.version);
     await run(CURRENT, upgraded, 'backup', '--keep', '1');
     expect(await s3.keys(release.version)).toEqual([ofOrigin, expect.not.stringContaining(ofCopy!)]);
   },

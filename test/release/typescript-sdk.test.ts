@@ -10,7 +10,9 @@ import { CURRENT, mixedVersions, RELEASES } from './versions.ts';
 const TYPE_CHECKS = `
 type None<Removed extends never> = Removed;
 type Arity<T> = NonNullable<T> extends (...args: infer Args) => unknown ? Args['length'] : never;
-type RemovedMembers<Old, New> = [Old] extends [string] ? Exclude<Old, New> : Exclude<keyof Old, keyof New>;
+// Each copy of the SDK has its own type for an internal symbol.
+type PublicKeys<T> = Extract<keyof T, string | Extract<SymbolConstructor[keyof SymbolConstructor], symbol>>;
+type RemovedMembers<Old, New> = [Old] extends [string] ? Exclude<Old, New> : Exclude<PublicKeys<Old>, keyof New>;
 type ChangedArities<Old, New> = {
   [Key in keyof Old & keyof New]: [Arity<Old[Key]>] extends [Arity<New[Key]>] ? never : Key;
 }[keyof Old & keyof New];
@@ -77,10 +79,10 @@ describe.each(RELEASES)('the TypeScript SDK of $name', (release) => {
 /** The names of the types and classes that the SDK exports. */
 function exportedTypes(version: Version): string[] {
   const lists = version.read('src/client/index.ts').match(/(?<=^export (type )?\{)[^}]+/gm) ?? [];
-  // Service descriptors are only values; `buf breaking` checks their content.
+  // Constants and service descriptors are only values; `buf breaking` checks the content of the latter.
   return lists
     .flatMap((list) => list.match(/\b[A-Z]\w+/g) ?? [])
-    .filter((name) => !/^(Admin|Broker)$/.test(name));
+    .filter((name) => !/^(Admin|Broker|[A-Z_]+)$/.test(name));
 }
 
 /** The TypeScript examples of a release as one program that imports `sdk`, and the output that its manual shows. */
