@@ -4,6 +4,8 @@ from functools import partial
 import differential
 import pytest
 import reading
+import stored_steps
+from golden import assert_golden
 from mock_provider import MockProvider
 
 from agenthub import Hub
@@ -34,3 +36,20 @@ def compare(harness):
 def reader(harness):
     with Hub(harness.address, namespace=harness.namespace) as hub:
         yield reading.Reader(harness, hub)
+
+
+@pytest.fixture
+def assert_released_steps(harness, provider, request):
+    """Runs a program as `compare` does, but only once. Its steps must be those that release 0.4.0 has stored."""
+
+    def check(program, model=None, normalize=str):
+        provider.reset(model)
+        world = differential.World(provider, lambda *_: True, durable=True)
+        with Hub(harness.address, namespace=harness.namespace) as hub:
+            differential.run_durably(harness, hub, program, world, None, {})
+            if world.error:
+                raise world.error
+            steps = hub.steps(differential.MAILBOX, world.run.result.task_id).result()
+        assert_golden(request, list(map(normalize, stored_steps.lines_of(steps))))
+
+    return check
