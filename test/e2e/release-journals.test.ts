@@ -2,12 +2,15 @@ import { randomUUID } from 'node:crypto';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import { Driver } from '../conformance/sdk/driver.ts';
-import { AGENTS, expectAgentToContinue } from '../release/journals/adapters.ts';
+import { expectAgentToContinue } from '../release/journals/adapters.ts';
+import { expectChatToContinue } from '../release/journals/agent-chats.ts';
+import { AGENTS, STATEFUL_AGENTS, UI_STREAM_AGENT } from '../release/journals/agent-site.ts';
+import { CHAT_LANGUAGES, Chats } from '../release/journals/chats.ts';
 import { answerTo, CONVERSATIONS } from '../release/journals/new-handlers.ts';
 import { poll } from '../release/polling.ts';
 import type { BrokerProcess } from '../release/sandbox.ts';
 import { Sandbox } from '../release/sandbox.ts';
-import { CURRENT, REPLAY_1_RELEASE as release } from '../release/versions.ts';
+import { CURRENT, RELEASES, REPLAY_1_RELEASE as release } from '../release/versions.ts';
 
 const sandbox = new Sandbox();
 let broker: BrokerProcess;
@@ -25,6 +28,41 @@ describe.each(AGENTS)(
       { kills: ['decide', 'approval'] },
       { kills: ['approval', 'answer'] },
     ] as const)('at $kills', ({ kills }) => expectAgentToContinue(release, broker, agent, kills));
+  },
+);
+
+describe.each(RELEASES.filter(({ level }) => level >= 5))(
+  'between the workers of $name and this checkout passes',
+  (released) => {
+    test.each(AGENTS)('a task of the example for $name', (agent) =>
+      expectAgentToContinue(released, broker, agent, [
+        agent.name === 'LangGraph' ? 'plan' : 'policy',
+        'decide',
+        'refunds',
+      ]),
+    );
+
+    describe.each(STATEFUL_AGENTS)('a task with declared state in $name', (agent) => {
+      test.each([{ kills: ['approval'] }, { kills: ['refunds', 'answer'] }] as const)(
+        'at $kills',
+        ({ kills }) => expectAgentToContinue(released, broker, agent, kills),
+      );
+    });
+
+    describe.each([...STATEFUL_AGENTS, UI_STREAM_AGENT])('a turn with the parts of $name', (agent) => {
+      test.each(['approval', 'refunds'] as const)('at %s', (kill) =>
+        expectChatToContinue(released, broker, agent, kill),
+      );
+    });
+
+    test.each(CHAT_LANGUAGES)('a chat with parts in %s, whose broker is killed', async (language) => {
+      await using own = new Sandbox();
+      const chats = new Chats(released, 'chats');
+      const killed = await own.serve(released.cli);
+      await chats.begin(own, killed, language);
+      await killed.stop('SIGKILL');
+      await chats.expectToContinue(await own.serve(CURRENT.cli, '--session-grace-ms', '100ms'), language);
+    });
   },
 );
 

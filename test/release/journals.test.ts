@@ -2,45 +2,88 @@
 import { afterAll, beforeAll, describe, jest, test } from '@jest/globals';
 import type { Hub } from '../../src/client/index.ts';
 import { freePort } from '../support/network/ports.ts';
-import { AGENTS, expectAgentToContinue } from './journals/adapters.ts';
+import { expectAgentToContinue } from './journals/adapters.ts';
+import { AGENTS, STATEFUL_AGENTS } from './journals/agent-site.ts';
+import { CHAT_LANGUAGES, Chats } from './journals/chats.ts';
+import { expectNoReplayWarning } from './journals/checks.ts';
 import type { Order } from './journals/order.ts';
 import type { Program } from './journals/shop.ts';
 import { PROGRAMS, Shop } from './journals/shop.ts';
 import type { BrokerProcess } from './sandbox.ts';
 import { Sandbox, TIMEOUT_MS } from './sandbox.ts';
-import { CURRENT, REPLAY_1_RELEASE as release } from './versions.ts';
+import type { Release } from './versions.ts';
+import { CURRENT, RELEASES, REPLAY_1_RELEASE } from './versions.ts';
 
 jest.setTimeout(TIMEOUT_MS);
 
-describe(`the unfinished journals of ${release.name}`, () => {
+/** Before the tests, begins the orders of each program and the `chats` on a broker of the release, and upgrades that broker. */
+function upgradeFrom(release: Release, chats = new Map<(typeof CHAT_LANGUAGES)[number], Chats>()) {
   const sandbox = new Sandbox();
-  const begun = new Map<Program, { shop: Shop; orders: Order[] }>();
-  let broker: BrokerProcess;
-  let requester: Hub;
+  const upgraded = { begun: new Map() } as {
+    begun: Map<Program, { shop: Shop; orders: Order[] }>;
+    broker: BrokerProcess;
+    requester: Hub;
+  };
 
   beforeAll(async () => {
     const flags = ['--grpc-port', `${await freePort()}`, '--session-grace-ms', '100ms'];
     const released = await sandbox.serve(release.cli, ...flags);
-    requester = await release.connect(released.grpc, 'requester');
+    upgraded.requester = await release.connect(released.grpc, 'requester');
     const begin = async (program: Program): Promise<void> => {
       const shop = await Shop.open(sandbox, program, release);
-      const orders = shop.orders(requester);
+      const orders = shop.orders(upgraded.requester);
       await shop.begin(release, released, orders);
-      begun.set(program, { shop, orders });
+      upgraded.begun.set(program, { shop, orders });
     };
-    await Promise.all(PROGRAMS.map(begin));
+    await Promise.all([
+      ...PROGRAMS.map(begin),
+      ...Array.from(chats, ([language, each]) => each.begin(sandbox, released, language)),
+    ]);
     await released.stop('SIGTERM');
-    broker = await sandbox.serve(CURRENT.cli, ...flags);
+    upgraded.broker = await sandbox.serve(CURRENT.cli, ...flags);
   });
 
-  afterAll(() => requester.close({ graceMs: 0 }));
+  afterAll(() => upgraded.requester.close({ graceMs: 0 }));
+  return upgraded;
+}
+
+describe(`the unfinished journals of ${REPLAY_1_RELEASE.name}`, () => {
+  const upgraded = upgradeFrom(REPLAY_1_RELEASE);
 
   test.each(PROGRAMS)('keep the order, the ids and the keys of concurrent branches in %s', (program) => {
-    const { shop, orders } = begun.get(program)!;
-    return shop.expectOldJournalsToEnd(CURRENT, broker, orders);
+    const { shop, orders } = upgraded.begun.get(program)!;
+    return shop.expectOldJournalsToEnd(CURRENT, upgraded.broker, orders);
   });
 
-  test.each(AGENTS)('continue in the tool that was cut off, with its key, in $file', (agent) =>
-    expectAgentToContinue(release, broker, agent, ['refunds']),
+  test.each(AGENTS)('continue in the tool that was cut off, with its key, in $name', (agent) =>
+    expectAgentToContinue(REPLAY_1_RELEASE, upgraded.broker, agent, ['refunds']),
+  );
+});
+
+describe.each(RELEASES.filter(({ level }) => level >= 5))('the unfinished journals of $name', (release) => {
+  const chats = new Map(
+    CHAT_LANGUAGES.map((language) => [language, new Chats(release, `${language}-chats`)]),
+  );
+  const upgraded = upgradeFrom(release, chats);
+
+  test.each(PROGRAMS)(
+    'keep the order, the ids and the keys of concurrent branches in %s',
+    async (program) => {
+      const { shop, orders } = upgraded.begun.get(program)!;
+      await shop.expectNewJournalsToEnd(upgraded.broker, orders);
+      await shop.expectReleasedSteps(orders);
+      for (const order of orders) await expectNoReplayWarning(upgraded.requester, order);
+    },
+  );
+
+  test.each(CHAT_LANGUAGES)(
+    'continue in chats with parts, whose stored turns read the same, in %s',
+    (language) => chats.get(language)!.expectToContinue(upgraded.broker, language),
+  );
+
+  // Deep Agents uses the steps of LangChain, and starts slowly.
+  test.each(STATEFUL_AGENTS.filter(({ name }) => name !== 'Deep Agents'))(
+    'continue in the approved tool that was cut off, with its key and the declared state, in $name',
+    (agent) => expectAgentToContinue(release, upgraded.broker, agent, ['refunds']),
   );
 });

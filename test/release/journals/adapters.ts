@@ -1,30 +1,15 @@
 /** The support agents of a release, whose unfinished tasks pass between the adapters of that release and this checkout. */
-import { randomUUID } from 'node:crypto';
-import { symlinkSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
 import { expect } from '@jest/globals';
-import { NO_TELEMETRY, pythonOf } from '../../support/frameworks/environments.ts';
 import type { Call } from '../../support/frameworks/support-services.ts';
-import { SupportServices } from '../../support/frameworks/support-services.ts';
 import { poll } from '../polling.ts';
 import type { BrokerProcess } from '../sandbox.ts';
 import { Sandbox } from '../sandbox.ts';
 import { untilState } from '../task-views.ts';
 import type { Version } from '../versions.ts';
-import { CURRENT } from '../versions.ts';
-import { releasedKeys } from './keys.ts';
-import { pythonPath, WorkerProcess } from './worker-process.ts';
-
-/** The file of each agent in examples/support, and its Python environment. */
-export const AGENTS: readonly Agent[] = [
-  { file: 'with_pydantic_ai.py', environment: 'pydantic-ai' },
-  { file: 'with_openai_agents.py', environment: 'openai-agents' },
-  { file: 'with_langchain.py', environment: 'langchain' },
-  { file: 'with_langgraph.py', environment: 'langchain' },
-  { file: 'with-ai-sdk.ts' },
-];
-
-type Agent = { readonly file: string; readonly environment?: string };
+import { CURRENT, REPLAY_1_RELEASE } from '../versions.ts';
+import type { Agent } from './agent-site.ts';
+import { openSite } from './agent-site.ts';
+import { expectNoReplayWarning, expectReleasedKeys } from './checks.ts';
 
 const UNDISTURBED: readonly Call[] = ['plan', 'orders', 'policy', 'decide', 'refunds', 'answer'];
 const ANSWER = 'The money is on its way.';
@@ -35,31 +20,14 @@ const ANSWER = 'The money is on its way.';
  */
 export async function expectAgentToContinue(
   release: Version,
-  { grpc }: BrokerProcess,
+  broker: BrokerProcess,
   agent: Agent,
   kills: readonly (Call | 'approval')[],
 ): Promise<void> {
   await using sandbox = new Sandbox();
-  const services = new SupportServices();
-  const origin = await sandbox.listen(services.listener);
-  // The idempotency keys of replay version 2 include the namespace, and those of version 1 must not.
-  const namespace = `shop-${randomUUID().slice(0, 8)}`;
-  symlinkSync(CURRENT.path('node_modules'), join(sandbox.dir, 'node_modules'));
-  const startWorker = (turn: number): WorkerProcess => {
-    const sdk = turn % 2 === 0 ? release : CURRENT;
-    return new WorkerProcess(commandOf(agent, release, sdk, sandbox.dir), {
-      ...NO_TELEMETRY,
-      AGENTHUB_BROKER_ADDR: grpc,
-      AGENTHUB_CLIENT_NAMESPACE: namespace,
-      OPENAI_BASE_URL: `${origin}/v1`,
-      OPENAI_API_KEY: 'unused',
-      SHOP_URL: origin,
-      CHECKPOINTS: join(sandbox.dir, 'checkpoints.sqlite'),
-      PYTHONPATH: pythonPath(sdk, release.path('examples/support')),
-    });
-  };
-
-  await using hub = await (await release.importSdk()).connect({ address: grpc, namespace, logger: false });
+  const { services, namespace, ...site } = await openSite(sandbox, release, broker, agent);
+  const startWorker = (turn: number) => site.startWorker(turn % 2 === 0 ? release : CURRENT);
+  await using hub = await site.connect(release);
   const stream = hub.stream({
     to: 'type:support',
     payload: 'My teapot is broken.',
@@ -99,18 +67,9 @@ export async function expectAgentToContinue(
   const { key, ...refund } = services.refunds[0]!;
   expect(approvals).toMatchObject([{ tool: 'refund', arguments: refund }]);
   expect(services.refunds.at(-1)).toEqual({ key, ...refund });
-  // The LangGraph agent appends the id of the tool call.
-  expect(await releasedKeys(release, hub, stream)).toContain(key.split(':')[0]);
+  // The LangGraph example appends the id of the tool call. From release 0.4.0 on, it makes a UUID of both.
+  const isUuid = agent.name === 'LangGraph' && !agent.folder && release !== REPLAY_1_RELEASE;
+  if (!isUuid) await expectReleasedKeys(release, hub, stream, key.split(':', 1), namespace);
+  if (release !== REPLAY_1_RELEASE) await expectNoReplayWarning(hub, stream);
   expect((await hub.taskTree(stream))!.tasks[0]!.totalCost).toBe(services.tokens);
-}
-
-/** Both SDKs run the program of the release. */
-function commandOf({ file, environment }: Agent, release: Version, sdk: Version, dir: string): string[] {
-  if (environment) return [pythonOf(environment), '-m', 'agenthub', 'run', file.replace('.py', ':app')];
-  const program = release
-    .read(`examples/support/${file}`)
-    .replaceAll('../../src', sdk.path('src'))
-    .replace('./shop.ts', release.path('examples/support/shop.ts'));
-  writeFileSync(join(dir, 'agent.mts'), program);
-  return [process.execPath, join(dir, 'agent.mts')];
 }

@@ -6,7 +6,7 @@ import { expect } from '@jest/globals';
 import type { Hub, TaskRef, TaskResult } from '../../../src/client/index.ts';
 import { poll, whenAvailable } from '../polling.ts';
 import type { Version } from '../versions.ts';
-import { releasedKeys } from './keys.ts';
+import { expectReleasedKeys } from './checks.ts';
 
 /** Where an order can be interrupted: in the call that begins with this text, or while its second question is open. */
 export type Point = 'charge bob' | 'write label' | 'question' | 'pay' | 'ship';
@@ -88,8 +88,8 @@ export class Order implements TaskRef {
 
   /** Checks that every step of the ended order had the idempotency key that the release derives. */
   async expectKeysOf(release: Version): Promise<void> {
-    const keys = await releasedKeys(release, this.hub, this);
-    expect(this.calls.filter(({ call, key }) => call !== 'invoice' && !keys.includes(key))).toEqual([]);
+    const keys = this.calls.filter(({ call }) => call !== 'invoice').map(({ key }) => key);
+    await expectReleasedKeys(release, this.hub, this, keys);
   }
 
   /** The ids of the steps and the waits, sorted. */

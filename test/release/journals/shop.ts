@@ -81,6 +81,11 @@ export class Shop {
   async expectOldJournalsToEnd(sdk: Version, broker: BrokerProcess, orders: readonly Order[]): Promise<void> {
     await using worker = this.worker(sdk, broker, orders);
     await worker.during(Promise.all(orders.map((order) => order.expectToEnd('slow'))));
+    await this.expectReleasedSteps(orders);
+  }
+
+  /** Checks that ended orders have the keys that the release derives, and that all have the same ids. */
+  async expectReleasedSteps(orders: readonly Order[]): Promise<void> {
     for (const order of orders) {
       await order.expectKeysOf(this.release);
       const ids = await order.stepIds();
