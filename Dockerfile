@@ -1,8 +1,8 @@
 # Broker, console, command line and operator in one image:
 #   docker build -t agenthub .
 #   docker run -p 50051:50051 -e AGENTHUB_GRPC_HOST=0.0.0.0 -e AGENTHUB_AUTH_TOKENS=<token> agenthub
-# The operator is `node dist/operator/main.js`. Tests on Kubernetes use an image that is built by
-# test/support/kube/images.ts; test/unit/dockerfile.test.ts compares how the two start.
+# The operator is `node dist/operator/main.js`. test/kube/image.test.ts builds and runs this file. The other tests on
+# Kubernetes use a faster build, test/support/kube/images.ts; test/unit/dockerfile.test.ts compares how the two start.
 
 # This stage compiles no native code, so one build without emulation serves all platforms.
 FROM --platform=$BUILDPLATFORM node:24-slim AS build
@@ -19,7 +19,7 @@ COPY src ./src
 COPY operator ./operator
 RUN npm run build && npx tsc -p tsconfig.operator.json && chmod +x dist/cli/main.js
 # npm links the workspace to its source folder, which the image does not contain.
-RUN npm prune --omit=dev --ignore-scripts && rm node_modules/agenthub-operator
+RUN npm prune --omit=dev --ignore-scripts --no-audit --no-fund && rm node_modules/agenthub-operator
 
 FROM node:24-slim
 ENV NODE_ENV=production
