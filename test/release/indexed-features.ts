@@ -70,7 +70,7 @@ export const erasures: Feature<string> = ({ to }) => {
     },
     async read({ hub }, id) {
       // These two are derived for each call, so they are no stored data.
-      const { outOfReach: _, warnings, ...stored } = await hub.getErasure(id);
+      const { outOfReach: _, warnings, ...stored } = (await hub.getErasure(id))!;
       return {
         ...stored,
         warnings: warnings.filter(

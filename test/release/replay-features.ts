@@ -103,7 +103,7 @@ const outages: Feature = ({ to, sdk }) => {
   return {
     async store({ hub }) {
       const closed = Promise.withResolvers<void>();
-      const fail = () => (closed.resolve(worker.close()), Promise.reject(overloaded));
+      const fail = (): Promise<never> => (closed.resolve(worker.close()), Promise.reject(overloaded));
       const worker = await hub.work(to, (_, { step }) => step('model', fail, { retry: sdk.OUTAGE_RETRY }));
       await hub.publish({ to, id: task.id, maxAttempts: 1, retain: true });
       await closed.promise;
