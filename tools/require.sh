@@ -32,6 +32,11 @@ check_node() {
   elif ! has node || ! has npm; then
     lacks 'Node 20 or newer, with npm' 'nodejs npm' node
   fi
+  local libraries
+  libraries=$(PATH=$PATH:/sbin ldconfig -p 2>/dev/null || true)
+  if [[ $libraries == *libc.so.6* && $libraries != *libatomic.so.1* ]]; then
+    lacks "the library libatomic, which the project's own Node needs" libatomic1
+  fi
 }
 
 check_python() {

@@ -39,6 +39,7 @@ test.each([
 test.each([
   ['node', { node: 'echo v18.19.0', npm: '' }, 'instead of v18.19.0'],
   ['node', { node: 'echo v20.0.0' }, 'with npm'],
+  ['node', { node: 'echo v20.0.0', npm: '', ldconfig: 'echo libc.so.6' }, 'libatomic'],
   ['python', { python3: 'echo Python 3.9.6' }, 'instead of Python 3.9.6'],
   ['python', { python3: '[ $1 = --version ] && echo Python 3.13.5' }, 'with venv'],
   ['go', { go: go('1.24.4', 'local') }, 'instead of go1.24.4'],
