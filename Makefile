@@ -16,7 +16,7 @@ UNIT_TESTS := test/unit% test/sim% test/operator/plan%
 SELECTED := $(patsubst ./%,%,$(TESTS))
 ONLY_UNIT_TESTS := $(if $(SELECTED),$(if $(filter-out $(UNIT_TESTS),$(SELECTED)),,yes))
 
-include tools/prerequisites.mk tools/install.mk tools/servers.mk tools/checks.mk
+include tools/prerequisites.mk tools/install.mk tools/servers.mk tools/runtimes.mk tools/checks.mk
 
 ##@ Run
 .PHONY: run demo ask chat serve cluster packages
@@ -159,8 +159,8 @@ generate: install lint-tools ## Regenerate code from proto/, and docs and the co
 	@$(call write-generated,.)
 
 format: install lint-tools console-packages chat-page-packages .tools/python/linters ## Format the code and apply automatic lint fixes
-	@$(OWN) prettier --log-level warn --write .
-	@$(OWN) $(LINT)/eslint -c tools/lint/eslint.config.js --no-error-on-unmatched-pattern --fix $(LINTED)
+	@$(OWN) $(LINT)/oxfmt
+	@$(OWN) $(OXLINT) --fix
 	@$(RUFF) check --quiet --fix $(PYTHON_CODE)
 	@$(RUFF) format --quiet $(PYTHON_CODE)
 	@gofmt -w $(GO_CODE)

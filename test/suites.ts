@@ -38,6 +38,7 @@ export const EXTENDED_SUITES = [
   // The frameworks
   'test/integration/sdks/adapters.test.ts',
   'test/integration/sdks/ai-sdk-chat.test.ts',
+  'test/integration/sdks/ai-sdk-stored-steps.test.ts',
   'test/integration/sdks/ai-sdk.test.ts',
   'test/integration/sdks/incidents.test.ts',
   'test/integration/sdks/support-agents.test.ts',

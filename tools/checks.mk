@@ -1,8 +1,9 @@
 # The parts of `make check`. Linters cover all code; type checkers leave out the tests.
 
 CODE := src operator console/src console/vite.config.ts test examples tools
-LINTED := $(CODE) jest.config.js
 LINT := tools/lint/node_modules/.bin
+# oxlint finds its type-aware part on the PATH.
+OXLINT := PATH="$(CURDIR)/$(LINT):$$PATH" oxlint $(CODE) jest.config.js oxlint.config.ts
 CACHE := node_modules/.cache
 FRESH := $(CACHE)/generated
 PYTHON_CODE := packages/python packages/server examples test
@@ -16,7 +17,7 @@ GO_CODE := $(GO_MODULES) $(GO_PROGRAMS) tools/kube
 RUFF := RUFF_CACHE_DIR=$(CACHE)/ruff .tools/python/bin/ruff --config $(PYTHON_RULES)
 
 # The slowest check is first, so that the others run beside it.
-CHECKS := lint types formatted imports unused protos generated python go workflows
+CHECKS := go lint types formatted imports unused protos generated python workflows
 .PHONY: $(CHECKS) e2e-types
 
 types: install console-packages chat-page-packages
@@ -27,13 +28,12 @@ types: install console-packages chat-page-packages
 	@$(OWN) tsc -p $(CHAT_PAGE)
 
 lint: install lint-tools console-packages chat-page-packages
-	@echo '· lint: eslint'
-	@$(OWN) $(LINT)/eslint -c tools/lint/eslint.config.js --no-error-on-unmatched-pattern --max-warnings=0 \
-	  --cache --cache-location $(CACHE)/eslint/ $(LINTED)
+	@echo '· lint: oxlint'
+	@$(OWN) $(OXLINT)
 
-formatted: install
-	@echo '· formatted: prettier (make format fixes it)'
-	@$(OWN) prettier --log-level warn --check --cache .
+formatted: install lint-tools
+	@echo '· formatted: oxfmt (make format fixes it)'
+	@$(OWN) $(LINT)/oxfmt --list-different
 
 imports: install lint-tools console-packages chat-page-packages
 	@echo '· imports: dependency-cruiser'

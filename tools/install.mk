@@ -168,7 +168,7 @@ nats-server: prerequisites .tools/bin/nats-server
 
 define build-nats
 @echo 'Building $(@F): some minutes the first time.'
-@cd $(<D) && CGO_ENABLED=0 go build -trimpath -ldflags='-s -w' -o $(CURDIR)/$@ github.com/nats-io/nats-server/v2
+@cd $(<D) && CGO_ENABLED=0 go build -ldflags='-s -w' -o $(CURDIR)/$@ github.com/nats-io/nats-server/v2
 @touch $@
 endef
 
@@ -190,5 +190,5 @@ check-tools: lint-tools console-packages chat-page-packages .tools/python/linter
 extended-test-tools: test-tools adapters kube-apiserver releases chat-page-packages .tools/bin/weed .tools/node-20/installed \
   .tools/web/installed $(JOURNAL_RELEASES:=/.tools/python/installed)
 
-e2e-tools: extended-test-tools release-tools chat-page prometheus .tools/bin/nats-server-2.10 .tools/bin/traefik \
+e2e-tools: extended-test-tools release-tools runtimes lint-tools chat-page prometheus .tools/bin/nats-server-2.10 .tools/bin/traefik \
   .tools/wheels/built .tools/chat/installed .tools/compare/python/installed $(PYTHON_TOOLS) $(FRAMEWORKS:%=.tools/%/installed)

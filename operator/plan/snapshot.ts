@@ -87,5 +87,6 @@ export function find(
   name: string,
 ): StatefulSetObject | undefined {
   return children.find((object) => object.kind === kind && object.metadata.name === name) as
-    StatefulSetObject | undefined;
+    | StatefulSetObject
+    | undefined;
 }

@@ -160,8 +160,8 @@ describe('with the patch', () => {
   });
 
   test('the app is formatted, and builds with a type check, without a broker and without warnings', async () => {
-    const prettier = CURRENT.path('node_modules/.bin/prettier');
-    await inApp(prettier, '--check', '--config', CURRENT.path('.prettierrc'), 'app', 'lib', '*.ts');
+    const oxfmt = CURRENT.path('tools/lint/node_modules/.bin/oxfmt');
+    await inApp(oxfmt, '--check', '--config', CURRENT.path('.oxfmtrc.jsonc'), 'app', 'lib', '*.ts');
     expect(build).toEqual({ output: expect.stringContaining('Finished TypeScript'), connections: 0 });
     expect(build.output).not.toMatch(/warn|⚠/i);
   });

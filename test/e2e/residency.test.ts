@@ -375,85 +375,79 @@ test('a broker starts and serves its pool while the servers of other pools are d
   }
 });
 
-test.concurrent(
-  'a pool that gets tags in a rolling change moves its data under load, and keeps it through wrong, other and removed tags',
-  async () => {
-    const [hub, marked] = [await hubOf('client@moving'), markers()];
-    const finish = await storeBlobs(hub, 'moving', marked);
-    await hub.publish({ to: 'idle@moving', payload: marked.mark('waiting task') });
-    expect(regionsOf(marked)).toEqual(each([...IN_BLOBS, 'waiting task'], 'us'));
-    await hub.work('echo@moving', (task) => task.text());
-    const load = { isRunning: true, count: 0 };
-    const loaded = (async () => {
-      for (; load.isRunning; load.count++)
-        expect((await hub.request({ to: 'echo@moving', payload: `${load.count}` })).text()).toBe(
-          `${load.count}`,
-        );
-    })();
+test.concurrent('a pool that gets tags in a rolling change moves its data under load, and keeps it through wrong, other and removed tags', async () => {
+  const [hub, marked] = [await hubOf('client@moving'), markers()];
+  const finish = await storeBlobs(hub, 'moving', marked);
+  await hub.publish({ to: 'idle@moving', payload: marked.mark('waiting task') });
+  expect(regionsOf(marked)).toEqual(each([...IN_BLOBS, 'waiting task'], 'us'));
+  await hub.work('echo@moving', (task) => task.text());
+  const load = { isRunning: true, count: 0 };
+  const loaded = (async () => {
+    for (; load.isRunning; load.count++)
+      expect((await hub.request({ to: 'echo@moving', payload: `${load.count}` })).text()).toBe(
+        `${load.count}`,
+      );
+  })();
 
-    const wrong = await addBroker('moving', { poolTags: 'eu,mars' });
-    await until(() => wrong.logged('until these brokers have the settings of this one'));
-    await removeBroker(untagged);
-    await until(() => wrong.logged('the pool moving needs 2 running NATS servers with the tags [eu, mars]'));
-    expect(tagsOf('moving')).toBeUndefined();
+  const wrong = await addBroker('moving', { poolTags: 'eu,mars' });
+  await until(() => wrong.logged('until these brokers have the settings of this one'));
+  await removeBroker(untagged);
+  await until(() => wrong.logged('the pool moving needs 2 running NATS servers with the tags [eu, mars]'));
+  expect(tagsOf('moving')).toBeUndefined();
 
-    const tagged = await addBroker('moving', { poolTags: 'eu' });
-    await removeBroker(wrong.broker);
-    await until(() => tagged.logged(IN_PLACE));
-    const { count } = load;
-    await until(() => load.count > count);
-    load.isRunning = false;
-    await loaded;
-    expect(regions.search(marked.mark('waiting task')).us).toEqual([]);
-    // The Raft log of the shared stream has the chunks until its next snapshot.
-    expect(regionsOf(marked, 'raft')).toEqual(each([...IN_BLOBS, 'waiting task'], 'eu'));
+  const tagged = await addBroker('moving', { poolTags: 'eu' });
+  await removeBroker(wrong.broker);
+  await until(() => tagged.logged(IN_PLACE));
+  const { count } = load;
+  await until(() => load.count > count);
+  load.isRunning = false;
+  await loaded;
+  expect(regions.search(marked.mark('waiting task')).us).toEqual([]);
+  // The Raft log of the shared stream has the chunks until its next snapshot.
+  expect(regionsOf(marked, 'raft')).toEqual(each([...IN_BLOBS, 'waiting task'], 'eu'));
 
-    const changed = await addBroker('moving', { poolTags: 'us' });
-    await removeBroker(tagged.broker);
-    await until(() => changed.logged(IN_PLACE));
-    expect(regionsOf(marked)).toEqual(each([...IN_BLOBS, 'waiting task'], 'us'));
+  const changed = await addBroker('moving', { poolTags: 'us' });
+  await removeBroker(tagged.broker);
+  await until(() => changed.logged(IN_PLACE));
+  expect(regionsOf(marked)).toEqual(each([...IN_BLOBS, 'waiting task'], 'us'));
 
-    const last = await addBroker('moving', {});
-    await removeBroker(changed.broker);
-    await until(() => last.logged(IN_PLACE));
-    expect(tagsOf('moving')).toEqual([]);
-    await finish();
-  },
-);
+  const last = await addBroker('moving', {});
+  await removeBroker(changed.broker);
+  await until(() => last.logged(IN_PLACE));
+  expect(tagsOf('moving')).toEqual([]);
+  await finish();
+});
 
-test.concurrent(
-  'a new cluster creates the streams of its default pool on tagged servers, and an import keeps its residency',
-  async () => {
-    const fresh = new TestCluster(regions.us[0]!, { nats: natsOf('fresh'), shards: 1 });
-    const target = new TestBroker({});
-    await using cleanup = new AsyncDisposableStack();
-    cleanup.defer(() => Promise.all([fresh.remove(), target.remove()]));
-    const broker = await fresh.add({ poolTags: 'eu', poolPayloads: 'confined' });
-    const { mark } = markers();
-    await broker.call(Broker.method.publish, { tasks: [{ to: 'ocr', payload: Buffer.from(mark('task')) }] });
-    await until(() => regions.search(mark('task')).eu.includes('fresh-0'));
-    expect(regions.search(mark('task')).us).toEqual([]);
+test.concurrent('a new cluster creates the streams of its default pool on tagged servers, and an import keeps its residency', async () => {
+  const fresh = new TestCluster(regions.us[0]!, { nats: natsOf('fresh'), shards: 1 });
+  const target = new TestBroker({});
+  await using cleanup = new AsyncDisposableStack();
+  cleanup.defer(() => Promise.all([fresh.remove(), target.remove()]));
+  const broker = await fresh.add({ poolTags: 'eu', poolPayloads: 'confined' });
+  const { mark } = markers();
+  await broker.call(Broker.method.publish, { tasks: [{ to: 'ocr', payload: Buffer.from(mark('task')) }] });
+  await until(() => regions.search(mark('task')).eu.includes('fresh-0'));
+  expect(regions.search(mark('task')).us).toEqual([]);
 
-    await Promise.all([broker.stop(), target.start()]);
-    const source = [
-      '--data-log',
-      'jetstream',
-      '--nats-servers',
-      regions.us[0]!.url,
-      '--nats-stream-prefix',
-      'fresh',
-    ];
-    const imported = await new TestTerminal().run(
-      'import',
-      ...source,
-      '--broker',
-      `127.0.0.1:${target.embedded.grpcPort}`,
-    );
-    expect(imported).toMatchObject({ code: 0 });
-    const [pool] = await findPools({ servers: [regions.us[0]!.url], prefix: 'fresh', logger: silent });
-    expect(pool!.residency).toEqual({ tags: ['eu'], isConfined: true });
-  },
-);
+  await Promise.all([broker.stop(), target.start()]);
+  const source = [
+    '--data-log',
+    'jetstream',
+    '--nats-servers',
+    regions.us[0]!.url,
+    '--nats-stream-prefix',
+    'fresh',
+  ];
+  const imported = await new TestTerminal().run(
+    'import',
+    ...source,
+    '--broker',
+    `127.0.0.1:${target.embedded.grpcPort}`,
+  );
+  expect(imported).toMatchObject({ code: 0 });
+  const [pool] = await findPools({ servers: [regions.us[0]!.url], prefix: 'fresh', logger: silent });
+  expect(pool!.residency).toEqual({ tags: ['eu'], isConfined: true });
+});
 
 test.concurrent.each(RELEASES.filter(({ level }) => level === 3))(
   'tags take effect when the last broker of $name has left',

@@ -15,7 +15,8 @@ const RANKS: Partial<Record<TaskState, number>> = {
 
 /** One line of a printed tree: a task, or the sub-tasks of a task that are left out, with their descendants. */
 export type TreeRow = { readonly prefix: string } & (
-  { readonly task: TreeTask } | { readonly omitted: readonly TreeTask[] }
+  | { readonly task: TreeTask }
+  | { readonly omitted: readonly TreeTask[] }
 );
 
 interface Branch {

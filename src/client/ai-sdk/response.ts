@@ -79,7 +79,8 @@ function isMadeUp({ finishReason, usage }: Pick<ModelResponse, 'finishReason' | 
 
 /** A part of a stream, or consecutive deltas of one block. */
 export type PackedPart =
-  StreamPart | (Pick<Extract<StreamPart, { delta: string }>, 'type' | 'id'> & { deltas: string[] });
+  | StreamPart
+  | (Pick<Extract<StreamPart, { delta: string }>, 'type' | 'id'> & { deltas: string[] });
 
 /** Adds a part to the stored form of a stream. */
 export function pack(packed: PackedPart[], part: StreamPart): void {

@@ -22,7 +22,8 @@ export interface StandardSchema<Accepted = unknown, Parsed = Accepted> {
 
 /** The outcome of a validation. */
 export type Validation<Parsed = unknown> =
-  { readonly value: Parsed; readonly issues?: undefined } | { readonly issues: readonly Issue[] };
+  | { readonly value: Parsed; readonly issues?: undefined }
+  | { readonly issues: readonly Issue[] };
 
 /** A reason why a value is invalid. */
 export interface Issue {

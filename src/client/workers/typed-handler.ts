@@ -35,7 +35,10 @@ export interface TypedTask<Value> extends ReceivedTask {
 }
 
 type Returned<Result> =
-  Result | PromiseLike<Result> | Generator<unknown, Result> | AsyncGenerator<unknown, Result>;
+  | Result
+  | PromiseLike<Result>
+  | Generator<unknown, Result>
+  | AsyncGenerator<unknown, Result>;
 
 function withInput(handler: Handler, schema: StandardSchema): Handler {
   return (task, context) =>

@@ -8,7 +8,6 @@ import type { TaskView } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { Broker, TaskState, WaitCause } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { TestBroker } from '../../support/brokers/broker.ts';
 import { until } from '../../support/inbox.ts';
-import { freePort } from '../../support/network/ports.ts';
 import type { Proxy } from '../../support/network/proxy.ts';
 import { startProxy } from '../../support/network/proxy.ts';
 import type { Agent, Command } from './driver.ts';

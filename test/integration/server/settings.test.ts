@@ -15,7 +15,15 @@ import { ISSUER, keySet, Signer } from '../../support/access/signer.ts';
 type Value = string | number | boolean;
 /** Sections of which this test sets only some keys, or none: they concern clients, or need servers or files. */
 type ExcludedSection =
-  'workers' | 'client' | 'log' | 'nats' | 'cluster' | 'tls' | 'auth' | 'jwt' | 'serviceAccounts';
+  | 'workers'
+  | 'client'
+  | 'log'
+  | 'nats'
+  | 'cluster'
+  | 'tls'
+  | 'auth'
+  | 'jwt'
+  | 'serviceAccounts';
 /** All other keys. A new key is a type error here until it has a value. */
 type Others = {
   readonly [Section in Exclude<keyof Config, ExcludedSection>]: Config[Section] extends object

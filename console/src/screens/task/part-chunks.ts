@@ -51,7 +51,8 @@ type Shape<Type, Name extends string> = { type: Type } & Record<Name, string> & 
 
 /** A well-formed chunk of output as parts. */
 export type PartChunk =
-  { [Type in Known]: Shape<Type, (typeof REQUIRED)[Type][number]> }[Known] | Shape<`data-${string}`, never>;
+  | { [Type in Known]: Shape<Type, (typeof REQUIRED)[Type][number]> }[Known]
+  | Shape<`data-${string}`, never>;
 
 /** The content as a chunk of output as parts, unless it is something else or malformed. */
 export function partChunkOf({ json }: Content): PartChunk | undefined {

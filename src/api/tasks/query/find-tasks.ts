@@ -36,7 +36,8 @@ export interface TaskQuery {
 
 /** An unfinished task with its view, or an ended task with its record. The mailbox has no partition suffix. */
 export type FoundTask = TaskName & { readonly requester: string } & (
-    { readonly view: TaskView } | { readonly record: TaskRecord }
+    | { readonly view: TaskView }
+    | { readonly record: TaskRecord }
   );
 
 /** One page of one list: the unfinished or the ended tasks of a scope. It may be empty although there are more tasks. */
