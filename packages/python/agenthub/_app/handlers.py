@@ -7,6 +7,7 @@ from typing import Any, TypedDict
 
 from agenthub._app.signatures import Signature, signature_of
 from agenthub._base.arguments import checked_count, checked_texts
+from agenthub._base.docstrings import docstring_of
 from agenthub._hub import Hub
 from agenthub._queries.cards import build_card
 from agenthub._steps.retry_policy import NO_POLICY, RetryOption, Timeout
@@ -66,8 +67,7 @@ def handler_of(
     if not callable(function):
         raise TypeError("it must be a function")
     signature = signature_of(function, local_names)
-    # The docstring of another callable, such as a `partial`, describes its class.
-    if inspect.isroutine(function) and (docstring := inspect.getdoc(function)):
+    if docstring := docstring_of(function):
         options = {"description": docstring, **options}
     elif signature.takes_plain_payload:
         # A card without a schema replaces that of an earlier version, whose input may have been JSON.

@@ -10,6 +10,7 @@ from typing import Any, cast, overload
 
 from agenthub._app.app import App, names_of_caller
 from agenthub._app.signatures import signature_of
+from agenthub._base.docstrings import docstring_of
 from agenthub._base.errors import PermanentError, RetryLater, StepMisuse
 from agenthub._base.futures import HubFuture
 from agenthub._hub import Hub
@@ -94,7 +95,7 @@ def wrap(hub: Hub | App, handler: Callable[..., object], on_finish: OnFinish, na
     wrapped = handle_async if is_async(handler) else handle
     # Unlike `functools.wraps`, this keeps the signature of the wrapper.
     wrapped.__qualname__ = getattr(handler, "__qualname__", wrapped.__qualname__)
-    wrapped.__doc__ = handler.__doc__ if inspect.isroutine(handler) else None
+    wrapped.__doc__ = docstring_of(handler)
     return wrapped
 
 
