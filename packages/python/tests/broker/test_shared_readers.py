@@ -71,10 +71,11 @@ def test_a_reader_that_pauses_buffers_little_delays_no_other_and_then_gets_the_r
     name = "x" * 20_000
     other.work(mailbox, lambda task, job: (yield from tokens(*task.json())), concurrency=2)
     stream = hub.stream(mailbox, [name, 300])
-    slow = (event.content.text() for event in stream if event.kind == "output")
+    events = iter(stream)
+    slow = (event.content.text() for event in events if event.kind == "output")
     first = next(slow)
     assert list(other.events(mailbox, stream.id))[-1].kind == "end"
     assert asyncio.run(chunks_of(hub.stream(mailbox, ["fast", 5000]))) == tokens("fast", 5000)
-    reader = slow.gi_frame.f_locals[".0"].gi_frame.f_locals["reader"]
+    reader = events.gi_frame.f_locals["reader"]
     assert sum(size for _, size in reader._pages) < 1.2 * 2**20
     assert [first, *slow] == tokens(name, 300)

@@ -1,0 +1,62 @@
+/** The SDKs read internals of their runtimes, so their suites run on the oldest and the newest supported version. */
+import { execFile } from 'node:child_process';
+import { cpSync, readFileSync } from 'node:fs';
+import { delimiter, join, resolve } from 'node:path';
+import { promisify } from 'node:util';
+import { afterAll, beforeAll, describe, expect, jest, test } from '@jest/globals';
+import { Sandbox } from '../release/sandbox.ts';
+import { brokers } from '../support/brokers/broker.ts';
+import { pytestFailures } from '../support/clients/pytest.ts';
+
+jest.setTimeout(1_800_000);
+
+/** As in .tools/python. The tests use some of these packages. */
+const REQUIREMENTS = 'examples/python/embedder-requirements.txt';
+
+const run = promisify(execFile);
+const { start } = brokers();
+const versionIn = (file: string, pattern: RegExp): string => pattern.exec(readFileSync(file, 'utf8'))![1]!;
+
+describe.each([
+  [versionIn('packages/python/pyproject.toml', /^requires-python = ">=(.+)"/m), 'oldest'],
+  [versionIn('docs/reference/python.md', /tested up to Python (\d+\.\d+)/), 'newest'],
+])('the SDK on Python %s', (version, runtime) => {
+  const sandbox = new Sandbox();
+  const environment = join(sandbox.dir, 'environment');
+  const python = {
+    path: join(environment, 'bin/python'),
+    env: { ...process.env, PYTHONDONTWRITEBYTECODE: '1' },
+  };
+
+  beforeAll(async () => {
+    const bin = resolve('.tools/runtimes', runtime, 'python/bin');
+    // `make runtimes` installs the versions in tools/runtimes.mk.
+    expect(await sandbox.run(join(bin, 'python3'), '--version')).toContain(`Python ${version}.`);
+    // From a copy, because the stubs that a new Python generates would break the other environments.
+    for (const path of ['packages/python', 'proto', 'examples/python/install.sh'])
+      cpSync(path, join(sandbox.dir, path), { recursive: true });
+    const env = { ...process.env, PATH: [bin, process.env['PATH']].join(delimiter) };
+    await run(join(sandbox.dir, 'examples/python/install.sh'), [environment, REQUIREMENTS], { env });
+    await sandbox.run(python.path, '-m', 'compileall', '-q', 'packages/python/agenthub');
+  });
+
+  afterAll(() => sandbox[Symbol.asyncDispose]());
+
+  test.each(['unit', 'broker', 'uploads', 'frameworks/shared', 'testing/test_harness.py', 'commands'])(
+    'passes packages/python/tests/%s',
+    async (part) => {
+      expect(await pytestFailures(python, await start(), part)).toBe('');
+    },
+  );
+});
+
+test.each([
+  versionIn('packages/go/go.mod', /^go (.+)/m),
+  `${versionIn('docs/reference/go.md', /tested up to Go (\d+\.\d+)/)}.0`,
+])('the SDK on Go %s passes its tests', async (version) => {
+  await using sandbox = new Sandbox();
+  const go = (...args: string[]) =>
+    sandbox.runIn('packages/go', 'env', `GOTOOLCHAIN=go${version}`, 'go', ...args);
+  expect(await go('env', 'GOVERSION')).toBe(`go${version}\n`);
+  expect(await go('test', '-count=1', './...')).toMatch(/^ok\s+agenthub\s/m);
+});
