@@ -41,7 +41,8 @@ describe("the Dockerfile's image, with the Compose file of the install page", ()
   });
 
   test('refuses calls without the token', async () => {
-    await expect(connect({ address, agent: 'stranger' })).rejects.toMatchObject({ code: 'unauthenticated' });
+    const attempt = connect({ address, agent: 'stranger' }).then((client) => client.close());
+    await expect(attempt).rejects.toMatchObject({ code: 'unauthenticated' });
     expect((await fetch(`${url}/v1/mailboxes`)).status).toBe(401);
   });
 
