@@ -33,6 +33,12 @@ type (
 func (c caseless) MarshalText() ([]byte, error) { return []byte(strings.ToLower(c.text)), nil }
 func (optional) IsZero() bool                   { return true }
 
+// replacementJSON is what encoding/json writes for an invalid byte. Before Go 1.27, it escapes that character.
+func replacementJSON() string {
+	text, _ := json.Marshal("\xff")
+	return strings.Trim(string(text), `"`)
+}
+
 func TestValuesThatJSONWouldChangeAreRefusedWithTheirPath(t *testing.T) {
 	ring, self := &node{}, object{}
 	ring.Next, self["self"] = ring, self
@@ -45,7 +51,7 @@ func TestValuesThatJSONWouldChangeAreRefusedWithTheirPath(t *testing.T) {
 		"payload.word is not UTF-8":               object{"word": rawText("\xff")},
 		"payload has a key that is not UTF-8":     object{"\xff": 1},
 		"payload has several keys":                map[caseless]int{{"A"}: 1, {"a"}: 2},
-		"payload.weights is a map[float64]int":    object{"weights": map[float64]int{0.5: 1}},
+		"payload.weights is a map[[2]int]int":     object{"weights": map[[2]int]int{{0, 5}: 1}},
 		"payload.done is a chan int":              object{"done": make(chan int)},
 		"payload.Next is a circular reference":    ring,
 		"payload.self is a circular reference":    self,

@@ -391,7 +391,7 @@ func TestLargeResultsAndCutCharactersFailNoTask(t *testing.T) {
 		r.record(fmt.Sprint(string(child.Payload) == large && string(stored.([]byte)) == large))
 		return []string{cut}, errors.Join(err, rerun(ctx, task, 1))
 	})
-	if text := r.expect(`["ok \ufffd"]`); text != "ok \uFFFD" {
+	if text := r.expect(`["ok ` + replacementJSON() + `"]`); text != "ok \uFFFD" {
 		t.Error(text)
 	}
 	r.expectEvents("true true")

@@ -234,7 +234,7 @@ func TestCaughtStepErrorIsTheSameInEveryRun(t *testing.T) {
 		}, nil)
 		failed := err.(*StepError)
 		want := StepError{Step: "load", Type: "fs.PathError", Message: "no open \uFFFD: file does not exist", Permanent: true, Cause: failed.Cause}
-		want.fields = `{"Op":"open","Path":"\ufffd"}`
+		want.fields = `{"Op":"open","Path":"` + replacementJSON() + `"}`
 		if *failed != want || errors.Is(err, fs.ErrNotExist) {
 			t.Errorf("%#v", failed)
 		}
