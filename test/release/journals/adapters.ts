@@ -68,8 +68,12 @@ export async function expectAgentToContinue(
   expect(approvals).toMatchObject([{ tool: 'refund', arguments: refund }]);
   expect(services.refunds.at(-1)).toEqual({ key, ...refund });
   // The LangGraph example appends the id of the tool call. From release 0.4.0 on, it makes a UUID of both.
-  const isUuid = agent.name === 'LangGraph' && !agent.folder && release !== REPLAY_1_RELEASE;
-  if (!isUuid) await expectReleasedKeys(release, hub, stream, key.split(':', 1), namespace);
-  if (release !== REPLAY_1_RELEASE) await expectNoReplayWarning(hub, stream);
+  const isGraphExample = agent.name === 'LangGraph' && !agent.folder && release !== REPLAY_1_RELEASE;
+  if (!isGraphExample) await expectReleasedKeys(release, hub, stream, key.split(':', 1), namespace);
+  if (isGraphExample) {
+    // Release 0.4.0 has hashed the random id of the example's `HumanMessage`, so no later run has the same prompt.
+    const task = await hub.getTask({ mailbox: stream.mailbox, id: stream.id, includeHistory: true });
+    expect(task!.replayWarnings).toMatchObject([{ kind: 'changed' }]);
+  } else if (release !== REPLAY_1_RELEASE) await expectNoReplayWarning(hub, stream);
   expect((await hub.taskTree(stream))!.tasks[0]!.totalCost).toBe(services.tokens);
 }
