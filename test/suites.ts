@@ -18,7 +18,7 @@ export const LONG_SUITES = [
   'test/release/history-rollback.test.ts',
 ];
 
-/** Suites of CI that need more than Node, Python and Go. */
+/** Suites of CI that need more than Node, Python and Go, or that would make `make test` slow. */
 export const EXTENDED_SUITES = [
   // Chrome
   'test/console/',
@@ -46,8 +46,13 @@ export const EXTENDED_SUITES = [
   // A C compiler
   'test/integration/sdks/go-race.test.ts',
   // The code of old releases
-  'test/chaos/steps.test.ts',
   'test/release/',
+  // Minutes of CPU time: load with faults, fuzzing, and the tests of the simulations themselves
+  'test/chaos/',
+  'test/integration/bad-input/attacks.test.ts',
+  'test/integration/bad-input/fuzz.test.ts',
+  'test/sim/planted-bugs.test.ts',
+  'test/soak/soak.test.ts',
 ];
 
 /** CI runs a short form of these files, and `make e2e` the full form: see support/full-form.ts. */

@@ -5,10 +5,9 @@ RUNTIME_PYTHON_newest := 3.15.1
 RUNTIME_PYTHONS := .tools/runtimes/oldest/installed .tools/runtimes/newest/installed
 
 .PHONY: runtimes
-runtimes: $(RUNTIME_PYTHONS)
+runtimes: prerequisites $(RUNTIME_PYTHONS)
 
 $(RUNTIME_PYTHONS): .tools/runtimes/%/installed: tools/runtimes.mk
-	@command -v micromamba >/dev/null || { echo 'Installing other versions of Python needs micromamba: https://mamba.readthedocs.io' >&2; exit 1; }
 	@echo 'Installing Python $(RUNTIME_PYTHON_$*).'
 	@rm -rf $(@D)
 	@micromamba create --quiet --yes --prefix "$(CURDIR)/$(@D)/python" --override-channels --channel conda-forge 'python==$(RUNTIME_PYTHON_$*)'

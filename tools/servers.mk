@@ -18,9 +18,9 @@ KUBE_MODULE := tools/kube/go.mod tools/kube/go.sum
 .PHONY: kube-apiserver kube-tools
 
 # For the tests of the operator and the chart, which need neither root nor nodes.
-kube-apiserver: .tools/kube/control-plane-installed
+kube-apiserver: prerequisites .tools/kube/control-plane-installed
 
-kube-tools: kube-apiserver .tools/kube/node-installed .tools/bin/coredns .tools/bin/pause .tools/bin/docker-compose ## Install Kubernetes
+kube-tools: prerequisites kube-apiserver .tools/kube/node-installed .tools/bin/coredns .tools/bin/pause .tools/bin/docker-compose
 
 .tools/kube/control-plane-installed: $(CONDA_SOURCES)
 	@$(CONDA_INSTALL) kubernetes-server==$(KUBERNETES_VERSION) kube-apiserver kube-controller-manager kube-scheduler \

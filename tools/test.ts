@@ -28,7 +28,8 @@ const checks =
   isWhole && target === 'test' ? [spawnSync('make', ['check'], { cwd: ROOT, stdio: 'inherit' })] : [];
 if (isWhole) await fillCompileCache();
 const testMatch = [...files].map((file) => `<rootDir>/${file}`);
-const { results } = await runCLI({ ...argv, _: [], testMatch }, [ROOT]);
+const quiet = isWhole && { reporters: ['<rootDir>/test/support/quiet-reporter.js', 'default'] };
+const { results } = await runCLI({ ...argv, ...quiet, _: [], testMatch }, [ROOT]);
 
 if (isWhole) printSlowest(results);
 process.stdout.write(notRun(selected));

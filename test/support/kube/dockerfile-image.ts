@@ -5,13 +5,13 @@ import { arch } from 'node:os';
 import { join } from 'node:path';
 import { getCACertificates } from 'node:tls';
 import { promisify } from 'node:util';
-import { archive, base, unlessWritten } from './images.ts';
+import { archive, base, unlessWritten, qualifiedName } from './images.ts';
 import { placeLibraries, placeProgram, writeImage } from './oci.ts';
 
 const ROOT = join(import.meta.dirname, '../../..');
 const NODE_VERSION = '24.24.0';
 const NPM_VERSION = '11.21.3';
-const BASE_IMAGE = `docker.io/library/node:${parseInt(NODE_VERSION)}-slim`;
+const BASE_IMAGE = qualifiedName(`node:${parseInt(NODE_VERSION)}-slim`);
 /** Mount points during the build. */
 const NPM_SETTINGS = '/npm-settings';
 const NPM_CACHE = '/npm-cache';

@@ -71,7 +71,7 @@ function writeNats(): Promise<boolean> {
     base(layer);
     placeProgram(layer, '/nats-server', join(BIN, 'nats-server'));
     writeFileSync(join(layer, 'nats-server.conf'), 'port: 4222\nmonitor_port: 8222\n');
-    await writeImage(path, `docker.io/library/${NATS_IMAGE}`, [layer], {
+    await writeImage(path, qualifiedName(NATS_IMAGE), [layer], {
       Entrypoint: ['/nats-server'],
       Cmd: ['--config', 'nats-server.conf'],
       Env: ['PATH=/bin:/'],
@@ -92,7 +92,7 @@ function writeAgentHub(): Promise<boolean> {
       placeApplication(layer, ROOT);
       // `make kube-images` has built the console.
       cpSync(join(ROOT, 'console/dist'), join(layer, 'app/dist/console'), { recursive: true });
-      await writeImage(path, `docker.io/library/${AGENTHUB_IMAGE}`, [layer], AGENTHUB_CONFIG);
+      await writeImage(path, qualifiedName(AGENTHUB_IMAGE), [layer], AGENTHUB_CONFIG);
     },
   );
 }
@@ -191,3 +191,8 @@ export async function unlessWritten(
 
 // Without `await`, so that a group of tests can load this module.
 if (import.meta.main) void prepareImages();
+
+/** The name under which container runtimes look for an image that names no registry. */
+export function qualifiedName(image: string): string {
+  return `docker.io/library/${image}`;
+}

@@ -14,6 +14,8 @@ from agenthub._base.futures import HubFuture
 
 
 async def main():
+    # Debug mode would also warn of a callback that a busy machine delays.
+    asyncio.get_running_loop().slow_callback_duration = float("inf")
     first, second = HubFuture(), HubFuture()
     assert await asyncio.wait([first], timeout=0) == (set(), {first})
     asyncio.get_running_loop().call_soon(threading.Thread(target=first.set_result, args=["done"]).start)
