@@ -15,6 +15,8 @@ JEST := $(TEST_NODE) node_modules/jest/bin/jest.js
 UNIT_TESTS := test/unit% test/sim% test/operator/plan%
 SELECTED := $(patsubst ./%,%,$(TESTS))
 ONLY_UNIT_TESTS := $(if $(SELECTED),$(if $(filter-out $(UNIT_TESTS),$(SELECTED)),,yes))
+# The unit tests of the console also need its packages.
+HAS_CONSOLE_TESTS := $(filter test/unit/console%,$(SELECTED))$(filter $(SELECTED:=%),test/unit/console)
 
 include tools/prerequisites.mk tools/install.mk tools/servers.mk tools/runtimes.mk tools/checks.mk
 
@@ -49,7 +51,7 @@ packages: install console-packages .tools/wheels/built ## Build the npm packages
 .PHONY: test test-extended e2e e2e-suites e2e-sim check sim chaos operator-test operator-test-oldest operator-test-newest obs-test bench bench-baseline
 
 test: prerequisites ## Run the checks and the tests that need only Node, Python and Go, or some tests: make test TESTS=test/unit/core
-	@$(INSTALL_ALL) install $(if $(ONLY_UNIT_TESTS),,test-tools) $(if $(TESTS),,check-tools)
+	@$(INSTALL_ALL) install $(if $(ONLY_UNIT_TESTS),$(if $(HAS_CONSOLE_TESTS),console-packages),test-tools) $(if $(TESTS),,check-tools)
 	@$(OWN) exec $(TEST_NODE) tools/test.ts test $(TESTS)
 
 test-extended: prerequisites ## Run the rest of CI, with Chrome, nginx, S3, an API server, the frameworks and old releases: TESTS=test/chart
@@ -105,7 +107,7 @@ fuzz: install ## Fuzz a broker: make fuzz DURATION=10m; repeat a case with SEED=
 soak: install nats-server ## Run agents on a cluster for an hour, with a fault each minute: make soak DURATION=10m ONLY=frozen
 	@$(OWN) exec node test/soak/main.ts $${DURATION:+--duration "$$DURATION"} $${ONLY:+--only "$$ONLY"}
 
-nightly: prerequisites ## Run the long tests: ten minutes of fuzzing, new seeds of the simulations and the property tests, chaos
+nightly: install console-packages ## Run the long tests: ten minutes of fuzzing, new seeds of the simulations and the property tests, chaos
 	@$(MAKE) fuzz DURATION=10m
 	@first=$$(date +%s); $(MAKE) sim SEEDS=$$first-$$((first + 999))
 	@$(OWN) PROPERTY_SEED=$$(date +%s) $(JEST) test/unit test/operator/plan
@@ -142,6 +144,8 @@ kube-shell: ## Open a shell in the cluster, with kubectl and helm
 
 kube-down: ## Stop the cluster and delete its files
 	@$(KUBE_SH) down $(KUBE)
+
+kube-tools: ## Install the programs of Kubernetes
 
 kube-images: install console kube-tools nats-server ## Build the images agenthub:dev and nats
 	@$(OWN) exec flock test/support/kube/images.ts node test/support/kube/images.ts

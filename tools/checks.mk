@@ -81,7 +81,7 @@ for generator in $(wildcard tools/generate-*.ts); do node $$generator $(1); done
 endef
 
 # `make check` leaves these sources out, because their frameworks take minutes to install and to analyze.
-e2e-types: $(addprefix types-,$(FRAMEWORKS) $(ADAPTERS))
+e2e-types: prerequisites $(addprefix types-,$(FRAMEWORKS) $(ADAPTERS))
 
 SOURCES_adk := examples/adk
 SOURCES_strands := examples/strands

@@ -35,8 +35,11 @@ if (isWhole) printSlowest(results);
 process.stdout.write(notRun(selected));
 const failedChecks = checks.filter(({ status }) => status !== 0).length;
 if (failedChecks > 0) process.stderr.write('The checks failed: see above, or run `make check`.\n');
+// A forgotten `test.only` skips the rest of its group.
+const skipped = isWhole ? results.numPendingTests : 0;
+if (skipped > 0) process.stderr.write('Skipped tests count as failed: remove each `.only` and `.skip`.\n');
 const passed = results.numPassedTests + checks.length - failedChecks;
-const failed = results.numFailedTests + results.numRuntimeErrorTestSuites + failedChecks;
+const failed = results.numFailedTests + results.numRuntimeErrorTestSuites + skipped + failedChecks;
 process.stdout.write(`${passed} passed, ${failed} failed\n`, () => {
   process.exit(failed > 0 || passed === 0 ? 1 : 0);
 });

@@ -39,7 +39,7 @@ describe.each(Object.entries(DRIVERS))('the %s SDK behind nginx', (_sdk, prepare
   }
 
   beforeAll(async () => {
-    broker = new TestBroker();
+    broker = new TestBroker({});
     await broker.start();
     command = await prepare(broker.dir);
     driver = new Driver(command);
