@@ -1,5 +1,5 @@
 /** The highest feature level that this version supports. A cluster runs at the lowest feature level of its brokers. */
-export const FEATURE_LEVEL = 5;
+export const FEATURE_LEVEL = 6;
 
 /** The range of `cluster.featureLevel`. Brokers of level 4 ignore the setting, so a lower level can't be held. */
 export const HELD_LEVELS = { min: 4, max: 1000 } as const;
@@ -42,3 +42,6 @@ export const SENDER_LEVEL = 5;
 
 /** The replay version of the journals that begin at {@link REPLAY_LEVEL}. */
 export const REPLAY_VERSION = 2;
+
+/** The feature level of held tasks, the versions of handlers, and sub-tasks that are published only if they exist. */
+export const HOLD_LEVEL = 6;

@@ -1204,7 +1204,10 @@ type Released struct {
 	HoldMailbox bool `protobuf:"varint,3,opt,name=hold_mailbox,json=holdMailbox,proto3" json:"hold_mailbox,omitempty"`
 	// If it is not empty: the error of an unavailable service, which a step tries again. The mailbox's circuit breaker
 	// counts the failure, and may extend `after_ms`. Ignored with `suspension`.
-	Outage        string `protobuf:"bytes,4,opt,name=outage,proto3" json:"outage,omitempty"`
+	Outage string `protobuf:"bytes,4,opt,name=outage,proto3" json:"outage,omitempty"`
+	// If it is not empty: why the worker's code can't continue the task's journal. The task is held until a later run makes
+	// progress, and the broker may extend `after_ms`. Truncated to 512 bytes. Ignored with `suspension`, and below feature level 6.
+	Held          string `protobuf:"bytes,5,opt,name=held,proto3" json:"held,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1263,6 +1266,13 @@ func (x *Released) GetHoldMailbox() bool {
 func (x *Released) GetOutage() string {
 	if x != nil {
 		return x.Outage
+	}
+	return ""
+}
+
+func (x *Released) GetHeld() string {
+	if x != nil {
+		return x.Held
 	}
 	return ""
 }
@@ -3321,14 +3331,15 @@ const file_agenthub_v1_session_proto_rawDesc = "" +
 	"\apayload\x18\x04 \x01(\fR\apayload\x12!\n" +
 	"\fcontent_type\x18\x05 \x01(\tR\vcontentType\x12\x14\n" +
 	"\x05stack\x18\x06 \x01(\tR\x05stack\x12\x16\n" +
-	"\x06outage\x18\a \x01(\bR\x06outage\"\x99\x01\n" +
+	"\x06outage\x18\a \x01(\bR\x06outage\"\xad\x01\n" +
 	"\bReleased\x12\x19\n" +
 	"\bafter_ms\x18\x01 \x01(\rR\aafterMs\x127\n" +
 	"\n" +
 	"suspension\x18\x02 \x01(\v2\x17.agenthub.v1.SuspensionR\n" +
 	"suspension\x12!\n" +
 	"\fhold_mailbox\x18\x03 \x01(\bR\vholdMailbox\x12\x16\n" +
-	"\x06outage\x18\x04 \x01(\tR\x06outage\"\xc6\x02\n" +
+	"\x06outage\x18\x04 \x01(\tR\x06outage\x12\x12\n" +
+	"\x04held\x18\x05 \x01(\tR\x04held\"\xc6\x02\n" +
 	"\n" +
 	"Suspension\x120\n" +
 	"\bquestion\x18\x01 \x01(\v2\x14.agenthub.v1.ContentR\bquestion\x12*\n" +

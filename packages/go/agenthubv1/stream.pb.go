@@ -1344,7 +1344,7 @@ func (x *ScopePosition) GetPosition() uint32 {
 // A run of the handler may differ from an earlier one.
 type ReplayWarning struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// `changed`, `keys`, `discarded`, `unrecorded`, `receive` or `late`. At most 32 bytes.
+	// `changed`, `keys`, `discarded`, `unrecorded`, `receive`, `late`, `diverged` or `held`. At most 32 bytes.
 	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	// What has happened, and what to change. Truncated to 512 bytes.
 	Message       string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`

@@ -646,7 +646,10 @@ type TaskParent struct {
 	PrivateId bool `protobuf:"varint,11,opt,name=private_id,json=privateId,proto3" json:"private_id,omitempty"`
 	// Makes the task a cleanup of the parent: the broker keeps it, and publishes it once if the parent ends with one of these
 	// outcomes. Needs `detached`, and feature level 5.
-	CleanupOn     []Outcome `protobuf:"varint,12,rep,packed,name=cleanup_on,json=cleanupOn,proto3,enum=agenthub.v1.Outcome" json:"cleanup_on,omitempty"`
+	CleanupOn []Outcome `protobuf:"varint,12,rep,packed,name=cleanup_on,json=cleanupOn,proto3,enum=agenthub.v1.Outcome" json:"cleanup_on,omitempty"`
+	// If the parent has never had a sub-task or a cleanup with this id, the task is refused with `NOT_FOUND` and the field
+	// `task.parent.only_if_exists`. Needs feature level 6.
+	OnlyIfExists  bool `protobuf:"varint,13,opt,name=only_if_exists,json=onlyIfExists,proto3" json:"only_if_exists,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -763,6 +766,13 @@ func (x *TaskParent) GetCleanupOn() []Outcome {
 		return x.CleanupOn
 	}
 	return nil
+}
+
+func (x *TaskParent) GetOnlyIfExists() bool {
+	if x != nil {
+		return x.OnlyIfExists
+	}
+	return false
 }
 
 // A chunk of output, a question, an input or a saved state.
@@ -1206,9 +1216,11 @@ type JournalHeader struct {
 	// 2. A journal without a header has replay version 1.
 	ReplayVersion uint32 `protobuf:"varint,1,opt,name=replay_version,json=replayVersion,proto3" json:"replay_version,omitempty"`
 	// If it is not empty, it is a part of the idempotency keys of the task's steps. At most 256 bytes.
-	KeyNamespace  string `protobuf:"bytes,2,opt,name=key_namespace,json=keyNamespace,proto3" json:"key_namespace,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	KeyNamespace string `protobuf:"bytes,2,opt,name=key_namespace,json=keyNamespace,proto3" json:"key_namespace,omitempty"`
+	// The version of the handler that has begun the journal. Needs feature level 6, unless it is 0.
+	HandlerVersion uint32 `protobuf:"varint,3,opt,name=handler_version,json=handlerVersion,proto3" json:"handler_version,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *JournalHeader) Reset() {
@@ -1253,6 +1265,13 @@ func (x *JournalHeader) GetKeyNamespace() string {
 		return x.KeyNamespace
 	}
 	return ""
+}
+
+func (x *JournalHeader) GetHandlerVersion() uint32 {
+	if x != nil {
+		return x.HandlerVersion
+	}
+	return 0
 }
 
 // When a schedule runs.
@@ -1634,7 +1653,7 @@ const file_agenthub_v1_task_proto_rawDesc = "" +
 	"PayloadRef\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\x12\x16\n" +
-	"\x06sha256\x18\x03 \x01(\fR\x06sha256\"\xfa\x02\n" +
+	"\x06sha256\x18\x03 \x01(\fR\x06sha256\"\xa0\x03\n" +
 	"\n" +
 	"TaskParent\x12\x18\n" +
 	"\amailbox\x18\x01 \x01(\tR\amailbox\x12\x0e\n" +
@@ -1651,7 +1670,8 @@ const file_agenthub_v1_task_proto_rawDesc = "" +
 	"\n" +
 	"private_id\x18\v \x01(\bR\tprivateId\x123\n" +
 	"\n" +
-	"cleanup_on\x18\f \x03(\x0e2\x14.agenthub.v1.OutcomeR\tcleanupOn\"\xa7\x01\n" +
+	"cleanup_on\x18\f \x03(\x0e2\x14.agenthub.v1.OutcomeR\tcleanupOn\x12$\n" +
+	"\x0eonly_if_exists\x18\r \x01(\bR\fonlyIfExists\"\xa7\x01\n" +
 	"\aContent\x12\x14\n" +
 	"\x04text\x18\x01 \x01(\tH\x00R\x04text\x12\x14\n" +
 	"\x04json\x18\x02 \x01(\tH\x00R\x04json\x12\x14\n" +
@@ -1684,10 +1704,11 @@ const file_agenthub_v1_task_proto_rawDesc = "" +
 	"\vevent_count\x18\x02 \x01(\rR\n" +
 	"eventCount\x12+\n" +
 	"\x11continues_attempt\x18\x03 \x01(\bR\x10continuesAttempt\x122\n" +
-	"\x06header\x18\x04 \x01(\v2\x1a.agenthub.v1.JournalHeaderR\x06header\"[\n" +
+	"\x06header\x18\x04 \x01(\v2\x1a.agenthub.v1.JournalHeaderR\x06header\"\x84\x01\n" +
 	"\rJournalHeader\x12%\n" +
 	"\x0ereplay_version\x18\x01 \x01(\rR\rreplayVersion\x12#\n" +
-	"\rkey_namespace\x18\x02 \x01(\tR\fkeyNamespace\"9\n" +
+	"\rkey_namespace\x18\x02 \x01(\tR\fkeyNamespace\x12'\n" +
+	"\x0fhandler_version\x18\x03 \x01(\rR\x0ehandlerVersion\"9\n" +
 	"\x06Repeat\x12\x12\n" +
 	"\x04cron\x18\x01 \x01(\tR\x04cron\x12\x1b\n" +
 	"\ttime_zone\x18\x02 \x01(\tR\btimeZone\"\xa7\x04\n" +

@@ -240,6 +240,7 @@ export class SettleWriter extends BatchWriter {
     holdMailbox = false,
     cost?: number,
     outage = '',
+    held = '',
   ): void {
     const { writer } = this;
     const start = this.item(bytes, lease, 0x22);
@@ -252,6 +253,7 @@ export class SettleWriter extends BatchWriter {
       writer.u8(1);
     }
     writeText(writer, 0x22, outage);
+    writeText(writer, 0x2a, held);
     this.done(start, cost);
   }
 

@@ -28,6 +28,8 @@ export interface ParentFields {
   readonly privateId: boolean;
   /** Different values of `agenthub.v1.Outcome`. Absent unless the task is a cleanup. */
   readonly cleanupOn?: readonly number[];
+  /** Absent instead of false. */
+  readonly onlyIfExists?: boolean;
 }
 
 /** The defaults of all fields. */
@@ -58,9 +60,13 @@ const Field = {
   placement: 10,
   privateId: 11,
   cleanupOn: 12,
+  onlyIfExists: 13,
 } as const;
 
 const NAME = 'task.parent';
+
+/** The field in the refusal of a new sub-task that has `onlyIfExists`. */
+export const ONLY_IF_EXISTS = `${NAME}.only_if_exists`;
 
 const taskScanner = new Scanner();
 const parentScanner = new Scanner();
@@ -101,6 +107,7 @@ export function readParentField(task: Scanner, before = EMPTY_PARENT): ParentFie
     else if (field === Field.noBudget) parent.noBudget = readNumberField(scanner, NAME) !== 0;
     else if (field === Field.placement) parent.placement = readNumberField(scanner, NAME) >>> 0;
     else if (field === Field.privateId) parent.privateId = readNumberField(scanner, NAME) !== 0;
+    else if (field === Field.onlyIfExists) parent.onlyIfExists = readNumberField(scanner, NAME) !== 0;
     else if (field === Field.cleanupOn)
       scanner.forEachVarint(NAME, (outcome) => (parent.cleanupOn = withOutcome(parent.cleanupOn, outcome)));
   }
@@ -130,6 +137,7 @@ export function writeParent(writer: ByteWriter, parent: ParentFields): void {
   writeNumberField(writer, Field.placement, parent.placement);
   writeNumberField(writer, Field.privateId, parent.privateId);
   if (parent.cleanupOn?.length) writeBytesField(writer, Field.cleanupOn, Uint8Array.from(parent.cleanupOn));
+  writeNumberField(writer, Field.onlyIfExists, parent.onlyIfExists ?? false);
   writer.setLength(length);
 }
 

@@ -651,7 +651,7 @@ export const ScopePositionSchema: GenMessage<ScopePosition> = /*@__PURE__*/
  */
 export type ReplayWarning = Message<"agenthub.v1.ReplayWarning"> & {
   /**
-   * `changed`, `keys`, `discarded`, `unrecorded`, `receive` or `late`. At most 32 bytes.
+   * `changed`, `keys`, `discarded`, `unrecorded`, `receive`, `late`, `diverged` or `held`. At most 32 bytes.
    *
    * @generated from field: string kind = 1;
    */
