@@ -16,14 +16,14 @@ import type { Logger } from './logger.ts';
 import { warnings } from './logger.ts';
 import { checkNodeVersion } from './connection/node-version.ts';
 import type { SessionState } from './connection/session.ts';
-import type { StepDefaults } from './steps/retry-policy.ts';
-import { stepDefaultsOf } from './steps/retry-policy.ts';
+import type { HandlerOptions } from './steps/handler-options.ts';
+import { HANDLER_OPTIONS, handlerOptionsOf } from './steps/handler-options.ts';
 import { clientTraces } from './traces.ts';
 
 /**
  * Options of {@link connect}. Times are in milliseconds. `address`, `token`, `tls` and `namespace` default to `env`.
  */
-export interface ConnectOptions {
+export interface ConnectOptions extends HandlerOptions {
   /**
    * A host, `host:port`, `grpc://host:port`, or any other gRPC target; in a cluster without a load balancer several of
    * them, separated by commas. Default: {@link addressFromEnv}.
@@ -65,8 +65,6 @@ export interface ConnectOptions {
    * `connect` is called, if there is one.
    */
   readonly tracer?: Tracer | false | undefined;
-  /** Defaults for the options of all steps in the workers of this connection. */
-  readonly steps?: StepDefaults | undefined;
   /** Called when the connection state changes; `why` is the error that caused the change. */
   readonly onStateChange?: ((state: SessionState, why: HubError | undefined) => unknown) | undefined;
 }
@@ -85,7 +83,7 @@ const CONNECT = optionNames<ConnectOptions>({
   publishTimeoutMs: true,
   logger: true,
   tracer: true,
-  steps: true,
+  ...HANDLER_OPTIONS,
   onStateChange: true,
 });
 
@@ -134,7 +132,7 @@ export async function connectWith(
       unacknowledgedBytes: options.maxUnacknowledgedBytes ?? 16 * MIB,
       timeoutMs: options.publishTimeoutMs ?? 30_000,
     },
-    steps: stepDefaultsOf(options.steps),
+    ...handlerOptionsOf(options),
     clock: systemClock,
     random: systemRandom,
     logger: logger || silent,

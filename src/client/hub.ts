@@ -39,6 +39,7 @@ import type { TaskQuery, TaskInfo } from './queries/task-query.ts';
 import type { SearchFilters } from './queries/task-search.ts';
 import { TaskSearch } from './queries/task-search.ts';
 import type { TaskTree } from './queries/task-tree.ts';
+import type { HandlerOptions } from './steps/handler-options.ts';
 import type { RunDependencies } from './steps/host.ts';
 import type { TaskStep } from './steps/task-steps.ts';
 import { listSteps, wakeTask } from './steps/task-steps.ts';
@@ -55,7 +56,7 @@ import { Workers } from './workers/workers.ts';
 
 /** Options of a {@link Hub}. */
 export interface HubOptions
-  extends Omit<SessionOptions, 'onProgress'>, Pick<RunDependencies, 'steps' | 'skipsRetryDelays'> {
+  extends Omit<SessionOptions, 'onProgress'>, HandlerOptions, Pick<RunDependencies, 'skipsRetryDelays'> {
   /** The default requester of tasks and name of workers; empty: none. */
   readonly agent: string;
   /** Timeout of unary calls, in milliseconds. */

@@ -65,6 +65,7 @@ export type {
   Stored,
   TakeOptions,
 } from './steps/context.ts';
+export type { HandlerOptions, OnChange } from './steps/handler-options.ts';
 export type { Sender } from './steps/senders.ts';
 export { senderOf } from './steps/senders.ts';
 export { OUTAGE_RETRY } from './steps/retry-policy.ts';

@@ -39,6 +39,7 @@ import { SequentialRun } from './steps/sequential-run.ts';
 import { step } from './steps/step.ts';
 import { publish, request } from './steps/subtask-calls.ts';
 import { ask, receive, sleep, takeInputs } from './steps/waits.ts';
+import { HELD_FOR_LEVEL, heldForVersion } from './steps/warnings.ts';
 import { UnsupportedError } from './connection/feature-level.ts';
 import { wellFormed } from './values/payload.ts';
 import type { CleanupOptions } from './workers/cleanup.ts';
@@ -56,6 +57,8 @@ export interface TaskContext extends StepContext {
   readonly attempt: number;
   /** Unix milliseconds at which the broker accepted the task. */
   readonly acceptedAtMs: number;
+  /** The option `version` of the worker that has begun the task, or 0. Branch on it to keep the old calls for old tasks. */
+  readonly version: number;
   /** The state that an earlier delivery of the task saved last, with {@link save} or {@link suspend}. */
   readonly state: Content | undefined;
   /** The answers to all questions of {@link suspend} so far, oldest first. */
@@ -149,6 +152,7 @@ export class Job implements TaskContext {
   readonly attempt: number;
   readonly acceptedAtMs: number;
   readonly delivery: Delivery;
+  version: number;
   state: Content | undefined;
   inputs: readonly Input[] = NO_INPUTS;
   /** `BlockedWorkers.requestCount` when the handler started. */
@@ -184,6 +188,7 @@ export class Job implements TaskContext {
     this.delivery = delivery;
     this.attempt = delivery.attempt;
     this.acceptedAtMs = delivery.acceptedAtMs;
+    this.version = deps.version ?? 0;
   }
 
   /** The version of the copy of the SDK that runs the handler. */
@@ -239,7 +244,9 @@ export class Job implements TaskContext {
       const content = this.session.writes.encode(state, 'state');
       // The state of a body that has timed out would replace a newer one.
       if (this.run?.scope.live.dropReason !== undefined) return Promise.resolve();
-      return this.writerFor('save').save(content);
+      const writer = this.writerFor('save');
+      this.storeVersion();
+      return writer.save(content);
     };
   }
 
@@ -253,6 +260,7 @@ export class Job implements TaskContext {
       const suspension = this.session.writes.encodeSuspension(question, state);
       // With a writer, the worker settles the task only after checking for a suspension.
       this.writerFor('suspend');
+      this.storeVersion();
       this.run?.recorder.beginIfNeeded();
       this.ownSuspension ??= suspension;
       this.hasEnded = true;
@@ -344,6 +352,20 @@ export class Job implements TaskContext {
     return this.run?.outageDelay;
   }
 
+  /** Why the task is held, if it is. */
+  get heldReason(): string | undefined {
+    return this.run?.heldReason;
+  }
+
+  /** Holds the task, and returns true, if the handler must not run because of the option `version`. */
+  holdsForVersion(): boolean {
+    const { version, deps } = this;
+    if (version === 0) return false;
+    if (version > (deps.version ?? 0)) this.openRun().hold(heldForVersion(version, deps.version ?? 0));
+    else if (this.run === undefined && !this.session.hasHoldLevel) this.openRun().hold(HELD_FOR_LEVEL);
+    return this.heldReason !== undefined;
+  }
+
   /** How to settle the task after an error. */
   failureOf(error: unknown): Failure {
     const [failure, outage] = [failureOf(error), this.run?.outage];
@@ -359,6 +381,7 @@ export class Job implements TaskContext {
     this.state = state && new Content(state);
     this.inputs = inputs.map((input) => new Input(input));
     this.firstAcceptedAtMs = Number(firstAcceptedAtMs) || undefined;
+    if (journal || state || inputs.length > 0) this.version = journal?.header?.handlerVersion ?? 0;
     return journal && this.loadJournal(journal);
   }
 
@@ -415,6 +438,10 @@ export class Job implements TaskContext {
     return this.subtasks.end().then(() => this.writer?.whenAcknowledged());
   }
 
+  private storeVersion(): void {
+    if (this.version > 0) this.openRun().recorder.begin();
+  }
+
   private addCost(cost: number): void {
     addCost(this.delivery, cost);
     this.session.writes.costs.changed(this.delivery);
@@ -458,6 +485,8 @@ export class Job implements TaskContext {
     const host: RunHost = {
       mailbox: this.deps.mailbox,
       taskId: id,
+      task: this.task!,
+      version: this.version,
       delivery: this.delivery,
       origin: { mailbox, id, acceptedAtMs: this.firstAcceptedAtMs ?? this.acceptedAtMs, namespace },
       hasJournal: start !== undefined,

@@ -129,7 +129,7 @@ export async function modelStep(
   if (outcome.failure) return outcome;
   const step = { id, method: 'step', name, key } as const;
   if (outcome.notes.isAborted) {
-    scope.blame.doubt(step, (error) => error === signal.reason);
+    scope.failures.doubt(step, (error) => error === signal.reason);
     return { ...outcome, beginning: fromStored(outcome.value) as PackedPart[] };
   }
 
@@ -143,7 +143,7 @@ export async function modelStep(
   if (violation && isOrdered && !response.content.some(({ type }) => type === 'tool-call'))
     run.noteFailure(violation);
   const isCause = rejectionOf(response, call.params, violation !== undefined);
-  if (isOrdered) scope.blame.doubt(step, (error) => run.modelCalls === modelCalls && isCause(error));
+  if (isOrdered) scope.failures.doubt(step, (error) => run.modelCalls === modelCalls && isCause(error));
   return { ...outcome, response };
 }
 

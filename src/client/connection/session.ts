@@ -16,7 +16,7 @@ import type { DeliveryScan, ServerFrameVisitor } from '../../wire/native/frames/
 import { ServerFrameReader } from '../../wire/native/frames/server-frame.ts';
 import { Attachments } from './attachments.ts';
 import { CancelCalls } from '../publishing/cancel-calls.ts';
-import { REPLAY_LEVEL, REPLAY_VERSION } from '../../wire/feature-level.ts';
+import { HOLD_LEVEL, REPLAY_LEVEL, REPLAY_VERSION } from '../../wire/feature-level.ts';
 import type { Receiver } from './delivery.ts';
 import { Delivery, Leases } from './delivery.ts';
 import { checkJournalLevel } from './feature-level.ts';
@@ -202,6 +202,10 @@ export class Session implements ServerFrameVisitor {
   /** Whether all brokers support replay version 2, replay warnings and cleanups. */
   get hasReplayLevel(): boolean {
     return Math.min(this.featureLevel, this.writes.clusterLevel) >= REPLAY_LEVEL;
+  }
+
+  get hasHoldLevel(): boolean {
+    return Math.min(this.featureLevel, this.writes.clusterLevel) >= HOLD_LEVEL;
   }
 
   /** @throws HubError `precondition` unless all brokers support steps, waits and named inputs. */

@@ -1,22 +1,25 @@
 import type { Suspension } from '../../wire/native/frames/client-batch.ts';
 import type { StreamDependencies } from '../events/event-reader.ts';
+import type { ReceivedTask } from '../messages.ts';
 import type { Processing } from '../traces.ts';
 import type { GracePeriod } from '../workers/grace-period.ts';
 import type { LeaseWriter } from '../workers/lease-writer.ts';
-import type { HeldTask } from './lease-calls.ts';
-import type { StepDefaults } from './retry-policy.ts';
+import type { HandlerOptions } from './handler-options.ts';
+import type { LeasedTask } from './lease-calls.ts';
 import type { TaskOrigin } from './step-ids.ts';
 
 /** What the runs of one worker share. */
-export interface RunDependencies extends StreamDependencies {
-  readonly steps?: StepDefaults | undefined;
+export interface RunDependencies extends StreamDependencies, HandlerOptions {
   /** For tests of handlers: the next try of a step follows at once, and an outage is an ordinary failure. */
   readonly skipsRetryDelays?: boolean | undefined;
 }
 
 /** The job whose handler a run follows. */
-export interface RunHost extends Omit<HeldTask, 'signal'> {
+export interface RunHost extends Omit<LeasedTask, 'signal'> {
+  readonly task: ReceivedTask;
   readonly origin: TaskOrigin;
+  /** See `TaskContext.version`. */
+  readonly version: number;
   /** Whether the task had a journal when it was delivered. */
   readonly hasJournal: boolean;
   /** Whether the handler has a saved state or inputs of `suspend`, so that it may skip what it has done. */

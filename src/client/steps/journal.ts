@@ -8,6 +8,7 @@ import { foldChunks } from './journal/chunks.ts';
 import { HandOvers } from './journal/hand-overs.ts';
 import type { Muting } from './journal/muting.ts';
 import { foldMuting } from './journal/muting.ts';
+import { Progress } from './journal/progress.ts';
 import type { Suspensions } from './journal/suspensions.ts';
 import { foldSuspensions, lastIdOf, mutedIdsOf } from './journal/suspensions.ts';
 import { RecordedWaits } from './journal/waits.ts';
@@ -57,7 +58,8 @@ export class Journal implements Suspensions {
   readonly answers: ReadonlyMap<string, Input>;
   readonly sleeps: ReadonlySet<string>;
   readonly mutedIds: ReadonlySet<string> | undefined;
-  /** These three are for replay version 2. */
+  /** These four are for replay version 2. */
+  readonly progress = new Progress();
   readonly waits = new RecordedWaits();
   readonly muting: ReadonlyMap<string, Muting>;
   readonly prematureSuspensions: Suspended[] = [];
@@ -203,6 +205,7 @@ export class Journal implements Suspensions {
     for (const stored of events) {
       const { event } = stored;
       const number = this.nextNumber();
+      this.progress.add(stored, number);
       if (event.case === 'stepPart') {
         const { step, offset, result } = event.value;
         if (offset === 0) parts.set(step, []);
@@ -256,12 +259,15 @@ export class Journal implements Suspensions {
       this.tries.set(step.id, { ...tries, failures: tries.failures + 1, count: tries.count + 1, last: step });
     this.handOvers.get(step.id)?.makeOptional();
     this.waits.endTry(step.id);
+    this.progress.endTry(step.id);
   }
 
   private discard(id: string): void {
     const step = this.steps.get(id);
-    const failedAt = step?.concurrent ? undefined : (step ?? this.waits.get(id))?.number;
-    this.handOvers.get(outerOf(id))?.discard(id, failedAt);
+    const handOvers = this.handOvers.get(outerOf(id));
+    const recordedAt = (step ?? this.waits.get(id))?.number;
+    this.progress.discard(recordedAt ?? handOvers?.numberOf(id) ?? Infinity);
+    handOvers?.discard(id, step?.concurrent ? undefined : recordedAt);
     this.steps.delete(id);
     this.waits.discard(id);
     this.tries.set(id, { ...NO_TRIES, failures: this.triesOf(id).failures });

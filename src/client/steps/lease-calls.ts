@@ -27,7 +27,7 @@ const CALL_MS = 30_000;
 const WARNING_FAILURES = 8;
 
 /** A task that a worker holds. */
-export interface HeldTask {
+export interface LeasedTask {
   /** The mailbox that the worker is attached to. */
   readonly mailbox: string;
   readonly taskId: string;
@@ -39,7 +39,7 @@ export interface HeldTask {
 /** Returns all events that the task had when it was delivered. @throws HubError `corrupt` if they are damaged. */
 export async function readJournal(
   start: JournalStart,
-  task: HeldTask,
+  task: LeasedTask,
   deps: StreamDependencies,
 ): Promise<StreamEvent[]> {
   const events = start.events.map((event) => decode(StreamEventSchema, event));
@@ -51,7 +51,7 @@ export async function readJournal(
 }
 
 /** Returns at least one of the events that follow the number `after`. */
-export function readPage(after: number, task: HeldTask, deps: StreamDependencies): Promise<StreamEvent[]> {
+export function readPage(after: number, task: LeasedTask, deps: StreamDependencies): Promise<StreamEvent[]> {
   const { mailbox, taskId } = task;
   return callUntilAborted(task, deps, async (lease) => {
     const request = create(ReadJournalRequestSchema, { mailbox, taskId, lease, after });
@@ -64,7 +64,7 @@ export function readPage(after: number, task: HeldTask, deps: StreamDependencies
 /** See `Broker.ReadWaitEnds`. */
 export function readWaitEnds(
   after: number,
-  task: HeldTask,
+  task: LeasedTask,
   deps: StreamDependencies,
 ): Promise<ReadWaitEndsResponse> {
   return callUntilAborted(task, deps, (lease) => {
@@ -77,7 +77,7 @@ export function readWaitEnds(
 export async function reserveCost(
   step: string,
   cost: number,
-  task: HeldTask,
+  task: LeasedTask,
   deps: StreamDependencies,
 ): Promise<void> {
   const reserve = (lease: HeldLease): Promise<{ readonly reserved: boolean }> => {
@@ -89,7 +89,7 @@ export async function reserveCost(
 
 /** A new owner answers `aborted` until the session has reported the lease. If the lease is lost, the job is aborted. */
 async function callUntilAborted<T>(
-  { mailbox, taskId, delivery, signal }: HeldTask,
+  { mailbox, taskId, delivery, signal }: LeasedTask,
   { session, clock, random, logger }: StreamDependencies,
   call: (lease: HeldLease) => Promise<T>,
 ): Promise<T> {

@@ -4,8 +4,10 @@ import type { Suspension } from '../../wire/native/frames/client-batch.ts';
 import { ignorableIf } from '../async/guarded.ts';
 import { TaskSuspended, unrecordedErrors } from '../failures.ts';
 import type { SizedContent } from '../workers/lease-writer.ts';
-import type { CallName, Method } from './blame.ts';
-import { kindOf } from './blame.ts';
+import type { CallName, Method } from './call-name.ts';
+import { kindOf } from './call-name.ts';
+import { CatchUp } from './catch-up.ts';
+import { ChangeGuard } from './change-guard.ts';
 import type { RunDependencies, RunHost, Thrown } from './host.ts';
 import type { Journal } from './journal.ts';
 import { endsMuting } from './journal/muting.ts';
@@ -21,6 +23,7 @@ import { OpenWaits } from './waits/open-waits.ts';
 import { Suspender } from './waits/suspender.ts';
 import { ignoreIfUnhandled } from './waits/unhandled.ts';
 import { Unwinding } from './waits/unwinding.ts';
+import type { ReplayWarning } from './warnings.ts';
 import { describeCall, WARNINGS } from './warnings.ts';
 
 /** A pending call with its surroundings. */
@@ -35,7 +38,10 @@ export interface CallSite {
 export class OrderedRun extends Run {
   readonly waits: OpenWaits;
   readonly suspender: Suspender;
+  readonly changes = new ChangeGuard(this);
   private unwinding: Unwinding | undefined;
+  /** Set while a held run waits for its running bodies. */
+  private holding: Promise<void> | undefined;
 
   constructor(host: RunHost, journal: Journal, deps: RunDependencies) {
     super(host, journal, deps);
@@ -97,13 +103,29 @@ export class OrderedRun extends Run {
     const call = new Call(given);
     call.sleepsBefore = sleepsBefore;
     const scheduler = this.add(scope, call);
-    const working = work({ run: this, scope, scheduler, call }, given);
+    if (this.heldReason !== undefined) return call.promise;
+    const site = { run: this, scope, scheduler, call };
+    const working = this.changes.isUnexpected(scope, call)
+      ? this.changes.start(site, () => work(site, given))
+      : work(site, given);
     // An outcome may end the muting of the chunks before it.
     (this.flushOutput && method !== 'step' ? working.finally(this.flushOutput) : working).then(
       (outcome) => scheduler.settle(call, outcome),
       (error: unknown) => scheduler.settle(call, { kind: 'unrecorded', error: unrecorded(method, error) }),
     );
     return call.promise;
+  }
+
+  /** Ends the run without another call or outcome. Running bodies finish first, so that they don't run again. */
+  override hold(warning: ReplayWarning): void {
+    if (this.heldReason !== undefined || this.stopped !== undefined) return;
+    super.hold(warning);
+    this.suspender.stop();
+    for (const { scheduler } of this.root.tree) scheduler?.freeze();
+    this.holding = this.gate.close().then(() => {
+      this.holding = undefined;
+      if (this.unwinding === undefined && !this.root.hasEnded) this.unwind(undefined);
+    });
   }
 
   override write(chunk: SizedContent, label?: ResponseLabel): Promise<void> {
@@ -141,7 +163,9 @@ export class OrderedRun extends Run {
     this.unwinding?.ended(scope, thrown);
     if (thrown === undefined) this.checkBranch(scope, '');
     scope.isClosed = true;
-    scope.scheduler?.close();
+    scope.scheduler?.close(thrown === undefined);
+    // A body that has ended beside a held call must not be recorded as if that call had run.
+    if (this.holding && scope.scheduler?.pending.size) return this.holding;
     return scope.scheduler?.pending.size && !this.unwinding ? this.finishCalls(scope) : undefined;
   }
 
@@ -168,6 +192,7 @@ export class OrderedRun extends Run {
 
   private add(scope: Scope, call: Call): Scheduler {
     const scheduler = (scope.scheduler ??= this.schedulerOf(scope));
+    if (this.heldReason !== undefined) scheduler.freeze();
     const aside = this.place?.aside;
     if (call.kind === 'subtask') this.recorder.beginIfNeeded();
     else this.recorder.begin();
@@ -177,8 +202,8 @@ export class OrderedRun extends Run {
     call.isAside = aside !== undefined;
     call.recordedAt = (step ?? wait)?.number;
     call.isConcurrent = record?.concurrent ?? false;
-    scope.blame.called(call.method, call.name, scheduler.pending.size === 0);
-    scope.blame.identified(call, scheduler.pending.size === 0);
+    scope.failures.called(call.method, call.name, scheduler.pending.size === 0);
+    scope.failures.identified(call, scheduler.pending.size === 0);
     scheduler.add(call);
     if (record === undefined && call.kind !== 'subtask' && call.entry === undefined)
       this.checkBranch(scope, call.id);
@@ -200,6 +225,8 @@ export class OrderedRun extends Run {
   }
 
   private schedulerOf(scope: Scope): Scheduler {
+    const suspension = this.host.resumesByItself ? undefined : this.journal.progress.suspensionOf(scope.id);
+    scope.catchUp = suspension && new CatchUp(suspension);
     return new Scheduler({
       clock: this.deps.clock,
       recorder: this.recorder,
@@ -213,9 +240,10 @@ export class OrderedRun extends Run {
 
   private handed(scope: Scope, call: Call): void {
     const { id, outcome, recordedAt, isConcurrent } = call;
+    scope.catchUp?.handed(call, scope.scheduler!.order.handed);
     if (scope.muting && endsMuting(scope.muting, scope.scheduler!.order.handed, recordedAt))
       scope.muting = undefined;
-    if (outcome?.kind !== 'failure' && outcome?.kind !== 'cancelled') return scope.blame.handed();
+    if (outcome?.kind !== 'failure' && outcome?.kind !== 'cancelled') return scope.failures.handed();
     if (this.flushOutput && scope === this.root) {
       this.recentError = outcome.error;
       this.deps.clock.soon(() => (this.recentError = undefined));
@@ -224,7 +252,7 @@ export class OrderedRun extends Run {
     if (next !== undefined) scope.branch = { after: call, next, batch: scope.scheduler!.batches.number };
     const isIntended = outcome.kind === 'cancelled' && !outcome.timedOut;
     const wasHandled = this.journal.wasPassed(id, recordedAt ?? call.entry?.number ?? Infinity);
-    scope.blame.handed({ call, error: outcome.error, isConcurrent, wasHandled, isIntended });
+    scope.failures.handed({ call, error: outcome.error, isConcurrent, wasHandled, isIntended });
   }
 
   /** Lets the running steps of a closed scope finish. Steps that only wait are cut off. */

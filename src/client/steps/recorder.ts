@@ -5,7 +5,7 @@ import { JournalEntrySchema } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import type { Step } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import { StepSchema, StepState } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import type { Chunk } from '../../wire/native/frames/client-batch.ts';
-import type { CallName } from './blame.ts';
+import type { CallName } from './call-name.ts';
 import type { RunDependencies, RunHost } from './host.ts';
 import type { Journal } from './journal.ts';
 import type { HandOver } from './journal/hand-overs.ts';
@@ -50,14 +50,14 @@ export class Recorder {
     const { deferred } = this;
     if (deferred === undefined) return;
     this.deferred = undefined;
-    // A step that is cut off must get the same idempotency key again.
-    if (this.host.origin.namespace) this.precedeEffects(this.writeHeader());
+    // A step that is cut off must get the same idempotency key again, and the same version.
+    if (this.host.origin.namespace || this.host.version > 0) this.precedeEffects(this.writeHeader());
     for (const write of deferred) write();
   }
 
-  /** Call before any other effect that may depend on earlier outcomes. */
+  /** Call before any other effect that may depend on earlier outcomes, or on the version. */
   beginIfNeeded(): void {
-    if (this.deferred?.length) this.begin();
+    if (this.deferred?.length || this.host.version > 0) this.begin();
   }
 
   emit(chunk: Chunk): Promise<void> {
@@ -109,7 +109,8 @@ export class Recorder {
 
   private writeHeader(): Promise<void> {
     this.needsHeader = false;
-    const value = { replayVersion: REPLAY_VERSION, keyNamespace: this.host.origin.namespace ?? '' };
+    const { origin, version: handlerVersion } = this.host;
+    const value = { replayVersion: REPLAY_VERSION, keyNamespace: origin.namespace ?? '', handlerVersion };
     return this.host.writer().addEntry(serialized({ case: 'header', value }));
   }
 

@@ -3,7 +3,7 @@ import { HubError } from '../../std/errors.ts';
 import { shared } from '../brand.ts';
 import { TaskSuspended, unrecordedErrors } from '../failures.ts';
 import type { SizedContent } from '../workers/lease-writer.ts';
-import type { Method } from './blame.ts';
+import type { Method } from './call-name.ts';
 import type { RunDependencies, RunHost, Thrown } from './host.ts';
 import type { Journal } from './journal.ts';
 import type { Call } from './order/call.ts';
@@ -14,6 +14,8 @@ import { Scope } from './scope.ts';
 import { StepGate } from './step-gate.ts';
 import { SpinGuard } from './waits/spin-guard.ts';
 import { ignoreIfUnhandled } from './waits/unhandled.ts';
+import type { ReplayWarning } from './warnings.ts';
+import { describeCall, WARNINGS } from './warnings.ts';
 
 /** Where code runs. Callbacks of other tasks may inherit it, so it names its run. */
 interface Place {
@@ -46,6 +48,8 @@ export abstract class Run {
   readonly gate: StepGate;
   /** Set if the run restarts because of an outage. */
   outageDelay: OutageDelay | undefined;
+  /** Why the task is held, if it is. */
+  heldReason: string | undefined;
   readonly root: Scope;
   /** Set by an adapter whose chunks reach it later than the code writes them. Resolves when they have been emitted. */
   flushOutput: (() => Promise<void>) | undefined;
@@ -77,7 +81,7 @@ export abstract class Run {
 
   /** Whether the task continues in another run, whatever the handler returns or throws. */
   get isSuspended(): boolean {
-    return this.host.isSuspended();
+    return this.heldReason !== undefined || this.host.isSuspended();
   }
 
   /** The error with which the handler unwinds, if any. */
@@ -140,6 +144,12 @@ export abstract class Run {
     this.stopped ??= { error: ignoreIfUnhandled(error) };
   }
 
+  /** Makes the worker release the task as held, whatever the handler returns or throws. */
+  hold(warning: ReplayWarning): void {
+    this.heldReason = warning.message;
+    this.recorder.warn(warning);
+  }
+
   /** Makes the task fail with this error, even if the handler catches it. */
   fail(error: unknown): never {
     this.fatal ??= { error: ignoreIfUnhandled(error) };
@@ -158,13 +168,17 @@ export abstract class Run {
     scope.end();
     if (thrown === undefined || !this.recorder.hasBegun || this.stopped || !this.hasFailed(scope)) return;
     const canPlan = scope === this.root && this.journal.isOrdered;
-    const verdict = scope.blame.verdictOn(thrown.error, canPlan, (id) => this.journal.hasRecordsIn(id));
-    scope.outage = verdict.outage;
-    const plan = canPlan && planOf(verdict, this.journal);
+    const { calls, outage } = scope.failures.decide(thrown.error, canPlan, (id) =>
+      this.journal.hasRecordsIn(id),
+    );
+    scope.outage = outage;
+    const plan = canPlan && planOf(calls, this.journal);
     if (plan) this.recorder.add({ case: 'replayPlan', value: plan });
-    for (const warning of verdict.warnings) this.recorder.warn(warning);
-    for (const call of [...verdict.discarded, ...scope.blame.rejectedBy(thrown.error)])
-      this.recorder.discard(call);
+    for (const { call, runsAgain, warns } of calls) {
+      if (warns) this.recorder.warn(WARNINGS.discarded(describeCall(call)));
+      if (runsAgain === 'retry') this.recorder.discard(call);
+    }
+    for (const call of scope.failures.rejectedBy(thrown.error)) this.recorder.discard(call);
   }
 
   /** Like {@link close}, for the handler. */

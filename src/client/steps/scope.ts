@@ -1,11 +1,12 @@
 import { MAX_COST } from '../../wire/native/tasks/task-options.ts';
 import type { Processing } from '../traces.ts';
 import type { SubtaskIds } from '../workers/subtask-ids.ts';
-import type { CallName } from './blame.ts';
-import { Blame } from './blame.ts';
+import type { CallName } from './call-name.ts';
+import type { CatchUp } from './catch-up.ts';
 import type { Muting } from './journal/muting.ts';
 import type { Scheduler } from './order/scheduler.ts';
 import type { EscapedOutage, Role } from './outages.ts';
+import { ScopeFailures } from './scope-failures.ts';
 import { StepIds } from './step-ids.ts';
 
 /** One execution of the handler or of a step's body, with the calls that it makes. */
@@ -24,6 +25,8 @@ export class Scope {
   inner: Set<Scope> | undefined;
   /** In replay version 2: set at its first call. */
   scheduler: Scheduler | undefined;
+  /** Set with the scheduler, if the scope was running at the last suspension. */
+  catchUp: CatchUp | undefined;
   subtaskIds: SubtaskIds | undefined;
   /** The answered questions of an earlier execution that this one has not asked yet, by id. Set at its first question. */
   unasked: Map<string, { readonly concurrent: boolean }> | undefined;
@@ -54,7 +57,7 @@ export class Scope {
   dropReason: Error | undefined;
   private controller: AbortController | undefined;
   private ownIds: StepIds | undefined;
-  private ownBlame: Blame | undefined;
+  private ownFailures: ScopeFailures | undefined;
 
   constructor(
     id: string,
@@ -75,8 +78,8 @@ export class Scope {
     return (this.ownIds ??= new StepIds(this.id));
   }
 
-  get blame(): Blame {
-    return (this.ownBlame ??= new Blame());
+  get failures(): ScopeFailures {
+    return (this.ownFailures ??= new ScopeFailures());
   }
 
   /** Aborted when the scope is dropped. */

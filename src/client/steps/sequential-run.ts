@@ -2,7 +2,7 @@ import { isError } from '../../std/errors.ts';
 import { unlessAborted } from '../../std/timeout.ts';
 import { ignorableIf } from '../async/guarded.ts';
 import { AnswerTimeout, StepError, TaskSuspended, unrecordedErrors } from '../failures.ts';
-import type { CallName, Method } from './blame.ts';
+import type { CallName, Method } from './call-name.ts';
 import { never, Run } from './run.ts';
 import type { Scope } from './scope.ts';
 import { ignoreIfUnhandled } from './waits/unhandled.ts';
@@ -32,7 +32,7 @@ export class SequentialRun extends Run {
 
   /** Call when a recorded error is thrown into a scope. */
   failed(scope: Scope, call: CallName, error: unknown, wasHandled: boolean): void {
-    scope.blame.handed({ call, error, wasHandled, isConcurrent: this.running.get(scope)!.count > 1 });
+    scope.failures.handed({ call, error, wasHandled, isConcurrent: this.running.get(scope)!.count > 1 });
   }
 
   /** Whether readers lack the output that follows this step or wait, so that {@link unmute} must precede it. */
@@ -66,7 +66,7 @@ export class SequentialRun extends Run {
     const refusal = this.refusalOf(method, scope);
     try {
       if (refusal !== undefined) throw refusal.error;
-      scope.blame.called(method, name, !this.running.has(scope));
+      scope.failures.called(method, name, !this.running.has(scope));
       return await this.track(scope, work);
     } catch (error) {
       if (error instanceof TaskSuspended) ignoreIfUnhandled(error);
@@ -84,7 +84,7 @@ export class SequentialRun extends Run {
     if (calls.count++ === 0) this.running.set(scope, calls);
     try {
       const value = await work(scope);
-      scope.blame.handed();
+      scope.failures.handed();
       return value;
     } finally {
       if (--calls.count === 0) {

@@ -7,7 +7,7 @@ import type { Scope } from './scope.ts';
 
 const CHECK_MS = 50;
 
-/** Holds the steps that a stopping worker may not finish, and requeues the task when its running steps have ended. */
+/** Blocks the steps that a stopping worker may not finish, and requeues the task when its running steps have ended. */
 export class StepGate {
   private readonly host: RunHost;
   private readonly recorder: Recorder;
@@ -18,8 +18,9 @@ export class StepGate {
   private readonly running = new Map<Scope, number>();
   /** The longest duration so far, by the number of steps around a step. */
   private readonly longestMs: number[] = [];
-  /** The scopes around the held steps. */
-  private holding: Set<Scope> | undefined;
+  /** The scopes around the blocked steps. */
+  private blocked: Set<Scope> | undefined;
+  private isClosed = false;
 
   constructor(host: RunHost, journal: Journal, recorder: Recorder, clock: Clock) {
     this.host = host;
@@ -28,28 +29,36 @@ export class StepGate {
     this.clock = clock;
   }
 
-  /** Whether a step may start in the scope. Otherwise call {@link hold}. */
+  /** Whether a step may start in the scope. Otherwise call {@link block}. */
   admits(outer: Scope): boolean {
     const { grace } = this.host;
+    if (this.isClosed) return false;
     if (!grace.hasBegun) return true;
     for (const [id, { durationMs }] of this.unread?.steps ?? [])
       this.note(id.split('/').length - 1, durationMs);
     this.unread = undefined;
-    if (this.holdsStepIn(outer)) return false;
+    if (this.blocksStepIn(outer)) return false;
     return grace.admits(this.clock.elapsed(), this.longestMs[outer.depth] ?? 0, this.running.get(outer));
   }
 
   /** Rejects when the task is aborted. */
-  hold(outer: Scope): Promise<never> {
-    if (this.holding === undefined) this.requeueWhenIdle();
-    this.holding ??= new Set();
-    for (let scope: Scope | undefined = outer; scope; scope = scope.outer) this.holding.add(scope);
+  block(outer: Scope): Promise<never> {
+    if (this.blocked === undefined && !this.isClosed) this.whenIdle(CHECK_MS, this.host.requeue);
+    this.blocked ??= new Set();
+    for (let scope: Scope | undefined = outer; scope; scope = scope.outer) this.blocked.add(scope);
     return unlessAborted(new Promise<never>(() => {}), this.host.signal());
   }
 
+  /** For a run whose calls get no more outcomes: admits no step, and resolves when the bodies that can end have ended. */
+  close(): Promise<void> {
+    this.isClosed = true;
+    const idle = new Promise<void>((resolve) => this.whenIdle(0, resolve));
+    return unlessAborted(idle, this.host.signal()).catch(() => {});
+  }
+
   /** Whether the scope can't end in this run. */
-  holdsStepIn(scope: Scope): boolean {
-    return this.holding?.has(scope) === true;
+  blocksStepIn(scope: Scope): boolean {
+    return this.blocked?.has(scope) === true || (this.isClosed && (scope.scheduler?.pending.size ?? 0) > 0);
   }
 
   started(body: Scope): void {
@@ -65,12 +74,12 @@ export class StepGate {
     this.longestMs[depth] = Math.max(this.longestMs[depth] ?? 0, ms);
   }
 
-  private requeueWhenIdle(): void {
-    this.clock.after(CHECK_MS, () => {
+  private whenIdle(afterMs: number, onIdle: () => void): void {
+    this.clock.after(afterMs, () => {
       if (this.host.signal().aborted || !this.host.delivery.held) return;
-      const isWorking = [...this.running.keys()].some((body) => !this.holdsStepIn(body) && !body.isBlocked);
-      if (isWorking || this.recorder.unacknowledged) this.requeueWhenIdle();
-      else this.host.requeue();
+      const isWorking = [...this.running.keys()].some((body) => !this.blocksStepIn(body) && !body.isBlocked);
+      if (isWorking || this.recorder.unacknowledged) this.whenIdle(CHECK_MS, onIdle);
+      else onIdle();
     });
   }
 }

@@ -6,7 +6,7 @@ import type { StepError } from '../failures.ts';
 import { TaskSuspended } from '../failures.ts';
 import { Upload } from '../transfers/upload.ts';
 import type { Schema } from '../values/schema.ts';
-import type { CallName } from './blame.ts';
+import type { CallName } from './call-name.ts';
 import type { RunningStep } from './context.ts';
 import type { RecordedError } from './errors.ts';
 import { isRecorded, recordedErrorOf, stepErrorOf } from './errors.ts';
@@ -99,7 +99,7 @@ export class StepTry {
       await reserveCost(step.id, step.estimate, { ...run.host, signal: run.host.signal() }, run.deps);
     run.checkCanWrite();
     if (step.outer.dropReason !== undefined) throw step.outer.dropReason;
-    if (!run.gate.admits(step.outer)) return run.gate.hold(step.outer);
+    if (!run.gate.admits(step.outer)) return run.gate.block(step.outer);
     const ended = Promise.withResolvers<unknown>();
     const scope = new Scope(step.id, step.outer, step.outer.span?.step(step), ended.reject);
     scope.role = step.role;
@@ -169,7 +169,7 @@ export class StepTry {
     const { clock } = this.run.deps;
     const { name, timeoutMs } = this.step;
     this.timer = clock.after(ms, () => {
-      if (this.run.gate.holdsStepIn(scope)) return;
+      if (this.run.gate.blocksStepIn(scope)) return;
       const remainingMs = scope.isBlocked
         ? Math.max(1, timeoutMs)
         : scope.waitedAt + timeoutMs - clock.elapsed();

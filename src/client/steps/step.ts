@@ -9,6 +9,7 @@ import { runHandler } from '../workers/generator-handler.ts';
 import type { StepBody, StepOptions } from './context.ts';
 import { OWN_OUTPUT } from './context.ts';
 import { stepErrorOf } from './errors.ts';
+import { defaultsOf } from './handler-options.ts';
 import type { RecordedStep } from './journal.ts';
 import type { Outcome } from './order/call.ts';
 import type { CallSite } from './ordered-run.ts';
@@ -51,14 +52,16 @@ export function step(
     const key = shortName(options.key ?? '', 'key');
     if (outer.depth === MAX_DEPTH)
       throw new HubError('invalid', `steps can be nested at most ${MAX_DEPTH} levels deep`);
+    const { retry } = defaultsOf(run.deps, run.journal.isOrdered);
+    const isOwn = options[ROLE] === undefined;
     return {
       estimate: count(options.cost, 'cost'),
-      retry: retryPolicyOf(options.retry ?? run.deps.steps?.retry),
+      retry: retryPolicyOf(options.retry ?? run.deps.steps?.retry ?? (isOwn && retry)),
       timeoutMs: timeoutOf(options.timeoutMs ?? run.deps.steps?.timeoutMs),
       role: options[ROLE],
       hasOwnOutput: options[OWN_OUTPUT] === true,
       hasOwnRetry: Boolean(options.retry),
-      hasRetry: [options.retry, run.deps.steps?.retry].some(Boolean),
+      hasRetry: [options.retry, run.deps.steps?.retry ?? retry].some(Boolean),
       id: outer.ids.step(name, key),
       method: 'step',
       name,
@@ -71,7 +74,7 @@ export function step(
   if (run instanceof OrderedRun) return run.call('step', validate, orderedStep);
   return run.call('step', name, async (outer) => {
     const given = validate(outer);
-    outer.blame.identified(given, true);
+    outer.failures.identified(given, true);
     const recorded = run.journal.steps.get(given.id);
     if (run.endsMuting(given.id, recorded !== undefined)) await run.unmute();
     if (recorded !== undefined) return replaySequential(run, given, recorded);

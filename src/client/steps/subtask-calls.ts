@@ -1,5 +1,7 @@
 /** `context.request`, `context.publish` and `context.cleanup` as calls of replay version 2. */
+import { HubError } from '../../std/errors.ts';
 import { StepState } from '../../wire/gen/agenthub/v1/stream_pb.ts';
+import { ONLY_IF_EXISTS } from '../../wire/native/tasks/task-parent.ts';
 import { checkSignal, clampMs } from '../checks.ts';
 import type { QuestionEvent } from '../events/stream-event.ts';
 import { isCancelledByCaller } from '../failures.ts';
@@ -8,7 +10,7 @@ import type { QuestionHandler } from '../publishing/question-responder.ts';
 import type { RequestOptions } from '../publishing/request.ts';
 import { abortError } from '../publishing/request.ts';
 import type { PreparedSubtask, SubtaskInput, SubtaskRequestOptions, Subtasks } from '../workers/subtasks.ts';
-import type { CallName } from './blame.ts';
+import type { CallName } from './call-name.ts';
 import type { Call, Outcome } from './order/call.ts';
 import { cancellationBy, hasTimer, recordedSignalOf } from './order/cancellation.ts';
 import type { CallSite, OrderedRun } from './ordered-run.ts';
@@ -53,7 +55,9 @@ export function publish(
   return run.call(
     method,
     (scope) => givenOf(method, scope, prepare()),
-    async ({ scheduler, call }, { prepared }) => {
+    async (site, { prepared }) => {
+      const { scheduler, call } = site;
+      expectExisting(site, prepared);
       scheduler.setActive(call, true);
       if (run.recorder.unacknowledged) await whenDurable(run, prepared);
       if (!scheduler.isOpen(call)) return never();
@@ -70,6 +74,19 @@ function givenOf(method: CallName['method'], { ids }: Scope, prepared: PreparedS
     name: prepared.child.to,
     key,
     prepared,
+  };
+}
+
+/** Before its scope has caught up, a sub-task must be one that the task already has. */
+function expectExisting({ run, scope, call }: CallSite, prepared: PreparedSubtask): void {
+  if (!run.changes.isUnexpected(scope, call) || !run.deps.session.hasHoldLevel) return;
+  const { child } = prepared;
+  const onlyIfExists = run.changes.holds;
+  if (onlyIfExists) prepared.child = { ...child, parent: { ...child.parent!, onlyIfExists } };
+  prepared.onAnswer = (answer) => {
+    const isNew =
+      answer instanceof HubError ? answer.field === ONLY_IF_EXISTS : !onlyIfExists && !answer.duplicate;
+    if (isNew) run.changes.diverged(scope, call);
   };
 }
 
@@ -138,6 +155,7 @@ async function sendRequest(
   const { run, scheduler, call } = site;
   const { signal, timeoutMs, onQuestion, onProgress } = options;
   const start = run.deps.clock.elapsed();
+  expectExisting(site, prepared);
   const onAccepted = ({ id }: TaskHandle): void => {
     call.awaitedId = id;
     scheduler.setActive(

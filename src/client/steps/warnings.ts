@@ -1,8 +1,9 @@
 /** The replay warnings. Each text is the same in every run, because the broker drops repeated texts. Pure. */
+import type { CallName } from './call-name.ts';
 
 /** Says that a run of a handler may differ from an earlier one. */
 export interface ReplayWarning {
-  /** `changed`, `keys`, `discarded`, `unrecorded`, `receive` or `late`. Later releases may add kinds. */
+  /** `changed`, `keys`, `discarded`, `unrecorded`, `receive`, `late`, `diverged` or `held`. Later releases may add kinds. */
   readonly kind: string;
   /** What has happened, and what to change. */
   readonly message: string;
@@ -13,13 +14,31 @@ export function describeCall({ method, name }: { readonly method: string; readon
   return `${method}(${name === '' ? '' : JSON.stringify(name)})`;
 }
 
+/** Like {@link describeCall}, with the key of a step or a sleep. */
+export function describeKeyedCall(call: CallName): string {
+  const hasKey = call.key !== '' && (call.method === 'step' || call.method === 'sleep');
+  return describeCall(call) + (hasKey ? ` with the key ${JSON.stringify(call.key)}` : '');
+}
+
+const IS_NEW = 'is new to this task, and comes before the point where the task has waited';
+
 /** The warning for each cause. `call` is from {@link describeCall}. */
 export const WARNINGS = {
+  held: (call: string) => ({
+    kind: 'held',
+    message:
+      `${call} ${IS_NEW}, so it has not started; ` +
+      "roll back the handler, branch on context.version, or accept the change with onChange: 'continue'",
+  }),
+  diverged: (call: string) => ({
+    kind: 'diverged',
+    message: `${call} ${IS_NEW}, so it may repeat an effect; onChange: 'hold' stops such calls`,
+  }),
   changedOrder: () => ({
     kind: 'changed',
     message:
       'the handler has not repeated the calls of its earlier run, so concurrent outcomes may come in another order; ' +
-      'put slow work and decisions into steps, and give a changed handler another mailbox',
+      'put slow work and decisions into steps, and keep the old calls for old tasks with context.version',
   }),
   changedSleeps: () => ({
     kind: 'changed',
@@ -70,3 +89,18 @@ export const WARNINGS = {
       'put I/O and timers that run beside a wait into steps',
   }),
 } satisfies Record<string, (call: string) => ReplayWarning>;
+
+/** The warning of a task that has begun with a higher version of the handler. */
+export function heldForVersion(taskVersion: number, workerVersion: number): ReplayWarning {
+  return {
+    kind: 'held',
+    message: `the task has begun with version ${taskVersion} of its handler, but the worker has version ${workerVersion}; run a worker with version ${taskVersion} or higher`,
+  };
+}
+
+/** The warning of a task whose version the brokers can't store. */
+export const HELD_FOR_LEVEL: ReplayWarning = {
+  kind: 'held',
+  message:
+    'the option version needs feature level 6; upgrade all brokers, and raise cluster.featureLevel if it is set',
+};

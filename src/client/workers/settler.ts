@@ -134,6 +134,15 @@ export class Settler {
     this.added(delivery);
   }
 
+  /** Like {@link released}, for a task whose journal the handler can't continue. */
+  held(delivery: Delivery, afterMs: number, reason: string): void {
+    if (!delivery.held) return this.stopped(delivery);
+    this.open();
+    const { frame, lease, cost } = delivery;
+    this.writer.released(frame, lease, clampMs(afterMs), false, cost, '', truncateMessage(reason));
+    this.added(delivery);
+  }
+
   /** Suspends a task. If its lease is no longer held, only reports that the work has {@link stopped}. */
   suspended(delivery: Delivery, suspension: Suspension): void {
     if (!delivery.held) return this.stopped(delivery);

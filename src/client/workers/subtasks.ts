@@ -1,6 +1,6 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import type { Context } from '@opentelemetry/api';
-import { HubError } from '../../std/errors.ts';
+import { HubError, toHubError } from '../../std/errors.ts';
 import { SlotChange } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import { checkIsTask, checkOptionNames, invalidField, name, optionNames } from '../checks.ts';
 import type { Delivery } from '../connection/delivery.ts';
@@ -100,6 +100,8 @@ export interface PreparedSubtask {
   /** Undefined if it depends on an upload. */
   readonly id: string | undefined;
   readonly trace: Context | undefined;
+  /** Gets the broker's answer to the publish before the handler does, and before the task is settled. */
+  onAnswer?: (answer: TaskHandle | HubError) => void;
   /** These two are for a publish. */
   readonly durability?: number;
   readonly retry?: boolean | undefined;
@@ -216,7 +218,7 @@ export class Subtasks {
 
   /** Publishes a sub-task, and waits for its result without a slot. */
   async sendRequest(
-    { child, trace }: PreparedSubtask,
+    { child, trace, onAnswer }: PreparedSubtask,
     options: RequestOptions,
     observer?: RequestObserver,
   ): Promise<TaskResult> {
@@ -227,7 +229,7 @@ export class Subtasks {
     const signal = options.signal ? AbortSignal.any([request.signal, options.signal]) : request.signal;
     let isWaiting = true;
     const onPublish = (published: Promise<TaskHandle>): void =>
-      this.track(published, (handle) => isWaiting && observer?.onAccepted(handle));
+      this.track(published, onAnswer, (handle) => isWaiting && observer?.onAccepted(handle));
     this.beginWait(request, writer);
     let result: TaskResult;
     try {
@@ -247,7 +249,13 @@ export class Subtasks {
   }
 
   /** Publishes a sub-task or a cleanup. */
-  async sendPublish({ child, trace, durability = 0, retry = true }: PreparedSubtask): Promise<TaskHandle> {
+  async sendPublish({
+    child,
+    trace,
+    onAnswer,
+    durability = 0,
+    retry = true,
+  }: PreparedSubtask): Promise<TaskHandle> {
     const signal = child.upload && AbortSignal.any([(this.uploads ??= new AbortController()).signal]);
     let wait: AbortController | undefined;
     const shouldRetry = (): boolean => {
@@ -257,7 +265,7 @@ export class Subtasks {
       return true;
     };
     const published = this.sender.publish(child, durability, shouldRetry, trace, signal);
-    this.track(published);
+    this.track(published, onAnswer);
     try {
       return await published;
     } finally {
@@ -323,14 +331,19 @@ export class Subtasks {
   }
 
   /** The broker refuses the sub-task of a task that has ended, so the settlement waits for this publish. */
-  private track(published: Promise<TaskHandle>, onAccepted?: (handle: TaskHandle) => unknown): void {
+  private track(
+    published: Promise<TaskHandle>,
+    onAnswer: PreparedSubtask['onAnswer'],
+    onAccepted?: (handle: TaskHandle) => unknown,
+  ): void {
     const answered: Promise<unknown> = published
       .then(
         (handle) => {
           this.accepted(handle);
+          onAnswer?.(handle);
           onAccepted?.(handle);
         },
-        () => {},
+        (error: unknown) => onAnswer?.(toHubError(error)),
       )
       .then(() => this.publishes.delete(answered));
     this.publishes.add(answered);

@@ -1,7 +1,7 @@
 import { ChurnMap } from '../../std/collections/churn-map.ts';
 import { HubError } from '../../std/errors.ts';
 import type { Clock, Timer } from '../../std/clock.ts';
-import type { Suspension, TaskOutput } from '../../wire/native/frames/client-batch.ts';
+import type { TaskOutput } from '../../wire/native/frames/client-batch.ts';
 import { mayHaveBudget } from '../../wire/native/tasks/task-parent.ts';
 import { TaskReader } from '../../wire/native/tasks/task.ts';
 import type { Attachment } from '../connection/attachments.ts';
@@ -17,7 +17,8 @@ import { failureOf } from './handler-error.ts';
 import type { JobDependencies, TaskContext } from '../job.ts';
 import { Job } from '../job.ts';
 import type { RunDependencies } from '../steps/host.ts';
-import type { StepDefaults } from '../steps/retry-policy.ts';
+import type { HandlerOptions } from '../steps/handler-options.ts';
+import { HANDLER_OPTIONS } from '../steps/handler-options.ts';
 import type { Logger } from '../logger.ts';
 import { MailboxHold } from './mailbox-hold.ts';
 import { ReceivedTask } from '../messages.ts';
@@ -46,10 +47,8 @@ import { WaitingHandlers } from './waiting-handlers.ts';
 export type Handler = (task: ReceivedTask, context: TaskContext) => unknown;
 
 /** Options of `Hub.work`. */
-export interface WorkOptions<In extends Schema = Schema, Out extends Schema = Schema> extends CardOptions<
-  In,
-  Out
-> {
+export interface WorkOptions<In extends Schema = Schema, Out extends Schema = Schema>
+  extends CardOptions<In, Out>, HandlerOptions {
   /**
    * Handlers that run at a time. Default: the window (no limit if that is 0), or 10. A handler that ignores its
    * aborted signal for 10 s no longer counts, so it can't block others. Nor does one that waits for
@@ -66,8 +65,6 @@ export interface WorkOptions<In extends Schema = Schema, Out extends Schema = Sc
   readonly types?: readonly string[] | undefined;
   /** Name of the worker in results. Default: the agent of the connection, or the mailbox. */
   readonly agent?: string | undefined;
-  /** Defaults for the options of all steps of this worker. Each one overrides that of the connection. */
-  readonly steps?: StepDefaults | undefined;
 }
 
 /** The names in {@link WorkOptions}. */
@@ -76,7 +73,7 @@ export const WORK_OPTION_NAMES = optionNames<WorkOptions>({
   window: true,
   types: true,
   agent: true,
-  steps: true,
+  ...HANDLER_OPTIONS,
   description: true,
   examples: true,
   tags: true,
@@ -105,6 +102,8 @@ export interface Worker {
 
 const CONCURRENCY = 10;
 const GRACE_MS = 30_000;
+/** A held task is delivered again after this time, plus up to as much jitter. */
+const HOLD_DELAY_MS = 2_000;
 const CLOSING = 'the worker is closing';
 /** If no handler has started for this long, prefetched tasks are requeued for other workers. */
 const STALLED_MS = 250;
@@ -384,6 +383,7 @@ export class TaskWorker implements Worker, Receiver, ObservedWorker {
   }
 
   private callHandler(task: ReceivedTask, job: Job): unknown {
+    if (job.holdsForVersion()) return undefined;
     const { handler } = this;
     const { processing } = job;
     return processing ? processing.run(() => runHandler(handler, task, job)) : runHandler(handler, task, job);
@@ -406,7 +406,7 @@ export class TaskWorker implements Worker, Receiver, ObservedWorker {
     if (written === undefined) return void settle(delivery, outcome);
     void written
       .then(
-        () => (job.continuesLater ? this.suspended(delivery, job.suspension) : settle(delivery, outcome)),
+        () => (job.continuesLater ? this.continueLater(job) : settle(delivery, outcome)),
         (error: unknown) => this.failed(delivery, error),
       )
       .then(() => {
@@ -415,11 +415,12 @@ export class TaskWorker implements Worker, Receiver, ObservedWorker {
       });
   }
 
-  private suspended(delivery: Delivery, suspension: Suspension | undefined): void {
-    const outage = this.jobs.get(delivery)?.outageDelay;
-    if (suspension === undefined)
-      this.session.settler.released(delivery, outage?.afterMs, false, outage?.error);
-    else this.session.settler.suspended(delivery, suspension);
+  private continueLater({ delivery, heldReason, suspension, outageDelay }: Job): void {
+    const { settler } = this.session;
+    if (heldReason !== undefined)
+      settler.held(delivery, HOLD_DELAY_MS * (1 + this.jobDeps.random.float()), heldReason);
+    else if (suspension !== undefined) settler.suspended(delivery, suspension);
+    else settler.released(delivery, outageDelay?.afterMs, false, outageDelay?.error);
     this.done(delivery);
   }
 

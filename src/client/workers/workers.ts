@@ -7,7 +7,7 @@ import { nameOf, taskMailboxName, typesOf } from '../mailboxes.ts';
 import type { ReceivedTask } from '../messages.ts';
 import { cardOf } from '../queries/card.ts';
 import type { RegistryClient } from '../queries/registry.ts';
-import { stepDefaultsOf } from '../steps/retry-policy.ts';
+import { handlerOptionsOf } from '../steps/handler-options.ts';
 import type { Schema } from '../values/schema.ts';
 import type { BatchHandler } from './batch-worker.ts';
 import { BatchWorker } from './batch-worker.ts';
@@ -55,7 +55,7 @@ export class Workers {
     const validating = withValidation(handler as Handler, options);
     const worker = new TaskWorker(taskMailboxName(mailbox), validating, {
       ...this.deps,
-      steps: stepDefaultsOf(options.steps, this.deps.steps),
+      ...handlerOptionsOf(options, this.deps),
       concurrency,
       prefetch,
     });

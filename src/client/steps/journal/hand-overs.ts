@@ -31,6 +31,10 @@ export class HandOvers {
     return [...this.byId.values()];
   }
 
+  numberOf(id: string): number | undefined {
+    return this.byId.get(id)?.number;
+  }
+
   /** Replaces an earlier entry with the same id. */
   add({ id, position, calls, cancelledAfterMs, timedOut = false }: HandOver, number: number): void {
     const entry = { id, position, calls, cancelledAfterMs, timedOut, number, isOptional: false };
@@ -45,7 +49,7 @@ export class HandOvers {
    * @param failedAt the event number of the failure, if the scope has got the failure without an entry
    */
   discard(id: string, failedAt = Infinity): void {
-    const since = this.byId.get(id)?.number ?? failedAt;
+    const since = this.numberOf(id) ?? failedAt;
     this.byId.delete(id);
     while ((this.unaffected.at(-1)?.number ?? 0) > since) {
       const entry = this.unaffected.pop()!;

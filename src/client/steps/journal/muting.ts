@@ -1,13 +1,9 @@
 /** Decides which chunks readers have from an earlier run, in replay version 2. Pure. */
 import type { StreamEvent } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
+import type { SuspendedAt } from './progress.ts';
 
-/** Readers have the output of a scope up to a suspension. */
-export interface Muting {
-  /** How many outcomes the scope had got. */
-  readonly position: number;
-  /** The event number of the suspension. */
-  readonly number: number;
-}
+/** Readers have the output of a scope up to this suspension. */
+export type Muting = SuspendedAt;
 
 /** The muting of each scope that was running at the last suspension whose output readers keep. */
 export function foldMuting(events: readonly StreamEvent[], continuesAttempt: boolean): Map<string, Muting> {

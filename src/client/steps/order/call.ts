@@ -1,6 +1,6 @@
 import type { Input as WireInput } from '../../../wire/gen/agenthub/v1/task_pb.ts';
-import type { CallName, Method } from '../blame.ts';
-import { kindOf } from '../blame.ts';
+import type { CallName, Method } from '../call-name.ts';
+import { kindOf } from '../call-name.ts';
 import type { Entry } from '../journal/hand-overs.ts';
 import type { Role } from '../outages.ts';
 import { noteSenders } from '../senders.ts';

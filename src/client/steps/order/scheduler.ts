@@ -45,6 +45,8 @@ export class Scheduler {
   private mode: 'ordered' | 'unordered' | 'frozen' = 'ordered';
   private isTurnDue = false;
   private stall: Timer | undefined;
+  /** Whether the recorded order was given up. */
+  private isReordered = false;
 
   constructor(options: SchedulerOptions) {
     this.options = options;
@@ -75,6 +77,7 @@ export class Scheduler {
       this.order.add(call);
       const warning = this.hazards.called(call, this.batches.followsIo);
       if (warning !== undefined) this.options.recorder.warn(warning);
+      if (this.isReordered && dependsOnOrder(call)) this.warnOfOrder();
     }
     this.pending.add(call);
     if (call.kind === 'wait') call.observe(() => this.onAwait(call));
@@ -128,8 +131,9 @@ export class Scheduler {
   }
 
   /** Call when the scope's code has ended. Its steps and sub-tasks continue, and its waits never end. */
-  close(): void {
+  close(hasReturned: boolean): void {
     if (this.mode !== 'ordered') return;
+    if (hasReturned && this.isReordered && this.order.hasUncalled) this.warnOfOrder();
     this.setMode('unordered');
     for (const call of this.pending) {
       if (call.kind === 'wait') {
@@ -255,6 +259,18 @@ export class Scheduler {
     this.requestTurn();
   }
 
+  /** A semaphore may admit steps in another order in each run. That is harmless if they have keys, and all of them come. */
+  private reordered(): void {
+    this.isReordered = true;
+    const calls = [...this.pending];
+    if (!calls.some(({ kind, key }) => kind === 'step' && key !== '') || calls.some(dependsOnOrder))
+      this.warnOfOrder();
+  }
+
+  private warnOfOrder(): void {
+    this.options.recorder.warn(WARNINGS.changedOrder());
+  }
+
   private watchForStall(): void {
     const { expected } = this.order;
     if (expected === undefined || this.pending.size === 0) return;
@@ -262,9 +278,14 @@ export class Scheduler {
     this.stall ??= clock.after(expected.isOptional ? OPTIONAL_MS : Math.max(STALL_MS, quietMs), () => {
       this.stall = undefined;
       if (!expected.isOptional && this.hasRunningSteps) return this.watchForStall();
-      if (!expected.isOptional) this.options.recorder.warn(WARNINGS.changedOrder());
+      if (!expected.isOptional) this.reordered();
       this.order.giveUp();
       this.requestTurn();
     });
   }
+}
+
+/** Whether a recorded concurrent call is identified only by its number. */
+function dependsOnOrder({ entry, key, method }: Call): boolean {
+  return entry !== undefined && key === '' && method !== 'ask';
 }

@@ -6,7 +6,7 @@ import { AnswerTimeout } from '../../failures.ts';
 import { answerSchemaText } from '../../values/answer-schema.ts';
 import type { Issue, Schema } from '../../values/schema.ts';
 import { describeIssues, describeRule } from '../../values/schema-issues.ts';
-import type { CallName } from '../blame.ts';
+import type { CallName } from '../call-name.ts';
 import type { Run } from '../run.ts';
 
 /** A validated call of a wait. */

@@ -5,7 +5,7 @@ import type { WaitEnded } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import { WaitKind, WaitOpenedSchema } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import type { RunDependencies, RunHost } from '../host.ts';
 import type { Journal } from '../journal.ts';
-import type { HeldTask } from '../lease-calls.ts';
+import type { LeasedTask } from '../lease-calls.ts';
 import { readPage, readWaitEnds } from '../lease-calls.ts';
 import type { Recorder } from '../recorder.ts';
 
@@ -80,7 +80,7 @@ export class OpenWaits {
     this.isReading = false;
   }
 
-  private async read(task: HeldTask): Promise<void> {
+  private async read(task: LeasedTask): Promise<void> {
     const { waits } = this.journal;
     const { ends, lastNumber } = await readWaitEnds(this.cursor, task, this.deps);
     task.signal.throwIfAborted();

@@ -1,5 +1,5 @@
-import type { Method } from '../blame.ts';
-import { kindOf } from '../blame.ts';
+import type { Method } from '../call-name.ts';
+import { kindOf } from '../call-name.ts';
 
 /** Tells the calls of a scope that unwinds from those of a loop that catches every error. Pure. */
 export class SpinGuard {

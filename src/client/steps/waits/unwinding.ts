@@ -92,6 +92,7 @@ export class Unwinding {
     await Promise.all([...(scope.inner ?? [])].map((inner) => this.unwind(inner)));
     progress.state = 'thrown';
     scope.scheduler?.rejectAll(this.error);
+    if (scope.isClosed) return;
     this.clock.soon(() => {
       if (progress.state === 'thrown') progress.state = 'silent';
     });

@@ -1,8 +1,11 @@
+import { readFileSync } from 'node:fs';
 /** The records of errors, retry policies, and which failed steps run again. */
 import { expect, test } from '@jest/globals';
 import { brand } from '../../../../src/client/brand.ts';
 import { PermanentError, StepError } from '../../../../src/client/index.ts';
-import { Blame } from '../../../../src/client/steps/blame.ts';
+import type { FailureDecision, FailureFacts, ScopeEnd } from '../../../../src/client/steps/failure-table.ts';
+import { decideFailures } from '../../../../src/client/steps/failure-table.ts';
+import { ScopeFailures } from '../../../../src/client/steps/scope-failures.ts';
 import { recordedErrorOf, stepErrorOf } from '../../../../src/client/steps/errors.ts';
 import { delayAfter, retryPolicyOf, stepDefaultsOf } from '../../../../src/client/steps/retry-policy.ts';
 import { failureOf } from '../../../../src/client/workers/handler-error.ts';
@@ -68,37 +71,47 @@ test.each([
 
 // After the error, `step` and `ask` are calls, `beside` is a step while others run, and `outcome` is that of another branch.
 test.each([
-  ['plain', '', 'it', 'discard'],
-  ['plain', '', 'another', 'discard'],
-  ['plain', 'step', 'it', 'discard warn'],
-  ['plain', 'step', 'another', 'replay warn-then'],
-  ['plain', 'ask', 'another', ''],
-  ['concurrent', 'beside', 'it', 'discard warn'],
-  ['concurrent', 'outcome beside', 'it', 'discard'],
-  ['concurrent', 'outcome step', 'it', 'discard warn'],
+  ['plain', '', 'it', 'retry'],
+  ['plain', '', 'another', 'retry'],
+  ['plain', 'step', 'it', 'retry warn confirm'],
+  ['plain', 'step', 'another', 'replay confirm'],
+  ['plain', 'ask', 'another', 'never'],
+  ['concurrent', 'beside', 'it', 'retry warn confirm'],
+  ['concurrent', 'outcome beside', 'it', 'retry'],
+  ['concurrent', 'outcome step', 'it', 'retry warn confirm'],
   ['final', '', 'it', 'replay'],
   ['final', 'step', 'it', 'replay confirm'],
   ['final', 'step', 'another', 'replay confirm'],
 ])('a %s error that "%s" follows, if the handler throws %s: "%s"', (kind, later, thrown, expected) => {
-  const blame = new Blame();
+  const failures = new ScopeFailures();
   const error = new StepError('a', { type: 'Error', message: '', permanent: false, final: kind === 'final' });
   const call = { id: 'a', method: 'step', name: 'a', key: '' } as const;
-  blame.called('step', 'a', true);
-  blame.handed({ call, error, isConcurrent: kind === 'concurrent', wasHandled: false });
+  failures.called('step', 'a', true);
+  failures.handed({ call, error, isConcurrent: kind === 'concurrent', wasHandled: false });
   for (const word of later.split(' ').filter(Boolean)) {
-    if (word === 'outcome') blame.handed();
-    else blame.called(word === 'ask' ? word : 'step', 'b', word !== 'beside');
+    if (word === 'outcome') failures.handed();
+    else failures.called(word === 'ask' ? word : 'step', 'b', word !== 'beside');
   }
-  const { discarded, warnings, replayed, compensated, warning } = blame.verdictOn(
-    thrown === 'it' ? error : new Error(),
-    true,
-  );
-  const actions = [
-    discarded[0] && 'discard',
-    warnings[0] && 'warn',
-    replayed[0] && 'replay',
-    compensated && 'confirm',
-    warning && 'warn-then',
-  ];
-  expect(actions.filter(Boolean).join(' ')).toBe(expected);
+  expect(failures.decide(thrown === 'it' ? error : new Error(), true).calls.map(inWords)).toEqual([expected]);
 });
+
+const vectors = JSON.parse(
+  readFileSync(new URL('../../../conformance/sdk/failure-table.json', import.meta.url), 'utf8'),
+) as {
+  cases: (ScopeEnd & { failures: { kind: FailureFacts['kind']; facts: string[]; decision: string }[] })[];
+};
+
+test.each(vectors.cases)('the failure table: $name', ({ failures, ...end }) => {
+  const given = failures.map(({ kind, facts }) => ({
+    kind,
+    isThrown: facts.includes('isThrown'),
+    isHandled: facts.includes('isHandled'),
+    hasLaterWait: facts.includes('hasLaterWait'),
+    mayBeCompensated: facts.includes('mayBeCompensated'),
+  }));
+  expect(decideFailures(given, end).map(inWords)).toEqual(failures.map(({ decision }) => decision));
+});
+
+function inWords({ runsAgain, warns, needsConfirmation }: FailureDecision): string {
+  return [runsAgain, warns && 'warn', needsConfirmation && 'confirm'].filter(Boolean).join(' ');
+}

@@ -1,0 +1,24 @@
+import type { Role } from './outages.ts';
+
+/** The methods of a handler's context that are calls of a scope. */
+export type Method = 'step' | 'ask' | 'receive' | 'sleep' | 'takeInputs' | 'request' | 'publish' | 'cleanup';
+
+/** What identifies a call in events and messages. */
+export interface CallName {
+  readonly id: string;
+  readonly method: Method;
+  /** The name of the step or the input, or the mailbox of the sub-task; otherwise ''. */
+  readonly name: string;
+  readonly key: string;
+  /** Of an `ask`: equal for equal questions. */
+  readonly questionId?: string | undefined;
+  readonly role?: Role | undefined;
+  /** Whether the step or its handler has a retry policy, so that the handler may take an error for final. */
+  readonly hasRetry?: boolean | undefined;
+}
+
+/** Whether a call is a step, a wait or a sub-task. */
+export function kindOf(method: Method): 'step' | 'wait' | 'subtask' {
+  if (method === 'request' || method === 'publish' || method === 'cleanup') return 'subtask';
+  return method === 'step' ? method : 'wait';
+}

@@ -1,0 +1,36 @@
+/** Notices a changed handler: its scope makes a new call before it has passed the point of the last suspension. Pure. */
+import type { SuspendedAt } from './journal/progress.ts';
+import type { Call } from './order/call.ts';
+
+/** How long the other branches of a scope may take to repeat their calls, after one branch has got its answer. */
+export const CATCH_UP_MS = 250;
+
+/** The progress of one execution of a scope that was running at the task's last suspension. */
+export class CatchUp {
+  /** Whether the scope has got an outcome that was recorded after the suspension. */
+  hasNewOutcome = false;
+  isDone = false;
+  private readonly suspension: SuspendedAt;
+  private readonly done = Promise.withResolvers<void>();
+
+  constructor(suspension: SuspendedAt) {
+    this.suspension = suspension;
+  }
+
+  get whenDone(): Promise<void> {
+    return this.done.promise;
+  }
+
+  /** Call when the scope gets an outcome. `count` is `Order.handed`, which omits unrecorded errors. */
+  handed({ kind, outcome, recordedAt = Infinity }: Call, count: number): void {
+    const { number, position } = this.suspension;
+    this.hasNewOutcome ||= kind !== 'subtask' && recordedAt > number;
+    if (count + (outcome?.kind === 'unrecorded' ? 1 : 0) > position) this.finish();
+  }
+
+  /** Allows all further calls. */
+  finish(): void {
+    this.isDone = true;
+    this.done.resolve();
+  }
+}

@@ -1,0 +1,56 @@
+import { withTimeout } from '../../std/timeout.ts';
+import type { CallName } from './call-name.ts';
+import { CATCH_UP_MS } from './catch-up.ts';
+import type { OnChange } from './handler-options.ts';
+import { onChangeFor } from './handler-options.ts';
+import type { Call, Outcome } from './order/call.ts';
+import type { CallSite, OrderedRun } from './ordered-run.ts';
+import { never } from './run.ts';
+import type { Scope } from './scope.ts';
+import { describeKeyedCall, WARNINGS } from './warnings.ts';
+
+/** Applies the option `onChange` to the calls of one run. */
+export class ChangeGuard {
+  private readonly run: OrderedRun;
+  private onChange: OnChange | undefined;
+
+  constructor(run: OrderedRun) {
+    this.run = run;
+  }
+
+  /** Whether an unexpected call holds the task. The user's function is called at most once in a run. */
+  get holds(): boolean {
+    const { deps, host } = this.run;
+    try {
+      this.onChange ??= onChangeFor(deps, host.task);
+    } catch (error) {
+      this.onChange = 'hold';
+      deps.logger.error({ err: error, task: host.taskId }, "onChange has failed, so it counts as 'hold'");
+    }
+    return this.onChange === 'hold';
+  }
+
+  /** Whether the journal lacks the call, although its scope has not caught up. Only the broker knows all sub-tasks. */
+  isUnexpected({ catchUp }: Scope, call: Call): boolean {
+    return catchUp?.isDone === false && !call.isAside && !this.run.journal.progress.hasCall(call.id);
+  }
+
+  /** Runs the work of an unexpected call, unless the call holds the task. The work of a sub-task asks the broker. */
+  async start({ scope, scheduler, call }: CallSite, work: () => Promise<Outcome>): Promise<Outcome> {
+    const catchUp = scope.catchUp!;
+    if (catchUp.hasNewOutcome) {
+      // The branch that has got an answer may have overtaken a branch that does its own I/O.
+      scheduler.setActive(call, true);
+      await withTimeout(this.run.deps.clock, CATCH_UP_MS, catchUp.whenDone);
+    }
+    if (!catchUp.isDone && call.kind !== 'subtask') this.diverged(scope, call);
+    return scheduler.isOpen(call) ? work() : never();
+  }
+
+  /** Holds the task or warns, because the task does not have the call. */
+  diverged(scope: Scope, call: CallName): void {
+    if (this.holds) return this.run.hold(WARNINGS.held(describeKeyedCall(call)));
+    this.run.recorder.warn(WARNINGS.diverged(describeKeyedCall(call)));
+    scope.catchUp?.finish();
+  }
+}

@@ -1,0 +1,51 @@
+/** Folds how far the earlier runs of a handler have come. Pure. */
+import type { StreamEvent } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
+
+/** Where a scope was at a suspension. */
+export interface SuspendedAt {
+  /** How many outcomes the scope had got. */
+  readonly position: number;
+  /** The event number of the suspension. */
+  readonly number: number;
+}
+
+/** The calls that a task has, and the point up to which an unchanged handler makes no others. */
+export class Progress {
+  /** The ids of all calls with an event, including withdrawn and discarded calls, and steps that were cut off. */
+  private readonly calls = new Set<string>();
+  private readonly positions = new Map<string, number>();
+  private suspensionNumber = 0;
+
+  hasCall(id: string): boolean {
+    return this.calls.has(id);
+  }
+
+  /** Undefined if the scope was not running at the last suspension, or may take another path now. */
+  suspensionOf(scope: string): SuspendedAt | undefined {
+    const position = this.positions.get(scope);
+    return position === undefined ? undefined : { position, number: this.suspensionNumber };
+  }
+
+  add({ event }: StreamEvent, number: number): void {
+    if (event.case === 'step' || event.case === 'waitOpened' || event.case === 'handOver')
+      this.calls.add(event.value.id);
+    if (event.case !== 'suspended') return;
+    for (const { scope } of event.value.scopes) this.calls.add(scope);
+    // The handler was still working at a premature suspension.
+    if (event.value.quietMs > 0) return;
+    this.suspensionNumber = number;
+    this.positions.clear();
+    for (const { scope, position } of event.value.scopes) this.positions.set(scope, position);
+  }
+
+  /** The next try of a failed step may make other calls. */
+  endTry(step: string): void {
+    for (const scope of this.positions.keys())
+      if (scope === step || scope.startsWith(`${step}/`)) this.positions.delete(scope);
+  }
+
+  /** A call that runs again may get another outcome. That changes nothing before the outcome's event. */
+  discard(recordedAt: number): void {
+    if (recordedAt < this.suspensionNumber) this.positions.clear();
+  }
+}
