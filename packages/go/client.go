@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	pb "agenthub/agenthubv1"
+	"agenthub/internal/testhooks"
 )
 
 const (
@@ -80,6 +81,7 @@ type Client struct {
 	abort context.CancelFunc
 	// The messages that warnOnce has logged.
 	warned *sync.Map
+	hooks  testhooks.Hooks
 }
 
 // warnOnce logs a warning about a mistake in the program, which would otherwise be repeated for every task.
@@ -110,10 +112,15 @@ func Connect(ctx context.Context, address string, options *Options) (*Client, er
 	if err := cmp.Or(checkText("Agent", c.agent), options.Steps.Retry.check()); err != nil {
 		return nil, err
 	}
-	dialer, err := newDialer(address, options, os.Getenv)
+	env := os.Getenv
+	if c.hooks = testhooks.From(ctx); c.hooks.IgnoresEnvironment {
+		env = func(string) string { return "" }
+	}
+	dialer, err := newDialer(address, options, env)
 	if err != nil {
 		return nil, err
 	}
+	dialer.options = c.hooks.DialOptions
 	c.session = newSession(dialer, c.agent, c.log)
 	c.session.largePayloads = options.LargePayloads
 	c.inbox = newInbox(c.session, c.agent, c.log)

@@ -28,6 +28,7 @@ type dialer struct {
 	namespace string
 	token     func(context.Context) (string, error)
 	failover  *failover
+	options   []grpc.DialOption
 }
 
 // newDialer completes the arguments from the environment.
@@ -102,6 +103,7 @@ func (d *dialer) open(address string, options ...grpc.DialOption) (*grpc.ClientC
 	// Readers keep their connection when it breaks, and gRPC would wait for up to two minutes to establish it again.
 	reconnect := grpc.ConnectParams{Backoff: backoff.DefaultConfig, MinConnectTimeout: maxDialTimeoutFactor * dialTimeout}
 	reconnect.Backoff.BaseDelay, reconnect.Backoff.MaxDelay = initialBackoff, maxBackoff
+	options = append(options, d.options...)
 	return grpc.NewClient(address, append(options,
 		grpc.WithConnectParams(reconnect),
 		grpc.WithTransportCredentials(security),

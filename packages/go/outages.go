@@ -46,7 +46,7 @@ func (j *journal) endOutagesAround(step string) {
 func (r *stepRun) postpone(record *pb.Step, failure *StepError) {
 	j, policy := r.job, r.spec.Retry
 	found, tries := policy.diagnose(failure.Cause), j.journal.tries[r.id]
-	if !found.isOutage || (tries.outageSinceMs != 0 && time.Since(time.UnixMilli(tries.outageSinceMs)) >= policy.Outage) {
+	if !found.isOutage || j.client.hooks.SkipsRetryDelays || (tries.outageSinceMs != 0 && time.Since(time.UnixMilli(tries.outageSinceMs)) >= policy.Outage) {
 		return
 	}
 	afterMs := milliseconds(max(policy.delayAfter(tries.postponed+1, rand.Float64()), found.retryAfter))

@@ -245,6 +245,9 @@ func (r *stepRun) endBody(body *scope, err error, start time.Time) (*pb.Step, er
 	}
 	if spec.Retry.isSet() && !failure.Final {
 		record.RetryAfterMs = proto.Uint32(milliseconds(spec.Retry.delayAfter(r.try, rand.Float64())))
+		if j.client.hooks.SkipsRetryDelays {
+			record.RetryAfterMs = proto.Uint32(0)
+		}
 	}
 	if j.isVersion1() {
 		failure.Final, failure.fields = false, ""
