@@ -28,6 +28,9 @@ export interface Traffic {
   readonly mutation: Mutation;
   /** Called when a run that was not interrupted fails its attempt. */
   readonly failed: (error: string) => void;
+  readonly held: (reason: string) => void;
+  /** The dead letters so far. Each counts as an attempt for the handler. */
+  replays: number;
   runs: number;
   points: number;
   interruptions: number;
@@ -48,6 +51,7 @@ export class Interrupter implements Interceptor {
       const traffic = this.tasks.get(delivery.task?.id ?? '');
       if (!traffic) continue;
       delivery.task!.headers['run'] = String(++traffic.runs);
+      delivery.attempt += traffic.replays;
       traffic.mutation.delivery?.(delivery, traffic.runs);
       this.leases.set(delivery.lease.join(), { traffic, isLost: false });
     }
@@ -60,6 +64,8 @@ export class Interrupter implements Interceptor {
       const { traffic, isLost } = this.pass(settlement, link) ?? {};
       traffic?.mutation.settlement?.(settlement);
       if (!isLost && settlement.verdict.case === 'failed') traffic?.failed(settlement.verdict.value.error);
+      if (settlement.verdict.case === 'released' && settlement.verdict.value.held !== '')
+        traffic?.held(settlement.verdict.value.held);
     }
     const delayed = frame.write.filter(({ batch, writes }) => {
       const runs = writes.map((write) => this.pass(write, link));

@@ -1,4 +1,5 @@
 /** Judges a task by what its handler, its services and its reader have seen. It knows nothing of the journal. */
+import { originalPath } from './edits.ts';
 import type { Note, Program } from './program.ts';
 
 /** Everything that was seen of one task. */
@@ -11,6 +12,7 @@ export interface Evidence {
   readonly warnings: string[];
   /** Unplanned failures of attempts or of the task. */
   readonly failures: string[];
+  readonly replays: ('replay' | 'confirmed replay')[];
   /** The run that has completed the task; 0 if none has. */
   lastRun: number;
 }
@@ -25,15 +27,18 @@ export const RULES = {
   'an outcome goes to its own call': getsOwnOutcome,
   'an input is taken once': takesInputsOnce,
   'the reader ends with the right text': hasRightText,
-  'there is no replay warning': ({ warnings }) => warnings,
+  'there is no replay warning': hasNoWarning,
 } satisfies Record<string, (evidence: Evidence) => Iterable<string>>;
 
 export type Rule = keyof typeof RULES;
 
+/** An edit changes facts and output, and causes warnings. */
+export const RULES_FOR_EDITS: readonly Rule[] = ['the task succeeds', 'an effect has one key of its own'];
+
 /** The first violation of each rule, as `rule: details`. */
-export function judge(evidence: Evidence): string[] {
-  return Object.entries(RULES).flatMap(([rule, check]) =>
-    [...check(evidence)].slice(0, 1).map((details) => `${rule}: ${details}`),
+export function judge(evidence: Evidence, rules = Object.keys(RULES) as readonly Rule[]): string[] {
+  return rules.flatMap((rule) =>
+    [...RULES[rule](evidence)].slice(0, 1).map((details) => `${rule}: ${details}`),
   );
 }
 
@@ -61,7 +66,7 @@ function* repeatsFacts({ program, notes }: Evidence): Iterable<string> {
 }
 
 function* hasOneKey({ notes }: Evidence): Iterable<string> {
-  yield* conflicts(effectsOf(notes).map(({ path, value }) => [path, value]));
+  yield* conflicts(effectsOf(notes).map(({ path, value }) => [originalPath(path), value]));
   yield* conflicts(effectsOf(notes).map(({ path, value }) => [value, path]));
 }
 
@@ -70,7 +75,12 @@ function* hasSameArguments({ notes, questions }: Evidence): Iterable<string> {
   yield* conflicts(questions.map((question) => [upTo('@', question), question]));
 }
 
-function* runsOnce({ notes }: Evidence): Iterable<string> {
+/** A dead letter cancels its sub-tasks, and a finished step does not publish them again. */
+function hasNoWarning({ warnings, replays }: Evidence): string[] {
+  return warnings.filter((warning) => replays.length === 0 || !warning.startsWith('subtask:'));
+}
+
+function* runsOnce({ notes, replays }: Evidence): Iterable<string> {
   const begun = only(notes, 'begins');
   for (const body of begun) {
     const before = notes.filter(({ path, run }) => path === body.path && run < body.run);
@@ -81,7 +91,8 @@ function* runsOnce({ notes }: Evidence): Iterable<string> {
       yield `${body.scope} follows a later try`;
   }
   yield* duplicates(begun.filter(({ path }) => stepAround(path) === '').map(({ scope }) => scope));
-  yield* duplicates(only(notes, 'subtask').map(({ path }) => path));
+  // A cancelled sub-task runs again after a replay, with the same id.
+  if (replays.length === 0) yield* duplicates(only(notes, 'subtask').map(({ path }) => path));
 }
 
 /** Results, answers and errors name their calls. The error of a step may be that of an inner step. */

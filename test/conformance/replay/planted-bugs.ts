@@ -28,6 +28,11 @@ function misread(change: (event: Event, all: readonly Event[]) => unknown): Muta
   };
 }
 
+/** A run does not know how far its scopes had come at a suspension. */
+export const FORGETS_POSITIONS = misread((event) => {
+  if (event.case === 'suspended') event.value.scopes = [];
+});
+
 export const PLANTED_BUGS: Readonly<Record<string, PlantedBug>> = {
   'a later run gets outcomes in the order of its calls': {
     ...misread((event) => {
@@ -92,9 +97,7 @@ export const PLANTED_BUGS: Readonly<Record<string, PlantedBug>> = {
     hint: 1,
   },
   'the output before a wait is emitted again': {
-    ...misread((event) => {
-      if (event.case === 'suspended') event.value.scopes = [];
-    }),
+    ...FORGETS_POSITIONS,
     breaks: 'the reader ends with the right text',
     hint: 2,
   },

@@ -16,8 +16,12 @@ export interface Program {
 
 export type Block = readonly Instruction[];
 
-export type Instruction =
+/** A `label` replaces the index in the path. */
+export type Instruction = Operation & { readonly label?: string };
+
+type Operation =
   | Step
+  | Rescue
   | Join
   /** The chunk has the path, the digest of the facts and, if it `varies`, the run and the try. */
   | { readonly do: 'emit'; readonly varies: boolean }
@@ -45,6 +49,8 @@ type Delays = readonly number[];
 export interface Step {
   readonly do: 'step';
   readonly name: string;
+  /** It has another key than {@link Program.hasKeys} gives it. */
+  readonly hasNewKey?: boolean;
   /** The body begins with this pause. */
   readonly delaysMs: Delays;
   readonly body: Block;
@@ -57,6 +63,20 @@ export interface Step {
   readonly timeoutMs: number;
   /** Its error is always a fact. With this flag, the error also goes to the next `try`. */
   readonly rethrows: boolean;
+}
+
+/** A step that succeeds at once, with its name as its label. */
+export function plainStep(name: string, changes: Partial<Step> = {}): Instruction {
+  const once = { failures: 0, maxAttempts: 0, backoffMs: 1, timeoutMs: 0, rethrows: false };
+  return { do: 'step', name, label: name, delaysMs: [0], body: [], ...once, ...changes };
+}
+
+/** Catches the error of a step or a request, reacts, and ends the handler with an error. */
+export interface Rescue {
+  readonly do: 'rescue';
+  readonly call: Instruction;
+  readonly catch: Block;
+  readonly throws: 'same' | 'own' | 'permanent';
 }
 
 /** Concurrent branches. Their paths have a `?` if the handler may go on without them. */

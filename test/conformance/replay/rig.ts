@@ -43,7 +43,9 @@ export async function startRig(port: number, { program: file, args, env = {} }: 
     const { run, scope = '' } = child.headers;
     record({ ...call, kind: 'subtask', run: Number(run), scope, value: child.id });
     await delay((7 * (tasks + call.path.length)) % 30);
-    if (fails) throw new PermanentError(`${call.path}@child`);
+    const trial = trials.get(call.task);
+    const hasRecovered = trial?.plan.deadLetters?.recovers && trial.traffic.replays > 0;
+    if (fails && !hasRecovered) throw new PermanentError(`${call.path}@child`);
     return `${call.path}@child`;
   }
 
@@ -86,5 +88,5 @@ export async function startRig(port: number, { program: file, args, env = {} }: 
     await hub.close();
   }
 
-  return { runAtAllPoints, close };
+  return { run, runAtAllPoints, close };
 }

@@ -1,8 +1,14 @@
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import { TestBroker } from '../../support/brokers/broker.ts';
+import { SeededRandom } from '../../support/random.ts';
+import { Deployment } from './deployment.ts';
+import { editable, edited, EDITS } from './edits.ts';
+import { FAILING_HANDLERS, whenCallRunsAgain } from './failing-handlers.ts';
 import { randomProgram } from './generator.ts';
 import { INTERPRETERS } from './interpreters.ts';
-import { PLANTED_BUGS } from './planted-bugs.ts';
+import type { Mutation } from './interrupter.ts';
+import { FORGETS_POSITIONS, PLANTED_BUGS } from './planted-bugs.ts';
+import { plainStep } from './program.ts';
 import type { Rig } from './rig.ts';
 import { startRig } from './rig.ts';
 import type { Trial } from './trial.ts';
@@ -13,6 +19,11 @@ const SEEDS_PER_BUG = 40;
 
 const range = (first: number, last = first): number[] =>
   Array.from({ length: last - first + 1 }, (_, index) => first + index);
+
+function checkRules(trials: readonly Trial[]): void {
+  const failed = trials.find(({ violations }) => violations.length > 0);
+  if (failed) throw new Error(failed.report());
+}
 
 /**
  * Defines the tests of all interpreters. `HANDLER_SEEDS=17` or `HANDLER_SEEDS=100-200` selects other programs. A seed fixes the
@@ -40,14 +51,78 @@ export function describeRandomHandlers(seeds: string, plantsBugsIn: (interpreter
       'the handler of seed %i keeps all rules, wherever it is interrupted',
       async (seed) => {
         const trials = await rig.runAtAllPoints(randomProgram(seed, interpreter));
-        const failed = trials.find(({ violations }) => violations.length > 0);
-        if (failed) throw new Error(failed.report());
+        checkRules(trials);
         expect(trials.filter(({ traffic }) => traffic.interruptions > 0).length).toBeGreaterThan(2);
       },
       TIMEOUT_MS,
     );
 
+    test.each(range(first!, last))(
+      'the handler of seed %i keeps all rules, if its dead letters are replayed',
+      async (seed) => {
+        const { hasKeys, body } = randomProgram(seed, interpreter);
+        // A dead letter without a finished step would start anew.
+        const program = { hasKeys, body: [plainStep('first'), ...body] };
+        const deadLetters = { maxAttempts: 1, maxReplays: 10 };
+        const trials = await Promise.all(
+          [2, 3, 4, 5].map((point) =>
+            rig.run({ program, points: [point, 2 * point + 1, 4 * point], mutation: {}, deadLetters }),
+          ),
+        );
+        checkRules(trials);
+        expect(trials[0]!.evidence.replays).not.toEqual([]);
+      },
+      TIMEOUT_MS,
+    );
+
+    /** Runs one task for each kind of edit and of deployment. */
+    function runEdited(seed: number, bug: Mutation = {}): Promise<Trial[]> {
+      const random = new SeededRandom(seed);
+      const program = editable(randomProgram(seed, interpreter));
+      const trials = Object.values(EDITS).flatMap((edit) =>
+        (['rollback', 'mixed'] as const).map((mode) => {
+          const after = edited(program, edit, random);
+          const { delivery, settlement } = new Deployment(
+            program,
+            after,
+            mode,
+            new SeededRandom(random.below(1e9)),
+          );
+          const mutation: Mutation = {
+            settlement,
+            delivery: (one, run) => (delivery(one), bug.delivery?.(one, run)),
+          };
+          return rig.run({ program, edited: after, points: [], mutation });
+        }),
+      );
+      return Promise.all(trials);
+    }
+
+    test(
+      'no effect gets two keys, if handlers are edited while their tasks wait',
+      async () => {
+        const warnings: string[] = [];
+        for (const seed of range(first!, last)) {
+          const trials = await runEdited(seed);
+          checkRules(trials);
+          warnings.push(...trials.flatMap(({ evidence }) => evidence.warnings));
+        }
+        expect(warnings).toContainEqual(expect.stringMatching(/^held: /));
+      },
+      TIMEOUT_MS,
+    );
+
+    test.each(FAILING_HANDLERS)(
+      'a failing $call, followed by: $reaction, and by the error: $throws, runs again at: $expected',
+      async (handler) => expect(await whenCallRunsAgain(rig, handler)).toBe(handler.expected),
+    );
+
     if (!plantsBugsIn(name)) return;
+    test('an effect gets two keys, if an edited handler need not catch up', async () => {
+      const violations = (await runEdited(2, FORGETS_POSITIONS)).flatMap((trial) => trial.violations);
+      expect(violations).toContainEqual(expect.stringMatching(/^an effect has one key/));
+    });
+
     test.each(Object.entries(PLANTED_BUGS))(
       'the oracle detects the planted bug: %s',
       async (_, bug) => {

@@ -1,10 +1,11 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Hub, StreamEvent, TaskRef } from '../../../src/client/index.ts';
-import { HubError } from '../../../src/client/index.ts';
+import { Admin, HubError } from '../../../src/client/index.ts';
+import { unless } from '../../../src/std/errors.ts';
 import { until } from '../../support/inbox.ts';
 import type { Mutation, Traffic } from './interrupter.ts';
 import type { Evidence } from './oracle.ts';
-import { judge } from './oracle.ts';
+import { judge, RULES_FOR_EDITS } from './oracle.ts';
 import type { Note, Program } from './program.ts';
 
 /** Only ends tasks that hang. */
@@ -16,6 +17,14 @@ export interface Plan {
   /** The points at which it is interrupted. */
   readonly points: readonly number[];
   readonly mutation: Mutation;
+  /** The new code, if the mutation deploys some. Otherwise the task must not be held. */
+  readonly edited?: Program;
+  /** Lets the task become a dead letter, and replays it. With `recovers`, no sub-task fails after a replay. */
+  readonly deadLetters?: {
+    readonly maxAttempts: number;
+    readonly maxReplays: number;
+    readonly recovers?: boolean;
+  };
 }
 
 /** One task with its caller, who reads its output, answers its questions, and sends its inputs. */
@@ -31,15 +40,25 @@ export class Trial {
   private committedChunks = 0;
 
   constructor(hub: Hub, task: TaskRef, plan: Plan) {
-    const { program, points, mutation } = plan;
+    const { program, points, mutation, edited, deadLetters } = plan;
     this.hub = hub;
     this.task = task;
     this.plan = plan;
-    this.evidence = { program, notes: [], questions: [], chunks: [], warnings: [], failures: [], lastRun: 0 };
+    this.evidence = {
+      program,
+      notes: [],
+      questions: [],
+      chunks: [],
+      warnings: [],
+      failures: [],
+      replays: [],
+      lastRun: 0,
+    };
     this.traffic = {
-      ...{ mutation, runs: 0, points: 0, interruptions: 0 },
+      ...{ mutation, runs: 0, replays: 0, points: 0, interruptions: 0 },
       isInterruptedAt: (point) => points.includes(point),
-      failed: (error) => void (error.includes('outage') || this.fail(error)),
+      failed: (error) => void (error.includes('outage') || deadLetters?.recovers || this.fail(error)),
+      held: (reason) => void (edited ?? this.fail(reason)),
     };
   }
 
@@ -49,8 +68,10 @@ export class Trial {
     const { signal } = this.stop;
     const timer = setTimeout(() => this.fail('it does not end'), LIMIT_MS);
     try {
-      const input = { to: task.mailbox, id: task.id, payload: evidence.program, maxAttempts: 50 };
+      const { maxAttempts = 50 } = this.plan.deadLetters ?? {};
+      const input = { to: task.mailbox, id: task.id, payload: evidence.program, maxAttempts };
       for await (const event of hub.stream(input, { signal })) this.read(event);
+      while (evidence.lastRun === 0 && !signal.aborted) await this.replay();
       await until(() => signal.aborted || this.isComplete());
     } catch (error) {
       if (!signal.aborted) throw error;
@@ -61,7 +82,7 @@ export class Trial {
     await Promise.all(this.inputs.values());
     const { replayWarnings } = (await hub.getTask({ ...task, includeHistory: true }))!;
     evidence.warnings.push(...replayWarnings.map(({ kind, message }) => `${kind}: ${message}`));
-    this.violations = judge(evidence);
+    this.violations = judge(evidence, this.plan.edited && RULES_FOR_EDITS);
   }
 
   note(note: Note): void {
@@ -76,15 +97,30 @@ export class Trial {
   }
 
   report(): string {
-    const { program, points } = this.plan;
+    const { program, points, edited } = this.plan;
     const lines = this.evidence.notes.map(
       ({ run, path, kind, value }) => `  run ${run}: ${path} ${kind} ${value}`,
     );
     return [
       ...this.violations,
       `interrupted at [${points.join()}]: ${JSON.stringify(program)}`,
+      edited ? `edited: ${JSON.stringify(edited)}` : `replays: ${this.traffic.replays}`,
       ...lines,
     ].join('\n');
+  }
+
+  /** Replays the dead letter, with a confirmation if the broker asks for one, and reads all events again. */
+  private async replay(): Promise<void> {
+    const { hub, task, evidence } = this;
+    const replay = (confirm: boolean) =>
+      hub.call(Admin.method.replayDeadLetters, { mailbox: task.mailbox, taskIds: [task.id], confirm });
+    await Promise.all(this.inputs.values());
+    this.traffic.replays++;
+    const isReplayed = (await unless(['precondition'], replay(false))) !== undefined;
+    if (!isReplayed) await replay(true);
+    evidence.replays.push(isReplayed ? 'replay' : 'confirmed replay');
+    evidence.chunks.length = this.committedChunks = 0;
+    for await (const event of hub.events(task, { signal: this.stop.signal })) this.read(event);
   }
 
   /** Whether the last note and the cleanups have arrived, which may follow the task's end. */
@@ -92,7 +128,7 @@ export class Trial {
     const { notes, lastRun, program } = this.evidence;
     const hasArrived = (cleanup: Note): boolean =>
       notes.some(({ kind, path }) => kind === 'subtask' && path === cleanup.path);
-    const last = `.${program.body.length - 1}`;
+    const last = `.${program.body.at(-1)!.label ?? program.body.length - 1}`;
     return (
       notes.some(({ kind, run, path }) => kind === 'fact' && run === lastRun && path === last) &&
       notes.filter(({ value }) => value === 'registered').every(hasArrived)
@@ -104,8 +140,9 @@ export class Trial {
     const { chunks, questions } = this.evidence;
     if (event.kind === 'output') chunks.push(event.content.text());
     else if (event.kind === 'attempt') chunks.length = this.committedChunks;
-    else if (event.kind === 'end' && event.result.outcome !== 'succeeded') this.fail(event.result.error);
-    else if (event.kind === 'end') this.evidence.lastRun = Number(event.result.text());
+    else if (event.kind === 'end' && event.result.outcome !== 'succeeded') {
+      if (this.traffic.replays >= (this.plan.deadLetters?.maxReplays ?? 0)) this.fail(event.result.error);
+    } else if (event.kind === 'end') this.evidence.lastRun = Number(event.result.text());
     else if (event.kind === 'question') {
       this.committedChunks = chunks.length;
       if (event.inputName) return;
@@ -119,7 +156,8 @@ export class Trial {
       await delay((7 * this.evidence.notes.length) % 40);
       await this.hub.answer(this.task, text, address).catch((error: unknown) => {
         const isLate = error instanceof HubError && ['precondition', 'not_found'].includes(error.code);
-        if (!isLate) this.fail(String(error));
+        if (isLate) this.inputs.delete(id);
+        else this.fail(String(error));
       });
     };
     if (!this.inputs.has(id)) this.inputs.set(id, send());

@@ -2,6 +2,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -20,12 +21,14 @@ import (
 )
 
 type instruction struct {
-	Do, Name                         string
+	Do, Name, Label, Throws          string
 	Ms, TimeoutMs, BackoffMs         time.Duration
 	DelaysMs                         []time.Duration
 	Times, Failures, MaxAttempts     int
 	Varies, Fails, Rethrows, Cancels bool
 	Body, Catch, Finally             []instruction
+	HasNewKey                        bool
+	Call                             *instruction
 	Branches                         [][]instruction
 }
 
@@ -72,7 +75,7 @@ func (b *branch) runBlock(ctx context.Context, block []instruction, path string)
 		if b.scope.hasEnded.Load() {
 			break
 		}
-		if err := b.execute(ctx, op, fmt.Sprint(path, ".", index)); err != nil {
+		if err := b.execute(ctx, op, path+"."+cmp.Or(op.Label, strconv.Itoa(index))); err != nil {
 			return err
 		}
 	}
@@ -92,6 +95,13 @@ func (b *branch) execute(ctx context.Context, op instruction, path string) (err 
 	case "pause":
 		b.pause(op)
 		return nil
+	case "rescue":
+		if _, err = b.call(ctx, *op.Call, path); !errors.As(err, &stepError) && !errors.As(err, new(*agenthub.TaskFailedError)) {
+			return err
+		}
+		own := errors.New("own")
+		thrown := map[string]error{"same": err, "own": own, "permanent": agenthub.Permanent(own)}[op.Throws]
+		return cmp.Or(b.runBlock(ctx, op.Catch, path+"c"), thrown)
 	case "loop":
 		for turn := 0; turn < op.Times && err == nil; turn++ {
 			err = b.runBlock(ctx, op.Body, fmt.Sprint(path, "l", turn))
@@ -181,6 +191,9 @@ func (b *branch) call(ctx context.Context, op instruction, path string) (string,
 
 func (b *branch) step(ctx context.Context, op instruction, path string) (string, error) {
 	options := &agenthub.StepOptions{Key: path, Timeout: op.TimeoutMs * time.Millisecond}
+	if op.HasNewKey {
+		options.Key = "new" + path
+	}
 	if op.MaxAttempts > 0 {
 		options.Retry = &agenthub.RetryPolicy{MaxAttempts: op.MaxAttempts, Backoff: op.BackoffMs * time.Millisecond}
 	}
@@ -255,7 +268,7 @@ func main() {
 	ctx := context.Background()
 	client, err := agenthub.Connect(ctx, os.Args[1], nil)
 	if err == nil {
-		err = client.Work(ctx, os.Args[2], handle, &agenthub.WorkOptions{Concurrency: 100})
+		err = client.Work(ctx, os.Args[2], handle, &agenthub.WorkOptions{Concurrency: 100, OnChange: agenthub.Hold})
 	}
 	log.Fatal(err)
 }

@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from agenthub import AnswerTimeout, Retry, StepError, TaskFailedError
+from agenthub import AnswerTimeout, PermanentError, Retry, StepError, TaskFailedError
 
 Op = dict[str, Any]
 
@@ -64,6 +64,8 @@ class Branch:
         except AnswerTimeout:
             self.learn(path, "timeout")
         except TaskFailedError as error:
+            if op["do"] != "request":
+                raise
             self.learn(path, error.result.error)
         except StepError as error:
             if op["do"] != "step":
@@ -108,7 +110,8 @@ class Branch:
 
     def step_options(self, op: Op, path: str) -> dict[str, Any]:
         retry = op["maxAttempts"] > 0 and Retry(max_attempts=op["maxAttempts"], backoff_s=op["backoffMs"] / 1000)
-        return {"key": self.key(path), "retry": retry, "timeout_s": timeout_s(op)}
+        key = f"new{path}" if op.get("hasNewKey") else self.key(path)
+        return {"key": key, "retry": retry, "timeout_s": timeout_s(op)}
 
     def begin_body(self, path: str) -> "Branch":
         inner = replace(self, scope=Scope(f"{path}@{self.run}:{self.job.step_attempt}"))
@@ -129,3 +132,7 @@ class Branch:
 
 def timeout_s(op: Op) -> float | None:
     return op["timeoutMs"] / 1000 or None
+
+
+def error_after(op: Op, caught: Exception) -> Exception:
+    return {"same": caught, "own": RuntimeError("own"), "permanent": PermanentError("own")}[op["throws"]]

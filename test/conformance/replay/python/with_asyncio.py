@@ -3,9 +3,9 @@
 import asyncio
 import sys
 
-from branch import Branch, Op, timeout_s
+from branch import Branch, Op, error_after, timeout_s
 
-from agenthub import Hub, Job, StepError, Task
+from agenthub import Hub, Job, StepError, Task, TaskFailedError
 
 # The event loop has only weak references to abandoned branches.
 running: set[asyncio.Task[Branch]] = set()
@@ -14,8 +14,9 @@ running: set[asyncio.Task[Branch]] = set()
 async def run_block(branch: Branch, block: list[Op], path: str) -> Branch:
     for index, op in enumerate(block):
         if not branch.scope.has_ended:
-            with branch.learning_errors(op, f"{path}.{index}"):
-                await execute(branch, op, f"{path}.{index}")
+            at = f"{path}.{op.get('label', index)}"
+            with branch.learning_errors(op, at):
+                await execute(branch, op, at)
     return branch
 
 
@@ -25,6 +26,12 @@ async def execute(branch: Branch, op: Op, path: str) -> None:
             await branch.job.emit(branch.chunk(op, path))
         case "pause":
             await asyncio.sleep(branch.delay_s(op))
+        case "rescue":
+            try:
+                await execute(branch, op["call"], path)
+            except (StepError, TaskFailedError) as error:
+                await run_block(branch, op["catch"], f"{path}c")
+                raise error_after(op, error)  # noqa: B904 - as most programs do
         case "loop":
             for turn in range(op["times"]):
                 await run_block(branch, op["body"], f"{path}l{turn}")
@@ -118,7 +125,7 @@ async def handle(task: Task, job: Job) -> int:
 
 async def main() -> None:
     hub = Hub(sys.argv[1])
-    hub.work(sys.argv[2], handle, concurrency=100)
+    hub.work(sys.argv[2], handle, concurrency=100, on_change="hold")
     await asyncio.Event().wait()
 
 

@@ -5,16 +5,17 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor, as_completed
 
-from branch import Branch, Op, timeout_s
+from branch import Branch, Op, error_after, timeout_s
 
-from agenthub import Hub, StepError, SyncJob, Task
+from agenthub import Hub, StepError, SyncJob, Task, TaskFailedError
 
 
 def run_block(branch: Branch, block: list[Op], path: str) -> Branch:
     for index, op in enumerate(block):
         if not branch.scope.has_ended:
-            with branch.learning_errors(op, f"{path}.{index}"):
-                execute(branch, op, f"{path}.{index}")
+            at = f"{path}.{op.get('label', index)}"
+            with branch.learning_errors(op, at):
+                execute(branch, op, at)
     return branch
 
 
@@ -24,6 +25,12 @@ def execute(branch: Branch, op: Op, path: str) -> None:
             branch.job.emit(branch.chunk(op, path))
         case "pause":
             time.sleep(branch.delay_s(op))
+        case "rescue":
+            try:
+                execute(branch, op["call"], path)
+            except (StepError, TaskFailedError) as error:
+                run_block(branch, op["catch"], f"{path}c")
+                raise error_after(op, error)  # noqa: B904 - as most programs do
         case "loop":
             for turn in range(op["times"]):
                 run_block(branch, op["body"], f"{path}l{turn}")
@@ -101,5 +108,5 @@ def handle(task: Task, job: SyncJob) -> int:
 
 
 hub = Hub(sys.argv[1])
-hub.work(sys.argv[2], handle, concurrency=100)
+hub.work(sys.argv[2], handle, concurrency=100, on_change="hold")
 threading.Event().wait()

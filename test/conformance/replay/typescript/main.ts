@@ -2,7 +2,13 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { crc32 } from 'node:zlib';
 import type { RunningStep, TaskContext } from '../../../../src/client/index.ts';
-import { AnswerTimeout, connect, StepError, TaskFailedError } from '../../../../src/client/index.ts';
+import {
+  AnswerTimeout,
+  connect,
+  PermanentError,
+  StepError,
+  TaskFailedError,
+} from '../../../../src/client/index.ts';
 import type { Block, Instruction, Join, Note, Program, Step } from '../program.ts';
 
 interface Branch {
@@ -37,11 +43,13 @@ async function runScope(branch: Branch, block: Block, path: string, atEnd = (): 
 async function runBlock(branch: Branch, block: Block, path: string): Promise<void> {
   for (const [index, instruction] of block.entries()) {
     if (branch.scope.hasEnded || branch.signal?.aborted) return;
+    const at = `${path}.${instruction.label ?? index}`;
     try {
-      await execute(branch, instruction, `${path}.${index}`);
+      await execute(branch, instruction, at);
     } catch (error) {
-      if (error instanceof AnswerTimeout) learn(branch, `${path}.${index}`, 'timeout');
-      else if (error instanceof TaskFailedError) learn(branch, `${path}.${index}`, error.result.error);
+      if (error instanceof AnswerTimeout) learn(branch, at, 'timeout');
+      else if (error instanceof TaskFailedError && instruction.do === 'request')
+        learn(branch, at, error.result.error);
       else throw error;
     }
   }
@@ -93,6 +101,12 @@ async function execute(branch: Branch, op: Instruction, path: string): Promise<v
       return learn(branch, path, 'available');
     case 'step':
       return step(branch, op, path);
+    case 'rescue':
+      return execute(branch, op.call, path).catch(async (error: unknown) => {
+        if (!(error instanceof StepError || error instanceof TaskFailedError)) throw error;
+        await runBlock(branch, op.catch, `${path}c`);
+        throw { same: error, own: new Error('own'), permanent: new PermanentError('own') }[op.throws];
+      });
     case 'loop':
       for (let turn = 0; turn < op.times; turn++) await runBlock(branch, op.body, `${path}l${turn}`);
       return;
@@ -120,6 +134,7 @@ async function execute(branch: Branch, op: Instruction, path: string): Promise<v
 async function step(branch: Branch, op: Step, path: string): Promise<void> {
   const { maxAttempts, backoffMs } = op;
   const facts = [...branch.facts];
+  const key = branch.hasKeys ? path : undefined;
   const body = async ({ idempotencyKey, attempt }: RunningStep): Promise<string> => {
     const origin = `${path}@${branch.run}:${attempt}`;
     const inner = { ...branch, scope: { name: origin, hasEnded: false }, facts: [], signal: undefined };
@@ -131,7 +146,7 @@ async function step(branch: Branch, op: Step, path: string): Promise<void> {
   };
   try {
     const result = await branch.context.step(op.name, body, {
-      key: branch.hasKeys ? path : undefined,
+      key: op.hasNewKey ? `new${path}` : key,
       retry: maxAttempts > 0 && { maxAttempts, backoffMs },
       timeoutMs: op.timeoutMs || undefined,
     });
@@ -178,5 +193,5 @@ await hub.work(
     await runScope({ context, task: task.id, run, hasKeys, scope, facts: [], signal: undefined }, body, '');
     return run;
   },
-  { concurrency: 100 },
+  { concurrency: 100, onChange: 'hold' },
 );

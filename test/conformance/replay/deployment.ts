@@ -1,0 +1,37 @@
+import type { Delivery, Settlement } from '../../../src/wire/gen/agenthub/v1/session_pb.ts';
+import type { SeededRandom } from '../../support/random.ts';
+import type { Mutation } from './interrupter.ts';
+import type { Program } from './program.ts';
+
+/**
+ * Chooses the code of each run of one task. The code changes only while the task waits or is held.
+ *
+ * `rollback`: the new code is deployed at a random wait, and a hold undoes the last deployment. `mixed`: any worker is next.
+ */
+export class Deployment implements Mutation {
+  private readonly codes: Program[];
+  private readonly mode: 'rollback' | 'mixed';
+  private readonly random: SeededRandom;
+  private isDeployed = false;
+
+  constructor(before: Program, after: Program, mode: Deployment['mode'], random: SeededRandom) {
+    this.codes = [before, after];
+    this.mode = mode;
+    this.random = random;
+  }
+
+  readonly delivery = ({ task }: Delivery): void => {
+    task!.payload = Buffer.from(JSON.stringify(this.codes[0]));
+  };
+
+  readonly settlement = ({ verdict }: Settlement): void => {
+    if (verdict.case !== 'released') return;
+    const { held, suspension } = verdict.value;
+    if (held !== '') verdict.value.afterMs = 1;
+    else if (suspension?.idle?.event?.quietMs !== 0) return;
+    if (this.mode === 'rollback' && this.isDeployed ? held !== '' : this.random.chance(0.7)) {
+      this.codes.reverse();
+      this.isDeployed = true;
+    }
+  };
+}
