@@ -35,7 +35,7 @@ export function startTriage(hub: Hub): Promise<Worker> {
     ],
     input,
     concurrency: 8,
-    steps: { retry: true },
+    defaults: '0.5',
   });
 }
 

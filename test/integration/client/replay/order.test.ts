@@ -100,9 +100,9 @@ describe('a changed handler', () => {
     };
 
   test.each([
-    ['a b c', 'c n a', 'c1 n2 a1', []],
-    ['a bc', 'n a bc', 'n2 a1 b1 c1', ['changed']],
-    ['a bc', 'cn', 'c1 n2', ['changed']],
+    ['a b c', 'c n a', 'c1 n2 a1', ['diverged']],
+    ['a bc', 'n a bc', 'n2 a1 b1 c1', ['diverged', 'changed']],
+    ['a bc', 'cn', 'c1 n2', ['diverged', 'changed']],
   ])('keeps the results of "%s" as "%s"', async (before, after, value, warnings) => {
     await deploy(sequence(before), sequence(after));
     expect(await scene.ending()).toMatchObject({ value, warnings });
@@ -112,7 +112,7 @@ describe('a changed handler', () => {
     const rest = ({ ask, sleep }: TaskContext) => ask('Go?').then(() => sleep(HOUR));
     await deploy((context) => context.sleep(1).then(() => rest(context)), rest);
     await scene.untilState('delayed');
-    expect(await scene.warnings()).toEqual(['changed']);
+    expect(await scene.warnings()).toEqual(['changed', 'diverged']);
   });
 });
 
@@ -200,7 +200,7 @@ describe('warnings', () => {
   });
 
   test.each([
-    [false, ['changed']],
+    [false, ['changed', 'diverged']],
     [1, []],
   ])('a branch on the class of a cause, with retry: %s', async (retry, warnings) => {
     const ending = await scene.run(async ({ step, sleep }) => {

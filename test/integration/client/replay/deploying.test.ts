@@ -1,0 +1,388 @@
+/** Executes the tables of docs/guides/deploying.md, and tests the options `defaults`, `onChange` and `version`. */
+import { readFileSync } from 'node:fs';
+import { setTimeout as delay } from 'node:timers/promises';
+import { beforeEach, describe, expect, test } from '@jest/globals';
+import { z } from 'zod';
+import type { TaskContext, Worker, WorkOptions } from '../../../../src/client/index.ts';
+import { PermanentError, RetryLater } from '../../../../src/client/index.ts';
+import { until } from '../../../support/inbox.ts';
+import { fail, HOUR, Scene, success } from './fixture.ts';
+
+type Code = (context: TaskContext) => unknown;
+
+const HOLD = { defaults: '0.5' } as const;
+const scene = new Scene();
+let effects: string[];
+beforeEach(() => void (effects = []));
+
+const does = (effect: string) => () => (effects.push(effect), effect);
+const step =
+  (name: string, effect = name, options = {}): Code =>
+  (context) =>
+    context.step(name, does(effect), options);
+const inStep =
+  (code: Code, options = {}): Code =>
+  (context) =>
+    context.step('outer', () => code(context), options);
+const inOrder =
+  (...parts: Code[]): Code =>
+  async (context) => {
+    for (const part of parts) await part(context);
+  };
+const together =
+  (...parts: Code[]): Code =>
+  (context) =>
+    Promise.all(parts.map((part) => Promise.resolve(part(context))));
+const ask: Code = (context) => context.ask('Go?');
+const ifApproved =
+  (code: Code): Code =>
+  async (context) =>
+    (await ask(context)) === true && code(context);
+const bill =
+  (payload: string, key?: string): Code =>
+  ({ request }) =>
+    request({ to: scene.child, payload }, { key });
+const undo =
+  (payload: string): Code =>
+  ({ cleanup }) =>
+    cleanup({ to: scene.child, payload });
+const shows =
+  (code: Code): Code =>
+  async (context) =>
+    effects.push(`got ${String(await code(context))}`);
+const [charge, renamed, ship] = [step('charge'), step('pay', 'charge'), step('ship')];
+/** A handler whose task waits after these calls. */
+const waits = (...parts: Code[]): Code => inOrder(...parts, ask, ship);
+
+/** Runs the old code until the task waits, answers its questions with false, and starts the new code. */
+async function deploy(
+  before: Code,
+  after: Code,
+  options: WorkOptions = HOLD,
+  old: WorkOptions = {},
+): Promise<Worker> {
+  await scene.hub.work(scene.child, (task) => does(task.text())());
+  const worker = await scene.start(before, old);
+  await until(async () => ['suspended', 'delayed'].includes((await scene.hub.getTask(scene.task))!.state));
+  await worker.close();
+  for (const { kind, state, number } of await scene.hub.steps(scene.task))
+    if (kind === 'ask' && state === 'waiting')
+      await scene.hub.answer(scene.task, false, { question: number });
+  if ((await scene.hub.getTask(scene.task))!.waitsFor === 'sleep') await scene.hub.wake(scene.task);
+  return scene.work(after, options);
+}
+
+/** Waits until the worker has held the task, stops the worker, and returns the reason. */
+async function heldBy(worker: Worker): Promise<string> {
+  await until(async () => (await scene.warnings()).includes('held'));
+  await worker.close();
+  return (await scene.hub.getTask(scene.task))!.replayWarnings.find(({ kind }) => kind === 'held')!.message;
+}
+
+describe('the guide', () => {
+  const later: Code = () => Promise.reject(new RetryLater(200));
+  const bothAsk = together(ask, (context) => context.ask('Sure?'));
+  const saves: Code = ({ save }) => save('state');
+  const slowly = { retry: { backoffMs: HOUR } };
+  /** The old code, the new code, and all effects. A held task is rolled back. */
+  const EDITS: Record<string, [Code, Code, string]> = {
+    'change the body of a step': [
+      waits(charge),
+      waits(shows(step('charge', 'new'))),
+      'charge, got charge, ship',
+    ],
+    'add, rename or remove a step after the wait': [
+      waits(charge),
+      inOrder(charge, ask, step('a'), step('b')),
+      'charge, a, b',
+    ],
+    'reorder steps that have different names or keys': [
+      waits(charge, step('a')),
+      waits(step('a'), charge),
+      'charge, a, ship',
+    ],
+    'change the payload of a sub-task that has a `key`': [
+      waits(bill('40', 'k')),
+      waits(bill('40 EUR', 'k')),
+      '40, ship',
+    ],
+    'rename a finished step': [waits(charge), waits(renamed), 'charge, ship'],
+    'give a finished step a `key`': [
+      waits(charge),
+      waits(step('charge', 'charge', { key: 'k' })),
+      'charge, ship',
+    ],
+    'move a finished step into another step': [waits(charge), waits(inStep(charge)), 'charge, ship'],
+    'add a step before the wait': [waits(charge), waits(charge, step('a')), 'charge, ship'],
+    'remove a step before the wait': [waits(charge), waits(), 'charge, ship'],
+    'change the payload of a sub-task without a `key`': [
+      waits(bill('40')),
+      waits(bill('40 EUR')),
+      '40, ship',
+    ],
+    'change the payload of a cleanup without a `key`': [waits(undo('40')), waits(undo('40 EUR')), 'ship'],
+    'reword the question': [waits(), (context) => context.ask('Ship?'), 'ship'],
+    'stop asking the question': [ifApproved(charge), charge, ''],
+    "change a result's declared type": [
+      waits(charge),
+      waits(step('charge', '', { result: z.number() })),
+      'charge',
+    ],
+    'rename a step that has finished since the last suspension, or in a task that has never waited': [
+      inOrder(charge, later),
+      renamed,
+      'charge, charge',
+    ],
+    'rename a step inside a step that waits for its next try': [
+      inStep(
+        inOrder(charge, () => fail()),
+        slowly,
+      ),
+      inStep(renamed, slowly),
+      'charge, charge',
+    ],
+    'stop asking inside the step that pays': [
+      inStep(ifApproved(does('charge'))),
+      inStep(does('charge')),
+      'charge',
+    ],
+    'reorder or remove steps that have one name and no keys': [
+      waits(step('s', 'a'), step('s', 'b')),
+      waits(shows(step('s', 'b')), step('s', 'a')),
+      'a, b, got a, ship',
+    ],
+    'change the shape of an untyped result': [
+      waits(charge),
+      waits(shows((context) => context.step('charge', () => 40))),
+      'charge, got charge, ship',
+    ],
+    'rename a step in a handler that uses `save` or `suspend`': [
+      waits(saves, charge),
+      waits(renamed),
+      'charge, charge, ship',
+    ],
+    'rename a step, and move it behind several concurrent waits': [
+      inOrder(charge, bothAsk),
+      inOrder(bothAsk, renamed),
+      'charge, charge',
+    ],
+  };
+  const guide = readFileSync(new URL('../../../../docs/guides/deploying.md', import.meta.url), 'utf8');
+  const section = guide.split('\n## ').find((text) => text.startsWith('Which edits'))!;
+  const rows = [...section.matchAll(/^\| (?!edit |-)(.+?) +\| (.+?) +\|$/gm)].map(
+    ([, edit, result]) => [edit!, result!] as const,
+  );
+
+  test('has a row for each edit', () => {
+    expect(rows.map(([edit]) => edit)).toEqual(Object.keys(EDITS));
+  });
+
+  test.each(rows)('%s: %s', async (edit, result) => {
+    const [before, after, expected] = EDITS[edit]!;
+    const isHeld = result.startsWith('is held');
+    const worker = await deploy(before, after);
+    if (isHeld) await heldBy(worker).then(() => scene.work(before, HOLD));
+    const outcome = result.startsWith('fails') ? 'failed' : 'succeeded';
+    expect(await scene.ending()).toMatchObject({ outcome, attempts: 1, warnings: isHeld ? ['held'] : [] });
+    expect(effects.join(', ')).toBe(expected);
+  });
+});
+
+describe('a hold', () => {
+  const swallows =
+    (code: Code): Code =>
+    (context) =>
+      Promise.resolve(code(context))
+        .catch(() => step('undo')(context))
+        .catch(() => 'wrong');
+  const ignores =
+    (code: Code): Code =>
+    (context) =>
+      void code(context);
+  const publishes =
+    (payload: string): Code =>
+    ({ publish }) =>
+      publish({ to: 'type:nobody', payload });
+
+  test.each<[string, Code, Code]>([
+    ['catch', waits(charge), swallows(renamed)],
+    ['catch inside a step', inStep(waits(charge)), inStep(swallows(renamed))],
+    ['catch around a sub-task', waits(bill('charge')), swallows(bill('other'))],
+    ['a return without await', waits(charge), ignores(renamed)],
+    ['a return without await inside a step', inStep(waits(charge)), inStep(ignores(renamed))],
+    ['a publish without await', waits(charge, publishes('a')), ignores(publishes('b'))],
+    ['a race', waits(charge), (context) => Promise.race([renamed(context), ask(context)])],
+  ])('is not swallowed by %s', async (_, before, after) => {
+    await heldBy(await deploy(before, after));
+    await scene.work(before, HOLD);
+    expect([await scene.ending(), effects]).toMatchObject([
+      { attempts: 1, warnings: ['held'] },
+      ['charge', 'ship'],
+    ]);
+  });
+
+  test('lets a running step finish, and keeps the output', async () => {
+    const begun = Promise.withResolvers<void>();
+    const isHeld = async () => (await scene.warnings()).includes('held');
+    const slow = inStep(
+      inOrder(
+        ask,
+        does('slow'),
+        () => begun.resolve(),
+        () => until(isHeld),
+      ),
+    );
+    const says: Code = ({ emit }) => emit('Hello');
+    await heldBy(
+      await deploy(
+        inOrder(says, slow),
+        inOrder(
+          says,
+          together(
+            slow,
+            inOrder(() => begun.promise, charge),
+          ),
+        ),
+      ),
+    );
+    await scene.work(inOrder(says, slow), HOLD);
+    expect([await scene.ending(), effects]).toMatchObject([{ text: 'Hello', warnings: ['held'] }, ['slow']]);
+  });
+
+  test('protects a dead letter that is replayed with changed code', async () => {
+    const broken: Code = (context) => context.step('ship', () => Promise.reject(new PermanentError('bug')));
+    const before = inOrder(undo('seat'), bill('40'), charge, ask, broken);
+    const old = await deploy(before, before);
+    await scene.ending();
+    await old.close();
+    const worker = await scene.work(waits(undo('seat'), bill('40'), renamed), HOLD);
+    const ending = scene.replay(true);
+    expect(await heldBy(worker)).toMatch(/^step\("pay"\)/);
+    await scene.work(waits(undo('seat'), bill('40'), charge), HOLD);
+    expect([await ending, effects]).toMatchObject([
+      { outcome: 'succeeded' },
+      ['40', 'charge', 'seat', 'ship'],
+    ]);
+  });
+
+  test('does not apply to a branch that overtakes another one', async () => {
+    const shipping = Promise.withResolvers<void>();
+    const first = inOrder(
+      ask,
+      together(ship, () => shipping.resolve()),
+    );
+    await deploy(
+      waits(charge),
+      together(
+        first,
+        inOrder(() => shipping.promise, charge),
+      ),
+    );
+    expect([await scene.ending(), effects]).toMatchObject([{ warnings: [] }, ['charge', 'ship']]);
+  });
+
+  test('does not apply to a semaphore that admits steps with keys in another order', async () => {
+    const inPairs =
+      (keys: string): Code =>
+      (context) => {
+        const queue = [...keys].values();
+        const work: Code = async () => {
+          for (const key of queue) await context.step('mail', () => delay(1).then(does(key)), { key });
+        };
+        return together(work, work)(context);
+      };
+    await deploy(waits(inPairs('abcd')), waits(inPairs('dcba')));
+    expect([await scene.ending(), effects.length]).toMatchObject([success(undefined), 5]);
+  });
+});
+
+describe('onChange', () => {
+  test.each<[string, WorkOptions]>([
+    ['by default', {}],
+    ['in spite of the recommended defaults', { ...HOLD, onChange: 'continue' }],
+    ['if a function says so', { onChange: ({ id }) => (id === 'task' ? 'continue' : 'hold') }],
+  ])('continues with one warning %s', async (_, options) => {
+    await deploy(waits(bill('40'), charge), waits(bill('40'), bill('5'), renamed), options);
+    expect([await scene.ending(), effects.join()]).toMatchObject([
+      { warnings: ['diverged'] },
+      '40,charge,5,charge,ship',
+    ]);
+  });
+
+  test.each([() => fail(), () => true as never])('holds if its function fails (%#)', async (onChange) => {
+    const worker = await deploy(waits(), waits(step('mail', '', { key: 'ann' })), { onChange });
+    expect(await heldBy(worker)).toMatch(/^step\("mail"\) with the key "ann" .* roll back/);
+  });
+});
+
+describe('version', () => {
+  test.each([0, 1])('stays %i for a task that has begun with it', async (version) => {
+    const branches: Code = (context) => (context.version === version ? charge : renamed)(context);
+    await deploy(waits(charge), waits(branches), { ...HOLD, version: 2 }, { version });
+    expect([await scene.ending(), effects]).toMatchObject([success(undefined), ['charge', 'ship']]);
+  });
+
+  test.each<[string, Code]>([
+    ['a step that is cut off', (context) => context.step('a', () => Promise.reject(new RetryLater(200)))],
+    ['a sub-task', bill('40')],
+    ['a saved state', ({ save }) => save('state')],
+  ])('is stored before %s', async (_, effect) => {
+    const before = inOrder(effect, () => Promise.reject(new RetryLater(200)));
+    await deploy(before, ({ version }) => version, { version: 2 }, { version: 1 });
+    expect(await scene.ending()).toMatchObject(success(1));
+  });
+
+  test.each([0, 1])('stays %i after suspend', async (version) => {
+    const worker = await scene.start(({ suspend }) => suspend('Go?'), { version });
+    await scene.untilState('suspended');
+    await worker.close();
+    await scene.answer('yes');
+    await scene.work((context) => [context.version, context.inputs.length], { version: 2 });
+    expect(await scene.ending()).toMatchObject(success([version, 1]));
+  });
+
+  test('keeps a worker with a lower one from running the handler', async () => {
+    const worker = await deploy(waits(), does('wrong'), { version: 1 }, { version: 2 });
+    expect(await heldBy(worker)).toMatch('version 2');
+    await scene.work(waits(), { version: 2 });
+    expect([await scene.ending(), effects]).toMatchObject([{ attempts: 1 }, ['ship']]);
+  });
+});
+
+describe('defaults', () => {
+  test.each([
+    [HOLD, {}, true],
+    [{}, HOLD, true],
+    [{ steps: { retry: false } }, HOLD, false],
+  ])(
+    'of the connection %j and the worker %j give steps a retry policy: %s',
+    async (connection, worker, isFinal) => {
+      await scene.connect(connection);
+      const declined: Code = (context) =>
+        context
+          .step('a', () => Promise.reject(new PermanentError('no')))
+          .catch(({ final }: { final: boolean }) => final);
+      expect(await scene.run(declined, worker)).toMatchObject(success(isFinal));
+    },
+  );
+
+  test('keep the handled error of a step that had no retry policy', async () => {
+    const code = waits((context) => context.step('a', () => fail(does('a')())).catch(() => charge(context)));
+    await deploy(code, code);
+    expect([await scene.ending(), effects]).toMatchObject([success(undefined), ['a', 'charge', 'ship']]);
+  });
+
+  test.each([
+    { defaults: 0.5 },
+    { defaults: '0.6' },
+    { onChange: 'stop' },
+    { version: -1 },
+    { version: 1.5 },
+    { version: 2 ** 32 },
+  ])('the option %j is refused', async (options) => {
+    await expect(scene.work(ask, options as never)).rejects.toMatchObject({
+      code: 'invalid',
+      field: Object.keys(options)[0],
+    });
+  });
+});
