@@ -1,6 +1,6 @@
 import type { Cluster } from '../cluster/cluster.ts';
 import { HubError } from '../std/errors.ts';
-import { HELD_LEVELS, JOURNAL_LEVEL, REPLAY_LEVEL } from '../wire/feature-level.ts';
+import { HELD_LEVELS, HOLD_LEVEL, JOURNAL_LEVEL, REPLAY_LEVEL } from '../wire/feature-level.ts';
 import { SCHEDULE_VERSION, STREAMS_VERSION } from '../wire/records/entry.ts';
 
 /** What brokers below each record version lack, for error messages. */
@@ -10,6 +10,7 @@ const LACKING: Readonly<Record<number, string>> = {
     'without output streams, suspension, retained tasks, cards, keys, pauses, large payloads and sub-tasks',
   [JOURNAL_LEVEL]: 'without steps, waits and named inputs',
   [REPLAY_LEVEL]: 'without concurrent waits, replay warnings, cleanups and raised budgets',
+  [HOLD_LEVEL]: 'without held tasks and versions of handlers',
 };
 
 /**

@@ -1,11 +1,11 @@
 /** Validates the state that an imported task brings along. */
 import { namespaceOf } from '../../core/namespace.ts';
 import { EventKind } from '../../core/shard/event-kinds.ts';
-import { heldInputs, NO_JOURNAL } from '../../core/shard/journal-summary.ts';
+import { heldInputs, needsHoldLevel, NO_JOURNAL } from '../../core/shard/journal-summary.ts';
 import type { SealedPart } from '../../core/shard/sealed-parts.ts';
 import { TaskStream } from '../../core/shard/task-streams.ts';
 import { invalid, messageOf } from '../../std/errors.ts';
-import { JOURNAL_LEVEL, REPLAY_LEVEL } from '../../wire/feature-level.ts';
+import { HOLD_LEVEL, JOURNAL_LEVEL, REPLAY_LEVEL } from '../../wire/feature-level.ts';
 import type { ImportedTask } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import type { StreamEvent } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import { checkContent } from '../../wire/native/frames/write-scan.ts';
@@ -52,6 +52,7 @@ function levelOf(
   events: readonly StreamEvent[],
 ): number | undefined {
   const tree = ledger && decodeLedger(ledger);
+  if (journal && needsHoldLevel(journal)) return HOLD_LEVEL;
   if (tree?.budget ?? tree?.nodes.some(({ hasSteps }) => hasSteps)) return REPLAY_LEVEL;
   if (journal?.header ?? journal?.hasAnswerers ?? events.some(needsReplayLevel)) return REPLAY_LEVEL;
   return (journal ?? sealed ?? events.some(needsJournal)) ? JOURNAL_LEVEL : undefined;

@@ -12,7 +12,7 @@ import { HubError, limitReached, toHubError } from '../../std/errors.ts';
 import type { IdKey } from '../../std/hash/id-hash.ts';
 import { idKey } from '../../std/hash/id-hash.ts';
 import { asBuffer, textOf } from '../../wire/codec/bytes.ts';
-import { REPLAY_LEVEL } from '../../wire/feature-level.ts';
+import { HOLD_LEVEL, REPLAY_LEVEL } from '../../wire/feature-level.ts';
 import type { PayloadRef } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { BusyPolicy } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import type { EntryHead } from '../../wire/records/entry.ts';
@@ -408,6 +408,7 @@ export class Ingress {
     const option = options.unsupportedAt(level);
     if (option) requireFeature(level, option.feature!.level, fieldNameOf(option));
     if (parent?.cleanupOn) requireFeature(level, REPLAY_LEVEL, 'task.parent.cleanup_on');
+    if (parent?.onlyIfExists) requireFeature(level, HOLD_LEVEL, 'task.parent');
     if (level < STREAMS_VERSION) head.flags &= ~Flag.affinity;
   }
 

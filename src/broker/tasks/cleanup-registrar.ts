@@ -11,7 +11,7 @@ import { parentEnded } from '../owner/trees/tree-writer.ts';
 import type { Router } from '../rpc/router.ts';
 import { publishedChildCodec, statusCodec } from '../trees/child-codecs.ts';
 import { childEntry, inheritedFrom } from '../trees/inheritance.ts';
-import { withLiveTask } from '../trees/live-task.ts';
+import { afterConfirmed, withLiveTask } from '../trees/live-task.ts';
 import type { MailboxLocator, TaskResponse } from './task-rpc.ts';
 import { Presence, TaskRpc } from './task-rpc.ts';
 
@@ -36,7 +36,8 @@ export class CleanupRegistrar {
           const value = this.add(owner, slot, call.argument);
           owner.settled(() => done(undefined, { presence: Presence.here, value }));
         } catch (error) {
-          done(toHubError(error), undefined);
+          // A refusal is final, and this owner may have been replaced by one that has the cleanup.
+          afterConfirmed(owner, () => done(toHubError(error), undefined));
         }
       }),
     );
@@ -70,7 +71,11 @@ export class CleanupRegistrar {
       throw new HubError('exhausted', message, { limit: 'limits.treeDepth', field: 'task.parent' });
     }
     const task = entryBody(childEntry(cleanup, inherited), 0);
-    cleanups.add(slot, { ...name, outcomes: parent!.cleanupOn!, task, isPublished: false });
+    cleanups.add(
+      slot,
+      { ...name, outcomes: parent!.cleanupOn!, task, isPublished: false },
+      parent!.onlyIfExists,
+    );
     return 'created';
   }
 }

@@ -10,6 +10,9 @@ import type { Codec } from '../rpc/method.ts';
 /** What the root's owner gets. */
 export type AddChild = NewChild & Pick<PublishedChild, 'room'>;
 
+/** Shares a byte with the room. Needs feature level 6. */
+const ONLY_IF_EXISTS_BIT = 0x80;
+
 const taskReader = new TaskReader();
 
 /** `text partition | u16 shard | u8 room | entry` */
@@ -34,12 +37,12 @@ export const publishedChildCodec: Codec<PublishedChild> = {
 
 /** The fields in the order in which they are written here. The entry takes the rest. */
 export const addChildCodec: Codec<AddChild> = {
-  write({ parent, depth, partition, room, node, entry }) {
+  write({ parent, depth, partition, room, node, entry, onlyIfExists }) {
     const writer = new ByteWriter(entry.length + 256);
     writeTaskName(writer, parent);
     writer.u32(depth);
     writer.text(partition);
-    writer.u8(room);
+    writer.u8(room | (onlyIfExists ? ONLY_IF_EXISTS_BIT : 0));
     writeTaskName(writer, node);
     writer.text(node.type);
     writer.u8(node.detached ? 1 : 0);
@@ -50,11 +53,13 @@ export const addChildCodec: Codec<AddChild> = {
   },
   read(bytes) {
     const reader = new ByteReader(bytes);
+    const [parent, depth, partition, room] = [readTaskName(reader), reader.u32(), reader.text(), reader.u8()];
     return {
-      parent: readTaskName(reader),
-      depth: reader.u32(),
-      partition: reader.text(),
-      room: reader.u8() as Room,
+      parent,
+      depth,
+      partition,
+      room: (room & ~ONLY_IF_EXISTS_BIT) as Room,
+      ...(room & ONLY_IF_EXISTS_BIT ? { onlyIfExists: true } : {}),
       node: {
         ...readTaskName(reader),
         type: reader.text(),

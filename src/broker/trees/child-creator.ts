@@ -166,7 +166,15 @@ export class ChildCreator {
       refusal && outcome[1] === 'unknown' ? done(refusal, undefined) : done(...outcome);
     this.addChild.call(
       root,
-      { parent, depth, node, partition, entry, room: refusal ? Room.none : child.room },
+      {
+        parent,
+        depth,
+        node,
+        partition,
+        entry,
+        room: refusal ? Room.none : child.room,
+        onlyIfExists: parent.onlyIfExists,
+      },
       unlessEnded(child, added),
       EXPECTED,
     );

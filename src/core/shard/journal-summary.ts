@@ -13,6 +13,14 @@ export interface ReplayPlan {
   readonly warning: ReplayWarning | undefined;
 }
 
+/** See `agenthub.v1.JournalHeader`. */
+export interface JournalHeader {
+  readonly replayVersion: number;
+  readonly keyNamespace: string;
+  /** Absent instead of 0. Needs feature level 6. */
+  readonly handlerVersion?: number;
+}
+
 /** What the owner must know about a task's events without reading them. See `agenthub.v1.JournalSummary`. */
 export interface JournalSummary {
   readonly hasSteps: boolean;
@@ -21,7 +29,7 @@ export interface JournalSummary {
   readonly repeatedBytes: number;
   readonly earlyInputs: readonly EarlyInput[];
   /** Set for replay version 2. This field and the following ones need feature level 5. */
-  readonly header?: { readonly replayVersion: number; readonly keyNamespace: string } | undefined;
+  readonly header?: JournalHeader | undefined;
   readonly waits?: readonly TaskWait[] | undefined;
   /** The totals of all inputs that have arrived early. */
   readonly early?: { readonly count: number; readonly bytes: number } | undefined;
@@ -64,6 +72,11 @@ export function hasProgressed(attempts: number, journal: JournalSummary): boolea
 /** The replay version that a worker must support; 0 for a task without steps. */
 export function replayVersionOf({ header, hasSteps }: JournalSummary = NO_JOURNAL): number {
   return header?.replayVersion ?? (hasSteps ? 1 : 0);
+}
+
+/** Whether the summary needs feature level 6. */
+export function needsHoldLevel({ header }: JournalSummary): boolean {
+  return header?.handlerVersion !== undefined;
 }
 
 /** The inputs that the handler may not have got. */

@@ -143,6 +143,11 @@ export class TreeLedger implements LedgerChange {
     );
   }
 
+  /** Whether the tree has had this task, in any run of its root. */
+  hasHad(mailbox: string, id: string): boolean {
+    return (this.find(mailbox, id) ?? this.earlierOutcome(mailbox, id)) !== undefined;
+  }
+
   /** Whether the task was created after the last replay of the root. */
   isCurrent({ replays = 0 }: TreeNode): boolean {
     return replays === this.replays;

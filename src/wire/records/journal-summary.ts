@@ -1,6 +1,11 @@
 import { create, toBinary } from '@bufbuild/protobuf';
 import { plainSender } from '../../core/answerers.ts';
-import type { JournalSummary, ReplayPlan, ReplayWarning } from '../../core/shard/journal-summary.ts';
+import type {
+  JournalHeader,
+  JournalSummary,
+  ReplayPlan,
+  ReplayWarning,
+} from '../../core/shard/journal-summary.ts';
 import { decode } from '../codec/decode.ts';
 import type * as pb from '../gen/agenthub/v1/stream_pb.ts';
 import { JournalSummarySchema } from '../gen/agenthub/v1/stream_pb.ts';
@@ -41,7 +46,7 @@ export function decodeSummary(bytes: Uint8Array): JournalSummary {
     stepBytes: Number(summary.stepBytes),
     repeatedBytes: Number(summary.repeatedBytes),
     earlyInputs: earlyInputsOf(summary.earlyInputs, senders),
-    header: header && { replayVersion: header.replayVersion, keyNamespace: header.keyNamespace },
+    header: header && headerOf(header),
     waits: waits.length > 0 ? waits.map((wait) => taskWaitOf(wait, senders)) : undefined,
     early:
       summary.earlyCount > 0 ? { count: summary.earlyCount, bytes: Number(summary.earlyBytes) } : undefined,
@@ -50,6 +55,11 @@ export function decodeSummary(bytes: Uint8Array): JournalSummary {
     warnings: warnings.length > 0 ? warnings.map(warningOf) : undefined,
     replayPlan: replayPlan && planOf(replayPlan),
   };
+}
+
+/** A header as a task stores it. */
+export function headerOf({ replayVersion, keyNamespace, handlerVersion = 0 }: JournalHeader): JournalHeader {
+  return { replayVersion, keyNamespace, ...(handlerVersion > 0 && { handlerVersion }) };
 }
 
 /** A warning as a task stores it. */

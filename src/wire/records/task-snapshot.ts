@@ -1,7 +1,7 @@
 import type { Cleanup } from '../../core/shard/cleanups.ts';
 import { withCleanups } from '../../core/shard/cleanups.ts';
 import type { JournalSummary } from '../../core/shard/journal-summary.ts';
-import { NO_JOURNAL } from '../../core/shard/journal-summary.ts';
+import { needsHoldLevel, NO_JOURNAL } from '../../core/shard/journal-summary.ts';
 import type { Offloaded } from '../../core/shard/packs.ts';
 import type { SealedPart } from '../../core/shard/sealed-parts.ts';
 import type { DeadLetterInfo, ShardState } from '../../core/shard/state.ts';
@@ -78,6 +78,8 @@ const Tag = {
   cleanups: 13,
   /** Instead of `journal` for replay version 2 or answerers, so that release 0.3.0 refuses the task. */
   versionedJournal: 15,
+  /** Instead of `journal` with a handler's version or a hold, so that release 0.4.0 refuses the task. */
+  holdLevelJournal: 16,
 } as const;
 
 /** The snapshot of the task, dead letter or result in this slot. */
@@ -246,10 +248,7 @@ export function writeExtensions(
   if (ledger) field(Tag.ledger, () => to.bytes(ledger));
   if (failures) field(Tag.failures, () => to.bytes(failures));
   if (offloaded) field(Tag.offloaded, () => writeOffloaded(to, offloaded));
-  if (journal)
-    field(journal.header || journal.hasAnswerers ? Tag.versionedJournal : Tag.journal, () =>
-      to.bytes(encodeSummary(journal)),
-    );
+  if (journal) field(tagOf(journal), () => to.bytes(encodeSummary(journal)));
   if (sealed) field(Tag.sealed, () => to.bytes(encodeSealed(sealed)));
   if (cleanups) field(Tag.cleanups, () => writeCleanups(to, cleanups));
 }
@@ -273,7 +272,7 @@ export function decodeExtensions(bytes: Uint8Array): Extensions {
     else if (tag === Tag.ledger) extensions.ledger = reader.take(length);
     else if (tag === Tag.failures) extensions.failures = reader.take(length);
     else if (tag === Tag.offloaded) extensions.offloaded = readOffloaded(reader);
-    else if (tag === Tag.journal || tag === Tag.versionedJournal)
+    else if (tag === Tag.journal || tag === Tag.versionedJournal || tag === Tag.holdLevelJournal)
       extensions.journal = decodeSummary(reader.take(length));
     else if (tag === Tag.sealed) extensions.sealed = decodeSealed(reader.take(length));
     else if (tag === Tag.cleanups) extensions.cleanups = readCleanups(reader.take(length));
@@ -290,6 +289,11 @@ export function sealedIn(bytes: Uint8Array | undefined): readonly SealedPart[] |
   } catch {
     return undefined;
   }
+}
+
+function tagOf(journal: JournalSummary): number {
+  if (needsHoldLevel(journal)) return Tag.holdLevelJournal;
+  return journal.header || journal.hasAnswerers ? Tag.versionedJournal : Tag.journal;
 }
 
 function writeStreamWriter(

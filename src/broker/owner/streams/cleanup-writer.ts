@@ -12,6 +12,7 @@ import type { TaskName } from '../../../core/task-name.ts';
 import { HubError } from '../../../std/errors.ts';
 import type { IdKey } from '../../../std/hash/id-hash.ts';
 import type { TextCache } from '../../../wire/codec/text-cache.ts';
+import { neverPublished } from '../../../wire/native/tasks/task-parent.ts';
 import { partitionOfTask } from '../../../wire/native/tasks/task-partition.ts';
 import { MAX_DATE_MS, rehashed, TaskScan } from '../../../wire/native/tasks/task-scan.ts';
 import { encodeEntry } from '../../../wire/records/entry.ts';
@@ -64,14 +65,19 @@ export class CleanupWriter {
     return this.pending.has(slot);
   }
 
-  /** Adds a cleanup to an unfinished task. @throws HubError `exhausted` if the task or its shard has no room. */
-  add(slot: number, cleanup: Cleanup): void {
+  /**
+   * Adds a new cleanup to an unfinished task.
+   *
+   * @throws HubError `exhausted` if the task or its shard has no room, or `not_found` with `onlyIfExists`.
+   */
+  add(slot: number, cleanup: Cleanup, onlyIfExists = false): void {
     const { events, quota, logWriter } = this.options;
     const bytes = cleanupBytes([cleanup]);
     if (cleanupBytes(this.of(slot)) + bytes > MAX_CLEANUP_BYTES) {
       const message = `the cleanups of a task may have ${MAX_CLEANUP_BYTES} bytes in all; use smaller payloads, or let sub-tasks register their own cleanups`;
       throw new HubError('exhausted', message, { limit: 'task.cleanups', field: 'task.parent' });
     }
+    if (onlyIfExists) throw neverPublished(cleanup.id);
     events.checkLedgerRoom(slot, bytes);
     quota.checkRoom(slot);
     this.write(slot, [cleanup]);

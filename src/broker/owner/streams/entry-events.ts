@@ -1,13 +1,12 @@
 /** Applies the journal entries of a write, and the replay of a dead letter. Pure: each function only changes the batch. */
-import type { ReplayWarning } from '../../../core/shard/journal-summary.ts';
+import type { JournalHeader, ReplayWarning } from '../../../core/shard/journal-summary.ts';
 import { isQuestion, openWaits, withoutPassed } from '../../../core/shard/task-waits.ts';
 import { HubError } from '../../../std/errors.ts';
 import { milliseconds } from '../../../wire/codec/milliseconds.ts';
 import type { JournalEntry } from '../../../wire/gen/agenthub/v1/session_pb.ts';
 import type { HandOver } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import { StepState } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
-import type { JournalHeader } from '../../../wire/gen/agenthub/v1/task_pb.ts';
-import { planOf, warningOf } from '../../../wire/records/journal-summary.ts';
+import { headerOf, planOf, warningOf } from '../../../wire/records/journal-summary.ts';
 import type { EventBatch } from './event-batch.ts';
 import { endWait, openWait, withdrawWait } from './wait-changes.ts';
 
@@ -24,7 +23,7 @@ export interface EntryContext {
 
 /** Adds a validated entry. @throws HubError `precondition` if the journal has another replay version. */
 export function addEntry(batch: EventBatch, { entry }: JournalEntry, context: EntryContext): void {
-  if (entry.case === 'header') return setHeader(batch, entry.value);
+  if (entry.case === 'header') return setHeader(batch, headerOf(entry.value));
   if (entry.case === 'warning') return addWarning(batch, warningOf(entry.value));
   requireHeader(batch);
   if (entry.case === 'handOver') addHandOver(batch, entry.value);
@@ -72,9 +71,13 @@ function addHandOver(batch: EventBatch, value: HandOver): void {
     batch.update({ waits: batch.waits.filter((other) => other !== wait) });
 }
 
-function setHeader(batch: EventBatch, { replayVersion, keyNamespace }: JournalHeader): void {
+function setHeader(batch: EventBatch, given: JournalHeader): void {
   const { header, hasSteps } = batch.journal;
-  if (header?.replayVersion === replayVersion && header.keyNamespace === keyNamespace) return;
+  const isSame =
+    header?.replayVersion === given.replayVersion &&
+    header.keyNamespace === given.keyNamespace &&
+    header.handlerVersion === given.handlerVersion;
+  if (isSame) return;
   if (hasSteps) throw new HubError('precondition', "the journal has begun, so its header can't change");
-  batch.update({ hasSteps: true, header: { replayVersion, keyNamespace } });
+  batch.update({ hasSteps: true, header: given });
 }

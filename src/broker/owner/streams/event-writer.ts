@@ -2,7 +2,7 @@ import { bareName } from '../../../core/namespace.ts';
 import type { StreamPosition } from '../../../core/shard/event-kinds.ts';
 import { EventKind } from '../../../core/shard/event-kinds.ts';
 import type { JournalSummary } from '../../../core/shard/journal-summary.ts';
-import { NO_JOURNAL } from '../../../core/shard/journal-summary.ts';
+import { needsHoldLevel, NO_JOURNAL } from '../../../core/shard/journal-summary.ts';
 import { NO_TOTALS } from '../../../core/shard/sealed-parts.ts';
 import type { ShardState } from '../../../core/shard/state.ts';
 import type { StreamWriter } from '../../../core/shard/task-streams.ts';
@@ -10,7 +10,7 @@ import { isOpen, isQuestion } from '../../../core/shard/task-waits.ts';
 import type { Metrics } from '../../../obs/metrics.ts';
 import type { Logger } from '../../../std/logger.ts';
 import { milliseconds } from '../../../wire/codec/milliseconds.ts';
-import { JOURNAL_LEVEL } from '../../../wire/feature-level.ts';
+import { HOLD_LEVEL, JOURNAL_LEVEL } from '../../../wire/feature-level.ts';
 import { SlotChange } from '../../../wire/gen/agenthub/v1/session_pb.ts';
 import type { SubtaskQuestion } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import type { LeaseId } from '../../../wire/native/frames/lease.ts';
@@ -314,7 +314,7 @@ export class EventWriter {
     const tail = this.tailOf(slot);
     const events = this.batch.events.written();
     const journal = this.batch.journal === tail.journal ? undefined : this.batch.journal;
-    if (journal) requireFeature(level(), JOURNAL_LEVEL);
+    if (journal) requireFeature(level(), needsHoldLevel(journal) ? HOLD_LEVEL : JOURNAL_LEVEL);
     logWriter.record.events(shard.tasks.order[slot]!, shard.tasks.tag[slot]!, slot, {
       events,
       writer,

@@ -12,7 +12,7 @@ import { treeRefusal } from '../../../core/shard/tree-limits.ts';
 import { HubError } from '../../../std/errors.ts';
 import { JOURNAL_LEVEL, REPLAY_LEVEL, RETURN_LEVEL } from '../../../wire/feature-level.ts';
 import type { ResultOutcome } from '../../../wire/native/tasks/result.ts';
-import { readTaskParent } from '../../../wire/native/tasks/task-parent.ts';
+import { neverPublished, readTaskParent } from '../../../wire/native/tasks/task-parent.ts';
 import { ResultFieldsScan } from '../../../wire/native/tasks/task-scan.ts';
 import { entryBody } from '../../../wire/records/entry.ts';
 import { encodeLedger } from '../../../wire/records/tree-ledger.ts';
@@ -45,6 +45,8 @@ export interface NewChild {
   readonly entry: Uint8Array;
   /** If the sub-task continues after a replay: the entry with its state, which is sent instead. */
   readonly continued?: Uint8Array;
+  /** See `agenthub.v1.TaskParent.only_if_exists`. The entry lacks that field. */
+  readonly onlyIfExists?: boolean | undefined;
 }
 
 /** Options of {@link TreeWriter}. */
@@ -146,7 +148,7 @@ export class TreeWriter {
    * Adds a descendant to the tree of the root in this slot, and sends it to its shard. `isOverLimit` says that the backlog
    * has no room for it. Returns false if the {@link Overdraft} then has none either.
    *
-   * @throws HubError `precondition` if its parent has ended, or `exhausted` for a limit or the budget.
+   * @throws HubError `precondition` if its parent has ended, `exhausted` for a limit or the budget, or `not_found`.
    */
   addChild(slot: number, child: NewChild, isOverLimit: boolean, now: number): boolean {
     const { state, outbox, quota, events, treeLimits, level } = this.options;
@@ -173,6 +175,8 @@ export class TreeWriter {
     const roomBytes = events.maxLedgerBytes(slot);
     const refusal = treeRefusal({ cost, budget, ledger, roomBytes }, node, child.depth, treeLimits);
     if (refusal) throw refusal;
+    // After the limits, so that a handler that has caught their refusal gets the same one again.
+    if (child.onlyIfExists && !ledger.hasHad(node.mailbox, node.id)) throw neverPublished(node.id);
     events.checkLedgerRoom(slot, nodeBytes(node));
     quota.checkKeepingUp(slot);
     if (isOverLimit || quota.isFull(slot)) {

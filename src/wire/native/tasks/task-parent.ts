@@ -1,4 +1,4 @@
-import { invalid } from '../../../std/errors.ts';
+import { HubError, invalid } from '../../../std/errors.ts';
 import type { ByteWriter } from '../../codec/bytes.ts';
 import {
   readNumberField,
@@ -67,6 +67,12 @@ const NAME = 'task.parent';
 
 /** The field in the refusal of a new sub-task that has `onlyIfExists`. */
 export const ONLY_IF_EXISTS = `${NAME}.only_if_exists`;
+
+/** The refusal of a new sub-task or cleanup that has `onlyIfExists`. */
+export function neverPublished(id: string): HubError {
+  const message = `${ONLY_IF_EXISTS}: the parent has never had the sub-task or cleanup ${id}`;
+  return new HubError('not_found', message, { field: ONLY_IF_EXISTS });
+}
 
 const taskScanner = new Scanner();
 const parentScanner = new Scanner();
