@@ -64,7 +64,7 @@ func (c *scopeCall) withdrawIfOutdated(wait *pb.WaitOpened) {
 	if recorded == nil || !answerersHaveChanged(recorded.Answerers, wait.Answerers) {
 		return
 	}
-	if recorded.end == nil || (len(recorded.end.InputNumbers) > 0 && recorded.endNumber > journal.progress) {
+	if recorded.end == nil || (len(recorded.end.InputNumbers) > 0 && recorded.endNumber > journal.lastAction) {
 		c.withdraw()
 		c.isFixed = false
 		c.scope.order.reset(&c.orderedCall)

@@ -52,6 +52,10 @@ type Options struct {
 	Logger *slog.Logger
 	// Steps are the defaults for the steps of all workers of this client.
 	Steps StepDefaults
+	// Defaults, OnChange and Version apply to the workers that lack these [WorkOptions].
+	Defaults string
+	OnChange ChangePolicy
+	Version  int
 }
 
 // Durability is what an acknowledged task survives.
@@ -73,10 +77,10 @@ type Client struct {
 	session *session
 	agent   string
 	// The minimum durability of each publish.
-	durability   pb.Durability
-	log          *slog.Logger
-	inbox        *inbox
-	stepDefaults StepDefaults
+	durability     pb.Durability
+	log            *slog.Logger
+	inbox          *inbox
+	handlerOptions handlerOptions
 	// Ends the session at once.
 	abort context.CancelFunc
 	// The messages that warnOnce has logged.
@@ -102,14 +106,14 @@ func Connect(ctx context.Context, address string, options *Options) (*Client, er
 		options = &Options{}
 	}
 	c := &Client{agent: options.Agent, durability: pb.Durability(options.Durability), log: options.Logger, warned: &sync.Map{}}
-	c.stepDefaults = options.Steps
+	c.handlerOptions = handlerOptions{options.Defaults, options.Steps, options.OnChange, options.Version}
 	if c.agent == "" {
 		c.agent = "client-" + rand.Text()
 	}
 	if c.log == nil {
 		c.log = slog.Default()
 	}
-	if err := cmp.Or(checkText("Agent", c.agent), options.Steps.Retry.check()); err != nil {
+	if err := cmp.Or(checkText("Agent", c.agent), c.handlerOptions.check()); err != nil {
 		return nil, err
 	}
 	env := os.Getenv

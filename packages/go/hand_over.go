@@ -48,10 +48,10 @@ func (s *scope) advance() {
 		s.stall.Stop()
 		s.stall = nil
 	}
-	for s.isOrdered() && !s.job.suspended && s.job.output.ctx.Err() == nil {
+	for s.isOrdered() && !s.job.suspended && !s.job.isHeld() && s.job.output.ctx.Err() == nil {
 		move, ordered := s.order.next()
 		switch {
-		case move == moveNone:
+		case move == moveNone, s.pauses > 0 && s.order.head() == nil:
 		case move == moveSkip || move == moveStall:
 			s.awaitProgress(move)
 		case s.turn != nil:
@@ -111,7 +111,7 @@ func (s *scope) awaitProgress(move move) {
 		s.job.session.mu.Lock()
 		defer s.job.session.mu.Unlock()
 		switch {
-		case s.stall != timer || !s.isOrdered():
+		case s.stall != timer || !s.isOrdered() || s.job.isHeld():
 			return
 		case s.job.uploads > 0:
 			// A sub-task becomes a call after its upload.
@@ -157,6 +157,7 @@ func (s *scope) handOver(c *scopeCall) {
 		s.mute.pass(s.order.handed, j.journal.numbers[c.id])
 		s.callsAtOutcome = s.order.calls
 	}
+	s.catchUp.handed(c, j.journal)
 	if c.isConcurrent {
 		s.beginTurn(c)
 	}

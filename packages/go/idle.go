@@ -72,7 +72,7 @@ func (j *job) watchIdle(touched <-chan struct{}) {
 	defer j.session.mu.Unlock()
 	defer func() { j.idle.touched = nil }()
 	var confirmed time.Time
-	for (len(j.open.calls) > 0 || j.idle.isRestarting) && !j.suspended && !j.handler.closed && j.output.ctx.Err() == nil {
+	for (len(j.open.calls) > 0 || j.idle.isRestarting) && !j.suspended && !j.isHeld() && !j.handler.closed && j.output.ctx.Err() == nil {
 		var found idleness
 		pause := idleCheckInterval
 		if j.publishes+j.uploads > 0 || j.idle.isLoading || j.output.hasPendingRecords() {

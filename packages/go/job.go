@@ -18,8 +18,7 @@ type job struct {
 	delivery *pb.Delivery
 	slot     *slot
 	span     trace.Span
-	// The defaults of the worker and the client.
-	stepDefaults StepDefaults
+	options  handlerOptions
 
 	// The rest is guarded by the lock of the session.
 	output  output
@@ -31,6 +30,9 @@ type job struct {
 	open     openWaits
 	idle     idleWatch
 	gate     stepGate
+	changes  changeGuard
+	// Why the task is held, or empty.
+	heldReason string
 	// What the task waits for. It becomes the settlement. In replay version 1, it is the first wait that the journal lacks.
 	wait *pb.Suspension
 	// The settlement of a run that restarts because of an outage.
@@ -52,18 +54,22 @@ type job struct {
 func (j *job) endSteps(err error) (*pb.Settlement, error) {
 	j.session.mu.Lock()
 	defer j.session.mu.Unlock()
-	err = cmp.Or(j.gate.awaitAbortIfHolding(&j.handler), err)
+	err = cmp.Or(j.gate.awaitAbortIfBlocked(&j.handler), err)
 	if j.wait != nil && j.isVersion1() {
 		err = errSuspended
 	}
 	j.handler.close(err)
 	switch {
+	case j.isHeld():
+		return j.heldSettlement(), nil
 	case j.badResult != nil:
 		return nil, j.badResult
 	case j.wait != nil:
 		return j.session.suspensionSettlement(j.wait)
 	case j.idle.isRestarting && (j.suspended || err == nil || classify(err).kind == kindSuspend):
 		return &pb.Settlement{Verdict: &pb.Settlement_Released{Released: cmp.Or(j.outage, &pb.Released{})}}, nil
+	case err != nil && classify(err).kind == kindSuspend:
+		j.storeVersion()
 	}
 	return nil, err
 }

@@ -33,7 +33,8 @@ type journal struct {
 	// The suspensions at which the handler was still working.
 	premature []*pb.Suspended
 	// The number of the last event that shows progress of the handler in an earlier run.
-	progress int
+	lastAction int
+	progress   progress
 	// Whether a step has a cost.
 	hasCost bool
 	// The handler has a saved state or answers to [Suspend], with which it may skip the calls of earlier runs.
@@ -109,8 +110,9 @@ func (j *journal) apply(message *pb.StreamEvent) error {
 	j.count++
 	switch message.Event.(type) {
 	case *pb.StreamEvent_Step, *pb.StreamEvent_WaitOpened, *pb.StreamEvent_HandOver, *pb.StreamEvent_Suspended:
-		j.progress = j.count
+		j.lastAction = j.count
 	}
+	j.progress.add(message, j.count)
 	switch event := message.Event.(type) {
 	case *pb.StreamEvent_Output:
 		j.reader.add(event.Output)
@@ -193,6 +195,7 @@ func (j *journal) addStep(step *recordedStep) {
 	j.number(step.Id)
 	if step.Error != nil {
 		j.makeOptional(step.Id)
+		j.progress.endTry(step.Id)
 		tries := j.tries[step.Id]
 		if tries.ever++; tries.ever == 1 {
 			scope := j.scopeAround(step.Id)
@@ -219,6 +222,10 @@ func (j *journal) discard(id string) {
 		failedAt, isSequential = j.numbers[id], !step.Concurrent
 	} else if wait := j.opened[id]; wait != nil && wait.end != nil {
 		failedAt, isSequential = j.numbers[id], !wait.Concurrent
+	}
+	j.progress.discard(failedAt)
+	if at := slices.IndexFunc(scope.entries, func(each entry) bool { return each.Id == id }); at >= 0 {
+		j.progress.discard(scope.entries[at].number)
 	}
 	scope.entries = withoutDiscarded(scope.entries, id, failedAt, isSequential)
 	delete(j.steps, id)

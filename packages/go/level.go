@@ -157,6 +157,12 @@ func (s *session) requireErasures() error {
 // The lowest feature level that supports replay version 2, replay warnings and cleanups.
 const replayLevel = 5
 
+// The lowest feature level that supports held tasks and the versions of handlers.
+const holdLevel = 6
+
+// hasHoldLevel needs s.mu.
+func (s *session) hasHoldLevel() bool { return min(s.level, s.clusterLevel) >= holdLevel }
+
 func errNoCleanups() *Error {
 	return &Error{Code: codes.FailedPrecondition, Message: "a broker of the cluster is too old for cleanups, or holds a feature level below 5: upgrade all brokers, and raise cluster.featureLevel if it is set"}
 }

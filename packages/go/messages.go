@@ -207,6 +207,9 @@ type Task struct {
 	Attempt int
 	// AcceptedAt is when the broker accepted the task.
 	AcceptedAt time.Time
+	// Version is the [WorkOptions.Version] of the worker that has begun the task, or 0. Branch on it to keep the old calls for
+	// old tasks. It is set only for a handler.
+	Version int
 	// State is what an earlier delivery last saved with [Task.Save] or [Suspend], or nil.
 	State *Content
 	// Inputs are the answers to the questions of [Suspend] so far, oldest first.

@@ -53,7 +53,7 @@ func (c *scopeCall) wait(wait *pb.WaitOpened, accept acceptInputs) error {
 		}
 	}
 	if !c.isRecorded {
-		if !c.awaitStart() {
+		if c.checkChange() != nil || !c.awaitStart() {
 			return c.cancel()
 		}
 		if wait.Kind == pb.WaitKind_WAIT_KIND_ASK && c.replacesQuestion() {
@@ -108,7 +108,7 @@ func (c *scopeCall) awaitEnd(wait *pb.WaitOpened) bool {
 	if c.scope.within((*scope).isClosed) {
 		c.abandon()
 	}
-	if c.hasEnded || c.ctx.Err() != nil {
+	if j.awaitHold() != nil || c.hasEnded || c.ctx.Err() != nil {
 		return false
 	}
 	c.waitID = wait.Id
@@ -155,7 +155,7 @@ func (c *scopeCall) withdraw() {
 	if c.kind == callWait {
 		id = c.id
 	}
-	if j.journal.opened[id] != nil && !j.output.ended {
+	if j.journal.opened[id] != nil && !j.output.ended && !j.isHeld() {
 		j.output.addEntry(&pb.JournalEntry{Entry: &pb.JournalEntry_WithdrawWait{WithdrawWait: id}})
 		j.journal.endWait(&pb.WaitEnded{Id: id, End: pb.WaitEnd_WAIT_END_WITHDRAWN})
 	}

@@ -62,6 +62,7 @@ func (t *Task) Save(ctx context.Context, state any) error {
 	} else if t.job.suspended {
 		return s.refuseOutput(ctx)
 	}
+	t.job.storeVersion()
 	message := o.extend(proto.Size(content) + fieldOverhead)
 	message.State = content
 	return o.awaitStored(ctx, message.Number)

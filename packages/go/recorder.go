@@ -15,7 +15,7 @@ type recorder struct {
 	header *pb.JournalHeader
 	// Whether the header is stored, or queued.
 	hasJournal bool
-	// What a handler with only sub-tasks would have recorded, and whether a further call may depend on that.
+	// What a handler with only sub-tasks would have recorded, and whether a further call may depend on that or on the version.
 	buffer       []bufferedRecord
 	needsJournal bool
 	// The write that must be durable before the next effect.
@@ -57,7 +57,8 @@ func (j *job) beginJournal() {
 	}
 	r.hasJournal = true
 	header := &pb.JournalEntry{Entry: &pb.JournalEntry_Header{Header: r.header}}
-	if r.header.KeyNamespace == "" {
+	// A step that is cut off must get the same idempotency key again, and the same version.
+	if r.header.KeyNamespace == "" && r.header.HandlerVersion == 0 {
 		j.output.header = header
 	} else {
 		r.barrier = j.output.addEntry(header)
@@ -66,6 +67,13 @@ func (j *job) beginJournal() {
 		j.recordOutcome(each, true)
 	}
 	r.buffer = nil
+}
+
+// storeVersion precedes a saved state, which a later run must read with the same version.
+func (j *job) storeVersion() {
+	if j.recorder.header.GetHandlerVersion() > 0 {
+		j.beginJournal()
+	}
 }
 
 // recordOutcome queues a record that must be durable before the next effect, or buffers it while the task has no journal.

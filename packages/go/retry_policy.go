@@ -20,7 +20,7 @@ const (
 // [StepError]. The zero value has the defaults.
 type RetryPolicy struct {
 	// MaxAttempts counts all tries, also those of earlier runs. Default: 5. Negative: the step has no policy, whatever its
-	// [StepDefaults] are.
+	// [StepDefaults] and [WorkOptions.Defaults] are.
 	MaxAttempts int
 	// Backoff is the delay after the first try. It doubles with each try, and has jitter. Default: one second.
 	Backoff time.Duration

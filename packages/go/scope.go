@@ -53,6 +53,9 @@ type scope struct {
 	silentTurns int
 	isGathering bool
 	stall       *time.Timer
+	catchUp     catchUp
+	// See pauseOutcomes.
+	pauses int
 	// The number of calls at the last outcome that was no cancellation.
 	callsAtOutcome int
 	// The number of the scope's last event from an earlier execution.
@@ -101,6 +104,7 @@ func (s *scope) loadJournal() {
 		s.order, s.lastRecorded = newOrder(recorded.entries), recorded.last
 	}
 	s.mute = journal.muting.of(s.id, &journal.reader)
+	s.catchUp = newCatchUp(s.id, journal)
 }
 
 func (s *scope) name() string {
@@ -119,6 +123,15 @@ func (s *scope) within(matches func(*scope) bool) bool {
 }
 
 func (s *scope) isClosed() bool { return s.closed }
+
+func (s *scope) hasPendingCalls() bool {
+	for _, c := range s.calls {
+		if !c.hasEnded {
+			return true
+		}
+	}
+	return false
+}
 
 func (s *scope) isCancelled() bool { return s.ctx != nil && s.ctx.Err() != nil }
 
@@ -204,6 +217,7 @@ func (s *scope) close(err error) {
 		return
 	}
 	j := s.job
+	s.awaitHoldBeforeClose()
 	s.closed = true
 	if j.suspended {
 		s.noteReturn(err)
@@ -216,7 +230,9 @@ func (s *scope) close(err error) {
 	if !s.hasTimedOut() {
 		s.awaitSteps(j.output.ctx)
 	}
-	s.ended = true
+	if s.ended = true; j.isHeld() && s.outer == nil {
+		return
+	}
 	if !j.suspended && s.fault != errWaitAbandoned && j.output.ctx.Err() == nil && !j.output.ended && !s.outer.within((*scope).hasTimedOut) {
 		if err == nil {
 			s.checkReaction(nil)

@@ -48,6 +48,8 @@ type scopeCall struct {
 	waitID string
 	// For a sub-task: its ctx has a deadline; it has callbacks; the broker has accepted it; its result has arrived.
 	hasDeadline, hasCallbacks, isPublished, hasResult bool
+	// For a sub-task: the task should already have it; the broker refuses it otherwise.
+	expectsExisting, onlyIfExists bool
 	// The callback that has made the call, or nil; and for a request, the pending calls of its callbacks.
 	callback      *callback
 	callbackCalls int
@@ -316,6 +318,7 @@ func (c *scopeCall) interrupt(err error) error {
 func (c *scopeCall) pass(err error) error {
 	if !c.hasEnded && !isMisuse(err) {
 		c.scope.errors.noteUnrecorded(c)
+		c.scope.catchUp.passed()
 	}
 	return c.interrupt(err)
 }
@@ -347,7 +350,7 @@ func (c *scopeCall) leave() {
 	if c.interruption != nil {
 		s.advance()
 	}
-	if j.touch(); !s.isOrdered() || c.kind == callWait {
+	if j.touch(); !s.isOrdered() || c.kind == callWait || j.changes.undecided > 0 {
 		j.output.notify()
 	}
 }

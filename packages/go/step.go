@@ -23,7 +23,8 @@ type StepOptions struct {
 	// Cost estimates what the step costs. It is reserved before the body runs: the step waits for throttles that count cost,
 	// and fails if the budget of its tree has no room. [Task.ReportCostContext] in the body replaces the estimate.
 	Cost int64
-	// Retry tries the body again after an error, with the same [StepKey]. Default: that of [StepDefaults], or none.
+	// Retry tries the body again after an error, with the same [StepKey]. Default: that of [StepDefaults] or of
+	// [WorkOptions.Defaults], or none.
 	Retry *RetryPolicy
 	// Timeout limits each try, which then fails with the type StepTimeout. Step does not wait for the body beyond it. The time
 	// starts again after a suspension. Default: that of [StepDefaults]. Negative: no limit.
@@ -80,7 +81,7 @@ type stepCall struct {
 func (c *stepCall) run(ctx context.Context, task *Task) error {
 	j := task.job
 	if j != nil {
-		c.Retry, c.Timeout = cmp.Or(c.Retry, j.stepDefaults.Retry), cmp.Or(c.Timeout, j.stepDefaults.Timeout)
+		c.Retry, c.Timeout = cmp.Or(c.Retry, j.options.steps.Retry), cmp.Or(c.Timeout, j.options.steps.Timeout)
 	}
 	if err := cmp.Or(checkName("the name of a step", c.name), checkKey(c.Key), checkCost("Cost", c.Cost), c.Retry.check()); err != nil {
 		return misuse(err)

@@ -8,7 +8,7 @@ import (
 
 const gateCheckInterval = 50 * time.Millisecond
 
-// stepGate holds the steps that a stopping worker may not finish, and requeues the task when its running steps have ended.
+// stepGate blocks the steps that a stopping worker may not finish, and requeues the task when its running steps have ended.
 // It is guarded by the lock of the session, which the caller of a function in this file holds.
 type stepGate struct {
 	grace *gracePeriod
@@ -17,12 +17,15 @@ type stepGate struct {
 	// The longest duration so far, by the number of steps around a step.
 	longest        map[int]time.Duration
 	hasReadJournal bool
-	// The scopes around the held steps.
-	holding map[*scope]bool
+	// The scopes around the blocked steps.
+	blocked map[*scope]bool
 }
 
-// pass returns nil if a step may start in the scope. Otherwise it blocks until the task is aborted.
+// pass returns nil if a step may start in the scope. Otherwise it blocks until the run ends.
 func (g *stepGate) pass(outer *scope) error {
+	if err := outer.job.awaitHold(); err != nil {
+		return err
+	}
 	if g.grace == nil || g.grace.start.IsZero() {
 		return nil
 	}
@@ -33,19 +36,19 @@ func (g *stepGate) pass(outer *scope) error {
 		}
 	}
 	if !g.grace.admits(time.Now(), g.longest[outer.depth], g.running[outer]) {
-		if g.holding == nil {
+		if g.blocked == nil {
 			g.requeueWhenIdle(outer.job)
 		}
 		for s := outer; s != nil; s = s.outer {
-			put(&g.holding, s, true)
+			put(&g.blocked, s, true)
 		}
 	}
-	return g.awaitAbortIfHolding(outer)
+	return g.awaitAbortIfBlocked(outer)
 }
 
-// awaitAbortIfHolding ignores the program's contexts: a timeout must not become the outcome of a step that had no chance to run.
-func (g *stepGate) awaitAbortIfHolding(s *scope) error {
-	if !g.holding[s] {
+// awaitAbortIfBlocked ignores the program's contexts: a timeout must not become the outcome of a step that had no chance to run.
+func (g *stepGate) awaitAbortIfBlocked(s *scope) error {
+	if !g.blocked[s] {
 		return nil
 	}
 	ctx := s.job.output.ctx
@@ -80,7 +83,17 @@ func (g *stepGate) requeueWhenIdle(j *job) {
 
 func (g *stepGate) isWorking() bool {
 	for body := range g.running {
-		if !g.holding[body] && !new(idleness).survey(body) {
+		if !g.blocked[body] && !new(idleness).survey(body) {
+			return true
+		}
+	}
+	return false
+}
+
+// hasBodyThatCanEnd is for a held run, whose calls get no more outcomes. Nothing waits for a body that ignores its cancellation.
+func (g *stepGate) hasBodyThatCanEnd() bool {
+	for body := range g.running {
+		if body.ended || (!body.hasPendingCalls() && !body.isCancelled()) {
 			return true
 		}
 	}

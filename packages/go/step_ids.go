@@ -17,14 +17,22 @@ type stepName struct {
 	// The kind of the call, and then its name or its question.
 	parts []string
 	key   string
+	// For the messages about a sub-task.
+	mailbox   string
+	isCleanup bool
 }
 
-func nameOfStep(name, key string) stepName { return stepName{[]string{"step", name}, key} }
-func nameOfSleep(key string) stepName      { return stepName{[]string{"sleep", ""}, key} }
+func nameOfStep(name, key string) stepName { return stepName{parts: []string{"step", name}, key: key} }
+func nameOfSleep(key string) stepName      { return stepName{parts: []string{"sleep", ""}, key: key} }
 func nameOfReceive(name string) stepName   { return stepName{parts: []string{"receive", name}} }
 func nameOfTake(name string) stepName      { return stepName{parts: []string{"take", name}} }
 func nameOfRequest(child string) stepName  { return stepName{parts: []string{"request", child}} }
 func nameOfPublish(child string) stepName  { return stepName{parts: []string{"publish", child}} }
+
+func (n stepName) of(child *pb.Task) stepName {
+	n.mailbox, n.isCleanup = child.To, len(child.Parent.CleanupOn) > 0
+	return n
+}
 
 // nameOfAsk includes the question, so that an answer is never applied to another one.
 func nameOfAsk(question *pb.Content) stepName {

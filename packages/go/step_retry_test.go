@@ -41,7 +41,7 @@ func (r *trial) saga(failures int32) Handler {
 
 func TestSagaWithRetryDoesNotSeeAPassingError(t *testing.T) {
 	r := newTrial(t)
-	r.client.stepDefaults.Retry = retrying(3).Retry
+	r.client.handlerOptions.steps.Retry = retrying(3).Retry
 	r.start(r.saga(1))
 	r.expect("booked")
 	r.expectEvents("reserve 1:false 2:false")
@@ -49,7 +49,7 @@ func TestSagaWithRetryDoesNotSeeAPassingError(t *testing.T) {
 
 func TestSagaWithoutRetryWarns(t *testing.T) {
 	r := newTrial(t)
-	r.client.stepDefaults.Retry, r.defaults.Retry = retrying(3).Retry, retrying(-1).Retry
+	r.client.handlerOptions.steps.Retry, r.defaults.Retry = retrying(3).Retry, retrying(-1).Retry
 	r.start(r.saga(1))
 	r.expect("booked", "discarded")
 }

@@ -42,7 +42,7 @@ var errTryCancelled = errors.New("the step was cancelled")
 
 func (r *stepRun) execute() error {
 	j := r.job
-	if !r.awaitStart() {
+	if r.checkChange() != nil || !r.awaitStart() {
 		return r.cancel()
 	}
 	tries := j.journal.tries[r.id]
@@ -205,7 +205,7 @@ func (r *stepRun) endBody(body *scope, err error, start time.Time) (*pb.Step, er
 	j, spec := r.job, r.spec
 	j.session.mu.Lock()
 	defer j.session.mu.Unlock()
-	err = cmp.Or(j.gate.awaitAbortIfHolding(body), err)
+	err = cmp.Or(j.gate.awaitAbortIfBlocked(body), err)
 	body.close(err)
 	r.body = nil
 	// A step that a wait has cut off counts its estimate when it ends.

@@ -24,13 +24,14 @@ func (c *scopeCall) runSubtask(child *pb.Task, send func(context.Context) error)
 		// An earlier run has got the outcome.
 		ctx = context.WithoutCancel(ctx)
 	}
-	if !j.isVersion1() && (j.awaitBarrier() != nil || ctx.Err() != nil) {
+	if !j.isVersion1() && (c.checkChange() != nil || j.awaitBarrier() != nil || j.awaitHold() != nil || ctx.Err() != nil) {
 		return c.cancel()
 	}
+	child.Parent.OnlyIfExists = c.onlyIfExists
 	j.unlocked(func() { err = send(ctx) })
 	failed, hasFailed := err.(*TaskFailedError)
 	switch {
-	case c.hasEnded || !c.isOrdered() || j.output.ctx.Err() != nil:
+	case j.awaitHold() != nil || c.hasEnded || !c.isOrdered() || j.output.ctx.Err() != nil:
 		return c.interrupt(err)
 	case err == nil || err == ErrLargePayload:
 		if interruption := c.deliver(nil); interruption != nil {

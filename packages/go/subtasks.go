@@ -46,7 +46,7 @@ func (t *Task) Request(ctx context.Context, input TaskInput, options *SubtaskOpt
 	child.Requester, child.KeepResult = j.client.agent, true
 	child.Parent.AnswersQuestions = options.OnQuestion != nil
 	child.Parent.PrivateId = true
-	err = j.call(ctx, callRequest, nameOfRequest(child.Id), func(c *scopeCall) error {
+	err = j.call(ctx, callRequest, nameOfRequest(child.Id).of(child), func(c *scopeCall) error {
 		callbacks := c.wrapCallbacks(options)
 		return c.runSubtask(child, func(ctx context.Context) (err error) {
 			result, err = c.request(ctx, child, callbacks)
@@ -79,7 +79,7 @@ func (c *scopeCall) request(ctx context.Context, child *pb.Task, options Request
 	defer cancel()
 	result, err = j.client.request(ctx, child, true, options, func(ctx, ackCtx context.Context, child *pb.Task) Receipt {
 		defer j.update(func() { c.isPublished = true })
-		return j.publishChild(ctx, ackCtx, child, nil)
+		return c.publishChild(ctx, ackCtx, child, nil)
 	})
 	if j.update(func() { c.hasResult = true }); result.isAutoUpload() {
 		return result.downloaded(ctx)
@@ -114,12 +114,12 @@ func (j *job) publishSubtask(ctx context.Context, input TaskInput, options *Subt
 		return Receipt{}, err
 	}
 	receipt := Receipt{ID: child.Id}
-	send := func(ctx context.Context) error {
+	send := func(ctx context.Context, c *scopeCall) error {
 		ctx, cancel := j.callContext(ctx, j.output.ctx)
 		defer cancel()
 		// The tasks that fill the mailbox may need this handler's slot.
 		isWaiting := false
-		receipt = j.publishChild(ctx, ctx, child, func() {
+		receipt = c.publishChild(ctx, ctx, child, func() {
 			if !isWaiting {
 				_, err := j.beginWait()
 				isWaiting = err == nil
@@ -130,7 +130,9 @@ func (j *job) publishSubtask(ctx context.Context, input TaskInput, options *Subt
 		}
 		return receipt.Err
 	}
-	receipt.Err = j.call(ctx, callPublish, nameOfPublish(child.Id), func(c *scopeCall) error { return c.runSubtask(child, send) })
+	receipt.Err = j.call(ctx, callPublish, nameOfPublish(child.Id).of(child), func(c *scopeCall) error {
+		return c.runSubtask(child, func(ctx context.Context) error { return send(ctx, c) })
+	})
 	return receipt, receipt.Err
 }
 
@@ -236,7 +238,8 @@ func (j *job) callContext(ctx, limit context.Context) (context.Context, func()) 
 
 // publishChild publishes a sub-task, and delays the settlement of its parent meanwhile: the broker refuses the sub-tasks of
 // a finished task. onRetry is that of [Client.publishWithRetry].
-func (j *job) publishChild(ctx, ackCtx context.Context, child *pb.Task, onRetry func()) (receipt Receipt) {
+func (c *scopeCall) publishChild(ctx, ackCtx context.Context, child *pb.Task, onRetry func()) (receipt Receipt) {
+	j := c.scope.job
 	s := j.session
 	s.mu.Lock()
 	if err := j.checkRunning(); err != nil {
@@ -244,11 +247,13 @@ func (j *job) publishChild(ctx, ackCtx context.Context, child *pb.Task, onRetry 
 		return Receipt{ID: child.Id, Err: err}
 	}
 	j.publishes++
+	onAnswer := c.expectExisting()
 	s.mu.Unlock()
 	defer func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		j.noteOrigin(receipt)
+		onAnswer(receipt)
 		j.publishes--
 		j.output.notify()
 	}()

@@ -1,6 +1,7 @@
 package agenthub
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -11,7 +12,7 @@ import (
 
 // ReplayWarning says that a run of a handler may differ from an earlier one, so the result of its task may be wrong.
 type ReplayWarning struct {
-	// Kind is changed, keys, discarded, unrecorded, receive or late.
+	// Kind is changed, keys, discarded, unrecorded, receive, late, diverged or held. Later releases may add kinds.
 	Kind string
 	// Message says what has happened, and what to change.
 	Message string
@@ -50,9 +51,50 @@ func newWarning(kind, format string, args ...any) *pb.ReplayWarning {
 	return &pb.ReplayWarning{Kind: kind, Message: fmt.Sprintf(format, args...)}
 }
 
+// describeCall names a call as all SDKs do, such as step("charge").
+func describeCall(call stepName) string {
+	method := call.parts[0]
+	switch {
+	case method == "ask" || method == "sleep":
+		return method + "()"
+	case method == "take":
+		method = "takeInputs"
+	case call.isCleanup:
+		method = "cleanup"
+	}
+	return fmt.Sprintf("%s(%q)", method, cmp.Or(call.mailbox, call.parts[1]))
+}
+
+func describeKeyedCall(call stepName) string {
+	if call.key == "" {
+		return describeCall(call)
+	}
+	return fmt.Sprintf("%s with the key %q", describeCall(call), call.key)
+}
+
+const isNewCall = "is new to this task, and comes before the point where the task has waited"
+
+func warningOfHold(call string) *pb.ReplayWarning {
+	return newWarning("held", "%s %s, so it has not started; "+
+		"roll back the handler, branch on task.Version, or accept the change with OnChange: agenthub.Continue", call, isNewCall)
+}
+
+func warningOfDivergence(call string) *pb.ReplayWarning {
+	return newWarning("diverged", "%s %s, so it may repeat an effect; OnChange: agenthub.Hold stops such calls", call, isNewCall)
+}
+
+func warningOfVersion(task, worker int) *pb.ReplayWarning {
+	return newWarning("held", "the task has begun with version %d of its handler, but the worker has version %d; "+
+		"run a worker with version %[1]d or higher", task, worker)
+}
+
+func warningOfLevel() *pb.ReplayWarning {
+	return newWarning("held", "the option Version needs feature level 6; upgrade all brokers, and raise cluster.featureLevel if it is set")
+}
+
 func warningOfStall(scope string) *pb.ReplayWarning {
 	return newWarning("changed", "%s has not repeated the calls of an earlier run, so concurrent outcomes may arrive in another order: "+
-		"put slow work and decisions into steps, and give a changed handler another mailbox", scope)
+		"put slow work and decisions into steps, and keep the old calls for old tasks with task.Version", scope)
 }
 
 func warningOfSleeps(scope string) *pb.ReplayWarning {

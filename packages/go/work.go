@@ -46,6 +46,14 @@ type WorkOptions struct {
 	Grace time.Duration
 	// Steps are the defaults for the steps of the handler. Default: those of the client.
 	Steps StepDefaults
+	// Defaults selects the recommended values of a release for the options that neither the worker nor the client sets.
+	// "0.5" gives steps a [RetryPolicy], and sets OnChange to [Hold]. Default: that of the client.
+	Defaults string
+	// OnChange decides whether a call of a changed handler starts. Default: that of the client, or [Continue].
+	OnChange ChangePolicy
+	// Version is the version of the handler's code; see [Task.Version]. A worker holds the tasks of higher versions. It needs
+	// feature level 6. Default: that of the client, or 0.
+	Version int
 
 	// Description says what the worker does, for people and models. If it or one of the following fields is set, Work
 	// replaces the [Card] of the mailbox before it takes tasks.
@@ -74,11 +82,11 @@ func (c *Client) Work(ctx context.Context, mailbox string, handler Handler, opti
 	if strings.HasPrefix(mailbox, "reply:") {
 		return fmt.Errorf("agenthub: %s has no tasks: use Results", mailbox)
 	}
-	stepDefaults := c.stepDefaults
+	given := c.handlerOptions
 	if options != nil {
-		stepDefaults = options.Steps.or(stepDefaults)
+		given = handlerOptions{options.Defaults, options.Steps, options.OnChange, options.Version}.or(given)
 	}
-	if err := stepDefaults.Retry.check(); err != nil {
+	if err := given.check(); err != nil {
 		return err
 	}
 	return c.work(ctx, mailbox, options, func(ctx context.Context, delivery *pb.Delivery, j *job) (*pb.Settlement, error) {
@@ -90,10 +98,11 @@ func (c *Client) Work(ctx context.Context, mailbox string, handler Handler, opti
 		ctx = trace.ContextWithRemoteSpanContext(ctx, spanOf(task.Headers))
 		ctx, span := startSpan(ctx, "process", trace.SpanKindConsumer, delivery.Task)
 		defer span.End()
-		j.span, j.stepDefaults = span, stepDefaults
+		j.span, j.changes.task = span, task
 		var answer any
 		err := j.resume(ctx, task)
-		if err == nil {
+		j.options = given.withDefaults(j.isVersion1())
+		if err == nil && !j.holdsForVersion(task) {
 			inMainBranch(func() { answer, err = handler(context.WithValue(ctx, slotKey{}, j.slot), task) })
 		}
 		defer closeUnsent(answer)
@@ -284,6 +293,11 @@ func (w *worker) run(ctx context.Context, delivery *pb.Delivery, held *lease, he
 		if refusal := j.finish(); refusal != nil {
 			j.log().Warn("a task has failed, because its output was refused", "error", refusal)
 			settlement = failure(refusal.Message, false)
+		} else {
+			// A handler that ignores the error of a held call may panic.
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			settlement = cmp.Or(j.heldSettlement(), settlement)
 		}
 	}()
 	defer func() {

@@ -1,0 +1,49 @@
+package agenthub
+
+import "time"
+
+// How long the other goroutines of a scope may take to repeat their next call, while one of them has made a new call.
+const catchUpDelay = 250 * time.Millisecond
+
+// catchUp is the progress of one execution of a scope that was running at the task's last suspension. The zero value has
+// caught up.
+type catchUp struct {
+	// How many more outcomes the scope must get before it may make a new call.
+	missing int
+	// The scope has got an outcome that it had not got at the suspension.
+	hasNewOutcome bool
+	// A new call has started under [Continue].
+	hasDiverged bool
+}
+
+func newCatchUp(scope string, journal *journal) catchUp {
+	if position, ok := journal.progress.positions[scope]; ok && !journal.hasOwnState {
+		return catchUp{missing: position + 1}
+	}
+	return catchUp{}
+}
+
+func (u *catchUp) isDone() bool { return u.missing == 0 || u.hasDiverged }
+
+// handed applies an outcome that the scope gets.
+func (u *catchUp) handed(c *scopeCall, journal *journal) {
+	switch progress := &journal.progress; {
+	case u.isDone():
+	case c.isSubtask() && c.cancellation == nil:
+		u.missing--
+	case progress.hadCallAtSuspension(c.id):
+		u.missing--
+		isOld := c.entry.isCancellation() || (c.isRecorded && c.number < progress.suspensionNumber)
+		u.hasNewOutcome = u.hasNewOutcome || !isOld
+	default:
+		// A cancelled step may outlast the suspension. Its outcome must not count in place of an answer.
+		u.hasNewOutcome = true
+	}
+}
+
+// passed applies an error that later runs don't get. The position at the suspension omits such errors.
+func (u *catchUp) passed() {
+	if u.missing == 1 {
+		u.missing = 0
+	}
+}

@@ -1,0 +1,105 @@
+package agenthub
+
+import (
+	"cmp"
+	"math/rand/v2"
+	"time"
+
+	pb "agenthub/agenthubv1"
+)
+
+// A held task is delivered again after this time, plus up to as much jitter.
+const holdDelay = 2 * time.Second
+
+// isHeld needs the lock of the session, like every function in this file that does not take it.
+func (j *job) isHeld() bool { return j.heldReason != "" }
+
+// hold ends the run without another call or outcome.
+func (j *job) hold(warning *pb.ReplayWarning) {
+	if !j.isHeld() {
+		j.heldReason = warning.Message
+		j.warn(warning)
+		go j.unwindHeld()
+	}
+}
+
+// unwindHeld ends all pending calls. Running bodies finish first, because an error may make the handler cancel them. It takes
+// the lock.
+func (j *job) unwindHeld() {
+	j.session.mu.Lock()
+	defer j.session.mu.Unlock()
+	for j.gate.hasBodyThatCanEnd() && j.output.ctx.Err() == nil {
+		j.unlocked(func() { time.Sleep(gateCheckInterval) })
+	}
+	j.suspended = true
+	j.handler.interruptCalls()
+	if j.waits.cancel != nil {
+		j.waits.cancel(errSuspended)
+	}
+	j.output.notify()
+	go j.awaitUnwinding(minUnwindingTime)
+}
+
+func (s *scope) interruptCalls() {
+	for _, c := range s.calls {
+		if c.interrupt(errSuspended); c.body != nil {
+			c.body.interruptCalls()
+		}
+	}
+}
+
+// awaitHold returns nil unless the task is held. Otherwise it blocks until the pending calls have ended, and returns their error.
+func (j *job) awaitHold() error {
+	if !j.isHeld() {
+		return nil
+	}
+	return cmp.Or(j.output.await(j.output.ctx, func() bool { return j.suspended }), errSuspended)
+}
+
+// awaitHoldBeforeClose keeps a scope that has returned beside a held call from ending as if that call had run.
+func (s *scope) awaitHoldBeforeClose() {
+	j := s.job
+	if s.outer == nil || s.hasPendingCalls() {
+		_ = j.output.await(j.output.ctx, func() bool { return j.changes.undecided == 0 })
+	}
+	if s.hasPendingCalls() {
+		_ = j.awaitHold()
+	}
+}
+
+// heldSettlement is nil unless the task is held.
+func (j *job) heldSettlement() *pb.Settlement {
+	if !j.isHeld() {
+		return nil
+	}
+	settlement := release(holdDelay + rand.N(holdDelay))
+	settlement.GetReleased().Held = j.heldReason
+	return settlement
+}
+
+// holdsForVersion sets the version of the task. It holds the task, and returns true, if the handler must not run. It takes
+// the lock.
+func (j *job) holdsForVersion(task *Task) bool {
+	r, own := &j.recorder, j.options.version
+	if task.Version = own; r.hasJournal || task.State != nil || len(task.Inputs) > 0 {
+		task.Version = int(r.header.GetHandlerVersion())
+	}
+	if task.Version == 0 {
+		return false
+	}
+	j.session.mu.Lock()
+	defer j.session.mu.Unlock()
+	switch {
+	case task.Version > own:
+		j.hold(warningOfVersion(task.Version, own))
+	case r.hasJournal:
+	case j.isVersion1() || !j.session.hasHoldLevel():
+		// The warning must not begin a journal, which would have version 0.
+		r.header = nil
+		j.hold(warningOfLevel())
+	default:
+		r.header = &pb.JournalHeader{ReplayVersion: replayVersion, KeyNamespace: r.header.KeyNamespace, HandlerVersion: uint32(own)}
+		r.needsJournal = true
+	}
+	return j.isHeld()
+}
