@@ -69,7 +69,7 @@ describe('a compensation', () => {
   });
 });
 
-test('a replay runs a failed step again whose error the handler has reported and replaced', async () => {
+test('a confirmed replay runs a failed step again whose error the handler has reported and replaced', async () => {
   let calls = 0;
   const ending = await scene.run(({ step }) =>
     step('sync', () => (++calls === 1 ? fail() : 'synced')).catch(() =>
@@ -77,7 +77,8 @@ test('a replay runs a failed step again whose error the handler has reported and
     ),
   );
   expect(ending).toMatchObject({ outcome: 'failed', error: 'own' });
-  expect(await scene.replay()).toMatchObject({ value: 'synced', warnings: ['discarded'] });
+  await expect(scene.replay()).rejects.toMatchObject({ code: 'precondition' });
+  expect(await scene.replay(true)).toMatchObject(success('synced'));
 });
 
 describe('retry', () => {
