@@ -6,6 +6,7 @@ import { describe, test } from '@jest/globals';
 /** The fields of a `go test -json` line that are used here. */
 interface Event {
   readonly Action: string;
+  readonly Package?: string;
   readonly Test?: string;
   readonly Output?: string;
 }
@@ -20,11 +21,11 @@ export async function describeGoTests(...more: string[]): Promise<void> {
   const closed = once(run, 'close');
   run.stderr.on('data', (text) => (output += String(text)));
   for await (const line of createInterface(run.stdout)) {
-    const { Action, Test, Output = '' } = JSON.parse(line) as Event;
+    const { Action, Package, Test, Output = '' } = JSON.parse(line) as Event;
     output += Output;
     // A test that never ends counts as failed.
     if (Test !== undefined && !Test.includes('/') && /^(run|pass)$/.test(Action))
-      passed.set(Test, Action === 'pass');
+      passed.set(`${Package}: ${Test}`, Action === 'pass');
   }
 
   const [exitCode] = (await closed) as [number | null];

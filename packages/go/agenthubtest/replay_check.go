@@ -1,0 +1,89 @@
+package agenthubtest
+
+import (
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+)
+
+const (
+	// The accepted probability that the check misses a loop over a map.
+	mapMissRate = 0.001
+	// A small map has this many slots. A loop begins at a random slot, and visits the slots in order.
+	mapSlots = 8
+
+	mapAdvice = "In a loop over a map, give each step a Key, or sort the map's keys."
+)
+
+// checkReplay runs new tasks with a crash after each step of first.
+func checkReplay(s setup, workers StartWorkers, first *trial) error {
+	if err := first.checkWarnings("without a crash"); err != nil {
+		return err
+	}
+	var varying []string
+	for _, at := range crashPoints(first) {
+		crashed, err := s.withSpareAttempt().run(workers, workers, at.point)
+		where := "with a crash " + crashed.where(at.point)
+		if err != nil {
+			return fmt.Errorf("%s: %w", where, err)
+		}
+		if err := crashed.checkWarnings(where); err != nil {
+			return err
+		}
+		if len(differences(first.facts, crashed.facts, varying)) == 0 {
+			continue
+		}
+
+		// Only another undisturbed run tells the effects of the crash from a step that returns, for example, the time.
+		control, err := s.run(workers, workers, point{})
+		if err != nil {
+			return fmt.Errorf("in a second run without a crash: %w", err)
+		}
+		varying = slices.AppendSeq(varying, maps.Keys(differences(first.facts, control.facts, varying)))
+		if unstable := differences(first.facts, control.facts, varying); len(unstable) > 0 {
+			return fmt.Errorf("two runs without a crash differ:%s\nRead the time, random values and other state only in steps. "+
+				"If your fakes have state, set Reset. %s", describeDifferences(unstable), mapAdvice)
+		}
+		if found := differences(first.facts, crashed.facts, varying); len(found) > 0 {
+			return fmt.Errorf("%s, the task differs from the undisturbed one:%s\n%s", where, describeDifferences(found), mapAdvice)
+		}
+	}
+	return nil
+}
+
+// crashPoints returns a point for each step. Steps with one name, different results and no keys may be in a loop over a
+// map, whose order is often the same in two runs. So the crash after the first of them is repeated.
+func crashPoints(first *trial) []reachedPoint {
+	points, results := first.pointsOf(kindStep), first.resultsWithoutKey()
+	for _, step := range first.Steps {
+		if entries := len(countsOf(results[step.Name])); step.Key == "" && entries > 1 {
+			at := filter(first.points, func(each reachedPoint) bool { return each.id == step.ID })
+			points = append(points, slices.Repeat(at, crashesForMap(entries))...)
+			delete(results, step.Name)
+		}
+	}
+	return points
+}
+
+// crashesForMap returns 28 for two entries, and 5 for six.
+func crashesForMap(entries int) int {
+	// The first entry also begins each loop that starts at an empty slot.
+	others := min(entries, mapSlots) - 1
+	sameStart := float64((mapSlots-others)*(mapSlots-others)+others) / (mapSlots * mapSlots)
+	return int(math.Ceil(math.Log(mapMissRate) / math.Log(sameStart)))
+}
+
+func (t *trial) checkWarnings(where string) error {
+	lines := ""
+	for _, warning := range t.warnings {
+		// Unless it is held, a handler may make new calls before it reaches its last wait.
+		if warning.Kind != "diverged" {
+			lines += "\n  " + warning.Message
+		}
+	}
+	if lines == "" {
+		return nil
+	}
+	return fmt.Errorf("%s, there is a replay warning:%s", where, lines)
+}
