@@ -26,6 +26,7 @@ from agenthub._queries.watch import Watch
 from agenthub._requests.publishing import PublishAck
 from agenthub._requests.questions import InputAck
 from agenthub._requests.request import Request
+from agenthub._steps.handler_options import OnChange
 from agenthub._steps.listing import StepInfo
 from agenthub._steps.retry_policy import OUTAGE_RETRY, Retry
 from agenthub._tasks.answers import Answered, Input
@@ -80,6 +81,7 @@ __all__ = [
     "LargePayloadError",
     "Listing",
     "Message",
+    "OnChange",
     "Outcome",
     "OutputEvent",
     "PayloadReader",

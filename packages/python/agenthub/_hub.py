@@ -39,8 +39,9 @@ from agenthub._requests.publishing import PublishAck, log_failure
 from agenthub._requests.questions import InputAck, OnQuestion, send_input
 from agenthub._requests.request import OnProgress, Request
 from agenthub._requests.sender import Sender
+from agenthub._steps.handler_options import NO_OPTIONS, DefaultsOption, OnChangeOption
 from agenthub._steps.listing import StepInfo
-from agenthub._steps.retry_policy import NO_POLICY, RetryOption, Timeout
+from agenthub._steps.retry_policy import RetryOption, Timeout
 from agenthub._tasks.content import encode_content
 from agenthub._tasks.fields import TaskFields, build_task, single_task
 from agenthub._tasks.messages import Result, Task
@@ -88,6 +89,16 @@ class Hub(ABC):
     `tracer` is an OpenTelemetry tracer, or False for none. Default: that of the global provider, if one is already set.
 
     `step_retry` and `step_timeout_s` are the defaults for `retry` and `timeout_s` of the steps of all handlers.
+
+    `defaults="0.5"` selects the recommended values of that release for the options that are not set: `retry` for the
+    handlers' own steps, and `on_change="hold"`.
+
+    `on_change` applies if a handler makes a new call before it has reached the point where its task has waited. With
+    "continue", the default, the call gives a replay warning. With "hold", it does not start, and the task waits for
+    other code. A function gets the task, and returns one of these. If it raises, the task is held.
+
+    `version` is that of the handlers' code, by default 0. A task keeps the version with which it began, as
+    `job.version`. A worker holds the tasks of higher versions. The option needs feature level 6.
     """
 
     def __init__(
@@ -103,8 +114,11 @@ class Hub(ABC):
         tracer: "Tracer | Literal[False] | None" = None,
         step_retry: RetryOption = None,
         step_timeout_s: Timeout = None,
+        defaults: DefaultsOption = None,
+        on_change: OnChangeOption = None,
+        version: int | None = None,
     ) -> None:
-        self._step_policy = NO_POLICY.overridden(step_retry, step_timeout_s, "step_")
+        self._handler_options = NO_OPTIONS.overridden(defaults, on_change, version, step_retry, step_timeout_s)
         self._agent = checked_text(agent, "agent") or f"client-{uuid.uuid4().hex}"
         settings = resolve_settings(dict(os.environ), address, token, tls, namespace)
         self._session = Session(settings, durability, self._agent, has_generated_name=not agent)
@@ -166,6 +180,9 @@ class Hub(ABC):
         a2a_card: Mapping[str, Any] | None = None,
         step_retry: RetryOption = None,
         step_timeout_s: Timeout = None,
+        defaults: DefaultsOption = None,
+        on_change: OnChangeOption = None,
+        version: int | None = None,
     ) -> Worker: ...
 
     @overload
@@ -185,6 +202,9 @@ class Hub(ABC):
         a2a_card: Mapping[str, Any] | None = None,
         step_retry: RetryOption = None,
         step_timeout_s: Timeout = None,
+        defaults: DefaultsOption = None,
+        on_change: OnChangeOption = None,
+        version: int | None = None,
     ) -> Worker: ...
 
     def work(
@@ -203,6 +223,9 @@ class Hub(ABC):
         a2a_card: Mapping[str, Any] | None = None,
         step_retry: RetryOption = None,
         step_timeout_s: Timeout = None,
+        defaults: DefaultsOption = None,
+        on_change: OnChangeOption = None,
+        version: int | None = None,
     ) -> Worker:
         """Calls `handler(task, job)` for each task of the mailbox, in a thread; if it is async, on the running loop.
 
@@ -228,7 +251,7 @@ class Hub(ABC):
         `a2a_card` declares that the handler speaks A2A: it gets every A2A request whole, as `application/a2a+json`. The
         dict has any fields of an A2A 1.0 agent card, such as `skills`; `{}` only declares A2A.
 
-        `step_retry` and `step_timeout_s` replace those of the hub for this handler.
+        `step_retry`, `step_timeout_s`, `defaults`, `on_change` and `version` replace those of the hub for this handler.
         """
         if checked_name(mailbox, "mailbox").startswith("reply:"):
             raise ValueError(f"{mailbox} has no tasks: use `results`")
@@ -239,8 +262,8 @@ class Hub(ABC):
             agent=checked_text(agent, "agent") or self._agent,
             types=checked_texts(types, "types"),
         )
-        steps = self._step_policy.overridden(step_retry, step_timeout_s, "step_")
-        handle = replace(self._prepare(handler, input, output), steps=steps)
+        options = self._handler_options.overridden(defaults, on_change, version, step_retry, step_timeout_s)
+        handle = replace(self._prepare(handler, input, output), options=options)
         if card is None:
             return self._workers.attach(handle, attach)
         if running_loop():

@@ -7,12 +7,13 @@ from collections.abc import AsyncIterator, Callable, Mapping
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, Literal, Self, TypedDict, TypeVar, Unpack
 
-from agenthub._app.handlers import AppHandler, HandlerOptions, handler_of, name_of
+from agenthub._app.handlers import AppHandler, WorkOptions, handler_of, name_of, shared_options
 from agenthub._base.arguments import checked_name, checked_seconds
 from agenthub._base.logs import log
 from agenthub._connection.session import DEFAULT_GRACE_S
 from agenthub._connection.settings import Tls, Token
 from agenthub._hub import Hub
+from agenthub._steps.handler_options import NO_OPTIONS, DefaultsOption, OnChangeOption
 from agenthub._steps.retry_policy import RetryOption, Timeout
 from agenthub._workers.worker import Worker
 
@@ -34,18 +35,22 @@ class HubOptions(TypedDict, total=False):
     tracer: "Tracer | Literal[False] | None"
     step_retry: RetryOption
     step_timeout_s: Timeout
+    defaults: DefaultsOption
+    on_change: OnChangeOption
+    version: int | None
 
 
 class App:
     """A set of handlers. Run it with `python -m agenthub run module:app`, or inside a program with `async with app`.
 
-    An app connects only when it runs. `hub_options` are the arguments of its `Hub`, such as `address` and `agent`.
+    An app connects only when it runs. `hub_options` are the arguments of its `Hub`, such as `address` and `defaults`.
     When the app stops, running handlers have `grace_s` seconds to finish.
     """
 
     def __init__(self, *, grace_s: float = DEFAULT_GRACE_S, **hub_options: Unpack[HubOptions]) -> None:
         if unknown := sorted(hub_options.keys() - HubOptions.__optional_keys__):
             raise TypeError(f"App has no argument {unknown[0]}")
+        NO_OPTIONS.overridden(**shared_options(hub_options))
         self.grace_s = checked_seconds(grace_s, "grace_s")
         self.hub_options = hub_options
         self._handlers: dict[str, AppHandler] = {}
@@ -68,7 +73,7 @@ class App:
             )
         return self._hub
 
-    def handler(self, mailbox: str, **options: Unpack[HandlerOptions]) -> Callable[[Function], Function]:
+    def handler(self, mailbox: str, **options: Unpack[WorkOptions]) -> Callable[[Function], Function]:
         """A decorator that makes a function the handler of a mailbox, and returns the function unchanged.
 
         The annotation of the first parameter selects the input: `str`, `bytes`, or a type that Pydantic validates.
@@ -100,10 +105,7 @@ class App:
         Async handlers run on the event loop of the caller.
         """
         self._hub = hub
-        defaults = HandlerOptions(
-            step_retry=self.hub_options.get("step_retry"), step_timeout_s=self.hub_options.get("step_timeout_s")
-        )
-        return [handler.attach(hub, defaults) for handler in self._handlers.values()]
+        return [handler.attach(hub, self.hub_options) for handler in self._handlers.values()]
 
     def detach(self) -> None:
         """Forgets the hub of `attach`, which the caller has closed."""

@@ -10,13 +10,14 @@ from agenthub._base.arguments import checked_count, checked_texts
 from agenthub._base.docstrings import docstring_of
 from agenthub._hub import Hub
 from agenthub._queries.cards import build_card
-from agenthub._steps.retry_policy import NO_POLICY, RetryOption, Timeout
+from agenthub._steps.handler_options import NO_OPTIONS, DefaultsOption, OnChangeOption
+from agenthub._steps.retry_policy import RetryOption, Timeout
 from agenthub._workers.emitting import is_async
 from agenthub._workers.job import Job
 from agenthub._workers.worker import Worker
 
 
-class HandlerOptions(TypedDict, total=False):
+class WorkOptions(TypedDict, total=False):
     """The options of `Hub.work` that a signature does not give."""
 
     concurrency: int
@@ -27,6 +28,9 @@ class HandlerOptions(TypedDict, total=False):
     a2a_card: Mapping[str, Any]
     step_retry: RetryOption
     step_timeout_s: Timeout
+    defaults: DefaultsOption
+    on_change: OnChangeOption
+    version: int | None
 
 
 @dataclass(frozen=True)
@@ -37,11 +41,12 @@ class AppHandler:
     function: Callable[..., object]
     """The decorated function."""
     signature: Signature
-    options: HandlerOptions
+    options: WorkOptions
 
-    def attach(self, hub: Hub, defaults: HandlerOptions | None = None) -> Worker:
+    def attach(self, hub: Hub, hub_options: Mapping[str, Any] | None = None) -> Worker:
         """Works on the mailbox with `hub.work`. An async handler needs a running event loop."""
-        signature, options = self.signature, (defaults or HandlerOptions()) | self.options
+        signature = self.signature
+        options: dict[str, Any] = {**self.options, **shared_options(hub_options or {}), **shared_options(self.options)}
         return hub.work(self.mailbox, self._adapted(), input=signature.input, output=signature.output, **options)
 
     def _adapted(self) -> Callable[[Any, Job], object]:
@@ -59,11 +64,11 @@ class AppHandler:
 
 
 def handler_of(
-    mailbox: str, function: Callable[..., object], options: HandlerOptions, local_names: Mapping[str, Any]
+    mailbox: str, function: Callable[..., object], options: WorkOptions, local_names: Mapping[str, Any]
 ) -> AppHandler:
     """Checks everything that needs no broker. Raises TypeError or ValueError."""
-    if unknown := sorted(options.keys() - HandlerOptions.__optional_keys__):
-        raise TypeError(f"unknown option {unknown[0]}; the options are {', '.join(HandlerOptions.__annotations__)}")
+    if unknown := sorted(options.keys() - WorkOptions.__optional_keys__):
+        raise TypeError(f"unknown option {unknown[0]}; the options are {', '.join(WorkOptions.__annotations__)}")
     if not callable(function):
         raise TypeError("it must be a function")
     signature = signature_of(function, local_names)
@@ -74,11 +79,17 @@ def handler_of(
         options = {"description": "", **options}
     checked_count(options.get("concurrency", 0), "concurrency")
     checked_texts(options.get("types"), "types")
-    NO_POLICY.overridden(options.get("step_retry"), options.get("step_timeout_s"), "step_")
+    NO_OPTIONS.overridden(**shared_options(options))
     build_card(
         options.get("description"), options.get("examples"), options.get("tags"), None, None, options.get("a2a_card")
     )
     return AppHandler(mailbox, function, signature, options)
+
+
+def shared_options(options: Mapping[str, Any]) -> dict[str, Any]:
+    """The options that are set, of those that both an app and a handler have."""
+    names = "defaults", "on_change", "version", "step_retry", "step_timeout_s"
+    return {name: options[name] for name in names if options.get(name) is not None}
 
 
 def name_of(function: object) -> str:

@@ -79,6 +79,11 @@ def refused(refusals: Iterable[session_pb2.Refusal], what: str = "") -> HubError
     return HubError(what + message, CODES[first.code], first.field, first.limit)
 
 
+def is_unknown_subtask(error: BaseException | None) -> bool:
+    """Whether the broker has refused a sub-task of a changed handler, whose task is then held."""
+    return isinstance(error, HubError) and error.field == "task.parent.only_if_exists"
+
+
 def is_proxy_error(error: grpc.RpcError) -> bool:
     """A proxy without a backend may answer with HTTP 404, which is not a refusal by a broker."""
     return "http2 header" in (error.details() or "")

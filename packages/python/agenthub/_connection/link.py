@@ -42,6 +42,8 @@ STREAMS_LEVEL = 3
 JOURNAL_LEVEL = 4
 # The feature level with replay version 2, replay warnings and cleanups.
 ORDERED_REPLAY_LEVEL = 5
+# The feature level with held tasks and versions of handlers.
+HOLD_LEVEL = 6
 
 # The interval of heartbeats until a broker has named its own, in seconds.
 FIRST_HEARTBEAT_S = 3.0
@@ -151,6 +153,10 @@ class Link:
     @property
     def has_ordered_replay(self) -> bool:
         return self.cluster_level >= ORDERED_REPLAY_LEVEL
+
+    @property
+    def has_hold_level(self) -> bool:
+        return self.cluster_level >= HOLD_LEVEL
 
     def require_journals(self, feature: str) -> None:
         """Like `require`, for a feature of level 4, which all brokers of the cluster must have."""

@@ -9,7 +9,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, cast
 
 from agenthub._base.arguments import PROTOBUF_ERRORS, InvalidArgument
-from agenthub._base.errors import HubError
+from agenthub._base.errors import HubError, is_unknown_subtask
 from agenthub._base.futures import HubFuture, on_done
 from agenthub._base.logs import log
 from agenthub._connection.link import Link
@@ -205,7 +205,7 @@ def log_failure(what: str, future: concurrent.futures.Future[Any]) -> None:
 
 
 def log_publish_failure(name: str, future: concurrent.futures.Future[Any]) -> None:
-    if error := future.exception():
+    if (error := future.exception()) and not is_unknown_subtask(error):
         log.error("a publish has failed: %s (%s)", error, name)
 
 

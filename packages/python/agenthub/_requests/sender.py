@@ -18,7 +18,7 @@ from agenthub._requests.publishing import PublishAck, Publisher
 from agenthub._requests.questions import OnQuestion, QuestionCallback
 from agenthub._requests.request import OnProgress, OpenRequest, ProgressCallback, Request
 from agenthub._requests.requester import Pending, Requester
-from agenthub._requests.task_upload import HeldTask, TaskUpload
+from agenthub._requests.task_upload import DelayedTask, TaskUpload
 from agenthub._tasks.tracing import Traces
 from agenthub.v1 import task_pb2
 
@@ -68,7 +68,7 @@ class Sender:
         task: task_pb2.Task,
         request: OpenRequest,
         on_question: OnQuestion | None,
-        upload: TaskUpload | HeldTask | None,
+        upload: TaskUpload | DelayedTask | None,
     ) -> HubFuture[None]:
         """The future is done when the broker has answered the publish."""
         questions = self._prepare(task, request, on_question)
@@ -118,7 +118,7 @@ class Sender:
         return pending
 
     def _submit_after(
-        self, upload: TaskUpload | HeldTask, request: OpenRequest, questions: QuestionCallback | None
+        self, upload: TaskUpload | DelayedTask, request: OpenRequest, questions: QuestionCallback | None
     ) -> HubFuture[None]:
         if aborted := current_abort.get():
             aborted.cancels(request)

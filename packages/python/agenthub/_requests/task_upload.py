@@ -90,7 +90,7 @@ class TaskUpload:
 
 
 @dataclass(frozen=True)
-class HeldTask:
+class DelayedTask:
     """A task that is sent only after a write of its parent is durable."""
 
     task: task_pb2.Task

@@ -33,6 +33,10 @@ class Entries:
         self._entries.pop(event.id, None)
         self._entries[event.id] = Entry(event.id, number, event.position, event.calls, cancelled_after_ms)
 
+    def number_of(self, call_id: str) -> int:
+        """0 if the call has no entry."""
+        return entry.number if (entry := self._entries.get(call_id)) else 0
+
     def discard(self, number: int, call_id: str, record_number: int) -> None:
         """Drops the entry of a call, and the cancellations since the handler has got its outcome."""
         entry = self._entries.pop(call_id, None)

@@ -11,6 +11,7 @@ from agenthub._steps.entries import Entries
 from agenthub._steps.ids import scope_of, with_outer_ids
 from agenthub._steps.muting import Mark, VisibleChunks
 from agenthub._steps.parts import ResultParts
+from agenthub._steps.progress import Progress
 from agenthub._steps.wait_records import WaitRecords
 from agenthub.v1 import stream_pb2, task_pb2
 
@@ -77,6 +78,7 @@ class Journal:
         self.entries: defaultdict[str, Entries] = defaultdict(Entries)
         """By scope."""
         self.wait_records = WaitRecords()
+        self.progress = Progress()
         self.inputs: list[task_pb2.Input] = []
         """The answers to the questions of `suspend`."""
         self.chunks = VisibleChunks()
@@ -142,6 +144,7 @@ class Journal:
                 self.waits[event.wait.step] = self.wait_records.inputs.get(event.wait.input_number)
             case "wait_opened":
                 self._numbers[event.wait_opened.id] = number
+                self.progress.calls.add(event.wait_opened.id)
                 self._note_record(event.wait_opened)
                 self.wait_records.open(event.wait_opened)
             case "wait_ended":
@@ -149,6 +152,7 @@ class Journal:
             case "hand_over":
                 self._add_hand_over(event.hand_over)
             case "suspended":
+                self.progress.add_suspension(number, event.suspended)
                 positions = {each.scope: each.position for each in event.suspended.scopes}
                 self.mark = Mark(number, positions, is_premature=event.suspended.quiet_ms > 0)
                 if quiet_ms := event.suspended.quiet_ms:
@@ -186,6 +190,7 @@ class Journal:
 
     def _add_step(self, step: stream_pb2.Step) -> None:
         step_id, state = step.id, step.state
+        self.progress.calls.add(step_id)
         if state == stream_pb2.STEP_STATE_DISCARDED:
             self._discard(step_id, drops_result=bool(step.name) and not step.subtask)
             return
@@ -200,6 +205,7 @@ class Journal:
         if state == stream_pb2.STEP_STATE_FAILED:
             error, tries = step.error, self.tries.get(step_id, Tries())
             self.tries[step_id] = tries.after(step)
+            self.progress.end_try(step_id)
             if step_id in self.entries:
                 self.entries[step_id].loose_until = self.count
             if step.HasField("retry_after_ms"):
@@ -232,10 +238,14 @@ class Journal:
         return chunks[len(chunks) - count if self.version == 1 else 0 :]
 
     def _discard(self, call_id: str, *, drops_result: bool) -> None:
-        self.entries[scope_of(call_id)].discard(self.count, call_id, self._numbers.get(call_id, self.count))
+        entries = self.entries[scope_of(call_id)]
+        step, wait = self.steps.get(call_id), self.wait_records.by_id.get(call_id)
+        recorded_at = step.number if step else wait.end_number if wait else 0
+        self.progress.discard(recorded_at or entries.number_of(call_id) or self.count)
+        entries.discard(self.count, call_id, self._numbers.get(call_id, self.count))
         self._numbers[call_id] = self.count
         # A step may have succeeded just before a cancellation, which alone is discarded then.
-        if (step := self.steps.get(call_id)) and (step.error or drops_result):
+        if step and (step.error or drops_result):
             del self.steps[call_id]
             self.followed_errors.discard(call_id)
         if tries := self.tries.get(call_id):
@@ -253,6 +263,7 @@ class Journal:
 
     def _add_hand_over(self, event: stream_pb2.HandOver) -> None:
         scope_id = scope_of(event.id)
+        self.progress.calls.add(event.id)
         self.entries[scope_id].add(self.count, event)
         self.wait_records.note_call(scope_id, event.id)
         if not event.HasField("cancelled_after_ms"):

@@ -1,5 +1,6 @@
 """The texts of the replay warnings. Each is the same in every run, so that the broker keeps it once."""
 
+import json
 from datetime import UTC, datetime
 
 from agenthub._payloads.schemas import describe_rule
@@ -9,7 +10,7 @@ from agenthub.v1 import task_pb2
 CHANGED_ORDER = ReplayWarning(
     "changed",
     "the handler does not make the calls of its earlier run, so concurrent calls may end in another order: put slow "
-    "work and whatever decides its calls into steps, and give a changed handler another mailbox",
+    "work and whatever decides its calls into steps, and keep the old calls for old tasks with `job.version`",
 )
 CHANGED_SLEEPS = ReplayWarning(
     "changed", "the sleeps without a key differ from an earlier run, so one may be skipped: give each sleep a key"
@@ -35,6 +36,37 @@ LOCAL_TIMEOUT = ReplayWarning(
 TIMEOUT_OF_WAIT = ReplayWarning(
     "unrecorded", "the timeout of `asyncio.wait` may differ between runs: wait for `job.sleep` beside the calls instead"
 )
+HELD_FOR_LEVEL = ReplayWarning(
+    "held",
+    "the option version needs feature level 6; upgrade all brokers, and raise cluster.featureLevel if it is set",
+)
+IS_NEW = "is new to this task, and comes before the point where the task has waited"
+
+
+def describe_call(method: str, name: str, key: str = "") -> str:
+    """Such as `step("charge")`. `name` is that of a step or an input, or the mailbox of a sub-task."""
+    name, key = (text and json.dumps(text, ensure_ascii=False) for text in (name, key))
+    return f"{method}({name})" + (key and f" with the key {key}")
+
+
+def held(call: str) -> ReplayWarning:
+    return ReplayWarning(
+        "held",
+        f"{call} {IS_NEW}, so it has not started; roll back the handler, branch on job.version, or accept the change "
+        'with on_change="continue"',
+    )
+
+
+def diverged(call: str) -> ReplayWarning:
+    return ReplayWarning("diverged", f'{call} {IS_NEW}, so it may repeat an effect; on_change="hold" stops such calls')
+
+
+def held_for_version(task_version: int, worker_version: int) -> ReplayWarning:
+    return ReplayWarning(
+        "held",
+        f"the task has begun with version {task_version} of its handler, but the worker has version {worker_version}; "
+        f"run a worker with version {task_version} or higher",
+    )
 
 
 def unordered_steps(name: str) -> ReplayWarning:

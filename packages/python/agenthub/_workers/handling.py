@@ -14,7 +14,7 @@ from agenthub._base.errors import RetryLater
 from agenthub._base.event_loops import call_on_loop, running_loop
 from agenthub._base.logs import log
 from agenthub._payloads.schemas import Schema, dump_output, is_json, is_text_type, model_of, parse_input
-from agenthub._steps.retry_policy import NO_POLICY, StepPolicy
+from agenthub._steps.handler_options import NO_OPTIONS, HandlerOptions
 from agenthub._tasks.messages import Task
 from agenthub._workers.annotations import warn_unless_task_expected
 from agenthub._workers.emitting import emitting, is_async
@@ -34,8 +34,7 @@ class PreparedHandler:
     on_loop: Handler | None = None
     """Returns a coroutine for `loop`. None if the handler needs a thread."""
     loop: asyncio.AbstractEventLoop | None = None
-    steps: StepPolicy = NO_POLICY
-    """The defaults of its steps."""
+    options: HandlerOptions = NO_OPTIONS
 
 
 def typed(handler: Callable[[Any, Job], object], input: Schema | None, output: Schema | None) -> PreparedHandler:

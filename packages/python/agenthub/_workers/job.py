@@ -22,7 +22,7 @@ from agenthub._tasks.cost import check_cost
 from agenthub._tasks.fields import CleanupOutcome, TaskFields, cleanup_task, subtask
 from agenthub._tasks.messages import Result, Task
 from agenthub._workers.contents import check_suspension, checked_content
-from agenthub._workers.output import Output
+from agenthub._workers.output import Output, wait_unless_on_loop
 from agenthub._workers.step_methods import StepMethods
 from agenthub._workers.steps.branches import Branch
 from agenthub._workers.steps.run import Run, RunOptions
@@ -47,6 +47,8 @@ class Job(StepMethods):
     value, which type checkers know if the job is annotated as `SyncJob`.
     """
 
+    version = 0
+    """The option `version` of the worker that has begun the task. Branch on it to keep the old calls for old tasks."""
     # Created on demand, so that a handler without steps does not pay for them.
     _run: Run | None = None
     _run_options: Callable[[Any], RunOptions] | None = None
@@ -182,7 +184,12 @@ class Job(StepMethods):
         """
         if self._run:
             self._run.check_not_suspended()
-        return self._output.save(self._encode(state, "state"))
+            if (hold := self._run.recorder.hold) and self._run.scope() is self._run.root:
+                # With a state, the next run would not be checked.
+                return wait_unless_on_loop(hold.suspension())
+        content = self._encode(state, "state")
+        self._store_version()
+        return self._output.save(content)
 
     def suspend(self, question: object, state: object = None) -> NoReturn:
         """Ends the handler, and suspends the task until the question is answered. That uses no attempt.
@@ -195,6 +202,7 @@ class Job(StepMethods):
             question=self._encode(question, "question"), state=None if state is None else self._encode(state, "state")
         )
         check_suspension(self._session.link, suspension)
+        self._store_version()
         if self._run:
             self._run.suspend(suspension)
         elif self._suspension is None:
@@ -253,6 +261,12 @@ class Job(StepMethods):
             return context.copy().run(function, *args, **kwargs)
 
         return bound
+
+    def _store_version(self) -> None:
+        if self.version:
+            recorder = self._open_run().recorder
+            with self._session.lock:
+                recorder.begin_call(is_subtask=False)
 
     def _open_subtasks(self) -> Subtasks:
         if not self._is_task:

@@ -4,11 +4,12 @@ from collections.abc import Callable
 
 from agenthub._base.abort import Aborted
 from agenthub._connection.session import Session
+from agenthub._steps import warnings
 from agenthub._steps.outages import EscapedOutage
 from agenthub._workers.job import Job
 from agenthub._workers.output import Output
 from agenthub._workers.steps.branches import Branch
-from agenthub._workers.steps.run import RunOptions
+from agenthub._workers.steps.run import RESTART, RunOptions
 from agenthub._workers.steps.step import Step
 from agenthub._workers.subtasks import Subtasks
 from agenthub.v1 import session_pb2
@@ -26,10 +27,15 @@ class RunningJob(Job):
         aborted: Aborted,
         create_subtasks: Callable[[Output], Subtasks],
         run_options: Callable[["RunningJob"], RunOptions],
+        worker_version: int,
     ) -> None:
         super().__init__(session, delivery, aborted, create_subtasks)
         self._run_options = run_options
         self._output.cost.is_sent_early = self._is_task
+        continuation = delivery.task.continuation
+        self._is_new = not (continuation.HasField("journal") or self.state is not None or self.inputs)
+        self._worker_version = worker_version
+        self.version = worker_version if self._is_new else continuation.journal.header.handler_version
 
     @property
     def signal(self) -> Aborted:
@@ -39,12 +45,19 @@ class RunningJob(Job):
     @property
     def suspension(self) -> session_pb2.Suspension | None:
         """The question or the sleep, if the handler has suspended its task."""
-        return self._run.suspension if self._run else self._suspension
+        if not self._run:
+            return self._suspension
+        return RESTART if self.is_held else self._run.suspension
+
+    @property
+    def is_held(self) -> bool:
+        return self._run is not None and self._run.recorder.hold is not None
 
     @property
     def release(self) -> session_pb2.Released:
-        """What the task is settled with after a restart."""
-        return self._open_run().release
+        """What the task is settled with after a restart or a hold."""
+        run = self._open_run()
+        return (run.recorder.hold or run).release
 
     @property
     def outage(self) -> EscapedOutage | None:
@@ -87,6 +100,17 @@ class RunningJob(Job):
     def load_journal(self) -> None:
         """Called before the handler of a task that has steps. It may block."""
         self.inputs = self._open_run().load()
+
+    def holds_for_version(self) -> bool:
+        """Holds the task, and returns True, if the handler must not run because of the option `version`."""
+        if self.version > self._worker_version:
+            warning = warnings.held_for_version(self.version, self._worker_version)
+        elif self.version and self._is_new and not self._session.link.has_hold_level:
+            warning = warnings.HELD_FOR_LEVEL
+        else:
+            return False
+        self._open_run().hold(warning)
+        return True
 
     def end(self) -> bool:
         """Refuses further steps, and then further sub-tasks and writes. Returns whether `finish` would block."""

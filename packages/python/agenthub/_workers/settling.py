@@ -97,6 +97,8 @@ def with_stored_output(outcome: Callable[[], object], job: RunningJob) -> object
     except BaseException as error:
         if job.suspension is None or not (is_suspension(error) or (job.is_unwinding and is_cancellation(error))):
             job.finish(error)
+            if job.is_held:
+                return None
             raise
         value = None
     job.finish(None)

@@ -326,6 +326,5 @@ def adapter_step(
     result: Schema | None = object,
 ) -> Any:
     """Like `Job.step`. The program gets the outage of a model at once, which postpones the task if it escapes."""
-    step = job._step_type(job._open_run(), name, function, key, cost, result, retry, timeout_s)  # noqa: SLF001
-    step.role = role
+    step = job._step_type(job._open_run(), name, function, key, cost, result, retry, timeout_s, role)  # noqa: SLF001
     return step.call()

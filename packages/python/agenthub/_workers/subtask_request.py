@@ -86,6 +86,7 @@ class SubtaskRequest(OpenRequest):
 
     def accept(self, duplicate: bool | None) -> None:
         super().accept(duplicate)
+        self._ordered.note_answer(None, duplicate)
         self._is_from_earlier_attempt = self._existed_before is not None and self._existed_before(duplicate)
 
     def begin_question(self, question: QuestionEvent) -> None:
@@ -148,7 +149,7 @@ class SubtaskRequest(OpenRequest):
 
     def _deliver(self, outcome: Result | BaseException) -> None:
         with deferring_callbacks(self._threads.run):
-            super()._complete(outcome)
+            super()._complete(Suspended() if self._ordered.is_held else outcome)
 
 
 class SubtaskAck(PublishFuture):
@@ -160,7 +161,10 @@ class SubtaskAck(PublishFuture):
 
         def deliver() -> None:
             with deferring_callbacks(threads.run):
-                copy_outcome(self, ack)
+                if ordered.is_held:
+                    self.set_exception(Suspended())
+                else:
+                    copy_outcome(self, ack)
 
         on_done(ack, lambda _: ordered.end(ack.exception(), deliver))
 

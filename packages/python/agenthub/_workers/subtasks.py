@@ -16,7 +16,7 @@ from agenthub._requests.publishing import PublishAck, PublishFuture
 from agenthub._requests.questions import OnQuestion
 from agenthub._requests.request import OnProgress, ProgressCallback, Request
 from agenthub._requests.sender import Sender
-from agenthub._requests.task_upload import HeldTask, TaskUpload, copy_outcome
+from agenthub._requests.task_upload import DelayedTask, TaskUpload, copy_outcome
 from agenthub._steps.order import Kind
 from agenthub._tasks.tracing import Span
 from agenthub._workers.output import READY
@@ -80,6 +80,7 @@ class Subtasks:
             if isinstance(delay, TaskUpload):
                 delay = replace(delay, is_cancelled=lambda: request.done() or self._aborted.is_set())
             published = self._sender.request_subtask(child, request, on_question, delay)
+            on_done(published, lambda _: ordered.note_answer(published.exception()))
             self._hold_settlement(published)
             on_done(published, lambda _: ordered.accept(child))
             with self._lock:
@@ -99,9 +100,8 @@ class Subtasks:
             child.requester = child.requester or sender.agent
         with self._sending(run, "publish", child, payload, key) as (ordered, delay):
             ack = delay.then(partial(self._publish, child)) if delay else self._publish(child)
+            on_done(ack, partial(self._published, ordered, child))
             self._hold_settlement(ack)
-        if self._is_retry:
-            on_done(ack, partial(self._published, child))
         return SubtaskAck(ordered, sender.session.link, sender.threads, sender.publisher.guard(ack, child))
 
     def end(self) -> bool:
@@ -124,12 +124,13 @@ class Subtasks:
     @contextmanager
     def _sending(
         self, run: Run, kind: Kind, child: task_pb2.Task, payload: object, key: str
-    ) -> Iterator[tuple[SubtaskCall, TaskUpload | HeldTask | None]]:
+    ) -> Iterator[tuple[SubtaskCall, TaskUpload | DelayedTask | None]]:
         """Gives the child its id and parent. The block has the handler's abort signal and span, in any thread.
 
         The id of a child with an Upload derives from its checksum, so the upload that the block gets assigns it.
         """
         scope, sender = run.call_scope(), self._sender
+        child.parent.MergeFrom(self._parent)
         with self._lock:
             if self._has_ended:
                 raise RuntimeError(HANDLER_ENDED)
@@ -143,20 +144,20 @@ class Subtasks:
             if not isinstance(payload, Upload):
                 self._assign_id(child, key, scope)
             name = child.id or (self._ids.next(child, key, scope.id) if key else child.to)
-            ordered = SubtaskCall(run, scope, kind, name)
+            ordered = SubtaskCall(run, scope, kind, name, child)
             stored = run.recorder.stored
             self._unanswered_publishes += 1
+        may_send = ordered.expect_existing(child, stored)
 
         def uploaded() -> None:
             self._assign_id(child, key, scope)
-            stored.result()
+            may_send.result()
 
-        delay: TaskUpload | HeldTask | None = None
+        delay: TaskUpload | DelayedTask | None = None
         if isinstance(payload, Upload):
             delay = TaskUpload(sender.session, sender.threads, child, payload, self._aborted.is_set, uploaded)
-        elif stored is not READY:
-            delay = HeldTask(child, stored)
-        child.parent.MergeFrom(self._parent)
+        elif may_send is not READY:
+            delay = DelayedTask(child, may_send)
         # In the handler's own context, a span that the handler has started stays current.
         traced = nullcontext() if current_abort.get() is self._aborted else self._span.activate()
         token = current_abort.set(self._aborted)
@@ -203,8 +204,10 @@ class Subtasks:
         on_done(ack, answered)
         return future
 
-    def _published(self, child: task_pb2.Task, ack: Future[PublishAck]) -> None:
-        if not ack.exception():
+    def _published(self, ordered: SubtaskCall, child: task_pb2.Task, ack: Future[PublishAck]) -> None:
+        error = ack.exception()
+        ordered.note_answer(error, None if error else ack.result().duplicate)
+        if self._is_retry and not error:
             self._existed_before(child, ack.result().duplicate)
 
     def _existed_before(self, child: task_pb2.Task, duplicate: bool | None) -> bool:

@@ -17,6 +17,7 @@ from agenthub._base.grace_period import GracePeriod
 from agenthub._base.threads import start_timer
 from agenthub._connection.session import CLOSE_ABORT_GRACE_S, DEFAULT_GRACE_S, abort_late
 from agenthub._requests.sender import Sender
+from agenthub._steps.handler_options import NO_OPTIONS, HandlerOptions
 from agenthub._tasks.tracing import Span, Traces
 from agenthub._workers.handling import PreparedHandler, WrappedHandler, cancel_on_abort, result_of
 from agenthub._workers.job import job_of_context
@@ -40,6 +41,8 @@ class Attempt:
     aborted: Aborted
     # Frees the slot when the grace time after an abort is over.
     timer: threading.Timer | None = None
+    # Those of the handler that it has started with, which may be replaced meanwhile.
+    options: HandlerOptions = NO_OPTIONS
 
 
 def has_journal(delivery: session_pb2.Delivery) -> bool:
@@ -129,6 +132,7 @@ class Worker:
 
     def _start(self, attempt: Attempt) -> None:
         handler, loop = self._handler, self._handler.loop
+        attempt.options = handler.options
         # A new context for each task, because threads are reused.
         in_context = contextvars.Context().run
         if handler.on_loop and loop and loop.is_running():
@@ -174,6 +178,8 @@ class Worker:
         def run() -> object:
             if has_journal(attempt.delivery):
                 job.load_journal()
+            if job.holds_for_version():
+                return None
             with span.activate():
                 returned = handler(job.task, job)
             job.note_end(has_returned=True)
@@ -191,6 +197,8 @@ class Worker:
         async def run() -> object:
             if has_journal(attempt.delivery):
                 await self._threads.submit(job.load_journal)
+            if job.holds_for_version():
+                return None
             with span.activate():
                 returned = await cast(Awaitable[object], on_loop(job.task, job))
             job.note_end(has_returned=True)
@@ -220,7 +228,9 @@ class Worker:
         span = Span() if delivery.HasField("result") else self._traces.process(delivery.task, delivery.attempt)
         create_subtasks = partial(self._create_subtasks, attempt, span)
         run_options = partial(self._run_options, attempt, span)
-        job = RunningJob(self._session, delivery, attempt.aborted, create_subtasks, run_options)
+        job = RunningJob(
+            self._session, delivery, attempt.aborted, create_subtasks, run_options, attempt.options.version
+        )
         job_of_context.set(job)
         return job, span
 
@@ -233,7 +243,9 @@ class Worker:
             attempt.delivery,
             attempt.aborted,
             span,
-            self._handler.steps,
+            attempt.options,
+            job.task,
+            job.version,
             self._grace,
             abandon=partial(self._threads.run, partial(self._finish, attempt, job, span, lambda: None)),
         )

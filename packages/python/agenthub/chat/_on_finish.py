@@ -21,6 +21,7 @@ from agenthub._workers.emitting import emitting, is_async
 from agenthub._workers.forwarding import encode_result, needs_upload
 from agenthub._workers.handling import Handler, input_parser
 from agenthub._workers.job import Job
+from agenthub._workers.steps.scope import current_scope
 from agenthub._workers.sync_job import SyncJob
 from agenthub.chat._notes import CHAT_ID_HEADER, CHAT_USER_HEADER, PREVIOUS_HEADER, ChatNotes, Owner, headers_of, now_ms
 from agenthub.chat._options import check_function, check_hub, hub_of
@@ -128,7 +129,7 @@ class Finishing:
         result = self._validated(returned)
 
         def finish() -> None:
-            job.step(READ_STEP, lambda: None, key=(key := uuid.uuid4().hex))
+            job.step(READ_STEP, lambda: None, key=(key := new_read_key()))
             self._report(asyncio.run(self._whole_turn(task, key, result)))
 
         if registered:
@@ -153,7 +154,7 @@ class Finishing:
         result = self._validated(await answering)
 
         async def finish() -> None:
-            await job.step(READ_STEP, lambda: None, key=(key := uuid.uuid4().hex))
+            await job.step(READ_STEP, lambda: None, key=(key := new_read_key()))
             await self._report_async(await self._whole_turn(task, key, result))
 
         if TURN_ID.fullmatch(task.id):
@@ -207,6 +208,15 @@ def cleaned_turn(task: Task) -> str | None:
     if not isinstance(task, Task):
         raise PermanentError("with_on_finish() needs the task: annotate the handler's input instead of passing `input`")
     return task.parent.id if task.parent and CLEANUP_HEADER in task.headers else None
+
+
+def new_read_key() -> str:
+    """The step with this key is no sign of a changed handler, even if `on_finish` has waited in an earlier run."""
+    key = uuid.uuid4().hex
+    if scope := current_scope.get():
+        with scope.shared.lock:
+            scope.shared.recorder.journal.progress.calls.add(scope.prepare().peek(READ_STEP, key))
+    return key
 
 
 def register_cleanup(task: Task, job: Job) -> HubFuture[Any] | None:

@@ -24,8 +24,9 @@ def run_body(
             for each in scope.with_inner():
                 each.is_cancelled = each.has_timed_out = True
                 each.close()
-            run.recorder.withdraw(scope.id)
-            scope.detach()
+            if not scope.has_held_call:
+                run.recorder.withdraw(scope.id)
+                scope.detach()
         return StepTimeout(f"the function has not ended within {timeout_s:g} s")
 
     return runner.limit(partial(call_in_scope, run, runner, scope, function), timeout_s, time_out)
@@ -56,7 +57,7 @@ async def call_in_scope(run: Run, runner: Runner, scope: Scope, function: Callab
 
 async def end_scope(run: Run, runner: Runner, scope: Scope) -> None:
     with run.lock:
-        if run.unwinding:
+        if run.unwinding or scope.has_held_call:
             # The step is cut off, whatever its function has made of the signal.
             raise Suspended
         if scope.has_timed_out:
@@ -68,4 +69,6 @@ async def end_scope(run: Run, runner: Runner, scope: Scope) -> None:
             run.recorder.withdraw(scope.id)
     if not scope.is_idle:
         await run.until_idle(runner, scope)
+        if scope.has_held_call:
+            raise Suspended
     scope.is_complete = not scope.has_timed_out

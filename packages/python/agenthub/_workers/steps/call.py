@@ -32,6 +32,8 @@ class Call(OrderedCall):
     """Calls have the same number if the handler has made them together. 0 if that is unknown."""
     is_own = True
     """The handler has made it, and no adapter."""
+    unexpected: HubFuture[bool] | None = None
+    """Set if the journal lacks the call, and its scope has not caught up. Gives False if the scope does so in time."""
     follows_io = False
     """Its branch has waited for something of its own, while other calls were pending."""
 

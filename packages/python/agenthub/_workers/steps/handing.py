@@ -5,18 +5,19 @@ from collections.abc import Coroutine
 from functools import partial
 from typing import Any
 
+from agenthub._base.errors import Suspended
 from agenthub._base.futures import HubFuture, running_future
 from agenthub._steps.errors import Failure
 from agenthub._steps.order import CANCELLED, LIVE
 from agenthub._workers.steps.branches import current_branch, is_cancelling
 from agenthub._workers.steps.call import Call
-from agenthub._workers.steps.runners import Runner
+from agenthub._workers.steps.runners import Runner, wait_despite_cancellation
 from agenthub._workers.steps.scope import Scope
 
 
 async def in_turn(scope: Scope, call: Call, runner: Runner, work: Coroutine[Any, Any, object]) -> Any:
     """Returns what `work` returns, or raises the `failure` that it gives to the call. Its exceptions are no outcomes."""
-    lock, value = scope.shared.lock, None
+    lock, recorder, value = scope.shared.lock, scope.shared.recorder, None
     try:
         try:
             if scope.postponed_cancellations and (postponed := due_cancellation(scope, call)):
@@ -28,12 +29,16 @@ async def in_turn(scope: Scope, call: Call, runner: Runner, work: Coroutine[Any,
                 raise
             cancel(scope, call, cancellation)
         with lock:
+            recorder.check_not_held()
             if is_direct := call.rank != CANCELLED and not call.is_concurrent and scope.turns.is_direct(call):
                 scope.hand_over(call)
                 scope.resume(call)
         if not is_direct:
             await take_turn(scope, call, runner)
     except BaseException as error:
+        if recorder.hold and not isinstance(error, GeneratorExit):
+            await wait_despite_cancellation(runner, recorder.hold.unwinds)
+            raise Suspended from None
         with lock:
             scope.drop(call, error)
         raise
@@ -57,6 +62,7 @@ async def take_turn(scope: Scope, call: Call, runner: Runner) -> None:
             if not postpone(scope, call, cancellation):
                 cancel(scope, call, cancellation)
     with lock:
+        scope.shared.recorder.check_not_held()
         is_unwanted = scope.turns.is_closed if call.was_cancelled else call.kind == "wait" and scope.has_ended
         if is_unwanted and call.rank != CANCELLED:
             raise scope.lose_wait(runner.cancellation)

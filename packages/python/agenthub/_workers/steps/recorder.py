@@ -5,7 +5,7 @@ from collections.abc import Callable
 from concurrent.futures import CancelledError
 from functools import partial
 
-from agenthub._base.errors import PermanentError
+from agenthub._base.errors import PermanentError, Suspended
 from agenthub._base.futures import HubFuture
 from agenthub._base.logs import log
 from agenthub._connection.send_queue import Item
@@ -13,13 +13,14 @@ from agenthub._connection.session import REPLAY_VERSION, Session
 from agenthub._steps.journal import Journal
 from agenthub._tasks.step_errors import ReplayWarning
 from agenthub._workers.output import READY, Output
+from agenthub._workers.steps.hold import Hold
 from agenthub.v1 import session_pb2, stream_pb2, task_pb2
 
 # Where a lease has the number of its delivery.
 DELIVERY_NUMBER = slice(14, 16)
 
 
-def header_of(session: Session, delivery: session_pb2.Delivery) -> task_pb2.JournalHeader:
+def header_of(session: Session, delivery: session_pb2.Delivery, version: int) -> task_pb2.JournalHeader:
     """The header that the journal has, or will get. It is empty for replay version 1."""
     continuation = delivery.task.continuation
     if continuation.HasField("journal") or not session.link.has_ordered_replay:
@@ -30,15 +31,19 @@ def header_of(session: Session, delivery: session_pb2.Delivery) -> task_pb2.Jour
         and not continuation.first_accepted_at_ms
     )
     namespace = session.link.last_welcome.namespace if is_first else ""
-    return task_pb2.JournalHeader(replay_version=REPLAY_VERSION, key_namespace=namespace)
+    return task_pb2.JournalHeader(replay_version=REPLAY_VERSION, key_namespace=namespace, handler_version=version)
 
 
 class Recorder:
     """Call all methods with the lock of the session held. `Output.finish` reports why a write has failed."""
 
-    def __init__(self, session: Session, delivery: session_pb2.Delivery, output: Output) -> None:
+    hold: Hold | None = None
+    """Set once the task is held."""
+
+    def __init__(self, session: Session, delivery: session_pb2.Delivery, output: Output, version: int) -> None:
         self._session, self._delivery, self._output = session, delivery, output
-        header = header_of(session, delivery)
+        header = header_of(session, delivery, version)
+        self._has_version = version > 0
         self.is_ordered = header.replay_version > 1
         """Whether the journal has replay version 2."""
         self.key_namespace = header.key_namespace
@@ -57,15 +62,20 @@ class Recorder:
         """After an abort or a refused write, the next run may get concurrent outcomes in another order."""
         return self.is_ordered and self._output.has_failed
 
+    def check_not_held(self) -> None:
+        """Ends the work of a call. `in_turn` keeps the signal from the handler until the run unwinds."""
+        if self.hold:
+            raise Suspended
+
     def begin_call(self, *, is_subtask: bool) -> None:
-        """Writes what was buffered, because the call may depend on it."""
-        if self.has_begun or (is_subtask and not self._buffered):
+        """Writes the version and what was buffered, because the call may depend on them."""
+        if self.has_begun or (is_subtask and not self._buffered and not self._has_version):
             return
         self.has_begun = True
         buffered, self._buffered = self._buffered, []
         for write in buffered:
             self.stored = write()
-        if self.key_namespace and not buffered:
+        if (self.key_namespace or self._has_version) and not buffered:
             self.stored = self._add_entries()
 
     def step(self, step: stream_pb2.Step, result: bytes = b"") -> HubFuture[None]:
@@ -106,7 +116,7 @@ class Recorder:
 
     def warn(self, warning: ReplayWarning) -> None:
         """Also works after the settlement."""
-        if warning in self._warnings or self._output.has_failed:
+        if warning in self._warnings or self._output.has_failed or self.hold:
             return
         self._warnings.add(warning)
         task = self._delivery.task

@@ -3,6 +3,7 @@
 from collections.abc import Callable, Coroutine, Sequence
 from concurrent.futures import CancelledError
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 import grpc
@@ -14,15 +15,18 @@ from agenthub._base.futures import HubFuture, running_future
 from agenthub._base.grace_period import GracePeriod
 from agenthub._base.threads import Threads
 from agenthub._connection.session import Session
+from agenthub._steps.handler_options import HandlerOptions
 from agenthub._steps.journal import fold
-from agenthub._steps.retry_policy import StepPolicy
 from agenthub._tasks.answers import Input
-from agenthub._tasks.messages import Payload
+from agenthub._tasks.messages import Payload, Task
+from agenthub._tasks.step_errors import ReplayWarning
 from agenthub._tasks.tracing import Span, Traces
 from agenthub._workers.contents import checked_content
 from agenthub._workers.output import READY, Output, wait_unless_on_loop
 from agenthub._workers.steps.branches import Branch
 from agenthub._workers.steps.call import Call
+from agenthub._workers.steps.change_guard import ChangeGuard
+from agenthub._workers.steps.hold import Hold
 from agenthub._workers.steps.idling import Idle, Idling
 from agenthub._workers.steps.lease_calls import LeaseCalls
 from agenthub._workers.steps.pending_call import PendingCall
@@ -51,7 +55,10 @@ class RunOptions:
     delivery: session_pb2.Delivery
     aborted: Aborted
     span: Span
-    policy: StepPolicy
+    handler: HandlerOptions
+    task: Task
+    version: int
+    """See `Job.version`."""
     grace: GracePeriod
     abandon: Callable[[], None]
     """Settles the suspended task without waiting for its handler."""
@@ -71,7 +78,6 @@ class Run:
         self.traces = options.traces
         self.aborted = options.aborted
         self.threads = options.threads
-        self.policy = options.policy
         self._abandon = options.abandon
         self._session = options.session
         self.link = options.session.link
@@ -84,7 +90,10 @@ class Run:
         """What the task is settled with, once that is decided."""
         self.release = session_pb2.Released()
         """What the task is settled with after a restart."""
-        self.recorder = Recorder(options.session, options.delivery, output)
+        self.recorder = Recorder(options.session, options.delivery, output, options.version)
+        self.policy = options.handler.own_steps(is_ordered=self.recorder.is_ordered)
+        self.adapter_policy = options.handler.steps
+        self.changes = ChangeGuard(options.handler, options.task, self.hold)
         self.journal = self.recorder.journal
         shared = Shared(self.lock, self.recorder, options.threads.timers, lambda: self.idling.note_activity())
         self.root = Scope(shared, options.span)
@@ -182,9 +191,6 @@ class Run:
             self.idling.note_activity()
         try:
             await runner.wait(blocked)
-        except Suspended:
-            self.note_signal()
-            raise
         finally:
             with self.lock:
                 call.blocked = None
@@ -208,6 +214,7 @@ class Run:
 
     def check_can_wait(self, runner: Runner, scope: Scope) -> None:
         self.check_can_record(runner)
+        self.recorder.check_not_held()
         if scope.is_abandoned:
             raise scope.lose_wait(runner.cancellation)
 
@@ -267,6 +274,16 @@ class Run:
                 # The cancellations in a task group are no outcomes.
                 self.root.turns.close()
 
+    def hold(self, warning: ReplayWarning) -> None:
+        """Ends the run without another call or outcome, whatever the handler does. Running steps finish first."""
+        with self.lock:
+            if self.recorder.hold:
+                return
+            self.recorder.warn(warning)
+            hold = self.recorder.hold = Hold(warning.message)
+            self._end_waits(Suspended)
+            self.gate.when_idle(partial(self._unwind_held, hold))
+
     def emit(self, chunk: object) -> HubFuture[None]:
         """Like `Job.emit`."""
         content = checked_content(self.link, chunk, "chunk")
@@ -310,10 +327,12 @@ class Run:
         root = self.root
         if not self.unwinding:
             run_in_thread(self.until_idle(self._thread_runner, root))
-        if self.gate.holds_step_in(root):
+        if self.gate.blocks_step_in(root):
             raise CancelledError("the task was aborted")
         if self._fatal:
             raise StepMisuse(self._fatal)
+        if self.recorder.hold:
+            return
         if error is not None and root.has_calls:
             with self.lock:
                 root.discard_failures(error)
@@ -335,14 +354,26 @@ class Run:
             if idle.is_aside:
                 self.ends.on_end = self.unwinding.note_wait_end
 
+    def _unwind_held(self, hold: Hold) -> None:
+        calls = [call for scope in self.root.with_inner() for call in scope.pending()]
+        idle = Idle(is_aside=not self.root.has_ended)
+        for call in calls:
+            (idle.requests if call.is_subtask else idle.waits).append(call)
+        self.unwinding = Unwinding(self.root, idle, RESTART, self._abandon)
+        self.unwinding.begin()
+        hold.unwinds.set_result(None)
+
     def _abort(self) -> None:
         with self.lock:
-            self.idling.stop()
-            self.ends.on_end = None
-            self.ends.waiting.clear()
             self.root.release_waiters()
-            for scope in self.root.with_inner():
-                if scope.has_calls:
-                    scope.turns.close()
-                for call in scope.pending():
-                    call.unblock(CancelledError("the task was aborted"))
+            self._end_waits(partial(CancelledError, "the task was aborted"))
+
+    def _end_waits(self, error: Callable[[], BaseException]) -> None:
+        self.idling.stop()
+        self.ends.on_end = None
+        self.ends.waiting.clear()
+        for scope in self.root.with_inner():
+            if scope.has_calls:
+                scope.turns.close()
+            for call in scope.pending():
+                call.unblock(error())

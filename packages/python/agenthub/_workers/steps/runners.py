@@ -159,6 +159,17 @@ class LoopRunner:
         return await self.call_blocking(call)
 
 
+async def wait_despite_cancellation(runner: Runner, future: HubFuture[Any]) -> asyncio.CancelledError | None:
+    """Returns the cancellation that has arrived before the future was done, if any."""
+    cancellation = None
+    while not future.done():
+        try:
+            await runner.wait(future)
+        except asyncio.CancelledError as error:
+            cancellation = error
+    return cancellation
+
+
 def call_in_thread(threads: Threads, function: Callable[[], T]) -> HubFuture[T]:
     future: HubFuture[T] = running_future()
     context = contextvars.copy_context()

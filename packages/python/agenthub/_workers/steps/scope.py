@@ -20,8 +20,9 @@ from agenthub._steps.wait_records import RecordedWait
 from agenthub._tasks.cost import MAX_COST
 from agenthub._tasks.tracing import Span
 from agenthub._workers.output import READY
-from agenthub._workers.steps.branches import Branch, loop_of
+from agenthub._workers.steps.branches import Branch, is_cancelling, loop_of
 from agenthub._workers.steps.call import Call
+from agenthub._workers.steps.catch_up import CatchUp
 from agenthub._workers.steps.checks import Checks
 from agenthub._workers.steps.turns import Shared, Turns
 from agenthub.v1 import stream_pb2
@@ -42,6 +43,8 @@ class Scope:
     """Whether nobody waits for the function anymore. In a thread, it may still run."""
     has_timed_out = False
     omits_calls = False
+    catch_up: CatchUp | None = None
+    """Set by `prepare`, if the scope was running at the last suspension."""
     outage: EscapedOutage | None = None
     has_lost_wait = False
     """Whether the end of an outer function has ended a wait of this one, which then has no outcome to record."""
@@ -88,19 +91,22 @@ class Scope:
             self.subtask_counts: Counter[str] = Counter()
             self.questions: set[str] = set()
             self.postponed_cancellations: dict[Branch, BaseException] = {}
+            if not self.omits_calls and (suspension := self.shared.recorder.journal.progress.suspension_of(self.id)):
+                self.catch_up = CatchUp(self.shared, suspension)
         return self.ids
 
     def continue_from_state(self) -> None:
         """Called before the first call of a function that has saved its position, and so may omit earlier calls."""
         journal = self.shared.recorder.journal
         journal.entries[self.id].loose_until = journal.count
-        self.omits_calls = True
+        self.omits_calls, self.catch_up = True, None
 
     def for_callbacks(self, request: Call) -> "Scope":
         """A scope with the same ids, but without an order, because later runs don't repeat the callbacks of a request."""
         scope = self.inner[request.id] = Scope(self.shared, self.span, self, self.id, self.name)
         scope.prepare()
         scope.ids, scope.subtask_counts, scope.failures = self.ids, self.subtask_counts, self.failures
+        scope.catch_up = None
         scope.turns.close()
         return scope
 
@@ -117,6 +123,11 @@ class Scope:
     @property
     def is_idle(self) -> bool:
         return not self._running
+
+    @property
+    def has_held_call(self) -> bool:
+        """Whether the function must not be recorded, because one of its calls gets no outcome in this run."""
+        return self.shared.recorder.hold is not None and bool(self.pending())
 
     def drops_chunk(self) -> bool:
         """Called for each chunk that the function emits itself."""
@@ -140,6 +151,8 @@ class Scope:
             recorder.begin_call(is_subtask=call.is_subtask)
         if record:
             call.is_concurrent, call.was_alone = record.is_concurrent, not record.is_concurrent
+        elif self.catch_up and not self.catch_up.is_done and not self._expects(call):
+            call.unexpected = self.catch_up.is_behind()
         self.turns.enter(call, self.owner)
         if call.is_concurrent or call.burst:
             self.checks.overlap(call, self.owner)
@@ -164,6 +177,8 @@ class Scope:
         if not is_plain or self.failures.all or self._unrecorded or not self.turns.passes_at_once(step_id):
             return False
         self.turns.skipped_ms += step.duration_ms
+        if self.catch_up:
+            self.catch_up.handed(self.turns.order.handed, step.number)
         if self.is_muted:
             self.is_muted = self.shared.recorder.journal.mark.covers(self.id, self.turns.order.handed, step.number)
         return True
@@ -177,6 +192,9 @@ class Scope:
     def resume(self, call: Call) -> None:
         """Called when the handler gets the outcome."""
         turns, recorder = self.turns, self.shared.recorder
+        if self.catch_up:
+            number = call.record_number or (call.entry.number if call.entry else 0)
+            self.catch_up.handed(turns.order.handed, number, is_subtask=call.is_subtask)
         if call.is_concurrent and call.rank != CANCELLED:
             self.resumed_at = time.monotonic()
             if call.branch is self.owner and not call.is_subtask:
@@ -198,6 +216,8 @@ class Scope:
         """Ends a call with an error that is not recorded."""
         if isinstance(error, Exception) and not isinstance(error, CancelledError):
             self._unrecorded = type(error).__name__, call.branch if call.is_concurrent else None
+            if self.catch_up:
+                self.catch_up.handed(self.turns.order.handed + 1, 0, is_subtask=call.is_subtask)
         self.turns.hand_over(call, is_recorded=False)
         self.turns.resume(call)
 
@@ -270,6 +290,12 @@ class Scope:
         """Raises StepMisuse if the scope has returned without running one of its calls."""
         for call in list(self.unawaited.values()):
             raise StepMisuse(f"{call} was never awaited, so it has not run: in a coroutine, put `await` before it")
+
+    def _expects(self, call: Call) -> bool:
+        """A cancelled step, such as the loser of a race, may clean up before it has caught up."""
+        is_cancelled = bool(self.id and self.owner and is_cancelling(self.owner))
+        is_exempt = any(each.omits_calls for each in self.ancestors[-1:])
+        return is_cancelled or is_exempt or call.id in self.shared.recorder.journal.progress.calls
 
     def _is_last(self, call: Call) -> bool:
         """Whether no other branch is left. A thread between two of its calls can't be seen."""

@@ -20,6 +20,7 @@ from agenthub._steps.journal import RecordedStep, Tries
 from agenthub._steps.outages import Role, diagnose_try, is_within_outage
 from agenthub._steps.retry_policy import MAX_LOCAL_DELAY_MS, Retry, RetryOption, Timeout, delay_ms
 from agenthub._steps.stand_ins import stand_in_for
+from agenthub._steps.warnings import describe_call
 from agenthub._tasks.failures import describe
 from agenthub._tasks.step_errors import StepError, step_error
 from agenthub._workers.output import READY
@@ -39,7 +40,6 @@ from agenthub.v1 import stream_pb2
 class Step:
     """One call of `Job.step`. It gets its id at once, so that the order of the calls counts, and not their timing."""
 
-    role: Role = "handler"
     _call: Call
     # The error of the last try, and the delay after it if another try follows.
     _error: StepError | None = None
@@ -55,9 +55,11 @@ class Step:
         result: Schema | None,
         retry: RetryOption,
         timeout_s: Timeout,
+        role: Role = "handler",
     ) -> None:
         check_step(name, function, key, cost)
-        self._policy = checked_policy(run.policy, retry, timeout_s, name)
+        self.role = role
+        self._policy = checked_policy(run.policy if role == "handler" else run.adapter_policy, retry, timeout_s, name)
         self._has_own_retry = bool(retry)
         self._result = StepResult(run, name, function, result)
         self._run, self._name, self._function, self._key, self._estimate = run, name, function, key, cost
@@ -124,6 +126,8 @@ class Step:
 
     async def _execute(self, runner: Runner) -> Any:
         run, outer, attempt = self._run, self._outer, 1
+        if unexpected := self._call.unexpected:
+            await run.changes.start(runner, outer, unexpected, describe_call("step", self._name, self._key))
         with run.lock:
             started = outer.turns.start(self._call)
         if started is not READY:
@@ -162,7 +166,7 @@ class Step:
                 )
                 run.check_can_record(runner)
             if not run.gate.start(scope):
-                await run.gate.hold(runner, scope)
+                await run.gate.block(runner, scope)
             value = await (self._run_traced if run.traces.records_spans else self._run_and_record)(runner, scope)
         finally:
             with run.lock:
@@ -235,8 +239,8 @@ class Step:
             if isinstance(returned, Upload):
                 returned = await runner.call_blocking(partial(self._result.read_upload, returned))
         except (Exception, asyncio.CancelledError) as error:
-            if run.gate.holds_step_in(scope):
-                await run.gate.hold(runner, scope)
+            if run.gate.blocks_step_in(scope) or scope.has_held_call:
+                await run.gate.block(runner, scope)
             with run.lock:
                 if not run.unwinding and not scope.has_lost_wait:
                     scope.discard_failures(error)

@@ -4,17 +4,20 @@ import asyncio
 import contextlib
 import threading
 from collections.abc import Callable, Iterator
-from concurrent.futures import CancelledError
+from concurrent.futures import CancelledError, Future
 from functools import partial
 
+from agenthub._base.errors import is_unknown_subtask
 from agenthub._base.event_loops import running_loop
 from agenthub._base.futures import HubFuture, on_done, running_future
 from agenthub._requests.open_questions import identity_of
 from agenthub._steps.errors import Failure
 from agenthub._steps.ids import StepIds
 from agenthub._steps.order import CANCELLED, LIVE, Kind
+from agenthub._steps.warnings import describe_call
 from agenthub._tasks.events import QuestionEvent
 from agenthub._tasks.messages import Result, TaskFailedError
+from agenthub._workers.output import READY
 from agenthub._workers.steps import handing
 from agenthub._workers.steps.branches import current_branch
 from agenthub._workers.steps.call import Call
@@ -31,9 +34,13 @@ class SubtaskCall:
     _turn: HubFuture[None] | None = None
     _is_handed = False
     _has_timeout = False
+    _must_exist = False
+    # Pending while the broker may still say that the sub-task is new.
+    _checked = READY
 
-    def __init__(self, run: Run, scope: Scope, kind: Kind, name: str) -> None:
+    def __init__(self, run: Run, scope: Scope, kind: Kind, name: str, child: task_pb2.Task) -> None:
         self._run, self._scope = run, scope
+        self._method, self._mailbox = "cleanup" if child.parent.cleanup_on else kind, child.to
         self.call = Call(scope.ids.next(kind, name), kind, name)
         self._recorded = recorded = run.journal.steps.get(self.call.id)
         self.call.record_number = recorded.number if recorded else 0
@@ -41,6 +48,41 @@ class SubtaskCall:
         self._timeout_id = ""
         if run.recorder.is_ordered:
             scope.enter(self.call, recorded, self._sleeps_before)
+
+    @property
+    def is_held(self) -> bool:
+        return self._run.recorder.hold is not None
+
+    def expect_existing(self, child: task_pb2.Task, stored: HubFuture[None]) -> HubFuture[None]:
+        """Before its scope has caught up, a sub-task must be one that the task already has. Only the broker knows that.
+
+        Call it without the lock. The future is done when the child may be sent, and not before `stored`.
+        """
+        unexpected = self.call.unexpected if self._run.link.has_hold_level else None
+        if not unexpected and not self.is_held:
+            return stored
+        holds, may_send = self.is_held or self._run.changes.holds(), running_future()
+        self._checked = running_future() if holds else READY
+
+        def decide(_: Future[None]) -> None:
+            if error := CancelledError("the task is held") if self.is_held else stored.exception():
+                may_send.set_exception(error)
+                return
+            self._must_exist = bool(unexpected and unexpected.result())
+            child.parent.only_if_exists = self._must_exist and holds
+            may_send.set_result(None)
+
+        on_done(unexpected or stored, lambda _: on_done(stored, decide))
+        return may_send
+
+    def note_answer(self, error: BaseException | None, duplicate: bool | None = None) -> None:
+        """Takes the broker's answer to the publish before the handler does, and before the task is settled."""
+        changes, is_refused = self._run.changes, is_unknown_subtask(error)
+        with self._run.lock:
+            if self._must_exist and (is_refused or (duplicate is False and not changes.holds())):
+                changes.diverged(self._scope, describe_call(self._method, self._mailbox))
+            if not self._checked.done():
+                self._checked.set_result(None)
 
     def recorded_error(self) -> Exception | None:
         """The error that an earlier run has got for this request."""
@@ -79,9 +121,10 @@ class SubtaskCall:
         """Calls `complete` with the lock held when the handler may get the outcome."""
         scope, call = self._scope, self.call
         with self._run.lock:
+            self.note_answer(error)
             if call.rank is not None:
                 return
-            if error and not self._recorded and not isinstance(error, TaskFailedError):
+            if error and not self.is_held and not self._recorded and not isinstance(error, TaskFailedError):
                 call.rank, self._is_handed = LIVE, True
                 complete()
                 scope.drop(call, error)
@@ -99,7 +142,8 @@ class SubtaskCall:
                 if self._is_handed:
                     done()
                 else:
-                    self._scope.turns.offer(self.call, CANCELLED, partial(self._hand_over, self.call, None, done))
+                    on_turn = partial(self._hand_over, self.call, None, done)
+                    on_done(self._checked, lambda _: self._scope.turns.offer(self.call, CANCELLED, on_turn))
             return self._turn
 
     def postpones(self, cancellation: asyncio.CancelledError) -> bool:
@@ -146,7 +190,7 @@ class SubtaskCall:
         scope, turn = self._scope, running_future()
         with self._run.lock:
             has_ended = self.call.rank is not None or (self.call.entry and not self.call.was_cancelled)
-            if has_ended and not self.has_timed_out_before():
+            if self.is_held or (has_ended and not self.has_timed_out_before()):
                 return False
             if scope.turns.is_closed:
                 return True
@@ -162,6 +206,9 @@ class SubtaskCall:
     def _hand_over(self, call: Call, error: BaseException | None, complete: Callable[[], None]) -> None:
         scope, run = self._scope, self._run
         self._is_handed |= call is self.call
+        if hold := run.recorder.hold:
+            on_done(hold.unwinds, lambda _: complete())
+            return
         if error and not scope.turns.is_closed:
             if isinstance(error, TaskFailedError) and not self._recorded:
                 self._record(error)

@@ -21,8 +21,8 @@ from agenthub._workers.steps.thread_reaction import ThreadReaction
 from agenthub.v1 import stream_pb2
 
 # How long a replay waits for the next call, and for a call that may only have been a reaction to a discarded error.
-PATIENCE_S = 3.0
-LOOSE_PATIENCE_S = 0.25
+STALL_S = 3.0
+OPTIONAL_S = 0.25
 # How much of the duration of skipped steps a replay waits longer for a timeout that may have enclosed them.
 MAX_SKIPPED_S = 600
 # How long a thread has for its next call. Many pending calls share the longest pause.
@@ -71,7 +71,7 @@ class Turns:
         self._recorder = shared.recorder
         entries = shared.recorder.journal.entries.get(scope_id)
         self.order: Order[Call] = Order(entries.remaining() if entries else ())
-        self.is_closed = is_closed or not shared.recorder.is_ordered
+        self.is_closed = is_closed or not shared.recorder.is_ordered or shared.recorder.hold is not None
         self._pause = Pause(shared.lock, self.advance)
         self._starting: dict[Call, HubFuture[None]] = {}
 
@@ -112,7 +112,7 @@ class Turns:
     def passes_at_once(self, call_id: str) -> bool:
         """Counts a recorded call that was alone, together with its outcome, if it is alone again."""
         order = self.order
-        if order.pending or order.has_entry(call_id) or self._current or self._pause.is_on:
+        if order.pending or order.has_entry(call_id) or self._current or self._pause.is_on or self._recorder.hold:
             return False
         order.calls += 1
         order.handed += 1
@@ -215,8 +215,8 @@ class Turns:
         order, pause = self.order, self._pause
         call, is_replaying, is_paused = order.expected(), order.is_replaying, pause.is_on
         # A recorded outcome or a cancellation may make the handler cancel the calls that have not started.
-        is_held = is_replaying or self.unmarked or (call and call.rank != LIVE)
-        if self._starting and not is_held and not (is_paused and (pause.loop or order.remaining)):
+        must_wait = is_replaying or self.unmarked or (call and call.rank != LIVE)
+        if self._starting and not must_wait and not (is_paused and (pause.loop or order.remaining)):
             self._start_all()
         if is_paused:
             if call or is_replaying or self._starting:
@@ -229,17 +229,17 @@ class Turns:
         return True
 
     def _give_up_if_stalled(self, expected: Call | None) -> bool:
-        patience_s, order = PATIENCE_S, self.order
+        stall_s, order = STALL_S, self.order
         if expected and expected.entry and (cancelled_after_ms := expected.entry.cancelled_after_ms) is not None:
-            patience_s += cancelled_after_ms / 1000 + min(self.skipped_ms / 1000, MAX_SKIPPED_S)
+            stall_s += cancelled_after_ms / 1000 + min(self.skipped_ms / 1000, MAX_SKIPPED_S)
         elif expected and (expected.is_subtask or (expected.kind == "step" and expected.has_started)):
             return False
         elif not expected and order.remaining[0].is_loose:
-            patience_s = LOOSE_PATIENCE_S
+            stall_s = OPTIONAL_S
         now = time.monotonic()
         self._stalled_since = self._stalled_since or now
-        if now < self._stalled_since + patience_s:
-            self._wake_at(self._stalled_since + patience_s)
+        if now < self._stalled_since + stall_s:
+            self._wake_at(self._stalled_since + stall_s)
             return False
         self._stalled_since = 0.0
         if not order.skip_loose():

@@ -3,12 +3,12 @@
 from collections.abc import Iterator, Sequence
 from typing import Any
 
-from agenthub._base.errors import StepMisuse
+from agenthub._base.errors import StepMisuse, Suspended
 from agenthub._base.logs import log
 from agenthub._steps.answerers import have_changed
 from agenthub._steps.codecs import Codec
 from agenthub._steps.errors import Failure
-from agenthub._steps.warnings import refused_input
+from agenthub._steps.warnings import describe_call, refused_input
 from agenthub._tasks.answers import Answered
 from agenthub._tasks.step_errors import AnswerTimeout
 from agenthub._workers.contents import check_suspension
@@ -23,6 +23,12 @@ from agenthub.v1 import session_pb2, stream_pb2, task_pb2
 
 INVALID_INPUT = RecursionError, TypeError, ValueError
 MAX_UNUSED_ANSWERS = 32
+METHODS = {
+    stream_pb2.WAIT_KIND_ASK: "ask",
+    stream_pb2.WAIT_KIND_RECEIVE: "receive",
+    stream_pb2.WAIT_KIND_TAKE: "take_inputs",
+    stream_pb2.WAIT_KIND_SLEEP: "sleep",
+}
 OLD_JOURNAL = " in a task that has begun below feature level 5, or with an older SDK (see cluster.featureLevel)"
 
 
@@ -32,9 +38,16 @@ class Wait:
     _call: Call
 
     def __init__(
-        self, run: Run, scope: Scope, opened: stream_pb2.WaitOpened, codec: Codec, *, with_sender: bool = False
+        self,
+        run: Run,
+        scope: Scope,
+        opened: stream_pb2.WaitOpened,
+        codec: Codec,
+        *,
+        with_sender: bool = False,
+        key: str = "",
     ) -> None:
-        self._with_sender = with_sender
+        self._with_sender, self._key = with_sender, key
         self._run, self._scope, self._opened, self._codec = run, scope, opened, codec
         self._id, self._numbered_in = opened.id, current_branch()
 
@@ -42,7 +55,8 @@ class Wait:
         run, scope = self._run, self._scope
         call = self._call = Call(self._id, "wait", self._opened.input_name)
         with run.lock:
-            self._withdraw_if_outdated()
+            if not run.recorder.hold:
+                self._withdraw_if_outdated()
             if is_admitted := run.admit(runner, scope, self._id, is_recorded=run.journal.has_ended(self._id)):
                 recorded = run.journal.wait_records.by_id.get(self._id)
                 call.record_number = recorded.end_number if recorded else 0
@@ -51,7 +65,11 @@ class Wait:
                     scope.checks.without_key(call, self._opened.question.SerializeToString(), self._numbered_in)
         if not is_admitted:
             raise await run.suspended(runner)
-        return await in_turn(scope, call, runner, self._outcome(runner))
+        try:
+            return await in_turn(scope, call, runner, self._outcome(runner))
+        except Suspended:
+            run.note_signal()
+            raise
 
     def _withdraw_if_outdated(self) -> None:
         """Withdraws a recorded wait that has other answerers, unless an earlier run has acted on its outcome."""
@@ -64,6 +82,9 @@ class Wait:
 
     async def _outcome(self, runner: Runner) -> Any:
         run, is_refused = self._run, False
+        if unexpected := self._call.unexpected:
+            call = describe_call(METHODS[self._opened.kind], self._opened.input_name, self._key)
+            await run.changes.start(runner, self._scope, unexpected, call)
         while True:
             inputs = await (self._inputs if run.recorder.is_ordered else self._inputs_in_version_1)(runner, is_refused)
             try:

@@ -75,7 +75,7 @@ def sleep(run: Run, duration: float | timedelta, key: str) -> Any:
         recorded = None if key else run.journal.wait_records.by_id.get(opened.id)
         if recorded and duration_ms > 2 * recorded.opened.duration_ms + 60_000:
             run.recorder.warn(warnings.CHANGED_SLEEPS)
-    return run.dispatch(scope, "job.sleep(...)", Wait(run, scope, opened, UNTYPED).reach)
+    return run.dispatch(scope, "job.sleep(...)", Wait(run, scope, opened, UNTYPED, key=key).reach)
 
 
 def scope_for(run: Run, call: str) -> Scope:

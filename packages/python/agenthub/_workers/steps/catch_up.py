@@ -1,0 +1,59 @@
+"""Notices a changed handler: its scope makes a new call before it has passed the point of the last suspension."""
+
+import time
+from functools import partial
+
+from agenthub._base.futures import HubFuture, running_future
+from agenthub._steps.progress import SuspendedAt
+from agenthub._workers.steps.turns import Shared
+
+# How long the other branches of a scope may take for their next outcome, after one branch has got its answer.
+CATCH_UP_S = 0.25
+
+
+class CatchUp:
+    """One execution of a scope that was running at the last suspension. Call all methods with the lock held."""
+
+    def __init__(self, shared: Shared, suspension: SuspendedAt) -> None:
+        self._shared, self._suspension = shared, suspension
+        self.is_done = False
+        self._has_new_outcome = False
+        self._count = 0
+        self._undecided: list[HubFuture[bool]] = []
+
+    def handed(self, count: int, record_number: int, *, is_subtask: bool = False) -> None:
+        """Called when the scope gets an outcome. `record_number` is 0 if the journal has lacked it."""
+        self._count = count
+        self._has_new_outcome |= not is_subtask and not 0 < record_number <= self._suspension.number
+        if count > self._suspension.position:
+            self.finish()
+
+    def is_behind(self) -> HubFuture[bool]:
+        """For a new call: whether the scope has not caught up."""
+        self._undecided.append(decision := running_future())
+        if not self._has_new_outcome:
+            self._decide()
+        elif len(self._undecided) == 1:
+            # The branch that has got an answer may have overtaken a branch that does its own I/O.
+            self._decide_later()
+        return decision
+
+    def finish(self) -> None:
+        """Allows all further calls."""
+        self.is_done = True
+        self._decide()
+
+    def _decide_later(self) -> None:
+        self._shared.timers.at(time.monotonic() + CATCH_UP_S, partial(self._decide_if_still_at, self._count))
+
+    def _decide_if_still_at(self, count: int) -> None:
+        with self._shared.lock:
+            if count == self._count:
+                self._decide()
+            elif self._undecided:
+                self._decide_later()
+
+    def _decide(self) -> None:
+        undecided, self._undecided = self._undecided, []
+        for decision in undecided:
+            decision.set_result(not self.is_done)

@@ -1,0 +1,51 @@
+"""Applies the option `on_change` to the calls of one run."""
+
+import threading
+from collections.abc import Callable
+
+from agenthub._base.futures import HubFuture
+from agenthub._base.logs import log
+from agenthub._steps import warnings
+from agenthub._steps.handler_options import HandlerOptions, OnChange
+from agenthub._tasks.messages import Task
+from agenthub._tasks.step_errors import ReplayWarning
+from agenthub._workers.steps.runners import Runner, wait_despite_cancellation
+from agenthub._workers.steps.scope import Scope
+
+
+class ChangeGuard:
+    """`hold` holds the task."""
+
+    def __init__(self, options: HandlerOptions, task: Task, hold: Callable[[ReplayWarning], None]) -> None:
+        self._options, self._task, self._hold = options, task, hold
+        self._choosing = threading.Lock()
+        self._on_change: OnChange | None = None
+
+    def holds(self) -> bool:
+        """Whether an unexpected call holds the task. The first call runs the user's function, so it must have no lock."""
+        with self._choosing:
+            try:
+                self._on_change = self._on_change or self._options.on_change_for(self._task)
+            except Exception:
+                self._on_change = "hold"
+                log.exception("on_change has failed for task %s, so it counts as 'hold'", self._task.id)
+        return self._on_change == "hold"
+
+    async def start(self, runner: Runner, scope: Scope, unexpected: HubFuture[bool], call: str) -> None:
+        """Precedes the work of a step or a wait that has `Call.unexpected`."""
+        # A recorded cancellation would make the call one that the task has.
+        cancellation = await wait_despite_cancellation(runner, unexpected)
+        if unexpected.result():
+            self.diverged(scope, call)
+        if cancellation:
+            raise cancellation
+
+    def diverged(self, scope: Scope, call: str) -> None:
+        """Holds the task or warns, because the task does not have the call."""
+        if self.holds():
+            self._hold(warnings.held(call))
+            return
+        with scope.shared.lock:
+            scope.shared.recorder.warn(warnings.diverged(call))
+            if scope.catch_up:
+                scope.catch_up.finish()

@@ -1,0 +1,374 @@
+"""Deploying other code while a task waits: `defaults`, `on_change` and `version`."""
+
+import asyncio
+import contextlib
+import inspect
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+
+import pytest
+from replaying import HOUR_S, forever, race
+from waiting import TIMEOUT_S
+
+from agenthub import App, Hub, PermanentError, StepError
+from agenthub._base.futures import running_future
+from agenthub._workers.step_methods import adapter_step
+from agenthub._workers.steps import hold
+from agenthub._workers.steps.step import Step
+from agenthub.v1.session_pb2 import Settlement, Write
+
+RECOMMENDED = {"defaults": "0.5"}
+
+
+class Deployments:
+    """Runs one task with a series of handlers. Each handler gets one delivery."""
+
+    def __init__(self, hub, mailbox):
+        self.hub, self.mailbox = hub, mailbox
+        hub.publish(mailbox, id="a", retain=True, max_attempts=1).result(TIMEOUT_S)
+
+    def run(self, handler, **options):
+        """Returns the settlement, once the broker has it. `writes` has what the run has written."""
+        self.writes = []
+        return asyncio.run(asyncio.wait_for(self._run(handler, RECOMMENDED | options), TIMEOUT_S))
+
+    def begin(self, handler, **options):
+        """Runs the handler until its question, and answers that."""
+        assert self.run(handler, **options).released.HasField("suspension")
+        self.hub.answer(self.mailbox, "a", True).result(TIMEOUT_S)
+
+    def held_by(self, handler, **options):
+        return self.run(handler, **options).released.held
+
+    def finish(self, handler, **options):
+        """Returns the kinds of the task's warnings."""
+        assert self.run(handler, **options).HasField("completed")
+        return [
+            each.kind
+            for each in self.hub.get_task(self.mailbox, "a", include_history=True).result(TIMEOUT_S).replay_warnings
+        ]
+
+    async def _run(self, handler, options):
+        settled = running_future()
+        async with Hub(self.hub._link.route.address, connect_timeout_s=TIMEOUT_S) as hub:
+            hub._link.cluster_level = options.pop("level", hub._link.cluster_level)
+            send = hub._session.send_reliably
+
+            def observe(item):
+                if item.kind == "write":
+                    write = Write.FromString(item.data)
+                    self.writes += [each.WhichOneof("entry") for each in write.entries]
+                    self.writes += [each.name for each in write.steps] + ["state"] * write.HasField("state")
+                if item.kind == "settle" and not settled.done():
+                    worker.stop()
+                    settled.set_result(Settlement.FromString(item.data))
+                send(item)
+
+            hub._session.send_reliably = observe
+            with hub._session.lock:
+                worker = hub.work(self.mailbox, handler, **options)
+            return await settled
+
+
+@pytest.fixture
+def deploy(hub, mailbox):
+    return Deployments(hub, mailbox)
+
+
+@pytest.fixture(autouse=True)
+def short_delays(monkeypatch):
+    monkeypatch.setattr(hold, "HOLD_DELAY_MS", 1)
+    monkeypatch.setattr(Step, "_retry_delay_ms", lambda *_: 0)
+
+
+def checkout(effects, name="charge"):
+    def handler(task, job):
+        job.step(name, effects.does("charge"))
+        job.ask("Ship?")
+        job.step("ship", effects.does("ship"))
+
+    return handler
+
+
+def test_the_defaults_hold_a_task_that_has_begun_without_them_until_a_rollback(deploy, effects):
+    deploy.begin(checkout(effects), defaults=None)
+    assert deploy.held_by(checkout(effects, "pay")).startswith('step("pay") is new to this task')
+    assert deploy.finish(checkout(effects)) == ["held"]
+    assert effects == {"charge": 1, "ship": 1}
+
+
+@pytest.mark.parametrize("options", [{"defaults": None}, {"on_change": "continue"}])
+def test_an_accepted_change_runs_with_a_warning(deploy, effects, options):
+    deploy.begin(checkout(effects))
+    assert deploy.finish(checkout(effects, "pay"), **options) == ["diverged"]
+    assert effects == {"charge": 2, "ship": 1}
+
+
+def test_a_function_decides_for_each_task_and_its_failure_holds(deploy, effects, caplog):
+    deploy.begin(checkout(effects))
+    changed = checkout(effects, "pay")
+    for on_change in lambda task: "hold", lambda task: True, lambda task: 1 / 0:
+        assert deploy.held_by(changed, on_change=on_change, defaults=None)
+    assert caplog.text.count("on_change has failed") == 2
+    assert deploy.finish(changed, on_change=lambda task: {"a": "continue"}[task.id]) == ["held", "diverged"]
+
+
+def catches_and_returns(job, pay):
+    with contextlib.suppress(BaseException):
+        job.step("pay", pay)
+
+
+def raises_another_error(job, pay):
+    try:
+        job.step("pay", pay)
+    finally:
+        raise PermanentError("given up")
+
+
+def cleans_up(job, pay):
+    for call in partial(job.step, "pay", pay), partial(job.step, "undo", pay), partial(job.save, 1):
+        with contextlib.suppress(BaseException):
+            call()
+    job.suspend("What now?")
+
+
+def uses_a_pool(job, pay):
+    with ThreadPoolExecutor() as pool:
+        pool.submit(job.bind(job.step), "pay", pay)
+
+
+def omits_the_first_step(job, pay):
+    job.ask("Ship?")
+    job.step("pay", pay)
+
+
+async def retries_for_ever(job, pay):
+    while True:
+        with contextlib.suppress(BaseException):
+            await job.step("pay", pay)
+        if asyncio.current_task().cancelling():
+            return
+
+
+async def cancels_the_question(job, pay):
+    await race(job.step("pay", pay), job.ask("Ship?"))
+
+
+async def returns_early(job, pay):
+    paying = asyncio.create_task(job.step("pay", pay))
+    await asyncio.sleep(0)
+    paying.cancel()
+
+
+@pytest.mark.parametrize("is_nested", [False, True])
+def test_nothing_swallows_a_hold_and_it_writes_only_its_warning(deploy, effects, is_nested):
+    def handler_of(function):
+        async def handler(task, job):
+            call = partial(function, job, effects.does("pay"))
+            await (job.step("outer", call) if is_nested else call())
+
+        if is_nested or inspect.iscoroutinefunction(function):
+            return handler
+        return lambda task, job: function(job, effects.does("pay"))
+
+    old = handler_of(lambda job, pay: checkout(effects)(None, job))
+    deploy.begin(old)
+    in_threads = catches_and_returns, raises_another_error, cleans_up, uses_a_pool, omits_the_first_step
+    for function in *in_threads, retries_for_ever, cancels_the_question, returns_early:
+        assert deploy.held_by(handler_of(function)).startswith('step("pay")'), function
+        assert deploy.writes == ["warning"], function
+    assert deploy.finish(old) == ["held"]
+    assert effects == {"charge": 1, "ship": 1}
+
+
+def test_a_running_step_is_recorded_before_a_task_group_gets_the_hold(deploy, effects):
+    async def handler(is_changed, task, job):
+        is_shipping, is_held = asyncio.Event(), asyncio.Event()
+
+        async def ship():
+            await job.ask("Ship?")
+            effects["ship"] += 1
+            is_shipping.set()
+            await is_held.wait()
+            await asyncio.to_thread(int)
+
+        async with asyncio.TaskGroup() as group:
+            group.create_task(job.step("ship", ship))
+            if is_changed:
+                await is_shipping.wait()
+                is_held.set()
+                async with asyncio.timeout(0):
+                    await job.step("pay", effects.does("pay"))
+
+    deploy.begin(partial(handler, False))
+    assert deploy.held_by(partial(handler, True))
+    assert deploy.writes == ["warning", "ship"]
+    assert (deploy.finish(partial(handler, False)), effects) == (["held"], {"ship": 1})
+
+
+@pytest.mark.parametrize("method", ["step", "request"])
+def test_the_cancellation_of_a_new_call_does_not_replace_an_omitted_step(deploy, effects, method):
+    async def changed(task, job):
+        await job.ask("Ship?")
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(0):
+                await (job.step("new", forever) if method == "step" else job.request("type:new"))
+        await job.step("pay", effects.does("pay"))
+
+    deploy.begin(checkout(effects))
+    assert deploy.held_by(changed).startswith(method)
+    assert ("hand_over" in deploy.writes, effects) == (False, {"charge": 1})
+
+
+def test_a_new_wait_is_held(deploy, effects):
+    deploy.begin(checkout(effects))
+    assert deploy.held_by(lambda task, job: job.ask("Send?")).startswith("ask() is new")
+    assert deploy.held_by(lambda task, job: job.sleep(0, key="k")).startswith('sleep() with the key "k" is new')
+    assert deploy.writes == ["warning"]
+
+
+@pytest.mark.parametrize("method", ["request", "publish", "cleanup"])
+@pytest.mark.parametrize("is_accepted", [False, True])
+def test_a_changed_subtask_is_held_even_if_nobody_waits_for_it(deploy, hub, mailbox, method, is_accepted):
+    def send(job, payload):
+        return getattr(job, method)(f"{mailbox}-child", payload)
+
+    def handler(payload, task, job):
+        sent = send(job, payload)
+        if method != "request":
+            sent.result()
+        job.ask("Ship?")
+
+    deploy.begin(partial(handler, "old"))
+    if is_accepted:
+        assert deploy.finish(partial(handler, "new"), on_change="continue") == ["diverged"]
+        return
+    for changed in lambda task, job: send(job, "new").result(), lambda task, job: send(job, "new") and None:
+        assert deploy.held_by(changed).startswith(f'{method}("{mailbox}-child") is new')
+    assert deploy.finish(partial(handler, "old")) == ["held"]
+
+
+@pytest.mark.parametrize("suspends", [False, True])
+def test_a_task_keeps_its_version_and_a_lower_version_holds_it(deploy, suspends):
+    versions = []
+
+    def handler(task, job):
+        versions.append(job.version)
+        if not job.inputs:
+            (job.suspend if suspends else job.ask)("Ship?")
+
+    deploy.begin(handler, version=2)
+    assert "run a worker with version 2 or higher" in deploy.held_by(handler, version=1, on_change="continue")
+    assert (deploy.finish(handler, version=3), versions) == (["held"], [2, 2])
+
+
+def test_a_branch_on_the_version_keeps_the_calls_of_an_old_task(deploy, effects):
+    def handler(task, job):
+        checkout(effects, "charge" if job.version < 1 else "pay")(task, job)
+
+    deploy.begin(checkout(effects))
+    assert (deploy.finish(handler, version=1), effects) == ([], {"charge": 1, "ship": 1})
+
+
+def test_a_version_that_the_cluster_can_not_store_holds_new_tasks(deploy, effects):
+    assert "feature level 6" in deploy.held_by(checkout(effects), version=1, level=5)
+    assert (deploy.writes, effects) == (["warning"], {})
+
+
+async def cancels_steps(task, job):
+    await race(job.step("slow", forever), job.step("fast", int))
+    later = job.step("later", int)
+    await race(job.sleep(HOUR_S), job.ask("Ship?"))
+    await later
+
+
+async def cleans_up_in_a_loser(task, job):
+    async def loser():
+        try:
+            await job.step("first", int)
+            await job.sleep(HOUR_S)
+        except asyncio.CancelledError:
+            await job.step("undo", int)
+            raise
+
+    await race(job.step("loser", loser), job.step("winner", lambda: job.ask("Ship?")))
+    await job.step("ship", int)
+
+
+async def saves_its_position(task, job):
+    if job.state is None:
+        await job.step("first", int)
+        await job.save(1)
+    await job.ask("Ship?")
+    await job.step("ship", int)
+
+
+async def takes_another_path_in_its_next_try(task, job):
+    async def call():
+        if job.step_attempt == 1:
+            await job.ask("Ship?")
+            raise ConnectionError
+        await job.step("fallback", int)
+
+    await job.step("call", call)
+
+
+@pytest.mark.parametrize(
+    "handler", [cancels_steps, cleans_up_in_a_loser, saves_its_position, takes_another_path_in_its_next_try]
+)
+def test_an_unchanged_handler_is_not_held(deploy, handler):
+    deploy.begin(handler)
+    assert deploy.finish(handler) == []
+
+
+@pytest.mark.parametrize(
+    ("of_hub", "of_app", "of_handler", "tries"),
+    [
+        (RECOMMENDED, {}, {}, [5, 1]),
+        ({}, RECOMMENDED, {"defaults": None}, [5, 1]),
+        ({"step_retry": False}, {}, RECOMMENDED, [1, 1]),
+        ({}, {"step_retry": 2}, RECOMMENDED, [2, 2]),
+    ],
+)
+def test_the_recommended_retry_is_for_own_steps_without_an_option(
+    address, mailbox, effects, of_hub, of_app, of_handler, tries
+):
+    app = App(**of_app)
+
+    @app.handler(mailbox, **of_handler)
+    def handler(task, job):
+        for name, step in ("own", job.step), ("tool", partial(adapter_step, job, "framework")):
+            with pytest.raises(StepError):
+                step(name, effects.does(name, failures=9))
+
+    with Hub(address, **of_hub) as hub:
+        app.attach(hub)
+        hub.request(mailbox).result(TIMEOUT_S)
+    assert list(effects.values()) == tries
+
+
+@pytest.mark.parametrize(("level", "tries"), [(4, 1), (5, 5)])
+def test_the_recommended_retry_applies_to_the_rest_of_a_journal_of_version_2(deploy, effects, level, tries):
+    def handler(task, job):
+        for name in "before", "after":
+            with pytest.raises(StepError):
+                job.step(name, effects.does(name, failures=9))
+            if name == "before":
+                job.ask("Ship?")
+
+    deploy.begin(handler, defaults=None, level=level)
+    assert (deploy.finish(handler), effects) == ([], {"before": 1, "after": tries})
+
+
+@pytest.mark.parametrize(
+    ("name", "values"),
+    [("defaults", [0.5, "0.4", []]), ("on_change", ["stop", True, forever]), ("version", [-1, 1.5, "1", True, 2**32])],
+)
+def test_an_invalid_option_is_refused_at_every_level(address, hub, mailbox, effects, name, values):
+    def decorate(**options):
+        App().handler(mailbox, **options)(checkout(effects))
+
+    for create in App, partial(Hub, address), partial(hub.work, mailbox, checkout(effects)), decorate:
+        for value in values:
+            with pytest.raises(TypeError, match=f"{name} must be"):
+                create(**{name: value})
