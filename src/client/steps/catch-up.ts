@@ -10,6 +10,8 @@ export class CatchUp {
   /** Whether the scope has got an outcome that was recorded after the suspension. */
   hasNewOutcome = false;
   isDone = false;
+  /** Resolves when the last new call has waited for the other branches. */
+  delay: Promise<unknown> | undefined;
   private readonly suspension: SuspendedAt;
   private readonly done = Promise.withResolvers<void>();
 

@@ -41,7 +41,8 @@ export class ChangeGuard {
     if (catchUp.hasNewOutcome) {
       // The branch that has got an answer may have overtaken a branch that does its own I/O.
       scheduler.setActive(call, true);
-      await withTimeout(this.run.deps.clock, CATCH_UP_MS, catchUp.whenDone);
+      await (catchUp.delay = withTimeout(this.run.deps.clock, CATCH_UP_MS, catchUp.whenDone));
+      if (!scheduler.isOpen(call)) return never();
     }
     if (!catchUp.isDone && call.kind !== 'subtask') this.diverged(scope, call);
     return scheduler.isOpen(call) ? work() : never();

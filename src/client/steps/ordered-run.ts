@@ -257,7 +257,8 @@ export class OrderedRun extends Run {
 
   /** Lets the running steps of a closed scope finish. Steps that only wait are cut off. */
   private async finishCalls(scope: Scope): Promise<void> {
-    // Sub-tasks that wait for this are published first.
+    // Sub-tasks that wait for these are published first.
+    if (scope.catchUp?.delay) await scope.catchUp.delay;
     await this.recorder.unacknowledged;
     if (scope.scheduler!.hasRunningSteps)
       await unlessAborted(this.suspender.whenStepsEnded(scope), this.host.signal()).catch(() => {});

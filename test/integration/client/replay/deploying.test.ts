@@ -309,6 +309,16 @@ describe('onChange', () => {
     ]);
   });
 
+  test('continues with a publish that the handler does not await', async () => {
+    await deploy(
+      waits(charge),
+      inOrder(ask, ({ publish }) => void publish({ to: scene.child, payload: 'mail' }, { detached: true })),
+      {},
+    );
+    expect(await scene.ending()).toMatchObject({ outcome: 'succeeded', warnings: ['diverged'] });
+    await until(() => effects.includes('mail'));
+  });
+
   test.each([() => fail(), () => true as never])('holds if its function fails (%#)', async (onChange) => {
     const worker = await deploy(waits(), waits(step('mail', '', { key: 'ann' })), { onChange });
     expect(await heldBy(worker)).toMatch(/^step\("mail"\) with the key "ann" .* roll back/);
