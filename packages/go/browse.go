@@ -7,6 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/grpc/codes"
+
 	pb "agenthub/agenthubv1"
 )
 
@@ -59,10 +61,19 @@ type TaskInfo struct {
 	Record *TaskRecord
 	// HasSteps is true if the task is unfinished or a dead letter, and has steps; see [Client.Steps].
 	HasSteps bool
+	// Hold is set while a changed handler can't continue the task.
+	Hold *TaskHold
 
 	// Pointers, so that a TaskInfo stays comparable.
 	replayWarnings   *[]ReplayWarning
 	subtaskQuestions *[]Question
+}
+
+// TaskHold says why a task is held, and since when.
+type TaskHold struct {
+	// Reason is empty if the caller may not read the task's events.
+	Reason string
+	Since  time.Time
 }
 
 // SubtaskQuestions returns the open questions of the descendants of a root, oldest first. Only [Client.GetTask] reports them.
@@ -130,6 +141,8 @@ type TaskQuery struct {
 	PageSize int
 	// IncludeTask returns the tasks with their payloads.
 	IncludeTask bool
+	// Held selects only held tasks. It needs feature level 6.
+	Held bool
 }
 
 // ListTasks iterates over the tasks that match a query, loading one page at a time. An error ends the iteration. Tasks in
@@ -144,7 +157,11 @@ func (c *Client) ListTasks(ctx context.Context, query TaskQuery) iter.Seq2[*Task
 			PageSize:    uint32(min(max(query.PageSize, 0), maxPageSize)),
 			PageToken:   token,
 			IncludeTask: query.IncludeTask,
+			Held:        query.Held,
 		})
+		if err == nil && query.Held && !page.Held {
+			return nil, "", &Error{Code: codes.FailedPrecondition, Message: "this broker is too old to list held tasks: upgrade the broker"}
+		}
 		if pools := page.GetMissingPools(); len(pools) > 0 {
 			c.log.Warn("the tasks of pools without a live broker are not listed", "pools", pools)
 		}
@@ -243,6 +260,9 @@ func (s *session) taskInfoOf(view *pb.TaskView) *TaskInfo {
 	}
 	if view.State == pb.TaskState_TASK_STATE_SUSPENDED || view.QuestionNumber > 0 {
 		info.Question = questionOf(view.Question, int(view.QuestionNumber))
+	}
+	if view.Hold != nil {
+		info.Hold = &TaskHold{Reason: view.Hold.Reason, Since: optionalTime(view.Hold.SinceMs)}
 	}
 	if view.Repeat != nil {
 		info.Repeat = &Repeat{Cron: view.Repeat.Cron, TimeZone: view.Repeat.TimeZone}

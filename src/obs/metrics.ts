@@ -132,6 +132,8 @@ export class Metrics {
     'subtask',
     'expired',
     'output',
+    'held',
+    'diverged',
   ]);
   readonly streamBytes = new Counter();
   /** Task records that were passed to the history: `stored`, `failed`. */

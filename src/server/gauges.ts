@@ -149,6 +149,7 @@ function waitGauges(sources: GaugeSources): Record<keyof typeof WAIT_METRICS, Ga
   return {
     sleepingTasks: () => samples('sleeping'),
     postponedTasks: () => samples('postponed'),
+    mailboxHeldTasks: () => samples('heldTasks'),
     backoffTasks: () => samples('backoff'),
     openQuestions: () => samples('questions'),
     oldestQuestion: () => samples('oldestQuestionSeconds'),

@@ -1,10 +1,11 @@
 import { setTimeout } from 'node:timers/promises';
 import type { Hub } from '../../src/client/index.ts';
 import { OUTAGE_RETRY, RetryLater } from '../../src/client/index.ts';
+import { until } from '../support/inbox.ts';
 
 const OVERLOADED = Object.assign(new Error('overloaded'), { status: 503, headers: { 'retry-after': '2' } });
 
-/** Runs agents that pay, retry, sleep, ask, exceed their time limit and meet an outage, until `isStopped` returns true. */
+/** Runs agents that pay, retry, sleep, ask, hold, exceed their time limit and meet an outage, until `isStopped` returns true. */
 export async function runAgents(hub: Hub, isStopped: () => boolean): Promise<void> {
   await hub.work('type:research', async (_, { step, sleep, ask }) => {
     const retry = { maxAttempts: 2, backoffMs: 1 };
@@ -20,6 +21,12 @@ export async function runAgents(hub: Hub, isStopped: () => boolean): Promise<voi
   );
   await hub.work('type:crawl', () => setTimeout(200));
   await hub.work('type:mail', () => Promise.reject(new RetryLater(10_000, { holdMailbox: true })));
+  const newer = await hub.work('type:billing', (_, { ask }) => ask('Pay?'), { version: 1 });
+  const held = await hub.publish({ to: 'type:billing' });
+  await until(async () => (await hub.getTask(held))?.state === 'suspended');
+  await newer.close();
+  await hub.work('type:billing', () => {});
+  await hub.answer(held, 'yes');
   const tasks = [
     { to: 'type:research' },
     { to: 'type:chat' },

@@ -77,6 +77,8 @@ const available = (cluster: string, status: string, reason: string): string =>
   `agenthub_operator_condition_info{namespace="ns",cluster="${cluster}",condition="Available",status="${status}",reason="${reason}"}`;
 const held = (broker: string, reason: string): string =>
   `agenthub_mailbox_held{${broker},namespace="ns",exported_namespace="acme",mailbox="type:chat",reason="${reason}"}`;
+const heldTasks = (broker: string): string =>
+  `agenthub_mailbox_held_tasks{${broker},namespace="ns",exported_namespace="acme",mailbox="type:chat"}`;
 const level = (state: string): string => `agenthub_operator_feature_level{${CLUSTER},state="${state}"}`;
 const DAY = 1440;
 
@@ -212,6 +214,14 @@ const CASES: Readonly<Record<string, AlertCase>> = {
     // The shard moves during the outage.
     unhealthy: { [held(B1, 'outage')]: '1x7 stale', [held(B2, 'outage')]: '_x10 1x20' },
     healthy: { [held(B1, 'outage')]: '1x5 0x25', [held(B1, 'paused')]: '1x30' },
+    silent: 14,
+    firing: 16,
+    labels: { job: 'agenthub', namespace: 'ns', exported_namespace: 'acme', mailbox: 'type:chat' },
+  },
+  AgentHubTasksHeld: {
+    // The shard moves. In the healthy case, tasks are held only during a rolling deployment.
+    unhealthy: { [heldTasks(B1)]: '3x7 stale', [heldTasks(B2)]: '_x10 3x20' },
+    healthy: { [heldTasks(B1)]: '40x5 0x25' },
     silent: 14,
     firing: 16,
     labels: { job: 'agenthub', namespace: 'ns', exported_namespace: 'acme', mailbox: 'type:chat' },

@@ -106,6 +106,7 @@ beforeAll(async () => {
     await firing(alert);
   await firing('AgentHubCertificateExpires');
   await firing('AgentHubServiceOutage');
+  await firing('AgentHubTasksHeld');
   beforeFaults = Date.now() / 1000;
   environment.failOperator();
 

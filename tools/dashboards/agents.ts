@@ -150,6 +150,12 @@ export const agents: Dashboard = dashboard({
             }),
           ),
         ),
+        timeSeries(
+          'Held tasks',
+          'short',
+          'A changed handler can not continue them. `agenthub task list --held` shows them.',
+          byMailbox(series('agenthub_mailbox_held_tasks')),
+        ).span(24),
       ],
     },
     {

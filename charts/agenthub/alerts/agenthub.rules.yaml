@@ -209,6 +209,15 @@ groups:
           summary: A service that handlers need is unavailable
           description: The mailbox {{ $labels.mailbox }} of the namespace {{ or $labels.exported_namespace $labels.namespace }} starts only probes. `agenthub task why` shows the error.
           runbook_url: docs/runbook.md#agenthubserviceoutage
+      - alert: AgentHubTasksHeld
+        expr: max by (namespace, service, job, exported_namespace, mailbox) (max_over_time(agenthub_mailbox_held_tasks[5m])) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: A changed handler can not continue its tasks
+          description: The mailbox {{ $labels.mailbox }} of the namespace {{ or $labels.exported_namespace $labels.namespace }} has held tasks. `agenthub task list --held` shows them.
+          runbook_url: docs/runbook.md#agenthubtasksheld
   - name: agenthub.operator
     rules:
       - alert: AgentHubOperatorNotLeading

@@ -145,7 +145,7 @@ export interface paths {
         };
         get?: never;
         put?: never;
-        /** End the sleep of a task */
+        /** End the sleep of a task, or try a held task now */
         post: operations["wakeTask"];
         delete?: never;
         options?: never;
@@ -1033,7 +1033,7 @@ export interface components {
         /** @description A record that only later runs of the handler need. Ignore the event. */
         JournalEvent: Record<string, never>;
         /** @enum {string} */
-        WaitCause: "unknown" | "turn" | "delay" | "backoff" | "no-worker" | "type" | "credit" | "work" | "log" | "owner" | "ending" | "throttle" | "suspect" | "input" | "serial-key" | "paused" | "subtasks" | "sleep" | "old-workers" | "step-cost" | "outage";
+        WaitCause: "unknown" | "turn" | "delay" | "backoff" | "no-worker" | "type" | "credit" | "work" | "log" | "owner" | "ending" | "throttle" | "suspect" | "input" | "serial-key" | "paused" | "subtasks" | "sleep" | "old-workers" | "step-cost" | "outage" | "held";
         Failure: {
             /** @description From 1. Repeats after a lost worker that did not count as an attempt. */
             attempt: number;
@@ -1182,6 +1182,12 @@ export interface components {
              * @enum {boolean}
              */
             hasSteps?: true;
+            /** @description The task is held, because a changed handler can't continue it. The reason needs access to its events. */
+            hold?: {
+                reason?: string;
+                /** Format: date-time */
+                since?: string;
+            };
             /** @description Why a run of the handler may have differed from an earlier one. Lists of tasks may omit them. */
             replayWarnings?: {
                 kind: string;
@@ -1563,6 +1569,7 @@ export interface components {
                 paused: components["schemas"]["Attention"];
                 deadLetters: components["schemas"]["Attention"];
                 questions: components["schemas"]["Attention"];
+                held: components["schemas"]["Attention"];
             };
             /** @description Pools without a live broker, whose entries are missing. */
             missingPools: string[];
@@ -1930,6 +1937,12 @@ export interface operations {
                          * @enum {boolean}
                          */
                         hasSteps?: true;
+                        /** @description The task is held, because a changed handler can't continue it. The reason needs access to its events. */
+                        hold?: {
+                            reason?: string;
+                            /** Format: date-time */
+                            since?: string;
+                        };
                         /** @description Why a run of the handler may have differed from an earlier one. Lists of tasks may omit them. */
                         replayWarnings?: {
                             kind: string;
@@ -3672,6 +3685,8 @@ export interface operations {
                 pageSize?: number;
                 /** @description `nextPageToken` of the previous page, with the same filters. */
                 pageToken?: string;
+                /** @description If true, only held tasks. */
+                held?: boolean;
             };
             header?: {
                 /** @description The namespace to work in. Default: the caller's own. */

@@ -154,6 +154,8 @@ const (
 	// A service that its handler needs is unavailable, as this task or others of its mailbox have found. `error` has the
 	// service's error, if this task has got it.
 	WaitCause_WAIT_CAUSE_OUTAGE WaitCause = 20
+	// It is held, and waits for its next trial run. See `TaskView.hold`.
+	WaitCause_WAIT_CAUSE_HELD WaitCause = 21
 )
 
 // Enum value maps for WaitCause.
@@ -180,6 +182,7 @@ var (
 		18: "WAIT_CAUSE_OLD_WORKERS",
 		19: "WAIT_CAUSE_STEP_COST",
 		20: "WAIT_CAUSE_OUTAGE",
+		21: "WAIT_CAUSE_HELD",
 	}
 	WaitCause_value = map[string]int32{
 		"WAIT_CAUSE_UNSPECIFIED": 0,
@@ -203,6 +206,7 @@ var (
 		"WAIT_CAUSE_OLD_WORKERS": 18,
 		"WAIT_CAUSE_STEP_COST":   19,
 		"WAIT_CAUSE_OUTAGE":      20,
+		"WAIT_CAUSE_HELD":        21,
 	}
 )
 
@@ -394,8 +398,10 @@ type TaskView struct {
 	// Of an unfinished task or a dead letter. Those of an ended task are in its record. Set only if the caller may read the
 	// task's events.
 	ReplayWarnings []*ReplayWarning `protobuf:"bytes,32,rep,name=replay_warnings,json=replayWarnings,proto3" json:"replay_warnings,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Set while the task is held, also during a trial run. The reason is set only if the caller may read the task's events.
+	Hold          *TaskHold `protobuf:"bytes,33,opt,name=hold,proto3" json:"hold,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TaskView) Reset() {
@@ -648,6 +654,13 @@ func (x *TaskView) GetHasSubtaskQuestions() bool {
 func (x *TaskView) GetReplayWarnings() []*ReplayWarning {
 	if x != nil {
 		return x.ReplayWarnings
+	}
+	return nil
+}
+
+func (x *TaskView) GetHold() *TaskHold {
+	if x != nil {
+		return x.Hold
 	}
 	return nil
 }
@@ -1503,8 +1516,10 @@ type ListTasksRequest struct {
 	ContextId string `protobuf:"bytes,8,opt,name=context_id,json=contextId,proto3" json:"context_id,omitempty"`
 	// Only the dead letters of this group, as `GET /v1/dead-letter-groups` names it. Needs feature level 3.
 	DeadLetterGroup string `protobuf:"bytes,9,opt,name=dead_letter_group,json=deadLetterGroup,proto3" json:"dead_letter_group,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Only held tasks. Needs feature level 6.
+	Held          bool `protobuf:"varint,10,opt,name=held,proto3" json:"held,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListTasksRequest) Reset() {
@@ -1600,13 +1615,22 @@ func (x *ListTasksRequest) GetDeadLetterGroup() string {
 	return ""
 }
 
+func (x *ListTasksRequest) GetHeld() bool {
+	if x != nil {
+		return x.Held
+	}
+	return false
+}
+
 type ListTasksResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Tasks []*TaskView            `protobuf:"bytes,1,rep,name=tasks,proto3" json:"tasks,omitempty"`
 	// Empty if there are no more tasks.
 	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	// Pools without a live broker. Their tasks are missing here.
-	MissingPools  []string `protobuf:"bytes,3,rep,name=missing_pools,json=missingPools,proto3" json:"missing_pools,omitempty"`
+	MissingPools []string `protobuf:"bytes,3,rep,name=missing_pools,json=missingPools,proto3" json:"missing_pools,omitempty"`
+	// Repeats `held` of the request. Brokers before release 0.5.0 ignore that filter, and leave this field unset.
+	Held          bool `protobuf:"varint,4,opt,name=held,proto3" json:"held,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1660,6 +1684,13 @@ func (x *ListTasksResponse) GetMissingPools() []string {
 		return x.MissingPools
 	}
 	return nil
+}
+
+func (x *ListTasksResponse) GetHeld() bool {
+	if x != nil {
+		return x.Held
+	}
+	return false
 }
 
 type WatchTasksRequest struct {
@@ -3016,7 +3047,9 @@ type SearchTasksRequest struct {
 	// The token from the previous response. The other fields must be the same as before.
 	PageToken string `protobuf:"bytes,13,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	// Match `text` in upper and lower case.
-	IgnoreCase    bool `protobuf:"varint,14,opt,name=ignore_case,json=ignoreCase,proto3" json:"ignore_case,omitempty"`
+	IgnoreCase bool `protobuf:"varint,14,opt,name=ignore_case,json=ignoreCase,proto3" json:"ignore_case,omitempty"`
+	// Between brokers, in a search of unfinished tasks: only held tasks. `SearchTasks` refuses it.
+	Held          bool `protobuf:"varint,15,opt,name=held,proto3" json:"held,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3145,6 +3178,13 @@ func (x *SearchTasksRequest) GetPageToken() string {
 func (x *SearchTasksRequest) GetIgnoreCase() bool {
 	if x != nil {
 		return x.IgnoreCase
+	}
+	return false
+}
+
+func (x *SearchTasksRequest) GetHeld() bool {
+	if x != nil {
+		return x.Held
 	}
 	return false
 }
@@ -3773,7 +3813,7 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"durability\x12)\n" +
 	"\x10check_duplicates\x18\x03 \x03(\rR\x0fcheckDuplicates\"<\n" +
 	"\x0fPublishResponse\x12)\n" +
-	"\x03ack\x18\x01 \x01(\v2\x17.agenthub.v1.PublishAckR\x03ack\"\xc7\t\n" +
+	"\x03ack\x18\x01 \x01(\v2\x17.agenthub.v1.PublishAckR\x03ack\"\xf2\t\n" +
 	"\bTaskView\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\amailbox\x18\x02 \x01(\tR\amailbox\x12,\n" +
@@ -3814,7 +3854,8 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\thas_steps\x18\x1d \x01(\bR\bhasSteps\x12M\n" +
 	"\x11subtask_questions\x18\x1e \x03(\v2 .agenthub.v1.OpenSubtaskQuestionR\x10subtaskQuestions\x122\n" +
 	"\x15has_subtask_questions\x18\x1f \x01(\bR\x13hasSubtaskQuestions\x12C\n" +
-	"\x0freplay_warnings\x18  \x03(\v2\x1a.agenthub.v1.ReplayWarningR\x0ereplayWarnings\"g\n" +
+	"\x0freplay_warnings\x18  \x03(\v2\x1a.agenthub.v1.ReplayWarningR\x0ereplayWarnings\x12)\n" +
+	"\x04hold\x18! \x01(\v2\x15.agenthub.v1.TaskHoldR\x04hold\"g\n" +
 	"\x13OpenSubtaskQuestion\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x128\n" +
 	"\bquestion\x18\x02 \x01(\v2\x1c.agenthub.v1.SubtaskQuestionR\bquestion\"\x99\x02\n" +
@@ -3884,7 +3925,7 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\amailbox\x18\x02 \x01(\tR\amailbox\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\"J\n" +
 	"\x12CancelTaskResponse\x124\n" +
-	"\aoutcome\x18\x01 \x01(\x0e2\x1a.agenthub.v1.CancelOutcomeR\aoutcome\"\xb8\x02\n" +
+	"\aoutcome\x18\x01 \x01(\x0e2\x1a.agenthub.v1.CancelOutcomeR\aoutcome\"\xcc\x02\n" +
 	"\x10ListTasksRequest\x12\x18\n" +
 	"\amailbox\x18\x01 \x01(\tR\amailbox\x12.\n" +
 	"\x06states\x18\x02 \x03(\x0e2\x16.agenthub.v1.TaskStateR\x06states\x12\x12\n" +
@@ -3896,11 +3937,14 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\finclude_task\x18\a \x01(\bR\vincludeTask\x12\x1d\n" +
 	"\n" +
 	"context_id\x18\b \x01(\tR\tcontextId\x12*\n" +
-	"\x11dead_letter_group\x18\t \x01(\tR\x0fdeadLetterGroup\"\x93\x01\n" +
+	"\x11dead_letter_group\x18\t \x01(\tR\x0fdeadLetterGroup\x12\x12\n" +
+	"\x04held\x18\n" +
+	" \x01(\bR\x04held\"\xa7\x01\n" +
 	"\x11ListTasksResponse\x12+\n" +
 	"\x05tasks\x18\x01 \x03(\v2\x15.agenthub.v1.TaskViewR\x05tasks\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12#\n" +
-	"\rmissing_pools\x18\x03 \x03(\tR\fmissingPoolsJ\x04\b\x0f\x10\x10\"Y\n" +
+	"\rmissing_pools\x18\x03 \x03(\tR\fmissingPools\x12\x12\n" +
+	"\x04held\x18\x04 \x01(\bR\x04heldJ\x04\b\x0f\x10\x10\"Y\n" +
 	"\x11WatchTasksRequest\x12\x18\n" +
 	"\amailbox\x18\x01 \x01(\tR\amailbox\x12\x14\n" +
 	"\x05types\x18\x02 \x03(\tR\x05types\x12\x14\n" +
@@ -3992,7 +4036,7 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\x0fWakeTaskRequest\x12\x18\n" +
 	"\amailbox\x18\x01 \x01(\tR\amailbox\x12\x17\n" +
 	"\atask_id\x18\x02 \x01(\tR\x06taskId\"\x12\n" +
-	"\x10WakeTaskResponse\"\x93\x04\n" +
+	"\x10WakeTaskResponse\"\xa7\x04\n" +
 	"\x12SearchTasksRequest\x12\x18\n" +
 	"\amailbox\x18\x01 \x01(\tR\amailbox\x12\x12\n" +
 	"\x04type\x18\x02 \x01(\tR\x04type\x12.\n" +
@@ -4011,7 +4055,8 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\n" +
 	"page_token\x18\r \x01(\tR\tpageToken\x12\x1f\n" +
 	"\vignore_case\x18\x0e \x01(\bR\n" +
-	"ignoreCase\x1a:\n" +
+	"ignoreCase\x12\x12\n" +
+	"\x04held\x18\x0f \x01(\bR\x04held\x1a:\n" +
 	"\fHeadersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xdf\x01\n" +
@@ -4081,7 +4126,7 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\x14TASK_STATE_DELIVERED\x10\t\x12\x17\n" +
 	"\x13TASK_STATE_FINISHED\x10\n" +
 	"\x12\x18\n" +
-	"\x14TASK_STATE_SUSPENDED\x10\v*\xfb\x03\n" +
+	"\x14TASK_STATE_SUSPENDED\x10\v*\x90\x04\n" +
 	"\tWaitCause\x12\x1a\n" +
 	"\x16WAIT_CAUSE_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fWAIT_CAUSE_TURN\x10\x01\x12\x14\n" +
@@ -4104,7 +4149,8 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\x10WAIT_CAUSE_SLEEP\x10\x11\x12\x1a\n" +
 	"\x16WAIT_CAUSE_OLD_WORKERS\x10\x12\x12\x18\n" +
 	"\x14WAIT_CAUSE_STEP_COST\x10\x13\x12\x15\n" +
-	"\x11WAIT_CAUSE_OUTAGE\x10\x142\xca\n" +
+	"\x11WAIT_CAUSE_OUTAGE\x10\x14\x12\x13\n" +
+	"\x0fWAIT_CAUSE_HELD\x10\x152\xca\n" +
 	"\n" +
 	"\x06Broker\x12A\n" +
 	"\aConnect\x12\x18.agenthub.v1.ClientFrame\x1a\x18.agenthub.v1.ServerFrame(\x010\x01\x12D\n" +
@@ -4199,19 +4245,20 @@ var file_agenthub_v1_broker_proto_goTypes = []any{
 	(*Repeat)(nil),                   // 52: agenthub.v1.Repeat
 	(*Question)(nil),                 // 53: agenthub.v1.Question
 	(*ReplayWarning)(nil),            // 54: agenthub.v1.ReplayWarning
-	(*SubtaskQuestion)(nil),          // 55: agenthub.v1.SubtaskQuestion
-	(*Result)(nil),                   // 56: agenthub.v1.Result
-	(*TaskRecord)(nil),               // 57: agenthub.v1.TaskRecord
-	(*AttemptFailure)(nil),           // 58: agenthub.v1.AttemptFailure
-	(CancelOutcome)(0),               // 59: agenthub.v1.CancelOutcome
-	(*StreamEvent)(nil),              // 60: agenthub.v1.StreamEvent
-	(*Refusal)(nil),                  // 61: agenthub.v1.Refusal
-	(*Content)(nil),                  // 62: agenthub.v1.Content
-	(*InputSender)(nil),              // 63: agenthub.v1.InputSender
-	(*WaitEnded)(nil),                // 64: agenthub.v1.WaitEnded
-	(*StoreLoss)(nil),                // 65: agenthub.v1.StoreLoss
-	(*ClientFrame)(nil),              // 66: agenthub.v1.ClientFrame
-	(*ServerFrame)(nil),              // 67: agenthub.v1.ServerFrame
+	(*TaskHold)(nil),                 // 55: agenthub.v1.TaskHold
+	(*SubtaskQuestion)(nil),          // 56: agenthub.v1.SubtaskQuestion
+	(*Result)(nil),                   // 57: agenthub.v1.Result
+	(*TaskRecord)(nil),               // 58: agenthub.v1.TaskRecord
+	(*AttemptFailure)(nil),           // 59: agenthub.v1.AttemptFailure
+	(CancelOutcome)(0),               // 60: agenthub.v1.CancelOutcome
+	(*StreamEvent)(nil),              // 61: agenthub.v1.StreamEvent
+	(*Refusal)(nil),                  // 62: agenthub.v1.Refusal
+	(*Content)(nil),                  // 63: agenthub.v1.Content
+	(*InputSender)(nil),              // 64: agenthub.v1.InputSender
+	(*WaitEnded)(nil),                // 65: agenthub.v1.WaitEnded
+	(*StoreLoss)(nil),                // 66: agenthub.v1.StoreLoss
+	(*ClientFrame)(nil),              // 67: agenthub.v1.ClientFrame
+	(*ServerFrame)(nil),              // 68: agenthub.v1.ServerFrame
 }
 var file_agenthub_v1_broker_proto_depIdxs = []int32{
 	47, // 0: agenthub.v1.PublishRequest.tasks:type_name -> agenthub.v1.Task
@@ -4226,84 +4273,85 @@ var file_agenthub_v1_broker_proto_depIdxs = []int32{
 	53, // 9: agenthub.v1.TaskView.question:type_name -> agenthub.v1.Question
 	5,  // 10: agenthub.v1.TaskView.subtask_questions:type_name -> agenthub.v1.OpenSubtaskQuestion
 	54, // 11: agenthub.v1.TaskView.replay_warnings:type_name -> agenthub.v1.ReplayWarning
-	55, // 12: agenthub.v1.OpenSubtaskQuestion.question:type_name -> agenthub.v1.SubtaskQuestion
-	4,  // 13: agenthub.v1.GetTaskResponse.task:type_name -> agenthub.v1.TaskView
-	11, // 14: agenthub.v1.GetTaskResponse.wait:type_name -> agenthub.v1.TaskWait
-	56, // 15: agenthub.v1.GetTaskResponse.result:type_name -> agenthub.v1.Result
-	57, // 16: agenthub.v1.GetTaskResponse.record:type_name -> agenthub.v1.TaskRecord
-	58, // 17: agenthub.v1.GetTaskResponse.failures:type_name -> agenthub.v1.AttemptFailure
-	10, // 18: agenthub.v1.GetTaskTreeResponse.tasks:type_name -> agenthub.v1.TreeTask
-	0,  // 19: agenthub.v1.TreeTask.state:type_name -> agenthub.v1.TaskState
-	1,  // 20: agenthub.v1.TreeTask.waits_for:type_name -> agenthub.v1.WaitCause
-	1,  // 21: agenthub.v1.TaskWait.cause:type_name -> agenthub.v1.WaitCause
-	12, // 22: agenthub.v1.TaskWait.chain:type_name -> agenthub.v1.WaitStep
-	1,  // 23: agenthub.v1.WaitStep.cause:type_name -> agenthub.v1.WaitCause
-	59, // 24: agenthub.v1.CancelTaskResponse.outcome:type_name -> agenthub.v1.CancelOutcome
-	0,  // 25: agenthub.v1.ListTasksRequest.states:type_name -> agenthub.v1.TaskState
-	4,  // 26: agenthub.v1.ListTasksResponse.tasks:type_name -> agenthub.v1.TaskView
-	19, // 27: agenthub.v1.WatchTasksResponse.events:type_name -> agenthub.v1.TaskEvent
-	0,  // 28: agenthub.v1.TaskEvent.state:type_name -> agenthub.v1.TaskState
-	47, // 29: agenthub.v1.TaskEvent.task:type_name -> agenthub.v1.Task
-	60, // 30: agenthub.v1.ReadEventsResponse.events:type_name -> agenthub.v1.StreamEvent
-	51, // 31: agenthub.v1.ReadEventsResponse.progress:type_name -> agenthub.v1.Progress
-	20, // 32: agenthub.v1.ReadEventStreamsRequest.start:type_name -> agenthub.v1.ReadEventsRequest
-	24, // 33: agenthub.v1.ReadEventStreamsResponse.pages:type_name -> agenthub.v1.ReaderPage
-	25, // 34: agenthub.v1.ReadEventStreamsResponse.ends:type_name -> agenthub.v1.ReaderEnd
-	61, // 35: agenthub.v1.ReaderEnd.refusal:type_name -> agenthub.v1.Refusal
-	62, // 36: agenthub.v1.SendInputRequest.content:type_name -> agenthub.v1.Content
-	63, // 37: agenthub.v1.SendInputRequest.sender:type_name -> agenthub.v1.InputSender
-	28, // 38: agenthub.v1.ReadJournalRequest.lease:type_name -> agenthub.v1.HeldLease
-	60, // 39: agenthub.v1.ReadJournalResponse.events:type_name -> agenthub.v1.StreamEvent
-	28, // 40: agenthub.v1.ReserveCostRequest.lease:type_name -> agenthub.v1.HeldLease
-	28, // 41: agenthub.v1.ReadWaitEndsRequest.lease:type_name -> agenthub.v1.HeldLease
-	64, // 42: agenthub.v1.ReadWaitEndsResponse.ends:type_name -> agenthub.v1.WaitEnded
-	0,  // 43: agenthub.v1.SearchTasksRequest.states:type_name -> agenthub.v1.TaskState
-	46, // 44: agenthub.v1.SearchTasksRequest.headers:type_name -> agenthub.v1.SearchTasksRequest.HeadersEntry
-	57, // 45: agenthub.v1.SearchTasksResponse.records:type_name -> agenthub.v1.TaskRecord
-	39, // 46: agenthub.v1.SearchTasksResponse.gaps:type_name -> agenthub.v1.HistoryGap
-	42, // 47: agenthub.v1.LocateResponse.parts:type_name -> agenthub.v1.MailboxPart
-	48, // 48: agenthub.v1.DescribeClusterResponse.durability:type_name -> agenthub.v1.Durability
-	45, // 49: agenthub.v1.DescribeClusterResponse.brokers:type_name -> agenthub.v1.BrokerView
-	65, // 50: agenthub.v1.DescribeClusterResponse.loss:type_name -> agenthub.v1.StoreLoss
-	66, // 51: agenthub.v1.Broker.Connect:input_type -> agenthub.v1.ClientFrame
-	2,  // 52: agenthub.v1.Broker.Publish:input_type -> agenthub.v1.PublishRequest
-	6,  // 53: agenthub.v1.Broker.GetTask:input_type -> agenthub.v1.GetTaskRequest
-	8,  // 54: agenthub.v1.Broker.GetTaskTree:input_type -> agenthub.v1.GetTaskTreeRequest
-	13, // 55: agenthub.v1.Broker.CancelTask:input_type -> agenthub.v1.CancelTaskRequest
-	15, // 56: agenthub.v1.Broker.ListTasks:input_type -> agenthub.v1.ListTasksRequest
-	17, // 57: agenthub.v1.Broker.WatchTasks:input_type -> agenthub.v1.WatchTasksRequest
-	20, // 58: agenthub.v1.Broker.ReadEvents:input_type -> agenthub.v1.ReadEventsRequest
-	22, // 59: agenthub.v1.Broker.ReadEventStreams:input_type -> agenthub.v1.ReadEventStreamsRequest
-	29, // 60: agenthub.v1.Broker.ReadJournal:input_type -> agenthub.v1.ReadJournalRequest
-	31, // 61: agenthub.v1.Broker.ReserveCost:input_type -> agenthub.v1.ReserveCostRequest
-	33, // 62: agenthub.v1.Broker.ReadWaitEnds:input_type -> agenthub.v1.ReadWaitEndsRequest
-	35, // 63: agenthub.v1.Broker.WakeTask:input_type -> agenthub.v1.WakeTaskRequest
-	26, // 64: agenthub.v1.Broker.SendInput:input_type -> agenthub.v1.SendInputRequest
-	37, // 65: agenthub.v1.Broker.SearchTasks:input_type -> agenthub.v1.SearchTasksRequest
-	40, // 66: agenthub.v1.Broker.Locate:input_type -> agenthub.v1.LocateRequest
-	43, // 67: agenthub.v1.Broker.DescribeCluster:input_type -> agenthub.v1.DescribeClusterRequest
-	67, // 68: agenthub.v1.Broker.Connect:output_type -> agenthub.v1.ServerFrame
-	3,  // 69: agenthub.v1.Broker.Publish:output_type -> agenthub.v1.PublishResponse
-	7,  // 70: agenthub.v1.Broker.GetTask:output_type -> agenthub.v1.GetTaskResponse
-	9,  // 71: agenthub.v1.Broker.GetTaskTree:output_type -> agenthub.v1.GetTaskTreeResponse
-	14, // 72: agenthub.v1.Broker.CancelTask:output_type -> agenthub.v1.CancelTaskResponse
-	16, // 73: agenthub.v1.Broker.ListTasks:output_type -> agenthub.v1.ListTasksResponse
-	18, // 74: agenthub.v1.Broker.WatchTasks:output_type -> agenthub.v1.WatchTasksResponse
-	21, // 75: agenthub.v1.Broker.ReadEvents:output_type -> agenthub.v1.ReadEventsResponse
-	23, // 76: agenthub.v1.Broker.ReadEventStreams:output_type -> agenthub.v1.ReadEventStreamsResponse
-	30, // 77: agenthub.v1.Broker.ReadJournal:output_type -> agenthub.v1.ReadJournalResponse
-	32, // 78: agenthub.v1.Broker.ReserveCost:output_type -> agenthub.v1.ReserveCostResponse
-	34, // 79: agenthub.v1.Broker.ReadWaitEnds:output_type -> agenthub.v1.ReadWaitEndsResponse
-	36, // 80: agenthub.v1.Broker.WakeTask:output_type -> agenthub.v1.WakeTaskResponse
-	27, // 81: agenthub.v1.Broker.SendInput:output_type -> agenthub.v1.SendInputResponse
-	38, // 82: agenthub.v1.Broker.SearchTasks:output_type -> agenthub.v1.SearchTasksResponse
-	41, // 83: agenthub.v1.Broker.Locate:output_type -> agenthub.v1.LocateResponse
-	44, // 84: agenthub.v1.Broker.DescribeCluster:output_type -> agenthub.v1.DescribeClusterResponse
-	68, // [68:85] is the sub-list for method output_type
-	51, // [51:68] is the sub-list for method input_type
-	51, // [51:51] is the sub-list for extension type_name
-	51, // [51:51] is the sub-list for extension extendee
-	0,  // [0:51] is the sub-list for field type_name
+	55, // 12: agenthub.v1.TaskView.hold:type_name -> agenthub.v1.TaskHold
+	56, // 13: agenthub.v1.OpenSubtaskQuestion.question:type_name -> agenthub.v1.SubtaskQuestion
+	4,  // 14: agenthub.v1.GetTaskResponse.task:type_name -> agenthub.v1.TaskView
+	11, // 15: agenthub.v1.GetTaskResponse.wait:type_name -> agenthub.v1.TaskWait
+	57, // 16: agenthub.v1.GetTaskResponse.result:type_name -> agenthub.v1.Result
+	58, // 17: agenthub.v1.GetTaskResponse.record:type_name -> agenthub.v1.TaskRecord
+	59, // 18: agenthub.v1.GetTaskResponse.failures:type_name -> agenthub.v1.AttemptFailure
+	10, // 19: agenthub.v1.GetTaskTreeResponse.tasks:type_name -> agenthub.v1.TreeTask
+	0,  // 20: agenthub.v1.TreeTask.state:type_name -> agenthub.v1.TaskState
+	1,  // 21: agenthub.v1.TreeTask.waits_for:type_name -> agenthub.v1.WaitCause
+	1,  // 22: agenthub.v1.TaskWait.cause:type_name -> agenthub.v1.WaitCause
+	12, // 23: agenthub.v1.TaskWait.chain:type_name -> agenthub.v1.WaitStep
+	1,  // 24: agenthub.v1.WaitStep.cause:type_name -> agenthub.v1.WaitCause
+	60, // 25: agenthub.v1.CancelTaskResponse.outcome:type_name -> agenthub.v1.CancelOutcome
+	0,  // 26: agenthub.v1.ListTasksRequest.states:type_name -> agenthub.v1.TaskState
+	4,  // 27: agenthub.v1.ListTasksResponse.tasks:type_name -> agenthub.v1.TaskView
+	19, // 28: agenthub.v1.WatchTasksResponse.events:type_name -> agenthub.v1.TaskEvent
+	0,  // 29: agenthub.v1.TaskEvent.state:type_name -> agenthub.v1.TaskState
+	47, // 30: agenthub.v1.TaskEvent.task:type_name -> agenthub.v1.Task
+	61, // 31: agenthub.v1.ReadEventsResponse.events:type_name -> agenthub.v1.StreamEvent
+	51, // 32: agenthub.v1.ReadEventsResponse.progress:type_name -> agenthub.v1.Progress
+	20, // 33: agenthub.v1.ReadEventStreamsRequest.start:type_name -> agenthub.v1.ReadEventsRequest
+	24, // 34: agenthub.v1.ReadEventStreamsResponse.pages:type_name -> agenthub.v1.ReaderPage
+	25, // 35: agenthub.v1.ReadEventStreamsResponse.ends:type_name -> agenthub.v1.ReaderEnd
+	62, // 36: agenthub.v1.ReaderEnd.refusal:type_name -> agenthub.v1.Refusal
+	63, // 37: agenthub.v1.SendInputRequest.content:type_name -> agenthub.v1.Content
+	64, // 38: agenthub.v1.SendInputRequest.sender:type_name -> agenthub.v1.InputSender
+	28, // 39: agenthub.v1.ReadJournalRequest.lease:type_name -> agenthub.v1.HeldLease
+	61, // 40: agenthub.v1.ReadJournalResponse.events:type_name -> agenthub.v1.StreamEvent
+	28, // 41: agenthub.v1.ReserveCostRequest.lease:type_name -> agenthub.v1.HeldLease
+	28, // 42: agenthub.v1.ReadWaitEndsRequest.lease:type_name -> agenthub.v1.HeldLease
+	65, // 43: agenthub.v1.ReadWaitEndsResponse.ends:type_name -> agenthub.v1.WaitEnded
+	0,  // 44: agenthub.v1.SearchTasksRequest.states:type_name -> agenthub.v1.TaskState
+	46, // 45: agenthub.v1.SearchTasksRequest.headers:type_name -> agenthub.v1.SearchTasksRequest.HeadersEntry
+	58, // 46: agenthub.v1.SearchTasksResponse.records:type_name -> agenthub.v1.TaskRecord
+	39, // 47: agenthub.v1.SearchTasksResponse.gaps:type_name -> agenthub.v1.HistoryGap
+	42, // 48: agenthub.v1.LocateResponse.parts:type_name -> agenthub.v1.MailboxPart
+	48, // 49: agenthub.v1.DescribeClusterResponse.durability:type_name -> agenthub.v1.Durability
+	45, // 50: agenthub.v1.DescribeClusterResponse.brokers:type_name -> agenthub.v1.BrokerView
+	66, // 51: agenthub.v1.DescribeClusterResponse.loss:type_name -> agenthub.v1.StoreLoss
+	67, // 52: agenthub.v1.Broker.Connect:input_type -> agenthub.v1.ClientFrame
+	2,  // 53: agenthub.v1.Broker.Publish:input_type -> agenthub.v1.PublishRequest
+	6,  // 54: agenthub.v1.Broker.GetTask:input_type -> agenthub.v1.GetTaskRequest
+	8,  // 55: agenthub.v1.Broker.GetTaskTree:input_type -> agenthub.v1.GetTaskTreeRequest
+	13, // 56: agenthub.v1.Broker.CancelTask:input_type -> agenthub.v1.CancelTaskRequest
+	15, // 57: agenthub.v1.Broker.ListTasks:input_type -> agenthub.v1.ListTasksRequest
+	17, // 58: agenthub.v1.Broker.WatchTasks:input_type -> agenthub.v1.WatchTasksRequest
+	20, // 59: agenthub.v1.Broker.ReadEvents:input_type -> agenthub.v1.ReadEventsRequest
+	22, // 60: agenthub.v1.Broker.ReadEventStreams:input_type -> agenthub.v1.ReadEventStreamsRequest
+	29, // 61: agenthub.v1.Broker.ReadJournal:input_type -> agenthub.v1.ReadJournalRequest
+	31, // 62: agenthub.v1.Broker.ReserveCost:input_type -> agenthub.v1.ReserveCostRequest
+	33, // 63: agenthub.v1.Broker.ReadWaitEnds:input_type -> agenthub.v1.ReadWaitEndsRequest
+	35, // 64: agenthub.v1.Broker.WakeTask:input_type -> agenthub.v1.WakeTaskRequest
+	26, // 65: agenthub.v1.Broker.SendInput:input_type -> agenthub.v1.SendInputRequest
+	37, // 66: agenthub.v1.Broker.SearchTasks:input_type -> agenthub.v1.SearchTasksRequest
+	40, // 67: agenthub.v1.Broker.Locate:input_type -> agenthub.v1.LocateRequest
+	43, // 68: agenthub.v1.Broker.DescribeCluster:input_type -> agenthub.v1.DescribeClusterRequest
+	68, // 69: agenthub.v1.Broker.Connect:output_type -> agenthub.v1.ServerFrame
+	3,  // 70: agenthub.v1.Broker.Publish:output_type -> agenthub.v1.PublishResponse
+	7,  // 71: agenthub.v1.Broker.GetTask:output_type -> agenthub.v1.GetTaskResponse
+	9,  // 72: agenthub.v1.Broker.GetTaskTree:output_type -> agenthub.v1.GetTaskTreeResponse
+	14, // 73: agenthub.v1.Broker.CancelTask:output_type -> agenthub.v1.CancelTaskResponse
+	16, // 74: agenthub.v1.Broker.ListTasks:output_type -> agenthub.v1.ListTasksResponse
+	18, // 75: agenthub.v1.Broker.WatchTasks:output_type -> agenthub.v1.WatchTasksResponse
+	21, // 76: agenthub.v1.Broker.ReadEvents:output_type -> agenthub.v1.ReadEventsResponse
+	23, // 77: agenthub.v1.Broker.ReadEventStreams:output_type -> agenthub.v1.ReadEventStreamsResponse
+	30, // 78: agenthub.v1.Broker.ReadJournal:output_type -> agenthub.v1.ReadJournalResponse
+	32, // 79: agenthub.v1.Broker.ReserveCost:output_type -> agenthub.v1.ReserveCostResponse
+	34, // 80: agenthub.v1.Broker.ReadWaitEnds:output_type -> agenthub.v1.ReadWaitEndsResponse
+	36, // 81: agenthub.v1.Broker.WakeTask:output_type -> agenthub.v1.WakeTaskResponse
+	27, // 82: agenthub.v1.Broker.SendInput:output_type -> agenthub.v1.SendInputResponse
+	38, // 83: agenthub.v1.Broker.SearchTasks:output_type -> agenthub.v1.SearchTasksResponse
+	41, // 84: agenthub.v1.Broker.Locate:output_type -> agenthub.v1.LocateResponse
+	44, // 85: agenthub.v1.Broker.DescribeCluster:output_type -> agenthub.v1.DescribeClusterResponse
+	69, // [69:86] is the sub-list for method output_type
+	52, // [52:69] is the sub-list for method input_type
+	52, // [52:52] is the sub-list for extension type_name
+	52, // [52:52] is the sub-list for extension extendee
+	0,  // [0:52] is the sub-list for field type_name
 }
 
 func init() { file_agenthub_v1_broker_proto_init() }

@@ -78,7 +78,7 @@ type BrokerClient interface {
 	ReserveCost(ctx context.Context, in *ReserveCostRequest, opts ...grpc.CallOption) (*ReserveCostResponse, error)
 	// Returns the waits of a held task that have ended. If there are none, it waits a few seconds. Needs feature level 5.
 	ReadWaitEnds(ctx context.Context, in *ReadWaitEndsRequest, opts ...grpc.CallOption) (*ReadWaitEndsResponse, error)
-	// Ends the sleep of a task. FAILED_PRECONDITION if the task does not sleep.
+	// Ends the sleep of a task, or tries a held task now. FAILED_PRECONDITION for other tasks.
 	WakeTask(ctx context.Context, in *WakeTaskRequest, opts ...grpc.CallOption) (*WakeTaskResponse, error)
 	// Answers the question of a suspended task, which is then delivered again, or that of a descendant. FAILED_PRECONDITION
 	// if there is no such question, and the input has no name.
@@ -322,7 +322,7 @@ type BrokerServer interface {
 	ReserveCost(context.Context, *ReserveCostRequest) (*ReserveCostResponse, error)
 	// Returns the waits of a held task that have ended. If there are none, it waits a few seconds. Needs feature level 5.
 	ReadWaitEnds(context.Context, *ReadWaitEndsRequest) (*ReadWaitEndsResponse, error)
-	// Ends the sleep of a task. FAILED_PRECONDITION if the task does not sleep.
+	// Ends the sleep of a task, or tries a held task now. FAILED_PRECONDITION for other tasks.
 	WakeTask(context.Context, *WakeTaskRequest) (*WakeTaskResponse, error)
 	// Answers the question of a suspended task, which is then delivered again, or that of a descendant. FAILED_PRECONDITION
 	// if there is no such question, and the input has no name.

@@ -2500,7 +2500,9 @@ type JournalSummary struct {
 	EarlyCount uint32 `protobuf:"varint,12,opt,name=early_count,json=earlyCount,proto3" json:"early_count,omitempty"`
 	EarlyBytes uint64 `protobuf:"varint,13,opt,name=early_bytes,json=earlyBytes,proto3" json:"early_bytes,omitempty"`
 	// In replay version 1: a question has had answerers.
-	HasAnswerers  bool `protobuf:"varint,14,opt,name=has_answerers,json=hasAnswerers,proto3" json:"has_answerers,omitempty"`
+	HasAnswerers bool `protobuf:"varint,14,opt,name=has_answerers,json=hasAnswerers,proto3" json:"has_answerers,omitempty"`
+	// Needs feature level 6.
+	Hold          *TaskHold `protobuf:"bytes,15,opt,name=hold,proto3" json:"hold,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2633,6 +2635,68 @@ func (x *JournalSummary) GetHasAnswerers() bool {
 	return false
 }
 
+func (x *JournalSummary) GetHold() *TaskHold {
+	if x != nil {
+		return x.Hold
+	}
+	return nil
+}
+
+// Says that a worker's code can't continue the journal of a task. See `Released.held`.
+type TaskHold struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// From the worker that has held the task last.
+	Reason string `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
+	// Unix milliseconds.
+	SinceMs       int64 `protobuf:"varint,2,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TaskHold) Reset() {
+	*x = TaskHold{}
+	mi := &file_agenthub_v1_stream_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TaskHold) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TaskHold) ProtoMessage() {}
+
+func (x *TaskHold) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_stream_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TaskHold.ProtoReflect.Descriptor instead.
+func (*TaskHold) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *TaskHold) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *TaskHold) GetSinceMs() int64 {
+	if x != nil {
+		return x.SinceMs
+	}
+	return 0
+}
+
 type WaitSummary struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Id        string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -2660,7 +2724,7 @@ type WaitSummary struct {
 
 func (x *WaitSummary) Reset() {
 	*x = WaitSummary{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[26]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2672,7 +2736,7 @@ func (x *WaitSummary) String() string {
 func (*WaitSummary) ProtoMessage() {}
 
 func (x *WaitSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[26]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2685,7 +2749,7 @@ func (x *WaitSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitSummary.ProtoReflect.Descriptor instead.
 func (*WaitSummary) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{26}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *WaitSummary) GetId() string {
@@ -2788,7 +2852,7 @@ type EarlyInput struct {
 
 func (x *EarlyInput) Reset() {
 	*x = EarlyInput{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[27]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2800,7 +2864,7 @@ func (x *EarlyInput) String() string {
 func (*EarlyInput) ProtoMessage() {}
 
 func (x *EarlyInput) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[27]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2813,7 +2877,7 @@ func (x *EarlyInput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EarlyInput.ProtoReflect.Descriptor instead.
 func (*EarlyInput) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{27}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *EarlyInput) GetName() string {
@@ -2861,7 +2925,7 @@ type SealedEvents struct {
 
 func (x *SealedEvents) Reset() {
 	*x = SealedEvents{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[28]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2873,7 +2937,7 @@ func (x *SealedEvents) String() string {
 func (*SealedEvents) ProtoMessage() {}
 
 func (x *SealedEvents) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[28]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2886,7 +2950,7 @@ func (x *SealedEvents) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedEvents.ProtoReflect.Descriptor instead.
 func (*SealedEvents) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{28}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *SealedEvents) GetParts() []*SealedPart {
@@ -2919,7 +2983,7 @@ type SealedPart struct {
 
 func (x *SealedPart) Reset() {
 	*x = SealedPart{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[29]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2931,7 +2995,7 @@ func (x *SealedPart) String() string {
 func (*SealedPart) ProtoMessage() {}
 
 func (x *SealedPart) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[29]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2944,7 +3008,7 @@ func (x *SealedPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedPart.ProtoReflect.Descriptor instead.
 func (*SealedPart) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{29}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *SealedPart) GetFirstNumber() uint32 {
@@ -3015,7 +3079,7 @@ type SealedInputId struct {
 
 func (x *SealedInputId) Reset() {
 	*x = SealedInputId{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[30]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3027,7 +3091,7 @@ func (x *SealedInputId) String() string {
 func (*SealedInputId) ProtoMessage() {}
 
 func (x *SealedInputId) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[30]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3040,7 +3104,7 @@ func (x *SealedInputId) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedInputId.ProtoReflect.Descriptor instead.
 func (*SealedInputId) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{30}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *SealedInputId) GetNumber() uint32 {
@@ -3070,7 +3134,7 @@ type EarlierNode struct {
 
 func (x *EarlierNode) Reset() {
 	*x = EarlierNode{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[31]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3082,7 +3146,7 @@ func (x *EarlierNode) String() string {
 func (*EarlierNode) ProtoMessage() {}
 
 func (x *EarlierNode) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[31]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3095,7 +3159,7 @@ func (x *EarlierNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EarlierNode.ProtoReflect.Descriptor instead.
 func (*EarlierNode) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{31}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *EarlierNode) GetNameHash() uint64 {
@@ -3159,7 +3223,7 @@ type TreeNode struct {
 
 func (x *TreeNode) Reset() {
 	*x = TreeNode{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[32]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3171,7 +3235,7 @@ func (x *TreeNode) String() string {
 func (*TreeNode) ProtoMessage() {}
 
 func (x *TreeNode) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[32]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3184,7 +3248,7 @@ func (x *TreeNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeNode.ProtoReflect.Descriptor instead.
 func (*TreeNode) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{32}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *TreeNode) GetNumber() uint32 {
@@ -3351,7 +3415,7 @@ type TaskRecords struct {
 
 func (x *TaskRecords) Reset() {
 	*x = TaskRecords{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[33]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3363,7 +3427,7 @@ func (x *TaskRecords) String() string {
 func (*TaskRecords) ProtoMessage() {}
 
 func (x *TaskRecords) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[33]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3376,7 +3440,7 @@ func (x *TaskRecords) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskRecords.ProtoReflect.Descriptor instead.
 func (*TaskRecords) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{33}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *TaskRecords) GetRecords() []*TaskRecord {
@@ -3591,7 +3655,7 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\vRoutedInput\x12\x17\n" +
 	"\aid_hash\x18\x01 \x01(\x06R\x06idHash\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\rR\x04node\x12\x14\n" +
-	"\x05event\x18\x03 \x01(\rR\x05event\"\xf5\x04\n" +
+	"\x05event\x18\x03 \x01(\rR\x05event\"\xa0\x05\n" +
 	"\x0eJournalSummary\x12\x1b\n" +
 	"\thas_steps\x18\x01 \x01(\bR\bhasSteps\x120\n" +
 	"\x14attempts_at_progress\x18\x02 \x01(\rR\x12attemptsAtProgress\x12\x1d\n" +
@@ -3611,7 +3675,11 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"earlyCount\x12\x1f\n" +
 	"\vearly_bytes\x18\r \x01(\x04R\n" +
 	"earlyBytes\x12#\n" +
-	"\rhas_answerers\x18\x0e \x01(\bR\fhasAnswerers\"\x99\x03\n" +
+	"\rhas_answerers\x18\x0e \x01(\bR\fhasAnswerers\x12)\n" +
+	"\x04hold\x18\x0f \x01(\v2\x15.agenthub.v1.TaskHoldR\x04hold\"=\n" +
+	"\bTaskHold\x12\x16\n" +
+	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x19\n" +
+	"\bsince_ms\x18\x02 \x01(\x03R\asinceMs\"\x99\x03\n" +
 	"\vWaitSummary\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12)\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x15.agenthub.v1.WaitKindR\x04kind\x12\x1d\n" +
@@ -3715,7 +3783,7 @@ func file_agenthub_v1_stream_proto_rawDescGZIP() []byte {
 }
 
 var file_agenthub_v1_stream_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_agenthub_v1_stream_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
+var file_agenthub_v1_stream_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
 var file_agenthub_v1_stream_proto_goTypes = []any{
 	(StepState)(0),                // 0: agenthub.v1.StepState
 	(WaitKind)(0),                 // 1: agenthub.v1.WaitKind
@@ -3746,85 +3814,87 @@ var file_agenthub_v1_stream_proto_goTypes = []any{
 	(*RunningCost)(nil),           // 26: agenthub.v1.RunningCost
 	(*RoutedInput)(nil),           // 27: agenthub.v1.RoutedInput
 	(*JournalSummary)(nil),        // 28: agenthub.v1.JournalSummary
-	(*WaitSummary)(nil),           // 29: agenthub.v1.WaitSummary
-	(*EarlyInput)(nil),            // 30: agenthub.v1.EarlyInput
-	(*SealedEvents)(nil),          // 31: agenthub.v1.SealedEvents
-	(*SealedPart)(nil),            // 32: agenthub.v1.SealedPart
-	(*SealedInputId)(nil),         // 33: agenthub.v1.SealedInputId
-	(*EarlierNode)(nil),           // 34: agenthub.v1.EarlierNode
-	(*TreeNode)(nil),              // 35: agenthub.v1.TreeNode
-	(*TaskRecords)(nil),           // 36: agenthub.v1.TaskRecords
-	(*Content)(nil),               // 37: agenthub.v1.Content
-	(*Input)(nil),                 // 38: agenthub.v1.Input
-	(*Result)(nil),                // 39: agenthub.v1.Result
-	(*Task)(nil),                  // 40: agenthub.v1.Task
-	(*JournalHeader)(nil),         // 41: agenthub.v1.JournalHeader
-	(*InputSender)(nil),           // 42: agenthub.v1.InputSender
-	(*PayloadRef)(nil),            // 43: agenthub.v1.PayloadRef
-	(Outcome)(0),                  // 44: agenthub.v1.Outcome
+	(*TaskHold)(nil),              // 29: agenthub.v1.TaskHold
+	(*WaitSummary)(nil),           // 30: agenthub.v1.WaitSummary
+	(*EarlyInput)(nil),            // 31: agenthub.v1.EarlyInput
+	(*SealedEvents)(nil),          // 32: agenthub.v1.SealedEvents
+	(*SealedPart)(nil),            // 33: agenthub.v1.SealedPart
+	(*SealedInputId)(nil),         // 34: agenthub.v1.SealedInputId
+	(*EarlierNode)(nil),           // 35: agenthub.v1.EarlierNode
+	(*TreeNode)(nil),              // 36: agenthub.v1.TreeNode
+	(*TaskRecords)(nil),           // 37: agenthub.v1.TaskRecords
+	(*Content)(nil),               // 38: agenthub.v1.Content
+	(*Input)(nil),                 // 39: agenthub.v1.Input
+	(*Result)(nil),                // 40: agenthub.v1.Result
+	(*Task)(nil),                  // 41: agenthub.v1.Task
+	(*JournalHeader)(nil),         // 42: agenthub.v1.JournalHeader
+	(*InputSender)(nil),           // 43: agenthub.v1.InputSender
+	(*PayloadRef)(nil),            // 44: agenthub.v1.PayloadRef
+	(Outcome)(0),                  // 45: agenthub.v1.Outcome
 }
 var file_agenthub_v1_stream_proto_depIdxs = []int32{
-	37, // 0: agenthub.v1.StreamEvent.output:type_name -> agenthub.v1.Content
+	38, // 0: agenthub.v1.StreamEvent.output:type_name -> agenthub.v1.Content
 	4,  // 1: agenthub.v1.StreamEvent.attempt:type_name -> agenthub.v1.AttemptStarted
 	5,  // 2: agenthub.v1.StreamEvent.question:type_name -> agenthub.v1.Question
-	38, // 3: agenthub.v1.StreamEvent.input:type_name -> agenthub.v1.Input
+	39, // 3: agenthub.v1.StreamEvent.input:type_name -> agenthub.v1.Input
 	19, // 4: agenthub.v1.StreamEvent.end:type_name -> agenthub.v1.Ended
 	6,  // 5: agenthub.v1.StreamEvent.step:type_name -> agenthub.v1.Step
 	15, // 6: agenthub.v1.StreamEvent.step_part:type_name -> agenthub.v1.StepPart
 	16, // 7: agenthub.v1.StreamEvent.wait:type_name -> agenthub.v1.Wait
-	38, // 8: agenthub.v1.StreamEvent.early_input:type_name -> agenthub.v1.Input
+	39, // 8: agenthub.v1.StreamEvent.early_input:type_name -> agenthub.v1.Input
 	17, // 9: agenthub.v1.StreamEvent.subtask_question:type_name -> agenthub.v1.SubtaskQuestion
 	18, // 10: agenthub.v1.StreamEvent.subtask_question_closed:type_name -> agenthub.v1.SubtaskQuestionClosed
 	8,  // 11: agenthub.v1.StreamEvent.hand_over:type_name -> agenthub.v1.HandOver
 	9,  // 12: agenthub.v1.StreamEvent.wait_opened:type_name -> agenthub.v1.WaitOpened
 	10, // 13: agenthub.v1.StreamEvent.wait_ended:type_name -> agenthub.v1.WaitEnded
 	11, // 14: agenthub.v1.StreamEvent.suspended:type_name -> agenthub.v1.Suspended
-	37, // 15: agenthub.v1.Question.content:type_name -> agenthub.v1.Content
+	38, // 15: agenthub.v1.Question.content:type_name -> agenthub.v1.Content
 	0,  // 16: agenthub.v1.Step.state:type_name -> agenthub.v1.StepState
 	7,  // 17: agenthub.v1.Step.error:type_name -> agenthub.v1.StepError
 	1,  // 18: agenthub.v1.WaitOpened.kind:type_name -> agenthub.v1.WaitKind
-	37, // 19: agenthub.v1.WaitOpened.question:type_name -> agenthub.v1.Content
+	38, // 19: agenthub.v1.WaitOpened.question:type_name -> agenthub.v1.Content
 	2,  // 20: agenthub.v1.WaitEnded.end:type_name -> agenthub.v1.WaitEnd
 	12, // 21: agenthub.v1.Suspended.scopes:type_name -> agenthub.v1.ScopePosition
 	13, // 22: agenthub.v1.ReplayPlan.warning:type_name -> agenthub.v1.ReplayWarning
 	5,  // 23: agenthub.v1.SubtaskQuestion.question:type_name -> agenthub.v1.Question
-	39, // 24: agenthub.v1.Ended.result:type_name -> agenthub.v1.Result
+	40, // 24: agenthub.v1.Ended.result:type_name -> agenthub.v1.Result
 	3,  // 25: agenthub.v1.TaskRecord.events:type_name -> agenthub.v1.StreamEvent
-	40, // 26: agenthub.v1.TaskRecord.task:type_name -> agenthub.v1.Task
-	39, // 27: agenthub.v1.TaskRecord.result:type_name -> agenthub.v1.Result
+	41, // 26: agenthub.v1.TaskRecord.task:type_name -> agenthub.v1.Task
+	40, // 27: agenthub.v1.TaskRecord.result:type_name -> agenthub.v1.Result
 	22, // 28: agenthub.v1.TaskRecord.ledger:type_name -> agenthub.v1.TreeLedger
 	21, // 29: agenthub.v1.TaskRecord.failures:type_name -> agenthub.v1.AttemptFailure
-	31, // 30: agenthub.v1.TaskRecord.sealed:type_name -> agenthub.v1.SealedEvents
+	32, // 30: agenthub.v1.TaskRecord.sealed:type_name -> agenthub.v1.SealedEvents
 	13, // 31: agenthub.v1.TaskRecord.replay_warnings:type_name -> agenthub.v1.ReplayWarning
-	35, // 32: agenthub.v1.TreeLedger.nodes:type_name -> agenthub.v1.TreeNode
-	34, // 33: agenthub.v1.TreeLedger.earlier:type_name -> agenthub.v1.EarlierNode
+	36, // 32: agenthub.v1.TreeLedger.nodes:type_name -> agenthub.v1.TreeNode
+	35, // 33: agenthub.v1.TreeLedger.earlier:type_name -> agenthub.v1.EarlierNode
 	27, // 34: agenthub.v1.TreeLedger.routed_inputs:type_name -> agenthub.v1.RoutedInput
 	23, // 35: agenthub.v1.TreeLedger.account:type_name -> agenthub.v1.CostAccount
 	24, // 36: agenthub.v1.CostAccount.deliveries:type_name -> agenthub.v1.DeliveryCost
 	25, // 37: agenthub.v1.DeliveryCost.steps:type_name -> agenthub.v1.StepEstimate
-	30, // 38: agenthub.v1.JournalSummary.early_inputs:type_name -> agenthub.v1.EarlyInput
-	41, // 39: agenthub.v1.JournalSummary.header:type_name -> agenthub.v1.JournalHeader
-	29, // 40: agenthub.v1.JournalSummary.waits:type_name -> agenthub.v1.WaitSummary
+	31, // 38: agenthub.v1.JournalSummary.early_inputs:type_name -> agenthub.v1.EarlyInput
+	42, // 39: agenthub.v1.JournalSummary.header:type_name -> agenthub.v1.JournalHeader
+	30, // 40: agenthub.v1.JournalSummary.waits:type_name -> agenthub.v1.WaitSummary
 	13, // 41: agenthub.v1.JournalSummary.warnings:type_name -> agenthub.v1.ReplayWarning
 	14, // 42: agenthub.v1.JournalSummary.replay_plan:type_name -> agenthub.v1.ReplayPlan
-	42, // 43: agenthub.v1.JournalSummary.senders:type_name -> agenthub.v1.InputSender
-	1,  // 44: agenthub.v1.WaitSummary.kind:type_name -> agenthub.v1.WaitKind
-	2,  // 45: agenthub.v1.WaitSummary.end:type_name -> agenthub.v1.WaitEnd
-	30, // 46: agenthub.v1.WaitSummary.inputs:type_name -> agenthub.v1.EarlyInput
-	32, // 47: agenthub.v1.SealedEvents.parts:type_name -> agenthub.v1.SealedPart
-	43, // 48: agenthub.v1.SealedPart.events:type_name -> agenthub.v1.PayloadRef
-	43, // 49: agenthub.v1.SealedPart.results:type_name -> agenthub.v1.PayloadRef
-	43, // 50: agenthub.v1.SealedPart.inputs:type_name -> agenthub.v1.PayloadRef
-	33, // 51: agenthub.v1.SealedPart.input_ids:type_name -> agenthub.v1.SealedInputId
-	44, // 52: agenthub.v1.EarlierNode.outcome:type_name -> agenthub.v1.Outcome
-	44, // 53: agenthub.v1.TreeNode.outcome:type_name -> agenthub.v1.Outcome
-	26, // 54: agenthub.v1.TreeNode.running:type_name -> agenthub.v1.RunningCost
-	20, // 55: agenthub.v1.TaskRecords.records:type_name -> agenthub.v1.TaskRecord
-	56, // [56:56] is the sub-list for method output_type
-	56, // [56:56] is the sub-list for method input_type
-	56, // [56:56] is the sub-list for extension type_name
-	56, // [56:56] is the sub-list for extension extendee
-	0,  // [0:56] is the sub-list for field type_name
+	43, // 43: agenthub.v1.JournalSummary.senders:type_name -> agenthub.v1.InputSender
+	29, // 44: agenthub.v1.JournalSummary.hold:type_name -> agenthub.v1.TaskHold
+	1,  // 45: agenthub.v1.WaitSummary.kind:type_name -> agenthub.v1.WaitKind
+	2,  // 46: agenthub.v1.WaitSummary.end:type_name -> agenthub.v1.WaitEnd
+	31, // 47: agenthub.v1.WaitSummary.inputs:type_name -> agenthub.v1.EarlyInput
+	33, // 48: agenthub.v1.SealedEvents.parts:type_name -> agenthub.v1.SealedPart
+	44, // 49: agenthub.v1.SealedPart.events:type_name -> agenthub.v1.PayloadRef
+	44, // 50: agenthub.v1.SealedPart.results:type_name -> agenthub.v1.PayloadRef
+	44, // 51: agenthub.v1.SealedPart.inputs:type_name -> agenthub.v1.PayloadRef
+	34, // 52: agenthub.v1.SealedPart.input_ids:type_name -> agenthub.v1.SealedInputId
+	45, // 53: agenthub.v1.EarlierNode.outcome:type_name -> agenthub.v1.Outcome
+	45, // 54: agenthub.v1.TreeNode.outcome:type_name -> agenthub.v1.Outcome
+	26, // 55: agenthub.v1.TreeNode.running:type_name -> agenthub.v1.RunningCost
+	20, // 56: agenthub.v1.TaskRecords.records:type_name -> agenthub.v1.TaskRecord
+	57, // [57:57] is the sub-list for method output_type
+	57, // [57:57] is the sub-list for method input_type
+	57, // [57:57] is the sub-list for extension type_name
+	57, // [57:57] is the sub-list for extension extendee
+	0,  // [0:57] is the sub-list for field type_name
 }
 
 func init() { file_agenthub_v1_stream_proto_init() }
@@ -3862,7 +3932,7 @@ func file_agenthub_v1_stream_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_agenthub_v1_stream_proto_rawDesc), len(file_agenthub_v1_stream_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   34,
+			NumMessages:   35,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -15,7 +15,7 @@ from agenthub._base.futures import Answer, HubFuture
 from agenthub._hub import Hub
 from agenthub._payloads.payload_reader import PayloadReader
 from agenthub._payloads.upload import Upload
-from agenthub._queries.browse import AgentInfo, Listing, SearchResults, TaskInfo
+from agenthub._queries.browse import AgentInfo, Listing, SearchResults, TaskHold, TaskInfo
 from agenthub._queries.cards import Card
 from agenthub._queries.controls import Throttle
 from agenthub._queries.erasures import Erasure, ErasureStage
@@ -110,6 +110,7 @@ __all__ = [
     "TaskEvent",
     "TaskFailedError",
     "TaskFields",
+    "TaskHold",
     "TaskInfo",
     "TaskParent",
     "TaskRecord",

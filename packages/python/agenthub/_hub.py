@@ -448,12 +448,14 @@ class Hub(ABC):
         type: str = "",
         requester: str = "",
         context_id: str = "",
+        held: bool = False,
         include_task: bool = False,
         page_size: int = 0,
     ) -> Listing[TaskInfo]:
         """Iterates over unfinished tasks and dead letters, with `for` or `async for`. Default: those of all mailboxes.
 
         The states `succeeded` and `cancelled` list the tasks whose results are kept. `page_size` is at most 1000.
+        With `held`, it lists only held tasks, which needs feature level 6.
         """
         query = message_of(
             broker_pb2.ListTasksRequest,
@@ -462,6 +464,7 @@ class Hub(ABC):
             type=type,
             requester=requester,
             context_id=context_id,
+            held=held,
             include_task=include_task,
             page_size=page_size,
         )

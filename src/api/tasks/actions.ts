@@ -31,7 +31,7 @@ export function possibleChanges({ task: view }: KnownTask, principal: Sender): T
   if (!view || !isUnfinished(view)) return [];
   const actions: TaskAction[] = ['cancel'];
   if (hasOpenQuestion(view) && mayAnswerAny(view, principal)) actions.push('answer');
-  if (view.waitsFor === WaitCause.SLEEP) actions.push('wake');
+  if (view.waitsFor === WaitCause.SLEEP || view.hold) actions.push('wake');
   return actions;
 }
 

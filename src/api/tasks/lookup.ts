@@ -175,6 +175,7 @@ export function redact(view: TaskView, permissions: Permissions): TaskView {
   });
   view.subtaskQuestions = [];
   view.replayWarnings = [];
+  view.hold &&= { ...view.hold, reason: '' };
   view.progress &&= { ...view.progress, message: '', payload: new Uint8Array(0), contentType: '' };
   return view;
 }

@@ -16,6 +16,7 @@ import {
   needsReplayLevel,
 } from '../../wire/native/streams/step-events.ts';
 import { checkEvents } from '../../wire/native/streams/stream-events.ts';
+import { MAX_DATE_MS } from '../../wire/native/tasks/task-scan.ts';
 import { checkFailures } from '../../wire/records/failure-list.ts';
 import type { Extensions } from '../../wire/records/task-snapshot.ts';
 import { applyExtensions, decodeExtensions } from '../../wire/records/task-snapshot.ts';
@@ -91,6 +92,11 @@ function checkStream(
   const { count, lastKind, waitNumber, contentBytes } = stream;
   if (isSuspended && (lastKind !== EventKind.question || waitNumber === 0 || isDead))
     throw new RangeError('the task has no open question');
+  if (
+    journal.hold &&
+    (isDead || isSuspended || journal.hold.sinceMs < 0 || journal.hold.sinceMs > MAX_DATE_MS)
+  )
+    throw new RangeError("the task can't have this hold");
   const isSummaryTrue =
     (journal.hasSteps || !events.some(isOfStep)) &&
     journal.stepBytes + journal.repeatedBytes <= contentBytes &&

@@ -68,7 +68,7 @@ export class TaskListener implements StateListener {
     const { state, log, now } = this;
     const { tasks, mailboxes } = state;
     const { ready, timers, keyScheduler, leaseTable, leaseSlots } = this.queues;
-    const { busyPolicies } = this.tasks;
+    const { busyPolicies, holds } = this.tasks;
     const { dispatcher, replyQueues } = this.delivery;
     log.uncommitted.ensureCapacity(tasks.capacity);
     // If the clock was set back since a back-off was written, measure from the log's time, or it would last too long.
@@ -84,6 +84,7 @@ export class TaskListener implements StateListener {
         leaseTable.inherit(slot, now);
         leaseSlots.restore(slot);
       } else if (ready.has(slot) || tasks.state[slot] === State.suspended) timers.expiry(slot);
+      holds.adopt(slot);
       busyPolicies.add(slot);
     }
     busyPolicies.run(now);
@@ -114,6 +115,7 @@ export class TaskListener implements StateListener {
     this.log.uncommitted.ensureCapacity(tasks.capacity);
     this.tasks.migrator.movedHere(slot);
     this.trees.waits.movedIn(slot, this.now);
+    this.tasks.holds.adopt(slot);
     this.queues.keyScheduler.entered(slot);
     if (tasks.state[slot] === State.queued) this.enqueue(slot);
     else if (tasks.state[slot] === State.suspended) this.queues.timers.expiry(slot);
@@ -134,7 +136,7 @@ export class TaskListener implements StateListener {
     this.delivery.prefetcher.clear(slot);
     this.queues.leaseTable.clear(slot);
     this.queues.keyScheduler.entered(slot);
-    if (isDue(this.state, slot, this.now)) this.makeReady(slot);
+    if (isDue(this.state, slot, this.now) || this.tasks.holds.isAdmitted(slot)) this.makeReady(slot);
     else this.queues.timers.due(slot);
   }
 
@@ -152,7 +154,7 @@ export class TaskListener implements StateListener {
 
   private makeReady(slot: number): void {
     if (this.trees.messages.withholds(slot) || this.tasks.waits.endSleep(slot, this.now)) return;
-    if (this.queues.outages.withholds(slot)) return;
+    if (this.queues.outages.withholds(slot) || this.tasks.holds.withholds(slot)) return;
     this.queues.ready.add(slot);
     this.delivery.dispatcher.mark(this.state.tasks.mailbox[slot]!);
     this.queues.timers.expiry(slot);
@@ -173,6 +175,7 @@ export class TaskListener implements StateListener {
   }
 
   eventsAdded(slot: number): void {
+    this.tasks.holds.changed(slot);
     this.streams.waiters.changed(slot);
   }
 
@@ -220,6 +223,7 @@ export class TaskListener implements StateListener {
     this.streams.waitQuestions.clear(slot);
     this.streams.cleanups.clear(slot);
     this.queues.outages.clear(slot);
+    this.tasks.holds.clear(slot);
     this.offload.sealer.clear(slot);
     this.delivery.prefetcher.clear(slot);
     this.trees.writer.clear(slot);

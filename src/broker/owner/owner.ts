@@ -280,6 +280,7 @@ export class Owner {
     audience.update(consumer.mailbox);
     leaseTable.windows.attach(consumer);
     this.queues.partitions.attach(consumer);
+    this.tasks.holds.attached(consumer);
     this.delivery.dispatcher.receiversChanged(consumer);
     this.resume(consumer);
     return consumer;

@@ -21,6 +21,7 @@ import type { EventWriter } from './streams/event-writer.ts';
 import type { StreamQuota } from './streams/stream-quota.ts';
 import type { WatchBuffer } from './streams/watch-buffer.ts';
 import type { FailureWriter } from './tasks/failure-writer.ts';
+import type { Holds } from './tasks/holds.ts';
 import type { Migrator } from './tasks/migrator.ts';
 import type { Transitions } from './tasks/transitions.ts';
 import type { TreeWriter } from './trees/tree-writer.ts';
@@ -73,6 +74,7 @@ export interface OwnerView extends Only<
       | 'findReplied'
       | 'uncommittedOutcome'
     >;
+    readonly holds: Only<Holds, 'count'>;
     readonly failures: Only<FailureWriter, 'listOf'>;
     readonly migrator: Only<Migrator, 'isBusy' | 'heldBack'>;
   };

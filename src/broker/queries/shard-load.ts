@@ -66,6 +66,11 @@ export class ShardLoad {
     return Math.max(0, this.queued(id) - this.due(id) - (this.#corrections(id)?.inTransit ?? 0));
   }
 
+  /** The held tasks. Each of them is also queued or running. */
+  held(id: number): number {
+    return this.owner.tasks.holds.count(id);
+  }
+
   /** The queued tasks that may be delivered now. */
   ready(id: number): number {
     return this.owner.queues.ready.count(id);

@@ -216,6 +216,7 @@ export function viewSlot(
   const waits = taskState === TaskState.QUEUED || taskState === TaskState.DELAYED;
   const open = openQuestion(state, slot) ?? questionOfRun(state, slot, now);
   const { serialKey, fairnessKey } = keysOf(state, slot);
+  const { warnings = [], hold } = state.streams.get(slot)?.journal ?? {};
   return {
     id: fields.id,
     mailbox: isKept ? sourceMailbox(name) : name,
@@ -223,7 +224,8 @@ export function viewSlot(
     ...(waits || taskState === TaskState.SUSPENDED ? { waitsFor: causeOf(owner, slot, now) } : {}),
     ...(open ? { question: open.question, questionNumber: open.number } : {}),
     hasSteps: state.hasSteps(slot),
-    replayWarnings: [...(state.streams.get(slot)?.journal.warnings ?? [])],
+    replayWarnings: [...warnings],
+    ...(hold && { hold: { reason: hold.reason, sinceMs: milliseconds(hold.sinceMs) } }),
     hasSubtaskQuestions:
       tasks.state[slot] !== State.dead && (state.streams.get(slot)?.ledger?.asking().length ?? 0) > 0,
     ...(isKept ? {} : { serialKey, fairnessKey }),

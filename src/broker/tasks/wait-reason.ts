@@ -77,6 +77,7 @@ export function causeOf(owner: OwnerView, slot: number, now: number): WaitCause 
   const { ready, subscriptions } = owner.queues;
   const { tasks, types } = state;
   if (tasks.state[slot] === State.suspended) return WaitCause.INPUT;
+  if (!ready.has(slot) && state.streams.get(slot)?.journal.hold) return WaitCause.HELD;
   if (!ready.has(slot) && openSleep(state, slot, now)) return WaitCause.SLEEP;
   if (owner.queues.outages.isPostponed(slot)) return WaitCause.OUTAGE;
   if (tasks.notBefore[slot]! > now && !ready.has(slot))

@@ -28,7 +28,7 @@ export class Waker {
     this.rpc = new TaskRpc(router, broker, WAKE_TASK, (call, done) => this.wakeLocally(call, done), options);
   }
 
-  /** Calls `done` when the task is requeued. The error is `precondition` if the task does not sleep. */
+  /** Calls `done` when the task is requeued. The error is `precondition` unless the task sleeps or is held. */
   wake(task: TaskName, done: (error: HubError | undefined) => void): void {
     const refusal = featureRefusal(this.router.options.cluster.level, JOURNAL_LEVEL);
     if (refusal) return done(refusal);
@@ -49,7 +49,7 @@ export class Waker {
           readBarrier.waitFor(logWriter.written, () => this.wakeLocally(call, done)),
         );
       try {
-        owner.tasks.waits.wake(slot, this.clock.now());
+        if (!owner.tasks.holds.admit(slot)) owner.tasks.waits.wake(slot, this.clock.now());
       } catch (error) {
         return done(toHubError(error), undefined);
       }

@@ -8,6 +8,7 @@ import type { Done } from '../../std/done.ts';
 import { onValue } from '../../std/done.ts';
 import { invalid, toHubError } from '../../std/errors.ts';
 import { CREATE_CHILD_LEVEL, REPLAY_LEVEL } from '../../wire/feature-level.ts';
+import { ONLY_IF_EXISTS } from '../../wire/native/tasks/task-parent.ts';
 import { rootRefusal } from '../confinement.ts';
 import type { ChildStatus, PublishedChild } from '../ingress/ingress.ts';
 import { Room } from '../ingress/ingress.ts';
@@ -164,20 +165,16 @@ export class ChildCreator {
     const refusal = rootRefusal(this.shardMap, shard, root.mailbox);
     const added: Done<AddStatus> = (...outcome) =>
       refusal && outcome[1] === 'unknown' ? done(refusal, undefined) : done(...outcome);
-    this.addChild.call(
-      root,
-      {
-        parent,
-        depth,
-        node,
-        partition,
-        entry,
-        room: refusal ? Room.none : child.room,
-        onlyIfExists: parent.onlyIfExists,
-      },
-      unlessEnded(child, added),
-      EXPECTED,
-    );
+    const request = { parent, depth, node, partition, entry, room: refusal ? Room.none : child.room };
+    const add = (onlyIfExists: boolean, then: Done<AddStatus>): void =>
+      this.addChild.call(root, { ...request, onlyIfExists }, unlessEnded(child, then), EXPECTED);
+    add(parent.onlyIfExists ?? false, (...outcome) => {
+      if (outcome[0]?.field !== ONLY_IF_EXISTS || depth === 1) return added(...outcome);
+      // A backup may have read the root before the parent, so a restored ledger may lack a sub-task that its shard has.
+      const onFound = ({ presence }: TaskResponse<Inherited>): void =>
+        presence === Presence.unknown ? added(...outcome) : add(false, added);
+      this.getInherited.call({ mailbox: to, id }, undefined, onValue(done, onFound));
+    });
   }
 
   private addLocally(

@@ -69,6 +69,7 @@ export function taskView(info: TaskInfo): object {
     ...(info.waitsFor === undefined ? {} : { waitsFor: info.waitsFor }),
     ...(info.question === undefined ? {} : { question: questionView(info.question) }),
     ...(info.subtaskQuestions.length > 0 && { subtaskQuestions: info.subtaskQuestions.map(questionView) }),
+    ...(info.hold && { hold: { reason: info.hold.reason, since: time(info.hold.sinceMs) } }),
     ...(info.hasSteps && { hasSteps: true }),
     ...(info.replayWarnings.length > 0 && { replayWarnings: info.replayWarnings }),
     ...(info.repeat === undefined ? {} : { repeat: info.repeat }),
@@ -110,6 +111,7 @@ export function taskFields(info: TaskInfo, now: number): Fields {
       progress === undefined
         ? undefined
         : `${progress.percent} % ${progress.message} (${shortDuration(now - progress.updatedAtMs)} ago)`,
+    'on hold since': info.hold && ago(info.hold.sinceMs),
     asked: info.question && ago(info.question.atMs),
     question: info.question?.content && indented(payloadText(info.question.content)),
     schema: info.question?.schema && schemaText(info.question.schema),

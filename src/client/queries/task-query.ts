@@ -1,5 +1,6 @@
 import type { MessageInitShape } from '@bufbuild/protobuf';
 import { create } from '@bufbuild/protobuf';
+import { HubError } from '../../std/errors.ts';
 import type {
   ListTasksRequestSchema,
   ListTasksResponse,
@@ -47,7 +48,8 @@ export function hasEnded(state: TaskState): boolean {
  * that accepts its `type`; a worker whose SDK supports steps (`old-workers`); a worker with a free slot (`credit`); a
  * worker that holds no other suspected poison task (`suspect`); a `throttle`; a `paused` mailbox; its `serial-key`; the
  * end of an `outage`; or the broker (`log`, `owner`). A running task waits for the `work`, its `subtasks` or a cost
- * limit (`step-cost`), and then for its `ending` to be stored. A suspended task waits for `input`.
+ * limit (`step-cost`), and then for its `ending` to be stored. A suspended task waits for `input`. A `held` task
+ * waits for its next trial run.
  */
 export type TaskCause = keyof typeof CAUSES_BY_NAME;
 
@@ -76,6 +78,8 @@ export interface TaskQuery {
   readonly requester?: string | undefined;
   /** Only the tasks of this conversation. */
   readonly contextId?: string | undefined;
+  /** If true, only held tasks. Needs feature level 6. */
+  readonly held?: boolean | undefined;
   /** Tasks per page, at most 1000. */
   readonly pageSize?: number | undefined;
   /** Whether to include the tasks themselves, with their payloads. */
@@ -89,6 +93,7 @@ export const QUERY = optionNames<TaskQuery>({
   type: true,
   requester: true,
   contextId: true,
+  held: true,
   pageSize: true,
   includeTask: true,
 });
@@ -146,6 +151,8 @@ export class TaskInfo {
   readonly subtaskQuestions: readonly SubtaskQuestionEvent[];
   /** Whether it has steps. False once it has ended, unless it is a dead letter. */
   readonly hasSteps: boolean;
+  /** Set while a changed handler can't continue it. The reason is empty if the caller may not read its events. */
+  readonly hold: { readonly reason: string; readonly sinceMs: number } | undefined;
   /** Where a run of its handler may have differed from an earlier one. For an ended task, set `includeHistory`. */
   readonly replayWarnings: readonly ReplayWarning[];
   /** Set if `includeHistory` was set, the task has ended, and the history has it. */
@@ -197,6 +204,7 @@ export class TaskInfo {
       question ? [subtaskQuestionOf(question, number)] : [],
     );
     this.hasSteps = view.hasSteps;
+    this.hold = view.hold && { reason: view.hold.reason, sinceMs: Number(view.hold.sinceMs) };
     const { replayWarnings } = view.replayWarnings.length > 0 ? view : (record ?? view);
     this.replayWarnings = replayWarnings.map(({ kind, message }) => ({ kind, message }));
     this.record = record && new TaskRecord(record, downloader);
@@ -259,11 +267,16 @@ export async function* listAllTasks(
     contextId: name(query.contextId ?? '', 'contextId'),
     pageSize: count(Number(pageSize), 'pageSize'),
     includeTask,
+    held: Boolean(query.held),
     states: [...states].map(stateNumber),
   };
   let pageToken = '';
   do {
     const page = await fetchPage({ ...wanted, pageToken });
+    if (wanted.held && !page.held)
+      throw new HubError('precondition', 'this broker is too old to list held tasks; upgrade the broker', {
+        field: 'held',
+      });
     if (page.missingPools.length > 0) onMissingPools(page.missingPools);
     for (const view of page.tasks) yield new TaskInfo(view, undefined, undefined, undefined, downloader);
     pageToken = page.nextPageToken;

@@ -23,6 +23,7 @@ const WAIT_REASONS: Readonly<Record<TaskCause, string>> = {
   sleep: 'sleeping',
   'old-workers': 'its workers are too old for steps',
   'step-cost': 'a step waits for a cost limit',
+  held: 'held',
   outage: 'a service is unavailable',
 };
 
@@ -37,9 +38,11 @@ export function reasonOf({
   repeat,
   notBeforeMs,
   question,
+  hold,
 }: TaskInfo): string {
   if (repeat)
     return `repeats ${repeat.cron} ${repeat.timeZone}, next ${new Date(notBeforeMs ?? 0).toISOString()}`;
+  if (hold) return clipped([WAIT_REASONS.held, hold.reason]);
   const until = (ms: number | undefined): string => (ms ? ` until ${new Date(ms).toISOString()}` : '');
   if (question)
     return clipped([WAIT_REASONS.input + until(question.timeoutAtMs), summaryOf(question.content)]);

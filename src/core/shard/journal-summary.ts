@@ -13,6 +13,12 @@ export interface ReplayPlan {
   readonly warning: ReplayWarning | undefined;
 }
 
+/** See `agenthub.v1.TaskHold`. */
+export interface TaskHold {
+  readonly reason: string;
+  readonly sinceMs: number;
+}
+
 /** See `agenthub.v1.JournalHeader`. */
 export interface JournalHeader {
   readonly replayVersion: number;
@@ -37,6 +43,8 @@ export interface JournalSummary {
   readonly keepsOutput?: boolean | undefined;
   readonly warnings?: readonly ReplayWarning[] | undefined;
   readonly replayPlan?: ReplayPlan | undefined;
+  /** Only an unfinished task has a hold. Needs feature level 6. */
+  readonly hold?: TaskHold | undefined;
 }
 
 /** The summary of a task that has only the events of feature level 3. Such a task stores no summary. */
@@ -75,8 +83,8 @@ export function replayVersionOf({ header, hasSteps }: JournalSummary = NO_JOURNA
 }
 
 /** Whether the summary needs feature level 6. */
-export function needsHoldLevel({ header }: JournalSummary): boolean {
-  return header?.handlerVersion !== undefined;
+export function needsHoldLevel({ header, hold }: JournalSummary): boolean {
+  return header?.handlerVersion !== undefined || hold !== undefined;
 }
 
 /** The inputs that the handler may not have got. */

@@ -43,6 +43,13 @@ export const WAIT_METRICS = {
     unit: 'tasks',
     help: 'Tasks that wait because their handler has found a service unavailable.',
   },
+  mailboxHeldTasks: {
+    name: 'agenthub_mailbox_held_tasks',
+    type: 'gauge',
+    labels: MAILBOX,
+    unit: 'tasks',
+    help: 'Tasks that are held because a changed handler can not continue them, including those in a trial run.',
+  },
   backoffTasks: {
     name: 'agenthub_mailbox_backoff_tasks',
     type: 'gauge',

@@ -5,6 +5,7 @@ import type {
   JournalSummary,
   ReplayPlan,
   ReplayWarning,
+  TaskHold,
 } from '../../core/shard/journal-summary.ts';
 import { decode } from '../codec/decode.ts';
 import type * as pb from '../gen/agenthub/v1/stream_pb.ts';
@@ -16,7 +17,7 @@ const MAX_TEXT_BYTES = 512;
 
 /** Serializes an `agenthub.v1.JournalSummary`. */
 export function encodeSummary(summary: JournalSummary): Uint8Array {
-  const { replayPlan, waits = [], warnings = [], keepsOutput = false } = summary;
+  const { replayPlan, hold, waits = [], warnings = [], keepsOutput = false } = summary;
   const table = new SenderTable();
   const message = create(JournalSummarySchema, {
     ...summary,
@@ -31,6 +32,7 @@ export function encodeSummary(summary: JournalSummary): Uint8Array {
     hasAnswerers: summary.hasAnswerers ?? false,
     warnings: [...warnings],
     replayPlan: replayPlan && { ...replayPlan, discard: [...replayPlan.discard] },
+    hold: hold && { ...hold, sinceMs: BigInt(hold.sinceMs) },
   });
   return toBinary(JournalSummarySchema, message);
 }
@@ -38,7 +40,7 @@ export function encodeSummary(summary: JournalSummary): Uint8Array {
 /** The inverse of {@link encodeSummary}. @throws HubError `invalid` if the bytes are malformed. */
 export function decodeSummary(bytes: Uint8Array): JournalSummary {
   const summary = decode(JournalSummarySchema, bytes);
-  const { header, waits, warnings, replayPlan } = summary;
+  const { header, waits, warnings, replayPlan, hold } = summary;
   const senders = summary.senders.map(plainSender);
   return {
     hasSteps: summary.hasSteps,
@@ -54,12 +56,18 @@ export function decodeSummary(bytes: Uint8Array): JournalSummary {
     keepsOutput: summary.keepsOutput || undefined,
     warnings: warnings.length > 0 ? warnings.map(warningOf) : undefined,
     replayPlan: replayPlan && planOf(replayPlan),
+    ...(hold && { hold: holdOf(hold.reason, Number(hold.sinceMs)) }),
   };
 }
 
 /** A header as a task stores it. */
 export function headerOf({ replayVersion, keyNamespace, handlerVersion = 0 }: JournalHeader): JournalHeader {
   return { replayVersion, keyNamespace, ...(handlerVersion > 0 && { handlerVersion }) };
+}
+
+/** A hold as a task stores it. */
+export function holdOf(reason: string, sinceMs: number): TaskHold {
+  return { reason: truncated(reason), sinceMs: Math.floor(sinceMs) };
 }
 
 /** A warning as a task stores it. */

@@ -109,6 +109,7 @@ async function checkDefaultNamespace(http: HttpClient): Promise<void> {
       ],
     },
     deadLetters: { mailboxes: 1, tasks: 1, top: [{ mailbox: 'failing', tasks: 1 }] },
+    held: NONE,
     questions: { mailboxes: 1, tasks: 1, top: [{ mailbox: 'asking', tasks: 1, oldestMs: AGE }] },
   });
   expect(overview.samples.at(-1)).toMatchObject({ at: expect.stringMatching(/:\d\d\.000Z$/), running: 1 });
@@ -142,6 +143,7 @@ async function checkAcme(http: HttpClient): Promise<void> {
       paused: NONE,
       deadLetters: NONE,
       questions: NONE,
+      held: NONE,
     },
     missingPools: [],
     missingBrokers: [],

@@ -1,5 +1,5 @@
 import type { LucideIcon } from 'lucide-react';
-import { CirclePause, MailX, MessageCircleQuestion, TrendingUp, Unplug } from 'lucide-react';
+import { CirclePause, Hand, MailX, MessageCircleQuestion, TrendingUp, Unplug } from 'lucide-react';
 import type { ReactNode } from 'react';
 import type { Overview } from '../../api/types.ts';
 import type { Tone } from '../../components/badge.tsx';
@@ -36,6 +36,13 @@ const CAUSES: readonly Cause[] = [
     link: (mailbox) => href('dead-letters', { mailbox }),
   },
   {
+    name: 'held',
+    icon: Hand,
+    tone: 'danger',
+    summary: ({ tasks }) => plural(tasks, 'held task'),
+    link: (mailbox) => href('tasks', { mailbox, held: 'true' }),
+  },
+  {
     name: 'growing',
     icon: TrendingUp,
     tone: 'warning',
@@ -60,7 +67,8 @@ const CAUSES: readonly Cause[] = [
 
 /** What a person should look at, with a link to each mailbox. */
 export function Attention({ attention }: Pick<Overview, 'attention'>): ReactNode {
-  const causes = CAUSES.filter(({ name }) => attention[name].mailboxes > 0);
+  // During an upgrade, a broker of an earlier release may respond.
+  const causes = CAUSES.filter(({ name }) => name in attention && attention[name].mailboxes > 0);
   return (
     <Panel title="Needs attention">
       {causes.length === 0 ? (

@@ -79,11 +79,15 @@ function confirmCancel(task: Task): void {
   });
 }
 
-function confirmWake({ mailbox, id }: Task): void {
+function confirmWake({ mailbox, id, hold }: Task): void {
   confirmAction({
     title: 'Wake 1 task?',
     verb: 'Wake the task',
-    children: (
+    children: hold ? (
+      <p>
+        A worker tries the held task <UserText text={id} /> now.
+      </p>
+    ) : (
       <p>
         The sleep of the task <UserText text={id} /> ends now, and a worker continues the task.
       </p>

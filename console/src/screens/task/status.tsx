@@ -15,7 +15,7 @@ const MAILBOX_CAUSES: readonly (WaitCause | undefined)[] = ['paused', 'throttle'
 /** The state of a task in a sentence, with links to what it waits for. */
 export function Status({ task }: { readonly task: Task }): ReactNode {
   const caller = useCaller();
-  const { mailbox, state, wait, progress, deadLetter } = task;
+  const { mailbox, state, wait, progress, deadLetter, hold } = task;
   return (
     <section className="panel status" data-tone={STATE_TONES[state]} aria-label="Status">
       <div className="actions">
@@ -33,6 +33,21 @@ export function Status({ task }: { readonly task: Task }): ReactNode {
           )}
         </p>
       </div>
+      {hold && (
+        <>
+          <p>
+            <strong>The task is held:</strong>{' '}
+            <UserText text={hold.reason ?? "a changed handler can't continue it"} />
+          </p>
+          <ol aria-label="Ways to continue the task">
+            <li>Roll back: start a worker with the code that has begun the task.</li>
+            <li>Branch on the version, so that old tasks make their old calls.</li>
+            <li>
+              Accept the change, if the new call is harmless: deploy with <code>on_change="continue"</code>.
+            </li>
+          </ol>
+        </>
+      )}
       {wait?.chain && (
         <ol aria-label="The tasks that this task waits for">
           {wait.chain.map((step, index) => (

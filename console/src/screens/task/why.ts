@@ -24,6 +24,7 @@ export const CAUSE_LABELS: Readonly<Record<WaitCause, string>> = {
   'old-workers': 'has no worker that supports its journal',
   'step-cost': 'waits for a cost limit',
   outage: 'waits for an unavailable service',
+  held: 'is held',
 };
 
 /** The broker stops counting the tasks ahead at this number. */
@@ -95,6 +96,8 @@ function explainWait(task: Task, wait: Wait, now: number): string {
       return wait.error
         ? `A service is unavailable, so the task is postponed: ${wait.error}`
         : `Other tasks of ${mailbox} have found a service unavailable. Few tasks start until it works again. ${position}`;
+    case 'held':
+      return `The task waits for its next trial run${wait.until ? `, in ${until} or when a worker starts` : ''}.`;
     case 'suspect':
       return 'Two workers have crashed while they ran the task. It waits for a worker that holds no other suspect task.';
     case 'log':

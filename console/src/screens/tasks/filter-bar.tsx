@@ -63,6 +63,16 @@ export function FilterBar({ filters }: { readonly filters: CommonFilters }): Rea
             {state}
           </label>
         ))}
+        <label className="chip" data-tone="danger">
+          <input
+            type="checkbox"
+            name="held"
+            value="true"
+            checked={parameters.get('held') === 'true'}
+            onChange={({ target }) => search(new FormData(target.form!))}
+          />
+          only held
+        </label>
         {parameters.size > 0 && <a href={href('tasks')}>Clear filters</a>}
       </div>
       <details open={[...MORE_FILTERS, 'since', 'until'].some((name) => name in filters) || undefined}>

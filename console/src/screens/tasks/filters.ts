@@ -30,6 +30,8 @@ export interface Filters {
   /** The states to search for. A list without a state is not searched. */
   readonly unfinished: (typeof UNFINISHED_STATES)[number][];
   readonly ended: (typeof END_STATES)[number][];
+  /** Only held tasks. No ended task is held. */
+  readonly held?: true;
 }
 
 /** The filters in the parameters of a URL. Without a known state, all states are searched. */
@@ -45,6 +47,13 @@ export function filtersOf(parameters: URLSearchParams, caller: Caller): Filters 
   const states = parameters.getAll('state');
   const unfinished = UNFINISHED_STATES.filter((state) => states.includes(state));
   const ended = END_STATES.filter((state) => states.includes(state));
+  if (parameters.get('held') === 'true')
+    return {
+      common,
+      unfinished: unfinished.length > 0 ? unfinished : [...UNFINISHED_STATES],
+      ended: [],
+      held: true,
+    };
   if (unfinished.length + ended.length > 0) return { common, unfinished, ended };
   return { common, unfinished: [...UNFINISHED_STATES], ended: [...END_STATES] };
 }

@@ -60,7 +60,15 @@ function Results({
   const pageSize = showsEnded ? SHORT_PAGE_SIZE : PAGE_SIZE;
   const unfinished = usePolled(
     '/v1/unfinished-tasks',
-    { query: { ...common, state: filters.unfinished, pageSize, pageToken: unfinishedPages.token } },
+    {
+      query: {
+        ...common,
+        state: filters.unfinished,
+        held: filters.held,
+        pageSize,
+        pageToken: unfinishedPages.token,
+      },
+    },
     { enabled: showsUnfinished, frozen },
   );
   const ended = usePolled(

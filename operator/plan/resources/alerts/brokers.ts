@@ -248,4 +248,16 @@ export const BROKER_ALERTS: readonly Alert[] = [
     description:
       'The mailbox {{ $labels.mailbox }} of the namespace {{ or $labels.exported_namespace $labels.namespace }} starts only probes. `agenthub task why` shows the error.',
   },
+  {
+    alert: 'AgentHubTasksHeld',
+    about: 'brokers',
+    // The range covers a restart, and the move of a shard.
+    expr: (select) =>
+      `max by (namespace, service, job, exported_namespace, mailbox) (max_over_time(${select('agenthub_mailbox_held_tasks')}[5m])) > 0`,
+    for: '15m',
+    severity: 'warning',
+    summary: 'A changed handler can not continue its tasks',
+    description:
+      'The mailbox {{ $labels.mailbox }} of the namespace {{ or $labels.exported_namespace $labels.namespace }} has held tasks. `agenthub task list --held` shows them.',
+  },
 ];

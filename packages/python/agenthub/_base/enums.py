@@ -44,6 +44,7 @@ WaitCause = Literal[
     "old_workers",
     "step_cost",
     "outage",
+    "held",
     "unknown",
 ]
 """Why a task has not ended. broker.proto explains each cause."""

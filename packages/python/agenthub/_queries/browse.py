@@ -30,6 +30,15 @@ EndedState = Literal["succeeded", "failed", "cancelled", "expired", "delivered"]
 
 
 @dataclass(frozen=True)
+class TaskHold:
+    """Why a task is held, and since when, in Unix milliseconds."""
+
+    reason: str
+    """Empty unless the caller may read the task's events."""
+    since_ms: int
+
+
+@dataclass(frozen=True)
 class TaskInfo:
     """What the broker knows about a task. Times are in Unix milliseconds, and None if there is none."""
 
@@ -73,6 +82,8 @@ class TaskInfo:
     """For the root of a tree, from `get_task`: the open questions of its descendants, oldest first."""
     replay_warnings: tuple[ReplayWarning, ...] = ()
     """Why runs of its handler may differ. For a task that has ended, they need `include_history`."""
+    hold: TaskHold | None = None
+    """Set while a changed handler can't continue the task."""
 
 
 @dataclass(frozen=True)
@@ -166,6 +177,9 @@ def list_tasks(link: Link, query: broker_pb2.ListTasksRequest) -> Listing[TaskIn
     def load(token: str) -> tuple[Iterable[TaskInfo], str]:
         query.page_token = token
         page = link.call(lambda: link.broker.ListTasks, query)
+        if query.held and not page.held:
+            message = "this broker is too old to list held tasks; upgrade the broker"
+            raise HubError(message, grpc.StatusCode.FAILED_PRECONDITION, "held")
         if page.missing_pools:
             log.warning("some tasks are not listed, because these pools have no broker: %s", page.missing_pools)
         return [task_info(link, each) for each in page.tasks], page.next_page_token
@@ -229,6 +243,7 @@ def task_info(
         has_steps=view.has_steps,
         subtask_questions=tuple(subtask_question_of(each.number, each.question) for each in view.subtask_questions),
         replay_warnings=warnings_of(view.replay_warnings) or (record.replay_warnings if record else ()),
+        hold=TaskHold(view.hold.reason, view.hold.since_ms) if view.HasField("hold") else None,
     )
 
 

@@ -63,7 +63,7 @@ export class TaskLists {
       const page = await this.services.shardTasks.list({ namespace: names.namespace, request });
       const tasks = page.tasks.map(({ view }) => redact(view, permissions));
       const { nextPageToken, missingPools } = page;
-      return create(ListTasksResponseSchema, { tasks, nextPageToken, missingPools });
+      return create(ListTasksResponseSchema, { tasks, nextPageToken, missingPools, held: request.held });
     });
   }
 
@@ -100,6 +100,7 @@ export class TaskLists {
       if (request.mailbox !== '') checkQualified(request.mailbox, 'mailbox');
       narrowToOwnTasks(caller, request);
       requireSearchAccess(caller, request);
+      if (request.held) throw invalid('held', 'is not possible for ended tasks');
       if (!request.states.every((state) => END_STATES.includes(state)))
         throw invalid(
           'states',

@@ -37,7 +37,7 @@ export class DeliveryGroup implements Lifecycle {
     { contents, packReader }: OffloadGroup,
     { ready, subscriptions, leaseTable, partitions, serialKeys, throttling }: QueueGroup,
     { events, watchBuffer }: StreamGroup,
-    { transitions }: TaskGroup,
+    { transitions, holds }: TaskGroup,
   ) {
     const poll = (mailbox: number): void => this.dispatcher.poll(mailbox);
     this.poisonDetector = options.poisonDetector;
@@ -68,6 +68,7 @@ export class DeliveryGroup implements Lifecycle {
       transitions,
       events,
       watchBuffer,
+      holds,
       logWriter,
       outboxRelay,
       readBarrier,

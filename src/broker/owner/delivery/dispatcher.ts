@@ -17,6 +17,7 @@ import { afterLineage } from '../../../wire/native/tasks/task-lineage.ts';
 import { entryBodyStart } from '../../../wire/records/entry.ts';
 import { TaskState } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { ReadBarrier } from '../log/read-barrier.ts';
+import type { Holds } from '../tasks/holds.ts';
 import type { Consumer } from './consumer.ts';
 import type { Transitions } from '../tasks/transitions.ts';
 import { claimantOf, fieldsOf } from '../tasks/task-fields.ts';
@@ -72,6 +73,7 @@ export interface DispatcherOptions {
   readonly leaseTable: LeaseTable;
   readonly partitions: Partitions;
   readonly transitions: Transitions;
+  readonly holds: Holds;
   readonly events: EventWriter;
   readonly watchBuffer: WatchBuffer;
   readonly metrics: Metrics;
@@ -425,18 +427,39 @@ export class Dispatcher {
     type: string,
     eligible: Eligible,
   ): Consumer | undefined {
-    const { subscriptions, partitions, affinity } = this.options;
+    const { affinity, holds } = this.options;
     const key = affinity.keyOf(slot);
     const last = key === undefined ? undefined : affinity.workerOf(key, mailbox);
     const fits = last && acceptsType(last, type) && eligible?.(last) !== false;
-    const preferred = fits ? this.prefer(last) : undefined;
+    const tried = holds.triedBy(slot);
+    const preferred = tried
+      ? this.preferUntried(tried, mailbox, type, eligible)
+      : fits
+        ? this.prefer(last)
+        : undefined;
     if (preferred === 'wait') return undefined;
-    const worker =
-      preferred ??
-      subscriptions.choose(mailbox, type, this.hasCredit, eligible) ??
-      partitions.of(mailbox)?.choose(type, eligible, this.now);
+    const worker = preferred ?? this.chooseAny(mailbox, type, eligible);
     if (worker && key !== undefined) affinity.remember(key, worker);
     return worker;
+  }
+
+  private chooseAny(mailbox: number, type: string, eligible: Eligible): Consumer | undefined {
+    const { subscriptions, partitions } = this.options;
+    return (
+      subscriptions.choose(mailbox, type, this.hasCredit, eligible) ??
+      partitions.of(mailbox)?.choose(type, eligible, this.now)
+    );
+  }
+
+  /** Like {@link prefer}, for a held task. The rotation alone may give such a task to the same worker each time. */
+  private preferUntried(
+    tried: WeakSet<Consumer>,
+    mailbox: number,
+    type: string,
+    eligible: Eligible,
+  ): Consumer | 'wait' | undefined {
+    const worker = this.chooseAny(mailbox, type, (one) => !tried.has(one) && eligible?.(one) !== false);
+    return worker ?? (this.options.partitions.of(mailbox)?.isAwaiting ? 'wait' : undefined);
   }
 
   /** The worker, if it can take a task now; `wait` if it has been asked for credit. */

@@ -28,7 +28,7 @@ export function settle(
   now: number,
 ): void {
   const { leaseTable, throttling, abortedLeases, outages } = owner.queues;
-  const { transitions } = owner.tasks;
+  const { transitions, holds } = owner.tasks;
   const { events } = owner.streams;
   const { costs } = owner.trees;
   if (scan.cost !== undefined) reportLateCost(owner, lease, scan.cost);
@@ -50,6 +50,11 @@ export function settle(
   if (wait && !events.journalOf(slot).waits?.some(({ kind }) => kind === 'retry')) outages.clear(slot);
   if (wait && 'question' in wait) return transitions.suspend(slot, now);
   if (wait) return transitions.requeue(slot, now, wait.untilMs);
+  if (scan.verdict === Verdict.released && scan.heldReason !== '') {
+    const delayMs = holds.hold(slot, { session, lease }, scan.heldReason, now);
+    outages.clear(slot);
+    return transitions.requeue(slot, now, now + Math.max(scan.retryAfterMs, delayMs));
+  }
   const { kind, mailbox } = owner.state.tasks;
   if (scan.holdsMailbox && kind[slot] === Kind.task) throttling.hold(mailbox[slot]!, scan.retryAfterMs);
   const isOutage = scan.isOutage && kind[slot] === Kind.task;

@@ -112,6 +112,11 @@ export class EventBatch implements StreamPosition {
     this.add({ case: 'input', value: { content, timedOut: true, atMs: milliseconds(now) } });
   }
 
+  /** Ends the hold of the task, if it has one. */
+  endHold(): void {
+    if (this.journal.hold) this.update({ hold: undefined });
+  }
+
   /** Changes the summary. */
   update(change: Partial<JournalSummary>): void {
     this.journal = { ...this.journal, ...change };

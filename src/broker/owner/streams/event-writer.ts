@@ -17,6 +17,7 @@ import type { LeaseId } from '../../../wire/native/frames/lease.ts';
 import type { WriteScan } from '../../../wire/native/frames/write-scan.ts';
 import { checkContent } from '../../../wire/native/frames/write-scan.ts';
 import { checkedEntries } from '../../../wire/native/streams/journal-entries.ts';
+import { holdOf } from '../../../wire/records/journal-summary.ts';
 import { requireFeature } from '../../feature-gate.ts';
 import type { LogWriter } from '../log/log-writer.ts';
 import { runCountersOf } from '../mailbox-labels.ts';
@@ -54,6 +55,9 @@ const EMPTY: Tail = {
   writer: undefined,
   journal: NO_JOURNAL,
 };
+
+/** The events of a write that end a hold. */
+const PROGRESS = new Set<number>([EventKind.step, EventKind.stepPart, EventKind.waitOpened]);
 
 /** Options of {@link EventWriter}. */
 export interface EventWriterOptions {
@@ -144,6 +148,7 @@ export class EventWriter {
     if (scan.entries.count > 0) this.addEntries(slot, scan, bytes, now);
     this.batch.addChunks(scan, bytes, chunkBytes);
     this.batch.addSteps(scan, bytes, chunkBytes, leaseTable.attempts(slot), now);
+    if (this.batch.journal.hold && this.batch.kinds.some((kind) => PROGRESS.has(kind))) this.batch.endHold();
     if (state) checkContent(state, 0, state.length, 'state', chunkBytes);
     // A full quota must not keep a handler that has no output from changing its slot.
     if (hasContent || this.batch.kinds.length > 0) this.checkSize(slot, state);
@@ -165,6 +170,7 @@ export class EventWriter {
     const { quota } = this.options;
     const writer = this.beginAs(slot, holder, this.lastWrite(slot, holder), now);
     const written = add(this.batch);
+    this.batch.endHold();
     this.checkSize(slot, saved);
     // A task without events would add one more pending record.
     if (this.count(slot) === 0) quota.checkRoom(slot);
@@ -185,6 +191,23 @@ export class EventWriter {
   appendAlways(slot: number, add: (batch: EventBatch) => void): void {
     add(this.begin(slot));
     if (this.batch.kinds.length > 0 || this.batch.journal !== this.journalOf(slot)) this.append(slot);
+  }
+
+  /** Marks the holder's task as held. No limit refuses that. Returns since when the task is held, in Unix milliseconds. */
+  hold(slot: number, holder: Holder, reason: string, now: number): number {
+    const { journal, writer } = this.tailOf(slot);
+    const hold = holdOf(reason, journal.hold?.sinceMs ?? now);
+    const isKnown = hold.reason === journal.hold?.reason;
+    if (isKnown && isWriter(writer, holder)) return hold.sinceMs;
+    const next = this.beginAs(slot, holder, this.lastWrite(slot, holder), now);
+    if (!isKnown) this.batch.update({ hold });
+    this.append(slot, next);
+    return hold.sinceMs;
+  }
+
+  /** Ends the hold of a task, if it has one. */
+  endHold(slot: number): void {
+    this.appendAlways(slot, (batch) => batch.endHold());
   }
 
   /** Call when the holder has read the ends of waits up to this event. */
@@ -257,7 +280,10 @@ export class EventWriter {
     if (writer && isWriter(writer, holder)) return { ...writer, writes };
     const attempt = leaseTable.attempts(slot) + 1;
     if (batch.journal.replayPlan && writes > 0) batch.update({ replayPlan: undefined });
-    if (!this.continuesAttempt(slot)) {
+    // Readers have nothing to discard then, and an event for each trial run would let a held task grow.
+    const repeatsTrial =
+      batch.journal.hold && batch.lastKind === EventKind.attempt && writer?.attempt === attempt;
+    if (!repeatsTrial && !this.continuesAttempt(slot)) {
       const executor = bareName(leaseTable.executor(slot));
       batch.add({ case: 'attempt', value: { attempt, executor, atMs: milliseconds(now) } });
     }
@@ -273,7 +299,8 @@ export class EventWriter {
     const before = batch.events.length;
     for (const entry of checkedEntries(scan, bytes, quota.limits.chunkBytes)) addEntry(batch, entry, context);
     // Like steps, entries don't count as output.
-    batch.update({ stepBytes: batch.journal.stepBytes + batch.events.length - before });
+    if (batch.events.length > before)
+      batch.update({ stepBytes: batch.journal.stepBytes + batch.events.length - before });
     const opened = batch.waits.filter((wait) => wait.number > count && isOpen(wait));
     if (opened.length > 0) checkWaitBytes(batch.waits);
     if (opened.some(isQuestion)) checkInputCount(state.streams.get(slot), quota.limits);

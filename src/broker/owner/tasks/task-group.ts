@@ -14,6 +14,7 @@ import { BusyPolicies } from './busy-policies.ts';
 import { DeadLetterIndex } from './dead-letter-index.ts';
 import { EndedTasks } from './ended-tasks.ts';
 import { FailureWriter } from './failure-writer.ts';
+import { Holds } from './holds.ts';
 import { Migrator } from './migrator.ts';
 import { Schedules } from './schedules.ts';
 import { SummaryBatcher } from './summary-batcher.ts';
@@ -29,6 +30,7 @@ export class TaskGroup implements Lifecycle {
   readonly endedTasks: EndedTasks;
   readonly summaries: SummaryBatcher;
   readonly waits: Waits;
+  readonly holds: Holds;
   readonly failures: FailureWriter;
   readonly deadLetterIndex: DeadLetterIndex;
   readonly busyPolicies: BusyPolicies;
@@ -58,7 +60,7 @@ export class TaskGroup implements Lifecycle {
     state: ShardState,
     { idKey, logWriter, outbox, outboxRelay, uncommitted }: LogGroup,
     { contents }: OffloadGroup,
-    { leaseTable, timers, audience, serialKeys, keyScheduler, subscriptions, outages }: QueueGroup,
+    { ready, leaseTable, timers, audience, serialKeys, keyScheduler, subscriptions, outages }: QueueGroup,
     { quota, events, waitWriter, waitQuestions, cleanups, waiters, watchBuffer }: StreamGroup,
     { writer: trees, questions, messages }: TreeGroup,
     { dispatcher }: Pick<AwaitedResultsOptions, 'dispatcher'>,
@@ -117,6 +119,7 @@ export class TaskGroup implements Lifecycle {
       transitions,
       questions,
     });
+    this.holds = new Holds({ ...options, state, ready, timers, subscriptions, leaseTable, events });
     this.failures = failures;
     this.deadLetterIndex = new DeadLetterIndex(state);
     this.busyPolicies = new BusyPolicies({
@@ -203,5 +206,6 @@ export class TaskGroup implements Lifecycle {
 
   stop(): void {
     this.broadcasts.close();
+    this.holds.close();
   }
 }

@@ -37,6 +37,9 @@ import type { TreeWriter } from '../trees/tree-writer.ts';
 /** How long a dead sub-task waits for the entry that replaces it, in milliseconds. */
 const RESERVATION_MS = 60_000;
 
+/** The trial runs of a held task reuse these delivery numbers, so that the task never runs out of them. */
+const TRIAL_DELIVERIES = { first: 0x4000, last: 0x8000 } as const;
+
 /** Defaults for tasks that don't set their own values. */
 export interface DeliveryDefaults {
   readonly maxAttempts: number;
@@ -196,6 +199,8 @@ export class Transitions {
   overdue(slot: number, isServed: boolean, now: number): void {
     if (this.options.state.tasks.state[slot] === State.suspended)
       return this.expire(slot, 'deadline', 'the deadline passed while the task waited for input', now);
+    if (this.options.events.journalOf(slot).hold)
+      return this.expire(slot, 'deadline', 'the deadline passed while the task was held', now);
     const failure = this.failureOf(slot);
     // The SDK manual of release 0.1.0 shows this text as program output, so the text must not change.
     const wait = isServed ? 'before it was delivered' : 'while nobody was there to work on it';
@@ -344,6 +349,7 @@ export class Transitions {
     const journal = events.journalOf(slot);
     if (attemptsLeft(attempts, this.maxAttemptsOf(slot), journal) <= 0)
       return this.deadLetter(slot, 'attempts', error, now, by);
+    events.endHold(slot);
     const pause = retryAfterMs || this.backoffOf(slot, failuresSinceProgress(attempts, journal));
     this.lastErrors.set(tasks.order[slot]!, truncateMessage(error));
     this.options.failures.add(slot, this.failedAttempt(slot, error, now, by));
@@ -368,7 +374,8 @@ export class Transitions {
 
   /** Counts the error of an unavailable service, which becomes the task's last error. */
   countOutage(slot: number, error: string): Postponement | undefined {
-    const { state, outages } = this.options;
+    const { state, outages, events } = this.options;
+    events.endHold(slot);
     this.lastErrors.delete(state.tasks.order[slot]!);
     return outages.failed(slot, truncateMessage(error));
   }
@@ -441,8 +448,10 @@ export class Transitions {
    * `notBefore`.
    */
   requeue(slot: number, now: number, notBefore = now, counts = false, addFlags = 0): void {
-    const { state, logWriter, leaseTable, watchBuffer } = this.options;
-    const deliveries = leaseTable.delivery(slot);
+    const { state, logWriter, leaseTable, watchBuffer, events } = this.options;
+    let deliveries = leaseTable.delivery(slot);
+    if (deliveries >= TRIAL_DELIVERIES.last && events.journalOf(slot).hold)
+      deliveries = TRIAL_DELIVERIES.first;
     if (deliveries >= MAX_DELIVERIES)
       return this.deadLetter(slot, 'attempts', `it came back from ${MAX_DELIVERIES} deliveries`, now);
     const { order, tag } = state.tasks;
@@ -487,6 +496,7 @@ export class Transitions {
     const { state, logWriter, outbox, leaseTable, watchBuffer, endedTasks, trees, metrics } = this.options;
     const { tasks } = state;
     if (tasks.kind[slot] === Kind.result) return this.finishSilently(slot, Outcome.expired, now);
+    this.options.events.endHold(slot);
     const expired = reason === 'deadline' || reason === 'retention';
     const outcome = expired ? Outcome.expired : Outcome.failed;
     const attempt = this.failedAttempt(slot, error, now, by);
@@ -569,6 +579,7 @@ export class Transitions {
     const isPosted = ended !== undefined && outbox.sendResult(slot, ended, output, trees.end(slot, ended));
     if (ended) endedTasks.add(slot, ended, output, isPosted, failure);
     if (outcome === Outcome.cancelled && error !== PURGED && trees.mayContinue(slot)) {
+      this.options.events.endHold(slot);
       const text = writeFailure({ error: truncateMessage(error), executor, stack: '' });
       const deliveries = leaseTable.lastKnownDelivery(slot);
       logWriter.record.deadLetter(

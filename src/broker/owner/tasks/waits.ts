@@ -117,8 +117,8 @@ export class Waits {
     const { state, events, waitWriter, transitions } = this.options;
     const { notBefore, flags } = state.tasks;
     if (!state.streams.get(slot)?.journal.waits || flags[slot]! & Flag.lost) return false;
-    // If the clock was set back, a sleep still ends as planned.
-    const dueAt = Math.max(now, notBefore[slot]!);
+    // If the clock was set back, a sleep still ends as planned. But a held task may be tried before it is due.
+    const dueAt = events.journalOf(slot).hold ? now : Math.max(now, notBefore[slot]!);
     if (nextTimeOf(events.journalOf(slot)) > dueAt) return false;
     this.change(slot, now, () => waitWriter.endDue(slot, dueAt));
     transitions.requeue(slot, now);

@@ -46,7 +46,7 @@ export interface NewChild {
   /** If the sub-task continues after a replay: the entry with its state, which is sent instead. */
   readonly continued?: Uint8Array;
   /** See `agenthub.v1.TaskParent.only_if_exists`. The entry lacks that field. */
-  readonly onlyIfExists?: boolean | undefined;
+  readonly onlyIfExists?: boolean;
 }
 
 /** Options of {@link TreeWriter}. */

@@ -13,7 +13,7 @@ import { scanMailboxes, scanTasks } from '../scan.ts';
 
 /** Why a mailbox holds back its tasks. */
 export const HOLDS = ['paused', 'handler', 'outage'] as const;
-const WAITS = ['sleeping', 'postponed', 'backoff', 'questions'] as const;
+const WAITS = ['sleeping', 'postponed', 'backoff', 'questions', 'heldTasks'] as const;
 
 type Hold = (typeof HOLDS)[number];
 type Wait = (typeof WAITS)[number];
@@ -38,8 +38,9 @@ export function* waitSeries(
   yield* scanTasks(owners, (owner, slot) => {
     const { state } = owner;
     if (state.tasks.kind[slot] !== Kind.task) return;
-    const askedAt = questionTime(state, slot, now);
-    const wait = askedAt === undefined ? delayOf(owner, slot, now) : 'questions';
+    const hold = state.streams.get(slot)?.journal.hold;
+    const askedAt = hold ? undefined : questionTime(state, slot, now);
+    const wait = hold ? 'heldTasks' : askedAt === undefined ? delayOf(owner, slot, now) : 'questions';
     const series = wait && table.of(state.mailboxes.name(state.tasks.mailbox[slot]!));
     if (!series) return;
     series[wait]++;
@@ -126,6 +127,13 @@ function total(series: WaitSeries, keys: readonly (Hold | Wait)[]): number {
 }
 
 function emptySeries(namespace: string, mailbox: string): WaitSeries {
-  const waits = { sleeping: 0, postponed: 0, backoff: 0, questions: 0, oldestQuestionSeconds: 0 };
+  const waits = {
+    sleeping: 0,
+    postponed: 0,
+    backoff: 0,
+    questions: 0,
+    heldTasks: 0,
+    oldestQuestionSeconds: 0,
+  };
   return { namespace, mailbox, paused: 0, handler: 0, outage: 0, ...waits };
 }

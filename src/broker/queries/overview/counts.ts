@@ -8,7 +8,14 @@ export function emptyCounts(): Counts {
   const none = (): Attention => ({ mailboxes: 0, tasks: 0, top: [] });
   return {
     totals: { mailboxes: 0, queued: 0, running: 0, suspended: 0, deadLetters: 0, workers: 0 },
-    attention: { unserved: none(), growing: none(), paused: none(), deadLetters: none(), questions: none() },
+    attention: {
+      unserved: none(),
+      growing: none(),
+      paused: none(),
+      deadLetters: none(),
+      questions: none(),
+      held: none(),
+    },
   };
 }
 

@@ -41,6 +41,7 @@ function addDeadLetters({ totals, attention }: Counts, load: ShardLoad, id: numb
 function addTasks({ totals, attention }: Counts, load: ShardLoad, id: number, now: number): void {
   const suspended = load.suspended(id);
   const unserved = load.unserved(id);
+  const held = load.held(id);
   totals.mailboxes++;
   totals.queued += load.queued(id);
   totals.running += load.running(id);
@@ -50,6 +51,7 @@ function addTasks({ totals, attention }: Counts, load: ShardLoad, id: number, no
       mailbox: bareName(load.mailboxes.name(id)),
       oldestMs: load.oldestMs(id, now),
     }));
+  if (held > 0) addAffected(attention.held, held, () => ({ mailbox: bareName(load.mailboxes.name(id)) }));
   if (suspended > 0)
     addAffected(attention.questions, suspended, () => ({
       mailbox: bareName(load.mailboxes.name(id)),

@@ -28,6 +28,8 @@ const counts = z.object({
     paused: attention,
     deadLetters: attention,
     questions: attention,
+    // Brokers before release 0.5.0 don't report it.
+    held: attention.default({ mailboxes: 0, tasks: 0, top: [] }),
   }),
 });
 

@@ -77,8 +77,9 @@ export class TaskFilter {
     const { owner } = this;
     const { tasks, types } = owner.state;
     const { leaseTable } = owner.queues;
-    const { type, states, executor, deadLetterGroup } = this.selection;
+    const { type, states, executor, deadLetterGroup, held } = this.selection;
     this.work += 2;
+    if (held && !owner.state.streams.get(slot)?.journal.hold) return false;
     if (type !== '' && types.text(tasks.type[slot]!) !== type) return false;
     if (states.length > 0 && !states.includes(stateOf(owner, slot, this.now))) return false;
     if (deadLetterGroup !== '' && owner.tasks.deadLetterIndex.keyOf(slot) !== deadLetterGroup) return false;

@@ -4,6 +4,7 @@ import type { Clock } from '../../../std/clock.ts';
 import { promised, whenSettled } from '../../../std/done.ts';
 import { HubError } from '../../../std/errors.ts';
 import { awaitSliced } from '../../../std/slices.ts';
+import { HOLD_LEVEL } from '../../../wire/feature-level.ts';
 import type { ListTasksRequest, SearchTasksRequest } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import {
   ListTasksRequestSchema,
@@ -118,6 +119,7 @@ export class ShardTasks {
     request: Request,
     selection: Selection,
   ): Promise<ShardPage> {
+    if (selection.held) requireFeature(this.broker.cluster.level, HOLD_LEVEL, 'held');
     const { responses, missingPools } = await promised<PartialResponses<Part>>((done) =>
       this.broker.migrations.callOwnersOf(selection.mailbox, rpc, request, done),
     );

@@ -12,6 +12,7 @@ interface Flags {
   readonly state?: readonly Exclude<TaskState, 'unknown'>[];
   readonly type?: string;
   readonly requester?: string;
+  readonly held?: boolean;
   readonly limit: number;
 }
 
@@ -28,6 +29,7 @@ export function addTaskList(task: Command, cli: Cli): void {
       'only tasks in these states; succeeded and cancelled tasks are listed only if their results are kept',
       [...UNFINISHED_NAMES, 'dead', 'succeeded', 'cancelled'],
     )
+    .option('--held', "only tasks that a changed handler can't continue")
     .option('--type <type>', 'only tasks of this type')
     .option('--requester <agent>', 'only tasks of this requester')
     .option('--limit <number>', 'maximum number of rows', integerParser(1), 100)
@@ -43,7 +45,7 @@ export function addTaskList(task: Command, cli: Cli): void {
     )
     .action(async (mailbox: string | undefined, flags: Flags) => {
       using broker = cli.caller(command);
-      const { state, type, requester, limit } = flags;
+      const { state, type, requester, held, limit } = flags;
       const isRunning = state?.every((one) => one === 'running') === true;
       const query = {
         pageSize: isRunning ? 1000 : Math.min(limit + 1, 1000),
@@ -51,6 +53,7 @@ export function addTaskList(task: Command, cli: Cli): void {
         states: state,
         type,
         requester,
+        held,
       };
       const found = listTasks(cli, broker, query);
       const tasks = mailbox === undefined ? withoutResults(found) : found;

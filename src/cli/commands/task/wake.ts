@@ -6,12 +6,12 @@ import type { Command } from '../../command.ts';
 export function addTaskWake(task: Command, cli: Cli): void {
   const command = task
     .command('wake')
-    .description('End the sleep of a task, so that a worker continues it now')
+    .description('End the sleep of a task, or try a held task now')
     .argument('<id>', 'id of the task')
     .requiredOption('--mailbox <mailbox>', 'its mailbox')
     .examples([
       'agenthub task wake order-17 --mailbox planner',
-      'exit code 4 if the task is unknown, 5 if it does not sleep',
+      'exit code 4 if the task is unknown, 5 if it neither sleeps nor is held',
     ])
     .action(async (id: string, { mailbox }: { mailbox: string }) => {
       using broker = cli.caller(command);

@@ -82,8 +82,16 @@ const TIMED_CAUSES: readonly WaitCause[] = [WaitCause.DELAY, WaitCause.BACKOFF, 
 
 /** Explains the state of a task in a sentence, and what can be done. */
 export function explainTask(info: TaskInfo, wait: TaskWait | undefined, now: number): string {
-  const { state, type } = info;
   if (wait === undefined) return explainOutcome(info, now);
+  if (info.hold === undefined) return explainWait(info, wait, now);
+  const reason = info.hold.reason.replace(/\s+/g, ' ') || "a changed handler can't continue it";
+  const ways =
+    'To continue it, roll back, branch on the version, or accept the change (docs/guides/deploying.md)';
+  return `it is held: ${reason}. ${ways}. For now, ${explainWait(info, wait, now)}`;
+}
+
+function explainWait(info: TaskInfo, wait: TaskWait, now: number): string {
+  const { state, type } = info;
   // Older brokers don't report `wait.mailbox`.
   const mailbox = wait.mailbox || info.mailbox;
   const [asked] = info.subtaskQuestions;
@@ -151,6 +159,8 @@ export function explainTask(info: TaskInfo, wait: TaskWait | undefined, now: num
       return wait.error === ''
         ? `other tasks of ${mailbox} have found a service unavailable, so few tasks start until it works again; ${position}`
         : `a service is unavailable, so it is postponed${wait.untilMs > 0n ? ` for at least ${until}` : ''}: ${wait.error}`;
+    case WaitCause.HELD:
+      return `it waits for its next trial run${wait.untilMs > 0n ? `, in ${until} or when a worker starts` : ''}. To try it now: ${taskCommand('wake', { mailbox, id: info.id })}`;
     case WaitCause.LOG:
       return 'the log is almost full: nothing is delivered until running tasks have ended, or the log gets more space';
     case WaitCause.OWNER:

@@ -89,7 +89,7 @@ export function foldTask(
   const asked =
     state === NativeState.SUSPENDED ? undefined : (question ?? subtaskQuestions?.[0]?.question?.question);
   if (asked) task.status = questionStatus(task, asked);
-  else if (waitsFor === WaitCause.SLEEP) status.state = TaskState.WORKING;
+  else if (waitsFor === WaitCause.SLEEP || waitsFor === WaitCause.HELD) status.state = TaskState.WORKING;
   else if (state !== NativeState.RUNNING || status.state === TaskState.SUBMITTED)
     status.state = stateFor(state, status.state);
   return task;

@@ -66,6 +66,7 @@ export const overviewSchema = z
       paused: attentionSchema,
       deadLetters: attentionSchema,
       questions: attentionSchema,
+      held: attentionSchema,
     }),
     missingPools,
     missingBrokers: z.array(z.string()).describe('Brokers whose numbers are missing.'),

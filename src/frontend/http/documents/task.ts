@@ -68,6 +68,12 @@ export const taskSchema = z
       .optional()
       .describe('The open questions of the descendants of a root, oldest first. Lists of tasks omit them.'),
     hasSteps: z.literal(true).optional().describe('The task is unfinished or a dead letter, and has steps.'),
+    hold: z
+      .object({ reason: z.string().optional(), since: timeSchema.optional() })
+      .optional()
+      .describe(
+        "The task is held, because a changed handler can't continue it. The reason needs access to its events.",
+      ),
     replayWarnings: z
       .array(z.object({ kind: z.string(), message: z.string() }))
       .optional()
@@ -138,6 +144,7 @@ export function viewDocument(view: TaskView): TaskDocument {
     question: question && { number: view.questionNumber, ...questionDocument(question) },
     subtaskQuestions: subtaskQuestions.length > 0 ? subtaskQuestions : undefined,
     hasSteps: view.hasSteps || undefined,
+    hold: view.hold && { reason: view.hold.reason || undefined, since: timeOf(view.hold.sinceMs) },
     replayWarnings: warningsDocument(view),
     error: view.deadError || undefined,
     deadLetter: deadReason === '' ? undefined : { reason: deadReason, stack: view.deadStack || undefined },

@@ -15,7 +15,7 @@ export function addSearchRoute(app: App): void {
   app.openapi(unfinishedRoute, async (context) => {
     const { client } = context.var;
     const query = context.req.valid('query');
-    const page = await client.searchUnfinishedTasks(requestOf(query));
+    const page = await client.searchUnfinishedTasks({ ...requestOf(query), held: query.held ?? false });
     return json(context, 200, {
       tasks: page.tasks.map((task) => ({
         ...unfinishedDocument(task),
@@ -69,6 +69,7 @@ const querySchema = z.strictObject({
 
 const unfinishedQuerySchema = querySchema.extend({
   state: words(UNFINISHED_NAMES).optional(),
+  held: boolean.optional().describe('If true, only held tasks.'),
   since: timeSchema.optional().describe('The task was accepted at or after this time.'),
   until: timeSchema.optional().describe('The task was accepted before this time.'),
   executor: text.optional().describe('The agent that holds the task.'),

@@ -95,7 +95,7 @@ const wakeRoute = createRoute({
   path: '/v1/mailboxes/{mailbox}/tasks/{id}/wake',
   operationId: 'wakeTask',
   tags: ['tasks'],
-  summary: 'End the sleep of a task',
+  summary: 'End the sleep of a task, or try a held task now',
   middleware: [authenticate] as const,
   request: { params: taskPath, ...noParameters },
   responses: { 204: { description: 'The task is queued again.' }, ...PROBLEMS },

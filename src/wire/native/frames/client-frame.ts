@@ -1,7 +1,7 @@
 import { HubError } from '../../../std/errors.ts';
 import { create, toBinary } from '@bufbuild/protobuf';
 import type { MessageInitShape } from '@bufbuild/protobuf';
-import { asBuffer } from '../../codec/bytes.ts';
+import { asBuffer, textOf } from '../../codec/bytes.ts';
 import { decode } from '../../codec/decode.ts';
 import type {
   Attach,
@@ -274,6 +274,8 @@ export class SettlementScan {
   holdsMailbox = false;
   /** Whether the error of a failed or released task is that of an unavailable service. */
   isOutage = false;
+  /** Why a released task is held, or ''. */
+  heldReason = '';
   /** The real cost of the delivery, if the worker has reported it. */
   cost: number | undefined;
   /** The positions of the result's headers, as serialized entries. */
@@ -302,6 +304,7 @@ export class SettlementScan {
     this.suspension = undefined;
     this.holdsMailbox = false;
     this.isOutage = false;
+    this.heldReason = '';
     this.cost = undefined;
     this.headers.clear();
     outer.open(bytes, start, end);
@@ -391,6 +394,9 @@ export class SettlementScan {
         this.errorStart = inner.start;
         this.errorEnd = inner.stop;
         this.isOutage = inner.stop > inner.start;
+      } else if (inner.field === 5) {
+        inner.expectBytes('released.held');
+        this.heldReason = textOf(bytes, inner.start, inner.stop);
       }
     }
   }

@@ -80,6 +80,7 @@ export const CAUSES_BY_NAME = {
   'old-workers': WaitCause.OLD_WORKERS,
   'step-cost': WaitCause.STEP_COST,
   outage: WaitCause.OUTAGE,
+  held: WaitCause.HELD,
 } as const;
 
 type CauseName = keyof typeof CAUSES_BY_NAME;
