@@ -2,7 +2,9 @@ package agenthub
 
 import (
 	"context"
+	"maps"
 	"runtime"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -118,12 +120,30 @@ func (s *scope) awaitProgress(move move) {
 		case move == moveSkip:
 			s.order.skipOptional()
 		default:
-			s.job.warn(warningOfStall(s.name()))
+			s.reordered()
 			s.order.giveUp()
 		}
 		s.advance()
 	})
 	s.stall = timer
+}
+
+// reordered precedes the end of the recorded order. A semaphore may admit steps in another order in each run. That is harmless
+// if they have keys, and all of them come.
+func (s *scope) reordered() {
+	s.isReordered = true
+	calls := slices.Collect(maps.Values(s.calls))
+	hasKeyedStep := slices.ContainsFunc(calls, func(c *scopeCall) bool { return c.kind == callStep && c.name.key != "" })
+	if !hasKeyedStep || slices.ContainsFunc(calls, (*scopeCall).dependsOnOrder) {
+		s.warnOfOrder()
+	}
+}
+
+func (s *scope) warnOfOrder() { s.job.warn(warningOfStall(s.name())) }
+
+// dependsOnOrder reports whether a recorded concurrent call is identified only by its number.
+func (c *scopeCall) dependsOnOrder() bool {
+	return c.entry != nil && c.name.key == "" && !c.isSubtask() && c.name.parts[0] != "ask"
 }
 
 // handOver gives a call its outcome, and records the order if necessary.
@@ -184,7 +204,7 @@ func (s *scope) endTurn(caller branch) {
 }
 
 // recordsCancellations is false if a cancellation may have a cause that the next run lacks.
-func (s *scope) recordsCancellations() bool { return s.errors.unrecorded == nil && !s.isCancelled() }
+func (s *scope) recordsCancellations() bool { return s.failures.unrecorded == nil && !s.isCancelled() }
 
 func (s *scope) recordEntry(record *pb.HandOver, needsJournal bool) {
 	if s.mayRepeat {

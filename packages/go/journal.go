@@ -87,6 +87,8 @@ type recordedScope struct {
 	last int
 	// The ID of the last step or wait that has a record directly in the scope.
 	lastID string
+	// The ID of the last step that has ended directly in the scope.
+	lastStep string
 }
 
 // foldJournal reads all events of a task.
@@ -212,6 +214,7 @@ func (j *journal) addStep(step *recordedStep) {
 	}
 	if step.RetryAfterMs == nil {
 		put(&j.steps, step.Id, step)
+		j.scopeAround(step.Id).lastStep = step.Id
 	}
 }
 
@@ -312,20 +315,28 @@ func (j *journal) answeredAsks(step string) (ids map[string]bool) {
 	return ids
 }
 
-// withCauses returns the ID of a failed step, and those of the failed steps inside it that have caused its error.
-func (j *journal) withCauses(id string) []string {
-	ids, step, scope := []string{id}, j.steps[id], j.scopes[id]
+// causesOf returns the IDs of the failed steps, at any depth, that a failed step has ended with or has quoted in its error.
+func (j *journal) causesOf(id string) (ids []string) {
+	step, scope := j.steps[id], j.scopes[id]
 	if step == nil || scope == nil {
-		return ids
+		return nil
 	}
+	last := ""
 	for _, each := range scope.failed {
-		inner := j.steps[each]
-		if inner != nil && inner.Error != nil && (j.numbers[each] == scope.last || strings.Contains(step.Error.GetMessage(), inner.Error.Message)) {
-			ids = slices.Concat(ids, j.withCauses(each))
+		if inner := j.steps[each]; inner != nil && inner.Error != nil {
+			if last = each; !j.isFollowed(each) || strings.Contains(step.Error.GetMessage(), inner.Error.Message) {
+				ids = append(append(ids, each), j.causesOf(each)...)
+			}
 		}
+	}
+	if ids == nil && last != "" {
+		return append([]string{last}, j.causesOf(last)...)
 	}
 	return ids
 }
+
+// isFollowed reports whether another step of the same body has ended after this inner step.
+func (j *journal) isFollowed(id string) bool { return j.scopeAround(id).lastStep != id }
 
 // outerStepID returns the ID of the enclosing step, which is empty for a step of the handler.
 func outerStepID(id string) string { return id[:max(strings.LastIndexByte(id, '/'), 0)] }

@@ -88,6 +88,16 @@ func (j *job) recordOutcome(record bufferedRecord, needsJournal bool) {
 	}
 }
 
+// discard makes a failed call start again.
+func (j *job) discard(c *scopeCall) {
+	record := &pb.Step{Id: c.id, State: pb.StepState_STEP_STATE_DISCARDED, Subtask: c.isSubtask()}
+	if c.kind == callStep {
+		record.Name = c.name.parts[1]
+	}
+	j.output.addStep(record)
+	j.journal.extend().discard(c.id)
+}
+
 // awaitBarrier blocks until everything that the handler has learned so far is durable.
 func (j *job) awaitBarrier() error { return j.output.awaitStored(j.output.ctx, j.recorder.barrier) }
 

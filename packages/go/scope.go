@@ -54,6 +54,8 @@ type scope struct {
 	isGathering bool
 	stall       *time.Timer
 	catchUp     catchUp
+	// The recorded order was given up.
+	isReordered bool
 	// See pauseOutcomes.
 	pauses int
 	// The number of calls at the last outcome that was no cancellation.
@@ -67,7 +69,7 @@ type scope struct {
 	replayedError *recordedStep
 
 	mute      mute
-	errors    scopeErrors
+	failures  scopeFailures
 	unwinding unwinding
 	// Replaces whatever the body returns.
 	fault error
@@ -236,8 +238,51 @@ func (s *scope) close(err error) {
 	if !j.suspended && s.fault != errWaitAbandoned && j.output.ctx.Err() == nil && !j.output.ended && !s.outer.within((*scope).hasTimedOut) {
 		if err == nil {
 			s.checkReaction(nil)
+			if s.isReordered && s.order.hasUncalled() {
+				s.warnOfOrder()
+			}
 		}
-		s.settleErrors(err)
+		s.settleFailures(err)
+	}
+}
+
+// checkReaction warns if a scope continues after a recorded error in another way than an earlier run. next is its next call, or
+// nil if it has succeeded without one.
+func (s *scope) checkReaction(next *scopeCall) {
+	failed, journal := s.replayedError, s.job.journal
+	if s.replayedError = nil; failed == nil || !journal.has(failed.next) {
+		return
+	}
+	// The records of concurrent calls are not in the order of the calls.
+	step, wait := journal.steps[failed.next], journal.opened[failed.next]
+	wasSequential := (step != nil && !step.Concurrent) || (wait != nil && !wait.Concurrent)
+	if next == nil || (wasSequential && !next.isConcurrent && !next.isSubtask() && journal.numbers[next.id] == 0) {
+		s.job.warn(warningOfReaction(failed.Name))
+	}
+}
+
+// settleFailures records which calls start again after the scope has ended with err.
+func (s *scope) settleFailures(err error) {
+	j := s.job
+	if err == nil || len(s.failures.recorded) == 0 || (!j.isVersion1() && !j.recorder.hasJournal) {
+		return
+	}
+	kind := classify(err).kind
+	if kind == kindSuspend {
+		return
+	}
+	canPlan := s.outer == nil && !j.isVersion1() && kind != kindRetryLater
+	calls := s.failures.decide(err, canPlan)
+	if plan := planOf(calls, j.journal); canPlan && plan != nil {
+		j.output.addEntry(&pb.JournalEntry{Entry: &pb.JournalEntry_ReplayPlan{ReplayPlan: plan}})
+	}
+	for _, call := range calls {
+		if call.warns {
+			j.warn(warningOfDiscard(call.label()))
+		}
+		if call.runsAgain == runsInRetry && call.needsDiscard {
+			j.discard(call.scopeCall)
+		}
 	}
 }
 

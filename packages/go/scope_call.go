@@ -181,6 +181,9 @@ func (c *scopeCall) enterOrder() {
 	}
 	delete(s.unasked, c.id)
 	s.order.add(&c.orderedCall)
+	if s.isReordered && c.dependsOnOrder() {
+		s.warnOfOrder()
+	}
 	if isSequential && !c.isConcurrent && int(record.GetSleepsBefore()) != c.sleepsBefore {
 		// After the removal of a sleep, the next one must not take its record.
 		s.stepIDs.sleeps = max(s.stepIDs.sleeps, int(record.GetSleepsBefore()))
@@ -317,7 +320,7 @@ func (c *scopeCall) interrupt(err error) error {
 // pass ends the call with an error that later runs don't get.
 func (c *scopeCall) pass(err error) error {
 	if !c.hasEnded && !isMisuse(err) {
-		c.scope.errors.noteUnrecorded(c)
+		c.scope.failures.noteUnrecorded(c)
 		c.scope.catchUp.passed()
 	}
 	return c.interrupt(err)

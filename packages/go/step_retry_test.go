@@ -76,11 +76,51 @@ func TestReplayOfADeadLetterRunsAReportedFailureAgain(t *testing.T) {
 		return nil, errors.New("no import")
 	})
 	r.expect("no import")
-	if err := r.replayDeadLetter(false); err != nil {
-		t.Fatal(err)
-	}
+	r.confirmReplay(`step("import")`)
 	r.expectEvents("import alert import")
-	r.expectWarnings("discarded")
+}
+
+// confirmReplay replays the dead letter, which must need a confirmation because of this call.
+func (r *trial) confirmReplay(call string) {
+	r.t.Helper()
+	if err := r.replayDeadLetter(false); !strings.Contains(fmt.Sprint(err), call+" would run again, but later calls") {
+		r.t.Fatal(err)
+	}
+	if err := r.replayDeadLetter(true); err != nil {
+		r.t.Fatal(err)
+	}
+}
+
+func TestCompensationInsideAStepNeedsConfirmation(t *testing.T) {
+	r := newTrial(t)
+	r.start(func(ctx context.Context, task *Task) (any, error) {
+		return nil, do(ctx, task, "book", nil, func(ctx context.Context) error {
+			do(ctx, task, "charge", retrying(1), func(context.Context) error { r.record("charge"); return errOutage })
+			r.effect(ctx, task, "release")
+			return Permanent(errors.New("no seat"))
+		})
+	})
+	r.expect(`step "book" has failed: no seat`)
+	r.confirmReplay(`step("book")`)
+	r.expectEvents("charge release charge")
+}
+
+func TestCompensationOfCancelledStepsNeedsConfirmation(t *testing.T) {
+	r := newTrial(t)
+	r.start(func(ctx context.Context, task *Task) (any, error) {
+		group, cancel := context.WithCancelCause(ctx)
+		defer cancel(nil)
+		if r.runs.Load() == 1 {
+			cancel(Permanent(errOutage))
+		}
+		r.effect(group, task, "charge")
+		r.effect(group, task, "ship")
+		r.effect(ctx, task, "release")
+		return nil, context.Cause(group)
+	})
+	r.expect("503")
+	r.confirmReplay(`step("charge")`)
+	r.expectEvents("release charge ship")
 }
 
 func TestTriesShareTheirKeyAndTheirInnerStepsAndSurviveARun(t *testing.T) {

@@ -273,6 +273,7 @@ func (r *stepRun) store(record *pb.Step, result []byte) error {
 		j.journal.extend().addStep(&recordedStep{Step: record, result: result})
 	} else {
 		j.journal.extend().number(r.id)
+		j.journal.scopeAround(r.id).lastStep = r.id
 	}
 	return j.output.writeStep(record, result)
 }

@@ -248,7 +248,7 @@ func TestSleepDoesNotTakeTheRecordOfARemovedOne(t *testing.T) {
 		steps, _ := r.client.Steps(t.Context(), r.name, "task")
 		return len(steps) == 3 && steps[2].State == StepWaiting
 	})
-	r.expectWarnings("changed")
+	r.expectWarnings("changed", "diverged")
 }
 
 func TestRecordedAnswerWinsOverAPassedDeadline(t *testing.T) {

@@ -1,0 +1,111 @@
+package agenthub
+
+// The failure table decides which failed calls run again after a scope has ended with an error. All SDKs have this table, and
+// test it with test/conformance/sdk/failure-table.json.
+
+type failureKind string
+
+const (
+	// A step without a retry policy.
+	failureStep failureKind = "step"
+	// A step that has had its last try.
+	failureFinal   failureKind = "final"
+	failureSubtask failureKind = "subtask"
+	// The timeout of a question.
+	failureTimeout      failureKind = "timeout"
+	failureCancellation failureKind = "cancellation"
+)
+
+// failureFacts is what is known about a recorded error when its scope ends.
+type failureFacts struct {
+	kind failureKind
+	// The scope's error is this error, contains it, or comes from the same budget.
+	isThrown bool
+	// Any call has followed the error, in this run or in an earlier one.
+	isHandled    bool
+	hasLaterWait bool
+	// A step or a sub-task has followed the error, and may have undone earlier work.
+	mayBeCompensated bool
+}
+
+// scopeEnd is how a scope has ended.
+type scopeEnd struct {
+	isPermanent bool
+	// Whether the scope can write a replay plan, which only a handler with replay version 2 can.
+	canPlan bool
+}
+
+type runsAgain string
+
+const (
+	runsNever runsAgain = "never"
+	// In the next attempt or try.
+	runsInRetry runsAgain = "retry"
+	// Only when the dead letter is replayed.
+	runsInReplay runsAgain = "replay"
+)
+
+// failureDecision is what happens to a failed call.
+type failureDecision struct {
+	runsAgain runsAgain
+	// The task gets the warning discarded.
+	warns bool
+	// A replay of the dead letter needs a confirmation.
+	needsConfirmation bool
+}
+
+// decideFailures returns a decision for each failure. The failures are in the order in which the scope has got them.
+func decideFailures(failures []failureFacts, end scopeEnd) []failureDecision {
+	suspect, decisions := suspectOf(failures, end), make([]failureDecision, len(failures))
+	for i, failure := range failures {
+		when := whenToRunAgain(failure, end)
+		if i == suspect {
+			when = runsInReplay
+		}
+		if when == runsInReplay && !end.canPlan {
+			when = runsNever
+		}
+		// Example: reserve; charge fails; release. A later run skips reserve, so it would charge for a released seat.
+		isUnsafe := failure.mayBeCompensated && when != runsNever
+		decisions[i] = failureDecision{runsAgain: when, warns: isUnsafe && when == runsInRetry, needsConfirmation: isUnsafe && end.canPlan}
+	}
+	return decisions
+}
+
+// isCause reports whether the failure has ended the scope. A replay asks a question again after its timeout, but a retry does not.
+func isCause(failure failureFacts, end scopeEnd) bool {
+	return (failure.isThrown || !failure.isHandled) && (failure.kind != failureTimeout || end.isPermanent)
+}
+
+func whenToRunAgain(failure failureFacts, end scopeEnd) runsAgain {
+	switch {
+	// Example: the first model fails, and a second one answers. Every run must take that fallback.
+	case !isCause(failure, end):
+		return runsNever
+	case failure.kind == failureFinal:
+		return runsInReplay
+	// Without the error, a crash before the settlement would repeat the call, and nobody would have confirmed that.
+	case failure.mayBeCompensated && end.isPermanent && end.canPlan:
+		return runsInReplay
+	}
+	return runsInRetry
+}
+
+// suspectOf returns the index of the handled failure that a replay repeats, or -1.
+//
+// Example: charge fails; a step reports that; the handler returns an error of its own. A replay must charge again.
+func suspectOf(failures []failureFacts, end scopeEnd) int {
+	last := -1
+	for i, failure := range failures {
+		if isCause(failure, end) && (failure.kind != failureCancellation || failure.isThrown) {
+			return -1
+		}
+		if failure.kind != failureCancellation && failure.kind != failureTimeout {
+			last = i
+		}
+	}
+	if last >= 0 && failures[last].hasLaterWait {
+		return -1
+	}
+	return last
+}

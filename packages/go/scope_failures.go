@@ -1,0 +1,188 @@
+package agenthub
+
+import (
+	"context"
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+)
+
+// scopeFailures collects the facts for the failure table: the errors that a scope has got, and the calls that have followed them.
+type scopeFailures struct {
+	recorded []callFailure
+	// The calls so far, without those that were cancelled from their beginning.
+	calls int
+	// The values of calls at the last step and at the last wait, and at the first call of each goroutine.
+	lastStep, lastWait int
+	firstCalls         map[branch]int
+	// The last step or sub-task of each goroutine, since the first failure.
+	lastSteps map[branch]laterStep
+	// The last error that later runs don't get, or nil.
+	unrecorded *callFailure
+}
+
+type laterStep struct {
+	name  string
+	calls int
+}
+
+// callFailure is a recorded error or cancellation.
+type callFailure struct {
+	*scopeCall
+	// The value of scopeFailures.calls at the hand-over.
+	calls int
+	// An earlier execution of the scope has continued with another step or wait.
+	wasHandled bool
+}
+
+func (s *scope) noteCall(c *scopeCall) {
+	e := &s.failures
+	if c.ctx.Err() != nil {
+		return
+	}
+	if e.calls++; e.firstCalls[c.branch] == 0 {
+		put(&e.firstCalls, c.branch, e.calls)
+	}
+	switch c.kind {
+	case callStep:
+		e.lastStep = e.calls
+	case callWait:
+		e.lastWait = e.calls
+	}
+	if c.kind != callWait && len(e.recorded) > 0 {
+		put(&e.lastSteps, c.branch, laterStep{c.label(), e.calls})
+	}
+	if last := e.unrecorded; last != nil && (c.branch == last.branch || c.branch == mainBranch) {
+		s.job.warn(warningOfUnrecorded(last.label()))
+	}
+}
+
+func (s *scope) noteOutcome(c *scopeCall) {
+	switch e := &s.failures; {
+	case c.cancellation != nil && (c.entry != nil || c.isOrdered()):
+		e.recorded = append(e.recorded, callFailure{c, e.calls, c.entry != nil && c.entry.number < s.lastRecorded})
+	case c.cancellation == nil && c.failure != nil:
+		e.recorded = append(e.recorded, callFailure{c, e.calls, c.isRecorded && c.number < s.lastRecorded})
+	}
+}
+
+func (e *scopeFailures) noteUnrecorded(c *scopeCall) { e.unrecorded = &callFailure{scopeCall: c} }
+
+func (c *scopeCall) label() string {
+	switch {
+	case c.isSubtask():
+		return "a sub-task"
+	case c.kind == callWait:
+		return "a wait"
+	}
+	return c.name.String()
+}
+
+// failureKind counts the deadline of a step or a sub-task as its error.
+func (f callFailure) failureKind() failureKind {
+	switch step, _ := f.failure.(*StepError); {
+	case f.cancellation == context.Canceled, f.cancellation != nil && f.kind == callWait:
+		return failureCancellation
+	case f.kind == callWait:
+		return failureTimeout
+	case f.isSubtask():
+		return failureSubtask
+	case step != nil && step.Final:
+		return failureFinal
+	}
+	return failureStep
+}
+
+// hasLaterSteps leaves out the goroutines that have merely run beside the failed call.
+func (e *scopeFailures) hasLaterSteps(f callFailure) bool {
+	if e.calls == f.calls {
+		return false
+	}
+	for each, step := range e.lastSteps {
+		isNew := e.firstCalls[each] > f.calls && (step.name != f.label() || f.isSubtask())
+		if step.calls > f.calls && (each == f.branch || each == mainBranch || isNew) {
+			return true
+		}
+	}
+	return false
+}
+
+// thrownWith returns the failures that are a part of the error that has ended the scope, and the cancellations that this error
+// has caused.
+func (e *scopeFailures) thrownWith(err error) map[*scopeCall]bool {
+	parts, thrown := map[error]bool{}, map[*scopeCall]bool{}
+	walk(err, func(part error) {
+		if reflect.ValueOf(part).Comparable() {
+			parts[part] = true
+		}
+	})
+	// A timeout and a cancellation have no identity, so the last one counts, with the others of its context.
+	contexts := map[<-chan struct{}]bool{}
+	for _, f := range slices.Backward(e.recorded) {
+		if f.cancellation == nil {
+			thrown[f.scopeCall] = parts[f.failure]
+			if f.kind == callWait {
+				delete(parts, f.failure)
+			}
+			continue
+		}
+		cause := context.Cause(f.ctx)
+		isCaused := cause != nil && cause != f.ctx.Err() && reflect.ValueOf(cause).Comparable() && parts[cause]
+		if isCaused || parts[f.cancellation] || contexts[f.ctx.Done()] {
+			thrown[f.scopeCall], contexts[f.ctx.Done()] = true, true
+			delete(parts, f.cancellation)
+		}
+	}
+	return thrown
+}
+
+// decidedCall is a failed call with what happens to it.
+type decidedCall struct {
+	*scopeCall
+	failureDecision
+	// False for a cancellation that the discard of an earlier error drops.
+	needsDiscard bool
+}
+
+// decide applies the failure table to a scope that has ended with err.
+func (e *scopeFailures) decide(err error, canPlan bool) (calls []decidedCall) {
+	end := scopeEnd{isPermanent: classify(err).kind == kindPermanent, canPlan: canPlan}
+	hasDiscard := map[runsAgain]bool{}
+	for i, decision := range decideFailures(e.factsOf(err, end), end) {
+		f := e.recorded[i]
+		calls = append(calls, decidedCall{f.scopeCall, decision, f.cancellation == nil || !hasDiscard[decision.runsAgain]})
+		hasDiscard[decision.runsAgain] = true
+	}
+	return calls
+}
+
+func (e *scopeFailures) factsOf(err error, end scopeEnd) (all []failureFacts) {
+	thrown, endsWithCancellation := e.thrownWith(err), classify(err).kind == kindCancellation
+	// Sub-tasks that have failed for the same budget must continue once it is raised, even if their errors were handled.
+	isSpent := end.isPermanent && namesBudget(err)
+	for _, f := range e.recorded {
+		facts := failureFacts{
+			kind:             f.failureKind(),
+			isThrown:         thrown[f.scopeCall] || (isSpent && namesBudget(f.failure)),
+			isHandled:        f.wasHandled || f.calls < e.calls,
+			hasLaterWait:     f.calls < e.lastWait,
+			mayBeCompensated: e.hasLaterSteps(f),
+		}
+		switch {
+		// Such a journal has no record of a sub-task that has followed the error.
+		case f.scope.job.isVersion1():
+			facts.isHandled = f.wasHandled || f.calls < max(e.lastStep, e.lastWait)
+			facts.mayBeCompensated = facts.mayBeCompensated && f.kind == callStep
+		// An errgroup cancels the other calls with the scope's error. They run again, but have not caused that error.
+		case f.cancellation == context.Canceled && !endsWithCancellation:
+			facts.isThrown, facts.isHandled = false, facts.isHandled && !facts.isThrown
+			facts.mayBeCompensated = facts.mayBeCompensated && end.isPermanent && end.canPlan
+		}
+		all = append(all, facts)
+	}
+	return all
+}
+
+// namesBudget reads the text, because only the text of a sub-task's error reaches its parent.
+func namesBudget(err error) bool { return strings.Contains(fmt.Sprint(err), "(task.budget)") }
