@@ -1,11 +1,22 @@
 import type { ConnectOptions } from '../connect.ts';
 import { connectWith } from '../connect.ts';
 import { Hub } from '../hub.ts';
+import type { Handler, WorkOptions } from '../workers/worker.ts';
 import type { Probe } from './probe.ts';
 import { ProbedTransport } from './probed-transport.ts';
 
 /** Starts the workers of a program on a hub, such as `(hub) => hub.work('type:refund', refund)`. Called again after a crash. */
 export type StartWorkers = (hub: Hub) => unknown;
+
+/** The same workers, except that those of the mailbox begin their tasks with this version. */
+export function withVersion(start: StartWorkers, mailbox: string, version: number): StartWorkers {
+  return (hub) => {
+    const work = hub.work.bind(hub);
+    hub.work = ((name: string, handler: Handler, options?: WorkOptions) =>
+      work(name, handler, name === mailbox ? { ...options, version } : options)) as Hub['work'];
+    return start(hub);
+  };
+}
 
 /** Runs the workers during a test, and restarts them after a crash. */
 export class AppWorker implements AsyncDisposable {

@@ -1,4 +1,4 @@
-/** Compares two runs of one handler. packages/python/agenthub/testing/_comparison.py has the same rules. */
+/** Compares two runs of one handler. All SDKs have these rules. */
 
 /** A step's outcome, a question, a sub-task or the result. */
 export interface Fact {

@@ -15,34 +15,48 @@ import type { ConnectOptions } from '../connect.ts';
 import { connect } from '../connect.ts';
 import { TaskFailedError } from '../failures.ts';
 import type { TaskInput } from '../messages.ts';
+import type { HandlerOptions } from '../steps/handler-options.ts';
+import { HANDLER_OPTIONS, handlerOptionsOf } from '../steps/handler-options.ts';
 import type { StartWorkers } from './app-worker.ts';
-import { AppWorker } from './app-worker.ts';
+import { AppWorker, withVersion } from './app-worker.ts';
+import type { Finding } from './change-check.ts';
+import { describeFindings, findingsOf } from './change-check.ts';
 import { Driver } from './driver.ts';
 import type { BrokerOptions, LocalBroker } from './local-broker.ts';
 import { startBroker } from './local-broker.ts';
 import { Probe } from './probe.ts';
-import { checkReplay } from './replay-check.ts';
+import { checkReplay, located } from './replay-check.ts';
 import type { Answers, Inputs } from './script.ts';
 import { Script } from './script.ts';
+import { Timeline } from './timeline.ts';
 import type { TaskRun, Trial } from './trial.ts';
 import { factsOf, lastExecutions } from './trial.ts';
 
-/** Options of {@link Harness.run}. `steps` and `logger` are those of the workers' hub, which logs nothing by default. */
-export interface RunOptions extends Pick<ConnectOptions, 'steps' | 'logger'> {
+/** Options of {@link Harness.run}. `logger` and the options of handlers go to the workers' hub, which logs nothing by default. */
+export interface RunOptions extends HandlerOptions, Pick<ConnectOptions, 'logger'> {
   /** For the questions of the task and its sub-tasks. The value `AnswerTimeout` leaves a question unanswered. */
   readonly answers?: Answers | undefined;
   readonly inputs?: Inputs | undefined;
   /** The worker crashes when this many steps of the task have ended, and a new worker continues. */
   readonly crashAfter?: number | undefined;
   /**
-   * After the undisturbed run, runs a new task for each step, with a crash after that step. Fails on a replay warning, or
-   * if steps, questions, sub-tasks or the result differ. A function is called before each run, to reset your fakes.
+   * After the undisturbed run, runs a new task for each step, with a crash after that step. Fails on a replay warning other
+   * than `diverged`, or if steps, questions, sub-tasks or the result differ. A function is called before each run, to reset
+   * your fakes.
    */
   readonly checkReplay?: boolean | (() => unknown) | undefined;
   /** With false, a task that does not succeed is returned instead of thrown. */
   readonly check?: boolean | undefined;
   /** How long each task may take. Default: 60 s. */
   readonly timeoutMs?: number | undefined;
+}
+
+/** Options of {@link Harness.checkChange}. They apply to the old and the new workers. */
+export interface ChangeOptions extends Omit<RunOptions, 'crashAfter' | 'checkReplay'> {
+  /** Called before each task, to reset your fakes. */
+  readonly reset?: (() => unknown) | undefined;
+  /** With true, findings are returned instead of thrown. */
+  readonly returnFindings?: boolean | undefined;
 }
 
 /** A broker for tests of handlers. */
@@ -52,21 +66,34 @@ export interface Harness extends LocalBroker {
    * of retries end at once.
    *
    * @throws TaskFailedError if the task does not succeed; AssertionError if an answer or an input is missing, refused or
-   * unused, if a requested mailbox has no worker, if the crash is not reached, if `checkReplay` fails, and after the timeout.
+   * unused, if a requested mailbox has no worker, if a task is held, if the crash is not reached, if `checkReplay` fails,
+   * and after the timeout.
    */
   run(workers: StartWorkers, task: TaskInput, options?: RunOptions): Promise<TaskRun>;
+  /**
+   * Checks that the new workers can continue a task of the old ones. Runs the task undisturbed with each, and then once for
+   * each step, suspension and requested sub-task, with a switch from the old to the new workers at that point.
+   *
+   * @throws AssertionError that lists the findings, or says why an undisturbed run has failed.
+   */
+  checkChange(
+    oldWorkers: StartWorkers,
+    newWorkers: StartWorkers,
+    task: TaskInput,
+    options?: ChangeOptions,
+  ): Promise<Finding[]>;
 }
 
-const OPTIONS = optionNames<RunOptions>({
+const COMMON_OPTIONS = {
   answers: true,
   inputs: true,
-  crashAfter: true,
-  checkReplay: true,
   check: true,
   timeoutMs: true,
-  steps: true,
   logger: true,
-});
+  ...HANDLER_OPTIONS,
+} as const;
+const OPTIONS = optionNames<RunOptions>({ ...COMMON_OPTIONS, crashAfter: true, checkReplay: true });
+const CHANGE_OPTIONS = optionNames<ChangeOptions>({ ...COMMON_OPTIONS, reset: true, returnFindings: true });
 const TIMEOUT_MS = 60_000;
 const BROKER_FLAGS = [
   '--delivery-backoff-initial-ms=1ms',
@@ -81,7 +108,11 @@ const BROKER_FLAGS = [
 export async function startHarness({ flags = [], ...options }: BrokerOptions = {}): Promise<Harness> {
   checkList(flags, 'flags', 'strings');
   const broker = await startBroker({ ...options, flags: [...BROKER_FLAGS, ...flags] });
-  return { ...broker, run: (...parameters) => run(broker.address, ...parameters) };
+  return {
+    ...broker,
+    run: (...parameters) => run(broker.address, ...parameters),
+    checkChange: (...parameters) => checkChange(broker.address, ...parameters),
+  };
 }
 
 async function run(
@@ -98,47 +129,86 @@ async function run(
   if (options.checkReplay && options.crashAfter !== undefined)
     throw invalidField('crashAfter', "can't be combined with checkReplay, which crashes after each step");
 
-  const first = await runOnce(address, workers, task, options, true);
-  if (options.checkReplay) {
-    await checkReplay(first, (crashAfter) => {
-      // The crash uses an attempt.
-      const maxAttempts = task.maxAttempts && task.maxAttempts + (crashAfter ? 1 : 0);
-      return runOnce(address, workers, { ...task, maxAttempts }, { ...options, crashAfter }, false);
-    });
-  }
+  const reset = typeof options.checkReplay === 'function' ? options.checkReplay : undefined;
+  const setup = { ...options, address, reset, needsFacts: Boolean(options.checkReplay) };
+  const runWith = (input: TaskInput, number?: number): Promise<Trial> =>
+    runOnce(workers, input, new Timeline(number ? { kind: 'step', number } : undefined), setup);
+  // Only the first run is checked here. The comparison with it says more about the others.
+  const first = checkOutcome(await runWith(task, options.crashAfter), options);
+  const endedSteps = first.timeline.pointsOf('step').length;
+  if (endedSteps < (options.crashAfter ?? 0))
+    fail(`crashAfter ${options.crashAfter} was not reached: the number of ended steps is ${endedSteps}`);
+  first.script.checkUsed();
+  if (options.checkReplay)
+    await checkReplay(first, (crashAfter) => runWith(crashAfter ? withSpareAttempt(task) : task, crashAfter));
   return first.run;
 }
 
-/** Only the first run is checked here. The comparison with it says more about the others. */
-async function runOnce(
+async function checkChange(
   address: string,
+  oldWorkers: StartWorkers,
+  newWorkers: StartWorkers,
+  task: TaskInput,
+  options: ChangeOptions = {},
+): Promise<Finding[]> {
+  checkHandler(oldWorkers, 'oldWorkers');
+  checkHandler(newWorkers, 'newWorkers');
+  checkIsTask(task);
+  checkOptionNames(options, CHANGE_OPTIONS);
+  checkTimeout(options.timeoutMs, 'timeoutMs');
+  if (options.reset !== undefined) checkHandler(options.reset, 'reset');
+
+  const setup = { ...options, address, needsFacts: true };
+  const undisturbed = async (workers: StartWorkers): Promise<Trial> =>
+    checkOutcome(await runOnce(workers, task, new Timeline(), setup), options);
+  const old = await located(undisturbed(oldWorkers), 'with the old code');
+  // With the old version, the new code takes the same branches as after a switch.
+  const runNew = (): Promise<Trial> =>
+    located(
+      undisturbed(withVersion(newWorkers, old.run.result.mailbox, old.timeline.version)),
+      'with the new code',
+    );
+  const changed = await runNew();
+  if (!old.script.isUsed) changed.script.checkUsed();
+  const runSwitched = (timeline: Timeline): Promise<Trial> => {
+    const workers: StartWorkers = (hub) => (timeline.hasCrashed ? newWorkers : oldWorkers)(hub);
+    return runOnce(workers, withSpareAttempt(task), timeline, setup);
+  };
+  const findings = await findingsOf({ old, new: changed, runNew, runSwitched });
+  if (findings.length > 0 && !options.returnFindings) fail(describeFindings(findings));
+  return findings;
+}
+
+/** A crash uses an attempt. */
+function withSpareAttempt(task: TaskInput): TaskInput {
+  return { ...task, maxAttempts: task.maxAttempts && task.maxAttempts + 1 };
+}
+
+function checkOutcome(trial: Trial, { check }: RunOptions): Trial {
+  if (check === false || trial.run.result.outcome === 'succeeded') return trial;
+  throw Object.assign(new TaskFailedError(trial.run.result), { cause: trial.stack });
+}
+
+async function runOnce(
   workers: StartWorkers,
   task: TaskInput,
-  options: RunOptions,
-  isFirst: boolean,
+  timeline: Timeline,
+  options: ChangeOptions & { readonly address: string; readonly needsFacts: boolean },
 ): Promise<Trial> {
-  const { crashAfter, steps, logger = false, timeoutMs = TIMEOUT_MS } = options;
+  const { address, logger = false, timeoutMs = TIMEOUT_MS } = options;
   const script = new Script(options.answers, options.inputs);
-  if (typeof options.checkReplay === 'function') await options.checkReplay();
+  await options.reset?.();
   const connection = { address, namespace: `test-${randomUUID()}`, env: {}, logger };
   const hub = await connect(connection);
   let worker: AppWorker | undefined;
   try {
     if (hub.featureLevel < 5) fail('the harness needs a broker of release 0.4.0 or later');
     const stream = hub.stream(task);
-    const probe = new Probe({ mailbox: stream.mailbox, id: stream.id }, script, crashAfter);
-    worker = new AppWorker(workers, { ...connection, steps }, probe);
+    const probe = new Probe({ mailbox: stream.mailbox, id: stream.id }, script, timeline);
+    worker = new AppWorker(workers, { ...connection, ...handlerOptionsOf(options) }, probe);
     const events = await new Driver(hub, worker, probe).follow(stream, timeoutMs);
     const { result } = events.findLast((event) => event.kind === 'end') ?? fail('the task has no end');
-    const endedSteps = [...probe.endedSteps.values()];
-    if (isFirst) {
-      if (options.check !== false && result.outcome !== 'succeeded')
-        throw Object.assign(new TaskFailedError(result), { cause: probe.stack });
-      if (endedSteps.length < (crashAfter ?? 0))
-        fail(`crashAfter ${crashAfter} was not reached: the number of ended steps is ${endedSteps.length}`);
-      probe.finish();
-      script.checkUsed();
-    }
+    probe.finish();
     const tree = (await hub.taskTree(probe.root))?.tasks ?? [];
     const ended: TaskRun = {
       result,
@@ -149,8 +219,8 @@ async function runOnce(
       cost: tree[0]?.totalCost ?? 0,
       events,
     };
-    const facts = options.checkReplay ? await factsOf(ended, tree, probe.subtaskResults) : [];
-    return { run: ended, facts, warnings: [...probe.warnings], endedSteps };
+    const facts = options.needsFacts ? await factsOf(ended, tree, probe.subtaskResults) : [];
+    return { run: ended, facts, timeline, script, stack: probe.stack };
   } finally {
     await worker?.[Symbol.asyncDispose]();
     await hub[Symbol.asyncDispose]();

@@ -1,33 +1,36 @@
+import { fail } from 'node:assert';
 import { systemClock } from '../../std/system.ts';
 import type { ClientFrame, ServerFrame, Settlement, Write } from '../../wire/gen/agenthub/v1/session_pb.ts';
-import type { Step } from '../../wire/gen/agenthub/v1/stream_pb.ts';
-import { StepState } from '../../wire/gen/agenthub/v1/stream_pb.ts';
+import type { Step, WaitOpened } from '../../wire/gen/agenthub/v1/stream_pb.ts';
+import { StepState, WaitKind } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import type { Task } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import type { TaskRef } from '../events/event-reader.ts';
+import { Content } from '../values/content.ts';
 import type { Script } from './script.ts';
+import { quoted } from './script.ts';
 import { ScriptedWaits } from './scripted-waits.ts';
+import type { Timeline } from './timeline.ts';
 
 /** Reads the frames of the workers of one run, shortens the delays in them, and decides when a worker crashes. */
 export class Probe {
   readonly root: TaskRef;
-  /** The names of the root's steps whose outcomes are stored, by id and in order. */
-  readonly endedSteps = new Map<string, string>();
-  readonly warnings = new Set<string>();
   readonly subtaskResults: Uint8Array[] = [];
   /** The stack of the root's last failure. */
   stack = '';
-  /** The first error of the script. */
+  /** The first error of the script, or the first hold. */
   mistake: { readonly error: unknown } | undefined;
   private readonly script: Script;
-  private crashAfter: number;
+  private readonly timeline: Timeline;
+  /** The root's last suspension. Its next delivery shows that the suspension is stored. */
+  private suspension: { readonly id: string; readonly name: string } | undefined;
   private readonly tasksByLease = new Map<string, Task>();
   private readonly waitsByTask = new Map<string, ScriptedWaits>();
   private readonly stepsByBatch = new Map<bigint, Step[][]>();
 
-  constructor(root: TaskRef, script: Script, crashAfter = Infinity) {
+  constructor(root: TaskRef, script: Script, timeline: Timeline) {
     this.root = root;
     this.script = script;
-    this.crashAfter = crashAfter;
+    this.timeline = timeline;
   }
 
   /** Undefined if no worker has got the task. */
@@ -41,22 +44,26 @@ export class Probe {
 
   /** Returns whether the worker must crash instead of getting the frame. */
   receiving(frame: ServerFrame): boolean {
-    for (const { lease, task } of frame.delivery) if (task) this.delivered(lease, task);
+    for (const { lease, task, result } of frame.delivery) {
+      if (task) this.delivered(lease, task);
+      const subtask = result && this.timeline.calls.get(result.taskId);
+      if (subtask) this.timeline.reached('sub-task', subtask.id, subtask.name);
+    }
     for (const { batch, refused } of frame.writeAck) {
       const stored = this.stepsByBatch
         .get(batch)
         ?.filter((_, at) => !refused.some(({ index }) => index === at));
-      for (const { id, name, key } of stored?.flat() ?? [])
-        this.endedSteps.set(id, key === '' ? `'${name}'` : `'${name}' with the key '${key}'`);
+      for (const step of stored?.flat() ?? []) this.timeline.reached('step', step.id, describeStep(step));
       this.stepsByBatch.delete(batch);
     }
-    if (this.endedSteps.size < this.crashAfter) return false;
-    this.crashAfter = Infinity;
-    return true;
+    return this.timeline.takeCrash();
   }
 
   /** May change the frame. */
   sending(frame: ClientFrame): void {
+    for (const { id, to, parent } of frame.publish.flatMap(({ tasks }) => tasks))
+      if (parent && this.isRoot(parent.mailbox, parent.id))
+        this.timeline.called({ kind: 'sub-task', id, name: to, text: `sub-task for ${to}` });
     try {
       for (const { batch, writes } of frame.write)
         this.stepsByBatch.set(
@@ -78,6 +85,8 @@ export class Probe {
   private delivered(lease: Uint8Array, task: Task): void {
     const { to, id, parent } = task;
     this.tasksByLease.set(lease.join(), task);
+    if (this.suspension && this.isRoot(to, id))
+      this.timeline.reached('wait', this.suspension.id, this.suspension.name);
     if (this.waitsOf({ mailbox: to, id })) return;
     const asksRoot = parent
       ? this.isRoot(parent.rootMailbox, parent.rootId) && !parent.detached && !parent.answersQuestions
@@ -93,14 +102,35 @@ export class Probe {
     for (const { entry } of entries) {
       if (entry.case === 'openWait') waits?.opening(entry.value, systemClock.elapsed());
       if (entry.case === 'withdrawWait') waits?.withdrawn(entry.value);
-      // A refused answer is no fault of the handler.
-      if (entry.case === 'warning' && entry.value.kind !== 'input')
-        this.warnings.add(`${task.to}: ${entry.value.kind}: ${entry.value.message}`);
+      // A refused answer is no fault of the handler, and the settlement reports a hold.
+      if (entry.case === 'warning' && !['input', 'held'].includes(entry.value.kind))
+        this.timeline.warnings.set(
+          `${task.to}: ${entry.value.kind}: ${entry.value.message}`,
+          entry.value.kind,
+        );
     }
     if (!this.isRoot(task.to, task.id)) return [];
-    return steps.filter(
+    for (const { entry } of entries) {
+      if (entry.case === 'header') this.timeline.version = entry.value.handlerVersion;
+      if (entry.case === 'openWait') this.opening(entry.value);
+    }
+    const ended = steps.filter(
       (step) => step.state !== StepState.DISCARDED && step.retryAfterMs === undefined && !step.subtask,
     );
+    for (const step of ended)
+      this.timeline.called({
+        kind: 'step',
+        id: step.id,
+        name: step.name,
+        text: `step ${describeStep(step)}`,
+      });
+    return ended;
+  }
+
+  private opening({ kind, id, question, inputName: name }: WaitOpened): void {
+    if (kind === WaitKind.ASK)
+      this.timeline.called({ kind: 'question', id, name, text: `question ${quoted(new Content(question))}` });
+    if (kind === WaitKind.RECEIVE) this.timeline.called({ kind: 'input', id, name, text: `input '${name}'` });
   }
 
   private settling({ lease, verdict }: Settlement): void {
@@ -113,9 +143,21 @@ export class Probe {
       if (isRoot) this.stack = verdict.value.stack;
     }
     if (verdict.case !== 'released') return;
+    const { suspension, held } = verdict.value;
+    if (held !== '') {
+      this.timeline.isHeld = true;
+      fail(`a task of ${task.to} is held: ${held}`);
+    }
     verdict.value.afterMs &&= 1;
-    const { suspension } = verdict.value;
-    if (suspension)
-      this.waitsOf({ mailbox: task.to, id: task.id })?.suspending(suspension, systemClock.elapsed());
+    if (!suspension) return;
+    if (isRoot) {
+      const names = suspension.idle?.waits.map((id) => this.timeline.calls.get(id)?.text ?? 'sleep');
+      this.suspension = { id: lease.join(), name: names?.join(', ') ?? 'suspend' };
+    }
+    this.waitsOf({ mailbox: task.to, id: task.id })?.suspending(suspension, systemClock.elapsed());
   }
+}
+
+function describeStep({ name, key }: Step): string {
+  return key === '' ? `'${name}'` : `'${name}' with the key '${key}'`;
 }

@@ -11,9 +11,10 @@ export async function checkReplay(
 ): Promise<void> {
   checkWarnings(first, 'without a crash');
   const varying = new Set<string>();
-  for (let number = 1; number <= first.endedSteps.length; number++) {
-    const where = (trial: Trial): string =>
-      `with a crash after step ${number} (${trial.endedSteps[number - 1] ?? 'not reached'})`;
+  for (const point of first.timeline.pointsOf('step')) {
+    const { number } = point;
+    const where = ({ timeline }: Trial): string =>
+      `with a crash ${timeline.where(point) ?? `after step ${number} (not reached)`}`;
     const crashed = await located(rerun(number), where(first));
     checkWarnings(crashed, where(crashed));
     if (differences(first.facts, crashed.facts, varying).length === 0) continue;
@@ -33,11 +34,14 @@ export async function checkReplay(
   }
 }
 
-function checkWarnings({ warnings }: Trial, where: string): void {
+function checkWarnings({ timeline }: Trial, where: string): void {
+  // Under `onChange: 'continue'`, a handler may make new calls before it reaches its last wait.
+  const warnings = [...timeline.warnings].flatMap(([text, kind]) => (kind === 'diverged' ? [] : text));
   if (warnings.length > 0) fail(`${where}, there is a replay warning:\n  ${warnings.join('\n  ')}`);
 }
 
-function located(trial: Promise<Trial>, where: string): Promise<Trial> {
+/** Says in an error which run has failed. */
+export function located(trial: Promise<Trial>, where: string): Promise<Trial> {
   return trial.catch((cause: unknown) => {
     throw Object.assign(new AssertionError({ message: `${where}: ${messageOf(cause)}` }), { cause });
   });

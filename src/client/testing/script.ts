@@ -64,6 +64,12 @@ export class Script {
     this.inputs.get(inputName)?.unshift(value);
   }
 
+  get isUsed(): boolean {
+    return [this.answers, ...this.inputs.values()].every(
+      (left) => typeof left === 'function' || left.length === 0,
+    );
+  }
+
   /** @throws AssertionError if a value is left. */
   checkUsed(): void {
     if (typeof this.answers !== 'function' && this.answers.length > 0) {

@@ -7,6 +7,8 @@ import type { TreeTask } from '../queries/task-tree.ts';
 import type { TaskStep } from '../steps/task-steps.ts';
 import type { Content } from '../values/content.ts';
 import type { Fact } from './comparison.ts';
+import type { Script } from './script.ts';
+import type { Timeline } from './timeline.ts';
 
 /** A task that has ended. */
 export interface TaskRun {
@@ -25,13 +27,14 @@ export interface TaskRun {
   readonly events: readonly StreamEvent[];
 }
 
-/** A run with what `checkReplay` needs. */
+/** A run with what the checks need. */
 export interface Trial {
   readonly run: TaskRun;
   readonly facts: readonly Fact[];
-  readonly warnings: readonly string[];
-  /** The names of the steps after which a worker can crash. */
-  readonly endedSteps: readonly string[];
+  readonly timeline: Timeline;
+  readonly script: Script;
+  /** The stack of the task's last failure. */
+  readonly stack: string;
 }
 
 /** Keeps the last execution of each step, and drops the waits. */
@@ -70,6 +73,7 @@ export async function factsOf(
   ];
 }
 
-function textOf(bytes: Uint8Array = new Uint8Array()): string {
+/** Decodes any bytes, so that they can be compared and shown. */
+export function textOf(bytes: Uint8Array = new Uint8Array()): string {
   return Buffer.from(bytes).toString(isUtf8(bytes) ? 'utf8' : 'latin1');
 }

@@ -2,10 +2,10 @@
 import { randomUUID } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
-import type { Handler, Hub } from '../../../src/client/index.ts';
+import type { Handler, Hub, TaskContext } from '../../../src/client/index.ts';
 import { AnswerTimeout, OUTAGE_RETRY, senderOf } from '../../../src/client/index.ts';
 import { ROLE } from '../../../src/client/steps/outages.ts';
-import type { Harness, RunOptions } from '../../../src/client/testing/index.ts';
+import type { ChangeOptions, Harness, RunOptions } from '../../../src/client/testing/index.ts';
 import { OnBehalfOf, startHarness } from '../../../src/client/testing/index.ts';
 import { brokers } from '../../support/brokers/broker.ts';
 import { pytestFailures } from '../../support/clients/pytest.ts';
@@ -43,8 +43,15 @@ const seatBooking =
     }
   };
 
-test('the pytest fixture checks replays', async () => {
-  expect(await pytestFailures(await preparePython(), await start(), 'testing/test_check_replay.py')).toBe('');
+test('the pytest fixture checks replays and changes', async () => {
+  expect(
+    await pytestFailures(
+      await preparePython(),
+      await start(),
+      'testing/test_check_replay.py',
+      'testing/test_check_change.py',
+    ),
+  ).toBe('');
 }, 600_000);
 
 test.each([{ retry: OUTAGE_RETRY }, { [ROLE]: 'model' as const }])(
@@ -258,4 +265,102 @@ test('a scripted answer passes the answerers, which the run lists, and can name 
     { answers: [new OnBehalfOf('eva', true)] },
   );
   expect([ended.result.json(), ended.answerers]).toEqual([[true, 'eva'], [answerers]]);
+});
+
+describe('a handler that makes a new call before its wait', () => {
+  let runs = 0;
+  const handler: Handler = async (_task, { ask, step, version }) => {
+    await step('look', () => {}, { key: String(Math.min(++runs, 2)) });
+    await ask('Sure?');
+    return version;
+  };
+  const options = { answers: [true], checkReplay: () => (runs = 0), defaults: '0.5', version: 3 } as const;
+
+  test('passes the replay check if it may continue', async () => {
+    expect((await run(handler, { ...options, onChange: 'continue' })).result.json()).toBe(3);
+  });
+
+  test('fails with the reason if it is held', async () => {
+    await expect(run(handler, options)).rejects.toThrow(
+      'a task of type:a is held: step("look") with the key "2"',
+    );
+  });
+});
+
+describe('checkChange', () => {
+  /** Each call gets the result of the one before. */
+  type Code = ((context: TaskContext, previous: unknown) => unknown)[];
+  const step =
+    (name: string, value: unknown = name, key = ''): Code[0] =>
+    (context) =>
+      context.step(name, () => value, { key });
+  const mail =
+    (payload: string): Code[0] =>
+    async ({ request }) =>
+      (await request({ to: 'type:mail', payload })).text();
+  const ask: Code[0] = (context) => context.ask('Sure?');
+  const branch: Code[0] = (context) => context.step(context.version < 2 ? 'charge' : 'pay', () => 'other');
+  const random: Code = [
+    (context) => context.step('id', () => randomUUID()),
+    (context, id) => context.step('use', () => id, { key: id as string }),
+  ];
+
+  const workers = (code: Code, version: number) => async (hub: Hub) => {
+    await hub.work('type:mail', () => 'sent');
+    const handler: Handler = async (_task, context) => {
+      let value: unknown;
+      for (const call of code) value = await call(context, value);
+      return value;
+    };
+    await hub.work('type:a', handler, { version });
+  };
+  const change = (old: Code, changed: Code, options: ChangeOptions = {}) =>
+    harness.checkChange(
+      workers(old, 1),
+      workers(changed, 2),
+      { to: 'type:a', maxAttempts: 1 },
+      { answers: () => true, ...options },
+    );
+
+  test('passes a branch on the version, a changed body and added calls', async () => {
+    const kept = [...random, mail('a'), ask];
+    const changed = [branch, ...kept, step('log'), mail('b')];
+    expect(await change([step('charge'), ...kept], changed, { defaults: '0.5' })).toEqual([]);
+  });
+
+  test.each<[string, Code, Code, string[]]>([
+    ['a renamed step', [step('a'), ask], [step('b'), ask], ['repeated', 'repeated', 'diverged']],
+    ['a renamed step beside a branch', [step('charge'), step('a')], [branch, step('b')], ['repeated']],
+    [
+      'a wrapped step',
+      [step('a')],
+      [(context) => context.step('b', () => step('a')(context, 0))],
+      ['repeated'],
+    ],
+    ['a new key', [step('a')], [step('a', 'a', 'key')], ['repeated']],
+    ['a changed payload', [mail('a')], [mail('b')], ['repeated']],
+    ['a dropped question', [ask], [], ['dropped']],
+    ['swapped steps', [step('a', 1), step('a', 2)], [step('a', 2), step('a', 1)], ['swapped']],
+    ['a new unit', [step('a', 1)], [step('a', 100), (_, cents) => Number(cents) / 100], ['differs']],
+    ['a new type', [step('a', 1)], [step('a', '1'), (_, text) => (text as string).trim()], ['failed']],
+  ])('finds %s', async (_title, old, changed, kinds) => {
+    const findings = await change(old, changed, { returnFindings: true });
+    expect(findings.map(({ kind }) => kind)).toEqual(kinds);
+  });
+
+  test('fails with all findings in one message', async () => {
+    await expect(change([step('a'), ask], [step('b'), ask], { onChange: 'hold' })).rejects.toThrow(
+      "  repeated, with a switch after step 1 ('a'): the new code ignores the old step 'a', and runs step 'b'\n" +
+        `  held, with a switch at wait 1 (question 'Sure?'): a task of type:a is held: step("b")`,
+    );
+  });
+
+  test('does not pass without a switch, or with unused answers', async () => {
+    let runs = 0;
+    const once: Code = [(context) => runs++ === 0 && context.step('a', () => false)];
+    await expect(change([], [])).rejects.toThrow('the old code has no step');
+    await expect(change(once, once)).rejects.toThrow('two runs of the old code differ');
+    expect(await change(once, once, { reset: () => (runs = 0) })).toEqual([]);
+    await expect(change([], [], { answers: [true] })).rejects.toThrow('were not asked for');
+  });
 });

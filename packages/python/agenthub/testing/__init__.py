@@ -4,8 +4,9 @@ The modules set `__tracebackhide__`, so that pytest reports a mistake at the lin
 """
 
 from agenthub._local.broker import LocalBroker
+from agenthub.testing._change_check import Finding
 from agenthub.testing._harness import BROKER_FLAGS, Harness
 from agenthub.testing._script import OnBehalfOf
 from agenthub.testing._task_run import StepRun, TaskRun
 
-__all__ = ["BROKER_FLAGS", "Harness", "LocalBroker", "OnBehalfOf", "StepRun", "TaskRun"]
+__all__ = ["BROKER_FLAGS", "Finding", "Harness", "LocalBroker", "OnBehalfOf", "StepRun", "TaskRun"]

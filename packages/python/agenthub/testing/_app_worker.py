@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import functools
 import threading
+from typing import NamedTuple
 
 from agenthub._app.app import App, HubOptions
 from agenthub._workers.worker import Worker
@@ -16,12 +17,22 @@ __tracebackhide__ = True
 ATTACH_S = 30
 
 
+class Code(NamedTuple):
+    """The handlers of one run."""
+
+    first: App
+    after_crash: App
+    version: int | None = None
+    """Replaces the version of the root's handler."""
+
+
 class AppWorker:
     """Call its methods in a thread other than that of `loop`, on which the async handlers run."""
 
-    def __init__(self, app: App, connection: HubOptions, loop: asyncio.AbstractEventLoop, probe: Probe) -> None:
-        self._app = app
-        self._options = app.hub_options | connection
+    def __init__(self, code: Code, connection: HubOptions, loop: asyncio.AbstractEventLoop, probe: Probe) -> None:
+        self.app = code.first
+        self._code = code
+        self._connection = connection
         self._loop = loop
         self._probe = probe
         self._hub: ProbedHub | None = None
@@ -31,6 +42,7 @@ class AppWorker:
         """Starts the worker, or replaces one that has crashed. Raises a refusal that has ended the worker."""
         if self._hub and self._hub.has_crashed:
             self.stop()
+            self.app = self._code.after_crash
         if not self._hub:
             self._start()
         elif self._hub.error:
@@ -42,14 +54,14 @@ class AppWorker:
             worker.close(0)
         if self._hub:
             self._hub.close(0)
-            self._app.detach()
+            self.app.detach()
         self._hub, self._workers = None, []
 
     def _start(self) -> None:
-        hub = self._hub = ProbedHub(self._probe, **self._options)
+        hub = self._hub = ProbedHub(self._probe, self._code.version, **(self.app.hub_options | self._connection))
 
         async def attach() -> list[Worker]:
-            return self._app.attach(hub)
+            return self.app.attach(hub)
 
         attached = asyncio.run_coroutine_threadsafe(attach(), self._loop)
         try:

@@ -1,4 +1,4 @@
-"""Compares two runs of one handler. src/client/testing/comparison.ts has the same rules."""
+"""Compares two runs of one handler. All SDKs have these rules."""
 
 import re
 from collections import Counter, defaultdict

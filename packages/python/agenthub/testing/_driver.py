@@ -73,6 +73,7 @@ class Driver:
         if self._probe.mistake:
             raise self._probe.mistake
         self._worker.keep_running()
+        self._obstacles.app = self._worker.app
         tasks = self._unfinished_tasks()
         continued = [task for task in tasks if self._reply(task) or self._wake(task, is_last_resort=False)]
         self._quiet_lists = 0 if continued or self._obstacles.has_work(tasks) else self._quiet_lists + 1

@@ -7,9 +7,9 @@ import inspect
 import math
 import threading
 import uuid
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from functools import cached_property, partial
-from typing import Self, Unpack
+from typing import NamedTuple, Self, TypeVar, Unpack
 
 from agenthub._app.app import App, HubOptions
 from agenthub._base.arguments import checked_seconds, invalid
@@ -19,13 +19,15 @@ from agenthub._queries.stream import Stream
 from agenthub._tasks.events import StreamEvent
 from agenthub._tasks.fields import TaskFields
 from agenthub._tasks.messages import TaskFailedError
-from agenthub.testing._app_worker import AppWorker, background_loop
+from agenthub.testing._app_worker import AppWorker, Code, background_loop
+from agenthub.testing._change_check import Change, Finding, describe_findings
 from agenthub.testing._driver import Driver
 from agenthub.testing._obstacles import Obstacles, no_handler
 from agenthub.testing._probe import Probe
 from agenthub.testing._replay_check import Trial, compare_with_crashes
 from agenthub.testing._script import Answers, Inputs, Script, TaskKey
 from agenthub.testing._task_run import TaskRun, step_runs
+from agenthub.testing._timeline import Point, Timeline
 
 __tracebackhide__ = True
 
@@ -41,16 +43,38 @@ BROKER_FLAGS = (
 
 DEFAULT_TIMEOUT_S = 60
 
+T = TypeVar("T")
+Handlers = App | Callable[..., object]
 
-class RunOptions(TaskFields, total=False):
-    """The options of `Harness.run`."""
 
+class TrialOptions(TaskFields, total=False):
     answers: Answers
     inputs: Inputs
+    timeout_s: float | None
+
+
+class RunOptions(TrialOptions, total=False):
+    """The options of `Harness.run`."""
+
     crash_after: int | None
     check_replay: bool | Callable[[], object]
     check: bool
-    timeout_s: float | None
+
+
+class ChangeOptions(TrialOptions, total=False):
+    """The options of `Harness.check_change`."""
+
+    reset: Callable[[], object] | None
+    return_findings: bool
+    check: bool
+
+
+class Caller(NamedTuple):
+    """What the handlers get from the test."""
+
+    loop: asyncio.AbstractEventLoop
+    context: contextvars.Context
+    is_cancelled: Callable[[], bool]
 
 
 class Harness:
@@ -77,9 +101,7 @@ class Harness:
         self._closing.callback(hub.close, 0)
         return hub
 
-    def run(
-        self, app: App | Callable[..., object], mailbox: str, payload: object = None, **options: Unpack[RunOptions]
-    ) -> TaskRun:
+    def run(self, app: Handlers, mailbox: str, payload: object = None, **options: Unpack[RunOptions]) -> TaskRun:
         """Publishes a task, runs all handlers of the app until the task has ended, and returns what has happened.
 
         A function in place of an app is the handler of `mailbox`. Sleeps, back-offs and `RetryLater` end at once.
@@ -90,55 +112,68 @@ class Harness:
         - `inputs`: for each name that `receive` waits for, such a list.
         - `crash_after`: the worker crashes when this many steps of the task have ended, and a new worker continues.
         - `check_replay`: after the undisturbed run, runs a new task for each step, with a crash after that step. Fails on
-          a replay warning, or if steps, questions, sub-tasks or the result differ. A function in place of True is called
-          before each run, to reset your fakes.
+          a replay warning other than `diverged`, or if steps, questions, sub-tasks or the result differ. A function in
+          place of True is called before each run, to reset your fakes.
         - `check`: unless it is False, a task that does not succeed raises TaskFailedError from the handler's exception.
         - `timeout_s`: how long the task may take. The default is 60, and None means no limit.
 
         Raises AssertionError if an answer or an input is missing, refused or unused, if a requested mailbox has no
-        handler, if the task ends before its crash, if `check_replay` fails, and after the timeout.
+        handler, if a task is held, if the task ends before its crash, if `check_replay` fails, and after the timeout.
         """
-        if running_loop():
-            raise RuntimeError("`run` would block the event loop: in an async test, await `run_async`")
-        context = contextvars.copy_context()
-        return self._run(app, mailbox, payload, background_loop(), context, lambda: False, **options)
+        return self._run(app, mailbox, payload, sync_caller("run"), **options)
 
     async def run_async(
-        self, app: App | Callable[..., object], mailbox: str, payload: object = None, **options: Unpack[RunOptions]
+        self, app: Handlers, mailbox: str, payload: object = None, **options: Unpack[RunOptions]
     ) -> TaskRun:
         """Like `run`, for an async test. Async handlers run on the test's event loop."""
-        loop, context, cancelled = asyncio.get_running_loop(), contextvars.copy_context(), threading.Event()
-        running = loop.run_in_executor(
-            None, partial(self._run, app, mailbox, payload, loop, context, cancelled.is_set, **options)
-        )
-        try:
-            return await asyncio.shield(running)
-        except asyncio.CancelledError:
-            cancelled.set()
-            # The handlers need this loop to end.
-            await asyncio.gather(running, return_exceptions=True)
-            raise
+        return await in_thread(lambda caller: self._run(app, mailbox, payload, caller, **options))
+
+    def check_change(
+        self,
+        old_app: Handlers,
+        new_app: Handlers,
+        mailbox: str,
+        payload: object = None,
+        **options: Unpack[ChangeOptions],
+    ) -> list[Finding]:
+        """Checks that the new app can continue a task of the old one.
+
+        Runs the task undisturbed with each app. Then runs it once for each step, suspension and requested sub-task, with
+        a switch from the old to the new app at that point. `options` are those of `run`, without `crash_after` and
+        `check_replay`, and these:
+
+        - `reset`: a function that is called before each task, to reset your fakes.
+        - `return_findings`: with True, findings are returned instead of raised.
+
+        Raises AssertionError that lists the findings, or says why an undisturbed run has failed.
+        """
+        return self._check_change(old_app, new_app, mailbox, payload, sync_caller("check_change"), **options)
+
+    async def check_change_async(
+        self,
+        old_app: Handlers,
+        new_app: Handlers,
+        mailbox: str,
+        payload: object = None,
+        **options: Unpack[ChangeOptions],
+    ) -> list[Finding]:
+        """Like `check_change`, for an async test. Async handlers run on the test's event loop."""
+        return await in_thread(lambda caller: self._check_change(old_app, new_app, mailbox, payload, caller, **options))
 
     def _run(
         self,
-        handlers: App | Callable[..., object],
+        handlers: Handlers,
         mailbox: str,
         payload: object,
-        loop: asyncio.AbstractEventLoop,
-        context: contextvars.Context,
-        is_cancelled: Callable[[], bool],
+        caller: Caller,
         /,
         *,
-        answers: Answers = (),
-        inputs: Inputs | None = None,
         crash_after: int | None = None,
         check_replay: bool | Callable[[], object] = False,
         check: bool = True,
-        timeout_s: float | None = DEFAULT_TIMEOUT_S,
-        **fields: Unpack[TaskFields],
+        **options: Unpack[TrialOptions],
     ) -> TaskRun:
-        if unknown := sorted(fields.keys() - RunOptions.__optional_keys__):
-            raise TypeError(f"unknown option {unknown[0]}; the options are {', '.join(RunOptions.__annotations__)}")
+        check_names(options, RunOptions)
         app = app_of(handlers, mailbox)
         if crash_after is not None and (type(crash_after) is not int or crash_after < 1):
             raise invalid("crash_after", "the number of a step, from 1", crash_after)
@@ -146,29 +181,93 @@ class Harness:
             raise invalid("crash_after", "None with check_replay, which crashes after each step", crash_after)
         if inspect.iscoroutinefunction(check_replay):
             raise invalid("check_replay", "a bool, or a function that is not async", check_replay)
-        limit_s = math.inf if timeout_s is None else checked_seconds(timeout_s, "timeout_s")
+        reset = check_replay if callable(check_replay) else None
+        with self._trials(mailbox, payload, caller, reset, **options) as run_once:
 
-        def run_once(crash_after: int | None, fields: TaskFields) -> Trial:
+            def run_with_crash(number: int | None) -> Trial:
+                return run_once(Code(app, app), Timeline(Point("step", number) if number else None))
+
+            first = check_outcome(run_with_crash(crash_after), check)
+            first.probe.check_crashed()
+            first.probe.check_script_used()
+            if check_replay:
+                compare_with_crashes(first, run_with_crash)
+            return first.run
+
+    def _check_change(
+        self,
+        old_handlers: Handlers,
+        new_handlers: Handlers,
+        mailbox: str,
+        payload: object,
+        caller: Caller,
+        /,
+        *,
+        reset: Callable[[], object] | None = None,
+        return_findings: bool = False,
+        check: bool = True,
+        **options: Unpack[TrialOptions],
+    ) -> list[Finding]:
+        check_names(options, ChangeOptions)
+        old_app, new_app = app_of(old_handlers, mailbox), app_of(new_handlers, mailbox)
+        if reset is not None and (not callable(reset) or inspect.iscoroutinefunction(reset)):
+            raise invalid("reset", "a function that is not async", reset)
+        with self._trials(mailbox, payload, caller, reset, **options) as run_once:
+
+            def undisturbed(which: str, code: Code) -> Trial:
+                try:
+                    return check_outcome(run_once(code, Timeline()), check)
+                except (AssertionError, TaskFailedError) as error:
+                    raise AssertionError(f"with the {which} code: {error}") from error
+
+            old = undisturbed("old", Code(old_app, old_app))
+            # With the old version, the new code takes the same branches as after a switch.
+            run_new = partial(undisturbed, "new", Code(new_app, new_app, old.probe.timeline.version))
+            new = run_new()
+            try:
+                old.probe.check_script_used()
+            except AssertionError:
+                new.probe.check_script_used()
+            findings = list(Change(old, new, run_new, partial(run_once, Code(old_app, new_app))).findings())
+        if findings and not return_findings:
+            raise AssertionError(describe_findings(findings))
+        return findings
+
+    @contextlib.contextmanager
+    def _trials(
+        self,
+        mailbox: str,
+        payload: object,
+        caller: Caller,
+        reset: Callable[[], object] | None,
+        /,
+        *,
+        answers: Answers = (),
+        inputs: Inputs | None = None,
+        timeout_s: float | None = DEFAULT_TIMEOUT_S,
+        **fields: Unpack[TaskFields],
+    ) -> Iterator[Callable[[Code, Timeline], Trial]]:
+        """Reserves the namespace, and yields a function that runs a new task."""
+        limit_s = math.inf if timeout_s is None else checked_seconds(timeout_s, "timeout_s")
+        probes: list[Probe] = []
+
+        def run_once(code: Code, timeline: Timeline) -> Trial:
             script = Script(answers, {} if inputs is None else inputs)
-            if callable(check_replay):
-                check_replay()
-            stream = self._hub.stream(mailbox, payload, **fields)
-            probe = Probe(TaskKey(mailbox, stream.id), script, crash_after, context)
-            worker = AppWorker(app, self._connection, loop, probe)
-            driver = Driver(self._hub, worker, probe, Obstacles(app, probe.root))
-            return self._trial_of(stream, probe, driver.follow(stream, limit_s, is_cancelled))
+            if reset:
+                reset()
+            own_fields = fields_of_rerun(fields, timeline.crash_at) if probes else fields
+            stream = self._hub.stream(mailbox, payload, **own_fields)
+            leftovers = {task for earlier in probes for task in earlier.waits}
+            probe = Probe(TaskKey(mailbox, stream.id), script, timeline, caller.context, leftovers)
+            probes.append(probe)
+            worker = AppWorker(code, self._connection, caller.loop, probe)
+            driver = Driver(self._hub, worker, probe, Obstacles(code.first, probe.root))
+            return self._trial_of(stream, probe, driver.follow(stream, limit_s, caller.is_cancelled))
 
         if not self._running.acquire(blocking=False):
             raise RuntimeError("a test can have only one run at a time, because runs would take each other's tasks")
         try:
-            first = run_once(crash_after, fields)
-            if check and first.run.result.outcome != "succeeded":
-                raise TaskFailedError(first.run.result) from first.probe.error_of(first.probe.root)
-            first.probe.check_crashed()
-            first.probe.check_script_used()
-            if check_replay:
-                compare_with_crashes(first, lambda number: run_once(number, fields_of_rerun(fields, number)))
-            return first.run
+            yield run_once
         finally:
             self._running.release()
 
@@ -187,17 +286,46 @@ class Harness:
         return Trial(run, tree, probe)
 
 
-def fields_of_rerun(fields: TaskFields, crash_after: int | None) -> TaskFields:
+def sync_caller(method: str) -> Caller:
+    if running_loop():
+        raise RuntimeError(f"`{method}` would block the event loop: in an async test, await `{method}_async`")
+    return Caller(background_loop(), contextvars.copy_context(), lambda: False)
+
+
+async def in_thread(work: Callable[[Caller], T]) -> T:
+    loop, cancelled = asyncio.get_running_loop(), threading.Event()
+    running = loop.run_in_executor(None, work, Caller(loop, contextvars.copy_context(), cancelled.is_set))
+    try:
+        return await asyncio.shield(running)
+    except asyncio.CancelledError:
+        cancelled.set()
+        # The handlers need this loop to end.
+        await asyncio.gather(running, return_exceptions=True)
+        raise
+
+
+def check_names(options: TrialOptions, known: type) -> None:
+    if unknown := sorted(options.keys() - known.__annotations__.keys()):
+        raise TypeError(f"unknown option {unknown[0]}; the options are {', '.join(known.__annotations__)}")
+
+
+def check_outcome(trial: Trial, check: bool) -> Trial:
+    if check and trial.run.result.outcome != "succeeded":
+        raise TaskFailedError(trial.run.result) from trial.probe.error_of(trial.probe.root)
+    return trial
+
+
+def fields_of_rerun(fields: TaskFields, crash_at: Point | None) -> TaskFields:
     """A repeated id would be a duplicate, and a crash uses an attempt."""
     changed = fields.copy()
     if task_id := fields.get("id"):
         changed["id"] = f"{task_id}r{uuid.uuid4().hex[:8]}"
-    if crash_after and (attempts := fields.get("max_attempts")):
+    if crash_at and (attempts := fields.get("max_attempts")):
         changed["max_attempts"] = attempts + 1
     return changed
 
 
-def app_of(handlers: App | Callable[..., object], mailbox: str) -> App:
+def app_of(handlers: Handlers, mailbox: str) -> App:
     """Raises if the app can't run the task."""
     if not isinstance(handlers, App):
         app = App()

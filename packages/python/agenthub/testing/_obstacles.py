@@ -16,7 +16,7 @@ class Obstacles:
     """Judges consecutive lists of the unfinished tasks."""
 
     def __init__(self, app: App, root: TaskKey) -> None:
-        self._app = app
+        self.app = app
         self._root = root
         # When each current obstacle was first seen, by its task or question, and its description.
         self._since: dict[tuple[str, str], float] = {}
@@ -41,13 +41,13 @@ class Obstacles:
             if not task.requester and (task.mailbox, task.id) != self._root:
                 continue
             if task.waits_for in ("no_worker", "type") and not self._is_handled(task):
-                yield task.id, no_handler(self._app, task.mailbox, task.type)
+                yield task.id, no_handler(self.app, task.mailbox, task.type)
             elif is_idle and task.question and (name := task.question.input_name):
                 advice = f"add a value or AnswerTimeout to `inputs[{name!r}]`"
                 yield f"{task.id}/{task.question.number}", f"{task.mailbox} waits for the input {name!r}: {advice}"
 
     def _is_handled(self, task: TaskInfo) -> bool:
-        if not (handler := self._app.handlers.get(task.mailbox)):
+        if not (handler := self.app.handlers.get(task.mailbox)):
             return False
         types = handler.options.get("types")
         return not types or task.type in types

@@ -16,9 +16,9 @@ from agenthub._workers.settling import HandlerTask
 from agenthub._workers.steps.runners import Runner
 from agenthub._workers.steps.scope import Scope
 from agenthub._workers.steps.step import Step
-from agenthub._workers.worker import AttachedWorker, Attempt
+from agenthub._workers.worker import AttachedWorker, Attempt, Worker
 from agenthub.testing._probe import Probe, key_of
-from agenthub.v1 import session_pb2, stream_pb2
+from agenthub.v1 import session_pb2, stream_pb2, task_pb2
 
 
 class Crash(asyncio.CancelledError):
@@ -26,17 +26,31 @@ class Crash(asyncio.CancelledError):
 
 
 class ProbedHub(Hub):
-    """Stands for one process of a worker."""
+    """Stands for one process of a worker. A `version` replaces that of the root's handler."""
 
-    def __init__(self, probe: Probe, **options: Unpack[HubOptions]) -> None:
+    def __init__(self, probe: Probe, version: int | None, /, **options: Unpack[HubOptions]) -> None:
         super().__init__(**options)
         self.probe = probe
         self.has_crashed = False
+        self._root_version = version
         self._workers.worker_type = partial(ProbedWorker, self)
         self._send_unchanged = self._session.send_reliably
         self._session.send_reliably = self._send_probed  # type: ignore[method-assign]
 
+    def work(self, mailbox: str, *arguments: Any, **options: Any) -> Worker:
+        if self._root_version is not None and mailbox == self.probe.root.mailbox:
+            options["version"] = self._root_version
+        return super().work(mailbox, *arguments, **options)
+
+    def _deliver(self, delivery: session_pb2.Delivery) -> None:
+        if self.probe.receiving(delivery):
+            self.crash()
+        if not self.has_crashed:
+            super()._deliver(delivery)
+
     def _send_probed(self, item: Item) -> None:
+        if item.kind == "publish" and not self._link.terminated.is_set():
+            self.probe.publishing(task_pb2.Task.FromString(item.data))
         if item.kind == "write" and not self._link.terminated.is_set():
             write = session_pb2.Write.FromString(item.data)
             self.probe.writing(write)
@@ -55,7 +69,7 @@ class ProbedHub(Hub):
             self._link.terminated.set()
             self._link.disconnect()
             session.abort(list(session.held))
-        self.has_crashed = True
+        self.probe.timeline.has_crashed = self.has_crashed = True
         self.probe.changed.set()
 
 

@@ -8,13 +8,14 @@ from agenthub._queries.trees import TaskTree
 from agenthub.testing._comparison import Fact, differences
 from agenthub.testing._probe import Probe
 from agenthub.testing._task_run import TaskRun
+from agenthub.testing._timeline import Point
 
 __tracebackhide__ = True
 
 
 @dataclass(frozen=True)
 class Trial:
-    """A run with what the check needs."""
+    """A run with what the checks need."""
 
     run: TaskRun
     tree: TaskTree
@@ -42,11 +43,12 @@ class Trial:
             yield Fact("recorded", f"result of step {step.name!r}", (step.key and f"{step.key}: ") + value)
 
     def describe_crash(self, number: int) -> str:
-        names = list(self.probe.ended_steps.values())
-        return f"with a crash after step {number} ({names[number - 1] if number <= len(names) else 'not reached'})"
+        where = self.probe.timeline.points.get(Point("step", number), f"after step {number} (not reached)")
+        return f"with a crash {where}"
 
     def check_warnings(self, where: str) -> None:
-        if warnings := self.probe.warnings:
+        # Under `on_change="continue"`, a handler may make new calls before it reaches its last wait.
+        if warnings := [text for text, kind in self.probe.timeline.warnings.items() if kind != "diverged"]:
             raise AssertionError("\n  ".join([f"{where}, there is a replay warning:", *sorted(warnings)]))
 
 
@@ -61,7 +63,7 @@ def compare_with_crashes(first: Trial, rerun: Callable[[int | None], Trial]) -> 
 
     first.check_warnings("without a crash")
     varying: set[str] = set()
-    for number in range(1, len(first.probe.ended_steps) + 1):
+    for _, number in first.probe.timeline.points_of("step"):
         crashed = located(number, first.describe_crash(number))
         where = crashed.describe_crash(number)
         crashed.check_warnings(where)

@@ -1,16 +1,21 @@
 """The parts of `agenthub.testing` that need no broker."""
 
+import json
 from contextlib import nullcontext
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 
 from agenthub import AnswerTimeout, App
+from agenthub.testing._change_rules import Call, are_swapped, lost_calls
+from agenthub.testing._comparison import Fact, differences
 from agenthub.testing._obstacles import PATIENCE_S, Obstacles
 from agenthub.testing._script import Script, TaskKey
 from agenthub.testing._scripted_waits import ScriptedWaits
 from agenthub.v1 import session_pb2, task_pb2
 
+VECTORS = json.loads((Path(__file__).parents[4] / "test/conformance/sdk/test-tools.json").read_bytes())
 ROOT = TaskKey("type:a", "root")
 
 app = App()
@@ -69,3 +74,24 @@ def test_a_question_whose_suspension_was_lost_takes_no_second_answer(first):
     assert [each.timeout_ms for each in suspensions] == ([1, 1, 0] if times_out else [0, 0, 0])
     assert [each and each.reply.value for each in map(waits.take, "ab")] == [None if times_out else first, "no"]
     assert len(script.questions) == 2
+
+
+@pytest.mark.parametrize("vector", VECTORS["lostCalls"], ids=lambda vector: vector["title"])
+def test_lost_calls_match_the_vectors(vector):
+    def calls(run):
+        parts = (text.split(":") for text in vector[run].split())
+        return [Call(kind, id, name, name, is_old=run != "after") for kind, name, id in parts]
+
+    found = lost_calls(calls("old"), calls("new"), calls("before") + calls("after"))
+    assert [each.kind for each in found] == vector["kinds"]
+
+
+@pytest.mark.parametrize("vector", VECTORS["areSwapped"])
+def test_swapped_results_match_the_vectors(vector):
+    assert are_swapped(*(vector[run].split() for run in ("old", "new", "switched"))) == vector["expected"]
+
+
+@pytest.mark.parametrize("vector", VECTORS["differences"], ids=lambda vector: vector["title"])
+def test_differences_match_the_vectors(vector):
+    expected, actual = ([Fact(*row) for row in vector[run]] for run in ("expected", "actual"))
+    assert list(differences(expected, actual, vector["varying"])) == vector["labels"]

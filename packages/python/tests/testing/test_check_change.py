@@ -1,0 +1,107 @@
+"""`check_change`, and held tasks. test/integration/client/harness.test.ts runs these tests."""
+
+import asyncio
+import uuid
+
+import pytest
+
+from agenthub import App
+
+
+def step(name, value="done", **options):
+    return lambda job, _: job.step(name, lambda: value, **options)
+
+
+def mail(payload):
+    return lambda job, _: job.request("type:mail", payload).result().text()
+
+
+def ask(job, _):
+    return job.ask("Sure?")
+
+
+def branch(job, _):
+    return job.step("charge" if job.version < 2 else "pay", lambda: "other")
+
+
+def app_of(calls, **options):
+    """Each call gets the result of the one before."""
+    app = App(**options)
+    app.handler("type:mail")(lambda task: "sent")
+
+    @app.handler("type:a")
+    def handler(task, job):
+        value = None
+        for call in calls:
+            value = call(job, value)
+        return value
+
+    return app
+
+
+def change(agenthub, old, new, on_change="continue", **options):
+    apps = app_of(old, version=1), app_of(new, version=2, on_change=on_change)
+    return agenthub.check_change(*apps, "type:a", **{"answers": lambda _: True, "max_attempts": 1, **options})
+
+
+def test_a_branch_on_the_version_a_changed_body_and_added_calls_pass(agenthub):
+    random = [lambda job, _: job.step("id", lambda: uuid.uuid4().hex), lambda job, id: step("use", id, key=id)(job, id)]
+    kept = [*random, mail("a"), ask]
+    assert change(agenthub, [step("charge"), *kept], [branch, *kept, step("log"), mail("b")], "hold", id="a-1") == []
+
+
+EDITS = {
+    "a renamed step": ([step("a"), ask], [step("b"), ask], ["repeated", "repeated", "diverged"]),
+    "a renamed step beside a branch": ([step("charge"), step("a")], [branch, step("b")], ["repeated"]),
+    "a wrapped step": ([step("a")], [lambda job, _: job.step("b", lambda: step("a")(job, 0))], ["repeated"]),
+    "a new key": ([step("a")], [step("a", key="key")], ["repeated"]),
+    "a changed payload": ([mail("a")], [mail("b")], ["repeated"]),
+    "a dropped question": ([ask], [], ["dropped"]),
+    "swapped steps": ([step("a", 1), step("a", 2)], [step("a", 2), step("a", 1)], ["swapped"]),
+    "a new unit": ([step("a", 1)], [step("a", 100), lambda _, cents: cents // 100], ["differs"]),
+    "a new type": ([step("a", 1)], [step("a", "1"), lambda _, text: text.strip()], ["failed"]),
+}
+
+
+@pytest.mark.parametrize(("old", "new", "kinds"), EDITS.values(), ids=EDITS)
+def test_an_unsafe_edit_is_found(agenthub, old, new, kinds):
+    assert [each.kind for each in change(agenthub, old, new, return_findings=True)] == kinds
+
+
+def test_findings_fail_an_async_test_with_one_message(agenthub):
+    def app_with(name):
+        app = App(defaults="0.5")
+
+        @app.handler("type:a")
+        async def handler(task, job):
+            await job.step(name, lambda: 1)
+            await job.ask("Sure?")
+
+        return app
+
+    with pytest.raises(AssertionError) as raised:
+        asyncio.run(agenthub.check_change_async(app_with("a"), app_with("b"), "type:a", answers=[True]))
+    assert (
+        "  repeated, with a switch after step 1 ('a'): the new code ignores the old step 'a', and runs step 'b'\n"
+        "  held, with a switch at wait 1 (question 'Sure?'): a task of type:a is held: "
+    ) in str(raised.value)
+
+
+def test_the_check_does_not_pass_without_a_switch_or_with_unused_answers(agenthub):
+    paid = []
+    once = [lambda job, _: None if paid else job.step("a", lambda: paid.append(1))]
+    with pytest.raises(AssertionError, match="the old code has no step"):
+        change(agenthub, [], [])
+    with pytest.raises(AssertionError, match="two runs of the old code differ"):
+        change(agenthub, once, once)
+    assert change(agenthub, once, once, reset=paid.clear) == []
+    with pytest.raises(AssertionError, match="were not asked for"):
+        change(agenthub, [], [], answers=[True])
+
+
+def test_a_new_call_before_a_wait_fails_a_run_only_if_it_is_held(agenthub):
+    looks = []
+    calls = [lambda job, _: job.step("look", lambda: looks.append(1), key="later" if looks else "first"), ask]
+    assert len(agenthub.run(app_of(calls), "type:a", answers=[True], check_replay=looks.clear).steps) == 2
+    with pytest.raises(AssertionError, match=r"a task of type:a is held: .*look.*later"):
+        agenthub.run(app_of(calls, defaults="0.5"), "type:a", answers=[True], check_replay=looks.clear)
