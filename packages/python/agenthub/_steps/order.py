@@ -61,7 +61,7 @@ class Order(Generic[C]):
         self.remaining = deque(entries)
         """The entries that are still to be replayed."""
         self._entries = {entry.id: entry for entry in self.remaining}
-        self._has_diverged = False
+        self.has_diverged = False
         # The only pending call, as long as no other has joined it.
         self._alone: C | None = None
         self._sequence = itertools.count()
@@ -75,7 +75,7 @@ class Order(Generic[C]):
         call.handed_before = self.handed
         if self._entries and (entry := self._entries.pop(call.id, None)):
             call.entry, call.is_concurrent = entry, True
-            if self._has_diverged:
+            if self.has_diverged:
                 self._ignore_counts(call)
         if self.pending:
             call.is_concurrent = True
@@ -87,6 +87,11 @@ class Order(Generic[C]):
     def has_entry(self, call_id: str) -> bool:
         """Whether a call that was not added yet has an entry."""
         return call_id in self._entries
+
+    @property
+    def has_uncalled(self) -> bool:
+        """Whether the scope has omitted a call that an unchanged handler makes."""
+        return any(not entry.is_loose for entry in self._entries.values())
 
     def set_outcome(self, call: C, rank: int) -> None:
         call.rank = rank
@@ -104,7 +109,7 @@ class Order(Generic[C]):
     def is_replaying(self) -> bool:
         """Whether the entries hold back other calls. They don't hold back a single one, which a new handler may add."""
         if not self.remaining:
-            return self._has_diverged and self._top(self._with_entry) is not None
+            return self.has_diverged and self._top(self._with_entry) is not None
         return not self._alone or (self._alone.is_subtask and not self.remaining[0].is_loose)
 
     def expected(self) -> C | None:
@@ -142,10 +147,10 @@ class Order(Generic[C]):
 
     def diverge(self) -> None:
         """Stops waiting for calls, counts and cancellations, because the handler has changed."""
-        if self._has_diverged:
+        if self.has_diverged:
             self._with_entry.clear()
             return
-        self._has_diverged = True
+        self.has_diverged = True
         self.remaining.clear()
         for call in self.pending.values():
             self._ignore_counts(call)

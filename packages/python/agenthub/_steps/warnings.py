@@ -82,10 +82,10 @@ def missing_keys(name: str) -> ReplayWarning:
     )
 
 
-def discarded_error(name: str) -> ReplayWarning:
+def discarded_error(call: str) -> ReplayWarning:
     return ReplayWarning(
         "discarded",
-        f"the failed step {name!r} runs again, but the steps that have followed its error are not undone: give it "
+        f"the failed {call} runs again, but the calls that have followed its error are not undone: give a step "
         "`retry`, so that the handler gets only a final error",
     )
 

@@ -251,3 +251,15 @@ def test_an_interrupted_answer_is_saved_before_the_next_turn_starts(hub, mailbox
 
     asyncio.run(main())
     assert order == ["Hi", "Re Hi", "Bye", "Re Bye"]
+
+
+def test_a_wait_in_on_finish_does_not_hold_the_turn(hub, mailbox):
+    saved = []
+
+    def save(turn):
+        current_job().sleep(0)
+        saved.append(turn.state)
+
+    hub.work(mailbox, with_on_finish(hub, lambda task, job: "Hello", save), defaults="0.5")
+    asyncio.run(asyncio.wait_for(post(route_of(hub, mailbox), HI), TIMEOUT_S))
+    assert saved == ["succeeded"]

@@ -7,10 +7,11 @@ import pytest
 
 from agenthub import HubError, PermanentError, Retry, StepError
 from agenthub._steps.entries import Entry
-from agenthub._steps.errors import Failure, Failures
 from agenthub._steps.journal import Tries, fold
 from agenthub._steps.order import CANCELLED, LIVE, Order, OrderedCall
+from agenthub._steps.replay_plan import plan_of
 from agenthub._steps.retry_policy import StepPolicy, delay_ms
+from agenthub._steps.scope_failures import Failure, LaterCall, ScopeFailures
 from agenthub.v1.stream_pb2 import StreamEvent
 
 ATTEMPT = {"attempt": {"attempt": 1}}
@@ -139,26 +140,39 @@ def test_missing_chunks_and_unknown_states_are_data_loss(event):
     ("kind", "is_final", "later", "escapes", "verdict"),
     [
         ("step", False, [], False, "discard"),
-        ("step", False, ["step"], True, "discard"),
-        ("step", False, ["step"], False, "replay warning"),
+        ("step", False, ["step"], True, "replay confirmation"),
+        ("step", False, ["step"], False, "replay confirmation"),
         ("step", False, ["wait"], False, ""),
         ("step", True, [], True, "replay"),
         ("step", True, ["step"], True, "replay confirmation"),
-        ("request", False, [], True, "discard"),
-        ("request", False, ["request"], True, "replay confirmation"),
+        ("step", True, ["request"], True, "replay confirmation"),
+        ("subtask", False, [], True, "discard"),
+        ("subtask", False, ["request"], True, "replay confirmation"),
         ("cancellation", False, [], False, "discard"),
         ("cancellation", False, ["step"], False, ""),
     ],
 )
 def test_what_a_failed_handler_discards(kind, is_final, later, escapes, verdict):
-    failures, failure = Failures(), Failure(kind, "a", PermanentError(), is_final=is_final)
+    failures, failure = ScopeFailures(), Failure(kind, "a", PermanentError(), is_final=is_final)
     failures.add(failure)
     for each in later:
-        failures.count_call(each)
+        failures.called(LaterCall(each, "b"))
     error = failure.error if escapes else ValueError()
-    plan = failures.replay_plan(error, {})
+    decisions, _ = failures.decide(error, can_plan=True)
+    plan = plan_of(decisions, {})
     planned = [field.name.replace("discard", "replay") for field, _ in plan.ListFields()] if plan else []
-    assert ["discard"] * len(failures.to_discard(error)) + planned == verdict.split()
+    assert ["discard"] * (decisions[failure].runs_again == "retry") + planned == verdict.split()
+
+
+@pytest.mark.parametrize(
+    ("branch", "handles", "warns"),
+    [("own", False, True), (None, False, True), ("other", False, False), ("other", True, True)],
+)
+def test_only_code_that_may_have_got_an_error_compensates_for_it(branch, handles, warns):
+    failures, failure = ScopeFailures(), Failure("step", "a", ValueError())
+    failures.add(failure, "own")
+    failures.called(LaterCall("publish", "b", branch, handles=failure.error if handles else None))
+    assert failures.decide(failure.error, can_plan=True)[0][failure].warns == warns
 
 
 @pytest.mark.parametrize(

@@ -52,6 +52,9 @@ async def call_in_scope(run: Run, runner: Runner, scope: Scope, function: Callab
     run.note_return(scope.owner)
     await end_scope(run, runner, scope)
     scope.check_awaited()
+    if scope.has_calls:
+        with run.lock:
+            scope.turns.note_return()
     return returned
 
 

@@ -4,8 +4,8 @@ import time
 from collections.abc import Callable
 
 from agenthub._base.futures import HubFuture
-from agenthub._steps.errors import Failure
 from agenthub._steps.order import Kind, OrderedCall
+from agenthub._steps.scope_failures import Failure
 from agenthub._workers.steps.branches import Branch, current_branch
 
 
@@ -37,10 +37,19 @@ class Call(OrderedCall):
     follows_io = False
     """Its branch has waited for something of its own, while other calls were pending."""
 
-    def __init__(self, call_id: str, kind: Kind, name: str = "") -> None:
+    def __init__(self, call_id: str, kind: Kind, name: str, label: tuple[str, str], key: str = "") -> None:
         self.id, self.kind, self.name = call_id, kind, name
+        self.label = label
+        """For messages: the method, and the name of the step, the input or the mailbox."""
+        self.key = key
+        """Of a step or a sleep."""
         self.branch = current_branch()
         self.called_at = time.monotonic()
+
+    @property
+    def depends_on_order(self) -> bool:
+        """Whether it is a recorded concurrent call that is identified only by its number."""
+        return self.entry is not None and not (self.key or self.is_subtask or self.label[0] == "ask")
 
     def unblock(self, error: BaseException | None = None) -> None:
         blocked, self.blocked = self.blocked, None

@@ -3,12 +3,12 @@
 import threading
 from collections.abc import Callable
 
-from agenthub._base.futures import HubFuture
 from agenthub._base.logs import log
 from agenthub._steps import warnings
 from agenthub._steps.handler_options import HandlerOptions, OnChange
 from agenthub._tasks.messages import Task
 from agenthub._tasks.step_errors import ReplayWarning
+from agenthub._workers.steps.call import Call
 from agenthub._workers.steps.runners import Runner, wait_despite_cancellation
 from agenthub._workers.steps.scope import Scope
 
@@ -31,21 +31,24 @@ class ChangeGuard:
                 log.exception("on_change has failed for task %s, so it counts as 'hold'", self._task.id)
         return self._on_change == "hold"
 
-    async def start(self, runner: Runner, scope: Scope, unexpected: HubFuture[bool], call: str) -> None:
-        """Precedes the work of a step or a wait that has `Call.unexpected`."""
+    async def start(self, runner: Runner, scope: Scope, call: Call) -> None:
+        """Precedes the work of a step or a wait."""
+        if not (unexpected := call.unexpected):
+            return
         # A recorded cancellation would make the call one that the task has.
         cancellation = await wait_despite_cancellation(runner, unexpected)
-        if unexpected.result():
+        if unexpected.result() and not (call.kind == "wait" and scope.is_abandoned):
             self.diverged(scope, call)
         if cancellation:
             raise cancellation
 
-    def diverged(self, scope: Scope, call: str) -> None:
+    def diverged(self, scope: Scope, call: Call) -> None:
         """Holds the task or warns, because the task does not have the call."""
+        description = warnings.describe_call(*call.label, call.key)
         if self.holds():
-            self._hold(warnings.held(call))
+            self._hold(warnings.held(description))
             return
         with scope.shared.lock:
-            scope.shared.recorder.warn(warnings.diverged(call))
+            scope.shared.recorder.warn(warnings.diverged(description))
             if scope.catch_up:
                 scope.catch_up.finish()

@@ -7,8 +7,8 @@ from typing import Any
 
 from agenthub._base.errors import Suspended
 from agenthub._base.futures import HubFuture, running_future
-from agenthub._steps.errors import Failure
 from agenthub._steps.order import CANCELLED, LIVE
+from agenthub._steps.scope_failures import Failure
 from agenthub._workers.steps.branches import current_branch, is_cancelling
 from agenthub._workers.steps.call import Call
 from agenthub._workers.steps.runners import Runner, wait_despite_cancellation

@@ -18,6 +18,8 @@ from agenthub.v1 import session_pb2, stream_pb2, task_pb2
 
 # Where a lease has the number of its delivery.
 DELIVERY_NUMBER = slice(14, 16)
+# The attribute of a log record that has the namespace, the mailbox and the id of a held task.
+HELD_TASK = "agenthub_held_task"
 
 
 def header_of(session: Session, delivery: session_pb2.Delivery, version: int) -> task_pb2.JournalHeader:
@@ -111,7 +113,7 @@ class Recorder:
             self._add_entries(session_pb2.JournalEntry(withdraw_wait=wait_id))
 
     def plan_replay(self, plan: stream_pb2.ReplayPlan) -> None:
-        if self.has_begun and self.is_ordered:
+        if self.has_begun:
             self._add_entries(session_pb2.JournalEntry(replay_plan=plan))
 
     def warn(self, warning: ReplayWarning) -> None:
@@ -120,7 +122,14 @@ class Recorder:
             return
         self._warnings.add(warning)
         task = self._delivery.task
-        log.warning("replay warning (%s) for task %s of %s: %s", warning.kind, task.id, task.to, warning.message)
+        extra = (
+            {HELD_TASK: (self._session.link.last_welcome.namespace, task.to, task.id)}
+            if warning.kind == "held"
+            else None
+        )
+        log.warning(
+            "replay warning (%s) for task %s of %s: %s", warning.kind, task.id, task.to, warning.message, extra=extra
+        )
         if not self._session.link.has_ordered_replay:
             return
         entry = session_pb2.JournalEntry(warning=stream_pb2.ReplayWarning(kind=warning.kind, message=warning.message))

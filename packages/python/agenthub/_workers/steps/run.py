@@ -319,7 +319,7 @@ class Run:
             self.ends.on_end = None
             if self.unwinding:
                 self.unwinding.end()
-            return not root.is_idle or (root.has_calls and bool(root.failures.all))
+            return not root.is_idle or (root.has_calls and (bool(root.failures.all) or root.turns.order.has_diverged))
 
     def finish(self, error: BaseException | None) -> None:
         """Waits for the running steps, so that no paid call is lost. `error` has ended the handler."""
@@ -341,6 +341,7 @@ class Run:
         elif root.has_calls and self.suspension is None:
             with self.lock:
                 root.checks.reaction(None)
+                root.turns.note_return()
         # A forgotten `await` also makes a result invalid.
         if (error is None or isinstance(error, InvalidOutput)) and self.suspension is None:
             root.check_awaited()

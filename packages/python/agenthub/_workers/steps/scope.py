@@ -11,13 +11,15 @@ from contextvars import ContextVar
 from agenthub._base.errors import StepMisuse
 from agenthub._base.futures import HubFuture, running_future
 from agenthub._steps import warnings
-from agenthub._steps.errors import Failures
 from agenthub._steps.ids import StepIds
 from agenthub._steps.journal import RecordedStep
 from agenthub._steps.order import CANCELLED
 from agenthub._steps.outages import EscapedOutage
+from agenthub._steps.replay_plan import plan_of
+from agenthub._steps.scope_failures import LaterCall, ScopeFailures
 from agenthub._steps.wait_records import RecordedWait
 from agenthub._tasks.cost import MAX_COST
+from agenthub._tasks.failures import chain_of
 from agenthub._tasks.tracing import Span
 from agenthub._workers.output import READY
 from agenthub._workers.steps.branches import Branch, is_cancelling, loop_of
@@ -87,7 +89,7 @@ class Scope:
             self.ids = StepIds(self.id)
             self.turns = Turns(self.shared, self.id, is_closed=self.has_ended)
             self.checks = Checks(self.shared, self.turns.order)
-            self.failures = Failures()
+            self.failures = ScopeFailures()
             self.subtask_counts: Counter[str] = Counter()
             self.questions: set[str] = set()
             self.postponed_cancellations: dict[Branch, BaseException] = {}
@@ -164,9 +166,10 @@ class Scope:
             self.checks.reaction(call)
             # A pool reuses its threads for other branches.
             branch = call.branch if loop_of(call.branch) or sys.exception() else call
-            self.failures.count_call(
-                call.kind, call.id, None if call.branch is self.owner else branch, is_own=call.is_own
+            later = LaterCall(
+                call.kind, call.id, None if call.branch is self.owner else branch, call.is_own, sys.exception()
             )
+            self.failures.called(later)
         if self._unrecorded and (self._unrecorded[1] in (None, call.branch) or call.branch is self.owner):
             recorder.warn(warnings.unrecorded_error(self._unrecorded[0]))
             self._unrecorded = None
@@ -207,6 +210,7 @@ class Scope:
         elif call.kind == "wait":
             recorder.journal.wait_records.note_delivery(call.id)
         if (failure := call.failure) and (failure.kind != "cancellation" or failure.hides_error or not turns.is_closed):
+            failure.label = call.label
             self.failures.add(failure, call.branch if call.is_concurrent and not self._is_last(call) else None)
             if not self.omits_calls:
                 self.checks.error(call)
@@ -247,15 +251,19 @@ class Scope:
         """Makes the calls run again whose errors have led to the error that has ended the scope."""
         if not self.has_calls or not self.failures.all:
             return
-        recorder, is_root = self.shared.recorder, not self.ancestors
-        self.outage = self.failures.judge_outage(error, can_plan=is_root and recorder.is_ordered)
-        if is_root and (plan := self.failures.replay_plan(error, recorder.journal.steps)):
+        recorder = self.shared.recorder
+        can_plan = not self.ancestors and recorder.is_ordered
+        decisions, self.outage = self.failures.decide(error, can_plan=can_plan)
+        if can_plan and (plan := plan_of(decisions, recorder.journal.steps)):
             recorder.plan_replay(plan)
-        discards = self.failures.to_discard(error)
-        for failure in discards:
-            recorder.discard(failure.discard())
-        for failure in self.failures.with_lasting_reaction(discards):
-            recorder.warn(warnings.discarded_error(failure.name))
+        for failure, decision in decisions.items():
+            if decision.warns:
+                recorder.warn(warnings.discarded_error(failure.describe()))
+            # A plan discards only errors, and not the result of a step that an adapter has rejected.
+            step = recorder.journal.steps.get(failure.id)
+            is_rejected = failure.kind == "step" and not (step and step.error) and failure.error in chain_of(error)
+            if decision.runs_again == "retry" or is_rejected:
+                recorder.discard(failure.discard())
 
     def count_running(self, change: int) -> None:
         """Counts a step of this scope."""

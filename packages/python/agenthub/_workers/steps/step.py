@@ -10,17 +10,16 @@ from typing import Any
 
 from agenthub._base.abort import current_abort
 from agenthub._base.arguments import MAX_UINT32
-from agenthub._base.errors import Suspended
+from agenthub._base.errors import HubError, Suspended
 from agenthub._base.futures import HubFuture
 from agenthub._payloads.schemas import Schema
 from agenthub._payloads.upload import Upload
-from agenthub._steps.errors import Failure
 from agenthub._steps.ids import retry_id
 from agenthub._steps.journal import RecordedStep, Tries
 from agenthub._steps.outages import Role, diagnose_try, is_within_outage
 from agenthub._steps.retry_policy import MAX_LOCAL_DELAY_MS, Retry, RetryOption, Timeout, delay_ms
+from agenthub._steps.scope_failures import Failure
 from agenthub._steps.stand_ins import stand_in_for
-from agenthub._steps.warnings import describe_call
 from agenthub._tasks.failures import describe
 from agenthub._tasks.step_errors import StepError, step_error
 from agenthub._workers.output import READY
@@ -99,7 +98,7 @@ class Step:
 
     def _enter(self, recorded: RecordedStep | None) -> None:
         outer = self._outer
-        call = self._call = Call(self._id, "step", self._name)
+        call = self._call = Call(self._id, "step", self._name, ("step", self._name), self._key)
         call.is_own = self.role == "handler"
         call.record_number = recorded.number if recorded else 0
         outer.enter(call, recorded, self._sleeps_before)
@@ -126,8 +125,8 @@ class Step:
 
     async def _execute(self, runner: Runner) -> Any:
         run, outer, attempt = self._run, self._outer, 1
-        if unexpected := self._call.unexpected:
-            await run.changes.start(runner, outer, unexpected, describe_call("step", self._name, self._key))
+        if self._call.unexpected:
+            await run.changes.start(runner, outer, self._call)
         with run.lock:
             started = outer.turns.start(self._call)
         if started is not READY:
@@ -161,10 +160,7 @@ class Step:
             outer.inner[self._id] = scope
         try:
             if self._estimate and run.may_limit_cost() and run.gate.admits(scope):
-                await runner.call_blocking(
-                    partial(run.calls.reserve, self._id, self._estimate, lambda: scope.is_cancelled)
-                )
-                run.check_can_record(runner)
+                await self._reserve(runner, scope, self._estimate)
             if not run.gate.start(scope):
                 await run.gate.block(runner, scope)
             value = await (self._run_traced if run.traces.records_spans else self._run_and_record)(runner, scope)
@@ -182,6 +178,16 @@ class Step:
             run.idling.restarts = True
             await run.block(runner, outer, self._call)
         return value
+
+    async def _reserve(self, runner: Runner, scope: Scope, estimate: int) -> None:
+        run = self._run
+        try:
+            await runner.call_blocking(partial(run.calls.reserve, self._id, estimate, lambda: scope.is_cancelled))
+        except HubError:
+            if self._id not in run.journal.progress.calls:
+                self._outer.failures.refused.add(self._id)
+            raise
+        run.check_can_record(runner)
 
     @property
     def _is_postponed(self) -> bool:

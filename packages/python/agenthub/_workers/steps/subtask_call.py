@@ -6,15 +6,15 @@ import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import CancelledError, Future
 from functools import partial
+from typing import Any
 
 from agenthub._base.errors import is_unknown_subtask
 from agenthub._base.event_loops import running_loop
 from agenthub._base.futures import HubFuture, on_done, running_future
 from agenthub._requests.open_questions import identity_of
-from agenthub._steps.errors import Failure
 from agenthub._steps.ids import StepIds
 from agenthub._steps.order import CANCELLED, LIVE, Kind
-from agenthub._steps.warnings import describe_call
+from agenthub._steps.scope_failures import Failure
 from agenthub._tasks.events import QuestionEvent
 from agenthub._tasks.messages import Result, TaskFailedError
 from agenthub._workers.output import READY
@@ -40,8 +40,8 @@ class SubtaskCall:
 
     def __init__(self, run: Run, scope: Scope, kind: Kind, name: str, child: task_pb2.Task) -> None:
         self._run, self._scope = run, scope
-        self._method, self._mailbox = "cleanup" if child.parent.cleanup_on else kind, child.to
-        self.call = Call(scope.ids.next(kind, name), kind, name)
+        label = "cleanup" if child.parent.cleanup_on else kind, child.to
+        self.call = Call(scope.ids.next(kind, name), kind, name, label)
         self._recorded = recorded = run.journal.steps.get(self.call.id)
         self.call.record_number = recorded.number if recorded else 0
         self._sleeps_before = scope.ids.sleeps
@@ -72,7 +72,8 @@ class SubtaskCall:
             child.parent.only_if_exists = self._must_exist and holds
             may_send.set_result(None)
 
-        on_done(unexpected or stored, lambda _: on_done(stored, decide))
+        decided: HubFuture[Any] = unexpected or stored
+        on_done(decided, lambda _: on_done(stored, decide))
         return may_send
 
     def note_answer(self, error: BaseException | None, duplicate: bool | None = None) -> None:
@@ -80,7 +81,7 @@ class SubtaskCall:
         changes, is_refused = self._run.changes, is_unknown_subtask(error)
         with self._run.lock:
             if self._must_exist and (is_refused or (duplicate is False and not changes.holds())):
-                changes.diverged(self._scope, describe_call(self._method, self._mailbox))
+                changes.diverged(self._scope, self.call)
             if not self._checked.done():
                 self._checked.set_result(None)
 
@@ -194,7 +195,7 @@ class SubtaskCall:
                 return False
             if scope.turns.is_closed:
                 return True
-            call, self._timeout_id = Call(self._timeout_id, "request"), ""
+            call, self._timeout_id = Call(self._timeout_id, "request", "", self.call.label), ""
             scope.enter(call)
             handing.cancel(scope, call, error)
             scope.turns.offer(call, CANCELLED, partial(self._hand_over, call, None, partial(turn.set_result, None)))
@@ -213,7 +214,7 @@ class SubtaskCall:
             if isinstance(error, TaskFailedError) and not self._recorded:
                 self._record(error)
             was_handled = self._recorded is not None and call.id != run.journal.last_id
-            call.failure = Failure("request", call.id, error, "request", was_handled=was_handled)
+            call.failure = Failure("subtask", call.id, error, "request", was_handled=was_handled)
         if run.recorder.has_begun and not call.is_concurrent:
             # With an entry, the outcome wins over a timeout that is shorter in a later run.
             call.is_concurrent = self._has_timeout or next(timeouts_of(call.branch), None) is not None

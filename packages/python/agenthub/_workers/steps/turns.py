@@ -91,6 +91,8 @@ class Turns:
         if self.is_closed:
             return
         self._stalled_since, self._owner = 0.0, owner
+        if self.order.has_diverged and call.depends_on_order:
+            self._recorder.warn(warnings.CHANGED_ORDER)
         if not is_aside:
             self._pause.renew_extensions()
         is_new_in_replay = bool(self.order.remaining) and not call.was_alone
@@ -201,6 +203,11 @@ class Turns:
         finally:
             self._is_advancing = False
 
+    def note_return(self) -> None:
+        """Called when the function of the scope has returned normally."""
+        if self.order.has_diverged and self.order.has_uncalled:
+            self._recorder.warn(warnings.CHANGED_ORDER)
+
     def close(self) -> None:
         self.is_closed = True
         if self._timer:
@@ -243,9 +250,20 @@ class Turns:
             return False
         self._stalled_since = 0.0
         if not order.skip_loose():
-            self._recorder.warn(warnings.CHANGED_ORDER)
+            self._reordered()
             order.diverge()
         return True
+
+    def _reordered(self) -> None:
+        """A semaphore may admit steps in another order in each run. That is harmless if they have keys, and all come."""
+        calls = self.order.pending.values()
+        if (
+            not any(call.kind == "step" and call.key for call in calls)
+            or any(call.depends_on_order for call in calls)
+            # Without the recorded order, a cancelled call runs.
+            or any(entry.cancelled_after_ms is not None for entry in self.order.remaining)
+        ):
+            self._recorder.warn(warnings.CHANGED_ORDER)
 
     def _start_all(self) -> None:
         starting, self._starting = self._starting, {}

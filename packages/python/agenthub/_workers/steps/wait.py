@@ -7,8 +7,8 @@ from agenthub._base.errors import StepMisuse, Suspended
 from agenthub._base.logs import log
 from agenthub._steps.answerers import have_changed
 from agenthub._steps.codecs import Codec
-from agenthub._steps.errors import Failure
-from agenthub._steps.warnings import describe_call, refused_input
+from agenthub._steps.scope_failures import Failure
+from agenthub._steps.warnings import refused_input
 from agenthub._tasks.answers import Answered
 from agenthub._tasks.step_errors import AnswerTimeout
 from agenthub._workers.contents import check_suspension
@@ -53,7 +53,8 @@ class Wait:
 
     async def reach(self, runner: Runner) -> Any:
         run, scope = self._run, self._scope
-        call = self._call = Call(self._id, "wait", self._opened.input_name)
+        name = self._opened.input_name
+        call = self._call = Call(self._id, "wait", name, (METHODS[self._opened.kind], name), self._key)
         with run.lock:
             if not run.recorder.hold:
                 self._withdraw_if_outdated()
@@ -82,9 +83,7 @@ class Wait:
 
     async def _outcome(self, runner: Runner) -> Any:
         run, is_refused = self._run, False
-        if unexpected := self._call.unexpected:
-            call = describe_call(METHODS[self._opened.kind], self._opened.input_name, self._key)
-            await run.changes.start(runner, self._scope, unexpected, call)
+        await run.changes.start(runner, self._scope, self._call)
         while True:
             inputs = await (self._inputs if run.recorder.is_ordered else self._inputs_in_version_1)(runner, is_refused)
             try:

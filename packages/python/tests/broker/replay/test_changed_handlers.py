@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import inspect
+import threading
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
@@ -13,7 +14,7 @@ from waiting import TIMEOUT_S
 from agenthub import App, Hub, PermanentError, StepError
 from agenthub._base.futures import running_future
 from agenthub._workers.step_methods import adapter_step
-from agenthub._workers.steps import hold
+from agenthub._workers.steps import hold, turns
 from agenthub._workers.steps.step import Step
 from agenthub.v1.session_pb2 import Settlement, Write
 
@@ -319,6 +320,45 @@ async def takes_another_path_in_its_next_try(task, job):
 def test_an_unchanged_handler_is_not_held(deploy, handler):
     deploy.begin(handler)
     assert deploy.finish(handler) == []
+
+
+async def with_a_semaphore(items, task, job):
+    semaphore = asyncio.Semaphore(2)
+
+    async def fetch(item):
+        async with semaphore:
+            await job.step("fetch", int, key=item)
+
+    await asyncio.gather(*map(fetch, items))
+    await job.ask("Ship?")
+    await job.step("ship", int)
+
+
+def with_threads(count, items, task, job):
+    semaphore = threading.Semaphore(2)
+
+    def fetch(item):
+        with semaphore:
+            job.step("fetch", int, key=item)
+
+    with ThreadPoolExecutor(count) as pool:
+        list(pool.map(job.bind(fetch), items))
+    job.ask("Ship?")
+    job.step("ship", int)
+
+
+@pytest.mark.parametrize("handler", [with_a_semaphore, partial(with_threads, 6), partial(with_threads, 2)])
+def test_a_semaphore_may_admit_steps_with_keys_in_another_order(deploy, monkeypatch, handler):
+    monkeypatch.setattr(turns, "STALL_S", 0.2)
+    deploy.begin(partial(handler, "abcdef"))
+    assert deploy.finish(partial(handler, "fedcba")) == []
+
+
+@pytest.mark.parametrize(("before", "after"), [("abcd", "dc"), (["a", "", "c", "d"], ["d", "c", "", "a"])])
+def test_another_order_warns_if_a_step_is_omitted_or_has_no_key(deploy, monkeypatch, before, after):
+    monkeypatch.setattr(turns, "STALL_S", 0.05)
+    deploy.begin(partial(with_a_semaphore, before))
+    assert "changed" in deploy.finish(partial(with_a_semaphore, after), on_change="continue")
 
 
 @pytest.mark.parametrize(

@@ -12,6 +12,7 @@ from waiting import TIMEOUT_S, state_of, until
 
 from agenthub import App, Hub, HubError, PermanentError, Retry, RetryLater, StepError, Upload
 from agenthub._steps.ids import idempotency_key
+from agenthub._steps.scope_failures import Failure
 from agenthub.v1.admin_pb2 import ReplayDeadLettersRequest
 
 FAST = Retry(3, backoff_s=0.001)
@@ -53,11 +54,30 @@ def test_a_replay_after_a_compensation_needs_a_confirmation(hub, mailbox, effect
     app.handler(mailbox)(booking(effects, 4))
     app.attach(hub)
     assert "charge is down" in str(hub.request(mailbox, id="a", retain=True).exception(TIMEOUT_S))
-    with pytest.raises(HubError, match="the final error of the step 'charge'"):
+    with pytest.raises(HubError, match=r'step\("charge"\) would run again'):
         replay(hub, mailbox)
     replay(hub, mailbox, confirm=True)
     until(lambda: state_of(hub, mailbox, "a") == "succeeded")
     assert effects == {"reserve": 1, "charge": 5, "release": 1}
+
+
+def test_a_confirmed_replay_repeats_a_response_that_an_adapter_has_rejected(hub, mailbox):
+    responses = ["valid", "invalid"]
+
+    def handler(task, job):
+        scope = job._open_run().root
+        step_id = scope.prepare().peek("model", "")
+        if job.step("model", responses.pop) == "invalid":
+            scope.failures.add(Failure("step", step_id, error := PermanentError("invalid"), "model"))
+            job.step("release", int)
+            raise error
+
+    hub.work(mailbox, handler)
+    assert hub.request(mailbox, id="a", retain=True).exception(TIMEOUT_S)
+    with pytest.raises(HubError, match="would run again"):
+        replay(hub, mailbox)
+    replay(hub, mailbox, confirm=True)
+    until(lambda: state_of(hub, mailbox, "a") == "succeeded")
 
 
 def reports_the_error(job, call):
@@ -76,7 +96,7 @@ def fails_in_an_inner_step(job, call):
 def test_a_replay_runs_the_failed_step_again(hub, mailbox, effects, handler):
     hub.work(mailbox, lambda task, job: handler(job, effects.does("call", failures=1)))
     assert hub.request(mailbox, id="a", retain=True).exception(TIMEOUT_S)
-    replay(hub, mailbox)
+    replay(hub, mailbox, confirm=handler is reports_the_error)
     until(lambda: state_of(hub, mailbox, "a") == "succeeded")
     assert effects == {"call": 2}
 
@@ -197,7 +217,7 @@ def test_another_reaction_to_a_recorded_error_gets_a_warning(run, effects, later
             job.step(reaction, int)
             job.sleep(0)
 
-    value_of(run(handler), "changed")
+    value_of(run(handler), "changed", *["diverged"] * bool(later))
 
 
 def test_a_cancellation_of_something_else_is_an_error_of_the_step(run, effects):

@@ -165,7 +165,10 @@ def test_the_reaction_to_a_discarded_error_does_not_hold_back_the_next_attempt(r
     assert value_of(run(handler), "discarded") == [1, 2]
 
 
-@pytest.mark.parametrize(("later", "warnings"), [("new ab", []), ("ba", []), ("abc", []), ("bc", ["changed"])])
+@pytest.mark.parametrize(
+    ("later", "warnings"),
+    [("new ab", ["diverged"]), ("ba", []), ("abc", ["diverged"]), ("bc", ["diverged", "changed"])],
+)
 def test_a_changed_handler_continues(run, effects, later, warnings):
     versions = [later, "ab"]
 
