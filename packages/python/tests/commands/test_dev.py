@@ -2,8 +2,10 @@
 
 import os
 import py_compile
+import shlex
 import signal
 import socket
+import subprocess
 from urllib.request import urlopen
 
 import pytest
@@ -89,6 +91,43 @@ def test_it_survives_a_syntax_error_and_a_killed_worker(dev, source, mailbox, tm
     assert request.result(TIMEOUT_S).text() == "two"
     assert (tmp_path / "notes").read_text() == "a "
     assert program.output.count("started worker") == 4
+
+
+ASKING = """
+from agenthub import App
+from agenthub._workers.steps import hold
+
+hold.HOLD_DELAY_MS = 1
+app = App(defaults="0.5", namespace="acme")
+
+@app.handler("type:shop")
+def shop(task, job):
+    print(task.id, "runs")
+    job.step("charge", int)
+    return job.ask("Ship?")
+"""
+
+
+def test_it_says_once_how_to_cancel_a_held_task_and_undoing_the_edit_continues_another(dev, source):
+    source.write_text(ASKING)
+    program, _ = dev()
+    with Hub(program.address, namespace="acme") as hub:
+        cancelled, continued = (hub.request("type:shop", id=id) for id in "ab")
+        until(lambda: all(state_of(hub, "type:shop", id) == "suspended" for id in "ab"))
+        edit(source, "charge", "pay")
+        until(lambda: "is stopping" in program.output and program.output.count("is connected") == 2)
+        hub.answer("type:shop", "a", "yes").result(TIMEOUT_S)
+        why, cancel = program.printed(r"To inspect it: (.*)\n +To cancel it: (.*)").groups()
+        program.printed("a runs(?s:.*)a runs")
+        assert program.output.count('step("pay") is new') == 1
+        assert 'step("pay")' in subprocess.run(shlex.split(why), capture_output=True, text=True, check=False).stdout
+        subprocess.run(shlex.split(cancel), check=True)
+        assert cancelled.exception(TIMEOUT_S).result.outcome == "cancelled"
+
+        hub.answer("type:shop", "b", "yes").result(TIMEOUT_S)
+        program.printed("To cancel it: .* b")
+        edit(source, "pay", "charge")
+        assert continued.result(TIMEOUT_S).text() == "yes"
 
 
 DOTENV = """

@@ -10,6 +10,7 @@ import time
 from collections.abc import Callable
 
 from agenthub._app.app import HubOptions
+from agenthub._app.dev.held_tasks import HeldTaskAdvice
 from agenthub._app.exits import FAILED, CommandError
 from agenthub._app.runner import Runner, RunOptions
 from agenthub._base.logs import log
@@ -57,6 +58,7 @@ def work(options: RunOptions, address: str, receive: Callable[[], int]) -> None:
         sys.stdin = open(0, closefd=False)  # noqa: SIM115 - it stays open.
     # Also a `Hub()` that the app creates itself must reach this broker, and no other one.
     os.environ.update(local_environment(address))
+    log.addFilter(HeldTaskAdvice(address))
     local = HubOptions(address=address, token="", tls=False, durability=None)
     runner = Runner(dataclasses.replace(options, hub=options.hub | local))
     threading.Thread(target=pass_on_stops, args=[receive, runner], daemon=True).start()
