@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -63,5 +64,33 @@ func TestListTasksPagesFiltersStopsAndReportsErrors(t *testing.T) {
 	}
 	if len(errs) != 1 || errs[0] == nil {
 		t.Error(errs)
+	}
+}
+
+func TestListTasksFiltersForHeldTasks(t *testing.T) {
+	mailbox := rand.Text()
+	client := connectAgent(t, address, mailbox)
+	tasks := []TaskInput{{To: mailbox, ID: "later", Delay: time.Hour}, {To: mailbox, ID: "held"}}
+	if _, err := client.PublishBatch(t.Context(), tasks); err != nil {
+		t.Fatal(err)
+	}
+	go client.Work(t.Context(), mailbox, func(ctx context.Context, task *Task) (any, error) {
+		return Ask[string](ctx, task, rand.Text(), nil)
+	}, &WorkOptions{Defaults: "0.5"})
+	first := func(query TaskQuery) (found *TaskInfo) {
+		until(t, "a task is listed", func() bool {
+			for found = range client.ListTasks(t.Context(), query) {
+				break
+			}
+			return found != nil
+		})
+		return found
+	}
+	first(TaskQuery{Mailbox: mailbox, States: []TaskState{StateSuspended}})
+	if _, err := client.Answer(t.Context(), mailbox, "held", "yes", nil); err != nil {
+		t.Fatal(err)
+	}
+	if info := first(TaskQuery{Mailbox: mailbox, Held: true}); info.ID != "held" || !strings.Contains(info.Hold.Reason, "ask") {
+		t.Errorf("%+v", info)
 	}
 }

@@ -52,4 +52,31 @@ export function testOverview(fixture: ConsoleFixture): void {
     await named(attention, 'link', 'curious').click();
     await expectText(page.getByRole('main'), 'input of d', 'Your answer');
   });
+
+  test('the overview leads to a held task, which shows its reason and the ways out', async () => {
+    const { own } = fixture;
+    const hub = await own.agent('worker');
+    const old = await hub.work('changed', ask);
+    const task = await own.publish('changed', 'old');
+    await own.publish('changed', 'later', { delayMs: 3_600_000 });
+    await own.expectTask(task, { state: 'suspended' });
+    await old.close();
+    await own.work('changed', (_, { step }) => step('<b>pay', () => 1), { onChange: 'hold' });
+    await hub.answer(task, 'yes');
+
+    const page = await fixture.open('overview');
+    const finding = named(page, 'region', 'Needs attention')
+      .getByRole('listitem')
+      .filter({ hasText: '1 held task' });
+    await named(finding, 'link', 'changed').click();
+    await expectRows(page, 'Unfinished tasks', ['old']);
+    await named(page, 'link', 'old').click();
+    await expectText(
+      named(page, 'region', 'Status'),
+      '<b>pay',
+      'Roll back',
+      'Branch on',
+      'Accept the change',
+    );
+  });
 }

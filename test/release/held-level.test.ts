@@ -2,7 +2,7 @@ import { expect, test } from '@jest/globals';
 import type { Hub } from '../../src/client/index.ts';
 import { Admin, Broker } from '../../src/client/index.ts';
 import { FEATURE_LEVEL_ENV } from '../../src/config/keys.ts';
-import { FEATURE_LEVEL } from '../../src/wire/feature-level.ts';
+import { FEATURE_LEVEL, HELD_LEVELS, REPLAY_LEVEL } from '../../src/wire/feature-level.ts';
 import { LINEAGE_FIELD } from '../../src/wire/native/tasks/task-lineage.ts';
 import { TestTerminal } from '../support/brokers/terminal.ts';
 import { longTest } from '../support/full-form.ts';
@@ -13,7 +13,7 @@ import type { BrokerProcess } from './sandbox.ts';
 import { Sandbox, TIMEOUT_MS } from './sandbox.ts';
 import { end, untilState } from './task-views.ts';
 import type { Version } from './versions.ts';
-import { CURRENT, REPLAY_1_RELEASE as release } from './versions.ts';
+import { CURRENT, RELEASES, REPLAY_1_RELEASE as release } from './versions.ts';
 
 /** Brokers of both versions get the variable, as they do from the operator. */
 const HELD = { [FEATURE_LEVEL_ENV]: `${release.level}` };
@@ -41,13 +41,13 @@ async function agent(version: Version, { grpc }: BrokerProcess, paid: string[]) 
   return hub;
 }
 
-async function expectRollback(count: number): Promise<void> {
-  await using sandbox = new Sandbox(HELD);
-  using data = await FeatureData.open(release);
+async function expectRollback(target: (typeof RELEASES)[number], count: number): Promise<void> {
+  await using sandbox = new Sandbox({ [FEATURE_LEVEL_ENV]: `${target.level}` });
+  using data = await FeatureData.open(target);
   const log = count === 1 ? [] : ['--data-log', 'jetstream', '--nats-servers', await sandbox.nats()];
   const serve = (version: Version, ...flags: string[]) =>
     sandbox.serve(version.cli, '--shards', '4', '--session-grace-ms', '2s', ...log, ...data.flags, ...flags);
-  const brokers = await Promise.all(Array.from({ length: count }, () => serve(release)));
+  const brokers = await Promise.all(Array.from({ length: count }, () => serve(target)));
   const replaceAll = async (version: Version, ...flags: string[]): Promise<BrokerProcess> => {
     for (const [index, broker] of brokers.entries()) {
       expect(await broker.stop('SIGTERM')).toBe(0);
@@ -58,7 +58,7 @@ async function expectRollback(count: number): Promise<void> {
   const paid: string[] = [];
 
   const upgraded = await replaceAll(CURRENT);
-  await data.store(upgraded, featuresOf(release), 1);
+  await data.store(upgraded, featuresOf(target), 1);
   {
     await using hub = await agent(CURRENT, upgraded, paid);
     for (const { mailbox, id } of RUNS) await hub.publish({ to: mailbox, id, retain: true, requester: '' });
@@ -68,17 +68,23 @@ async function expectRollback(count: number): Promise<void> {
         return (await hub.getTask(run))?.question !== undefined;
       });
     }
-    await expect(hub.call(Admin.method.replayDeadLetters, { mailbox: 'a', budget: 2n })).rejects.toThrow(
-      'cluster.featureLevel',
-    );
+    await expect(Array.fromAsync(hub.listTasks({ held: true }))).rejects.toThrow('cluster.featureLevel');
+    if (target.level < REPLAY_LEVEL)
+      await expect(hub.call(Admin.method.replayDeadLetters, { mailbox: 'a', budget: 2n })).rejects.toThrow(
+        'cluster.featureLevel',
+      );
   }
-  expect(await description(upgraded)).toContain('4, held by cluster.featureLevel');
+  expect(await description(upgraded)).toContain(`${target.level}, held by cluster.featureLevel`);
 
-  const rolledBack = await replaceAll(release);
+  const rolledBack = await replaceAll(target);
+  {
+    await using hub = await CURRENT.connect(rolledBack.grpc, 'probe');
+    await expect(Array.fromAsync(hub.listTasks({ held: true }))).rejects.toThrow('too old');
+  }
   await data.expectIntact(rolledBack);
   await data.expectToResume(rolledBack);
   {
-    await using hub = await agent(release, rolledBack, paid);
+    await using hub = await agent(target, rolledBack, paid);
     for (const run of RUNS) {
       await hub.answer(run, 'yes');
       expect((await end(hub, run)).text()).toBe(`draft ${run.mailbox}`);
@@ -90,23 +96,28 @@ async function expectRollback(count: number): Promise<void> {
   {
     await using hub = await CURRENT.connect(raised.grpc, 'probe');
     await replayEnabled(hub);
+    await poll(
+      async () => (await hub.call(Broker.method.describeCluster, {})).featureLevel === FEATURE_LEVEL,
+    );
   }
   expect(await description(await replaceAll(CURRENT))).toContain(
-    `${FEATURE_LEVEL}, which cluster.featureLevel (4) can't lower`,
+    `${FEATURE_LEVEL}, which cluster.featureLevel (${target.level}) can't lower`,
   );
 }
 
-longTest(
-  `a single broker with a held level returns to ${release.name} with all its tasks`,
-  () => expectRollback(1),
-  TIMEOUT_MS,
-);
+for (const target of RELEASES.filter(({ level }) => level >= HELD_LEVELS.min && level < FEATURE_LEVEL)) {
+  longTest(
+    `a single broker with a held level returns to ${target.name} with all its tasks`,
+    () => expectRollback(target, 1),
+    TIMEOUT_MS,
+  );
 
-longTest(
-  `a fully upgraded cluster with a held level returns to ${release.name} with all its tasks`,
-  () => expectRollback(2),
-  TIMEOUT_MS,
-);
+  longTest(
+    `a fully upgraded cluster with a held level returns to ${target.name} with all its tasks`,
+    () => expectRollback(target, 2),
+    TIMEOUT_MS,
+  );
+}
 
 test(
   'with a held level, the last old broker joins again after it has missed its heartbeats',

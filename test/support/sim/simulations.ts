@@ -105,6 +105,14 @@ export const SIMULATIONS = {
       return (seed, trace) => new OutageWorld(seed, trace).run();
     },
   },
+  holds: {
+    title: 'tasks that a changed handler holds',
+    seeds: { short: 3, long: 100 },
+    load: async () => {
+      const { HoldWorld } = await import('./worlds/hold-world.ts');
+      return (seed, trace) => new HoldWorld(seed, trace).run();
+    },
+  },
   'shared-limits': {
     title: 'a cluster with faults, whose mailboxes share limits',
     seeds: { short: 3, long: 200 },

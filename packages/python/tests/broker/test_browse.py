@@ -3,7 +3,7 @@ import socket
 
 import grpc
 import pytest
-from waiting import TIMEOUT_S, round_trip
+from waiting import TIMEOUT_S, round_trip, until
 
 from agenthub import Hub, HubError, task
 
@@ -57,3 +57,15 @@ def test_a_hub_with_a_connect_timeout_raises_if_no_broker_answers(address):
             Hub(nobody, connect_timeout_s=0.1)
     assert raised.value.code == grpc.StatusCode.UNAVAILABLE
     Hub(address, connect_timeout_s=TIMEOUT_S).close()
+
+
+def test_list_tasks_filters_for_held_tasks(hub, mailbox):
+    newer = hub.work(mailbox, lambda task, job: job.ask("OK?"), version=2)
+    hub.publish(mailbox, id="later", delay_ms=3_600_000).result(TIMEOUT_S)
+    hub.publish(mailbox, id="held").result(TIMEOUT_S)
+    until(lambda: list(hub.list_tasks(mailbox, states=["suspended"])))
+    newer.close()
+    hub.work(mailbox, lambda task, job: None)
+    hub.answer(mailbox, "held", "yes").result(TIMEOUT_S)
+    [info] = until(lambda: list(hub.list_tasks(mailbox, held=True)))
+    assert (info.id, "version 2" in info.hold.reason) == ("held", True)

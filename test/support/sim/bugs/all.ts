@@ -1,6 +1,7 @@
 import { BROKER_BUGS } from './broker-bugs.ts';
 import { CLUSTER_BUGS } from './cluster-bugs.ts';
 import { ERASURE_BUGS } from './erasure-bugs.ts';
+import { HOLD_BUGS } from './hold-bugs.ts';
 import { KEY_BUGS } from './key-bugs.ts';
 import { LOAD_BUGS } from './load-bugs.ts';
 import { MIXED_BUGS } from './mixed-bugs.ts';
@@ -27,6 +28,7 @@ export const BUGS = {
   keys: KEY_BUGS,
   partitions: PARTITION_BUGS,
   outages: OUTAGE_BUGS,
+  holds: HOLD_BUGS,
   'shared limits': SHARED_LIMIT_BUGS,
   'sub-tasks': TREE_BUGS,
   offloading: OFFLOAD_BUGS,
