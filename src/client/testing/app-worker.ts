@@ -1,6 +1,8 @@
 import type { ConnectOptions } from '../connect.ts';
 import { connectWith } from '../connect.ts';
 import { Hub } from '../hub.ts';
+import type { Mailbox } from '../mailboxes.ts';
+import { nameOf } from '../mailboxes.ts';
 import type { Handler, WorkOptions } from '../workers/worker.ts';
 import type { Probe } from './probe.ts';
 import { ProbedTransport } from './probed-transport.ts';
@@ -12,8 +14,8 @@ export type StartWorkers = (hub: Hub) => unknown;
 export function withVersion(start: StartWorkers, mailbox: string, version: number): StartWorkers {
   return (hub) => {
     const work = hub.work.bind(hub);
-    hub.work = ((name: string, handler: Handler, options?: WorkOptions) =>
-      work(name, handler, name === mailbox ? { ...options, version } : options)) as Hub['work'];
+    hub.work = ((target: Mailbox, handler: Handler, options?: WorkOptions) =>
+      work(target, handler, nameOf(target) === mailbox ? { ...options, version } : options)) as Hub['work'];
     return start(hub);
   };
 }

@@ -312,7 +312,7 @@ describe('checkChange', () => {
       for (const call of code) value = await call(context, value);
       return value;
     };
-    await hub.work('type:a', handler, { version });
+    await hub.work({ capability: 'a' }, handler, { version });
   };
   const change = (old: Code, changed: Code, options: ChangeOptions = {}) =>
     harness.checkChange(
