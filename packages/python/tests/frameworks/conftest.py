@@ -11,6 +11,8 @@ from mock_provider import MockProvider
 from agenthub import Hub
 from agenthub.testing import Harness
 
+pytest.register_assert_rewrite("deploying")
+
 
 @pytest.fixture
 def provider():

@@ -29,6 +29,8 @@ class Reply:
     finish: str = ""
     cut: bool = False
     stall: bool = False
+    done: bool = False
+    """Whether a cut stream still ends with `[DONE]`."""
     delay_s: float = 0
 
 
@@ -141,7 +143,7 @@ class Handler(BaseHTTPRequestHandler):
         is_whole = not (reply.cut or reply.stall)
         if body.get("stream"):
             events = map(json.dumps, (chat_events if is_chat else response_events)(reply, name, body))
-            lines = [*events, "[DONE]"] if is_chat and is_whole else events
+            lines = [*events, "[DONE]"] if is_chat and (is_whole or reply.done) else events
             self._send(200, "text/event-stream", "".join(f"data: {line}\n\n" for line in lines), {})
             if reply.stall:
                 released.wait()

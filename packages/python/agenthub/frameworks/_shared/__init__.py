@@ -8,9 +8,9 @@ from agenthub.frameworks._shared.approvals import (
     approval_of,
     approval_question,
     ask_approval,
-    is_answered,
+    is_asked,
 )
-from agenthub.frameworks._shared.approvers import AnswerersOption
+from agenthub.frameworks._shared.approvers import AnswerersOption, ApprovalRequest
 from agenthub.frameworks._shared.calling import dispatch, resolved
 from agenthub.frameworks._shared.identity import run_key
 from agenthub.frameworks._shared.options import DEFAULT_STALL_TIMEOUT_S, CostFunction, ModelUsage, Options, StateOption
@@ -26,6 +26,7 @@ __all__ = [
     "AgentRun",
     "AnswerersOption",
     "Approval",
+    "ApprovalRequest",
     "CostFunction",
     "ModelUsage",
     "Options",
@@ -38,7 +39,7 @@ __all__ = [
     "ask_approval",
     "dispatch",
     "dump_value",
-    "is_answered",
+    "is_asked",
     "is_recorded",
     "is_signal",
     "load_value",

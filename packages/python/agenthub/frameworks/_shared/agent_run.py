@@ -5,10 +5,10 @@ from functools import partial
 from typing import Any, Literal, Self
 
 from agenthub._base.digests import digest
-from agenthub._steps.errors import Failure
+from agenthub._steps.scope_failures import Failure
 from agenthub._workers.job import Job
 from agenthub.frameworks._shared.calling import Function, dispatch, resolved
-from agenthub.frameworks._shared.fingerprints import Bindings, subject_hash
+from agenthub.frameworks._shared.fingerprints import Bindings, input_of, subject_hash
 from agenthub.frameworks._shared.identity import Identity
 from agenthub.frameworks._shared.options import Options
 from agenthub.frameworks._shared.refusals import run_of
@@ -23,6 +23,7 @@ class AgentRun(Identity):
     """Its steps return coroutines on an event loop, and block in a thread.
 
     `prompt` tells the run from others of the agent. With `step_errors`, the errors of steps are also `StepError`s.
+    `input` is the part of the prompt that a deployment does not change: no instructions, model or tools.
     Among equal prompts, `deps` and the values to which the program's `functions` are bound decide.
     `numbered_in_v1` says that the adapter of release 0.3.0 has already numbered its runs.
     """
@@ -34,6 +35,7 @@ class AgentRun(Identity):
         prompt: object,
         options: Options,
         *,
+        input: object = None,
         deps: object = None,
         functions: Iterable[object] = (),
         key: str = "",
@@ -47,7 +49,9 @@ class AgentRun(Identity):
         bindings: Bindings = vars(run_of(job)).setdefault("agent_bindings", Bindings())
         fingerprint = digest(state.fingerprint if state else "", *map(bindings.hash_of, self.functions))[:8]
         fingerprint = f"{subject_hash(state.subject if state else [], self.functions)}.{fingerprint}"
-        super().__init__(job, agent, [prompt, None if state else deps], fingerprint, key, numbered_in_v1=numbered_in_v1)
+        given = input_of([prompt if input is None else input, state.subject if state else deps], self.functions)
+        prompt = [prompt, None if state else deps]
+        super().__init__(job, agent, prompt, fingerprint, given, key, numbered_in_v1=numbered_in_v1)
         self._scope = run_of(job).call_scope()
         self._caller = state.delegate(self._scope.id) if state else None
         # The last response, and the steps that have succeeded since.
@@ -94,14 +98,16 @@ class AgentRun(Identity):
         is_permanent: IsPermanent = None,
         released: bool = False,
         functions: Sequence[object] = (),
+        hook: Function | None = None,
     ) -> Any:
         """A callback that may decide differently next time. `released` says that release 0.3.0 had this step.
 
-        The step notices changes in the variables of `functions`.
+        The step notices changes in the variables of `functions`. A later run that lacks those changes, or changes in
+        undeclared deps, calls the `hook`.
         """
         if self.is_legacy and not released:
             return dispatch(resolved(function()))
-        return dispatch(self._record("decision", name, function, key, is_permanent, functions=functions))
+        return dispatch(self._record("decision", name, function, key, is_permanent, functions=functions, hook=hook))
 
     def step(
         self,
@@ -147,11 +153,14 @@ class AgentRun(Identity):
         *,
         has_state: bool = True,
         functions: Sequence[object] = (),
+        hook: Function | None = None,
     ) -> Any:
         is_model = kind == "model"
         step = FrameworkStep(self.job, name, function, key, is_model, self._step_errors, is_permanent, retry=retry)
         step.state = self._shared_state if has_state else None
         step.functions = () if self.is_legacy else functions
+        # Another call would repeat the changes of declared state.
+        step.hook = None if step.state and step.state.has_declared_fields else hook
         # A later run does not reach the steps inside a finished one.
         if run_of(self.job).scope().id != self._scope.id:
             return await step.call()

@@ -53,7 +53,9 @@ async def ask_about(
     job: Job, call: ApprovalRequest, question: object, schema: object, answerers: AnswerersOption
 ) -> object:
     """Returns the answer, and keeps the decision for `approvals`."""
-    allowed = answerers_for(job, answerers, call)
+    # With other answerers, a refused call would be asked about again.
+    recorded = answerers_of_refusal(job, question) if call.tool else None
+    allowed = answerers_for(job, answerers, call) if recorded is None else recorded or None
     answer = await resolved(job.ask(question, answer=schema, answerers=allowed, with_sender=True))
     verdict, sender = approval_of(answer.value), (answer.answered_by, answer.on_behalf_of, answer.at_ms)
     note_decision(
@@ -62,18 +64,41 @@ async def ask_about(
     return answer.value
 
 
-def is_answered(job: Job, tool: str, call_id: str, arguments: object) -> bool:
-    """Whether an earlier run has got an answer to this approval. Reads only the loaded journal."""
+def is_asked(job: Job, tool: str, call_id: str, arguments: object, *, outside: bool = False) -> bool:
+    """Whether an earlier run has asked for this approval. With `outside`, the scopes around the running step count too."""
     run = run_of(job)
-    if not run.journal.waits and not run.journal.wait_records.by_id:
+    journal, scope = run.journal, run.scope()
+    if not journal.waits and not journal.wait_records.by_id:
         return False
-    try:
-        question = encode_content(approval_question(tool, call_id, arguments), "question")
-    except TypeError:
-        return False
-    # `run_turn` asks outside the step of the node.
-    scopes = run.scope(), *run.scope().ancestors
-    return any(run.journal.has_ended(StepIds(scope.id).ask(Content(question))) for scope in scopes)
+    question = approval_question(tool, call_id, arguments)
+    ids = (first_id_of(question, each.id) for each in (scope, *(scope.ancestors if outside else ())))
+    return any(each in journal.waits or each in journal.wait_records.by_id for each in ids)
+
+
+def answerers_of_refusal(job: Job, question: object) -> list[str] | None:
+    """None unless the journal has a refusal that this run has not read yet."""
+    run = run_of(job)
+    scope, records = run.call_scope(), run.journal.wait_records
+    wait_id = first_id_of(question, scope.id)
+    wait, answer = records.by_id.get(wait_id), run.journal.waits.get(wait_id)
+    if wait and wait.input_numbers:
+        answer = records.taken_input(wait, wait.input_numbers[0])
+    is_read = scope.has_calls and wait_id in scope.questions
+    if answer is None or is_read or not is_refusal(json.loads(answer.content.json or "null")):
+        return None
+    return list(wait.opened.answerers if wait else run.journal.answerers.get(wait_id, ()))
+
+
+def first_id_of(question: object, scope_id: str) -> str:
+    """Empty for a question that can't be asked."""
+    with contextlib.suppress(TypeError, ValueError):
+        return StepIds(scope_id).ask(Content(encode_content(question, "question")))
+    return ""
+
+
+def is_refusal(answer: object) -> bool:
+    """The program's own question may have other answers, such as a text, whose meaning only the program knows."""
+    return answer is False or (isinstance(answer, dict) and "approved" in answer and not approval_of(answer))
 
 
 def approval_question(tool: str, call_id: str, arguments: object) -> dict[str, object]:

@@ -14,6 +14,7 @@ from agenthub._base.digests import digest
 from agenthub.frameworks._shared import shapes
 from agenthub.frameworks._shared.closures import variables_of
 from agenthub.frameworks._shared.module_variables import BOOKKEEPING
+from agenthub.frameworks._shared.numbering import Input
 from agenthub.frameworks._shared.values import Dumper
 
 # What a clock gives. A plain number may be an id, and a time without seconds an appointment.
@@ -86,6 +87,24 @@ def amounts_of(value: Any, path: str = "", depth: int = 3) -> list[str]:
 def subject_hash(of_deps: list[str], functions: Iterable[object]) -> str:
     enclosed = {name.partition(" in ")[0]: value for each in functions for name, value in variables_of(each, 1)}
     return prompt_hash([of_deps, subject_of(enclosed, 0)]).partition(".")[0]
+
+
+def input_of(given: object, functions: Iterable[object]) -> Input:
+    variables = ({name.partition(" in ")[0]: value} for each in functions for name, value in variables_of(each, 1))
+    bound = {prompt_hash(text)[:8] for each in variables for text in subject_of(each, 0)}
+    return Input(prompt_hash(given)[:8], sorted(bound))
+
+
+def without_instructions(messages: Any) -> Any:
+    """A program may pass its instructions among the messages, as dictionaries or as pairs."""
+
+    def is_instruction(message: object) -> bool:
+        match message:
+            case {"role": "system" | "developer"} | ("system" | "developer", _):
+                return True
+        return False
+
+    return [each for each in messages if not is_instruction(each)] if isinstance(messages, list) else messages
 
 
 class Bindings:

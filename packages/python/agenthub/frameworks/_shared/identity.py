@@ -14,12 +14,13 @@ from agenthub._workers.job import Job
 from agenthub._workers.steps.scope import current_scope
 from agenthub.frameworks._keys import UniqueKeys, bounded_key, state_of
 from agenthub.frameworks._shared.fingerprints import prompt_hash
-from agenthub.frameworks._shared.numbering import Numbering, Start, Swapped
+from agenthub.frameworks._shared.numbering import Input, Numbering, Start, Swapped
 from agenthub.frameworks._shared.refusals import refuse, run_of, warn
 
 ADVICE = "start each run inside `with agenthub.frameworks.run_key(...)`"
 # A record also names other runs that have no record yet, because a crash may cut off their first steps.
 MAX_OTHER_STARTS = 32
+MAX_BOUND_VALUES = 32
 
 # With the step in which the key was given. The agents in the run's tools have their own scopes.
 current_key: ContextVar[tuple[object, str]] = ContextVar("agenthub.run_key", default=(None, ""))
@@ -49,8 +50,10 @@ def joined_key(key: str) -> str:
 class Series:
     """The runs with one agent and one key."""
 
-    def __init__(self, recorded: list[Start]) -> None:
-        self.numbering = Numbering(recorded)
+    def __init__(self, name: str, notes: list[Note]) -> None:
+        starts = (Start(*each) for note in notes for each in note["runs"][name])
+        inputs = (note["input"] for note in notes if "input" in note)
+        self.numbering = Numbering(starts, {number: Input(*hashes) for number, *hashes in inputs})
         self.running: set[int] = set()
         self.has_overlapped = False
         self.legacy_keys: defaultdict[str, UniqueKeys] = defaultdict(UniqueKeys)
@@ -61,41 +64,43 @@ class ScopeRuns:
 
     def __init__(self, _name: str) -> None:
         self.lock = threading.Lock()
-        self._recorded: dict[str, list[Start]] | None = None
+        self._recorded: dict[str, list[Note]] | None = None
         self._series: dict[str, Series] = {}
 
     def series(self, job: Job, name: str) -> Series:
         if self._recorded is None:
-            self._recorded = recorded_starts(job)
+            self._recorded = notes_by_series(job)
         if name not in self._series:
-            self._series[name] = Series(self._recorded.get(name, []))
+            self._series[name] = Series(name, self._recorded.get(name, []))
         return self._series[name]
 
 
-def recorded_starts(job: Job) -> dict[str, list[Start]]:
-    run, starts = run_of(job), defaultdict[str, list[Start]](list)
+def notes_by_series(job: Job) -> dict[str, list[Note]]:
+    run, notes = run_of(job), defaultdict[str, list[Note]](list)
     scope_id = run.scope().id
     for step_id, step in run.journal.steps.copy().items():
         if scope_of(step_id) == scope_id:
-            for name, stored in note_of(step).get("runs", {}).items():
-                starts[name] += map(Start._make, stored)
-    return starts
+            for name in (note := note_of(step)).get("runs", ()):
+                notes[name].append(note)
+    return notes
 
 
 class Identity:
     """The keys of one run's steps. The first run of an agent has those of release 0.3.0."""
 
-    def __init__(self, job: Job, agent: str, prompt: object, deps: str, key: str, *, numbered_in_v1: bool) -> None:
+    def __init__(
+        self, job: Job, agent: str, prompt: object, deps: str, input: Input, key: str, *, numbered_in_v1: bool
+    ) -> None:
         key, runs = joined_key(key), state_of(job, "", ScopeRuns)
         self.is_legacy = not run_of(job).recorder.is_ordered
         """Whether the journal has replay version 1."""
         self._name, self._lock = digest(agent, key)[:12], runs.lock
-        hashed = prompt_hash(prompt)
+        hashed, self._input = prompt_hash(prompt), input
         subject = f"runs of the agent {agent!r}" if agent else "runs of agents without a name"
         with self._lock:
             series = self._series = runs.series(job, self._name)
             try:
-                self._start = series.numbering.start(hashed, deps)
+                self._start = series.numbering.start(hashed, deps, input)
             except Swapped:
                 raise refuse(job, f"{subject} have started in another order than before: {ADVICE}") from None
             series.has_overlapped |= bool(series.running)
@@ -107,7 +112,7 @@ class Identity:
             warn(
                 job, "keys", f"concurrent {subject} have new prompts or deps, and may get each other's steps: {ADVICE}"
             )
-        elif not key and series.numbering.has_other_subject(self._start):
+        elif not key and series.numbering.has_other_subject(self._start, input):
             advice = f"read what decides about the runs and their prompts in a step, or {ADVICE}"
             warn(job, "changed", f"one of the {subject} gets the steps of a run with another prompt or deps: {advice}")
         self.suffix = (key and f"@{key}") + ("" if is_shared or number == 1 else f"#{number}")
@@ -141,7 +146,8 @@ class Identity:
             return {}
         with self._lock:
             others = list(self._series.numbering.unstored.values())[:MAX_OTHER_STARTS]
-        return {"runs": {self._name: sorted({self._start, *others})}}
+        own = [self._start.number, self._input.given, self._input.bound[:MAX_BOUND_VALUES]]
+        return {"runs": {self._name: sorted({self._start, *others})}, "input": own}
 
     def _note_stored(self, note: Note) -> None:
         with self._lock:

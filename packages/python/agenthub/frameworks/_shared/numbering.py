@@ -1,7 +1,7 @@
 """Gives each run of an agent the number that it had in earlier runs of the handler. Pure."""
 
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 
@@ -18,6 +18,20 @@ class Start(NamedTuple):
         return [each.partition(".")[0] for each in (self.prompt, self.deps)]
 
 
+class Input(NamedTuple):
+    """The hashes of what a run is about. Unlike a `Start`, they survive new instructions, models and tools."""
+
+    given: str
+    bound: list[str]
+    """Of the names and ids to which the tools are bound."""
+
+    def matches(self, other: "Input | None") -> bool:
+        """Tools may have been added or removed."""
+        if not other or self.given != other.given:
+            return False
+        return set(self.bound) <= set(other.bound) or set(other.bound) <= set(self.bound)
+
+
 class Swapped(Exception):
     """A run with another prompt has taken the number of this one."""
 
@@ -25,7 +39,9 @@ class Swapped(Exception):
 class Numbering:
     """The runs of one agent in one scope. A prompt may contain the time, so an unknown one goes by the order."""
 
-    def __init__(self, recorded: Iterable[Start] = ()) -> None:
+    def __init__(self, recorded: Iterable[Start] = (), inputs: Mapping[int, Input] | None = None) -> None:
+        """`inputs` are by number. Release 0.4.0 has stored none."""
+        self._inputs = inputs or {}
         self._recorded = {each.number: each for each in recorded}
         self._by_prompt: defaultdict[str, list[Start]] = defaultdict(list)
         for each in sorted(self._recorded.values()):
@@ -37,19 +53,20 @@ class Numbering:
         self.has_guessed = False
         """Whether a run has taken a number that was recorded for another prompt, or for other deps."""
 
-    def start(self, prompt: str, deps: str) -> Start:
+    def start(self, prompt: str, deps: str, input: Input | None = None) -> Start:
         """Raises Swapped."""
-        number = self._number_for(prompt, deps)
+        number = self._number_for(prompt, deps, input)
         start = self._taken[number] = Start(number, prompt, deps)
         if number not in self._recorded:
             self.unstored[number] = start
         return start
 
-    def has_other_subject(self, start: Start) -> bool:
+    def has_other_subject(self, start: Start, input: Input) -> bool:
         """Whether the recorded run with this number was about something else."""
-        return self._recorded.get(start.number, start).subject != start.subject
+        has_changed = self._recorded.get(start.number, start).subject != start.subject
+        return has_changed and not input.matches(self._inputs.get(start.number))
 
-    def _number_for(self, prompt: str, deps: str) -> int:
+    def _number_for(self, prompt: str, deps: str, input: Input | None) -> int:
         while self._lowest_free in self._taken:
             self._lowest_free += 1
         similar = self._by_prompt.get(prompt, [])
@@ -62,5 +79,9 @@ class Numbering:
             self._taken[each.number].prompt != prompt for each in own
         ):
             raise Swapped
-        self.has_guessed |= self._lowest_free in self._recorded
+        if self._lowest_free in self._recorded:
+            edited = [number for number, each in self._inputs.items() if each.matches(input)]
+            if len(edited) == 1 and edited[0] not in self._taken:
+                return edited[0]
+            self.has_guessed = True
         return self._lowest_free

@@ -7,6 +7,7 @@ import zlib
 from collections.abc import Callable, Collection, MutableMapping
 from typing import Any
 
+from agenthub._base.digests import digest
 from agenthub._steps.classes import class_id
 from agenthub.frameworks._shared import shapes
 from agenthub.frameworks._shared.values import TAG, Dumper, Loader
@@ -57,6 +58,9 @@ class Snapshot(Dumper):
 
     def is_opaque(self, name: str) -> bool:
         return repr(name) in self._opaque.get(name, ())
+
+    def hash_of(self, name: str) -> str:
+        return digest(self.texts.get(name, ""))[:8]
 
     def content_of(self, name: str) -> object:
         return self.texts.get(name), self._opaque.get(name)

@@ -2,7 +2,7 @@
 
 import itertools
 import threading
-from collections.abc import MutableMapping
+from collections.abc import Iterable, MutableMapping
 from dataclasses import dataclass, field
 
 from agenthub._base.digests import digest
@@ -61,6 +61,14 @@ class State:
             for name in sorted(set(option) - fields.keys() - set(dir(self._root))):
                 raise refuse(self._job, f"`state` names the field {name!r}, which {type(self._root).__name__} lacks")
 
+    @property
+    def has_declared_fields(self) -> bool:
+        return self._is_whole or bool(self._names)
+
+    def hashes_of(self, names: Iterable[str]) -> dict[str, str]:
+        now = self._snapshot()
+        return {name: now.hash_of(name) for name in names}
+
     def begin(self, step_id: str, name: str) -> None:
         """Called before each try of a step."""
         with self._lock:
@@ -74,19 +82,24 @@ class State:
                 other.beside.append(writer)
             self._writers[step_id] = writer
 
-    def changes(self, step_id: str) -> Note:
-        """Called after each try. Returns what the step must store."""
+    def changes(self, step_id: str, *, repeats: bool = False) -> Note:
+        """Called after each try. Returns what the step must store. If a later run `repeats` it, that is only hashes."""
         with self._lock:
             if not (writer := self._writers.get(step_id)):
                 return {}
             now = self._snapshot()
             changed = now.changed_since(writer.before)
+            filled = {}
             for name in itertools.filterfalse(self._is_declared, changed):
-                self._warn(name)
+                # A change inside a queue or a client is an effect, and no reason to run again.
+                if repeats and not writer.before.is_opaque(name) and now.hash_of(name) != writer.before.hash_of(name):
+                    filled[name] = now.hash_of(name)
+                else:
+                    self._warn(name)
             names = list(filter(self._is_declared, changed))
             writer.may_have_changed = bool(names)
             if not names:
-                return {}
+                return {"filled": filled} if filled else {}
             # A later run skips the steps inside this one.
             has_inner = run_of(self._job).scope().has_calls and not writer.beside
             try:

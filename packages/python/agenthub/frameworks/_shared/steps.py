@@ -12,7 +12,8 @@ from agenthub._workers.steps.outcomes import recorded_error
 from agenthub.frameworks._shared import closures, module_variables
 from agenthub.frameworks._shared.calling import Function, dispatch, resolved
 from agenthub.frameworks._shared.errors import carrier_of, own_error, take_note
-from agenthub.frameworks._shared.refusals import run_of, warn
+from agenthub.frameworks._shared.refusals import is_signal, run_of, warn
+from agenthub.frameworks._shared.repeats import call_again, warn_of_lost_change
 from agenthub.frameworks._shared.state import State
 
 # The tokens of a call are unknown before it. With any estimate, the call is subject to the budget and the throttles.
@@ -59,6 +60,8 @@ class FrameworkStep:
     new_note: Callable[[], Note] = dict
     retry: bool | None = None
     functions: Sequence[object] = ()
+    hook: Function | None = None
+    """What a later run calls if it lacks the step's changes in memory."""
 
     id: str = field(default="", init=False)
     has_run: bool = field(default=False, init=False)
@@ -82,12 +85,35 @@ class FrameworkStep:
                 self.state.end(self.id)
         if self.state and not self.has_run and "state" in self.note:
             self.state.replay(self.id, self.name, self.note)
+        if self.hook and not self.has_run:
+            await self._repeat(self.hook, has_failed=error is not None)
         for variable in () if self.has_run else self._lost_variables():
             advice = "keep that data in the agent's deps or context, and declare it with `state`"
             warn(self.job, "unrecorded", f"this run lacks what an earlier one has changed in {variable}: {advice}")
         if error is not None:
             raise error
         return value
+
+    async def _repeat(self, hook: Function, *, has_failed: bool) -> None:
+        filled = self.note.get("filled", {})
+
+        def hashes() -> object:
+            return self.state.hashes_of(filled) if self.state and filled else filled
+
+        def lacks_changes() -> bool:
+            return hashes() != filled or bool(closures.lost(self.note.get("closures", {}), self.functions))
+
+        if not lacks_changes():
+            return
+        before = hashes()
+        try:
+            await call_again(self.job, self.id, self.name, hook)
+        except Exception as error:
+            # The recorded outcome stands, but the agent must not continue with half of the changes.
+            if is_signal(error) or (lacks_changes() and not has_failed):
+                raise
+        if before == hashes() != filled:
+            warn_of_lost_change(self.job, self.name)
 
     def _lost_variables(self) -> Iterator[str]:
         yield from closures.lost(self.note.get("closures", {}), self.functions)
@@ -136,5 +162,5 @@ class FrameworkStep:
             self.new_note()
             | ({"closures": changed} if changed else {})
             | ({"globals": named} if named else {})
-            | (self.state.changes(self.id) if self.state else {})
+            | (self.state.changes(self.id, repeats=bool(self.hook)) if self.state else {})
         )

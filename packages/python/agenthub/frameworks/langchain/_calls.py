@@ -58,6 +58,8 @@ class Call(Listener):
         self.suffix = f":{name}" if name else "None" if name is None and is_legacy else ""
         """What the names or keys of the agent's steps end with."""
         self.tool_key = ""
+        self.has_asked = False
+        """Whether outer middleware has repeated a question whose rule it lacks."""
         self.functions: list[Hook] = []
         """The program's tools or its hook, whose closures tell agents with equal prompts apart."""
         self.commands: list[Any] = []
@@ -74,11 +76,13 @@ class Call(Listener):
             warn_of_bare_calls(self.job)
             subject, values = identity_in(get_config())
             prompt, deps = [subject, self._traits, prompt_of(self._values)], get_runtime().context
+            messages = [each for each in self._values["messages"] if each.type != "system"]
             self.invocation.run = AgentRun(
                 self.job,
                 self._agent,
                 prompt,
                 self.options,
+                input=[subject, prompt_of({**self._values, "messages": messages})],
                 deps=deps,
                 functions=[*values, *self.functions],
                 step_errors=True,

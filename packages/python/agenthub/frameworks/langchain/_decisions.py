@@ -13,8 +13,10 @@ from langgraph.runtime import get_runtime
 
 from agenthub.frameworks._shared import closures, dump_value, resolved
 from agenthub.frameworks._shared.refusals import run_of
+from agenthub.frameworks._shared.repeats import call_again
 from agenthub.frameworks._shared.snapshots import Snapshot
 from agenthub.frameworks._shared.state import state_for
+from agenthub.frameworks._shared.steps import next_step_id
 from agenthub.frameworks.langchain._calls import Call, Hook
 from agenthub.frameworks.langchain._errors import is_verdict
 from agenthub.frameworks.langchain._middleware import Middleware
@@ -46,10 +48,15 @@ async def decided(call: Call, step: str, middleware: Middleware, function: Hook,
             "closures": variables,
         }
 
+    async def repeat() -> object:
+        with call.listening():
+            return await resolved(function())
+
     call.results.refer_to(messages)
-    outcome = await call.step(call.run.decide, step, decide, call.run.counted_key(step), is_permanent=is_verdict)
+    step_id = next_step_id(call.job, step, key := call.run.counted_key(step))
+    outcome = await call.step(call.run.decide, step, decide, key, is_permanent=is_verdict, hook=repeat)
     if not call.has_run and (outcome["repeats"] or closures.lost(outcome["closures"], call.functions)):
-        live = await resolved(function())
+        live = await call_again(call.job, step_id, step, repeat)
     for index, fields in outcome["edits"]:
         vars(messages[index]).update(fields)
     update = outcome["update"]

@@ -19,6 +19,7 @@ from agenthub._workers.current import current_job, running_job
 from agenthub._workers.job import Job
 from agenthub._workers.steps.scope import Scope, current_scope
 from agenthub.frameworks._shared import AgentRun, mark_permanent, refuse, warn
+from agenthub.frameworks._shared.repeats import FinishedScope
 from agenthub.frameworks.langchain._errors import NO_INTERRUPTS, is_final
 from agenthub.frameworks.langchain._listener import current_listener
 from agenthub.frameworks.langchain._parts import messages_in
@@ -121,7 +122,8 @@ class Observer(BaseCallbackHandler):
 
     def _outside_step(self, run_id: UUID | None) -> Invocation | None:
         invocation = self.members.get(run_id)
-        return invocation if invocation and invocation.scope is current_scope.get() else None
+        scope = current_scope.get()
+        return invocation if invocation and (invocation.scope is scope or isinstance(scope, FinishedScope)) else None
 
 
 OBSERVER = Observer()

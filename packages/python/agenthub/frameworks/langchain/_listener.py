@@ -30,6 +30,7 @@ from agenthub.frameworks._shared import (
     note_stream_end,
     parts,
 )
+from agenthub.frameworks._shared.stream_ends import StreamEnd, are_done, watch_next_streams
 from agenthub.frameworks.langchain._metadata import complete_metadata
 from agenthub.frameworks.langchain._parts import OWN_OUTPUT, content_chunks, reasoning_of
 from agenthub.frameworks.langchain._texts import NodeTexts, Text, streaming_node
@@ -51,6 +52,7 @@ class ModelCall:
     provider: str = ""
     is_streamed: bool = False
     ends_with_usage: bool = False
+    ends: list[StreamEnd] = field(default_factory=list)
     own_output: str | None = None
     """Under `run_turn`, the mode that applies to this call in place of that of the turn."""
     text: Text = field(default_factory=Text)
@@ -78,6 +80,8 @@ class Listener(BaseCallbackHandler):
         # Unlike an agent, a turn inside a tool adds its text to that of the outer agent.
         is_inner = outer and not (self.turn is self and outer.output.mode == "text")
         self.output: Output = Output(job, option, outer.output if outer and is_inner else None)
+        self.refusals: list[tuple[str, Any, str]] = []
+        """In a turn: the tools and arguments that an answer has just refused, each with the reason."""
         self.is_streaming = False
         self.streamed: list[str] = []
         """The text of the current response that it has emitted."""
@@ -119,6 +123,7 @@ class Listener(BaseCallbackHandler):
     def on_chat_model_start(self, *_: Any, run_id: UUID, metadata: dict[str, Any] | None = None, **run: Any) -> None:
         known = metadata or {}
         call = self._calls[run_id] = ModelCall(known.get("ls_model_name", ""), known.get("ls_provider", ""))
+        call.ends = watch_next_streams()
         # A call without a parent does not have the graph's callbacks.
         is_shown = run.get("parent_run_id") and TAG_NOSTREAM not in (run.get("tags") or ())
         if self.turn and self.turn.output.has_text:
@@ -206,7 +211,9 @@ def is_only_usage(chunk: AIMessageChunk) -> bool:
 
 
 def is_cut(call: ModelCall, message: AIMessage) -> bool:
-    is_checked = call.is_streamed and call.provider in CHECKED_PROVIDERS and not call.ends_with_usage
+    is_checked = (
+        call.is_streamed and call.provider in CHECKED_PROVIDERS and not (call.ends_with_usage or are_done(call.ends))
+    )
     return is_checked and all(message.response_metadata.get(each) in (None, "in_progress") for each in END_FIELDS)
 
 

@@ -20,7 +20,8 @@ from agenthub.frameworks._shared import (
     approval_of,
     approval_question,
     ask_approval,
-    is_answered,
+    is_asked,
+    is_recorded,
     parts,
     recorded_step,
     refuse,
@@ -46,6 +47,9 @@ async def tool_step(
     call.tool_key = call.tool_key or key_of(call, tool)
     rules: list[Rules] = [each.interrupt_on for each in approvals if id(each.interrupt_on) not in call.invocation.rules]
     rules += () if opened else call.invocation.rules.values()
+    for refused, arguments, reason in call.turn.refusals if call.turn else ():
+        if (refused, arguments) == (tool["name"], tool["args"]):
+            return refusal(tool, reason)
     if await needs_approval(call, rules, request) and not (answer := await ask(call, tool)):
         message = refusal(tool, answer.reason)
         if showing := call.invocation.showing:
@@ -93,12 +97,18 @@ async def needs_approval(call: Call, all_rules: Sequence[Rules], request: ToolCa
             raise refuse(job, f"an agent inside a tool can't ask for the approval of {name!r}: make it a sub-task")
         return bool(applying)
 
+    # A question that the task has asked stays, even if its rule is gone. `run_turn` asks outside the step of the node.
+    outside = call.is_in_turn and bool(rules or not open_call())
+    was_asked = is_asked(job, name, call.tool_key, request.tool_call["args"], outside=outside)
+    if call.has_asked:
+        return False
+    call.has_asked = was_asked and call.is_in_turn and not rules
     # If `when` decided differently in a later run, a refused call would be executed.
-    if not any(rule.get("when") for rule in rules):
-        return decide()
-    if call.is_in_turn:
-        return is_answered(job, name, call.tool_key, request.tool_call["args"]) or decide()
-    return bool(await resolved(call.run.decide(f"needs-approval:{name}", decide, call.tool_key, released=True)))
+    step = f"needs-approval:{name}"
+    has_step = is_recorded(job, step, call.tool_key) or (any(rule.get("when") for rule in rules) and not was_asked)
+    if call.is_in_turn or not has_step:
+        return was_asked or decide()
+    return bool(await resolved(call.run.decide(step, decide, call.tool_key, released=True)))
 
 
 async def ask(call: Call, tool: ToolCall) -> Approval:

@@ -4,13 +4,16 @@ The graph's checkpointer has the state, and the task's journal has the output an
 """
 
 import contextlib
+import dataclasses
 import itertools
 import urllib.parse
 from typing import Any
 
+from langchain_core.messages import BaseMessage
 from langchain_core.runnables import RunnableConfig
 from langchain_core.runnables.config import merge_configs
 from langgraph.constants import START
+from pydantic import BaseModel
 
 from agenthub._workers.current import current_job
 from agenthub._workers.job import Job, namespace_of
@@ -24,11 +27,13 @@ from agenthub.frameworks._shared import (
     StateOption,
     refuse,
 )
+from agenthub.frameworks._shared.fingerprints import without_instructions
 from agenthub.frameworks.langchain._answerers import HAS_ANSWERERS, note_answerers
 from agenthub.frameworks.langchain._calls import identity_in
 from agenthub.frameworks.langchain._invocations import warn_of_bare_calls
 from agenthub.frameworks.langchain._output_mark import marked_output
 from agenthub.frameworks.langchain._parts import messages_in
+from agenthub.frameworks.langchain._results import fields_of
 from agenthub.frameworks.langchain._texts import NodeTexts
 from agenthub.frameworks.langgraph._checkpoints import Graph, with_whole_writes
 from agenthub.frameworks.langgraph._questions import answer_to, answerers_of
@@ -79,8 +84,10 @@ async def run_turn(
 
     warn_of_bare_calls(job)
     subject, values = identity_in(config)
-    prompt = [list(graph.nodes), thread, subject, input]
-    with AgentRun(job, "run_turn", prompt, options, deps=context, functions=values, step_errors=True) as run:
+    prompt, given = [list(graph.nodes), thread, subject, input], [thread, subject, content_of(input)]
+    with AgentRun(
+        job, "run_turn", prompt, options, input=given, deps=context, functions=values, step_errors=True
+    ) as run:
         if run.is_legacy:
             # Release 0.3.0 has allowed concurrent turns.
             run.end()
@@ -105,6 +112,17 @@ async def run_turn(
     values = await turn.final_values(position["checkpoint"])
     turn.output.shown.check(messages_in(values))
     return output_of(graph, values)
+
+
+def content_of(input: object) -> object:
+    """The input without instructions, and without the ids of its messages, which are random."""
+    if isinstance(input, BaseMessage):
+        return {"role": input.type, "content": input.content}
+    if isinstance(input, BaseModel | dict):
+        return {name: content_of(each) for name, each in dict(input).items()}
+    if dataclasses.is_dataclass(input):
+        return content_of(fields_of(input))
+    return without_instructions(list(map(content_of, input))) if isinstance(input, list | tuple) else input
 
 
 def output_of(graph: Graph, values: Any) -> Any:

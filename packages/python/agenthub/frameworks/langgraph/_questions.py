@@ -3,8 +3,8 @@
 from typing import Any
 
 from agenthub._workers.job import Job
-from agenthub.frameworks._shared import AnswerersOption, approval_of, ask_approval
-from agenthub.frameworks._shared.approvals import ANSWERERS_KEY, ask_about
+from agenthub.frameworks._shared import AnswerersOption, ask_approval
+from agenthub.frameworks._shared.approvals import ANSWERERS_KEY, ask_about, is_refusal
 from agenthub.frameworks._shared.approvers import ApprovalRequest
 from agenthub.frameworks._shared.refusals import refuse
 from agenthub.frameworks.langchain._answerers import has_answerers
@@ -45,11 +45,6 @@ async def answer_to(
             await output.show_denial(call_id)
         decisions.append({"type": "approve"} if answer else {"type": "reject", "message": answer.reason})
     return {"decisions": decisions}
-
-
-def is_refusal(answer: object) -> bool:
-    """The program's own question may have other answers, such as a text, whose meaning only the program knows."""
-    return answer is False or (isinstance(answer, dict) and "approved" in answer and not approval_of(answer))
 
 
 def request_in(value: object) -> ApprovalRequest:

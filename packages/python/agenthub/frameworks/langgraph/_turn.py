@@ -14,6 +14,7 @@ from langgraph.errors import GraphRecursionError, is_invalid_resume
 from langgraph.types import Command, StateSnapshot
 
 from agenthub.frameworks._shared import AgentRun, dump_value, load_value, recorded_step, refuse, warn, watched
+from agenthub.frameworks._shared.changes import report_change
 from agenthub.frameworks._shared.parts import Chunk
 from agenthub.frameworks._steps import continue_from_checkpoint, is_muted
 from agenthub.frameworks.langchain._answerers import has_answerers, note_answerers
@@ -25,6 +26,7 @@ from agenthub.frameworks.langchain._stores import observed
 from agenthub.frameworks.langchain._texts import NodeTexts
 from agenthub.frameworks.langchain._transforms import Transformers
 from agenthub.frameworks.langgraph._checkpoints import Graph, responses_in
+from agenthub.frameworks.langgraph._refusals import Refusals, with_answer
 from agenthub.frameworks.langgraph._showing import OpenCalls, StepOutput, TurnOutput
 
 Emit = Callable[[list[Chunk]], Any]
@@ -63,6 +65,7 @@ class Turn:
         transformers = Transformers(getattr(graph, "stream_transformers", ()))
         self.output = TurnOutput(Listener(self._job, self._options, node_texts=texts).output, transformers)
         self._rounds = 0
+        self._refusals: Refusals = []
         self._writes: list[Any] = []
         self._store = observed(graph.store, self._writes.append)
         if self._store:
@@ -74,9 +77,14 @@ class Turn:
         """Runs the graph up to its next checkpoint or interrupt."""
         self._rounds = 0 if "interrupt" in position or position["nodes"] == [START] else self._rounds + 1
         name = f"node:{'+'.join(dict.fromkeys(position['nodes']))}"[:60]
+        if "interrupt" in position:
+            self._refusals = with_answer(self._refusals, position["interrupt"]["value"], answer)
         reached: Position = await self._run.model(
             name, lambda: self._try(position, answer), key, is_permanent=is_final, watch=False, has_state=True
         )
+        # The tools of a response run in the first step after these hooks.
+        if "interrupt" not in reached and not any(each.endswith(".after_model") for each in position["nodes"]):
+            self._refusals = []
         self.output.advance(reached.get("calls", {}))
         if reached.get("has_answerers"):
             note_answerers(self._job)
@@ -88,6 +96,7 @@ class Turn:
     async def _try(self, position: Position, answer: object) -> Position:
         self._check_limit()
         listener = Listener(self._job, self._options, node_texts=self._texts)
+        listener.refusals = self._refusals
         has_parts = self.output.output.has_parts
         before = messages_in((await self.state_at(position["checkpoint"])).values) if has_parts else []
         self._step = StepOutput(self.output, before)
@@ -140,6 +149,10 @@ class Turn:
                     "or the workers don't share a persistent checkpointer",
                 )
             return await self._start(await self._first_input(state), position, self._emit)
+        # LangGraph would drop such a node, and might end the turn as if it were complete.
+        gone = set(position["nodes"]) - {START, *self._graph.nodes, *(each.name for each in state.tasks)}
+        if gone and not has_moved:
+            await report_change(self._job, f"the graph lacks the node {min(gone)!r}, at which the task continues")
         # The step was cut off. Readers have discarded the text of its finished nodes, which don't run again.
         for message in await self._added(state, position):
             if message.id not in position.get("shown", ()):

@@ -1,36 +1,22 @@
 """Tells a whole Chat Completions stream from a cut one."""
 
-import contextlib
-import re
 from collections.abc import AsyncIterator, Callable
-from functools import partial
 from typing import Any
 
 import agents
 import openai
 
 from agenthub.frameworks._shared import note_chunk
+from agenthub.frameworks._shared.stream_ends import StreamEnd, are_done
 from agenthub.frameworks.openai_agents._proxies import Proxy
-
-DONE_LINE = re.compile(rb"[\r\n]data: ?\[DONE\]")
 
 
 class CheckedChunks(Proxy):
     _has_ended: bool
 
     def __init__(self, chunks: object, on_reason: Callable[[str], None]) -> None:
-        super().__init__(chunks, _has_ended=False, _on_reason=on_reason)
-        if isinstance(chunks, openai.AsyncStream):
-            # The client yields no chunk for `[DONE]`.
-            vars(chunks.response)["aiter_bytes"] = partial(self._read_body, chunks.response.aiter_bytes)
-
-    async def _read_body(self, read: Any, *args: object, **kwargs: object) -> AsyncIterator[bytes]:
-        recent = b""
-        async with contextlib.aclosing(read(*args, **kwargs)) as parts:
-            async for part in parts:
-                recent = recent[-len(DONE_LINE.pattern) :] + part
-                self._has_ended |= bool(DONE_LINE.search(recent))
-                yield part
+        ends = [StreamEnd(chunks.response)] if isinstance(chunks, openai.AsyncStream) else []
+        super().__init__(chunks, _has_ended=False, _ends=ends, _on_reason=on_reason)
 
     async def __aiter__(self) -> AsyncIterator[Any]:
         async for chunk in self.wrapped:
@@ -41,7 +27,7 @@ class CheckedChunks(Proxy):
                 self._on_reason(reason)
             self._has_ended |= is_usage or bool(reason)
             yield chunk
-        if not self._has_ended:
+        if not (self._has_ended or are_done(self._ends)):
             raise agents.ModelBehaviorError(
                 "the model's stream has ended without a finish reason: "
                 "if the server never sends one, pass `requires_finish_reason=False` to the runner"

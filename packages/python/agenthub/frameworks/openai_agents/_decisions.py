@@ -13,6 +13,8 @@ from agenthub._workers.job import Job
 from agenthub.frameworks._keys import bounded_key
 from agenthub.frameworks._shared import dump_value, is_signal, load_value, refuse, warn
 from agenthub.frameworks._shared.refusals import run_of
+from agenthub.frameworks._shared.repeats import call_again, warn_of_lost_change
+from agenthub.frameworks._shared.steps import next_step_id
 from agenthub.frameworks.openai_agents._changes import hashes_of
 from agenthub.frameworks.openai_agents._proxies import Proxy, call_program
 from agenthub.frameworks.openai_agents._recording import Recording
@@ -38,17 +40,29 @@ async def decide(
     context = args[0] if isinstance(args[0], RunContextWrapper) else RunContextWrapper(None)
 
     hashes = partial(hashes_of, callback or function, recording.agent, None if recording.has_state else recording.deps)
+    has_repeated = False
+
+    async def invoke() -> tuple[Any, dict[str, Any]]:
+        with counting_usage(own := copy.copy(context)) as usage:
+            return await call_program(function, *(own if each is context else each for each in args)), usage
+
+    async def repeat() -> None:
+        nonlocal has_repeated
+        has_repeated = True
+        await invoke()
 
     async def call() -> dict[str, Any]:
         before = hashes()
-        with counting_usage(own := copy.copy(context)) as stored:
-            live.append(await call_program(function, *(own if each is context else each for each in args)))
+        value, stored = await invoke()
+        live.append(value)
         if changes := dict(sorted(before.items() - hashes().items())):
+            # Release 0.4.0 reads `has_calls`.
             stored |= {"changes": changes, "has_calls": run_of(recording.job).scope().has_calls}
         return stored | dumped(recording, name, live[-1])
 
     try:
-        stored = await recording.run.decide(name, call, recording.next_key(name, call_id))
+        step_id = next_step_id(recording.job, name, key := recording.next_key(name, call_id))
+        stored = await recording.run.decide(name, call, key, hook=None if recording.has_state else repeat)
     except Exception as error:
         if is_signal(error):
             recording.signal = error
@@ -56,13 +70,12 @@ async def decide(
     add_usage(context, stored)
     if live:
         return live[-1]
-    if "changes" in stored and (lost := dict(stored["changes"].items() & hashes().items())):
-        # Another call would repeat the inner steps, and the changes of declared state.
-        if stored["has_calls"] or recording.has_state:
-            advice = "keep that data in the context, and declare it with `state`"
-            warn(recording.job, "unrecorded", f"this run lacks what {name!r} has changed in {min(lost)}: {advice}")
-        else:
-            await call()
+    if "changes" in stored and not has_repeated and (lost := dict(stored["changes"].items() & hashes().items())):
+        # Another call would repeat the changes of declared state.
+        if not recording.has_state:
+            await call_again(recording.job, step_id, name, repeat)
+        if recording.has_state or (stored["has_calls"] and lost.items() <= hashes().items()):
+            warn_of_lost_change(recording.job, name, min(lost))
     if "lacks_info" in stored:
         warn(recording.job, "unrecorded", f"the `output_info` of {name!r} could not be stored: return plain data in it")
     return loaded(recording.job, name, stored["value"])
@@ -91,9 +104,14 @@ def recorded_condition(recording: Recording, name: str, condition: Any) -> Any:
     async def check(*args: object) -> bool:
         return bool(await call_program(condition, *args))
 
-    return (
-        (lambda *args: decide(recording, name, check, *args, callback=condition)) if callable(condition) else condition
-    )
+    async def recorded(*args: object) -> Any:
+        # A condition that was added after the model's response has nothing to record.
+        if not recording.has_record(bounded_key(name)) and recording.has_continued_before():
+            recording.next_key(bounded_key(name))
+            return await check(*args)
+        return await decide(recording, name, check, *args, callback=condition)
+
+    return recorded if callable(condition) else condition
 
 
 def recorded_guardrails(recording: Recording, guardrails: list[Any] | None) -> list[Any]:

@@ -14,6 +14,7 @@ from agents.models.fake_id import FAKE_RESPONSES_ID
 from agenthub._base.errors import RetryLater
 from agenthub.frameworks._shared import ModelUsage, note_chunk, note_stream_end, parts, refuse
 from agenthub.frameworks._shared.parts import Chunk
+from agenthub.frameworks.openai_agents._approvals import keep_questions
 from agenthub.frameworks.openai_agents._events import EXTRAS, Json, append_event, derived_events, json_of, stored_events
 from agenthub.frameworks.openai_agents._internals import (
     RESPONSE_DETAILS,
@@ -70,6 +71,7 @@ class ModelCall:
             recording.agent_errors.append(error)
             raise
         extras = response.pop(EXTRAS, {})
+        keep_questions(recording, response, self._request["tools"])
         if self._schema:
             self._schema.expect(response, extras.get("parsed", {}))
         await recording.output.emit(extras.get("held", ""), *extras.get("held_parts", ()))

@@ -8,11 +8,11 @@ from typing import Any
 import agents
 
 from agenthub.frameworks._shared import dump_value, refuse
+from agenthub.frameworks.openai_agents._approvals import on_approval, recorded_policy
 from agenthub.frameworks.openai_agents._decisions import decide, loaded
 from agenthub.frameworks.openai_agents._errors import ends_attempt, is_outage
 from agenthub.frameworks.openai_agents._proxies import Proxy, call_program
 from agenthub.frameworks.openai_agents._recording import Recording
-from agenthub.frameworks.openai_agents._tools import recorded_policy
 
 EDITOR_METHODS = "create_file", "update_file", "delete_file"
 
@@ -36,7 +36,7 @@ def recorded_native_tool(recording: Recording, tool: Any) -> Any:
         recorded.needs_approval = recorded_policy(recording, tool)
     for option in "on_approval", "on_approval_request":
         if callback := getattr(tool, option, None):
-            setattr(recorded, option, partial(decide, recording, f"on-approval:{tool.name}", callback))
+            setattr(recorded, option, partial(on_approval, recording, f"on-approval:{tool.name}", callback))
     return recorded
 
 

@@ -10,7 +10,8 @@ from agents import Agent, RunConfig, RunContextWrapper
 
 from agenthub._workers.job import Job
 from agenthub.frameworks._keys import bounded_key
-from agenthub.frameworks._shared import AgentRun, Options, Output
+from agenthub.frameworks._shared import AgentRun, ApprovalRequest, Options, Output, is_recorded
+from agenthub.frameworks._shared.fingerprints import without_instructions
 from agenthub.frameworks.openai_agents._output import RunOutput
 
 current_recording: ContextVar["Recording | None"] = ContextVar("agenthub.current_recording", default=None)
@@ -41,6 +42,10 @@ class Recording:
         """How many tools have begun to act on the last response."""
         self.invalid_calls: list[BaseException] = []
         """The errors of tool calls whose arguments were invalid."""
+        self.calls: list[tuple[str, ApprovalRequest]] = []
+        """The tool calls of the last response, with their ids."""
+        self.asked: dict[str, ApprovalRequest] = {}
+        """By id: those about which an earlier run has asked, and this one has not."""
         self.cancel_stream: Callable[[], None] = lambda: None
         self.is_stream_cancelled = False
 
@@ -59,6 +64,7 @@ class Recording:
             name,
             [arguments["input"], instructions, model_name],
             self.options,
+            input=without_instructions(arguments["input"]),
             deps=self.deps,
             functions=[conversation_of(arguments), agent.instructions, *map(function_of, agent.tools)],
             step_errors=True,
@@ -82,12 +88,28 @@ class Recording:
         """The SDK refuses a call id that is repeated within a run, but another run may use the same id."""
         return bounded_key(f"{self._prefix}/{call_id}")
 
+    def has_record(self, step: str, call_id: str = "") -> bool:
+        """Whether the step that would get the next key has a record."""
+        return is_recorded(self.job, step, self._upcoming_key(step, call_id))
+
+    def has_continued_before(self) -> bool:
+        """Whether an earlier run has done more with the last response than this one."""
+        return (
+            self.has_record("model")
+            or bool(self.asked)
+            or any(self.has_record(f"tool:{call.tool}", call_id) for call_id, call in self.calls)
+        )
+
     def next_key(self, step: str, call_id: str = "") -> str:
         """Raises a pending signal, so that no step follows it."""
         if self.signal:
             raise self.signal
+        key = self._upcoming_key(step, call_id)
         self._counts[step, call_id] += 1
-        count = self._counts[step, call_id]
+        return key
+
+    def _upcoming_key(self, step: str, call_id: str) -> str:
+        count = self._counts[step, call_id] + 1
         return self.key(f"{call_id}#{count}" if call_id and count > 1 else call_id or count)
 
 

@@ -3,7 +3,6 @@
 import contextlib
 import contextvars
 import dataclasses
-import json
 from collections.abc import AsyncIterator, Iterator
 from functools import partial
 from typing import Any
@@ -14,7 +13,9 @@ from agents import RunConfig, RunResult, RunResultStreaming
 from agenthub._base.logs import log
 from agenthub._workers.job import Job
 from agenthub.frameworks._shared import ask_approval, refuse
+from agenthub.frameworks._shared.changes import REJECTED_RESPONSE, report_change
 from agenthub.frameworks.openai_agents._agents import Wrappers
+from agenthub.frameworks.openai_agents._approvals import arguments_of
 from agenthub.frameworks.openai_agents._decisions import decide, recorded_guardrails
 from agenthub.frameworks.openai_agents._errors import error_of_run
 from agenthub.frameworks.openai_agents._internals import unwrap_last_agent
@@ -78,6 +79,8 @@ class RunnerCall:
         try:
             yield
         except Exception as error:
+            if type(error) is agents.ModelBehaviorError and self.recording.has_continued_before():
+                await report_change(self.recording.job, REJECTED_RESPONSE)
             if (raised := self.recording.signal or error_of_run(self.recording, error)) is error:
                 raise
             raise raised from raised.__cause__
@@ -108,6 +111,7 @@ class RunnerCall:
                 arguments_of(call),
                 recording.options.answerers,
             )
+            recording.asked.pop(call.call_id or "", None)
             if answer.approved:
                 state.approve(call)
             else:
@@ -177,17 +181,6 @@ def recorded_config(recording: Recording) -> RunConfig:
 
 async def format_tool_error(recording: Recording, formatter: Any, error: agents.ToolErrorFormatterArgs[Any]) -> Any:
     return await decide(recording, f"tool-error:{error.kind}", formatter, error, call_id=error.call_id)
-
-
-def arguments_of(call: agents.ToolApprovalItem) -> object:
-    """What the person is asked to approve."""
-    raw: Any = call.raw_item
-    fields = raw if isinstance(raw, dict) else raw.model_dump(mode="json", exclude_none=True)
-    if native := fields.get("action") or fields.get("operations") or fields.get("operation"):
-        return native
-    with contextlib.suppress(ValueError):
-        return json.loads(call.arguments or "", parse_constant=str)
-    return call.arguments or {}
 
 
 class ResumedStream(Proxy):

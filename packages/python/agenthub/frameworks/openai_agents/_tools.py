@@ -19,10 +19,11 @@ from agenthub._base.logs import log
 from agenthub._tasks.step_errors import StepError
 from agenthub._workers.job import Job
 from agenthub.frameworks._shared import warn
+from agenthub.frameworks.openai_agents._approvals import recorded_policy
 from agenthub.frameworks.openai_agents._decisions import recorded_guardrails
 from agenthub.frameworks.openai_agents._errors import ends_attempt, invalid_call, is_outage
 from agenthub.frameworks.openai_agents._internals import require_default_runner
-from agenthub.frameworks.openai_agents._proxies import Proxy, call_program, original
+from agenthub.frameworks.openai_agents._proxies import Proxy, original
 from agenthub.frameworks.openai_agents._recording import Recording, function_of
 from agenthub.frameworks.openai_agents._tool_outputs import exact_form, model_form, output_of
 from agenthub.frameworks.openai_agents._usage import add_usage, counting_usage
@@ -53,26 +54,6 @@ def recorded_function_tool(recording: Recording, tool: FunctionTool) -> Function
     recorded.tool_input_guardrails = recorded_guardrails(recording, tool.tool_input_guardrails)
     recorded.tool_output_guardrails = recorded_guardrails(recording, tool.tool_output_guardrails)
     return recorded
-
-
-def recorded_policy(recording: Recording, tool: Any) -> Any:
-    """If `needs_approval` decided differently in a later run, a refused call would be executed."""
-    name = f"needs-approval:{tool.name}"
-    decisions: dict[tuple[str, object], bool] = {}
-
-    async def needs_approval(context: object, arguments: object, call_id: str) -> bool:
-        async def call() -> bool:
-            return bool(await call_program(tool.needs_approval, context, arguments, call_id))
-
-        # One call of a patch tool may have several operations.
-        operation = arguments if isinstance(arguments, agents.ApplyPatchOperation) else None
-        subject = call_id, operation and (operation.type, operation.path, operation.diff, operation.move_to)
-        if subject not in decisions:
-            key = recording.next_key(name, call_id) if operation else recording.key(call_id)
-            decisions[subject] = await recording.run.decide(name, call, key, released=True)
-        return decisions[subject]
-
-    return needs_approval if callable(tool.needs_approval) else tool.needs_approval
 
 
 class Invoker(Proxy):

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from pydantic_ai import DeferredToolRequests, DeferredToolResults, ToolCallPart, ToolDenied
 
-from agenthub.frameworks._shared import ask_approval, is_answered
+from agenthub.frameworks._shared import ask_approval, is_asked
 from agenthub.frameworks._shared.approvers import AnswerersOption
 from agenthub.frameworks._steps import can_wait
 from agenthub.frameworks.pydantic_ai._run import Run
@@ -17,7 +17,7 @@ async def ask_about_all(run: Run, requests: DeferredToolRequests) -> DeferredToo
 
 async def denial_of(run: Run, call: ToolCallPart) -> ToolDenied | None:
     """Asks about the call, unless an earlier run has executed it because no rule required an approval then."""
-    if not has_unread_answer(run, call) and run.recorded_tool(call.tool_name, call.tool_call_id):
+    if not has_earlier_question(run, call) and run.recorded_tool(call.tool_name, call.tool_call_id):
         return None
     key = run.next_call_key(call.tool_call_id)
     await run.showing.mark_question(call, key)
@@ -37,8 +37,8 @@ def answerers_of(run: Run, call: ToolCallPart) -> AnswerersOption:
     return lambda request: option(replace(request, arguments=arguments))
 
 
-def has_unread_answer(run: Run, call: ToolCallPart) -> bool:
+def has_earlier_question(run: Run, call: ToolCallPart) -> bool:
     """Whether an earlier run has asked about the call, and this one has not."""
     if not can_wait() or call.tool_call_id in run.approved:
         return False
-    return is_answered(run.job, call.tool_name, run.upcoming_call_key(call.tool_call_id), call.args_as_dict())
+    return is_asked(run.job, call.tool_name, run.upcoming_call_key(call.tool_call_id), call.args_as_dict())

@@ -3,6 +3,7 @@
 Otherwise a tool whose effect ends its own availability would be unknown when a later run reads the call.
 """
 
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any
@@ -54,13 +55,20 @@ def has_prepare_hook(ctx: RunContext[Any]) -> bool:
     )
 
 
+async def offered_by(run: Run, step: tuple[str, str], function: Callable[[], object]) -> Any:
+    """A function that was added after the model's response has nothing to record."""
+    if run.has_record("model") and not is_recorded(run.job, *step):
+        return await resolved(function())
+    return await decide(run, step, function, repeats=True)
+
+
 async def filtered(
     run: Run, place: str, toolset: FilteredToolset[Any], ctx: RunContext[Any], tools: list[ToolDefinition]
 ) -> list[ToolDefinition]:
     async def accepted() -> list[str]:
         return [tool.name for tool in tools if await resolved(toolset.filter_func(ctx, tool))]
 
-    names = await decide(run, run.next_step(STEP, place), accepted)
+    names = await offered_by(run, run.next_step(STEP, place), accepted)
     return [tool for tool in tools if tool.name in names]
 
 
@@ -73,7 +81,7 @@ async def prepared(
     names = {tool.name for tool in tools}
     step = run.next_step(STEP, place)
     is_replay = is_recorded(run.job, *step)
-    offered = await decide(run, step, lambda: toolset.prepare_func(ctx, tools))
+    offered = await offered_by(run, step, lambda: toolset.prepare_func(ctx, tools))
     # A deployment may have removed a tool since.
     return [tool for tool in offered if tool.name in names] if is_replay and offered else offered
 
@@ -94,8 +102,12 @@ class PreparedFunctions(WrapperToolset[Any]):
             offered = {tool.original_name or name: tool.tool_def for name, tool in live.items()}
             return {name: offered.get(name) for name, tool in toolset.tools.items() if tool.prepare}
 
-        recorded = await decide(self.run, self.run.next_step(STEP, self.place), definitions)
-        return live or {
+        step = self.run.next_step(STEP, self.place)
+        is_replay = is_recorded(self.run.job, *step)
+        recorded = await offered_by(self.run, step, definitions)
+        if not is_replay:
+            return live
+        return {
             definition.name: toolset.tool_for_tool_def(definition, ctx=ctx, original_name=name)
             for name, tool in toolset.tools.items()
             if (definition := recorded.get(name) if tool.prepare else tool.tool_def)

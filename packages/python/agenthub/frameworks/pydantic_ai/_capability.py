@@ -53,7 +53,7 @@ from agenthub.frameworks._shared import (
     refuse,
 )
 from agenthub.frameworks.pydantic_ai import _waits
-from agenthub.frameworks.pydantic_ai._approvals import ask_about_all, denial_of, has_unread_answer
+from agenthub.frameworks.pydantic_ai._approvals import ask_about_all, denial_of, has_earlier_question
 from agenthub.frameworks.pydantic_ai._availability import PreparedFunctions, with_recorded_availability
 from agenthub.frameworks.pydantic_ai._backend import StepBackend
 from agenthub.frameworks.pydantic_ai._binding import (
@@ -229,7 +229,7 @@ class AgentHubDurability(BaseDurabilityCapability[AgentDepsT]):
             try:
                 result = await super().wrap_run(ctx, handler=handler)
             except Exception as error:
-                judge(run, error)
+                await judge(run, error)
                 raise
         return result if self._verdicts else await run.showing.end(result)
 
@@ -322,7 +322,7 @@ class AgentHubDurability(BaseDurabilityCapability[AgentDepsT]):
         """Keeps an answer in force, even if the rule that has required the approval decides differently in this run."""
         if not (run := self._run):
             return await handler(args)
-        if has_unread_answer(run, call):
+        if has_earlier_question(run, call):
             # Release 0.3.0 has asked here, and its journals have the keys that follow from that.
             if not (ctx.tool_call_approved or run.is_legacy):
                 raise ApprovalRequired

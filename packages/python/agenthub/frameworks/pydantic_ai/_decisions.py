@@ -10,6 +10,7 @@ from pydantic import ValidationError
 from pydantic_ai import exceptions
 
 from agenthub.frameworks._shared import dump_value, is_recorded, load_value, resolved, warn
+from agenthub.frameworks._shared.changes import is_catching_up
 from agenthub.frameworks._shared.error_forms import described, rebuilt
 from agenthub.frameworks._shared.errors import warn_of_attribute
 from agenthub.frameworks.pydantic_ai._failures import is_hopeless, is_verdict
@@ -55,12 +56,21 @@ async def outcome_of(function: Callable[[], object], errors: tuple[type[Exceptio
         return Outcome(error=error)
 
 
-async def decide(run: Run, step: tuple[str, str], function: Callable[[], object]) -> Any:
-    """Calls the function once for the task. The run that calls it gets the function's own value."""
+async def decide(run: Run, step: tuple[str, str], function: Callable[[], object], *, repeats: bool = False) -> Any:
+    """The first outcome of the function counts for the task. The run that records it gets the function's own value.
+
+    With `repeats`, a later run calls the function again if it lacks what the function has changed in memory.
+    """
     if run.is_legacy:
         return await resolved(function())
     name, key = step
     live: Outcome | None = None
+    has_repeated = False
+
+    async def repeat() -> None:
+        nonlocal has_repeated
+        has_repeated = True
+        await outcome_of(function, INSTRUCTIONS)
 
     async def body() -> object:
         nonlocal live
@@ -69,7 +79,12 @@ async def decide(run: Run, step: tuple[str, str], function: Callable[[], object]
         return live.dump() | usage.stored
 
     stored = await run.steps.decide(
-        name, body, key, is_permanent=lambda error: is_hopeless(error) or is_verdict(error), functions=run.callbacks
+        name,
+        body,
+        key,
+        is_permanent=lambda error: is_hopeless(error) or is_verdict(error),
+        functions=run.callbacks,
+        hook=repeat if repeats else None,
     )
     if live:
         return live.get()
@@ -80,7 +95,8 @@ async def decide(run: Run, step: tuple[str, str], function: Callable[[], object]
         advice = "return data, whose classes are defined or imported at the top of a module"
         warn(run.job, "unrecorded", f"the result of {name!r} can't be restored, so its function runs again: {advice}")
         return await resolved(function())
-    add_usage(run.usage, stored)
+    if not has_repeated:
+        add_usage(run.usage, stored)
     return outcome.get()
 
 
@@ -88,6 +104,9 @@ def keep(run: Run, step: tuple[str, str], outcome: Outcome) -> Awaitable[Any]:
     """Records an outcome that hooks have already reached. If the step has a record, that record holds instead."""
     if outcome.error is None or isinstance(outcome.error, INSTRUCTIONS) or is_recorded(run.job, *step):
         return decide(run, step, outcome.get)
+    # An earlier run has passed this hook. Its failure is no change of the agent, so it must not make a new step.
+    if is_catching_up(run.job) and not is_verdict(outcome.error):
+        raise outcome.error
     failure: Awaitable[Any] = run.steps.step(step[0], outcome.get, step[1], retry=False, is_permanent=is_verdict)
     return failure
 

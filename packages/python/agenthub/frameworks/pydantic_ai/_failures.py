@@ -11,6 +11,8 @@ from agenthub._steps.service_errors import diagnose
 from agenthub._tasks.failures import chain_of
 from agenthub._tasks.step_errors import failure_of
 from agenthub.frameworks._shared import is_signal, mark_permanent, refuse
+from agenthub.frameworks._shared.changes import REJECTED_RESPONSE, report_change
+from agenthub.frameworks.pydantic_ai._approvals import has_earlier_question
 from agenthub.frameworks.pydantic_ai._run import Run
 
 # Pydantic AI has no class for the features that it refuses in a durable run.
@@ -55,12 +57,22 @@ def is_verdict(error: Exception) -> bool:
     return is_raised and not is_failure and len(modules) > 1 and modules[-2].startswith(GUARDRAIL_CALLERS)
 
 
-def judge(run: Run, error: Exception) -> None:
+def has_continued_before(run: Run) -> bool:
+    """Whether an earlier run has done more with the last response than this one."""
+    return run.has_record("model") or any(
+        run.recorded_tool(call.tool_name, call.tool_call_id) or has_earlier_question(run, call)
+        for call in run.last_calls
+    )
+
+
+async def judge(run: Run, error: Exception) -> None:
     """Prepares for the case that the error of a run ends the attempt."""
     if isinstance(error, UserError) and any(text in str(error) for text in REFUSAL_TEXTS):
         refuse(run.job, str(error))
     if any(map(failure_of, chain_of(error))):
         return
+    if isinstance(error, UnexpectedModelBehavior) and has_continued_before(run):
+        await report_change(run.job, REJECTED_RESPONSE)
     if is_hopeless(error):
         mark_permanent(error)
     elif isinstance(error, UnexpectedModelBehavior) and not run.steps.reject_response(

@@ -26,7 +26,8 @@ async def validated(run: Run, ctx: RunContext[Any], output: OutputContext, valid
 
 
 async def processed(run: Run, ctx: RunContext[Any], output: OutputContext, process: Callable[[], object]) -> Any:
-    return await decide(run, run.next_step("output", place_of(ctx, output)), process)
+    """An output function is a tool that ends the run, so it runs only once."""
+    return await decide(run, run.next_step("output", place_of(ctx, output)), process, repeats=not output.has_function)
 
 
 def output_functions(output_type: object) -> list[object]:

@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Any
 
-from pydantic_ai import RunContext, TextPart, UserPromptPart
+from pydantic_ai import RunContext, TextPart, ToolCallPart, UserPromptPart
 
 from agenthub._steps.ids import idempotency_key
 from agenthub._workers.current import current_job
@@ -60,20 +60,25 @@ class Run:
         """As steps have them, without the prefixes of wrapper toolsets."""
         self.lost_usage: set[str] = set()
         """The ids of the tool calls that have failed after adding usage."""
+        self.last_calls: list[ToolCallPart] = []
+        """Those of the last response."""
         self.has_acted = False
         """Whether a tool has accepted a call of the last response."""
         self.options: Options = inherited(options, self.outer.options) if self.outer else options
         self.showing: Showing = Showing(
             Output(self.job, options.output, self.outer.showing.output if self.outer else None)
         )
-        self._deps, self._prompt = ctx.deps, prompt_of(ctx)
+        self._deps, self._model, self._input = ctx.deps, ctx.model.model_name, input_of(ctx)
         self._upcoming_keys: dict[str, str] = {}
 
     @cached_property
     def steps(self) -> AgentRun:
         """Created late, because nothing ends a run whose preparation fails."""
         agent = "" if self.agent == UNNAMED else self.agent
-        return AgentRun(self.job, agent, self._prompt, self.options, deps=self._deps, functions=self.functions)
+        prompt = [self._model, *self._input]
+        return AgentRun(
+            self.job, agent, prompt, self.options, input=self._input, deps=self._deps, functions=self.functions
+        )
 
     @contextmanager
     def running(self) -> Iterator[None]:
@@ -146,13 +151,9 @@ def inherited(own: Options, outer: Options) -> Options:
     )
 
 
-def prompt_of(ctx: RunContext[Any]) -> object:
+def input_of(ctx: RunContext[Any]) -> list[object]:
     parts = (part for message in ctx.messages for part in message.parts)
-    return [
-        ctx.model.model_name,
-        ctx.prompt,
-        *(part.content for part in parts if isinstance(part, UserPromptPart | TextPart)),
-    ]
+    return [ctx.prompt, *(part.content for part in parts if isinstance(part, UserPromptPart | TextPart))]
 
 
 def stable_id() -> str | None:

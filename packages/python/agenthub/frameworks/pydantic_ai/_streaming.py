@@ -13,6 +13,7 @@ from pydantic_ai.models.function import FunctionModel
 from pydantic_ai.models.wrapper import WrapperModel
 
 from agenthub.frameworks._shared import note_chunk, note_stream_end
+from agenthub.frameworks._shared.stream_ends import are_done, watch_next_streams
 from agenthub.frameworks.pydantic_ai._events import streamed_events
 from agenthub.frameworks.pydantic_ai._responses import ResponseWriter
 from agenthub.frameworks.pydantic_ai._showing import Showing
@@ -61,10 +62,13 @@ class WatchedModel(WrapperModel):
         model_request_parameters: ModelRequestParameters,
         run_context: RunContext[Any] | None = None,
     ) -> AsyncGenerator[StreamedResponse]:
+        ends = watch_next_streams()
         async with super().request_stream(messages, model_settings, model_request_parameters, run_context) as stream:
             writer = self._showing.writer(stream.model_request_parameters) if self._showing else None
             yield cast(StreamedResponse, WatchedStream(stream, writer))
-            if is_cut(stream, {**self.profile, **(self.settings or {}), **(model_settings or {})}):
+            if not are_done(ends) and is_cut(
+                stream, {**self.profile, **(self.settings or {}), **(model_settings or {})}
+            ):
                 raise ModelConnectionError(self.model_name, CUT, phase="read")
             if writer:
                 await writer.end(stream.get().finish_reason)

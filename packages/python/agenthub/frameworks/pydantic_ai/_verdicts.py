@@ -98,6 +98,7 @@ class Verdicts(AbstractCapability[Any]):
             self._run.showing.note_rejection()
             raise
         self._run.showing.check_response(response)
+        self._run.last_calls = response.tool_calls
         return response
 
     async def wrap_tool_execute(

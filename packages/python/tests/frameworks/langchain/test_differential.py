@@ -427,3 +427,17 @@ def test_a_handoff_between_agents_in_a_graph(compare):
         return last_text(await graph.add_edge(START, "desk").compile().ainvoke(asking()))
 
     assert compare(program, turns(Call("transfer"), echo)).result == "transferred"
+
+
+def test_a_hook_fills_the_context_from_its_own_steps(compare):
+    async def program(world):
+        @mw.before_agent
+        async def fill(state, runtime):
+            runtime.context["account"] = last_text(await agent_of(world, name="finder").ainvoke(asking("A-17")))
+
+        context = {"account": None}
+        await agent_of(world, middleware=[fill]).ainvoke(asking(), context=context)
+        await suspend(world)
+        return context
+
+    assert compare(program, echo, defaults="0.5").result == {"account": "A-17"}

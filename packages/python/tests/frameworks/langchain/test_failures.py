@@ -16,7 +16,7 @@ from plain_or_durable import chat, echo, last_text
 from pydantic import BaseModel
 from scripted import asking, run
 
-from agenthub import Retry
+from agenthub import Retry, RetryLater
 from agenthub.frameworks.langchain import durable
 from agenthub.frameworks.langgraph import run_turn
 
@@ -102,15 +102,23 @@ def test_an_exceeded_limit_is_not_retried(hub, provider, kind):
 @all_kinds
 @pytest.mark.parametrize("is_whole", [False, True])
 def test_a_stream_without_a_finish_reason_must_end_with_only_its_usage(hub, provider, monkeypatch, kind, is_whole):
-    def events(*arguments):
-        *chunks, _, usage = chat_events(*arguments)
+    def events(_, *arguments):
+        *chunks, _, usage = chat_events(Reply("done"), *arguments)
         return [*chunks, usage] if is_whole else [each | {"usage": CHAT_USAGE} for each in [*chunks, chunks[0]]]
 
     monkeypatch.setattr(mock_provider, "chat_events", events)
+    provider.reset(turns(Reply(cut=True)))
     report = mw.ModelRetryMiddleware(max_retries=0, on_failure=str)
     outcome = run(hub, handler_of(kind, chat(provider), middleware=[report]))
     assert outcome.value.endswith("done" if is_whole else "set `disable_streaming=True`")
     assert outcome.text == outcome.value
+
+
+@all_kinds
+def test_a_stream_may_end_with_only_its_last_line(hub, provider, kind):
+    provider.reset(lambda request: Reply("Whole", cut=True, done=True) if request.repeats else Reply("Half", cut=True))
+    retry = mw.ModelRetryMiddleware(max_retries=1, initial_delay=0, on_failure=str)
+    assert run(hub, handler_of(kind, chat(provider), middleware=[retry])).value == "Whole"
 
 
 class ModerationError(Exception):
@@ -124,7 +132,13 @@ class ModerationError(Exception):
     [(each, "failed") for each in (ValueError, PermissionError, partial(ModerationError, 403))]
     + [
         (each, "succeeded")
-        for each in (ConnectionError, OSError, partial(ModerationError, 503), partial(ReadTimeout, ""))
+        for each in (
+            ConnectionError,
+            OSError,
+            partial(RetryLater, 0.001),
+            partial(ModerationError, 503),
+            partial(ReadTimeout, ""),
+        )
     ],
 )
 def test_a_guardrail_is_asked_again_after_a_failure_but_not_after_a_verdict(hub, provider, is_turn, error, outcome):

@@ -249,8 +249,34 @@ def test_a_callback_repeats_its_change_in_memory(compare, place):
             await current_job().sleep(60)
         return (notes | given).get("instructions", target.instructions)
 
-    seen = compare(program, turns(Call("transfer_to_b"), "Done."), warns="state" if place == "context" else "")
+    seen = compare(program, turns(Call("transfer_to_b"), "Done."))
     assert seen.result == "VIP"
+
+
+@pytest.mark.parametrize("place", [pytest.param("handoff", marks=pytest.mark.short), "guardrail", "condition"])
+def test_a_callback_fills_the_context_from_its_own_steps(compare, place):
+    async def program(world):
+        async def fill(context, *_):
+            if not context.context:
+                finder = agent_of(world, "finder", tools=[tool_of(world, "find")])
+                context.context["account"] = await output_of(world, finder)
+            return agents.GuardrailFunctionOutput(None, tripwire_triggered=False)
+
+        async def on_handoff(context):
+            await fill(context)
+
+        target, given = agent_of(world, "b", tools=[tool_of(world, "pay", needs_approval=True)]), {}
+        way = handoff(
+            target, **{"handoff": {"on_handoff": on_handoff}, "condition": {"is_enabled": fill}}.get(place, {})
+        )
+        guardrails = [agents.InputGuardrail(fill, run_in_parallel=False)] * (place == "guardrail")
+        await run(world, agent_of(world, handoffs=[way], input_guardrails=guardrails), context=given)
+        return given
+
+    model = by_agent(
+        a=turns(Call("transfer_to_b")), b=turns("", Call("pay"), "Done."), finder=turns(Call("find"), "A-17")
+    )
+    assert compare(program, model, defaults="0.5").result == {"account": "A-17"}
 
 
 def test_hooks_get_the_programs_own_objects_and_may_change_the_agent(compare):

@@ -74,3 +74,15 @@ class TestNativeTools:
         calls, decisions = [], [{"approve": True}, {"approve": False}]
         agent = agent_of("shell_call", calls.append, needs_approval=True, on_approval=lambda *_: decisions.pop())
         assert (run(handler_of(agent)).output, calls) == ("Done.", [])
+
+    @pytest.mark.parametrize("kind", WITH_APPROVALS)
+    @pytest.mark.parametrize("new", [{}, {"needs_approval": True, "on_approval": lambda *_: {"approve": True}}])
+    def test_the_refusal_by_a_person_outlives_its_rule(self, run, handler_of, kind, new):
+        async def handler():
+            try:
+                return await handler_of(agent)()
+            finally:
+                agent.tools = agent_of(kind, lambda *_: calls.append(1), **new).tools
+
+        calls, agent = [], agent_of(kind, lambda *_: calls.append(1), needs_approval=True)
+        assert (run(handler, False).output, calls) == ("Done.", [])

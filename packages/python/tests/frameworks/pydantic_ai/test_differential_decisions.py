@@ -22,6 +22,8 @@ from pydantic_ai.capabilities import HandleDeferredToolCalls, Hooks, PrepareTool
 from pydantic_ai.exceptions import SkipModelRequest, SkipToolExecution
 from test_differential import PAYING, Price
 
+from agenthub import current_job
+
 
 class Forbidden(Exception):
     pass
@@ -68,6 +70,24 @@ def test_an_output_validator_decides_once(compare):
         return (await agent.run("Write.")).output
 
     assert compare(program, turns("draft", "final")).result == "FINAL"
+
+
+@pytest.mark.parametrize("place", [pytest.param("validator", marks=pytest.mark.short), "prepare"])
+def test_a_callback_fills_the_deps_from_its_own_steps(compare, place):
+    async def program(world):
+        async def fill(ctx: RunContext, value):
+            if not ctx.deps:
+                ctx.deps["account"] = (await agent_of(world).run("Find.", usage=ctx.usage)).output
+            return value
+
+        agent, deps = agent_of(world, tools=[Tool(pay_tool(world), prepare=fill)] * (place == "prepare")), {}
+        agent.output_validator(fill)
+        result = await agent.run("Write.", deps=deps)
+        if world.durable:
+            await current_job().ask("Send?")
+        return deps, result.usage.requests
+
+    assert compare(program, turns("A-17"), defaults="0.5").result == ({"account": "A-17"}, 2)
 
 
 class Ticket(BaseModel):

@@ -9,6 +9,7 @@ import pytest
 from pydantic import BaseModel, Field
 from pydantic_ai import ModelRetry, RunContext, RunUsage, TextOutput, Tool
 from pydantic_ai.capabilities import Hooks
+from pydantic_core import to_jsonable_python
 from scripted import Script, answering, call, durable, failing
 
 from agenthub import RetryLater
@@ -110,6 +111,29 @@ def test_a_tripped_guardrail_is_not_retried(run, place):
     assert ("forbidden" in result.error, result.attempts, calls) == (True, 1, [1])
 
 
+@pytest.mark.parametrize("place", ["before_run", "after_model_request", "after_tool_execute", "output"])
+@pytest.mark.parametrize("error", [ConnectionError, lambda: RetryLater(0.001)])
+@pytest.mark.parametrize("failing_run", [1, 2])
+def test_the_transient_error_of_a_hook_is_retried_and_holds_nothing(run, place, error, failing_run):
+    runs, calls = [], []
+
+    def hook(first, **given):
+        if len(runs) == failing_run:
+            raise error()
+        return given.get("response") or given.get("result") or first
+
+    agent = calling(lambda: calls.append(1) or "ok", *([] if place == "output" else [Hooks(**{place: hook})]))
+    agent.output_validator(lambda text: hook(text) if place == "output" else text)
+
+    async def handler(task, job):
+        runs.append(1)
+        output = (await agent.run("Hello")).output
+        await job.sleep(0.001)
+        return output
+
+    assert (run(handler, defaults={"defaults": "0.5"}).output, calls) == ("Done.", [1])
+
+
 def test_an_error_of_the_code_that_reads_a_stream_is_retried(run):
     async def handler(task, job):
         async with durable(Script(["Done."])).run_stream("Hello") as stream:
@@ -131,6 +155,16 @@ def test_an_output_function_that_fills_a_closure_warns(run):
         return await answering(durable(Script(["Done."]), output_type=TextOutput(save)), crash=True)(task, job)
 
     assert run(handler, warns="drafts in save").output == "Done."
+
+
+class Order(BaseModel):
+    euros: int
+
+
+def test_a_hook_can_read_a_result_as_json(run):
+    seen = []
+    hooks = Hooks(after_tool_execute=lambda ctx, *, result, **_: seen.append(to_jsonable_python(result)["euros"]))
+    assert (run(answering(calling(lambda: Order(euros=4), hooks), crash=True)).output, seen) == ("Done.", [4, 4])
 
 
 class Account(BaseModel):

@@ -118,3 +118,9 @@ def test_a_transient_error_that_a_hook_raises_itself_is_retried(run, provider, p
     provider.reset(lambda request: "Done.")
     ended = run(answering(agent))
     assert (ended.output, ended.result.attempts, len(provider.requests)) == ("Done.", 2, 1)
+
+
+def test_a_stream_may_end_with_only_its_last_line(run, provider):
+    replies = [Reply("Half", cut=True), Reply("Whole", cut=True, done=True), HttpError(400)]
+    provider.reset(lambda request: replies[request.repeats])
+    assert run(answering(durable(model_of(provider)))).output == "Whole"

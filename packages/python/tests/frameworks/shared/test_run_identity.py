@@ -33,7 +33,7 @@ def test_in_any_order_a_run_gets_its_own_number_or_is_refused(prompt, deps):
     assert refusals
 
 
-def letters(start, *, has_keys=False):
+def letters(start, *, has_keys=False, input=lambda name: None):
     """A handler whose runs start in the opposite order after its sleep."""
     names = ["Bob", "Ann"]
 
@@ -42,7 +42,7 @@ def letters(start, *, has_keys=False):
             prompt, deps, *functions = start(name)
             with (
                 run_key(name) if has_keys else contextlib.nullcontext(),
-                AgentRun(job, "writer", prompt, Options(), deps=deps, functions=functions) as run,
+                AgentRun(job, "writer", prompt, Options(), input=input(name), deps=deps, functions=functions) as run,
             ):
                 return name, await run.model("model", lambda: f"Dear {name}", run.counted_key("model"))
 
@@ -121,3 +121,10 @@ def test_consecutive_runs_may_have_the_time_in_their_prompts(harness):
                 yield run.tool("tool:greet", name.upper, run.call_key("call"))
 
     assert harness.run(handler, "type:a", check_replay=True).output == "ANNBOB"
+
+
+@pytest.mark.parametrize("has_own_input", [True, False])
+def test_after_new_instructions_concurrent_runs_are_told_apart_only_by_their_input(harness, caplog, has_own_input):
+    run = harness.run(letters(lambda name: (next(CLOCK), None), input=lambda name: name * has_own_input), "type:a")
+    assert (run.result.json()["Ann"] == "Dear Ann") == has_own_input
+    assert ("replay warning" in caplog.text) != has_own_input

@@ -1,0 +1,32 @@
+"""Applies `on_change` to a changed agent that makes no new call, so that the worker would not notice the change."""
+
+from agenthub._tasks.step_errors import ReplayWarning
+from agenthub._workers.job import Job
+from agenthub._workers.step_methods import adapter_step
+from agenthub.frameworks._shared.calling import resolved
+from agenthub.frameworks._shared.refusals import run_of, warn
+
+WAYS_OUT = 'roll back the handler, branch on job.version, or accept the change with on_change="continue"'
+# Example: a tool has charged, and is then renamed. A new response would call the tool again, with another key.
+REJECTED_RESPONSE = "the agent rejects a response that it has accepted before, as after a change of its tools"
+
+
+async def report_change(job: Job, change: str) -> None:
+    """Holds the task and raises `Suspended`, or warns and returns."""
+    run = run_of(job)
+    if not run.recorder.is_ordered:
+        return
+    if not run.changes.holds():
+        warn(job, "diverged", f'{change}; on_change="hold" stops such a task')
+        return
+    run.hold(ReplayWarning("held", f"{change}; {WAYS_OUT}"))
+    # This step does not start. Like any call of a held task, it raises when the running steps have finished.
+    await resolved(adapter_step(job, "framework", "held", lambda: None))
+
+
+def is_catching_up(job: Job) -> bool:
+    """Whether the caller has yet to pass the point of the task's last suspension."""
+    run = run_of(job)
+    with run.lock:
+        (scope := run.call_scope()).prepare()
+        return scope.catch_up is not None and not scope.catch_up.is_done
