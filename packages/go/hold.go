@@ -60,7 +60,7 @@ func (j *job) awaitHold() error {
 func (s *scope) awaitHoldBeforeClose() {
 	j := s.job
 	if s.outer == nil || s.hasPendingCalls() {
-		_ = j.output.await(j.output.ctx, func() bool { return j.changes.undecided == 0 })
+		_ = j.output.await(j.output.ctx, func() bool { return j.changes.undecided == 0 || j.isHeld() })
 	}
 	if s.hasPendingCalls() {
 		_ = j.awaitHold()

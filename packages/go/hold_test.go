@@ -109,9 +109,9 @@ func (r *trial) stepsAndQuestion(names ...string) Handler {
 	}
 }
 
-func awaitHeld(task *Task) {
-	for isHeld := false; !isHeld; time.Sleep(time.Millisecond) {
-		task.job.update(func() { isHeld = task.job.isHeld() || task.job.output.ctx.Err() != nil })
+func awaitJob(task *Task, ready func(*job) bool) {
+	for isReady := false; !isReady; time.Sleep(time.Millisecond) {
+		task.job.update(func() { isReady = ready(task.job) || task.job.output.ctx.Err() != nil })
 	}
 }
 
@@ -134,9 +134,7 @@ func TestNoReactionSwallowsAHoldAndARollbackContinues(t *testing.T) {
 		},
 		"return early": func(ctx context.Context, task *Task, pay call) error {
 			go pay(ctx)
-			for isCalled := false; !isCalled; {
-				task.job.update(func() { isCalled = task.job.handler.order.calls == 3 })
-			}
+			awaitJob(task, func(j *job) bool { return j.handler.order.calls == 3 })
 			return nil
 		},
 	} {
@@ -211,6 +209,18 @@ func TestEachKindOfNewCallIsHeldOrWarns(t *testing.T) {
 	}
 }
 
+func TestPublishThatWaitsForOtherGoroutinesOutlastsTheHandler(t *testing.T) {
+	d := newDeployment(t)
+	d.change(d.stepsAndQuestion("removed"), WorkOptions{}, func(ctx context.Context, task *Task) (any, error) {
+		answer, err := askClerk(ctx, task)
+		go func() { d.record(fmt.Sprint(errorOf(task.Publish(ctx, TaskInput{To: d.name + "-child"}, nil)))) }()
+		awaitJob(task, func(j *job) bool { return j.handler.order.calls == 2 })
+		return answer, err
+	})
+	d.expect("no", "diverged")
+	d.expectEvents("removed <nil>")
+}
+
 func TestHoldLetsARunningBodyFinishAndWithdrawsNoWait(t *testing.T) {
 	d := newDeployment(t)
 	handler := func(isChanged bool) Handler {
@@ -222,7 +232,7 @@ func TestHoldLetsARunningBodyFinishAndWithdrawsNoWait(t *testing.T) {
 					}
 					if d.record("body"); isChanged {
 						d.proceed()
-						awaitHeld(task)
+						awaitJob(task, (*job).isHeld)
 					}
 					return ctx.Err()
 				})

@@ -24,11 +24,19 @@ func (c *scopeCall) runSubtask(child *pb.Task, send func(context.Context) error)
 		// An earlier run has got the outcome.
 		ctx = context.WithoutCancel(ctx)
 	}
+	sent := func() {}
+	if c.kind == callPublish && c.isUnexpected() {
+		// The handler may return while checkChange delays the publish.
+		j.changes.undecided++
+		sent = j.endDecision
+	}
 	if !j.isVersion1() && (c.checkChange() != nil || j.awaitBarrier() != nil || j.awaitHold() != nil || ctx.Err() != nil) {
+		sent()
 		return c.cancel()
 	}
 	child.Parent.OnlyIfExists = c.onlyIfExists
 	j.unlocked(func() { err = send(ctx) })
+	sent()
 	failed, hasFailed := err.(*TaskFailedError)
 	switch {
 	case j.awaitHold() != nil || c.hasEnded || !c.isOrdered() || j.output.ctx.Err() != nil:
