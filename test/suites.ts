@@ -38,6 +38,7 @@ export const EXTENDED_SUITES = [
   // The frameworks
   'test/integration/sdks/adapters.test.ts',
   'test/integration/sdks/ai-sdk-chat.test.ts',
+  'test/integration/sdks/ai-sdk-deploys.test.ts',
   'test/integration/sdks/ai-sdk-stored-steps.test.ts',
   'test/integration/sdks/ai-sdk.test.ts',
   'test/integration/sdks/incidents.test.ts',
@@ -66,6 +67,7 @@ export const TWO_FORMS = [
   'test/integration/nats/full-store.test.ts',
   'test/integration/sdks/adapters.test.ts',
   'test/integration/sdks/ai-sdk-chat.test.ts',
+  'test/integration/sdks/ai-sdk-deploys.test.ts',
   'test/integration/sdks/ai-sdk.test.ts',
   'test/integration/sdks/incidents.test.ts',
   'test/integration/sdks/support-agents.test.ts',

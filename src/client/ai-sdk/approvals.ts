@@ -9,8 +9,10 @@ import type { ApprovalRequest } from './approvers.ts';
 import { answerersOf, noteDecision } from './approvers.ts';
 import { decide } from './decisions.ts';
 import { outputOf, relays } from './output/mode.ts';
+import type { RecordedQuestion } from './recorded-questions.ts';
+import { questionOf, recordedQuestion } from './recorded-questions.ts';
 import type { AgentRun } from './runs.ts';
-import { refuse } from './steps.ts';
+import { recordOf, refuse } from './steps.ts';
 import { isObject } from './stored-values.ts';
 import type { Turns } from './turns.ts';
 
@@ -74,24 +76,39 @@ async function approve(
   const { toolName: tool, input } = call;
   const toolCallId = run.reserveKey(call.toolCallId, input);
   try {
-    // If a function decided differently in a later run, a refused call would be executed.
-    const status =
-      typeof policy === 'function'
-        ? await decide(
-            run,
-            `needs-approval:${tool}`,
-            toolCallId,
-            async () => (await policy()) ?? 'not-applicable',
-          )
-        : policy;
-    const isQuestion = (typeof status === 'object' ? status?.type : status) === 'user-approval';
-    if (!isQuestion) return status;
+    const status = await statusFor(run, `needs-approval:${tool}`, toolCallId, policy);
+    if (typeOf(status) === 'denied') return status;
+    const request = { tool, toolCallId, arguments: input };
+    const isNeeded = typeOf(status) === 'user-approval';
+    // Example: a clerk refuses a refund, for which the new code no longer asks.
+    const recorded = recordedQuestion(run.agent.job, request);
+    if (!isNeeded && !recorded) return status;
     await showQuestion(run, call, toolCallId, typeof status === 'object' ? status?.reason : undefined);
-    return await ask(run, { ...call, toolCallId });
+    // Unlike a refusal, an approval does not apply to other arguments or answerers.
+    const isRefused = recorded?.answer && !decisionOf(recorded.answer.json()).approved;
+    return await ask(run, request, isRefused || !isNeeded ? recorded : undefined);
   } catch (error) {
     run.noteFailure(error);
     throw error;
   }
+}
+
+/** A function's decision is recorded, so that no later run executes a refused call, even if that function is gone. */
+async function statusFor(
+  run: AgentRun,
+  name: string,
+  key: string,
+  policy: ToolApprovalStatus | Decision,
+): Promise<ToolApprovalStatus> {
+  if (typeof policy === 'function')
+    return decide(run, name, key, async () => (await policy()) ?? 'not-applicable');
+  if (!recordOf(run.agent.job, name, key)) return policy;
+  const recorded = await decide(run, name, key, () => policy);
+  return typeOf(recorded) === 'denied' ? recorded : policy;
+}
+
+function typeOf(status: ToolApprovalStatus): Extract<ToolApprovalStatus, string | undefined> {
+  return typeof status === 'object' ? status?.type : status;
 }
 
 /** Readers get the model's response before the question, and a page learns which of its calls the question is about. */
@@ -114,28 +131,31 @@ async function showQuestion(
 
 async function ask(
   run: AgentRun,
-  { toolName: tool, toolCallId, input }: ToolCall,
+  call: ApprovalRequest,
+  recorded: RecordedQuestion | undefined,
 ): Promise<ToolApprovalStatus> {
   const { job } = run.agent;
   if (job.scope.depth > 0 && !job.isOrdered)
-    refuse(job, `the tool ${JSON.stringify(tool)} needs approval inside a step; run its agent as a sub-task`);
-  const call = { tool, toolCallId, arguments: input };
-  const asked = job.ask(
-    { type: 'tool-approval', ...call },
-    { answer: ANSWER_SCHEMA, answerers: answerersFor(run, call) },
-  );
-  const answer = await asked;
-  const { approved, reason } = isObject(answer) ? answer : { approved: answer, reason: '' };
-  noteDecision(job, {
-    ...call,
-    ...senderOf(asked),
-    approved: approved === true,
-    reason: typeof reason === 'string' ? reason : '',
-  });
-  return {
-    type: approved === true ? 'approved' : 'denied',
-    ...(typeof reason === 'string' && reason !== '' && { reason }),
+    refuse(
+      job,
+      `the tool ${JSON.stringify(call.tool)} needs approval inside a step; run its agent as a sub-task`,
+    );
+  const { question, answerers } = recorded ?? {
+    question: questionOf(call),
+    answerers: answerersFor(run, call),
   };
+  const asked = job.ask(question, {
+    answer: ANSWER_SCHEMA,
+    answerers: answerers?.length ? answerers : undefined,
+  });
+  const { approved, reason } = decisionOf(await asked);
+  noteDecision(job, { ...call, ...senderOf(asked), approved, reason });
+  return { type: approved ? 'approved' : 'denied', ...(reason !== '' && { reason }) };
+}
+
+function decisionOf(answer: unknown): { approved: boolean; reason: string } {
+  const { approved, reason } = isObject(answer) ? answer : { approved: answer, reason: '' };
+  return { approved: approved === true, reason: typeof reason === 'string' ? reason : '' };
 }
 
 /** A function that returns nothing must not open the approval to everyone. */

@@ -2,6 +2,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { Output, StopCondition, ToolCallRepairFunction, ToolSet } from 'ai';
 import { hasToolCall, isLoopFinished, isStepCount, parsePartialJson } from 'ai';
+import { idempotencyKeyOf } from '../steps/step-ids.ts';
 import type { AgentRun } from './runs.ts';
 import { runStatefulStep } from './state.ts';
 import { fingerprintOf } from './state-values.ts';
@@ -23,18 +24,42 @@ export interface DecisionSettings {
   readonly experimental_refineToolInput?: Refinements;
 }
 
-/** Runs a function of the program as a step. */
+/**
+ * Runs a function of the program as a step.
+ *
+ * @param mayRunAgain whether later runs call a function again that has changed an undeclared context. Its recorded result stands.
+ */
 export async function decide<T>(
   run: Pick<AgentRun, 'agent' | 'contexts'>,
   name: string,
   key: string,
   decision: () => T | PromiseLike<T>,
+  mayRunAgain = false,
 ): Promise<T> {
-  const { value, failure } = await runStatefulStep(run, {
-    name,
-    key,
-    body: async (step) => toStored(await runAsTool(run.agent.job, step, decision)),
-  });
+  const { job } = run.agent;
+  const id = job.scope.ids.peekStep(name, key);
+  const ownNotes: { runsAgain?: boolean } = {};
+  // Outside its step, the function would repeat its inner calls and its output.
+  const onUndeclared = (): boolean => (ownNotes.runsAgain = !job.scope.scheduler && !job.scope.hasOutput);
+  const { value, failure, notes, isLive } = await runStatefulStep(
+    run,
+    {
+      name,
+      key,
+      body: async (step) => toStored(await runAsTool(job, step, decision)),
+      notes: () => ownNotes,
+    },
+    mayRunAgain ? onUndeclared : undefined,
+  );
+  if (notes.runsAgain && !isLive) {
+    const idempotencyKey = idempotencyKeyOf(job.currentRun.host.origin, id);
+    try {
+      await runAsTool(job, { idempotencyKey, attempt: 1, isLastAttempt: true, signal: job.signal }, decision);
+    } catch (error) {
+      // The AI SDK would send the error to the model, and continue without the context.
+      if (!failure) job.currentRun.fail(error);
+    }
+  }
   if (failure) throw errorOf(failure);
   return fromStored(value) as T;
 }
@@ -96,7 +121,13 @@ function recordingOutput(turns: Turns, output: Output.Output<unknown>): Output.O
 function recordingRepair(turns: Turns, repair: Repair): Repair {
   return (options) => {
     const run = turns.runWithMessages(options.messages);
-    return decide(run, 'repair', run.uniqueKey('repair', options.toolCall.toolCallId), () => repair(options));
+    return decide(
+      run,
+      'repair',
+      run.uniqueKey('repair', options.toolCall.toolCallId),
+      () => repair(options),
+      true,
+    );
   };
 }
 
@@ -104,7 +135,7 @@ function recordingRepair(turns: Turns, repair: Repair): Repair {
 function recordingRefinements(turns: Turns, refinements: Refinements): Refinements {
   const wrap = (name: string, refine: (input: unknown) => unknown) => (input: unknown) => {
     const run = turns.runWithMessages([]);
-    return decide(run, name, run.uniqueKey(name, fingerprintOf(input)), () => refine(input));
+    return decide(run, name, run.uniqueKey(name, fingerprintOf(input)), () => refine(input), true);
   };
   return Object.fromEntries(
     Object.entries(refinements).map(([tool, refine]) => [tool, refine && wrap(`refine:${tool}`, refine)]),

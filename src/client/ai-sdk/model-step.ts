@@ -13,7 +13,7 @@ import { StepOutput } from './output/step-output.ts';
 import type { TappedTurn } from './output/tapped-turn.ts';
 import type { ModelCall, ModelResponse, PackedPart } from './response.ts';
 import { hasText, pack, ResponseBuilder, unpack } from './response.ts';
-import type { AgentRun } from './runs.ts';
+import type { AgentRun, RunHashes } from './runs.ts';
 import type { Agent, Outcome } from './steps.ts';
 import { refuse, runStep, warn } from './steps.ts';
 import { fromStored, toStored } from './stored-values.ts';
@@ -38,8 +38,7 @@ export interface Turn {
 }
 
 /** What a model step records beside its response or its error. */
-export interface ModelNotes extends Partial<Pick<ModelRequest, 'phase' | 'hasOutput'>> {
-  readonly identity: readonly string[] | undefined;
+export interface ModelNotes extends Partial<Pick<ModelRequest, 'phase' | 'hasOutput'>>, Partial<RunHashes> {
   readonly prepared: object | undefined;
   readonly headerNames: string[] | undefined;
   readonly isAborted?: boolean;
@@ -67,7 +66,7 @@ export async function modelStep(
   const { scope, isOrdered } = job;
   const [name, key] = run.nextModelStep;
   const id = scope.ids.peekStep(name, key);
-  const identity = run.modelCalls === 0 ? run.identity : undefined;
+  const hashes = run.modelCalls === 0 ? run.hashes : undefined;
   const output = turn.tapped ? 'none' : outputOf(agent);
   const prefersStream = hasText(call) && runningTool.getStore()?.context !== job;
   let request: ModelRequest;
@@ -119,7 +118,7 @@ export async function modelStep(
     signal,
     body,
     notes: (thrown) => ({
-      identity,
+      ...hashes,
       prepared,
       ...(isPartial && { isAborted: true }),
       headerNames: headers && Object.keys(headers),

@@ -1,25 +1,44 @@
 /** Gives the calls of each run of an agent the same names and keys in every run of the handler. */
+import type { ModelMessage } from 'ai';
 import { MAX_NAME_BYTES } from '../../wire/native/streams/step-events.ts';
 import { shared } from '../brand.ts';
 import type { Scope } from '../steps/scope.ts';
 import { idOf } from '../workers/subtask-ids.ts';
 import type { TappedTurn } from './output/tapped-turn.ts';
+import type { RunInput } from './run-inputs.ts';
+import { HASH_DIGITS, inputOf, runsWithInput } from './run-inputs.ts';
 import type { Contexts } from './state.ts';
 import { fingerprintOf } from './state-values.ts';
 import type { Agent } from './steps.ts';
-import { inheritedOptions, notesOf, recordOf, refuse, warn } from './steps.ts';
+import { holdOrRefuse, inheritedOptions, notesOf, recordOf, refuse, warn } from './steps.ts';
 import { withoutTimes } from './times.ts';
 
 /** Runs that were cut off in their first call have no record, so the search for records passes this many gaps. */
 const MAX_GAP = 64;
-const HASH_DIGITS = 16;
 const KEY_ADVICE = 'give each run its own key: durable(context, settings, { key })';
 
 /** What tells a run apart from others. The closures of its tools' `functions` can't be read. */
 interface Start {
   readonly prompt: unknown;
+  readonly messages: readonly ModelMessage[];
   readonly contexts: Contexts;
   readonly functions: readonly unknown[];
+}
+
+/** What the first model step of a run stores, so that later executions find the run. */
+export interface RunHashes {
+  /** The hashes of its prompt: with its contexts, with those but without times, and alone. */
+  readonly identity: readonly string[];
+  readonly input: RunInput;
+}
+
+interface RecordedRun {
+  readonly number: number;
+  /** Of its prompt and its contexts. */
+  readonly hash: string;
+  /** Release 0.4.0 has not stored it. */
+  readonly input: RunInput | undefined;
+  readonly isConcurrent: boolean;
 }
 
 /** By scope, because a later run skips the calls inside a finished step. */
@@ -28,8 +47,7 @@ const runsByScope = shared('runsByScope', () => new WeakMap<Scope, Map<string, R
 /** One call of `generateText` or `streamText`. */
 export class AgentRun {
   readonly agent: Agent;
-  /** The hashes of its prompt: with its contexts, with those but without times, and alone. */
-  readonly identity: readonly string[];
+  readonly hashes: RunHashes | undefined;
   /** Those of its current turn. */
   contexts: Contexts = {};
   modelCalls = 0;
@@ -47,9 +65,8 @@ export class AgentRun {
   constructor(agent: Agent, start?: Start) {
     this.agent = { ...agent, options: { ...inheritedOptions(agent.job.scope), ...agent.options } };
     this.runs = runsOf(agent);
-    const isNumbered = start !== undefined && agent.job.isOrdered;
-    this.identity = isNumbered ? this.runs.identify(start) : [];
-    this.prefix = prefixOf(agent, isNumbered ? this.runs.claim(this.identity, start) : 1);
+    this.hashes = start && agent.job.isOrdered ? this.runs.identify(start) : undefined;
+    this.prefix = prefixOf(agent, start && this.hashes ? this.runs.claim(this.hashes, start) : 1);
   }
 
   /** The name and the key of its next model step. */
@@ -123,8 +140,7 @@ class Runs {
   private readonly occurrences = new Map<string, number>();
   /** The number that each hash had in earlier executions. */
   private readonly recorded = new Map<string, number>();
-  /** The numbers of the recorded runs. */
-  private readonly numbers = new Set<number>();
+  private readonly byNumber = new Map<number, RecordedRun>();
   private readonly claimed = new Set<number>();
   /** The latest run with each prompt and contexts. */
   private readonly twins = new Map<string, Pick<Start, 'functions'> & { readonly number: number }>();
@@ -136,46 +152,47 @@ class Runs {
   }
 
   /** Equal prompts are counted, so that a run without a record does not take the record of a later one. */
-  identify({ prompt, contexts }: Start): string[] {
+  identify({ prompt, messages, contexts }: Start): RunHashes {
     const ofPrompt = fingerprintOf(prompt);
     const { host, deps } = this.agent.job.currentRun;
-    const timeless = fingerprintOf([prompt, contexts], (text) =>
-      withoutTimes(text, host.origin.acceptedAtMs, deps.clock.now()),
-    );
-    return [fingerprintOf([ofPrompt, contexts]), timeless, ofPrompt].map((hash) => {
+    const removeTimes = (text: string): string =>
+      withoutTimes(text, host.origin.acceptedAtMs, deps.clock.now());
+    const timeless = fingerprintOf([prompt, contexts], removeTimes);
+    const identity = [fingerprintOf([ofPrompt, contexts]), timeless, ofPrompt].map((hash) => {
       const occurrence = (this.occurrences.get(hash) ?? 0) + 1;
       this.occurrences.set(hash, occurrence);
       return `${hash.slice(0, HASH_DIGITS)}#${occurrence}`;
     });
+    return { identity, input: inputOf(messages, contexts, removeTimes) };
   }
 
   /** Returns the recorded number of a run, or else the first free one. */
-  claim(identity: readonly string[], { functions }: Start): number {
+  claim({ identity, input }: RunHashes, { functions }: Start): number {
     const { job } = this.agent;
     while (this.claimed.has(this.firstFree)) this.firstFree++;
     this.search();
     const known = identity.map((hash) => this.recorded.get(hash)).find(Boolean);
-    const number = known ?? this.firstFree;
-    if (this.claimed.has(number))
-      refuse(
+    const edited = known === undefined && this.byNumber.has(this.firstFree) ? this.unclaimedWith(input) : [];
+    const number = known ?? edited[0]?.number ?? this.firstFree;
+    if (this.claimed.has(number)) {
+      holdOrRefuse(
         job,
         `runs of an agent have started in another order, and one has got the responses of another; ${KEY_ADVICE}`,
       );
-    if (
-      !identity.slice(0, 2).some((one) => this.recorded.has(one)) &&
-      !this.agent.options.key &&
-      this.numbers.has(number)
-    )
+      return this.firstFree;
+    }
+    const isRecognized = identity.slice(0, 2).some((one) => this.recorded.has(one)) || isUnambiguous(edited);
+    if (!isRecognized && !this.agent.options.key && this.byNumber.has(number))
       warn(
         job,
         `a run gets the recorded responses to another prompt or context; read what these depend on in a step, or ${KEY_ADVICE}`,
         'changed',
       );
-    const [hash = ''] = identity[0]!.split('#');
+    const hash = hashOf(identity);
     const twin = this.twins.get(hash);
     if (
       twin?.functions.some((one, at) => one !== functions[at]) &&
-      [number, twin.number].some((one) => this.numbers.has(one))
+      [number, twin.number].some((one) => this.byNumber.has(one))
     )
       warn(
         job,
@@ -187,6 +204,13 @@ class Runs {
     return number;
   }
 
+  private unclaimedWith(input: RunInput): RecordedRun[] {
+    return runsWithInput(
+      [...this.byNumber.values()].filter(({ number }) => !this.claimed.has(number)),
+      input,
+    );
+  }
+
   private search(): void {
     const { agent } = this;
     for (let end = this.firstFree + MAX_GAP; this.searched < end;) {
@@ -194,11 +218,20 @@ class Runs {
       const record = recordOf(agent.job, ...modelStepOf(agent, prefixOf(agent, number), 1));
       if (record === undefined) continue;
       end = number + MAX_GAP;
-      const { identity = [] }: { identity?: string[] } = notesOf(record);
+      const { identity = [], input }: Partial<RunHashes> = notesOf(record);
       for (const hash of identity) if (!this.recorded.has(hash)) this.recorded.set(hash, number);
-      this.numbers.add(number);
+      this.byNumber.set(number, { number, hash: hashOf(identity), input, isConcurrent: record.concurrent });
     }
   }
+}
+
+/** Example: two reviewers read one text concurrently. After an edit, only their order tells them apart, and that may vary. */
+function isUnambiguous([first, ...others]: readonly RecordedRun[]): boolean {
+  return first !== undefined && !others.some(({ hash, isConcurrent }) => isConcurrent && hash !== first.hash);
+}
+
+function hashOf([exact = '']: readonly string[]): string {
+  return exact.slice(0, HASH_DIGITS);
 }
 
 function runsOf(agent: Agent): Runs {

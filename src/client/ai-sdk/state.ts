@@ -51,10 +51,16 @@ interface Snapshot {
 /** The steps of a scope whose bodies have begun, and have not been recorded. */
 const watchesByScope = shared('watchesByScope', () => new WeakMap<Scope, Set<Watch>>());
 
-/** Like `runStep`, for a body that may change state. */
+/**
+ * Like `runStep`, for a body that may change state.
+ *
+ * @param onUndeclared is called in the step after a change to a context, unless the agent has the option `state` or
+ * inherits state. If it returns true, there is no warning.
+ */
 export async function runStatefulStep<Notes extends object>(
   { agent, contexts }: { readonly agent: Agent; readonly contexts: Contexts },
   call: AgentCall<Notes>,
+  onUndeclared?: () => boolean,
 ): Promise<Outcome<Notes>> {
   const { scope, isOrdered } = agent.job;
   const watch = new Watch(
@@ -68,7 +74,7 @@ export async function runStatefulStep<Notes extends object>(
       ...call,
       body(step, signal) {
         watch.begin();
-        return call.body(step, signal).finally(() => watch.checkUndeclared());
+        return call.body(step, signal).finally(() => watch.checkUndeclared(onUndeclared));
       },
       notes: (thrown) => ({
         ...(call.notes?.(thrown) as Partial<Notes>),
@@ -139,8 +145,10 @@ class Watch {
     this.running.delete(this);
   }
 
-  checkUndeclared(): void {
-    if (this.fingerprint() !== this.undeclared)
+  checkUndeclared(onChange?: () => boolean): void {
+    if (this.fingerprint() === this.undeclared) return;
+    const hasState = this.agent.options.state !== undefined || this.objects().size > 0;
+    if (hasState || !onChange?.())
       warn(
         this.agent.job,
         `${this.step} has changed its context, but a later run skips that step; declare the fields in the option state of durable()`,

@@ -11,6 +11,7 @@ import { OWN_OUTPUT } from '../steps/context.ts';
 import { decodeFields, isRecorded } from '../steps/errors.ts';
 import type { Thrown } from '../steps/host.ts';
 import type { RecordedStep } from '../steps/journal.ts';
+import type { OrderedRun } from '../steps/ordered-run.ts';
 import { ROLE } from '../steps/outages.ts';
 import type { Scope } from '../steps/scope.ts';
 import { typeOf } from '../workers/handler-error.ts';
@@ -141,6 +142,17 @@ export function refuse(job: Job, reason: string | HubError): never {
   const error = typeof reason === 'string' ? new HubError('invalid', reason) : reason;
   unrecordedErrors.add(error);
   return job.currentRun.fail(error);
+}
+
+/** For a journal that other code may continue. Holds the task where a new call would, and otherwise fails the task. */
+export function holdOrRefuse(job: Job, reason: string): void {
+  // Only the scopes of an ordered run catch up.
+  const run = job.currentRun as OrderedRun;
+  if (job.scope.catchUp?.isDone !== false || !run.changes.holds) refuse(job, reason);
+  run.hold({
+    kind: 'held',
+    message: `${reason}; to continue this task, roll back the handler or branch on context.version`,
+  });
 }
 
 /** Records a replay warning. */

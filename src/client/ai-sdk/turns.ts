@@ -105,7 +105,12 @@ export class Turns {
       Object.keys(this.settings.tools ?? {}),
     ];
     const functions = Object.values(this.settings.tools ?? {}).map(({ execute }) => execute);
-    const run = new AgentRun(this.agent, { prompt, functions, contexts: { runtimeContext, toolsContext } });
+    const run = new AgentRun(this.agent, {
+      prompt,
+      messages: initialMessages,
+      functions,
+      contexts: { runtimeContext, toolsContext },
+    });
     this.runs.set(steps, run);
     // The program may be falling back to this run.
     this.agent.job.scope.answersAgain();

@@ -2,7 +2,7 @@
 import { randomUUID } from 'node:crypto';
 import { afterAll, beforeAll, describe, expect, jest, test } from '@jest/globals';
 import { ResponseBuilder } from '../../../src/client/ai-sdk/response.ts';
-import { generateText, isStepCount, Output, streamText } from 'ai';
+import { generateText, isStepCount, Output, streamText, wrapLanguageModel } from 'ai';
 import { z } from 'zod';
 import { approvals, durable, toolStep } from '../../../src/client/ai-sdk/index.ts';
 import type { Hub } from '../../../src/client/index.ts';
@@ -358,6 +358,17 @@ longTest.each([generateText, streamText])(
     });
   },
 );
+
+longTest.each([
+  [generateText, 'generate'],
+  [streamText, 'stream'],
+])('%p calls a middleware with the type %s', async (begin, expected) => {
+  const types = [];
+  const middleware = { transformParams: ({ type, params }) => (types.push(type), params) };
+  const model = wrapLanguageModel({ model: provider.model(), middleware });
+  const { text } = await run(turns('One two'), async (adapt) => (await begin(adapt({ model }))).text);
+  expect({ text, types }).toEqual({ text: 'One two', types: [expected] });
+});
 
 longTest("an inner agent counts with the outer agent's cost function", async () => {
   const { steps } = await run(

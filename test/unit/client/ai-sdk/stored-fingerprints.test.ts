@@ -1,5 +1,6 @@
-/** Release 0.4.0 has computed these values, and journals contain them. If one changes, unfinished tasks lose their steps. */
+/** Journals contain these values. If one changes, unfinished tasks lose their steps. */
 import { expect, test } from '@jest/globals';
+import { inputOf } from '../../../../src/client/ai-sdk/run-inputs.ts';
 import { fingerprintOf, pathsIn } from '../../../../src/client/ai-sdk/state-values.ts';
 import { withoutTimes } from '../../../../src/client/ai-sdk/times.ts';
 
@@ -97,6 +98,18 @@ test.each([
   ],
 ])('%s keep their fingerprint without the clock', (_name, value, released) => {
   expect(fingerprintOf(value, (text) => withoutTimes(text, NOW, NOW))).toBe(released);
+});
+
+test('the input of a run keeps its hashes', () => {
+  const contexts = { runtimeContext: { user: 'Ann' }, toolsContext: { pay: { euros: 4 } } };
+  const messages = [
+    { role: 'system', content: 'Be brief.' },
+    { role: 'user', content: 'At 5:06' },
+  ];
+  expect(inputOf(messages, contexts, (text) => withoutTimes(text, NOW, NOW))).toEqual({
+    exact: ['37f044ffa7ad77d2', 'dd650979ef5f9a42'],
+    timeless: ['682484c6fb23fb8e', 'dd650979ef5f9a42'],
+  });
 });
 
 test('the objects in a state keep their paths', () => {

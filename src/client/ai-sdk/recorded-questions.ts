@@ -1,0 +1,50 @@
+/** Finds the question that an earlier run has asked about a tool call. */
+import type { Job } from '../job.ts';
+import { outerOf, StepIds } from '../steps/step-ids.ts';
+import { Content, encodeContent } from '../values/content.ts';
+import type { ApprovalRequest } from './approvers.ts';
+
+/** With this question and these answerers, `ask` gets the recorded wait. */
+export interface RecordedQuestion {
+  readonly question: unknown;
+  readonly answerers: readonly string[];
+  /** Undefined while the question is open. */
+  readonly answer: Content | undefined;
+}
+
+/** The id of the wait depends on this value, including the order of its fields. */
+export function questionOf({ tool, toolCallId, arguments: input }: ApprovalRequest): object {
+  return { type: 'tool-approval', tool, toolCallId, arguments: input };
+}
+
+/** The last question about the call in the caller's scope. A changed schema may have given the call other arguments. */
+export function recordedQuestion(job: Job, call: ApprovalRequest): RecordedQuestion | undefined {
+  if (!job.isOrdered) return sequentialQuestion(job, call);
+  const { waits } = job.currentRun.journal;
+  const start = JSON.stringify(questionOf({ ...call, arguments: undefined })).slice(0, -1);
+  for (const id of [...waits.ids].reverse()) {
+    const { opened, ended } = waits.get(id)!;
+    const question = new Content(opened.question);
+    if (question.kind !== 'json' || !question.text().startsWith(start) || outerOf(id) !== job.scope.id)
+      continue;
+    const [number = 0] = ended?.inputNumbers ?? [];
+    const input = waits.inputs.get(number);
+    return { question, answerers: opened.answerers, answer: input && new Content(input.content) };
+  }
+  return undefined;
+}
+
+/** Replay version 1 knows a question only by its id. */
+function sequentialQuestion(job: Job, call: ApprovalRequest): RecordedQuestion | undefined {
+  const { journal } = job.currentRun;
+  const question = questionOf(call);
+  let id: string;
+  try {
+    id = new StepIds(job.scope.id).ask(encodeContent(question, 'question'));
+  } catch {
+    // No run can have asked about arguments that are not JSON.
+    return undefined;
+  }
+  const [answerers, input] = [journal.answerers.get(id), journal.answers.get(id)];
+  return answerers && { question, answerers, answer: input && new Content(input.content) };
+}
