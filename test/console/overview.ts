@@ -56,9 +56,9 @@ export function testOverview(fixture: ConsoleFixture): void {
   test('the overview leads to a held task, which shows its reason and the ways out', async () => {
     const { own } = fixture;
     const hub = await own.agent('worker');
-    const old = await hub.work('changed', ask);
+    const old = await hub.work('changed', (_, context) => context.ask('Pay?'));
     const task = await own.publish('changed', 'old');
-    await own.publish('changed', 'later', { delayMs: 3_600_000 });
+    await own.publish('changed', 'later', { delay: 3_600_000 });
     await own.expectTask(task, { state: 'suspended' });
     await old.close();
     await own.work('changed', (_, { step }) => step('<b>pay', () => 1), { onChange: 'hold' });

@@ -45,7 +45,7 @@ StatsResponse.version Task.id Task.type Task.content_type Task.headers Task.cont
 TaskView.session_id TaskView.dead_reason TaskWait.broker Welcome.session_id Welcome.broker Welcome.own_requester Welcome.version Welcome.namespace
 TaskEvent.id TaskEvent.type AttemptFailure.executor AttemptFailure.stack
 WatchTasksRequest.types WatchTasksRequest.after WatchTasksResponse.next
-Released.outage Failed.stack TaskView.dead_stack ImportedTask.dead_executor ImportedTask.dead_stack
+Released.outage Released.held TaskHold.reason Failed.stack TaskView.dead_stack ImportedTask.dead_executor ImportedTask.dead_stack
 Content.text Content.json Content.content_type Input.id AttemptStarted.executor ReadEventsRequest.task_id
 SendInputRequest.task_id SendInputRequest.input_id SearchTasksRequest.type SearchTasksRequest.context_id
 SearchTasksRequest.headers SearchTasksRequest.id_prefix SearchTasksRequest.text SearchTasksRequest.page_token
