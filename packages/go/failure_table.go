@@ -33,6 +33,8 @@ type scopeEnd struct {
 	isPermanent bool
 	// Whether the scope can write a replay plan, which only a handler with replay version 2 can.
 	canPlan bool
+	// Whether its error is the refusal by a budget.
+	isOverBudget bool
 }
 
 type runsAgain string
@@ -67,7 +69,8 @@ func decideFailures(failures []failureFacts, end scopeEnd) []failureDecision {
 		}
 		// Example: reserve; charge fails; release. A later run skips reserve, so it would charge for a released seat.
 		isUnsafe := failure.mayBeCompensated && when != runsNever
-		decisions[i] = failureDecision{runsAgain: when, warns: isUnsafe && when == runsInRetry, needsConfirmation: isUnsafe && end.canPlan}
+		needsConfirmation := isUnsafe && end.canPlan && !awaitsBudget(failure, end)
+		decisions[i] = failureDecision{runsAgain: when, warns: isUnsafe && when == runsInRetry, needsConfirmation: needsConfirmation}
 	}
 	return decisions
 }
@@ -84,11 +87,18 @@ func whenToRunAgain(failure failureFacts, end scopeEnd) runsAgain {
 		return runsNever
 	case failure.kind == failureFinal:
 		return runsInReplay
+	case awaitsBudget(failure, end):
+		return runsInRetry
 	// Without the error, a crash before the settlement would repeat the call, and nobody would have confirmed that.
 	case failure.mayBeCompensated && end.isPermanent && end.canPlan:
 		return runsInReplay
 	}
 	return runsInRetry
+}
+
+// Example: the tools of an agent fail because the budget is spent. A replay with a higher budget simply runs them.
+func awaitsBudget(failure failureFacts, end scopeEnd) bool {
+	return failure.kind == failureStep && end.isOverBudget
 }
 
 // suspectOf returns the index of the handled failure that a replay repeats, or -1.
@@ -104,7 +114,7 @@ func suspectOf(failures []failureFacts, end scopeEnd) int {
 			last = i
 		}
 	}
-	if last >= 0 && failures[last].hasLaterWait {
+	if end.isOverBudget || (last >= 0 && failures[last].hasLaterWait) {
 		return -1
 	}
 	return last

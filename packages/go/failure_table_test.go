@@ -15,9 +15,9 @@ func TestFailureTableMatchesTheSharedVectors(t *testing.T) {
 	}
 	var vectors struct {
 		Cases []struct {
-			Name                 string
-			IsPermanent, CanPlan bool
-			Failures             []struct {
+			Name                               string
+			IsPermanent, CanPlan, IsOverBudget bool
+			Failures                           []struct {
 				Kind     failureKind
 				Facts    []string
 				Decision string
@@ -36,7 +36,7 @@ func TestFailureTableMatchesTheSharedVectors(t *testing.T) {
 			facts = append(facts, failureFacts{failure.Kind, has("isThrown"), has("isHandled"), has("hasLaterWait"), has("mayBeCompensated")})
 			want = append(want, failureDecision{runsAgain(words[0]), has("warn"), has("confirm")})
 		}
-		if got := decideFailures(facts, scopeEnd{each.IsPermanent, each.CanPlan}); !slices.Equal(got, want) {
+		if got := decideFailures(facts, scopeEnd{each.IsPermanent, each.CanPlan, each.IsOverBudget}); !slices.Equal(got, want) {
 			t.Errorf("%s: got %+v, want %+v", each.Name, got, want)
 		}
 	}

@@ -25,7 +25,11 @@ func planOf(calls []decidedCall, journal *journal) *pb.ReplayPlan {
 		} else {
 			ids = append(ids, finalCauses...)
 		}
-		if plan.Confirmation == "" && (call.needsConfirmation || slices.ContainsFunc(finalCauses, journal.isFollowed)) {
+		isMarked := slices.ContainsFunc(append(causes, call.id), func(id string) bool {
+			return journal.steps[id] != nil && journal.steps[id].Error.GetNeedsConfirmation()
+		})
+		// Below feature level 6, only the records of inner steps show a compensation.
+		if plan.Confirmation == "" && (call.needsConfirmation || isMarked || slices.ContainsFunc(finalCauses, journal.isFollowed)) {
 			plan.Confirmation = describeCall(call.name) +
 				" would run again, but later calls have followed its error, and may have undone earlier steps"
 		}

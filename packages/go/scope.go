@@ -56,6 +56,8 @@ type scope struct {
 	catchUp     catchUp
 	// The recorded order was given up.
 	isReordered bool
+	// Of a failed body: whether a handler that had failed in the same way would need a confirmation for its replay.
+	needsConfirmation bool
 	// See pauseOutcomes.
 	pauses int
 	// The number of calls at the last outcome that was no cancellation.
@@ -273,6 +275,11 @@ func (s *scope) settleFailures(err error) {
 	}
 	canPlan := s.outer == nil && !j.isVersion1() && kind != kindRetryLater
 	calls := s.failures.decide(err, canPlan)
+	if s.outer != nil && !j.isVersion1() && j.session.hasHoldLevel() {
+		for _, call := range s.failures.decide(err, true) {
+			s.needsConfirmation = s.needsConfirmation || call.needsConfirmation
+		}
+	}
 	if plan := planOf(calls, j.journal); canPlan && plan != nil {
 		j.output.addEntry(&pb.JournalEntry{Entry: &pb.JournalEntry_ReplayPlan{ReplayPlan: plan}})
 	}

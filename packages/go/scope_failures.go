@@ -148,6 +148,7 @@ type decidedCall struct {
 // decide applies the failure table to a scope that has ended with err.
 func (e *scopeFailures) decide(err error, canPlan bool) (calls []decidedCall) {
 	end := scopeEnd{isPermanent: classify(err).kind == kindPermanent, canPlan: canPlan}
+	end.isOverBudget = end.isPermanent && namesBudget(err)
 	hasDiscard := map[runsAgain]bool{}
 	for i, decision := range decideFailures(e.factsOf(err, end), end) {
 		f := e.recorded[i]
@@ -160,11 +161,10 @@ func (e *scopeFailures) decide(err error, canPlan bool) (calls []decidedCall) {
 func (e *scopeFailures) factsOf(err error, end scopeEnd) (all []failureFacts) {
 	thrown, endsWithCancellation := e.thrownWith(err), classify(err).kind == kindCancellation
 	// Sub-tasks that have failed for the same budget must continue once it is raised, even if their errors were handled.
-	isSpent := end.isPermanent && namesBudget(err)
 	for _, f := range e.recorded {
 		facts := failureFacts{
 			kind:             f.failureKind(),
-			isThrown:         thrown[f.scopeCall] || (isSpent && namesBudget(f.failure)),
+			isThrown:         thrown[f.scopeCall] || (end.isOverBudget && namesBudget(f.failure)),
 			isHandled:        f.wasHandled || f.calls < e.calls,
 			hasLaterWait:     f.calls < e.lastWait,
 			mayBeCompensated: e.hasLaterSteps(f),

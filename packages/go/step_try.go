@@ -253,6 +253,7 @@ func (r *stepRun) endBody(body *scope, err error, start time.Time) (*pb.Step, er
 		failure.Final, failure.fields = false, ""
 	}
 	record.State, record.Error = pb.StepState_STEP_STATE_FAILED, failure.message()
+	record.Error.NeedsConfirmation = body.needsConfirmation
 	r.postpone(record, failure)
 	return record, failure
 }

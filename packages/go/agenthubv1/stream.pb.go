@@ -858,9 +858,11 @@ type StepError struct {
 	// The step has a retry policy, and no try follows. Only a replay of the dead letter discards the error.
 	Final bool `protobuf:"varint,5,opt,name=final,proto3" json:"final,omitempty"`
 	// Set if a service was unavailable: the delay that the service has asked for, or 0.
-	OutageMs      *uint32 `protobuf:"varint,6,opt,name=outage_ms,json=outageMs,proto3,oneof" json:"outage_ms,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	OutageMs *uint32 `protobuf:"varint,6,opt,name=outage_ms,json=outageMs,proto3,oneof" json:"outage_ms,omitempty"`
+	// Calls inside the step have followed the cause of this error, so a replay needs a confirmation. Set from feature level 6.
+	NeedsConfirmation bool `protobuf:"varint,7,opt,name=needs_confirmation,json=needsConfirmation,proto3" json:"needs_confirmation,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *StepError) Reset() {
@@ -933,6 +935,13 @@ func (x *StepError) GetOutageMs() uint32 {
 		return *x.OutageMs
 	}
 	return 0
+}
+
+func (x *StepError) GetNeedsConfirmation() bool {
+	if x != nil {
+		return x.NeedsConfirmation
+	}
+	return false
 }
 
 // The SDK has given the handler the outcome of a call that overlapped another call of its scope, or that was cancelled.
@@ -3513,14 +3522,15 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\asubtask\x18\x0e \x01(\bR\asubtask\x12\x16\n" +
 	"\x06result\x18\x0f \x01(\fR\x06resultB\a\n" +
 	"\x05_costB\x11\n" +
-	"\x0f_retry_after_ms\"\xb5\x01\n" +
+	"\x0f_retry_after_ms\"\xe4\x01\n" +
 	"\tStepError\x12\x12\n" +
 	"\x04type\x18\x01 \x01(\tR\x04type\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x1c\n" +
 	"\tpermanent\x18\x03 \x01(\bR\tpermanent\x12\x16\n" +
 	"\x06fields\x18\x04 \x01(\tR\x06fields\x12\x14\n" +
 	"\x05final\x18\x05 \x01(\bR\x05final\x12 \n" +
-	"\toutage_ms\x18\x06 \x01(\rH\x00R\boutageMs\x88\x01\x01B\f\n" +
+	"\toutage_ms\x18\x06 \x01(\rH\x00R\boutageMs\x88\x01\x01\x12-\n" +
+	"\x12needs_confirmation\x18\a \x01(\bR\x11needsConfirmationB\f\n" +
 	"\n" +
 	"_outage_ms\"\xb3\x01\n" +
 	"\bHandOver\x12\x0e\n" +

@@ -1,9 +1,11 @@
-/** Notices a changed handler: its scope makes a new call before it has passed the point of the last suspension. Pure. */
+/** Notices a changed handler: its scope makes a new call before it has passed the point of the last suspension. */
+import type { Clock } from '../../std/clock.ts';
+import { withTimeout } from '../../std/timeout.ts';
 import type { SuspendedAt } from './journal/progress.ts';
 import type { Call } from './order/call.ts';
 
-/** How long the other branches of a scope may take to repeat their calls, after one branch has got its answer. */
-export const CATCH_UP_MS = 250;
+/** How long the other branches of a scope may take for their next outcome, after one branch has got its answer. */
+const CATCH_UP_MS = 250;
 
 /** The progress of one execution of a scope that was running at the task's last suspension. */
 export class CatchUp {
@@ -12,6 +14,7 @@ export class CatchUp {
   isDone = false;
   /** Resolves when the last new call has waited for the other branches. */
   delay: Promise<unknown> | undefined;
+  private count = 0;
   private readonly suspension: SuspendedAt;
   private readonly done = Promise.withResolvers<void>();
 
@@ -19,13 +22,18 @@ export class CatchUp {
     this.suspension = suspension;
   }
 
-  get whenDone(): Promise<void> {
-    return this.done.promise;
+  /** Resolves when the scope has caught up, or gets no more outcomes. */
+  async waitForBranches(clock: Clock): Promise<void> {
+    for (let count = -1; count < this.count && !this.isDone;) {
+      ({ count } = this);
+      await withTimeout(clock, CATCH_UP_MS, this.done.promise);
+    }
   }
 
   /** Call when the scope gets an outcome. `count` is `Order.handed`, which omits unrecorded errors. */
   handed({ kind, outcome, recordedAt = Infinity }: Call, count: number): void {
     const { number, position } = this.suspension;
+    this.count = count;
     this.hasNewOutcome ||= kind !== 'subtask' && recordedAt > number;
     if (count + (outcome?.kind === 'unrecorded' ? 1 : 0) > position) this.finish();
   }

@@ -1,6 +1,4 @@
-import { withTimeout } from '../../std/timeout.ts';
 import type { CallName } from './call-name.ts';
-import { CATCH_UP_MS } from './catch-up.ts';
 import type { OnChange } from './handler-options.ts';
 import { onChangeFor } from './handler-options.ts';
 import type { Call, Outcome } from './order/call.ts';
@@ -41,7 +39,7 @@ export class ChangeGuard {
     if (catchUp.hasNewOutcome) {
       // The branch that has got an answer may have overtaken a branch that does its own I/O.
       scheduler.setActive(call, true);
-      await (catchUp.delay = withTimeout(this.run.deps.clock, CATCH_UP_MS, catchUp.whenDone));
+      await (catchUp.delay = catchUp.waitForBranches(this.run.deps.clock));
       if (!scheduler.isOpen(call)) return never();
     }
     if (!catchUp.isDone && call.kind !== 'subtask') this.diverged(scope, call);

@@ -20,6 +20,8 @@ export interface FailureFacts {
 /** How a scope has ended. */
 export interface ScopeEnd {
   readonly isPermanent: boolean;
+  /** Whether its error is the refusal by a budget. */
+  readonly isOverBudget: boolean;
   /** Whether the scope can write a `ReplayPlan`, which only a handler with replay version 2 can. */
   readonly canPlan: boolean;
 }
@@ -45,7 +47,7 @@ export function decideFailures(failures: readonly FailureFacts[], end: ScopeEnd)
     return {
       runsAgain,
       warns: isUnsafe && runsAgain === 'retry',
-      needsConfirmation: isUnsafe && end.canPlan,
+      needsConfirmation: isUnsafe && end.canPlan && !awaitsBudget(failure, end),
     };
   });
 }
@@ -59,15 +61,21 @@ function whenToRunAgain(failure: FailureFacts, end: ScopeEnd): FailureDecision['
   // Example: the first model fails, and a second one answers. Every run must take that fallback.
   if (!isCause(failure, end)) return 'never';
   if (failure.kind === 'final') return 'replay';
+  if (awaitsBudget(failure, end)) return 'retry';
   // Without the error, a crash before the settlement would repeat the call, and nobody would have confirmed that.
   if (failure.mayBeCompensated && end.isPermanent && end.canPlan) return 'replay';
   return 'retry';
 }
 
+/** Example: the tools of an agent fail because the budget is spent. A replay with a higher budget simply runs them. */
+function awaitsBudget({ kind }: FailureFacts, { isOverBudget }: ScopeEnd): boolean {
+  return kind === 'step' && isOverBudget;
+}
+
 /** Example: charge fails; a step reports that; the handler throws an error of its own. A replay must charge again. */
 function suspectOf(failures: readonly FailureFacts[], end: ScopeEnd): FailureFacts | undefined {
   const errors = failures.filter(({ kind }) => kind !== 'cancellation');
-  if (errors.some((failure) => isCause(failure, end))) return undefined;
+  if (end.isOverBudget || errors.some((failure) => isCause(failure, end))) return undefined;
   if (failures.some(({ kind, isThrown }) => kind === 'cancellation' && isThrown)) return undefined;
   const last = errors.findLast(({ kind }) => kind !== 'timeout');
   return last?.hasLaterWait ? undefined : last;

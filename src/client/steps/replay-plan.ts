@@ -21,9 +21,12 @@ export function planOf(calls: readonly DecidedCall[], journal: Journal): ReplayP
   const ids = repeated.flatMap(({ call: { id }, runsAgain }) =>
     runsAgain === 'replay' ? [id, ...journal.causesOf(id)] : finalCauses(id),
   );
+  // Below feature level 6, only the records of inner steps show a compensation.
+  const isCompensatedInside = (id: string): boolean =>
+    [id, ...journal.causesOf(id)].some((one) => journal.steps.get(one)?.error?.needsConfirmation) ||
+    finalCauses(id).some((one) => journal.isFollowed(one));
   const unsafe = repeated.find(
-    ({ call, needsConfirmation }) =>
-      needsConfirmation || finalCauses(call.id).some((id) => journal.isFollowed(id)),
+    ({ call, needsConfirmation }) => needsConfirmation || isCompensatedInside(call.id),
   );
   if (ids.length === 0 && unsafe === undefined) return undefined;
   const reason =

@@ -168,9 +168,11 @@ export abstract class Run {
     scope.end();
     if (thrown === undefined || !this.recorder.hasBegun || this.stopped || !this.hasFailed(scope)) return;
     const canPlan = scope === this.root && this.journal.isOrdered;
-    const { calls, outage } = scope.failures.decide(thrown.error, canPlan, (id) =>
-      this.journal.hasRecordsIn(id),
-    );
+    const hasRecordsIn = (id: string): boolean => this.journal.hasRecordsIn(id);
+    const { calls, outage } = scope.failures.decide(thrown.error, canPlan, hasRecordsIn);
+    scope.needsConfirmation =
+      scope !== this.root &&
+      scope.failures.decide(thrown.error, true, hasRecordsIn).calls.some((call) => call.needsConfirmation);
     scope.outage = outage;
     const plan = canPlan && planOf(calls, this.journal);
     if (plan) this.recorder.add({ case: 'replayPlan', value: plan });

@@ -98,8 +98,13 @@ export class ScopeFailures {
     hasRecordsIn?: (step: string) => boolean,
   ): { readonly calls: DecidedCall[]; readonly outage: EscapedOutage | undefined } {
     const { kind } = failureOf(error);
-    const end = { isPermanent: kind === 'permanent', canPlan };
-    const thrown = this.thrownWith(error, end.isPermanent);
+    const errors = new Set(errorsIn(error));
+    const isPermanent = kind === 'permanent';
+    const end = { isPermanent, isOverBudget: isPermanent && errors.values().some(namesBudget), canPlan };
+    // Sub-tasks that have failed for the same budget must continue once it is raised, even if their errors were caught.
+    const thrown = new Set(
+      this.failures.filter((one) => errors.has(one.error) || (end.isOverBudget && namesBudget(one.error))),
+    );
     const causes = this.failures.filter((one) => isOutage(one) && isCause(this.factsOf(one, thrown), end));
     const outages = causes.length > 0 ? this.failures.filter((one) => isOutage(one) && !isFinal(one)) : [];
     const withoutResult = new Set(outages.map(({ call }) => call.id).filter((id) => !hasRecordsIn?.(id)));
@@ -148,15 +153,6 @@ export class ScopeFailures {
     return (
       outage.call.hasRetry === true &&
       this.later!.some((one) => one.isOwnWork && !withoutResult.has(one.id) && follows(one))
-    );
-  }
-
-  private thrownWith(error: unknown, isPermanent: boolean): Set<Tracked> {
-    const errors = new Set(errorsIn(error));
-    // Sub-tasks that have failed for the same budget must continue once it is raised, even if their errors were caught.
-    const isSpent = isPermanent && errors.values().some(namesBudget);
-    return new Set(
-      this.failures.filter((one) => errors.has(one.error) || (isSpent && namesBudget(one.error))),
     );
   }
 

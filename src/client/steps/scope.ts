@@ -49,6 +49,8 @@ export class Scope {
   hasAnswer = false;
   /** The outage that has ended its code, if any. */
   outage: EscapedOutage | undefined;
+  /** Of a failed body: whether a handler that had failed in the same way would need a confirmation for its replay. */
+  needsConfirmation = false;
   /** Whether the code has ended. Inner steps may still run. */
   isClosed = false;
   /** Whether the inner steps have ended too, so that the counts are final. */

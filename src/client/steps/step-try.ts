@@ -292,7 +292,7 @@ export class StepTry {
     const { name } = this.step;
     const { isOrdered } = this.run.journal;
     const error = isOrdered
-      ? found
+      ? { ...found, needsConfirmation: scope.needsConfirmation && this.run.deps.session.hasHoldLevel }
       : { ...found, permanent: found.permanent || found.final, final: false, fields: '' };
     await this.record(scope, { state: StepState.FAILED, error });
     return { kind: 'failure', error: stepErrorOf(name, error, { cause }), hasOutput: scope.hasOutput };

@@ -48,6 +48,7 @@ export const FAILING_HANDLERS = TABLE.flatMap(([call, reaction, ...expected]) =>
 export async function whenCallRunsAgain(
   rig: Rig,
   { call, reaction, throws }: (typeof FAILING_HANDLERS)[number],
+  isInStep = false,
 ): Promise<string> {
   const programWith = (changes: object): Program => {
     const rescue: Rescue = {
@@ -56,7 +57,9 @@ export async function whenCallRunsAgain(
       catch: REACTIONS[reaction],
       throws,
     };
-    return { hasKeys: true, body: [plainStep('reserve'), rescue, plainStep('end')] };
+    const saga = [plainStep('reserve'), rescue];
+    const body = isInStep ? [plainStep('book', { body: saga, maxAttempts: 1, rethrows: true })] : saga;
+    return { hasKeys: true, body: [...body, plainStep('end')] };
   };
   const recovered = Buffer.from(JSON.stringify(programWith({ failures: 0 })));
   const { evidence } = await rig.run({

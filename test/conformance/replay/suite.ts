@@ -117,6 +117,13 @@ export function describeRandomHandlers(seeds: string, plantsBugsIn: (interpreter
       async (handler) => expect(await whenCallRunsAgain(rig, handler)).toBe(handler.expected),
     );
 
+    test.each(
+      FAILING_HANDLERS.filter(({ reaction, throws }) => reaction === 'sub-task' && throws !== 'permanent'),
+    )(
+      'a failing $call inside a step, followed by a sub-task and by the error: $throws, needs a confirmation',
+      async (handler) => expect(await whenCallRunsAgain(rig, handler, true)).toMatch(/^confirmed replay/),
+    );
+
     if (!plantsBugsIn(name)) return;
     test('an effect gets two keys, if an edited handler need not catch up', async () => {
       const violations = (await runEdited(2, FORGETS_POSITIONS)).flatMap((trial) => trial.violations);

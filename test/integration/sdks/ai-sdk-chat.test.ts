@@ -580,6 +580,15 @@ describe('withOnFinish', () => {
     expect(order).toEqual(['A', 'Re A', 'B', 'Re B']);
   });
 
+  test('may wait, although each run reads the answer in a new step', async () => {
+    let job;
+    const texts = [];
+    const onFinish = ({ message }) => job.sleep(1).then(() => texts.push(message.parts[0].text));
+    const handler = withOnFinish(hub, (_task, context) => (job = context).emit('Hello'), onFinish);
+    await (await serve(handler, undefined, { defaults: '0.5' })).page().sendMessage({ text: 'Hi' });
+    expect(texts).toEqual(['Hello']);
+  });
+
   test('gets the answer of the last attempt', async () => {
     const texts = [];
     const onFinish = ({ message }) =>

@@ -32,6 +32,8 @@ class ScopeEnd:
     is_permanent: bool
     can_plan: bool
     """Whether the scope can write a `ReplayPlan`, which only a handler with replay version 2 can."""
+    is_over_budget: bool = False
+    """Whether its error is the refusal by a budget."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,7 +56,8 @@ def decide_failures(failures: Sequence[FailureFacts], end: ScopeEnd) -> list[Fai
         runs_again: RunsAgain = "never" if wanted == "replay" and not end.can_plan else wanted
         # Example: reserve; charge fails; release. A later run skips `reserve`, so it would charge for a released seat.
         is_unsafe = failure.may_be_compensated and runs_again != "never"
-        decisions.append(FailureDecision(runs_again, is_unsafe and runs_again == "retry", is_unsafe and end.can_plan))
+        needs_confirmation = is_unsafe and end.can_plan and not awaits_budget(failure, end)
+        decisions.append(FailureDecision(runs_again, is_unsafe and runs_again == "retry", needs_confirmation))
     return decisions
 
 
@@ -69,16 +72,23 @@ def when_to_run_again(failure: FailureFacts, end: ScopeEnd) -> RunsAgain:
         return "never"
     if failure.kind == "final":
         return "replay"
+    if awaits_budget(failure, end):
+        return "retry"
     # Without the error, a crash before the settlement would repeat the call, and nobody would have confirmed that.
     if failure.may_be_compensated and end.is_permanent and end.can_plan:
         return "replay"
     return "retry"
 
 
+def awaits_budget(failure: FailureFacts, end: ScopeEnd) -> bool:
+    """Example: the tools of an agent fail because the budget is spent. A replay with a higher budget simply runs them."""
+    return failure.kind == "step" and end.is_over_budget
+
+
 def suspect_of(failures: Sequence[FailureFacts], end: ScopeEnd) -> FailureFacts | None:
     """Example: charge fails; a step reports that; the handler raises an error of its own. A replay must charge again."""
     errors = [each for each in failures if each.kind != "cancellation"]
-    if any(is_cause(each, end) for each in errors):
+    if end.is_over_budget or any(is_cause(each, end) for each in errors):
         return None
     if any(each.kind == "cancellation" and each.is_thrown for each in failures):
         return None

@@ -89,8 +89,6 @@ class ScopeFailures:
 
     def __init__(self) -> None:
         self.all: list[Failure] = []
-        self.refused: set[str] = set()
-        """The ids of the steps that a budget has kept from starting."""
         self._later: list[LaterCall] = []
         self._last_wait = 0
 
@@ -106,7 +104,7 @@ class ScopeFailures:
     def decide(self, error: BaseException, *, can_plan: bool) -> tuple[Decisions, EscapedOutage | None]:
         """`error` has ended the scope. Also returns the outage that has led to it, if any."""
         verdict = classify(error)
-        end = ScopeEnd(verdict.permanent, can_plan)
+        end = ScopeEnd(verdict.permanent, can_plan, verdict.permanent and any(map(names_budget, chain_of(error))))
         facts = self._facts(error, end)
         self._add_outage_series(facts, end)
         self._add_compensations(facts, end, error)
@@ -118,11 +116,10 @@ class ScopeFailures:
         # The chain omits the cancellation that is the cause of a TimeoutError.
         chain = {id(each) for link in chain_of(error) for each in (link, link.__cause__)}
         # Sub-tasks that have failed for the same budget must continue once it is raised.
-        is_spent = end.is_permanent and any(map(names_budget, chain_of(error)))
         return {
             each: FailureFacts(
                 "final" if each.is_final else each.kind,
-                is_thrown=id(each.error) in chain or (is_spent and names_budget(each.error)),
+                is_thrown=id(each.error) in chain or (end.is_over_budget and names_budget(each.error)),
                 is_handled=each.was_handled or each.at < len(self._later),
                 has_later_wait=self._last_wait > each.at,
             )
@@ -147,7 +144,7 @@ class ScopeFailures:
             for each in facts
             if each.name and each.kind != "subtask" and not each.is_final and is_cause(facts[each], end)
         }
-        work, lasting = Work(self._later, set()), Work(self._later, repeated | self.refused)
+        work, lasting = Work(self._later, set()), Work(self._later, repeated)
         for each, fact in facts.items():
             # Example: a step loses a race during its wait, and cleans up. No later run starts that step.
             if each.kind == "cancellation" and not each.name and is_cancellation(error):

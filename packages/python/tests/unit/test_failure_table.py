@@ -19,6 +19,6 @@ FACTS = {
 @pytest.mark.parametrize("case", CASES, ids=lambda case: case["name"])
 def test_the_decisions_match_the_vectors(case):
     facts = [FailureFacts(each["kind"], **{FACTS[name]: True for name in each["facts"]}) for each in case["failures"]]
-    decisions = decide_failures(facts, ScopeEnd(case["isPermanent"], case["canPlan"]))
+    decisions = decide_failures(facts, ScopeEnd(case["isPermanent"], case["canPlan"], case["isOverBudget"]))
     texts = [each.runs_again + " warn" * each.warns + " confirm" * each.needs_confirmation for each in decisions]
     assert texts == [each["decision"] for each in case["failures"]]

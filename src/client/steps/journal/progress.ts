@@ -20,6 +20,11 @@ export class Progress {
     return this.calls.has(id);
   }
 
+  /** Allows a call of the SDK whose id differs in each run. */
+  allow(id: string): void {
+    this.calls.add(id);
+  }
+
   /** Undefined if the scope was not running at the last suspension, or may take another path now. */
   suspensionOf(scope: string): SuspendedAt | undefined {
     const position = this.positions.get(scope);

@@ -48,6 +48,8 @@ class Scope:
     catch_up: CatchUp | None = None
     """Set by `prepare`, if the scope was running at the last suspension."""
     outage: EscapedOutage | None = None
+    needs_confirmation = False
+    """Of a failed step: whether a handler that had failed in the same way would need a confirmation for its replay."""
     has_lost_wait = False
     """Whether the end of an outer function has ended a wait of this one, which then has no outcome to record."""
     resumed_at = 0.0
@@ -254,6 +256,9 @@ class Scope:
         recorder = self.shared.recorder
         can_plan = not self.ancestors and recorder.is_ordered
         decisions, self.outage = self.failures.decide(error, can_plan=can_plan)
+        if self.ancestors and recorder.is_ordered:
+            as_handler, _ = self.failures.decide(error, can_plan=True)
+            self.needs_confirmation = any(each.needs_confirmation for each in as_handler.values())
         if can_plan and (plan := plan_of(decisions, recorder.journal.steps)):
             recorder.plan_replay(plan)
         for failure, decision in decisions.items():

@@ -10,7 +10,7 @@ from typing import Any
 
 from agenthub._base.abort import current_abort
 from agenthub._base.arguments import MAX_UINT32
-from agenthub._base.errors import HubError, Suspended
+from agenthub._base.errors import Suspended
 from agenthub._base.futures import HubFuture
 from agenthub._payloads.schemas import Schema
 from agenthub._payloads.upload import Upload
@@ -160,7 +160,10 @@ class Step:
             outer.inner[self._id] = scope
         try:
             if self._estimate and run.may_limit_cost() and run.gate.admits(scope):
-                await self._reserve(runner, scope, self._estimate)
+                await runner.call_blocking(
+                    partial(run.calls.reserve, self._id, self._estimate, lambda: scope.is_cancelled)
+                )
+                run.check_can_record(runner)
             if not run.gate.start(scope):
                 await run.gate.block(runner, scope)
             value = await (self._run_traced if run.traces.records_spans else self._run_and_record)(runner, scope)
@@ -178,16 +181,6 @@ class Step:
             run.idling.restarts = True
             await run.block(runner, outer, self._call)
         return value
-
-    async def _reserve(self, runner: Runner, scope: Scope, estimate: int) -> None:
-        run = self._run
-        try:
-            await runner.call_blocking(partial(run.calls.reserve, self._id, estimate, lambda: scope.is_cancelled))
-        except HubError:
-            if self._id not in run.journal.progress.calls:
-                self._outer.failures.refused.add(self._id)
-            raise
-        run.check_can_record(runner)
 
     @property
     def _is_postponed(self) -> bool:
@@ -256,6 +249,7 @@ class Step:
                     run.check_can_record(runner)
                 raise
             self._apply_policy(scope, failure, error)
+            failure.needs_confirmation = scope.needs_confirmation and run.link.has_hold_level
             self._error = step_error(self._name, failure)
             self._error.__cause__ = error
             if self._delay_ms is None or run.recorder.is_ordered:
