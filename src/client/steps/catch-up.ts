@@ -15,10 +15,13 @@ export class CatchUp {
   /** Resolves when the last new call has waited for the other branches. */
   delay: Promise<unknown> | undefined;
   private count = 0;
+  private laterCount = 0;
+  private readonly laterCalls: ReadonlySet<string>;
   private readonly suspension: SuspendedAt;
   private readonly done = Promise.withResolvers<void>();
 
-  constructor(suspension: SuspendedAt) {
+  constructor(suspension: SuspendedAt, laterCalls: ReadonlySet<string>) {
+    this.laterCalls = laterCalls;
     this.suspension = suspension;
   }
 
@@ -31,11 +34,13 @@ export class CatchUp {
   }
 
   /** Call when the scope gets an outcome. `count` is `Order.handed`, which omits unrecorded errors. */
-  handed({ kind, outcome, recordedAt = Infinity }: Call, count: number): void {
+  handed({ id, kind, outcome, recordedAt = Infinity }: Call, count: number): void {
     const { number, position } = this.suspension;
     this.count = count;
     this.hasNewOutcome ||= kind !== 'subtask' && recordedAt > number;
-    if (count + (outcome?.kind === 'unrecorded' ? 1 : 0) > position) this.finish();
+    // Example: charge; ask; ship; crash. If the new code omits `charge`, `ship` must not count in its place.
+    if (kind !== 'subtask' && this.laterCalls.has(id)) this.laterCount++;
+    if (count - this.laterCount + (outcome?.kind === 'unrecorded' ? 1 : 0) > position) this.finish();
   }
 
   /** Allows all further calls. */

@@ -226,7 +226,7 @@ export class OrderedRun extends Run {
 
   private schedulerOf(scope: Scope): Scheduler {
     const suspension = this.host.resumesByItself ? undefined : this.journal.progress.suspensionOf(scope.id);
-    scope.catchUp = suspension && new CatchUp(suspension);
+    scope.catchUp = suspension && new CatchUp(suspension, this.journal.progress.laterCalls);
     return new Scheduler({
       clock: this.deps.clock,
       recorder: this.recorder,

@@ -85,7 +85,9 @@ function expectExisting({ run, scope, call }: CallSite, prepared: PreparedSubtas
   if (onlyIfExists) prepared.child = { ...child, parent: { ...child.parent!, onlyIfExists } };
   prepared.onAnswer = (answer) => {
     const isNew =
-      answer instanceof HubError ? answer.field === ONLY_IF_EXISTS : !onlyIfExists && !answer.duplicate;
+      answer instanceof HubError
+        ? answer.field === ONLY_IF_EXISTS
+        : !onlyIfExists && answer.duplicate === false;
     if (isNew) run.changes.diverged(scope, call);
   };
 }

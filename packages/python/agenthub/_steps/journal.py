@@ -144,7 +144,7 @@ class Journal:
                 self.waits[event.wait.step] = self.wait_records.inputs.get(event.wait.input_number)
             case "wait_opened":
                 self._numbers[event.wait_opened.id] = number
-                self.progress.calls.add(event.wait_opened.id)
+                self.progress.add_call(event.wait_opened.id)
                 self._note_record(event.wait_opened)
                 self.wait_records.open(event.wait_opened)
             case "wait_ended":
@@ -190,7 +190,7 @@ class Journal:
 
     def _add_step(self, step: stream_pb2.Step) -> None:
         step_id, state = step.id, step.state
-        self.progress.calls.add(step_id)
+        self.progress.add_call(step_id)
         if state == stream_pb2.STEP_STATE_DISCARDED:
             self._discard(step_id, drops_result=bool(step.name) and not step.subtask)
             return
@@ -263,7 +263,7 @@ class Journal:
 
     def _add_hand_over(self, event: stream_pb2.HandOver) -> None:
         scope_id = scope_of(event.id)
-        self.progress.calls.add(event.id)
+        self.progress.add_call(event.id)
         self.entries[scope_id].add(self.count, event)
         self.wait_records.note_call(scope_id, event.id)
         if not event.HasField("cancelled_after_ms"):

@@ -22,6 +22,8 @@ class Progress:
     def __init__(self) -> None:
         self.calls: set[str] = set()
         """The ids of all calls with an event, including withdrawn and discarded calls, and steps that were cut off."""
+        self.later_calls: set[str] = set()
+        """Those of them that have begun after the last suspension."""
         self._positions: dict[str, int] = {}
         self._suspension_number = 0
 
@@ -30,10 +32,17 @@ class Progress:
         position = self._positions.get(scope_id)
         return None if position is None else SuspendedAt(position, self._suspension_number)
 
+    def add_call(self, call_id: str) -> None:
+        if self._positions and call_id not in self.calls:
+            self.later_calls.add(call_id)
+        self.calls.add(call_id)
+
     def add_suspension(self, number: int, event: stream_pb2.Suspended) -> None:
-        self.calls.update(each.scope for each in event.scopes)
+        for scope in event.scopes:
+            self.add_call(scope.scope)
         # The handler was still working at a premature suspension.
         if not event.quiet_ms:
+            self.later_calls.clear()
             self._suspension_number, self._positions = number, {each.scope: each.position for each in event.scopes}
 
     def end_try(self, step_id: str) -> None:

@@ -13,6 +13,8 @@ export interface SuspendedAt {
 export class Progress {
   /** The ids of all calls with an event, including withdrawn and discarded calls, and steps that were cut off. */
   private readonly calls = new Set<string>();
+  /** Those of them that have begun after the last suspension. */
+  readonly laterCalls = new Set<string>();
   private readonly positions = new Map<string, number>();
   private suspensionNumber = 0;
 
@@ -33,12 +35,13 @@ export class Progress {
 
   add({ event }: StreamEvent, number: number): void {
     if (event.case === 'step' || event.case === 'waitOpened' || event.case === 'handOver')
-      this.calls.add(event.value.id);
+      this.addCall(event.value.id);
     if (event.case !== 'suspended') return;
-    for (const { scope } of event.value.scopes) this.calls.add(scope);
+    for (const { scope } of event.value.scopes) this.addCall(scope);
     // The handler was still working at a premature suspension.
     if (event.value.quietMs > 0) return;
     this.suspensionNumber = number;
+    this.laterCalls.clear();
     this.positions.clear();
     for (const { scope, position } of event.value.scopes) this.positions.set(scope, position);
   }
@@ -52,5 +55,10 @@ export class Progress {
   /** A call that runs again may get another outcome. That changes nothing before the outcome's event. */
   discard(recordedAt: number): void {
     if (recordedAt < this.suspensionNumber) this.positions.clear();
+  }
+
+  private addCall(id: string): void {
+    if (!this.calls.has(id)) this.laterCalls.add(id);
+    this.calls.add(id);
   }
 }

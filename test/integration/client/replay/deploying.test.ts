@@ -265,6 +265,15 @@ describe('a hold', () => {
     ]);
   });
 
+  test('does not count a step from after the wait in place of an omitted one', async () => {
+    const before = inOrder(waits(charge), () => Promise.reject(new RetryLater(200)));
+    const old = await deploy(before, before);
+    await until(() => effects.includes('ship'));
+    await old.close();
+    expect(await heldBy(await scene.work(inOrder(waits(), renamed), HOLD))).toMatch(/^step\("pay"\)/);
+    expect(effects).toEqual(['charge', 'ship']);
+  });
+
   test('does not apply to a branch that overtakes another one', async () => {
     const shipping = Promise.withResolvers<void>();
     const first = inOrder(

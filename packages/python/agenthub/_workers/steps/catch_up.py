@@ -18,14 +18,16 @@ class CatchUp:
         self._shared, self._suspension = shared, suspension
         self.is_done = False
         self._has_new_outcome = False
-        self._count = 0
+        self._count = self._later_count = 0
         self._undecided: list[HubFuture[bool]] = []
 
-    def handed(self, count: int, record_number: int, *, is_subtask: bool = False) -> None:
+    def handed(self, call_id: str, count: int, record_number: int, *, is_subtask: bool = False) -> None:
         """Called when the scope gets an outcome. `record_number` is 0 if the journal has lacked it."""
         self._count = count
         self._has_new_outcome |= not is_subtask and not 0 < record_number <= self._suspension.number
-        if count > self._suspension.position:
+        # Example: charge; ask; ship; crash. If the new code omits `charge`, `ship` must not count in its place.
+        self._later_count += not is_subtask and call_id in self._shared.recorder.journal.progress.later_calls
+        if count - self._later_count > self._suspension.position:
             self.finish()
 
     def is_behind(self) -> HubFuture[bool]:

@@ -183,7 +183,7 @@ class Scope:
             return False
         self.turns.skipped_ms += step.duration_ms
         if self.catch_up:
-            self.catch_up.handed(self.turns.order.handed, step.number)
+            self.catch_up.handed(step_id, self.turns.order.handed, step.number)
         if self.is_muted:
             self.is_muted = self.shared.recorder.journal.mark.covers(self.id, self.turns.order.handed, step.number)
         return True
@@ -199,7 +199,7 @@ class Scope:
         turns, recorder = self.turns, self.shared.recorder
         if self.catch_up:
             number = call.record_number or (call.entry.number if call.entry else 0)
-            self.catch_up.handed(turns.order.handed, number, is_subtask=call.is_subtask)
+            self.catch_up.handed(call.id, turns.order.handed, number, is_subtask=call.is_subtask)
         if call.is_concurrent and call.rank != CANCELLED:
             self.resumed_at = time.monotonic()
             if call.branch is self.owner and not call.is_subtask:
@@ -223,7 +223,7 @@ class Scope:
         if isinstance(error, Exception) and not isinstance(error, CancelledError):
             self._unrecorded = type(error).__name__, call.branch if call.is_concurrent else None
             if self.catch_up:
-                self.catch_up.handed(self.turns.order.handed + 1, 0, is_subtask=call.is_subtask)
+                self.catch_up.handed(call.id, self.turns.order.handed + 1, 0, is_subtask=call.is_subtask)
         self.turns.hand_over(call, is_recorded=False)
         self.turns.resume(call)
 

@@ -11,7 +11,7 @@ import pytest
 from replaying import HOUR_S, forever, race
 from waiting import TIMEOUT_S
 
-from agenthub import App, Hub, PermanentError, StepError
+from agenthub import App, Hub, PermanentError, RetryLater, StepError
 from agenthub._base.futures import running_future
 from agenthub._workers.step_methods import adapter_step
 from agenthub._workers.steps import hold, turns
@@ -112,6 +112,22 @@ def test_a_function_decides_for_each_task_and_its_failure_holds(deploy, effects,
         assert deploy.held_by(changed, on_change=on_change, defaults=None)
     assert caplog.text.count("on_change has failed") == 2
     assert deploy.finish(changed, on_change=lambda task: {"a": "continue"}[task.id]) == ["held", "diverged"]
+
+
+def test_a_step_from_after_the_wait_does_not_count_in_place_of_an_omitted_one(deploy, effects):
+    def interrupted(task, job):
+        checkout(effects)(task, job)
+        raise RetryLater(0.001)
+
+    def changed(task, job):
+        job.ask("Ship?")
+        job.step("ship", effects.does("ship"))
+        job.step("pay", effects.does("charge"))
+
+    deploy.begin(interrupted)
+    deploy.run(interrupted)
+    assert deploy.held_by(changed).startswith('step("pay")')
+    assert effects == {"charge": 1, "ship": 1}
 
 
 def catches_and_returns(job, pay):
