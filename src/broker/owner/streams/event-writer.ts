@@ -205,6 +205,11 @@ export class EventWriter {
     return hold.sinceMs;
   }
 
+  /** Whether output has followed the task's last attempt, question or wait. */
+  endsWithOutput(slot: number): boolean {
+    return this.tailOf(slot).lastKind === EventKind.output;
+  }
+
   /** Ends the hold of a task, if it has one. */
   endHold(slot: number): void {
     this.appendAlways(slot, (batch) => batch.endHold());

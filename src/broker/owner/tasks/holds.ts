@@ -12,6 +12,8 @@ import type { TaskTimers } from './task-timers.ts';
 
 /** The delay before a trial run, as a share of the time since the hold began or a worker attached. */
 const DELAY_SHARE = 1 / 2;
+/** The delay of a task that waits only for a new worker or a wake. */
+const YEAR_MS = 365 * 24 * 3_600_000;
 /** A mailbox starts its next trial run this long after one has held its task again, or after a slow one has begun. */
 const TRIAL_GAP_MS = 50;
 const SLOW_TRIAL_MS = 1000;
@@ -93,6 +95,8 @@ export class Holds {
     const untried = subscriptions
       .workers(mailbox.id)
       .filter((one) => !tried.has(one) && acceptsType(one, type));
+    // Each further trial run would store its output again.
+    if (untried.length === 0 && known && events.endsWithOutput(slot)) return YEAR_MS;
     return Math.floor((DELAY_SHARE * (now - Math.max(since, mailbox.attachedAt))) / (1 + untried.length));
   }
 

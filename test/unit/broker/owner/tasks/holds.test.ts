@@ -55,12 +55,14 @@ describe('a held task', () => {
     expect(run.owner.queues.outages.isEmpty).toBe(true);
   });
 
-  test('has readers discard the output of a trial run', () => {
+  test('has readers discard the output of a trial run, which no timer repeats', () => {
     const run = new HeldRun().hold(1);
     for (const text of ['first', 'second']) {
       run.next();
       run.write({ chunks: [textContent(text)] });
-      run.hold(1);
+      run.hold(1).pass(10_000);
+      expect(run.wait.cause).toBe(WaitCause.HELD);
+      run.wake();
     }
     expect(run.kinds).toBe('attempt output attempt output');
   });
