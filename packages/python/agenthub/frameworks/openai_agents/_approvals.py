@@ -68,8 +68,8 @@ def calls_in(recording: Recording, response: Json, tools: list[Any]) -> Iterator
     """With their ids. The call of a shell or a patch does not name its tool, so it is listed for each such tool."""
     natives = [each.name for each in tools if isinstance(each, agents.ShellTool | agents.ApplyPatchTool)]
     items: list[Any] = [each for each in response["output"] if each["type"] in OWN_CALLS]
-    items = Response.construct(output=items).output if items else []
-    for call in (agents.ToolApprovalItem(recording.agent, each) for each in items):
+    parsed: list[Any] = Response.construct(output=items).output if items else []
+    for call in (agents.ToolApprovalItem(recording.agent, each) for each in parsed):
         for name in [call.name] if call.name else natives:
             yield call.call_id or "", ApprovalRequest(name, recording.key(call.call_id), arguments_of(call))
 
