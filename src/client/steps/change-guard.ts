@@ -2,17 +2,17 @@ import type { CallName } from './call-name.ts';
 import type { OnChange } from './handler-options.ts';
 import { onChangeFor } from './handler-options.ts';
 import type { Call, Outcome } from './order/call.ts';
-import type { CallSite, OrderedRun } from './ordered-run.ts';
+import type { Run } from './run.ts';
 import { never } from './run.ts';
 import type { Scope } from './scope.ts';
 import { describeKeyedCall, WARNINGS } from './warnings.ts';
 
 /** Applies the option `onChange` to the calls of one run. */
 export class ChangeGuard {
-  private readonly run: OrderedRun;
+  private readonly run: Run;
   private onChange: OnChange | undefined;
 
-  constructor(run: OrderedRun) {
+  constructor(run: Run) {
     this.run = run;
   }
 
@@ -34,8 +34,8 @@ export class ChangeGuard {
   }
 
   /** Runs the work of an unexpected call, unless the call holds the task. The work of a sub-task asks the broker. */
-  async start({ scope, scheduler, call }: CallSite, work: () => Promise<Outcome>): Promise<Outcome> {
-    const catchUp = scope.catchUp!;
+  async start(scope: Scope, call: Call, work: () => Promise<Outcome>): Promise<Outcome> {
+    const [catchUp, scheduler] = [scope.catchUp!, scope.scheduler!];
     if (catchUp.hasNewOutcome) {
       // The branch that has got an answer may have overtaken a branch that does its own I/O.
       scheduler.setActive(call, true);

@@ -106,7 +106,7 @@ export class OrderedRun extends Run {
     if (this.heldReason !== undefined) return call.promise;
     const site = { run: this, scope, scheduler, call };
     const working = this.changes.isUnexpected(scope, call)
-      ? this.changes.start(site, () => work(site, given))
+      ? this.changes.start(scope, call, () => work(site, given))
       : work(site, given);
     // An outcome may end the muting of the chunks before it.
     (this.flushOutput && method !== 'step' ? working.finally(this.flushOutput) : working).then(

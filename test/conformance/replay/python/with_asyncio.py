@@ -31,7 +31,7 @@ async def execute(branch: Branch, op: Op, path: str) -> None:
                 await execute(branch, op["call"], path)
             except (StepError, TaskFailedError) as error:
                 await run_block(branch, op["catch"], f"{path}c")
-                raise error_after(op, error)  # noqa: B904 - as most programs do
+                raise error_after(op, error)
         case "loop":
             for turn in range(op["times"]):
                 await run_block(branch, op["body"], f"{path}l{turn}")

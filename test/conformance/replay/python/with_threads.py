@@ -30,7 +30,7 @@ def execute(branch: Branch, op: Op, path: str) -> None:
                 execute(branch, op["call"], path)
             except (StepError, TaskFailedError) as error:
                 run_block(branch, op["catch"], f"{path}c")
-                raise error_after(op, error)  # noqa: B904 - as most programs do
+                raise error_after(op, error)
         case "loop":
             for turn in range(op["times"]):
                 run_block(branch, op["body"], f"{path}l{turn}")
