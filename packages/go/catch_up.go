@@ -10,6 +10,8 @@ const catchUpDelay = 250 * time.Millisecond
 type catchUp struct {
 	// How many more outcomes the scope must get before it may make a new call.
 	missing int
+	// Example: two people must approve. The new code asks only one, so it must not pay after the other has refused.
+	unasked map[string]bool
 	// The scope has got an outcome that it had not got at the suspension.
 	hasNewOutcome bool
 	// A new call has started under [Continue].
@@ -18,12 +20,12 @@ type catchUp struct {
 
 func newCatchUp(scope string, journal *journal) catchUp {
 	if position, ok := journal.progress.positions[scope]; ok && !journal.hasOwnState {
-		return catchUp{missing: position + 1}
+		return catchUp{missing: position + 1, unasked: journal.progress.answeredIn(scope)}
 	}
 	return catchUp{}
 }
 
-func (u *catchUp) isDone() bool { return u.missing == 0 || u.hasDiverged }
+func (u *catchUp) isDone() bool { return (u.missing <= 0 && len(u.unasked) == 0) || u.hasDiverged }
 
 // handed applies an outcome that the scope gets.
 func (u *catchUp) handed(c *scopeCall, journal *journal) {

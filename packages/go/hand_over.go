@@ -132,6 +132,12 @@ func (s *scope) awaitProgress(move move) {
 // if they have keys, and all of them come.
 func (s *scope) reordered() {
 	s.isReordered = true
+	stalled, journal := s.order.head(), s.job.journal
+	for id := range journal.steps {
+		if stalled != nil && journal.numbers[id] > stalled.number && outerStepID(id) == s.id && s.calls[id] == nil {
+			put(&s.unrepeated, id, true)
+		}
+	}
 	calls := slices.Collect(maps.Values(s.calls))
 	hasKeyedStep := slices.ContainsFunc(calls, func(c *scopeCall) bool { return c.kind == callStep && c.name.key != "" })
 	if !hasKeyedStep || slices.ContainsFunc(calls, (*scopeCall).dependsOnOrder) {

@@ -56,6 +56,8 @@ type scope struct {
 	catchUp     catchUp
 	// The recorded order was given up.
 	isReordered bool
+	// From then on: the later steps that the scope has not repeated.
+	unrepeated map[string]bool
 	// Of a failed body: whether a handler that had failed in the same way would need a confirmation for its replay.
 	needsConfirmation bool
 	// See pauseOutcomes.
@@ -240,7 +242,7 @@ func (s *scope) close(err error) {
 	if !j.suspended && s.fault != errWaitAbandoned && j.output.ctx.Err() == nil && !j.output.ended && !s.outer.within((*scope).hasTimedOut) {
 		if err == nil {
 			s.checkReaction(nil)
-			if s.isReordered && s.order.hasUncalled() {
+			if s.isReordered && (s.order.hasUncalled() || len(s.unrepeated) > 0) {
 				s.warnOfOrder()
 			}
 		}

@@ -118,6 +118,8 @@ func (c *scopeCall) admit() (err error) {
 		}
 	}
 	put(&s.calls, c.id, c)
+	delete(s.catchUp.unasked, c.id)
+	delete(s.unrepeated, c.id)
 	if c.kind == callStep {
 		put(&s.running, c.id, c)
 	}

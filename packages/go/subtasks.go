@@ -46,6 +46,10 @@ func (t *Task) Request(ctx context.Context, input TaskInput, options *SubtaskOpt
 	child.Requester, child.KeepResult = j.client.agent, true
 	child.Parent.AnswersQuestions = options.OnQuestion != nil
 	child.Parent.PrivateId = true
+	if options.OnQuestion != nil || options.OnProgress != nil {
+		// The callbacks may have asked questions, which later runs don't repeat.
+		j.update(func() { j.scopeOf(ctx).catchUp.unasked = nil })
+	}
 	err = j.call(ctx, callRequest, nameOfRequest(child.Id).of(child), func(c *scopeCall) error {
 		callbacks := c.wrapCallbacks(options)
 		return c.runSubtask(child, func(ctx context.Context) (err error) {

@@ -72,15 +72,15 @@ func describeKeyedCall(call stepName) string {
 	return fmt.Sprintf("%s with the key %q", describeCall(call), call.key)
 }
 
-const isNewCall = "is new to this task, and comes before the point where the task has waited"
+const isNewCall = "is new to this task, and the handler has not repeated all calls up to its last wait"
 
 func warningOfHold(call string) *pb.ReplayWarning {
-	return newWarning("held", "%s %s, so it has not started; "+
+	return newWarning("held", "%s %s, so the call has not started; "+
 		"roll back the handler, branch on task.Version, or accept the change with OnChange: agenthub.Continue", call, isNewCall)
 }
 
 func warningOfDivergence(call string) *pb.ReplayWarning {
-	return newWarning("diverged", "%s %s, so it may repeat an effect; OnChange: agenthub.Hold stops such calls", call, isNewCall)
+	return newWarning("diverged", "%s %s, so the call may repeat an effect; OnChange: agenthub.Hold stops such calls", call, isNewCall)
 }
 
 func warningOfVersion(task, worker int) *pb.ReplayWarning {

@@ -1,7 +1,7 @@
 /** Notices a changed handler: its scope makes a new call before it has passed the point of the last suspension. */
 import type { Clock } from '../../std/clock.ts';
 import { withTimeout } from '../../std/timeout.ts';
-import type { SuspendedAt } from './journal/progress.ts';
+import type { Progress, SuspendedAt } from './journal/progress.ts';
 import type { Call } from './order/call.ts';
 
 /** How long the other branches of a scope may take for their next outcome, after one branch has got its answer. */
@@ -17,11 +17,15 @@ export class CatchUp {
   private count = 0;
   private laterCount = 0;
   private readonly laterCalls: ReadonlySet<string>;
+  private isPast = false;
+  /** Example: two people must approve. The new code asks only one, so it must not pay after the other has refused. */
+  private readonly unasked: Set<string>;
   private readonly suspension: SuspendedAt;
   private readonly done = Promise.withResolvers<void>();
 
-  constructor(suspension: SuspendedAt, laterCalls: ReadonlySet<string>) {
-    this.laterCalls = laterCalls;
+  constructor(suspension: SuspendedAt, progress: Progress, scope: string) {
+    this.laterCalls = progress.laterCalls;
+    this.unasked = progress.answeredIn(scope);
     this.suspension = suspension;
   }
 
@@ -40,12 +44,28 @@ export class CatchUp {
     this.hasNewOutcome ||= kind !== 'subtask' && recordedAt > number;
     // Example: charge; ask; ship; crash. If the new code omits `charge`, `ship` must not count in its place.
     if (kind !== 'subtask' && this.laterCalls.has(id)) this.laterCount++;
-    if (count - this.laterCount + (outcome?.kind === 'unrecorded' ? 1 : 0) > position) this.finish();
+    this.isPast ||= count - this.laterCount + (outcome?.kind === 'unrecorded' ? 1 : 0) > position;
+    this.finishIfComplete();
+  }
+
+  /** Call at each call of the scope. */
+  called(id: string): void {
+    if (this.unasked.delete(id)) this.finishIfComplete();
+  }
+
+  /** Call for a request with callbacks. They may have asked questions, which later runs don't repeat. */
+  allowUnasked(): void {
+    this.unasked.clear();
+    this.finishIfComplete();
   }
 
   /** Allows all further calls. */
   finish(): void {
     this.isDone = true;
     this.done.resolve();
+  }
+
+  private finishIfComplete(): void {
+    if (this.isPast && this.unasked.size === 0) this.finish();
   }
 }

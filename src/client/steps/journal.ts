@@ -145,6 +145,13 @@ export class Journal implements Suspensions {
     });
   }
 
+  /** The ids of the scope's steps that have ended after an event. */
+  stepsAfter(scope: string, number: number): string[] {
+    return [...this.steps]
+      .filter(([id, step]) => step.number > number && outerOf(id) === scope)
+      .map(([id]) => id);
+  }
+
   /** Whether another execution of the step would find outcomes of its own steps and waits. */
   hasRecordsIn(step: string): boolean {
     return [...this.steps.keys(), ...this.waits.ids].some((id) => id.startsWith(`${step}/`));

@@ -205,6 +205,7 @@ export class OrderedRun extends Run {
     scope.failures.called(call.method, call.name, scheduler.pending.size === 0);
     scope.failures.identified(call, scheduler.pending.size === 0);
     scheduler.add(call);
+    scope.catchUp?.called(call.id);
     if (record === undefined && call.kind !== 'subtask' && call.entry === undefined)
       this.checkBranch(scope, call.id);
     scope.branch = undefined;
@@ -226,11 +227,12 @@ export class OrderedRun extends Run {
 
   private schedulerOf(scope: Scope): Scheduler {
     const suspension = this.host.resumesByItself ? undefined : this.journal.progress.suspensionOf(scope.id);
-    scope.catchUp = suspension && new CatchUp(suspension, this.journal.progress.laterCalls);
+    scope.catchUp = suspension && new CatchUp(suspension, this.journal.progress, scope.id);
     return new Scheduler({
       clock: this.deps.clock,
       recorder: this.recorder,
       entries: this.journal.handOversOf(scope.id).entries,
+      stepsAfter: (number) => this.journal.stepsAfter(scope.id, number),
       quietMs: this.journal.quietMs,
       isInStep: scope !== this.root,
       onChange: this.suspender.changed,

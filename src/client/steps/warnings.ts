@@ -20,19 +20,19 @@ export function describeKeyedCall(call: CallName): string {
   return describeCall(call) + (hasKey ? ` with the key ${JSON.stringify(call.key)}` : '');
 }
 
-const IS_NEW = 'is new to this task, and comes before the point where the task has waited';
+const IS_NEW = 'is new to this task, and the handler has not repeated all calls up to its last wait';
 
 /** The warning for each cause. `call` is from {@link describeCall}. */
 export const WARNINGS = {
   held: (call: string) => ({
     kind: 'held',
     message:
-      `${call} ${IS_NEW}, so it has not started; ` +
+      `${call} ${IS_NEW}, so the call has not started; ` +
       "roll back the handler, branch on context.version, or accept the change with onChange: 'continue'",
   }),
   diverged: (call: string) => ({
     kind: 'diverged',
-    message: `${call} ${IS_NEW}, so it may repeat an effect; onChange: 'hold' stops such calls`,
+    message: `${call} ${IS_NEW}, so the call may repeat an effect; onChange: 'hold' stops such calls`,
   }),
   changedOrder: () => ({
     kind: 'changed',

@@ -11,10 +11,15 @@ import type { Program } from './program.ts';
 export class Deployment implements Mutation {
   private readonly codes: Program[];
   private readonly mode: 'rollback' | 'mixed';
-  private readonly random: SeededRandom;
+  private readonly random: Pick<SeededRandom, 'chance'>;
   private isDeployed = false;
 
-  constructor(before: Program, after: Program, mode: Deployment['mode'], random: SeededRandom) {
+  constructor(
+    before: Program,
+    after: Program,
+    mode: Deployment['mode'],
+    random: Pick<SeededRandom, 'chance'>,
+  ) {
     this.codes = [before, after];
     this.mode = mode;
     this.random = random;

@@ -8,6 +8,7 @@ import { randomProgram } from './generator.ts';
 import { INTERPRETERS } from './interpreters.ts';
 import type { Mutation } from './interrupter.ts';
 import { FORGETS_POSITIONS, PLANTED_BUGS } from './planted-bugs.ts';
+import type { Block, Program } from './program.ts';
 import { plainStep } from './program.ts';
 import type { Rig } from './rig.ts';
 import { startRig } from './rig.ts';
@@ -111,6 +112,38 @@ export function describeRandomHandlers(seeds: string, plantsBugsIn: (interpreter
       },
       TIMEOUT_MS,
     );
+
+    test.each([0, 1])(
+      'a task is held if the new code drops question %i of two, and that one is answered',
+      async (dropped) => {
+        const questions: Block[] = [0, 1].map(() => [{ do: 'ask', timeoutMs: 0 }]);
+        const [program, after] = [questions, questions.with(dropped, [])].map((branches): Program => ({
+          hasKeys: true,
+          body: [{ do: 'all', cancels: false, branches }, plainStep('pay')],
+        }));
+        const mutation = new Deployment(program!, after!, 'rollback', { chance: () => true });
+        const trial = await rig.run({ program: program!, edited: after!, points: [], mutation });
+        checkRules([trial]);
+        const { notes, questions: answered } = trial.evidence;
+        expect(notes.find(({ kind }) => kind === 'begins')!.facts).toHaveLength(new Set(answered).size);
+      },
+    );
+
+    test('a race with another winner warns, even if all steps have keys', async () => {
+      const paying = (vendor: string, branches: Block[]): Program => ({
+        hasKeys: true,
+        body: [{ do: 'all', cancels: false, branches }, plainStep(vendor), plainStep('end')],
+      });
+      // The first branch later makes its calls in the opposite order, as behind a semaphore.
+      const slow = [plainStep('c', { delaysMs: [200] })];
+      const program = paying('ann', [[plainStep('a'), plainStep('b')], slow]);
+      const after = paying('bob', [[plainStep('b'), plainStep('a')], slow]);
+      const failing = { ...program, body: program.body.toSpliced(-1, 0, { do: 'outage' }) };
+      const delivery: Mutation['delivery'] = ({ task }, run) =>
+        void (task!.payload = Buffer.from(JSON.stringify(run === 1 ? failing : after)));
+      const { evidence } = await rig.run({ program, edited: after, points: [], mutation: { delivery } });
+      expect(evidence.warnings).toEqual([expect.stringMatching(/^changed: /)]);
+    });
 
     test.each(FAILING_HANDLERS)(
       'a failing $call, followed by: $reaction, and by the error: $throws, runs again at: $expected',

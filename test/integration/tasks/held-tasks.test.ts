@@ -75,7 +75,7 @@ describe('a held task', () => {
     const { tasks } = (await http.get('/v1/unfinished-tasks?held=true&actions=true')).json;
     expect(tasks).toMatchObject([{ ...listed[0], actions: ['cancel', 'wake'] }]);
     expect((await cli(broker, 'task why order')).stdout).toMatch(
-      /it is held: .*pay.*roll back, branch on the version, or accept/,
+      /it is held: .*pay.*roll back the handler, branch on context.version, or accept/,
     );
     expect((await http.get('/v1/overview')).json.attention.held.top).toEqual([
       { mailbox: TASK.mailbox, tasks: 1 },

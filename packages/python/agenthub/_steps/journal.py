@@ -148,6 +148,7 @@ class Journal:
                 self._note_record(event.wait_opened)
                 self.wait_records.open(event.wait_opened)
             case "wait_ended":
+                self.progress.end_wait(event.wait_ended)
                 self.wait_records.end(number, event.wait_ended)
             case "hand_over":
                 self._add_hand_over(event.hand_over)

@@ -40,7 +40,7 @@ HELD_FOR_LEVEL = ReplayWarning(
     "held",
     "the option version needs feature level 6; upgrade all brokers, and raise cluster.featureLevel if it is set",
 )
-IS_NEW = "is new to this task, and comes before the point where the task has waited"
+IS_NEW = "is new to this task, and the handler has not repeated all calls up to its last wait"
 
 
 def describe_call(method: str, name: str, key: str = "") -> str:
@@ -52,13 +52,15 @@ def describe_call(method: str, name: str, key: str = "") -> str:
 def held(call: str) -> ReplayWarning:
     return ReplayWarning(
         "held",
-        f"{call} {IS_NEW}, so it has not started; roll back the handler, branch on job.version, or accept the change "
+        f"{call} {IS_NEW}, so the call has not started; roll back the handler, branch on job.version, or accept the change "
         'with on_change="continue"',
     )
 
 
 def diverged(call: str) -> ReplayWarning:
-    return ReplayWarning("diverged", f'{call} {IS_NEW}, so it may repeat an effect; on_change="hold" stops such calls')
+    return ReplayWarning(
+        "diverged", f'{call} {IS_NEW}, so the call may repeat an effect; on_change="hold" stops such calls'
+    )
 
 
 def held_for_version(task_version: int, worker_version: int) -> ReplayWarning:

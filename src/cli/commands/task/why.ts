@@ -84,10 +84,11 @@ const TIMED_CAUSES: readonly WaitCause[] = [WaitCause.DELAY, WaitCause.BACKOFF, 
 export function explainTask(info: TaskInfo, wait: TaskWait | undefined, now: number): string {
   if (wait === undefined) return explainOutcome(info, now);
   if (info.hold === undefined) return explainWait(info, wait, now);
-  const reason = info.hold.reason.replace(/\s+/g, ' ') || "a changed handler can't continue it";
-  const ways =
-    'To continue it, roll back, branch on the version, or accept the change (docs/guides/deploying.md)';
-  return `it is held: ${reason}. ${ways}. For now, ${explainWait(info, wait, now)}`;
+  // The worker's reason names the ways out.
+  const reason =
+    info.hold.reason.replace(/\s+/g, ' ') ||
+    "a changed handler can't continue it; roll back, branch on the version, or accept the change";
+  return `it is held: ${reason} (docs/guides/deploying.md). For now, ${explainWait(info, wait, now)}`;
 }
 
 function explainWait(info: TaskInfo, wait: TaskWait, now: number): string {

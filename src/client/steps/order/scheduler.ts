@@ -16,6 +16,7 @@ export interface SchedulerOptions {
   readonly clock: Clock;
   readonly recorder: Recorder;
   readonly entries: readonly Entry[];
+  readonly stepsAfter: (eventNumber: number) => readonly string[];
   /** How long the handler is known to work without a call. */
   readonly quietMs: number;
   /** A body has effects of its own, so each hand-over must be durable first. */
@@ -45,8 +46,8 @@ export class Scheduler {
   private mode: 'ordered' | 'unordered' | 'frozen' = 'ordered';
   private isTurnDue = false;
   private stall: Timer | undefined;
-  /** Whether the recorded order was given up. */
-  private isReordered = false;
+  /** Set once the recorded order was given up: the later steps that the scope has not repeated. */
+  private unrepeated: Set<string> | undefined;
 
   constructor(options: SchedulerOptions) {
     this.options = options;
@@ -77,7 +78,8 @@ export class Scheduler {
       this.order.add(call);
       const warning = this.hazards.called(call, this.batches.followsIo);
       if (warning !== undefined) this.options.recorder.warn(warning);
-      if (this.isReordered && dependsOnOrder(call)) this.warnOfOrder();
+      this.unrepeated?.delete(call.id);
+      if (this.unrepeated && dependsOnOrder(call)) this.warnOfOrder();
     }
     this.pending.add(call);
     if (call.kind === 'wait') call.observe(() => this.onAwait(call));
@@ -133,7 +135,8 @@ export class Scheduler {
   /** Call when the scope's code has ended. Its steps and sub-tasks continue, and its waits never end. */
   close(hasReturned: boolean): void {
     if (this.mode !== 'ordered') return;
-    if (hasReturned && this.isReordered && this.order.hasUncalled) this.warnOfOrder();
+    if (hasReturned && this.unrepeated && (this.order.hasUncalled || this.unrepeated.size > 0))
+      this.warnOfOrder();
     this.setMode('unordered');
     for (const call of this.pending) {
       if (call.kind === 'wait') {
@@ -260,9 +263,9 @@ export class Scheduler {
   }
 
   /** A semaphore may admit steps in another order in each run. That is harmless if they have keys, and all of them come. */
-  private reordered(): void {
-    this.isReordered = true;
+  private reordered({ number }: Entry): void {
     const calls = [...this.pending];
+    this.unrepeated = new Set(this.options.stepsAfter(number)).difference(new Set(calls.map(({ id }) => id)));
     if (!calls.some(({ kind, key }) => kind === 'step' && key !== '') || calls.some(dependsOnOrder))
       this.warnOfOrder();
   }
@@ -278,7 +281,7 @@ export class Scheduler {
     this.stall ??= clock.after(expected.isOptional ? OPTIONAL_MS : Math.max(STALL_MS, quietMs), () => {
       this.stall = undefined;
       if (!expected.isOptional && this.hasRunningSteps) return this.watchForStall();
-      if (!expected.isOptional) this.reordered();
+      if (!expected.isOptional) this.reordered(expected);
       this.order.giveUp();
       this.requestTurn();
     });

@@ -91,12 +91,12 @@ describe('the guide', () => {
       waits(shows(step('charge', 'new'))),
       'charge, got charge, ship',
     ],
-    'add, rename or remove a step after the wait': [
+    'add, rename or remove a step that the task has not reached': [
       waits(charge),
       inOrder(charge, ask, step('a'), step('b')),
       'charge, a, b',
     ],
-    'reorder steps that have different names or keys': [
+    'reorder finished steps that have different names or keys': [
       waits(charge, step('a')),
       waits(step('a'), charge),
       'charge, a, ship',
@@ -112,7 +112,7 @@ describe('the guide', () => {
       waits(step('charge', 'charge', { key: 'k' })),
       'charge, ship',
     ],
-    'move a finished step into another step': [waits(charge), waits(inStep(charge)), 'charge, ship'],
+    'wrap a finished step in another step': [waits(charge), waits(inStep(charge)), 'charge, ship'],
     'add a step before the wait': [waits(charge), waits(charge, step('a')), 'charge, ship'],
     'remove a step before the wait': [waits(charge), waits(), 'charge, ship'],
     'change the payload of a sub-task without a `key`': [
@@ -123,12 +123,17 @@ describe('the guide', () => {
     'change the payload of a cleanup without a `key`': [waits(undo('40')), waits(undo('40 EUR')), 'ship'],
     'reword the question': [waits(), (context) => context.ask('Ship?'), 'ship'],
     'stop asking the question': [ifApproved(charge), charge, ''],
+    'stop asking one of two questions, which is then answered': [
+      inOrder(bothAsk, ship),
+      inOrder(ask, charge),
+      'ship',
+    ],
     "change a result's declared type": [
       waits(charge),
       waits(step('charge', '', { result: z.number() })),
       'charge',
     ],
-    'rename a step that has finished since the last suspension, or in a task that has never waited': [
+    'rename a step that has finished since the last suspension, or without any suspension': [
       inOrder(charge, later),
       renamed,
       'charge, charge',
@@ -145,6 +150,12 @@ describe('the guide', () => {
       inStep(ifApproved(does('charge'))),
       inStep(does('charge')),
       'charge',
+    ],
+    'stop asking, and only return a result': [ifApproved(does('approved')), does('approved'), 'approved'],
+    'move the work of a finished step into an unfinished one': [
+      inStep(inOrder(charge, ask)),
+      inStep(inOrder(does('charge'), ask)),
+      'charge, charge',
     ],
     'reorder or remove steps that have one name and no keys': [
       waits(step('s', 'a'), step('s', 'b')),

@@ -14,10 +14,12 @@ CATCH_UP_S = 0.25
 class CatchUp:
     """One execution of a scope that was running at the last suspension. Call all methods with the lock held."""
 
-    def __init__(self, shared: Shared, suspension: SuspendedAt) -> None:
+    def __init__(self, shared: Shared, suspension: SuspendedAt, scope_id: str) -> None:
         self._shared, self._suspension = shared, suspension
         self.is_done = False
-        self._has_new_outcome = False
+        self._has_new_outcome = self._is_past = False
+        # Example: two people must approve. The new code asks only one, so it must not pay after the other has refused.
+        self._unasked = shared.recorder.journal.progress.answered_in(scope_id)
         self._count = self._later_count = 0
         self._undecided: list[HubFuture[bool]] = []
 
@@ -27,8 +29,17 @@ class CatchUp:
         self._has_new_outcome |= not is_subtask and not 0 < record_number <= self._suspension.number
         # Example: charge; ask; ship; crash. If the new code omits `charge`, `ship` must not count in its place.
         self._later_count += not is_subtask and call_id in self._shared.recorder.journal.progress.later_calls
-        if count - self._later_count > self._suspension.position:
-            self.finish()
+        self._is_past |= count - self._later_count > self._suspension.position
+        self._finish_if_complete()
+
+    def called(self, call_id: str) -> None:
+        self._unasked.discard(call_id)
+        self._finish_if_complete()
+
+    def allow_unasked(self) -> None:
+        """For a request with callbacks. They may have asked questions, which later runs don't repeat."""
+        self._unasked.clear()
+        self._finish_if_complete()
 
     def is_behind(self) -> HubFuture[bool]:
         """For a new call: whether the scope has not caught up."""
@@ -44,6 +55,10 @@ class CatchUp:
         """Allows all further calls."""
         self.is_done = True
         self._decide()
+
+    def _finish_if_complete(self) -> None:
+        if self._is_past and not self._unasked:
+            self.finish()
 
     def _decide_later(self) -> None:
         self._shared.timers.at(time.monotonic() + CATCH_UP_S, partial(self._decide_if_still_at, self._count))

@@ -51,7 +51,7 @@ class StepResult:
         except Exception as error:  # noqa: BLE001 - a validator of the type may raise anything.
             raise self._run.fail(
                 f"the recorded result of the step {self._name!r} can't be read: {error}; "
-                "if its type has changed, give the step another name"
+                "if its type has changed, declare a type that also reads the old result, and replay the task"
             ) from None
 
     def _check_size(self, size: int) -> None:

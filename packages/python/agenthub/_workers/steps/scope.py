@@ -96,7 +96,7 @@ class Scope:
             self.questions: set[str] = set()
             self.postponed_cancellations: dict[Branch, BaseException] = {}
             if not self.omits_calls and (suspension := self.shared.recorder.journal.progress.suspension_of(self.id)):
-                self.catch_up = CatchUp(self.shared, suspension)
+                self.catch_up = CatchUp(self.shared, suspension, self.id)
         return self.ids
 
     def continue_from_state(self) -> None:
@@ -111,6 +111,8 @@ class Scope:
         scope.prepare()
         scope.ids, scope.subtask_counts, scope.failures = self.ids, self.subtask_counts, self.failures
         scope.catch_up = None
+        if self.catch_up:
+            self.catch_up.allow_unasked()
         scope.turns.close()
         return scope
 
@@ -158,6 +160,8 @@ class Scope:
         elif self.catch_up and not self.catch_up.is_done and not self._expects(call):
             call.unexpected = self.catch_up.is_behind()
         self.turns.enter(call, self.owner)
+        if self.catch_up:
+            self.catch_up.called(call.id)
         if call.is_concurrent or call.burst:
             self.checks.overlap(call, self.owner)
         if record and record.sleeps_before != sleeps_before and not (self.turns.is_closed or call.is_concurrent):

@@ -11,6 +11,7 @@ from agenthub._base.arguments import MAX_UINT32
 from agenthub._base.futures import HubFuture, running_future
 from agenthub._base.timers import Timer, Timers
 from agenthub._steps import warnings
+from agenthub._steps.ids import scope_of
 from agenthub._steps.order import CANCELLED, LIVE, Order
 from agenthub._workers.output import READY
 from agenthub._workers.steps.branches import Branch, loop_of
@@ -72,6 +73,8 @@ class Turns:
         entries = shared.recorder.journal.entries.get(scope_id)
         self.order: Order[Call] = Order(entries.remaining() if entries else ())
         self.is_closed = is_closed or not shared.recorder.is_ordered or shared.recorder.hold is not None
+        # Once the recorded order was given up: the later steps that the scope has not repeated.
+        self._unrepeated: set[str] = set()
         self._pause = Pause(shared.lock, self.advance)
         self._starting: dict[Call, HubFuture[None]] = {}
 
@@ -88,6 +91,7 @@ class Turns:
         # Whether the calls of two threads overlap depends on their timing.
         call.is_concurrent |= is_thread and is_aside and not call.was_alone
         self.order.add(call)
+        self._unrepeated.discard(call.id)
         if self.is_closed:
             return
         self._stalled_since, self._owner = 0.0, owner
@@ -114,6 +118,7 @@ class Turns:
     def passes_at_once(self, call_id: str) -> bool:
         """Counts a recorded call that was alone, together with its outcome, if it is alone again."""
         order = self.order
+        self._unrepeated.discard(call_id)
         if order.pending or order.has_entry(call_id) or self._current or self._pause.is_on or self._recorder.hold:
             return False
         order.calls += 1
@@ -205,7 +210,7 @@ class Turns:
 
     def note_return(self) -> None:
         """Called when the function of the scope has returned normally."""
-        if self.order.has_diverged and self.order.has_uncalled:
+        if self.order.has_diverged and (self.order.has_uncalled or self._unrepeated):
             self._recorder.warn(warnings.CHANGED_ORDER)
 
     def close(self) -> None:
@@ -256,7 +261,12 @@ class Turns:
 
     def _reordered(self) -> None:
         """A semaphore may admit steps in another order in each run. That is harmless if they have keys, and all come."""
-        calls = self.order.pending.values()
+        calls, steps = self.order.pending.values(), self._recorder.journal.steps
+        if stalled := next(iter(self.order.remaining), None):
+            later = {
+                each for each in steps if steps[each].number > stalled.number and scope_of(each) == scope_of(stalled.id)
+            }
+            self._unrepeated = later - {call.id for call in calls}
         if (
             not any(call.kind == "step" and call.key for call in calls)
             or any(call.depends_on_order for call in calls)
