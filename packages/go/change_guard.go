@@ -4,6 +4,7 @@ import (
 	"context"
 	"runtime/debug"
 	"sync"
+	"time"
 )
 
 // The field in the refusal of a sub-task that the task does not have.
@@ -70,6 +71,32 @@ func (c *scopeCall) decideChange() {
 	case mayBeEarly || c.branch == mainBranch || !c.awaitReplay(c.hasLostRace):
 		c.diverged(j.holdsOnChange())
 	}
+}
+
+// overtakesAnswer reports whether the outcome of a wait would be recorded before an earlier answer, whose question the scope has
+// not asked yet. Example: a veto races with a sleep, and the new code only sleeps. After a rollback, the veto must still win.
+func (c *scopeCall) overtakesAnswer() bool {
+	if c.entry != nil || !c.isConcurrent || !c.isRecorded {
+		return false
+	}
+	for id := range c.scope.catchUp.unasked {
+		if c.scope.job.journal.numbers[id] < c.number {
+			return true
+		}
+	}
+	return false
+}
+
+// awaitQuestions waits until the scope asks those questions. If it does not, the task is held, and the result is an error.
+func (c *scopeCall) awaitQuestions() error {
+	j := c.scope.job
+	for start := time.Now(); c.overtakesAnswer() && !c.hasEnded && !j.isHeld() && j.holdsOnChange(); {
+		if time.Since(start) > stallDelay {
+			j.hold(warningOfIgnoredAnswer())
+		}
+		j.unlocked(func() { time.Sleep(gateCheckInterval) })
+	}
+	return j.awaitHold()
 }
 
 // hasLostRace reports whether the handler has repeated its recorded calls, and has cancelled this one. Such a call has no

@@ -62,6 +62,9 @@ func (c *scopeCall) wait(wait *pb.WaitOpened, accept acceptInputs) error {
 			return c.interrupt(s.fault)
 		}
 	}
+	if c.overtakesAnswer() && c.awaitQuestions() != nil {
+		return c.cancel()
+	}
 	for c.awaitEnd(wait) {
 		end := j.journal.opened[c.id].end
 		if end.End != pb.WaitEnd_WAIT_END_INPUT && wait.Question != nil {

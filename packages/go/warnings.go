@@ -74,9 +74,14 @@ func describeKeyedCall(call stepName) string {
 
 const isNewCall = "is new to this task, and the handler has not repeated all calls up to its last wait"
 
+const waysOut = "roll back the handler, branch on task.Version, or accept the change with OnChange: agenthub.Continue"
+
 func warningOfHold(call string) *pb.ReplayWarning {
-	return newWarning("held", "%s %s, so the call has not started; "+
-		"roll back the handler, branch on task.Version, or accept the change with OnChange: agenthub.Continue", call, isNewCall)
+	return newWarning("held", "%s %s, so the call has not started; %s", call, isNewCall, waysOut)
+}
+
+func warningOfIgnoredAnswer() *pb.ReplayWarning {
+	return newWarning("held", "the task has an answer to a question that the handler does not ask; %s", waysOut)
 }
 
 func warningOfDivergence(call string) *pb.ReplayWarning {

@@ -19,7 +19,7 @@ export class CatchUp {
   private readonly laterCalls: ReadonlySet<string>;
   private isPast = false;
   /** Example: two people must approve. The new code asks only one, so it must not pay after the other has refused. */
-  private readonly unasked: Set<string>;
+  readonly unasked: Set<string>;
   private readonly suspension: SuspendedAt;
   private readonly done = Promise.withResolvers<void>();
 

@@ -1,11 +1,15 @@
+import { sleep } from '../../std/clock.ts';
 import type { CallName } from './call-name.ts';
 import type { OnChange } from './handler-options.ts';
 import { onChangeFor } from './handler-options.ts';
 import type { Call, Outcome } from './order/call.ts';
+import { STALL_MS } from './order/scheduler.ts';
 import type { Run } from './run.ts';
 import { never } from './run.ts';
 import type { Scope } from './scope.ts';
 import { describeKeyedCall, WARNINGS } from './warnings.ts';
+
+const CHECK_MS = 10;
 
 /** Applies the option `onChange` to the calls of one run. */
 export class ChangeGuard {
@@ -44,6 +48,27 @@ export class ChangeGuard {
     }
     if (!catchUp.isDone && call.kind !== 'subtask') this.diverged(scope, call);
     return scheduler.isOpen(call) ? work() : never();
+  }
+
+  /**
+   * Whether the outcome of a wait would be recorded before an earlier answer, whose question the scope has not asked yet.
+   * Example: a veto races with a sleep, and the new code only sleeps. After a rollback, the veto must still win.
+   */
+  overtakesAnswer({ catchUp }: Scope, { entry, isConcurrent, recordedAt = 0 }: Call): boolean {
+    if (catchUp === undefined || entry !== undefined || !isConcurrent) return false;
+    const { waits } = this.run.journal;
+    return (
+      catchUp.unasked.values().some((id) => (waits.get(id)?.number ?? Infinity) < recordedAt) && this.holds
+    );
+  }
+
+  /** Waits until the scope asks those questions, and holds the task if it does not. */
+  async awaitQuestions(scope: Scope, call: Call): Promise<void> {
+    const { deps, host } = this.run;
+    for (let ms = 0; this.overtakesAnswer(scope, call) && scope.scheduler!.isOpen(call); ms += CHECK_MS) {
+      if (ms >= STALL_MS) return this.run.hold(WARNINGS.ignoredAnswer());
+      await sleep(deps.clock, CHECK_MS, host.signal());
+    }
   }
 
   /** Holds the task or warns, because the task does not have the call. */

@@ -20,15 +20,19 @@ export function describeKeyedCall(call: CallName): string {
   return describeCall(call) + (hasKey ? ` with the key ${JSON.stringify(call.key)}` : '');
 }
 
+const WAYS_OUT =
+  "roll back the handler, branch on context.version, or accept the change with onChange: 'continue'";
 const IS_NEW = 'is new to this task, and the handler has not repeated all calls up to its last wait';
 
 /** The warning for each cause. `call` is from {@link describeCall}. */
 export const WARNINGS = {
   held: (call: string) => ({
     kind: 'held',
-    message:
-      `${call} ${IS_NEW}, so the call has not started; ` +
-      "roll back the handler, branch on context.version, or accept the change with onChange: 'continue'",
+    message: `${call} ${IS_NEW}, so the call has not started; ${WAYS_OUT}`,
+  }),
+  ignoredAnswer: () => ({
+    kind: 'held',
+    message: `the task has an answer to a question that the handler does not ask; ${WAYS_OUT}`,
   }),
   diverged: (call: string) => ({
     kind: 'diverged',

@@ -129,6 +129,21 @@ export function describeRandomHandlers(seeds: string, plantsBugsIn: (interpreter
       },
     );
 
+    test('an answer wins its race after a rollback, although the new code has seen only the sleep', async () => {
+      const sleep: Block = [{ do: 'sleep', ms: 3_600_000 }];
+      const racing = (kind: 'race' | 'all', first: Block): Program => ({
+        hasKeys: true,
+        body: [{ do: kind, cancels: false, branches: [first, sleep] }, plainStep('pay')],
+      });
+      const [program, after] = [racing('race', [{ do: 'ask', timeoutMs: 0 }]), racing('all', [])];
+      const mutation = new Deployment(program, after, 'rollback', { chance: () => true });
+      const trial = await rig.run({ program, edited: after, points: [], mutation, wakes: true });
+      checkRules([trial]);
+      expect(trial.evidence.notes.find(({ kind }) => kind === 'begins')!.facts).toEqual([
+        expect.stringMatching(/^\.0\?0/),
+      ]);
+    });
+
     test('a race with another winner warns, even if all steps have keys', async () => {
       const paying = (vendor: string, branches: Block[]): Program => ({
         hasKeys: true,

@@ -19,6 +19,8 @@ export interface Plan {
   readonly mutation: Mutation;
   /** The new code, if the mutation deploys some. Otherwise the task must not be held. */
   readonly edited?: Program;
+  /** The caller ends a sleep that is all that the task waits for. */
+  readonly wakes?: boolean;
   /** Lets the task become a dead letter, and replays it. With `recovers`, no sub-task fails after a replay. */
   readonly deadLetters?: {
     readonly maxAttempts: number;
@@ -139,6 +141,8 @@ export class Trial {
   private read(event: StreamEvent): void {
     const { chunks, questions } = this.evidence;
     if (event.kind === 'output') chunks.push(event.content.text());
+    else if (event.kind === 'wait' && this.plan.wakes)
+      void unless(['precondition', 'not_found'], this.hub.wake(this.task));
     else if (event.kind === 'attempt') chunks.length = this.committedChunks;
     else if (event.kind === 'end' && event.result.outcome !== 'succeeded') {
       if (this.traffic.replays >= (this.plan.deadLetters?.maxReplays ?? 0)) this.fail(event.result.error);

@@ -40,6 +40,10 @@ HELD_FOR_LEVEL = ReplayWarning(
     "held",
     "the option version needs feature level 6; upgrade all brokers, and raise cluster.featureLevel if it is set",
 )
+WAYS_OUT = 'roll back the handler, branch on job.version, or accept the change with on_change="continue"'
+IGNORED_ANSWER = ReplayWarning(
+    "held", f"the task has an answer to a question that the handler does not ask; {WAYS_OUT}"
+)
 IS_NEW = "is new to this task, and the handler has not repeated all calls up to its last wait"
 
 
@@ -50,11 +54,7 @@ def describe_call(method: str, name: str, key: str = "") -> str:
 
 
 def held(call: str) -> ReplayWarning:
-    return ReplayWarning(
-        "held",
-        f"{call} {IS_NEW}, so the call has not started; roll back the handler, branch on job.version, or accept the change "
-        'with on_change="continue"',
-    )
+    return ReplayWarning("held", f"{call} {IS_NEW}, so the call has not started; {WAYS_OUT}")
 
 
 def diverged(call: str) -> ReplayWarning:

@@ -8,7 +8,7 @@ import { Hazards } from './hazards.ts';
 import { Order } from './order.ts';
 
 /** How long a scope may take to make the call of a recorded hand-over, and of an optional one. */
-const STALL_MS = 3_000;
+export const STALL_MS = 3_000;
 const OPTIONAL_MS = 250;
 
 /** What a {@link Scheduler} needs of its run and its scope. */

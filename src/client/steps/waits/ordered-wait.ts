@@ -55,6 +55,7 @@ export async function orderedWait(site: CallSite, wait: GivenWait): Promise<Outc
     wait.ms! > 2 * Number(recorded.opened.durationMs) + MINUTE_MS
   )
     run.recorder.warn(WARNINGS.changedSleeps());
+  if (run.changes.overtakesAnswer(site.scope, call)) await run.changes.awaitQuestions(site.scope, call);
   let outcome = await outcomeOf(
     site,
     wait,

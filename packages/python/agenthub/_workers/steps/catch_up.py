@@ -5,6 +5,7 @@ from functools import partial
 
 from agenthub._base.futures import HubFuture, running_future
 from agenthub._steps.progress import SuspendedAt
+from agenthub._workers.steps.call import Call
 from agenthub._workers.steps.turns import Shared
 
 # How long the other branches of a scope may take for their next outcome, after one branch has got its answer.
@@ -35,6 +36,16 @@ class CatchUp:
     def called(self, call_id: str) -> None:
         self._unasked.discard(call_id)
         self._finish_if_complete()
+
+    def overtakes_answer(self, call: Call) -> bool:
+        """Whether the outcome of a wait would be recorded before an earlier answer, whose question was not asked yet.
+
+        Example: a veto races with a sleep, and the new code only sleeps. After a rollback, the veto must still win.
+        """
+        waits = self._shared.recorder.journal.wait_records.by_id
+        if call.entry or not call.is_concurrent or call.id not in waits:
+            return False
+        return any(0 < waits[each].end_number < waits[call.id].end_number for each in self._unasked if each in waits)
 
     def allow_unasked(self) -> None:
         """For a request with callbacks. They may have asked questions, which later runs don't repeat."""

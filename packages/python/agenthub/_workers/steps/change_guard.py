@@ -1,8 +1,11 @@
 """Applies the option `on_change` to the calls of one run."""
 
 import threading
+import time
 from collections.abc import Callable
+from functools import partial
 
+from agenthub._base.futures import running_future
 from agenthub._base.logs import log
 from agenthub._steps import warnings
 from agenthub._steps.handler_options import HandlerOptions, OnChange
@@ -11,6 +14,9 @@ from agenthub._tasks.step_errors import ReplayWarning
 from agenthub._workers.steps.call import Call
 from agenthub._workers.steps.runners import Runner, wait_despite_cancellation
 from agenthub._workers.steps.scope import Scope
+from agenthub._workers.steps.turns import STALL_S
+
+CHECK_S = 0.01
 
 
 class ChangeGuard:
@@ -41,6 +47,19 @@ class ChangeGuard:
             self.diverged(scope, call)
         if cancellation:
             raise cancellation
+
+    async def await_questions(self, runner: Runner, scope: Scope, call: Call) -> None:
+        """Delays a wait that would overtake an answer. Holds the task if the scope does not ask for that answer."""
+        for _ in range(round(STALL_S / CHECK_S)):
+            with scope.shared.lock:
+                if scope.turns.is_closed or not (scope.catch_up and scope.catch_up.overtakes_answer(call)):
+                    return
+            if not self.holds():
+                return
+            elapsed = running_future()
+            scope.shared.timers.at(time.monotonic() + CHECK_S, partial(elapsed.set_result, None))
+            await runner.wait(elapsed)
+        self._hold(warnings.IGNORED_ANSWER)
 
     def diverged(self, scope: Scope, call: Call) -> None:
         """Holds the task or warns, because the task does not have the call."""

@@ -84,6 +84,7 @@ class Wait:
     async def _outcome(self, runner: Runner) -> Any:
         run, is_refused = self._run, False
         await run.changes.start(runner, self._scope, self._call)
+        await run.changes.await_questions(runner, self._scope, self._call)
         while True:
             inputs = await (self._inputs if run.recorder.is_ordered else self._inputs_in_version_1)(runner, is_refused)
             try:

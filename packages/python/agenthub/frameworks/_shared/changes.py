@@ -1,12 +1,11 @@
 """Applies `on_change` to a changed agent that makes no new call, so that the worker would not notice the change."""
 
-from agenthub._tasks.step_errors import ReplayWarning
+from agenthub._tasks.step_errors import WAYS_OUT, ReplayWarning
 from agenthub._workers.job import Job
 from agenthub._workers.step_methods import adapter_step
 from agenthub.frameworks._shared.calling import resolved
 from agenthub.frameworks._shared.refusals import run_of, warn
 
-WAYS_OUT = 'roll back the handler, branch on job.version, or accept the change with on_change="continue"'
 # Example: a tool has charged, and is then renamed. A new response would call the tool again, with another key.
 REJECTED_RESPONSE = "the agent rejects a response that it has accepted before, as after a change of its tools"
 
