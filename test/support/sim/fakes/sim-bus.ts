@@ -146,6 +146,8 @@ export class SimBusEnd implements Bus {
 
   /** @internal For the bus only. */
   again(from: string, message: Message, afterMs: number): void {
+    // Core NATS delivers at most once. A wake relies on that, because a second one would end the task's next sleep.
+    if (message.bytes.includes('WakeTask')) return;
     this.#clock.after(afterMs, () => this.enqueue(from, message, this.#bus.delayMs()));
   }
 

@@ -192,7 +192,7 @@ def test_a_sleep_does_not_take_the_record_of_a_removed_one(run, hub, mailbox):
         assert job.attempt > 1
         await job.sleep(0.01)
 
-    value_of(stream := run(handler), "changed")
+    value_of(stream := run(handler), "changed", "diverged")
     assert [each.kind for each in hub.steps(mailbox, stream.id).result(TIMEOUT_S)] == ["sleep", "step", "sleep"]
 
 
