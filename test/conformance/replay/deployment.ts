@@ -32,7 +32,8 @@ export class Deployment implements Mutation {
   readonly settlement = ({ verdict }: Settlement): void => {
     if (verdict.case !== 'released') return;
     const { held, suspension } = verdict.value;
-    if (held !== '') verdict.value.afterMs = 1;
+    // The broker may keep a held task until another worker starts, but here one worker stands for all.
+    if (held !== '') Object.assign(verdict.value, { held: '', afterMs: 1 });
     else if (suspension?.idle?.event?.quietMs !== 0) return;
     if (this.mode === 'rollback' && this.isDeployed ? held !== '' : this.random.chance(0.7)) {
       this.codes.reverse();
