@@ -49,7 +49,12 @@ function fieldsOf(message: Task): TaskFields {
     delayMs: Number(delayMs),
     ttlMs: Number(ttlMs),
   };
-  const parent = message.parent && { ...message.parent, $typeName: undefined, cleanupOn: undefined };
+  const parent = message.parent && {
+    ...message.parent,
+    $typeName: undefined,
+    cleanupOn: undefined,
+    onlyIfExists: message.parent.onlyIfExists || undefined,
+  };
   return { ...rest, ...times, parent, budget: Number(message.budget) };
 }
 
