@@ -1,6 +1,7 @@
 """Applies `on_change` to a changed agent that makes no new call, so that the worker would not notice the change."""
 
-from agenthub._tasks.step_errors import WAYS_OUT, ReplayWarning
+from agenthub._steps.warnings import WAYS_OUT
+from agenthub._tasks.step_errors import ReplayWarning
 from agenthub._workers.job import Job
 from agenthub._workers.step_methods import adapter_step
 from agenthub.frameworks._shared.calling import resolved
