@@ -167,3 +167,9 @@ export class Trial {
     if (!this.inputs.has(id)) this.inputs.set(id, send());
   }
 }
+
+/** Throws the report of the first trial that has broken a rule. */
+export function checkRules(trials: readonly Trial[]): void {
+  const failed = trials.find(({ violations }) => violations.length > 0);
+  if (failed) throw new Error(failed.report());
+}
