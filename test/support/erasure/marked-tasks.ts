@@ -104,6 +104,16 @@ export async function workOnMarked(hub: Hub): Promise<void> {
     },
   };
   for (const [name, handler] of Object.entries(handlers)) await hub.work(`type:${name}`, handler, options);
+  // The step is renamed after the first run, so the task is held after its answer.
+  const paid = new Set<string>();
+  await hub.work(
+    'type:held',
+    async (task, { step, ask }) => {
+      await step(`${task.text()}-${paid.has(task.id)}`, () => void paid.add(task.id));
+      await ask('Ship?');
+    },
+    { ...options, onChange: 'hold' },
+  );
   await hub.workBatch('type:headers', (deliveries, worker) => {
     for (const delivery of deliveries) {
       const { payload, contentType, headers } = worker.taskOf(delivery);
@@ -146,6 +156,7 @@ export async function publishMarked(
     add('outage', 'type:outage', 'delayed'),
     add('sleeps', 'type:sleeps', 'delayed'),
     add('saves', 'type:saves', 'suspended'),
+    add('held', 'type:held', 'suspended'),
     add('runs', 'type:runs', 'running', { serialKey: marker }).then(() =>
       add('blocked', 'type:runs', 'queued', { serialKey: marker }),
     ),
@@ -159,6 +170,9 @@ export async function publishMarked(
     ),
   ]);
   await hub.answer({ mailbox: 'type:saves', id: `${name}-saves` }, `answer ${marker}`);
+  const held = { mailbox: 'type:held', id: `${name}-held` };
+  await hub.answer(held, 'yes');
+  await until(async () => (await hub.getTask(held))?.hold !== undefined);
   const waits = { mailbox: 'type:waits', id: `${name}-waits` };
   const content = {
     value: { case: 'data', value: Buffer.from(marker) },

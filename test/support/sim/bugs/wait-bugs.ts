@@ -195,7 +195,7 @@ export const WAIT_BUGS: Readonly<Record<string, PlantedBug>> = {
     plant: () =>
       replace(CleanupWriter, 'publish', (_, original, args) => original(...args.with(1, Outcome.failed))),
     simulation: 'waits',
-    hint: 6,
+    hint: 1,
     symptom: /its parent has no such outcome/,
   },
   'a cleanup is not published after a cancellation or an expiry': {
