@@ -5,6 +5,9 @@ import type { Rig } from './rig.ts';
 /** How often a full run measures every row. */
 const ROUNDS = 3;
 
+/** How long each round measures a row that the README shows. */
+export const HEADLINE_MS = 20_000;
+
 /** The results of each row, one for each round. */
 export type Runs<Run> = Readonly<Record<string, readonly Run[]>>;
 
