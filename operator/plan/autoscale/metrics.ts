@@ -111,21 +111,21 @@ function cpuTarget({ spec, pool }: ScaleInput, processes: number): number {
 
 /**
  * The replica count for a metric that adds up across brokers. Brokers without a report count as idle when scaling up,
- * and as being at the target when scaling down.
+ * and as being at the target when scaling down. A broker that does not exist always counts as idle.
  */
 function replicasForTotal(
   total: number,
   target: number,
   known: number,
   missing: number,
-  { spec, current }: ScaleInput,
+  { spec, current, brokers }: ScaleInput,
 ): number {
   if (known === 0) return current;
   const tolerance = spec.tolerancePercent / 100;
-  const ratio = total / (known * target);
-  const assumed = ratio < 1 ? total + missing * target : total;
+  const withinTarget = total <= known * target;
+  const assumed = withinTarget ? total + (brokers.length - known) * target : total;
   const pessimistic = assumed / ((known + missing) * target);
-  if (Math.abs(1 - pessimistic) <= tolerance || ratio < 1 !== pessimistic < 1) return current;
+  if (Math.abs(1 - pessimistic) <= tolerance || withinTarget !== pessimistic < 1) return current;
   const replicas = Math.max(1, Math.ceil(assumed / target));
   // Brokers that are being removed still report. A low average load must not cause a scale-up.
   return pessimistic < 1 ? Math.min(current, replicas) : Math.max(current, replicas);

@@ -97,6 +97,8 @@ describe('the HorizontalPodAutoscaler algorithm for additive metrics', () => {
     ['missing brokers never turn a scale-down into a scale-up', 2, withCpu(0.4, 'missing'), 2],
     ['unready brokers count as idle when scaling up, whatever they report', 3, withCpu(1, 1, 'unready'), 4],
     ['brokers that are not created yet count as missing', 4, withCpu(0.8, 0.8), 4],
+    ['a broker that does not exist is given up once the others suffice', 3, withCpu(0.3, 0.3), 2],
+    ['that also holds if they are exactly at the target', 4, withCpu(0.5, 0.5), 2],
     ['nothing changes if no broker reports its load', 3, withCpu('missing', 'missing', 'missing'), 3],
   ])('%s', (_, current, brokers, expected) => {
     expect(decide({ spec: half, current, brokers }).replicas).toBe(expected);
