@@ -83,6 +83,13 @@ export interface StoreUsage {
   readonly taken: number;
   /** The size at which the store is full, or `Infinity`. Records with {@link Append.settles} may exceed it. */
   readonly limit: number;
+  /** See {@link limitKeyOf}. */
+  readonly limitKey?: string;
+}
+
+/** The name of a store's limit in errors. */
+export function limitKeyOf({ limitKey = 'data.maxBytes' }: StoreUsage): string {
+  return limitKey;
 }
 
 /**
@@ -164,6 +171,8 @@ export interface Log {
   freeBytes(): number;
   /** A cheap estimate of the usage of the store that holds the shard. Several shards may share a store. */
   usage(shard: number): StoreUsage;
+  /** The limit for which the store has refused an append in the last minute, although {@link usage} may not know it. */
+  readonly reachedLimit?: string | undefined;
   /** Whether all shards share one store. */
   readonly shared: boolean;
   /** The configuration key that limits {@link freeBytes}. Default: `data.maxBytes`. */

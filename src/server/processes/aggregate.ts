@@ -55,6 +55,7 @@ export function aggregateCapacity(
     loadScore: max(({ loadScore }) => loadScore),
     ...(natsUser === undefined ? {} : { natsUser }),
     ...(documents[0]?.store && { store: documents[0].store }),
+    logFill: documents.flatMap(({ logFill }) => logFill ?? []).sort((a, b) => b.share - a.share)[0],
     shards: replies.flatMap(([worker, { shards }]) => shards.map((shard) => ({ ...shard, worker }))),
   };
 }

@@ -75,6 +75,12 @@ const broker = {
   draining: z.boolean().describe('Whether the broker is draining.'),
   loadScore: share.describe('Overall load of the broker: 0 is idle, 1 is saturated.'),
   store: storeReportSchema.optional().describe('The log in NATS, and its latest loss of data.'),
+  logFill: z
+    .object({ share, limit: z.string() })
+    .optional()
+    .describe(
+      'The used share of the room for tasks in its fullest shard, and the name of the limit. At 1, tasks are refused. Absent if no limit is known.',
+    ),
   natsUser: z
     .string()
     .optional()

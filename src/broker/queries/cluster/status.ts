@@ -18,6 +18,7 @@ import type { OwnerView } from '../../owner/view.ts';
 import type { MailboxTotals } from '../mailboxes/totals.ts';
 import { mailboxTotals, oldestHeld } from '../mailboxes/totals.ts';
 import { MailboxTraffic } from '../mailboxes/traffic.ts';
+import { logFill } from './log-fill.ts';
 
 /** A broker's description of itself. The pool is taken from the membership instead. */
 export type BrokerDescription = Omit<BrokerView, '$typeName' | '$unknown' | 'pool'>;
@@ -120,6 +121,7 @@ export class BrokerStatus {
       loadScore: this.score(loadMetrics),
       ...(natsUser === undefined ? {} : { natsUser }),
       ...(store && { store }),
+      logFill: logFill(broker.log, broker.owners),
       shards: broker.owners.map((owner) => this.shardCapacity(owner)),
     };
   }
