@@ -3,11 +3,8 @@ import { BALANCING_WINDOW_MS, Rate } from '../obs/instruments.ts';
 import type { Clock } from '../std/clock.ts';
 import type { Broker } from './broker.ts';
 import type { Owner } from './owner/owner.ts';
+import { workOf } from './queries/mailboxes/work.ts';
 
-/** Rough CPU times in microseconds. They only weigh shards against each other; utilization is measured. */
-const RECORD_US = 40;
-const ARRIVAL_US = 4;
-const BYTE_US = 0.02;
 /** A new owner is reported after this many milliseconds, because its first moments are not typical. */
 const MIN_MEASURED_MS = 900;
 /** A shard counts as suggested if this share of its arrivals follows the suggestions of this broker. */
@@ -23,7 +20,7 @@ interface ShardRates {
   readonly named: Rate;
 }
 
-/** Measures the work of a broker's shards, from counters that the path of a task keeps anyway. */
+/** Measures the work of a broker's shards, for balancing. */
 export class WorkMeter {
   private readonly broker: Pick<Broker, 'owners' | 'ingress' | 'memory'>;
   private readonly clock: Clock;
@@ -64,11 +61,6 @@ export class WorkMeter {
     this.rates.set(owner, rates);
     return rates;
   }
-}
-
-/** Records and bytes cover what has no arrival of its own, such as output and steps. */
-function workOf({ state, tasks, log }: Owner): number {
-  return state.sequence * RECORD_US + tasks.arrivals * ARRIVAL_US + log.appliedBytes * BYTE_US;
 }
 
 /** A rate never returns to exactly 0, so less than one task per second does not count. */

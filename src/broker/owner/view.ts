@@ -35,7 +35,7 @@ export interface OwnerView extends Only<
   'shard' | 'begunAt' | 'currentEpoch' | 'serving' | 'isDelivering' | 'deliveryBlocked' | 'isKnown'
 > {
   readonly state: StateView;
-  readonly log: Only<Owner['log'], 'idKey'> & {
+  readonly log: Only<Owner['log'], 'idKey' | 'appliedBytes'> & {
     readonly readBarrier: Only<ReadBarrier, 'waitFor' | 'waitForEnd'>;
     readonly uncommitted: Only<Uncommitted, 'transition' | 'deliveredAt'>;
     readonly duplicates: Only<RecentDuplicates, 'statusOf'>;

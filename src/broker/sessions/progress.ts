@@ -64,6 +64,7 @@ export class ProgressFanout {
   /** Publishes a worker's progress report. Throws HubError if the worker does not hold the lease. */
   report(owner: Owner, lease: Lease, session: string, update: ProgressUpdate): void {
     const slot = owner.queues.leaseTable.slotOfHeld(lease, session);
+    owner.state.activity.read(slot);
     const fields = fieldsOf(owner.state, slot);
     this.publish(
       {

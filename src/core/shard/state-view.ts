@@ -34,6 +34,7 @@ export interface StateView extends Only<
   readonly types: Without<ShardState['types'], 'acquire' | 'retain' | 'release'>;
   readonly sessions: Without<ShardState['sessions'], 'acquire' | 'retain' | 'release'>;
   readonly streams: Only<ShardState['streams'], 'get' | 'bytes' | 'offloadableBytes'>;
+  readonly activity: Only<ShardState['activity'], 'total' | 'takeByMailbox'>;
   readonly records: Only<ShardState['records'], 'get' | 'values' | 'bytes' | 'byNamespace'>;
   readonly batches: Only<ShardState['batches'], 'bytes' | 'retainedBytes'>;
   readonly packs: Only<ShardState['packs'], 'bytes'>;

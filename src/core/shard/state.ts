@@ -9,6 +9,7 @@ import { StringInterner } from '../../std/collections/string-interner.ts';
 import { OffloadedEntries } from './offloaded-entries.ts';
 import type { Offloaded, PackRange } from './packs.ts';
 import { lengthOf, MIN_OFFLOAD_BYTES, PackUsage, rangesOf } from './packs.ts';
+import { StreamActivity } from './stream-activity.ts';
 import { Outbox } from './outbox.ts';
 import { deadMailbox, keptMailbox, sourceMailbox } from '../mailbox-name.ts';
 import { Flag, indexOf, Kind, MAX_DELIVERIES, NONE, sequenceOf, State, TaskTable } from './task-table.ts';
@@ -105,9 +106,11 @@ export class ShardState {
   readonly batches = new RetainedRecords();
   readonly packs = new PackUsage();
   readonly offloaded = new OffloadedEntries(this.packs);
+  readonly activity = new StreamActivity(this.tasks);
   readonly streams = new TaskStreams(
     (slot) => namespaceOf(this.mailboxes.name(this.tasks.mailbox[slot]!)),
     this.packs,
+    this.activity,
   );
   readonly failures = new TaskFailures();
   readonly records = new PendingRecords(this.batches, this.packs);

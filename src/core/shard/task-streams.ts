@@ -9,6 +9,7 @@ import { lengthOf, MIN_OFFLOAD_BYTES, rangesOf } from './packs.ts';
 import type { SealedPart } from './sealed-parts.ts';
 import { NO_TOTALS, NOT_SEALED, withPart } from './sealed-parts.ts';
 import type { TreeLedger } from './tree-ledger.ts';
+import type { StreamActivity } from './stream-activity.ts';
 
 /** The lease that wrote the latest events of a task. */
 export interface StreamWriter {
@@ -31,12 +32,14 @@ export class TaskStreams {
   offloadableBytes = 0;
   readonly offloadable = new Set<number>();
   private readonly packs: PackUsage;
+  private readonly activity: StreamActivity | undefined;
   private readonly bySlot = new Map<number, TaskStream>();
   private readonly byNamespace = new Map<string, number>();
   private readonly namespaceOf: (slot: number) => string;
 
   /** @param namespaceOf returns the namespace of the task in a slot */
-  constructor(namespaceOf: (slot: number) => string, packs: PackUsage) {
+  constructor(namespaceOf: (slot: number) => string, packs: PackUsage, activity?: StreamActivity) {
+    this.activity = activity;
     this.packs = packs;
     this.namespaceOf = namespaceOf;
   }
@@ -57,6 +60,7 @@ export class TaskStreams {
     const { bytes, offloadableBytes, offloaded } = stream;
     change(stream);
     this.count(slot, stream.bytes - bytes);
+    this.activity?.written(slot, Math.max(0, stream.bytes - bytes));
     const offloadable = stream.offloadableBytes;
     this.offloadableBytes += offloadable - offloadableBytes;
     if (offloadable > 0) this.offloadable.add(slot);

@@ -56,7 +56,9 @@ export function aggregateCapacity(
     ...(natsUser === undefined ? {} : { natsUser }),
     ...(documents[0]?.store && { store: documents[0].store }),
     logFill: documents.flatMap(({ logFill }) => logFill ?? []).sort((a, b) => b.share - a.share)[0],
-    shards: replies.flatMap(([worker, { shards }]) => shards.map((shard) => ({ ...shard, worker }))),
+    shards: replies.flatMap(([worker, { shards, cpu }]) =>
+      shards.map((shard) => ({ ...shard, worker, workerCpu: cpu })),
+    ),
   };
 }
 

@@ -10,10 +10,23 @@ const MAX_AMOUNT = 1e12;
 const count = z.int().nonnegative();
 const amount = z.number().nonnegative().max(MAX_AMOUNT);
 const share = z.number().min(0).max(1);
+const mailbox = z.object({ name: z.string(), namespace: z.string().optional() });
+const partitions = z.array(z.object({ number: count, spread: count.min(1).max(MAX_SPREAD), share }));
+
+const work = z.object({
+  perSecond: amount.describe('Estimated microseconds of CPU time per second. Only for comparing shards.'),
+  busiestMailbox: mailbox
+    .optional()
+    .describe(
+      'The mailbox that causes the most of it, if that is over a quarter. Never a capability with a partition in every shard.',
+    ),
+  partitions: partitions.optional().describe('The partitions that cause it, each with its share.'),
+});
 
 const shard = {
   shard: count.describe('Number of the shard.'),
   worker: count.min(1).optional().describe('The process that owns it, if the broker runs several.'),
+  workerCpu: amount.optional().describe('CPU cores that this process uses. Absent up to release 0.4.0.'),
   queued: count.describe('Tasks in its mailboxes that have not ended.'),
   outbox: count.optional().describe('Results and migrating tasks in transit from it to other shards.'),
   bytes: count.describe('Bytes of these tasks, in memory or offloaded.'),
@@ -21,18 +34,19 @@ const shard = {
   cachedBytes: count.optional().describe('Bytes of its payloads and events in memory that can be offloaded.'),
   offloadedBytes: count.optional().describe('Bytes of its payloads that are only on disk or in NATS.'),
   tasksPerSecond: amount.describe('Tasks accepted for it per second, averaged over about 10 s.'),
-  busiestMailbox: z
-    .object({ name: z.string(), namespace: z.string().optional() })
+  busiestMailbox: mailbox
     .optional()
     .describe(
       'The mailbox that gets the most of these tasks, if it gets over a quarter; a sampled estimate.',
     ),
-  partitions: z
-    .array(z.object({ number: count, spread: count.min(1).max(MAX_SPREAD), share }))
+  partitions: partitions
     .optional()
     .describe(
       'The partitions that get these tasks: the number of each, the spread of its capability, and its share of the tasks; a sampled estimate.',
     ),
+  work: work
+    .optional()
+    .describe('Its work for tasks, output, steps and readers. Absent up to release 0.4.0.'),
 };
 
 const broker = {
@@ -94,6 +108,9 @@ const Tolerant = z.object({ ...broker, shards: z.array(z.object(shard)) });
 /** The load of a broker, as served at `GET /capacity` for autoscalers, and for brokers that balance sessions. */
 export type Capacity = Readonly<z.output<typeof Strict>>;
 
+/** The mailboxes that cause the tasks or the work of a shard. */
+export type LoadSources = Pick<Capacity['shards'][number], 'busiestMailbox' | 'partitions'>;
+
 /**
  * Writes the document as JSON.
  *
@@ -112,7 +129,11 @@ export function writeCapacity(capacity: Capacity): string {
 export function withoutMailboxNames(capacity: Capacity): Capacity {
   return {
     ...capacity,
-    shards: capacity.shards.map((entry) => ({ ...entry, busiestMailbox: undefined })),
+    shards: capacity.shards.map((entry) => ({
+      ...entry,
+      busiestMailbox: undefined,
+      work: entry.work && { ...entry.work, busiestMailbox: undefined },
+    })),
   };
 }
 

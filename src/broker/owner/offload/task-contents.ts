@@ -76,6 +76,7 @@ export class TaskContents {
   loadEvents(slot: number, after: number, done: Done<TaskStream | undefined>, withResults = false): void {
     const stream = this.state.streams.get(slot);
     if (!stream) return done(undefined, undefined);
+    this.state.activity.read(slot);
     const { sealed, sealedTotals, offloaded } = stream;
     if (after < sealedTotals.count) return loadPart(this.sealedStore, sealed, { after, withResults }, done);
     const events = offloaded?.events;

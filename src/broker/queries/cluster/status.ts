@@ -2,12 +2,12 @@ import type { LoadReport } from '../../../cluster/cluster.ts';
 import { bareName, DEFAULT_NAMESPACE, namespaceOf } from '../../../core/namespace.ts';
 import type { LoadMetrics } from '../../../core/placement/load.ts';
 import { loadScore } from '../../../core/placement/load.ts';
-import { parsePartition } from '../../../core/placement/rules.ts';
+import { MAX_SPREAD, parsePartition } from '../../../core/placement/rules.ts';
 import { Rate } from '../../../obs/instruments.ts';
 import type { CpuProbe, ProcessProbe } from '../../../obs/process.ts';
 import type { Clock } from '../../../std/clock.ts';
 import { milliseconds } from '../../../wire/codec/milliseconds.ts';
-import type { Capacity } from '../../../wire/documents/capacity.ts';
+import type { Capacity, LoadSources } from '../../../wire/documents/capacity.ts';
 import type { Health } from '../../../wire/documents/health.ts';
 import type { Loss, StoreReport } from '../../../wire/documents/store-record.ts';
 import { FEATURE_LEVEL } from '../../../wire/feature-level.ts';
@@ -15,9 +15,11 @@ import type { BrokerView } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Broker } from '../../broker.ts';
 import { memoryOf } from '../../ingress/memory-watermark.ts';
 import type { OwnerView } from '../../owner/view.ts';
+import type { MailboxShares } from '../mailboxes/shares.ts';
 import type { MailboxTotals } from '../mailboxes/totals.ts';
 import { mailboxTotals, oldestHeld } from '../mailboxes/totals.ts';
 import { MailboxTraffic } from '../mailboxes/traffic.ts';
+import { MailboxWork, workOf } from '../mailboxes/work.ts';
 import { logFill } from './log-fill.ts';
 
 /** A broker's description of itself. The pool is taken from the membership instead. */
@@ -45,11 +47,17 @@ export interface StatusOptions {
   readonly store: () => StoreReport | undefined;
 }
 
+interface ShardTraffic {
+  readonly arrivals: MailboxTraffic;
+  readonly work: MailboxWork;
+  readonly workRate: Rate;
+}
+
 /** The state of a broker, as shown by `/capacity`, the gauges and the gRPC services. */
 export class BrokerStatus {
   private readonly options: StatusOptions;
   private readonly shardRates = new Map<number, Rate>();
-  private readonly traffic = new WeakMap<OwnerView, MailboxTraffic>();
+  private readonly traffic = new WeakMap<OwnerView, ShardTraffic>();
 
   constructor(options: StatusOptions) {
     this.options = options;
@@ -128,14 +136,8 @@ export class BrokerStatus {
 
   private shardCapacity(owner: OwnerView): Capacity['shards'][number] {
     const { shard, state } = owner;
-    const traffic = this.sampleTraffic(owner);
-    const partitions = traffic.shares().flatMap(({ mailbox, share }) => {
-      const partition = parsePartition(mailbox);
-      if (partition === undefined) return [];
-      const { length: spread } = this.options.broker.shardMap.partitions(partition.base);
-      return [{ number: partition.number, spread, share }];
-    });
-    const fields = {
+    const { arrivals, work, workRate } = this.sampleTraffic(owner);
+    return {
       shard,
       queued: state.tasks.count,
       outbox: state.outbox.size,
@@ -143,18 +145,49 @@ export class BrokerStatus {
       ...memoryOf(state),
       offloadedBytes: state.offloaded.bytes,
       tasksPerSecond: this.shardRate(shard),
-      ...(partitions.length > 0 && { partitions }),
+      ...this.sourcesOf(arrivals, arrivals.busiest()),
+      work: {
+        perSecond: Math.round(workRate.perSecond()),
+        ...this.sourcesOf(
+          work,
+          work.busiest((mailbox) => !this.isFullySpread(mailbox, shard)),
+        ),
+      },
     };
-    const busiest = traffic.busiest();
+  }
+
+  private sourcesOf(load: MailboxShares, busiest: string | undefined): LoadSources {
+    const partitions = load.shares().flatMap(({ mailbox, share }) => {
+      const partition = parsePartition(mailbox);
+      if (partition === undefined) return [];
+      const { length: spread } = this.options.broker.shardMap.partitions(partition.base);
+      return [{ number: partition.number, spread, share }];
+    });
+    const fields = partitions.length > 0 ? { partitions } : {};
     if (busiest === undefined) return fields;
     const [name, namespace] = [bareName(busiest), namespaceOf(busiest)];
     return { ...fields, busiestMailbox: namespace === DEFAULT_NAMESPACE ? { name } : { name, namespace } };
   }
 
-  private sampleTraffic(owner: OwnerView): MailboxTraffic {
-    const traffic = this.traffic.get(owner) ?? new MailboxTraffic();
+  private isFullySpread(mailbox: string, shard: number): boolean {
+    const { shardMap } = this.options.broker;
+    const base = parsePartition(mailbox)?.base;
+    const maxSpread = Math.min(shardMap.poolSize(shard), MAX_SPREAD);
+    return base !== undefined && shardMap.partitions(base).length >= maxSpread;
+  }
+
+  private sampleTraffic(owner: OwnerView): ShardTraffic {
+    const { clock } = this.options;
+    const traffic = this.traffic.get(owner) ?? {
+      arrivals: new MailboxTraffic(),
+      work: new MailboxWork(),
+      workRate: new Rate(clock, () => workOf(owner)),
+    };
     this.traffic.set(owner, traffic);
-    traffic.sample({ state: owner.state, arrivals: owner.tasks.arrivals }, this.options.clock.elapsed());
+    traffic.arrivals.sample({ state: owner.state, arrivals: owner.tasks.arrivals }, clock.elapsed());
+    traffic.work.sample(owner, traffic.arrivals, clock.elapsed());
+    // A rate advances when it is read. It must cover the same period as the CPU usage, which each heartbeat reads.
+    traffic.workRate.perSecond();
     return traffic;
   }
 

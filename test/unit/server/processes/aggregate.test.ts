@@ -63,11 +63,11 @@ describe('the capacity of several processes', () => {
     });
   });
 
-  test('each shard names its process', () => {
-    expect(two.shards.map(({ shard, worker }) => [shard, worker])).toEqual([
-      [0, 1],
-      [2, 1],
-      [1, 2],
+  test('each shard names its process, and the CPU usage of that process', () => {
+    expect(two.shards.map(({ shard, worker, workerCpu }) => [shard, worker, workerCpu])).toEqual([
+      [0, 1, 0.3],
+      [2, 1, 0.3],
+      [1, 2, 0.5],
     ]);
   });
 
