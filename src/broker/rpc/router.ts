@@ -245,7 +245,7 @@ class LocalCall implements PendingCall {
     done: Done<ShardResponse<Response>>,
   ): void {
     const { router, idempotent } = this;
-    const { shards: local, peers } = router.options;
+    const { shards: local } = router.options;
     const nothing = { covered: [], response: undefined };
     this.served = shards.flatMap((shard) => local.owner(shard) ?? []);
     if (!hasItems(this.served)) return done(undefined, nothing);
@@ -272,7 +272,7 @@ class LocalCall implements PendingCall {
     } catch (error) {
       if (close()) done(toHubError(error), undefined);
     }
-    if (open && peers) router.watch(this);
+    if (open) router.watch(this);
   }
 
   tick(): void {
