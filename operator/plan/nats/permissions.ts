@@ -40,6 +40,8 @@ export function natsPermissions(prefix: string, shards?: number): NatsPermission
         `$JS.API.CONSUMER.DELETE.${stream}.*`,
         // Replies to flow control requests.
         `$JS.FC.${stream}.>`,
+        // With `js_ack_fc_v2`, a domain and an account precede the stream. A wildcard for the stream covers both forms.
+        ...(shards === undefined ? [] : [`$JS.FC.*.*.${stream}.>`]),
       ]),
     ],
     subscribe: [`${prefix}.b.>`, `_INBOX.${prefix}.>`],
