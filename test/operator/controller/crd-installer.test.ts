@@ -1,5 +1,6 @@
+import { execFileSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
 import { parse } from 'yaml';
 import { brokerClusterCrd } from '../../../operator/api/crd.ts';
@@ -12,6 +13,8 @@ import { KubeApiServer } from '../../support/operator/kube-apiserver.ts';
 import { kubeClient } from '../../support/operator/kube-client.ts';
 import { CUSTOM_RESOURCE_DEFINITION } from '../../support/operator/kube-objects.ts';
 import { ScriptedKube } from '../../support/operator/scripted-kube.ts';
+
+const ROOT = join(import.meta.dirname, '../../..');
 
 let server: KubeApiServer;
 let kube: KubeClient;
@@ -56,6 +59,30 @@ test('a CRD that was replaced by an older one is upgraded', async () => {
   expect(JSON.stringify((await kube.get(type, metadata)).spec)).not.toContain('of a chart before');
 });
 
+function kubectl(args: string[], input = ''): void {
+  const KUBECONFIG = server.kubeconfig();
+  const env = { KUBECONFIG, HOME: dirname(KUBECONFIG) };
+  execFileSync(join(ROOT, '.tools/bin/kubectl'), args, { cwd: ROOT, env, input });
+}
+
+function applyAsDocumented(): void {
+  const page = readFileSync(join(ROOT, 'docs/operating/upgrading.md'), 'utf8');
+  kubectl(/^kubectl (apply .*crds)$/m.exec(page)![1]!.split(' '));
+}
+
+test.each([
+  ["the manual's command", applyAsDocumented],
+  ['the operator', () => updateCrd(kube, silent)],
+])('%s upgrades a CRD that Helm 3 has created', async (_, upgrade) => {
+  const old = otherVersion('of a chart before');
+  kubectl(['delete', 'crd', old.metadata.name, '--ignore-not-found']);
+  // Helm 3 does not apply, so it counts as another manager of the same name.
+  kubectl(['create', '--field-manager=helm', '--validate=false', '-f', '-'], JSON.stringify(old));
+  await upgrade();
+  const { spec } = await kube.get(CUSTOM_RESOURCE_DEFINITION, old.metadata);
+  expect(JSON.stringify(spec)).not.toContain('of a chart before');
+});
+
 test('a failed CRD update is retried until it succeeds or leadership ends', async () => {
   const [clock, scripted] = [new VirtualClock(), new ScriptedKube()];
   const keeper = new CrdInstaller(scripted, clock, silent);
@@ -83,6 +110,6 @@ test('a rolled-back operator keeps the later CRD, whose fields may be in use', a
 });
 
 test("the chart's CRD parses identically as YAML 1.1, which kubectl and Helm use", () => {
-  const file = join(import.meta.dirname, '../../../charts/agenthub/crds/brokerclusters.agenthub.io.yaml');
+  const file = join(ROOT, 'charts/agenthub/crds/brokerclusters.agenthub.io.yaml');
   expect(parse(readFileSync(file, 'utf8'), { version: '1.1' })).toEqual(brokerClusterCrd());
 });
