@@ -76,7 +76,7 @@ monitoring:
   # The labels by which Prometheus selects them.
   labels: {}
 
-# Grafana dashboards in a ConfigMap, which Grafana's sidecar finds by its label.
+# Grafana dashboards, each in a ConfigMap, which Grafana's sidecar finds by its label.
 dashboards:
   enabled: false
   # Default: the namespace of the release.

@@ -119,6 +119,20 @@ describe('the chart', () => {
     expect(subjects[0]).toMatchObject({ namespace: '2024' });
   });
 
+  test('renders every dashboard, in ConfigMaps of at most half the size that kubectl apply accepts', async () => {
+    const maps = (await render('--set', 'dashboards.enabled=true')).filter(
+      ({ kind }) => kind === 'ConfigMap',
+    );
+    const files = globSync('*.json', { cwd: join(CHART, 'dashboards') }).sort();
+    // kubectl copies the object into an annotation, and those have at most 256 KiB.
+    for (const map of maps) expect(Buffer.byteLength(JSON.stringify(map))).toBeLessThan(128 * 1024);
+    expect(maps.flatMap((map) => Object.entries(map['data']))).toEqual(
+      files.map((file) => [file, readFileSync(join(CHART, 'dashboards', file), 'utf8').trimEnd()]),
+    );
+    expect(new Set(maps.map(({ metadata }) => metadata.name)).size).toBe(maps.length);
+    for (const map of maps) await send(map);
+  });
+
   test('renders dashboards for a Grafana that does not select them by label', async () => {
     const values = 'dashboards.enabled=true,dashboards.labels.grafana_dashboard=null';
     expect(find(await render('--set', values), 'ConfigMap').metadata.name).toBe('hub-dashboards');

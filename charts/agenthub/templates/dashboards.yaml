@@ -1,25 +1,29 @@
 {{- define "agenthub.object.dashboards" }}
+{{- /* One ConfigMap each, because kubectl apply takes 256 KiB. The first has the name of the ConfigMap in which release 0.4.0
+has all dashboards, so that kubectl apply leaves no outdated copies. */}}
+{{- range $path, $_ := .Files.Glob "dashboards/*.json" }}
+{{- $suffix := base $path | trimPrefix "agenthub" | trimSuffix ".json" | trimSuffix "-agents" }}
+---
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ include "agenthub.name" . | trunc 40 | trimSuffix "-" }}-dashboards
-  {{- with .Values.dashboards.namespace }}
+  name: {{ include "agenthub.name" $ | trunc 40 | trimSuffix "-" }}-dashboards{{ $suffix }}
+  {{- with $.Values.dashboards.namespace }}
   namespace: {{ . | quote }}
   {{- end }}
   labels:
-    {{- include "agenthub.labels" . | nindent 4 }}
-    {{- with .Values.dashboards.labels }}
+    {{- include "agenthub.labels" $ | nindent 4 }}
+    {{- with $.Values.dashboards.labels }}
     {{- toYaml . | nindent 4 }}
     {{- end }}
-  {{- with .Values.dashboards.annotations }}
+  {{- with $.Values.dashboards.annotations }}
   annotations:
     {{- toYaml . | nindent 4 }}
   {{- end }}
 data:
-  {{- range $path, $_ := .Files.Glob "dashboards/*.json" }}
   {{ base $path }}: |-
     {{- $.Files.Get $path | nindent 4 }}
-  {{- end }}
+{{- end }}
 {{- end }}
 {{- if .Values.dashboards.enabled }}
 {{- include "agenthub.patched" (list . "agenthub.object.dashboards") }}
