@@ -25,7 +25,14 @@ import { strategicMerge } from './strategic-merge.ts';
 import { brokerConfig, CONFIG_FILE, shutdownBudget, FILES } from './broker-config.ts';
 import { child } from './child.ts';
 import type { Child } from './child.ts';
-import { CONTAINER_SECURITY, fieldVariable, podBasics, secretVariable, secretVolume } from './pod.ts';
+import {
+  CONTAINER_SECURITY,
+  evictableVolumes,
+  fieldVariable,
+  podBasics,
+  secretVariable,
+  secretVolume,
+} from './pod.ts';
 import { revisionOf } from './revision.ts';
 import type { Revision } from './revision.ts';
 import { BROKER_RESOURCES, withDefaultMemory } from '../../api/spec/pods.ts';
@@ -45,6 +52,7 @@ export function brokerSet(context: Context, pool: PoolSpec, replicas: number): C
       annotations: {
         [REVISION]: revision.id,
         'kubectl.kubernetes.io/default-container': 'broker',
+        ...evictableVolumes(context, ['tmp']),
       },
     },
     spec: {

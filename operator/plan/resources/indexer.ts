@@ -8,7 +8,7 @@ import { natsFiles } from './broker-set.ts';
 import { child, configName } from './child.ts';
 import type { Child } from './child.ts';
 import { indexerNetworkPolicy } from './network-policy.ts';
-import { CONTAINER_SECURITY, fieldVariable, podBasics } from './pod.ts';
+import { CONTAINER_SECURITY, EVICTABLE_VOLUMES, evictableVolumes, fieldVariable, podBasics } from './pod.ts';
 import { HELPER_RESOURCES, withDefaultMemory } from '../../api/spec/pods.ts';
 import { indexerMonitoring } from './indexer-monitoring.ts';
 
@@ -96,7 +96,7 @@ function indexerDeployment(context: Context, configMap: string): Child {
       revisionHistoryLimit: 3,
       selector: { matchLabels: selected },
       template: {
-        metadata: { labels: labels(cluster, 'indexer') },
+        metadata: { labels: labels(cluster, 'indexer'), ...evictionMetadata(context, container.image) },
         spec: {
           ...podBasics(context, { ...defaultPool(cluster).topology, spread: [] }, selected),
           serviceAccountName: nameOf.account(cluster),
@@ -111,6 +111,25 @@ function indexerDeployment(context: Context, configMap: string): Child {
       },
     },
   });
+}
+
+interface DeploymentSpec {
+  readonly template?: {
+    readonly metadata?: { readonly annotations?: Readonly<Record<string, string>> };
+    readonly spec?: { readonly containers?: readonly { readonly image?: string }[] };
+  };
+}
+
+/** An indexer without the annotation gets it with its next image, because an operator upgrade must replace no pods. */
+function evictionMetadata(context: Context, image: string | undefined): object {
+  const name = nameOf.indexer(context.cluster);
+  const live = context.existing?.find(
+    ({ kind, metadata }) => kind === 'Deployment' && metadata.name === name,
+  );
+  const { metadata, spec } = (live?.spec as DeploymentSpec | undefined)?.template ?? {};
+  const keepsImage = spec?.containers?.some((container) => container.image === image) === true;
+  if (keepsImage && metadata?.annotations?.[EVICTABLE_VOLUMES] === undefined) return {};
+  return { annotations: evictableVolumes(context, ['index', 'tmp']) };
 }
 
 function probe(path: string, periodSeconds: number): object {

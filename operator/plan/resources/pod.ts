@@ -20,6 +20,15 @@ export const CONTAINER_SECURITY = {
   capabilities: { drop: ['ALL'] },
 } as const;
 
+/** The Cluster Autoscaler keeps the node of a pod with an `emptyDir` on disk, unless this annotation lists the volume. */
+export const EVICTABLE_VOLUMES = 'cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes';
+
+/** The annotations of a pod that can do without the content of these volumes. An inherited list takes precedence. */
+export function evictableVolumes({ cluster }: Context, names: readonly string[]): Record<string, string> {
+  const inherited = cluster.spec.inheritedMetadata?.annotations ?? {};
+  return EVICTABLE_VOLUMES in inherited ? {} : { [EVICTABLE_VOLUMES]: names.join() };
+}
+
 /** The parts of a pod spec that brokers and NATS servers share. */
 export function podBasics(
   context: Context,

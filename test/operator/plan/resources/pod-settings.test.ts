@@ -60,3 +60,33 @@ test.each([
     expect([specWith('a'), specWith('b'), {}].map((spec) => updated(upgraded, spec))).toEqual([3, 0, 0]);
   },
 );
+
+const EVICTABLE = 'cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes';
+const templatesOf = (children) => children.flatMap(({ spec }) => spec?.template ?? []);
+const evictable = (children) =>
+  templatesOf(children).map(({ metadata }) => metadata.annotations?.[EVICTABLE]);
+
+test('the Cluster Autoscaler may discard every emptyDir on disk of NATS, brokers and the indexer', () => {
+  const { children } = runningCluster();
+  const onDisk = templatesOf(children).map(({ spec }) =>
+    spec.volumes.filter(({ emptyDir }) => emptyDir && emptyDir.medium !== 'Memory').map(({ name }) => name),
+  );
+  expect(onDisk).toHaveLength(3);
+  expect(evictable(children).map((names) => names?.split(',') ?? [])).toEqual(onDisk);
+});
+
+test('an inherited list of volumes for the Cluster Autoscaler stays', () => {
+  const { children } = runningCluster({ inheritedMetadata: { annotations: { [EVICTABLE]: 'mine' } } });
+  expect(evictable(children)).toEqual(['mine', 'mine', 'mine']);
+});
+
+test('an existing indexer gets that list only with a new image, because it would restart', () => {
+  const running = structuredClone(runningCluster());
+  const planned = () => evictable(plan(running).apply).at(-1);
+  expect(planned()).toBe('index,tmp');
+  const indexer = templatesOf(running.children).at(-1);
+  delete indexer.metadata.annotations;
+  expect(planned()).toBeUndefined();
+  indexer.spec.containers[0].image = 'agenthub:older';
+  expect(planned()).toBe('index,tmp');
+});
