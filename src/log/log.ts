@@ -175,8 +175,6 @@ export interface Log {
   readonly reachedLimit?: string | undefined;
   /** Whether all shards share one store. */
   readonly shared: boolean;
-  /** The configuration key that limits {@link freeBytes}. Default: `data.maxBytes`. */
-  readonly limitKey?: string;
   /** Finishes pending appends, then releases the store. Further appends fail with `unavailable`. */
   close(): Promise<void>;
 }

@@ -1,6 +1,7 @@
 import type { ServerInfo } from 'nats';
 import type { ErrorCode } from '../std/errors.ts';
 import { HubError } from '../std/errors.ts';
+import { NATS_STORAGE, storeLimitReached } from '../std/nats-storage.ts';
 
 /**
  * The `err_code`s of JetStream API responses. Unlike the descriptions, they don't change between versions
@@ -24,8 +25,10 @@ export const API = {
   limitRequired: 10113,
 } as const;
 
-/** The store of a stream, an account or a server is full, or must not grow. */
-const FULL = new Set([10077, 10047, 10028, 10023, 10002, 10122]);
+/** A server or the account is full. */
+const FULL = new Set([10023, 10002]);
+/** A stream has reached its limit, or that limit can't be reserved. */
+const STREAM_LIMIT = new Set([API.notStored, 10047, 10028, 10122]);
 const NO_JETSTREAM = new Set([10039, 10076]);
 const NO_REPLICAS = new Set([10074, API.noPeers]);
 const NAME_IN_USE_CODES = new Set([10065, 10058]);
@@ -109,9 +112,14 @@ export function fromNatsError(error: unknown, action: string): HubError {
     );
   }
   if (FULL.has(number)) {
+    const text = `${action}: NATS is out of storage (${description}); finish tasks, or raise its limit`;
+    return Object.assign(storeLimitReached(NATS_STORAGE, text, 1000), { cause: error });
+  }
+  if (STREAM_LIMIT.has(number)) {
+    const change = number === API.notStored ? 'raise' : 'lower';
     return new HubError(
       'exhausted',
-      `${action}: NATS is out of storage (${description}); finish tasks, increase its storage, or lower nats.maxBytesPerShard`,
+      `${action}: NATS is out of storage (${description}); finish tasks, increase its storage, or ${change} nats.maxBytesPerShard`,
       { limit: 'nats.maxBytesPerShard', retryAfterMs: 1000, cause: error },
     );
   }

@@ -4,11 +4,12 @@ import type { ScopeBytes } from '../../broker/payloads/ledger.ts';
 import type { SealedQuota, SealedReservation } from '../../broker/payloads/sealed-blobs.ts';
 import { DEFAULT_NAMESPACE, namespaceOf } from '../../core/namespace.ts';
 import { SETTLING_BLOBS_FACTOR } from '../../log/blob-store.ts';
-import { RESERVED_SHARE } from '../../log/log.ts';
+import { limitKeyOf, RESERVED_SHARE } from '../../log/log.ts';
 import type { Done } from '../../std/done.ts';
 import { whenSettled } from '../../std/done.ts';
 import type { HubError } from '../../std/errors.ts';
 import { invalid, limitReached } from '../../std/errors.ts';
+import { storeLimitReached } from '../../std/nats-storage.ts';
 import type { NamespaceQuotas } from '../quotas/namespace-quotas.ts';
 
 /** Quotas are checked again whenever so many more bytes have arrived. */
@@ -85,7 +86,7 @@ export class UploadQuota implements SealedQuota {
     if (!full) return undefined;
     const { key, what } = this.#describe(full, mailbox);
     const message = `${what} has no room for more journals; finish tasks, purge dead letters, or raise the limit`;
-    throw limitReached(key, message, taskBytes > room[full] ? undefined : RETRY_MS);
+    throw storeLimitReached(key, message, taskBytes > room[full] ? undefined : RETRY_MS);
   }
 
   async #reserve(upload: NewUpload, bytes: number, written: number): Promise<void> {
@@ -121,18 +122,19 @@ export class UploadQuota implements SealedQuota {
   }
 
   #describe(scope: keyof ScopeBytes, mailbox: string): { key: string; what: string } {
+    const { broker } = this.#options;
     return {
       mailbox: { key: 'limits.mailboxBytes', what: `the mailbox ${mailbox}` },
       namespace: { key: 'namespaces.queuedBytes', what: 'the namespace' },
-      store: { key: this.#options.broker.log.limitKey ?? 'data.maxBytes', what: 'the log' },
+      store: { key: limitKeyOf(broker.log.usage(broker.shardOf(mailbox))), what: 'the log' },
     }[scope];
   }
 
   #refusal(scope: keyof ScopeBytes, mailbox: string, bytes: number, max: ScopeBytes): HubError {
     const { key, what } = this.#describe(scope, mailbox);
     return bytes > max[scope]
-      ? limitReached(key, `${what} takes at most ${max[scope]} bytes of large payloads; raise the limit`)
-      : limitReached(
+      ? storeLimitReached(key, `${what} takes at most ${max[scope]} bytes of large payloads; raise the limit`)
+      : storeLimitReached(
           key,
           `${what} has no room for a payload of ${bytes} bytes; add workers, or raise the limit`,
           RETRY_MS,

@@ -9,7 +9,7 @@ import type { Stored } from '../../broker/queries/mailboxes/totals.ts';
 import { storedByNamespace } from '../../broker/queries/mailboxes/totals.ts';
 import type { NamespaceLoad } from '../../cluster/cluster.ts';
 import { DEFAULT_NAMESPACE, nameOfNamespace } from '../../core/namespace.ts';
-import { RESERVED_SHARE } from '../../log/log.ts';
+import { limitKeyOf, RESERVED_SHARE } from '../../log/log.ts';
 import { Rate } from '../../obs/instruments.ts';
 import type { NamespaceMetrics } from '../../obs/metrics.ts';
 import type { Clock } from '../../std/clock.ts';
@@ -17,6 +17,7 @@ import type { HubError } from '../../std/errors.ts';
 import { limitReached, toHubError } from '../../std/errors.ts';
 import type { SharedUsage } from '../../std/fair-shares.ts';
 import { isCrowded, isWithinShare, shareMessage } from '../../std/fair-shares.ts';
+import { storeLimitReached } from '../../std/nats-storage.ts';
 import { ByteWriter } from '../../wire/codec/bytes.ts';
 import { Ranges } from '../../wire/native/frames/client-frame.ts';
 import { NamespaceMapper } from '../../wire/native/namespace-mapper.ts';
@@ -404,8 +405,8 @@ export class NamespaceQuota {
     if (!usage) return undefined;
     const held = this.quotas.clusterUsage(this.names.namespace).queuedBytes + this.moreBytes;
     if (isWithinShare({ ...usage, own: Math.min(held, usage.total) }, 0)) return undefined;
-    const key = this.broker.log.limitKey ?? 'data.maxBytes';
-    return limitReached(key, `${shareMessage('the log')}, so add workers`, RETRY_MS);
+    const key = limitKeyOf(this.broker.log.usage(0));
+    return storeLimitReached(key, `${shareMessage('the log')}, so add workers`, RETRY_MS);
   }
 
   /** The room for tasks in a log whose shards share one store, if the namespace may be near its share of that room. */

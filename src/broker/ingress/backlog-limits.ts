@@ -1,9 +1,11 @@
 import type { HubError } from '../../std/errors.ts';
+import { NATS_STORAGE } from '../../std/nats-storage.ts';
 
 /** The limits on how much may wait. They are reached until accepted tasks end. */
 const BACKLOG_LIMITS: ReadonlySet<string | undefined> = new Set([
   'data.maxBytes',
   'nats.maxBytesPerShard',
+  NATS_STORAGE,
   'limits.mailboxes',
   'limits.mailboxDepth',
   'limits.mailboxBytes',

@@ -3,10 +3,11 @@ import { parsePartition } from '../../core/placement/rules.ts';
 import type { ShardMap } from '../../core/placement/shard-map.ts';
 import { DEFAULT_NAMESPACE, namespaceOf } from '../../core/namespace.ts';
 import type { Log } from '../../log/log.ts';
-import { RESERVED_SHARE } from '../../log/log.ts';
+import { limitKeyOf, RESERVED_SHARE } from '../../log/log.ts';
 import type { HubError } from '../../std/errors.ts';
 import { limitReached } from '../../std/errors.ts';
 import { isCrowded, isWithinShare, shareMessage } from '../../std/fair-shares.ts';
+import { storeLimitReached } from '../../std/nats-storage.ts';
 import type { MemoryWatermark } from './memory-watermark.ts';
 import type { Owner } from '../owner/owner.ts';
 import type { ShardManager } from '../shard-manager.ts';
@@ -67,11 +68,12 @@ export class CapacityTracker {
    */
   logFull(shard: number, waiting: number): HubError | undefined {
     const { log, shards } = this.options;
-    const { taken, limit } = log.usage(shard);
+    const usage = log.usage(shard);
+    const { taken, limit } = usage;
     if (limit === Infinity || taken + waiting <= limit * (1 - RESERVED_SHARE))
       return shards.owner(shard) ? undefined : this.reportedFull(shard, '');
-    return limitReached(
-      this.limitKey,
+    return storeLimitReached(
+      limitKeyOf(usage),
       'the log is full except for the space that is reserved for settlements; add workers, free its disk, or raise its limit',
       1000,
     );
@@ -84,9 +86,10 @@ export class CapacityTracker {
    */
   overflowing(shard: number, source: number): HubError | undefined {
     const { log } = this.options;
-    const { taken, limit } = log.usage(shard);
+    const usage = log.usage(shard);
+    const { taken, limit } = usage;
     if (taken <= limit * OVERFLOW || log.usage(source).taken >= taken) return undefined;
-    return limitReached(this.limitKey, 'the log is too full to accept results');
+    return storeLimitReached(limitKeyOf(usage), 'the log is too full to accept results');
   }
 
   /** The error if the mailbox has reached a limit. */
@@ -129,8 +132,8 @@ export class CapacityTracker {
   /** The configuration key of a limit that may soon refuse new tasks in a local shard, if there is one. */
   nearLimit(shard: number): string | undefined {
     const { log, shards, shardMap, limits, memory } = this.options;
-    const { taken, limit } = log.usage(shard);
-    if (taken > limit * (1 - RESERVED_SHARE) * NEAR_SHARE) return this.limitKey;
+    const usage = log.usage(shard);
+    if (usage.taken > usage.limit * (1 - RESERVED_SHARE) * NEAR_SHARE) return limitKeyOf(usage);
     if (memory.needed > limits.memoryHighWaterBytes * NEAR_SHARE) return 'limits.memoryHighWaterBytes';
     const mailboxes = (shards.owner(shard)?.state.mailboxes.countedSize ?? 0) * shardMap.poolSize(shard);
     return mailboxes > limits.mailboxes * NEAR_SHARE ? 'limits.mailboxes' : undefined;
@@ -250,17 +253,13 @@ export class CapacityTracker {
     return tasks.count >= limits.mailboxDepth || bytes >= limits.mailboxBytes ? mailboxes.entries() : [];
   }
 
-  private get limitKey(): string {
-    return this.options.log.limitKey ?? 'data.maxBytes';
-  }
-
   private reportedFull(shard: number, mailbox: string): HubError | undefined {
     const { cluster } = this.options;
     const claim = cluster.claim(shard);
     const full = claim && cluster.loadReport(claim.broker)?.full;
     const reached = full?.find(([of, name]) => of === shard && name === mailbox);
     const what = mailbox === '' ? 'the owner of its shard' : `the mailbox ${mailbox}`;
-    return reached && limitReached(reached[2], `${what} is full; add workers`, 1000);
+    return reached && storeLimitReached(reached[2], `${what} is full; add workers`, 1000);
   }
 }
 

@@ -1,5 +1,6 @@
 import type { JetStreamManager } from 'nats';
 import { fromNatsError } from '../../nats/errors.ts';
+import { NATS_STORAGE } from '../../std/nats-storage.ts';
 import type { StoreUsage } from '../log.ts';
 
 /** The refresh interval for an account without a limit, in milliseconds. */
@@ -33,7 +34,9 @@ export class AccountUsage {
    */
   get usage(): StoreUsage | undefined {
     const { limit, stored, replicas } = this;
-    return limit === Infinity ? undefined : { taken: stored / replicas, limit: limit / replicas };
+    return limit === Infinity
+      ? undefined
+      : { taken: stored / replicas, limit: limit / replicas, limitKey: NATS_STORAGE };
   }
 
   /** Counts a stored record of that many bytes. */

@@ -6,6 +6,7 @@ import type { Pool } from '../../core/placement/pools.ts';
 import { DEFAULT_POOL } from '../../core/placement/pools.ts';
 import { HubError } from '../../std/errors.ts';
 import type { Logger } from '../../std/logger.ts';
+import { NATS_STORAGE } from '../../std/nats-storage.ts';
 import type { BlobInfo } from '../blob-store.ts';
 import { ByteSemaphore } from '../byte-semaphore.ts';
 import { logClosedError, MAX_RECORD_BYTES, checkAppend } from '../append-errors.ts';
@@ -60,6 +61,8 @@ export interface JetStreamLogOptions extends StreamsPlan, NatsAccess, Unassigned
 
 /** Milliseconds between attempts to open the streams of a pool whose servers are down. */
 const REOPEN_MS = 2000;
+/** How long NATS counts as full after it has refused an append, in milliseconds. Only refusals reveal a server's limit. */
+const FULL_MS = 60_000;
 /** NATS counts headers as part of the payload. Ours are much smaller than this. */
 const HEADER_BYTES = 1024;
 /** Milliseconds between checks for overdue PubAcks, silent consumers and due purges. */
@@ -103,7 +106,6 @@ export class JetStreamLog implements Log {
   readonly blobs: JetStreamBlobs | undefined;
   readonly poolStreams: PoolStreams;
   readonly truncateEveryMs: number | undefined;
-  readonly limitKey = 'nats.maxBytesPerShard';
   private readonly options: JetStreamLogOptions;
   private readonly clock: Clock;
   private readonly logger: Logger;
@@ -124,6 +126,7 @@ export class JetStreamLog implements Log {
   private diagnosing: Promise<void> | undefined;
   /** The connection errors that have been logged. Each server may fail with a different one. */
   private readonly loggedErrors = new Set<string>();
+  private fullUntil = -Infinity;
   private refreshCursor = 0;
   private refreshedAt = 0;
   private timer: Timer | undefined;
@@ -299,6 +302,7 @@ export class JetStreamLog implements Log {
     };
     this.appender.append(stream, append, (error, sequence) => {
       if (error?.code === 'exhausted') this.purger.hurry();
+      if (error?.limit === NATS_STORAGE) this.fullUntil = this.clock.elapsed() + FULL_MS;
       if (error?.code === 'exhausted' && append.settles === true && this.maxBytes < Infinity)
         void this.extendAndRetry(stream, append, error, stored);
       else stored(error, sequence);
@@ -456,7 +460,11 @@ export class JetStreamLog implements Log {
     const { usage } = this.account;
     return usage && usage.taken / usage.limit >= usedBytes / this.maxBytes
       ? usage
-      : { taken: usedBytes, limit: this.maxBytes };
+      : { taken: usedBytes, limit: this.maxBytes, limitKey: 'nats.maxBytesPerShard' };
+  }
+
+  get reachedLimit(): string | undefined {
+    return this.clock.elapsed() < this.fullUntil ? NATS_STORAGE : undefined;
   }
 
   /** Whether only the account limits the streams. */

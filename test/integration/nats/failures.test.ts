@@ -3,6 +3,7 @@ import type { JetStreamManager, NatsConnection } from 'nats';
 import { connect as connectNats } from 'nats';
 import type { Hub } from '../../../src/client/index.ts';
 import { connect } from '../../../src/client/index.ts';
+import { readCapacity } from '../../../src/wire/documents/capacity.ts';
 import { Admin } from '../../../src/wire/gen/agenthub/v1/admin_pb.ts';
 import type { Settings, TestBroker } from '../../support/brokers/broker.ts';
 import { brokers } from '../../support/brokers/broker.ts';
@@ -61,6 +62,11 @@ async function hubOf({ embedded }: TestBroker, agent?: string): Promise<Hub> {
 
 function on(at: NatsServer, streamPrefix: string, more: object = {}): Settings {
   return { data: { log: 'jetstream' }, nats: { servers: at.url, streamPrefix, ...more } };
+}
+
+async function logFillOf({ embedded }: TestBroker) {
+  const response = await fetch(`http://127.0.0.1:${embedded.httpPort}/capacity`);
+  return readCapacity(await response.text()).logFill;
 }
 
 /** Runs `use` with a direct connection to NATS. */
@@ -239,11 +245,11 @@ describe('a second cluster of the same name', () => {
 });
 
 test.each([
-  ['stream', {}, { maxBytesPerShard: '4MiB' }],
-  ['account', { more: account('max_file: 8MiB') }, asUser],
+  ['stream', {}, { maxBytesPerShard: '4MiB' }, 'nats.maxBytesPerShard', 'raise'],
+  ['account', { more: account('max_file: 8MiB') }, asUser, 'natsStorage', 'nats.managed.volume.size'],
 ])(
   'a full %s refuses tasks with the name of its limit, settles its tasks, and recovers by itself',
-  async (_, options, nats) => {
+  async (_, options, nats, limit, remedy) => {
     const PAYLOAD = Buffer.alloc(10_000, 'x');
     const full = await serve(options);
     const cluster = await startCluster(full, 2, {
@@ -268,10 +274,16 @@ test.each([
     }
     expect(refused).toMatchObject({
       code: 'exhausted',
-      limit: 'nats.maxBytesPerShard',
+      limit,
+      message: expect.stringContaining(remedy),
       retryAfterMs: expect.any(Number),
     });
     expect(accepted).toBeGreaterThan(50);
+    await until(async () =>
+      (await Promise.all([one, two].map(logFillOf))).some(
+        (fill) => fill?.limit === limit && fill.share > 0.9,
+      ),
+    );
     const waits = requester.publish({ to: 'worker-0', payload: PAYLOAD });
     const worker = await hubOf(two);
     for (let index = 0; index < 4; index++) await worker.work(`worker-${index}`, () => 'done');
@@ -285,7 +297,35 @@ test.each([
   120_000,
 );
 
+test('a full server is reported, although its account has no limit', async () => {
+  const broker = await start({ ...on(await serve({ maxStore: 4 * 2 ** 20 }), 'n'), shards: 1 });
+  const hub = await hubOf(broker);
+  const refusal = async () => (await hub.publishBatch([{ to: 'absent', payload: LARGE }])).outcomes[0]!.error;
+  expect([await refusal(), await logFillOf(broker)]).toEqual([undefined, undefined]);
+  await until(async () => (await refusal()) !== undefined);
+  expect(await refusal()).toMatchObject({
+    limit: 'natsStorage',
+    message: expect.stringContaining('max_file_store'),
+  });
+  expect(await logFillOf(broker)).toEqual({ share: 1, limit: 'natsStorage' });
+});
+
 describe('NATS permissions', () => {
+  test.each([
+    ['a dedicated account', undefined],
+    ['a shared account', 1],
+  ])('a backlog is replayed with js_ack_fc_v2 in %s', async (_, streams) => {
+    const text = natsPermissionsText(natsPermissions('cell', streams)).slice(1, -1);
+    const locked = await serve({ more: `feature_flags { js_ack_fc_v2: true }\n${permissions(text)}` });
+    const broker = await start({ ...on(locked, 'cell', asUser), shards: 1 });
+    const hub = await hubOf(broker);
+    for (let count = 0; count < 50; count++) await hub.publish({ to: 'absent', payload: LARGE });
+    await hub.close();
+    await broker.restart();
+    await until(() => broker.broker.owners[0]?.state.tasks.count === 50 || /violation/i.test(locked.log));
+    expect(locked.log).not.toMatch(/violation/i);
+  });
+
   test.each([
     ['a dedicated account', undefined],
     ['a shared account', 4],

@@ -64,7 +64,8 @@ async function fill(broker: TestBroker, token: string, limit = Infinity): Promis
   for (let count = 0; count < limit; count++) {
     const { outcomes } = await hub.publishBatch([{ to: 'type:clerk', id: `t${count}`, payload: PAYLOAD }]);
     if (!outcomes[0]!.error) continue;
-    expect(outcomes[0]!.error).toMatchObject({ code: 'exhausted', limit: 'nats.maxBytesPerShard' });
+    const reached = broker.broker.log.shared ? 'natsStorage' : 'nats.maxBytesPerShard';
+    expect(outcomes[0]!.error).toMatchObject({ code: 'exhausted', limit: reached });
     return count;
   }
   return limit;

@@ -122,7 +122,10 @@ describe('limits', () => {
     const outcomes = await Promise.allSettled(
       Array.from({ length: 12 }, (_, at) => writeBlob(log, { ...UPLOAD, name: `u${at}` }, BYTES)),
     );
-    expect(outcomes.slice(7, 9)).toMatchObject([{ status: 'fulfilled' }, { reason: FULL }]);
+    expect(outcomes.slice(7, 9)).toMatchObject([
+      { status: 'fulfilled' },
+      { reason: { ...FULL, limit: 'natsStorage' } },
+    ]);
     expect(await append(log, 0, { ...tasks('result'), bytes: BYTES, settles: true })).toBe(1);
   });
 

@@ -5,6 +5,7 @@ import type { Done } from '../../../std/done.ts';
 import { whenSettled } from '../../../std/done.ts';
 import type { HubError } from '../../../std/errors.ts';
 import type { Logger } from '../../../std/logger.ts';
+import { NATS_STORAGE, storeLimitReached } from '../../../std/nats-storage.ts';
 import { logFullError } from '../../append-errors.ts';
 import { checkBlobName } from '../../blob-errors.ts';
 import type { BlobGroup, BlobId, BlobInfo, BlobStore, BlobWriter, NewBlobId } from '../../blob-store.ts';
@@ -186,9 +187,10 @@ export class JetStreamBlobs implements BlobStore {
   #checkAccount(bytes: number): void {
     const { taken = 0, limit = Infinity } = this.#options.account.usage ?? {};
     if (taken + this.#writing + bytes > limit * ACCOUNT_SHARE) {
-      throw logFullError(
-        'the NATS account is full except for the space that is reserved for settlements; finish tasks, or increase its storage',
-        'nats.maxBytesPerShard',
+      throw storeLimitReached(
+        NATS_STORAGE,
+        'the NATS account is full except for the space that is reserved for settlements; finish tasks, or raise its limit',
+        1000,
       );
     }
   }
