@@ -7,12 +7,11 @@ import { itemIn, readFrames } from '../backup/format.ts';
 import { recordInitialRestore } from '../backup/initial-restore.ts';
 import type { StorageFlags } from '../backup/open-storage.ts';
 import { openStorage, VIRTUAL_HOSTS_OPTION } from '../backup/open-storage.ts';
-import { unrelatedBackups } from '../backup/origin.ts';
+import { latestBackups } from '../backup/origin.ts';
 import { PartBuffer } from '../backup/part-buffer.ts';
 import { Restore } from '../backup/restore.ts';
 import { interruptedError, Retries } from '../backup/retries.ts';
 import type { BackupStorage } from '../backup/storage.ts';
-import { clusterIdIn } from '../backup/storage.ts';
 import { Tally } from '../backup/tally.ts';
 import type { Caller } from '../caller.ts';
 import type { Cli } from '../cli.ts';
@@ -96,11 +95,7 @@ async function choose({ storage }: Run, folder: string, begun = ''): Promise<str
   if (newest === undefined)
     throw new HubError('not_found', `${folder} has no backup that \`agenthub backup --dir\` has written`);
   // The newest backup may be that of an empty cluster, which has started after the loss.
-  const byCluster = Map.groupBy(paths.filter(clusterIdIn), clusterIdIn);
-  const candidates =
-    byCluster.size > 1 || paths.every(clusterIdIn)
-      ? [...byCluster.values()].map(([path]) => path)
-      : await unrelatedBackups(storage, paths);
+  const candidates = await latestBackups(storage, paths);
   if (candidates.length > 1)
     throw new HubError(
       'precondition',

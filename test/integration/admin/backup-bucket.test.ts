@@ -132,6 +132,63 @@ test("a restore does not take the backup of an empty successor for its predecess
   expect(await restoreOnce(await pool.start())).toMatchObject(failure(5, `${urlOf(empty)}, ${urlOf(good)}`));
 });
 
+describe('a cluster that was restored from the folder', () => {
+  let successor: TestBroker;
+  beforeEach(async () => void keyOf(await restoreOnce((successor = await pool.start()))));
+
+  test("has the latest backup, and expires only its predecessors' backups", async () => {
+    const second = await backUp({}, 2, successor);
+    expect([second.stderr, await s3.keys(folder)]).toEqual(['', [good, keyOf(second)]]);
+    const third = await pool.start();
+    expect([keyOf(await restoreOnce(third)), sizeOf(third)]).toEqual([keyOf(second), 1]);
+    const unrelated = keyOf(await backUp({}, 1, await pool.start()));
+    const own = keyOf(await backUp({}, 2, third));
+    expect(await s3.keys(folder)).toEqual([keyOf(second), unrelated, own]);
+  });
+
+  test('does not replace an original that still takes backups', async () => {
+    const older = keyOf(await backUp({}, 2, successor));
+    const original = keyOf(await backUp({}, 2));
+    const newer = keyOf(await backUp({}, 2, successor));
+    expect(await s3.keys(folder)).toEqual([good, older, original, newer]);
+    expect(await restoreOnce(await pool.start())).toMatchObject(
+      failure(5, `${urlOf(newer)}, ${urlOf(original)}`),
+    );
+  });
+
+  test('expires only its own backups if it may not read objects', async () => {
+    using front = await s3Front(s3, {
+      intercept: ({ headers }, response) => headers.range && response.writeHead(403).end(),
+    });
+    keyOf(await backUp({}, 2, successor));
+    const own = await backUp({ AWS_ENDPOINT_URL: front.url }, 1, successor);
+    expect(own.stderr).toContain('s3:GetObject');
+    expect(await s3.keys(folder)).toEqual([good, keyOf(own)]);
+  });
+});
+
+test('unfinished uploads are deleted on a server that lists none by prefix', async () => {
+  const [own, other] = [good, good.replace('/agenthub', '/2020/agenthub')];
+  for (const Key of [own, other]) await s3.client.createMultipartUpload({ Bucket: BUCKET, Key });
+  using front = await s3Front(s3, {
+    intercept: ({ url }, response) =>
+      /prefix=.*&uploads/.test(url!) && response.end('<ListMultipartUploadsResult/>'),
+  });
+  keyOf(await backUp({ AWS_ENDPOINT_URL: front.url }));
+  expect(await s3.uploads(folder)).toEqual([other]);
+});
+
+test('the region is that of the variable, of the profile, or us-east-1', async () => {
+  const regions = new Set<string | undefined>();
+  using front = await s3Front(s3, {
+    intercept: ({ headers }) => void regions.add(headers.authorization!.split('/')[2]),
+  });
+  const profile = { AWS_CONFIG_FILE: fileWith('config', '[default]\nregion = eu-west-3\n') };
+  for (const env of [{ ...profile, AWS_REGION: 'eu-north-1' }, profile, {}])
+    keyOf(await backUp({ ...env, AWS_ENDPOINT_URL: front.url }));
+  expect([...regions]).toEqual(['eu-north-1', 'eu-west-3', 'us-east-1']);
+});
+
 test('a loss that only the operator has noticed costs no backup', async () => {
   const env = { [UNACCEPTED_LOSS_ENV]: 'copy-1' };
   for (const place of [urlOf(folder), dir])

@@ -1,6 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { getCACertificates } from 'node:tls';
 import { S3 } from '@aws-sdk/client-s3';
+import { loadConfig, NODE_REGION_CONFIG_FILE_OPTIONS, NODE_REGION_CONFIG_OPTIONS } from '@smithy/core/config';
 import { HubError } from '../../../std/errors.ts';
 import type { Terminal } from '../../terminal.ts';
 import { s3Error } from './errors.ts';
@@ -31,7 +32,7 @@ export class S3Connection {
     this.#signal = signal;
     this.client = new S3({
       ...(endpoint === undefined ? {} : { endpoint, forcePathStyle: !virtualHosts }),
-      region: first('AWS_REGION', 'AWS_DEFAULT_REGION') ?? 'us-east-1',
+      region: first('AWS_REGION', 'AWS_DEFAULT_REGION') ?? regionOfProfile(),
       followRegionRedirects: true,
       maxAttempts: MAX_ATTEMPTS,
       // Not all servers know the SDK's default checksums. Uploads have Content-MD5, and backups have their own checksums.
@@ -58,6 +59,11 @@ export class S3Connection {
       throw s3Error(cause, what);
     }
   }
+}
+
+/** The SDK's own default would ask the machine's metadata service, and then fail. */
+function regionOfProfile(): () => Promise<string> {
+  return loadConfig({ ...NODE_REGION_CONFIG_OPTIONS, default: 'us-east-1' }, NODE_REGION_CONFIG_FILE_OPTIONS);
 }
 
 /** Some servers need a path in the endpoint, so only the bucket is refused there. */

@@ -3,6 +3,7 @@ import { HubError, messageOf } from '../../../std/errors.ts';
 import type { Screen } from '../../../std/terminal.ts';
 import { BadOutcome } from '../../failure.ts';
 import { warn } from '../../output/output.ts';
+import { backupsOfPredecessors } from '../origin.ts';
 import type { BackupReader, BackupStorage } from '../storage.ts';
 import { backupName, clusterIdIn, newestFirst } from '../storage.ts';
 import type { S3Connection } from './connection.ts';
@@ -21,12 +22,8 @@ export class S3Storage implements BackupStorage {
   }
 
   async prepare(folder: string, now: number, clusterId: string): Promise<string> {
-    const others = (await this.list(folder)).filter((url) => clusterIdIn(url) !== clusterId);
-    if (others.length > 0)
-      warn(
-        this.#screen,
-        `${folder} has backups of other clusters (${others.length}), which --keep never deletes`,
-      );
+    // Reveals a wrong endpoint or a missing permission before the upload.
+    await this.list(folder);
     return withSlash(folder) + backupName(now, clusterId);
   }
 
@@ -42,7 +39,14 @@ export class S3Storage implements BackupStorage {
         throw new Error('brokers before release 0.4.0 have no id that marks their backups');
       const all = await this.list(folderOf(written));
       if (!all.includes(written)) throw new Error('the server does not list the new backup');
-      for (const url of all.filter((each) => precedes(each, written)).slice(keep - 1))
+      const inherited = new Set(await backupsOfPredecessors(this, all, written));
+      const others = all.filter((url) => clusterIdIn(url) !== clusterIdIn(written) && !inherited.has(url));
+      if (others.length > 0)
+        warn(
+          this.#screen,
+          `${folderOf(written)} has backups of other clusters (${others.length}), which --keep leaves; it needs s3:GetObject to recognize a cluster that this one has replaced`,
+        );
+      for (const url of all.filter((each) => precedes(each, written) || inherited.has(each)).slice(keep - 1))
         await this.#connection.call(`${url} can't be deleted`, (s3, options) =>
           s3.deleteObject(objectAt(url), options),
         );
@@ -87,7 +91,11 @@ export class S3Storage implements BackupStorage {
   #abortUploads(written: string): Promise<void> {
     const { Bucket, Key: Prefix } = objectAt(folderOf(written));
     return this.#connection.call("unfinished uploads can't be deleted", async (s3, options) => {
-      const { Uploads = [] } = await s3.listMultipartUploads({ Bucket, Prefix }, options);
+      const inFolder = await s3.listMultipartUploads({ Bucket, Prefix }, options);
+      // MinIO takes a prefix for a whole key. Other servers may deny a listing without a prefix.
+      const { Uploads = [] } = inFolder.Uploads?.length
+        ? inFolder
+        : await s3.listMultipartUploads({ Bucket }, options).catch(() => inFolder);
       for (const { Key = '', UploadId } of Uploads)
         if (precedes(`s3://${Bucket}/${Key}`, written))
           await s3.abortMultipartUpload({ Bucket, Key, UploadId }, options);
