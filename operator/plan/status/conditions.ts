@@ -8,6 +8,7 @@ import type { ConditionInput } from './input.ts';
 import type { ConditionResult } from './merge-conditions.ts';
 import { natsColocated } from './fault-tolerance.ts';
 import { shardsServed } from './shards-served.ts';
+import { storageLow } from './storage.ts';
 
 export { natsDeadlineSeconds } from './degraded.ts';
 export type { Blocker, ConditionInput, NatsState } from './input.ts';
@@ -46,7 +47,12 @@ function ready(results: ConditionResults): ConditionResult {
 }
 
 /** The conditions that only some clusters have. */
-export const OPTIONAL_CONDITIONS: readonly string[] = ['NatsColocated', 'IndexerUnavailable', 'BackupFailed'];
+export const OPTIONAL_CONDITIONS: readonly string[] = [
+  'StorageLow',
+  'NatsColocated',
+  'IndexerUnavailable',
+  'BackupFailed',
+];
 
 /** Evaluates all conditions. */
 export function evaluateConditions(input: ConditionInput): ConditionResults {
@@ -61,7 +67,7 @@ export function evaluateConditions(input: ConditionInput): ConditionResults {
     draining,
     shardsServed,
   ].map((evaluate) => duringRestore(evaluate(input), input.restore));
-  const optional = [natsColocated(input), input.indexer, input.backup?.condition];
+  const optional = [storageLow(input), natsColocated(input), input.indexer, input.backup?.condition];
   return [
     ready(results),
     ...results,

@@ -62,6 +62,7 @@ export function eventsOf(input: ConditionInput, next: BrokerClusterStatus): read
         'ShardHot',
         'DataLost',
         'ThrottlePerPartition',
+        'StorageLow',
         'NatsColocated',
         'BackupFailed',
       ].includes(type) &&

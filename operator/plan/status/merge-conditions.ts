@@ -14,6 +14,7 @@ export type ConditionType =
   | 'Draining'
   | 'DataLost'
   | 'ShardsServed'
+  | 'StorageLow'
   | 'NatsColocated'
   | 'IndexerUnavailable'
   | 'BackupFailed';
