@@ -80,7 +80,11 @@ export function fileError(cause: unknown, action: 'read' | 'written'): unknown {
   const { code, syscall } = cause as NodeJS.ErrnoException;
   if (syscall === undefined) return cause;
   const kind = code === 'ENOENT' ? 'not_found' : code === 'ENOSPC' ? 'exhausted' : 'invalid';
-  return new HubError(kind, `the backup can't be ${action}: ${messageOf(cause)}`, { cause });
+  const remedy =
+    kind === 'exhausted' && action === 'written'
+      ? '; enlarge the volume, or delete old backups and keep fewer'
+      : '';
+  return new HubError(kind, `the backup can't be ${action}: ${messageOf(cause)}${remedy}`, { cause });
 }
 
 async function list(folder: string): Promise<string[]> {
