@@ -2396,6 +2396,21 @@ spec:
                           - recommended
                           - reason
                         description: The state of autoscaling.
+                      update:
+                        type: object
+                        properties:
+                          brokers:
+                            type: integer
+                            minimum: 0
+                            description: The most brokers that the pool has had during the update, up to `desired`.
+                            format: int64
+                          limited:
+                            type: boolean
+                            description: Whether the pool keeps that size until the update ends, because it could not grow.
+                        required:
+                          - brokers
+                          - limited
+                        description: The update in progress.
                       drain:
                         type: object
                         properties:

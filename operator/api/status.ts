@@ -77,6 +77,15 @@ const draining = z
   })
   .describe('The drain in progress.');
 
+const update = z
+  .object({
+    brokers: count('The most brokers that the pool has had during the update, up to `desired`.'),
+    limited: z
+      .boolean()
+      .describe('Whether the pool keeps that size until the update ends, because it could not grow.'),
+  })
+  .describe('The update in progress.');
+
 const poolStatus = z
   .object({
     name: z.string().describe('Name of the pool.'),
@@ -86,6 +95,7 @@ const poolStatus = z
     desired: count('Desired brokers.'),
     revision: z.string().optional().describe('Hash of the current spec.'),
     scaling: scaling.optional(),
+    update: update.optional(),
     drain: draining.optional(),
   })
   .describe('One pool.');

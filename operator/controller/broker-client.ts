@@ -159,11 +159,11 @@ function responseError(what: string, status: number, text: string): HubError {
 
 function readDrain(text: string): DrainReport {
   const value = JSON.parse(text) as Partial<DrainReport>;
-  const { state, sessions, activeTasks } = value;
+  const { state, sessions, activeTasks, registered } = value;
   if (state !== 'serving' && state !== 'draining' && state !== 'drained') {
     throw new HubError('invalid', 'GET /drain: the response has no known state');
   }
-  return { state, sessions: Number(sessions ?? 0), activeTasks: Number(activeTasks ?? 0) };
+  return { state, sessions: Number(sessions ?? 0), activeTasks: Number(activeTasks ?? 0), registered };
 }
 
 /** A broker without NATS stays ready. All releases then say `ready, but <reason>` in the check `accepting` of each process. */

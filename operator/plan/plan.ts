@@ -109,13 +109,14 @@ export function plan(snapshot: Snapshot): Plan {
   const paused = cluster.metadata.annotations[PAUSE] === 'true';
   const all = [...Object.values(snapshot.pods).flat(), ...snapshot.natsPods];
   const partitioned = isPartitioned(all, snapshot.nodes);
+  const obstacles = { waitsFor, partitioned, refused: (snapshot.refused ?? []).length > 0 };
   const pools = cluster.spec.pools.map((pool) => {
-    const planned = planPool(context, pool, poolState(snapshot, pool.name), now, { waitsFor, partitioned });
+    const planned = planPool(context, pool, poolState(snapshot, pool.name), now, obstacles);
     return paused || conflicts.length > 0 ? withoutActions(planned, cluster) : planned;
   });
   const nats = natsState(context, snapshot, waitsFor);
   const placement = planPlacement(cluster, snapshot.children, snapshot.placement);
-  const orphanedPools = findOrphanedPools(snapshot, placement.inForce);
+  const orphanedPools = findOrphanedPools(snapshot, placement.inForce, pools);
   const rotation: Rotation | undefined =
     nats &&
     planNatsRotation({
@@ -245,6 +246,7 @@ function withoutActions(planned: PoolPlan, { status }: BrokerCluster): PoolPlan 
     desired: previous?.desired ?? desired,
     scale: scale && { ...scale, history: previous?.scaling ?? scale.history },
     step: undefined,
+    update: previous?.update,
     drain: previous?.drain,
     remove: [],
     keep: [],

@@ -68,6 +68,8 @@ export interface DrainReport {
   readonly state: 'serving' | 'draining' | 'drained';
   readonly sessions: number;
   readonly activeTasks: number;
+  /** Whether the cluster lists the broker. Absent during a drain, and up to release 0.4.0. */
+  readonly registered?: boolean | undefined;
 }
 
 /** The latest reports of a broker. */

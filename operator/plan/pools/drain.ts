@@ -20,6 +20,8 @@ export interface DrainInput {
   readonly drain: DrainingStatus | undefined;
   readonly deadlineSeconds: number;
   readonly onTimeout: 'Force' | 'Hold';
+  /** Whether shards have been without confirmed service for longer than the progress deadline. */
+  readonly isLongOutage?: boolean;
 }
 
 /** The next step for a broker that is to be removed. */
@@ -42,6 +44,26 @@ const NODE_LOST_MS = 60_000;
 /** Whether the pod's node has been unreachable long enough to force-delete the pod. */
 export function isLost({ nodeLostSince }: PodView, now: number): boolean {
   return nodeLostSince !== undefined && now - nodeLostSince > NODE_LOST_MS;
+}
+
+/**
+ * Whether the broker can take over shards now. Its pod's readiness does not prove that: it lags, and it lasts without
+ * NATS. A broker that is too old to report its registration proves it by owning a shard.
+ */
+export function canTakeOver(pod: PodView): boolean {
+  const { capacity, drain, rejectsToken } = pod.reports;
+  if (!isInService(pod)) return false;
+  // A broker with a different admin token can't report anything, which must not block the replacements.
+  if (rejectsToken === true) return true;
+  return !isFailing(pod) && (drain?.registered ?? (capacity?.shards.length ?? 0) > 0);
+}
+
+function isInService({ ready, reports }: PodView): boolean {
+  return ready && reports.capacity?.draining !== true;
+}
+
+function isFailing({ reports }: PodView): boolean {
+  return reports.failure !== undefined || reports.impairment !== undefined;
 }
 
 /**
@@ -78,13 +100,27 @@ export function planDrain(input: DrainInput): DrainStep {
   if (drain === undefined && unready.length > 0) {
     return wait(`${unready[0]!.name} is not ready; until it is, no other broker is removed`);
   }
-  const successors = others.filter(({ ready, reports }) => ready && reports.capacity?.draining !== true);
-  if (successors.length === 0 && (others.length === 0 || desired === 0)) {
+  const successors = others.filter(isInService);
+  const isPoolOfOne = others.length === 0 && cause === 'Update' && desired === 1;
+  if (successors.length === 0 && (isPoolOfOne || desired === 0)) {
     return { step: 'remove', reason: `${victim.name} is the only broker, so it can't be drained` };
   }
   if (successors.length === 0) {
     const reason = `${victim.name} is the only working broker, and stays until another one is ready`;
     return { step: 'wait', reason, held: false };
+  }
+  // One pod may be missing, because it may be waiting for the room that this removal frees.
+  if (drain === undefined && cause === 'ScaleDown' && others.length < desired - 1) {
+    return wait(`${victim.name} stays until the missing pods are created`);
+  }
+  // Example: all brokers have a wrong address of NATS. None can take over, and only their replacement helps.
+  const hasNothingToLose = desired === 0 || (input.isLongOutage === true && isFailing(victim));
+  if (!hasNothingToLose && !successors.some(canTakeOver)) {
+    const reason = `${victim.name} stays until another broker can take over its shards`;
+    // Without `drain`, the drain is cancelled. One late report must not undo a finished handover.
+    return victim.reports.capacity?.shards.length === 0
+      ? wait(reason)
+      : { step: 'wait', reason, held: false };
   }
   if (victim.reports.rejectsToken === true) {
     const reason = `${victim.name} was started with a different admin token, so it drains only when it is stopped`;

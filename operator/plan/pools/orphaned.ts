@@ -2,15 +2,16 @@ import type { PlacementDocument } from '../../../src/wire/documents/placement-do
 import { DEFAULT_POOL } from '../../../src/core/placement/pools.ts';
 import type { BrokerCluster } from '../../api/brokercluster.ts';
 import type { KubeObject } from '../../api/object.ts';
-import { LABEL, nameOf } from '../context.ts';
+import { defaultPool, LABEL, nameOf } from '../context.ts';
 import type { PodView } from '../pod-view.ts';
-import type { Removal } from './pool.ts';
+import { canTakeOver } from './drain.ts';
+import type { PoolPlan, Removal } from './pool.ts';
 import type { Blocker } from '../status/conditions.ts';
 
 /** A pool that was removed from the spec, but still has brokers. */
 export interface OrphanedPool {
   readonly pool: string;
-  /** Whether the pool is known to be empty. */
+  /** Whether the pool is known to be empty, and the default pool can take over its shards. */
   readonly empty: boolean;
   /** Why the pool will not become empty without intervention. */
   readonly blocker: Blocker | undefined;
@@ -28,13 +29,17 @@ interface OrphanedPoolsInput {
 export function findOrphanedPools(
   { cluster, children, pods, placement }: OrphanedPoolsInput,
   moved: boolean,
+  pools: readonly PoolPlan[],
 ): readonly OrphanedPool[] {
+  const successor = pools.find(({ pool }) => pool.name === defaultPool(cluster).name);
+  const mayLeave = successor === undefined || successor.desired === 0 || successor.pods.some(canTakeOver);
   return orphanedSets(cluster, children).map((object): OrphanedPool => {
     const set = object.metadata.name;
     const pool = object.metadata.labels?.[LABEL.pool] ?? '';
     const views = pods[pool] ?? [];
     const known = placement?.pools.find(({ name }) => name === pool);
-    const empty = moved && placement !== undefined && (known === undefined || holdsNothing(views, known));
+    const empty =
+      moved && placement !== undefined && (known === undefined || (mayLeave && holdsNothing(views, known)));
     return { pool, empty, blocker: empty ? undefined : noBrokersBlocker(object.spec, views, pool, set) };
   });
 }

@@ -11,8 +11,10 @@ import { parseQuantity } from '../quantity.ts';
 import { brokerRevision } from '../resources/broker-set.ts';
 import { planRollout } from './rollout.ts';
 import type { Rollout } from './rollout.ts';
+import { planUpdateSize } from './update-size.ts';
 import { decideScale } from '../autoscale/recommender.ts';
 import type { ScaleDecision } from '../autoscale/recommender.ts';
+import { unservedMs } from '../status/unserved.ts';
 import { formatTime } from '../format.ts';
 import type { NodeConstraints } from '../nodes.ts';
 
@@ -76,6 +78,7 @@ export interface PoolPlan {
   readonly pods: readonly PodView[];
   readonly scale: ScaleDecision | undefined;
   readonly rollout: Rollout;
+  readonly update: PoolStatus['update'];
   /** The next step for the broker that is to be removed, if any. */
   readonly step: DrainStep | undefined;
   readonly drain: DrainingStatus | undefined;
@@ -88,16 +91,23 @@ export interface PoolPlan {
   readonly unsettled: string | undefined;
 }
 
-/**
- * Plans the actions for the brokers of a pool. `waitsFor`: a prerequisite that new pods are missing, which blocks
- * replacements. `partitioned`: unreachable nodes may be healthy.
- */
+/** The problems of the whole cluster that affect a pool. */
+interface Obstacles {
+  /** A prerequisite that new pods are missing, which blocks replacements. */
+  readonly waitsFor: string | undefined;
+  /** Whether unreachable nodes may be healthy. */
+  readonly partitioned: boolean;
+  /** Whether Kubernetes refuses to create pods. */
+  readonly refused: boolean;
+}
+
+/** Plans the actions for the brokers of a pool. */
 export function planPool(
   context: Context,
   pool: PoolSpec,
   state: PoolState,
   now: number,
-  { waitsFor, partitioned }: { readonly waitsFor: string | undefined; readonly partitioned: boolean },
+  { waitsFor, partitioned, refused }: Obstacles,
 ): PoolPlan {
   const { cluster } = context;
   const { spec, status, metadata } = cluster;
@@ -114,9 +124,10 @@ export function planPool(
   const isOwn = (shard: number): boolean => pool.name !== defaultPool(cluster).name || shard < shards;
   const unsettled = unsettledShards(state.pods, shards, isOwn);
   const leaving = state.pods.filter(({ ordinal }) => ordinal >= size);
+  const pods = state.pods.filter(({ ordinal }) => ordinal < size);
   const rollout = planRollout({
     now,
-    pods: state.pods.filter(({ ordinal }) => ordinal < size),
+    pods,
     replicas: size,
     revision,
     template: templateRevision(state.set),
@@ -126,16 +137,30 @@ export function planPool(
     progressDeadlineSeconds: spec.update.progressDeadlineSeconds,
     unsettled,
   });
+  const isRefused = refused && pods.length < size;
+  const update = planUpdateSize({
+    pods,
+    desired,
+    revision,
+    rollout,
+    isRefused: isRefused && templateRevision(state.set) === revision,
+    previous: previous?.update,
+  });
+  const target = update?.limited === true ? update.brokers : desired;
 
   const remove = [...lostPods(state.pods, now, partitioned)];
   const removePod = (pod: PodView, reason: string): void => {
     if (!remove.some((other) => other.pod === pod)) remove.push({ pod, force: isLost(pod, now), reason });
   };
   // Replace a broken pod first, because other steps may be waiting for it to become ready.
-  if (rollout.state === 'next' && rollout.skipDrain && rollout.pod.ordinal < desired)
+  if (rollout.state === 'next' && rollout.skipDrain && rollout.pod.ordinal < target)
     removePod(rollout.pod, rollout.reason);
-  const result = { pool, desired, revision, pods: state.pods, scale, rollout, unsettled };
-  const base = { replicas: Math.max(size, desired), step: undefined, evacuate: [], remove };
+  // A StatefulSet deletes no surplus pod while it fails to create another, which may need that pod's room.
+  for (const pod of leaving) {
+    if (isRefused && !pod.deleting && pod.ordinal >= target) removePod(pod, 'it is no longer needed');
+  }
+  const result = { pool, desired, revision, pods: state.pods, scale, rollout, update, unsettled };
+  const base = { replicas: Math.max(size, target), step: undefined, evacuate: [], remove };
   /**
    * Cancels the drain of a broker that is needed again, repeatedly until it serves. The drain of a broker that is still
    * surplus stays in the status until its pod terminates, in case it is needed again.
@@ -149,7 +174,7 @@ export function planPool(
         reports.capacity?.draining === true &&
         reports.rejectsToken !== true,
     );
-    const keep = drained.filter(({ ordinal }) => ordinal < Math.max(size, desired));
+    const keep = drained.filter(({ ordinal }) => ordinal < Math.max(size, target));
     const drain = drained.length > 0 ? previous?.drain : undefined;
     // If the drain resumes, it gets its full deadline again.
     return { keep, drain: drain && keep.length > 0 ? { ...drain, since: formatTime(now) } : drain };
@@ -160,11 +185,12 @@ export function planPool(
       now,
       cause,
       victim,
-      pods: state.pods.filter(({ ordinal }) => ordinal < size),
-      desired,
+      pods,
+      desired: target,
       drain: previous?.drain,
       deadlineSeconds: spec.drain.deadlineSeconds,
       onTimeout: spec.drain.onTimeout,
+      isLongOutage: unservedMs({ cluster, now }) > spec.update.progressDeadlineSeconds * 1000,
     });
   const planFromStep = (
     step: DrainStep,
@@ -179,7 +205,7 @@ export function planPool(
     };
   };
 
-  if (desired < size) {
+  if (target < size) {
     if (leaving.length > 0) {
       const reason = `${leaving[0]!.name} is stopping`;
       return { ...result, ...base, ...cancelDrain(), step: { step: 'wait', reason, held: false } };
@@ -252,7 +278,8 @@ function decide(
     },
     current,
     brokers: pods
-      .filter(({ deleting }) => !deleting)
+      // A pod that does not run has no load. One that is being replaced may still have some.
+      .filter(({ running, deleting, ordinal }) => running && (!deleting || ordinal < current))
       .toSorted((a, b) => a.ordinal - b.ordinal)
       .map(({ name, ready, since, reports }) => ({
         pod: name,

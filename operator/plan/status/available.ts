@@ -1,7 +1,8 @@
 import { formatList, pluralize } from '../format.ts';
 import type { ConditionInput } from './input.ts';
 import type { ConditionResult } from './merge-conditions.ts';
-import { BROKER_CUT_OFF, NO_REPORTS, OUTAGE_AFTER_MS, shardsServed, unservedMs } from './shards-served.ts';
+import { BROKER_CUT_OFF, NO_REPORTS, OUTAGE_AFTER_MS, shardsServed } from './shards-served.ts';
+import { unservedMs } from './unserved.ts';
 
 /** Whether tasks are accepted and delivered: every pool has a ready broker, NATS has a quorum, and all shards are served. */
 export function available(input: ConditionInput): ConditionResult {

@@ -8,7 +8,8 @@ import { lossProblems } from './data-loss.ts';
 import type { LostPod } from './pod-health.ts';
 import type { Blocker, ConditionInput } from './input.ts';
 import type { ConditionResult } from './merge-conditions.ts';
-import { NO_REPORTS, OUTAGE_AFTER_MS, shardsServed, unservedMs } from './shards-served.ts';
+import { NO_REPORTS, OUTAGE_AFTER_MS, shardsServed } from './shards-served.ts';
+import { unservedMs } from './unserved.ts';
 
 const NODE_LOST = 'NodeLost';
 /** The reason of the condition `Degraded`, and of the Event, when a pod that was ready has failed. */

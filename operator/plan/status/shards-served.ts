@@ -1,7 +1,8 @@
 import type { BrokerCluster } from '../../api/brokercluster.ts';
 import { defaultPool, shardsOf } from '../context.ts';
-import { formatList, parseTime } from '../format.ts';
+import { formatList } from '../format.ts';
 import type { PodView } from '../pod-view.ts';
+import { canTakeOver } from '../pools/drain.ts';
 import type { PoolPlan } from '../pools/pool.ts';
 import type { ConditionInput } from './input.ts';
 import type { ConditionResult } from './merge-conditions.ts';
@@ -33,7 +34,7 @@ export function shardsServed({ cluster, pools }: ConditionInput): ConditionResul
     const where = formatList(unowned.map(({ pool }) => pool.name));
     return failed(
       'ShardsUnowned',
-      `shards of pool ${where} have no owner; if this persists, see kubectl logs of its brokers`,
+      `shards of pool ${where} have no working owner; if this persists, see kubectl logs of its brokers`,
     );
   }
   const silent = readyBrokers(lacking).filter((pod) => !hasReported(pod));
@@ -47,16 +48,13 @@ export function shardsServed({ cluster, pools }: ConditionInput): ConditionResul
   return { type, status: 'True', reason: 'Served', message: 'every shard has an owner that can use NATS' };
 }
 
-/** For how long the status has shown the condition as false, in milliseconds. */
-export function unservedMs({ cluster, now }: ConditionInput): number {
-  const previous = cluster.status.conditions?.find((each) => each.type === type);
-  return previous?.status === 'False' ? Math.abs(now - (parseTime(previous.lastTransitionTime) ?? now)) : 0;
-}
-
 function isServed(cluster: BrokerCluster, { pool, pods }: PoolPlan): boolean {
   const count = shardsOf(cluster, pool);
+  const hasSuccessor = pods.some(canTakeOver);
   const served = pods
     .filter((pod) => hasReported(pod) && !isImpaired(pod))
+    // A draining broker without a successor keeps its shards, but stops delivering.
+    .filter(({ reports }) => hasSuccessor || reports.capacity?.draining !== true)
     .flatMap(({ reports }) => reports.capacity?.shards ?? [])
     .map(({ shard }) => shard)
     // Brokers of the default pool also serve the shards of removed pools, which have higher numbers.

@@ -59,7 +59,7 @@ export function statusOf(input: ConditionInput, now: number): BrokerClusterStatu
   };
 }
 
-function poolStatus({ pool, pods, desired, revision, rollout, scale, drain }: PoolPlan): PoolStatus {
+function poolStatus({ pool, pods, desired, revision, rollout, scale, update, drain }: PoolPlan): PoolStatus {
   return {
     name: pool.name,
     replicas: pods.length,
@@ -68,6 +68,7 @@ function poolStatus({ pool, pods, desired, revision, rollout, scale, drain }: Po
     desired,
     revision,
     ...(scale === undefined ? {} : { scaling: scale.history }),
+    ...(update === undefined ? {} : { update }),
     ...(drain === undefined ? {} : { drain }),
   };
 }

@@ -11,7 +11,7 @@ import { generatedSecrets } from '../../../operator/plan/resources/secrets.ts';
 import { loadConfig } from '../../../src/config/load.ts';
 import type { PodView } from '../../../operator/plan/pod-view.ts';
 import { formatTime } from '../../../operator/plan/format.ts';
-import { brokerReports, cluster, existingSecrets, NATS_KEYS, pod, shard, START } from './support.ts';
+import { brokerReports, cluster, existingSecrets, NATS_KEYS, pod, SERVING, shard, START } from './support.ts';
 import { runningCluster, withBrokers } from './running-cluster.ts';
 
 function snapshot(spec: object = {}, overrides: Partial<Snapshot> = {}): Snapshot {
@@ -1072,7 +1072,7 @@ describe('a drain', () => {
   ) => {
     const name = `hub-default-${ordinal}`;
     const draining = state !== 'serving';
-    const latest = brokerReports(name, { draining }, { state, sessions: 0, activeTasks: 0 });
+    const latest = brokerReports(name, { draining }, { ...SERVING, state });
     return pod(ordinal, { revision, ready: !draining, reports: latest, ...overrides });
   };
   const serving = (ordinal: number, overrides: Partial<PodView> = {}) =>

@@ -55,6 +55,9 @@ interface Pod {
   endsAt?: number | undefined;
   lostAt?: number | undefined;
   silentUntil: number;
+  /** Until then it gets no shards, although its pod is ready. */
+  unregisteredUntil: number;
+  scheduled: boolean;
   reports: BrokerReports;
   /** Whether it was serving when the operator drained or removed it. */
   taken: boolean;
@@ -74,6 +77,10 @@ export class SimulatedCluster {
   actions: string[] = [];
   /** The invariants that the operator has violated. */
   readonly violations = new Set<string>();
+  /** How many brokers Kubernetes has room for, and what happens to the pods of others. */
+  room: { readonly brokers: number; readonly others: 'refused' | 'unschedulable' } | undefined;
+  /** False for brokers up to release 0.4.0. */
+  reportsRegistration = true;
   readonly #random: SeededRandom;
   #spec: Record<string, unknown>;
   #pools: readonly [Pool, ...Pool[]] = [pool('default')];
@@ -89,6 +96,7 @@ export class SimulatedCluster {
   #assignment = UNASSIGNED;
   #controllersAreDown = false;
   #quotaIsUsedUp = false;
+  #createFailed = false;
   #changesAreRefused = false;
   #drainMs = DRAIN_MS;
   #load = 20;
@@ -152,6 +160,7 @@ export class SimulatedCluster {
   /** Ends all faults, except that lost nodes of brokers stay lost. */
   heal(): void {
     this.#controllersAreDown = this.#quotaIsUsedUp = this.#changesAreRefused = false;
+    this.room = undefined;
     delete this.#annotations[PAUSE];
     delete this.#annotations[PAUSE_UPDATE];
     this.#secrets = { ...this.#secrets, ...TOKENS };
@@ -221,7 +230,7 @@ export class SimulatedCluster {
         ? { ...this.#layout.rules, pools: known }
         : undefined,
       blockers: this.#changesAreRefused ? [{ reason: 'ApplyFailed', message: 'a webhook refuses it' }] : [],
-      refused: this.#quotaIsUsedUp ? [{ reason: 'PodsRefused', message: 'the quota is used up' }] : [],
+      refused: this.#createFailed ? [{ reason: 'PodsRefused', message: 'the quota is used up' }] : [],
     });
   }
 
@@ -336,8 +345,8 @@ export class SimulatedCluster {
     return [...this.#objects.values()].filter(({ kind }) => kind === 'StatefulSet') as StatefulSetObject[];
   }
 
-  #runs({ image, startedAt, lostAt }: Pod): boolean {
-    return image !== BROKEN && this.now - startedAt > START_MS && lostAt === undefined;
+  #runs({ image, startedAt, lostAt, scheduled }: Pod): boolean {
+    return scheduled && image !== BROKEN && this.now - startedAt > START_MS && lostAt === undefined;
   }
 
   #rejectsToken({ adminToken }: Pod): boolean {
@@ -345,7 +354,33 @@ export class SimulatedCluster {
   }
 
   #hasSuccessors({ uid, set }: Pod): boolean {
-    return this.pods.some((other) => other.set === set && other.uid !== uid && other.ready);
+    // The operator can't learn the registration of a broker that rejects its token.
+    const isAble = (other: Pod): boolean => other.unregisteredUntil <= this.now || this.#rejectsToken(other);
+    return this.pods.some((other) => other.set === set && other.uid !== uid && other.ready && isAble(other));
+  }
+
+  #hasRoom(pool: string | undefined): boolean {
+    const brokers = this.pods.filter((each) => each.pool !== undefined && each.scheduled);
+    return pool === undefined || brokers.length < (this.room?.brokers ?? Infinity);
+  }
+
+  /** Like the real controller, creates pods in batches of doubling size, and deletes none after a failure. */
+  #syncSet(set: StatefulSetObject): void {
+    const { replicas = 0 } = set.spec ?? {};
+    const own = this.pods.filter((each) => each.set === set.metadata.name);
+    for (let first = 0; first < replicas; first = 2 * first + 1) {
+      // The pods of a batch compete for room. The worst outcome is that the highest wins.
+      for (let ordinal = Math.min(2 * first, replicas - 1); ordinal >= first; ordinal--) {
+        if (own.some((each) => each.ordinal === ordinal)) continue;
+        const made = this.#make(set, ordinal);
+        if (this.#quotaIsUsedUp || (!made.scheduled && this.room?.others === 'refused')) {
+          this.#createFailed = true;
+          return;
+        }
+        this.pods.push(made);
+      }
+    }
+    for (const each of own) if (each.ordinal >= replicas) each.endsAt ??= this.now + STOP_MS;
   }
 
   #shardsOf({ uid }: Pod): readonly { readonly at: number; readonly worker: number }[] {
@@ -359,13 +394,12 @@ export class SimulatedCluster {
   #runControllers(): void {
     const { now } = this;
     const sets = this.#sets();
-    for (const set of this.#controllersAreDown ? [] : sets) {
-      const { replicas = 0 } = set.spec ?? {};
-      const own = this.pods.filter((each) => each.set === set.metadata.name);
-      for (const each of own) if (each.ordinal >= replicas) each.endsAt ??= now + STOP_MS;
-      for (let ordinal = 0; ordinal < replicas && !this.#quotaIsUsedUp; ordinal++)
-        if (!own.some((each) => each.ordinal === ordinal)) this.pods.push(this.#make(set, ordinal));
+    for (const each of this.pods.filter(({ scheduled }) => !scheduled)) {
+      if (each.endsAt !== undefined) each.endsAt = now;
+      else if (this.#hasRoom(each.pool)) Object.assign(each, { scheduled: true, startedAt: now });
     }
+    this.#createFailed = false;
+    if (!this.#controllersAreDown) for (const set of sets) this.#syncSet(set);
     for (const each of this.pods) {
       if (!sets.some(({ metadata }) => metadata.name === each.set)) each.endsAt ??= now + STOP_MS;
       if (each.lostAt !== undefined && now - each.lostAt > EVICTION_MS) each.endsAt ??= now;
@@ -397,6 +431,8 @@ export class SimulatedCluster {
       since: this.now,
       ready: false,
       silentUntil: 0,
+      unregisteredUntil: 0,
+      scheduled: this.#hasRoom(metadata.labels?.[LABEL.pool]),
       reports: {},
       taken: false,
     };
@@ -409,7 +445,8 @@ export class SimulatedCluster {
     for (const { ready, pool } of live) if (ready) pools = withPool(pools, pool!, SHARDS);
     this.#layout = { ...this.#layout, pools };
     const { workers = 1 } = this.#pools[0] as { workers?: number };
-    const members = live.flatMap(({ uid, pool, emptyAt = Infinity, endsAt }) =>
+    const registered = live.filter(({ unregisteredUntil }) => unregisteredUntil <= this.now);
+    const members = registered.flatMap(({ uid, pool, emptyAt = Infinity, endsAt }) =>
       Array.from({ length: pool === DEFAULT_POOL ? workers : 1 }, (_, index) => ({
         id: `${uid}/${index + 1}`,
         version: '',
@@ -444,7 +481,8 @@ export class SimulatedCluster {
       }));
       const state = emptyAt === undefined ? 'serving' : this.now < emptyAt ? 'draining' : 'drained';
       const report = { draining: emptyAt !== undefined, shards, natsUser: each.natsKey };
-      const drain = { state, sessions: 0, activeTasks: 0 } as const;
+      const registered = this.reportsRegistration ? each.unregisteredUntil <= this.now : undefined;
+      const drain = { state, sessions: 0, activeTasks: 0, registered } as const;
       each.reports = { ...brokerReports(uid, report, drain), receivedAt: this.now };
     }
     return pod(ordinal, {
@@ -455,6 +493,7 @@ export class SimulatedCluster {
       node: `node-of-${each.name}`,
       nodeLostSince: each.lostAt,
       reports: group === undefined ? {} : each.reports,
+      ...(!each.scheduled && { node: undefined, problem: { reason: 'Unschedulable', message: '' } }),
     });
   }
 }

@@ -67,6 +67,9 @@ export function shard(number: number, tasksPerSecond = 0, bytes = 0): Capacity['
   return { shard: number, queued: 0, bytes, tasksPerSecond };
 }
 
+/** The drain report of a broker that can take over shards. */
+export const SERVING = { state: 'serving', sessions: 0, activeTasks: 0, registered: true } as const;
+
 /** A ready pod, with overrides. */
 export function pod(ordinal: number, overrides: Partial<PodView> = {}): PodView {
   const name = `hub-default-${ordinal}`;
@@ -85,7 +88,7 @@ export function pod(ordinal: number, overrides: Partial<PodView> = {}): PodView 
     orphaned: false,
     problem: undefined,
     configMaps: [],
-    reports: brokerReports(name),
+    reports: brokerReports(name, {}, SERVING),
     nodeLostSince: undefined,
     ...overrides,
   };

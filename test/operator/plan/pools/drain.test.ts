@@ -3,7 +3,7 @@ import { planDrain } from '../../../../operator/plan/pools/drain.ts';
 import type { DrainInput } from '../../../../operator/plan/pools/drain.ts';
 import type { DrainingStatus } from '../../../../operator/api/status.ts';
 import { formatTime } from '../../../../operator/plan/format.ts';
-import { brokerReports, pod, shard, START } from '../support.ts';
+import { brokerReports, pod, SERVING, shard, START } from '../support.ts';
 
 const at = (seconds: number) => formatTime(START + seconds * 1000);
 
@@ -194,7 +194,7 @@ describe('a broker that is to be removed', () => {
 
   test('is removed immediately if it is the only broker', () => {
     const victim = pod(0);
-    expect(step({ victim, pods: [victim] })).toMatchObject({
+    expect(step({ victim, pods: [victim], cause: 'Update', desired: 1 })).toMatchObject({
       step: 'remove',
       reason: "hub-default-0 is the only broker, so it can't be drained",
     });
@@ -208,6 +208,48 @@ describe('a broker that is to be removed', () => {
       reason: 'hub-default-2 is the only working broker, and stays until another one is ready',
     });
     expect(step({ pods, desired: 0 }).step).toBe('remove');
+  });
+
+  const owner = brokerReports('a', { shards: [shard(0)] });
+  const impairment = 'NATS is unreachable';
+
+  test.each([
+    ['is registered, and owns no shard', 'evacuate', brokerReports('a', {}, SERVING)],
+    ['is not registered', 'wait', { ...owner, drain: { ...SERVING, registered: false } }],
+    ['is old, and owns a shard', 'evacuate', owner],
+    ['is old, and owns no shard', 'wait', brokerReports('a')],
+    ['has no NATS', 'wait', { ...owner, drain: SERVING, impairment }],
+    ['does not respond', 'wait', { ...owner, failure: 'no response' }],
+    ['has another admin token', 'evacuate', { failure: 'HTTP 401', rejectsToken: true }],
+  ])('if the other broker %s, gets the step %s', (_, expected, reports) => {
+    expect(step({ pods: [pod(0, { reports }), pod(2)], desired: 1 }).step).toBe(expected);
+  });
+
+  test.each([
+    [0, 'kept'],
+    [1, 'cancelled'],
+  ])('outlasts its deadline with a silent successor; with %i shards, its drain is %s', (shards, outcome) => {
+    const victim = drainingPod(shards, 0, 'drained');
+    const pods = [pod(0, { reports: { ...owner, failure: 'no response' } }), victim];
+    const next = step({ victim, pods, drain: { ...IN_PROGRESS, since: at(-300) } });
+    expect([next.step, 'drain' in next ? 'kept' : 'cancelled']).toEqual(['wait', outcome]);
+  });
+
+  test('is replaced without a successor only if it fails too, in a long outage', () => {
+    const [other, failing] = [0, 1].map((ordinal) => pod(ordinal, { reports: { ...owner, impairment } }));
+    const next = (victim, isLongOutage) =>
+      step({ victim, pods: [other!, victim], cause: 'Update', isLongOutage }).step;
+    expect([next(failing, false), next(pod(1), true), next(failing, true)]).toEqual([
+      'wait',
+      'wait',
+      'evacuate',
+    ]);
+  });
+
+  test('waits while more than one of the remaining pods is missing', () => {
+    const victim = pod(3);
+    expect(step({ victim, pods: [pod(0), victim], desired: 3 }).step).toBe('wait');
+    expect(step({ victim, pods: [pod(0), pod(1), victim], desired: 3 }).step).toBe('evacuate');
   });
 
   test('is removed when its node has been unreachable for more than a minute', () => {

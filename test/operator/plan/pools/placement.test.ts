@@ -260,6 +260,13 @@ describe('a pool that was removed from the spec', () => {
     expect(planned.status.placement).toBeDefined();
   });
 
+  test('stays while no broker of the default pool can take over its shards', () => {
+    const pods = { default: [broker('default', [])], ocr: [broker('ocr', [4, 5])] };
+    const observed = { children: INITIAL_PLAN.apply, pods, placement: known([]) };
+    expect(removed(plan(snapshot(ONE_POOL, observed, status)))).toEqual([]);
+    expect(removed(gone(pods.ocr, known([])))).toEqual(['hub-ocr']);
+  });
+
   test.each<[string, Partial<PodView>, object]>([
     ['whose node is lost', { ready: false, deleting: true, nodeLostSince: 0 }, { force: true }],
     ['that rejects the admin token', { reports: { failure: 'x', rejectsToken: true } }, { force: false }],

@@ -8,7 +8,7 @@ import {
   withServers,
   withSpec,
 } from '../running-cluster.ts';
-import { shard } from '../support.ts';
+import { SERVING, shard } from '../support.ts';
 
 const impairment = 'NATS is unreachable: no task is accepted';
 const owning = (reports, shards) => ({ ...reports, capacity: { ...reports.capacity, shards } });
@@ -57,6 +57,26 @@ test('a broker that is cut off degrades the cluster, which stays available throu
     'True BrokerCutOff',
   ]);
 });
+
+test.each([
+  [true, 'True BrokersReady'],
+  [false, 'False ShardsUnowned'],
+  [undefined, 'False ShardsUnowned'],
+])(
+  'with all shards on a draining broker, and others with registered: %s, Available is %s',
+  (registered, expected) => {
+    const shards = Array.from({ length: 16 }, (_, at) => shard(at));
+    const draining = withBrokers(runningCluster(), ({ ordinal, reports }) =>
+      ordinal === 0
+        ? {
+            ready: false,
+            reports: { ...reports, capacity: { ...reports.capacity!, shards, draining: true } },
+          }
+        : { reports: { ...owning(reports, []), drain: { ...SERVING, registered } } },
+    );
+    expect(verdict(reconciled(draining, 15_000), 'Available')).toBe(expected);
+  },
+);
 
 test.each([
   [1, 'True BrokersReady'],
