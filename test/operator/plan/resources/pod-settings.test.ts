@@ -81,7 +81,7 @@ test('an inherited list of volumes for the Cluster Autoscaler stays', () => {
 });
 
 test('an existing indexer gets that list only with a new image, because it would restart', () => {
-  const running = structuredClone(runningCluster());
+  const running = runningCluster();
   const planned = () => evictable(plan(running).apply).at(-1);
   expect(planned()).toBe('index,tmp');
   const indexer = templatesOf(running.children).at(-1);
