@@ -2474,7 +2474,7 @@ spec:
                       - desired
                     description: One pool.
                 conditions:
-                  description: Ready, Available, Progressing, Degraded, ScalingActive, CapacityStale, ShardHot, ThrottlePerPartition, Draining, DataLost, ShardsServed, NatsColocated, IndexerUnavailable, BackupFailed.
+                  description: Ready, Available, Progressing, Degraded, ScalingActive, CapacityStale, ShardHot, ThrottlePerPartition, Draining, DataLost, ShardsServed, StorageLow, NatsColocated, IndexerUnavailable, BackupFailed.
                   x-kubernetes-list-type: map
                   x-kubernetes-list-map-keys:
                     - type
