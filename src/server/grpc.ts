@@ -62,7 +62,7 @@ export function createGrpc(
   const maxConnections = capConnections(1 / 2, config.grpc.maxConnections);
   const options = { ...config.grpc, maxConnections, hasCredentials, ownPort, tls };
   const onCall: GrpcParts['onCall'] = (path, stream) => {
-    const [, service = ''] = path.split('/');
+    const service = path.slice(1, path.indexOf('/', 1));
     if (service === Health.typeName) departure.checked();
     else if (AWAITED.includes(service)) departure.track(stream);
   };

@@ -42,9 +42,3 @@ export function isLocalPeer(address: string): boolean {
 export function isProxied(hasHeader: (name: string) => boolean): boolean {
   return PROXY_HEADERS.some(hasHeader);
 }
-
-/** The IP address in a gRPC peer such as `127.0.0.1:1234` or `::1:1234`, or `undefined` if there is none. */
-export function addressOfPeer(peer: string): string | undefined {
-  const address = peer.slice(0, Math.max(0, peer.lastIndexOf(':'))).replace(/^\[(.*)\]$/, '$1');
-  return isIP(address) === 0 ? undefined : address;
-}

@@ -9,9 +9,10 @@ import type {
 import { ServerInterceptingCall } from '@grpc/grpc-js';
 import { statusOf } from '../../obs/internal-errors.ts';
 import type { Clock } from '../../std/clock.ts';
+import { ChurnMap } from '../../std/collections/churn-map.ts';
 import { limitReached } from '../../std/errors.ts';
 import type { Connection } from './connections.ts';
-import { exceedsHeaderLimit, refuseHeaders } from './header-limit.ts';
+import { correctHeaders, exceedsHeaderLimit, refuseHeaders } from './headers.ts';
 import type { LimitReporter } from './limit-reporter.ts';
 import type { BudgetedCall, MemoryLimits } from './memory-budget.ts';
 import { CALL_BYTES, MemoryBudget } from './memory-budget.ts';
@@ -48,9 +49,7 @@ const MAX_INFLATION = 1032;
 const INFLATION_MS = 1000;
 /** A call that has not read its first message after this long gives its place at the gate to the next call. */
 const GATE_MS = 1000;
-const NOT_PRINTABLE_ASCII = /[^ -~]/g;
 const RETRY_AFTER_MS = 1000;
-const UNIT_MS: Readonly<Record<string, number>> = { H: 3_600_000, M: 60_000, S: 1000 };
 
 /**
  * Bounds the memory and time that calls take before and after their handlers run: incomplete requests, decompression
@@ -58,7 +57,8 @@ const UNIT_MS: Readonly<Record<string, number>> = { H: 3_600_000, M: 60_000, S: 
  */
 export class CallLimiter {
   readonly #context: Context;
-  readonly #calls = new Set<LimitedCall>();
+  /** By sequence number. */
+  readonly #calls = new ChurnMap<number, LimitedCall>();
   readonly #gates = new WeakMap<Connection, Gate>();
   #newStream: NewStream | undefined;
   #sequence = 0;
@@ -68,18 +68,19 @@ export class CallLimiter {
   }
 
   /** Notes the stream of the call that {@link interceptor} sees next. */
-  onStream(connection: Connection, stream: ServerHttp2Stream, headers: IncomingHttpHeaders): void {
-    const { 'grpc-timeout': timeout } = headers;
-    if (timeout !== undefined && overflows(String(timeout))) delete headers['grpc-timeout'];
-    // grpc-js drops such headers silently, which would let a client hide the header that reveals its proxy.
-    for (const [name, value] of Object.entries(headers))
-      if (typeof value === 'string') headers[name] = value.replace(NOT_PRINTABLE_ASCII, '?');
+  onStream(
+    connection: Connection,
+    stream: ServerHttp2Stream,
+    headers: IncomingHttpHeaders,
+    rawHeaders: readonly string[],
+  ): void {
+    correctHeaders(headers, rawHeaders);
     this.#newStream = {
       connection,
       stream,
       compressed: isCompressed(headers),
       authorization: headers.authorization,
-      hasOversizedHeaders: exceedsHeaderLimit(headers),
+      hasOversizedHeaders: exceedsHeaderLimit(rawHeaders),
     };
   }
 
@@ -92,10 +93,10 @@ export class CallLimiter {
     const { connection, stream, compressed } = opened;
     if (opened.hasOversizedHeaders) return refuseHeaders(call, stream, this.#context.clock);
     const limited = new LimitedCall(this.#context, opened, method, call, this.#sequence++);
-    this.#calls.add(limited);
+    this.#calls.set(limited.sequence, limited);
     connection.calls++;
     stream.on('close', () => {
-      this.#calls.delete(limited);
+      this.#calls.delete(limited.sequence);
       connection.calls--;
       limited.release();
     });
@@ -104,7 +105,7 @@ export class CallLimiter {
 
   /** Applies the request timeout. `now` is the time of {@link Clock.elapsed}. */
   sweep(now: number): void {
-    for (const call of this.#calls) call.check(now);
+    for (const call of this.#calls.values()) call.check(now);
   }
 
   #gateOf(connection: Connection): Gate {
@@ -350,13 +351,4 @@ class Gate {
       read();
     }
   }
-}
-
-/**
- * Whether a `grpc-timeout` is about 25 days or more, which some clients send to mean "never". grpc-js converts it to a
- * 32-bit integer, and may find that the deadline has passed.
- */
-function overflows(timeout: string): boolean {
-  const [, amount, unit = ''] = /^(\d+)([HMS])$/.exec(timeout) ?? [];
-  return amount !== undefined && Number(amount) * UNIT_MS[unit]! >= 2 ** 31;
 }

@@ -110,6 +110,11 @@ export class ServerCall<Request = unknown, Response = unknown> extends EventEmit
     return this.#unsentMessages;
   }
 
+  /** The IP address of the client. */
+  getAddress(): string | undefined {
+    return this.#call.getConnectionInfo().remoteAddress;
+  }
+
   /** The address and port of the client. */
   getPeer(): string {
     const { remoteAddress, remotePort } = this.#call.getConnectionInfo();

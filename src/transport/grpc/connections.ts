@@ -45,6 +45,7 @@ export interface ConnectionsOptions {
     connection: Connection,
     stream: ServerHttp2Stream,
     headers: IncomingHttpHeaders,
+    rawHeaders: readonly string[],
   ) => void;
 }
 
@@ -177,10 +178,14 @@ export class Connections {
     this.#bySession.set(session, connection);
     if (connection === undefined) return;
     connection.session = session;
-    session.prependListener('stream', (stream: ServerHttp2Stream, headers: IncomingHttpHeaders) => {
-      this.#drainer.open(stream);
-      this.#options.onStream(connection, stream, headers);
-    });
+    session.prependListener(
+      'stream',
+      (stream: ServerHttp2Stream, headers: IncomingHttpHeaders, _flags: number, rawHeaders: string[]) => {
+        stream.on('close', dropListeners);
+        this.#drainer.open(stream);
+        this.#options.onStream(connection, stream, headers, rawHeaders);
+      },
+    );
   };
 
   readonly #onStreamClose = (message: unknown): void => {
@@ -190,6 +195,16 @@ export class Connections {
     if (connection?.socket.destroyed === false && this.#drainer.isReset(stream))
       connection.budget?.countReset();
   };
+}
+
+/**
+ * Node keeps a closed stream until the next full garbage collection. Through its listeners, the whole call would move to
+ * the old generation with it. The other listeners of this `close` event still run.
+ */
+function dropListeners(this: ServerHttp2Stream): void {
+  // Otherwise each removal would be an event.
+  this.removeAllListeners('removeListener');
+  this.removeAllListeners();
 }
 
 /** Identifies a connection. A session exposes only a proxy of its socket, so the socket itself can't be the key. */

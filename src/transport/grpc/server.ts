@@ -88,7 +88,7 @@ export class GrpcServer {
       limits: options,
       clock,
       reporter,
-      onStream: (connection, stream, headers) => this.#onStream(connection, stream, headers),
+      onStream: this.#onStream.bind(this),
     });
     this.#server = createServer(
       methodsOf(services),
@@ -141,9 +141,14 @@ export class GrpcServer {
     this.#connections.stop();
   }
 
-  #onStream(connection: Connection, stream: ServerHttp2Stream, headers: IncomingHttpHeaders): void {
+  #onStream(
+    connection: Connection,
+    stream: ServerHttp2Stream,
+    headers: IncomingHttpHeaders,
+    rawHeaders: readonly string[],
+  ): void {
     this.#onCall?.(headers[':path'] ?? '', stream);
-    this.#limiter.onStream(connection, stream, headers);
+    this.#limiter.onStream(connection, stream, headers, rawHeaders);
     connection.budget ??= new CallBudget(this.#budgetContext, connection.session!, connection.address);
     this.#newTurns = connection.budget.open(stream, isCompressed(headers));
   }

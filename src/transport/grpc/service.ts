@@ -5,7 +5,7 @@ import type { Tenant } from '../../std/fair-shares.ts';
 import type { RequestOf, ResponseOf } from '../../wire/native/service.ts';
 import { received } from '../../wire/native/service.ts';
 import type { CallInfo } from '../call-info.ts';
-import { addressOfPeer, isProxied } from '../local-caller.ts';
+import { isProxied } from '../local-caller.ts';
 import type { GuardedHandler, Handler, ServerCall } from './call.ts';
 
 /** The handlers of a service. The methods in `Raw` receive and return serialized messages. */
@@ -62,13 +62,12 @@ function callInfo<Request, Response>(call: ServerCall<Request, Response>): CallI
   const { metadata } = call;
   const [authorization] = metadata.get('authorization');
   const [namespace] = metadata.get('agenthub-namespace');
-  const peer = call.getPeer();
   return {
     authorization: typeof authorization === 'string' ? authorization : undefined,
     // The clients of a proxy on this machine must not be trusted like local clients.
-    address: isProxied((name) => metadata.get(name).length > 0) ? undefined : addressOfPeer(peer),
+    address: isProxied((name) => metadata.get(name).length > 0) ? undefined : call.getAddress(),
     certificate: () => call.getAuthContext().sslPeerCertificate,
-    peer,
+    peer: call.getPeer(),
     action: call.getPath(),
     namespace: typeof namespace === 'string' && namespace !== '' ? namespace : undefined,
   };

@@ -2,7 +2,7 @@ import { describe, expect, test } from '@jest/globals';
 import { checkListenAddress } from '../../../src/auth/authenticator.ts';
 import type { Credentials } from '../../../src/auth/authenticator.ts';
 import type { Caller } from '../../../src/auth/access-control.ts';
-import { addressOfPeer, isLocalPeer } from '../../../src/transport/local-caller.ts';
+import { isLocalPeer } from '../../../src/transport/local-caller.ts';
 import { HubError } from '../../../src/std/errors.ts';
 import { hashedToken, principalOfToken, readTokens } from '../../../src/auth/tokens.ts';
 import type { AuthenticatorSettings } from '../../support/access/access-control.ts';
@@ -178,19 +178,6 @@ describe('listening', () => {
 });
 
 describe('addresses', () => {
-  test.each([
-    ['127.0.0.1:1234', '127.0.0.1'],
-    ['::1:1234', '::1'],
-    ['[::1]:1234', '::1'],
-    ['::ffff:127.0.0.1:1234', '::ffff:127.0.0.1'],
-    ['192.0.2.7:1', '192.0.2.7'],
-    ['unknown', undefined],
-    ['', undefined],
-    ['a.example:80', undefined],
-  ])('the peer %j of grpc-js has the address %j', (peer, address) => {
-    expect(addressOfPeer(peer)).toBe(address);
-  });
-
   test.each([
     ['127.0.0.1', true],
     ['127.0.0.6', false],

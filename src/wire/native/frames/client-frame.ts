@@ -53,8 +53,9 @@ const Field = {
  */
 const MAX_ITEMS = 2 ** 17;
 
-/** The initial capacity of {@link Ranges}, at two numbers per item. */
-const INITIAL_CAPACITY = 256;
+/** The initial capacity of {@link Ranges}, at two numbers per item. V8 allocates a larger array outside its heap, which is slow. */
+const INITIAL_CAPACITY = 16;
+const MAX_RETAINED_CAPACITY = 256;
 
 /** The positions of a batch's items in its frame. */
 export class Ranges {
@@ -62,10 +63,10 @@ export class Ranges {
   /** The number of items. */
   count = 0;
 
-  /** Removes all items, and shrinks the array to its initial capacity. */
+  /** Removes all items, and shrinks a large array. */
   clear(): void {
     this.count = 0;
-    if (this.list.length > INITIAL_CAPACITY) this.list = new Uint32Array(INITIAL_CAPACITY);
+    if (this.list.length > MAX_RETAINED_CAPACITY) this.list = new Uint32Array(MAX_RETAINED_CAPACITY);
   }
 
   /** @throws HubError `invalid` if there are too many. */

@@ -1,5 +1,8 @@
+import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { once } from 'node:events';
 import { constants } from 'node:http2';
+import { setFlagsFromString } from 'node:v8';
+import { runInNewContext } from 'node:vm';
 import { status } from '@grpc/grpc-js';
 import { afterEach, beforeEach, expect, test } from '@jest/globals';
 import type { ServerCall } from '../../../../src/transport/grpc/call.ts';
@@ -110,4 +113,22 @@ test('a call whose deadline passes is cancelled with DEADLINE_EXCEEDED', async (
   const { status: code } = await outcomeOf(echo.open('stream', { 'grpc-timeout': '1m' }));
   expect(code).toBe(status.DEADLINE_EXCEEDED);
   await until(() => cancelled);
+});
+
+test('a closed stream does not keep its call in memory', async () => {
+  setFlagsFromString('--expose-gc');
+  const collect = runInNewContext('gc');
+  const streams = [];
+  const keep = ({ stream }) => streams.push(stream);
+  let ended: WeakRef<object> | undefined;
+  echo.handlers.stream = (call) => {
+    ended = new WeakRef(call);
+    call.end();
+  };
+  subscribe('http2.server.stream.created', keep);
+  await outcomeOf(echo.open('stream').end()).finally(() => unsubscribe('http2.server.stream.created', keep));
+  await until(() => streams[0].destroyed);
+  await echo.roundTrip();
+  collect();
+  expect([streams.length, ended!.deref() === undefined]).toEqual([1, true]);
 });
