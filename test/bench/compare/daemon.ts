@@ -28,6 +28,11 @@ export class Daemon {
     this.options = options;
   }
 
+  /** The process id, once the server has started. */
+  get pid(): number {
+    return this.child!.pid!;
+  }
+
   /** Starts the server, and resolves when it accepts connections. @throws Error with the last lines of its output. */
   async start(): Promise<void> {
     const { name, command, args, env, port, dir } = this.options;
@@ -59,7 +64,7 @@ export class Daemon {
 
   /** The CPU time of its running processes, in microseconds. */
   usage(): { readonly cpuUs: number } {
-    return { cpuUs: cpuOfGroup(this.child!.pid!) };
+    return { cpuUs: cpuOfGroup(this.pid) };
   }
 }
 

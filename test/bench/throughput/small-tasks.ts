@@ -11,7 +11,7 @@ import type { Part } from '../part.ts';
 import { durations } from '../report.ts';
 import type { Rig } from '../rig.ts';
 import { HEAP_OPTION } from '../rig.ts';
-import { alternateRows, tableOf } from '../rounds.ts';
+import { alternateRows, HEADLINE_MS, tableOf } from '../rounds.ts';
 import type { Run } from '../run.ts';
 import { measured } from '../run.ts';
 
@@ -36,9 +36,13 @@ const CONTENDERS: readonly (readonly [Start, Readonly<Record<string, ClientSpec>
   [agentHub({}, 3), { 'AgentHub, batches, three replicas': BATCHES }],
 ];
 
+/** The rows that the README shows. Either queue of RabbitMQ may be the faster one. */
+const HEADLINES = ['AgentHub', 'RabbitMQ, quorum queue', 'RabbitMQ, classic queue', 'JetStream'];
+
 const method = (span: Span): string => `
 **Small tasks.** One Node process publishes tasks of ${LOAD.payloadBytes} bytes to one queue, and completes them without a result. Up to
 ${short(LOAD.outstanding)} tasks are unfinished. Except in BullMQ, the worker's window or prefetch is ${WINDOW.toLocaleString('en')}. ${durations(span)}
+The first row, RabbitMQ and JetStream are measured for ${HEADLINE_MS / 1000} s instead.
 
 - AgentHub's broker has its default settings: it flushes each task before its acknowledgement, and keeps a [history](../guides/history.md). The first row uses
   \`publish\` and \`work\`, and _batches_ are \`publishBatch\` and \`workBatch\` with ${BATCHES.batch} tasks. The history never makes a task wait, so a
@@ -62,7 +66,10 @@ export async function smallTasks(rig: Rig): Promise<Part> {
   const contenders = CONTENDERS.map(([start, specs]) => {
     const measure = async (running: Running): Promise<Record<string, Indexed>> => {
       const rows: Record<string, Indexed> = {};
-      for (const [name, spec] of Object.entries(specs)) rows[name] = await saturate(running, spec, span);
+      for (const [name, spec] of Object.entries(specs)) {
+        const measureMs = HEADLINES.includes(name) && !rig.quick ? HEADLINE_MS : span.measureMs;
+        rows[name] = await saturate(running, spec, { ...span, measureMs });
+      }
       return rows;
     };
     return [Object.keys(specs).join('; '), () => withServers(rig.folder, start, measure)] as const;
