@@ -26,6 +26,10 @@ const (
 	// How long to wait between attempts to connect. The session is lost after ten seconds.
 	initialBackoff = 100 * time.Millisecond
 	maxBackoff     = 2 * time.Second
+	// After the death of its broker, a session makes so many attempts without a growing back-off, because a proxy may send
+	// it back there. Each may take quickDial longer than the last successful one.
+	quickDials = 5
+	quickDial  = 750 * time.Millisecond
 )
 
 var (
@@ -37,10 +41,10 @@ var (
 // run reconnects until ctx is done, the session is closed, or the broker refuses it permanently.
 func (s *session) run(ctx context.Context) {
 	logged := map[string]bool{}
-	for failures := 0; ; {
-		welcomed, err := s.runConnection(ctx, failures)
+	for failures, isQuick := 0, false; ; {
+		welcomed, err := s.runConnection(ctx, failures, isQuick)
 		if welcomed {
-			failures = 0
+			failures, isQuick = 0, err == errBrokerDead
 			clear(logged)
 		}
 		s.mu.Lock()
@@ -51,6 +55,9 @@ func (s *session) run(ctx context.Context) {
 			return
 		}
 		pause := retryPause(failures)
+		if isQuick = isQuick && failures < quickDials; isQuick {
+			pause = retryPause(0)
+		}
 		failures++
 		if refusal := (*Error)(nil); errors.As(err, &refusal) {
 			// If an established session is refused, its token has expired, and the next one may be valid.
@@ -89,7 +96,7 @@ var fatalCodes = map[codes.Code]bool{
 }
 
 // runConnection connects, and handles incoming frames until the connection ends.
-func (s *session) runConnection(running context.Context, failures int) (welcomed bool, err error) {
+func (s *session) runConnection(running context.Context, failures int, isQuick bool) (welcomed bool, err error) {
 	ctx, cancel := context.WithCancelCause(running)
 	defer cancel(nil)
 	s.mu.Lock()
@@ -121,6 +128,10 @@ func (s *session) runConnection(running context.Context, failures int) (welcomed
 	if redirect == "" {
 		timeout *= time.Duration(min(failures+1, maxDialTimeoutFactor))
 	}
+	if isQuick {
+		timeout = min(dialTimeout, s.lastDial+quickDial)
+	}
+	dialedAt := time.Now()
 	watchdog := time.AfterFunc(timeout, func() { cancel(errHeartbeatTimeout) })
 	defer watchdog.Stop()
 	address := l.conn.Target()
@@ -161,6 +172,7 @@ func (s *session) runConnection(running context.Context, failures int) (welcomed
 		watchdog.Reset(3 * s.heartbeat)
 		if frame.Welcome != nil && silence.heartbeat == 0 {
 			silence.broker, silence.heartbeat = frame.Welcome.Broker, s.heartbeat
+			s.lastDial = time.Since(dialedAt)
 			go silence.run(ctx)
 		}
 		silence.heard(ctx, frame.CutOff)
@@ -181,6 +193,7 @@ func (s *session) sendHello(l *link) {
 		ReadsPayloadRefs:    true,
 		ReadsJournals:       true,
 		ReplayVersion:       replayVersion,
+		FailsOverQuickly:    true,
 	}
 	if s.id != "" {
 		hello.InFlight = s.leases()

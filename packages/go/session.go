@@ -70,6 +70,9 @@ type session struct {
 	// How many requests were abandoned before the broker acknowledged their task.
 	abandoned  int
 	progressed func(*pb.Progress)
+
+	// How long the last successful attempt to connect took. Only run uses it.
+	lastDial time.Duration
 }
 
 func newSession(dialer dialer, client string, log *slog.Logger) *session {

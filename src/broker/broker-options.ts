@@ -17,6 +17,7 @@ import type { CompactionPolicy } from './owner/log/compactor.ts';
 import type { StreamSettings } from './owner/streams/stream-limits.ts';
 import type { Retention } from './owner/tasks/retention.ts';
 import type { DeliveryDefaults } from './owner/tasks/transitions.ts';
+import type { FailoverTimes } from './sessions/failover.ts';
 
 /** Limits on what a broker accepts. Errors name the configuration key of the limit that was reached. */
 export interface BrokerLimits extends MailboxLimits, StreamSettings, Partial<TreeLimits> {
@@ -58,8 +59,8 @@ export interface BrokerOptions {
   /** How many slots of a shard one retention sweep scans. Default: 20,000. */
   readonly slotsPerSweep?: number;
   readonly graceMs: number;
-  /** See `failoverTime`. Default: outages don't prolong grace periods. */
-  readonly failoverMs?: number | undefined;
+  /** Default: outages don't prolong grace periods. */
+  readonly failoverMs?: FailoverTimes | undefined;
   /**
    * In a cluster: creates the links to other brokers, with listeners for this broker's roles as gateway and as owner.
    */

@@ -12,7 +12,7 @@ import { ThrottleWarningLog } from '../broker/admin/throttle-warnings.ts';
 import { Broker } from '../broker/broker.ts';
 import { BrokerStatus } from '../broker/queries/cluster/status.ts';
 import { Relocator } from '../broker/relocator.ts';
-import { failoverTime } from '../broker/sessions/failover.ts';
+import { failoverTimes } from '../broker/sessions/failover.ts';
 import { SessionBalancer } from '../broker/session-balancer.ts';
 import { WorkMeter } from '../broker/work-meter.ts';
 import type { Config } from '../config/schema.ts';
@@ -365,7 +365,7 @@ function createBroker(config: Config, parts: BrokerParts): Broker {
       journalMs: config.history.maxAgeMs,
     }),
     graceMs: config.session.graceMs,
-    failoverMs: failoverTime(config.session),
+    failoverMs: failoverTimes(config.session, config.cluster.deadAfterMs),
     traces,
     tickMs: GROUP_COMMIT_MS,
     weightOf: (namespace) => auth.namespaces().settingsOf(namespace).weight,

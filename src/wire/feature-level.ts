@@ -45,3 +45,6 @@ export const REPLAY_VERSION = 2;
 
 /** The feature level of held tasks, the versions of handlers, and sub-tasks that are published only if they exist. */
 export const HOLD_LEVEL = 6;
+
+/** The feature level from which a session's id may say that it fails over quickly. Release 0.4.0 takes it for pinned. */
+export const QUICK_FAILOVER_LEVEL = 6;

@@ -5,11 +5,13 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, expect, test } from '@jest/globals';
+import { failoverKindOf } from '../../src/broker/sessions/session-id.ts';
 import { readCapacity } from '../../src/wire/documents/capacity.ts';
 import { CURRENT, RELEASES } from '../release/versions.ts';
 import { ServeProcess } from '../support/brokers/serve.ts';
 import { until } from '../support/inbox.ts';
 import { NatsServer } from '../support/nats/server.ts';
+import { Balancer } from '../support/network/balancer.ts';
 import { startProxy } from '../support/network/proxy.ts';
 import { startService } from '../support/network/service.ts';
 import { SDKS, startClients } from '../support/silence/clients.ts';
@@ -158,3 +160,34 @@ test('workers of release 0.3.0 keep their tasks, and run no step twice, while th
   await until(() => mailboxes.every((id) => steps.includes(`${id} last`)));
   expect(steps.sort()).toEqual(mailboxes.flatMap((id) => [`${id} first`, `${id} long`, `${id} last`]).sort());
 }, 240_000);
+
+test('all SDKs keep their tasks although a proxy sends their sessions back to a frozen broker three times', async () => {
+  const { dir, faulty, healthy } = await startBrokers();
+  const backendOf = ({ grpc, http }: ServeProcess) => ({ grpcPort: portOf(grpc), httpPort: portOf(http) });
+  const hub = await CURRENT.connect(healthy.grpc, 'rival');
+  cleanups.push(() => hub.close({ graceMs: 0 }));
+  const lines: string[] = [];
+  const taken: string[] = [];
+  const routes = SDKS.map(() => [faulty, faulty, faulty, faulty, healthy].map(backendOf));
+  for (const [index, sdk] of SDKS.entries()) {
+    const balancer = await Balancer.start();
+    balancer.backends = [backendOf(healthy)];
+    balancer.route = (path) => (path.endsWith('/Connect') ? routes[index]!.shift() : undefined);
+    const onLine = (line: string): void => void lines.push(line);
+    const child = await startClients(sdk, [`${sdk}=${balancer.grpcAddress}`], { dir, onLine });
+    cleanups.push(
+      () => balancer.close(),
+      () => child.kill('SIGKILL'),
+    );
+    await until(() => lines.includes(`${sdk} reader`));
+    await hub.work(`type:${sdk}-tell`, () => void taken.push(sdk));
+    const { sessionId } = (await hub.getTask({ mailbox: `type:${sdk}-tell`, id: sdk }))!;
+    expect(failoverKindOf(sessionId)).toBe('quick');
+  }
+
+  faulty.signal('SIGSTOP');
+  await until(() => taken.length > 0 || routes.flat().length === 0);
+  lines.length = 0;
+  await until(() => taken.length > 0 || SDKS.every((sdk) => lines.includes(`${sdk} reader`)));
+  expect([taken, lines.filter((line) => line.endsWith('start'))]).toEqual([[], []]);
+}, 180_000);

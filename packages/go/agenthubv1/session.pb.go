@@ -304,8 +304,11 @@ type Hello struct {
 	ReadsJournals bool `protobuf:"varint,7,opt,name=reads_journals,json=readsJournals,proto3" json:"reads_journals,omitempty"`
 	// With `reads_journals`: the highest `JournalHeader.replay_version` that the workers support. 0 means 1.
 	ReplayVersion uint32 `protobuf:"varint,8,opt,name=replay_version,json=replayVersion,proto3" json:"replay_version,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// The client asks another broker about a silent one, and resumes elsewhere within seven seconds of a missing heartbeat.
+	// So its tasks are redelivered sooner if it fails together with its broker. Only for a new session.
+	FailsOverQuickly bool `protobuf:"varint,9,opt,name=fails_over_quickly,json=failsOverQuickly,proto3" json:"fails_over_quickly,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *Hello) Reset() {
@@ -392,6 +395,13 @@ func (x *Hello) GetReplayVersion() uint32 {
 		return x.ReplayVersion
 	}
 	return 0
+}
+
+func (x *Hello) GetFailsOverQuickly() bool {
+	if x != nil {
+		return x.FailsOverQuickly
+	}
+	return false
 }
 
 // Subscribes the session to a mailbox.
@@ -3243,7 +3253,7 @@ const file_agenthub_v1_session_proto_rawDesc = "" +
 	"\amessage\x18\x03 \x01(\tR\amessage\x12\x14\n" +
 	"\x05field\x18\x04 \x01(\tR\x05field\x12\x14\n" +
 	"\x05limit\x18\x05 \x01(\tR\x05limit\x12$\n" +
-	"\x0eretry_after_ms\x18\x06 \x01(\rR\fretryAfterMs\"\xac\x02\n" +
+	"\x0eretry_after_ms\x18\x06 \x01(\rR\fretryAfterMs\"\xda\x02\n" +
 	"\x05Hello\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\x12 \n" +
@@ -3253,7 +3263,8 @@ const file_agenthub_v1_session_proto_rawDesc = "" +
 	"\x14attachments_complete\x18\x05 \x01(\bR\x13attachmentsComplete\x12,\n" +
 	"\x12reads_payload_refs\x18\x06 \x01(\bR\x10readsPayloadRefs\x12%\n" +
 	"\x0ereads_journals\x18\a \x01(\bR\rreadsJournals\x12%\n" +
-	"\x0ereplay_version\x18\b \x01(\rR\rreplayVersion\"\xa2\x01\n" +
+	"\x0ereplay_version\x18\b \x01(\rR\rreplayVersion\x12,\n" +
+	"\x12fails_over_quickly\x18\t \x01(\bR\x10failsOverQuickly\"\xa2\x01\n" +
 	"\x06Attach\x12\x1e\n" +
 	"\n" +
 	"attachment\x18\x01 \x01(\rR\n" +

@@ -4,6 +4,7 @@ import type { Random } from '../../std/clock.ts';
 import { HubError, toHubError } from '../../std/errors.ts';
 import { ANONYMOUS } from '../../auth/policy/principal.ts';
 import { newSessionId } from '../../broker/sessions/session-id.ts';
+import { QUICK_FAILOVER_LEVEL } from '../../wire/feature-level.ts';
 import { ClientFrameReader } from '../../wire/native/frames/client-frame.ts';
 import type { Hello } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import { ClientFrameSchema } from '../../wire/gen/agenthub/v1/session_pb.ts';
@@ -110,7 +111,7 @@ export class SessionAcceptor {
 
   /** Opens or resumes the session for a connection, given its first frame. */
   private open(frame: Buffer, transport: Transport, caller: Caller): Session {
-    const { broker, random } = this.options;
+    const { broker } = this.options;
     requireReady(broker);
     const hello = helloOf(frame);
     const { sessionId, incarnation } = hello;
@@ -141,10 +142,21 @@ export class SessionAcceptor {
     }
     // The session may come from another broker, or from before a restart. Subscriptions can't be resumed.
     const resumable = sessionId !== '' && broker.sessions.isResumable(sessionId, incarnation);
-    const fresh = newSessionId(random.token(6) + this.idSuffixOf(caller), transport.isPinned === true);
+    const fresh = this.newId(hello, transport, caller);
     const session = this.create(resumable ? sessionId : fresh, hello, caller, resumable);
     session.connect(transport, hello, resumable, caller);
     return session;
+  }
+
+  private newId(hello: Hello, transport: Transport, caller: Caller): string {
+    const { broker, random } = this.options;
+    const speed = hello.failsOverQuickly && broker.cluster.level >= QUICK_FAILOVER_LEVEL ? 'quick' : 'slow';
+    const kind = transport.isPinned === true ? 'pinned' : speed;
+    let id: string;
+    // An id may have only 39 random bits.
+    do id = newSessionId(random.token(6) + this.idSuffixOf(caller), kind);
+    while (broker.sessions.get(id));
+    return id;
   }
 
   /**

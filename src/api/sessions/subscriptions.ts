@@ -80,7 +80,7 @@ export class Subscriptions {
     caller.require(action, field);
     quotas.addSession(caller, false);
     if (options.hostsAgent) quotas.addAgent(caller);
-    const id = newSessionId(random.token(8), true);
+    const id = newSessionId(random.token(8), 'pinned');
     const subscription = new Subscription({
       ...options,
       id,

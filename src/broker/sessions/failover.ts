@@ -1,7 +1,8 @@
 import type { Cluster } from '../../cluster/cluster.ts';
 import type { Clock, Timer } from '../../std/clock.ts';
 import type { LocalSession } from './registry.ts';
-import { isPinnedSession } from './session-id.ts';
+import type { FailoverKind } from './session-id.ts';
+import { failoverKindOf } from './session-id.ts';
 
 const TICK_MS = 500;
 /** A longer pause between two ticks means that the process was suspended. */
@@ -12,21 +13,32 @@ const LONG_OUTAGE_MS = 3000;
 const NOTICE_TICKS = 12;
 /** How often workers are asked to leave an isolated broker. A load balancer may send them back. */
 const EVICTIONS = 8;
+/** How long a quick client may need to resume, once a heartbeat is missing and the cluster counts the broker as dead. */
+const QUICK_MOVE_MS = 7000;
+/** When quick workers are first asked to leave an isolated broker. By then, it would have left a silent NATS server. */
+const QUICK_EVICTION_TICK = 12;
+
+/** How much longer than the grace period a client may need to replace a silent broker, in milliseconds. */
+export type FailoverTimes = Readonly<Record<FailoverKind, number>>;
 
 /**
- * How long a client may need to replace a silent broker, in milliseconds. SDKs up to release 0.3.0 notice the silence
- * after four heartbeat intervals, and may then dial the silent broker again.
+ * SDKs up to release 0.3.0 notice a silent broker after four heartbeat intervals. Those of 0.4.0 notice it sooner, but
+ * also wait for 5 to 12 s if a proxy sends them back to it. For quick clients, the default grace period is enough.
  */
-export function failoverTime({ heartbeatMs, graceMs }: { heartbeatMs: number; graceMs: number }): number {
-  return 4 * heartbeatMs + Math.min(2 * graceMs, 20_000);
+export function failoverTimes(
+  { heartbeatMs, graceMs }: { heartbeatMs: number; graceMs: number },
+  deadAfterMs: number,
+): FailoverTimes {
+  const slow = 4 * heartbeatMs + Math.min(2 * graceMs, 20_000);
+  const quick = Math.max(heartbeatMs, deadAfterMs) + QUICK_MOVE_MS - graceMs;
+  return { pinned: 0, quick: Math.min(Math.max(quick, 0), slow), slow };
 }
 
 /** Options of {@link SessionFailover}. */
 export interface SessionFailoverOptions {
   readonly clock: Clock;
   readonly cluster: Pick<Cluster, 'self' | 'members' | 'reachableSince'>;
-  /** See {@link failoverTime}. */
-  readonly failoverMs: number;
+  readonly failoverMs: FailoverTimes;
   readonly sessions: () => Iterable<LocalSession>;
   /** Whether the session holds leases at an owner of this broker. */
   readonly holdsLeases: (session: string) => boolean;
@@ -66,7 +78,8 @@ export class SessionFailover {
 
   /** Like `Clock.after`, for a grace period that begins now. `isLocal` says whether the client was connected here. */
   afterGrace(session: string, isLocal: boolean, graceMs: number, expire: () => void): Timer {
-    const { clock, failoverMs } = this.options;
+    const { clock } = this.options;
+    const failoverMs = this.failoverMsOf(session);
     const began = this.serviceTime();
     const lostAt = clock.elapsed();
     const check = (): void => {
@@ -79,9 +92,13 @@ export class SessionFailover {
     return { cancel: () => timer.cancel() };
   }
 
+  private failoverMsOf(session: string): number {
+    return this.options.failoverMs[failoverKindOf(session)];
+  }
+
   /** Only a healthy gateway knows when a client has lost its connection. Any other client may not have noticed yet. */
   private mayBeFailingOver(session: string, isLocal: boolean, lostAt: number): boolean {
-    if (!this.hasHadPeers || isPinnedSession(session)) return false;
+    if (!this.hasHadPeers) return false;
     return isLocal ? this.longOutageAt > lostAt - LONG_OUTAGE_MS : this.options.holdsLeases(session);
   }
 
@@ -115,22 +132,43 @@ export class SessionFailover {
       return;
     }
     const ticks = ++this.isolatedTicks;
-    if (ticks > 2 && (ticks < NOTICE_TICKS || ticks % NOTICE_TICKS === 0))
-      for (const session of this.options.sessions()) session.cutOff?.();
-    const evictionMs = (this.options.failoverMs / 2) * (1 + this.evictions / EVICTIONS);
+    if (ticks <= 2) return;
+    const isNoticeDue = ticks < NOTICE_TICKS || ticks % NOTICE_TICKS === 0;
+    for (const session of this.options.sessions()) {
+      if (isWorking(session) && failoverKindOf(session.session) === 'quick')
+        this.notifyQuickWorker(session, ticks);
+      else if (isNoticeDue) session.cutOff?.();
+    }
+    const evictionMs = (this.options.failoverMs.slow / 2) * (1 + this.evictions / EVICTIONS);
     if (this.evictions < EVICTIONS && ticks * TICK_MS >= evictionMs) this.evictWorkers();
+  }
+
+  /** Its leases expire soon after the other brokers can reach NATS, and it may know no other broker to ask. */
+  private notifyQuickWorker(session: LocalSession, ticks: number): void {
+    if (ticks === QUICK_EVICTION_TICK) evict(session, this.otherAddress(0));
+    else if (ticks < NOTICE_TICKS || ticks % 2 === 0) session.cutOff?.();
   }
 
   /** Older SDKs ignore the notice, and their leases would expire at the other brokers. */
   private evictWorkers(): void {
-    const { cluster, sessions } = this.options;
-    const others = cluster.members().filter(({ id }) => id !== cluster.self);
     const round = this.evictions++;
     // Some clients can't reach the address of a broker, and others have no configured address but this broker's.
-    const address = round % 2 === 0 ? '' : others[(round >> 1) % others.length]!.address;
-    for (const session of sessions()) {
-      if (!session.isPinned && session.connected && (session.inFlightLeases ?? 0) > 0)
-        session.goAway("the broker can't reach its cluster", 0, false, address);
-    }
+    const address = round % 2 === 0 ? '' : this.otherAddress(round >> 1);
+    for (const session of this.options.sessions()) if (isWorking(session)) evict(session, address);
   }
+
+  private otherAddress(index: number): string {
+    const { cluster } = this.options;
+    const others = cluster.members().filter(({ id }) => id !== cluster.self);
+    return others[index % others.length]!.address;
+  }
+}
+
+/** Whether the client is connected, and has leases that it can take to another broker. */
+function isWorking(session: LocalSession): boolean {
+  return !session.isPinned && session.connected && (session.inFlightLeases ?? 0) > 0;
+}
+
+function evict(session: LocalSession, address: string): void {
+  session.goAway("the broker can't reach its cluster", 0, false, address);
 }

@@ -87,6 +87,12 @@ const MAX_MISSED_HEARTBEATS = 3;
 const UNREACHABLE_MS = 600_000;
 /** After failures, the timeout of a connection attempt grows up to this multiple of `dialMs`. */
 const MAX_DIAL_TIMEOUT_FACTOR = 4;
+/**
+ * After the death of its broker, a session makes so many attempts without a growing back-off, because a proxy may send
+ * it back there. Each may take `QUICK_DIAL_MS` longer than the last successful one.
+ */
+const QUICK_DIALS = 5;
+const QUICK_DIAL_MS = 750;
 /** Share of a draining broker's deadline that may be used to finish running tasks. */
 const DRAIN_SHARE = 0.8;
 /** Errors that a retry can't fix. */
@@ -137,6 +143,9 @@ export class Session implements ServerFrameVisitor {
   /** The address of the current or last connection. */
   private target = '';
   private failures = 0;
+  private quickDials = 0;
+  private dialedAt = 0;
+  private lastDialMs = 0;
   /** The index of the configured address from which failures are counted. */
   private firstAddress = 0;
   private silence: SilenceWatch | undefined;
@@ -412,7 +421,10 @@ export class Session implements ServerFrameVisitor {
     // slower still if they all timed out and started over.
     const timeoutFactor =
       this.opening === undefined ? Math.min(Math.max(this.failures, 1), MAX_DIAL_TIMEOUT_FACTOR) : 1;
-    const waitMs = dialMs * timeoutFactor;
+    const waitMs =
+      this.quickDials > 0 ? Math.min(dialMs, this.lastDialMs + QUICK_DIAL_MS) : dialMs * timeoutFactor;
+    if (this.quickDials > 0) this.quickDials--;
+    this.dialedAt = clock.elapsed();
     this.timer = clock.after(waitMs, () => {
       this.reconnect(new HubError('unavailable', 'the broker did not answer in time'));
     });
@@ -440,6 +452,7 @@ export class Session implements ServerFrameVisitor {
       readsPayloadRefs: link.payloads !== undefined,
       readsJournals: this.options.readsJournals ?? true,
       replayVersion: REPLAY_VERSION,
+      failsOverQuickly: this.transport.askAbout !== undefined,
     };
     link.write(Buffer.concat([encodeFrame({ hello }), this.attachments.helloPart()]));
   }
@@ -448,7 +461,8 @@ export class Session implements ServerFrameVisitor {
     const { link, options } = this;
     if (link === undefined || this.welcome !== undefined) return;
     this.welcome = welcome;
-    this.failures = this.firstAddress = 0;
+    this.failures = this.firstAddress = this.quickDials = 0;
+    this.lastDialMs = options.clock.elapsed() - this.dialedAt;
     this.loggedFailures.clear();
     this.missedHeartbeats = 0;
     this.timer?.cancel();
@@ -497,6 +511,7 @@ export class Session implements ServerFrameVisitor {
           this.redirectAddress = '';
           // The first failure leads to the witness.
           this.firstAddress = addresses.indexOf(witness) + addresses.length - 1;
+          this.quickDials = QUICK_DIALS;
           link.abandon?.(why);
           this.reconnect(why);
         },
@@ -525,7 +540,8 @@ export class Session implements ServerFrameVisitor {
       this.avoid(this.redirectAddress);
       this.redirectAddress = '';
     } else this.failures++;
-    let wait = Math.max(why.retryAfterMs ?? 0, backoff(this.failures, RECONNECT, random.float()));
+    const attempt = this.quickDials > 0 ? 1 : this.failures;
+    let wait = Math.max(why.retryAfterMs ?? 0, backoff(attempt, RECONNECT, random.float()));
     if (this.opening !== undefined) {
       if (now >= this.opening.deadline) return this.terminate(unreachable(this.options.address, why));
       wait = Math.min(wait, this.opening.deadline - now);

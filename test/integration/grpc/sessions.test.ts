@@ -1,5 +1,6 @@
 import type { MessageInitShape } from '@bufbuild/protobuf';
 import { describe, expect, jest, test } from '@jest/globals';
+import { failoverKindOf } from '../../../src/broker/sessions/session-id.ts';
 import { FEATURE_LEVEL } from '../../../src/wire/feature-level.ts';
 import { Broker, TaskState } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import type { Refusal } from '../../../src/wire/gen/agenthub/v1/session_pb.ts';
@@ -76,6 +77,18 @@ describe('sessions', () => {
     });
     expect(welcome?.sessionId).toMatch(/^[0-9a-f]{16}$/);
   });
+
+  test.each([
+    ['quick', true, 6],
+    ['slow', false, 6],
+    ['slow', true, 5],
+  ])(
+    'a session is %s if fails_over_quickly is %s at level %i',
+    async (kind, failsOverQuickly, featureLevel) => {
+      const agent = await Agent.connect(await hub.start({ cluster: { featureLevel } }), { failsOverQuickly });
+      expect(failoverKindOf(agent.sessionId)).toBe(kind);
+    },
+  );
 
   test('a resumed session keeps its leases and attachments', async () => {
     const broker = await hub.start(LONG_TIMEOUTS);

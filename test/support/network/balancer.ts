@@ -16,6 +16,8 @@ export interface Backend {
 export class Balancer {
   /** The brokers that get calls. A test may replace them at any time. */
   backends: readonly Backend[] = [];
+  /** Overrides the broker of a gRPC call, given its path. */
+  route: (path: string) => Backend | undefined = () => undefined;
   readonly #http = createServer((incoming, response) => this.#forwardRequest(incoming, response));
   readonly #grpc = createHttp2Server().on('stream', (call, headers) => this.#forwardCall(call, headers));
   readonly #sockets = new Set<Socket>();
@@ -65,7 +67,8 @@ export class Balancer {
   }
 
   #forwardCall(call: ServerHttp2Stream, headers: IncomingHttpHeaders): void {
-    const session = connect(`http://127.0.0.1:${this.#next().grpcPort}`);
+    const { grpcPort } = this.route(headers[':path']!) ?? this.#next();
+    const session = connect(`http://127.0.0.1:${grpcPort}`);
     const outgoing = session.request(headers);
     for (const emitter of [session, outgoing, call]) emitter.on('error', () => {});
     let trailers: IncomingHttpHeaders = { 'grpc-status': '14', 'grpc-message': 'the broker has gone' };

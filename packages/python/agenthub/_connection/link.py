@@ -56,6 +56,10 @@ CALL_PAUSE_S = 0.25
 REDIRECT_MS = 5000
 # How long a redirect address is avoided after it was unreachable or has refused the session, in seconds.
 AVOID_S = 600
+# After the death of its broker, a session makes so many attempts without a growing back-off, because a proxy may send it
+# back there. Each may take `QUICK_DIAL_S` longer than the last successful one.
+QUICK_DIALS = 5
+QUICK_DIAL_S = 0.75
 
 
 class Link:
@@ -90,6 +94,8 @@ class Link:
         # An address that has responded while the broker was silent, and its channel, for the next connection.
         self._spare: tuple[str, Channel] | None = None
         self._broker_died_at = self._renewed_at = -math.inf
+        self._quick_dials = 0
+        self._last_dial_s = 0.0
         self.silent_route: Route | None = None
         """The last route that the session has left because its broker was dead."""
         # Why the last connection has ended.
@@ -326,6 +332,7 @@ class Link:
             if self.welcomed:
                 log.warning("the cluster has lost the broker %s", watch.broker)
                 self.silent_route, self._broker_died_at = self.route, time.monotonic()
+                self._quick_dials = QUICK_DIALS
             self._spare = address, channel
             self._leave()
             self.disconnect()
@@ -344,7 +351,7 @@ class Link:
         pause = 0.1
         while stream := self._connect():
             try:
-                for frame in stream:
+                for frame in itertools.chain(self._first_frame(stream), stream):
                     pause, self._last_error = 0.1, ""
                     self._last_frame_at = time.monotonic()
                     with OneWakeUp(), self.lock:
@@ -365,7 +372,21 @@ class Link:
                 # Ends the gRPC thread that waits for outgoing frames.
                 self.outgoing.put(None)
             self.terminated.wait(pause * random.uniform(0.5, 1))
-            pause = min(2 * pause, 5)
+            if not self._quick_dials:
+                pause = min(2 * pause, 5)
+
+    def _first_frame(self, stream: Iterable[session_pb2.ServerFrame]) -> list[session_pb2.ServerFrame]:
+        """Waits for the welcome. The list is empty if the stream ends without one."""
+        dialed_at = time.monotonic()
+        with contextlib.ExitStack() as cleanup:
+            if self._quick_dials:
+                self._quick_dials -= 1
+                timeout_ms = round(1000 * (self._last_dial_s + QUICK_DIAL_S))
+                cleanup.callback(start_timer(timeout_ms, self._stream.cancel).cancel)
+            frames = list(itertools.islice(stream, 1))
+        if frames:
+            self._quick_dials, self._last_dial_s = 0, time.monotonic() - dialed_at
+        return frames
 
     def _handle_failure(self, error: grpc.RpcError) -> HubError | None:
         """Logs why a connection has ended. Returns the error if it must end the session."""

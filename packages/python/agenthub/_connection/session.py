@@ -315,6 +315,7 @@ class Session:
             reads_payload_refs=True,
             reads_journals=True,
             replay_version=REPLAY_VERSION,
+            fails_over_quickly=True,
         )
         attachments = [each for each in self.attachments.values() if not self._own_requester.delays(each)]
         self.link.send_frame(hello=hello, attach=attachments)

@@ -8,7 +8,18 @@ const LOST = { simulation: 'silence', symptom: /healthy worker .* has lost its t
 export const SILENCE_BUGS: Readonly<Record<string, PlantedBug>> = {
   'the grace period begins before a worker can notice that its broker is silent': {
     plant: () => replace(SessionFailover, 'mayBeFailingOver', () => false),
-    hint: 1,
+    hint: 2,
+    ...LOST,
+  },
+  'a quick worker gets as much time as a slow one': {
+    plant: () => replace(SessionFailover, 'failoverMsOf', () => 32_000),
+    hint: 2,
+    simulation: 'silence',
+    symptom: /redelivered late/,
+  },
+  'an isolated broker tells quick workers too late': {
+    plant: () => replace(SessionFailover, 'notifyQuickWorker', () => {}),
+    hint: 2,
     ...LOST,
   },
   'the grace period runs while NATS hangs': {
@@ -18,7 +29,7 @@ export const SILENCE_BUGS: Readonly<Record<string, PlantedBug>> = {
   },
   'an isolated broker keeps its workers': {
     plant: () => replace(SessionFailover, 'evictWorkers', () => {}),
-    hint: 2,
+    hint: 6,
     ...LOST,
   },
 };

@@ -9,10 +9,11 @@ import type { Node } from '../node.ts';
 
 const HEARTBEAT_MS = 3000;
 const MAX_MISSED = 3;
+const QUICK_DIAL_MS = 1000;
 
 /**
  * A worker that never finishes its tasks, with the timing of the slowest SDK of release 0.3.0: it gives a silent broker
- * four heartbeat intervals, also when it connects.
+ * four heartbeat intervals, also when it connects. With `isDead`, which asks another broker, it fails over quickly instead.
  */
 export class ReleasedWorker {
   readonly leases: Uint8Array[] = [];
@@ -24,11 +25,14 @@ export class ReleasedWorker {
   private incarnation = 0;
   private missed = 0;
   private timer: Timer | undefined;
+  private question: Timer | undefined;
+  private readonly isDead: ((node: Node) => boolean) | undefined;
   private readonly clock: Clock;
   private readonly mailbox: string;
   private readonly choose: () => Node;
 
-  constructor(clock: Clock, mailbox: string, choose: () => Node) {
+  constructor(clock: Clock, mailbox: string, choose: () => Node, isDead?: (node: Node) => boolean) {
+    this.isDead = isDead;
     this.clock = clock;
     this.mailbox = mailbox;
     this.choose = choose;
@@ -37,6 +41,7 @@ export class ReleasedWorker {
 
   die(): void {
     this.timer?.cancel();
+    this.question?.cancel();
     this.close();
   }
 
@@ -70,11 +75,24 @@ export class ReleasedWorker {
       node.processClock.soon(() => far.closed());
     };
     this.send({
-      hello: { sessionId: this.sessionId, incarnation: ++this.incarnation, inFlight: [...this.leases] },
+      hello: {
+        sessionId: this.sessionId,
+        incarnation: ++this.incarnation,
+        inFlight: [...this.leases],
+        failsOverQuickly: this.isDead !== undefined,
+      },
       attach: [{ attachment: 1, mailbox: this.mailbox, window: 10 }],
     });
     this.missed = 0;
     this.scheduleHeartbeat();
+    this.askAfter(QUICK_DIAL_MS);
+  }
+
+  private askAfter(ms: number): void {
+    const { isDead } = this;
+    this.question?.cancel();
+    if (isDead)
+      this.question = this.clock.after(ms, () => (isDead(this.node) ? this.connect() : this.askAfter(2500)));
   }
 
   private scheduleHeartbeat(): void {
@@ -85,13 +103,14 @@ export class ReleasedWorker {
     });
   }
 
-  private receive({ welcome, delivery, abort, listInFlight, goAway }: ServerFrame): void {
+  private receive({ welcome, delivery, abort, listInFlight, goAway, cutOff }: ServerFrame): void {
     this.missed = 0;
+    this.askAfter(HEARTBEAT_MS + 1000);
     if (welcome && this.sessionId !== '' && !welcome.resumed) this.aborts.push('the session has expired');
     this.sessionId = welcome?.sessionId ?? this.sessionId;
     this.leases.push(...delivery.map(({ lease }) => lease));
     this.aborts.push(...abort.map(({ reason }) => reason));
     if (listInFlight) this.send({ inFlight: { leases: [...this.leases] } });
-    if (goAway) this.connect();
+    if (goAway || (cutOff && this.isDead?.(this.node))) this.connect();
   }
 }

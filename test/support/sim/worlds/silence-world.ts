@@ -1,4 +1,4 @@
-import { failoverTime } from '../../../../src/broker/sessions/failover.ts';
+import { failoverTimes } from '../../../../src/broker/sessions/failover.ts';
 import { silent } from '../../../../src/std/logger.ts';
 import { VirtualClock } from '../../clock.ts';
 import { SeededRandom } from '../../random.ts';
@@ -16,6 +16,8 @@ const FAULTS = ['all brokers freeze', 'a broker freezes', 'a broker loses NATS',
 const MAX_RETURNS = 2;
 /** Longer than any grace period. */
 const SETTLE_MS = 50_000;
+/** When the task of a quick worker must have moved, if that worker fails together with its broker. */
+const REDELIVERY_MS = 15_000;
 
 /**
  * Runs a seed in which brokers or NATS hang and recover, with the default timeouts. Healthy workers must keep their
@@ -29,17 +31,25 @@ export function runSilence(seed: number, trace: (line: string) => void = () => {
   const nodes = startNodes(clock, random);
   const victim = nodes[random.below(nodes.length)]!;
   const healthy = nodes.filter((node) => node !== victim);
-  const start = (mailbox: string, first: Node): ReleasedWorker => {
+  const isDead = ({ id }: Node): boolean =>
+    nodes.some(({ cluster }) => Number.isFinite(cluster.reachableSince()) && !cluster.isLive(id));
+  const start = (mailbox: string, first: Node, isQuick = false): ReleasedWorker => {
     const route = [first, ...Array<Node>(random.below(MAX_RETURNS + 1)).fill(victim)];
-    return new ReleasedWorker(clock, mailbox, () => route.shift() ?? healthy[random.below(healthy.length)]!);
+    const choose = (): Node => route.shift() ?? healthy[random.below(healthy.length)]!;
+    return new ReleasedWorker(clock, mailbox, choose, isQuick ? isDead : undefined);
   };
-  const pairs = [victim, victim, victim, ...nodes].map((node, index) => {
+  const startPair = (node: Node, index: number, isQuick: boolean) => {
     const mailbox = `type:job${index}`;
-    const holder = start(mailbox, node);
+    const holder = start(mailbox, node, isQuick);
     holder.send({ publish: [{ batch: 1n, tasks: [{ to: mailbox, id: 'task' }] }] });
     clock.advance(200 + random.below(800));
     return { mailbox, holder, rival: start(mailbox, healthy[index % healthy.length]!) };
-  });
+  };
+  const gateways = [victim, victim, victim, ...nodes];
+  const pairs = [...gateways, ...gateways].map((node, index) =>
+    startPair(node, index, index >= gateways.length),
+  );
+  const colocated = [0, 1, 2, 3].map((index) => startPair(victim, pairs.length + index, true));
   clock.advance(100);
 
   const fault = FAULTS[seed % FAULTS.length]!;
@@ -50,9 +60,12 @@ export function runSilence(seed: number, trace: (line: string) => void = () => {
     if (fault.includes('NATS')) node.connect(false);
     else node.processClock.pause();
   }
-  const [dead] = pairs.splice(random.below(pairs.length), 1);
-  dead!.holder.die();
-  clock.advance(ms);
+  const dead = [...pairs.splice(random.below(pairs.length), 1), ...colocated];
+  for (const { holder } of dead) holder.die();
+  clock.advance(Math.min(ms, REDELIVERY_MS));
+  if (ms >= REDELIVERY_MS && faulty.length === 1 && colocated.some(({ rival }) => rival.leases.length === 0))
+    throw new InvariantViolation('the task of a quick worker that has died is redelivered late');
+  clock.advance(Math.max(0, ms - REDELIVERY_MS));
   for (const node of faulty) {
     if (fault.includes('NATS')) node.connect(true);
     else node.processClock.resume();
@@ -66,7 +79,7 @@ export function runSilence(seed: number, trace: (line: string) => void = () => {
         `the healthy worker of ${mailbox} has lost its task: ${holder.aborts.join()}`,
       );
   }
-  if (dead!.rival.leases.length !== 1)
+  if (dead.some(({ rival }) => rival.leases.length !== 1))
     throw new InvariantViolation('the task of a dead worker was not redelivered once');
 }
 
@@ -83,7 +96,7 @@ function startNodes(clock: VirtualClock, random: SeededRandom): Node[] {
         session: SETTINGS.session,
         broker: {
           ...SETTINGS.broker,
-          failoverMs: failoverTime(SETTINGS.session),
+          failoverMs: failoverTimes(SETTINGS.session, 1750),
           delivery: {
             maxAttempts: 5,
             backoffInitialMs: 10,

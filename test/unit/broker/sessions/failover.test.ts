@@ -1,17 +1,19 @@
 import { expect, test } from '@jest/globals';
-import { SessionFailover } from '../../../../src/broker/sessions/failover.ts';
+import { failoverTimes, SessionFailover } from '../../../../src/broker/sessions/failover.ts';
+import type { LocalSession } from '../../../../src/broker/sessions/registry.ts';
 import { newSessionId } from '../../../../src/broker/sessions/session-id.ts';
 import type { Member } from '../../../../src/cluster/cluster.ts';
 import { VirtualClock } from '../../../support/clock.ts';
 import { ProcessClock } from '../../../support/sim/fakes/process-clock.ts';
 
-const USUAL = { isLocal: false, isPinned: false, holdsLeases: true, brokers: 2, frozenMs: 0 };
+const USUAL = { isLocal: false, kind: 'slow' as const, holdsLeases: true, brokers: 2, frozenMs: 0 };
 
 test.each([
   ['a worker of another broker', 40_000, {}],
   ['a worker of this broker', 10_000, { isLocal: true }],
   ['a client without leases', 10_000, { holdsLeases: false }],
-  ['a stream that ends with its broker', 10_000, { isPinned: true }],
+  ['a stream that ends with its broker', 10_000, { kind: 'pinned' as const }],
+  ['a quick worker of another broker', 12_000, { kind: 'quick' as const }],
   ['a worker from before the restart of a single broker', 10_000, { brokers: 1 }],
   [
     'a worker of a single broker that freezes for 20 s',
@@ -20,20 +22,20 @@ test.each([
   ],
   ['a worker that may have left this broker, frozen for 20 s,', 60_000, { isLocal: true, frozenMs: 20_000 }],
 ])('the session of %s expires after %i ms', (_, expectedMs, differences) => {
-  const { isLocal, isPinned, holdsLeases, brokers, frozenMs } = { ...USUAL, ...differences };
+  const { isLocal, kind, holdsLeases, brokers, frozenMs } = { ...USUAL, ...differences };
   const time = new VirtualClock();
   const clock = new ProcessClock(time);
   const failover = new SessionFailover({
     clock,
     cluster: { self: 'a', members: () => Array<Member>(brokers), reachableSince: () => 0 },
-    failoverMs: 30_000,
+    failoverMs: { pinned: 0, quick: 2000, slow: 30_000 },
     sessions: () => [],
     holdsLeases: () => holdsLeases,
   });
   const began = time.now();
   const expiries: number[] = [];
   failover.start();
-  failover.afterGrace(newSessionId('0023456789abcdef', isPinned), isLocal, 10_000, () =>
+  failover.afterGrace(newSessionId('0023456789abcdef', kind), isLocal, 10_000, () =>
     expiries.push(time.now() - began),
   );
   clock.pause();
@@ -41,4 +43,33 @@ test.each([
   clock.resume();
   time.advance(100_000);
   expect(expiries).toEqual([expectedMs]);
+});
+
+test.each([
+  ['the defaults', 0, 3000, 10_000, 1750],
+  ['a long grace period', 0, 3000, 60_000, 1750],
+  ['a short grace period', 8000, 3000, 2000, 1750],
+  ['rare heartbeats', 27_000, 30_000, 10_000, 1750],
+  ['a cluster that is slower than the timeouts of clients', 32_000, 3000, 10_000, 60_000],
+])('with %s, a quick worker gets %i ms more', (_, expectedMs, heartbeatMs, graceMs, deadAfterMs) => {
+  expect(failoverTimes({ heartbeatMs, graceMs }, deadAfterMs).quick).toBe(expectedMs);
+});
+
+test('an isolated broker names another one to a quick worker before its leases expire', () => {
+  const clock = new VirtualClock();
+  const evicted: string[] = [];
+  const sessions = (['quick', 'slow'] as const).map((kind) => {
+    const goAway: LocalSession['goAway'] = (_reason, _ms, _draining, to) => evicted.push(`${kind} to ${to}`);
+    return { session: newSessionId('0123456789abcdef', kind), connected: true, inFlightLeases: 1, goAway };
+  });
+  const members = ['a', 'b'].map((id) => ({ id, address: `${id}:1` }) as Member);
+  new SessionFailover({
+    clock,
+    cluster: { self: 'a', members: () => members, reachableSince: () => Infinity },
+    failoverMs: { pinned: 0, quick: 0, slow: 32_000 },
+    sessions: () => sessions as LocalSession[],
+    holdsLeases: () => true,
+  }).start();
+  clock.advance(8000);
+  expect(evicted).toEqual(['quick to b:1']);
 });
