@@ -91,10 +91,7 @@ export function applyPolicies(
   return { replicas, policy: chosen.policy };
 }
 
-/**
- * The history after a decision. Returns `history` itself, which saves a status write, unless the recommendation or the
- * replica count changed, or the first metrics arrived.
- */
+/** The history after a decision. Returns `history` itself if nothing in it changes. */
 export function updateHistory(
   history: ScalingStatus | undefined,
   decision: ScalingContext & {
@@ -107,9 +104,8 @@ export function updateHistory(
   const { now, spec, current, replicas, recommended, reason, metrics } = decision;
   const before: Recommendations = history?.recommendations ?? [];
   const recommendationChanged = before.at(-1)?.replicas !== recommended;
-  const firstMetrics = metrics.length > 0 && (history?.metrics ?? []).length === 0;
-  if (history !== undefined && !recommendationChanged && !firstMetrics && replicas === current)
-    return history;
+  const isCurrent = history?.reason === reason && figuresOf(history.metrics) === figuresOf(metrics);
+  if (isCurrent && !recommendationChanged && replicas === current) return history;
   const time = formatTime(now);
   const changes: Changes = history?.changes ?? [];
   return {
@@ -137,6 +133,12 @@ export function updateHistory(
         ? changes
         : [...pruneChanges(changes, now, spec), { time, from: current, to: replicas, reason }],
   };
+}
+
+function figuresOf(metrics: ScalingStatus['metrics'] = []): string {
+  return JSON.stringify(
+    metrics.map(({ name, current, target, replicas }) => [name, current, target, replicas]),
+  );
 }
 
 /** Starts an empty history with the replica count before the first change. */

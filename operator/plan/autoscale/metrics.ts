@@ -1,9 +1,8 @@
-import type { Capacity } from '../../../src/wire/documents/capacity.ts';
+import type { Capacity, LoadSources } from '../../../src/wire/documents/capacity.ts';
 import { formatNumber } from '../format.ts';
 import type { PoolLoad, ScaleInput } from './pool-load.ts';
 import { maxBrokers } from './pool-load.ts';
 import { busiestLoad } from './shard-balance.ts';
-import type { ShardReport } from './shard-loads.ts';
 
 /** A scaling metric: its current value, its target, and the replica count that it needs. */
 export interface Metric {
@@ -17,6 +16,8 @@ export interface Metric {
 export interface ExplainedMetric {
   readonly metric: Metric;
   readonly why: string;
+  /** The value relative to the target. */
+  readonly ratio: number;
 }
 
 /** A shard whose load alone exceeds the target of a broker. */
@@ -25,7 +26,7 @@ export interface HotShard {
   /** The target that it exceeds, with its unit. */
   readonly target: string;
   /** Absent if no mailbox dominates the shard, or its broker is too old to report it. */
-  readonly mailbox?: ShardReport['busiestMailbox'];
+  readonly mailbox?: LoadSources['busiestMailbox'];
 }
 
 /** From this share of the CPU that a broker can use, the pool grows whatever its target for CPU is. */
@@ -34,6 +35,8 @@ const SATURATION = 0.9;
 const LARGEST_SHARD_MARGIN = 1.25;
 /** Brokers from this feature level move shards by their load. */
 const LOAD_BALANCING_LEVEL = 4;
+/** The status keeps a figure until it is off by this fraction, because each write notifies all watchers. */
+const MAX_FIGURE_ERROR = 0.1;
 
 /** The replica count that each target needs. There must be at least one report. */
 export function computeMetrics(input: ScaleInput, view: PoolLoad): readonly ExplainedMetric[] {
@@ -69,7 +72,8 @@ export function hotShards(input: ScaleInput, { shards }: PoolLoad): readonly Hot
   return shards.reports.flatMap((report, position) => {
     const exceeded = targets.find(([name, target]) => target > 0 && shards[name][position]! > target);
     if (report === undefined || exceeded === undefined) return [];
-    const { shard, busiestMailbox: mailbox } = report;
+    const { shard, work = report } = report;
+    const mailbox = (exceeded[0] === 'cpu' ? work : report).busiestMailbox;
     const { show, unit } = FORMATS[exceeded[0]];
     return [{ shard, target: `${show(exceeded[1])} ${unit}`, ...(mailbox && { mailbox }) }];
   });
@@ -95,8 +99,8 @@ function cpuMetric(input: ScaleInput, view: PoolLoad): ExplainedMetric {
     return explain({ name: 'cpu', ...measured }, 'the shards of the busiest broker use', input);
   }
   const value = warm.length === 0 ? 0 : total / warm.length;
-  const { metric, why } = explain({ name: 'cpu', value, target, replicas }, 'each broker has', input);
-  return { metric, why: replicas < forTotal ? `${why}; more brokers can't relieve a hot shard` : why };
+  const { why, ...rest } = explain({ name: 'cpu', value, target, replicas }, 'each broker has', input);
+  return { ...rest, why: replicas < forTotal ? `${why}; more brokers can't relieve a hot shard` : why };
 }
 
 /**
@@ -171,11 +175,18 @@ function replicasForShards(
   return { peak, replicas };
 }
 
-const FORMATS: Readonly<Record<Metric['name'], { show: (value: number) => string; unit: string }>> = {
-  tasksPerSecond: { show: formatNumber, unit: 'tasks/s' },
-  agents: { show: formatNumber, unit: 'agents' },
-  cpu: { show: (cores) => `${cores.toFixed(2)} cores`, unit: 'of CPU' },
-  memory: { show: (bytes) => `${Math.round(bytes / 2 ** 20)} MiB`, unit: 'of memory' },
+interface Format {
+  readonly show: (value: number) => string;
+  readonly unit: string;
+  /** How much the shown number varies on a broker that is almost idle. */
+  readonly noise: number;
+}
+
+const FORMATS: Readonly<Record<Metric['name'], Format>> = {
+  tasksPerSecond: { show: formatNumber, unit: 'tasks/s', noise: 1 },
+  agents: { show: formatNumber, unit: 'agents', noise: 0 },
+  cpu: { show: (cores) => `${cores.toFixed(2)} cores`, unit: 'of CPU', noise: 0.025 },
+  memory: { show: (bytes) => `${Math.round(bytes / 2 ** 20)} MiB`, unit: 'of memory', noise: 32 },
 };
 
 function explain(
@@ -186,15 +197,28 @@ function explain(
     replicas,
   }: { name: Metric['name']; value: number; target: number; replicas: number },
   subject: string,
-  { current }: ScaleInput,
+  { current, history }: ScaleInput,
 ): ExplainedMetric {
-  const { show, unit } = FORMATS[name];
+  const { show, unit, noise } = FORMATS[name];
   const needed = replicas === 1 ? 'one broker is' : `${replicas} brokers are`;
   const conclusion = replicas === current ? '' : `; ${needed} needed`;
+  const before = history?.metrics?.find((metric) => metric.name === name && metric.replicas === replicas);
+  const figure = before && isClose(before.current, show(value), noise) ? before.current : show(value);
   return {
-    metric: { name, current: show(value), target: show(target), replicas },
-    why: `${subject} ${show(value)} ${unit}, target ${show(target)}${conclusion}`,
+    metric: { name, current: figure, target: show(target), replicas },
+    why: `${subject} ${figure} ${unit}, target ${show(target)}${conclusion}`,
+    ratio: numberIn(figure) / numberIn(show(target)),
   };
+}
+
+function isClose(shown: string, measured: string, noise: number): boolean {
+  const [before, now] = [numberIn(shown), numberIn(measured)];
+  return Math.abs(now - before) <= Math.max(noise, MAX_FIGURE_ERROR * before);
+}
+
+/** The number of a figure such as `1,800` or `0.50 cores`. */
+function numberIn(figure: string): number {
+  return Number.parseFloat(figure.replaceAll(',', ''));
 }
 
 function sum(values: readonly number[]): number {

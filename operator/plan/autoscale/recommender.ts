@@ -67,9 +67,9 @@ export function decideScale(input: ScaleInput): ScaleDecision {
     const reason = `stays at ${current}: no target is set`;
     return finish({ replicas: current, recommended: current, limit: 'nothing', reason });
   }
-  const { metric: deciding, why } = explained.reduce((highest, each) =>
-    each.metric.replicas > highest.metric.replicas ? each : highest,
-  );
+  const { metric: deciding, why } = explained.toSorted(
+    (a, b) => b.metric.replicas - a.metric.replicas || b.ratio - a.ratio,
+  )[0]!;
   const bounded = clamp(deciding.replicas);
   const bound: Limit =
     bounded === deciding.replicas ? 'nothing' : bounded === maxBrokers(pool) ? 'shards' : 'bounds';

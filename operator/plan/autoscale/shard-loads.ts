@@ -1,8 +1,7 @@
 import { MAX_SPREAD } from '../../../src/core/placement/rules.ts';
-import type { Capacity } from '../../../src/wire/documents/capacity.ts';
-
-/** A shard in a capacity report. */
-export type ShardReport = Capacity['shards'][number];
+import type { Capacity, LoadSources } from '../../../src/wire/documents/capacity.ts';
+import type { ShardReport } from './shard-cpu.ts';
+import { cpuOfShards } from './shard-cpu.ts';
 
 /** The shards of a pool and their loads. All lists are by position in the pool. */
 export interface ShardLoads {
@@ -17,9 +16,6 @@ export interface ShardLoads {
    */
   readonly cpu: readonly number[];
 }
-
-/** The most CPU time that one task is assumed to cost, in seconds. Any further time is for sessions and queries. */
-const MAX_TASK_CPU_SECONDS = 0.05;
 
 /**
  * The loads of the `count` shards of a pool. Only the reports in `warm` count for CPU.
@@ -43,16 +39,15 @@ export function shardLoads(
     }
   }
   const reports = owned.map((each) => each?.report);
-  // A broker's CPU time includes relaying to other brokers, so a shard's tasks cost at most the average of the pool.
-  const maxCost = Math.min(MAX_TASK_CPU_SECONDS, cpuPerTask(warm));
-  const costs = new Map(warm.map((document) => [document, Math.min(maxCost, cpuPerTask([document]))]));
+  const cores = cpuOfShards(warm);
   const tasks = reports.map((report) => report?.tasksPerSecond ?? 0);
-  const cpu = owned.map((each, position) => tasks[position]! * ((each && costs.get(each.document)) ?? 0));
+  const cpu = reports.map((report) => (report && cores.get(report)) ?? 0);
+  const cpuSources = reports.map((report) => report?.work ?? report);
   return {
     reports,
     owners: owned.map((each) => (each ? memberOf(each.document.broker, each.report.worker) : '')),
     tasksPerSecond: dividePartitions(tasks, reports, Infinity),
-    cpu: dividePartitions(cpu, reports, Math.min(count, MAX_SPREAD)),
+    cpu: dividePartitions(cpu, cpuSources, Math.min(count, MAX_SPREAD)),
   };
 }
 
@@ -61,23 +56,16 @@ export function memberOf(broker: string, worker = 1): string {
   return worker === 1 ? broker : `${broker}/${worker}`;
 }
 
-/** The CPU seconds of these brokers for each task in their shards. */
-function cpuPerTask(documents: readonly Capacity[]): number {
-  const cpu = documents.reduce((sum, document) => sum + document.cpu, 0);
-  const tasks = documents.flatMap(({ shards }) => shards).reduce((sum, each) => sum + each.tasksPerSecond, 0);
-  return tasks === 0 ? 0 : cpu / tasks;
-}
-
 /** Divides the load of each partition among its capability's shards. Drops it if there are `omitFrom` partitions. */
 function dividePartitions(
   loads: readonly number[],
-  reports: ShardLoads['reports'],
+  sources: readonly (LoadSources | undefined)[],
   omitFrom: number,
 ): number[] {
   const count = loads.length;
   const divided = [...loads];
-  reports.forEach((report, position) => {
-    for (const { number, spread, share } of report?.partitions ?? []) {
+  sources.forEach((source, position) => {
+    for (const { number, spread, share } of source?.partitions ?? []) {
       const load = loads[position]! * share;
       divided[position]! -= load;
       if (spread >= omitFrom) continue;

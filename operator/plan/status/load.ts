@@ -1,3 +1,5 @@
+import { parseMailbox } from '../../../src/core/mailbox-name.ts';
+import { withoutPartition } from '../../../src/core/placement/rules.ts';
 import type { HotShard } from '../autoscale/metrics.ts';
 import { defaultPool } from '../context.ts';
 import { formatList } from '../format.ts';
@@ -86,24 +88,35 @@ function unresponsive(pods: readonly PodView[], now: number): readonly string[] 
 }
 
 /** Whether the load of a single shard exceeds the target of a broker. */
-export function shardHot({ pools }: ConditionInput): ConditionResult {
+export function shardHot({ cluster, pools }: ConditionInput): ConditionResult {
   const type = 'ShardHot';
+  if (cluster.spec.autoscaling.mode === 'Manual') {
+    const message = 'shards are not checked, because autoscaling.mode is Manual';
+    return { type, status: 'False', reason: 'Manual', message };
+  }
   const shards = pools.flatMap(({ scale }) => scale?.hot ?? []);
   const hot = shards.map(({ shard }) => String(shard));
   if (hot.length === 0) {
     return { type, status: 'False', reason: 'Even', message: 'no shard exceeds the target of one broker' };
   }
   const target = [...new Set(shards.map((shard) => shard.target))].join(' or ');
-  const [which, theirs] =
-    hot.length === 1
-      ? [`shard ${hot[0]} alone has`, 'its']
-      : [`shards ${formatList(hot)} each have`, 'their'];
+  const which = hot.length === 1 ? `shard ${hot[0]} alone has` : `shards ${formatList(hot)} each have`;
   const mailboxes = shards.flatMap(busiestMailbox).slice(0, MAX_HOT_MAILBOXES);
   const cause = mailboxes.length === 0 ? '' : ` (${mailboxes.join('; ')})`;
-  const message =
-    `${which} more than ${target}${cause}, and more brokers don't help: give ${theirs} busiest task type a ` +
-    `rule with spread: auto, or ${theirs} agents a pool of their own`;
+  const remedies = pools.flatMap(
+    ({ pool, scale }) => scale?.hot.map((shard) => remedy(shard, pool.name)) ?? [],
+  );
+  const advice = [...new Set(remedies)].slice(0, MAX_HOT_MAILBOXES).join('; ');
+  const message = `${which} more than ${target}${cause}, and more brokers don't help: ${advice}`;
   return { type, status: 'True', reason: 'AboveTarget', message };
+}
+
+function remedy({ mailbox }: HotShard, pool: string): string {
+  const busiest = mailbox && parseMailbox(withoutPartition(mailbox.name));
+  if (busiest?.kind !== 'capability')
+    return 'give busy capabilities a rule with spread: auto, or busy agents a pool of their own';
+  const rule = `{ taskTypes: ${JSON.stringify(busiest.taskType)}, spread: auto }`;
+  return `make ${rule} the first rule of pool ${pool} in spec.pools (only serial keys then order its tasks)`;
 }
 
 function busiestMailbox({ shard, mailbox }: HotShard): readonly string[] {

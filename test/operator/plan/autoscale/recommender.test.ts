@@ -366,6 +366,44 @@ describe('a broker is added only if that can help', () => {
     expect([decision.replicas, decision.hot.map(({ shard }) => shard)]).toEqual([replicas, hot]);
   });
 
+  describe('with reports of work', () => {
+    /** `busy` has the work of shards, and their spread. No task is new. The first `old` brokers report tasks instead. */
+    function working(shares: number[], busy: Parameters<typeof brokersAt>[1], old = 0): BrokerLoad[] {
+      return brokersAt(shares, busy).map((broker, index) => {
+        const shards = broker.document!.shards.map(({ shard: number, tasksPerSecond, partitions }) => ({
+          ...shard(number, 0),
+          work: { perSecond: tasksPerSecond, partitions },
+        }));
+        return index < old ? broker : { ...broker, document: { ...broker.document!, shards } };
+      });
+    }
+
+    test.each<[string, BrokerLoad[], number, number[]]>([
+      ['long streams of one capability', working([1], { 0: 30_000 }), 1, [0]],
+      ['long streams of a split capability', working([1], { 0: [30_000, 16] }), 2, []],
+      ['long streams in two shards', working([1], { 0: 15_000, 1: 15_000 }), 2, []],
+      ['a saturated relay with a quiet shard', working([1, 1], { 0: 30_000, 1: 3000 }), 3, [0]],
+      ['cheaper work on another broker', working([1, 0.5], { 0: 10_000, 1: 20_000 }), 2, [0]],
+      ['CPU time that little work does not explain', working([1], { 0: 200 }), 2, []],
+      ['hot shards on an old and a new broker', working([1, 1], { 0: 500, 1: 30_000 }, 1), 2, [0, 1]],
+    ])('%s', (_, brokers, replicas, hot) => {
+      const decision = decide({ spec, pool: limited, current: brokers.length, brokers });
+      expect([decision.replicas, decision.hot.map(({ shard }) => shard)]).toEqual([replicas, hot]);
+    });
+
+    test.each([
+      [0.95, 1],
+      [0.6, 0],
+    ])('a shard gets only the CPU time of its own process (%f cores)', (cores, hot) => {
+      const shards = [
+        { ...shard(0, 0), worker: 1, workerCpu: cores, work: { perSecond: 100_000 } },
+        { ...shard(1, 0), worker: 2, workerCpu: 1.2 - cores, work: { perSecond: 0 } },
+      ];
+      const brokers = brokersAt([0], {}, { workers: 2, cpu: 1.2, shards });
+      expect(decide({ spec, pool: { workers: 2, cpuCores: 2 }, current: 1, brokers }).hot).toHaveLength(hot);
+    });
+  });
+
   test('the reason names the hot shard as the limit', () => {
     const { reason, hot } = decide({ spec, pool: limited, current: 1, brokers: brokersAt([1], { 0: 500 }) });
     expect(reason).toMatch(/^stays at 1: .*more brokers can't relieve a hot shard$/);
@@ -612,6 +650,25 @@ describe('scaling behavior', () => {
     const { history } = decide({ spec, current: 1, brokers: [{ ...broker!, document: undefined }] });
     expect(history.reason).toContain('no broker has reported its load');
     expect(decide({ spec, current: 1, brokers: [broker!], history }).history.reason).toContain('0.50 cores');
+  });
+
+  test('shows the current load although the recommendation stays, and ignores noise', () => {
+    const { history } = decide({ current: 1, brokers: withCpu(0.02) });
+    expect(decide({ current: 1, brokers: withCpu(0.04), history }).history).toBe(history);
+    const busy = decide({ current: 1, brokers: withCpu(0.6), history }).history;
+    expect(busy.reason).toBe('stays at 1: each broker has 0.60 cores of CPU, target 0.70 cores');
+    expect(busy.metrics).toContainEqual(expect.objectContaining({ name: 'cpu', current: '0.60 cores' }));
+    expect(busy.recommendations).toEqual(history.recommendations);
+    for (const cpu of [0.55, 0.65])
+      expect(decide({ current: 1, brokers: withCpu(cpu), history: busy }).history).toBe(busy);
+  });
+
+  test('keeps the reason for a finished change only in the list of changes', () => {
+    const { history } = decide({ spec, current: 1, brokers: withCpu(1) });
+    expect(decide({ spec, current: 2, brokers: withCpu(0.5, 0.5), history }).history).toMatchObject({
+      reason: expect.stringMatching(/^stays at 2: .* 0.50 cores/),
+      changes: [{ reason: expect.stringMatching(/^1 → 2: .* 1.00 cores/) }],
+    });
   });
 
   test('keeps the same history while nothing changes, so that no status is written', () => {
