@@ -98,8 +98,11 @@ export class TaskStream implements AsyncIterable<StreamEvent> {
       this.checkNotAborted();
       await Promise.race([this.published, aborted.promise]);
       let idleResponses = 0;
+      let { cursor } = reader;
       for (let events = await reader.next(); events !== undefined; events = await reader.next()) {
-        idleResponses = events.length === 0 ? idleResponses + 1 : 0;
+        // The cursor also counts the events that the reader skips.
+        idleResponses = reader.cursor === cursor ? idleResponses + 1 : 0;
+        cursor = reader.cursor;
         // An idle broker responds at once, and then every 5 s. So the intervals of the checks double.
         if (idleResponses > 1 && Number.isInteger(Math.log2(idleResponses)))
           void this.deps.waitWarnings.check('stream', this);

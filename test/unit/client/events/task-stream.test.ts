@@ -78,6 +78,14 @@ describe('reading events', () => {
     expect(sent).toEqual([[{ task: 't', mailbox: 'w' }, 'a stream is waiting: there is no worker for w']]);
   });
 
+  test('events that a loop skips do not count as a wait, so they cause no lookup', async () => {
+    const { broker } = await reading();
+    for (const number of [1, 2, 3])
+      callOf(broker).send(number, { event: { case: 'handOver', value: { id: 'a' } } });
+    await broker.settle();
+    expect(broker.link.calls).toEqual([]);
+  });
+
   test('empty responses keep a call open', async () => {
     const { broker } = await reading();
     for (let count = 0; count < 10; count++) {
