@@ -61,6 +61,8 @@ export interface TaskCallOptions {
   readonly isExpected?: boolean;
   /** If the task has ended in the first shard, no other shard is asked, although one may still have its record. */
   readonly acceptsEnded?: boolean;
+  /** The task's handler makes the call, so this broker's partitions are checked before the partition of the id. */
+  readonly isFromHandler?: boolean;
 }
 
 /**
@@ -98,7 +100,7 @@ export class TaskRpc<Argument, Value> {
     done: Done<TaskResponse<Value>>,
     options: TaskCallOptions = {},
   ): void {
-    const { isExpected = false, acceptsEnded = false } = options;
+    const { isExpected = false, acceptsEnded = false, isFromHandler = false } = options;
     const { broker } = this;
     const { mailbox, id } = task;
     try {
@@ -109,8 +111,11 @@ export class TaskRpc<Argument, Value> {
       return done(toHubError(error), undefined);
     }
     const hasRules = !broker.shardMap.neverHadRules;
-    const partition =
-      (hasRules ? broker.recentPartitions.get(task) : undefined) ?? broker.mailboxOf(mailbox, id);
+    const recent = hasRules ? broker.recentPartitions.get(task) : undefined;
+    const partition = recent ?? broker.mailboxOf(mailbox, id);
+    const isChosenById = recent === undefined && partition !== mailbox;
+    if (isFromHandler && isChosenById && this.rememberLocal(task, partition))
+      return this.call(task, argument, done, options);
     const request = { mailbox, id, partition, namespace: '', hasRules, argument };
     this.rpc.call(broker.shardOf(partition), request, (error, response) => {
       if (error) return done(error, undefined);

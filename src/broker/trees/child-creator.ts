@@ -36,6 +36,7 @@ import { withLiveTask } from './live-task.ts';
 const MAX_PER_TICK = 100;
 
 const EXPECTED = { isExpected: true };
+const FROM_HANDLER = { ...EXPECTED, isFromHandler: true };
 
 /** What has happened since a call to add a sub-task arrived. */
 interface Progress {
@@ -142,7 +143,7 @@ export class ChildCreator {
     const { to, parent } = child.fields;
     const name = { mailbox: qualified(namespaceOf(to), parent!.mailbox), id: parent!.id };
     if (this.router.options.cluster.level >= CREATE_CHILD_LEVEL)
-      return this.createChild.call(name, child, unlessEnded(child, done), EXPECTED);
+      return this.createChild.call(name, child, unlessEnded(child, done), FROM_HANDLER);
     const onInherited: Done<Inherited> = (error, inherited) =>
       error
         ? done(error, undefined)

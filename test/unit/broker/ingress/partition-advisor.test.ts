@@ -173,6 +173,24 @@ describe('a sub-task', () => {
     expect(queued()).toEqual({});
   });
 
+  test('of a task with a serial key is created without a call to another broker', () => {
+    const { cluster, a, b, connect } = start();
+    const worker = a.connect({ hello: {}, attach: [{ attachment: 1, mailbox: OCR, window: 32 }] });
+    const { ids } = connect(b).publish(
+      Array.from({ length: 32 }, (_, at) => ({ id: `turn-${at}`, serialKey: `chat-${at}` })),
+    );
+    cluster.until(() => worker.deliveries.length === ids.length);
+    // The key has put the parent at `a`, but its id leads to `b`.
+    const id = ids.find(
+      (each) =>
+        findInPartitions(a.broker.owners, OCR, each) && b.broker.ownerOf(a.broker.mailboxOf(OCR, each)),
+    )!;
+    const call = jest.spyOn(a.broker.router.options.peers!, 'call');
+    const { ack } = connect(a).publish([{ id: idOf(['0']), parent: { mailbox: OCR, id, privateId: true } }]);
+    expect(ack).toMatchObject({ created: [0], refused: [] });
+    expect(call.mock.calls.map(([, method]) => method)).toEqual([]);
+  });
+
   test('keeps its result there', () => {
     const { cluster, queued, publisher, children, home, a } = startTree();
     const tasks = children(8, { keepResult: true, requester: 'eve' });
