@@ -2315,7 +2315,7 @@ spec:
                             type: string
                             description: Reason for the current number of brokers.
                           metrics:
-                            description: The load at the last change.
+                            description: The current load, within about 10 %.
                             type: array
                             items:
                               type: object

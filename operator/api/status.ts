@@ -33,7 +33,7 @@ const scaling = z
   .object({
     recommended: count('Brokers needed for the load, before stabilization windows and policies apply.'),
     reason: z.string().describe('Reason for the current number of brokers.'),
-    metrics: z.array(metric).optional().describe('The load at the last change.'),
+    metrics: z.array(metric).optional().describe('The current load, within about 10 %.'),
     lastScaleTime: time('When the number of brokers was last changed.').optional(),
     recommendations: z
       .array(
