@@ -32,8 +32,6 @@ export function planUpdateSize(input: UpdateSizeInput): PoolStatus['update'] {
   const brokers = Math.min(desired, Math.max(scheduled, previous?.brokers ?? 0));
   const wasLimited = previous?.limited === true;
   if (rollout.state === 'done' && (!wasLimited || scheduled >= brokers)) return undefined;
-  // An outdated CRD drops this part of the status, and the limit would then fall with each lost broker.
-  if (previous === undefined) return { brokers, limited: false };
   const isUnschedulable = pods.some(
     (pod) => pod.revision === revision && pod.node === undefined && pod.problem !== undefined,
   );
