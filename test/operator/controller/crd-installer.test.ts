@@ -70,7 +70,7 @@ function applyAsDocumented(): void {
   kubectl(/^kubectl (apply .*crds)$/m.exec(page)![1]!.split(' '));
 }
 
-test.each([
+test.each<[string, () => unknown]>([
   ["the manual's command", applyAsDocumented],
   ['the operator', () => updateCrd(kube, silent)],
 ])('%s upgrades a CRD that Helm 3 has created', async (_, upgrade) => {
