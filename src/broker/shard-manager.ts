@@ -1,11 +1,16 @@
 import type { Cluster } from '../cluster/cluster.ts';
 import { outranks } from '../core/shard/state.ts';
-import type { Clock } from '../std/clock.ts';
+import { backoff } from '../std/backoff.ts';
+import type { Clock, Timer } from '../std/clock.ts';
 import { HubError } from '../std/errors.ts';
 import type { Owner } from './owner/owner.ts';
 
 /** The delay before a fenced shard that is still assigned to this broker is acquired again, in milliseconds. */
 const REACQUIRE_MS = 500;
+/** The delay before a shard is acquired again after its owner has failed. */
+const RECOVERY_BACKOFF = { initialMs: 100, maxMs: 10_000 };
+/** The back-off starts again after this time without a failure, in milliseconds. */
+const STABLE_MS = 60_000;
 
 /** Options of {@link ShardManager}. */
 export interface ShardManagerOptions {
@@ -30,6 +35,15 @@ interface LocalShard {
   served: boolean;
 }
 
+/** The recent failures of a shard's owners. */
+interface Failures {
+  readonly count: number;
+  /** The time of the last one, by `Clock.elapsed`. */
+  readonly at: number;
+  /** Set during the back-off. */
+  timer: Timer | undefined;
+}
+
 /**
  * The shards of this broker. Acquires those that the cluster assigns to it, and releases those that another broker is
  * ready to take over.
@@ -42,6 +56,7 @@ export class ShardManager {
   owners: readonly Owner[] = [];
   private readonly options: ShardManagerOptions;
   private readonly locals: (LocalShard | undefined)[] = [];
+  private readonly failures: (Failures | undefined)[] = [];
   private stopped = false;
 
   constructor(options: ShardManagerOptions) {
@@ -87,7 +102,7 @@ export class ShardManager {
     for (let shard = 0; shard < this.count; shard++) {
       const mine = cluster.assigned(shard)?.broker === cluster.self;
       const local = this.locals[shard];
-      if (mine && !local) this.acquire(shard);
+      if (mine && !local && !this.failures[shard]?.timer) this.acquire(shard);
       else if (!mine && local && !local.served) this.abandon(shard, local);
     }
   }
@@ -111,6 +126,7 @@ export class ShardManager {
   /** Call when an owner has stopped by itself. */
   lost(owner: Owner, error: HubError): void {
     const { clock, failed } = this.options;
+    if (owner.hasFailed) return this.recover(owner);
     const fenced = error.code === 'aborted';
     this.drop(owner);
     if (!fenced) failed(error);
@@ -125,7 +141,23 @@ export class ShardManager {
       local?.request?.cancel();
       local?.owner.stop();
     }
+    for (const failures of this.failures) failures?.timer?.cancel();
     this.owners = [];
+  }
+
+  /** Drops a failed owner, and acquires its shard again after a back-off. */
+  private recover(owner: Owner): void {
+    const { clock } = this.options;
+    const at = clock.elapsed();
+    const last = this.failures[owner.shard];
+    const count = last && at - last.at < STABLE_MS ? last.count + 1 : 1;
+    const timer = clock.after(backoff(count, RECOVERY_BACKOFF, 0), () => {
+      failures.timer = undefined;
+      this.sync();
+    });
+    const failures: Failures = { count, at, timer };
+    this.failures[owner.shard] = failures;
+    this.drop(owner);
   }
 
   private acquire(shard: number): void {

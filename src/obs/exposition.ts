@@ -26,6 +26,8 @@ const COUNTERS = [
   'copiesDropped',
   'appendBytes',
   'replayBytes',
+  'ownerFailures',
+  'unreadableRecords',
   'stalls',
   'streamBytes',
 ] as const;

@@ -115,6 +115,8 @@ export class Metrics {
   readonly packErrors = counters(['write', 'read', 'damaged']);
   /** `taken`, `released`, `lost`. */
   readonly ownership = counters(['taken', 'released', 'lost']);
+  readonly ownerFailures = new Counter();
+  readonly unreadableRecords = new Counter();
   /** `release`, `take`. */
   readonly handover = preallocated(['release', 'take'], () => new Histogram(LATENCY_BOUNDS));
   /** `opened`, `resumed`, `lost`, `expired`, `closed`. */

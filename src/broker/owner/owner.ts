@@ -48,6 +48,8 @@ export class Owner {
   readonly delivery: DeliveryGroup;
   /** When this owner began its epoch, in Unix milliseconds. */
   begunAt = 0;
+  /** Whether an exception has stopped this owner. A new owner can recover the shard from the log. */
+  hasFailed = false;
 
   private readonly options: OwnerOptions;
   private readonly groups: readonly Lifecycle[];
@@ -80,14 +82,14 @@ export class Owner {
       reclaimed: (slot) => streams.watchBuffer.record(slot, TaskState.RUNNING),
       aborted: (slot) => trees.costs.aborted(slot),
       ended: (slot) => trees.costs.leaseEnded(slot),
-      timersFired: (slots) => this.onTimers(slots),
+      timersFired: (slots) => this.guard(() => this.onTimers(slots)),
     }));
     const streams: StreamGroup = (this.streams = new StreamGroup(options, state, log, offload, queues, {
       ledgerBytes: (slot) =>
         (trees.writer.ledgerOf(slot)?.bytes ?? 0) + cleanupBytes(streams.cleanups.of(slot)),
     }));
     const trees: TreeGroup = (this.trees = new TreeGroup(options, state, log, queues, streams, {
-      release: (slot, now) => this.listener.released(slot, now),
+      release: (slot, now) => this.guard(() => this.listener.released(slot, now)),
     }));
     const tasks: TaskGroup = (this.tasks = new TaskGroup(
       options,
@@ -138,7 +140,7 @@ export class Owner {
     const { log, clock, metrics } = this.options;
     const since = clock.now();
     this.reading = log.read(this.shard, log.extent(this.shard).first, {
-      onRecord: (sequence, subject, bytes) => this.onRecord(sequence, subject, bytes),
+      onRecord: (sequence, subject, bytes) => this.guard(() => this.onRecord(sequence, subject, bytes)),
       caughtUp: () => {
         metrics.replaySeconds.observe((clock.now() - since) / 1000);
         metrics.replayBytes.add(this.log.appliedBytes);
@@ -160,7 +162,7 @@ export class Owner {
     this.log.logWriter.open(this.epoch, () => {
       this.stopIfOutranked();
       if (this.phase !== 'following') return;
-      this.serve();
+      this.guard(() => this.serve());
       if (this.serving) serving();
     });
   }
@@ -219,7 +221,7 @@ export class Owner {
     this.queues.leaseTable.epoch = this.epoch.counter;
     log.duplicates = new RecentDuplicates(state.sequence + 1);
     listener.now = this.options.clock.now();
-    this.applySafely(state.sequence, () => log.replayer.goLive(listener));
+    log.replayer.goLive(listener);
     if (!this.serving) return;
     listener.restore(this.options.graceMs);
     for (const group of this.groups) group.serve?.();
@@ -237,7 +239,7 @@ export class Owner {
     const { log, streams } = this;
     const now = (this.listener.now = this.options.clock.now());
     log.appliedBytes += bytes.length;
-    this.applySafely(sequence, () => log.replayer.apply(sequence, subject, bytes));
+    log.replayer.apply(sequence, subject, bytes);
     if (subject === 'owner') log.logWriter.caughtUp();
     if (this.phase !== 'serving') return;
     // Busy policies go first: a reader or a worker must not get a task that they end.
@@ -250,14 +252,16 @@ export class Owner {
     this.offload.offloader.run();
   }
 
-  /** Runs `apply`. Logs and skips an unreadable record, but stops the owner if a later version wrote the record. */
-  private applySafely(sequence: number, apply: () => void): void {
+  /** Stops the owner if `run` throws. Its state may lack tasks then, which a compaction would delete from the log. */
+  private guard(run: () => void): void {
     try {
-      apply();
+      run();
     } catch (error) {
-      // A skipped record would be lost at the next truncation.
-      if (error instanceof HubError && error.code === 'precondition') return this.stop(error);
-      this.options.logger.error({ shard: this.shard, sequence, error }, 'skipped an unreadable record');
+      const { logger, metrics } = this.options;
+      logger.error({ sequence: this.state.sequence, error }, 'an owner has failed; recovering from the log');
+      metrics.ownerFailures.add();
+      this.hasFailed = true;
+      this.stop(new HubError('internal', `the owner of shard ${this.shard} has failed`, { cause: error }));
     }
   }
 

@@ -7,7 +7,8 @@ export const NOT_LIVE = 0xffffffff;
 const MIN_ENTRIES = 64;
 const ENTRY_GROWTH = 1.25;
 const ID_BYTES = 16;
-const RING_RECORD_BYTES = ID_BYTES + 1;
+/** The size of an id with its outcome in an exported ring. */
+export const RING_RECORD_BYTES = ID_BYTES + 1;
 
 /**
  * The deduplication window of a shard: the ids of its live tasks, and the last `capacity` accepted ids.

@@ -275,7 +275,21 @@ export const EVENT_METRICS = {
     type: 'counter',
     labels: ['change'],
     unit: 'shards',
-    help: 'Shards that this broker took over, released to another broker, or lost to one.',
+    help: 'Shards that this broker took over, released to another broker, or lost to one or to a failure.',
+  },
+  ownerFailures: {
+    name: 'agenthub_owner_failures_total',
+    type: 'counter',
+    labels: [],
+    unit: 'errors',
+    help: 'Unexpected errors that stopped the owner of a shard. A new owner recovers the shard from its log.',
+  },
+  unreadableRecords: {
+    name: 'agenthub_unreadable_records_total',
+    type: 'counter',
+    labels: [],
+    unit: 'records',
+    help: 'Log records that could not be decoded, and were skipped. Each replay counts them again.',
   },
   handover: {
     name: 'agenthub_handover_pause_seconds',

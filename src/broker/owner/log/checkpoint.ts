@@ -1,3 +1,4 @@
+import { RING_RECORD_BYTES } from '../../../core/shard/dedup.ts';
 import type { PendingReply } from '../../../core/shard/pending-replies.ts';
 import type { ShardState } from '../../../core/shard/state.ts';
 import { ByteReader, ByteWriter } from '../../../wire/codec/bytes.ts';
@@ -72,6 +73,7 @@ export function readCheckpoint(bytes: Uint8Array): Checkpoint {
   const sequence = reader.f64();
   const floor = reader.f64();
   const ring = reader.take(reader.u32());
+  if (ring.length % RING_RECORD_BYTES !== 0) throw new RangeError('the ring of task ids is truncated');
   const undropped: [number, number][] = [];
   for (let left = reader.u32(); left > 0; left--) undropped.push([reader.f64(), reader.u32()]);
   const shards = reader.u16();

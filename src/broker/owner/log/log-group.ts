@@ -38,7 +38,12 @@ export class LogGroup implements Lifecycle {
     }: Pick<LogWriterOptions & OutboxWriterOptions, 'leaseTag' | 'fenced' | 'isServed'>,
   ) {
     this.idKey = idKey(options.log.generation);
-    this.replayer = new Replayer(state, options.textCache, this.idKey);
+    this.replayer = new Replayer(state, options.textCache, this.idKey, (error, sequence) => {
+      // The record of a later version must not be skipped, because the next truncation would delete it.
+      if (error.code === 'precondition') return fenced(error);
+      options.metrics.unreadableRecords.add();
+      options.logger.error({ sequence, error }, 'skipped an unreadable record');
+    });
     this.readBarrier = new ReadBarrier({ ...options, applied: () => state.sequence });
     const applied = (): number => state.ownerSequence;
     const logWriter = new LogWriter({ ...options, leaseTag, applied, fenced });

@@ -2,13 +2,20 @@ import type { IdKey } from '../../../std/hash/id-hash.ts';
 import { outranks, type ShardState } from '../../../core/shard/state.ts';
 import { Kind, NONE } from '../../../core/shard/task-table.ts';
 import type { Subject } from '../../../log/log.ts';
-import type { HubError } from '../../../std/errors.ts';
+import { HubError } from '../../../std/errors.ts';
 import { checkpointOf, readOwnerHead } from '../../../wire/records/owner-record-reader.ts';
 import type { TextCache } from '../../../wire/codec/text-cache.ts';
 import type { Checkpoint } from './checkpoint.ts';
 import { CheckpointParts, readCheckpoint } from './checkpoint.ts';
+import { decodeOrError } from './record-check.ts';
 import type { StateListener } from './state-machine.ts';
 import { StateMachine } from './state-machine.ts';
+
+/**
+ * Called with `corrupt` for an unreadable record, or with `precondition` if a later version wrote it. The part before the
+ * unreadable position has been applied.
+ */
+type OnUnreadable = (error: HubError, sequence: number) => void;
 
 /**
  * Applies the records of a shard's log to its state, in order. The retained records give the same state as the whole
@@ -17,6 +24,8 @@ import { StateMachine } from './state-machine.ts';
  * After a truncation, a replay can't detect duplicates until it reaches a checkpoint. It does not have to, because the
  * owner wrote a `drop` for each. Tasks that arrived while that checkpoint was being written are buffered until it is
  * complete, and are then deduplicated exactly as they were originally.
+ *
+ * After an exception, the state may differ from the log, and must be discarded.
  */
 export class Replayer {
   private readonly state: ShardState;
@@ -31,11 +40,11 @@ export class Replayer {
   private buffered: { readonly sequence: number; readonly subject: Subject; readonly bytes: Uint8Array }[] =
     [];
   private readonly checkpointParts = new CheckpointParts();
-  /** The most severe error among the buffered records that were unreadable. */
-  private readError: HubError | undefined;
+  private readonly onUnreadable: OnUnreadable;
 
   /** `textCache` may be shared by all shards of a broker. `key` is the log's key for id hashes. */
-  constructor(state: ShardState, textCache: TextCache, key: IdKey) {
+  constructor(state: ShardState, textCache: TextCache, key: IdKey, onUnreadable: OnUnreadable = refuse) {
+    this.onUnreadable = onUnreadable;
     this.state = state;
     this.stateMachine = new StateMachine(state, textCache, key);
   }
@@ -45,68 +54,57 @@ export class Replayer {
     return this.stateMachine.latest;
   }
 
-  /**
-   * Ends the replay. From now on, `listener` is notified of the changes that each record makes.
-   *
-   * @throws HubError like {@link apply}, for buffered records. The replay has ended nevertheless.
-   */
+  /** Ends the replay. From now on, `listener` is notified of the changes that each record makes. */
   goLive(listener: StateListener): void {
     if (!this.state.dedupRestored) this.restore(undefined);
     this.stateMachine.listener = listener;
     this.isLive = true;
     for (const [order, tag] of this.state.undropped) listener.duplicate(order, tag);
-    this.throwReadError();
   }
 
-  /**
-   * Applies the next record.
-   *
-   * @throws HubError `corrupt` if it is unreadable, or `precondition` if a later version wrote it. The part before the
-   * unreadable position has been applied.
-   */
+  /** Applies the next record. */
   apply(sequence: number, subject: Subject, bytes: Uint8Array): void {
     if (this.first === 0) {
       this.first = sequence;
       this.state.dedupRestored = sequence === 1 || this.isLive;
     }
-    if (this.state.dedupRestored) this.stateMachine.apply(sequence, subject, bytes);
+    if (this.state.dedupRestored) this.applyNow(sequence, subject, bytes);
     else this.applyBeforeCheckpoint(sequence, subject, bytes);
   }
 
   private applyBeforeCheckpoint(sequence: number, subject: Subject, bytes: Uint8Array): void {
-    const checkpoint = subject === 'owner' ? this.checkpointIn(bytes) : undefined;
+    const checkpoint = subject === 'owner' ? this.checkpointIn(sequence, bytes) : undefined;
     this.buffered.push({ sequence, subject, bytes });
     if (subject === 'tasks' || this.checkpointParts.isIncomplete) return;
     if (checkpoint && checkpoint.floor >= this.first) this.restore(checkpoint);
     else this.applyBuffered(Infinity);
-    this.throwReadError();
   }
 
-  private throwReadError(): void {
-    const { readError } = this;
-    this.readError = undefined;
-    if (readError) throw readError;
+  private applyNow(sequence: number, subject: Subject, bytes: Uint8Array): void {
+    const error = this.stateMachine.apply(sequence, subject, bytes);
+    if (error) this.onUnreadable(error, sequence);
   }
 
   /** The checkpoint that this owner record completes, if there is one. */
-  private checkpointIn(bytes: Uint8Array): Checkpoint | undefined {
+  private checkpointIn(sequence: number, bytes: Uint8Array): Checkpoint | undefined {
     const { state, checkpointParts } = this;
-    try {
-      const { epoch } = readOwnerHead(bytes);
-      if (outranks(state.epoch, epoch)) return undefined;
-      if (checkpointParts.isIncomplete && outranks(epoch, state.epoch)) {
-        // A new owner does not finish the checkpoint of the former one.
-        checkpointParts.clear();
-        this.applyBuffered(Infinity);
-      }
-      state.epoch = epoch;
-      const part = checkpointOf(bytes);
-      const parts = part && checkpointParts.add(part);
-      return parts && readCheckpoint(Buffer.concat(parts));
-    } catch {
-      // The error is reported when the record is applied.
-      return undefined;
+    // An unreadable head or part is reported when the record is applied.
+    const head = decodeOrError(() => readOwnerHead(bytes));
+    if (head instanceof HubError || outranks(state.epoch, head.epoch)) return undefined;
+    if (checkpointParts.isIncomplete && outranks(head.epoch, state.epoch)) {
+      // A new owner does not finish the checkpoint of the former one.
+      checkpointParts.clear();
+      this.applyBuffered(Infinity);
     }
+    state.epoch = head.epoch;
+    const part = decodeOrError(() => checkpointOf(bytes));
+    const parts = part && !(part instanceof HubError) && checkpointParts.add(part);
+    if (!parts) return undefined;
+    const whole = Buffer.concat(parts);
+    const checkpoint = decodeOrError(() => readCheckpoint(whole));
+    if (!(checkpoint instanceof HubError)) return checkpoint;
+    this.onUnreadable(checkpoint, sequence);
+    return undefined;
   }
 
   /**
@@ -145,13 +143,12 @@ export class Replayer {
     for (const { sequence, subject, bytes } of this.buffered) {
       if (sequence > upTo) break;
       count++;
-      try {
-        this.stateMachine.apply(sequence, subject, bytes);
-      } catch (error) {
-        const readError = error as HubError;
-        if (!this.readError || readError.code === 'precondition') this.readError = readError;
-      }
+      this.applyNow(sequence, subject, bytes);
     }
     this.buffered.splice(0, count);
   }
+}
+
+function refuse(error: HubError): never {
+  throw error;
 }

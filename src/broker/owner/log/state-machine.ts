@@ -13,8 +13,9 @@ import {
   State,
 } from '../../../core/shard/task-table.ts';
 import type { Subject } from '../../../log/log.ts';
-import { HubError } from '../../../std/errors.ts';
+import type { HubError } from '../../../std/errors.ts';
 import { ByteReader } from '../../../wire/codec/bytes.ts';
+import { isDecodeError } from '../../../wire/codec/decode.ts';
 import { withoutLabels } from '../../../wire/native/tasks/task-labels.ts';
 import { isSameSchedule, rehashed, taskHash } from '../../../wire/native/tasks/task-scan.ts';
 import { Entry, entryBody, entryHash, entryKind, entryLength } from '../../../wire/records/entry.ts';
@@ -31,6 +32,7 @@ import type { TasksVisitor } from '../../../wire/records/tasks-record.ts';
 import { readTasks } from '../../../wire/records/tasks-record.ts';
 import type { TextCache } from '../../../wire/codec/text-cache.ts';
 import { CheckpointParts, readCheckpointHead } from './checkpoint.ts';
+import { checkRecord } from './record-check.ts';
 import type { EndedRecord } from '../../../core/shard/pending-records.ts';
 import type { Extensions } from '../../../wire/records/task-snapshot.ts';
 import {
@@ -41,6 +43,7 @@ import {
 } from '../../../wire/records/task-snapshot.ts';
 import { rangesOf } from '../../../core/shard/packs.ts';
 import { splitRecord } from '../../../wire/records/offloaded.ts';
+import { decodeLedger } from '../../../wire/records/tree-ledger.ts';
 import { readTreeMessage } from '../../../wire/records/tree-message.ts';
 import { bodyOf, buildRecord, parentOf } from '../tasks/task-fields.ts';
 import { isEarlierRun } from '../trees/membership.ts';
@@ -149,6 +152,8 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
   private posted: Uint8Array | undefined;
   /** The parts of the checkpoint that is being applied. */
   private readonly parts = new CheckpointParts();
+  /** Whether an earlier record was lost or unreadable. */
+  private hasGap = false;
 
   /** `textCache` may be shared by all shards of a broker. `key` is the log's key for id hashes. */
   constructor(state: ShardState, textCache: TextCache, key: IdKey) {
@@ -158,25 +163,25 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
   }
 
   /**
-   * Applies a record.
+   * Applies a record. Returns `corrupt` if it is unreadable, or `precondition` if a later version wrote it. The part
+   * before the unreadable position has been applied then.
    *
-   * @throws HubError `corrupt` if it is unreadable, or `precondition` if a later version wrote it. The part before the
-   * unreadable position has been applied.
+   * After an exception, the state and the listener must be discarded.
    */
-  apply(sequence: number, subject: Subject, bytes: Uint8Array): void {
+  apply(sequence: number, subject: Subject, bytes: Uint8Array): HubError | undefined {
     const { state } = this;
     state.sequence = sequence;
     this.sequence = sequence;
     this.bytes = bytes;
     this.batch = NONE;
-    // An empty record is the placeholder that a repair writes for a lost one.
-    if (bytes.length === 0) return;
     try {
-      if (subject === 'tasks') readTasks(bytes, this.scratch, this.textCache, this);
+      // An empty record is the placeholder that a repair writes for a lost one.
+      if (bytes.length === 0) this.hasGap = true;
+      else if (subject === 'tasks') readTasks(bytes, this.scratch, this.textCache, this);
       else this.applyOwner();
+      return undefined;
     } catch (error) {
-      if (error instanceof HubError) throw error;
-      throw new HubError('corrupt', `record ${sequence} can't be read`, { cause: error });
+      return this.unreadableOrThrow(subject, error);
     } finally {
       for (const id of this.mailboxIds) if (id !== undefined) state.mailboxes.release(id);
       for (const id of this.typeIds) if (id !== undefined) state.types.release(id);
@@ -185,6 +190,17 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
       this.posted = undefined;
       if (this.batch !== NONE) state.batches.release(this.batch);
     }
+  }
+
+  /** Returns why the current record is unreadable. Throws `error` if it is not safe to continue with the next one. */
+  private unreadableOrThrow(subject: Subject, error: unknown): HubError {
+    const unreadable = isDecodeError(error) && checkRecord(subject, this.bytes, this.textCache);
+    if (!unreadable) throw error;
+    // The listener may have missed a change, or may have thrown this error. A replay has no listener, and skips the record.
+    const isPartlyApplied = this.batch !== NONE || this.state.ownerSequence === this.sequence;
+    if (unreadable.code === 'corrupt' && isPartlyApplied && this.listener !== NO_LISTENER) throw error;
+    this.hasGap = true;
+    return unreadable;
   }
 
   /**
@@ -549,10 +565,18 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
     }
     // A kept result has the order and the tag of its task, but no events.
     if (change.sealed) return this.state.isKept(slot) ? undefined : extendStream(this.state, slot, change);
+    if (this.hasGap && change.ledger && this.lacksNodesBefore(slot, change.ledger)) return;
     extendStream(this.state, slot, change);
     if (change.ledger) this.listener.ledgerChanged(slot);
     else if (change.cleanups) this.listener.cleanupsChanged(slot);
     else this.listener.eventsAdded(slot);
+  }
+
+  /** Whether this change of a ledger follows sub-tasks that a lost record has added. It could never be applied. */
+  private lacksNodesBefore(slot: number, change: Uint8Array): boolean {
+    const count = this.state.streams.get(slot)?.ledger?.nodes.length ?? 0;
+    const added = new Set(decodeLedger(change).nodes.flatMap(({ number }) => (number > count ? number : [])));
+    return [...added].some((number, index) => number !== count + index + 1);
   }
 
   suspend(order: number, tag: number, hint: number, deliveries: number): void {

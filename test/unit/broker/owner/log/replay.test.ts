@@ -8,6 +8,8 @@ import { encodeEntry, type EntryHead } from '../../../../../src/wire/records/ent
 import { taskHash } from '../../../../../src/wire/native/tasks/task-scan.ts';
 import { OwnerRecordWriter } from '../../../../../src/wire/records/owner-record-writer.ts';
 import { TasksRecordWriter } from '../../../../../src/wire/records/tasks-record.ts';
+import { encodeLedger } from '../../../../../src/wire/records/tree-ledger.ts';
+import { readTreeNode } from '../../../../../src/wire/records/tree-node.ts';
 import { TextCache } from '../../../../../src/wire/codec/text-cache.ts';
 import fc from '../../../../support/fast-check.ts';
 import { History } from '../../../../support/fixtures/history.ts';
@@ -131,6 +133,47 @@ describe('replay', () => {
     expect(state.tasks.count).toBe(2);
   });
 
+  test('a ledger change that lacks earlier nodes is ignored only after a lost record', () => {
+    const ledger = encodeLedger({ nodes: [{ ...readTreeNode(Buffer.of()), number: 2 }] });
+    const change = ownerRecord((record) => {
+      record.events(8192, TAG, 0, { ledger });
+      record.finish(8193, TAG, 1, 1);
+    });
+    const countAfter = (second: Uint8Array): number => {
+      const { replayer, state } = new Reader();
+      replayer.apply(1, 'tasks', tasks('a', 'b'));
+      replayer.apply(2, 'tasks', second);
+      replayer.apply(3, 'owner', change);
+      return state.tasks.count;
+    };
+    expect(countAfter(Buffer.of())).toBe(1);
+    expect(() => countAfter(tasks())).toThrow('out of order');
+  });
+
+  test('a replay reports a record that is cut off anywhere, and continues', () => {
+    const entry = encodeEntry(head('b'), Buffer.from('b'));
+    const operations = ownerRecord((record) => {
+      record.direct('planner', 'ocr', entry);
+      record.fanout(['ann'], 'ocr', entry);
+      record.events(8192, TAG, 0, { state: Buffer.from('saved') });
+    });
+    for (const [subject, whole] of [
+      ['tasks', tasks('b', 'c')],
+      ['owner', operations],
+    ] as const) {
+      const codes: string[] = [];
+      for (let length = 1; length < whole.length; length++) {
+        const replayer = new Replayer(new ShardState(2), new TextCache(64), KEY, ({ code }) =>
+          codes.push(code),
+        );
+        replayer.apply(1, 'tasks', tasks('a'));
+        replayer.apply(2, subject, whole.subarray(0, length));
+      }
+      // A cut before one of the three operations leaves a valid record.
+      expect(codes).toEqual(Array(whole.length - (subject === 'owner' ? 4 : 1)).fill('corrupt'));
+    }
+  });
+
   test('an empty record from a repair is skipped', () => {
     const { replayer, state } = new Reader();
     replayer.apply(1, 'tasks', tasks('a'));
@@ -147,16 +190,18 @@ describe('a record from a later version in a truncated log', () => {
   const refusal = expect.objectContaining({ code: 'precondition' });
 
   test('a record from a later version is reported even after a corrupt record', () => {
-    const { replayer } = new Reader();
+    const reported: unknown[] = [];
+    const replayer = new Replayer(new ShardState(2), new TextCache(64), KEY, ({ code }, at) =>
+      reported.push(at, code),
+    );
     replayer.apply(5, 'tasks', unreadable);
     replayer.apply(6, 'tasks', later);
-    expect(() =>
-      replayer.apply(
-        7,
-        'owner',
-        ownerRecord(() => {}),
-      ),
-    ).toThrow(refusal);
+    replayer.apply(
+      7,
+      'owner',
+      ownerRecord(() => {}),
+    );
+    expect(reported).toEqual([5, 'corrupt', 6, 'precondition']);
   });
 
   test('a record from a later version is reported even if the replay ends before the next owner record', () => {
