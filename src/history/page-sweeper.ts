@@ -1,5 +1,6 @@
 import type { Item, Sweep, Swept } from '../core/erasure/sweep.ts';
 import { Sweeper } from '../core/erasure/sweeper.ts';
+import { isDecodeError } from '../wire/codec/decode.ts';
 import { itemOfRecord } from '../wire/erasure/items.ts';
 
 /** A page is full at any of these limits. They stand for about 20 ms of work. */
@@ -43,7 +44,8 @@ export class PageSweeper {
 function itemOf(record: Uint8Array): Item | undefined {
   try {
     return itemOfRecord(record);
-  } catch {
+  } catch (error) {
+    if (!isDecodeError(error)) throw error;
     return undefined;
   }
 }

@@ -2,6 +2,7 @@ import type { SweepPage } from '../../core/erasure/sweep.ts';
 import type { Clock } from '../../std/clock.ts';
 import { messageOf } from '../../std/errors.ts';
 import type { Logger } from '../../std/logger.ts';
+import { isDecodeError } from '../../wire/codec/decode.ts';
 import type { Period } from '../period.ts';
 import { mergePeriods } from '../period.ts';
 import type { RecordPage, RecordRange } from '../history.ts';
@@ -220,16 +221,21 @@ export class Store {
   private readSummaries(batches: readonly Uint8Array[]): Summary[] {
     const summaries: Summary[] = [];
     for (const batch of batches) {
-      try {
-        for (const record of recordsOf(batch)) summaries.push(readSummary(record));
-      } catch (error) {
-        this.options.logger.error(
-          { error: messageOf(error) },
-          'the rest of a malformed batch of summaries was dropped',
-        );
-      }
+      this.skipIfMalformed(() => {
+        for (const record of recordsOf(batch))
+          this.skipIfMalformed(() => summaries.push(readSummary(record)));
+      });
     }
     return summaries;
+  }
+
+  private skipIfMalformed(read: () => void): void {
+    try {
+      read();
+    } catch (error) {
+      if (!isDecodeError(error)) throw error;
+      this.options.logger.error({ error: messageOf(error) }, 'malformed summaries were dropped');
+    }
   }
 
   /** Expired rows are deleted with a delay, but are hidden at once. */

@@ -1,4 +1,5 @@
 import { namespaceOf } from '../../core/namespace.ts';
+import { isDecodeError } from '../../wire/codec/decode.ts';
 import { malformed, Scanner } from '../../wire/codec/scanner.ts';
 
 /** The index has 43 bits for times, in Unix milliseconds. That lasts until the year 2248. */
@@ -98,7 +99,8 @@ export function* recordsOf(batch: Uint8Array): Generator<Uint8Array> {
 export function* readableRecordsOf(batch: Uint8Array): Generator<Uint8Array> {
   try {
     yield* recordsOf(batch);
-  } catch {
+  } catch (error) {
+    if (!isDecodeError(error)) throw error;
     // The index logs the error.
   }
 }

@@ -17,7 +17,7 @@ import type { Cleanup } from '../../core/shard/cleanups.ts';
 import { Kind } from '../../core/shard/task-table.ts';
 import type { TaskName } from '../../core/task-name.ts';
 import { textOf } from '../codec/bytes.ts';
-import { decode } from '../codec/decode.ts';
+import { decode, isDecodeError } from '../codec/decode.ts';
 import { Scanner } from '../codec/scanner.ts';
 import { TreeLedgerSchema } from '../gen/agenthub/v1/stream_pb.ts';
 import { readTaskRecord } from '../native/streams/task-record.ts';
@@ -203,7 +203,8 @@ function targetOf({ type, headers }: Metadata): TaskName {
 function readLabels(result: Uint8Array): Metadata {
   try {
     return readMetadata(labelsOf(result));
-  } catch {
+  } catch (error) {
+    if (!isDecodeError(error)) throw error;
     return readMetadata(result.subarray(0, 0));
   }
 }

@@ -10,6 +10,7 @@ import type { StreamWriter, TaskStream } from '../../core/shard/task-streams.ts'
 import { SERIAL_FLAGS, State } from '../../core/shard/task-table.ts';
 import { TreeLedger } from '../../core/shard/tree-ledger.ts';
 import { ByteReader, ByteWriter } from '../codec/bytes.ts';
+import { isDecodeError } from '../codec/decode.ts';
 import { appendEvents } from '../native/streams/stream-events.ts';
 import { readCleanups, writeCleanups } from './cleanups.ts';
 import { HAS_EXTENSIONS, sessionOf, tooNew, writeSession } from './entry.ts';
@@ -286,7 +287,8 @@ export function decodeExtensions(bytes: Uint8Array): Extensions {
 export function sealedIn(bytes: Uint8Array | undefined): readonly SealedPart[] | undefined {
   try {
     return bytes && decodeExtensions(bytes).sealed;
-  } catch {
+  } catch (error) {
+    if (!isDecodeError(error)) throw error;
     return undefined;
   }
 }

@@ -1,7 +1,7 @@
 import { toBinary } from '@bufbuild/protobuf';
 import { bareName } from '../../../core/namespace.ts';
 import type { ByteWriter } from '../../codec/bytes.ts';
-import { decode } from '../../codec/decode.ts';
+import { decode, isDecodeError } from '../../codec/decode.ts';
 import { Scanner } from '../../codec/scanner.ts';
 import type { PayloadRef, Result } from '../../gen/agenthub/v1/task_pb.ts';
 import { Outcome, PayloadRefSchema, ResultSchema } from '../../gen/agenthub/v1/task_pb.ts';
@@ -40,7 +40,8 @@ export function payloadRefIn(bytes: Uint8Array, start = 0, end = bytes.length): 
   try {
     while (scanner.next())
       if (scanner.field === PAYLOAD_REF_FIELD) return readPayloadRef(scanner, 'payload_ref');
-  } catch {
+  } catch (error) {
+    if (!isDecodeError(error)) throw error;
     // Release 0.1.0 accepted anything in this field.
   } finally {
     scanner.close();

@@ -225,6 +225,12 @@ test('a summary that is added twice is found once', async () => {
   expect(await index.ids({})).toEqual(['b', 'b', 'a']);
 });
 
+test('a malformed summary does not keep the rest of its batch from being stored', async () => {
+  using index = openStore();
+  index.store.append({ batches: [batchOf([summary({ endedMs: -1 }), summary({ endedMs: NOW })])], gaps: [] });
+  expect(await index.ids({})).toEqual(['task']);
+});
+
 test('a malformed batch does not keep the other batches of its update from being stored', async () => {
   using index = openStore();
   const batches = [
