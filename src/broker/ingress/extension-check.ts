@@ -19,8 +19,8 @@ import { checkEvents } from '../../wire/native/streams/stream-events.ts';
 import { MAX_DATE_MS } from '../../wire/native/tasks/task-scan.ts';
 import { checkFailures } from '../../wire/records/failure-list.ts';
 import type { Extensions } from '../../wire/records/task-snapshot.ts';
-import { applyExtensions, decodeExtensions } from '../../wire/records/task-snapshot.ts';
-import { decodeLedger } from '../../wire/records/tree-ledger.ts';
+import { applyExtensions, decodeExtensions, encodeExtensions } from '../../wire/records/task-snapshot.ts';
+import { decodeLedger, encodeLedger } from '../../wire/records/tree-ledger.ts';
 import { requireFeature } from '../feature-gate.ts';
 import type { SealedKind } from '../payloads/upload-format.ts';
 import { nameHash, parseSealedName } from '../payloads/upload-format.ts';
@@ -89,6 +89,12 @@ function checkStream(
   for (const event of events) checkStoredEvent(event);
   const stream = new TaskStream();
   applyExtensions(stream, extensions);
+  // An owner has to encode them again, which fails for a number that was rounded up to 2^64.
+  encodeExtensions({
+    journal: extensions.journal,
+    sealed,
+    ledger: stream.ledger && encodeLedger(stream.ledger),
+  });
   const { count, lastKind, waitNumber, contentBytes } = stream;
   if (isSuspended && (lastKind !== EventKind.question || waitNumber === 0 || isDead))
     throw new RangeError('the task has no open question');

@@ -31,6 +31,7 @@ import { partitionOfTask } from '../../wire/native/tasks/task-partition.ts';
 import {
   checkAddress,
   MAX_DATE_MS,
+  readTaskFields,
   rehashed,
   taskHash,
   TaskScan,
@@ -228,6 +229,8 @@ function readResult(body: Uint8Array): Result {
   let result: Result;
   try {
     result = fromBinary(ResultSchema, body);
+    // An owner reads it with this stricter decoder.
+    readTaskFields(body);
   } catch (cause) {
     throw new HubError('invalid', 'result: is not a valid agenthub.v1.Result', { field: 'result', cause });
   }

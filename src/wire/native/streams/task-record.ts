@@ -189,7 +189,8 @@ export function resultPayloadBytes(result: Uint8Array): number {
 }
 
 function uploadedBytes(message: Uint8Array): number {
-  return Number(payloadRefIn(message)?.size ?? 0);
+  // A task of release 0.1.0, or an imported one, may claim a size that a record can't store.
+  return Math.min(Number(payloadRefIn(message)?.size ?? 0), Number.MAX_SAFE_INTEGER);
 }
 
 /** The value of a length-delimited field; empty if the message has none. */
