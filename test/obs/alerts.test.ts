@@ -130,6 +130,18 @@ const CASES: Readonly<Record<string, AlertCase>> = {
     firing: 2,
     labels: { job: 'agenthub' },
   },
+  AgentHubOwnerFailed: {
+    unhealthy: { [`agenthub_owner_failures_total{${B1}}`]: '0x19 1x10' },
+    healthy: { [`agenthub_owner_failures_total{${B1}}`]: '7x30' },
+    silent: 19,
+    firing: 22,
+    labels: { job: 'agenthub', instance: 'b1' },
+  },
+  // The broker has counted the record before its first scrape.
+  AgentHubUnreadableRecord: gauge('agenthub_unreadable_records_total', 1, [0, 2], {
+    job: 'agenthub',
+    instance: 'b1',
+  }),
   AgentHubHandOverStuck: gauge('agenthub_shards_coming', 2, [1, 3], { job: 'agenthub', instance: 'b1' }),
   AgentHubClockSkew: gauge('agenthub_clock_skew_seconds', 60, [1, 3]),
   AgentHubLogSlow: {

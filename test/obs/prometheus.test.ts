@@ -221,11 +221,13 @@ describe('the alerts', () => {
     expect(series).toMatchObject([{ labels: { namespace: 'agents', cluster: 'hub' } }]);
   });
 
-  test('report no loss of data after crashes of brokers and of NATS', async () => {
-    expect(await prometheus.fired(start, end)).not.toContain('AgentHubStoreLoss');
+  const OF_DAMAGE = ['AgentHubStoreLoss', 'AgentHubOwnerFailed', 'AgentHubUnreadableRecord'];
+
+  test.each(OF_DAMAGE)('%s does not fire after crashes of brokers and of NATS', async (alert) => {
+    expect(await prometheus.fired(start, end)).not.toContain(alert);
   });
 
-  test.each(ALERTS.map(({ alert }) => alert).filter((alert) => alert !== 'AgentHubStoreLoss'))(
+  test.each(ALERTS.map(({ alert }) => alert).filter((alert) => !OF_DAMAGE.includes(alert)))(
     '%s fires in a cluster with faults',
     async (alert) => {
       expect(await prometheus.fired(start, end)).toContain(alert);

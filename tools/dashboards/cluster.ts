@@ -125,6 +125,18 @@ export const cluster: Dashboard = dashboard({
           sumBy(['change'], increase('agenthub_ownership_changes_total')),
         ),
         timeSeries(
+          'Failed owners',
+          'short',
+          'Shards that were recovered from the log after an unexpected error.',
+          perBroker(increase('agenthub_owner_failures_total')),
+        ),
+        timeSeries(
+          'Unreadable records',
+          'short',
+          'Records of the log that were skipped.',
+          perBroker(increase('agenthub_unreadable_records_total')),
+        ),
+        timeSeries(
           'Shards being taken over',
           'short',
           'Assigned to a broker that does not serve them yet.',

@@ -101,6 +101,24 @@ groups:
           summary: A broker can not take over its shards
           description: "{{ or $labels.pod $labels.instance }}{{ with $labels.worker }} (worker {{ . }}){{ end }} has not yet taken over {{ $value }} shards that are assigned to it."
           runbook_url: docs/runbook.md#agenthubhandoverstuck
+      - alert: AgentHubOwnerFailed
+        expr: increase(agenthub_owner_failures_total[15m]) > 0 or (agenthub_owner_failures_total > 0 unless agenthub_owner_failures_total offset 15m)
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: An unexpected error has stopped the owner of a shard
+          description: "{{ or $labels.pod $labels.instance }}{{ with $labels.worker }} (worker {{ . }}){{ end }} has had to recover a shard from the log. The broker has logged the error."
+          runbook_url: docs/runbook.md#agenthubownerfailed
+      - alert: AgentHubUnreadableRecord
+        expr: increase(agenthub_unreadable_records_total[15m]) > 0 or (agenthub_unreadable_records_total > 0 unless agenthub_unreadable_records_total offset 15m)
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: A record of the log can not be decoded
+          description: "{{ or $labels.pod $labels.instance }}{{ with $labels.worker }} (worker {{ . }}){{ end }} has skipped a record. Acknowledged tasks may be lost."
+          runbook_url: docs/runbook.md#agenthubunreadablerecord
       - alert: AgentHubClockSkew
         expr: max by (namespace, service, job) (agenthub_clock_skew_seconds) > 1
         for: 2m

@@ -9,6 +9,11 @@ const TARGET = '{{ or $labels.pod $labels.instance }}';
 const BROKER = `${TARGET}{{ with $labels.worker }} (worker {{ . }}){{ end }}`;
 const LIMITS = 'limits.(sessions|agentsPerSession|attachmentsPerSession)';
 
+/** Whether a counter has risen lately. `increase` alone misses what a broker counts before its first scrape. */
+function hasRisen(counter: string): string {
+  return `increase(${counter}[15m]) > 0 or (${counter} > 0 unless ${counter} offset 15m)`;
+}
+
 /** The alerts on the metrics of brokers. */
 export const BROKER_ALERTS: readonly Alert[] = [
   {
@@ -125,6 +130,24 @@ export const BROKER_ALERTS: readonly Alert[] = [
     severity: 'warning',
     summary: 'A broker can not take over its shards',
     description: `${BROKER} has not yet taken over {{ $value }} shards that are assigned to it.`,
+  },
+  {
+    alert: 'AgentHubOwnerFailed',
+    about: 'brokers',
+    expr: (select) => hasRisen(select('agenthub_owner_failures_total')),
+    for: '1m',
+    severity: 'warning',
+    summary: 'An unexpected error has stopped the owner of a shard',
+    description: `${BROKER} has had to recover a shard from the log. The broker has logged the error.`,
+  },
+  {
+    alert: 'AgentHubUnreadableRecord',
+    about: 'brokers',
+    expr: (select) => hasRisen(select('agenthub_unreadable_records_total')),
+    for: '1m',
+    severity: 'critical',
+    summary: 'A record of the log can not be decoded',
+    description: `${BROKER} has skipped a record. Acknowledged tasks may be lost.`,
   },
   {
     alert: 'AgentHubClockSkew',
