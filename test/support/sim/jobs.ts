@@ -50,6 +50,18 @@ export async function detectBug(
   return found;
 }
 
+/** Runs these seeds until every method of an owner's listener has thrown. Returns the methods that have not. */
+export async function throwFromListeners(seeds: readonly number[]): Promise<string[]> {
+  const { runFailingOwners, THROWING_METHODS } = await import('./worlds/failing-owner-worlds.ts');
+  let left = THROWING_METHODS;
+  for (const seed of seeds) {
+    if (left.length === 0) break;
+    const thrown = runFailingOwners(seed, undefined, left);
+    left = left.filter((method) => !thrown.includes(method));
+  }
+  return left;
+}
+
 function load(name: keyof typeof SIMULATIONS, plan?: Partial<ClusterPlan>): Promise<RunSeed> {
   unwatchGrants();
   return (SIMULATIONS[name] as Simulation).load(plan);

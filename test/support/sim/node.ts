@@ -16,11 +16,13 @@ import type { HubError } from '../../../src/std/errors.ts';
 import type { Logger } from '../../../src/std/logger.ts';
 import type { VirtualClock } from '../clock.ts';
 import type { SeededRandom } from '../random.ts';
+import { strictLogger } from '../strict-logger.ts';
 import type { SimBus, SimBusEnd } from './fakes/sim-bus.ts';
 import type { SimStore, SimStoreEnd } from './fakes/sim-store.ts';
 import type { SimConnection } from './fakes/connection.ts';
 import { ProcessClock } from './fakes/process-clock.ts';
 import type { ProcessOptions } from './process.ts';
+import { asViolation } from './process.ts';
 import type { ReplicatedLog, ReplicatedLogEnd } from './fakes/replicated-log.ts';
 
 const STOP_CHECK_MS = 20;
@@ -103,7 +105,7 @@ export class Node {
       log: this.log,
       clock: processClock,
       random,
-      logger,
+      logger: strictLogger(logger, asViolation),
       metrics: new Metrics({ clock: processClock, taskTypes: 10 }),
       memory: () => 0,
       failed: (error) => options.ended(this, error),

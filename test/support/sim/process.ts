@@ -12,6 +12,8 @@ import { Metrics } from '../../../src/obs/metrics.ts';
 import type { Clock, Random } from '../../../src/std/clock.ts';
 import type { HubError } from '../../../src/std/errors.ts';
 import type { Logger } from '../../../src/std/logger.ts';
+import { strictLogger } from '../strict-logger.ts';
+import { InvariantViolation } from './checkers/ledger.ts';
 import type { SimBlobStore } from './fakes/blob-store.ts';
 import type { SimConnection } from './fakes/connection.ts';
 import { ProcessClock } from './fakes/process-clock.ts';
@@ -82,6 +84,13 @@ export function smallBroker(graceMs: number, keptMs: number) {
   };
 }
 
+/** An exception in an owner, as the violation that ends a simulation. */
+export function asViolation(error: Error): InvariantViolation {
+  return error instanceof InvariantViolation
+    ? error
+    : new InvariantViolation(`an owner has failed: ${error.stack}`);
+}
+
 /** A broker process, wired like `src/server`, but without ports. */
 export class Process {
   readonly processClock: ProcessClock;
@@ -106,7 +115,7 @@ export class Process {
   }
 
   get ready(): boolean {
-    return this.broker?.phase === 'ready';
+    return this.broker?.phase === 'ready' && this.broker.shards.pendingCount === 0;
   }
 
   private start(log: Log): void {
@@ -131,7 +140,7 @@ export class Process {
       log,
       clock,
       random,
-      logger,
+      logger: strictLogger(logger, asViolation),
       metrics: new Metrics({ clock, taskTypes: 10 }),
       memory: () => (random.float() < 0.1 ? 2 : 0),
       failed: ended,

@@ -51,9 +51,14 @@ export const SIMULATIONS = {
     load: async () => (await import('./worlds/load-world.ts')).runLoadMoves,
   },
   silence: {
-    title: 'a cluster whose brokers or NATS servers hang, while workers of an older release hold tasks',
+    title: 'a cluster whose brokers or NATS servers hang, while old and new workers hold tasks',
     seeds: { short: 4, long: 100 },
     load: async () => (await import('./worlds/silence-world.ts')).runSilence,
+  },
+  upgrades: {
+    title: 'a cluster whose last old broker fails and returns',
+    seeds: { short: 12, long: 200 },
+    load: async () => (await import('./worlds/upgrade-world.ts')).runUpgrade,
   },
   streams: {
     title: 'one broker with faults, whose tasks stream and ask questions',
@@ -246,6 +251,11 @@ export const SIMULATIONS = {
       const { runClusterMixed } = await import('./worlds/mixed-worlds.ts');
       return (seed, trace) => runClusterMixed(seed, trace, 2, true);
     },
+  },
+  'failing-owners': {
+    title: 'a broker or a cluster with faults, whose owners throw while they apply their logs',
+    seeds: { short: 1, long: 60 },
+    load: async () => (await import('./worlds/failing-owner-worlds.ts')).runFailingOwners,
   },
   erasure: {
     title: 'a cluster with faults, in which the tasks of one user are erased',

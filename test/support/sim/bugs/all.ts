@@ -6,6 +6,7 @@ import { KEY_BUGS } from './key-bugs.ts';
 import { LOAD_BUGS } from './load-bugs.ts';
 import { MIXED_BUGS } from './mixed-bugs.ts';
 import { OFFLOAD_BUGS } from './offload-bugs.ts';
+import { OWNER_FAILURE_BUGS } from './owner-failure-bugs.ts';
 import { PARTITION_BUGS } from './partition-bugs.ts';
 import { RESULT_BUGS } from './result-bugs.ts';
 import { OUTAGE_BUGS } from './outage-bugs.ts';
@@ -14,6 +15,7 @@ import { SILENCE_BUGS } from './silence-bugs.ts';
 import { STEP_BUGS } from './step-bugs.ts';
 import { STREAM_BUGS } from './stream-bugs.ts';
 import { TREE_BUGS } from './tree-bugs.ts';
+import { UPGRADE_BUGS } from './upgrade-bugs.ts';
 import { WAIT_BUGS } from './wait-bugs.ts';
 import { WINDOW_BUGS } from './window-bugs.ts';
 
@@ -23,6 +25,8 @@ export const BUGS = {
   'a cluster': CLUSTER_BUGS,
   'load balancing': LOAD_BUGS,
   'silent brokers': SILENCE_BUGS,
+  upgrades: UPGRADE_BUGS,
+  'failing owners': OWNER_FAILURE_BUGS,
   results: RESULT_BUGS,
   streams: STREAM_BUGS,
   keys: KEY_BUGS,

@@ -16,6 +16,7 @@ import { Metrics } from '../../../../src/obs/metrics.ts';
 import type { HubError } from '../../../../src/std/errors.ts';
 import { toHubError } from '../../../../src/std/errors.ts';
 import { silent } from '../../../../src/std/logger.ts';
+import { strictLogger } from '../../strict-logger.ts';
 import { Namespaces } from '../../../../src/auth/policy/namespaces.ts';
 import type { ServerFrame } from '../../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import { ClientFrameSchema, ServerFrameSchema } from '../../../../src/wire/gen/agenthub/v1/session_pb.ts';
@@ -176,7 +177,7 @@ export class SimBroker {
       log,
       clock,
       random,
-      logger: silent,
+      logger: strictLogger(silent),
       metrics: new Metrics({ clock, taskTypes: 10 }),
       memory: () => 0,
       history,

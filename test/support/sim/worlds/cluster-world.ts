@@ -801,6 +801,12 @@ export class ClusterWorld implements StreamEnvironment {
     this.owners[shard] = { by, revision: epoch.revision, counter: epoch.counter, fenced: false };
   }
 
+  /** Call before an owner throws. Like a fenced one, it can't write its last leases. */
+  ownerFails(shard: number): void {
+    this.trace(() => `*** an owner of shard ${shard} fails`);
+    this.owners[shard]!.fenced = true;
+  }
+
   /** An owner that gives up a shard voluntarily must have written all leases that it has granted. */
   private handedOver(shard: number, { by, counter }: Ownership): void {
     for (const { lease, session } of this.ledger.held()) {

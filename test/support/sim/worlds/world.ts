@@ -112,7 +112,7 @@ export class World implements StreamEnvironment, Tap {
   readonly ledger: Ledger;
   readonly plan: Plan;
   faultsStopped = false;
-  readonly immediate = true;
+  immediate = true;
   private readonly options: WorldOptions;
   private readonly disk: SimStorage;
   private readonly memory: MemoryLog | undefined;
@@ -248,6 +248,14 @@ export class World implements StreamEnvironment, Tap {
     else this.disk.kill();
     this.process = undefined;
     this.ledger.restarted();
+  }
+
+  /** Call before an owner throws. The log may lack its last leases. */
+  ownerFails(shard: number): void {
+    this.trace(() => `*** the owner of shard ${shard} fails`);
+    this.ledger.ownerChanged();
+    // Until the next owner serves, the frames of clients wait in the relay.
+    this.immediate = false;
   }
 
   private bootLater(): void {
