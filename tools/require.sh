@@ -83,7 +83,6 @@ for name in "$@"; do
     chrome) tools/find-chrome.sh >/dev/null || lacks 'Chrome or Chromium, or its path in CHROME_BIN' chromium google-chrome ;;
     micromamba) has micromamba || lacks micromamba '' micromamba 'bash <(curl -fL https://micro.mamba.pm/install.sh)' ;;
     nginx) has nginx || has /usr/sbin/nginx || lacks nginx nginx nginx ;;
-    redis-server) has redis-server || lacks Redis redis-server redis ;;
     root) ((EUID == 0)) || lacks 'root privileges: run make with sudo' ;;
     *) echo "require.sh knows no prerequisite \"$name\"." >&2; exit 2 ;;
   esac

@@ -1,7 +1,7 @@
-import { execFileSync } from 'node:child_process';
-import { pythonVersions } from '../compare/versions.ts';
+import { peerVersions, pythonVersions } from '../compare/versions.ts';
 import type { Report } from '../report.ts';
 import type { Rig } from '../rig.ts';
+import { HEADLINE_MS } from '../rounds.ts';
 import { reportOf } from '../streams/page.ts';
 import { PYTHON } from '../streams/python-program.ts';
 import type { Method } from '../streams/runs.ts';
@@ -11,14 +11,15 @@ const FULL: Method = {
   quick: false,
   load: { rampMs: 1200, warmMs: 1800, measureMs: 3000 },
   trial: { rampMs: 1200, warmMs: 600, measureMs: 2000 },
+  confirmMs: HEADLINE_MS,
   perDoubling: 5,
 };
-const QUICK: Method = { ...FULL, quick: true, perDoubling: 2 };
+const QUICK: Method = { ...FULL, quick: true, confirmMs: 2000, perDoubling: 2 };
 
 /** Measures tokens at a model's pace, beside Redis Streams and Pydantic AI without a broker. */
 export async function streams(rig: Rig): Promise<Report> {
   const method = rig.quick ? QUICK : FULL;
-  const [, redis] = /v=(\S+)/.exec(execFileSync('redis-server', ['--version'], { encoding: 'utf8' })) ?? [];
+  const redis = peerVersions().filter((version) => version.startsWith('Redis'));
   const packages = pythonVersions(PYTHON, ['redis', 'hiredis', 'uvloop', 'pydantic-ai-slim', 'uvicorn']);
-  return reportOf(await measureStreams(rig, method), method, [`Redis ${redis}`, ...packages]);
+  return reportOf(await measureStreams(rig, method), method, [...redis, ...packages]);
 }

@@ -1,4 +1,5 @@
 import { grid } from '../report.ts';
+import { HEADLINE_MS } from '../rounds.ts';
 import { IN_FLIGHT, LOADS } from './run.ts';
 import { ANSWER_KB } from './templates.ts';
 
@@ -60,7 +61,8 @@ and parse with the standard library, and the requester checks that each answer b
 
 Each row gets a new worker, and the rows of RabbitMQ share a server. The loads run in the order 8 KB, one at a time, 100 KB.
 A full run warms them up and measures them for ${DURATIONS.join(', ')}. That is short: a p99 rests on a few requests, and slow effects
-such as a full disk or history don't appear. Where two ranges overlap, neither system is shown to be faster.
+such as a full disk or history don't appear. So two loads of AgentHub and of the quorum queue are measured for ${HEADLINE_MS / 1000} s instead:
+8 KB in Python, and one at a time in TypeScript. Where two ranges overlap, neither system is shown to be faster.
 
 AgentHub has its default settings, and each peer has the fastest of the configurations that were tried. All asyncio programs run on
 uvloop, and Python's Redis clients use hiredis.

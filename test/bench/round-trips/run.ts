@@ -4,6 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Running } from '../compare/servers.ts';
 import { cpuOfServers } from '../compare/servers.ts';
 import type { Rig } from '../rig.ts';
+import { HEADLINE_MS } from '../rounds.ts';
 import type { Contender } from './contenders.ts';
 import { commandOf, Program } from './program.ts';
 import { answerOf, promptOf } from './templates.ts';
@@ -21,7 +22,15 @@ export const LOADS = {
 
 const QUICK = { warmUpSeconds: 0.3, seconds: 1 };
 
-type Load = (typeof LOADS)[keyof typeof LOADS];
+type Load = keyof typeof LOADS;
+
+/** The loads that the README shows, by contender. */
+const HEADLINES: Readonly<Record<string, Load>> = {
+  'Python: AgentHub': 'medium',
+  'Python: RabbitMQ, quorum queue': 'medium',
+  'TypeScript: AgentHub': 'single',
+  'TypeScript: RabbitMQ, quorum queue': 'single',
+};
 
 /** The figures of one load. */
 export interface Figures {
@@ -33,7 +42,7 @@ export interface Figures {
 }
 
 /** The figures of a contender in one round. */
-export type Run = Readonly<Record<keyof typeof LOADS, Figures>>;
+export type Run = Readonly<Record<Load, Figures>>;
 
 /** Measures all loads of a contender, with a new worker. */
 export async function runContender(
@@ -46,19 +55,21 @@ export async function runContender(
   const files = { promptFile: join(dir, 'prompt.json'), answerFile: join(dir, 'answer.json') };
   const common = { ...contender.client, ...files, address: `127.0.0.1:${running.daemons[0].options.port}` };
   await using programs = new AsyncDisposableStack();
-  const launch = (role: LoadOptions['role'], { kb, ...load }: Load): Program => {
+  const launch = (role: LoadOptions['role'], name: Load): Program => {
+    const { kb, ...load } = LOADS[name];
+    const seconds = HEADLINES[contender.name] === name ? HEADLINE_MS / 1000 : load.seconds;
     writeFileSync(files.promptFile, promptOf(kb));
     writeFileSync(files.answerFile, answerOf());
-    const options = { ...common, ...load, ...(rig.quick ? QUICK : {}), role };
+    const options = { ...common, ...load, seconds, ...(rig.quick ? QUICK : {}), role };
     return programs.adopt(new Program(command, options, dir), (program) => program.kill());
   };
-  const worker = launch('worker', LOADS.medium);
+  const worker = launch('worker', 'medium');
   await worker.line('ready');
   const run = async (load: Load): Promise<Figures> => {
     await untilIdle(running);
     return Promise.race([measure(running, launch('requester', load), worker), worker.ended]);
   };
-  return { medium: await run(LOADS.medium), single: await run(LOADS.single), large: await run(LOADS.large) };
+  return { medium: await run('medium'), single: await run('single'), large: await run('large') };
 }
 
 async function measure(running: Running, requester: Program, worker: Program): Promise<Figures> {

@@ -24,7 +24,11 @@ const MIN_IDLE = 0.2;
 /** The busiest broker of a saturated cluster uses at least this share of its limit. */
 const SATURATED = 0.85;
 
-const TITLES: Readonly<Record<WorkloadName, string>> = { turns: 'Agent turns', requests: 'Requests' };
+const TITLES: Readonly<Record<WorkloadName, string>> = {
+  turns: 'Agent turns',
+  'keyed-turns': 'Turns with a serial key',
+  requests: 'Requests',
+};
 
 /** How long the rows are measured. */
 export interface Method {
@@ -32,6 +36,8 @@ export interface Method {
   /** The warm-up of the processes with each workload, before the first round. */
   readonly compileMs: Readonly<Record<WorkloadName, number>>;
   readonly phases: Phases;
+  /** How long the most chats that a search has found are measured. */
+  readonly confirmMs: number;
   /** The steps in which the search for the most chats doubles their number. */
   readonly perDoubling: number;
 }
@@ -41,6 +47,7 @@ export function reportOf(rows: readonly Row[], method: Method): Report {
   const compared = rows.filter(({ replicas, limit }) => replicas === 1 && limit === LIMIT);
   const tables = [
     throughputTable(compared, 'turns', ['chats', 'turns/s', 'delay of a token']),
+    throughputTable(compared, 'keyed-turns', ['chats', 'turns/s', 'delay of a token']),
     throughputTable(compared, 'requests', ['in flight', 'requests/s', 'duration']),
     costTable(rows),
     warningTable(rows),
@@ -54,7 +61,7 @@ export function reportOf(rows: readonly Row[], method: Method): Report {
   };
 }
 
-function methodText({ quick, phases, perDoubling }: Method): string {
+function methodText({ quick, phases, confirmMs, perDoubling }: Method): string {
   return `
 One machine stands in for a cluster: a cgroup limits each broker to ${LIMIT} cores, in periods of ${PERIOD_US / 1000} ms. NATS and the clients have no
 limit. Brokers have their default settings, and write their history to JetStream (file storage, \`sync_interval: 1s\`). Clusters have
@@ -64,13 +71,16 @@ limit. Brokers have their default settings, and write their history to JetStream
   that emits ${SHAPE.tokens} tokens, each as one chunk, ${SHAPE.gapMs} ms apart on average. A chat reads the tokens, and then begins its next turn. A row has the
   most chats with which the median delay of a token is at most ${MAX_DELAY_MS} ms, searched in steps of ${percent(2 ** (1 / perDoubling) - 1)} %.
   That delay excludes the time before the first token: a whole turn takes _chats_ divided by _turns/s_.
+- A turn **with a serial key** is the same work, with one key for each chat, as a [chat route](../guides/chat.md) sets it. The key selects a
+  partition on any broker, so the tokens often pass through two brokers. A turn without a key stays on the broker of its web server.
 - A **request** has a prompt of ${SHAPE.promptKb} KB and an answer of ${ANSWER_KB} KB. ${REQUESTS_PER_BROKER} are in flight for each broker, which saturates it.
 - The rows with **three replicas** repeat the load of ${LARGEST} brokers, to measure the CPU time of three NATS servers.
 - The broker with **a whole core** serves ${WHOLE_CORE_CHATS} chats, to measure the CPU time of a turn without the small limit.
 
 For each broker, ${CLIENTS_PER_BROKER.webServers} web servers and ${CLIENTS_PER_BROKER.workers} workers connect with the TypeScript SDK. Every result and every token is checked.
 Each run forms a new cluster in processes that are already warm. A load runs for ${phases.rampMs / 1000} s without the limit and ${phases.warmMs / 1000} s with it, and is then
-measured for ${phases.measureMs / 1000} s. ${quick ? '**This is a quick run, with one short round.**' : 'Figures are medians of three rounds, with their ranges. Ratios compare runs of the same round.'}
+measured for ${phases.measureMs / 1000} s. The most chats that a search finds are then measured for ${confirmMs / 1000} s, and lowered until they pass.
+${quick ? '**This is a quick run, with one short round.**' : 'Figures are medians of three rounds, with their ranges. Ratios compare runs of the same round.'}
 
 A small machine limits what these figures show:
 
@@ -79,8 +89,6 @@ A small machine limits what these figures show:
 - **The brokers are not independent.** They share cores, caches and one disk with NATS and the clients. The work in a second of CPU time
   varies with the load of the machine, so a ratio can exceed the number of brokers.
 - **Three replicas can fill the machine**, so their throughput is not compared.
-- **Turns have no serial key**, so a turn stays on the broker of its web server. A [chat's](../guides/chat.md) key selects a partition on
-  any broker, so its tokens usually pass through two brokers, and cost more.
 - **Not measured:** more than ${LARGEST} brokers, a network, TLS, the indexer, and clients behind an Ingress, whose tasks are relayed more often.
 
 [Scalability](../operating/scale.md) sizes a cluster from these figures. \`node test/bench/scale-out/main.ts --help\` measures a single cluster.
@@ -108,7 +116,7 @@ function overloads(rows: readonly Row[]): Result[] {
   return rowsWith(
     rows,
     `Rows whose tokens were more than ${MAX_DELAY_MS} ms late`,
-    ({ workload, runs }) => workload === 'turns' && median(runs.map(({ p50 }) => p50)) > MAX_DELAY_MS,
+    ({ workload, runs }) => workload !== 'requests' && median(runs.map(({ p50 }) => p50)) > MAX_DELAY_MS,
   );
 }
 

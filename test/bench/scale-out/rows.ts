@@ -31,11 +31,16 @@ export interface ScaleOutData {
 /** The clusters that are measured. */
 export const SETUPS: readonly Setup[] = [
   ...(['requests', 'turns'] as const).flatMap((workload): Setup[] => [
-    ...[1, 2, LARGEST].map((brokers): Setup => ({ workload, brokers, replicas: 1, limit: LIMIT })),
+    ...comparedSetups(workload),
     { workload, brokers: LARGEST, replicas: 3, limit: LIMIT },
   ]),
   { workload: 'turns', brokers: 1, replicas: 1, limit: 1 },
+  ...comparedSetups('keyed-turns'),
 ];
+
+function comparedSetups(workload: Setup['workload']): Setup[] {
+  return [1, 2, LARGEST].map((brokers) => ({ workload, brokers, replicas: 1, limit: LIMIT }));
+}
 
 /** The name of a row, which `--match` selects. */
 export function nameOf({ workload, brokers, replicas, limit }: Setup): string {

@@ -33,6 +33,11 @@ export interface Workload {
 export const WORKLOADS = {
   requests: { handlers: { [AGENT]: answer }, run: runRequests },
   turns: { handlers: { [AGENT]: turn, [TOOLS]: answer }, run: runTurns },
+  'keyed-turns': {
+    handlers: { [AGENT]: turn, [TOOLS]: answer },
+    // Each load has new keys, because a key prefers the worker of its last turn.
+    run: (hubOf, plan) => runTurns(hubOf, plan, (chat) => ({ serialKey: `${plan.startMs} ${chat}` })),
+  },
 } as const satisfies Record<string, Workload>;
 
 export type WorkloadName = keyof typeof WORKLOADS;
@@ -72,11 +77,15 @@ async function runRequests(hubOf: (user: number) => Hub, plan: Plan): Promise<Wo
   return { operations, ...delays };
 }
 
-async function runTurns(hubOf: (user: number) => Hub, plan: Plan): Promise<Work> {
+async function runTurns(
+  hubOf: (user: number) => Hub,
+  plan: Plan,
+  keyOf?: (chat: number) => { serialKey: string },
+): Promise<Work> {
   const askOf =
     (chat: number): Ask =>
     async (payload, onText) => {
-      for await (const event of hubOf(chat).stream({ capability: AGENT, payload })) {
+      for await (const event of hubOf(chat).stream({ capability: AGENT, payload, ...keyOf?.(chat) })) {
         if (event.kind === 'output') onText(event.content.text());
         if (event.kind === 'end') check(event.result.text(), payload);
       }

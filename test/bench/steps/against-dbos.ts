@@ -3,7 +3,7 @@ import type { Part } from '../part.ts';
 import { durations } from '../report.ts';
 import type { Rig } from '../rig.ts';
 import { PYTHON } from '../round-trips/program.ts';
-import { alternateRows, tableOf } from '../rounds.ts';
+import { alternateRows, HEADLINE_MS, tableOf } from '../rounds.ts';
 import type { Figures, Target } from './load.ts';
 import { resumeMs, runLoad } from './load.ts';
 import { postgresVersion, withPostgres } from './postgres.ts';
@@ -24,11 +24,16 @@ interface Run {
 export async function againstDbos(rig: Rig): Promise<Part> {
   const versions = [postgresVersion(), ...pythonVersions(PYTHON, ['dbos', 'psycopg', 'uvloop'])];
   const span = rig.quick ? { warmMs: 500, measureMs: 1000 } : { warmMs: 1000, measureMs: 2000 };
-  const measure = async (target: Target, threads: boolean): Promise<Run> => {
+  const long = rig.quick ? span : { ...span, measureMs: HEADLINE_MS };
+  const measure = async (
+    target: Target,
+    threads: boolean,
+    { many = span, few = span } = {},
+  ): Promise<Run> => {
     const options = { steps: STEPS, threads };
     return {
-      many: await runLoad(target, 'loop', { ...options, ...span, tasks: TASKS }),
-      few: await runLoad(target, 'loop', { ...options, ...span, tasks: FEW_TASKS }),
+      many: await runLoad(target, 'loop', { ...options, ...many, tasks: TASKS }),
+      few: await runLoad(target, 'loop', { ...options, ...few, tasks: FEW_TASKS }),
       one: await runLoad(target, 'loop', { ...options, warmMs: 300, measureMs: 1000, tasks: 1 }),
     };
   };
@@ -37,17 +42,23 @@ export async function againstDbos(rig: Rig): Promise<Part> {
       rig.broker({}, async ({ port }) => {
         const target = { system: 'agenthub', port } as const;
         return {
-          'AgentHub, asyncio': { ...(await measure(target, false)), resumeMs: await resumeMs(target) },
+          'AgentHub, asyncio': {
+            ...(await measure(target, false, { many: long })),
+            resumeMs: await resumeMs(target),
+          },
           'AgentHub, threads': await measure(target, true),
         };
       }),
     DBOS: () =>
-      withPostgres(rig.folder, async (port) => ({ DBOS: await measure({ system: 'dbos', port }, true) })),
+      withPostgres(rig.folder, async (port) => ({
+        DBOS: await measure({ system: 'dbos', port }, true, { few: long }),
+      })),
   });
   return {
     text: `
 **Steps.** One Python process starts tasks of ${STEPS} [steps](../guides/steps.md) and works on them, ${TASKS} at once. Each step returns 2 KB of JSON at once, so
 the figures are the overhead that a model call or a tool would get. ${durations(span)}
+The fastest load of each system is measured for ${long.measureMs / 1000} s instead: ${TASKS} tasks on asyncio, and ${FEW_TASKS} tasks in DBOS.
 _One step_ is measured for another second, with one task at a time. _Resuming_ lasts from the answer to a question until a handler with
 1,000 recorded steps has passed that question. It was not measured for DBOS.
 

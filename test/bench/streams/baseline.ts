@@ -15,7 +15,8 @@ const PHASES = { rampMs: 1000, warmMs: 2500, measureMs: 4000 };
 export const STREAM_ROWS: Readonly<Record<string, BaselineRow>> = {
   'first-token': {
     figures: ['first token when idle, p50, ms'],
-    measure: (rig, version) => withChats(rig, version, async (chats) => [await inTime(chats.firstToken())]),
+    measure: (rig, version) =>
+      withChats(rig, version, async (chats) => [(await inTime(chats.firstToken())).firstTokenMs]),
   },
   'paced-turn': {
     figures: [

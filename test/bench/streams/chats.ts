@@ -26,7 +26,15 @@ export interface Delivery {
 export type Ask = (prompt: string, onText: (text: string) => void) => Promise<void>;
 
 /** Turns on an idle system. The pause is longer than any interval at which a client sends its batches. */
-export const IDLE_TURNS = { warm: 5, measured: 20, tokens: 3, pauseMs: 30 } as const;
+export const IDLE_TURNS = { warm: 5, measured: 40, tokens: 3, pauseMs: 30 } as const;
+
+/** The median times of {@link IDLE_TURNS}, in milliseconds. */
+export interface IdleTimes {
+  /** From a prompt to its first token. */
+  readonly firstTokenMs: number;
+  /** From the same prompt to the result of a plain request, if the client makes one after each turn. */
+  readonly requestMs?: number;
+}
 
 /** Counts tokens, and records their delays. */
 export class Meter {
@@ -67,15 +75,15 @@ export async function runChats(askOf: (chat: number) => Ask, plan: Plan): Promis
   return meter.delivery();
 }
 
-/** The median time from a prompt to its first token, in milliseconds. */
-export async function firstToken(ask: Ask, turns: typeof IDLE_TURNS): Promise<number> {
+/** Measures the time from a prompt to its first token. */
+export async function firstToken(ask: Ask, turns: typeof IDLE_TURNS): Promise<IdleTimes> {
   const times: number[] = [];
   for (let index = 0; index < turns.warm + turns.measured; index++) {
     await sleep(turns.pauseMs);
     const askedMs = nowMs();
     await turn(ask, promptFor(turns.tokens, askedMs + 60_000), () => (times[index] ??= nowMs() - askedMs));
   }
-  return median(times.slice(turns.warm));
+  return { firstTokenMs: median(times.slice(turns.warm)) };
 }
 
 async function turn(ask: Ask, prompt: string, onToken: (dueMs: number) => void): Promise<void> {

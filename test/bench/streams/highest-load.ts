@@ -3,6 +3,8 @@ export interface Search<Figures> {
   readonly chats: number;
   readonly perDoubling: number;
   readonly measure: (chats: number) => Promise<Figures>;
+  /** Measures for longer than `measure`. The result of the search comes from it. */
+  readonly confirm: (chats: number) => Promise<Figures>;
   readonly keepsUp: (figures: Figures) => boolean;
 }
 
@@ -12,23 +14,25 @@ export interface Search<Figures> {
  * @param expected the number of chats that an earlier search has found, which saves most of the loads.
  */
 export async function highestLoad<Figures>(
-  { chats, perDoubling, measure, keepsUp }: Search<Figures>,
+  { chats, perDoubling, measure, confirm, keepsUp }: Search<Figures>,
   expected?: number,
 ): Promise<Figures | undefined> {
-  let best: Figures | undefined;
+  const chatsAt = (step: number): number => Math.round(chats * 2 ** (step / perDoubling));
   let [passed, failed] = [-Infinity, Infinity];
   let step = Math.round(Math.log2((expected ?? chats) / chats) * perDoubling);
   let stride = expected === undefined ? perDoubling : 1;
   while (failed - passed > 1) {
-    const count = Math.round(chats * 2 ** (step / perDoubling));
-    if (count < 1) return undefined;
-    const figures = await measure(count);
-    if (keepsUp(figures)) [passed, best] = [step, figures];
+    if (chatsAt(step) < 1) return undefined;
+    if (keepsUp(await measure(chatsAt(step)))) passed = step;
     else failed = step;
     if (failed === Infinity) step += stride;
     else if (passed === -Infinity) step -= stride;
     else step = Math.floor((passed + failed) / 2);
     stride = Math.min(2 * stride, perDoubling);
   }
-  return best;
+  for (; chatsAt(passed) >= 1; passed--) {
+    const figures = await confirm(chatsAt(passed));
+    if (keepsUp(figures)) return figures;
+  }
+  return undefined;
 }

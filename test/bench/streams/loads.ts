@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Rig } from '../rig.ts';
-import type { Delivery, Plan } from './chats.ts';
+import type { Delivery, IdleTimes, Plan } from './chats.ts';
 import { nowMs, sleepUntil } from './tokens.ts';
 
 /** Keeps the ends of all answers, which come at once, out of the measured interval. */
@@ -26,8 +26,8 @@ export interface Deployment {
 
 /** A deployment that answers prompts. */
 export interface ChatDeployment extends Deployment {
-  /** The median time from a prompt to its first token without other load, in milliseconds. */
-  readonly firstToken: () => Promise<number>;
+  /** Measures turns without other load. */
+  readonly firstToken: () => Promise<IdleTimes>;
 }
 
 /** A process stores the tokens, produces them, or reads them for a user. */

@@ -17,6 +17,9 @@ const P50: Figure = ({ load }) => load?.p50;
 const P99: Figure = ({ load }) => load?.p99;
 const CPU: Figure = ({ load }) => load?.cpuUs;
 const FIRST_TOKEN: Figure = ({ firstTokenMs }) => firstTokenMs;
+const REQUEST: Figure = ({ requestMs }) => requestMs;
+const FIRST_TOKEN_RATIO: Figure = ({ firstTokenMs, requestMs }) =>
+  firstTokenMs && requestMs && firstTokenMs / requestMs;
 const HIGHEST_RATE: Figure = ({ highest }) => (highest === null ? 0 : highest?.perSecond);
 const MOST_CHATS: Figure = ({ highest }) => (highest === null ? 0 : highest?.chats);
 
@@ -38,6 +41,8 @@ export function reportOf(data: StreamsData, method: Method, versions: readonly s
         'most chats': MOST_CHATS,
         'their tokens/s': HIGHEST_RATE,
         'first token when idle, ms': FIRST_TOKEN,
+        'plain request, ms': REQUEST,
+        'first token, × request': FIRST_TOKEN_RATIO,
       }),
       ...table(`TypeScript to server-sent events, ${short(SSE.streams)} streams`, sse, DELAYS, {
         server: 'servers',
@@ -55,7 +60,10 @@ export function reportOf(data: StreamsData, method: Method, versions: readonly s
   };
 }
 
-function methodText({ quick, load, trial, perDoubling }: Method, versions: readonly string[]): string {
+function methodText(
+  { quick, load, trial, confirmMs, perDoubling }: Method,
+  versions: readonly string[],
+): string {
   const durations = ({ rampMs, warmMs, measureMs }: Phases): string =>
     `${measureMs / 1000} s after a warm-up of ${(rampMs + warmMs) / 1000} s`;
   return `
@@ -70,13 +78,16 @@ Every run checks that no token is lost, repeated or reordered.
   chats in one pipeline, every 20 ms in Python and every millisecond in TypeScript, and reads all streams with one \`XREAD\`.
 - **Python to Python** has one worker process and one reader process, both on uvloop. The **highest load** is the most chats with a
   p99 delay of at most ${MAX_P99_MS} ms, searched in steps of ${Math.round((2 ** (1 / perDoubling) - 1) * 100)} %. The **first token** counts from the prompt, and is the median of ${IDLE_TURNS.measured} turns.
+  A **plain request** follows each turn, with the same prompt and a short result. Both follow a pause of ${IDLE_TURNS.pauseMs} ms, in new processes.
+  The requests of [Round trips](round-trips.md) have no pauses and follow a warm-up, so their times are not comparable.
 - **Server-sent events**: each stream has ${SSE.perSecond} tokens a second and one reader, and lasts for the whole run. The broker serves the readers
   itself. Redis has a minimal Node server in front of it, which counts as a server.
 - **Pydantic AI to the browser**: with AgentHub, the agent runs in a worker with \`AgentHubDurability\`, and uvicorn serves a
   [\`ChatRoute\`](../guides/chat.md). Alone, it runs in uvicorn behind its own \`VercelAIAdapter\`, which stores nothing, so a reload or a crash loses the answer.
 
 ${roundsNote({ quick })} A load is measured for
-${durations(load)}, and a load of the search for ${durations(trial)}.
+${durations(load)}, and a load of the search for ${durations(trial)}. The highest load is then measured for
+${confirmMs / 1000} s, and lowered until it passes.
 
 On a small machine, the highest load is limited by the CPU time of all three processes together. There is no TLS. CPU
 times include the scripted model, but not the readers of HTTP. An overloaded system delivers fewer tokens than are due, and its delay grows

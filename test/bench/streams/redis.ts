@@ -1,8 +1,6 @@
-import { mkdtempSync, rmSync } from 'node:fs';
-import { join } from 'node:path';
-import { freePort } from '../../support/network/ports.ts';
-import { Daemon } from '../compare/daemon.ts';
+import type { Daemon } from '../compare/daemon.ts';
 import { packageOf } from '../compare/load/packages.ts';
+import { redis, withServers } from '../compare/servers.ts';
 
 /** The part of `ioredis` that is used. */
 export interface RedisClient {
@@ -25,19 +23,8 @@ export type Entry = [id: string, fields: [name: string, value: string]];
 const BLOCK_MS = 100;
 
 /** Runs `use` with a Redis that appends to a file in `folder`, and syncs it once a second. */
-export async function withRedis<T>(folder: string, use: (redis: Daemon) => Promise<T>): Promise<T> {
-  const dir = mkdtempSync(join(folder, 'redis-'));
-  const port = await freePort();
-  const storage = ['--dir', dir, '--save', '', '--appendonly', 'yes', '--appendfsync', 'everysec'];
-  const args = ['--port', `${port}`, '--bind', '127.0.0.1', ...storage];
-  const redis = new Daemon({ name: 'redis-server', command: 'redis-server', args, port, dir });
-  try {
-    await redis.start();
-    return await use(redis);
-  } finally {
-    await redis.kill();
-    rmSync(dir, { recursive: true, force: true });
-  }
+export function withRedis<T>(folder: string, use: (server: Daemon) => Promise<T>): Promise<T> {
+  return withServers(folder, redis(), ({ daemons }) => use(daemons[0]));
 }
 
 /** Opens a connection to Redis. */

@@ -1,8 +1,9 @@
 import type { Rig } from '../rig.ts';
 import type { Runs } from '../rounds.ts';
 import { alternate } from '../rounds.ts';
+import type { IdleTimes } from './chats.ts';
 import { highestLoad } from './highest-load.ts';
-import type { Deployment, Figures, Phases, System } from './loads.ts';
+import type { ChatDeployment, Deployment, Figures, Phases, System } from './loads.ts';
 import { inTime, measureLoad } from './loads.ts';
 import { SSE } from './sse/streams.ts';
 import { PYTHON_SYSTEMS, SSE_SYSTEMS, STACK_SYSTEMS } from './systems.ts';
@@ -19,13 +20,14 @@ export interface Method {
   readonly load: Phases;
   /** A load in the search for the highest rate. */
   readonly trial: Phases;
+  /** How long the result of that search is measured. */
+  readonly confirmMs: number;
   /** The steps in which that search doubles the number of chats. */
   readonly perDoubling: number;
 }
 
 /** What one round has measured of a system. */
-export interface Run {
-  firstTokenMs?: number;
+export interface Run extends Partial<IdleTimes> {
   load?: Figures;
   /** The highest load that it has kept up with, or `null` if there was none. */
   highest?: Figures | null;
@@ -39,20 +41,20 @@ type Step<Running> = (deployment: Running, previous: Run | undefined) => Promise
 
 /** Runs the steps that `--match` selects: a regular expression for texts such as `python-cpu AgentHub`. */
 export async function measureStreams(rig: Rig, method: Method): Promise<StreamsData> {
-  const firstToken = async (deployment: { firstToken: () => Promise<number> }): Promise<Run> => ({
-    firstTokenMs: await inTime(deployment.firstToken()),
-  });
+  const firstToken: Step<ChatDeployment> = (deployment) => inTime(deployment.firstToken());
   const load =
     (chats: number): Step<Deployment> =>
     async (deployment) => ({ load: await measureLoad(deployment, chats, method.load) });
   const highest: Step<Deployment> = async (deployment, previous) => {
-    const measure = async (chats: number): Promise<Figures> => {
-      const figures = await measureLoad(deployment, chats, method.trial);
+    const measure = async (chats: number, phases = method.trial): Promise<Figures> => {
+      const figures = await measureLoad(deployment, chats, phases);
       rig.showProgress(`${chats} chats: p99 ${Math.round(figures.p99)} ms`);
       return figures;
     };
+    const confirm = (chats: number): Promise<Figures> =>
+      measure(chats, { ...method.trial, measureMs: method.confirmMs });
     const keepsUp = ({ p99 }: Figures): boolean => p99 <= MAX_P99_MS;
-    const search = { chats: CHATS.python, perDoubling: method.perDoubling, measure, keepsUp };
+    const search = { chats: CHATS.python, perDoubling: method.perDoubling, measure, confirm, keepsUp };
     return { highest: (await highestLoad(search, previous?.highest?.chats)) ?? null };
   };
   return {

@@ -46,8 +46,9 @@ test('the figures of an interval divide the CPU time by the operations and by th
 describe('the report', () => {
   const method = {
     quick: false,
-    compileMs: { requests: 0, turns: 0 },
+    compileMs: { requests: 0, turns: 0, 'keyed-turns': 0 },
     phases: { rampMs: 0, warmMs: 0, measureMs: 0 },
+    confirmMs: 0,
     perDoubling: 1,
   };
   const resultsOf = (rows: Row[]): string[] =>
@@ -59,6 +60,12 @@ describe('the report', () => {
     const turns = reportOf(rows, method).tables[0]!;
     const column = turns.columns.indexOf('× one broker');
     expect(turns.rows.map((cells) => cells[column])).toEqual(['–', '3.1 (2.5 – 3.5)']);
+  });
+
+  test('compares turns with a serial key only with each other', () => {
+    const keyed = [row(1, [50]), row(2, [90])].map((each): Row => ({ ...each, workload: 'keyed-turns' }));
+    const { columns, rows } = reportOf([row(1, [100]), ...keyed], method).tables[1]!;
+    expect(rows.map((cells) => cells[columns.indexOf('× one broker')])).toEqual(['–', '1.8']);
   });
 
   test('names the rows whose load has saturated no broker', () => {

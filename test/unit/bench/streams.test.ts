@@ -28,14 +28,19 @@ describe('the check of an answer', () => {
 });
 
 describe('the search for the highest load', () => {
-  const search = async (capacity: number, expected?: number) => {
+  const search = async (capacity: number, expected?: number, sustained = capacity) => {
     const tried: number[] = [];
     const measure = (chats: number): Promise<number> => {
       tried.push(chats);
       return Promise.resolve(chats);
     };
+    const confirm = (chats: number): Promise<number> =>
+      Promise.resolve(chats <= sustained ? chats : Infinity);
     const keepsUp = (chats: number): boolean => chats <= capacity;
-    return { found: await highestLoad({ chats: 100, perDoubling: 2, measure, keepsUp }, expected), tried };
+    return {
+      found: await highestLoad({ chats: 100, perDoubling: 2, measure, confirm, keepsUp }, expected),
+      tried,
+    };
   };
 
   test.each([
@@ -48,7 +53,14 @@ describe('the search for the highest load', () => {
     expect((await search(capacity, expected)).found).toBe(found);
   });
 
-  test('confirms an earlier result with two loads', async () => {
+  test.each([
+    [150, 141],
+    [0, undefined],
+  ])('with a capacity of only %d in a long window finds %s', async (sustained, found) => {
+    expect((await search(300, undefined, sustained)).found).toBe(found);
+  });
+
+  test('finds an earlier result again with two short loads', async () => {
     expect((await search(300, 283)).tried).toEqual([283, 400]);
   });
 });

@@ -6,20 +6,22 @@ import math
 import random
 import statistics
 import sys
+from collections import defaultdict
 from collections.abc import Awaitable, Callable
 
 from tokens import TOKENS, Answer, now_ms, prompt_for
 
 Ask = Callable[[str, Callable[[str], None]], Awaitable[None]]
+Request = Callable[[str], Awaitable[None]]
 
 
-async def serve_loads(ask: Ask) -> None:
+async def serve_loads(ask: Ask, request: Request | None = None) -> None:
     """Runs the load that each line of the standard input names, and prints its result."""
     print("ready", flush=True)
     while line := await asyncio.to_thread(sys.stdin.readline):
         name, options = json.loads(line)
-        load = {"runChats": run_chats, "firstToken": first_token}[name]
-        print(json.dumps(await load(ask, options)), flush=True)
+        load = run_chats(ask, options) if name == "runChats" else first_token(ask, request, options)
+        print(json.dumps(await load), flush=True)
 
 
 async def run_chats(ask: Ask, plan: dict[str, float]) -> dict[str, float]:
@@ -48,16 +50,26 @@ async def run_chats(ask: Ask, plan: dict[str, float]) -> dict[str, float]:
     return {"tokens": tokens, "p50": p50, "p99": p99}
 
 
-async def first_token(ask: Ask, turns: dict[str, int]) -> float:
-    async def time_one() -> float:
+async def first_token(ask: Ask, request: Request | None, turns: dict[str, int]) -> dict[str, float]:
+    async def time_turn() -> float:
         await asyncio.sleep(turns["pauseMs"] / 1000)
         arrivals: list[float] = []
         asked_ms = now_ms()
         await turn(ask, prompt_for(turns["tokens"], asked_ms + 60_000), lambda _: arrivals.append(now_ms()))
         return arrivals[0] - asked_ms
 
-    times = [await time_one() for _ in range(turns["warm"] + turns["measured"])]
-    return statistics.median_low(times[turns["warm"] :])
+    async def time_request(request: Request) -> float:
+        await asyncio.sleep(turns["pauseMs"] / 1000)
+        asked_ms = now_ms()
+        await request(prompt_for(turns["tokens"], asked_ms + 60_000))
+        return now_ms() - asked_ms
+
+    times: dict[str, list[float]] = defaultdict(list)
+    for _ in range(turns["warm"] + turns["measured"]):
+        times["firstTokenMs"].append(await time_turn())
+        if request:
+            times["requestMs"].append(await time_request(request))
+    return {name: statistics.median_low(each[turns["warm"] :]) for name, each in times.items()}
 
 
 async def turn(ask: Ask, prompt: str, on_token: Callable[[float], None]) -> None:
