@@ -8,6 +8,8 @@ import type { Logger } from '../std/logger.ts';
 import type { Member } from './cluster.ts';
 import type { FailureDetector } from './failure-detector.ts';
 import { allowedLevel } from './held-level.ts';
+import type { LevelHolds } from './level-holds.ts';
+import { LEVEL_HOLD_MS } from './level-holds.ts';
 import type { MetadataCache } from './metadata-cache.ts';
 import { memberKey } from './metadata-cache.ts';
 import type { Store } from './store.ts';
@@ -20,6 +22,7 @@ export interface CoordinatorOptions {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly detector: Pick<FailureDetector, 'isLive' | 'loadReport'>;
+  readonly holds: Pick<LevelHolds, 'holders'>;
 }
 
 /**
@@ -35,6 +38,7 @@ export class Coordinator {
   private readonly removing = new Set<string>();
   private proposing = false;
   private raising = false;
+  private isAwaiting = false;
   private stopped = false;
 
   constructor(options: CoordinatorOptions) {
@@ -48,8 +52,12 @@ export class Coordinator {
     const members = this.members();
     const live = this.liveMembers();
     if (live[0]?.id !== self) return;
-    for (const { id } of members) if (!detector.isLive(id)) this.remove(id);
-    this.raiseFeatureLevel(members);
+    const awaited = this.awaitedBrokers(live);
+    this.reportAwaited(awaited);
+    // The documents of awaited brokers stay, for a coordinator that starts later.
+    for (const { id } of members)
+      if (!detector.isLive(id) && !awaited.some((broker) => broker.id === id)) this.remove(id);
+    this.raiseFeatureLevel([...members, ...awaited]);
     documents.restore();
     if (this.proposing) return;
     const { assignment, revision, unreadable, layout } = documents;
@@ -114,11 +122,33 @@ export class Coordinator {
     });
   }
 
+  /** The missing brokers that may return, and without which the feature level would rise further. */
+  private awaitedBrokers(live: readonly Member[]): Member[] {
+    const { documents, holds } = this.options;
+    const level = allowedLevel(live);
+    if (level <= documents.level) return [];
+    return holds
+      .holders()
+      .filter((broker) => broker.level >= documents.level && allowedLevel([broker]) < level);
+  }
+
+  private reportAwaited(awaited: readonly Member[]): void {
+    const { detector, logger } = this.options;
+    const brokers = awaited.map(({ id }) => id).filter((id) => !detector.isLive(id));
+    if (brokers.length > 0 && !this.isAwaiting) {
+      logger.warn(
+        { brokers },
+        `the feature level does not rise for up to ${LEVEL_HOLD_MS / 60_000} minutes, because these brokers may return`,
+      );
+    }
+    this.isAwaiting = brokers.length > 0;
+  }
+
   /** Records the feature level that all brokers support, which permits records that older versions can't read. */
   private raiseFeatureLevel(members: readonly Member[]): void {
-    const { documents, logger, detector } = this.options;
+    const { documents, logger } = this.options;
     const level = allowedLevel(members);
-    if (this.raising || level <= documents.level || !members.every(({ id }) => detector.isLive(id))) return;
+    if (this.raising || level <= documents.level) return;
     this.raising = true;
     documents.raiseFeatureLevel(level, (error) => {
       this.raising = false;

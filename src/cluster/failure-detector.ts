@@ -43,6 +43,7 @@ export interface FailureDetectorOptions {
 interface Peer {
   readonly id: string;
   live: boolean;
+  hasLeft?: boolean;
   lastHeartbeatAt: number;
   /** The number of the last heartbeat; 0: none yet. */
   n: number;
@@ -115,6 +116,11 @@ export class FailureDetector {
 
   isLive(broker: string): boolean {
     return this.peers.get(broker)?.live === true;
+  }
+
+  /** Whether the broker has announced that it stops. */
+  hasLeft(broker: string): boolean {
+    return this.peers.get(broker)?.hasLeft === true;
   }
 
   loadReport(broker: string): LoadReport | undefined {
@@ -241,6 +247,7 @@ export class FailureDetector {
     peer.n = n;
     peer.lastHeartbeatAt = now;
     peer.loadReport = loadReport;
+    peer.hasLeft = leaving;
     if (leaving) return this.markDead(peer);
     const revived = !peer.live;
     peer.live = true;

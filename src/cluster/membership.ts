@@ -12,6 +12,7 @@ import type { Assigned, Claim, Cluster, ClusterListener, Member, LoadReport } fr
 import { MetadataCache, memberKey } from './metadata-cache.ts';
 import { Handover } from './handover.ts';
 import { ChangeNotifier } from './change-notifier.ts';
+import { LevelHolds } from './level-holds.ts';
 import { Pins } from './pins.ts';
 import type { ClaimTags } from './pool-registrar.ts';
 import { PoolRegistrar } from './pool-registrar.ts';
@@ -63,6 +64,7 @@ export class Membership implements Cluster {
   private readonly documents: MetadataCache;
   private readonly registration: Registration;
   private readonly coordinator: Coordinator;
+  private readonly holds: LevelHolds;
   private readonly handover: Handover;
   private readonly pins: Pins;
   private readonly registrar: PoolRegistrar;
@@ -120,6 +122,7 @@ export class Membership implements Cluster {
     });
     this.documents = new MetadataCache(store, logger, shards, {
       memberChanged: (broker, stored) => {
+        this.holds.observe(broker);
         if (broker === this.self) this.registration.observed(stored);
         else if (stored) this.detector.expect(broker);
         this.membersChanged();
@@ -142,7 +145,16 @@ export class Membership implements Cluster {
       refused: (error) => this.refused(error),
     });
     const { self, documents, detector } = this;
-    this.coordinator = new Coordinator({ self, store, documents, clock, logger, detector });
+    this.holds = new LevelHolds(documents, detector);
+    this.coordinator = new Coordinator({
+      self,
+      store,
+      documents,
+      clock,
+      logger,
+      detector,
+      holds: this.holds,
+    });
     this.handover = new Handover({
       self,
       bus,
@@ -324,7 +336,10 @@ export class Membership implements Cluster {
     this.timer = this.clock.after(this.pulseMs, () => {
       this.registration.check(this.documents.members.get(this.self)?.revision);
       this.advance();
-      if (this.detector.isReachable) this.coordinator.balance();
+      if (this.detector.isReachable) {
+        this.coordinator.balance();
+        this.holds.advance(this.pulseMs);
+      }
       this.warnIfWaiting();
       if (this.phase === 'joined') this.registrar.remind();
       this.scheduleTick();

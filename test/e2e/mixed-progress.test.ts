@@ -15,7 +15,7 @@ test(
   async () => {
     await using sandbox = new Sandbox();
     const flags = ['--data-log', 'jetstream', '--nats-servers', await sandbox.nats(), '--nats-replicas', '1'];
-    // If the released broker counted as dead on a busy machine, the feature level would rise, and that broker would exit.
+    // If the released broker counted as dead on a busy machine, it would lose its shards.
     flags.push('--cluster-dead-after-ms', '60s');
     const serve = ({ cli }: Version, name: string) =>
       sandbox.serve(cli, ...flags, '--shards', '4', '--service-name', name);

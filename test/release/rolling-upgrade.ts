@@ -61,6 +61,10 @@ export async function expectRollingUpgrade(release: Release, upgrade: UpgradeCas
       ...['--data-log', 'jetstream', '--nats-servers', nats],
       ...['--nats-replicas', `${upgrade.replicas}`, '--shards', `${2 * upgrade.brokers}`],
       ...['--service-name', `broker-${port}`, '--grpc-port', `${port}`],
+      // A killed broker holds the feature level until another one has its address.
+      ...(upgrade.signal === 'SIGKILL'
+        ? ['--cluster-address', `127.0.0.1:${port}`, '--cluster-sessions', 'stay']
+        : []),
       ...(data?.flags ?? []),
       // The tasks of a killed worker wait for this long.
       ...(hasSteps ? ['--session-grace-ms', '2s'] : []),
@@ -76,7 +80,6 @@ export async function expectRollingUpgrade(release: Release, upgrade: UpgradeCas
   const load = await startLoad(requester, worker);
   const runStep = async (): Promise<void> => {
     await poll(async () => {
-      // If the last released broker misses its heartbeats, the others raise the feature level, and that broker exits.
       for (const broker of released) broker.checkExit();
       return (await owners(requester)).size === upgrade.brokers;
     });

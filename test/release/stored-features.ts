@@ -39,6 +39,9 @@ export async function expectStoredFeaturesToOpen(
   using data = await FeatureData.open(release);
   const backup = join(sandbox.dir, 'hub.backup');
   const flags = [...(await logFlags(sandbox, stored.log)), ...data.flags, '--session-grace-ms', '1s'];
+  // A killed broker holds the feature level until another one has its address.
+  if (stored.log === 'jetstream')
+    flags.push('--cluster-address', 'localhost:1', '--cluster-sessions', 'stay');
   const start = ({ cli }: Version) =>
     Promise.all([
       sandbox.serve(cli, ...flags),

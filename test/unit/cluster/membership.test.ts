@@ -1,5 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
 import { UNASSIGNED } from '../../../src/core/placement/assignment.ts';
+import { LEVEL_HOLD_MS } from '../../../src/cluster/level-holds.ts';
 import { Membership } from '../../../src/cluster/membership.ts';
 import { HubError } from '../../../src/std/errors.ts';
 import {
@@ -128,7 +129,7 @@ describe('joining', () => {
     const newer = world.start('newer', { level: 2 });
     world.until(() => newer.joined);
     old.connect(false);
-    world.until(() => world.store.entries.get('level')?.value === '2');
+    world.until(() => world.store.entries.get('level')?.value === '2', 2 * LEVEL_HOLD_MS);
     expect(old.notifications).not.toContain('outgrown');
     old.connect(true);
     world.until(() => old.notifications.includes('outgrown'));

@@ -1,0 +1,71 @@
+import { LEVEL_HOLD_MS } from '../../../../src/cluster/level-holds.ts';
+import { InvariantViolation } from '../checkers/ledger.ts';
+import type { SimMember } from '../fakes/sim-cluster.ts';
+import { SimCluster } from '../fakes/sim-cluster.ts';
+
+const FAULTS = ['pauses', 'is cut off', 'crashes'] as const;
+const MEANWHILE = [
+  'the coordinator crashes',
+  'all others restart',
+  'an old coordinator removes its document',
+  'all others lose NATS for long',
+] as const;
+const ENDS = ['stops', 'is killed and replaced', 'is killed'] as const;
+const PROMPT_MS = 3000;
+
+/**
+ * Runs a seed in which the last broker that limits the feature level fails and returns. The level must not rise until
+ * that broker has ended.
+ *
+ * @throws InvariantViolation
+ */
+export function runUpgrade(seed: number, trace: (line: string) => void = () => {}): void {
+  const world = new SimCluster({ seed });
+  const { clock, random, store } = world;
+  const start = (address: string, levels = { level: 2 }): SimMember => {
+    const member = world.start(`${address}-${world.members.size}`, { address, ...levels });
+    world.until(() => member.joined);
+    return member;
+  };
+  const expectLevel = (level: number, afterMs: number): void => {
+    clock.advance(afterMs);
+    if (store.entries.get('level')?.value !== `${level}`)
+      throw new InvariantViolation(`the feature level rises too ${level === 1 ? 'early' : 'late'}`);
+  };
+  const limit = random.chance(0.7) ? { level: 1 } : { level: 2, heldLevel: 1 };
+  let old = start('old', limit);
+  const others = [start('a'), start('b')];
+  expectLevel(1, 1000 + random.below(500));
+
+  const fault = FAULTS[seed % FAULTS.length]!;
+  const meanwhile = MEANWHILE[seed % MEANWHILE.length]!;
+  const end = ENDS[Math.floor(seed / MEANWHILE.length) % ENDS.length]!;
+  trace(`*** the old broker ${fault}, ${meanwhile}, and it finally ${end}`);
+  if (fault === 'pauses') old.life.pause();
+  else if (fault === 'is cut off') old.connect(false);
+  else old.kill();
+  expectLevel(1, random.below(10_000));
+  if (meanwhile === 'all others restart') {
+    for (const member of others) member.kill();
+    start('a');
+  } else if (meanwhile === 'all others lose NATS for long') {
+    for (const member of others) member.connect(false);
+    clock.advance(LEVEL_HOLD_MS);
+    for (const member of others) member.connect(true);
+  } else if (meanwhile === 'the coordinator crashes') others[0]!.kill();
+  else store.write(`member.${old.id}`, undefined);
+  expectLevel(1, 2000 + random.below(30_000));
+
+  if (fault === 'pauses') old.life.resume();
+  else if (fault === 'is cut off') old.connect(true);
+  else old = start('old', limit);
+  expectLevel(1, 10_000);
+  if (!world.owners.includes(old.id)) throw new InvariantViolation('the old broker has not rejoined');
+
+  if (end === 'stops') old.stop();
+  else old.kill();
+  if (end === 'is killed and replaced') start('old');
+  if (end === 'is killed') expectLevel(1, LEVEL_HOLD_MS);
+  expectLevel(2, PROMPT_MS);
+  if (store.entries.has(`member.${old.id}`)) throw new InvariantViolation("the old broker's document stays");
+}
