@@ -109,6 +109,8 @@ export interface Cluster {
   readonly level: number;
   /** How many shards this broker has moved because of load while it was the coordinator. */
   readonly loadMoves: number;
+  /** Whether the store lists this broker. One that was removed as dead gets no shards until it has registered again. */
+  readonly isRegistered: boolean;
   /** All live brokers, including this one, ordered by id. */
   members(): readonly Member[];
   isLive(broker: string): boolean;

@@ -8,6 +8,7 @@ import type { Assigned, Claim, Cluster, ClusterListener, Member } from './cluste
 export class LocalCluster implements Cluster {
   readonly loadMoves = 0;
   readonly self: string;
+  readonly isRegistered = true;
   private readonly activeLevel: number;
   private readonly clock: Clock;
   private readonly member: Member;

@@ -117,8 +117,14 @@ export class Membership implements Cluster {
         this.notifier.claimChanged(shard);
         this.handover.changed(shard);
       },
-      livenessChanged: () => this.membersChanged(),
-      reachableAgain: () => this.advance(),
+      livenessChanged: (broker) => {
+        if (this.detector.isLive(broker)) this.registration.resetBackoff();
+        this.membersChanged();
+      },
+      reachableAgain: () => {
+        this.registration.resetBackoff();
+        this.advance();
+      },
     });
     this.documents = new MetadataCache(store, logger, shards, {
       memberChanged: (broker, stored) => {
@@ -184,6 +190,10 @@ export class Membership implements Cluster {
 
   get loadMoves(): number {
     return this.coordinator.loadMoves;
+  }
+
+  get isRegistered(): boolean {
+    return this.documents.members.has(this.self);
   }
 
   members(): readonly Member[] {

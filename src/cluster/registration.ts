@@ -81,6 +81,13 @@ export class Registration {
     this.stepAfter(backoff(this.removals, REREGISTER, random.float()));
   }
 
+  /** Ends the back-off after removals. Call it when heartbeats get through again: the document should stay now. */
+  resetBackoff(): void {
+    if (this.removals === 0) return;
+    this.removals = 0;
+    this.stepNow();
+  }
+
   /**
    * Reads the document again if the watch has not confirmed the last write for a while: a watch does not report the
    * removal of a document that it has never reported.
@@ -102,9 +109,7 @@ export class Registration {
   leave(left: () => void): void {
     this.wanted = undefined;
     this.left = left;
-    this.timer?.cancel();
-    this.timer = undefined;
-    this.step();
+    this.stepNow();
   }
 
   /** Stops all activity. */
@@ -156,6 +161,12 @@ export class Registration {
     logger.debug({ error: error.message }, 'this broker is not registered yet');
     if (!retryable(error) && error.code !== 'conflict') this.options.refused(error);
     this.stepAfter(backoff(this.failures, RETRY, random.float()));
+  }
+
+  private stepNow(): void {
+    this.timer?.cancel();
+    this.timer = undefined;
+    this.step();
   }
 
   private stepAfter(ms: number): void {

@@ -32,7 +32,8 @@ export function drainOf(broker: Broker, drainMs: number, hasCallers = (): boolea
         sessions: broker.sessions.movable,
         activeTasks: broker.leases(),
       };
-      if (broker.phase !== 'draining') return { state: 'serving', ...left };
+      if (broker.phase !== 'draining')
+        return { state: 'serving', ...left, registered: broker.cluster.isRegistered };
       const isDone = left.shards + left.sessions + left.activeTasks === 0 && !hasCallers();
       return { state: isDone ? 'drained' : 'draining', ...left };
     },

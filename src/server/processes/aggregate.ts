@@ -71,7 +71,8 @@ export function aggregateDrain(draining: boolean, statuses: readonly DrainStatus
     sessions: sum(({ sessions }) => sessions),
     activeTasks: sum(({ activeTasks }) => activeTasks),
   };
-  if (!draining) return { state: 'serving', ...left };
+  const registered = statuses.some((status) => status.registered === true);
+  if (!draining) return { state: 'serving', ...left, registered };
   const drained = statuses.every(({ state }) => state === 'drained');
   return { state: drained ? 'drained' : 'draining', ...left };
 }

@@ -7,6 +7,8 @@ export interface DrainStatus {
   readonly sessions: number;
   /** Tasks that workers connected to this broker still hold. */
   readonly activeTasks: number;
+  /** In the state `serving`: whether the cluster lists this broker, so that it can take over shards. */
+  readonly registered?: boolean;
 }
 
 /** The health of a broker. */

@@ -3,6 +3,7 @@ import { Registration } from '../../../src/cluster/registration.ts';
 import { silent } from '../../../src/std/logger.ts';
 import { VirtualClock } from '../../support/clock.ts';
 import { SeededRandom } from '../../support/random.ts';
+import { SimCluster } from '../../support/sim/fakes/sim-cluster.ts';
 import { SimStore } from '../../support/sim/fakes/sim-store.ts';
 
 /** A registration without a watch. */
@@ -53,5 +54,31 @@ describe('a registration', () => {
     expect(left).toBe(true);
     expect(store.entries.size).toBe(0);
     expect(store.writes).toBe(2);
+  });
+});
+
+describe('a broker that was removed many times', () => {
+  test('gets shards at once after each pause', () => {
+    const world = new SimCluster({ shards: 4 });
+    const [, b] = world.join('a', 'b');
+    for (let pause = 0; pause < 8; pause++) {
+      b!.life.pause();
+      world.clock.advance(3000);
+      expect(world.counts).toEqual({ a: 4 });
+      b!.life.resume();
+      expect(world.until(() => world.counts.b === 2)).toBeLessThan(1000);
+      world.clock.advance(1000);
+    }
+  });
+
+  test.each([20, 40, 80])('gets shards at once after a partition of %i s', (seconds) => {
+    const world = new SimCluster({ shards: 4 });
+    const members = world.join('a', 'b');
+    const registered = (): boolean => members.every(({ cluster }) => cluster.isRegistered);
+    world.bus.cut('a', 'b');
+    world.clock.advance(seconds * 1000);
+    world.until(() => !registered());
+    world.bus.heal();
+    expect(world.until(() => registered() && world.counts.b === 2)).toBeLessThan(1000);
   });
 });

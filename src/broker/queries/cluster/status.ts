@@ -248,6 +248,7 @@ export class BrokerStatus {
     const { broker, clock, version } = this.options;
     const now = clock.now();
     const check = { checkedAt: now, durationMs: 0 };
+    const isExcluded = broker.phase === 'ready' && this.isExcluded();
     return {
       version,
       uptimeMs: now - broker.startedAt,
@@ -263,13 +264,21 @@ export class BrokerStatus {
           ...check,
           name: 'accepting',
           concerns: 'readiness',
-          healthy: broker.phase === 'ready',
+          healthy: broker.phase === 'ready' && !isExcluded,
           // A broker without NATS stays ready, so that it keeps its sessions. Other brokers are likely to be cut off
           // too, and the sessions continue as soon as NATS is back.
-          message: [broker.phase, this.natsProblem()].filter(Boolean).join(', but '),
+          message: isExcluded
+            ? 'not registered in the cluster: it gets no shards'
+            : [broker.phase, this.natsProblem()].filter(Boolean).join(', but '),
         },
       ],
     };
+  }
+
+  /** Whether other brokers continue without this one. A fault of NATS can't make that true for all brokers. */
+  private isExcluded(): boolean {
+    const { cluster, isIsolated } = this.options.broker;
+    return !cluster.isRegistered && !isIsolated && cluster.members().length > 1;
   }
 
   /** The reason why the broker can't accept tasks although it is ready, or '' if there is none. */

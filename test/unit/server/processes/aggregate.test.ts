@@ -105,7 +105,11 @@ describe('the drain of several processes', () => {
 
   test('a drain does not wait for processes that have exited', () => {
     expect(aggregateDrain(true, [])).toEqual(left('drained', 0));
-    expect(aggregateDrain(false, [left('serving', 1), left('serving', 2)])).toEqual(left('serving', 3));
+  });
+
+  test.each([true, false])('a pod is registered if one of its processes is (%s)', (registered) => {
+    const statuses = [left('serving', 1), { ...left('serving', 2), registered }];
+    expect(aggregateDrain(false, statuses)).toEqual({ ...left('serving', 3), registered });
   });
 });
 
