@@ -114,6 +114,11 @@ describe('the operator, on a real API server', () => {
       await stopOperator();
       const clock = acceleratedClock(20);
       await startOperator(clock);
+      // The status changes once more, when the CPU usage of all brokers counts.
+      await eventually(async () => {
+        const cpu = (await status()).pools?.[0]?.scaling?.metrics?.find(({ name }) => name === 'cpu');
+        return cpu?.current === '0.10 cores' && cpu.replicas === 1;
+      }, 60_000);
       await eventually(() => operator.leading && operator.depth === 0);
       const before = { writes: writes(), asked: workloads.capacityCalls };
       const end = clock.now() + 600_000;
