@@ -57,7 +57,7 @@ class Threads:
                 call = self._calls.get()
 
 
-def start_timer(ms: float, call: Callable[..., None], *args: Any) -> threading.Timer:
+def start_timer(ms: float, call: Callable[..., object], *args: Any) -> threading.Timer:
     timer = threading.Timer(ms / 1000, call, args)
     # The timer must not keep the process alive.
     timer.daemon = True
