@@ -29,8 +29,10 @@ export interface RotationInput {
 export function planNatsRotation({ keys, requested, servers, brokers }: RotationInput): Rotation {
   if (keys === undefined) return { step: undefined, waits: undefined };
   if (keys.former !== undefined) {
+    // A pod without a node has not mounted the Secret yet.
     const pending = brokers.filter(
-      ({ reports }) => reports.failure !== undefined || reports.capacity?.natsUser !== keys.current,
+      ({ node, reports }) =>
+        node !== undefined && (reports.failure !== undefined || reports.capacity?.natsUser !== keys.current),
     );
     if (pending.length === 0)
       return { step: 'finish', waits: 'removing the old credential from the servers' };

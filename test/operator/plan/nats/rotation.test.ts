@@ -85,6 +85,11 @@ describe('the rotation of the NATS credential', () => {
       },
       undefined,
     ],
+    [
+      'does not wait for an unschedulable pod',
+      { keys: { former }, brokers: [broker(0, undefined, { node: undefined })] },
+      'finish',
+    ],
     ['finishes if there are no brokers', { keys: { former }, brokers: [] }, 'finish'],
   ])('%s', (_, world, expected) => {
     expect(step(world)).toBe(expected);
