@@ -26,8 +26,8 @@ const (
 	// How long to wait between attempts to connect. The session is lost after ten seconds.
 	initialBackoff = 100 * time.Millisecond
 	maxBackoff     = 2 * time.Second
-	// After the death of its broker, a session makes so many attempts without a growing back-off, because a proxy may send
-	// it back there. Each may take quickDial longer than the last successful one.
+	// After the death of its broker, a session makes so many short attempts at the witness, which may be a proxy that sends it
+	// back to that broker. Each may take quickDial longer than the last successful one. They don't count as failures.
 	quickDials = 5
 	quickDial  = 750 * time.Millisecond
 )
@@ -41,10 +41,10 @@ var (
 // run reconnects until ctx is done, the session is closed, or the broker refuses it permanently.
 func (s *session) run(ctx context.Context) {
 	logged := map[string]bool{}
-	for failures, isQuick := 0, false; ; {
-		welcomed, err := s.runConnection(ctx, failures, isQuick)
+	for failures, quickLeft := 0, 0; ; {
+		welcomed, err := s.runConnection(ctx, failures, quickLeft > 0)
 		if welcomed {
-			failures, isQuick = 0, err == errBrokerDead
+			failures, quickLeft = 0, 0
 			clear(logged)
 		}
 		s.mu.Lock()
@@ -55,10 +55,14 @@ func (s *session) run(ctx context.Context) {
 			return
 		}
 		pause := retryPause(failures)
-		if isQuick = isQuick && failures < quickDials; isQuick {
-			pause = retryPause(0)
+		switch {
+		case err == errBrokerDead:
+			quickLeft = quickDials
+		case quickLeft > 0:
+			quickLeft--
+		default:
+			failures++
 		}
-		failures++
 		if refusal := (*Error)(nil); errors.As(err, &refusal) {
 			// If an established session is refused, its token has expired, and the next one may be valid.
 			expired := welcomed && refusal.Code == codes.Unauthenticated
@@ -114,6 +118,9 @@ func (s *session) runConnection(running context.Context, failures int, isQuick b
 		}
 		s.link, s.lastError = nil, err
 		s.mu.Unlock()
+		if isQuick && !welcomed && l.conn != nil {
+			s.dialer.failover.brokerDied(l.conn.Target())
+		}
 		if err == errGoAway {
 			go s.closeAfterCalls(running, l)
 		} else if l.conn != nil {

@@ -15,8 +15,8 @@ const NOTICE_TICKS = 12;
 const EVICTIONS = 8;
 /** How long a quick client may need to resume, once a heartbeat is missing and the cluster counts the broker as dead. */
 const QUICK_MOVE_MS = 7000;
-/** When quick workers are first asked to leave an isolated broker. By then, it would have left a silent NATS server. */
-const QUICK_EVICTION_TICK = 12;
+/** When quick workers are asked to leave an isolated broker. By the first, it would have left a silent NATS server. */
+const QUICK_EVICTION_TICKS = [12, 15, 18];
 
 /** How much longer than the grace period a client may need to replace a silent broker, in milliseconds. */
 export type FailoverTimes = Readonly<Record<FailoverKind, number>>;
@@ -145,22 +145,22 @@ export class SessionFailover {
 
   /** Its leases expire soon after the other brokers can reach NATS, and it may know no other broker to ask. */
   private notifyQuickWorker(session: LocalSession, ticks: number): void {
-    if (ticks === QUICK_EVICTION_TICK) evict(session, this.otherAddress(0));
+    const round = QUICK_EVICTION_TICKS.indexOf(ticks);
+    if (round >= 0) evict(session, this.evictionAddress(round + 1));
     else if (ticks < NOTICE_TICKS || ticks % 2 === 0) session.cutOff?.();
   }
 
   /** Older SDKs ignore the notice, and their leases would expire at the other brokers. */
   private evictWorkers(): void {
-    const round = this.evictions++;
-    // Some clients can't reach the address of a broker, and others have no configured address but this broker's.
-    const address = round % 2 === 0 ? '' : this.otherAddress(round >> 1);
+    const address = this.evictionAddress(this.evictions++);
     for (const session of this.options.sessions()) if (isWorking(session)) evict(session, address);
   }
 
-  private otherAddress(index: number): string {
+  /** Alternates, because some clients can't reach the address of a broker, and others have no configured address but this broker's. */
+  private evictionAddress(round: number): string {
     const { cluster } = this.options;
     const others = cluster.members().filter(({ id }) => id !== cluster.self);
-    return others[index % others.length]!.address;
+    return round % 2 === 0 ? '' : others[(round >> 1) % others.length]!.address;
   }
 }
 

@@ -88,8 +88,8 @@ const UNREACHABLE_MS = 600_000;
 /** After failures, the timeout of a connection attempt grows up to this multiple of `dialMs`. */
 const MAX_DIAL_TIMEOUT_FACTOR = 4;
 /**
- * After the death of its broker, a session makes so many attempts without a growing back-off, because a proxy may send
- * it back there. Each may take `QUICK_DIAL_MS` longer than the last successful one.
+ * After the death of its broker, a session makes so many short attempts at the witness, which may be a proxy that sends it back
+ * to that broker. Each may take `QUICK_DIAL_MS` longer than the last successful one. They don't count as failures.
  */
 const QUICK_DIALS = 5;
 const QUICK_DIAL_MS = 750;
@@ -423,7 +423,6 @@ export class Session implements ServerFrameVisitor {
       this.opening === undefined ? Math.min(Math.max(this.failures, 1), MAX_DIAL_TIMEOUT_FACTOR) : 1;
     const waitMs =
       this.quickDials > 0 ? Math.min(dialMs, this.lastDialMs + QUICK_DIAL_MS) : dialMs * timeoutFactor;
-    if (this.quickDials > 0) this.quickDials--;
     this.dialedAt = clock.elapsed();
     this.timer = clock.after(waitMs, () => {
       this.reconnect(new HubError('unavailable', 'the broker did not answer in time'));
@@ -511,9 +510,9 @@ export class Session implements ServerFrameVisitor {
           this.redirectAddress = '';
           // The first failure leads to the witness.
           this.firstAddress = addresses.indexOf(witness) + addresses.length - 1;
-          this.quickDials = QUICK_DIALS;
           link.abandon?.(why);
           this.reconnect(why);
+          this.quickDials = QUICK_DIALS;
         },
       });
   }
@@ -539,9 +538,9 @@ export class Session implements ServerFrameVisitor {
     if (isFailedRedirect) {
       this.avoid(this.redirectAddress);
       this.redirectAddress = '';
-    } else this.failures++;
-    const attempt = this.quickDials > 0 ? 1 : this.failures;
-    let wait = Math.max(why.retryAfterMs ?? 0, backoff(attempt, RECONNECT, random.float()));
+    } else if (this.quickDials > 0) this.quickDials--;
+    else this.failures++;
+    let wait = Math.max(why.retryAfterMs ?? 0, backoff(this.failures, RECONNECT, random.float()));
     if (this.opening !== undefined) {
       if (now >= this.opening.deadline) return this.terminate(unreachable(this.options.address, why));
       wait = Math.min(wait, this.opening.deadline - now);

@@ -55,14 +55,14 @@ test.each([
   expect(failoverTimes({ heartbeatMs, graceMs }, deadAfterMs).quick).toBe(expectedMs);
 });
 
-test('an isolated broker names another one to a quick worker before its leases expire', () => {
+test('an isolated broker gives a quick worker three ways to leave before its leases expire', () => {
   const clock = new VirtualClock();
   const evicted: string[] = [];
   const sessions = (['quick', 'slow'] as const).map((kind) => {
     const goAway: LocalSession['goAway'] = (_reason, _ms, _draining, to) => evicted.push(`${kind} to ${to}`);
     return { session: newSessionId('0123456789abcdef', kind), connected: true, inFlightLeases: 1, goAway };
   });
-  const members = ['a', 'b'].map((id) => ({ id, address: `${id}:1` }) as Member);
+  const members = ['a', 'b', 'c'].map((id) => ({ id, address: `${id}:1` }) as Member);
   new SessionFailover({
     clock,
     cluster: { self: 'a', members: () => members, reachableSince: () => Infinity },
@@ -70,6 +70,6 @@ test('an isolated broker names another one to a quick worker before its leases e
     sessions: () => sessions as LocalSession[],
     holdsLeases: () => true,
   }).start();
-  clock.advance(8000);
-  expect(evicted).toEqual(['quick to b:1']);
+  clock.advance(10_000);
+  expect(evicted).toEqual(['quick to b:1', 'quick to ', 'quick to c:1']);
 });

@@ -32,13 +32,13 @@ test('a session moves to the broker that reports the death of its own, although 
   expect(cluster.dialed).toEqual(['a:1', 'c:1']);
 });
 
-test('after the death of its broker, a session makes five short attempts, and then a long one', async () => {
+test('after the death of its broker, a session makes five short attempts and a normal one at the witness', async () => {
   const cluster = await connected({ 'b:1': 'dead' }, false);
   cluster.autoReplies.welcome = false;
-  await cluster.pass(9000);
-  expect(cluster.dialed.length).toBeGreaterThanOrEqual(1 + 5);
-  await cluster.pass(10_000);
-  expect(cluster.dialed).toHaveLength(1 + 5 + 1);
+  await cluster.pass(12_000);
+  expect(cluster.dialed).toEqual(['a:1', ...Array(5 + 1).fill('b:1')]);
+  await cluster.pass(3000);
+  expect(cluster.dialed.at(-1)).toBe('c:1');
 });
 
 test('nobody is asked about a broker that answers heartbeats', async () => {
