@@ -62,7 +62,8 @@ function isInService({ ready, reports }: PodView): boolean {
   return ready && reports.capacity?.draining !== true;
 }
 
-function isFailing({ reports }: PodView): boolean {
+/** Whether the broker does not respond or has no NATS. Its last report may list shards that it has lost. */
+export function isFailing({ reports }: PodView): boolean {
   return reports.failure !== undefined || reports.impairment !== undefined;
 }
 

@@ -4,7 +4,7 @@ import type { DrainingStatus, PoolStatus } from '../../api/status.ts';
 import { maxBrokers } from '../autoscale/pool-load.ts';
 import { defaultPool, PAUSE_UPDATE, REVISION, shardsOf } from '../context.ts';
 import type { Context } from '../context.ts';
-import { isLost, planDrain } from './drain.ts';
+import { isFailing, isLost, planDrain } from './drain.ts';
 import type { DrainStep } from './drain.ts';
 import type { PodObject, PodView } from '../pod-view.ts';
 import { parseQuantity } from '../quantity.ts';
@@ -139,6 +139,8 @@ export function planPool(
   });
   const isRefused = refused && pods.length < size;
   const update = planUpdateSize({
+    now,
+    progressDeadlineSeconds: spec.update.progressDeadlineSeconds,
     pods,
     desired,
     revision,
@@ -305,9 +307,9 @@ function unsettledShards(
   const unreported = serving.find(({ reports }) => reports.capacity === undefined);
   if (unreported !== undefined) return `${unreported.name} has not reported its shards yet`;
   const owners = new Map<number, number>();
-  for (const { reports } of pods) {
-    for (const { shard } of reports.capacity?.shards ?? []) {
-      if (isOwn(shard)) owners.set(shard, (owners.get(shard) ?? 0) + 1);
+  for (const pod of pods) {
+    for (const { shard } of pod.reports.capacity?.shards ?? []) {
+      if (isOwn(shard)) owners.set(shard, (owners.get(shard) ?? 0) + (isFailing(pod) ? 0 : 1));
     }
   }
   const unserved = shards - owners.size;

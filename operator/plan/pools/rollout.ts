@@ -139,7 +139,8 @@ export function planRollout(input: RolloutInput): Rollout {
   }
   if (input.unsettled !== undefined)
     return { state: 'waiting', updated, reason: `${input.unsettled}, ${remaining}` };
-  const pod = highest(outdated);
+  // A broker without NATS can't take over from the others.
+  const pod = outdated.findLast(({ reports }) => reports.impairment !== undefined) ?? highest(outdated);
   return {
     state: 'next',
     updated,

@@ -1,9 +1,10 @@
 import type { PoolStatus } from '../../api/status.ts';
 import type { PodView } from '../pod-view.ts';
-import type { Rollout } from './rollout.ts';
+import { missedDeadline } from './rollout.ts';
+import type { Rollout, RolloutInput } from './rollout.ts';
 
 /** The input of {@link planUpdateSize}. */
-export interface UpdateSizeInput {
+export interface UpdateSizeInput extends Pick<RolloutInput, 'now' | 'progressDeadlineSeconds'> {
   /** The pods within the size of the StatefulSet. */
   readonly pods: readonly PodView[];
   readonly desired: number;
@@ -32,8 +33,9 @@ export function planUpdateSize(input: UpdateSizeInput): PoolStatus['update'] {
   const brokers = Math.min(desired, Math.max(scheduled, previous?.brokers ?? 0));
   const wasLimited = previous?.limited === true;
   if (rollout.state === 'done' && (!wasLimited || scheduled >= brokers)) return undefined;
+  // Until the deadline, an autoscaler may be adding a node for the pod.
   const isUnschedulable = pods.some(
-    (pod) => pod.revision === revision && pod.node === undefined && pod.problem !== undefined,
+    (pod) => pod.revision === revision && pod.node === undefined && missedDeadline(pod, input),
   );
   const isRunning = rollout.state !== 'paused' && rollout.state !== 'manual';
   const cannotGrow = brokers < desired && (wasLimited || isRefused || isUnschedulable);

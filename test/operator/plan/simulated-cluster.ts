@@ -57,6 +57,8 @@ interface Pod {
   silentUntil: number;
   /** Until then it gets no shards, although its pod is ready. */
   unregisteredUntil: number;
+  /** It has no NATS, and so does not learn that it has lost its shards. */
+  isCutOff?: boolean;
   scheduled: boolean;
   reports: BrokerReports;
   /** Whether it was serving when the operator drained or removed it. */
@@ -480,10 +482,18 @@ export class SimulatedCluster {
         worker,
       }));
       const state = emptyAt === undefined ? 'serving' : this.now < emptyAt ? 'draining' : 'drained';
-      const report = { draining: emptyAt !== undefined, shards, natsUser: each.natsKey };
+      const report = {
+        draining: emptyAt !== undefined,
+        shards: each.isCutOff ? each.reports.capacity!.shards : shards,
+        natsUser: each.natsKey,
+      };
       const registered = this.reportsRegistration ? each.unregisteredUntil <= this.now : undefined;
       const drain = { state, sessions: 0, activeTasks: 0, registered } as const;
-      each.reports = { ...brokerReports(uid, report, drain), receivedAt: this.now };
+      each.reports = {
+        ...brokerReports(uid, report, drain),
+        receivedAt: this.now,
+        ...(each.isCutOff && { impairment: 'NATS is unreachable' }),
+      };
     }
     return pod(ordinal, {
       name: each.name,

@@ -13,7 +13,7 @@ function run(world: SimulatedCluster, seconds: number): void {
 
 function running(replicas: number, seed = MANUAL): SimulatedCluster {
   const world = new SimulatedCluster(seed);
-  world.change({ replicas });
+  world.change({ replicas, update: { progressDeadlineSeconds: 30 } });
   run(world, 12);
   world.actions = [];
   return world;
@@ -59,7 +59,7 @@ describe.each(['refused', 'unschedulable'] as const)('if further pods are %s', (
   ])('%i of %i brokers are updated, and the pool grows when it can', (brokers, replicas) => {
     const world = cramped(brokers, replicas);
     world.change({ image: NEW });
-    run(world, 140);
+    run(world, 170);
     expect(readyImages(world)).toEqual(Array(brokers).fill(NEW));
     expect(world.status?.phase).toBe('Degraded');
     world.room = undefined;
@@ -73,7 +73,7 @@ describe.each(['refused', 'unschedulable'] as const)('if further pods are %s', (
     world.change({ image: NEW });
     run(world, 12);
     world.change({ replicas: 4 });
-    run(world, 120);
+    run(world, 150);
     expect(readyImages(world)).toEqual([NEW, NEW, NEW]);
   });
 
@@ -117,6 +117,27 @@ describe.each([
     expect(readyImages(world)).toEqual(images);
   });
 });
+
+test('a scale-up during an update keeps its pods while nodes are being added', () => {
+  const world = running(3);
+  world.room = { brokers: 3, others: 'unschedulable' };
+  world.change({ image: NEW, replicas: 6 });
+  run(world, 20);
+  expect([world.pods.length, world.status?.pools?.[0]?.update?.limited]).toEqual([6, false]);
+});
+
+test.each([[[0]], [[0, 1]]])(
+  'an update replaces the brokers %j, which have lost NATS for good',
+  (ordinals) => {
+    const world = running(2);
+    for (const pod of world.pods.filter(({ ordinal }) => ordinals.includes(ordinal)))
+      Object.assign(pod, { isCutOff: true, unregisteredUntil: Infinity });
+    world.tick();
+    world.change({ image: NEW, drain: { deadlineSeconds: 20, onTimeout: 'Force' } });
+    for (let turn = 0; turn < 100; turn++) world.tick();
+    expect(readyImages(world)).toEqual([NEW, NEW]);
+  },
+);
 
 test('a pool of one broker is updated', () => {
   const world = running(1);
