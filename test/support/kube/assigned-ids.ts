@@ -6,7 +6,7 @@ export const ASSIGNED_ID = 1_000_680_000;
  * `fsGroup`, and no `runAsGroup`.
  */
 export const ASSIGN_IDS = `
-apiVersion: admissionregistration.k8s.io/v1
+apiVersion: admissionregistration.k8s.io/v1beta1
 kind: MutatingAdmissionPolicy
 metadata: { name: assign-ids }
 spec:
@@ -24,7 +24,7 @@ spec:
             securityContext: Object.spec.securityContext{runAsUser: ${ASSIGNED_ID}, fsGroup: ${ASSIGNED_ID}}
           }}
 ---
-apiVersion: admissionregistration.k8s.io/v1
+apiVersion: admissionregistration.k8s.io/v1beta1
 kind: MutatingAdmissionPolicyBinding
 metadata: { name: assign-ids }
 spec: { policyName: assign-ids }

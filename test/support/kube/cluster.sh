@@ -113,6 +113,7 @@ api() {
     --requestheader-client-ca-file=front-proxy.crt --requestheader-username-headers=X-Remote-User \
     --requestheader-group-headers=X-Remote-Group --requestheader-extra-headers-prefix=X-Remote-Extra- \
     --proxy-client-cert-file=front-proxy.crt --proxy-client-key-file=front-proxy.key \
+    --feature-gates=MutatingAdmissionPolicy=true --runtime-config=admissionregistration.k8s.io/v1beta1=true \
     --enable-aggregator-routing=true --kubelet-preferred-address-types=InternalIP >"$LOG/apiserver" 2>&1 &
 }
 
