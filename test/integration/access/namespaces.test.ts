@@ -101,12 +101,13 @@ test('duplicates are reported by their index in the batch, and only within a nam
 
 test('a schedule runs in its namespace, and each result stays there', async () => {
   const planner = await Agent.connect(hub, {}, ACME);
-  await planner.attach(1, 'reply:planner', { agent: 'planner' });
+  // The results that an earlier test has left for `planner` return after the grace period.
+  await planner.attach(1, 'reply:timer', { agent: 'timer' });
   await planner.attach(2, 'clock');
-  const task = { id: 'tick', to: 'clock', requester: 'planner', repeat: { cron: '* * * * * *' } };
+  const task = { id: 'tick', to: 'clock', requester: 'timer', repeat: { cron: '* * * * * *' } };
   expect((await planner.publish([task])).refused).toEqual([]);
   const { lease, task: run } = await planner.delivery();
-  expect(run).toMatchObject({ id: expect.stringMatching(/^tick@/), to: 'clock', requester: 'planner' });
+  expect(run).toMatchObject({ id: expect.stringMatching(/^tick@/), to: 'clock', requester: 'timer' });
   planner.complete(lease);
   expect((await planner.delivery()).result).toMatchObject({ taskId: run!.id, to: 'clock' });
   const cancelled = await hub.call(Broker.method.cancelTask, { taskId: 'tick' }, as(ACME));

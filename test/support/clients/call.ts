@@ -27,6 +27,10 @@ export class TestCall extends EventEmitter {
     return '/test';
   }
 
+  getAddress(): string {
+    return '127.0.0.1';
+  }
+
   getPeer(): string {
     return '127.0.0.1:1';
   }
