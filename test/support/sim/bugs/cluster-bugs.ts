@@ -176,7 +176,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
         replace(RelayClient, 'reintroduce', () => undefined),
       ),
     simulation: 'clusters',
-    hint: 8,
+    hint: 3,
     plan: only(
       { cut: 3, partition: 2, noise: 1 },
       { faultPhaseMs: 6000, faultMs: 100, latencyMs: 20, affinity: 'stay' },
