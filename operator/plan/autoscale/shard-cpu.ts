@@ -39,15 +39,15 @@ function processesOf({ cpu, shards }: Capacity): Process[] {
 
 function divideCpu(processes: readonly Process[], measure: Measure): (readonly [ShardReport, number])[] {
   const maxCost = Math.min(measure.maxCost, measure.maxRelativeCost * costOf(processes, measure));
-  return processes.flatMap((process) => {
-    const cost = Math.min(maxCost, costOf([process], measure));
-    return process.shards.map((report) => [report, measure.of(report) * cost] as const);
+  return processes.flatMap((each) => {
+    const cost = Math.min(maxCost, costOf([each], measure));
+    return each.shards.map((report) => [report, measure.of(report) * cost] as const);
   });
 }
 
 /** The CPU seconds of these processes for each unit of load in their shards. */
 function costOf(processes: readonly Process[], { of }: Measure): number {
-  const cpu = processes.reduce((sum, process) => sum + process.cpu, 0);
+  const cpu = processes.reduce((sum, each) => sum + each.cpu, 0);
   const load = processes.flatMap(({ shards }) => shards).reduce((sum, report) => sum + of(report), 0);
   return load === 0 ? 0 : cpu / load;
 }
