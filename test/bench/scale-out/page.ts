@@ -88,6 +88,9 @@ A small machine limits what these figures show:
   commits takes longer. So its delays are longer, and its commits hold fewer chats and more tokens of each.
 - **The brokers are not independent.** They share cores, caches and one disk with NATS and the clients. The work in a second of CPU time
   varies with the load of the machine, so a ratio can exceed the number of brokers.
+- **Serial keys cost most with few chats.** The keys use all partitions, and each partition has its own log. So a commit holds the
+  tokens of only one or two chats here, while a single broker commits many at once. A longer commit window and strictly local workers
+  each change the cost by less than 5 %.
 - **Three replicas can fill the machine**, so their throughput is not compared.
 - **Not measured:** more than ${LARGEST} brokers, a network, TLS, the indexer, and clients behind an Ingress, whose tasks are relayed more often.
 
