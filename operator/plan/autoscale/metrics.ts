@@ -55,7 +55,7 @@ export function computeMetrics(input: ScaleInput, view: PoolLoad): readonly Expl
   if (tasksPerSecond > 0) {
     const { peak, replicas } = replicasForShards(view.shards.tasksPerSecond, tasksPerSecond, input, view);
     const measured = { name: 'tasksPerSecond', value: peak, target: tasksPerSecond, replicas } as const;
-    metrics.push(explain(measured, 'the busiest broker handles', input));
+    metrics.push(explain(measured, 'with balanced load, the busiest broker handles', input));
   }
   addAverage('agents', agents * (input.pool.workers ?? 1), ({ activeAgents }) => activeAgents);
   if (cpuPercent > 0) metrics.push(cpuMetric(input, view));
@@ -96,10 +96,15 @@ function cpuMetric(input: ScaleInput, view: PoolLoad): ExplainedMetric {
   const busiest = replicasForShards(shards.cpu, processTarget, input, view);
   if (busiest.replicas > replicas) {
     const measured = { value: busiest.peak, target: processTarget, replicas: busiest.replicas };
-    return explain({ name: 'cpu', ...measured }, 'the shards of the busiest broker use', input);
+    return explain(
+      { name: 'cpu', ...measured },
+      'with balanced load, the shards of the busiest broker use',
+      input,
+    );
   }
   const value = warm.length === 0 ? 0 : total / warm.length;
   const { why, ...rest } = explain({ name: 'cpu', value, target, replicas }, 'each broker has', input);
+  if (warm.length === 0) return { ...rest, why: 'CPU usage does not count until the brokers have warmed up' };
   return { ...rest, why: replicas < forTotal ? `${why}; more brokers can't relieve a hot shard` : why };
 }
 

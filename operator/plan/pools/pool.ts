@@ -283,10 +283,10 @@ function decide(
       // A pod that does not run has no load. One that is being replaced may still have some.
       .filter(({ running, deleting, ordinal }) => running && (!deleting || ordinal < current))
       .toSorted((a, b) => a.ordinal - b.ordinal)
-      .map(({ name, ready, since, reports }) => ({
+      .map(({ name, ready, deleting, since, reports }) => ({
         pod: name,
-        // A draining broker is not ready, but reports its load.
-        ready: ready || reports.capacity?.draining === true,
+        // A draining broker is not ready, but reports its load until it exits.
+        ready: ready || (reports.capacity?.draining === true && !(deleting && reports.failure !== undefined)),
         readySince: ready ? since : undefined,
         document: reports.capacity,
         receivedAt: reports.receivedAt,

@@ -26,12 +26,16 @@ export function degraded(input: ConditionInput): ConditionResult {
   const { now, cluster, pools, nats, health, blockers } = input;
   const type = 'Degraded';
   const found = [...blockers];
-  for (const { rollout, pods, step } of pools) {
+  for (const { pool, desired, rollout, update, pods, step } of pools) {
     if (rollout.state === 'stuck') {
       const message = `${rollout.reason}; ${remedy(rollout.problem)}`;
       found.push({ reason: rollout.problem.reason, message });
     } else found.push(...podProblems(pods, now, cluster.spec.update.progressDeadlineSeconds));
     if (step?.step === 'wait' && step.held) found.push({ reason: 'DrainTimedOut', message: step.reason });
+    if (update?.limited === true) {
+      const message = `pool ${pool.name} has room for only ${update.brokers} of ${desired} brokers; it tries to grow again after its update`;
+      found.push({ reason: 'PoolLimited', message });
+    }
   }
   if (nats !== undefined) found.push(...podProblems(nats.pods, now, natsDeadlineSeconds(cluster)));
   // Any other finding is more informative than the loss of a pod.
@@ -118,7 +122,7 @@ function remedy({ reason, message }: PodProblem): string {
     case 'InvalidImageName':
       return 'check the image in the spec, and spec.imagePullSecrets';
     case UNSCHEDULABLE:
-      return 'give the pool smaller resources or another topology, or add nodes';
+      return 'give the pool or nats.managed smaller resources, choose another topology, or add nodes';
     case 'CreateContainerConfigError':
       return 'create the Secret or ConfigMap that it names';
     case OUT_OF_MEMORY:

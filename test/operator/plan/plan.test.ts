@@ -146,6 +146,22 @@ test('an unresponsive broker is reported as CapacityStale even without autoscali
   expect(stale?.message).toContain('spec.networkPolicy.http');
 });
 
+test.each([
+  [false, 'True'],
+  [true, 'False'],
+])(
+  'a drained broker does not respond; its pod is being deleted: %s; CapacityStale is %s',
+  (deleting, status) => {
+    const drained = withBrokers(runningCluster(), ({ ordinal, reports }) => {
+      const last = { capacity: { ...reports.capacity!, draining: true }, receivedAt: START - 600_000 };
+      return ordinal === 2 && { ready: false, deleting, reports: { ...last, failure: 'ECONNREFUSED' } };
+    });
+    expect(plan(drained).status.conditions?.find(({ type }) => type === 'CapacityStale')?.status).toBe(
+      status,
+    );
+  },
+);
+
 test('brokers on lost nodes are force-deleted after a minute, unless most nodes seem lost', () => {
   const lost = { node: 'node-2', ready: false, nodeLostSince: START - 61_000 };
   const removed = (natsPods: readonly PodView[], ...brokers: PodView[]) =>

@@ -106,7 +106,10 @@ describe('the HorizontalPodAutoscaler algorithm for additive metrics', () => {
 
   test('the CPU usage of brokers that are warming up is ignored', () => {
     const young = withCpu(1, 1).map((broker) => ({ ...broker, readySince: START - 30_000 }));
-    expect(decide({ spec: half, current: 2, brokers: young }).replicas).toBe(2);
+    expect(decide({ spec: half, current: 2, brokers: young })).toMatchObject({
+      replicas: 2,
+      reason: 'stays at 2: CPU usage does not count until the brokers have warmed up',
+    });
     const [old] = withCpu(1);
     expect(decide({ spec: half, current: 2, brokers: [old!, young[1]!] }).replicas).toBe(2);
     expect(decide({ spec: half, current: 2, brokers: withCpu(1, 1) }).replicas).toBe(4);
@@ -175,7 +178,9 @@ describe('scaling by shard load', () => {
     const loads = Array.from({ length: 16 }, (_, number) => (number % 4 === 0 ? 450 : 0));
     const decision = decide({ spec, current: 4, brokers: withShards(4, loads) });
     expect(decision.replicas).toBeGreaterThan(4);
-    expect(decision.reason).toMatch(/^4 → \d+: the busiest broker handles 1,800 tasks\/s, target 1,000/);
+    expect(decision.reason).toMatch(
+      /^4 → \d+: with balanced load, the busiest broker handles 1,800 tasks\/s, target 1,000/,
+    );
   });
 
   test('never chooses more brokers than shards', () => {
@@ -259,7 +264,9 @@ describe('scaling by shard load', () => {
     const few = decide({ spec, current: 2, brokers: withShards(2, loads) });
     expect(few.hot).toHaveLength(5);
     expect(few.replicas).toBeGreaterThanOrEqual(5);
-    expect(few.reason).toMatch(/^2 → \d+: the busiest broker handles 15,050 tasks\/s, target 1,000/);
+    expect(few.reason).toMatch(
+      /^2 → \d+: with balanced load, the busiest broker handles 15,050 tasks\/s, target 1,000/,
+    );
     const bounded = decide({ spec, pool: { maxReplicas: 4 }, current: 2, brokers: withShards(2, loads) });
     expect(bounded.replicas).toBe(4);
     const many = decide({ spec, current: 16, brokers: withShards(16, loads) });

@@ -59,7 +59,12 @@ describe.each(['refused', 'unschedulable'] as const)('if further pods are %s', (
   ])('%i of %i brokers are updated, and the pool grows when it can', (brokers, replicas) => {
     const world = cramped(brokers, replicas);
     world.change({ image: NEW });
-    run(world, 170);
+    const phasesWhileLimited = new Set();
+    for (let passed = 0; passed < 170; passed += 2) {
+      run(world, 2);
+      if (world.status?.pools?.[0]?.update?.limited) phasesWhileLimited.add(world.status.phase);
+    }
+    expect([...phasesWhileLimited]).toEqual(['Degraded']);
     expect(readyImages(world)).toEqual(Array(brokers).fill(NEW));
     expect(world.status?.phase).toBe('Degraded');
     world.room = undefined;
