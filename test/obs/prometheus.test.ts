@@ -27,6 +27,8 @@ const MAY_BE_ZERO: Readonly<Record<string, readonly string[]>> = {
     'Draining',
     'Shard moves by load',
     'Process restarts',
+    'Failed owners',
+    'Unreadable records',
     'Denied calls',
     'Broken connections',
     'File reloads',
