@@ -54,15 +54,21 @@ function rowOf(name: string): Row {
 }
 
 const largest = rowOf(`turns on ${LARGEST}`);
+const keyed = rowOf(`keyed-turns on ${LARGEST}`);
 const oneReplica = costOf(largest);
 const threeReplicas = costOf(rowOf(`turns on ${LARGEST} with three replicas`));
 const singleBroker = costOf(rowOf('turns on 1 with a whole core'));
 const requests = costOf(rowOf(`requests on ${LARGEST}`));
 
 /** The share of a single broker's rate that each broker of a cluster reaches. */
-const efficiency = Math.min(1, median(speedups(raw.rows, largest)) / LARGEST);
+function efficiencyOf(row: Row): number {
+  return Math.min(1, median(speedups(raw.rows, row)) / LARGEST);
+}
+
+const efficiency = efficiencyOf(largest);
 // A limited broker puts more tokens of a chat into each commit, so its costs are too low for sizing.
 const cluster = { ...singleBroker, perBrokerCore: singleBroker.perBrokerCore * efficiency };
+const keyedCluster = { ...singleBroker, perBrokerCore: singleBroker.perBrokerCore * efficiencyOf(keyed) };
 const replicatedCluster = { ...cluster, natsMs: (cluster.natsMs * threeReplicas.natsMs) / oneReplica.natsMs };
 
 /** The conversations that a broker with one core serves at the planned utilization. */
@@ -79,13 +85,22 @@ function sizingTable(): string {
     return [
       significant(conversations),
       significant(turnsPerSecond),
-      `${fitsOne ? 1 : Math.ceil(conversations / conversationsPerBroker(cluster))}`,
+      ...[cluster, keyedCluster].map(
+        (cost) => `${fitsOne ? 1 : Math.ceil(conversations / conversationsPerBroker(cost))}`,
+      ),
       natsCores(cluster),
       natsCores(replicatedCluster),
     ];
   });
   return grid(
-    ['conversations', 'turns/s', 'brokers', 'NATS cores, one replica', 'NATS cores, three replicas'],
+    [
+      'conversations',
+      'turns/s',
+      'brokers',
+      'brokers, with serial keys',
+      'NATS cores, one replica',
+      'NATS cores, three replicas',
+    ],
     rows,
   );
 }
@@ -95,6 +110,7 @@ function costTable(): string {
     ['a turn on a single broker with a whole core', singleBroker],
     ['a turn, one replica', oneReplica],
     ['a turn, three replicas', threeReplicas],
+    ['a turn with a serial key, one replica', costOf(keyed)],
     ['a request without steps, sub-tasks and tokens', requests],
   ];
   return grid(
@@ -163,7 +179,8 @@ adapters of the frameworks emit it. The capabilities have
 
 ${sizingTable()}
 
-NATS cores are the sum over all servers. Add one broker, so that the others can take over when a broker fails.
+A [chat route](../guides/chat.md) gives each turn a serial key. NATS cores are the sum over all servers, for turns without keys.
+Keys raise that [cost](#costs) too. Add one broker, so that the others can take over when a broker fails.
 
 Up to about ${significant(conversationsPerBroker(singleBroker))} conversations, a single broker without partitions is enough. Partitions cost CPU time, because
 fewer tasks share a commit, and more of them are relayed between brokers.
@@ -179,7 +196,7 @@ ${costTable()}
 - **For other work**, compare the turn with the request. The difference is the cost of the steps, sub-tasks and tokens.
 - **The estimates are linear.** The benchmark shows how the cost of a turn grows with the cluster.
 - **The costs vary by a third or more between runs** on one virtual machine. Confirm an estimate with your own load.
-- **Not included:** TLS, the network, the indexer, tokens that a serial key sends through a second broker, and \`sync_interval: always\`.
+- **Not included:** TLS, the network, the indexer, and \`sync_interval: always\`.
 
 ## What limits first
 
