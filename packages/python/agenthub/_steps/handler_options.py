@@ -12,6 +12,10 @@ from agenthub._tasks.messages import Task
 OnChange = Literal["continue", "hold"]
 """Whether a call of a changed handler starts, or the task waits for a worker whose code fits its journal."""
 OnChangeOption = OnChange | Callable[[Task], OnChange] | None
+Stream = Literal["always", "auto"]
+"""Whether an adapter streams a model's response although the program does not."""
+HookErrors = Literal["inferred", "final"]
+"""How an adapter decides whether the error of a hook is retried."""
 DefaultsOption = Literal["0.5"] | None
 
 
@@ -21,10 +25,12 @@ class Defaults:
 
     retry: Retry | None
     on_change: OnChange
+    stream: Stream
+    hook_errors: HookErrors
 
 
-RELEASED = Defaults(None, "continue")
-RECOMMENDED = {"0.5": Defaults(Retry(), "hold")}
+RELEASED = Defaults(None, "continue", "always", "inferred")
+RECOMMENDED = {"0.5": Defaults(Retry(), "hold", "auto", "final")}
 
 
 @dataclass(frozen=True, slots=True)
